@@ -4,7 +4,7 @@ EXTENSION = acemq
 EXTVERSION := $(shell sed -n "s/^default_version *= *'\(.*\)'/\1/p" acemq.control)
 
 MODULE_big = acemq
-OBJS = $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/amqp/*.c bgworker/*.c)))
+OBJS = $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgworker/*/*.c bgworker/*/*/*.c)))
 
 SQL_PARTS = $(sort $(wildcard sql/[0-9]*.sql))
 INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
@@ -16,7 +16,7 @@ REGRESS_OPTS = --inputdir=test --load-extension=acemq
 ISOLATION = $(sort $(notdir $(basename $(wildcard test/specs/*.spec))))
 ISOLATION_OPTS = --inputdir=test --load-extension=acemq
 
-EXTRA_CLEAN = $(INSTALL_SQL) acemq-*.zip $(wildcard src/*.gcno src/*.gcda bgworker/*.gcno bgworker/*.gcda)
+EXTRA_CLEAN = $(INSTALL_SQL) acemq-*.zip $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that our own warnings can be errors.
@@ -32,7 +32,7 @@ $(INSTALL_SQL): $(SQL_PARTS)
 	cat $^ > $@
 
 # A header change rebuilds everything: the tree is small and stale objects in a server are not worth the seconds.
-$(OBJS): $(wildcard src/*.h src/amqp/*.h bgworker/*.h)
+$(OBJS): $(wildcard $(addsuffix *.h,$(sort $(dir $(OBJS)))))
 
 # The archive that PGXN takes: the last commit, with the install script that is made of sql/ beside its parts.
 DIST = acemq-$(EXTVERSION)

@@ -8,21 +8,21 @@
  * bounded steps and sleeps at the bottom of the loop.  An ERROR anywhere ends
  * the process; the launcher starts another one.
  *
- * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, session.h, wait.h, link.h, src/shmem.h.
+ * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, session.h, wait.h, link.h, src/shared/shmem.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "worker.h"
 
-#include "db.h"
-#include "housekeeping.h"
-#include "link.h"
-#include "relay.h"
-#include "scheduler.h"
-#include "session.h"
-#include "shmem.h"
-#include "slots.h"
-#include "wait.h"
+#include "housekeeping/housekeeping.h"
+#include "link/link.h"
+#include "process/db.h"
+#include "process/session.h"
+#include "process/slots.h"
+#include "process/wait.h"
+#include "relay/relay.h"
+#include "scheduler/scheduler.h"
+#include "shared/shmem.h"
 
 #include <signal.h>
 

@@ -7,7 +7,7 @@
 #ifndef ACEMQ_WORKER_H
 #define ACEMQ_WORKER_H
 
-#include "acemq.h"
+#include "base/acemq.h"
 
 /* Entry point of the process; the argument is the database's oid. */
 extern PGDLLEXPORT void acemq_worker_main(Datum arg);

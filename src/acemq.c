@@ -14,12 +14,12 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "acemq.h"
+#include "base/acemq.h"
 
-#include "compat.h"
-#include "ddl_watch.h"
-#include "guc.h"
-#include "shmem.h"
+#include "admin/ddl_watch.h"
+#include "base/compat.h"
+#include "config/guc.h"
+#include "shared/shmem.h"
 
 #include "fmgr.h"
 #include "miscadmin.h"

@@ -18,8 +18,8 @@
 #ifndef ACEMQ_BROKER_H
 #define ACEMQ_BROKER_H
 
-#include "broker_url.h"
-#include "wire_fields.h"
+#include "config/broker_url.h"
+#include "wire/wire_fields.h"
 
 #include "datatype/timestamp.h"
 

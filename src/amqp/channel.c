@@ -2,11 +2,11 @@
  * channel.c
  *		Channels of a connection and their windows.
  *
- * May depend on: conn_internal.h, src/text.h.
+ * May depend on: conn_internal.h, src/base/text.h.
  */
 #include "conn_internal.h"
 
-#include "text.h"
+#include "base/text.h"
 
 /* Of this process, on any connection. */
 static uint16 openings = 0;

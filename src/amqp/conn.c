@@ -5,7 +5,7 @@
  * The handle of the client library and its socket belong to a memory context:
  * whatever path deletes the context closes the socket.
  *
- * May depend on: conn_internal.h, message.h, stack.h, src/text.h.
+ * May depend on: conn_internal.h, message.h, stack.h, src/base/text.h.
  */
 #include "conn_internal.h"
 
@@ -15,12 +15,12 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "base/text.h"
 #include "message.h"
 #include "miscadmin.h"
 #include "stack.h"
 #include "storage/fd.h"
 #include "storage/latch.h"
-#include "text.h"
 #include "utils/memutils.h"
 
 /* How long a goodbye may take. */

@@ -18,7 +18,7 @@
 #ifndef ACEMQ_GUARD_H
 #define ACEMQ_GUARD_H
 
-#include "acemq.h"
+#include "base/acemq.h"
 
 typedef enum GuardOutcome
 {

@@ -2,11 +2,11 @@
  * login.c
  *		The AMQP part of connecting: who we are, what we can do, what went wrong.
  *
- * May depend on: conn_internal.h, src/text.h.
+ * May depend on: conn_internal.h, src/base/text.h.
  */
 #include "conn_internal.h"
 
-#include "text.h"
+#include "base/text.h"
 
 static amqp_table_entry_t
 text_entry(const char *name, const char *value)

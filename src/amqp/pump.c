@@ -6,12 +6,12 @@
  * pool of the channel, which is given back after each frame: whatever is to
  * survive has been copied by then.  A frame we have no use for is passed over.
  *
- * May depend on: conn_internal.h, src/text.h.
+ * May depend on: conn_internal.h, src/base/text.h.
  */
 #include "conn_internal.h"
 
+#include "base/text.h"
 #include "miscadmin.h"
-#include "text.h"
 #include "utils/timestamp.h"
 
 /* Every publish has three at most, every delivery one. */

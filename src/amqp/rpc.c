@@ -7,12 +7,12 @@
  * memory and for as long as the request takes.  Others it passes on to the
  * queue, which may be busy for seconds: the pump finds their answers.
  *
- * May depend on: conn_internal.h, src/text.h.
+ * May depend on: conn_internal.h, src/base/text.h.
  */
 #include "conn_internal.h"
 
+#include "base/text.h"
 #include "miscadmin.h"
-#include "text.h"
 #include "utils/timestamp.h"
 
 static void

@@ -8,7 +8,7 @@
 #define ACEMQ_WIRE_HEADERS_H
 
 #include "rabbit.h"
-#include "wire_fields.h"
+#include "wire/wire_fields.h"
 
 /*
  * NULL if the library would put every field on the wire as it is, else a

@@ -28,7 +28,7 @@ def build_driver(directory):
 
     amqp = os.path.join(_TOP, "src", "amqp")
     sources = [os.path.join(_TOP, "test", "broker", "driver", "driver.c"),
-               *(os.path.join(_TOP, "src", name) for name in ("wire_fields.c", "broker_url.c", "text.c")),
+               *(os.path.join(_TOP, "src", name) for name in ("wire/wire_fields.c", "config/broker_url.c", "base/text.c")),
                *(os.path.join(amqp, name) for name in sorted(os.listdir(amqp)) if name.endswith(".c"))]
     library = os.path.join(directory, "driver.so")
     subprocess.run([os.environ.get("CC", "gcc"), "-std=gnu11", "-D_GNU_SOURCE", "-O1", "-g", "-fPIC", "-shared",

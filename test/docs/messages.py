@@ -56,7 +56,7 @@ def of_file(path):
 def messages():
     """(message, file), sorted, each once."""
     found = {}
-    for path in sorted([*TOP.glob("src/**/*.c"), *TOP.glob("bgworker/*.c")]):
+    for path in sorted([*TOP.glob("src/**/*.c"), *TOP.glob("bgworker/**/*.c")]):
         if path.name not in NOT_MET:
             for message in of_file(path):
                 if re.search(r"\w{2}", message):
@@ -73,7 +73,7 @@ def errors_of(path):
 
 def checks_of_the_doctor():
     names = set()
-    for path in TOP.glob("src/doctor*.c"):
+    for path in TOP.glob("src/admin/doctor*.c"):
         source = path.read_text(encoding="utf-8")
         names.update(re.findall(r'doctor_report\(\s*doctor,\s*"([^"]+)"', source))
         names.update(re.findall(r'^    \{"([^"]+)",$', source, re.M))

@@ -120,7 +120,7 @@ def test_every_metric_is_described(database):
     there = {name for (name,) in database.sql("SELECT name FROM acemq.metrics")}
     assert len(there) > 15 and there <= described, there - described
     # Some have a row only when there is something to tell.
-    assert set(re.findall(r'"(acemq\.[\w.]+)"', text_of(TOP / "src/metrics.c"))) == described
+    assert set(re.findall(r'"(acemq\.[\w.]+)"', text_of(TOP / "src/admin/metrics.c"))) == described
 
 
 def test_columns_of_the_outbox(database):
@@ -132,7 +132,7 @@ def test_columns_of_the_outbox(database):
 
 
 def test_every_sqlstate_of_ours_is_described():
-    used = set(re.findall(r"MAKE_SQLSTATE\('A', 'Q', '0', '0', '(\d)'\)", text_of(TOP / "src/acemq.h")))
+    used = set(re.findall(r"MAKE_SQLSTATE\('A', 'Q', '0', '0', '(\d)'\)", text_of(TOP / "src/base/acemq.h")))
     assert used
     assert {f"AQ00{digit}" for digit in used} <= set(re.findall(r"AQ\d{3}", section("SQLSTATEs")))
 

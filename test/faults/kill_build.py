@@ -1,7 +1,7 @@
-"""A server of its own whose library has kill points (bgworker/kill_points.h).
+"""A server of its own whose library has kill points (bgworker/process/kill_points.h).
 
 The library is built with -DACEMQ_KILL_POINTS, and so that few ordering keys are
-many (bgworker/relay_keys.c), and installed beside links to the
+many (bgworker/relay/relay_keys.c), and installed beside links to the
 files of the chosen server; the programs themselves are copies, because a
 server finds its files relative to where its program really is.  Nothing that is
 installed is touched.
@@ -27,7 +27,7 @@ REACHED, GO_ON = "acemq_kill_point.reached", "acemq_kill_point.go_on"
 
 def names():
     """Of all kill points."""
-    with open(os.path.join(_TOP, "bgworker", "kill_points.h"), encoding="ascii") as header:
+    with open(os.path.join(_TOP, "bgworker", "process", "kill_points.h"), encoding="ascii") as header:
         return re.findall(r"^\tX\(\w+, \"(\w+)\"\)", header.read(), re.M)
 
 

@@ -3,7 +3,7 @@
  *		A body that may have a claim-check frame around it, with either form of
  *		header that the server gives a value.
  */
-#include "claim_check_frame.h"
+#include "wire/claim_check_frame.h"
 
 #include "input.h"
 

@@ -5,8 +5,8 @@
  */
 #include "table.h"
 
-#include "header_json.h"
 #include "mb/pg_wchar.h"
+#include "wire/header_json.h"
 
 #include <math.h>
 

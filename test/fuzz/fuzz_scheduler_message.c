@@ -6,7 +6,7 @@
 #include "table.h"
 
 #include "amqp/message.h"
-#include "scheduler_message.h"
+#include "scheduler/scheduler_message.h"
 
 #define FRAME_MAX RABBIT_FRAME_MAX
 

@@ -2,7 +2,7 @@
  * fuzz_url.c
  *		acemq.url, as somebody may write it.
  */
-#include "broker_url.h"
+#include "config/broker_url.h"
 
 #include "input.h"
 

@@ -2,7 +2,7 @@
  * test_broker_url.c
  *		acemq.url: what is accepted, what is refused, what is shown.
  */
-#include "broker_url.h"
+#include "config/broker_url.h"
 
 #include "check.h"
 

@@ -2,7 +2,7 @@
  * test_ladder.c
  *		Which rung fits the time that is left, and what the rungs are called.
  */
-#include "ladder.h"
+#include "wire/ladder.h"
 
 #include <string.h>
 

@@ -3,7 +3,7 @@
  *		The neutral header list: growth, and the size that the client library's
  *		own encoder arrives at.
  */
-#include "wire_fields.h"
+#include "wire/wire_fields.h"
 
 #include "amqp/wire_headers.h"
 #include "check.h"

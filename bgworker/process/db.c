@@ -1,0 +1,362 @@
+/*-------------------------------------------------------------------------
+ *
+ * db.c
+ *		The transaction bracket of our processes.
+ *
+ * No transaction and no snapshot may be open while bytes travel, and the
+ * worker must never wait for a lock that somebody else holds: a user's
+ * LOCK TABLE or a DROP EXTENSION in progress makes us skip the turn.  Both
+ * rules live here, so that the relay cannot forget them.
+ *
+ * Holding the extension object itself (AccessShareLock) for the length of the
+ * transaction means that the extension cannot vanish under us: DROP EXTENSION
+ * takes AccessExclusiveLock on the same object.
+ *
+ * May depend on: src/base/compat.h.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "db.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "access/xact.h"
+#include "catalog/indexing.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_extension.h"
+#include "catalog/pg_type.h"
+#include "commands/extension.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/bufmgr.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+/* An ALTER EXTENSION sends no invalidation of its own: the worker is told to go, and looks itself after so long. */
+#define KNOWN_FOR_US INT64CONST(1000000)
+
+/* Of relations and schemas. */
+static uint64 invalidations = 0;
+
+/* As they were found. */
+static struct
+{
+	Oid extension;
+	Oid outbox; /* InvalidOid: it was not */
+	Oid owner;
+	uint64 invalidations; /* before that */
+	TimestampTz until;
+} known;
+
+static DbExtension lock_extension(Oid *owner);
+static DbExtension find_outbox(Oid *owner);
+static bool read_extension(Oid extension, bool *version_fits);
+static Oid table_owner(Oid table);
+static bool is_passing_error(int sqlerrcode);
+
+static char failure[ACEMQ_ERROR_TEXT];
+static bool commit_may_be_lost; /* that of the present db_run() */
+
+DbExtension
+db_check_extension(void)
+{
+	DbExtension result;
+	Oid owner;
+
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	result = lock_extension(&owner);
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	return result;
+}
+
+DbResult
+db_run(void (*work)(void *arg), void *arg, const char *activity)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	volatile DbResult result = DB_DONE;
+
+	PG_TRY();
+	{
+		Oid owner = InvalidOid;
+		Oid saved_user;
+		int saved_context;
+
+		SetCurrentStatementStartTimestamp();
+		pgstat_report_activity(STATE_RUNNING, activity);
+		StartTransactionCommand();
+		PushActiveSnapshot(GetTransactionSnapshot());
+
+		switch (lock_extension(&owner))
+		{
+			case DB_EXTENSION_PRESENT:
+				break;
+			case DB_BUSY:
+				result = DB_SKIPPED;
+				break;
+			default:
+				result = DB_GONE;
+				break;
+		}
+
+		if (result == DB_DONE)
+		{
+			int settings = NewGUCNestLevel();
+
+			commit_may_be_lost = false;
+			GetUserIdAndSecContext(&saved_user, &saved_context);
+			SetUserIdAndSecContext(owner, saved_context | SECURITY_RESTRICTED_OPERATION);
+			SPI_connect();
+			work(arg);
+			SPI_finish();
+			SetUserIdAndSecContext(saved_user, saved_context);
+			/* What a trigger of the owner's has SET would stay with this session: no lock_timeout, say. */
+			AtEOXact_GUC(false, settings);
+			if (commit_may_be_lost)
+				(void) set_config_option("synchronous_commit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL,
+				                         true, 0, false);
+		}
+
+		PopActiveSnapshot();
+		CommitTransactionCommand();
+	}
+	PG_CATCH();
+	{
+		ErrorData *error;
+
+		MemoryContextSwitchTo(caller);
+		error = CopyErrorData();
+
+		/* AbortCurrentTransaction also restores the user id and closes SPI. */
+		FlushErrorState();
+		AbortCurrentTransaction();
+		ereport(DEBUG1, (errcode(error->sqlerrcode), errmsg_internal("acemq: turn skipped: %s", error->message)));
+		result = is_passing_error(error->sqlerrcode) ? DB_SKIPPED : DB_FAILED;
+		strlcpy(failure, error->message, sizeof(failure));
+		FreeErrorData(error);
+	}
+	PG_END_TRY();
+
+	QueryCancelPending = false; /* it came too late for this one */
+	MemoryContextSwitchTo(caller);
+	pgstat_report_stat(false);
+	pgstat_report_activity(STATE_IDLE, NULL);
+	return result;
+}
+
+void
+db_commit_may_be_lost(void)
+{
+	commit_may_be_lost = true;
+}
+
+const char *
+db_failure(void)
+{
+	return failure;
+}
+
+/* Errors that say "not now" about the moment and nothing about the data. */
+static bool
+is_passing_error(int sqlerrcode)
+{
+	return sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE || sqlerrcode == ERRCODE_QUERY_CANCELED ||
+	       sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED || sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE;
+}
+
+static void
+relation_invalidated(Datum arg, Oid relation)
+{
+	invalidations++;
+}
+
+static void
+schema_invalidated(Datum arg, int cache, uint32 hash)
+{
+	invalidations++;
+}
+
+/*
+ * Lock the extension and the outbox for this transaction.  Where nothing has
+ * changed, that is all: to look for everything again costs a single message more
+ * than reading its row does.
+ */
+static DbExtension
+lock_extension(Oid *owner)
+{
+	static bool registered = false;
+	TimestampTz now = GetCurrentTransactionStartTimestamp();
+
+	if (!registered)
+	{
+		CacheRegisterRelcacheCallback(relation_invalidated, (Datum) 0);
+		CacheRegisterSyscacheCallback(NAMESPACEOID, schema_invalidated, (Datum) 0);
+		registered = true;
+	}
+	if (!OidIsValid(known.extension))
+		known.extension = get_extension_oid(ACEMQ_EXTENSION, true);
+	if (!OidIsValid(known.extension))
+		return DB_EXTENSION_ABSENT;
+	if (!ConditionalLockDatabaseObject(ExtensionRelationId, known.extension, 0, AccessShareLock))
+		return DB_BUSY;
+	/* Invalidations are received with every lock. */
+	if (OidIsValid(known.outbox) && known.invalidations == invalidations && now < known.until)
+	{
+		if (!ConditionalLockRelationOid(known.outbox, RowExclusiveLock))
+			return DB_BUSY;
+		if (known.invalidations == invalidations)
+		{
+			*owner = known.owner;
+			return DB_EXTENSION_PRESENT;
+		}
+	}
+	known.outbox = InvalidOid;
+	known.invalidations = invalidations;
+	known.until = now + KNOWN_FOR_US;
+	return find_outbox(owner);
+}
+
+/* A second look after the lock tells a dropped and recreated extension from the one we found. */
+static DbExtension
+find_outbox(Oid *owner)
+{
+	Oid schema;
+	Oid outbox;
+	bool version_fits;
+
+	if (!read_extension(known.extension, &version_fits))
+	{
+		known.extension = get_extension_oid(ACEMQ_EXTENSION, true);
+		return OidIsValid(known.extension) ? DB_BUSY : DB_EXTENSION_ABSENT;
+	}
+	if (!version_fits)
+		return DB_EXTENSION_OTHER_VERSION;
+
+	schema = get_namespace_oid(ACEMQ_SCHEMA, true);
+	outbox = OidIsValid(schema) ? get_relname_relid("outbox", schema) : InvalidOid;
+	if (!OidIsValid(outbox))
+		return DB_BUSY;
+	/* By now another table may have the name, and another owner. */
+	if (!ConditionalLockRelationOid(outbox, RowExclusiveLock) || get_relname_relid("outbox", schema) != outbox)
+		return DB_BUSY;
+	*owner = table_owner(outbox);
+	if (!OidIsValid(*owner))
+		return DB_BUSY;
+	known.outbox = outbox;
+	known.owner = *owner;
+	return DB_EXTENSION_PRESENT;
+}
+
+/*
+ * Whose rights our statements run with.  The owner of the table and not of the
+ * extension: triggers and index expressions that the owner has put on the table
+ * must not get more than the owner has.
+ */
+static Oid
+table_owner(Oid table)
+{
+	HeapTuple tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(table));
+	Oid owner;
+
+	if (!HeapTupleIsValid(tuple))
+		return InvalidOid;
+	owner = ((Form_pg_class) GETSTRUCT(tuple))->relowner;
+	ReleaseSysCache(tuple);
+	return owner;
+}
+
+/* What the row at this place says now, whatever our snapshots show; false if it is not, or no longer, the extension's. */
+static bool
+read_extension_at(Relation rel, ItemPointer place, Oid extension, bool *version_fits)
+{
+	TupleTableSlot *slot = table_slot_create(rel, NULL);
+	bool isnull;
+	bool found = table_tuple_fetch_row_version(rel, place, SnapshotSelf, slot) &&
+	             DatumGetObjectId(slot_getattr(slot, Anum_pg_extension_oid, &isnull)) == extension;
+
+	if (found)
+	{
+		Datum version = slot_getattr(slot, Anum_pg_extension_extversion, &isnull);
+
+		*version_fits = !isnull && strcmp(TextDatumGetCString(version), ACEMQ_VERSION) == 0;
+	}
+	ExecDropSingleTupleTableSlot(slot);
+	return found;
+}
+
+/*
+ * pg_extension has no syscache by oid in all supported versions, and every
+ * message would pay for the scan: the row is looked for where it was last time.
+ * The SQL fits when it has the library's own version: releases that accept an
+ * older one will widen this test.
+ */
+static bool
+read_extension(Oid extension, bool *version_fits)
+{
+	static ItemPointerData place;
+	Relation rel = table_open(ExtensionRelationId, AccessShareLock);
+	/* Since then a VACUUM may have made the table shorter. */
+	bool found = ItemPointerIsValid(&place) && ItemPointerGetBlockNumber(&place) < RelationGetNumberOfBlocks(rel) &&
+	             read_extension_at(rel, &place, extension, version_fits);
+
+	if (!found)
+	{
+		ScanKeyData key;
+		SysScanDesc scan;
+		HeapTuple tuple;
+
+		ScanKeyInit(&key, Anum_pg_extension_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(extension));
+		scan = systable_beginscan(rel, ExtensionOidIndexId, true, NULL, 1, &key);
+		tuple = systable_getnext(scan);
+		if (HeapTupleIsValid(tuple))
+			place = tuple->t_self;
+		found = HeapTupleIsValid(tuple) && read_extension_at(rel, &place, extension, version_fits);
+		systable_endscan(scan);
+	}
+	table_close(rel, AccessShareLock);
+	return found;
+}
+
+static uint64
+execute(DbStatement *statement, Datum *values, const char *nulls, bool read_only, long limit, int expected)
+{
+	int rc;
+
+	if (statement->plan == NULL)
+	{
+		statement->plan = SPI_prepare(statement->text, statement->nargs, statement->argtypes);
+		if (statement->plan == NULL)
+			elog(ERROR, "could not prepare \"%s\": %s", statement->text, SPI_result_code_string(SPI_result));
+		SPI_keepplan(statement->plan);
+	}
+
+	rc = SPI_execute_plan(statement->plan, values, nulls, read_only, limit);
+	if (rc != expected)
+		elog(ERROR, "unexpected result of \"%s\": %s", statement->text, SPI_result_code_string(rc));
+	return SPI_processed;
+}
+
+uint64
+db_execute(DbStatement *statement, Datum *values, const char *nulls, long limit, int expected)
+{
+	return execute(statement, values, nulls, false, limit, expected);
+}
+
+uint64
+db_select(DbStatement *statement, Datum *values, const char *nulls)
+{
+	return execute(statement, values, nulls, true, 0, SPI_OK_SELECT);
+}

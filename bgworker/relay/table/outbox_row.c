@@ -1,0 +1,243 @@
+/*-------------------------------------------------------------------------
+ *
+ * outbox_row.c
+ *		A tuple of the outbox as a row in the worker's memory.
+ *
+ * Bodies are not detoasted until the relay keeps the row, so a scan over rows
+ * of a held lane does not read megabytes for nothing.
+ *
+ * May depend on: outbox_row.h, src/base/compat.h, src/outbox/outbox_table.h, src/base/server_text.h.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "outbox_row.h"
+
+#include "access/detoast.h"
+#include "access/htup_details.h"
+#include "catalog/pg_type.h"
+#include "mb/pg_wchar.h"
+#include "utils/builtins.h"
+
+#include "base/compat.h"
+#include "base/server_text.h"
+#include "outbox/outbox_table.h"
+
+/* Of a tuple, each where OutboxColumn has it; what a SELECT adds comes after them. */
+typedef struct Fields
+{
+	TupleDesc desc;
+	Datum values[OUTBOX_COLUMNS + 1];
+	bool nulls[OUTBOX_COLUMNS + 1];
+} Fields;
+
+static Size texts_size(const OutboxRow *row);
+static TimestampTz read_time(const Fields *fields, OutboxColumn column);
+static int64 read_int(const Fields *fields, OutboxColumn column, Oid type, int64 if_null);
+static char *read_text(const Fields *fields, OutboxColumn column);
+static char *read_required(const Fields *fields, OutboxColumn column);
+pg_noreturn static void refuse_null(const Fields *fields, OutboxColumn column);
+
+void
+outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
+{
+	Fields fields;
+
+	Assert(desc->natts <= lengthof(fields.values));
+	fields.desc = desc;
+	heap_deform_tuple(tuple, desc, fields.values, fields.nulls);
+	if (fields.nulls[OUTBOX_BODY])
+		refuse_null(&fields, OUTBOX_BODY);
+	memset(row, 0, sizeof(OutboxRow));
+	row->locked =
+	    TransactionIdIsValid(desc->natts > OUTBOX_COLUMNS ? DatumGetTransactionId(fields.values[OUTBOX_COLUMNS])
+	                                                      : HeapTupleHeaderGetRawXmax(tuple->t_data));
+	row->id = read_int(&fields, OUTBOX_ID, INT8OID, 0);
+	row->created_at = read_time(&fields, OUTBOX_CREATED_AT);
+	row->not_before = read_time(&fields, OUTBOX_NOT_BEFORE);
+	row->ladder_due_at = read_time(&fields, OUTBOX_LADDER_DUE_AT);
+	row->next_attempt_at = read_time(&fields, OUTBOX_NEXT_ATTEMPT_AT);
+	row->leased_until = read_time(&fields, OUTBOX_LEASED_UNTIL);
+	row->attempts = (int) read_int(&fields, OUTBOX_ATTEMPTS, INT4OID, 0);
+	row->version = (int) read_int(&fields, OUTBOX_VERSION, INT4OID, 1);
+	row->expiration = read_int(&fields, OUTBOX_EXPIRATION, INT8OID, -1);
+	row->priority = (int) read_int(&fields, OUTBOX_PRIORITY, INT2OID, -1);
+	row->persistent = DatumGetBool(fields.values[OUTBOX_PERSISTENT]);
+	row->message_id = read_required(&fields, OUTBOX_MESSAGE_ID);
+	row->exchange = read_required(&fields, OUTBOX_EXCHANGE);
+	row->routing_key = read_required(&fields, OUTBOX_ROUTING_KEY);
+	row->content_type = read_required(&fields, OUTBOX_CONTENT_TYPE);
+	row->type = read_text(&fields, OUTBOX_TYPE);
+	row->origin = read_text(&fields, OUTBOX_ORIGIN);
+	row->correlation_id = read_text(&fields, OUTBOX_CORRELATION_ID);
+	row->causation_id = read_text(&fields, OUTBOX_CAUSATION_ID);
+	row->reply_to = read_text(&fields, OUTBOX_REPLY_TO);
+	row->ordering_key = read_text(&fields, OUTBOX_ORDERING_KEY);
+	row_choose_rung(row, 0);
+	row->body_len = toast_raw_datum_size(fields.values[OUTBOX_BODY]) - VARHDRSZ;
+	row->size = sizeof(OutboxRow) + texts_size(row) + row->body_len;
+	if (!fields.nulls[OUTBOX_HEADERS])
+		row->size += toast_raw_datum_size(fields.values[OUTBOX_HEADERS]);
+}
+
+static Size
+text_size(const char *text)
+{
+	return text ? strlen(text) + 1 : 0;
+}
+
+static Size
+texts_size(const OutboxRow *row)
+{
+	return text_size(row->message_id) + text_size(row->exchange) + text_size(row->routing_key) +
+	       text_size(row->content_type) + text_size(row->type) + text_size(row->origin) +
+	       text_size(row->correlation_id) + text_size(row->causation_id) + text_size(row->reply_to) +
+	       text_size(row->ordering_key);
+}
+
+/* 0 is none; the moment that is stored as 0, 2000-01-01 in UTC, is taken for the microsecond after it. */
+static TimestampTz
+read_time(const Fields *fields, OutboxColumn column)
+{
+	TimestampTz time;
+
+	if (fields->nulls[column])
+		return 0;
+	time = DatumGetTimestampTz(fields->values[column]);
+	return time != 0 ? time : 1;
+}
+
+static int64
+read_int(const Fields *fields, OutboxColumn column, Oid type, int64 if_null)
+{
+	Datum value = fields->values[column];
+
+	if (fields->nulls[column])
+		return if_null;
+	switch (type)
+	{
+		case INT2OID:
+			return DatumGetInt16(value);
+		case INT4OID:
+			return DatumGetInt32(value);
+		default:
+			return DatumGetInt64(value);
+	}
+}
+
+/*
+ * From one encoding to another; the same string if it does not convert.
+ * outbox_add has made sure that names do; a row put in by hand may hold one
+ * that does not, and must not stop the others: it goes out byte for byte, and
+ * the broker decides.
+ */
+static char *
+convert_name(const char *string, int from, int to)
+{
+	char *converted;
+
+	if (from == to || from == PG_SQL_ASCII || to == PG_SQL_ASCII)
+		return unconstify(char *, string);
+	converted = server_text_convert(string, from, to);
+	return converted != NULL ? converted : unconstify(char *, string);
+}
+
+static char *
+to_utf8(char *string)
+{
+	return convert_name(string, GetDatabaseEncoding(), PG_UTF8);
+}
+
+char *
+outbox_row_name(const char *string)
+{
+	return convert_name(string, PG_UTF8, GetDatabaseEncoding());
+}
+
+static char *
+read_text(const Fields *fields, OutboxColumn column)
+{
+	return fields->nulls[column] ? NULL : to_utf8(TextDatumGetCString(fields->values[column]));
+}
+
+static char *
+read_required(const Fields *fields, OutboxColumn column)
+{
+	char *text = read_text(fields, column);
+
+	if (text == NULL)
+		refuse_null(fields, column);
+	return text;
+}
+
+/* The table declares it NOT NULL; its owner may have ended that. */
+static void
+refuse_null(const Fields *fields, OutboxColumn column)
+{
+	ereport(ERROR,
+	        (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+	         errmsg("table \"%s.outbox\" has been changed: column \"%s\" of the row with id " INT64_FORMAT " is null",
+	                ACEMQ_SCHEMA, NameStr(TupleDescAttr(fields->desc, column)->attname),
+	                read_int(fields, OUTBOX_ID, INT8OID, 0)),
+	         errhint("Give the row a value, or delete it, and make the column NOT NULL again.")));
+}
+
+/* ---- keeping a row ---- */
+
+static char *
+copy_text(char **next, const char *text)
+{
+	Size len;
+	char *copy;
+
+	if (text == NULL)
+		return NULL;
+	len = strlen(text) + 1;
+	copy = *next;
+	memcpy(copy, text, len);
+	*next += len;
+	return copy;
+}
+
+/* One chunk for the struct, the headers, the texts and the body, so that a row costs one palloc and one pfree. */
+OutboxRow *
+outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryContext context)
+{
+	bool isnull;
+	struct varlena *stored = (struct varlena *) DatumGetPointer(heap_getattr(tuple, OUTBOX_BODY + 1, desc, &isnull));
+	struct varlena *body = pg_detoast_datum_packed(stored);
+	Size body_len = VARSIZE_ANY_EXHDR(body);
+	Datum stored_headers = heap_getattr(tuple, OUTBOX_HEADERS + 1, desc, &isnull);
+	Jsonb *headers = isnull ? NULL : DatumGetJsonbP(stored_headers);
+	Size headers_len = headers ? MAXALIGN(VARSIZE(headers)) : 0;
+	OutboxRow *copy;
+	char *next;
+
+	copy = MemoryContextAllocHuge(context, MAXALIGN(sizeof(OutboxRow)) + headers_len + texts_size(row) + body_len);
+	*copy = *row;
+	next = (char *) copy + MAXALIGN(sizeof(OutboxRow));
+	if (headers)
+	{
+		copy->headers = (Jsonb *) next;
+		memcpy(next, headers, VARSIZE(headers));
+		next += headers_len;
+	}
+	copy->message_id = copy_text(&next, row->message_id);
+	copy->exchange = copy_text(&next, row->exchange);
+	copy->routing_key = copy_text(&next, row->routing_key);
+	copy->content_type = copy_text(&next, row->content_type);
+	copy->type = copy_text(&next, row->type);
+	copy->origin = copy_text(&next, row->origin);
+	copy->correlation_id = copy_text(&next, row->correlation_id);
+	copy->causation_id = copy_text(&next, row->causation_id);
+	copy->reply_to = copy_text(&next, row->reply_to);
+	copy->ordering_key = copy_text(&next, row->ordering_key);
+	copy->body = next;
+	copy->body_len = body_len;
+	memcpy(next, VARDATA_ANY(body), body_len);
+
+	if (body != stored)
+		pfree(body);
+	if (headers && PointerGetDatum(headers) != stored_headers)
+		pfree(headers);
+	return copy;
+}

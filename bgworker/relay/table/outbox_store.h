@@ -1,0 +1,137 @@
+/*
+ * outbox_store.h
+ *		The relay's statements: reading rows, settling them, writing down
+ *		failed attempts.  All of them run inside db_run().
+ *
+ * Database column: knows no broker and no lane.
+ * May depend on: db.h, outbox_row.h.
+ */
+#ifndef ACEMQ_OUTBOX_STORE_H
+#define ACEMQ_OUTBOX_STORE_H
+
+#include "outbox_row.h"
+#include "process/db.h"
+
+/*
+ * What a reader is called with for each row, in order.  The row is a
+ * temporary one without headers and body, but with their size; the reader returns false to stop.  To keep a
+ * row it calls store_keep_row(), which copies it and fetches the body.
+ */
+typedef bool (*StoreReader)(void *arg, const OutboxRow *row);
+
+typedef struct StoreScan
+{
+	int64 last_id; /* of the last row offered, 0 when none was */
+	bool complete; /* the reader took all there was, none was left out by the limit */
+} StoreScan;
+
+/* Pending rows with from <= id <= upto in id order, at most `limit`. */
+extern StoreScan store_scan_ids(int64 from, int64 upto, int limit, StoreReader reader, void *arg);
+
+/*
+ * The same without those that have a due time, and without those of one lane if
+ * it is named (as in store_scan_exchange; otherwise both are NULL).
+ */
+extern StoreScan store_scan_undated(int64 from, int64 upto, const char *but_exchange, const char *but_queue, int limit,
+                                    StoreReader reader, void *arg);
+
+/*
+ * The same for one ordering key, and for the rows without ordering key of one exchange (or, of the default exchange, one
+ * queue).  Rows for the ladder count as rows of its exchange.  Of rows with a due time, those up to `due`;
+ * these are offered where they belong by that time (row_goes_before), so last_id is the last id below which none was
+ * refused.
+ */
+extern StoreScan store_scan_key(const char *ordering_key, int64 from, int64 upto, const DuePlace *due, int limit,
+                                StoreReader reader, void *arg);
+extern StoreScan store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 upto,
+                                     const DuePlace *due, int limit, StoreReader reader, void *arg);
+
+/* Pending rows that are due after (from, after_id) and not after `upto`, in the order of due time and id. */
+extern StoreScan store_scan_due(TimestampTz from, int64 after_id, TimestampTz upto, int limit, StoreReader reader,
+                                void *arg);
+/* The next not_before after that time, 0 when there is none. */
+extern TimestampTz store_next_due(TimestampTz after);
+/* The first not_before among the rows with from <= id <= upto, 0 when there is none. */
+extern TimestampTz store_first_due(int64 from, int64 upto);
+
+/* When the row that was added last could have gone out at the earliest, 0 when the table is empty. */
+extern TimestampTz store_newest(void);
+
+/* From inside a StoreReader: a copy in `context` with its body; one palloc chunk, freed with pfree(). */
+extern OutboxRow *store_keep_row(const OutboxRow *row, MemoryContext context);
+
+/* Until when rows are not to be sent, for a failed attempt or a lease. */
+#define STORE_ROW_GONE PG_INT64_MIN       /* or published, or retired */
+#define STORE_ROW_FREE (PG_INT64_MIN + 1) /* nothing keeps it */
+extern void store_kept_until(const int64 *ids, int count, TimestampTz *until);
+
+/* The first pending rows of this key with from <= id < before, without those that are not due: how many. */
+extern int store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, int max);
+
+/*
+ * When the newest or the oldest pending row of this key without a due time and with
+ * from <= id was added, 0 when there is none.  Behind 200 that have one it is not found.
+ */
+extern TimestampTz store_since_of_key(const char *ordering_key, int64 from, bool newest);
+
+/* When the first pending row without a due time with from <= id <= upto was added, 0 when there is none. */
+extern TimestampTz store_oldest(int64 from, int64 upto);
+
+/*
+ * Delete confirmed rows (or mark them published while acemq.outbox_retention
+ * keeps them).  done[i] is set for each row that is settled now or gone; rows
+ * that somebody else has locked stay undone and are tried again.
+ */
+extern void store_settle(const int64 *ids, int count, bool *done);
+
+/* store_fail(): write down a failed attempt.  False: the row is locked by somebody else, try again. */
+typedef struct StoreFailure
+{
+	int64 id;
+	int attempts;
+	const char *error;
+	TimestampTz next_attempt_at;
+	bool retire;
+	bool off_ladder; /* it was to go to its target and from now on is an ordinary row */
+} StoreFailure;
+
+extern bool store_fail(const StoreFailure *failure);
+
+/* Give a due row of a busy lane the next id, so that it waits at the end of its lane as if added now. */
+extern bool store_requeue_due(int64 id);
+
+/*
+ * Remove published rows older than acemq.outbox_retention, at most `limit`; returns
+ * how many.  *from is where to begin and, afterwards, to go on: not before what has
+ * been removed, since as long as a snapshot is held all of that is still in the index.
+ */
+extern int store_purge_published(TimestampTz *from, int limit);
+
+/* Changes when the table is truncated or rewritten: nothing we remember of its rows is true then. */
+extern Oid store_table_file(void);
+
+/* Count rows with from <= id <= upto. */
+extern void store_count(int64 from, int64 upto, int64 *pending, int64 *retired);
+/*
+ * The first id >= from that the index has, 0 when there is none.  Whatever has become
+ * of its row: the next pending one may be behind millions that are kept, or dead
+ * while a snapshot is held, and the sockets wait.
+ */
+extern int64 store_any_id(int64 from);
+/* The highest id that the active snapshot shows, 0 when the table is empty. */
+extern int64 store_last_id(void);
+
+/* 0 when no transaction of this database is prepared; another number when one more is, or one less. */
+extern uint64 store_prepared(void);
+
+typedef enum StoreFence
+{
+	STORE_OWN,
+	STORE_PAUSED,
+	STORE_FOREIGN /* copy of another database */
+} StoreFence;
+
+/* Reads acemq.identity without a statement. */
+extern StoreFence store_fence(void);
+
+#endif /* ACEMQ_OUTBOX_STORE_H */

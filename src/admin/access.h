@@ -1,0 +1,15 @@
+/*
+ * access.h
+ *		Who may do what in the schema.
+ *
+ * May depend on: acemq.h.
+ */
+#ifndef ACEMQ_ACCESS_H
+#define ACEMQ_ACCESS_H
+
+#include "base/acemq.h"
+
+/* Take from every role but the owner what it may do there.  PUBLIC keeps what it has. */
+extern void access_close(void);
+
+#endif /* ACEMQ_ACCESS_H */

@@ -1,0 +1,24 @@
+/*
+ * our_table.h
+ *		The extension's tables, by name.
+ *
+ * May depend on: compat.h.
+ */
+#ifndef ACEMQ_OUR_TABLE_H
+#define ACEMQ_OUR_TABLE_H
+
+#include "base/acemq.h"
+#include "base/compat.h"
+
+#include "storage/lockdefs.h"
+#include "utils/rel.h"
+
+/* Error if there is no such table. */
+extern Oid our_table_id(const char *name);
+/* Locked to the end of the transaction, and the one that has the name now. */
+extern Relation our_table_open(const char *name, LOCKMODE lock);
+
+/* The error of both. */
+pg_noreturn extern void our_table_missing(const char *name);
+
+#endif /* ACEMQ_OUR_TABLE_H */

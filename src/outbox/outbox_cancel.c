@@ -1,0 +1,187 @@
+/*
+ * outbox_cancel.c
+ *		acemq.outbox_cancel(): take a message back before the relay has it.
+ *
+ * May depend on: as_owner.h, saved_plan.h, sql_args.h, fetched.h, given_back.h, wake.h.
+ */
+#include "postgres.h"
+
+#include "db/as_owner.h"
+#include "db/saved_plan.h"
+#include "db/sql_args.h"
+#include "shared/fetched.h"
+#include "shared/given_back.h"
+#include "shared/wake.h"
+
+#include "access/xact.h"
+#include "catalog/pg_type.h"
+#include "utils/resowner.h"
+
+PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
+
+/*
+ * Each WHERE clause is the predicate of the index that serves the lookup; the
+ * last one has none, and is for when the others have found nothing.  A row kept
+ * after it was published, or leased to a relay outside the server, can no longer
+ * be taken back: `out` says so.  An expired lease counts too, because nobody
+ * knows what its holder did before it vanished.
+ */
+#define LOOKUP(condition)                                                                                              \
+	"SELECT id, retired_at IS NOT NULL, published_at IS NOT NULL OR leased_until IS NOT NULL, "                        \
+	"next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL "                                                         \
+	"FROM acemq.outbox WHERE message_id = $1 AND " condition " FOR UPDATE"
+
+static SavedPlan lookups[] = {
+    {LOOKUP("caller_id"), 1, {TEXTOID}},
+    {LOOKUP("NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)"), 1, {TEXTOID}},
+    {LOOKUP("NOT caller_id AND not_before IS NULL AND retired_at IS NULL AND published_at IS NULL"), 1, {TEXTOID}}};
+
+static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
+
+/* Of lookups: reads all that wait. */
+#define DEAR_LOOKUP (lengthof(lookups) - 1)
+
+typedef struct MessageRow
+{
+	int64 id;
+	bool retired;
+	bool out;
+	bool holds_lane; /* it may: it has failed, or the worker has found it locked */
+} MessageRow;
+
+typedef struct Cancelled
+{
+	int pending;
+	int retired;
+} Cancelled;
+
+/*
+ * Lock every row of that message id: a List of MessageRow.  There is one, except
+ * that a caller may have given the id of a scheduled message to another one, and
+ * that rows written past outbox_add() may share one; then all of them are the
+ * message.
+ */
+static List *
+lock_rows(text *message_id)
+{
+	Datum values[] = {PointerGetDatum(message_id)};
+	List *rows = NIL;
+
+	for (int i = 0; i < DEAR_LOOKUP || (i == DEAR_LOOKUP && rows == NIL); i++)
+	{
+		saved_plan_run_fresh(&lookups[i], values, NULL, false);
+		for (uint64 n = 0; n < SPI_processed; n++)
+		{
+			MessageRow *row = palloc(sizeof(MessageRow));
+
+			*row = (MessageRow){spi_int64(n, 1), spi_bool(n, 2), spi_bool(n, 3), spi_bool(n, 4)};
+			rows = lappend(rows, row);
+			given_back_on_abort(row->id);
+		}
+		SPI_freetuptable(SPI_tuptable);
+	}
+	return rows;
+}
+
+/* Unless there are none, or the relay or another one has some of them. */
+static bool
+delete_rows(List *rows, Cancelled *cancelled)
+{
+	FetchedIds fetched;
+	ListCell *cell;
+
+	if (rows == NIL)
+		return false;
+	fetched = fetched_now(true);
+	foreach (cell, rows)
+	{
+		MessageRow *row = lfirst(cell);
+
+		if (row->out || fetched_contains(&fetched, row->id))
+			return false;
+	}
+	foreach (cell, rows)
+	{
+		MessageRow *row = lfirst(cell);
+		Datum values[] = {Int64GetDatum(row->id)};
+
+		if (row->retired)
+			cancelled->retired++;
+		else
+			cancelled->pending++;
+		if (row->holds_lane)
+			wake_note_freed(row->id);
+		saved_plan_change_row(&delete_row, values, NULL);
+	}
+	return true;
+}
+
+/*
+ * In a subtransaction, so that a refusal gives the row lock back at once: the
+ * relay passes over a row that is locked.  Returns the error that has ended it, NULL if none has.
+ */
+static ErrorData *
+try_to_cancel(text *message_id, Cancelled *cancelled, bool *done)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	ErrorData *volatile error = NULL;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		*done = delete_rows(lock_rows(message_id), cancelled);
+		if (*done)
+			ReleaseCurrentSubTransaction();
+		else
+			RollbackAndReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	return error;
+}
+
+/*
+ * At REPEATABLE READ a row that the relay deletes while we wait for its lock is
+ * an error.  A second look has a snapshot in which it is gone.
+ */
+static bool
+cancel_rows(text *message_id, Cancelled *cancelled)
+{
+	bool done = false;
+	ErrorData *error = try_to_cancel(message_id, cancelled, &done);
+
+	if (error != NULL && error->sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE)
+		error = try_to_cancel(message_id, cancelled, &done);
+	if (error != NULL)
+		ReThrowError(error);
+	return done;
+}
+
+Datum
+acemq_outbox_cancel(PG_FUNCTION_ARGS)
+{
+	text *message_id = arg_text(fcinfo, 0, "message_id");
+	Cancelled cancelled = {0, 0};
+	AsOwner save;
+	bool done;
+
+	as_owner_begin(&save, RowExclusiveLock);
+	SPI_connect();
+	done = cancel_rows(message_id, &cancelled);
+	SPI_finish();
+	as_owner_end(&save);
+
+	if (done)
+		wake_note_change(-cancelled.pending, -cancelled.retired);
+	PG_RETURN_BOOL(done);
+}
