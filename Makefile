@@ -8,8 +8,16 @@ OBJS = $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgwor
 
 SQL_PARTS = $(sort $(wildcard sql/[0-9]*.sql))
 INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
-DATA_built = $(INSTALL_SQL)
-DATA = $(wildcard sql/acemq--*--*.sql)
+
+# The upgrade script: new parts as they are, and from sql/from-0.1.0/ what changed in the others, in order of name.
+PARTS_OF_0_1_0 = 00_schema 10_outbox 20_outbox_add 25_schedule 30_outbox_manage 40_outbox_external \
+	50_status 60_idempotency 62_schema_registry 64_claim_check 66_partition 80_dump \
+	85_processes 90_grants
+UPGRADE_FILES = $(wildcard sql/from-0.1.0/*.sql) $(filter-out $(PARTS_OF_0_1_0:%=sql/%.sql),$(SQL_PARTS))
+UPGRADE_PARTS = $(foreach name,$(sort $(notdir $(UPGRADE_FILES))),$(filter %/$(name),$(UPGRADE_FILES)))
+UPGRADE_SQL = sql/acemq--0.1.0--0.2.0.sql
+
+DATA_built = $(INSTALL_SQL) $(UPGRADE_SQL)
 
 REGRESS = $(sort $(notdir $(basename $(wildcard test/sql/*.sql))))
 REGRESS_OPTS = --inputdir=test --load-extension=acemq
@@ -29,6 +37,9 @@ PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
 $(INSTALL_SQL): $(SQL_PARTS)
+	cat $^ > $@
+
+$(UPGRADE_SQL): $(UPGRADE_PARTS)
 	cat $^ > $@
 
 # A header change rebuilds everything: the tree is small and stale objects in a server are not worth the seconds.

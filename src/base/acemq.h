@@ -9,7 +9,7 @@
 
 #include "postgres.h"
 
-#define ACEMQ_VERSION   "0.1.0"
+#define ACEMQ_VERSION   "0.2.0"
 #define ACEMQ_SCHEMA    "acemq"
 #define ACEMQ_EXTENSION "acemq"
 
@@ -43,10 +43,14 @@
 #define ACEMQ_ERROR_TEXT 1024
 
 /* Our own SQLSTATEs (class AQ). */
-#define ERRCODE_ACEMQ_SCHEMA_NOT_FOUND   MAKE_SQLSTATE('A', 'Q', '0', '0', '1')
-#define ERRCODE_ACEMQ_CLAIM_NOT_HELD     MAKE_SQLSTATE('A', 'Q', '0', '0', '2')
-#define ERRCODE_ACEMQ_NO_RELAY           MAKE_SQLSTATE('A', 'Q', '0', '0', '3')
-#define ERRCODE_ACEMQ_BROKER_UNAVAILABLE MAKE_SQLSTATE('A', 'Q', '0', '0', '4')
-#define ERRCODE_ACEMQ_MESSAGE_REFUSED    MAKE_SQLSTATE('A', 'Q', '0', '0', '5')
+#define ERRCODE_ACEMQ_SCHEMA_NOT_FOUND    MAKE_SQLSTATE('A', 'Q', '0', '0', '1')
+#define ERRCODE_ACEMQ_CLAIM_NOT_HELD      MAKE_SQLSTATE('A', 'Q', '0', '0', '2')
+#define ERRCODE_ACEMQ_NO_RELAY            MAKE_SQLSTATE('A', 'Q', '0', '0', '3')
+#define ERRCODE_ACEMQ_BROKER_UNAVAILABLE  MAKE_SQLSTATE('A', 'Q', '0', '0', '4')
+#define ERRCODE_ACEMQ_MESSAGE_REFUSED     MAKE_SQLSTATE('A', 'Q', '0', '0', '5')
+#define ERRCODE_ACEMQ_DECLARATION_REFUSED MAKE_SQLSTATE('A', 'Q', '0', '0', '6')
+#define ERRCODE_ACEMQ_TIMED_OUT           MAKE_SQLSTATE('A', 'Q', '0', '0', '7')
+#define ERRCODE_ACEMQ_RESPONDER_FAILED    MAKE_SQLSTATE('A', 'Q', '0', '0', '8')
+#define ERRCODE_ACEMQ_REJECT              MAKE_SQLSTATE('A', 'Q', '1', '0', '0')
 
 #endif /* ACEMQ_H */
