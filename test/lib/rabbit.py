@@ -95,6 +95,8 @@ class Broker:
             "RABBITMQ_CONFIG_FILE": self._path("rabbitmq.conf"),
             "RABBITMQ_CONF_ENV_FILE": self._path("no-environment-file"),
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}",
+            # Several nodes and rabbitmqctl share few cores: idle schedulers must not spin.
+            "ERL_AFLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none",
             "ERL_EPMD_ADDRESS": "127.0.0.1",
             "ERL_EPMD_PORT": str(self.epmd_port),
             # The script replaces itself by the node, so that the process id we hold is the node's.
