@@ -13,7 +13,6 @@
 #include "shared/shmem.h"
 
 #include "funcapi.h"
-#include "utils/builtins.h"
 
 PG_FUNCTION_INFO_V1(acemq_doctor);
 
@@ -81,27 +80,6 @@ static TableCheck table_checks[] = {
       " FROM pg_subscription_rel r JOIN pg_subscription s ON s.oid = r.srsubid"
       " WHERE r.srrelid = 'acemq.outbox'::regclass AND current_setting('acemq.relay')::boolean"}}};
 
-void
-doctor_report(ReturnSetInfo *report, const char *check, bool ok, const char *detail, const char *hint)
-{
-	Datum values[4] = {0};
-	bool nulls[4] = {false};
-
-	values[0] = CStringGetTextDatum(check);
-	values[1] = BoolGetDatum(ok);
-	values[2] = CStringGetTextDatum(detail);
-	nulls[3] = ok || hint == NULL;
-	if (!nulls[3])
-		values[3] = CStringGetTextDatum(hint);
-	tuplestore_putvalues(report->setResult, report->setDesc, values, nulls);
-}
-
-char *
-doctor_count_messages(int64 count)
-{
-	return psprintf("%lld %s", (long long) count, count == 1 ? "message" : "messages");
-}
-
 static void
 check_identity(ReturnSetInfo *report)
 {
@@ -161,5 +139,6 @@ acemq_doctor(PG_FUNCTION_ARGS)
 	SPI_finish();
 	as_owner_end(&save);
 	doctor_check_relay(report);
+	doctor_check_scheduler(report);
 	return (Datum) 0;
 }

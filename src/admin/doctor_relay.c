@@ -297,5 +297,4 @@ doctor_check_relay(ReturnSetInfo *report)
 	check_backlog(report, slot);
 	check_held_lanes(report, &texts);
 	check_retired(report, slot);
-	doctor_check_scheduler(report);
 }
