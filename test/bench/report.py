@@ -27,6 +27,7 @@ PARTS = {
     "cost": "What it costs, and how soon it is back",
     "idempotency": "Idempotency store",
     "registry": "Schema registry",
+    "consume": "Consuming",
 }
 CHARTS = {"latency": plot.latency, "flatness": plot.backlog}
 

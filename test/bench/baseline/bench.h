@@ -93,5 +93,7 @@ extern void run_publish(void);
 extern void run_watch(void);
 extern void run_latency(void);
 extern void run_schedule(void);
+extern void run_service(void);
+extern void run_trickle(void);
 
 #endif /* BENCH_H */

@@ -7,6 +7,8 @@
  *		watch      rate of the relay, resumed by this program
  *		latency    from commit to delivery, and from publish
  *		schedule   from the due time to the delivery
+ *		service    a consumer that deduplicates, inserts, commits and acknowledges
+ *		trickle    from publish to the committed effect
  *
  * May depend on: bench.h.
  */
@@ -57,6 +59,8 @@ static const struct
     {"watch", run_watch},
     {"latency", run_latency},
     {"schedule", run_schedule},
+    {"service", run_service},
+    {"trickle", run_trickle},
 };
 
 #define LENGTH(array) (sizeof(array) / sizeof((array)[0]))
