@@ -15,7 +15,7 @@
  *-------------------------------------------------------------------------
  */
 #include "link.h"
-#include "link_options.h"
+#include "config/link_options.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"
@@ -36,6 +36,18 @@
 #define SLOW_ATTEMPT_MS             1000
 #define LOG_AGAIN_MS                60000
 
+/* The relay's log messages carry no prefix: it is what the worker is for. */
+static const struct
+{
+	const char *name;
+	const char *log_prefix;
+} roles[] = {
+    [LINK_RELAY] = {"relay", ""},
+    [LINK_SCHEDULER] = {"scheduler", "scheduler: "},
+    [LINK_RECEIVER] = {"receiver", "receiver: "},
+    [LINK_TOPOLOGY] = {"topology", "topology: "},
+};
+
 struct Link
 {
 	LinkRole role;
@@ -51,6 +63,7 @@ struct Link
 	int failures; /* in a row */
 	TimestampTz logged_at;
 	char *configured; /* what the connection depends on, as one string */
+	char problem[ACEMQ_ERROR_TEXT];
 };
 
 static void read_endpoints(Link *link);
@@ -84,16 +97,9 @@ link_create(MemoryContext parent, AcemqSlot *slot, LinkRole role)
 }
 
 static const char *
-whose(Link *link)
-{
-	return link->role == LINK_RELAY ? "relay" : "scheduler";
-}
-
-/* The relay's messages say nothing of whose they are: it is what the worker is for. */
-static const char *
 log_prefix(Link *link)
 {
-	return link->role == LINK_RELAY ? "" : "scheduler: ";
+	return roles[link->role].log_prefix;
 }
 
 void
@@ -129,19 +135,33 @@ read_endpoints(Link *link)
 		acemq_slot_set_broker(link->slot, "");
 }
 
-/* Without a text the last one stays, with the time it is from. */
+/* Record the text of a problem where the link's owner shows it. */
+static void
+show_problem_text(Link *link, const char *text)
+{
+	strlcpy(link->problem, text, sizeof(link->problem));
+	if (link->role == LINK_RELAY)
+		acemq_slot_set_connection_error(link->slot, text);
+	else if (link->role == LINK_SCHEDULER)
+		acemq_slot_set_scheduler_problem(link->slot, text);
+}
+
+/* Without a text the last one stays in the slot, with the time it is from. */
 static void
 show_problem(Link *link, AcemqConnectProblem problem, const char *text)
 {
-	if (link->role == LINK_SCHEDULER)
-	{
-		if (text)
-			acemq_slot_set_scheduler_problem(link->slot, text);
-		return;
-	}
 	if (text)
-		acemq_slot_set_connection_error(link->slot, text);
-	pg_atomic_write_u32(&link->slot->connect_problem, problem);
+		show_problem_text(link, text);
+	else
+		link->problem[0] = '\0';
+	if (link->role == LINK_RELAY)
+		pg_atomic_write_u32(&link->slot->connect_problem, problem);
+}
+
+const char *
+link_problem(Link *link)
+{
+	return link->problem;
 }
 
 bool
@@ -230,7 +250,7 @@ link_ensure(Link *link, TimestampTz now)
 
 	link_require_no_transaction("connecting to the broker");
 	endpoint = link->endpoints[link->next_endpoint];
-	link->next_endpoint = (link->next_endpoint + 1) % link->nendpoints;
+	link_next_endpoint(link);
 	started = link->tried_at = GetCurrentTimestamp();
 
 	if (acemq_password_file && acemq_password_file[0] != '\0')
@@ -243,7 +263,7 @@ link_ensure(Link *link, TimestampTz now)
 		endpoint.password = password;
 	}
 
-	snprintf(name, sizeof(name), "acemq %s, database %u", whose(link), MyDatabaseId);
+	snprintf(name, sizeof(name), "acemq %s, database %u", roles[link->role].name, MyDatabaseId);
 	link_fill_options(&options, name);
 	link->conn = broker_connect(link->context, &endpoint, &options, &error);
 	explicit_bzero(password, sizeof(password));
@@ -279,13 +299,13 @@ connect_problem(const BrokerError *error)
 	return ACEMQ_CONNECT_UNREACHABLE;
 }
 
-/* While the scheduler tries to connect the relay stands still: where it has work it is to do so for a small part of the time. */
+/* While another link tries to connect the relay stands still: where it has work it is to do so for a small part of the time. */
 static int64
 delay_after_slow_attempt(Link *link, int64 took_ms)
 {
 	uint32 relay = pg_atomic_read_u32(&link->slot->state);
 
-	if (link->role == LINK_SCHEDULER && (relay == ACEMQ_STATE_RELAYING || relay == ACEMQ_STATE_IDLE))
+	if (link->role != LINK_RELAY && (relay == ACEMQ_STATE_RELAYING || relay == ACEMQ_STATE_IDLE))
 		return Min(took_ms * RETRY_BESIDE_RELAY_TIMES, RETRY_BESIDE_RELAY_MAX_MS);
 	return RETRY_AFTER_SLOW_ATTEMPT_MS;
 }
@@ -354,15 +374,19 @@ link_drop(Link *link, const char *reason, bool politely)
 	if (reason)
 	{
 		ereport(LOG, (errmsg("acemq: %sconnection to the broker given up: %s", log_prefix(link), reason)));
-		if (link->role == LINK_RELAY)
-			acemq_slot_set_connection_error(link->slot, reason);
-		else
-			acemq_slot_set_scheduler_problem(link->slot, reason);
+		show_problem_text(link, reason);
 	}
 	broker_disconnect(link->conn, politely);
 	link->conn = NULL;
 	link->next_try_at = 0;
 	link->failures = 0;
+}
+
+void
+link_next_endpoint(Link *link)
+{
+	if (link->nendpoints > 0)
+		link->next_endpoint = (link->next_endpoint + 1) % link->nendpoints;
 }
 
 /*
@@ -378,7 +402,7 @@ link_back_off(Link *link, int losses)
 
 	if (beyond <= 0)
 		return;
-	link->next_endpoint = (link->next_endpoint + 1) % link->nendpoints;
+	link_next_endpoint(link);
 	if (beyond % link->nendpoints == 0)
 		delay_ms = backoff_delay_ms(beyond / link->nendpoints, RETRY_FIRST_MS, RETRY_AFTER_LOSSES_MAX_MS);
 	link->next_try_at = GetCurrentTimestamp() + backoff_jitter_ms(delay_ms) * 1000;

@@ -29,8 +29,10 @@ typedef struct Link Link;
 /* Whose connection it is: its name at the broker, and where its troubles are shown. */
 typedef enum LinkRole
 {
-	LINK_RELAY,    /* broker, last_error, reconnects of acemq.status */
-	LINK_SCHEDULER /* scheduler_problem */
+	LINK_RELAY,     /* broker, last_error, reconnects of acemq.status */
+	LINK_SCHEDULER, /* scheduler_problem */
+	LINK_RECEIVER,  /* link_problem() only */
+	LINK_TOPOLOGY   /* link_problem() only */
 } LinkRole;
 
 extern Link *link_create(MemoryContext parent, AcemqSlot *slot, LinkRole role);
@@ -52,6 +54,10 @@ extern TimestampTz link_next_try_at(Link *link);
 extern void link_drop(Link *link, const char *reason, bool politely);
 /* After that: so many in a row were lost before they were of any use, this one included. */
 extern void link_back_off(Link *link, int losses);
+/* After link_drop(): try the next URL of the list first. */
+extern void link_next_endpoint(Link *link);
+/* Why the last attempt failed or the connection was dropped; "" once connected. */
+extern const char *link_problem(Link *link);
 /* When the last attempt to connect began. */
 extern TimestampTz link_tried_at(Link *link);
 /* After a reload: would a new connection be made differently?  Then drop the old one before rereading. */

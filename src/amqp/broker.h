@@ -19,7 +19,8 @@
 #define ACEMQ_BROKER_H
 
 #include "config/broker_url.h"
-#include "wire/wire_fields.h"
+#include "config/link_options.h"
+#include "wire/properties.h"
 
 #include "datatype/timestamp.h"
 
@@ -30,32 +31,6 @@ typedef struct BrokerConn BrokerConn;
 #define BROKER_REPLY_NOT_FOUND      404
 #define BROKER_REPLY_PRECONDITION   406
 #define BROKER_REPLY_NOT_ALLOWED    530
-
-typedef struct BrokerOptions
-{
-	int io_timeout_ms;
-	int connect_timeout_ms;
-	int heartbeat_s;
-	const char *tls_ca_file; /* NULL or empty: the system's trust store */
-	const char *tls_cert_file;
-	const char *tls_key_file;
-	bool tls_verify_peer;
-	bool tls_verify_host;
-	const char *connection_name; /* client property connection_name, shown by the broker */
-} BrokerOptions;
-
-typedef enum BrokerFailure
-{
-	BROKER_UNREACHABLE,   /* name, TCP, TLS, handshake, timeout */
-	BROKER_LOGIN_REFUSED, /* wrong credentials or vhost: back off long */
-	BROKER_MISCONFIGURED  /* a TLS file that cannot be read, and the like */
-} BrokerFailure;
-
-typedef struct BrokerError
-{
-	BrokerFailure kind;
-	char text[ACEMQ_ERROR_TEXT]; /* one line, valid UTF-8, never a password */
-} BrokerError;
 
 /* Call once per process, before the first connect and after signal handlers are installed. */
 extern void broker_process_init(void);
@@ -85,13 +60,19 @@ extern bool broker_blames_us(int lost_code);
 extern bool broker_is_blocked(BrokerConn *conn);
 extern const char *broker_server_text(BrokerConn *conn); /* "RabbitMQ 3.10.8" */
 
-/* Channel numbers in use: fixed, small, each one costs the library a page pool. */
+/* The caller numbers its channels, from 1 to broker_max_channel(). */
 #define BROKER_CHANNEL_MAIN  1 /* pipelined publishes */
 #define BROKER_CHANNEL_PROBE 2 /* one at a time: suspects and retries; its death harms nobody else */
 /* Of a connection that consumes: */
 #define BROKER_CHANNEL_CONSUME  6
 #define BROKER_CHANNEL_TOPOLOGY 7
-#define BROKER_MAX_CHANNEL      7
+#define BROKER_MAX_CHANNEL      7 /* the highest of the fixed numbers */
+
+/* As agreed with the broker; 2047 by default. */
+extern int broker_max_channel(BrokerConn *conn);
+
+/* The lowest number from `first` on that is neither open nor opening nor closing; 0: there is none. */
+extern int broker_unused_channel(BrokerConn *conn, int first);
 
 /*
  * channel.open + confirm.select; also after the broker closed it.  False:
@@ -100,6 +81,13 @@ extern const char *broker_server_text(BrokerConn *conn); /* "RabbitMQ 3.10.8" */
  */
 extern bool broker_open_channel(BrokerConn *conn, int channel);
 extern bool broker_channel_is_open(BrokerConn *conn, int channel);
+
+/*
+ * Close a channel without waiting; the broker requeues its unacknowledged
+ * deliveries.  Events that are queued already still come, and deliveries must
+ * still be freed.  False: connection lost.
+ */
+extern bool broker_close_channel(BrokerConn *conn, int channel);
 
 typedef struct BrokerMessage
 {
@@ -115,6 +103,9 @@ typedef struct BrokerMessage
 	const WireTable *headers;
 	const char *body;
 	Size body_len;
+	const char *correlation_id; /* NULL: absent */
+	WireBytes properties;       /* if present, sent as they are in place of every property and header above */
+	bool not_mandatory;         /* the broker confirms it even if no queue takes it */
 } BrokerMessage;
 
 typedef enum BrokerPublish
@@ -126,7 +117,7 @@ typedef enum BrokerPublish
 } BrokerPublish;
 
 /*
- * Mandatory, always.  While others are in flight, incoming frames have to be
+ * While others are in flight, incoming frames have to be
  * pumped before a batch of these.  A message of up to 64 kB goes out with one
  * system call, so corking matters for batches only.
  *
@@ -222,6 +213,20 @@ extern BrokerRequest broker_declare_queue(BrokerConn *conn, int channel, const c
                                           BrokerDenial *denial);
 extern BrokerRequest broker_bind_queue(BrokerConn *conn, int channel, const char *queue, const char *exchange,
                                        const char *routing_key, BrokerDenial *denial);
+extern BrokerRequest broker_declare_exchange_with(BrokerConn *conn, int channel, const char *name, const char *type,
+                                                  const WireTable *arguments, BrokerDenial *denial);
+
+typedef struct BrokerBinding
+{
+	const char *queue;
+	const char *exchange;
+	const char *routing_key;
+	const WireTable *arguments; /* may be NULL */
+} BrokerBinding;
+
+extern BrokerRequest broker_bind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial);
+extern BrokerRequest broker_unbind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial);
+
 /* Passive declare: is it there (404 if not), and how many consumers has it? */
 extern BrokerRequest broker_inspect_queue(BrokerConn *conn, int channel, const char *name, uint32 *consumers,
                                           BrokerDenial *denial);
@@ -245,6 +250,15 @@ typedef struct BrokerConsumer
 	Size max_body;    /* a longer body is not kept: BROKER_DELIVERY_TOO_LONG */
 	Size body_budget; /* memory of deliveries not freed, without a large one; what goes beyond it is OVER_BUDGET */
 	bool exclusive;
+	const WireTable *arguments; /* such as x-stream-offset; may be NULL */
+	bool no_ack;                /* the broker expects no acknowledgements */
+
+	/*
+	 * Deliveries carry encoded properties only: content_type to headers are not
+	 * filled in, and none is UNREADABLE or OVER_BUDGET.  body_budget is ignored;
+	 * see broker_limit_deliveries().
+	 */
+	bool encoded;
 } BrokerConsumer;
 
 /*
@@ -291,7 +305,18 @@ struct BrokerDelivery
 	WireTable headers; /* as received, every kind; broker_publish() sends them as the same bytes */
 	const char *body;  /* not terminated; not NULL if whole, even if it is empty */
 	Size body_len;
+	WireBytes properties; /* encoded, exactly as received */
 };
+
+/*
+ * Bound the memory of deliveries.  While those not yet freed hold `bytes` or
+ * more, broker_pump() only sends heartbeats, and the rest waits in the socket.
+ * While broker_wants_input() is false, do not wait for the socket to be
+ * readable; call broker_pump() after freeing deliveries.  Opening a channel and
+ * starting a consumer read past the limit to find their answer.  0: no limit.
+ */
+extern void broker_limit_deliveries(BrokerConn *conn, Size bytes);
+extern bool broker_wants_input(BrokerConn *conn);
 
 /* Does not settle it. */
 extern void broker_delivery_free(BrokerConn *conn, BrokerDelivery *delivery);
@@ -301,5 +326,9 @@ extern void broker_delivery_drop_body(BrokerConn *conn, BrokerDelivery *delivery
 /* False: the connection is lost (the broker will deliver it again).  Does nothing on a channel that is not the one it came on any more. */
 extern bool broker_ack(BrokerConn *conn, int channel, uint64 tag);
 extern bool broker_reject(BrokerConn *conn, int channel, uint64 tag, bool requeue);
+
+/* The same for every unsettled delivery of the channel up to `tag`, which must itself be unsettled. */
+extern bool broker_ack_through(BrokerConn *conn, int channel, uint64 tag);
+extern bool broker_requeue_through(BrokerConn *conn, int channel, uint64 tag);
 
 #endif /* ACEMQ_BROKER_H */

@@ -23,9 +23,15 @@
 extern void header_json_to_table(Jsonb *headers, WireTable *table);
 
 /*
- * The reverse, for outbox_claim() and for tests.  Of the kinds that
- * header_json_to_table() makes; those that are only ever received become null.
+ * The reverse, in a transaction.  Every kind has a JSON form and no value raises
+ * an error: integers, floats, decimals and timestamps (seconds) are numbers;
+ * NaN and the infinities are strings.  Strings, names and byte arrays are
+ * strings, in bytea's hex format (\x00ff) if they are not UTF-8 text that the
+ * database can hold.
  */
 extern Jsonb *header_table_to_json(const WireTable *table);
+
+/* Received bytes as a palloc'd string in the database's encoding, by the same rule. */
+extern char *header_bytes_to_text(const char *data, int len);
 
 #endif /* ACEMQ_HEADER_JSON_H */

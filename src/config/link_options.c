@@ -10,7 +10,7 @@
 
 #include "storage/fd.h"
 
-#include "config/guc.h"
+#include "guc.h"
 
 char *
 link_settings(void)
