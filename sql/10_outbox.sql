@@ -33,6 +33,8 @@ CREATE TABLE acemq.outbox (
     leased_until    timestamptz,
     leased_by       text COLLATE "C",
     last_error      text,
+    properties      bytea,
+    mandatory       boolean,
     CONSTRAINT outbox_pkey PRIMARY KEY (id)
 );
 
@@ -65,7 +67,7 @@ COMMENT ON COLUMN acemq.outbox.content_type IS 'property content-type';
 COMMENT ON COLUMN acemq.outbox.body IS 'what is sent, byte by byte; a frame with a key if the claim-check store has the payload';
 COMMENT ON COLUMN acemq.outbox.type IS 'x-acemq-type; null: the routing key';
 COMMENT ON COLUMN acemq.outbox.origin IS 'x-acemq-origin; null: no header';
-COMMENT ON COLUMN acemq.outbox.correlation_id IS 'x-acemq-correlation; null: the message id';
+COMMENT ON COLUMN acemq.outbox.correlation_id IS 'x-acemq-correlation and property correlation-id; null: the message id, in the header only';
 COMMENT ON COLUMN acemq.outbox.causation_id IS 'x-acemq-causation: the message that caused this one';
 COMMENT ON COLUMN acemq.outbox.reply_to IS 'property reply-to and acemq-reply-to';
 COMMENT ON COLUMN acemq.outbox.ordering_key IS 'rows with the same one leave strictly one after the other; null: the lane is that of the exchange';
@@ -80,6 +82,8 @@ COMMENT ON COLUMN acemq.outbox.published_at IS 'when the broker confirmed it; th
 COMMENT ON COLUMN acemq.outbox.leased_until IS 'a relay outside the server holds the row until then (outbox_claim)';
 COMMENT ON COLUMN acemq.outbox.leased_by IS 'the name that the relay outside the server gave';
 COMMENT ON COLUMN acemq.outbox.last_error IS 'what the broker said at the last failed attempt';
+COMMENT ON COLUMN acemq.outbox.properties IS 'encoded AMQP properties of a retry, dead letter, reply or next hop, sent unchanged; such a row is never retired';
+COMMENT ON COLUMN acemq.outbox.mandatory IS 'false: the message counts as published even if no queue takes it; null means true';
 
 ALTER TABLE acemq.outbox SET (
     autovacuum_vacuum_scale_factor = 0.0, autovacuum_vacuum_threshold = 20000,

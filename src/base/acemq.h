@@ -36,6 +36,9 @@
 #define ACEMQ_MAX_IN_FLIGHT      10000
 #define ACEMQ_MAX_ROWS_IN_MEMORY (4 * ACEMQ_MAX_IN_FLIGHT)
 
+/* Upper end of acemq.max_handlers. */
+#define ACEMQ_MAX_HANDLERS 64
+
 /* acemq.max_body_size cannot be set higher. */
 #define ACEMQ_BODY_SIZE_LIMIT (128 * 1024 * 1024)
 

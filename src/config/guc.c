@@ -53,6 +53,7 @@ char *acemq_owner = "";
 bool acemq_relay = true;
 bool acemq_scheduler = true;
 int acemq_max_databases = 16;
+int acemq_max_handlers = 4;
 #ifdef ACEMQ_KILL_POINTS
 char *acemq_kill_point = "";
 #endif
@@ -86,6 +87,8 @@ static const IntSetting int_settings[] = {
      "Time after which a missing confirm means that the connection is lost."},
     {"acemq.poll_interval", &acemq_poll_interval, 100, 60000, GUC_UNIT_MS, PGC_SUSET,
      "Time between looks at the outbox when nothing wakes the worker."},
+    {"acemq.max_handlers", &acemq_max_handlers, 1, ACEMQ_MAX_HANDLERS, 0, PGC_SUSET,
+     "Most handler processes of one database; each takes one of max_worker_processes."},
     {"acemq.max_attempts", &acemq_max_attempts, 1, 1000000, 0, PGC_SUSET,
      "Failed attempts after which a message is retired."},
     {"acemq.retry_delay", &acemq_retry_delay, 1, MS_PER_DAY, GUC_UNIT_MS, PGC_SUSET,

@@ -44,6 +44,7 @@ extern char *acemq_owner;
 extern bool acemq_relay;
 extern bool acemq_scheduler;
 extern int acemq_max_databases;
+extern int acemq_max_handlers;
 #ifdef ACEMQ_KILL_POINTS
 extern char *acemq_kill_point;
 #endif

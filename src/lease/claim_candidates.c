@@ -15,6 +15,7 @@
 
 #include "base/compat.h"
 #include "db/saved_plan.h"
+#include "outbox/outbox_table.h"
 #include "wire/ladder.h"
 
 #include "catalog/pg_type.h"
@@ -40,13 +41,19 @@
 	"FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL AND "
 
 /* The conditions are those of the index that docs/protocol.md, section 2.4, recommends. */
-static SavedPlan rows_by_id = {
-    STREAM("created_at") "(not_before IS NULL OR not_before <= created_at) ORDER BY id", 2, {TIMESTAMPTZOID, TEXTOID}};
+#define BY_ID       "(not_before IS NULL OR not_before <= created_at) ORDER BY id"
+#define BY_DUE_TIME "not_before > created_at AND not_before <= $1 ORDER BY not_before, id"
 
-static SavedPlan rows_by_due_time = {
-    STREAM("not_before") "not_before > created_at AND not_before <= $1 ORDER BY not_before, id",
-    2,
-    {TIMESTAMPTZOID, TEXTOID}};
+/*
+ * Indexed by outbox_table_has_properties().  The result of a claim cannot hold
+ * encoded properties, so such rows wait for the relay in the server.
+ */
+static SavedPlan rows_by_id[] = {{STREAM("created_at") BY_ID, 2, {TIMESTAMPTZOID, TEXTOID}},
+                                 {STREAM("created_at") "properties IS NULL AND " BY_ID, 2, {TIMESTAMPTZOID, TEXTOID}}};
+
+static SavedPlan rows_by_due_time[] = {
+    {STREAM("not_before") BY_DUE_TIME, 2, {TIMESTAMPTZOID, TEXTOID}},
+    {STREAM("not_before") "properties IS NULL AND " BY_DUE_TIME, 2, {TIMESTAMPTZOID, TEXTOID}}};
 
 typedef struct WalkRow
 {
@@ -181,12 +188,13 @@ claim_candidates_find(TimestampTz now, text *relay, int limit, ClaimCandidate *c
 	Stream *by_id = palloc(sizeof(Stream));
 	Stream *by_due_time = palloc(sizeof(Stream));
 	HeldLanes *held = held_lanes_create();
+	bool has_properties = outbox_table_has_properties();
 	const WalkRow *row;
 	int count = 0;
 
 	saved_plan_in_index_order();
-	stream_open(by_id, &rows_by_id, now, relay);
-	stream_open(by_due_time, &rows_by_due_time, now, relay);
+	stream_open(by_id, &rows_by_id[has_properties], now, relay);
+	stream_open(by_due_time, &rows_by_due_time[has_properties], now, relay);
 	while (count < limit && (row = next_row(by_id, by_due_time)) != NULL)
 	{
 		bool free = !row->leased && !row->holds && !held_lanes_contain(held, &row->lane);

@@ -13,6 +13,7 @@
 #include "base/utf8.h"
 #include "base/uuid.h"
 #include "config/guc.h"
+#include "outbox_context.h"
 #include "outbox_headers.h"
 #include "wire/envelope.h"
 
@@ -176,7 +177,7 @@ check_reply_to(const text *reply_to)
 	                errhint("Name a queue that you consume.")));
 }
 
-/* What is the same as its default is not stored. */
+/* A type that is the same as its default is not stored. */
 static void
 read_envelope(FunctionCallInfo fcinfo, int first, OutboxMessage *message)
 {
@@ -184,8 +185,6 @@ read_envelope(FunctionCallInfo fcinfo, int first, OutboxMessage *message)
 	if (message->type != NULL && is_default_type(message->type, message->routing_key))
 		message->type = NULL;
 	message->correlation_id = read_text(fcinfo, first, ARG_CORRELATION_ID);
-	if (message->correlation_id != NULL && same_text(message->correlation_id, message->message_id))
-		message->correlation_id = NULL;
 	message->causation_id = read_text(fcinfo, first, ARG_CAUSATION_ID);
 	message->reply_to = read_text(fcinfo, first, ARG_REPLY_TO);
 	check_reply_to(message->reply_to);
@@ -270,5 +269,6 @@ outbox_args_read(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind
 	if (nargs > ARG_NOT_BEFORE)
 		read_not_before(fcinfo, first + ARG_NOT_BEFORE, message);
 
+	outbox_context_inherit(message);
 	outbox_headers_check(message);
 }

@@ -27,7 +27,7 @@ typedef struct OutboxMessage
 	Jsonb *headers;
 	text *type; /* NULL also when it is the default */
 	text *origin;
-	text *correlation_id; /* NULL also when it is the message id */
+	text *correlation_id;
 	text *causation_id;
 	text *reply_to;
 	text *ordering_key;

@@ -9,6 +9,7 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
+#include "outbox_table.h"
 #include "shared/fetched.h"
 #include "shared/given_back.h"
 #include "shared/wake.h"
@@ -31,10 +32,16 @@ PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
 	"next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL "                                                         \
 	"FROM acemq.outbox WHERE message_id = $1 AND " condition " FOR UPDATE"
 
-static SavedPlan lookups[] = {
-    {LOOKUP("caller_id"), 1, {TEXTOID}},
-    {LOOKUP("NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)"), 1, {TEXTOID}},
-    {LOOKUP("NOT caller_id AND not_before IS NULL AND retired_at IS NULL AND published_at IS NULL"), 1, {TEXTOID}}};
+#define INDEXED "NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)"
+#define WAITING "NOT caller_id AND not_before IS NULL AND retired_at IS NULL AND published_at IS NULL"
+
+/* A consumer's copy has the id of a message that was published long ago: it is not the caller's to cancel. */
+static SavedPlan lookups[] = {{LOOKUP("caller_id"), 1, {TEXTOID}},
+                              {LOOKUP(INDEXED " AND properties IS NULL"), 1, {TEXTOID}},
+                              {LOOKUP(WAITING " AND properties IS NULL"), 1, {TEXTOID}}};
+
+static SavedPlan lookups_before_update[] = {
+    {LOOKUP("caller_id"), 1, {TEXTOID}}, {LOOKUP(INDEXED), 1, {TEXTOID}}, {LOOKUP(WAITING), 1, {TEXTOID}}};
 
 static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
 
@@ -65,11 +72,12 @@ static List *
 lock_rows(text *message_id)
 {
 	Datum values[] = {PointerGetDatum(message_id)};
+	SavedPlan *plans = outbox_table_has_properties() ? lookups : lookups_before_update;
 	List *rows = NIL;
 
 	for (int i = 0; i < DEAR_LOOKUP || (i == DEAR_LOOKUP && rows == NIL); i++)
 	{
-		saved_plan_run_fresh(&lookups[i], values, NULL, false);
+		saved_plan_run_fresh(&plans[i], values, NULL, false);
 		for (uint64 n = 0; n < SPI_processed; n++)
 		{
 			MessageRow *row = palloc(sizeof(MessageRow));

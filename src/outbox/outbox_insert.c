@@ -32,7 +32,9 @@
 #include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "commands/sequence.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "utils/builtins.h"
 #include "utils/timestamp.h"
 
 /* The statement gives every column that a message has: created_at to ladder_due_at. */
@@ -147,21 +149,41 @@ static SavedPlan insert_plan = {
                  TEXTOID,        TEXTOID, TEXTOID,  INT8OID,  INT2OID, TIMESTAMPTZOID, TIMESTAMPTZOID},
 };
 
+static SavedPlan insert_encoded_plan = {
+    .sql = "INSERT INTO acemq.outbox (created_at, message_id, exchange, routing_key, content_type, body, ordering_key, "
+           "not_before, properties, mandatory) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING id",
+    .nargs = 10,
+    .argtypes = {TIMESTAMPTZOID, TEXTOID, TEXTOID, TEXTOID, TEXTOID, BYTEAOID, TEXTOID, TIMESTAMPTZOID, BYTEAOID,
+                 BOOLOID},
+};
+
+static const OutboxColumn encoded_columns[] = {
+    OUTBOX_CREATED_AT, OUTBOX_MESSAGE_ID,   OUTBOX_EXCHANGE,   OUTBOX_ROUTING_KEY, OUTBOX_CONTENT_TYPE,
+    OUTBOX_BODY,       OUTBOX_ORDERING_KEY, OUTBOX_NOT_BEFORE, OUTBOX_PROPERTIES,  OUTBOX_MANDATORY};
+
+/* insert_plan names only the columns of 0.1.0, so adding works before the extension is updated. */
 static bool
 insert_with_executor(const RowValues *row, int64 *id)
 {
+	bool encoded = !row->isnull[OUTBOX_PROPERTIES];
+	SavedPlan *plan = encoded ? &insert_encoded_plan : &insert_plan;
 	AsOwner save;
-	char nulls[LAST_COLUMN - FIRST_COLUMN + 1];
+	Datum values[OUTBOX_COLUMNS];
+	char nulls[OUTBOX_COLUMNS];
 	bool added;
-	int i;
 
-	for (i = FIRST_COLUMN; i <= LAST_COLUMN; i++)
-		nulls[i - FIRST_COLUMN] = row->isnull[i] ? 'n' : ' ';
+	for (int i = 0; i < plan->nargs; i++)
+	{
+		OutboxColumn column = encoded ? encoded_columns[i] : FIRST_COLUMN + i;
+
+		values[i] = row->values[column];
+		nulls[i] = row->isnull[column] ? 'n' : ' ';
+	}
 
 	as_owner_begin(&save, RowExclusiveLock);
 	SPI_connect();
 	/* With the transaction's own snapshot, a known message id that it does not show would be an error. */
-	(void) saved_plan_run_fresh(&insert_plan, unconstify(Datum *, &row->values[FIRST_COLUMN]), nulls, false);
+	(void) saved_plan_run_fresh(plan, values, nulls, false);
 	added = SPI_processed > 0;
 	if (added)
 		*id = spi_int64(0, 1);
@@ -241,5 +263,46 @@ outbox_record(const OutboxMessage *message)
 
 	if (claim_check_offloads(message->body) ? insert_checked_in(message, &id) : insert_row(message, &id))
 		wake_note_added(id);
+	warn_if_not_preloaded();
+}
+
+/* Text that fits into an index entry. */
+static text *
+clipped_text(const char *string)
+{
+	return cstring_to_text_with_len(string, pg_mbcliplen(string, strlen(string), ACEMQ_MAX_SHORTSTR));
+}
+
+void
+outbox_record_encoded(const EncodedMessage *encoded)
+{
+	OutboxMessage message = {
+	    .message_id = clipped_text(encoded->message_id ? encoded->message_id : ""),
+	    .exchange = cstring_to_text(encoded->exchange),
+	    .routing_key = cstring_to_text(encoded->routing_key),
+	    .content_type = cstring_to_text(""),
+	    .body = cstring_to_text_with_len(encoded->body ? encoded->body : "", encoded->body_len),
+	    .ordering_key = encoded->ordering_key ? clipped_text(encoded->ordering_key) : NULL,
+	    .version = 1,
+	    .persistent = true,
+	    .priority = -1,
+	    .expiration = -1,
+	    .created_at = GetCurrentTimestamp(),
+	    .delayed = encoded->not_before != 0,
+	    .not_before = encoded->not_before,
+	};
+	RowValues row;
+	int64 id;
+
+	fill_row(&row, &message);
+	set_pointer(&row, OUTBOX_PROPERTIES, cstring_to_text_with_len(encoded->properties, encoded->properties_len));
+	if (encoded->not_mandatory)
+		set_value(&row, OUTBOX_MANDATORY, BoolGetDatum(false));
+
+	/* The original is acknowledged next, so a row that a trigger swallows would be a lost message. */
+	if (!try_direct(&message, &row, &id) && !insert_with_executor(&row, &id))
+		ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
+		                errmsg("a trigger on table acemq.outbox has kept a message from being added")));
+	wake_note_added(id);
 	warn_if_not_preloaded();
 }

@@ -20,6 +20,24 @@
  */
 extern void outbox_record(const OutboxMessage *message);
 
+/* A message whose properties are encoded already: a copy of a delivery, a reply, a next hop. */
+typedef struct EncodedMessage
+{
+	const char *exchange; /* all text is in the database encoding */
+	const char *routing_key;
+	const char *message_id;   /* shown in views and logs, cut to 255 bytes; NULL: none */
+	const char *ordering_key; /* NULL: the lane of its destination */
+	const char *properties;
+	Size properties_len;
+	const char *body;
+	Size body_len;
+	TimestampTz not_before; /* 0: at once */
+	bool not_mandatory;     /* it counts as published even if no queue takes it */
+} EncodedMessage;
+
+/* Add it as it is: no deduplication, JSON check, size limit, claim check or inherited context. */
+extern void outbox_record_encoded(const EncodedMessage *encoded);
+
 /* Call it first.  `function` is the name for the error. */
 extern void outbox_refuse_read_only(const char *function);
 
