@@ -142,7 +142,7 @@ is_expiry_index(Oid table, Oid expiry)
 static void
 delete_batch(PurgeTurn *turn)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "WITH gone AS (DELETE FROM ONLY acemq.idempotency WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY("
 	    "SELECT ctid FROM ONLY acemq.idempotency WHERE expires_at OPERATOR(pg_catalog.>=) $1"
 	    " AND expires_at OPERATOR(pg_catalog.<=) $2 ORDER BY expires_at LIMIT $3 FOR UPDATE SKIP LOCKED))"
@@ -154,9 +154,9 @@ delete_batch(PurgeTurn *turn)
 	int64 count;
 	Datum last;
 
-	db_execute(&statement, values, NULL, 0, SPI_OK_SELECT);
-	count = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
-	last = SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 2, &isnull);
+	saved_plan_run(&statement, values, NULL);
+	count = spi_int64(0, 1);
+	last = spi_value(0, 2, &isnull);
 	if (!isnull)
 		*turn->from = DatumGetTimestampTz(last);
 	turn->purged = count;

@@ -329,34 +329,3 @@ read_extension(Oid extension, bool *version_fits)
 	table_close(rel, AccessShareLock);
 	return found;
 }
-
-static uint64
-execute(DbStatement *statement, Datum *values, const char *nulls, bool read_only, long limit, int expected)
-{
-	int rc;
-
-	if (statement->plan == NULL)
-	{
-		statement->plan = SPI_prepare(statement->text, statement->nargs, statement->argtypes);
-		if (statement->plan == NULL)
-			elog(ERROR, "could not prepare \"%s\": %s", statement->text, SPI_result_code_string(SPI_result));
-		SPI_keepplan(statement->plan);
-	}
-
-	rc = SPI_execute_plan(statement->plan, values, nulls, read_only, limit);
-	if (rc != expected)
-		elog(ERROR, "unexpected result of \"%s\": %s", statement->text, SPI_result_code_string(rc));
-	return SPI_processed;
-}
-
-uint64
-db_execute(DbStatement *statement, Datum *values, const char *nulls, long limit, int expected)
-{
-	return execute(statement, values, nulls, false, limit, expected);
-}
-
-uint64
-db_select(DbStatement *statement, Datum *values, const char *nulls)
-{
-	return execute(statement, values, nulls, true, 0, SPI_OK_SELECT);
-}

@@ -9,9 +9,7 @@
 #ifndef ACEMQ_DB_H
 #define ACEMQ_DB_H
 
-#include "base/acemq.h"
-
-#include "executor/spi.h"
+#include "db/saved_plan.h"
 
 typedef enum DbExtension
 {
@@ -46,20 +44,5 @@ extern void db_commit_may_be_lost(void);
 
 /* The words of the last one that failed. */
 extern const char *db_failure(void);
-
-/* A plan that is prepared at first use and kept: constant text, so pg_stat_statements stays clean. */
-typedef struct DbStatement
-{
-	const char *text;
-	int nargs;
-	Oid argtypes[8];
-	SPIPlanPtr plan;
-} DbStatement;
-
-/* Inside db_run() only. nulls may be NULL.  Returns SPI_processed; rows are in SPI_tuptable. */
-extern uint64 db_execute(DbStatement *statement, Datum *values, const char *nulls, long limit, int expected);
-
-/* A SELECT that sees what the active snapshot shows, and not what was committed since: several of them see the same. */
-extern uint64 db_select(DbStatement *statement, Datum *values, const char *nulls);
 
 #endif /* ACEMQ_DB_H */

@@ -35,12 +35,11 @@
 #include "utils/timestamp.h"
 
 #include "config/guc.h"
-#include "relay/table/durability.h"
+#include "process/durability.h"
 #include "relay/table/outbox_store.h"
 
 #define POLL_STRETCH_MAX 10
 #define SWEEP_EVERY_MS   600000
-#define STANDBY_LOOK_MS  10
 
 static void take_wake_up(Relay *relay);
 static void read_late(Relay *relay, bool keep);
@@ -86,13 +85,13 @@ relay_fence_known(Relay *relay)
 bool
 relay_fence_allows_broker(Relay *relay)
 {
-	return relay->fence_known && relay->fence != STORE_FOREIGN;
+	return relay->fence_known && relay->fence != FENCE_COPY;
 }
 
 bool
 relay_may_run(const Relay *relay)
 {
-	return acemq_relay && relay->fence_known && relay->fence == STORE_OWN;
+	return acemq_relay && relay->fence_known && relay->fence == FENCE_OPEN;
 }
 
 static bool
@@ -379,7 +378,7 @@ relay_next_deadline(Relay *relay)
 		earliest(&deadline, relay_next_place_at(relay));
 	}
 	if (relay->waits_for_standby)
-		earliest(&deadline, relay->now + STANDBY_LOOK_MS * INT64CONST(1000));
+		earliest(&deadline, relay->now + DURABILITY_POLL_MS * INT64CONST(1000));
 	return deadline;
 }
 

@@ -48,7 +48,7 @@ relay_keep_connection(Relay *relay, bool signalled)
 {
 	if (relay_may_run(relay))
 		link_ensure(relay->link, relay->now);
-	else if (link_conn(relay->link) && (relay->fence == STORE_FOREIGN || relay->on_wire == 0))
+	else if (link_conn(relay->link) && (relay->fence == FENCE_COPY || relay->on_wire == 0))
 	{
 		/* Paused: what is on the wire is waited for.  Fenced: this copy must not talk to the broker at all. */
 		relay_lost(relay, NULL, 0);

@@ -33,7 +33,7 @@
 
 #include "config/guc.h"
 #include "process/kill_points.h"
-#include "relay/table/durability.h"
+#include "process/durability.h"
 
 /* Lanes read per turn. */
 #define LANES_PER_TURN 64

@@ -21,6 +21,7 @@
 
 #include "lanes.h"
 #include "link/link.h"
+#include "process/fence.h"
 #include "relay/table/outbox_row.h"
 #include "shared/shmem.h"
 
@@ -192,7 +193,7 @@ struct Relay
 	TimestampTz count_again_at;
 
 	bool fence_known;
-	int fence;       /* StoreFence */
+	int fence;       /* FenceState */
 	Oid table_file;  /* of acemq.outbox when we last looked */
 	int db_failures; /* turns in a row that ended with an error of the table */
 	bool db_skipped; /* last turn at the database was skipped */

@@ -24,7 +24,7 @@
 #include "config/guc.h"
 #include "outbox/outbox_table.h"
 #include "process/kill_points.h"
-#include "relay/table/durability.h"
+#include "process/durability.h"
 #include "relay/table/outbox_store.h"
 
 /* Settle when so many are confirmed, or the first of them has waited so long, or nothing else is going on. */
@@ -190,10 +190,12 @@ do_database_turn(void *arg)
 	DatabaseTurn *turn = arg;
 	Relay *relay = turn->relay;
 	Oid file;
-	int fence = store_fence();
+	int fence;
 
+	fence_read();
+	fence = fence_state();
 	/* A dump was restored here: rows came past outbox_add. */
-	if (relay->fence_known && fence != relay->fence && (fence == STORE_FOREIGN || relay->fence == STORE_FOREIGN))
+	if (relay->fence_known && fence != relay->fence && (fence == FENCE_COPY || relay->fence == FENCE_COPY))
 		pg_atomic_write_u32(&relay->slot->pending_approximate, 1);
 	relay->fence = fence;
 	relay->fence_known = true;
@@ -214,7 +216,7 @@ do_database_turn(void *arg)
 	}
 	write_failures(turn);
 	relay_look_at_holders(relay, turn->upkeep);
-	if (turn->fetch && relay->fence == STORE_OWN)
+	if (turn->fetch && relay->fence == FENCE_OPEN)
 	{
 		relay->fetch_wanted = false;
 		turn->horizon = relay_fetch(relay);

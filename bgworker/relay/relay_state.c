@@ -27,7 +27,7 @@ relay_show_state(Relay *relay)
 
 	if (!relay->fence_known)
 		state = ACEMQ_STATE_STARTING;
-	else if (relay->fence == STORE_FOREIGN)
+	else if (relay->fence == FENCE_COPY)
 		state = ACEMQ_STATE_FENCED;
 	else if (!relay_may_run(relay))
 		state = ACEMQ_STATE_PAUSED;

@@ -195,7 +195,7 @@ count_looks_wrong(Relay *relay)
 	                    relay->next_due == 0 && relay->keys_from == 0 && hash_get_num_entries(relay->lanes->lanes) == 0;
 
 	return pending < 0 || (pending == 0 && relay->oldest_unread != 0) ||
-	       (nothing_left && pending > 0 && relay->fence == STORE_OWN && !relay->fetch_wanted);
+	       (nothing_left && pending > 0 && relay->fence == FENCE_OPEN && !relay->fetch_wanted);
 }
 
 static uint64

@@ -42,6 +42,20 @@ checked(SavedPlan *statement, int result)
 	return result;
 }
 
+uint64
+saved_plan_run(SavedPlan *statement, Datum *values, const char *nulls)
+{
+	(void) checked(statement, SPI_execute_plan(saved_plan(statement), values, nulls, false, 0));
+	return SPI_processed;
+}
+
+uint64
+saved_plan_select(SavedPlan *statement, Datum *values, const char *nulls)
+{
+	(void) checked(statement, SPI_execute_plan(saved_plan(statement), values, nulls, true, 0));
+	return SPI_processed;
+}
+
 int
 saved_plan_run_fresh(SavedPlan *statement, Datum *values, const char *nulls, bool read_only)
 {

@@ -11,7 +11,7 @@
 
 #include "executor/spi.h"
 
-#define SAVED_PLAN_MAX_ARGS 21
+#define SAVED_PLAN_MAX_ARGS 24
 
 /* Declare as a static variable: the text and the types given, the plan NULL. */
 typedef struct SavedPlan
@@ -24,6 +24,12 @@ typedef struct SavedPlan
 
 /* Between SPI_connect() and SPI_finish(), and as the owner: names are resolved with the owner's search_path. */
 extern SPIPlanPtr saved_plan(SavedPlan *statement);
+
+/* Run it and return SPI_processed; the rows are in SPI_tuptable.  `nulls` may be NULL. */
+extern uint64 saved_plan_run(SavedPlan *statement, Datum *values, const char *nulls);
+
+/* The same for a SELECT on the active snapshot, so that several statements see the same rows. */
+extern uint64 saved_plan_select(SavedPlan *statement, Datum *values, const char *nulls);
 
 /*
  * For statements that are read in the order of an index, and mostly not to the

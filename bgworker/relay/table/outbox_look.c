@@ -2,8 +2,7 @@
  *
  * outbox_look.c
  *		Single facts about the outbox that the relay asks for: the next due
- *		time, the first and last id, how many rows there are, and whether this
- *		database may relay at all.
+ *		time, the first and last id, how many rows there are.
  *
  * May depend on: db.h, outbox_store.h, src/base/compat.h, src/base/ids.h, src/db/our_table.h, src/outbox/outbox_table.h, src/db/store_table.h.
  *
@@ -14,13 +13,10 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
-#include "access/tableam.h"
-#include "access/xlog.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
 #include "common/hashfn.h"
-#include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -32,7 +28,6 @@
 #include "base/compat.h"
 #include "base/ids.h"
 #include "db/our_table.h"
-#include "db/store_table.h"
 #include "outbox/outbox_table.h"
 
 /* The first column of the first row that the statement has found; null when there is none. */
@@ -40,7 +35,7 @@ static Datum
 first_value(uint64 count, bool *isnull)
 {
 	*isnull = true;
-	return count == 0 ? (Datum) 0 : SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, isnull);
+	return count == 0 ? (Datum) 0 : spi_value(0, 1, isnull);
 }
 
 /* 0 when there is none. */
@@ -54,10 +49,10 @@ first_id(uint64 count)
 }
 
 static TimestampTz
-look_up_time(DbStatement *statement, Datum *values)
+look_up_time(SavedPlan *statement, Datum *values)
 {
 	bool isnull;
-	Datum value = first_value(db_execute(statement, values, NULL, 1, SPI_OK_SELECT), &isnull);
+	Datum value = first_value(saved_plan_run(statement, values, NULL), &isnull);
 
 	if (isnull)
 		return 0;
@@ -67,7 +62,7 @@ look_up_time(DbStatement *statement, Datum *values)
 TimestampTz
 store_next_due(TimestampTz after)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT not_before FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL"
 	    " AND not_before OPERATOR(pg_catalog.>) $1 ORDER BY not_before LIMIT 1",
 	    1,
@@ -81,7 +76,7 @@ TimestampTz
 store_first_due(int64 from, int64 upto)
 {
 	/* In the order of ids, or all that waits for its time would be gone through. */
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT pg_catalog.min(not_before) FROM (SELECT not_before FROM acemq.outbox"
 	    " WHERE retired_at IS NULL AND published_at IS NULL AND not_before IS NOT NULL"
 	    " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2 ORDER BY id OFFSET 0) stretch",
@@ -98,7 +93,7 @@ store_first_due(int64 from, int64 upto)
 TimestampTz
 store_newest(void)
 {
-	static DbStatement statement = {"SELECT " SINCE " FROM acemq.outbox ORDER BY id DESC LIMIT 1", 0, {0}};
+	static SavedPlan statement = {"SELECT " SINCE " FROM acemq.outbox ORDER BY id DESC LIMIT 1", 0, {0}};
 
 	return look_up_time(&statement, NULL);
 }
@@ -127,7 +122,7 @@ store_any_id(int64 from)
 int
 store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, int max)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT id FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL"
 	    " AND ordering_key OPERATOR(pg_catalog.=) $1"
 	    " AND id OPERATOR(pg_catalog.>=) $2 AND id OPERATOR(pg_catalog.<) $3"
@@ -137,11 +132,10 @@ store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, in
 	    {TEXTOID, INT8OID, INT8OID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)), Int64GetDatum(from), Int64GetDatum(before),
 	                  Int64GetDatum(max)};
-	int count = (int) db_select(&statement, values, NULL);
-	bool isnull;
+	int count = (int) saved_plan_select(&statement, values, NULL);
 
 	for (int i = 0; i < count; i++)
-		ids[i] = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1, &isnull));
+		ids[i] = spi_int64(i, 1);
 	SPI_freetuptable(SPI_tuptable);
 	return count;
 }
@@ -154,8 +148,8 @@ store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, in
 TimestampTz
 store_since_of_key(const char *ordering_key, int64 from, bool newest)
 {
-	static DbStatement first = {SINCE_OF_KEY("ASC"), 2, {TEXTOID, INT8OID}};
-	static DbStatement last = {SINCE_OF_KEY("DESC"), 2, {TEXTOID, INT8OID}};
+	static SavedPlan first = {SINCE_OF_KEY("ASC"), 2, {TEXTOID, INT8OID}};
+	static SavedPlan last = {SINCE_OF_KEY("DESC"), 2, {TEXTOID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)), Int64GetDatum(from)};
 
 	return look_up_time(newest ? &last : &first, values);
@@ -164,7 +158,7 @@ store_since_of_key(const char *ordering_key, int64 from, bool newest)
 TimestampTz
 store_oldest(int64 from, int64 upto)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT " SINCE " FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL AND not_before IS NULL"
 	    " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2 ORDER BY id LIMIT 1",
 	    2,
@@ -177,26 +171,26 @@ store_oldest(int64 from, int64 upto)
 int64
 store_last_id(void)
 {
-	static DbStatement statement = {"SELECT id FROM acemq.outbox ORDER BY id DESC LIMIT 1", 0, {0}};
+	static SavedPlan statement = {"SELECT id FROM acemq.outbox ORDER BY id DESC LIMIT 1", 0, {0}};
 
-	return first_id(db_select(&statement, NULL, NULL));
+	return first_id(saved_plan_select(&statement, NULL, NULL));
 }
 
 void
 store_kept_until(const int64 *ids, int count, TimestampTz *until)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT id, GREATEST(next_attempt_at, leased_until) FROM acemq.outbox"
 	    " WHERE id OPERATOR(pg_catalog.=) ANY ($1) AND retired_at IS NULL AND published_at IS NULL ORDER BY id",
 	    1,
 	    {INT8ARRAYOID}};
 	Datum values[] = {ids_array(ids, count)};
-	int nfound = (int) db_execute(&statement, values, NULL, 0, SPI_OK_SELECT);
+	int nfound = (int) saved_plan_run(&statement, values, NULL);
 	int64 *found = palloc(sizeof(int64) * Max(nfound, 1));
 	bool isnull;
 
 	for (int i = 0; i < nfound; i++)
-		found[i] = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1, &isnull));
+		found[i] = spi_int64(i, 1);
 	for (int i = 0; i < count; i++)
 	{
 		const int64 *match = ids_find(found, nfound, ids[i]);
@@ -205,7 +199,7 @@ store_kept_until(const int64 *ids, int count, TimestampTz *until)
 		until[i] = STORE_ROW_GONE;
 		if (match == NULL)
 			continue;
-		value = SPI_getbinval(SPI_tuptable->vals[match - found], SPI_tuptable->tupdesc, 2, &isnull);
+		value = spi_value(match - found, 2, &isnull);
 		until[i] = isnull ? STORE_ROW_FREE : DatumGetTimestampTz(value);
 	}
 	SPI_freetuptable(SPI_tuptable);
@@ -214,84 +208,33 @@ store_kept_until(const int64 *ids, int count, TimestampTz *until)
 void
 store_count(int64 from, int64 upto, int64 *pending, int64 *retired)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT pg_catalog.count(*) FILTER (WHERE retired_at IS NULL),"
 	    " pg_catalog.count(*) FILTER (WHERE retired_at IS NOT NULL) FROM acemq.outbox"
 	    " WHERE published_at IS NULL AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2",
 	    2,
 	    {INT8OID, INT8OID}};
 	Datum values[] = {Int64GetDatum(from), Int64GetDatum(upto)};
-	bool isnull;
 
-	db_execute(&statement, values, NULL, 1, SPI_OK_SELECT);
-	*pending = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
-	*retired = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 2, &isnull));
+	saved_plan_run(&statement, values, NULL);
+	*pending = spi_int64(0, 1);
+	*retired = spi_int64(0, 2);
 }
 
 uint64
 store_prepared(void)
 {
-	static DbStatement statement = {"SELECT transaction FROM pg_catalog.pg_prepared_xacts"
-	                                " WHERE database OPERATOR(pg_catalog.=) pg_catalog.current_database()",
-	                                0,
-	                                {0}};
-	uint64 count = db_execute(&statement, NULL, NULL, 0, SPI_OK_SELECT);
+	static SavedPlan statement = {"SELECT transaction FROM pg_catalog.pg_prepared_xacts"
+	                              " WHERE database OPERATOR(pg_catalog.=) pg_catalog.current_database()",
+	                              0,
+	                              {0}};
+	uint64 count = saved_plan_run(&statement, NULL, NULL);
 	uint64 sum = 0;
 	bool isnull;
 
 	for (uint64 i = 0; i < count; i++)
-		sum += hash_bytes_uint32_extended(
-		    DatumGetTransactionId(SPI_getbinval(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1, &isnull)), 0);
+		sum += hash_bytes_uint32_extended(DatumGetTransactionId(spi_value(i, 1, &isnull)), 0);
 	return count > 0 ? Max(sum, 1) : 0;
-}
-
-/* Nothing of its owner's runs when it is read here, so it does not matter who that is. */
-static Relation
-open_identity(void)
-{
-	Oid table = get_relname_relid(store_identity.name, get_namespace_oid(ACEMQ_SCHEMA, false));
-	Relation rel = OidIsValid(table) ? try_table_open(table, AccessShareLock) : NULL;
-
-	if (rel == NULL || !store_table_has_form(rel, &store_identity))
-		store_table_refuse(&store_identity);
-	return rel;
-}
-
-/*
- * The table has one row, two or three in a restored copy, so it is read as a heap scan:
- * this is asked in every turn that reads rows, and an idle worker should cost
- * one statement per poll.  A physical copy has the identity of its original
- * and is not recognised (docs/operating.md, "Backups and copies").
- */
-StoreFence
-store_fence(void)
-{
-	Relation rel = open_identity();
-	TableScanDesc scan = table_beginscan(rel, GetActiveSnapshot(), 0, NULL);
-	TupleTableSlot *slot = table_slot_create(rel, NULL);
-	StoreFence fence = STORE_OWN;
-	bool own_row = false;
-
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
-		bool isnull;
-		uint64 system = (uint64) DatumGetInt64(slot_getattr(slot, 1, &isnull));
-		Oid database = DatumGetObjectId(slot_getattr(slot, 2, &isnull));
-		bool paused = DatumGetBool(slot_getattr(slot, 3, &isnull));
-
-		if (system != GetSystemIdentifier() || database != MyDatabaseId)
-			fence = STORE_FOREIGN;
-		else
-		{
-			own_row = true;
-			if (paused && fence == STORE_OWN)
-				fence = STORE_PAUSED;
-		}
-	}
-	ExecDropSingleTupleTableSlot(slot);
-	table_endscan(scan);
-	table_close(rel, NoLock);
-	return own_row ? fence : STORE_FOREIGN;
 }
 
 Oid

@@ -54,9 +54,9 @@ store_settle(const int64 *ids, int count, bool *done)
 static void
 remove_rows(const int64 *ids, int count)
 {
-	static DbStatement delete_rows = {
+	static SavedPlan delete_rows = {
 	    "DELETE FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) ANY ($1)", 1, {INT8ARRAYOID}};
-	static DbStatement mark_rows = {
+	static SavedPlan mark_rows = {
 	    "UPDATE acemq.outbox SET published_at = pg_catalog.clock_timestamp(), next_attempt_at = NULL"
 	    " WHERE id OPERATOR(pg_catalog.=) ANY ($1) AND published_at IS NULL",
 	    1,
@@ -65,9 +65,9 @@ remove_rows(const int64 *ids, int count)
 	uint64 removed;
 
 	if (acemq_outbox_retention > 0)
-		removed = db_execute(&mark_rows, values, NULL, 0, SPI_OK_UPDATE);
+		removed = saved_plan_run(&mark_rows, values, NULL);
 	else
-		removed = db_execute(&delete_rows, values, NULL, 0, SPI_OK_DELETE);
+		removed = saved_plan_run(&delete_rows, values, NULL);
 	if (removed < (uint64) count)
 		require_removed(ids, count);
 }
@@ -89,16 +89,15 @@ require_removed(const int64 *ids, int count)
 static int
 lock_rows(const int64 *ids, int count, int64 *locked)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT id FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) ANY ($1) ORDER BY id FOR UPDATE SKIP LOCKED",
 	    1,
 	    {INT8ARRAYOID}};
 	Datum values[] = {ids_array(ids, count)};
-	int nlocked = (int) db_execute(&statement, values, NULL, 0, SPI_OK_SELECT);
-	bool isnull;
+	int nlocked = (int) saved_plan_run(&statement, values, NULL);
 
 	for (int i = 0; i < nlocked; i++)
-		locked[i] = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1, &isnull));
+		locked[i] = spi_int64(i, 1);
 	SPI_freetuptable(SPI_tuptable);
 	return nlocked;
 }
@@ -107,18 +106,17 @@ lock_rows(const int64 *ids, int count, int64 *locked)
 static void
 mark_absent_done(const int64 *ids, int count, bool *done)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT id FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) ANY ($1) AND published_at IS NULL",
 	    1,
 	    {INT8ARRAYOID}};
 	Datum values[] = {ids_array(ids, count)};
-	uint64 nleft = db_execute(&statement, values, NULL, 0, SPI_OK_SELECT);
+	uint64 nleft = saved_plan_run(&statement, values, NULL);
 
 	memset(done, true, sizeof(bool) * count);
 	for (uint64 left = 0; left < nleft; left++)
 	{
-		bool isnull;
-		int64 id = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[left], SPI_tuptable->tupdesc, 1, &isnull));
+		int64 id = spi_int64(left, 1);
 
 		for (int i = 0; i < count; i++)
 			if (ids[i] == id)
@@ -129,7 +127,7 @@ mark_absent_done(const int64 *ids, int count, bool *done)
 bool
 store_fail(const StoreFailure *failure)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "UPDATE acemq.outbox SET attempts = $2, last_error = $3, next_attempt_at = $4,"
 	    " leased_until = NULL, leased_by = NULL,"
 	    " retired_at = CASE WHEN $5 THEN pg_catalog.clock_timestamp() END,"
@@ -151,7 +149,7 @@ store_fail(const StoreFailure *failure)
 		mark_absent_done(&failure->id, 1, &gone);
 		return gone;
 	}
-	if (db_execute(&statement, values, failure->retire ? "   n  " : NULL, 0, SPI_OK_UPDATE) == 0)
+	if (saved_plan_run(&statement, values, failure->retire ? "   n  " : NULL) == 0)
 		ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
 		                errmsg("a trigger has kept the failed attempt of the row with id " INT64_FORMAT " from being "
 		                       "written down",
@@ -162,25 +160,25 @@ store_fail(const StoreFailure *failure)
 bool
 store_requeue_due(int64 id)
 {
-	static DbStatement statement = {"UPDATE acemq.outbox SET id = "
-	                                "pg_catalog.nextval('acemq.outbox_id_seq'::pg_catalog.regclass), not_before = NULL,"
-	                                " next_attempt_at = not_before"
-	                                " WHERE id OPERATOR(pg_catalog.=) $1",
-	                                1,
-	                                {INT8OID}};
+	static SavedPlan statement = {"UPDATE acemq.outbox SET id = "
+	                              "pg_catalog.nextval('acemq.outbox_id_seq'::pg_catalog.regclass), not_before = NULL,"
+	                              " next_attempt_at = not_before"
+	                              " WHERE id OPERATOR(pg_catalog.=) $1",
+	                              1,
+	                              {INT8OID}};
 	Datum values[] = {Int64GetDatum(id)};
 	int64 locked;
 
 	if (lock_rows(&id, 1, &locked) == 0)
 		return false;
-	db_execute(&statement, values, NULL, 0, SPI_OK_UPDATE);
+	saved_plan_run(&statement, values, NULL);
 	return true;
 }
 
 int
 store_purge_published(TimestampTz *from, int limit)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "DELETE FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT id FROM acemq.outbox"
 	    " WHERE published_at OPERATOR(pg_catalog.>=) $1 AND published_at OPERATOR(pg_catalog.<) $2"
 	    " ORDER BY published_at LIMIT $3 FOR UPDATE SKIP LOCKED)) RETURNING published_at",
@@ -188,11 +186,10 @@ store_purge_published(TimestampTz *from, int limit)
 	    {TIMESTAMPTZOID, TIMESTAMPTZOID, INT8OID}};
 	TimestampTz before = GetCurrentTimestamp() - (int64) acemq_outbox_retention * USECS_PER_SEC;
 	Datum values[] = {TimestampTzGetDatum(*from), TimestampTzGetDatum(before), Int64GetDatum(limit)};
-	int purged = (int) db_execute(&statement, values, NULL, 0, SPI_OK_DELETE_RETURNING);
+	int purged = (int) saved_plan_run(&statement, values, NULL);
 	bool isnull;
 
 	for (int i = 0; i < purged; i++)
-		*from =
-		    Max(*from, DatumGetTimestampTz(SPI_getbinval(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1, &isnull)));
+		*from = Max(*from, DatumGetTimestampTz(spi_value(i, 1, &isnull)));
 	return purged;
 }

@@ -56,7 +56,7 @@ static bool can_lock(const OutboxRow *row);
 StoreScan
 store_scan_ids(int64 from, int64 upto, int limit, StoreReader reader, void *arg)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    ROW_SELECT " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2 ORDER BY id LIMIT $3",
 	    3,
 	    {INT8OID, INT8OID, INT8OID}};
@@ -69,7 +69,7 @@ store_scan_ids(int64 from, int64 upto, int limit, StoreReader reader, void *arg)
 		scan = offer_by_key(rel, shape->id_index, values, limit, reader, arg);
 	else
 	{
-		db_select(&statement, values, NULL);
+		saved_plan_select(&statement, values, NULL);
 		scan = offer_rows(limit, reader, arg);
 	}
 	table_close(rel, NoLock);
@@ -119,18 +119,18 @@ StoreScan
 store_scan_undated(int64 from, int64 upto, const char *but_exchange, const char *but_queue, int limit,
                    StoreReader reader, void *arg)
 {
-	static DbStatement statement = {ROW_SELECT " AND not_before IS NULL"
-	                                           " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2"
-	                                           " AND ($3 IS NULL OR ordering_key IS NOT NULL OR " LANE_EXCHANGE_OF_ROW
-	                                           " OPERATOR(pg_catalog.<>) $3"
-	                                           "      OR routing_key OPERATOR(pg_catalog.<>) $4) ORDER BY id LIMIT $5",
-	                                5,
-	                                {INT8OID, INT8OID, TEXTOID, TEXTOID, INT8OID}};
+	static SavedPlan statement = {ROW_SELECT " AND not_before IS NULL"
+	                                         " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2"
+	                                         " AND ($3 IS NULL OR ordering_key IS NOT NULL OR " LANE_EXCHANGE_OF_ROW
+	                                         " OPERATOR(pg_catalog.<>) $3"
+	                                         "      OR routing_key OPERATOR(pg_catalog.<>) $4) ORDER BY id LIMIT $5",
+	                              5,
+	                              {INT8OID, INT8OID, TEXTOID, TEXTOID, INT8OID}};
 	Datum values[] = {Int64GetDatum(from), Int64GetDatum(upto),
 	                  but_exchange ? CStringGetTextDatum(outbox_row_name(but_exchange)) : (Datum) 0,
 	                  but_queue ? CStringGetTextDatum(outbox_row_name(but_queue)) : (Datum) 0, Int64GetDatum(limit)};
 
-	db_select(&statement, values, but_queue ? "     " : but_exchange ? "   n " : "  nn ");
+	saved_plan_select(&statement, values, but_queue ? "     " : but_exchange ? "   n " : "  nn ");
 	return offer_rows(limit, reader, arg);
 }
 
@@ -138,12 +138,12 @@ StoreScan
 store_scan_key(const char *ordering_key, int64 from, int64 upto, const DuePlace *due, int limit, StoreReader reader,
                void *arg)
 {
-	static DbStatement statement = {ROW_SELECT
-	                                " AND ordering_key OPERATOR(pg_catalog.=) $1"
-	                                " AND id OPERATOR(pg_catalog.>=) $2 AND id OPERATOR(pg_catalog.<=) $3" WAS_DUE_AT(
-	                                    "$4", "$5") " ORDER BY id LIMIT $6",
-	                                6,
-	                                {TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
+	static SavedPlan statement = {ROW_SELECT
+	                              " AND ordering_key OPERATOR(pg_catalog.=) $1"
+	                              " AND id OPERATOR(pg_catalog.>=) $2 AND id OPERATOR(pg_catalog.<=) $3" WAS_DUE_AT(
+	                                  "$4", "$5") " ORDER BY id LIMIT $6",
+	                              6,
+	                              {TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)),
 	                  Int64GetDatum(from),
 	                  Int64GetDatum(upto),
@@ -151,7 +151,7 @@ store_scan_key(const char *ordering_key, int64 from, int64 upto, const DuePlace 
 	                  Int64GetDatum(due->id),
 	                  Int64GetDatum(limit)};
 
-	db_select(&statement, values, NULL);
+	saved_plan_select(&statement, values, NULL);
 	return offer_lane_rows(limit, reader, arg);
 }
 
@@ -159,13 +159,13 @@ StoreScan
 store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 upto, const DuePlace *due, int limit,
                     StoreReader reader, void *arg)
 {
-	static DbStatement statement = {ROW_SELECT
-	                                " AND ordering_key IS NULL AND " LANE_EXCHANGE_OF_ROW " OPERATOR(pg_catalog.=) $1"
-	                                " AND ($2 IS NULL OR routing_key OPERATOR(pg_catalog.=) $2)"
-	                                " AND id OPERATOR(pg_catalog.>=) $3 AND id OPERATOR(pg_catalog.<=) $4" WAS_DUE_AT(
-	                                    "$5", "$6") " ORDER BY id LIMIT $7",
-	                                7,
-	                                {TEXTOID, TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
+	static SavedPlan statement = {ROW_SELECT
+	                              " AND ordering_key IS NULL AND " LANE_EXCHANGE_OF_ROW " OPERATOR(pg_catalog.=) $1"
+	                              " AND ($2 IS NULL OR routing_key OPERATOR(pg_catalog.=) $2)"
+	                              " AND id OPERATOR(pg_catalog.>=) $3 AND id OPERATOR(pg_catalog.<=) $4" WAS_DUE_AT(
+	                                  "$5", "$6") " ORDER BY id LIMIT $7",
+	                              7,
+	                              {TEXTOID, TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(exchange)),
 	                  queue ? CStringGetTextDatum(outbox_row_name(queue)) : (Datum) 0,
 	                  Int64GetDatum(from),
@@ -174,22 +174,22 @@ store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 u
 	                  Int64GetDatum(due->id),
 	                  Int64GetDatum(limit)};
 
-	db_select(&statement, values, queue ? "       " : " n     ");
+	saved_plan_select(&statement, values, queue ? "       " : " n     ");
 	return offer_lane_rows(limit, reader, arg);
 }
 
 StoreScan
 store_scan_due(TimestampTz from, int64 after_id, TimestampTz upto, int limit, StoreReader reader, void *arg)
 {
-	static DbStatement statement = {ROW_SELECT " AND ROW(not_before, id) OPERATOR(pg_catalog.>) ROW($1, $2)"
-	                                           " AND not_before OPERATOR(pg_catalog.<=) $3"
-	                                           " ORDER BY not_before, id LIMIT $4",
-	                                4,
-	                                {TIMESTAMPTZOID, INT8OID, TIMESTAMPTZOID, INT8OID}};
+	static SavedPlan statement = {ROW_SELECT " AND ROW(not_before, id) OPERATOR(pg_catalog.>) ROW($1, $2)"
+	                                         " AND not_before OPERATOR(pg_catalog.<=) $3"
+	                                         " ORDER BY not_before, id LIMIT $4",
+	                              4,
+	                              {TIMESTAMPTZOID, INT8OID, TIMESTAMPTZOID, INT8OID}};
 	Datum values[] = {TimestampTzGetDatum(from), Int64GetDatum(after_id), TimestampTzGetDatum(upto),
 	                  Int64GetDatum(limit)};
 
-	db_select(&statement, values, NULL);
+	saved_plan_select(&statement, values, NULL);
 	return offer_rows(limit, reader, arg);
 }
 
@@ -293,7 +293,7 @@ look_at_row(OutboxRow *row, HeapTuple tuple)
 static bool
 can_lock(const OutboxRow *row)
 {
-	static DbStatement statement = {
+	static SavedPlan statement = {
 	    "SELECT 1 FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) $1 AND retired_at IS NULL AND published_at IS NULL"
 	    " AND attempts OPERATOR(pg_catalog.=) $2"
 	    " AND (leased_until IS NULL OR leased_until OPERATOR(pg_catalog.<=) $3) FOR UPDATE SKIP LOCKED",
@@ -301,7 +301,7 @@ can_lock(const OutboxRow *row)
 	    {INT8OID, INT4OID, TIMESTAMPTZOID}};
 	Datum values[] = {Int64GetDatum(row->id), Int32GetDatum(row->attempts),
 	                  TimestampTzGetDatum(Max(row->leased_until, GetCurrentTimestamp()))};
-	bool got = db_execute(&statement, values, NULL, 1, SPI_OK_SELECT) > 0;
+	bool got = saved_plan_run(&statement, values, NULL) > 0;
 
 	SPI_freetuptable(SPI_tuptable);
 	return got;

@@ -124,14 +124,4 @@ extern int64 store_last_id(void);
 /* 0 when no transaction of this database is prepared; another number when one more is, or one less. */
 extern uint64 store_prepared(void);
 
-typedef enum StoreFence
-{
-	STORE_OWN,
-	STORE_PAUSED,
-	STORE_FOREIGN /* copy of another database */
-} StoreFence;
-
-/* Reads acemq.identity without a statement. */
-extern StoreFence store_fence(void);
-
 #endif /* ACEMQ_OUTBOX_STORE_H */

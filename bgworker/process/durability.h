@@ -13,6 +13,9 @@
 
 #include "access/xlogdefs.h"
 
+/* Nothing wakes the worker when a standby confirms: it polls at this interval while it waits. */
+#define DURABILITY_POLL_MS 10
+
 /* A position past every commit that a snapshot taken now can see. */
 extern XLogRecPtr durability_horizon(void);
 

@@ -1,0 +1,79 @@
+/*
+ * fence.c
+ *		Whether this database may talk to the broker, as table acemq.identity says.
+ */
+#include "fence.h"
+
+#include "access/table.h"
+#include "access/tableam.h"
+#include "access/xlog.h"
+#include "catalog/namespace.h"
+#include "miscadmin.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
+
+#include "config/guc.h"
+#include "db/store_table.h"
+
+static FenceState state = FENCE_UNKNOWN;
+
+/* Nothing of its owner's runs when it is read here, so it does not matter who that is. */
+static Relation
+open_identity(void)
+{
+	Oid table = get_relname_relid(store_identity.name, get_namespace_oid(ACEMQ_SCHEMA, false));
+	Relation rel = OidIsValid(table) ? try_table_open(table, AccessShareLock) : NULL;
+
+	if (rel == NULL || !store_table_has_form(rel, &store_identity))
+		store_table_refuse(&store_identity);
+	return rel;
+}
+
+/*
+ * The table has one row, two or three in a restored copy, so it is read as a heap scan:
+ * this is asked in every turn that reads rows, and an idle worker should cost
+ * one statement per poll.  A physical copy has the identity of its original
+ * and is not recognised (docs/operating.md, "Backups and copies").
+ */
+void
+fence_read(void)
+{
+	Relation rel = open_identity();
+	TableScanDesc scan = table_beginscan(rel, GetActiveSnapshot(), 0, NULL);
+	TupleTableSlot *slot = table_slot_create(rel, NULL);
+	FenceState fence = FENCE_OPEN;
+	bool own_row = false;
+
+	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
+	{
+		bool isnull;
+		uint64 system = (uint64) DatumGetInt64(slot_getattr(slot, 1, &isnull));
+		Oid database = DatumGetObjectId(slot_getattr(slot, 2, &isnull));
+		bool paused = DatumGetBool(slot_getattr(slot, 3, &isnull));
+
+		if (system != GetSystemIdentifier() || database != MyDatabaseId)
+			fence = FENCE_COPY;
+		else
+		{
+			own_row = true;
+			if (paused && fence == FENCE_OPEN)
+				fence = FENCE_PAUSED;
+		}
+	}
+	ExecDropSingleTupleTableSlot(slot);
+	table_endscan(scan);
+	table_close(rel, NoLock);
+	state = own_row ? fence : FENCE_COPY;
+}
+
+FenceState
+fence_state(void)
+{
+	return state;
+}
+
+bool
+fence_may_run(void)
+{
+	return acemq_relay && state == FENCE_OPEN;
+}
