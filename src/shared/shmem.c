@@ -97,6 +97,7 @@ first_init(AcemqShared *shared)
 
 		SpinLockInit(&slot->late_mutex);
 		LWLockInitialize(&slot->text_lock, shared->lock->tranche);
+		LWLockInitialize(&slot->consumers.lock, shared->lock->tranche);
 		ConditionVariableInit(&slot->fetch_done);
 		ConditionVariableInit(&slot->progress);
 		acemq_slot_reset(slot);
@@ -143,6 +144,14 @@ acemq_slot_reset(AcemqSlot *slot)
 	pg_atomic_init_u32(&slot->rungs_differ, 0);
 	pg_atomic_init_u32(&slot->ladder_problems, 0);
 	pg_atomic_init_u32(&slot->worker_url_hash, 0);
+
+	series_reset(&slot->series);
+
+	pg_atomic_init_u32(&slot->consumers.changed, 0);
+	pg_atomic_init_u32(&slot->consumers.handlers, 0);
+	LWLockAcquire(&slot->consumers.lock, LW_EXCLUSIVE);
+	slot->consumers.count = 0;
+	LWLockRelease(&slot->consumers.lock);
 
 	SpinLockAcquire(&slot->late_mutex);
 	slot->nlate = 0;

@@ -16,6 +16,8 @@
 #define ACEMQ_SHMEM_H
 
 #include "base/acemq.h"
+#include "consumer_stats.h"
+#include "series.h"
 
 #include "datatype/timestamp.h"
 #include "port/atomics.h"
@@ -213,6 +215,9 @@ typedef struct AcemqSlot
 	pg_atomic_uint32 ntargets;
 	uint16 target_index[ACEMQ_TARGET_INDEX]; /* by hash: entry + 1, 0: free; the worker's alone */
 	AcemqTarget targets[ACEMQ_TARGETS + 1];
+
+	SeriesTable series;
+	ConsumerStatsTable consumers;
 
 	/* ---- texts, and what has to be read together; guarded by text_lock ---- */
 	LWLock text_lock;

@@ -1,0 +1,92 @@
+/*
+ * job.h
+ *		What the receiver asks of a handler process, and what it gets back.
+ *
+ * A process answers each job with one result, in order.  It is sent several
+ * jobs ahead, all of one consumer; it changes consumers only when it has
+ * answered them all.
+ */
+#ifndef ACEMQ_JOB_H
+#define ACEMQ_JOB_H
+
+#include "shared/consumer_stats.h"
+
+/* A message that has ended its process this many times is parked. */
+#define JOB_MAX_CRASHES 5
+
+typedef enum JobKind
+{
+	JOB_CHECK,  /* no message: can this consumer work?  JOB_DONE or JOB_STOP */
+	JOB_HANDLE, /* run the handler */
+	JOB_PARK    /* it has ended its process JOB_MAX_CRASHES times: set it aside without reading the body */
+} JobKind;
+
+typedef struct JobHeader
+{
+	JobKind kind;
+	pg_uuid_t consumer;
+	uint32 generation; /* changes with the consumer's row: a definition cached under another one is stale */
+	int32 retries;     /* attempts that have failed in place; add them to the message's attempt */
+	bool redelivered;
+	int64 stream_offset; /* -1 unless the consumer reads a stream */
+	int64 stream_epoch;  /* see stream_position.h */
+	uint64 fingerprint;  /* recognizes the message when it is delivered again; never 0 */
+	uint32 properties_len;
+	uint32 body_len;
+} JobHeader;
+
+/* The texts and bytes are as the broker sent them: not necessarily UTF-8, and not aligned. */
+typedef struct Job
+{
+	JobHeader header;
+	const char *exchange;
+	const char *routing_key;
+	const char *properties; /* encoded */
+	const char *body;
+} Job;
+
+typedef enum JobStatus
+{
+	JOB_DONE,   /* committed, with its copy if it needs one: acknowledge it when that is durable */
+	JOB_RETRY,  /* rolled back: hold it and the later ones of its key, and send it again after delay_us */
+	JOB_STOP,   /* rolled back, no attempt spent: the consumer cannot work until a JOB_CHECK succeeds */
+	JOB_HALT,   /* a stream reader has failed for good, and has been halted: see stream_position.h */
+	JOB_NOT_RUN /* recalled, or queued behind a job that was not done; job_next() answers these itself */
+} JobStatus;
+
+typedef struct JobResult
+{
+	JobStatus status;
+	ConsumeOutcome outcome; /* of JOB_DONE; of JOB_RETRY, CONSUME_RETRIED or CONSUME_IN_PROGRESS (no attempt spent) */
+	int32 attempt;
+	bool unkeyed;
+	bool answered;
+	bool unanswerable;
+	bool set_aside_failed; /* with JOB_STOP */
+	int64 duration_us;
+	int64 delay_us;
+	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Sent only up to its terminator */
+} JobResult;
+
+/* ---- in a handler process, whose entry point is acemq_handler_main(Datum) ---- */
+
+/*
+ * Attach to the receiver and learn where to connect and as whom.  Call it with
+ * the entry point's argument, after signals are unblocked and before
+ * connecting.  The text of any later FATAL reaches the receiver.
+ */
+extern void job_attach(Datum main_arg, Oid *database, Oid *role);
+
+/* Is a job waiting?  If not, job_next() will sleep: the time to report statistics. */
+extern bool job_is_waiting(void);
+
+/*
+ * Wait for the next job, which is valid until the next call.  False: the
+ * process is to exit.  Serves interrupts, but ignores a query cancel.
+ */
+extern bool job_next(Job *job);
+
+/* Answer it, after its transaction has ended. */
+extern void job_finish(const JobResult *result);
+
+#endif /* ACEMQ_JOB_H */

@@ -1,0 +1,22 @@
+/*
+ * stream_position.h
+ *		A stream reader's position, written in the handler's transaction.
+ *
+ * acemq.consumer_seek() gives the position a new epoch, so that messages which
+ * were read before the seek cannot commit after it.
+ */
+#ifndef ACEMQ_STREAM_POSITION_H
+#define ACEMQ_STREAM_POSITION_H
+
+#include "job.h"
+
+/*
+ * Move the position to the job's message.  False if it is there or beyond, or
+ * of another epoch: the message is a duplicate.  Needs no privilege.
+ */
+extern bool stream_position_advance(const JobHeader *job);
+
+/* Stop the reader before the job's message, until it is resumed or seeks. */
+extern void stream_position_halt(const JobHeader *job, const char *error);
+
+#endif /* ACEMQ_STREAM_POSITION_H */

@@ -1,0 +1,90 @@
+/*
+ * consumer_stats.h
+ *		State and counters of a database's consumers, in shared memory.
+ *
+ * The receiver writes them; acemq.consumers, acemq.metrics and acemq.doctor()
+ * read copies.  Counters start at zero with the server and outlive the worker.
+ */
+#ifndef ACEMQ_CONSUMER_STATS_H
+#define ACEMQ_CONSUMER_STATS_H
+
+#include "base/acemq.h"
+
+#include "datatype/timestamp.h"
+#include "port/atomics.h"
+#include "storage/lwlock.h"
+#include "utils/uuid.h"
+
+#define ACEMQ_MAX_CONSUMERS     256 /* per database */
+#define ACEMQ_MAX_CONSUMER_NAME 127 /* bytes */
+#define ACEMQ_MAX_HANDLERS      64  /* upper limit of acemq.max_handlers and of a consumer's concurrency */
+#define CONSUMER_TEXT           512
+
+typedef enum ConsumerState
+{
+	CONSUMER_WAITING, /* for the broker, a handler process, or permission to run in this database */
+	CONSUMER_CONSUMING,
+	CONSUMER_PAUSED,
+	CONSUMER_STOPPED /* by a problem of its own */
+} ConsumerState;
+
+/* What became of one attempt.  Each attempt has exactly one. */
+typedef enum ConsumeOutcome
+{
+	CONSUME_ACKED, /* the handler accepted it */
+	CONSUME_DUPLICATE,
+	CONSUME_RETRIED,
+	CONSUME_IN_PROGRESS, /* put back, because somebody else holds a claim on its key */
+	CONSUME_REJECTED,
+	CONSUME_DEAD_LETTERED,
+	CONSUME_PARKED,
+	CONSUME_SKIPPED /* by a stream reader with on_error => 'skip' */
+} ConsumeOutcome;
+
+#define CONSUME_OUTCOMES (CONSUME_SKIPPED + 1)
+
+typedef struct ConsumerCounters
+{
+	int64 outcomes[CONSUME_OUTCOMES];
+	int64 duration_us[CONSUME_OUTCOMES];
+	int64 attempts; /* sum of the attempt numbers, over all outcomes */
+	int64 unkeyed;
+	int64 answered;
+	int64 unanswerable;
+	int64 set_aside_failed; /* a retry, dead letter or parked copy could not be written */
+	int64 crashes;          /* handler processes that ended in the middle of a message */
+} ConsumerCounters;
+
+/* All texts are in the database encoding. */
+typedef struct ConsumerStats
+{
+	pg_uuid_t id;
+	char name[ACEMQ_MAX_CONSUMER_NAME + 1];
+	char queue[ACEMQ_MAX_SHORTSTR + 1];
+	ConsumerState state;
+	TimestampTz state_since;
+	int in_flight; /* delivered and not acknowledged */
+	ConsumerCounters counters;
+	char problem[CONSUMER_TEXT]; /* why it is waiting or stopped; "" if nothing is wrong */
+	char last_error[CONSUMER_TEXT];
+	TimestampTz last_error_at;
+} ConsumerStats;
+
+typedef struct ConsumerStatsTable
+{
+	pg_atomic_uint32 changed;  /* definitions have changed since the receiver read them */
+	pg_atomic_uint32 handlers; /* handler processes */
+	LWLock lock;               /* guards the rest */
+	int count;
+	ConsumerStats entries[ACEMQ_MAX_CONSUMERS];
+} ConsumerStatsTable;
+
+extern const char *consumer_state_name(ConsumerState state);
+
+/* A palloc'd copy of the entries of this database. */
+extern ConsumerStats *consumer_stats_copy(int *count);
+
+/* Have the receiver read the definitions again if this transaction commits. */
+extern void consumers_changed_at_commit(void);
+
+#endif /* ACEMQ_CONSUMER_STATS_H */

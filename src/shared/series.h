@@ -1,0 +1,57 @@
+/*
+ * series.h
+ *		Labelled event counters for acemq.metrics that any process can add to.
+ */
+#ifndef ACEMQ_SERIES_H
+#define ACEMQ_SERIES_H
+
+#include "base/acemq.h"
+
+#include "port/atomics.h"
+#include "storage/spin.h"
+
+typedef enum SeriesKind
+{
+	SERIES_REQUEST,  /* labels: routing key, message type */
+	SERIES_REPLAY,   /* queue */
+	SERIES_PIPELINE, /* pipeline, step */
+	SERIES_SAGA      /* saga */
+} SeriesKind;
+
+/* Series with labels of their own; later ones are labelled "(other)" and keep only kind and outcome. */
+#define SERIES_LABELLED 256
+#define SERIES_MAX      (SERIES_LABELLED + 32)
+
+/* In the database encoding, cut to fit, padded with zeros. */
+typedef struct SeriesKey
+{
+	SeriesKind kind;
+	char outcome[20];
+	char labels[2][128];
+} SeriesKey;
+
+typedef struct Series
+{
+	SeriesKey key;
+	pg_atomic_uint64 events;
+	pg_atomic_uint64 duration_us;
+} Series;
+
+/* Append-only, so that readers need no lock. */
+typedef struct SeriesTable
+{
+	slock_t append_mutex;
+	pg_atomic_uint32 used;
+	Series entries[SERIES_MAX];
+} SeriesTable;
+
+extern void series_reset(SeriesTable *table);
+
+/* Count events of this database and their total duration.  A label may be NULL.  Never raises an error. */
+extern void series_add(SeriesKind kind, const char *label1, const char *label2, const char *outcome, uint64 events,
+                       int64 duration_us);
+
+/* The number of entries that may be read. */
+extern uint32 series_count(SeriesTable *table);
+
+#endif /* ACEMQ_SERIES_H */
