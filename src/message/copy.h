@@ -1,0 +1,23 @@
+/*
+ * copy.h
+ *		The properties of a faithful copy: a retry, dead letter, parked or
+ *		replayed message.  Pure, like received.h.
+ */
+#ifndef ACEMQ_COPY_H
+#define ACEMQ_COPY_H
+
+#include "received.h"
+
+/*
+ * Remove what the broker would act on a second time (user-id, expiration, CC,
+ * BCC, delivery counts, the stream offset) and make the message persistent.
+ */
+extern void copy_strip(WireProperties *properties);
+
+/* Encoded properties for the next attempt, or for the same one again.  Absent if they exceed a frame. */
+extern WireBytes copy_for_retry(const Received *message, int32 attempt);
+
+/* Encoded properties for the dead-letter or parked queue.  Never absent.  `error` is UTF-8. */
+extern WireBytes copy_for_set_aside(const Received *message, const char *error);
+
+#endif /* ACEMQ_COPY_H */

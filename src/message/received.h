@@ -1,0 +1,59 @@
+/*
+ * received.h
+ *		A received message and its envelope, read leniently.
+ *
+ * Pure: needs no transaction, accepts any bytes and raises no error other than
+ * out of memory.
+ */
+#ifndef ACEMQ_RECEIVED_H
+#define ACEMQ_RECEIVED_H
+
+#include "wire/properties.h"
+
+#include "datatype/timestamp.h"
+
+/* A copy travels by the default exchange, so it records where the message was first published. */
+#define HEADER_ORIGINAL_EXCHANGE    "x-acemq-original-exchange"
+#define HEADER_ORIGINAL_ROUTING_KEY "x-acemq-original-routing-key"
+
+#define HEADER_ATTEMPT    "x-acemq-attempt"
+#define HEADER_ERROR      "x-acemq-error"
+#define HEADER_FIRST_SEEN "x-acemq-first-seen"
+
+/* Everything points into the delivery's bytes.  An empty text counts as absent. */
+typedef struct Received
+{
+	WireProperties properties;
+	WireTable headers; /* all of them; empty if unreadable */
+	bool unreadable;   /* the properties or headers are malformed, or nested too deeply */
+	WireBytes body;
+
+	/* With the fallbacks that the comments on acemq.message list. */
+	WireBytes id;
+	WireBytes type;
+	WireBytes correlation_id;
+	WireBytes causation_id;
+	WireBytes origin;
+	WireBytes exchange;    /* never absent */
+	WireBytes routing_key; /* never absent */
+	WireBytes reply_to;
+	WireBytes error;
+	int32 version;
+	int32 attempt;
+	TimestampTz first_seen;
+	int64 stream_offset; /* -1: none */
+} Received;
+
+extern void received_read(Received *message, const char *exchange, const char *routing_key, WireBytes properties,
+                          WireBytes body);
+
+/* A header as text: a string, a byte array or an integer.  Absent if it is missing, empty or of another kind. */
+extern WireBytes received_text(const Received *message, const char *header);
+
+/* A header as an integer: one of any width, a whole float, or decimal digits.  Else `fallback`. */
+extern int64 received_integer(const Received *message, const char *header, int64 fallback);
+
+/* Does this content type say JSON? */
+extern bool content_type_is_json(WireBytes content_type);
+
+#endif /* ACEMQ_RECEIVED_H */
