@@ -5,7 +5,7 @@ May depend on: pages.py.
 
 import re
 
-from pages import TOP
+from pages import files
 
 # Functions that take a message, and which of their arguments it is.
 CALLS = {"errmsg": 1, "GUC_check_errmsg": 1, "broker_fail": 3, "conn_lost": 2, "relay_lost": 2, "scheduler_lost": 2,
@@ -43,7 +43,9 @@ def pieces(source):
 
 
 def of_file(path):
-    source = path.read_text(encoding="utf-8")
+    """Its messages, except those with a hint, which say by themselves what to do."""
+    source = re.sub(r"\bereport\(.*?\);\n", lambda call: "" if "errhint" in call[0] else call[0],
+                    path.read_text(encoding="utf-8"), flags=re.S)
     for call in re.finditer(rf"\b({'|'.join(CALLS)})\(", source):
         skipped = re.match(r"\s*(?:[\w>-]+,\s*){%d}" % (CALLS[call.group(1)] - 1), source[call.end():])
         if skipped is None:
@@ -56,7 +58,7 @@ def of_file(path):
 def messages():
     """(message, file), sorted, each once."""
     found = {}
-    for path in sorted([*TOP.glob("src/**/*.c"), *TOP.glob("bgworker/**/*.c")]):
+    for path in files("src/**/*.c", "bgworker/**/*.c"):
         if path.name not in NOT_MET:
             for message in of_file(path):
                 if re.search(r"\w{2}", message):
@@ -73,7 +75,7 @@ def errors_of(path):
 
 def checks_of_the_doctor():
     names = set()
-    for path in TOP.glob("src/admin/doctor*.c"):
+    for path in files("src/admin/doctor*.c"):
         source = path.read_text(encoding="utf-8")
         names.update(re.findall(r'doctor_report\(\s*doctor,\s*"([^"]+)"', source))
         names.update(re.findall(r'^    \{"([^"]+)",$', source, re.M))

@@ -8,7 +8,19 @@ import pathlib
 import re
 
 TOP = pathlib.Path(__file__).parents[2]
-PAGES = [TOP / "README.md", *sorted((TOP / "docs").glob("*.md")), *sorted(TOP.glob("*/README.md"))]
+
+
+def files(*patterns):
+    """The files that match. A pattern without a match is a failure: its check would pass unseen."""
+    found = []
+    for pattern in patterns:
+        matches = sorted(TOP.glob(pattern))
+        assert matches, f"no file matches {pattern}"
+        found += matches
+    return found
+
+
+PAGES = files("README.md", "docs/*.md", "[a-z]*/README.md")
 
 # info: what is behind the opening fence; line: number of the first line of text.
 Block = collections.namedtuple("Block", "info line lines end")
@@ -41,9 +53,14 @@ def blocks(page):
 
 
 def is_run(block):
-    return block.info == "sql"
+    return block.info in ("sql", "sql wait", "sql fails")
 
 
 def prose(page):
     """The page without its blocks."""
     return re.sub(r"^\s*```.*?^\s*```[^\n]*$", "", text_of(page), flags=re.M | re.S)
+
+
+def manual():
+    """The prose of all pages."""
+    return "\n".join(prose(page) for page in PAGES)

@@ -2,18 +2,17 @@
 
 The SQL blocks of a page run in order, in one session, in a fresh database that relays to a real broker; a block that
 creates the extension comes first. Where plain output follows a block, it is what the block has to print. A block
-that is not run says so: ```sql not-run.
+marked ```sql wait is repeated until it prints that, ```sql fails must fail with it, and ```sql not-run is skipped.
 """
 
 import contextlib
-import os
 import re
 
 import pytest
 
 from checks import await_until
-from pages import PAGES, blocks, is_run, name_of
-from processes import write_file
+from pages import PAGES, blocks, is_run, name_of, text_of
+from psql import Psql
 
 EXCHANGES = ("orders", "shop", "mail", "reports")
 
@@ -86,46 +85,51 @@ def creates_extension(block):
     return any(line.startswith("CREATE EXTENSION acemq") for line in block.lines)
 
 
-def script(chosen, stand_ins):
-    """Each line at its number in the page, so that psql's errors name it; what a block prints ends with a line of ours."""
-    lines = []
-    for block in chosen:
-        lines += [""] * (block.line - 1 - len(lines)) + block.lines + [f"\\echo @@ {block.line}"]
-    text = "\n".join(lines) + "\n"
-    for written, real in stand_ins.items():
-        text = text.replace(written, real)
-    return text
-
-
 def comparable(lines):
-    """Without what differs from run to run, and without the count of rows, which the pages leave out."""
-    kept = [UUID.sub("UUID", line.rstrip()) for line in lines]
+    """Without what differs from run to run, column widths, and the count of rows, which the pages leave out."""
+    kept = [re.sub(r"--+", "--", " ".join(UUID.sub("UUID", line).split())) for line in lines]
     return [line for line in kept if line and not re.fullmatch(r"\(\d+ rows?\)", line)]
 
 
-def check_output(page, output):
-    printed = {}
-    begun = 0
-    lines = output.splitlines()
-    for number, line in enumerate(lines):
-        if line.startswith("@@ "):
-            printed[int(line[3:])] = lines[begun:number]
-            begun = number + 1
-    found = blocks(page)
-    for block, following in zip(found, found[1:]):
-        if is_run(block) and following.info == "" and following.line == block.end + 2:
-            said = comparable(printed[block.line])
-            expected = comparable(following.lines)
-            assert said[-len(expected):] == expected, f"{name_of(page)}, line {following.line}: {said}"
+def shown_output(page, block):
+    """What the page says that the block prints."""
+    return next((comparable(b.lines) for b in blocks(page) if b.info == "" and b.line == block.end + 2), [])
+
+
+def run_block(session, page, block, text):
+    where = f"{name_of(page)}, line {block.line}"
+    expected = shown_output(page, block)
+    assert expected or block.info == "sql", f"{where}: no output follows"
+    printed = []
+
+    def report():
+        return "\n".join([f"{where} printed:", *printed])
+
+    def prints_it():
+        printed[:] = session.run(text)
+        said = comparable(printed)
+        errors = [n for n, line in enumerate(said) if re.match(r"(psql:\S* )?(ERROR:|FATAL:|error:|invalid command)", line)]
+        if block.info == "sql fails":
+            return len(errors) == 1 and said[errors[0]:][:len(expected)] == expected
+        assert not errors, report()
+        return not expected or said[-len(expected):] == expected
+
+    if block.info == "sql wait":
+        await_until(prints_it, 30, report, interval=0.1)
+    else:
+        assert prints_it(), report()
 
 
 @contextlib.contextmanager
 def left_as_it_was(cluster):
-    """What a page has set for the whole server, and the roles that it has made, are nobody else's business."""
+    """What a page has set for the whole server, and its roles and databases, are nobody else's business."""
     roles = {name for (name,) in cluster.sql("SELECT rolname FROM pg_roles")}
+    databases = set(cluster.sql("SELECT datname FROM pg_database"))
     try:
         yield
     finally:
+        for (name,) in set(cluster.sql("SELECT datname FROM pg_database")) - databases:
+            cluster.sql(f'DROP DATABASE "{name}" WITH (FORCE)')
         cluster.sql("ALTER SYSTEM RESET ALL")
         cluster.sql("SELECT pg_reload_conf()")
         for (name,) in cluster.sql("SELECT rolname FROM pg_roles"):
@@ -133,10 +137,12 @@ def left_as_it_was(cluster):
                 cluster.sql(f'DROP ROLE "{name}"')
 
 
-@pytest.fixture(scope="module")
-def virtual_host(broker):
-    """What the examples send to: exchanges with a queue for all, and queues."""
+@pytest.fixture
+def virtual_host(broker, page):
+    """Empty for a page that declares its topology; the others send to exchanges and queues that exist."""
     vhost = broker.vhost()
+    if "acemq.declare_" in text_of(page):
+        return vhost
     with vhost.channel() as channel:
         for exchange in EXCHANGES:
             channel.exchange_declare(exchange, "topic", durable=True)
@@ -148,19 +154,17 @@ def virtual_host(broker):
 
 
 def run_page(page, database, vhost, settings):
-    """Its blocks through psql; what they print."""
-    cluster = database.cluster
+    """Its blocks through psql."""
     stand_ins = {"amqp://guest:guest@localhost": vhost.url(password=vhost.broker.password),
                  "amqp://shop@broker.example/shop": vhost.url(),
                  "/etc/postgresql/acemq.password": settings["acemq.password_file"]}
     found = [block for block in blocks(page) if is_run(block)]
-    files = []
-    for chosen in ([b for b in found if creates_extension(b)], [b for b in found if not creates_extension(b)]):
-        directory = os.path.join(cluster.directory, f"docs{len(files)}")
-        os.makedirs(directory, exist_ok=True)
-        files += ["-f", write_file(os.path.join(directory, page.name), script(chosen, stand_ins), cluster.user)]
-    return cluster.run("psql", "-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres", "-d", database.name,
-                       "-X", "-q", "-v", "ON_ERROR_STOP=1", *files)
+    with contextlib.closing(Psql(database)) as session:
+        for block in sorted(found, key=lambda block: block is not next(filter(creates_extension, found), None)):
+            text = "\n".join(block.lines)
+            for written, real in stand_ins.items():
+                text = text.replace(written, real)
+            run_block(session, page, block, text)
 
 
 @pytest.fixture
@@ -185,7 +189,7 @@ def test_page(cluster, virtual_host, settings, page):
                               () if makes_it else ("acemq",)) as database:
             if name_of(page) in BEFORE:
                 database.sql(BEFORE[name_of(page)])
-            check_output(page, run_page(page, database, virtual_host, settings))
+            run_page(page, database, virtual_host, settings)
             if name_of(page) == "docs/migrating.md":
                 check_moved(virtual_host)
             if name_of(page) == "README.md":

@@ -1,4 +1,4 @@
-"""The pages say what there is: the README's reference, links, messages, names in the code."""
+"""The pages say what there is: the reference, links, messages, names in the code."""
 
 import os
 import pathlib
@@ -8,13 +8,12 @@ import subprocess
 import pytest
 
 from messages import VARIES, checks_of_the_doctor, errors_of, messages
-from pages import PAGES, TOP, blocks, name_of, prose, text_of
+from pages import PAGES, TOP, blocks, files, manual, name_of, prose, text_of
 
 README = TOP / "README.md"
-TROUBLESHOOTING = TOP / "docs" / "troubleshooting.md"
 
 
-# ---- the reference of the README, compared with the server ----
+# ---- the reference, compared with the server ----
 
 
 @pytest.fixture(scope="module")
@@ -24,45 +23,39 @@ def database(cluster):
 
 
 def section(title):
-    """Of the README, without its sections of the same level."""
-    found = re.search(rf"^### {title}\n(.*?)(?=^##)", text_of(README), re.M | re.S)
-    assert found, f"README has no section {title}"
+    """The text under that heading, on whichever page."""
+    found = re.search(rf"^##+ {title}\n(.*?)(?=^#|\Z)", manual(), re.M | re.S)
+    assert found, f"no page has a section {title}"
     return found.group(1)
 
 
-def first_cells(title):
-    return re.findall(r"^\| (`[^|]*) \|", section(title), re.M)
+def first_cells():
+    """What stands in backticks in the first cell of any table row."""
+    return {name for cell in re.findall(r"^\| (`[^|]*) \|", manual(), re.M) for name in re.findall(r"`([^`]+)`", cell)}
 
 
-# What a duty is for in the README, by function of the server.
-DUTIES = """
-    SELECT name, string_agg(duty, ', ' ORDER BY place) FROM (
-    SELECT DISTINCT p.proname AS name, d.duty, d.place
-    FROM (VALUES ('producer', 1), ('stores', 2), ('operator', 3)) d (duty, place), pg_proc p
-    WHERE p.pronamespace = 'acemq'::regnamespace AND has_function_privilege('docs_' || d.duty, p.oid, 'EXECUTE')) AS rights GROUP BY 1"""
+PUBLIC_FUNCTIONS = "FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'"
 
 
 def described_functions():
-    """(name, arguments, duty) of each row."""
-    rows = re.findall(r"^\| `(\w+)\(([^`]*)\)` \|.*\| ([^|]*) \|$", section("Functions"), re.M)
+    """(name, arguments, privilege sets) of each row."""
+    rows = re.findall(r"^\| `([a-z]\w+)\(([^`]*)\)` \|.*\|.*\| ([^|\n]*) \|$", manual(), re.M)
     assert len(rows) > 40
-    return rows
+    return [(name, arguments, set(re.findall(r"\w+", sets))) for name, arguments, sets in rows]
 
 
 def test_every_function_is_described(database):
     described = {name for name, _, _ in described_functions()}
-    there = {name for (name,) in database.sql("SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace")}
-    assert described == there
+    assert described == {name for (name,) in database.sql(f"SELECT proname {PUBLIC_FUNCTIONS}")}
 
 
 def test_arguments(database):
     """Names and order; the publishing functions leave out their common options."""
-    there = dict(database.sql("SELECT proname, string_agg(COALESCE(array_to_string(proargnames[:pronargs], ','), ''), ' ')"
-                              " FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace GROUP BY 1"))
+    there = database.sql(f"SELECT proname, COALESCE(proargnames[:pronargs], '{{}}') {PUBLIC_FUNCTIONS}")
     for name, arguments, _ in described_functions():
         if "<options>" in arguments or "..." in arguments:
             continue
-        assert ",".join(argument.split()[0] for argument in arguments.split(", ") if argument) == there[name], name
+        assert (name, [argument.split()[0] for argument in arguments.split(", ") if argument]) in there
 
 
 def test_options_of_the_publishing_functions(database):
@@ -72,17 +65,18 @@ def test_options_of_the_publishing_functions(database):
 
 
 def test_duties(database):
-    for duty in ("producer", "stores", "operator"):
-        database.sql(f"CREATE ROLE docs_{duty}")
-        database.sql("SELECT acemq.grant_access(%s, %s)", (f"docs_{duty}", duty))
-    try:
-        there = dict(database.sql(DUTIES))
-        for name, _, duty in described_functions():
-            assert duty == there.get(name, "owner"), name
-    finally:
-        for duty in ("producer", "stores", "operator"):
-            database.sql(f"DROP OWNED BY docs_{duty}")
-            database.sql(f"DROP ROLE docs_{duty}")
+    """The last cell of a function's row names the sets that have it; admin, which has all, is named only alone."""
+    rows = described_functions()
+    there = {}
+    for access in set().union(*(sets for _, _, sets in rows)) - {"owner"}:
+        with database.connect() as connection, connection.cursor() as cursor:
+            cursor.execute("CREATE ROLE docs_role; SELECT acemq.grant_access('docs_role', %s)", (access,))
+            cursor.execute(f"SELECT proname {PUBLIC_FUNCTIONS} AND has_function_privilege('docs_role', oid, 'EXECUTE')")
+            for (name,) in cursor:
+                there.setdefault(name, set()).add(access)
+            connection.rollback()
+    there = {name: sets - {"admin"} or sets for name, sets in there.items()}
+    assert [(name, there.get(name)) for name, _, sets in rows if sets != there.get(name, {"owner"})] == []
 
 
 def test_every_setting_is_described(database):
@@ -93,24 +87,28 @@ def test_every_setting_is_described(database):
 
 
 def test_every_relation_and_type_is_described(database):
-    described = {cell.strip("`") for cell in first_cells("Views and tables")}
+    described = set(re.findall(r"^\| `(\w+)` \|", section("Views and tables"), re.M))
     there = {name for (name,) in database.sql(
         "SELECT relname FROM pg_class WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'v', 'm', 'p') UNION"
         " SELECT typname FROM pg_type WHERE typnamespace = 'acemq'::regnamespace AND typtype IN ('e', 'd')")}
     assert described == there
 
 
-@pytest.mark.parametrize("view", ["outbox_pending", "outbox_retired", "status"])
-def test_columns_of_the_views(database, view):
-    there = {name for (name,) in database.sql("SELECT attname FROM pg_attribute WHERE attrelid = %s::regclass AND attnum > 0",
-                                              (f"acemq.{view}",))}
-    described = set(re.findall(r"\w+", section("Status" if view == "status" else "Views and tables")))
-    assert there <= described, there - described
+def test_columns_of_the_views(database):
+    """One page that names a view or a composite type has all its columns."""
+    views = database.sql("SELECT relname, array_agg(attname::text) FROM pg_class c JOIN pg_attribute ON attrelid = c.oid"
+                         " WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('v', 'c') AND attnum > 0"
+                         " AND relname !~ '^_' GROUP BY 1")
+    assert views
+    for view, columns in views:
+        pages = [text for text in map(prose, PAGES) if re.search(rf"`(acemq\.)?{view}`", text)]
+        missing = min((set(columns) - set(re.findall(r"\w+", text)) for text in pages), key=len, default=columns)
+        assert not missing, f"{view}: {missing}"
 
 
 def test_every_metric_is_described(database):
     """Behind a whole name, `.p95` is the name of the same family that ends so."""
-    page = text_of(TOP / "docs/operating.md")
+    page = manual()
     described = set()
     for cell in re.findall(r"^\| (`acemq\.\w+\.[^|]*) \|", page, re.M):
         prefix = None
@@ -120,7 +118,10 @@ def test_every_metric_is_described(database):
     there = {name for (name,) in database.sql("SELECT name FROM acemq.metrics")}
     assert len(there) > 15 and there <= described, there - described
     # Some have a row only when there is something to tell.
-    assert set(re.findall(r'"(acemq\.[\w.]+)"', text_of(TOP / "src/admin/metrics.c"))) == described
+    sources = "".join(map(text_of, files("src/admin/metrics*.c")))
+    assert set(re.findall(r'"(acemq\.\w+\.[\w.]+)"', sources)) <= described
+    sources = "".join(map(text_of, files("src/**/*.[ch]", "sql/[0-9]*.sql")))
+    assert [name for name in described - there if name not in sources] == []
 
 
 def test_columns_of_the_outbox(database):
@@ -132,9 +133,9 @@ def test_columns_of_the_outbox(database):
 
 
 def test_every_sqlstate_of_ours_is_described():
-    used = set(re.findall(r"MAKE_SQLSTATE\('A', 'Q', '0', '0', '(\d)'\)", text_of(TOP / "src/base/acemq.h")))
+    used = re.findall(r"MAKE_SQLSTATE\('A', 'Q', '(\d)', '(\d)', '(\d)'\)", text_of(TOP / "src/base/acemq.h"))
     assert used
-    assert {f"AQ00{digit}" for digit in used} <= set(re.findall(r"AQ\d{3}", section("SQLSTATEs")))
+    assert {"AQ" + "".join(digits) for digits in used} <= set(re.findall(r"AQ\d{3}", section("SQLSTATEs")))
 
 
 def server_headers():
@@ -153,7 +154,7 @@ def test_every_sqlstate_that_is_used_is_described():
     names = sqlstates()
     assert len(names) > 100
     described = set(re.findall(r"`(\w{5})`", section("SQLSTATEs")))
-    for path in TOP.glob("src/**/*.c"):
+    for path in files("src/**/*.c"):
         for name in re.findall(r"errcode\((ERRCODE_\w+)\)", text_of(path)):
             assert names.get(name, "AQ001") in described, f"{path.name}: {name} is {names[name]}"
 
@@ -163,19 +164,19 @@ def test_every_sqlstate_that_is_used_is_described():
 
 def test_every_message_is_in_troubleshooting():
     """`...` in the page stands for what varies, and so may what it varies to."""
-    spans = re.findall(r"`([^`\n]+)`", prose(TROUBLESHOOTING))
+    spans = re.findall(r"`([^`\n]+)`", manual())
     missing = []
     for message, file in messages():
         pattern = ".*".join(re.escape(piece) for piece in message.split(VARIES))
         if not any(re.fullmatch(pattern + "(: .*)?", span) for span in spans):
             missing.append(f"{file}: {message}")
-    assert not missing, "\n".join(["not in docs/troubleshooting.md:", *missing])
+    assert not missing, "\n".join(["neither with a hint nor in the manual:", *missing])
 
 
 def test_errors_about_arguments_say_what_to_do():
     names = sqlstates()
     bare = []
-    for path in TOP.glob("src/**/*.c"):
+    for path in files("src/**/*.c"):
         for error in errors_of(path):
             state = names.get((re.findall(r"ERRCODE_\w+", error) or [""])[0], "")
             if state.startswith("22") and "errhint" not in error:
@@ -184,10 +185,8 @@ def test_errors_about_arguments_say_what_to_do():
 
 
 def test_every_check_of_the_doctor_is_in_troubleshooting(database):
-    described = re.search(r"^## The doctor's findings\n(.*?)^## ", text_of(TROUBLESHOOTING), re.M | re.S).group(1)
-    listed = set(re.findall(r"^\| `([^`]+)` \|", described, re.M))
     there = {name for (name,) in database.sql('SELECT "check" FROM acemq.doctor()')}
-    assert there | checks_of_the_doctor() == listed
+    assert there and not (there | checks_of_the_doctor()) - first_cells()
 
 
 # ---- links ----
@@ -215,7 +214,7 @@ def test_links(page):
     assert not wrong
 
 
-@pytest.mark.parametrize("page", sorted((TOP / "docs").glob("*.md")), ids=name_of)
+@pytest.mark.parametrize("page", files("docs/*.md"), ids=name_of)
 def test_every_page_is_linked_from_the_readme(page):
     assert f"](docs/{page.name}" in text_of(README)
 
@@ -226,21 +225,21 @@ def test_every_page_is_linked_from_the_readme(page):
 @pytest.mark.parametrize("page", [TOP / "docs/code.md", TOP / "bgworker/README.md"], ids=name_of)
 def test_files_and_functions_that_it_names(page):
     """A path is there; a function is in one of the files that its line names."""
+    sources = files("*.md", "[a-z]*/**/*.*")
     for line in prose(page).splitlines():
         named = [path for path in re.findall(r"`((?:[\w.]+/)*[\w.]+\.(?:c|h|sql|py|md))`", line)]
-        paths = [next((top / path for top in (TOP, page.parent, TOP / "src", TOP / "src/amqp", TOP / "bgworker") if (top / path).exists()), None)
-                 for path in named]
+        paths = [next((path for path in sources if str(path).endswith("/" + name)), None) for name in named]
         assert None not in paths, f"{named}: {line}"
         for function in re.findall(r"`(\w+)\(\)`", line):
             defined = rf"^{function}\(|FUNCTION acemq\.{function}\(|\b(?:acemq_)?{function}\(PG_FUNCTION_ARGS\)"
             assert any(re.search(defined, text_of(path), re.M) for path in paths) or not paths, f"{function}: {line}"
 
 
-def test_every_file_is_named():
+def test_every_folder_is_named():
     """So that a new one gets its line in the page for the newcomer."""
-    described = text_of(TOP / "docs/code.md") + text_of(TOP / "bgworker/README.md")
-    files = [path.name for directory in ("src", "src/amqp", "bgworker") for path in TOP.glob(f"{directory}/*.c")]
-    assert [name for name in sorted(files) if not re.search(rf"\b{re.escape(name)}", described)] == []
+    described = text_of(TOP / "docs/code.md")
+    folders = {name_of(path.parent) for path in files("src/*/*.c", "bgworker/*/*.c")}
+    assert [name for name in sorted(folders) if f"`{name}`" not in described] == []
 
 
 def test_blocks_are_closed():
