@@ -382,11 +382,13 @@ link_drop(Link *link, const char *reason, bool politely)
 	link->failures = 0;
 }
 
-void
+bool
 link_next_endpoint(Link *link)
 {
-	if (link->nendpoints > 0)
-		link->next_endpoint = (link->next_endpoint + 1) % link->nendpoints;
+	if (link->nendpoints < 2)
+		return false;
+	link->next_endpoint = (link->next_endpoint + 1) % link->nendpoints;
+	return true;
 }
 
 /*

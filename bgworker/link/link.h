@@ -54,8 +54,8 @@ extern TimestampTz link_next_try_at(Link *link);
 extern void link_drop(Link *link, const char *reason, bool politely);
 /* After that: so many in a row were lost before they were of any use, this one included. */
 extern void link_back_off(Link *link, int losses);
-/* After link_drop(): try the next URL of the list first. */
-extern void link_next_endpoint(Link *link);
+/* After link_drop(): try the next URL of the list first.  False if there is no other. */
+extern bool link_next_endpoint(Link *link);
 /* Why the last attempt failed or the connection was dropped; "" once connected. */
 extern const char *link_problem(Link *link);
 /* When the last attempt to connect began. */

@@ -300,6 +300,8 @@ send_move(Scheduler *scheduler, Move *move)
 		case BROKER_SENT:
 			KILL_POINT(SCHEDULER_PUBLISHED);
 			break;
+		case BROKER_AMBIGUOUS:
+			return SEND_NOT_YET;
 		case BROKER_WOULD_BLOCK:
 			scheduler->socket_full = broker_channel_is_open(link_conn(scheduler->link), channel);
 			return SEND_STOP;

@@ -112,6 +112,7 @@ typedef enum BrokerPublish
 {
 	BROKER_SENT,        /* in the window: exactly one outcome event with this token will follow */
 	BROKER_WOULD_BLOCK, /* socket not writable, channel not open, or blocked: nothing was sent, try later */
+	BROKER_AMBIGUOUS, /* its return would look like that of another in flight: nothing was sent, try after an outcome */
 	BROKER_REFUSED, /* this message cannot be sent (name too long, headers over a frame): nothing was sent, *error says why */
 	BROKER_LOST /* connection is gone, maybe after the last byte; an outcome for this token may have been put among the events */
 } BrokerPublish;
@@ -299,6 +300,7 @@ struct BrokerDelivery
 	const char *routing_key;
 	const char *content_type; /* NULL: the property is absent */
 	const char *message_id;   /* NULL: absent */
+	const char *correlation_id; /* NULL: absent */
 	const char *reply_to;     /* NULL: absent */
 	int priority;             /* -1: absent */
 	bool persistent;

@@ -9,6 +9,7 @@
  * May depend on: wire_fields.h, utf8.h.
  */
 #include "header_json.h"
+#include "base/server_text.h"
 #include "base/utf8.h"
 
 #include "access/xact.h"
@@ -213,11 +214,34 @@ header_json_to_table(Jsonb *headers, WireTable *table)
 	read_members(&it, table, 0);
 }
 
+char *
+header_bytes_to_text(const char *data, int len)
+{
+	char *text = NULL;
+
+	if (len == 0)
+		return pstrdup("");
+	if (pg_verify_mbstr(PG_UTF8, data, len, true))
+	{
+		text = pnstrdup(data, len);
+		if (server_text_encoding() != PG_UTF8)
+			text = server_text_convert(text, PG_UTF8, server_text_encoding());
+	}
+	if (text == NULL)
+	{
+		text = palloc0(2 + 2 * (Size) len + 1);
+		text[0] = '\\';
+		text[1] = 'x';
+		(void) hex_encode(data, len, text + 2);
+	}
+	return text;
+}
+
 static void
 string_to_jsonb(const char *data, int len, JsonbValue *value)
 {
 	value->type = jbvString;
-	value->val.string.val = len == 0 ? pstrdup("") : pg_any_to_server(pnstrdup(data, len), len, PG_UTF8);
+	value->val.string.val = header_bytes_to_text(data, len);
 	value->val.string.len = strlen(value->val.string.val);
 }
 
@@ -232,44 +256,60 @@ numeric_from_text(const char *digits)
  * All digits of the double, which the server's own cast to numeric cuts to
  * fifteen, and at least one place after the point, so that it stays a fraction.
  */
-static Numeric
-numeric_from_double(double number)
+static void
+fraction_to_jsonb(const char *digits, bool finite, JsonbValue *value)
 {
 	Numeric numeric;
 
-	if (isnan(number) || isinf(number))
-		ereport(ERROR,
-		        (errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE), errmsg("header value %f cannot be shown as JSON", number),
-		         errdetail("JSON has no such number."), errhint("Correct the headers of the message, or discard it.")));
-	numeric = numeric_from_text(double_to_shortest_decimal(number));
+	if (!finite)
+	{
+		string_to_jsonb(digits, strlen(digits), value);
+		return;
+	}
+	numeric = numeric_from_text(digits);
 	if (is_whole(numeric))
 		numeric = DatumGetNumeric(DirectFunctionCall2(numeric_round, NumericGetDatum(numeric), Int32GetDatum(1)));
-	return numeric;
+	value->type = jbvNumeric;
+	value->val.numeric = numeric;
 }
 
 static void
 scalar_to_jsonb(const WireField *field, JsonbValue *value)
 {
+	char digits[32];
+
+	value->type = jbvNumeric;
 	switch (field->kind)
 	{
 		case WIRE_STRING:
+		case WIRE_BYTES:
 			string_to_jsonb(field->value.string.data, field->value.string.len, value);
 			break;
-		case WIRE_INT32:
-		case WIRE_INT64:
-			value->type = jbvNumeric;
-			value->val.numeric = int64_to_numeric(field->value.integer);
-			break;
 		case WIRE_DOUBLE:
-			value->type = jbvNumeric;
-			value->val.numeric = numeric_from_double(field->value.number);
+			fraction_to_jsonb(double_to_shortest_decimal(field->value.number), isfinite(field->value.number), value);
+			break;
+		case WIRE_FLOAT:
+			fraction_to_jsonb(float_to_shortest_decimal(field->value.real), isfinite(field->value.real), value);
+			break;
+		case WIRE_UINT64:
+		case WIRE_TIMESTAMP:
+			snprintf(digits, sizeof(digits), "%llu", (unsigned long long) field->value.big_unsigned);
+			value->val.numeric = numeric_from_text(digits);
+			break;
+		case WIRE_DECIMAL:
+			/* Signed: AMQP 0-9-1 section 4.2.5.5. */
+			snprintf(digits, sizeof(digits), "%de-%d", (int32) field->value.decimal.value, field->value.decimal.scale);
+			value->val.numeric = numeric_from_text(digits);
 			break;
 		case WIRE_BOOL:
 			value->type = jbvBool;
 			value->val.boolean = field->value.boolean;
 			break;
-		default:
+		case WIRE_VOID:
 			value->type = jbvNull;
+			break;
+		default:
+			value->val.numeric = int64_to_numeric(field->value.integer);
 	}
 }
 

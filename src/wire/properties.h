@@ -69,6 +69,9 @@ extern WireBytes properties_write(const WireProperties *properties);
  */
 extern bool properties_decode_headers(const WireProperties *properties, WireTable *table);
 
+/* How many fields that would decode, nested ones included; -1 if it would fail. */
+extern int properties_count_fields(const WireProperties *properties);
+
 /* The first header of this name.  Allocates nothing, so a table or array comes without its items. */
 extern bool properties_find_header(const WireProperties *properties, const char *name, WireField *field);
 

@@ -54,15 +54,11 @@ wire_table_add_int(WireTable *table, const char *name, WireKind kind, int64 valu
 
 static Size list_size(const WireField *items, int count, bool named);
 
-/* Without the kind byte. */
-static Size
-value_size(const WireField *field)
+int
+wire_kind_width(WireKind kind)
 {
-	switch (field->kind)
+	switch (kind)
 	{
-		case WIRE_STRING:
-		case WIRE_BYTES:
-			return 4 + (Size) field->value.string.len;
 		case WIRE_INT32:
 		case WIRE_UINT32:
 		case WIRE_FLOAT:
@@ -83,12 +79,20 @@ value_size(const WireField *field)
 			return 1;
 		case WIRE_VOID:
 			return 0;
-		case WIRE_TABLE:
-			return list_size(field->value.list.items, field->value.list.count, true);
-		case WIRE_ARRAY:
-			return list_size(field->value.list.items, field->value.list.count, false);
+		default:
+			return -1;
 	}
-	return 0;
+}
+
+/* Without the kind byte. */
+static Size
+value_size(const WireField *field)
+{
+	if (field->kind == WIRE_STRING || field->kind == WIRE_BYTES)
+		return 4 + (Size) field->value.string.len;
+	if (field->kind == WIRE_TABLE || field->kind == WIRE_ARRAY)
+		return list_size(field->value.list.items, field->value.list.count, field->kind == WIRE_TABLE);
+	return wire_kind_width(field->kind);
 }
 
 /* Length word, then for each item its name (in a table only), its kind and its value. */
