@@ -83,6 +83,7 @@ def db(cluster, broker, relay_settings):
     with cluster.database(f"test{next(_numbers)}", relay_settings(vhost)) as database:
         database.vhost = vhost
         yield database
+    broker.delete_vhost(vhost)
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -159,10 +159,10 @@ def spawn(argv, user, cwd, log, env=None, death_signal=signal.SIGTERM):
             start_new_session=True, preexec_fn=in_child, **credentials(user))
 
 
-def run_as(user, argv, cwd="/", env=None, timeout=120):
+def run_as(user, argv, cwd="/", env=None, timeout=120, stdin=""):
     """Run a short command as `user`; its output, or RuntimeError with it."""
     done = subprocess.run(
-        argv, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+        argv, cwd=cwd, env=env, input=stdin.encode(), stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT, timeout=timeout, check=False, **credentials(user))
     text = done.stdout.decode("utf-8", "replace")
     if done.returncode != 0:

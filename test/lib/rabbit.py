@@ -10,7 +10,6 @@ May depend on: processes.py, checks.py, wire.py, pika.
 import collections
 import contextlib
 import itertools
-import json
 import os
 import secrets
 import signal
@@ -29,7 +28,6 @@ from checks import await_until
 
 _SCRIPTS = "/usr/lib/rabbitmq/bin"
 _USER = "acemq"
-_VHOSTS_AT_ONCE = 12
 
 # headers: exact values; kinds: their AMQP kind letters; at: time.monotonic() when it came.
 Message = collections.namedtuple("Message", "body headers kinds properties exchange routing_key redelivered at")
@@ -47,7 +45,6 @@ class Broker:
         self.process = None
         self.epmd = None
         self._frozen = False
-        self._vhosts = []
         self._numbers = itertools.count(1)
 
     # -- life ---------------------------------------------------------------
@@ -97,6 +94,8 @@ class Broker:
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}",
             # Several nodes and rabbitmqctl share few cores: idle schedulers must not spin.
             "ERL_AFLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none",
+            # By default every node binds its busiest thread to the first core.
+            "RABBITMQ_SCHEDULER_BIND_TYPE": "u",
             "ERL_EPMD_ADDRESS": "127.0.0.1",
             "ERL_EPMD_PORT": str(self.epmd_port),
             # The script replaces itself by the node, so that the process id we hold is the node's.
@@ -114,7 +113,7 @@ class Broker:
         text = "".join(f"{name} = {value}\n" for name, value in config.items())
         processes.write_file(self._path("rabbitmq.conf"), text, self.user, 0o600)
 
-    def start(self, timeout=90):
+    def start(self, timeout=180):
         """Start the node and wait until its port answers."""
         self._write_config()
         if self.epmd is None or self.epmd.poll() is not None:
@@ -131,6 +130,7 @@ class Broker:
     def _answers(self):
         """A full login, since the listener opens a little before the node accepts users."""
         try:
+            socket.create_connection(("127.0.0.1", self.port), 10).close()  # a cheaper way to be refused
             self.connection("/").close()
             return True
         except (pika.exceptions.AMQPError, OSError):
@@ -163,8 +163,7 @@ class Broker:
     def destroy(self):
         """End node and epmd; the directory goes with the run directory."""
         if self.process is not None:
-            self.thaw()
-            self.stop()
+            self.kill()
         if self.epmd is not None:
             self.epmd.terminate()
             self.epmd.wait()
@@ -190,12 +189,21 @@ class Broker:
         return processes.run_as(self.user, [f"{_SCRIPTS}/rabbitmqctl", "-q", *arguments], self.directory,
                                 self._environment(), timeout)
 
+    def eval(self, expressions, timeout=60):
+        """Evaluate Erlang in the node and return the value as text.  Far cheaper than ctl(), which boots a VM."""
+        said = processes.run_as(self.user, ["erl_call", "-address", f"127.0.0.1:{self.dist_port}", "-R", "-e"],
+                                self.directory, self._environment(), timeout,
+                                f"group_leader(whereis(user), self()), {expressions}.\n").strip()
+        if not said.startswith("{ok, "):
+            raise RuntimeError(f"{expressions} failed: {said}")
+        return said[len("{ok, "):-1]
+
     def stop_app(self):
         """Broker gone, Erlang node alive: the quickest way down and up."""
-        self.ctl("stop_app")
+        self.eval("ok = rabbit:stop()")
 
     def start_app(self):
-        self.ctl("start_app")
+        self.eval("ok = rabbit:start()", timeout=120)
 
     def freeze(self):
         """SIGSTOP: connections stay open and nobody answers."""
@@ -210,22 +218,22 @@ class Broker:
     @contextlib.contextmanager
     def memory_alarm(self):
         """Publishers are blocked while it lasts."""
-        self.ctl("set_vm_memory_high_watermark", "absolute", "1")
+        self.eval("vm_memory_monitor:set_vm_memory_high_watermark({absolute, 1})")
         try:
             yield
         finally:
-            self.ctl("set_vm_memory_high_watermark", "0.4")
+            self.eval("vm_memory_monitor:set_vm_memory_high_watermark(0.4)")
 
     @contextlib.contextmanager
     def suspended_queue(self, vhost, queue):
         """The process of a classic queue takes messages in and does nothing with them: no confirm comes."""
         lookup = (f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost.name}">>, queue, <<"{queue}">>)), '
                   "Pid = amqqueue:get_pid(Q), ")
-        self.ctl("eval", lookup + "ok = sys:suspend(Pid).")
+        self.eval(lookup + "ok = sys:suspend(Pid)")
         try:
             yield
         finally:
-            self.ctl("eval", lookup + "ok = sys:resume(Pid).")
+            self.eval(lookup + "ok = sys:resume(Pid)")
 
     def close_connections(self, reason="closed by the test"):
         self.ctl("close_all_connections", "--global", reason)
@@ -233,7 +241,7 @@ class Broker:
     def set_max_message_size(self, size):
         """Also for a running node; RabbitMQ 4 keeps it elsewhere than 3."""
         self.config["max_message_size"] = size
-        self.ctl("eval", f"application:set_env(rabbit, max_message_size, {int(size)}), persistent_term:put(max_message_size, {int(size)}).")
+        self.eval(f"application:set_env(rabbit, max_message_size, {int(size)}), persistent_term:put(max_message_size, {int(size)})")
 
     def log_text(self):
         return processes.tail(self.log, 10_000)
@@ -248,20 +256,15 @@ class Broker:
 
     def vhost(self):
         """A virtual host nobody has used."""
-        if not self._vhosts:
-            self._make_vhosts([f"v{next(self._numbers)}" for _ in range(_VHOSTS_AT_ONCE)])
-        return Vhost(self, self._vhosts.pop(0))
+        name = f"v{next(self._numbers)}"
+        self.eval(f'V = <<"{name}">>, U = <<"{_USER}">>, All = <<".*">>, ok = rabbit_vhost:add(V, U), '
+                  "ok = rabbit_auth_backend_internal:set_permissions(U, V, All, All, All, U)")
+        return Vhost(self, name)
 
-    def _make_vhosts(self, names):
-        """Several with one call, since it is the call that takes the time."""
-        allowed = {"configure": ".*", "write": ".*", "read": ".*"}
-        definitions = {"vhosts": [{"name": name} for name in names],
-                       "permissions": [dict(allowed, user=_USER, vhost=name) for name in names]}
-        path = processes.write_file(self._path("definitions.json"), json.dumps(definitions), self.user)
-        self.ctl("import_definitions", path)
-        await_until(lambda: self.connection(names[-1]), 20, "the new virtual hosts are there",
-                    ignoring=(pika.exceptions.AMQPError, OSError)).close()
-        self._vhosts.extend(names)
+    def delete_vhost(self, vhost):
+        """Every virtual host that stays makes later restarts slower."""
+        if self.running and not self._frozen:
+            self.eval(f'catch rabbit_vhost:delete(<<"{vhost.name}">>, <<"{_USER}">>), ok')
 
 
 class Vhost:
