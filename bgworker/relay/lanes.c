@@ -61,13 +61,13 @@ kind_of_row(const OutboxRow *row, const char **name)
 		*name = LADDER_EXCHANGE;
 		return LANE_EXCHANGE;
 	}
-	if (row->exchange[0] != '\0')
+	if (row->exchange[0] != '\0' && !row->encoded)
 	{
 		*name = row->exchange;
 		return LANE_EXCHANGE;
 	}
 	*name = row->routing_key;
-	return LANE_QUEUE;
+	return LANE_ROUTE;
 }
 
 Lane *
@@ -79,16 +79,20 @@ lane_of_row(LaneTable *table, const OutboxRow *row)
 	Lane *lane;
 	bool found;
 	int len = strlen(name);
+	uint64 seed = kind;
 
-	key.hash[0] = hash_bytes_extended((const unsigned char *) name, len, (uint64) kind);
-	key.hash[1] =
-	    hash_bytes_extended((const unsigned char *) name, len, (uint64) kind + UINT64CONST(0x9E3779B97F4A7C15));
+	if (kind == LANE_ROUTE)
+		seed = hash_bytes_extended((const unsigned char *) row->exchange, strlen(row->exchange), seed);
+	key.hash[0] = hash_bytes_extended((const unsigned char *) name, len, seed);
+	key.hash[1] = hash_bytes_extended((const unsigned char *) name, len, seed + UINT64CONST(0x9E3779B97F4A7C15));
 	lane = hash_search(table->lanes, &key, HASH_ENTER, &found);
 	if (!found)
 	{
 		memset((char *) lane + sizeof(LaneKey), 0, sizeof(Lane) - sizeof(LaneKey));
 		lane->kind = kind;
 		lane->name = MemoryContextStrdup(table->context, name);
+		if (kind == LANE_ROUTE)
+			lane->exchange = MemoryContextStrdup(table->context, row->exchange);
 		dlist_init(&lane->waiting);
 	}
 	return lane;
@@ -109,6 +113,8 @@ lane_forget_if_unused(LaneTable *table, Lane *lane)
 	if (table->backlog == lane)
 		table->backlog = NULL;
 	pfree(lane->name);
+	if (lane->exchange)
+		pfree(lane->exchange);
 	hash_search(table->lanes, &lane->key, HASH_REMOVE, NULL);
 }
 

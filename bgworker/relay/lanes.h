@@ -4,7 +4,8 @@
  *		section 2.2).
  *
  * A lane is an ordering key, or else an exchange (of a row for the ladder:
- * the ladder's), or else (default exchange) a queue.  Only lanes with something going on are kept: rows in memory, a
+ * the ladder's), or else (default exchange, encoded properties) an exchange and a
+ * routing key.  Only lanes with something going on are kept: rows in memory, a
  * failed row that holds the others, or rows that were left in the table.
  *
  * Pure bookkeeping: knows no statement and no broker.
@@ -27,14 +28,15 @@ typedef enum LaneKind
 {
 	LANE_ORDERING_KEY, /* strict: one row on the wire at a time */
 	LANE_EXCHANGE,     /* pipelined */
-	LANE_QUEUE         /* default exchange: routing key; pipelined */
+	LANE_ROUTE         /* exchange and routing key; pipelined */
 } LaneKind;
 
 struct Lane
 {
 	LaneKey key; /* hash key: must be first */
 	LaneKind kind;
-	char *name; /* UTF-8, palloc'd */
+	char *name;     /* UTF-8, palloc'd; of a route, the routing key */
+	char *exchange; /* of a route, else NULL */
 
 	dlist_head waiting; /* OutboxRow.node, in the order they will go out */
 	int nwaiting;

@@ -32,8 +32,8 @@
 #include "utils/timestamp.h"
 
 #include "config/guc.h"
-#include "process/kill_points.h"
 #include "process/durability.h"
+#include "process/kill_points.h"
 
 /* Lanes read per turn. */
 #define LANES_PER_TURN 64
@@ -154,8 +154,8 @@ relay_rows_that_fit(Relay *relay)
 static void
 name_lane(const Lane *lane, const char **exchange, const char **queue)
 {
-	*exchange = lane->kind == LANE_EXCHANGE ? lane->name : "";
-	*queue = lane->kind == LANE_QUEUE ? lane->name : NULL;
+	*exchange = lane->kind == LANE_EXCHANGE ? lane->name : lane->exchange;
+	*queue = lane->kind == LANE_ROUTE ? lane->name : NULL;
 }
 
 /*

@@ -349,6 +349,11 @@ build_message(const OutboxRow *row, WireTable *headers, char *expiration, Broker
 	message->reply_to = row->reply_to;
 	message->priority = row->priority;
 	message->persistent = row->persistent;
+	message->not_mandatory = !row->mandatory;
+	message->properties = row->properties;
+	/* The header takes any length, the property does not. */
+	if (row->correlation_id && row->correlation_id[0] != '\0' && strlen(row->correlation_id) <= ACEMQ_MAX_SHORTSTR)
+		message->correlation_id = row->correlation_id;
 	message->headers = headers;
 	message->body = row->body;
 	message->body_len = row->body_len;

@@ -23,8 +23,8 @@
 #include "base/backoff.h"
 #include "config/guc.h"
 #include "outbox/outbox_table.h"
-#include "process/kill_points.h"
 #include "process/durability.h"
+#include "process/kill_points.h"
 #include "relay/table/outbox_store.h"
 
 /* Settle when so many are confirmed, or the first of them has waited so long, or nothing else is going on. */
@@ -68,7 +68,14 @@ next_attempt_after(const OutboxRow *row)
 static bool
 is_last_attempt(const OutboxRow *row)
 {
-	return row->attempts >= acemq_max_attempts;
+	return row->attempts >= acemq_max_attempts && !row->encoded;
+}
+
+/* A consumer's copy is never retired.  Where another row would be, it stops holding its lane. */
+static bool
+is_postponed(const OutboxRow *row)
+{
+	return row->attempts >= acemq_max_attempts && row->encoded;
 }
 
 bool
@@ -290,6 +297,7 @@ write_failures(DatabaseTurn *turn)
 		                        .error = row->failure,
 		                        .next_attempt_at = relay->now + next_attempt_after(row),
 		                        .retire = is_last_attempt(row),
+		                        .postpone = is_postponed(row),
 		                        .off_ladder = relay_leaves_ladder(row)};
 
 		turn->failures_written[i++] = store_fail(&failure);
@@ -346,10 +354,12 @@ after_failure(Relay *relay, OutboxRow *row, bool retire)
 {
 	Lane *lane = row->lane;
 	TimestampTz again = relay->now + next_attempt_after(row);
-	bool leaves = retire || relay_leaves_lane(row);
+	bool leaves = retire || is_postponed(row) || relay_leaves_lane(row);
 
 	if (retire)
 		retired(relay, row);
+	else if (is_postponed(row))
+		relay_due_from(relay, again);
 	else if (leaves)
 		relay_hold_target(relay, row, again);
 	if (leaves)

@@ -196,6 +196,11 @@ typedef struct AcemqSlot
 	pg_atomic_uint64 claims_purged; /* expired rows of the idempotency store that the worker removed */
 	pg_atomic_uint64 outbox_purged; /* published rows that the worker removed after acemq.outbox_retention */
 
+	/* Returned by an exchange that is declared with unroutable => 'drop'. */
+	pg_atomic_uint64 dropped;
+	/* TimestampTz since when the relay's publishes time out or are nacked, and none is confirmed; 0: they are not. */
+	pg_atomic_uint64 unconfirmed_since;
+
 	/* the ladder; see src/wire/ladder.h */
 	pg_atomic_uint64 ladder_scheduled; /* messages of this database that went onto it, or out at once */
 	pg_atomic_uint64 ladder_delivered; /* arrived at their target, whoever scheduled them */
@@ -205,6 +210,7 @@ typedef struct AcemqSlot
 	pg_atomic_uint64 scheduler_since;  /* TimestampTz */
 	pg_atomic_uint64 ladder_seen_at;   /* TimestampTz: all its objects were declared last; 0: not yet by this worker */
 	pg_atomic_uint32 rungs_differ;     /* bit i: the queue of ladder_rungs[i] is another one, or cannot be had */
+	pg_atomic_uint32 ladder_down;      /* 1: the control queue is not known to be up, so nothing may go onto a rung */
 	pg_atomic_uint32 ladder_problems;  /* how many of them are not as they should be: scheduler_problem says which */
 
 	pg_atomic_uint32 lag_half;  /* which half is being filled */

@@ -62,6 +62,8 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->expiration = read_int(&fields, OUTBOX_EXPIRATION, INT8OID, -1);
 	row->priority = (int) read_int(&fields, OUTBOX_PRIORITY, INT2OID, -1);
 	row->persistent = DatumGetBool(fields.values[OUTBOX_PERSISTENT]);
+	row->mandatory = fields.nulls[OUTBOX_MANDATORY] || DatumGetBool(fields.values[OUTBOX_MANDATORY]);
+	row->encoded = !fields.nulls[OUTBOX_PROPERTIES];
 	row->message_id = read_required(&fields, OUTBOX_MESSAGE_ID);
 	row->exchange = read_required(&fields, OUTBOX_EXCHANGE);
 	row->routing_key = read_required(&fields, OUTBOX_ROUTING_KEY);
@@ -77,6 +79,8 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->size = sizeof(OutboxRow) + texts_size(row) + row->body_len;
 	if (!fields.nulls[OUTBOX_HEADERS])
 		row->size += toast_raw_datum_size(fields.values[OUTBOX_HEADERS]);
+	if (row->encoded)
+		row->size += toast_raw_datum_size(fields.values[OUTBOX_PROPERTIES]);
 }
 
 static Size
@@ -198,28 +202,38 @@ copy_text(char **next, const char *text)
 	return copy;
 }
 
+/* Detoast a column that is not null to *next, with its length word, and advance *next. */
+static struct varlena *
+copy_column(char **next, HeapTuple tuple, TupleDesc desc, OutboxColumn column)
+{
+	bool isnull;
+	Datum stored = heap_getattr(tuple, column + 1, desc, &isnull);
+	struct varlena *value = PG_DETOAST_DATUM(stored);
+	struct varlena *copy = memcpy(*next, value, VARSIZE(value));
+
+	*next += INTALIGN(VARSIZE(value));
+	if (PointerGetDatum(value) != stored)
+		pfree(value);
+	return copy;
+}
+
 /* One chunk for the struct, the headers, the texts and the body, so that a row costs one palloc and one pfree. */
 OutboxRow *
 outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryContext context)
 {
-	bool isnull;
-	struct varlena *stored = (struct varlena *) DatumGetPointer(heap_getattr(tuple, OUTBOX_BODY + 1, desc, &isnull));
-	struct varlena *body = pg_detoast_datum_packed(stored);
-	Size body_len = VARSIZE_ANY_EXHDR(body);
-	Datum stored_headers = heap_getattr(tuple, OUTBOX_HEADERS + 1, desc, &isnull);
-	Jsonb *headers = isnull ? NULL : DatumGetJsonbP(stored_headers);
-	Size headers_len = headers ? MAXALIGN(VARSIZE(headers)) : 0;
-	OutboxRow *copy;
-	char *next;
+	/* row->size lacks the body's length word and the padding of three columns. */
+	OutboxRow *copy = MemoryContextAllocHuge(context, row->size + 4 * sizeof(int32));
+	char *next = (char *) (copy + 1);
 
-	copy = MemoryContextAllocHuge(context, MAXALIGN(sizeof(OutboxRow)) + headers_len + texts_size(row) + body_len);
 	*copy = *row;
-	next = (char *) copy + MAXALIGN(sizeof(OutboxRow));
-	if (headers)
+	copy->body = VARDATA(copy_column(&next, tuple, desc, OUTBOX_BODY));
+	if (!heap_attisnull(tuple, OUTBOX_HEADERS + 1, desc))
+		copy->headers = (Jsonb *) copy_column(&next, tuple, desc, OUTBOX_HEADERS);
+	if (row->encoded)
 	{
-		copy->headers = (Jsonb *) next;
-		memcpy(next, headers, VARSIZE(headers));
-		next += headers_len;
+		bytea *properties = copy_column(&next, tuple, desc, OUTBOX_PROPERTIES);
+
+		copy->properties = (WireBytes){VARDATA(properties), (int) VARSIZE(properties) - VARHDRSZ};
 	}
 	copy->message_id = copy_text(&next, row->message_id);
 	copy->exchange = copy_text(&next, row->exchange);
@@ -231,13 +245,5 @@ outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryCon
 	copy->causation_id = copy_text(&next, row->causation_id);
 	copy->reply_to = copy_text(&next, row->reply_to);
 	copy->ordering_key = copy_text(&next, row->ordering_key);
-	copy->body = next;
-	copy->body_len = body_len;
-	memcpy(next, VARDATA_ANY(body), body_len);
-
-	if (body != stored)
-		pfree(body);
-	if (headers && PointerGetDatum(headers) != stored_headers)
-		pfree(headers);
 	return copy;
 }

@@ -8,6 +8,7 @@
 #define ACEMQ_OUTBOX_ROW_H
 
 #include "wire/ladder_message.h"
+#include "wire/properties.h"
 
 #include "access/htup.h"
 #include "access/tupdesc.h"
@@ -41,6 +42,8 @@ typedef struct OutboxRow
 	int64 expiration; /* ms, -1: none */
 	int priority;     /* -1: none */
 	bool persistent;
+	bool mandatory;
+	bool encoded; /* it has `properties`: a copy or reply of a consumer */
 	/* UTF-8; the optional ones NULL when the column is null */
 	char *message_id;
 	char *exchange;
@@ -53,6 +56,7 @@ typedef struct OutboxRow
 	char *reply_to;
 	char *ordering_key;
 	Jsonb *headers;
+	WireBytes properties;
 	char *body;
 	Size body_len;
 	Size size; /* of headers, texts and body: what the row costs in memory, and about what it costs on the wire */
@@ -85,7 +89,8 @@ typedef struct OutboxRow
 #define OUTBOX_ROW_COLUMNS                                                                                             \
 	"id, created_at, attempts, version, persistent, caller_id, message_id, exchange, routing_key, content_type, body," \
 	" headers, type, origin, correlation_id, causation_id, reply_to, ordering_key, expiration, priority, not_before,"  \
-	" ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, xmax"
+	" ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, properties,"      \
+	" mandatory, xmax"
 
 /*
  * From a tuple with these columns, or one of the table as CREATE EXTENSION has made it.  What is of variable length

@@ -129,17 +129,18 @@ store_fail(const StoreFailure *failure)
 {
 	static SavedPlan statement = {
 	    "UPDATE acemq.outbox SET attempts = $2, last_error = $3, next_attempt_at = $4,"
-	    " leased_until = NULL, leased_by = NULL,"
+	    " leased_until = NULL, leased_by = NULL, not_before = CASE WHEN $7 THEN $4 ELSE not_before END,"
 	    " retired_at = CASE WHEN $5 THEN pg_catalog.clock_timestamp() END,"
 	    " ladder_due_at = CASE WHEN NOT $6 THEN ladder_due_at END WHERE id OPERATOR(pg_catalog.=) $1",
-	    6,
-	    {INT8OID, INT4OID, TEXTOID, TIMESTAMPTZOID, BOOLOID, BOOLOID}};
+	    7,
+	    {INT8OID, INT4OID, TEXTOID, TIMESTAMPTZOID, BOOLOID, BOOLOID, BOOLOID}};
 	Datum values[] = {Int64GetDatum(failure->id),
 	                  Int32GetDatum(failure->attempts),
 	                  CStringGetTextDatum(server_text(failure->error)),
 	                  TimestampTzGetDatum(failure->next_attempt_at),
 	                  BoolGetDatum(failure->retire),
-	                  BoolGetDatum(failure->off_ladder)};
+	                  BoolGetDatum(failure->off_ladder),
+	                  BoolGetDatum(failure->postpone)};
 	int64 locked;
 
 	if (lock_rows(&failure->id, 1, &locked) == 0)
@@ -149,7 +150,7 @@ store_fail(const StoreFailure *failure)
 		mark_absent_done(&failure->id, 1, &gone);
 		return gone;
 	}
-	if (saved_plan_run(&statement, values, failure->retire ? "   n  " : NULL) == 0)
+	if (saved_plan_run(&statement, values, failure->retire ? "   n   " : NULL) == 0)
 		ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
 		                errmsg("a trigger has kept the failed attempt of the row with id " INT64_FORMAT " from being "
 		                       "written down",

@@ -35,8 +35,13 @@
 #define WAS_DUE_AT(time, id)                                                                                           \
 	" AND (not_before IS NULL OR ROW(not_before, id) OPERATOR(pg_catalog.<=) ROW(" time ", " id "))"
 
-/* Rows for the ladder are in the lane of its exchange: see lanes.c. */
-#define LANE_EXCHANGE_OF_ROW "(CASE WHEN ladder_due_at IS NULL THEN exchange ELSE '" LADDER_EXCHANGE "' END)"
+/* The row is in the lane of this exchange and (null: no) routing key: kind_of_row() of lanes.c in SQL. */
+#define IN_LANE(exchange, key)                                                                                         \
+	"(ordering_key IS NULL AND CASE WHEN ladder_due_at IS NOT NULL"                                                    \
+	" THEN " exchange " OPERATOR(pg_catalog.=) '" LADDER_EXCHANGE "' AND " key " IS NULL"                              \
+	" WHEN exchange OPERATOR(pg_catalog.<>) '' AND properties IS NULL"                                                 \
+	" THEN exchange OPERATOR(pg_catalog.=) " exchange " AND " key " IS NULL"                                           \
+	" ELSE exchange OPERATOR(pg_catalog.=) " exchange " AND routing_key OPERATOR(pg_catalog.=) " key " END)"
 
 /* The row being offered, for store_keep_row(). */
 typedef struct OfferedRow
@@ -121,9 +126,7 @@ store_scan_undated(int64 from, int64 upto, const char *but_exchange, const char 
 {
 	static SavedPlan statement = {ROW_SELECT " AND not_before IS NULL"
 	                                         " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2"
-	                                         " AND ($3 IS NULL OR ordering_key IS NOT NULL OR " LANE_EXCHANGE_OF_ROW
-	                                         " OPERATOR(pg_catalog.<>) $3"
-	                                         "      OR routing_key OPERATOR(pg_catalog.<>) $4) ORDER BY id LIMIT $5",
+	                                         " AND " IN_LANE("$3", "$4") " IS NOT TRUE ORDER BY id LIMIT $5",
 	                              5,
 	                              {INT8OID, INT8OID, TEXTOID, TEXTOID, INT8OID}};
 	Datum values[] = {Int64GetDatum(from), Int64GetDatum(upto),
@@ -159,13 +162,12 @@ StoreScan
 store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 upto, const DuePlace *due, int limit,
                     StoreReader reader, void *arg)
 {
-	static SavedPlan statement = {ROW_SELECT
-	                              " AND ordering_key IS NULL AND " LANE_EXCHANGE_OF_ROW " OPERATOR(pg_catalog.=) $1"
-	                              " AND ($2 IS NULL OR routing_key OPERATOR(pg_catalog.=) $2)"
-	                              " AND id OPERATOR(pg_catalog.>=) $3 AND id OPERATOR(pg_catalog.<=) $4" WAS_DUE_AT(
-	                                  "$5", "$6") " ORDER BY id LIMIT $7",
-	                              7,
-	                              {TEXTOID, TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
+	static SavedPlan statement = {
+	    ROW_SELECT
+	    " AND " IN_LANE("$1", "$2") " AND id OPERATOR(pg_catalog.>=) $3 AND id OPERATOR(pg_catalog.<=) $4" WAS_DUE_AT(
+	        "$5", "$6") " ORDER BY id LIMIT $7",
+	    7,
+	    {TEXTOID, TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(exchange)),
 	                  queue ? CStringGetTextDatum(outbox_row_name(queue)) : (Datum) 0,
 	                  Int64GetDatum(from),

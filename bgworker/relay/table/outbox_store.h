@@ -36,8 +36,8 @@ extern StoreScan store_scan_undated(int64 from, int64 upto, const char *but_exch
                                     StoreReader reader, void *arg);
 
 /*
- * The same for one ordering key, and for the rows without ordering key of one exchange (or, of the default exchange, one
- * queue).  Rows for the ladder count as rows of its exchange.  Of rows with a due time, those up to `due`;
+ * The same for one ordering key, and for the rows without ordering key of one lane (an exchange, with or without a
+ * routing key).  Rows for the ladder count as rows of its exchange.  Of rows with a due time, those up to `due`;
  * these are offered where they belong by that time (row_goes_before), so last_id is the last id below which none was
  * refused.
  */
@@ -92,6 +92,7 @@ typedef struct StoreFailure
 	const char *error;
 	TimestampTz next_attempt_at;
 	bool retire;
+	bool postpone;   /* not due before its next attempt, so that it does not hold its lane */
 	bool off_ladder; /* it was to go to its target and from now on is an ordinary row */
 } StoreFailure;
 
