@@ -1,11 +1,8 @@
--- Closed by default: PUBLIC has nothing, and nobody else has anything until the
--- owner calls acemq.grant_access().  An upgrade script that adds an object
--- revokes for it, because ALTER DEFAULT PRIVILEGES would outlive the extension.
-
-REVOKE ALL ON SCHEMA acemq FROM PUBLIC;
-REVOKE ALL ON ALL TABLES IN SCHEMA acemq FROM PUBLIC;
-REVOKE ALL ON ALL SEQUENCES IN SCHEMA acemq FROM PUBLIC;
-REVOKE ALL ON ALL ROUTINES IN SCHEMA acemq FROM PUBLIC;
-
--- The same for every role that ALTER DEFAULT PRIVILEGES has given something, and the launcher is told.
+-- Closed by default: this revokes what PUBLIC has and what ALTER DEFAULT PRIVILEGES
+-- has granted, and tells the launcher.  acemq.grant_access() opens it.
 SELECT acemq._extension_created();
+
+-- pg_dump reads the sequence even with --schema-only, and a database's owner must
+-- be able to dump its structure.
+GRANT USAGE ON SCHEMA acemq TO pg_database_owner;
+GRANT SELECT ON SEQUENCE acemq.outbox_id_seq TO pg_database_owner;

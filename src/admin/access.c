@@ -6,8 +6,8 @@
  * overload that a later version adds belongs to the duty of its name, and a
  * name this version does not have yet is passed over.
  *
- * And closing what CREATE EXTENSION has made: ALTER DEFAULT PRIVILEGES of whoever
- * creates it may have opened it to others.
+ * And closing what an extension script has made: ALTER DEFAULT PRIVILEGES of whoever
+ * runs it may have opened it to others.
  *
  * May depend on: as_owner.h, saved_plan.h, sql_args.h.
  */
@@ -20,15 +20,18 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_type.h"
+#include "commands/extension.h"
 #include "miscadmin.h"
 #include "utils/acl.h"
+#include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/syscache.h"
 
 PG_FUNCTION_INFO_V1(acemq_grant_access);
 PG_FUNCTION_INFO_V1(acemq_revoke_access);
+PG_FUNCTION_INFO_V1(acemq_extension_updated);
 
-#define DUTY_MAX_NAMES 24
+#define DUTY_MAX_NAMES 40
 
 typedef enum Right
 {
@@ -51,10 +54,24 @@ typedef struct Duty
 	const char *objects[RIGHTS][DUTY_MAX_NAMES];
 } Duty;
 
+#define ACKS "accept", "retry", "reject", "park", "make_message"
+
+/* clang-format off */
 static const Duty duties[] = {
     {"producer",
-     {[MAY_EXECUTE] = {"outbox_add", "outbox_cancel", "outbox_sweep", "schedule_at", "schedule_in", "partition",
-                       "partitioned_routing_key", "version"}}},
+     {[MAY_EXECUTE] = {"outbox_add", "outbox_add_bytes", "outbox_trigger", "outbox_cancel", "outbox_sweep",
+                       "schedule_at", "schedule_in", "slip_start", "pipeline_start", "saga_start", "saga_wait",
+                       "partition", "partitioned_routing_key", ACKS, "version"}}},
+    {"consumer",
+     {[MAY_EXECUTE] = {"consumer_create", "consumer_alter", "consumer_pause", "consumer_resume", "consumer_drop",
+                       "consumer_seek", "slip", "saga_define", "saga_drop", ACKS, "version", "_consumer_stats"},
+      [MAY_READ] = {"consumers"}}},
+    {"topology",
+     {[MAY_EXECUTE] = {"declare_exchange", "declare_queue", "declare_stream", "declare_pipeline", "bind", "unbind",
+                       "undeclare", "topology_wait", "version"},
+      [MAY_READ] = {"topology"}}},
+    {"requester",
+     {[MAY_EXECUTE] = {"request", "request_bytes", "version"}}},
     {"stores",
      {[MAY_EXECUTE] = {"idempotency_claim", "idempotency_first_time", "idempotency_confirm", "idempotency_forget",
                        "idempotency_confirmed", "schema_register", "schema_latest", "schema_by_id", "schema_versions",
@@ -64,15 +81,25 @@ static const Duty duties[] = {
      {[MAY_EXECUTE] = {"relay_pause", "relay_resume", "worker_restart", "outbox_cancel", "outbox_sweep",
                        "outbox_release", "outbox_release_all", "outbox_discard", "outbox_purge", "outbox_claim",
                        "outbox_mark_published", "outbox_mark_failed", "idempotency_purge", "schema_import",
-                       "claim_check_purge", "doctor", "version", "_status", "_metrics"},
-      [MAY_READ] = {"outbox_pending", "outbox_retired", "status", "metrics"}}},
+                       "claim_check_purge", "consumer_pause", "consumer_resume", "queue_info", "peek", "replay", "slip",
+                       "saga_wait", "saga_cancel", "saga_retry", "saga_purge", "doctor", "version", "_status",
+                       "_metrics", "_consumer_stats"},
+      [MAY_READ] = {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas"}}},
+    {"tester",
+     {[MAY_EXECUTE] = {"test_messages", "test_reset", ACKS, "version"}}},
     {"tables",
      {[MAY_WRITE] = {"idempotency", "schema_registry", "schema_registry_seq"},
       [MAY_READ] = {"idempotency", "schema_registry", "schema_registry_seq"}}},
-    /* What sql/80_dump.sql names. */
+    /* What pg_extension_config_dump() is called for. */
     {"backup",
      {[MAY_READ] = {"identity", "outbox", "outbox_id_seq", "idempotency", "schema_registry", "schema_registry_seq",
-                    "claim_check"}}}};
+                    "claim_check", "consumer", "stream_position"}}},
+    /* The last one comes and goes together with all the others. */
+    {"admin",
+     {[MAY_EXECUTE] = {"grant_access", "revoke_access"}}}};
+/* clang-format on */
+
+static const Duty *const admin = &duties[lengthof(duties) - 1];
 
 /* A function, table, view or sequence as GRANT names it. */
 typedef struct Grantable
@@ -102,7 +129,7 @@ duty_of(const char *name)
 	initStringInfo(&valid);
 	for (int i = 0; i < lengthof(duties); i++)
 	{
-		if (strcmp(duties[i].name, name) == 0)
+		if (pg_strcasecmp(duties[i].name, name) == 0)
 			return &duties[i];
 		appendStringInfo(&valid, "%s\"%s\"", i > 0 ? ", " : "", duties[i].name);
 	}
@@ -258,47 +285,117 @@ change_access(FunctionCallInfo fcinfo, bool grant)
 
 	as_owner_begin(&save, AccessShareLock);
 	SPI_connect();
-	for (Right right = 0; right < RIGHTS; right++)
-		change_rights(grant, duty, right, role, role_name);
+	for (const Duty *part = duty == admin ? duties : duty; part <= duty; part++)
+		for (Right right = 0; right < RIGHTS; right++)
+			change_rights(grant, part, right, role, role_name);
 	if (grant || !needs_schema_without(duty, role))
 		change_right(grant, "USAGE", "SCHEMA " ACEMQ_SCHEMA, schema_owner(), role_name);
 	SPI_finish();
 	as_owner_end(&save);
 }
 
-/* Every role that has any right on the schema or on what is in it, and owns neither. */
-static SavedPlan find_grantees = {
-    "SELECT DISTINCT pg_get_userbyid(a.grantee)::text"
-    " FROM (SELECT nspowner, nspacl FROM pg_namespace WHERE nspname = 'acemq'"
-    " UNION ALL SELECT relowner, relacl FROM pg_class"
-    " WHERE relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'acemq')"
-    " UNION ALL SELECT proowner, proacl FROM pg_proc"
-    " WHERE pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'acemq')"
-    " UNION ALL SELECT typowner, typacl FROM pg_type"
-    " WHERE typnamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'acemq')) AS o (owner, acl),"
-    " aclexplode(o.acl) a WHERE a.grantee <> 0 AND a.grantee <> o.owner",
-    0,
-    {0}};
+/* ---- the end of an extension script ---- */
+
+/*
+ * The schema and what is in it, as GRANT names them.  $1 lists, as "catalog/oid",
+ * those that were there before the script.
+ */
+#define WITH_OBJECTS                                                                                                   \
+	"WITH object (key, kind, name, short_name, owner, acl) AS ("                                                       \
+	"SELECT tableoid || '/' || oid, 'SCHEMA', nspname::text, nspname, nspowner, nspacl"                                \
+	" FROM pg_namespace WHERE nspname = 'acemq'"                                                                       \
+	" UNION ALL SELECT tableoid || '/' || oid, 'TABLE', oid::regclass::text, relname, relowner, relacl"                \
+	" FROM pg_class WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'v', 'S')"                         \
+	" UNION ALL SELECT tableoid || '/' || oid, 'ROUTINE', oid::regprocedure::text, proname, proowner, proacl"          \
+	" FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace"                                                         \
+	" UNION ALL SELECT tableoid || '/' || oid, 'TYPE', oid::regtype::text, typname, typowner, typacl"                  \
+	" FROM pg_type WHERE typnamespace = 'acemq'::regnamespace) "
+
+/* PUBLIC keeps USAGE on the types, which gives no access to data. */
+static const char *const close_new_objects = WITH_OBJECTS
+    "SELECT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, name, string_agg(grantee, ', ')) FROM object,"
+    " LATERAL (SELECT grantee::regrole::text FROM aclexplode(acl) WHERE grantee NOT IN (0, owner)"
+    " UNION SELECT 'PUBLIC' WHERE kind <> 'TYPE') g WHERE key <> ALL ($1) GROUP BY kind, name";
+
+/*
+ * Of the set with functions $2 and readable tables $3.  A role must hold every old
+ * object of the set: one that was granted a few of them by hand gains nothing.
+ */
+static const char *const extend_set = WITH_OBJECTS
+    ", member AS (SELECT *, key = ANY ($1) AS is_old,"
+    " CASE kind WHEN 'ROUTINE' THEN 'EXECUTE' ELSE 'SELECT' END AS privilege FROM object"
+    " WHERE kind = 'ROUTINE' AND short_name = ANY ($2) OR kind = 'TABLE' AND short_name = ANY ($3)),"
+    " holder AS (SELECT grantee FROM member, aclexplode(acl) WHERE is_old AND privilege_type = privilege"
+    " AND grantee <> 0 GROUP BY grantee HAVING count(DISTINCT key) = (SELECT count(*) FROM member WHERE is_old)"
+    " AND bool_or(short_name = COALESCE($2[1], $3[1])))"
+    " SELECT format('GRANT %s ON %s %s TO %s', privilege, kind, name, grantee::regrole) FROM member, holder"
+    " WHERE NOT is_old AND grantee <> owner";
+
+/* Run the statements that a query returns.  Its arguments are text arrays. */
+static void
+run_each(const char *query, int nargs, Datum *arrays)
+{
+	Oid types[] = {TEXTARRAYOID, TEXTARRAYOID, TEXTARRAYOID};
+	SPITupleTable *rows;
+
+	if (SPI_execute_with_args(query, nargs, types, arrays, NULL, false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not run \"%s\"", query);
+	rows = SPI_tuptable;
+	for (uint64 i = 0; i < rows->numvals; i++)
+		if (SPI_execute(SPI_getvalue(rows->vals[i], rows->tupdesc, 1), false, 0) != SPI_OK_UTILITY)
+			elog(ERROR, "could not change privileges in schema \"%s\"", ACEMQ_SCHEMA);
+}
 
 void
 access_close(void)
 {
-	static const char *const objects[] = {"SCHEMA " ACEMQ_SCHEMA, "ALL TABLES IN SCHEMA " ACEMQ_SCHEMA,
-	                                      "ALL SEQUENCES IN SCHEMA " ACEMQ_SCHEMA,
-	                                      "ALL ROUTINES IN SCHEMA " ACEMQ_SCHEMA, "TYPE " ACEMQ_SCHEMA ".claim"};
-	int count;
-	char **roles;
+	Datum none = PointerGetDatum(construct_empty_array(TEXTOID));
 
 	SPI_connect();
-	saved_plan_run_fresh(&find_grantees, NULL, NULL, false);
-	count = (int) SPI_processed;
-	roles = palloc(sizeof(char *) * Max(count, 1));
-	for (int i = 0; i < count; i++)
-		roles[i] = spi_text(i, 1);
-	for (int i = 0; i < count; i++)
-		for (int n = 0; n < lengthof(objects); n++)
-			change_right(false, "ALL", objects[n], GetUserId(), roles[i]);
+	run_each(close_new_objects, 1, &none);
 	SPI_finish();
+}
+
+/* One list of a set as a text array. */
+static Datum
+names_array(const char *const *names)
+{
+	ArrayBuildState *array = initArrayResult(TEXTOID, CurrentMemoryContext, true);
+
+	for (int i = 0; i < DUTY_MAX_NAMES && names[i] != NULL; i++)
+		accumArrayResult(array, CStringGetTextDatum(names[i]), false, TEXTOID, CurrentMemoryContext);
+	return makeArrayResult(array, CurrentMemoryContext);
+}
+
+/* acemq._extension_updated(old_objects text[]), which exists only during an update script. */
+Datum
+acemq_extension_updated(PG_FUNCTION_ARGS)
+{
+	Datum arrays[3] = {PG_GETARG_DATUM(0)};
+
+	if (!creating_extension)
+		elog(ERROR, "function can only be called from an extension script");
+	SPI_connect();
+	run_each(close_new_objects, 1, arrays);
+
+	/*
+	 * A GRANT in an extension script records the object's whole ACL as its initial
+	 * privileges, which pg_dump leaves out.  Users' privileges must be dumped.
+	 * After an error the script's caller clears the flag anyway.
+	 */
+	creating_extension = false;
+	for (int i = 0; i < lengthof(duties); i++)
+	{
+		arrays[1] = names_array(duties[i].objects[MAY_EXECUTE]);
+		arrays[2] = names_array(duties[i].objects[MAY_READ]);
+		run_each(extend_set, lengthof(arrays), arrays);
+	}
+	/* As in sql/90_grants.sql. */
+	change_right(true, "USAGE", "SCHEMA " ACEMQ_SCHEMA, GetUserId(), "pg_database_owner");
+	change_right(true, "SELECT", "SEQUENCE " ACEMQ_SCHEMA ".outbox_id_seq", GetUserId(), "pg_database_owner");
+	creating_extension = true;
+	SPI_finish();
+	PG_RETURN_VOID();
 }
 
 Datum

@@ -9,7 +9,7 @@
 
 #include "base/acemq.h"
 
-/* Take from every role but the owner what it may do there.  PUBLIC keeps what it has. */
+/* Take from PUBLIC and every role but the owner what it may do there. */
 extern void access_close(void);
 
 #endif /* ACEMQ_ACCESS_H */
