@@ -54,5 +54,5 @@ dist: $(INSTALL_SQL)
 
 # Layers: see dev/check-layers.
 .PHONY: layers
-layers:
-	dev/check-layers
+layers: all
+	dev/check-layers --calls

@@ -1,0 +1,83 @@
+"""dev/check-layers and dev/lint report each kind of violation, planted in a copy of the tree."""
+
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+
+TOP = pathlib.Path(__file__).resolve().parents[2]
+
+
+@pytest.fixture
+def tree(tmp_path):
+    for name in ("src", "bgworker", "dev"):
+        shutil.copytree(TOP / name, tmp_path / name, ignore=shutil.ignore_patterns("*.o", "*.bc"))
+    for name in (".clang-format", ".clang-tidy", "setup.cfg"):
+        shutil.copy(TOP / name, tmp_path)
+    return tmp_path
+
+
+def complaints(tree, *command):
+    done = subprocess.run(command, cwd=tree, capture_output=True, text=True, check=False)
+    assert done.returncode == 1, done.stdout + done.stderr
+    return done.stdout
+
+
+VIOLATIONS = [
+    ("src/amqp", '#include "process/wait.h"', "may not use bgworker/process/wait.h"),
+    ("src/config", '#  include "amqp/broker.h"', "may not use src/amqp/broker.h"),
+    ("src", '#include "../bgworker/process/wait.h"', "may not use bgworker/process/wait.h"),
+    ("bgworker/launcher", '#include "amqp/broker.h"', "may not use src/amqp/broker.h"),
+    ("bgworker/process", '#include "link/link.h"', "may not use bgworker/link/link.h"),
+    ("bgworker/housekeeping", '#include "link/link.h"', "may not use bgworker/link/link.h"),
+    ("bgworker/link", '#include "amqp/rabbit.h"', "API is broker.h"),
+    ("bgworker/scheduler", '#include "amqp/../amqp/rabbit.h"', "API is broker.h"),
+    ("src/amqp", "#include <amqp_ssl_socket.h>", "librabbitmq"),
+    ("src/config", "#include <rabbitmq-c/amqp.h>", "librabbitmq"),
+    ("bgworker/process", '#include "amqp.h"', "librabbitmq"),
+    ("src/amqp", '#include "executor/spi.h"', "does not access the database"),
+    ("src/amqp", '#include "catalog/pg_type.h"', "does not access the database"),
+    ("bgworker/scheduler", '#include "executor/spi.h"', "does not access the database"),
+    ("bgworker/scheduler", '#include "process/db.h"', "does not access the database"),
+    ("bgworker/process", "#if PG_VERSION_NUM >= 160000", "compat.h"),
+]
+
+
+def test_forbidden_includes(tree):
+    for number, (folder, line, _) in enumerate(VIOLATIONS):
+        (tree / folder / f"planted{number}.c").write_text(line + "\n")
+    said = complaints(tree, "dev/check-layers").splitlines()
+    for number, (folder, line, reason) in enumerate(VIOLATIONS):
+        assert any(f"planted{number}.c" in problem and reason in problem for problem in said), (folder, line)
+
+
+def test_moved_folder(tree):
+    (tree / "bgworker/scheduler").rename(tree / "bgworker/timer")
+    said = complaints(tree, "dev/check-layers")
+    assert "bgworker/timer is missing from the table" in said
+    for pattern in ("scheduler", "bgworker/scheduler", "bgworker/scheduler/"):
+        assert f"\n{pattern} in dev/check-layers matches no file" in said
+
+
+def test_call_cycle(tree):
+    for source in list((tree / "bgworker").rglob("*.c")):
+        source.unlink()
+    for caller, callee in ("ab", "bc", "ca", "da"):
+        (tree / f"bgworker/{caller}.c").write_text(f"void {callee}(void); void {caller}(void) {{ {callee}(); }}\n")
+        subprocess.run(["gcc", "-c", f"{caller}.c"], cwd=tree / "bgworker", check=True)
+    said = complaints(tree, "dev/check-layers", "--calls")
+    assert said.count("call cycle") == 3
+    assert "bgworker/c.c uses a of bgworker/a.c" in said
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("name, text, complaint", [
+    ("src/planted.c", "int f(void) { int *p = 0; return *p; }\n", "NullDereference"),
+    ("dev/planted.py", "import os\n", "F401"),
+    ("dev/planted.py", "def f(x):\n    return x\n", "no-untyped-def"),
+    ("dev/planted", "#!/bin/sh\nls $1\n", "SC2086"),
+], ids=["clang-tidy", "flake8", "mypy", "shellcheck"])
+def test_new_files_are_linted(tree, name, text, complaint):
+    (tree / name).write_text(text)
+    assert complaint in complaints(tree, "dev/lint", name)
