@@ -7,6 +7,9 @@
 # shellcheck disable=SC2034
 base_packages=(gcc make libc6-dev librabbitmq-dev libssl-dev rabbitmq-server python3 python3-pika python3-psycopg2)
 
+# ccache, where it is installed, makes a second run quicker.  Each run builds in another directory.
+export PATH=/usr/lib/ccache:$PATH CCACHE_NOHASHDIR=1
+
 # copy_tree DIRECTORY: the checkout without what git or a build left in it.
 copy_tree() {
 	mkdir "$1"
@@ -15,13 +18,13 @@ copy_tree() {
 		tar -C "$1" --no-same-owner -xf -
 }
 
-# build_tree DIRECTORY [MAKE-ARGUMENT...]
+# build_tree DIRECTORY [MAKE-ARGUMENT...]: without JIT bitcode, which would compile everything twice.
 build_tree() {
 	local dir=$1
 	shift
-	make -s -C "$dir" -j2 PG_CONFIG="$PG_CONFIG" "$@"
+	make -s -C "$dir" -j"$(nproc)" PG_CONFIG="$PG_CONFIG" with_llvm=no "$@"
 }
 
 install_tree() {
-	make -s -C "$1" install PG_CONFIG="$PG_CONFIG"
+	as_root "install the extension" make -s -C "$1" install PG_CONFIG="$PG_CONFIG" with_llvm=no
 }

@@ -24,8 +24,31 @@ die() {
 	exit 1
 }
 
-need_root() {
-	[ "$(id -u)" = 0 ] || die "run this as root: it installs packages and the extension, and starts servers as their own users"
+is_root() {
+	[ "$(id -u)" = 0 ]
+}
+
+# announce_sudo PURPOSE
+announce_sudo() {
+	command -v sudo >/dev/null || die "root is needed to $1, and there is no sudo: run this as root"
+	say "Using sudo to $1"
+}
+
+# as_root PURPOSE COMMAND...: not under run_child, where sudo could not ask for a password.
+as_root() {
+	if is_root; then
+		"${@:2}"
+	else
+		announce_sudo "$1"
+		sudo "${@:2}"
+	fi
+}
+
+# restart_as_root PURPOSE ARGUMENT...: for a script that needs root throughout.
+restart_as_root() {
+	! is_root || return 0
+	announce_sudo "$1"
+	exec sudo env PG_CONFIG="${PG_CONFIG:-}" ACEMQ_CHROOTS="${ACEMQ_CHROOTS:-}" "$BASH" "$0" "${@:2}"
 }
 
 # Things to undo, last one first.

@@ -29,7 +29,7 @@ apt_lists_fresh=no
 
 refresh_apt_lists() {
 	[ "$apt_lists_fresh" = no ] || return 0
-	apt-get update -qq </dev/null || die "apt-get update failed: see above"
+	as_root "update the package lists" apt-get update -qq </dev/null || die "apt-get update failed: see above"
 	apt_lists_fresh=yes
 }
 
@@ -95,6 +95,10 @@ install_missing() {
 	local missing
 	mapfile -t missing < <(missing_packages "$@")
 	[ "${#missing[@]}" -gt 0 ] || return 0
+	if ! is_root; then
+		as_root "install packages" "$top/dev/lib/install-packages" "${missing[@]}"
+		return
+	fi
 	say "Installing packages: ${missing[*]}"
 	refresh_apt_lists
 	at_exit restore_system

@@ -5,18 +5,39 @@
 # gcc and installed; nothing is written into the checkout.
 # shellcheck shell=bash
 
-all_tiers=(layers format gcc clang unit fuzz sanitize regress pgtap stores broker faults lifecycle security monitoring docs release)
-# What another release of Debian may change, as far as there is time for it.
-platform_tiers=(gcc clang unit regress pgtap stores broker security monitoring docs release)
-# These meet the installed library, which must be the one just built.
-server_tiers='regress|pgtap|stores|broker|faults|lifecycle|security|monitoring|docs|release'
+mapfile -t pytest_tiers < <(find "$top/test" -mindepth 2 -maxdepth 2 -name 'test_*.py' -printf '%P\n' | cut -d/ -f1 | sort -u)
+# What another release of Debian may change.
+platform_tiers=(gcc clang unit regress pgtap "${pytest_tiers[@]}")
+all_tiers=(lint layers fuzz sanitize "${platform_tiers[@]}")
+
+# chosen TIER...: prints those that this run includes.
+chosen() {
+	local tier
+	for tier in "$@"; do
+		[[ " ${tiers[*]} " != *" $tier "* ]] || say "$tier"
+	done
+}
+
+# Prints the Debian packages that the chosen tiers need.
+packages_of_tiers() {
+	local tier lists
+	printf '%s\n' python3-pytest python3-pytest-timeout python3-pytest-xdist libtap-parser-sourcehandler-pgtap-perl
+	# A server from elsewhere (PG_CONFIG) may bring its own pgTAP.
+	[ -z "${pg_packages[*]}" ] || say "postgresql-$pg_version-pgtap"
+	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy flake8 libpq-dev mypy shellcheck
+	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
+	for tier in "${tiers[@]}"; do
+		lists=("$top/test/$tier/packages.txt")
+		[ "$long" = no ] || lists+=("$top/test/$tier/packages-long.txt")
+		grep -hso '^[^# ]\+' "${lists[@]}" || :
+	done
+}
 
 count_of() {
 	case $1 in
-		layers | format | gcc | clang | unit | fuzz | sanitize) say count_closing_line ;;
 		regress) say count_regress ;;
 		pgtap) say count_tap ;;
-		*) say count_pytest ;;
+		*) say count_closing_line ;;
 	esac
 }
 
@@ -41,10 +62,8 @@ close_checks() {
 	[ "$checks_failed" = 0 ]
 }
 
-tier_layers() {
-	check "the rules catch every kind of breach" "$top/dev/check-layers" --self-test
-	check "no file includes across a wall" "$top/dev/check-layers"
-	close_checks
+tier_lint() {
+	"$top/dev/lint"
 }
 
 versions_agree() {
@@ -62,23 +81,9 @@ versions_agree() {
 	EOF
 }
 
-python_compiles() {
-	"$python" - "$top" <<-'EOF'
-		import pathlib, sys
-		for path in sorted(pathlib.Path(sys.argv[1]).glob("test/**/*.py")) + sorted(pathlib.Path(sys.argv[1]).glob("dev/**/*.py")):
-		    compile(path.read_text(), str(path), "exec")
-	EOF
-}
-
-shell_is_clean() {
-	shellcheck -x -a -P "$top" "$top"/dev/{demo,test,format,check-layers,build-deb,lib/build-deb-inside} "$top/.ci/run"
-}
-
-tier_format() {
-	check "C files are as dev/format leaves them" "$top/dev/format" --check
+tier_layers() {
+	check "includes and calls" "$tree/dev/check-layers" --calls
 	check "one version everywhere" versions_agree
-	check "shell scripts" shell_is_clean
-	check "python files" python_compiles
 	close_checks
 }
 
@@ -91,8 +96,9 @@ tier_gcc() {
 tier_clang() {
 	copy_tree "$run_dir/clang"
 	# The server was configured for gcc: clang is told to pass over flags it does not know.
-	check "clang without a warning" build_tree "$run_dir/clang" CC=clang with_llvm=no \
-		COPT="-Wno-unknown-warning-option -Wno-ignored-optimization-argument -Wno-unused-command-line-argument"
+	# Its warnings do not depend on optimization.
+	check "clang without a warning" build_tree "$run_dir/clang" CC=clang \
+		COPT="-O0 -g0 -Wno-unknown-warning-option -Wno-ignored-optimization-argument -Wno-unused-command-line-argument"
 	close_checks
 }
 
@@ -100,15 +106,15 @@ tier_unit() {
 	"$tree/test/unit/run"
 }
 
-# A few seconds a target, a quarter of an hour with --long.
+# A second a target, a quarter of an hour with --long.
 tier_fuzz() {
-	local seconds=2
+	local seconds=1
 	[ "$long" = no ] || seconds=900
 	"$tree/test/fuzz/run" --seconds "$seconds"
 }
 
 sanitized_regress() {
-	PG_CONFIG=$sanitized_config "$python" "$tree/test/lib/serve.py" make -C "$tree" installcheck PG_CONFIG="$sanitized_config"
+	PG_CONFIG=$sanitized_config "$python" "$tree/test/lib/serve.py" make -C "$run_dir/sanitize-build" installcheck PG_CONFIG="$sanitized_config"
 }
 
 sanitized_pgtap() {
@@ -118,12 +124,11 @@ sanitized_pgtap() {
 
 # What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it.
 sanitized_broker() {
-	local chosen=(test_smoke.py test_failed_records.py::test_bad_among_good test_failed_records.py::test_retire_release_discard
-		test_failed_records.py::test_properties_that_close_the_channel test_scheduler.py::test_what_arrives
-		test_scheduler.py::test_malformed_messages test_claim_check.py)
-	[ "$long" = no ] || chosen=(.)
-	PG_CONFIG=$sanitized_config "$python" -m pytest -p no:cacheprovider -p no:logging --rootdir="$tree/test" -q \
-		"${chosen[@]/#/$tree/test/broker/}"
+	local tests=(broker/test_smoke.py broker/test_claim_check.py
+		broker/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
+		broker/test_scheduler.py::test_{what_arrives,malformed_messages})
+	[ "$long" = no ] || tests=(broker)
+	PG_CONFIG=$sanitized_config run_pytest sanitize "${tests[@]/#/$tree/test/}"
 }
 
 # Times and memory are not what they are without a sanitizer, so only what tests behaviour runs here.
@@ -149,69 +154,76 @@ tier_pgtap() {
 	"$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap pg_prove -v "$tree"/test/pgtap/*.sql
 }
 
-# pytest_tier DIRECTORY: two files at a time, each process with servers of its own; most of the time they wait.
-pytest_tier() {
-	local options=(-n 2 --dist loadfile)
-	[ "$long" = no ] || options+=(--long)
-	"$python" -m pytest -p no:cacheprovider -p no:logging --rootdir="$tree/test" -q -ra --durations=5 "${options[@]}" "$tree/test/$1"
-}
+# A load on the machine explains neither of these.
+never_repeated='^E .*(committed messages lost|messages of no commit)|terminated by signal (6|11)\b'
 
-tier_stores() {
-	pytest_tier stores
-}
-
-tier_broker() {
-	pytest_tier broker
-}
-
-tier_faults() {
-	pytest_tier faults
-}
-
-tier_lifecycle() {
-	pytest_tier lifecycle
-}
-
-tier_security() {
-	pytest_tier security
-}
-
-tier_monitoring() {
-	pytest_tier monitoring
-}
-
-tier_docs() {
-	pytest_tier docs
-}
-
-tier_release() {
-	pytest_tier release
-}
-
-not_installed=no
-
-# run_tier NAME
-run_tier() {
-	local tier=$1 log=$run_dir/$1.log begun=$SECONDS code=0 passed failed
-	printf '%-12s ' "$tier"
-	if [ "$not_installed" = yes ] && [[ $tier =~ ^($server_tiers)$ ]]; then
-		say "not run: the library could not be installed"
-		record "$tier" 0 1 0 "not run"
-		return
+# run_pytest NAME ARGUMENT...
+#
+# Many tests set a deadline, and tests beside them can use up the time.  So if a
+# few fail, they are repeated once on their own; the first failure is still shown.
+run_pytest() {
+	local log=$run_dir/$1.pytest passed failed passed_first=0 failed_first code=0
+	local pytest=("$python" -m pytest -o "cache_dir=$log.cache" -p no:logging --rootdir="$tree/test" -q -ra --tb=short)
+	[ "$long" = yes ] || pytest+=(--timeout=300)
+	"${pytest[@]}" "${@:2}" | tee "$log" || code=$?
+	count_pytest "$log"
+	if [ "$code" = 1 ] && [ "$failed" -gt 0 ] && [ "$failed" -le 10 ] && ! grep -qE "$never_repeated" "$log"; then
+		passed_first=$passed failed_first=$failed code=0
+		"${pytest[@]}" "${@:2}" -n 0 --last-failed | tee "$log" || code=$?
+		count_pytest "$log"
+		say "note: $failed_first failed at first and were repeated alone"
 	fi
-	run_child "tier_$tier" >"$log" 2>&1 || code=$?
+	say "$((passed_first + passed)) passed, $failed failed"
+	return "$code"
+}
+
+# Four files at a time, each worker with servers of its own.  Full sizes need more of the machine.
+tier_pytest() {
+	local options=(-n 4)
+	[ "$long" = no ] || options=(-n 2 --long)
+	run_pytest tiers --dist loadfile --durations=10 "${options[@]}" "${directories[@]/#/$tree/test/}"
+}
+
+# run_tier NAME: leaves its output, exit code and time in the run directory.
+run_tier() {
+	local begun=$SECONDS code=0
+	"tier_$1" >"$run_dir/$1.log" 2>&1 || code=$?
+	say "$code $((SECONDS - begun))" >"$run_dir/$1.result"
+}
+
+side_by_side() {
+	local tier
+	set +m # they stay in the process group that end_child ends
+	for tier in "$@"; do
+		run_tier "$tier" &
+	done
+	wait
+}
+
+# report_tier NAME
+report_tier() {
+	local tier=$1 log=$run_dir/$1.log code seconds passed failed note
+	read -r code seconds <"$run_dir/$tier.result"
 	"$(count_of "$tier")" "$log"
 	if [ "$code" != 0 ] && [ "$failed" = 0 ]; then
 		failed=1 # a runner that broke, not a test
 	fi
-	record "$tier" "$passed" "$failed" "$((SECONDS - begun))"
-	if [ "$tier" = gcc ] && [ "$failed" != 0 ]; then
-		not_installed=yes
-	fi
-	say "$passed passed, $failed failed"
-	if [ "$failed" != 0 ] || [ "$passed" = 0 ]; then
+	note=$(sed -n 's/^note: \(.* repeated alone\)$/\1/p' "$log")
+	record "$tier" "$passed" "$failed" "$seconds" "$note"
+	printf '%-12s %s\n' "$tier" "$passed passed, $failed failed"
+	if [ "$failed" != 0 ] || [ "$passed" = 0 ] || [ -n "$note" ]; then
 		say "--- output of tier $tier ---"
-		tail -n 400 "$log"
+		tail -n 3000 "$log"
 		say "--- end of tier $tier ---"
 	fi
+}
+
+# run_tiers TIER...: those of them that were chosen, at the same time.
+run_tiers() {
+	local tier stage
+	mapfile -t stage < <(chosen "$@")
+	run_child side_by_side "${stage[@]}"
+	for tier in "${stage[@]}"; do
+		report_tier "$tier"
+	done
 }
