@@ -33,6 +33,7 @@ typedef struct WakeLevel
 	int64 added;
 	int64 pending; /* change beyond the rows added */
 	int64 retired;
+	bool uncounted;
 	bool ask_worker;
 	bool wake_launcher;
 	int nranges;
@@ -145,8 +146,10 @@ count_level(AcemqSlot *slot, const WakeLevel *level)
 		pg_atomic_fetch_add_u64(&slot->added, level->added);
 	if (level->added + level->pending != 0)
 		pg_atomic_fetch_add_u64(&slot->pending, level->added + level->pending);
-	if (level->added > 0 || level->pending != 0 || level->retired != 0)
+	if (level->added > 0 || level->pending != 0 || level->retired != 0 || level->uncounted)
 		pg_atomic_fetch_add_u64(&slot->changes, 1);
+	if (level->uncounted)
+		pg_atomic_write_u32(&slot->pending_approximate, 1);
 	if (level->retired != 0)
 		pg_atomic_fetch_add_u64(&slot->retired, level->retired);
 }
@@ -164,7 +167,7 @@ tell_worker(const WakeLevel *level)
 	if (level->nfreed > 0)
 		report_freed(slot, level);
 	count_level(slot, level);
-	if (level->nranges > 0 || level->nfreed > 0)
+	if (level->nranges > 0 || level->nfreed > 0 || level->uncounted)
 		acemq_wake_worker(slot);
 	if (level->ask_worker)
 		acemq_ask_worker(slot);
@@ -210,7 +213,7 @@ at_transaction_end(XactEvent event, void *arg)
 			break;
 		case XACT_EVENT_PREPARE:
 			levels = NULL;
-			if (level != NULL && (level->nranges > 0 || level->pending != 0 || level->retired != 0))
+			if (level != NULL && (level->nranges > 0 || level->pending != 0 || level->retired != 0 || level->uncounted))
 				announce_prepared(level);
 			break;
 		case XACT_EVENT_ABORT:
@@ -234,6 +237,7 @@ merge_into_parent(WakeLevel *child)
 	parent->added += child->added;
 	parent->pending += child->pending;
 	parent->retired += child->retired;
+	parent->uncounted |= child->uncounted;
 	parent->ask_worker |= child->ask_worker;
 	parent->wake_launcher |= child->wake_launcher;
 }
@@ -332,6 +336,13 @@ wake_note_change(int64 pending, int64 retired)
 	level = current_level();
 	level->pending += pending;
 	level->retired += retired;
+}
+
+void
+wake_note_uncounted(void)
+{
+	if (acemq_shared != NULL)
+		current_level()->uncounted = true;
 }
 
 void

@@ -25,6 +25,9 @@ extern void wake_note_back(int64 id);
 /* Same for the other direction: pending / retired change by these amounts if the transaction commits. */
 extern void wake_note_change(int64 pending, int64 retired);
 
+/* A statement changed the table without saying how: if the transaction commits, the rows must be counted again. */
+extern void wake_note_uncounted(void);
+
 /*
  * The row `id` has failed, was leased or was locked, so its lane may wait for it; if the
  * transaction commits there is no reason any more, or another one: the row is
