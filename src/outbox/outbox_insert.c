@@ -21,6 +21,7 @@
 #include "claim_check/claim_check_store.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
+#include "outbox_repeat.h"
 #include "outbox_table.h"
 #include "shared/shmem.h"
 #include "shared/wake.h"
@@ -263,6 +264,8 @@ outbox_record(const OutboxMessage *message)
 
 	if (claim_check_offloads(message->body) ? insert_checked_in(message, &id) : insert_row(message, &id))
 		wake_note_added(id);
+	else if (message->caller_id)
+		outbox_repeat_check(message);
 	warn_if_not_preloaded();
 }
 
