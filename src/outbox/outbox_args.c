@@ -95,11 +95,29 @@ same_text(const text *a, const text *b)
 	       memcmp(VARDATA_ANY(a), VARDATA_ANY(b), VARSIZE_ANY_EXHDR(a)) == 0;
 }
 
+/* RabbitMQ's internal exchanges, and the name under which its tools show the default exchange. */
+static void
+check_exchange(const text *exchange)
+{
+	static const char *const refused[] = {"amq.default", "amq.rabbitmq.trace", "amq.rabbitmq.log",
+	                                      "amq.rabbitmq.event"};
+	Size len = VARSIZE_ANY_EXHDR(exchange);
+
+	for (int i = 0; i < lengthof(refused); i++)
+		if (len == strlen(refused[i]) && memcmp(VARDATA_ANY(exchange), refused[i], len) == 0)
+			ereport(ERROR,
+			        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			         errmsg("argument \"exchange\" cannot be \"%s\"", refused[i]),
+			         errdetail("RabbitMQ lets no client publish to it."),
+			         errhint("Name an exchange of your own, or pass an empty string for the default exchange.")));
+}
+
 static void
 read_destination(FunctionCallInfo fcinfo, int first, OutboxMessage *message)
 {
 	message->exchange = read_text(fcinfo, first, ARG_EXCHANGE);
 	message->routing_key = read_text(fcinfo, first, ARG_ROUTING_KEY);
+	check_exchange(message->exchange);
 	if (VARSIZE_ANY_EXHDR(message->exchange) == 0 && VARSIZE_ANY_EXHDR(message->routing_key) == 0)
 		ereport(ERROR,
 		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),

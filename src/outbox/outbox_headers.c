@@ -87,6 +87,22 @@ is_copy_header(const WireField *field)
 	       (field->name_len == 3 && memcmp(field->name, "BCC", 3) == 0);
 }
 
+void
+outbox_headers_check_routing(const WireTable *table)
+{
+	for (int i = 0; i < table->count; i++)
+	{
+		const WireField *field = &table->fields[i];
+
+		if (is_copy_header(field) && field->kind != WIRE_ARRAY)
+			ereport(ERROR,
+			        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			         errmsg("header \"%.*s\" of argument \"headers\" must be an array", field->name_len, field->name),
+			         errdetail("RabbitMQ reads it as further routing keys and refuses any other value."),
+			         errhint("Pass an array of routing keys, or use another name for data of your own.")));
+	}
+}
+
 /* Who moves the message on takes the first header of a name that it finds. */
 static void
 refuse_ladder_headers(const WireTable *table)
@@ -124,6 +140,7 @@ outbox_headers_check(const OutboxMessage *message)
 		header_json_to_table(message->headers, &table);
 		if (message->on_ladder)
 			refuse_ladder_headers(&table);
+		outbox_headers_check_routing(&table);
 		size += wire_table_size(&table);
 	}
 

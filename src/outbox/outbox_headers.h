@@ -9,6 +9,7 @@
 #define ACEMQ_OUTBOX_HEADERS_H
 
 #include "outbox_args.h"
+#include "wire/wire_fields.h"
 
 /*
  * Raises what header_json_to_table raises, and an error if envelope and headers
@@ -16,5 +17,8 @@
  * onto it, and the caller may not give any of them.
  */
 extern void outbox_headers_check(const OutboxMessage *message);
+
+/* Part of the above: refuse a CC or BCC header that the broker would refuse. */
+extern void outbox_headers_check_routing(const WireTable *table);
 
 #endif /* ACEMQ_OUTBOX_HEADERS_H */
