@@ -18,10 +18,11 @@
 --   headers         a JSON object; names of at most 128 bytes, none that starts with
 --                   x-acemq-; with the envelope at most acemq.max_headers_size.  Strings
 --                   become S, whole numbers l, other numbers d, booleans t, objects F,
---                   arrays A; null is left out
+--                   arrays A; null is left out.  CC and BCC must be arrays.  [] and JSON null mean none
 --   message_id      default: a random UUID; at most 255 bytes.  While a message with the same
---                   given id is in the table, nothing is added and the id comes back
---   correlation_id  default: the message id
+--                   given id is in the table, nothing is added and the id comes back,
+--                   with a WARNING if that message differs or is retired
+--   correlation_id  default: the message id; if given, also the AMQP property (up to 255 bytes)
 --   causation_id    id of the message that caused this one
 --   version         version of the payload's schema, at least 1
 --   content_type    default: application/json, for bytea application/octet-stream; at most 255 bytes

@@ -42,6 +42,10 @@
 /* acemq.max_body_size cannot be set higher. */
 #define ACEMQ_BODY_SIZE_LIMIT (128 * 1024 * 1024)
 
+/* The byte order mark that some editors put before UTF-8 text. */
+#define UTF8_BOM     "\xEF\xBB\xBF"
+#define UTF8_BOM_LEN 3
+
 /* Texts kept in shared memory and in outbox.last_error. */
 #define ACEMQ_ERROR_TEXT 1024
 

@@ -195,6 +195,20 @@ check_reply_to(const text *reply_to)
 	                errhint("Name a queue that you consume.")));
 }
 
+/* PHP encodes an empty map as [], and many drivers a missing one as JSON null. */
+Jsonb *
+outbox_args_headers(FunctionCallInfo fcinfo, int position)
+{
+	Jsonb *headers = PG_ARGISNULL(position) ? NULL : PG_GETARG_JSONB_P(position);
+	JsonbValue scalar;
+
+	if (headers == NULL || JB_ROOT_IS_OBJECT(headers))
+		return headers;
+	if (JB_ROOT_COUNT(headers) == 0 || (JsonbExtractScalar(&headers->root, &scalar) && scalar.type == jbvNull))
+		return NULL;
+	return headers;
+}
+
 /* A type that is the same as its default is not stored. */
 static void
 read_envelope(FunctionCallInfo fcinfo, int first, OutboxMessage *message)
@@ -207,7 +221,7 @@ read_envelope(FunctionCallInfo fcinfo, int first, OutboxMessage *message)
 	message->reply_to = read_text(fcinfo, first, ARG_REPLY_TO);
 	check_reply_to(message->reply_to);
 	message->origin = origin_text();
-	message->headers = PG_ARGISNULL(first + ARG_HEADERS) ? NULL : PG_GETARG_JSONB_P(first + ARG_HEADERS);
+	message->headers = outbox_args_headers(fcinfo, first + ARG_HEADERS);
 }
 
 /* Months count 30 days and days 24 hours.  Rounded up: a message lives at least as long as asked. */

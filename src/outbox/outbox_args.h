@@ -73,6 +73,9 @@ typedef enum OutboxArg
  */
 extern void outbox_args_read(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind, OutboxMessage *message);
 
+/* An argument `headers`, not yet checked; NULL for SQL NULL, JSON null and an empty array. */
+extern Jsonb *outbox_args_headers(FunctionCallInfo fcinfo, int position);
+
 /* The message is not to leave before `due`. */
 extern void outbox_args_delay(OutboxMessage *message, TimestampTz due);
 

@@ -15,11 +15,15 @@
 #include "claim_check/claim_check_offload.h"
 #include "config/guc.h"
 
+#include <fnmatch.h>
+
 #include "access/detoast.h"
 #include "common/jsonapi.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"
+#include "utils/builtins.h"
+#include "utils/formatting.h"
 #include "utils/jsonb.h"
 
 /* White space around a media type and its parameters (RFC 9110, section 5.6.3). */
@@ -31,15 +35,31 @@ payload_default_content_type(PayloadKind kind)
 	return kind == PAYLOAD_BYTEA ? "application/octet-stream" : "application/json";
 }
 
-static bool
-is_word(const char *text, int len, const char *word)
-{
-	return len == strlen(word) && pg_strncasecmp(text, word, len) == 0;
-}
+/* Patterns for fnmatch(); suffixes are those of RFC 6839. */
+static const char *const json_types[] = {"application/json", "text/json", "?*+json", NULL};
+static const char *const binary_types[] = {"application/octet-stream",
+                                           "application/pdf",
+                                           "avro/binary",
+                                           "*protobuf",
+                                           "*+proto",
+                                           "*avro",
+                                           "*msgpack",
+                                           "*cbor",
+                                           "*bson",
+                                           "*thrift",
+                                           "*zip",
+                                           "*zstd",
+                                           "image/png",
+                                           "image/jpeg",
+                                           "image/gif",
+                                           "image/webp",
+                                           "audio/*",
+                                           "video/*",
+                                           NULL};
 
-/* application/json, text/json and everything with the suffix +json (RFC 6839); parameters do not matter. */
+/* Case and parameters do not matter. */
 static bool
-is_json_type(const text *content_type)
+is_one_of(const text *content_type, const char *const *patterns)
 {
 	const char *type = VARDATA_ANY(content_type);
 	int len = VARSIZE_ANY_EXHDR(content_type);
@@ -52,8 +72,21 @@ is_json_type(const text *content_type)
 	while (len > 0 && strchr(MEDIA_TYPE_BLANKS, type[len - 1]) != NULL)
 		len--;
 
-	return is_word(type, len, "application/json") || is_word(type, len, "text/json") ||
-	       (len > 5 && is_word(type + len - 5, 5, "+json"));
+	type = asc_tolower(type, len);
+	while (*patterns != NULL && fnmatch(*patterns, type, 0) != 0)
+		patterns++;
+	return *patterns != NULL;
+}
+
+/* A driver that sends bytes as an untyped parameter gets the text overload, and the bytes are mangled. */
+static void
+warn_if_binary(const text *content_type)
+{
+	if (is_one_of(content_type, binary_types))
+		ereport(WARNING, (errmsg("argument \"payload\" is text, not bytea, but content type \"%s\" is binary",
+		                         text_to_cstring(content_type)),
+		                  errdetail("Bytes that are passed as text do not arrive unchanged."),
+		                  errhint("Call acemq.outbox_add_bytes(), or cast the payload to bytea.")));
 }
 
 /*
@@ -66,6 +99,11 @@ check_json(const char *json, int len)
 	JsonLexContext *lex = compat_json_lexer(json, len, server_text_encoding());
 	JsonParseErrorType result = pg_parse_json(lex, &nullSemAction);
 
+	if (len >= UTF8_BOM_LEN && memcmp(json, UTF8_BOM, UTF8_BOM_LEN) == 0)
+		ereport(ERROR,
+		        (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errmsg("argument \"payload\" is not well-formed JSON"),
+		         errdetail("It begins with a byte order mark (BOM, U+FEFF)."),
+		         errhint("Remove the mark, or save the file as UTF-8 without BOM.")));
 	if (result != JSON_SUCCESS)
 		ereport(ERROR,
 		        (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errmsg("argument \"payload\" is not well-formed JSON"),
@@ -167,7 +205,10 @@ payload_body(Datum payload, PayloadKind kind, const text *content_type)
 	switch (kind)
 	{
 		case PAYLOAD_TEXT:
-			return text_body(payload, content_type == NULL || is_json_type(content_type));
+			if (content_type == NULL || is_one_of(content_type, json_types))
+				return text_body(payload, true);
+			warn_if_binary(content_type);
+			return text_body(payload, false);
 		case PAYLOAD_JSON:
 			return text_body(payload, false);
 		case PAYLOAD_JSONB:

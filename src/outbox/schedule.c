@@ -48,9 +48,9 @@ goes_onto_ladder(FunctionCallInfo fcinfo)
 	if (PG_ARGISNULL(VIA_ARG))
 		return false;
 	via = text_to_cstring(PG_GETARG_TEXT_PP(VIA_ARG));
-	if (strcmp(via, "ladder") == 0)
+	if (pg_strcasecmp(via, "ladder") == 0)
 		return true;
-	if (strcmp(via, "outbox") != 0)
+	if (pg_strcasecmp(via, "outbox") != 0)
 		ereport(ERROR,
 		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"via\" cannot be \"%s\"", via),
 		         errhint("Use 'outbox' (the default: the message waits in the table), or 'ladder' (it waits in the "
