@@ -237,9 +237,8 @@ bool
 link_ensure(Link *link, TimestampTz now)
 {
 	BrokerEndpoint endpoint;
-	BrokerOptions options;
+	LinkLogin login;
 	BrokerError error = {0};
-	char password[LINK_MAX_PASSWORD + 2]; /* with the end of its line */
 	char name[NAMEDATALEN + 64];
 	TimestampTz started;
 
@@ -253,20 +252,14 @@ link_ensure(Link *link, TimestampTz now)
 	link_next_endpoint(link);
 	started = link->tried_at = GetCurrentTimestamp();
 
-	if (acemq_password_file && acemq_password_file[0] != '\0')
-	{
-		if (!link_read_password(password, sizeof(password), &error))
-		{
-			note_failure(link, &error, 0);
-			return false;
-		}
-		endpoint.password = password;
-	}
-
 	snprintf(name, sizeof(name), "acemq %s, database %u", roles[link->role].name, MyDatabaseId);
-	link_fill_options(&options, name);
-	link->conn = broker_connect(link->context, &endpoint, &options, &error);
-	explicit_bzero(password, sizeof(password));
+	if (!link_login_begin(&login, &endpoint, name, &error))
+	{
+		note_failure(link, &error, 0);
+		return false;
+	}
+	link->conn = broker_connect(link->context, &login.endpoint, &login.options, &error);
+	link_login_end(&login, &error);
 	if (link->conn && broker_open_channel(link->conn, BROKER_CHANNEL_MAIN))
 	{
 		note_connected(link, &endpoint);
@@ -347,7 +340,7 @@ note_connected(Link *link, const BrokerEndpoint *endpoint)
 	char *where = broker_endpoint_text(endpoint);
 	char *text = psprintf("%s (%s)", where, broker_server_text(link->conn));
 
-	if (acemq_tls_verify == ACEMQ_TLS_VERIFY_NONE && endpoint->tls)
+	if (acemq_tls_verify == ACEMQ_TLS_VERIFY_NONE && endpoint->tls && !endpoint->tls_verify)
 		ereport(WARNING, (errmsg("acemq: the certificate of %s is not verified", where),
 		                  errhint("Set acemq.tls_verify to \"full\".")));
 	ereport(LOG, (errmsg("acemq: %sconnected to %s", log_prefix(link), text)));

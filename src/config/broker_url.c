@@ -60,6 +60,23 @@ span_trim(Span span)
 	return span;
 }
 
+static bool
+span_is(Span span, const char *word)
+{
+	return (size_t) (span.end - span.start) == strlen(word) && strncasecmp(span.start, word, strlen(word)) == 0;
+}
+
+/* Takes what is before the first `delimiter`, or everything, off the front of *rest. */
+static Span
+span_take(Span *rest, char delimiter)
+{
+	const char *found = span_find(*rest, delimiter);
+	Span taken = {rest->start, found != NULL ? found : rest->end};
+
+	rest->start = found != NULL ? found + 1 : rest->end;
+	return taken;
+}
+
 static int
 hex_digit(char c)
 {
@@ -157,27 +174,28 @@ parse_login(Span login, BrokerEndpoint *endpoint, const char **problem)
 	return true;
 }
 
-static bool
-parse_port(Span text, BrokerEndpoint *endpoint, const char **problem)
+/* A decimal number from `min` (at least 1) to `max`; 0 if the text is anything else. */
+static int
+span_number(Span text, int min, int max)
 {
-	int port = 0;
+	int number = 0;
 
 	for (const char *p = text.start; p < text.end; p++)
 	{
-		if (*p < '0' || *p > '9' || port > 65535)
-		{
-			port = 0;
-			break;
-		}
-		port = port * 10 + (*p - '0');
+		if (*p < '0' || *p > '9' || number > max)
+			return 0;
+		number = number * 10 + (*p - '0');
 	}
-	if (port < 1 || port > 65535)
-	{
+	return number >= min && number <= max ? number : 0;
+}
+
+static bool
+parse_port(Span text, BrokerEndpoint *endpoint, const char **problem)
+{
+	endpoint->port = span_number(text, 1, 65535);
+	if (endpoint->port == 0)
 		*problem = "its port is not a number from 1 to 65535";
-		return false;
-	}
-	endpoint->port = port;
-	return true;
+	return endpoint->port != 0;
 }
 
 /* host[:port] or [address][:port] */
@@ -226,15 +244,9 @@ parse_vhost(Span path, BrokerEndpoint *endpoint, const char **problem)
 {
 	static const char root[] = "/";
 
-	if (span_find(path, '/') != NULL)
+	if (span_find(path, '/') != NULL && !span_is(path, root))
 	{
 		*problem = "its path has more than one part (write a slash in a virtual host as %2F)";
-		return false;
-	}
-	/* Of a password with an @ and then a slash, the second half would be shown as the virtual host. */
-	if (span_find(path, '@') != NULL)
-	{
-		*problem = "its path has an @ (write a slash in a password as %2F, and an @ in a virtual host as %40)";
 		return false;
 	}
 	endpoint->vhost = decode(span_is_empty(path) ? (Span){root, &root[1]} : path, problem);
@@ -246,6 +258,114 @@ parse_vhost(Span path, BrokerEndpoint *endpoint, const char **problem)
 		return false;
 	}
 	return true;
+}
+
+/* A problem that names a parameter. */
+static const char *
+parameter_problem(Span name, const char *what)
+{
+	static char text[192];
+	size_t len = strspn(name.start, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.");
+
+	if (len == 0 || len > 40 || name.start[len] != '=')
+		return "its query is not of the form name=value (write a ? as %3F)";
+	snprintf(text, sizeof(text), "its parameter \"%.*s\" %s", (int) len, name.start, what);
+	return text;
+}
+
+/* Where the value of a parameter that names a TLS file goes; NULL for any other. */
+static char **
+tls_file_of(Span name, BrokerEndpoint *endpoint)
+{
+	if (span_is(name, "cacertfile"))
+		return &endpoint->tls_ca_file;
+	if (span_is(name, "certfile"))
+		return &endpoint->tls_cert_file;
+	return span_is(name, "keyfile") ? &endpoint->tls_key_file : NULL;
+}
+
+/* One parameter of RabbitMQ's URI specification; returns the problem, or NULL. */
+static const char *
+parse_parameter(Span name, Span value, BrokerEndpoint *endpoint)
+{
+	char **file = tls_file_of(name, endpoint);
+	const char *problem = NULL;
+
+	if (span_is(name, "heartbeat"))
+	{
+		endpoint->heartbeat_s = span_number(value, 1, MAX_HEARTBEAT_S);
+		return endpoint->heartbeat_s ? NULL : parameter_problem(name, "is not a number of seconds from 1 to 600");
+	}
+	if (span_is(name, "connection_timeout"))
+	{
+		endpoint->connect_timeout_ms = span_number(value, MIN_CONNECT_TIMEOUT_MS, MAX_CONNECT_TIMEOUT_MS);
+		return endpoint->connect_timeout_ms
+		           ? NULL
+		           : parameter_problem(name, "is not a number of milliseconds from 1000 to 60000");
+	}
+	if (file == NULL && !span_is(name, "verify"))
+		return parameter_problem(
+		    name,
+		    "is not supported (only heartbeat, connection_timeout, cacertfile, certfile, keyfile and verify are)");
+	if (!endpoint->tls)
+		return parameter_problem(name, "needs amqps://");
+	if (file == NULL)
+	{
+		/* A pasted URL must not turn verification off. */
+		endpoint->tls_verify = span_is(value, "verify_peer");
+		return endpoint->tls_verify
+		           ? NULL
+		           : parameter_problem(name, "can only be verify_peer (to verify less, set acemq.tls_verify)");
+	}
+	if (*file != NULL || span_is_empty(value))
+		return parameter_problem(name, "must name one file");
+	*file = decode(value, &problem);
+	return problem;
+}
+
+/* name=value&... */
+static bool
+parse_query(Span query, BrokerEndpoint *endpoint, const char **problem)
+{
+	while (!span_is_empty(query) && *problem == NULL)
+	{
+		Span value = span_take(&query, '&');
+		Span name = span_take(&value, '=');
+
+		*problem = parse_parameter(name, value, endpoint);
+	}
+	return *problem == NULL;
+}
+
+/* An unescaped delimiter in a password would have the rest of it shown as a virtual host or a parameter. */
+static const char *
+misplaced_delimiter(Span url)
+{
+	const char *at = span_find_last(url, '@');
+	Span login = {url.start, at != NULL ? at : url.start};
+
+	if (span_find(login, '/') != NULL)
+		return "it has a slash before an @ (write a slash in a password as %2F, and an @ after the host as %40)";
+	if (span_find(login, '?') != NULL)
+		return "it has a ? before an @ (write a ? in a password as %3F, and an @ after the host as %40)";
+	return span_find(url, '#') != NULL ? "it has a fragment (write a # as %23)" : NULL;
+}
+
+/* The same for a comma: an entry after the first has an @ but no scheme. */
+static bool
+has_comma_in_password(Span list)
+{
+	(void) span_take(&list, ',');
+	while (!span_is_empty(list))
+	{
+		Span entry = span_take(&list, ',');
+		const char *at = span_find(entry, '@');
+		const char *scheme_end = strstr(entry.start, "://");
+
+		if (at != NULL && (scheme_end == NULL || scheme_end > at))
+			return true;
+	}
+	return false;
 }
 
 /* Blanks would be cut or kept by accident, control characters have no business in a log line. */
@@ -265,6 +385,7 @@ parse_one(Span url, BrokerEndpoint *endpoint, const char **problem)
 {
 	Span authority;
 	Span path;
+	Span query;
 	const char *at;
 
 	if (span_is_empty(url))
@@ -279,11 +400,11 @@ parse_one(Span url, BrokerEndpoint *endpoint, const char **problem)
 	}
 	if (!take_scheme(&url, endpoint, problem))
 		return false;
-	if (span_find(url, '?') != NULL || span_find(url, '#') != NULL)
-	{
-		*problem = "it has a query or a fragment (write a ? as %3F and a # as %23)";
+	*problem = misplaced_delimiter(url);
+	if (*problem != NULL)
 		return false;
-	}
+	query = url;
+	url = span_take(&query, '?');
 
 	authority.start = url.start;
 	authority.end = span_find(url, '/');
@@ -299,7 +420,8 @@ parse_one(Span url, BrokerEndpoint *endpoint, const char **problem)
 		return false;
 	}
 	return parse_login((Span){authority.start, at}, endpoint, problem) &&
-	       parse_address((Span){at + 1, authority.end}, endpoint, problem) && parse_vhost(path, endpoint, problem);
+	       parse_address((Span){at + 1, authority.end}, endpoint, problem) && parse_vhost(path, endpoint, problem) &&
+	       parse_query(query, endpoint, problem);
 }
 
 static void
@@ -307,7 +429,9 @@ free_endpoints(BrokerEndpoint *endpoints, int count)
 {
 	for (int i = 0; i < count; i++)
 	{
-		char *parts[] = {endpoints[i].host, endpoints[i].user, endpoints[i].password, endpoints[i].vhost};
+		char *parts[] = {endpoints[i].host,        endpoints[i].user,        endpoints[i].password,
+		                 endpoints[i].vhost,       endpoints[i].tls_ca_file, endpoints[i].tls_cert_file,
+		                 endpoints[i].tls_key_file};
 
 		for (int j = 0; j < (int) lengthof(parts); j++)
 		{
@@ -336,8 +460,15 @@ broker_url_parse(const char *list, BrokerEndpoint **endpoints, const char **prob
 
 	*endpoints = NULL;
 	*problem = NULL;
+	if (strncmp(list, UTF8_BOM, UTF8_BOM_LEN) == 0)
+		rest.start += UTF8_BOM_LEN;
 	if (span_is_empty(span_trim(rest)))
 		return 0;
+	if (has_comma_in_password(rest))
+	{
+		*problem = "a comma is not followed by amqp:// or amqps:// (write a comma in a password as %2C)";
+		return -1;
+	}
 
 	*endpoints = palloc_extended(count * sizeof(BrokerEndpoint), MCXT_ALLOC_NO_OOM | MCXT_ALLOC_ZERO);
 	if (*endpoints == NULL)
@@ -347,16 +478,12 @@ broker_url_parse(const char *list, BrokerEndpoint **endpoints, const char **prob
 	}
 	for (int i = 0; i < count; i++)
 	{
-		const char *comma = span_find(rest, ',');
-		Span entry = {rest.start, comma != NULL ? comma : rest.end};
-
-		if (!parse_one(span_trim(entry), &(*endpoints)[i], problem))
+		if (!parse_one(span_trim(span_take(&rest, ',')), &(*endpoints)[i], problem))
 		{
 			free_endpoints(*endpoints, count);
 			*endpoints = NULL;
 			return -1;
 		}
-		rest.start = comma != NULL ? comma + 1 : rest.end;
 	}
 	return count;
 }

@@ -13,6 +13,11 @@
 
 #include "base/acemq.h"
 
+/* Ranges of the query parameters and of the settings that they override. */
+#define MAX_HEARTBEAT_S        600
+#define MIN_CONNECT_TIMEOUT_MS 1000
+#define MAX_CONNECT_TIMEOUT_MS 60000
+
 typedef struct BrokerEndpoint
 {
 	bool tls;
@@ -20,14 +25,22 @@ typedef struct BrokerEndpoint
 	int port;   /* 5672 or 5671 when not given */
 	char *user;
 	char *password; /* NULL: none in the URL */
-	char *vhost;    /* "/" when the path is absent, empty or "/" */
+	char *vhost;    /* "/" when the path is absent, empty, "/" or "//" */
+
+	/* From the query; 0, NULL or false where it is silent. */
+	int heartbeat_s;
+	int connect_timeout_ms;
+	char *tls_ca_file;
+	char *tls_cert_file;
+	char *tls_key_file;
+	bool tls_verify;
 } BrokerEndpoint;
 
 /*
  * Parse one list.  Returns the number of endpoints (palloc'd array in
  * *endpoints), 0 for an empty or blank list, -1 with a reason in *problem (static text,
- * no part of the URL in it) for one that cannot be used: other scheme, no
- * user, no host, bad port, bad %-escape, query or fragment, %00.
+ * valid until the next call; of the URL it quotes at most a parameter's name) for one that cannot be used:
+ * other scheme, no user, no host, bad port, bad %-escape, unsupported parameter, fragment, %00.
  * Never raises an error: it runs in a GUC check hook too.
  */
 extern int broker_url_parse(const char *list, BrokerEndpoint **endpoints, const char **problem);

@@ -75,9 +75,9 @@ typedef struct IntSetting
 static const IntSetting int_settings[] = {
     {"acemq.io_timeout", &acemq_io_timeout, 1000, 60000, GUC_UNIT_MS, PGC_SUSET,
      "Longest time one request to the broker may take, answer included."},
-    {"acemq.connect_timeout", &acemq_connect_timeout, 1000, 60000, GUC_UNIT_MS, PGC_SUSET,
-     "Longest time one step of connecting to the broker may take."},
-    {"acemq.heartbeat", &acemq_heartbeat, 1, 600, GUC_UNIT_S, PGC_SUSET,
+    {"acemq.connect_timeout", &acemq_connect_timeout, MIN_CONNECT_TIMEOUT_MS, MAX_CONNECT_TIMEOUT_MS, GUC_UNIT_MS,
+     PGC_SUSET, "Longest time one step of connecting to the broker may take."},
+    {"acemq.heartbeat", &acemq_heartbeat, 1, MAX_HEARTBEAT_S, GUC_UNIT_S, PGC_SUSET,
      "Interval of heartbeats on the connection to the broker."},
     {"acemq.max_in_flight", &acemq_max_in_flight, 1, ACEMQ_MAX_IN_FLIGHT, 0, PGC_SUSET,
      "Most messages sent and not yet confirmed."},

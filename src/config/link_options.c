@@ -12,6 +12,8 @@
 
 #include "guc.h"
 
+static int shortest_url_heartbeat_s = MAX_HEARTBEAT_S;
+
 char *
 link_settings(void)
 {
@@ -20,61 +22,120 @@ link_settings(void)
 	                acemq_tls_key_file ? acemq_tls_key_file : "", acemq_tls_verify, acemq_heartbeat);
 }
 
-void
-link_fill_options(BrokerOptions *options, const char *connection_name)
+static bool misconfigured(BrokerError *error, const char *format, ...) pg_attribute_printf(2, 3);
+
+/* Fill in *error and return false. */
+static bool
+misconfigured(BrokerError *error, const char *format, ...)
+{
+	va_list args;
+
+	error->kind = BROKER_MISCONFIGURED;
+	va_start(args, format);
+	vsnprintf(error->text, sizeof(error->text), format, args);
+	va_end(args);
+	return false;
+}
+
+/* A URL's parameters come before the settings. */
+static void
+fill_options(BrokerOptions *options, const BrokerEndpoint *url, const char *connection_name)
 {
 	memset(options, 0, sizeof(*options));
 	options->io_timeout_ms = acemq_io_timeout;
-	options->connect_timeout_ms = acemq_connect_timeout;
-	options->heartbeat_s = acemq_heartbeat;
-	options->tls_ca_file = acemq_tls_ca_file;
-	options->tls_cert_file = acemq_tls_cert_file;
-	options->tls_key_file = acemq_tls_key_file;
-	options->tls_verify_peer = acemq_tls_verify != ACEMQ_TLS_VERIFY_NONE;
-	options->tls_verify_host = acemq_tls_verify == ACEMQ_TLS_VERIFY_FULL;
+	options->connect_timeout_ms = url->connect_timeout_ms ? url->connect_timeout_ms : acemq_connect_timeout;
+	options->heartbeat_s = url->heartbeat_s ? url->heartbeat_s : acemq_heartbeat;
+	options->tls_ca_file = url->tls_ca_file ? url->tls_ca_file : acemq_tls_ca_file;
+	options->tls_cert_file = url->tls_cert_file ? url->tls_cert_file : acemq_tls_cert_file;
+	options->tls_key_file = url->tls_key_file ? url->tls_key_file : acemq_tls_key_file;
+	options->tls_verify_peer = url->tls_verify || acemq_tls_verify != ACEMQ_TLS_VERIFY_NONE;
+	options->tls_verify_host = url->tls_verify || acemq_tls_verify == ACEMQ_TLS_VERIFY_FULL;
 	options->connection_name = connection_name;
 }
 
-/* What the file is comes first: to open a FIFO would wait for its other end. */
-bool
-link_read_password(char *buffer, Size size, BrokerError *error)
+/* PostgreSQL's rule for key files: a file of root's may be readable by its group. */
+static bool
+is_private_file(const struct stat *st)
 {
+	mode_t forbidden = st->st_uid == 0 ? S_IWGRP | S_IXGRP | S_IRWXO : S_IRWXG | S_IRWXO;
+
+	return S_ISREG(st->st_mode) && (st->st_mode & forbidden) == 0;
+}
+
+/* What the file is comes first: to open a FIFO would wait for its other end. */
+static bool
+read_password(LinkLogin *login, BrokerError *error)
+{
+	const char *path = acemq_password_file;
+	char *line = login->password;
 	struct stat st;
 	FILE *file = NULL;
-	bool found = stat(acemq_password_file, &st) == 0;
+	bool found = stat(path, &st) == 0;
 	bool got;
 
-	error->kind = BROKER_MISCONFIGURED;
-	if (found && (!S_ISREG(st.st_mode) || (st.st_mode & (S_IRWXG | S_IRWXO)) != 0))
-	{
-		snprintf(
-		    error->text, sizeof(error->text),
-		    "acemq.password_file must be a regular file that only the user of the server can read (mode 0600): \"%s\"",
-		    acemq_password_file);
-		return false;
-	}
+	if (found && !is_private_file(&st))
+		return misconfigured(error,
+		                     "acemq.password_file must be a regular file that others cannot read (mode 0600, or 0640 "
+		                     "if it is root's): \"%s\"",
+		                     path);
 	if (found)
-		file = AllocateFile(acemq_password_file, "r");
+		file = AllocateFile(path, "r");
 	if (file == NULL)
-	{
-		snprintf(error->text, sizeof(error->text), "could not read acemq.password_file: %s: \"%s\"", strerror(errno),
-		         acemq_password_file);
-		return false;
-	}
-	got = fgets(buffer, (int) size, file) != NULL;
+		return misconfigured(error, "could not read acemq.password_file: %s: \"%s\"", strerror(errno), path);
+	got = fgets(line, sizeof(login->password), file) != NULL;
 	FreeFile(file);
 	if (!got)
-	{
-		snprintf(error->text, sizeof(error->text), "acemq.password_file is empty: \"%s\"", acemq_password_file);
-		return false;
-	}
-	if (strlen(buffer) + 1 == size && buffer[size - 2] != '\n')
-	{
-		snprintf(error->text, sizeof(error->text),
-		         "acemq.password_file has more than %d bytes in its first line: \"%s\"", LINK_MAX_PASSWORD,
-		         acemq_password_file);
-		return false;
-	}
-	buffer[strcspn(buffer, "\r\n")] = '\0';
+		return misconfigured(error, "acemq.password_file is empty: \"%s\"", path);
+	if (strncmp(line, "\xFF\xFE", 2) == 0 || strncmp(line, "\xFE\xFF", 2) == 0)
+		return misconfigured(error, "acemq.password_file is saved as UTF-16, not UTF-8: \"%s\"", path);
+	if (strncmp(line, UTF8_BOM, UTF8_BOM_LEN) == 0)
+		line += UTF8_BOM_LEN;
+	line[strcspn(line, "\r\n")] = '\0';
+	if (strlen(line) > LINK_MAX_PASSWORD)
+		return misconfigured(error, "acemq.password_file has more than %d bytes in its first line: \"%s\"",
+		                     LINK_MAX_PASSWORD, path);
+	login->endpoint.password = line;
 	return true;
+}
+
+bool
+link_login_begin(LinkLogin *login, const BrokerEndpoint *endpoint, const char *connection_name, BrokerError *error)
+{
+	login->endpoint = *endpoint;
+	fill_options(&login->options, endpoint, connection_name);
+	if (endpoint->heartbeat_s > 0)
+		shortest_url_heartbeat_s = Min(shortest_url_heartbeat_s, endpoint->heartbeat_s);
+
+	/* A pasted URL must not replace the authorities that an administrator has chosen. */
+	if (acemq_tls_ca_file[0] != '\0' && strcmp(login->options.tls_ca_file, acemq_tls_ca_file) != 0)
+		return misconfigured(error, "cacertfile in acemq.url differs from acemq.tls_ca_file");
+	if (acemq_password_file[0] == '\0' || read_password(login, error))
+		return true;
+	link_login_end(login, NULL);
+	return false;
+}
+
+/* Blanks may be part of a password, so they are sent, and mentioned only if the broker refuses it. */
+static const char *
+password_oddity(const char *password)
+{
+	if (password[0] == '\0')
+		return " (the first line of acemq.password_file is empty)";
+	if (strchr(" \t", password[0]) != NULL || strchr(" \t", password[strlen(password) - 1]) != NULL)
+		return " (the password in acemq.password_file begins or ends with a blank)";
+	return "";
+}
+
+void
+link_login_end(LinkLogin *login, BrokerError *error)
+{
+	if (error != NULL && error->kind == BROKER_LOGIN_REFUSED && acemq_password_file[0] != '\0')
+		strlcat(error->text, password_oddity(login->endpoint.password), sizeof(error->text));
+	explicit_bzero(login->password, sizeof(login->password));
+}
+
+int
+link_heartbeat_s(void)
+{
+	return Min(acemq_heartbeat, shortest_url_heartbeat_s);
 }

@@ -2,12 +2,12 @@
  * link_options.h
  *		What the settings say of a connection to the broker.
  *
- * May depend on: acemq.h.
+ * May depend on: broker_url.h.
  */
 #ifndef ACEMQ_LINK_OPTIONS_H
 #define ACEMQ_LINK_OPTIONS_H
 
-#include "base/acemq.h"
+#include "broker_url.h"
 
 typedef struct BrokerOptions
 {
@@ -38,12 +38,25 @@ typedef struct BrokerError
 /* Everything a new connection would be made differently for, as one string; a password may be in it. */
 extern char *link_settings(void);
 
-extern void link_fill_options(BrokerOptions *options, const char *connection_name);
-
 /* A token of OAuth 2 has a few thousand. */
 #define LINK_MAX_PASSWORD 16384
 
-/* First line of acemq.password_file.  One that others can read is refused, as libpq refuses such a .pgpass. */
-extern bool link_read_password(char *buffer, Size size, BrokerError *error);
+/* The arguments of one broker_connect(). */
+typedef struct LinkLogin
+{
+	BrokerEndpoint endpoint;
+	BrokerOptions options;
+	char password[UTF8_BOM_LEN + LINK_MAX_PASSWORD + 2]; /* with the end of its line */
+} LinkLogin;
+
+/* Combine the URL, the settings and the first line of acemq.password_file.  False: see *error. */
+extern bool link_login_begin(LinkLogin *login, const BrokerEndpoint *endpoint, const char *connection_name,
+                             BrokerError *error);
+
+/* Erase the password.  A refused login in *error, which may be NULL, is told of anything odd about it. */
+extern void link_login_end(LinkLogin *login, BrokerError *error);
+
+/* For wake-up times: acemq.heartbeat, or the shortest that a URL has asked this process for. */
+extern int link_heartbeat_s(void);
 
 #endif /* ACEMQ_LINK_OPTIONS_H */

@@ -15,6 +15,9 @@ free_all(BrokerEndpoint *endpoints, int count)
 		pfree(endpoints[i].user);
 		pfree(endpoints[i].password);
 		pfree(endpoints[i].vhost);
+		pfree(endpoints[i].tls_ca_file);
+		pfree(endpoints[i].tls_cert_file);
+		pfree(endpoints[i].tls_key_file);
 	}
 	pfree(endpoints);
 }
@@ -52,6 +55,8 @@ static const Good good[] = {
     {"amqp://u:p@ss:w@h", false, "h", 5672, "u", "p@ss:w", "/", "amqp://h:5672/"},
     {"amqp://u:p\xc3\xa4\x73s@h", false, "h", 5672, "u", "p\xc3\xa4\x73s", "/", "amqp://h:5672/"},
     {"amqp://u:p%C3%A4@h/%c3%a4", false, "h", 5672, "u", "p\xc3\xa4", "\xc3\xa4", "amqp://h:5672/%C3%A4"},
+    {"amqp://u:p@h//", false, "h", 5672, "u", "p", "/", "amqp://h:5672/"},
+    {UTF8_BOM "amqp://u:p@h/v?\r\n", false, "h", 5672, "u", "p", "v", "amqp://h:5672/v"},
     {"  amqp://u:p@h  ", false, "h", 5672, "u", "p", "/", "amqp://h:5672/"},
     {"amqp://u:p@h/%0A", false, "h", 5672, "u", "p", "\n", "amqp://h:5672/%0A"},
 };
@@ -113,7 +118,13 @@ static const Bad bad[] = {
     {"amqp://u:secret@[::1]x", true},
     {"amqp://u:secret@[]:1", true},
     {"amqp://u:secret@h/a/b", true},
-    {"amqp://u:secret@h/?heartbeat=1", true},
+    {"amqp://u:secret@h/?heartbeat=x", true},
+    {"amqp://u:p@h?secret=1,x@h", true},
+    {"amqp://u:p@h?secret=1@h", true},
+    {"amqp://u@h?secret", false},
+    {"amqps://u@h?password=secret", false},
+    {"amqps://u@h?keyfile=a&keyfile=b", false},
+    {"amqp://u@h///", false},
     {"amqp://u:secret?@h", true},
     {"amqp://u:secret@h/v#x", true},
     {"amqp://u:se%cret@h", true},
@@ -168,6 +179,22 @@ test_lists(void)
 }
 
 static void
+test_query(void)
+{
+	BrokerEndpoint *got;
+	const char *problem;
+	int count = broker_url_parse("amqp://u@h?heartbeat=30&connection_timeout=5000,"
+	                             "amqps://u@h?cacertfile=/a%20b&certfile=/c&keyfile=k&verify=verify_peer",
+	                             &got, &problem);
+
+	CHECK(count == 2);
+	CHECK(got[0].heartbeat_s == 30 && got[0].connect_timeout_ms == 5000 && !got[0].tls_verify);
+	CHECK(got[1].heartbeat_s == 0 && got[1].tls_verify && same(got[1].vhost, "/"));
+	CHECK(same(got[1].tls_ca_file, "/a b") && same(got[1].tls_cert_file, "/c") && same(got[1].tls_key_file, "k"));
+	free_all(got, count);
+}
+
+static void
 test_long_vhost(void)
 {
 	char url[300] = "amqp://u@h/";
@@ -202,7 +229,7 @@ test_out_of_memory(void)
 static void
 test_noise(void)
 {
-	static const char alphabet[] = "amqps://u:p@h%2F,[]:5?# /\xc3\x01";
+	static const char alphabet[] = "amqps://u:p@h%2F,[]:5?=&# /\xc3\x01";
 	char text[40];
 
 	srand(7);
@@ -234,6 +261,7 @@ main(void)
 	RUN(test_good());
 	RUN(test_bad());
 	RUN(test_lists());
+	RUN(test_query());
 	RUN(test_long_vhost());
 	RUN(test_out_of_memory());
 	RUN(test_noise());
