@@ -61,11 +61,12 @@ static const Duty duties[] = {
     {"producer",
      {[MAY_EXECUTE] = {"outbox_add", "outbox_add_bytes", "outbox_trigger", "outbox_cancel", "outbox_sweep",
                        "schedule_at", "schedule_in", "slip_start", "pipeline_start", "saga_start", "saga_wait",
-                       "partition", "partitioned_routing_key", ACKS, "version"}}},
+                       "saga_cancel", "partition", "partitioned_routing_key", ACKS, "version"}}},
     {"consumer",
      {[MAY_EXECUTE] = {"consumer_create", "consumer_alter", "consumer_pause", "consumer_resume", "consumer_drop",
-                       "consumer_seek", "slip", "saga_define", "saga_drop", ACKS, "version", "_consumer_stats"},
-      [MAY_READ] = {"consumers"}}},
+                       "consumer_seek", "slip", "saga_define", "saga_drop", ACKS, "version", "_consumer_stats",
+                       "_saga_handle", "_saga_begin_step", "_saga_end_step"},
+      [MAY_READ] = {"consumers", "sagas"}}},
     {"topology",
      {[MAY_EXECUTE] = {"declare_exchange", "declare_queue", "declare_stream", "declare_pipeline", "bind", "unbind",
                        "undeclare", "topology_wait", "version"},
@@ -93,7 +94,7 @@ static const Duty duties[] = {
     /* What pg_extension_config_dump() is called for. */
     {"backup",
      {[MAY_READ] = {"identity", "outbox", "outbox_id_seq", "idempotency", "schema_registry", "schema_registry_seq",
-                    "claim_check", "consumer", "stream_position"}}},
+                    "claim_check", "consumer", "stream_position", "declaration", "pipeline", "saga", "saga_run"}}},
     /* The last one comes and goes together with all the others. */
     {"admin",
      {[MAY_EXECUTE] = {"grant_access", "revoke_access"}}}};
