@@ -14,6 +14,9 @@
  */
 extern void copy_strip(WireProperties *properties);
 
+/* Add a string header with received bytes, unless they are absent. */
+extern void copy_add_header(WireTable *headers, const char *name, WireBytes value);
+
 /* Encoded properties for the next attempt, or for the same one again.  Absent if they exceed a frame. */
 extern WireBytes copy_for_retry(const Received *message, int32 attempt);
 

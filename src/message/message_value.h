@@ -9,8 +9,9 @@
 
 #include "content.h"
 
-/* The OID of acemq.message; needs no privilege on the schema. */
+/* The OID of acemq.message, or of another type of the extension; needs no privilege on the schema. */
 extern Oid message_type(void);
+extern Oid message_schema_type(const char *name);
 
 /* `queue` is in the database encoding, or NULL.  `content` may be NULL: then it is read here. */
 extern Datum message_value(const Received *message, const Content *content, const char *queue, bool redelivered);

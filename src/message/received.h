@@ -53,6 +53,9 @@ extern WireBytes received_text(const Received *message, const char *header);
 /* A header as an integer: one of any width, a whole float, or decimal digits.  Else `fallback`. */
 extern int64 received_integer(const Received *message, const char *header, int64 fallback);
 
+/* first_seen as on the wire: milliseconds since 1970. */
+extern int64 received_first_seen_ms(const Received *message);
+
 /* Does this content type say JSON? */
 extern bool content_type_is_json(WireBytes content_type);
 

@@ -16,8 +16,8 @@ extern Selector *selector_parse(const char *text);
 /* Does it name a header or a payload field, as opposed to a part of the envelope? */
 extern bool selector_names_field(const Selector *selector);
 
-/* The key; absent if it is missing or empty.  Any bytes; text is UTF-8.  In a transaction. */
-extern WireBytes selector_key(const Selector *selector, const Received *message, const Jsonb *payload);
+/* The key in the database encoding; NULL if it is missing or empty.  In a transaction. */
+extern char *selector_key(const Selector *selector, const Received *message, Jsonb *payload);
 
 /*
  * A hash of the key of a delivery; 0 if it has none.  No content raises an

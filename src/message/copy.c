@@ -1,0 +1,96 @@
+/*
+ * copy.c
+ *		The properties of a faithful copy.
+ *
+ * The received headers are edited in their encoded form, so those that we do
+ * not know keep their bytes and their kinds.
+ */
+#include "copy.h"
+
+void
+copy_strip(WireProperties *properties)
+{
+	static const char *const headers[] = {"CC", "BCC", "x-delivery-count", "x-acquired-count", "x-stream-offset"};
+
+	properties->user_id = WIRE_ABSENT;
+	properties->expiration = WIRE_ABSENT;
+	properties->delivery_mode = PROPERTIES_PERSISTENT;
+	for (int i = 0; i < (int) lengthof(headers); i++)
+		properties_remove_header(properties, headers[i]);
+}
+
+void
+copy_add_header(WireTable *headers, const char *name, WireBytes value)
+{
+	WireField *field;
+
+	if (value.data == NULL)
+		return;
+	field = wire_table_add(headers, name, (int) strlen(name), WIRE_STRING);
+	field->value.string.data = value.data;
+	field->value.string.len = value.len;
+}
+
+/* The message's properties, stripped, with these headers set. */
+static WireBytes
+encode(const Received *message, const WireTable *headers)
+{
+	WireProperties properties = message->properties;
+
+	copy_strip(&properties);
+	if (headers->count > 0)
+		properties_set_headers(&properties, headers);
+	else
+		properties.delivery_mode = message->properties.delivery_mode; /* not even one byte may fit */
+	return properties_write(&properties);
+}
+
+/* Record where the message was first published. */
+static void
+add_destination(WireTable *headers, const Received *message)
+{
+	copy_add_header(headers, HEADER_ORIGINAL_EXCHANGE, message->exchange);
+	copy_add_header(headers, HEADER_ORIGINAL_ROUTING_KEY, message->routing_key);
+}
+
+WireBytes
+copy_for_retry(const Received *message, int32 attempt)
+{
+	WireTable headers = {0};
+	int64 first_seen = received_first_seen_ms(message);
+
+	wire_table_add_int(&headers, HEADER_ATTEMPT, WIRE_INT32, attempt);
+	if (received_integer(message, HEADER_FIRST_SEEN, 0) != first_seen)
+		wire_table_add_int(&headers, HEADER_FIRST_SEEN, WIRE_INT64, first_seen);
+	add_destination(&headers, message);
+	return encode(message, &headers);
+}
+
+WireBytes
+copy_for_set_aside(const Received *message, const char *error)
+{
+	WireTable headers = {0};
+	WireField field;
+	Received bare;
+	WireBytes encoded;
+
+	wire_table_add_string(&headers, HEADER_ERROR, error);
+	if (!properties_find_header(&message->properties, HEADER_ATTEMPT, &field) ||
+	    message->attempt > Max(received_integer(message, HEADER_ATTEMPT, 1), 1))
+		wire_table_add_int(&headers, HEADER_ATTEMPT, WIRE_INT32, message->attempt);
+	add_destination(&headers, message);
+
+	/* If the received headers nearly fill a frame, ours give way, the error last. */
+	for (; headers.count >= 0; headers.count--)
+	{
+		encoded = encode(message, &headers);
+		if (encoded.data != NULL)
+			return encoded;
+	}
+
+	/* Headers that exceed a frame by themselves cannot be published at all. */
+	bare = *message;
+	bare.properties.headers = WIRE_ABSENT;
+	headers.count = 1;
+	return encode(&bare, &headers);
+}

@@ -1,0 +1,229 @@
+/*
+ * received.c
+ *		A received message and its envelope, read leniently.
+ *
+ * Most publishers are not AceMQ libraries, so each envelope field falls back to
+ * the standard AMQP property, and a header of an unusable kind counts as missing.
+ */
+#include "received.h"
+
+#include "utils/timestamp.h"
+
+#define MS_FROM_1970_TO_2000  INT64_C(946684800000)
+#define MS_FROM_1970_TO_10000 INT64_C(253402300800000)
+#define MAX_EXACT_DOUBLE      9007199254740992.0
+#define MAX_DIGITS            18 /* so many cannot overflow an int64 */
+#define INT64_TEXT            21
+
+/* The first header of this name, or NULL. */
+static const WireField *
+find_header(const Received *message, const char *name)
+{
+	int len = (int) strlen(name);
+
+	for (int i = 0; i < message->headers.count; i++)
+	{
+		const WireField *field = &message->headers.fields[i];
+
+		if (field->name_len == len && memcmp(field->name, name, len) == 0)
+			return field;
+	}
+	return NULL;
+}
+
+/* Decimal digits, perhaps after a minus sign. */
+static bool
+parse_integer(const char *digits, int len, int64 *value)
+{
+	int start = len > 0 && digits[0] == '-' ? 1 : 0;
+
+	if (len == start || len - start > MAX_DIGITS)
+		return false;
+	*value = 0;
+	for (int i = start; i < len; i++)
+	{
+		if (digits[i] < '0' || digits[i] > '9')
+			return false;
+		*value = *value * 10 + (digits[i] - '0');
+	}
+	if (start > 0)
+		*value = -*value;
+	return true;
+}
+
+/* JavaScript clients send large integers as doubles. */
+static bool
+whole_number(double number, int64 *value)
+{
+	if (!(number >= -MAX_EXACT_DOUBLE && number <= MAX_EXACT_DOUBLE))
+		return false;
+	*value = (int64) number;
+	return (double) *value == number;
+}
+
+/* The integer that a header of any kind stands for. */
+static bool
+field_integer(const WireField *field, int64 *value)
+{
+	switch (field->kind)
+	{
+		case WIRE_INT8:
+		case WIRE_UINT8:
+		case WIRE_INT16:
+		case WIRE_UINT16:
+		case WIRE_INT32:
+		case WIRE_UINT32:
+		case WIRE_INT64:
+			*value = field->value.integer;
+			return true;
+		case WIRE_UINT64:
+			*value = (int64) field->value.big_unsigned;
+			return true;
+		case WIRE_FLOAT:
+			return whole_number(field->value.real, value);
+		case WIRE_DOUBLE:
+			return whole_number(field->value.number, value);
+		case WIRE_STRING:
+		case WIRE_BYTES:
+			return parse_integer(field->value.string.data, field->value.string.len, value);
+		default:
+			return false;
+	}
+}
+
+int64
+received_integer(const Received *message, const char *header, int64 fallback)
+{
+	const WireField *field = find_header(message, header);
+	int64 value;
+
+	return field != NULL && field_integer(field, &value) ? value : fallback;
+}
+
+/* The first of two texts that is not empty. */
+static WireBytes
+either(WireBytes first, WireBytes second)
+{
+	if (first.len > 0)
+		return first;
+	return second.len > 0 ? second : WIRE_ABSENT;
+}
+
+WireBytes
+received_text(const Received *message, const char *header)
+{
+	const WireField *field = find_header(message, header);
+	int64 value;
+	char *digits;
+
+	if (field == NULL)
+		return WIRE_ABSENT;
+	if (field->kind == WIRE_STRING || field->kind == WIRE_BYTES)
+		return either((WireBytes){field->value.string.data, field->value.string.len}, WIRE_ABSENT);
+	if (!field_integer(field, &value))
+		return WIRE_ABSENT;
+	digits = palloc(INT64_TEXT);
+	return (WireBytes){digits, snprintf(digits, INT64_TEXT, "%lld", (long long) value)};
+}
+
+/* A header that counts from 1. */
+static int32
+read_counter(const Received *message, const char *header)
+{
+	int64 value = received_integer(message, header, 1);
+
+	return (int32) Min(Max(value, 1), INT32_MAX);
+}
+
+/* A message of unknown age counts as new. */
+static TimestampTz
+read_first_seen(const Received *message)
+{
+	const WireProperties *properties = &message->properties;
+	int64 ms = received_integer(message, HEADER_FIRST_SEEN, 0);
+
+	if (ms <= 0 && properties->has_timestamp && properties->timestamp < MS_FROM_1970_TO_10000 / 1000)
+		ms = (int64) properties->timestamp * 1000;
+	if (ms <= 0 || ms >= MS_FROM_1970_TO_10000)
+		return GetCurrentTimestamp() / 1000 * 1000;
+	return (ms - MS_FROM_1970_TO_2000) * 1000;
+}
+
+int64
+received_first_seen_ms(const Received *message)
+{
+	return message->first_seen / 1000 + MS_FROM_1970_TO_2000;
+}
+
+/* A message that comes through a named exchange is no copy, whatever headers it has inherited. */
+static void
+read_destination(Received *message, const char *exchange, const char *routing_key)
+{
+	WireBytes first_exchange = received_text(message, HEADER_ORIGINAL_EXCHANGE);
+	WireBytes first_key = received_text(message, HEADER_ORIGINAL_ROUTING_KEY);
+
+	message->exchange = wire_bytes(exchange);
+	message->routing_key = wire_bytes(routing_key);
+	if (exchange[0] != '\0' || (first_exchange.len == 0 && first_key.len == 0))
+		return;
+	message->exchange = first_exchange.len > 0 ? first_exchange : wire_bytes("");
+	message->routing_key = first_key.len > 0 ? first_key : wire_bytes("");
+}
+
+void
+received_read(Received *message, const char *exchange, const char *routing_key, WireBytes properties, WireBytes body)
+{
+	const WireProperties *basic = &message->properties;
+	int64 offset;
+
+	message->headers = (WireTable){0};
+	message->unreadable = !properties_read(properties.data, properties.len, &message->properties) ||
+	                      !properties_decode_headers(basic, &message->headers);
+	message->body = body.data != NULL ? body : wire_bytes("");
+	read_destination(message, exchange, routing_key);
+
+	message->id = either(received_text(message, "x-acemq-id"), basic->message_id);
+	message->type = either(either(received_text(message, "x-acemq-type"), basic->type),
+	                       either(message->routing_key, wire_bytes("message")));
+	message->correlation_id =
+	    either(received_text(message, "x-acemq-correlation"), either(basic->correlation_id, message->id));
+	message->causation_id = received_text(message, "x-acemq-causation");
+	message->origin = either(received_text(message, "x-acemq-origin"), basic->app_id);
+	message->reply_to = either(received_text(message, "acemq-reply-to"), basic->reply_to);
+	message->error = received_text(message, HEADER_ERROR);
+	message->version = read_counter(message, "x-acemq-version");
+	message->attempt = read_counter(message, HEADER_ATTEMPT);
+	message->first_seen = read_first_seen(message);
+	offset = received_integer(message, "x-stream-offset", -1);
+	message->stream_offset = Max(offset, -1);
+}
+
+/* Does the text end in this lower-case ASCII word, in any case? */
+static bool
+ends_in(WireBytes text, const char *word)
+{
+	int len = (int) strlen(word);
+
+	if (text.len < len)
+		return false;
+	for (int i = 0; i < len; i++)
+	{
+		char c = text.data[text.len - len + i];
+
+		if ((c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c) != word[i])
+			return false;
+	}
+	return true;
+}
+
+bool
+content_type_is_json(WireBytes content_type)
+{
+	WireBytes type = {content_type.data, 0};
+
+	while (type.len < content_type.len && type.data[type.len] != ';')
+		type.len++;
+	while (type.len > 0 && (type.data[type.len - 1] == ' ' || type.data[type.len - 1] == '\t'))
+		type.len--;
+	return ends_in(type, "/json") || ends_in(type, "+json");
+}
