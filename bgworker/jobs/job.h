@@ -47,11 +47,12 @@ typedef struct Job
 
 typedef enum JobStatus
 {
-	JOB_DONE,   /* committed, with its copy if it needs one: acknowledge it when that is durable */
-	JOB_RETRY,  /* rolled back: hold it and the later ones of its key, and send it again after delay_us */
-	JOB_STOP,   /* rolled back, no attempt spent: the consumer cannot work until a JOB_CHECK succeeds */
-	JOB_HALT,   /* a stream reader has failed for good, and has been halted: see stream_position.h */
-	JOB_NOT_RUN /* recalled, or queued behind a job that was not done; job_next() answers these itself */
+	JOB_DONE,    /* committed, with its copy if it needs one: acknowledge it when that is durable */
+	JOB_RETRY,   /* rolled back: hold it and the later ones of its key, and send it again after delay_us */
+	JOB_STOP,    /* rolled back, no attempt spent: the consumer cannot work until a JOB_CHECK succeeds */
+	JOB_HALT,    /* a stream reader has failed for good, and has been halted: see stream_position.h */
+	JOB_NOT_RUN, /* recalled, or queued behind a job that was not done; job_next() answers these itself */
+	JOB_CRASHED  /* the process ended in the middle of it; the receiver's pool answers these */
 } JobStatus;
 
 typedef struct JobResult

@@ -8,7 +8,10 @@
 #ifndef ACEMQ_STREAM_POSITION_H
 #define ACEMQ_STREAM_POSITION_H
 
+#include "db/store_table.h"
 #include "job.h"
+
+extern const StoreTable store_consumer_position;
 
 /*
  * Move the position to the job's message.  False if it is there or beyond, or
@@ -18,5 +21,8 @@ extern bool stream_position_advance(const JobHeader *job);
 
 /* Stop the reader before the job's message, until it is resumed or seeks. */
 extern void stream_position_halt(const JobHeader *job, const char *error);
+
+/* Replace a relative starting point, such as "next", by what it has turned out to mean. */
+extern void stream_position_set_start(const JobHeader *job, const char *start);
 
 #endif /* ACEMQ_STREAM_POSITION_H */

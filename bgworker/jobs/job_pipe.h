@@ -1,0 +1,50 @@
+/*
+ * job_pipe.h
+ *		The dynamic shared memory between the receiver and one handler process.
+ *
+ * Jobs travel through a shm_mq: a JobHeader, the exchange and the routing key
+ * (both terminated), the properties, the body.  Results go into an array
+ * instead, because a shm_mq cannot make a message visible without waking its
+ * reader.  So the receiver wakes once for many results, and still finds every
+ * one of them if the process dies.
+ */
+#ifndef ACEMQ_JOB_PIPE_H
+#define ACEMQ_JOB_PIPE_H
+
+#include "job.h"
+
+#include "storage/latch.h"
+#include "storage/shm_mq.h"
+
+#define JOB_PIPE_MAGIC 0x61636a31
+#define JOB_PIPE_DEPTH 256 /* most jobs whose results are unread; a power of two, as the counters wrap around */
+#define JOB_PIPE_BYTES ((Size) 512 * 1024)
+
+typedef struct JobPipe
+{
+	/* Constant. */
+	uint32 magic;
+	Oid database;
+	Oid role;
+	int position; /* in the pool */
+	Latch *receiver_latch;
+
+	/* Written by the receiver. */
+	pg_atomic_uint32 assigned;   /* jobs so far */
+	pg_atomic_uint32 wake_every; /* results */
+
+	/* Answer JOB_NOT_RUN.  Either side sets it; the receiver clears it when every job is answered. */
+	pg_atomic_uint32 recalled;
+
+	/* Written by the handler process. */
+	pg_atomic_uint32 started; /* one more than `answered` while a job runs */
+	pg_atomic_uint32 answered;
+	bool connected;            /* this and the next are read only after the process has ended */
+	char fatal[CONSUMER_TEXT]; /* the error that ended it */
+	JobResult results[JOB_PIPE_DEPTH];
+} JobPipe;
+
+#define JOB_PIPE_SIZE        (MAXALIGN(sizeof(JobPipe)) + JOB_PIPE_BYTES)
+#define JOB_PIPE_QUEUE(pipe) ((shm_mq *) ((char *) (pipe) + MAXALIGN(sizeof(JobPipe))))
+
+#endif /* ACEMQ_JOB_PIPE_H */
