@@ -1,0 +1,37 @@
+-- A database in use.  make_dump.py runs this under a release and keeps the dump.
+
+CREATE TABLE orders (id integer PRIMARY KEY);
+CREATE VIEW relay_health AS SELECT * FROM acemq.status;
+CREATE VIEW stuck AS SELECT * FROM acemq.outbox_retired;
+CREATE VIEW waiting AS SELECT * FROM acemq.outbox_pending;
+CREATE FUNCTION place_order(id integer) RETURNS text LANGUAGE sql
+BEGIN ATOMIC
+    INSERT INTO orders VALUES (id);
+    SELECT acemq.outbox_add('orders', 'order.placed', jsonb_build_object('id', id), message_id => 'order-' || id);
+END;
+
+SELECT acemq.grant_access('had_' || access, access) FROM unnest('{producer,stores,operator,tables,backup}'::text[]) access;
+GRANT INSERT ON orders TO had_producer;
+
+-- Retired by the relay: the broker has no such exchange.
+SELECT acemq.outbox_add('orders', 'order.lost', '"retired"', message_id => 'retired');
+DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM stuck) LOOP PERFORM pg_sleep(0.1); END LOOP; END $$;
+
+-- The rest waits.
+ALTER SYSTEM SET acemq.relay = off;
+SELECT pg_reload_conf();
+DO $$ BEGIN WHILE (SELECT state FROM relay_health) IN ('idle', 'relaying') LOOP PERFORM pg_sleep(0.1); END LOOP; END $$;
+
+SELECT place_order(1);
+SELECT acemq.outbox_add('orders', 'order.scanned', '\x00ff'::bytea, message_id => 'all-options', type => 'Scan',
+                        headers => '{"tenant": "Zürich", "items": 3}', correlation_id => 'c', causation_id => 'order-1',
+                        version => 2, content_type => 'image/png', priority => 5, expiration => '1 hour',
+                        reply_to => 'answers', ordering_key => 'k');
+SELECT acemq.outbox_add('orders', 'order.large', acemq.claim_check_encode('\x01020304', 0), message_id => 'checked');
+SELECT acemq.schedule_at('2020-01-01 00:00+00', 'orders', 'order.due', '"due"', message_id => 'due');
+SELECT acemq.schedule_at('2020-01-01 00:00+00', 'orders', 'order.due', '"ladder"', message_id => 'ladder', via => 'ladder');
+SELECT acemq.schedule_at('2100-01-01 00:00+00', 'orders', 'order.due', '"later"', message_id => 'later');
+
+SELECT acemq.idempotency_claim(key, lease => '70 years', owner => 'me') FROM unnest('{claimed,confirmed}'::text[]) key;
+SELECT acemq.idempotency_confirm('confirmed', retention => '70 years', owner => 'me');
+SELECT acemq.schema_register('order', 'avro', definition) FROM unnest(ARRAY['"int"', '"long"']) definition;

@@ -1,0 +1,175 @@
+"""What 0.1.0 stored works under this version, updated in place or restored from its dump.
+
+dumps/0.1.0.sql was written by that release's library and pg_dump (make_dump.py).
+"""
+
+import io
+import re
+import shutil
+
+import pytest
+
+from checks import await_until
+from make_dump import DUMPS, HERE, PRIVILEGE_SETS, client, create_roles, run_script
+
+DUMP = DUMPS / "0.1.0.sql"
+DUE = {"order-1", "all-options", "checked", "due", "ladder"}
+
+GRANTS = """
+    SELECT object, privilege_type
+    FROM (SELECT oid::regprocedure::text, proacl FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace
+          UNION ALL SELECT oid::regclass::text, relacl FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
+         ) AS objects (object, acl), aclexplode(acl)
+    WHERE grantee = %s::regrole"""
+
+
+@pytest.fixture(scope="module")
+def own_cluster(server):
+    shutil.copy(HERE / "released/acemq--0.1.0.sql", server.extensions)
+    with server.cluster(settings={"timezone": "UTC"}) as cluster:
+        create_roles(cluster)
+        yield cluster
+
+
+@pytest.fixture
+def empty(own_cluster):
+    with own_cluster.database("shop", extensions=()) as db:
+        yield db
+
+
+@pytest.fixture
+def old(empty):
+    """The objects and rows of 0.1.0 under the new library, as after the restart."""
+    empty.sql("CREATE EXTENSION acemq VERSION '0.1.0'")
+    (identity,) = empty.sql("SELECT * FROM acemq.identity")
+    run_script(empty, DUMP)
+    # The dump marked it as a copy; it stands for the original.
+    empty.sql("DELETE FROM acemq.identity; INSERT INTO acemq.identity VALUES (%s, %s, %s)", identity)
+    return empty
+
+
+@pytest.fixture
+def updated(old):
+    old.sql("ALTER EXTENSION acemq UPDATE")
+    return old
+
+
+@pytest.fixture
+def restored(empty):
+    run_script(empty, DUMP)
+    empty.sql("SELECT acemq.relay_resume()")
+    return empty
+
+
+@pytest.fixture(params=["updated", "restored"])
+def shop(request):
+    return request.getfixturevalue(request.param)
+
+
+def connect_to(broker, db):
+    broker.ensure_running()
+    vhost = broker.vhost()
+    vhost.declare("events", exchange="orders")
+    db.sql("ALTER DATABASE shop SET acemq.url = %s; ALTER DATABASE shop SET acemq.password_file = %s",
+           (vhost.url(), db.cluster.secret_file("broker-password", broker.password)))
+    db.sql("SELECT acemq.worker_restart()")
+    return vhost
+
+
+def as_role(db, role, query):
+    return db.cluster.sql(query, dbname=db.name, user=role)
+
+
+def received(vhost, count):
+    return {message.properties.message_id: message for message in vhost.drain("events", count, timeout=60)}
+
+
+def test_rows_are_unchanged(shop):
+    tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", DUMP.read_text(), re.S | re.M)
+    assert len(tables) == 5
+    for table, rows in tables:
+        stored = io.StringIO()
+        shop.connect().cursor().copy_expert(f"COPY {table} TO STDOUT", stored)
+        assert rows and sorted(stored.getvalue().splitlines()) == sorted(rows.splitlines()), table
+
+
+def test_messages_are_sent(shop, broker):
+    vhost = connect_to(broker, shop)
+    messages = received(vhost, len(DUE))
+    assert messages.keys() == DUE
+    assert messages["order-1"].body == b'{"id": 1}'
+    assert bytes(shop.value("SELECT acemq.claim_check_decode(%s)", (messages["checked"].body,))) == b"\1\2\3\4"
+    full = messages["all-options"]
+    assert (full.body, full.properties.content_type, full.properties.priority) == (b"\0\xff", "image/png", 5)
+    assert (full.properties.expiration, full.properties.reply_to) == ("3600000", "answers")
+    assert full.headers.items() >= {"tenant": "Zürich", "items": 3, "x-acemq-version": 2}.items()
+
+    assert shop.sql("SELECT message_id, attempts FROM stuck") == [("retired", 1)]
+    assert as_role(shop, "had_operator", "SELECT acemq.outbox_release('retired')") == [(True,)]
+    as_role(shop, "had_producer", "SELECT place_order(2)")
+    assert received(vhost, 2).keys() == {"retired", "order-2"}
+    await_until(lambda: shop.sql("SELECT message_id FROM waiting") == [("later",)], 30, "only the future one waits")
+    assert shop.value("SELECT failed FROM relay_health") == 0
+
+
+def check_stores(db):
+    assert as_role(db, "had_stores", """
+        SELECT acemq.idempotency_claim('claimed'), acemq.idempotency_claim('confirmed'), acemq.idempotency_claim('new'),
+               (acemq.schema_register('order', 'avro', '"int"')).id,
+               (acemq.schema_register('order', 'avro', '"string"')).id
+        """) == [("in_progress", "duplicate", "claimed", 1, 3)]
+
+
+def test_stores_answer_as_before(shop):
+    check_stores(shop)
+
+
+def test_the_backup_role_still_dumps(shop):
+    assert "all-options" in client(shop, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
+
+
+def test_a_restored_dump_is_fenced(empty, broker):
+    run_script(empty, DUMP)
+    vhost = connect_to(broker, empty)
+    empty.await_state("fenced", timeout=60)
+    assert vhost.count("events") == 0
+
+
+def test_adding_before_the_update(old, broker):
+    """The application goes on between the restart and ALTER EXTENSION, and its sessions outlive the update."""
+    vhost = connect_to(broker, old)
+    old.await_state("needs restart", timeout=60)
+    application = old.connect(autocommit=True, user="had_producer").cursor()
+    application.execute("SELECT place_order(2)")
+    application.execute("SELECT acemq.schedule_in('1 ms', 'orders', 'k', '1', message_id => 'soon')")
+    application.execute("SELECT acemq.outbox_add('orders', 'order.placed', '{\"id\": 1}', message_id => 'order-1')")
+    assert old.value("SELECT acemq.outbox_cancel('later') AND acemq.outbox_release('retired')")
+    check_stores(old)
+    assert old.sql("""SELECT ok FROM acemq.doctor() WHERE "check" = 'versions'""") == [(False,)]
+    assert old.value("SELECT count(*) FROM acemq.metrics") > 0
+    assert vhost.count("events") == 0
+
+    old.sql("ALTER EXTENSION acemq UPDATE")
+    application.execute("SELECT place_order(3)")
+    expected = DUE | {"order-2", "soon", "retired", "order-3"}
+    assert received(vhost, len(expected)).keys() == expected
+
+
+def test_roles_get_the_new_functions_of_their_sets(old):
+    """Exactly what grant_access gives now, and nothing is taken away."""
+    before = {access: set(old.sql(GRANTS, (f"had_{access}",))) for access in PRIVILEGE_SETS}
+    old.sql("ALTER EXTENSION acemq UPDATE")
+    for access in PRIVILEGE_SETS:
+        old.sql(f"CREATE ROLE gets_{access}; SELECT acemq.grant_access('gets_{access}', '{access}')")
+        after = set(old.sql(GRANTS, (f"had_{access}",)))
+        assert before[access] <= after == set(old.sql(GRANTS, (f"gets_{access}",))), access
+    assert as_role(old, "had_producer", "SELECT acemq.outbox_add_bytes('e', 'k', 'x', message_id => 'b')") == [("b",)]
+
+
+def test_grants_are_dumped_after_the_update(updated, tmp_path):
+    """pg_dump leaves out privileges that it takes for the extension's own: those set in an update script."""
+    client(updated, "pg_dump", "-f", tmp_path / "dump.sql")
+    with updated.cluster.database("second", extensions=()) as second:
+        run_script(second, tmp_path / "dump.sql")
+        for access in PRIVILEGE_SETS:
+            assert set(second.sql(GRANTS, (f"had_{access}",))) == set(updated.sql(GRANTS, (f"had_{access}",))), access
