@@ -3,8 +3,8 @@
 
     test/bench/report.py --write docs/performance.md run.json
 
-puts what was measured between the two marker comments of the page, in place of
-the same figures of earlier runs, and the charts beside it.
+updates the table under each part's heading, row by row, and the charts beside
+the page.  The text, which names the hardware and the method, is left alone.
 
 May depend on: figures.py, plot.py.
 """
@@ -13,18 +13,18 @@ import argparse
 import datetime
 import json
 import os
+import re
 
 import plot
 from figures import verdict
 
-BEGIN, END = "<!-- figures: begin -->", "<!-- figures: end -->"
-RUN = "Measured "  # how the words about a run begin
+HEAD = "| Case | Unit | acemq | Baseline | Ratio | Range | Goal |\n|---|---|--:|--:|--:|---|---|\n"
 PARTS = {
     "relay": "Relay throughput",
     "latency": "Latency",
     "add": "Adding",
-    "flatness": "The relay in hard states of the table",
-    "cost": "What it costs, and how soon it is back",
+    "flatness": "Relay with a large or bloated table",
+    "cost": "Resources and recovery",
     "idempotency": "Idempotency store",
     "registry": "Schema registry",
     "consume": "Consuming",
@@ -100,64 +100,42 @@ def line(result):
 
 # ---- page ----
 
-def table(figures):
-    rows = ["| | unit | ours | baseline | ratio | rounds | must | stretch | reached |", "|---|---|--:|--:|--:|---|---|---|---|"]
-    for result in figures:
-        must, stretch = limits(result)
-        cells = [result["name"], result["unit"], number(result["ours"]), number(result.get("baseline")), ratio(result),
-                 spread(result), must, stretch, verdict(result)]
-        rows.append("| " + " | ".join(cells) + " |")
-    return "\n".join(rows)
+def row(result):
+    cells = [result["name"], result["unit"], number(result["ours"]), number(result.get("baseline")), ratio(result),
+             spread(result), limits(result)[0]]
+    return "| " + " | ".join(cells) + " |\n"
 
 
-def conditions(results):
-    here, made = results["machine"], results["settings"]
-    changed = ", ".join(f"`{name} = {value}`" for name, value in sorted(made["postgresql_settings"].items()))
-    text = (f"{RUN}{here['at']} on {here['cores']} cores of an {here['cpu']} with {here['memory_mb'] // 1024} GB, Linux {here['kernel']}, "
-            f"load average {here['load_average']:.1f} before. PostgreSQL {made['postgresql']}, RabbitMQ {made['rabbitmq']}, "
-            f"{made['rounds']} rounds. Settings: {changed}.")
-    if made["quick"]:
-        text += "\n\n**A quick run: these figures are rough and prove nothing.**"
-    return text
-
-
-def without(run, names):
-    """A run of the page, less the rows that were measured again; None if no row is left."""
-    lines = [line for line in run.split("\n") if line.partition(" | ")[0].removeprefix("| ") not in names]
-    return "\n".join(lines) if sum(line.startswith("| ") for line in lines) > 1 else None
-
-
-def section(page, part, there, runs):
-    """The runs that measured something of this part, the newest first; None if there are none."""
-    heading_line = f"## {PARTS[part]}: figures"
-    _, _, text = there.partition(heading_line)
-    text, picture, name = text.partition("\n## ")[0].strip().partition("\n\n![")
-    tables = [RUN + run for run in text.split(RUN)[1:]]
-    measured = {}
-    for results in runs:
-        figures = {result["name"]: result for result in results["figures"] if result["part"] == part}
-        if figures:
-            tables = [f"{conditions(results)}\n\n{table(figures.values())}"] + \
-                     [rest for rest in (without(run.strip(), figures) for run in tables) if rest]
-        measured.update(figures)
-    drawing = CHARTS[part](measured.values()) if part in CHARTS and measured else None
-    if drawing:
-        picture, name = "\n\n![", f"{PARTS[part]}]({os.path.splitext(os.path.basename(page))[0]}-{part}.svg)"
-        with open(os.path.join(os.path.dirname(page), name.partition("(")[2].rstrip(")")), "w", encoding="utf-8") as out:
-            out.write(drawing)
-    return "\n\n".join([heading_line, *tables]) + picture + name if tables else None
+def with_figures(text, title, figures):
+    """The page with these rows replaced in, or added to, the table under the title."""
+    if f"\n## {title}\n" not in text:
+        text += f"\n## {title}\n\n{HEAD}"
+    table = re.search(rf"\n## {re.escape(title)}\n(?:(?!## ).*\n)*?{re.escape(HEAD)}((?:\|.*\n)*)", text)
+    if not table:
+        raise SystemExit(f'the section "{title}" has no table that begins with\n{HEAD}')
+    rows = {old.split("|")[1].strip(): old for old in table[1].splitlines(keepends=True)}
+    rows.update((result["name"], row(result)) for result in figures)
+    return text[:table.start(1)] + "".join(rows.values()) + text[table.end(1):]
 
 
 def write(page, runs):
     """Put these runs into the page.  Of what was measured more than once the last counts; charts show these runs alone."""
+    if any(results["settings"]["quick"] for results in runs):
+        raise SystemExit("the figures of a --quick run are too rough for the manual")
     with open(page, encoding="utf-8") as existing:
-        before, begin, rest = existing.read().partition(BEGIN)
-    there, end, after = rest.partition(END)
-    if not begin or not end:
-        raise SystemExit(f"{page} has no lines {BEGIN} and {END}")
-    parts = [section(page, part, there, runs) for part in PARTS]
+        text = existing.read()
+    parts = {}
+    for results in runs:
+        for result in results["figures"]:
+            parts.setdefault(result["part"], {})[result["name"]] = result
+    for part, figures in parts.items():
+        text = with_figures(text, PARTS.get(part, part), figures.values())
+        drawing = CHARTS[part](figures.values()) if part in CHARTS else None
+        if drawing:
+            with open(f"{os.path.splitext(page)[0]}-{part}.svg", "w", encoding="utf-8") as out:
+                out.write(drawing)
     with open(page, "w", encoding="utf-8") as out:
-        out.write(before + BEGIN + "\n\n" + "\n\n".join(filter(None, parts)) + "\n\n" + END + after)
+        out.write(text)
 
 
 def main():

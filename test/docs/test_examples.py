@@ -17,10 +17,7 @@ from psql import Psql
 EXCHANGES = ("orders", "shop", "mail", "reports")
 
 # What is there before a page begins.
-BEFORE = {
-    "README.md": "CREATE TABLE orders (id int, customer text, total numeric);"
-                 " CREATE ROLE shop_app; CREATE ROLE shop_ops; CREATE ROLE shop_lib; CREATE ROLE shop_dump;",
-}
+BEFORE = {}
 
 # Tables of the AceMQ libraries, each with a message that has been sent, one that is retired, and one that waits.
 HEADERS = ('{"x-acemq-id": "%s", "x-acemq-type": "order.placed", "x-acemq-version": 2, "x-acemq-correlation": "c-1",'
@@ -192,9 +189,6 @@ def test_page(cluster, virtual_host, settings, page):
             run_page(page, database, virtual_host, settings)
             if name_of(page) == "docs/migrating.md":
                 check_moved(virtual_host)
-            if name_of(page) == "README.md":
-                (message,) = virtual_host.drain("inbox", 1)
-                assert message.body == b'{"hello": "queue"}'
             check_sent(database)
 
 

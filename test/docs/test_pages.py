@@ -80,7 +80,7 @@ def test_duties(database):
 
 
 def test_every_setting_is_described(database):
-    described = re.findall(r"^\| `(acemq\.\w+)`", text_of(README), re.M)
+    described = re.findall(r"^\| `(acemq\.\w+)`", text_of(TOP / "docs/settings.md"), re.M)
     # The URL is listed for nobody.
     there = [name for (name,) in database.sql("SELECT name FROM pg_settings WHERE name LIKE 'acemq.%'")] + ["acemq.url"]
     assert sorted(described) == sorted(set(there))
@@ -217,6 +217,10 @@ def test_links(page):
 @pytest.mark.parametrize("page", files("docs/*.md"), ids=name_of)
 def test_every_page_is_linked_from_the_readme(page):
     assert f"](docs/{page.name}" in text_of(README)
+
+
+def test_the_readme_is_short():
+    assert len(text_of(README).split()) <= 1500
 
 
 # ---- names in the code ----
