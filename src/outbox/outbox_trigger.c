@@ -1,0 +1,377 @@
+/*
+ * outbox_trigger.c
+ *		acemq.outbox_trigger(): a message for each change of a user's table.
+ *
+ * Rows are rendered by row_to_json() with the writer's privileges, so no column
+ * needs an operator and no column list can go stale.
+ */
+#include "base/acemq.h"
+
+#include "base/compat.h"
+#include "outbox_insert.h"
+
+#include "access/htup_details.h"
+#include "access/sysattr.h"
+#include "access/table.h"
+#include "catalog/partition.h"
+#include "catalog/pg_trigger.h"
+#include "commands/dbcommands.h"
+#include "commands/trigger.h"
+#include "common/hashfn.h"
+#include "executor/spi.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "parser/scansup.h"
+#include "utils/builtins.h"
+#include "utils/datum.h"
+#include "utils/json.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/timestamp.h"
+#include "utils/typcache.h"
+#include "utils/varlena.h"
+
+PG_FUNCTION_INFO_V1(acemq_outbox_trigger);
+
+/* Lets a consumer keep the order that the relay keeps. */
+#define ORDERING_HEADER "ordering-key"
+
+/* What a trigger works out once per statement. */
+typedef struct Source
+{
+	text *exchange;
+	const char *prefix;
+	const char *name;  /* schema.table */
+	const char *json;  /* the member "source" */
+	TupleDesc sent;    /* the columns that are not omitted */
+	int *sent_columns; /* their positions in the table, from 0 */
+	int nkeys;
+	int key_columns[INDEX_MAX_KEYS]; /* of the primary key, from 0 */
+	bool one_lane;
+} Source;
+
+typedef struct Operation
+{
+	const char *routing_suffix;
+	char code; /* Debezium's */
+} Operation;
+
+static const Operation op_insert = {"insert", 'c'};
+static const Operation op_update = {"update", 'u'};
+static const Operation op_delete = {"delete", 'd'};
+static const Operation op_truncate = {"truncate", 't'};
+
+/* Refuse a trigger that could publish changes that do not happen, or miss some that do. */
+static void
+check_definition(FunctionCallInfo fcinfo)
+{
+	TriggerData *data = (TriggerData *) fcinfo->context;
+
+	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_AFTER(data->tg_event) ||
+	    !(TRIGGER_FIRED_FOR_ROW(data->tg_event) || TRIGGER_FIRED_BY_TRUNCATE(data->tg_event)))
+		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+		                errmsg("acemq.outbox_trigger() must be fired after each row or after TRUNCATE"),
+		                errhint("Use AFTER INSERT OR UPDATE OR DELETE ... FOR EACH ROW, or AFTER TRUNCATE.")));
+	if (data->tg_trigger->tgnargs < 1 || data->tg_trigger->tgnargs > 3)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		                errmsg("trigger \"%s\" must pass one to three arguments", data->tg_trigger->tgname),
+		                errhint("Use acemq.outbox_trigger('exchange' [, 'prefix' [, 'columns,to,omit']]).")));
+}
+
+/* Does a TRUNCATE of this table fire the same function? */
+static bool
+publishes_truncate(Relation table, const Trigger *trigger)
+{
+	for (int i = 0; table->trigdesc != NULL && i < table->trigdesc->numtriggers; i++)
+		if (table->trigdesc->triggers[i].tgfoid == trigger->tgfoid &&
+		    TRIGGER_FOR_TRUNCATE(table->trigdesc->triggers[i].tgtype))
+			return true;
+	return false;
+}
+
+/* Has this partition got the trigger from its parent? */
+static bool
+inherits_trigger(Relation table, const Trigger *trigger)
+{
+	for (int i = 0; table->trigdesc != NULL && i < table->trigdesc->numtriggers; i++)
+		if (strcmp(table->trigdesc->triggers[i].tgname, trigger->tgname) == 0)
+			return table->trigdesc->triggers[i].tgisclone;
+	return false;
+}
+
+/* The table that the user created the trigger on; for a partition that may be an ancestor. */
+static Relation
+open_named_table(const TriggerData *data)
+{
+	Relation table = table_open(RelationGetRelid(data->tg_relation), NoLock);
+
+	while (inherits_trigger(table, data->tg_trigger))
+	{
+		Oid parent = get_partition_parent(RelationGetRelid(table), true);
+
+		table_close(table, NoLock);
+		table = table_open(parent, AccessShareLock);
+	}
+	return table;
+}
+
+/* The table's name as the routing key and the body have it. */
+static void
+read_names(Source *source, Relation table)
+{
+	const char *schema = get_namespace_name(RelationGetNamespace(table));
+	StringInfoData json;
+
+	initStringInfo(&json);
+	appendStringInfoString(&json, "{\"db\":");
+	escape_json(&json, get_database_name(MyDatabaseId));
+	appendStringInfoString(&json, ",\"schema\":");
+	escape_json(&json, schema);
+	appendStringInfoString(&json, ",\"table\":");
+	escape_json(&json, RelationGetRelationName(table));
+	appendStringInfoChar(&json, '}');
+	source->json = json.data;
+	source->name = psprintf("%s.%s", schema, RelationGetRelationName(table));
+}
+
+/* Positions of the columns in the third argument.  A misspelt or renamed secret must not be published. */
+static Bitmapset *
+omitted_columns(const Trigger *trigger, TupleDesc desc)
+{
+	Bitmapset *omitted = NULL;
+	List *names = NIL;
+	ListCell *cell;
+
+	if (trigger->tgnargs > 2 && !SplitGUCList(pstrdup(trigger->tgargs[2]), ',', &names))
+		ereport(ERROR,
+		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		         errmsg("trigger \"%s\" has an invalid list of columns to omit", trigger->tgname),
+		         errhint("Separate the names with commas, and double-quote one that contains a blank or a comma.")));
+	foreach (cell, names)
+	{
+		const char *name = lfirst(cell);
+		int attnum = SPI_fnumber(desc, name);
+
+		if (attnum <= 0)
+			attnum = SPI_fnumber(desc, downcase_truncate_identifier(name, (int) strlen(name), false));
+		if (attnum <= 0)
+			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_COLUMN),
+			                errmsg("column \"%s\", which trigger \"%s\" omits, does not exist", name, trigger->tgname),
+			                errhint("Correct the third argument with CREATE OR REPLACE TRIGGER.")));
+		omitted = bms_add_member(omitted, attnum - 1);
+	}
+	return omitted;
+}
+
+/* The row type of "before" and "after".  A trigger sees no value for a virtual generated column. */
+static void
+read_columns(Source *source, TupleDesc desc, const Bitmapset *omitted)
+{
+	int count = 0;
+
+	source->sent_columns = palloc(sizeof(int) * desc->natts);
+	for (int i = 0; i < desc->natts; i++)
+		if (!TupleDescAttr(desc, i)->attisdropped && TupleDescAttr(desc, i)->attgenerated != 'v' &&
+		    !bms_is_member(i, omitted))
+			source->sent_columns[count++] = i;
+	source->sent = CreateTemplateTupleDesc(count);
+	for (int i = 0; i < count; i++)
+		TupleDescCopyEntry(source->sent, (AttrNumber) (i + 1), desc, (AttrNumber) (source->sent_columns[i] + 1));
+	BlessTupleDesc(source->sent);
+}
+
+/* A deferrable primary key does not count: two rows may have the same one for a while. */
+static void
+read_key(Source *source, Relation table)
+{
+	Bitmapset *key;
+
+	if (!OidIsValid(compat_primary_key(table)))
+		return;
+	key = RelationGetIndexAttrBitmap(table, INDEX_ATTR_BITMAP_PRIMARY_KEY);
+	for (int i = bms_next_member(key, -1); i >= 0; i = bms_next_member(key, i))
+		source->key_columns[source->nkeys++] = i + FirstLowInvalidHeapAttributeNumber - 1;
+}
+
+/* Everything that depends only on the trigger and its table. */
+static Source *
+read_source(const TriggerData *data, MemoryContext context)
+{
+	MemoryContext caller = MemoryContextSwitchTo(context);
+	const Trigger *trigger = data->tg_trigger;
+	TupleDesc desc = RelationGetDescr(data->tg_relation);
+	Source *source = palloc0(sizeof(Source));
+	Relation named = open_named_table(data);
+
+	read_names(source, named);
+	read_columns(source, desc, omitted_columns(trigger, desc));
+	read_key(source, data->tg_relation);
+	source->exchange = cstring_to_text(trigger->tgargs[0]);
+	source->prefix = trigger->tgnargs > 1 && trigger->tgargs[1][0] != '\0' ? pstrdup(trigger->tgargs[1]) : source->name;
+	/* A TRUNCATE has its place among the changes of every row, and lanes overtake each other. */
+	source->one_lane = source->nkeys == 0 || publishes_truncate(named, trigger);
+	table_close(named, NoLock);
+	MemoryContextSwitchTo(caller);
+	return source;
+}
+
+/* Compared as stored, which needs no operator. */
+static bool
+same_key(const Source *source, TupleTableSlot *before, TupleTableSlot *after)
+{
+	slot_getallattrs(before);
+	slot_getallattrs(after);
+	for (int i = 0; i < source->nkeys; i++)
+	{
+		int column = source->key_columns[i];
+		Form_pg_attribute attribute = TupleDescAttr(before->tts_tupleDescriptor, column);
+
+		if (!datum_image_eq(before->tts_values[column], after->tts_values[column], attribute->attbyval,
+		                    attribute->attlen))
+			return false;
+	}
+	return true;
+}
+
+/*
+ * The table and a hash of the row's key, whose text would depend on the session's
+ * time zone and might be too long.  Rows whose hashes collide, or whose key has no
+ * hash function, share a lane.
+ */
+static const char *
+ordering_key(const Source *source, TupleTableSlot *row)
+{
+	uint32 hash = 0;
+
+	if (source->one_lane || row == NULL)
+		return source->name;
+	slot_getallattrs(row);
+	for (int i = 0; i < source->nkeys; i++)
+	{
+		int column = source->key_columns[i];
+		Form_pg_attribute attribute = TupleDescAttr(row->tts_tupleDescriptor, column);
+		FmgrInfo *function = &lookup_type_cache(attribute->atttypid, TYPECACHE_HASH_PROC_FINFO)->hash_proc_finfo;
+
+		if (OidIsValid(function->fn_oid))
+			hash = hash_combine(
+			    hash, DatumGetUInt32(FunctionCall1Coll(function, attribute->attcollation, row->tts_values[column])));
+	}
+	return psprintf("%s:%08x", source->name, hash);
+}
+
+/* A row as a JSON object, or null. */
+static void
+append_row(StringInfo body, const Source *source, TupleTableSlot *row)
+{
+	Datum values[MaxHeapAttributeNumber];
+	bool isnull[MaxHeapAttributeNumber];
+	text *json;
+
+	if (row == NULL)
+	{
+		appendStringInfoString(body, "null");
+		return;
+	}
+	slot_getallattrs(row);
+	for (int i = 0; i < source->sent->natts; i++)
+	{
+		values[i] = row->tts_values[source->sent_columns[i]];
+		isnull[i] = row->tts_isnull[source->sent_columns[i]];
+	}
+	json = DatumGetTextPP(
+	    DirectFunctionCall1(row_to_json, HeapTupleGetDatum(heap_form_tuple(source->sent, values, isnull))));
+	appendBinaryStringInfo(body, VARDATA_ANY(json), (int) VARSIZE_ANY_EXHDR(json));
+}
+
+/* The event as a json value. */
+static text *
+event_body(const Source *source, const Operation *operation, TupleTableSlot *before, TupleTableSlot *after)
+{
+	StringInfoData body;
+
+	initStringInfo(&body);
+	appendStringInfoString(&body, "{\"before\":");
+	append_row(&body, source, before);
+	appendStringInfoString(&body, ",\"after\":");
+	append_row(&body, source, after);
+	appendStringInfo(&body, ",\"op\":\"%c\",\"ts_ms\":%lld,\"source\":%s}", operation->code,
+	                 (long long) (GetCurrentTimestamp() / 1000 + timestamptz_to_time_t(0) * 1000), source->json);
+	return cstring_to_text_with_len(body.data, body.len);
+}
+
+/* The event's only header of its own. */
+static Jsonb *
+event_headers(const char *key)
+{
+	JsonbPair pair = {.key = {.type = jbvString, .val.string = {sizeof(ORDERING_HEADER) - 1, ORDERING_HEADER}},
+	                  .value = {.type = jbvString, .val.string = {(int) strlen(key), unconstify(char *, key)}}};
+	JsonbValue object = {.type = jbvObject, .val.object = {1, &pair}};
+
+	return JsonbValueToJsonb(&object);
+}
+
+/* Add one event, with the checks and defaults of outbox_add(). */
+static void
+add_event(const Source *source, const Operation *operation, TupleTableSlot *before, TupleTableSlot *after)
+{
+	const char *key = ordering_key(source, after != NULL ? after : before);
+	const void *args[ARG_NOT_BEFORE] = {
+	    [ARG_EXCHANGE] = source->exchange,
+	    [ARG_ROUTING_KEY] = cstring_to_text(psprintf("%s.%s", source->prefix, operation->routing_suffix)),
+	    [ARG_PAYLOAD] = event_body(source, operation, before, after),
+	    [ARG_HEADERS] = event_headers(key),
+	    [ARG_ORDERING_KEY] = cstring_to_text(key),
+	};
+	OutboxMessage message;
+	LOCAL_FCINFO(call, ARG_NOT_BEFORE);
+
+	for (int i = 0; i < ARG_NOT_BEFORE; i++)
+		call->args[i] = (NullableDatum){PointerGetDatum(args[i]), args[i] == NULL};
+	outbox_args_read(call, 0, ARG_NOT_BEFORE, PAYLOAD_JSON, &message);
+	outbox_record(&message);
+}
+
+/* A changed key is a delete and an insert, each in the lane of its key. */
+static void
+add_events(const Source *source, const TriggerData *data)
+{
+	if (TRIGGER_FIRED_BY_TRUNCATE(data->tg_event))
+		add_event(source, &op_truncate, NULL, NULL);
+	else if (TRIGGER_FIRED_BY_INSERT(data->tg_event))
+		add_event(source, &op_insert, NULL, data->tg_trigslot);
+	else if (TRIGGER_FIRED_BY_DELETE(data->tg_event))
+		add_event(source, &op_delete, data->tg_trigslot, NULL);
+	else if (same_key(source, data->tg_trigslot, data->tg_newslot))
+		add_event(source, &op_update, data->tg_trigslot, data->tg_newslot);
+	else
+	{
+		add_event(source, &op_delete, data->tg_trigslot, NULL);
+		add_event(source, &op_insert, NULL, data->tg_newslot);
+	}
+}
+
+/* The writer called none of our functions, so an error must say where it comes from. */
+static void
+name_trigger(void *arg)
+{
+	const TriggerData *data = arg;
+
+	errcontext("acemq.outbox_trigger() in trigger \"%s\" on table \"%s\"", data->tg_trigger->tgname,
+	           RelationGetRelationName(data->tg_relation));
+}
+
+Datum
+acemq_outbox_trigger(PG_FUNCTION_ARGS)
+{
+	TriggerData *data = (TriggerData *) fcinfo->context;
+	ErrorContextCallback context = {.previous = error_context_stack, .callback = name_trigger, .arg = data};
+
+	check_definition(fcinfo);
+	outbox_refuse_read_only("acemq.outbox_trigger()");
+	error_context_stack = &context;
+	if (fcinfo->flinfo->fn_extra == NULL)
+		fcinfo->flinfo->fn_extra = read_source(data, fcinfo->flinfo->fn_mcxt);
+	add_events(fcinfo->flinfo->fn_extra, data);
+	error_context_stack = context.previous;
+	return PointerGetDatum(NULL);
+}
