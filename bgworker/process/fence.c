@@ -39,7 +39,9 @@ void
 fence_read(void)
 {
 	Relation rel = open_identity();
-	TableScanDesc scan = table_beginscan(rel, GetActiveSnapshot(), 0, NULL);
+	/* After the lock: to a snapshot from before a TRUNCATE the table would look empty. */
+	Snapshot snapshot = RegisterSnapshot(GetLatestSnapshot());
+	TableScanDesc scan = table_beginscan(rel, snapshot, 0, NULL);
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	FenceState fence = FENCE_OPEN;
 	bool own_row = false;
@@ -62,6 +64,7 @@ fence_read(void)
 	}
 	ExecDropSingleTupleTableSlot(slot);
 	table_endscan(scan);
+	UnregisterSnapshot(snapshot);
 	table_close(rel, NoLock);
 	state = own_row ? fence : FENCE_COPY;
 }

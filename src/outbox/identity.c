@@ -25,6 +25,7 @@
 PG_FUNCTION_INFO_V1(acemq_relay_pause);
 PG_FUNCTION_INFO_V1(acemq_relay_resume);
 PG_FUNCTION_INFO_V1(acemq_identity_insert);
+PG_FUNCTION_INFO_V1(acemq_identity_truncate);
 
 #define IS_OURS "(system_identifier = $1 AND database = $2)"
 
@@ -177,4 +178,31 @@ acemq_identity_insert(PG_FUNCTION_ARGS)
 	SPI_finish();
 	as_owner_end(&save);
 	return PointerGetDatum(there > 0 ? NULL : row);
+}
+
+/* Before and after TRUNCATE.  Where triggers are disabled the table stays empty, which fences the database. */
+Datum
+acemq_identity_truncate(PG_FUNCTION_ARGS)
+{
+	static Identity before = {.fenced = true};
+	Datum values[3];
+	AsOwner save;
+
+	if (!CALLED_AS_TRIGGER(fcinfo))
+		elog(ERROR, "function was not called by the trigger manager");
+	store_table_as_owner(&store_identity, RowExclusiveLock, &save);
+	SPI_connect();
+	if (TRIGGER_FIRED_BEFORE(((TriggerData *) fcinfo->context)->tg_event))
+		before = identity_read();
+	else
+	{
+		own_identity(values);
+		values[2] = BoolGetDatum(before.paused);
+		saved_plan_run_fresh(&add_row, values, NULL, false);
+		if (before.fenced)
+			identity_mark_copy();
+	}
+	SPI_finish();
+	as_owner_end(&save);
+	return PointerGetDatum(NULL);
 }

@@ -12,13 +12,14 @@
  * would be read as what it was, which can crash the server: so its types are
  * compared first.
  *
- * May depend on: as_owner.h, compat.h, our_table.h.
+ * May depend on: as_owner.h, compat.h, our_table.h, wake.h.
  */
 #include "outbox_table.h"
 
 #include "base/compat.h"
 #include "db/as_owner.h"
 #include "db/our_table.h"
+#include "shared/wake.h"
 
 #include "access/genam.h"
 #include "access/table.h"
@@ -37,6 +38,8 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/relcache.h"
+
+PG_FUNCTION_INFO_V1(acemq_outbox_changed);
 
 typedef struct ColumnRule
 {
@@ -121,6 +124,23 @@ column_is_ours(Relation rel, OutboxColumn column)
 	       attribute->attgenerated == '\0' && (attribute->attidentity != '\0') == (column == OUTBOX_ID);
 }
 
+/* A statement trigger.  Our own statements run security-restricted, and report what they change. */
+Datum
+acemq_outbox_changed(PG_FUNCTION_ARGS)
+{
+	if (!InSecurityRestrictedOperation())
+		wake_note_uncounted();
+	return PointerGetDatum(NULL);
+}
+
+/* Any but the one above. */
+static bool
+has_other_triggers(Relation rel)
+{
+	return rel->trigdesc != NULL && (rel->trigdesc->numtriggers > 1 ||
+	                                 strcmp(get_func_name(rel->trigdesc->triggers[0].tgfoid), "_outbox_changed") != 0);
+}
+
 /*
  * Apart from indexes, nothing has to happen at an insert but storing the row: no
  * check, trigger, rule or policy, no partition bound.  And nothing at a SELECT but
@@ -135,7 +155,7 @@ table_is_plain(Relation rel)
 	if (rel->rd_rel->relkind != RELKIND_RELATION || rel->rd_rel->relam != HEAP_TABLE_AM_OID ||
 	    rel->rd_rel->relpersistence != RELPERSISTENCE_PERMANENT || rel->rd_rel->relispartition)
 		return false;
-	if (rel->trigdesc != NULL || rel->rd_rules != NULL ||
+	if (has_other_triggers(rel) || rel->rd_rules != NULL ||
 	    (rel->rd_rel->relrowsecurity && rel->rd_rel->relforcerowsecurity))
 		return false;
 	if (desc->natts != OUTBOX_COLUMNS || (desc->constr != NULL && desc->constr->num_check > 0))

@@ -22,6 +22,7 @@
 #include "utils/rel.h"
 
 PG_FUNCTION_INFO_V1(acemq_schema_registry_seq_insert);
+PG_FUNCTION_INFO_V1(acemq_schema_registry_seq_truncate);
 
 static SavedPlan lock_counter = {
     "SELECT last_id::bigint FROM acemq.schema_registry_seq WHERE only_row = 1 FOR UPDATE", 0, {0}};
@@ -100,4 +101,19 @@ acemq_schema_registry_seq_insert(PG_FUNCTION_ARGS)
 	if (isnull[0] || isnull[1] || DatumGetInt32(only_row) != 1)
 		return PointerGetDatum(row);
 	return PointerGetDatum(raise_in_place(DatumGetInt32(last_id)) ? NULL : row);
+}
+
+/* After TRUNCATE: the row as CREATE EXTENSION makes it.  schema_next_id() skips ids that are still in use. */
+Datum
+acemq_schema_registry_seq_truncate(PG_FUNCTION_ARGS)
+{
+	static SavedPlan add_counter = {"INSERT INTO acemq.schema_registry_seq (only_row, last_id) VALUES (1, 0)", 0, {0}};
+	AsOwner save;
+
+	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
+	SPI_connect();
+	saved_plan_run_fresh(&add_counter, NULL, NULL, false);
+	SPI_finish();
+	as_owner_end(&save);
+	return PointerGetDatum(NULL);
 }
