@@ -55,12 +55,12 @@ static SavedPlan lock_rows = {
     {INT8ARRAYOID, TIMESTAMPTZOID}};
 
 /*
- * What has less than a second left goes to its target.  From then on it is a
+ * What is due goes to its target.  From then on it is a
  * row like others: if it fails there, that is no matter of the ladder's.
  */
 static SavedPlan lease_row = {
     "UPDATE acemq.outbox SET leased_until = $2, leased_by = $3,"
-    " ladder_due_at = CASE WHEN ladder_due_at >= $4 THEN ladder_due_at END WHERE id = $1"
+    " ladder_due_at = CASE WHEN ladder_due_at > $4 THEN ladder_due_at END WHERE id = $1"
     " RETURNING message_id, exchange, routing_key, content_type, type, version::bigint, correlation_id, causation_id,"
     " origin, reply_to, created_at, headers, body, priority::integer, expiration, attempts, persistent,"
     " ladder_due_at",
@@ -224,7 +224,7 @@ rung_of_row(TimestampTz now)
 	bool isnull;
 	Datum due_at = spi_value(0, COL_LADDER_DUE_AT, &isnull);
 
-	rung = isnull ? NULL : ladder_rung_for(ladder_left_ms(DatumGetTimestampTz(due_at), now));
+	rung = isnull ? NULL : ladder_rung_for(Max(ladder_left_ms(DatumGetTimestampTz(due_at), now), 1000));
 	return rung && slot ? ladder_usable_rung(rung, pg_atomic_read_u32(&slot->rungs_differ)) : rung;
 }
 
@@ -343,8 +343,7 @@ static void
 lease_and_emit(Claim *claim, const ClaimCandidate *candidate)
 {
 	Datum values[] = {Int64GetDatum(candidate->id), TimestampTzGetDatum(claim->leased_until),
-	                  PointerGetDatum(claim->relay),
-	                  TimestampTzGetDatum(TimestampTzPlusMilliseconds(claim->now, 1000))};
+	                  PointerGetDatum(claim->relay), TimestampTzGetDatum(claim->now)};
 	SPITupleTable *row;
 	const LadderRung *rung;
 	char *problem = NULL;
