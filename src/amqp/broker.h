@@ -32,8 +32,17 @@ typedef struct BrokerConn BrokerConn;
 #define BROKER_REPLY_PRECONDITION   406
 #define BROKER_REPLY_NOT_ALLOWED    530
 
+/* The pseudo-queue of RabbitMQ's direct reply-to. */
+#define BROKER_DIRECT_REPLY_TO "amq.rabbitmq.reply-to"
+
 /* Call once per process, before the first connect and after signal handlers are installed. */
 extern void broker_process_init(void);
+
+/*
+ * The same for a process that runs SQL: a query cancel ends a blocked call too.
+ * A connection that an ERROR has left a call of must not be used again.
+ */
+extern void broker_backend_init(void);
 
 /* From the SIGTERM handler, before die(): gets a blocked call out.  Async-signal-safe. */
 extern void broker_kick(void);
@@ -119,7 +128,7 @@ typedef enum BrokerPublish
 
 /*
  * While others are in flight, incoming frames have to be
- * pumped before a batch of these.  A message of up to 64 kB goes out with one
+ * pumped before a batch of these.  A message of one body frame goes out with one
  * system call, so corking matters for batches only.
  *
  * While it waits for a slow line, the process's other connections are pumped:
@@ -237,11 +246,8 @@ extern TimestampTz broker_request_deadline(BrokerConn *conn);
 
 /* ---- consuming ---- */
 
-/*
- * False where messages of others must not be received, because this version of
- * the library could exhaust the stack on one of them; *why says so ("" if true).
- */
-extern bool broker_may_consume(const char **why);
+/* Receiving no longer depends on the size of the stack. */
+#define broker_may_consume(why) true
 
 typedef struct BrokerConsumer
 {
@@ -264,7 +270,7 @@ typedef struct BrokerConsumer
 
 /*
  * basic.qos + basic.consume with manual acknowledgement.  One consumer a
- * channel, and nothing is published on it.  A denial closes the channel, as
+ * channel.  A denial closes the channel, as
  * above.  Of a consumer that was cancelled the queue may be consumed again on
  * the same channel.
  */
@@ -282,7 +288,7 @@ typedef enum BrokerDeliveryState
 	BROKER_DELIVERY_WHOLE,
 	BROKER_DELIVERY_TOO_LONG,    /* body NULL; everything else is there */
 	BROKER_DELIVERY_OVER_BUDGET, /* body NULL: requeue it when there is room again */
-	BROKER_DELIVERY_UNREADABLE   /* headers nested deeper than ACEMQ_MAX_HEADER_DEPTH; body NULL, headers empty */
+	BROKER_DELIVERY_UNREADABLE /* headers malformed or nested deeper than ACEMQ_MAX_HEADER_DEPTH; body NULL, headers empty */
 } BrokerDeliveryState;
 
 /* All memory is the delivery's own, in a context under the connection's: it ends with the connection at the latest. */
@@ -298,11 +304,11 @@ struct BrokerDelivery
 	bool redelivered;
 	const char *exchange; /* it came through, zero-terminated like the others */
 	const char *routing_key;
-	const char *content_type; /* NULL: the property is absent */
-	const char *message_id;   /* NULL: absent */
+	const char *content_type;   /* NULL: the property is absent */
+	const char *message_id;     /* NULL: absent */
 	const char *correlation_id; /* NULL: absent */
-	const char *reply_to;     /* NULL: absent */
-	int priority;             /* -1: absent */
+	const char *reply_to;       /* NULL: absent */
+	int priority;               /* -1: absent */
 	bool persistent;
 	WireTable headers; /* as received, every kind; broker_publish() sends them as the same bytes */
 	const char *body;  /* not terminated; not NULL if whole, even if it is empty */

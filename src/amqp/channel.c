@@ -14,22 +14,26 @@ static uint16 openings = 0;
 BrokerChannel *
 conn_channel(BrokerConn *conn, int channel)
 {
-	return channel >= 1 && channel <= BROKER_MAX_CHANNEL ? &conn->channels[channel] : NULL;
+	return channel >= 1 && channel <= conn->last_channel ? conn->channels[channel] : NULL;
 }
 
-/* FNV-1a over both names, a zero byte in between. */
-uint64
-conn_route(const void *exchange, Size exchange_len, const void *routing_key, Size routing_key_len)
+int
+broker_max_channel(BrokerConn *conn)
 {
-	const uint64 prime = UINT64CONST(0x100000001b3);
-	uint64 hash = UINT64CONST(0xcbf29ce484222325);
+	return conn->max_channel;
+}
 
-	for (Size i = 0; i < exchange_len; i++)
-		hash = (hash ^ ((const uint8 *) exchange)[i]) * prime;
-	hash *= prime;
-	for (Size i = 0; i < routing_key_len; i++)
-		hash = (hash ^ ((const uint8 *) routing_key)[i]) * prime;
-	return hash;
+int
+broker_unused_channel(BrokerConn *conn, int first)
+{
+	for (int i = first; i <= conn->max_channel; i++)
+	{
+		BrokerChannel *ch = conn_channel(conn, i);
+
+		if (ch == NULL || !(ch->open || ch->wanted || ch->closing))
+			return i;
+	}
+	return 0;
 }
 
 static void
@@ -37,13 +41,40 @@ report_unsettled(BrokerConn *conn, int channel)
 {
 	const WindowEntry *entry;
 
-	while ((entry = window_settle(&conn->channels[channel].window, 0, true)) != NULL)
+	while ((entry = window_settle(&conn->channels[channel]->window, 0, true)) != NULL)
 	{
 		BrokerEvent *event = events_push(&conn->events, BROKER_EVENT_UNSETTLED, channel, NULL);
 
 		event->token = entry->token;
 		event->sent_at = entry->sent_at;
 	}
+}
+
+static void
+mark_closed(BrokerConn *conn, int channel)
+{
+	conn->channels[channel]->open = false;
+	conn->channels[channel]->returning.step = RETURN_NONE;
+	delivery_drop(conn, channel);
+	report_unsettled(conn, channel);
+}
+
+bool
+broker_close_channel(BrokerConn *conn, int channel)
+{
+	BrokerChannel *ch = conn_channel(conn, channel);
+	amqp_channel_close_t method = {.reply_code = AMQP_REPLY_SUCCESS};
+
+	if (conn->question.channel == channel)
+		conn->question = (Question){0};
+	if (ch != NULL)
+		ch->wanted = false;
+	if (ch == NULL || !ch->open)
+		return !conn->lost;
+	mark_closed(conn, channel);
+	ch->closing = true;
+	return conn_may_send(conn) &&
+	       conn_send_method(conn, channel, AMQP_CHANNEL_CLOSE_METHOD, &method, "close a channel");
 }
 
 void
@@ -56,12 +87,9 @@ channel_closed_by_broker(BrokerConn *conn, int channel, const amqp_channel_close
 	text_reason(text, sizeof(text), method->reply_text.bytes, method->reply_text.len);
 	if (ch != NULL && ch->open)
 	{
-		ch->open = false;
-		ch->returning.step = RETURN_NONE;
-		delivery_drop(conn, channel);
 		if (announce || ch->window.waiting > 0)
 			events_push(&conn->events, BROKER_EVENT_CHANNEL_CLOSED, channel, text)->code = method->reply_code;
-		report_unsettled(conn, channel);
+		mark_closed(conn, channel);
 	}
 	(void) conn_send_method(conn, channel, AMQP_CHANNEL_CLOSE_OK_METHOD, &answer, "answer the closing of a channel");
 }
@@ -81,16 +109,20 @@ ask_to_open(BrokerConn *conn, int channel, const Rpc *rpc)
 static bool
 open_now(BrokerConn *conn, int channel)
 {
-	BrokerChannel *ch = &conn->channels[channel];
+	BrokerChannel *ch = conn->channels[channel];
 	amqp_channel_open_t open = {.out_of_band = amqp_empty_bytes};
 	amqp_confirm_select_t select = {0};
 	const Rpc opening = {AMQP_CHANNEL_OPEN_METHOD, &open, AMQP_CHANNEL_OPEN_OK_METHOD, "open a channel"};
 	const Rpc selecting = {AMQP_CONFIRM_SELECT_METHOD, &select, AMQP_CONFIRM_SELECT_OK_METHOD, "ask for confirms"};
+	const Rpc closing = {0, NULL, AMQP_CHANNEL_CLOSE_OK_METHOD, "close a channel"};
+	BrokerDenial denial;
 
+	/* More than once if the broker's own close has crossed ours. */
+	while (ch->closing && !conn->lost)
+		(void) rpc_ask(conn, channel, &closing, &denial);
 	if (!ask_to_open(conn, channel, &opening) || !ask_to_open(conn, channel, &selecting))
 		return false;
 
-	amqp_maybe_release_buffers_on_channel(conn->rabbit, (amqp_channel_t) channel);
 	window_init(&ch->window, ch->entries, ch->window.capacity);
 	ch->returning.step = RETURN_NONE;
 	ch->consuming.started = false;
@@ -106,8 +138,13 @@ broker_open_channel(BrokerConn *conn, int channel)
 {
 	BrokerChannel *ch = conn_channel(conn, channel);
 
-	if (ch == NULL || conn->lost)
+	if (channel < 1 || channel > conn->max_channel || conn->lost)
 		return false;
+	if (ch == NULL)
+	{
+		ch = conn->channels[channel] = MemoryContextAllocZero(conn->context, sizeof(BrokerChannel));
+		conn->last_channel = Max(conn->last_channel, channel);
+	}
 	if (ch->open)
 		return true;
 	if (conn->blocked)
@@ -122,9 +159,9 @@ broker_open_channel(BrokerConn *conn, int channel)
 void
 channel_open_wanted(BrokerConn *conn)
 {
-	for (int i = 1; i <= BROKER_MAX_CHANNEL; i++)
+	for (int i = 1; i <= conn->last_channel; i++)
 	{
-		if (conn->channels[i].wanted && !conn->lost && !conn->blocked)
+		if (conn->channels[i] != NULL && conn->channels[i]->wanted && !conn->lost && !conn->blocked)
 			(void) open_now(conn, i);
 	}
 }

@@ -5,7 +5,7 @@
  * The handle of the client library and its socket belong to a memory context:
  * whatever path deletes the context closes the socket.
  *
- * May depend on: conn_internal.h, message.h, stack.h, src/base/text.h.
+ * May depend on: conn_internal.h, message.h, src/base/text.h.
  */
 #include "conn_internal.h"
 
@@ -18,7 +18,6 @@
 #include "base/text.h"
 #include "message.h"
 #include "miscadmin.h"
-#include "stack.h"
 #include "storage/fd.h"
 #include "storage/latch.h"
 #include "utils/memutils.h"
@@ -33,8 +32,14 @@ void
 broker_process_init(void)
 {
 	guard_init();
-	stack_prepare();
 	rabbit_leave_openssl_alone();
+}
+
+void
+broker_backend_init(void)
+{
+	broker_process_init();
+	guard_watch_interrupts();
 }
 
 void
@@ -76,6 +81,7 @@ release_handle(void *arg)
 	BrokerConn *conn = arg;
 
 	leave_the_others(conn);
+	transport_release(conn);
 	if (conn->rabbit != NULL)
 		(void) amqp_destroy_connection(conn->rabbit);
 	conn->rabbit = NULL;
@@ -95,7 +101,7 @@ make_conn(MemoryContext parent, const BrokerOptions *options)
 	conn->on_delete.func = release_handle;
 	conn->on_delete.arg = conn;
 	MemoryContextRegisterResetCallback(context, &conn->on_delete);
-	conn->buffer = MemoryContextAlloc(context, SHORT_MESSAGE_MAX);
+	conn->buffer = MemoryContextAlloc(context, MESSAGE_START_MAX);
 	conn->scratch = AllocSetContextCreate(context, "acemq broker publish", ALLOCSET_DEFAULT_SIZES);
 	events_init(&conn->events, context);
 	return conn;
@@ -112,12 +118,16 @@ establish(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOptions 
 	if (conn->rabbit == NULL)
 		return broker_fail(error, BROKER_UNREACHABLE, "out of memory");
 
-	broker_bound_resolver();
-	conn->tls = endpoint->tls;
-	if (!(conn->tls ? broker_dial_tls : broker_dial_tcp)(conn, endpoint, options, error))
+	if (!(endpoint->tls ? broker_dial_tls : broker_dial_tcp)(conn, endpoint, options, error))
 		return false;
 	CHECK_FOR_INTERRUPTS();
-	return broker_login(conn, endpoint, options, error);
+	if (!broker_login(conn, endpoint, options, error))
+		return false;
+	conn->max_channel = amqp_get_channel_max(conn->rabbit);
+	if (conn->max_channel <= 0 || conn->max_channel > RABBIT_CHANNEL_MAX)
+		conn->max_channel = RABBIT_CHANNEL_MAX;
+	transport_start(conn);
+	return true;
 }
 
 BrokerConn *
@@ -140,18 +150,30 @@ broker_connect(MemoryContext parent, const BrokerEndpoint *endpoint, const Broke
 	return conn;
 }
 
+/* Whatever still arrives on them is ignored. */
+static void
+forget_channels(BrokerConn *conn)
+{
+	for (int i = 1; i <= conn->last_channel; i++)
+	{
+		if (conn->channels[i] != NULL)
+			conn->channels[i]->open = conn->channels[i]->wanted = false;
+	}
+}
+
 void
 broker_disconnect(BrokerConn *conn, bool politely)
 {
 	/* A broker that has blocked us does not read, so it would not hear the goodbye either. */
 	if (politely && !conn->lost && !conn->blocked && !conn->mid_message)
 	{
-		struct timeval timeout = {.tv_sec = GOODBYE_MS / 1000};
+		amqp_connection_close_t method = {.reply_code = AMQP_REPLY_SUCCESS};
+		const Rpc rpc = {AMQP_CONNECTION_CLOSE_METHOD, &method, AMQP_CONNECTION_CLOSE_OK_METHOD, "disconnect"};
+		BrokerDenial denial;
 
-		(void) amqp_set_rpc_timeout(conn->rabbit, &timeout);
-		guard_begin(broker_socket(conn), GOODBYE_MS);
-		(void) amqp_connection_close(conn->rabbit, AMQP_REPLY_SUCCESS);
-		(void) guard_end();
+		forget_channels(conn);
+		conn->io_timeout_ms = GOODBYE_MS;
+		(void) rpc_ask(conn, 0, &rpc, &denial);
 	}
 	MemoryContextDelete(conn->context);
 	CHECK_FOR_INTERRUPTS();
@@ -162,7 +184,7 @@ conn_pump_others(BrokerConn *conn)
 {
 	for (BrokerConn *other = connections; other != NULL; other = other->next)
 	{
-		if (other == conn)
+		if (other == conn || other->mid_frame)
 			continue;
 		pump_frames(other);
 		/* No socket will announce them again: the main loop must not sleep before it has taken them. */
@@ -186,8 +208,7 @@ conn_lost(BrokerConn *conn, const char *format, ...)
 	va_end(args);
 	text_clean(conn->lost_reason, sizeof(conn->lost_reason), text, strlen(text));
 	conn->lost = true;
-	for (int i = 0; i <= BROKER_MAX_CHANNEL; i++)
-		conn->channels[i].open = conn->channels[i].wanted = false;
+	forget_channels(conn);
 	events_push(&conn->events, BROKER_EVENT_LOST, 0, conn->lost_reason)->code = conn->lost_code;
 }
 
@@ -196,15 +217,15 @@ void
 conn_closed_by_broker(BrokerConn *conn, const amqp_connection_close_t *method)
 {
 	amqp_connection_close_ok_t answer = {0};
+	char frame[METHOD_FRAME_MAX];
 	char words[ACEMQ_MAX_SHORTSTR + 1];
 
 	text_reason(words, sizeof(words), method->reply_text.bytes, method->reply_text.len);
 	conn->lost_code = method->reply_code;
 	conn_lost(conn, "the broker closed the connection: %d %s", conn->lost_code, words);
 
-	guard_begin(broker_socket(conn), conn->io_timeout_ms);
-	(void) amqp_send_method(conn->rabbit, 0, AMQP_CONNECTION_CLOSE_OK_METHOD, &answer);
-	(void) guard_end();
+	if (!conn->mid_frame)
+		(void) transport_try_send(conn, frame, frame_encode_method(frame, 0, AMQP_CONNECTION_CLOSE_OK_METHOD, &answer));
 }
 
 void
@@ -240,33 +261,20 @@ conn_check(BrokerConn *conn, int status, GuardOutcome outcome, const char *what)
 
 /* ---- sending ---- */
 
-bool
-conn_is_socket_failure(int status)
-{
-	return status == AMQP_STATUS_SOCKET_ERROR || status == AMQP_STATUS_SSL_ERROR || status == AMQP_STATUS_TCP_ERROR ||
-	       status == AMQP_STATUS_CONNECTION_CLOSED || status == AMQP_STATUS_SOCKET_CLOSED;
-}
-
 /*
  * A broker that closes the connection stops listening soon after it has said
  * so.  Whoever is just sending then hears of a reset, while the broker's words
  * have arrived and not been read.
  */
-bool
-conn_check_sent(BrokerConn *conn, int status, GuardOutcome outcome, const char *what)
+void
+conn_send_failed(BrokerConn *conn, int status, const char *what)
 {
 	char text[ACEMQ_ERROR_TEXT];
 
-	if (status >= 0 || outcome != GUARD_QUIET || !conn_is_socket_failure(status))
-		return conn_check(conn, status, outcome, what);
-	conn_describe_failure(text, sizeof(text), status, outcome, what, conn->io_timeout_ms);
-	if (!conn->hanging_up)
-	{
-		conn->hanging_up = true;
-		pump_frames(conn);
-	}
+	conn_describe_failure(text, sizeof(text), status, GUARD_QUIET, what, conn->io_timeout_ms);
+	conn->hanging_up = true;
+	pump_frames(conn);
 	conn_lost(conn, "%s", text);
-	return false;
 }
 
 bool
@@ -278,30 +286,15 @@ conn_may_send(BrokerConn *conn)
 }
 
 bool
-conn_send_frame(BrokerConn *conn, const amqp_frame_t *frame, const char *what)
-{
-	int status;
-	bool ok;
-
-	if (conn->lost || conn->hanging_up)
-		return false;
-	guard_begin(broker_socket(conn), conn->io_timeout_ms);
-	status = amqp_send_frame(conn->rabbit, frame);
-	ok = conn_check_sent(conn, status, guard_end(), what);
-	CHECK_FOR_INTERRUPTS();
-	return ok;
-}
-
-bool
 conn_send_method(BrokerConn *conn, int channel, amqp_method_number_t id, void *method, const char *what)
 {
-	amqp_frame_t frame;
+	char frame[METHOD_FRAME_MAX];
+	Size len = frame_encode_method(frame, channel, id, method);
+	bool sent = len > 0 ? transport_send(conn, frame, len, what)
+	                    : conn_check(conn, AMQP_STATUS_BAD_AMQP_DATA, GUARD_QUIET, what);
 
-	frame.frame_type = AMQP_FRAME_METHOD;
-	frame.channel = (amqp_channel_t) channel;
-	frame.payload.method.id = id;
-	frame.payload.method.decoded = method;
-	return conn_send_frame(conn, &frame, what);
+	CHECK_FOR_INTERRUPTS();
+	return sent;
 }
 
 static void
@@ -334,7 +327,6 @@ broker_uncork(BrokerConn *conn)
 pgsocket
 broker_socket(BrokerConn *conn)
 {
-	/* The library closes it by itself when heartbeats stay away. */
 	return amqp_get_sockfd(conn->rabbit);
 }
 

@@ -12,6 +12,7 @@
 #include "broker.h"
 #include "events.h"
 #include "guard.h"
+#include "port/pg_crc32c.h"
 #include "rabbit.h"
 #include "window.h"
 
@@ -28,6 +29,43 @@ steady_ms(void)
 	return (int64) now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
+/*
+ * What a return shows of a publish: destination, message id and body.  Not the
+ * headers, of which the broker removes some and adds others.
+ */
+typedef struct ReturnKey
+{
+	pg_crc32c names;
+	pg_crc32c body;
+} ReturnKey;
+
+static inline void
+return_key_add_name(ReturnKey *key, const void *name, Size len)
+{
+	COMP_CRC32C(key->names, &len, sizeof(len));
+	if (len > 0)
+		COMP_CRC32C(key->names, name, len);
+}
+
+/* Never 0. */
+static inline uint64
+return_key_value(const ReturnKey *key)
+{
+	return Max(((uint64) key->names << 32) | key->body, 1);
+}
+
+static inline ReturnKey
+return_key_begin(amqp_bytes_t exchange, amqp_bytes_t routing_key)
+{
+	ReturnKey key;
+
+	INIT_CRC32C(key.names);
+	INIT_CRC32C(key.body);
+	return_key_add_name(&key, exchange.bytes, exchange.len);
+	return_key_add_name(&key, routing_key.bytes, routing_key.len);
+	return key;
+}
+
 /* A message that the broker gives back arrives in several frames; this is where we are in it. */
 typedef enum ReturnStep
 {
@@ -41,7 +79,7 @@ typedef struct ReturnInProgress
 	ReturnStep step;
 	int code;
 	char text[ACEMQ_MAX_SHORTSTR + 1];
-	uint64 route; /* as conn_route() makes it */
+	ReturnKey key;
 	uint64 body_left;
 } ReturnInProgress;
 
@@ -67,6 +105,7 @@ typedef enum DeliveryStep
 typedef struct Consumption
 {
 	bool started; /* on this opening of the channel; deliveries may come */
+	bool encoded;
 	Size max_body;
 	Size budget;
 	int count; /* of the deliveries handed out and not freed */
@@ -80,6 +119,7 @@ typedef struct Consumption
 typedef struct BrokerChannel
 {
 	bool open;
+	bool closing;   /* we have closed it, and the broker has not answered yet */
 	bool wanted;    /* to be opened as soon as the broker listens again */
 	uint16 opening; /* which of the process's openings of a channel this is: see DELIVERY_TAG */
 	Consumption consuming;
@@ -91,14 +131,17 @@ typedef struct BrokerChannel
 /* A request whose answer has not been fetched. */
 typedef struct Question
 {
-	int channel; /* 0: there is none */
-	amqp_method_number_t answer;
+	int channel;
+	amqp_method_number_t answer; /* 0: there is no request */
 	TimestampTz deadline;
 	bool answered; /* what follows is valid */
 	BrokerRequest result;
 	BrokerDenial denial;
-	uint32 consumers; /* of a queue */
+	uint32 messages; /* of a queue */
+	uint32 consumers;
 } Question;
+
+typedef struct Transport Transport;
 
 struct BrokerConn
 {
@@ -107,28 +150,36 @@ struct BrokerConn
 	BrokerConn *next;      /* of this process; see conn_pump_others() */
 	MemoryContext scratch; /* of one publish */
 	amqp_connection_state_t rabbit;
-	bool fd_counted; /* AcquireExternalFD() was called */
+	Transport *transport;
+	struct ssl_st *tls; /* NULL without TLS */
+	bool fd_counted;    /* AcquireExternalFD() was called */
 
 	int io_timeout_ms;
 	char server_text[128];
 
 	bool hanging_up; /* sending failed; only what the broker said before that is still read */
-	bool unreadable; /* what came was no frame: asking the library for another one would crash it */
 	bool lost;
 	int lost_code; /* reply code of the broker's connection.close, or 0 */
 	char lost_reason[ACEMQ_ERROR_TEXT];
 	bool blocked;
 	char blocked_reason[ACEMQ_MAX_SHORTSTR + 1];
-	bool tls;
 	bool corked;
+	bool mid_frame;       /* some but not all of a frame has been sent */
 	bool mid_message;     /* some but not all of a message has been sent */
 	Size sent_since_poll; /* bytes of messages since the socket was last found to take more */
 	uint64 bytes_sent;    /* of messages, ever */
-	uint8 *buffer;        /* SHORT_MESSAGE_MAX bytes, for the frames of a short message */
+	char *buffer;         /* MESSAGE_START_MAX bytes, for the frames of a message */
+
+	int deliveries;      /* complete and not freed */
+	Size delivery_bytes; /* their memory */
+	Size delivery_limit;
 
 	EventQueue events;
-	Question question;
-	BrokerChannel channels[BROKER_MAX_CHANNEL + 1];
+	Question question; /* of rpc_poll() */
+	Question call;     /* of rpc_ask() */
+	int max_channel;
+	int last_channel;                                /* the highest that has been used */
+	BrokerChannel *channels[RABBIT_CHANNEL_MAX + 1]; /* NULL until its first use */
 };
 
 /* ---- conn.c ---- */
@@ -145,25 +196,18 @@ extern void conn_closed_by_broker(BrokerConn *conn, const amqp_connection_close_
  */
 extern bool conn_check(BrokerConn *conn, int status, GuardOutcome outcome, const char *what);
 
-/* The library's own state is sound, whatever has become of the socket. */
-extern bool conn_is_socket_failure(int status);
-
-/* The same as conn_check() after a call that sent: if the broker has said why it hung up, that is the reason. */
-extern bool conn_check_sent(BrokerConn *conn, int status, GuardOutcome outcome, const char *what);
+/* Lose the connection after a failure to send: if the broker has said why it hung up, that is the reason. */
+extern void conn_send_failed(BrokerConn *conn, int status, const char *what);
 
 /* The same words without a connection to mark. */
 extern void conn_describe_failure(char *text, Size size, int status, GuardOutcome outcome, const char *what,
                                   int timeout_ms);
 
-/* Send one frame under the guard, then serve interrupts.  False: lost. */
-extern bool conn_send_frame(BrokerConn *conn, const amqp_frame_t *frame, const char *what);
+/* Send one method, then serve interrupts.  False: lost. */
 extern bool conn_send_method(BrokerConn *conn, int channel, amqp_method_number_t id, void *method, const char *what);
 
-/* NULL for a number that is not ours. */
+/* NULL for a number that has not been used. */
 extern BrokerChannel *conn_channel(BrokerConn *conn, int channel);
-
-/* Fingerprint of a destination, for the window. */
-extern uint64 conn_route(const void *exchange, Size exchange_len, const void *routing_key, Size routing_key_len);
 
 /* False, and lost, if something has been sent by half, or if it was lost before: nothing may follow on this socket. */
 extern bool conn_may_send(BrokerConn *conn);
@@ -174,20 +218,47 @@ extern bool conn_may_send(BrokerConn *conn);
  */
 extern void conn_pump_others(BrokerConn *conn);
 
+/* ---- transport.c ---- */
+
+/* Take over the socket after the login. */
+extern void transport_start(BrokerConn *conn);
+extern void transport_release(BrokerConn *conn);
+
+/* Which of the poll() `events` the socket is ready for now. */
+extern short transport_ready(BrokerConn *conn, short events);
+
+/*
+ * The same after a short wait.  The connection is lost when io_timeout has
+ * passed since the first of a series of calls, at which *deadline is 0.
+ */
+extern short transport_wait(BrokerConn *conn, short events, int64 *deadline, const char *what);
+
+/* Send whole frames.  Nothing is read meanwhile.  False: lost. */
+extern bool transport_send(BrokerConn *conn, const char *data, Size len, const char *what);
+
+/* One attempt: the bytes sent, 0 if it would block, or a negative AMQP_STATUS. */
+extern int transport_try_send(BrokerConn *conn, const char *data, Size len);
+
+/* Send a heartbeat if one is due. */
+extern void transport_heartbeat(BrokerConn *conn);
+
+/* The next frame, valid until the next call; without `may_read`, only one that is buffered.  False: none, or lost. */
+extern bool transport_next_frame(BrokerConn *conn, bool may_read, amqp_frame_t *frame);
+
 /* ---- rpc.c ---- */
 
 typedef struct Rpc
 {
-	amqp_method_number_t request;
+	amqp_method_number_t request; /* 0: it has been sent already */
 	void *method;
 	amqp_method_number_t answer;
 	const char *what; /* completes "could not ..." */
 } Rpc;
 
 /*
- * Ask and wait for the answer, under the guard.  BROKER_DENIED: the broker
+ * Ask and wait for the answer, at most io_timeout.  BROKER_DENIED: the broker
  * closed the channel instead, which has been answered and noted, and *denial
- * says why.  Frames that came meanwhile lie inside the library, where no socket
+ * says why.  Frames that came after the answer stay buffered, where no socket
  * event would announce them: pump_frames() has to follow.
  */
 extern BrokerRequest rpc_ask(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial);
@@ -202,10 +273,13 @@ extern BrokerRequest rpc_request(BrokerConn *conn, int channel, const Rpc *rpc, 
 extern BrokerRequest rpc_poll(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial);
 
 /* For the pump: is it, or a channel.close, the answer that is waited for? */
-extern void rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method);
+extern bool rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method);
 
 /* Too long a name and the like: *denial without a code. */
 extern BrokerRequest rpc_refuse(BrokerDenial *denial, const char *problem);
+
+/* Set the arguments of a method, valid until the next request or publish.  NULL, or why they cannot be sent. */
+extern const char *rpc_arguments(BrokerConn *conn, const WireTable *arguments, amqp_table_t *table);
 
 extern amqp_bytes_t rpc_bytes(const char *text);
 
@@ -228,16 +302,13 @@ extern void delivery_body(BrokerConn *conn, int channel, const amqp_frame_t *fra
 /* The channel is gone: what has arrived of it by half goes too. */
 extern void delivery_drop(BrokerConn *conn, int channel);
 
-/* The library could not read a frame and the connection is about to be lost for it. */
-extern void delivery_unreadable(BrokerConn *conn);
-
 /* ---- consume.c ---- */
 
 extern void consumer_cancelled(BrokerConn *conn, int channel, const amqp_basic_cancel_t *method);
 
 /* ---- pump.c ---- */
 
-/* Read and handle every frame that is there. */
+/* Read and handle every frame that is there; inside rpc_ask(), up to its answer. */
 extern void pump_frames(BrokerConn *conn);
 
 /* ---- dial.c, tls.c, login.c: the steps of broker_connect(); false with *error filled ---- */
@@ -249,8 +320,9 @@ extern bool broker_dial_tls(BrokerConn *conn, const BrokerEndpoint *endpoint, co
 extern bool broker_login(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOptions *options,
                          BrokerError *error);
 
-/* The process's resolver gives up early: getaddrinfo() is the one call without a deadline. */
-extern void broker_bound_resolver(void);
+/* Without blocking; results as of transport_try_send(). */
+extern int tls_read(BrokerConn *conn, char *data, Size len);
+extern int tls_write(BrokerConn *conn, const char *data, Size len);
 
 /* Fill *error; returns false, so that a step can end with it. */
 extern bool broker_fail(BrokerError *error, BrokerFailure kind, const char *format, ...) CHECKED_FORMAT(3, 4);

@@ -12,12 +12,16 @@ broker_consume(BrokerConn *conn, int channel, const BrokerConsumer *consumer, Br
 	amqp_basic_qos_t qos = {.prefetch_count = consumer->prefetch};
 	amqp_basic_consume_t consume = {.queue = rpc_bytes(consumer->queue),
 	                                .consumer_tag = rpc_bytes(consumer->tag),
+	                                .no_ack = consumer->no_ack,
 	                                .exclusive = consumer->exclusive};
 	const Rpc limit = {AMQP_BASIC_QOS_METHOD, &qos, AMQP_BASIC_QOS_OK_METHOD, "limit a consumer"};
 	const Rpc start = {AMQP_BASIC_CONSUME_METHOD, &consume, AMQP_BASIC_CONSUME_OK_METHOD, "consume a queue"};
 	BrokerChannel *ch = conn_channel(conn, channel);
+	const char *problem = rpc_arguments(conn, consumer->arguments, &consume.arguments);
 	BrokerRequest result;
 
+	if (problem != NULL)
+		return rpc_refuse(denial, problem);
 	if (consume.queue.len > ACEMQ_MAX_SHORTSTR || consume.consumer_tag.len > ACEMQ_MAX_SHORTSTR)
 		return rpc_refuse(denial, "a name is longer than 255 bytes");
 	result = rpc_request(conn, channel, &limit, denial);
@@ -27,6 +31,7 @@ broker_consume(BrokerConn *conn, int channel, const BrokerConsumer *consumer, Br
 	/* Before the request: the first deliveries may be read together with its answer. */
 	ch->consuming.max_body = consumer->max_body;
 	ch->consuming.budget = consumer->body_budget;
+	ch->consuming.encoded = consumer->encoded;
 	ch->consuming.started = true;
 	return rpc_request(conn, channel, &start, denial);
 }
@@ -36,6 +41,8 @@ broker_cancel_consumer(BrokerConn *conn, int channel, const char *tag)
 {
 	amqp_basic_cancel_t method = {.consumer_tag = rpc_bytes(tag), .nowait = true};
 
+	if (!broker_channel_is_open(conn, channel))
+		return !conn->lost;
 	return conn_may_send(conn) && conn_send_method(conn, channel, AMQP_BASIC_CANCEL_METHOD, &method, "end a consumer");
 }
 
@@ -66,15 +73,35 @@ still_owed(BrokerConn *conn, int channel, uint64 tag)
 	return ch != NULL && ch->open && ch->opening == DELIVERY_TAG_OPENING(tag);
 }
 
+static bool
+settle(BrokerConn *conn, int channel, uint64 tag, amqp_method_number_t id, void *method, const char *what)
+{
+	return conn_may_send(conn) &&
+	       (!still_owed(conn, channel, tag) || conn_send_method(conn, channel, id, method, what));
+}
+
 bool
 broker_ack(BrokerConn *conn, int channel, uint64 tag)
 {
 	amqp_basic_ack_t method = {.delivery_tag = DELIVERY_TAG_NUMBER(tag)};
 
-	if (!conn_may_send(conn))
-		return false;
-	return !still_owed(conn, channel, tag) ||
-	       conn_send_method(conn, channel, AMQP_BASIC_ACK_METHOD, &method, "acknowledge a message");
+	return settle(conn, channel, tag, AMQP_BASIC_ACK_METHOD, &method, "acknowledge a message");
+}
+
+bool
+broker_ack_through(BrokerConn *conn, int channel, uint64 tag)
+{
+	amqp_basic_ack_t method = {.delivery_tag = DELIVERY_TAG_NUMBER(tag), .multiple = 1};
+
+	return settle(conn, channel, tag, AMQP_BASIC_ACK_METHOD, &method, "acknowledge messages");
+}
+
+bool
+broker_requeue_through(BrokerConn *conn, int channel, uint64 tag)
+{
+	amqp_basic_nack_t method = {.delivery_tag = DELIVERY_TAG_NUMBER(tag), .multiple = 1, .requeue = 1};
+
+	return settle(conn, channel, tag, AMQP_BASIC_NACK_METHOD, &method, "requeue messages");
 }
 
 /*
@@ -87,10 +114,6 @@ broker_reject(BrokerConn *conn, int channel, uint64 tag, bool requeue)
 	amqp_basic_reject_t drop = {.delivery_tag = DELIVERY_TAG_NUMBER(tag)};
 	amqp_basic_nack_t give_back = {.delivery_tag = DELIVERY_TAG_NUMBER(tag), .requeue = 1};
 
-	if (!conn_may_send(conn))
-		return false;
-	if (!still_owed(conn, channel, tag))
-		return true;
-	return requeue ? conn_send_method(conn, channel, AMQP_BASIC_NACK_METHOD, &give_back, "give a message back")
-	               : conn_send_method(conn, channel, AMQP_BASIC_REJECT_METHOD, &drop, "reject a message");
+	return requeue ? settle(conn, channel, tag, AMQP_BASIC_NACK_METHOD, &give_back, "give a message back")
+	               : settle(conn, channel, tag, AMQP_BASIC_REJECT_METHOD, &drop, "reject a message");
 }

@@ -6,14 +6,11 @@
  * taken only within the consumer's limits, and a body that turns out longer
  * than it was said to be loses the connection.
  *
- * May depend on: conn_internal.h, wire_headers.h.
+ * May depend on: conn_internal.h.
  */
 #include "conn_internal.h"
 
 #include "utils/memutils.h"
-#include "wire_headers.h"
-
-#define PERSISTENT 2
 
 /* What a delivery takes besides its headers and its body, roughly. */
 #define DELIVERY_OVERHEAD 2048
@@ -51,7 +48,7 @@ make_delivery(BrokerConn *conn, int channel, const amqp_basic_deliver_t *method)
 	delivery->context = context;
 	delivery->memory = DELIVERY_OVERHEAD;
 	delivery->channel = channel;
-	delivery->tag = DELIVERY_TAG(conn->channels[channel].opening, method->delivery_tag);
+	delivery->tag = DELIVERY_TAG(conn->channels[channel]->opening, method->delivery_tag);
 	delivery->redelivered = method->redelivered;
 	delivery->exchange = copy_text(method->exchange);
 	delivery->routing_key = copy_text(method->routing_key);
@@ -72,7 +69,7 @@ delivery_begin(BrokerConn *conn, int channel, const amqp_basic_deliver_t *method
 		conn_lost(conn, "the broker delivered a message that nobody had asked for");
 		return;
 	}
-	if (ch->consuming.count >= MAX_DELIVERIES)
+	if (!ch->consuming.encoded && ch->consuming.count >= MAX_DELIVERIES)
 	{
 		conn_lost(conn, "the broker delivered more messages than were asked for");
 		return;
@@ -85,8 +82,8 @@ delivery_begin(BrokerConn *conn, int channel, const amqp_basic_deliver_t *method
 
 /* ---- end ---- */
 
-void
-broker_delivery_free(BrokerConn *conn, BrokerDelivery *delivery)
+static void
+free_delivery(BrokerConn *conn, BrokerDelivery *delivery)
 {
 	Consumption *consuming = consumption(conn, delivery->channel);
 
@@ -95,6 +92,26 @@ broker_delivery_free(BrokerConn *conn, BrokerDelivery *delivery)
 	if (consuming->large == delivery)
 		consuming->large = NULL;
 	MemoryContextDelete(delivery->context);
+}
+
+void
+broker_delivery_free(BrokerConn *conn, BrokerDelivery *delivery)
+{
+	conn->deliveries--;
+	conn->delivery_bytes -= DELIVERY_OVERHEAD + delivery->wanted;
+	free_delivery(conn, delivery);
+}
+
+void
+broker_limit_deliveries(BrokerConn *conn, Size bytes)
+{
+	conn->delivery_limit = bytes;
+}
+
+bool
+broker_wants_input(BrokerConn *conn)
+{
+	return conn->delivery_limit == 0 || conn->delivery_bytes < conn->delivery_limit;
 }
 
 void
@@ -121,7 +138,7 @@ delivery_drop(BrokerConn *conn, int channel)
 	Consumption *consuming = consumption(conn, channel);
 
 	if (consuming->step != DELIVERY_NONE)
-		broker_delivery_free(conn, consuming->delivery);
+		free_delivery(conn, consuming->delivery);
 	consuming->delivery = NULL;
 	consuming->step = DELIVERY_NONE;
 }
@@ -133,26 +150,29 @@ hand_over(BrokerConn *conn, int channel)
 	Consumption *consuming = consumption(conn, channel);
 
 	events_push(&conn->events, BROKER_EVENT_DELIVERY, channel, NULL)->delivery = consuming->delivery;
+	conn->deliveries++;
+	conn->delivery_bytes += DELIVERY_OVERHEAD + consuming->delivery->wanted;
 	consuming->delivery = NULL;
 	consuming->step = DELIVERY_NONE;
 }
 
 /* ---- header ---- */
 
-static void
-copy_properties(BrokerDelivery *delivery, const amqp_basic_properties_t *properties)
+static char *
+copy_property(WireBytes value)
 {
-	const amqp_flags_t flags = properties->_flags;
+	return value.data != NULL ? pnstrdup(value.data, value.len) : NULL;
+}
 
-	if (flags & AMQP_BASIC_CONTENT_TYPE_FLAG)
-		delivery->content_type = copy_text(properties->content_type);
-	if (flags & AMQP_BASIC_MESSAGE_ID_FLAG)
-		delivery->message_id = copy_text(properties->message_id);
-	if (flags & AMQP_BASIC_REPLY_TO_FLAG)
-		delivery->reply_to = copy_text(properties->reply_to);
-	if (flags & AMQP_BASIC_PRIORITY_FLAG)
-		delivery->priority = properties->priority;
-	delivery->persistent = (flags & AMQP_BASIC_DELIVERY_MODE_FLAG) != 0 && properties->delivery_mode == PERSISTENT;
+static void
+copy_properties(BrokerDelivery *delivery, const WireProperties *properties)
+{
+	delivery->content_type = copy_property(properties->content_type);
+	delivery->message_id = copy_property(properties->message_id);
+	delivery->correlation_id = copy_property(properties->correlation_id);
+	delivery->reply_to = copy_property(properties->reply_to);
+	delivery->priority = properties->priority;
+	delivery->persistent = properties->delivery_mode == PROPERTIES_PERSISTENT;
 }
 
 /* Set aside what headers and body take.  For a large one there might never be room while small ones come and go. */
@@ -176,47 +196,61 @@ within_budget(Consumption *consuming, Size memory)
 	return true;
 }
 
-/* Decide what of headers and body is kept, and take the memory for it. */
+/* Take the memory for the body, if it is kept, and copy the encoded properties. */
 static BrokerDeliveryState
-take_in(Consumption *consuming, const amqp_table_t *headers, uint64 body_size)
+take_in(Consumption *consuming, amqp_bytes_t raw)
 {
 	BrokerDelivery *delivery = consuming->delivery;
-	bool keep_body = body_size <= consuming->max_body;
-	Size headers_memory;
-	char *body = NULL;
 
-	if (!wire_headers_measure(headers, &headers_memory))
-		return BROKER_DELIVERY_UNREADABLE;
-	delivery->wanted = headers_memory + (keep_body ? (Size) body_size : 0);
-	if (!within_budget(consuming, delivery->wanted))
-		return BROKER_DELIVERY_OVER_BUDGET;
-	if (keep_body)
+	if (consuming->body_left <= consuming->max_body)
 	{
-		body = palloc_extended(Max(body_size, 1), MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
-		if (body == NULL)
+		delivery->body = palloc_extended(Max(consuming->body_left, 1), MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
+		if (delivery->body == NULL)
 			return BROKER_DELIVERY_OVER_BUDGET;
 	}
-	delivery->body = body;
-	wire_headers_read(headers, &delivery->headers);
-	return keep_body ? BROKER_DELIVERY_WHOLE : BROKER_DELIVERY_TOO_LONG;
+	delivery->properties = (WireBytes){copy_text(raw), (int) raw.len};
+	return delivery->body != NULL ? BROKER_DELIVERY_WHOLE : BROKER_DELIVERY_TOO_LONG;
+}
+
+/* The same with decoded properties and headers, if the budget allows. */
+static BrokerDeliveryState
+take_in_decoded(Consumption *consuming, amqp_bytes_t raw)
+{
+	BrokerDelivery *delivery = consuming->delivery;
+	WireProperties properties;
+	int fields = properties_read(raw.bytes, raw.len, &properties) ? properties_count_fields(&properties) : -1;
+	BrokerDeliveryState state;
+
+	copy_properties(delivery, &properties);
+	if (fields < 0)
+		return BROKER_DELIVERY_UNREADABLE;
+	delivery->wanted += fields * sizeof(WireField);
+	state = within_budget(consuming, delivery->wanted) ? take_in(consuming, raw) : BROKER_DELIVERY_OVER_BUDGET;
+	if (state != BROKER_DELIVERY_OVER_BUDGET)
+	{
+		/* The headers must point into the copy. */
+		(void) properties_read(delivery->properties.data, delivery->properties.len, &properties);
+		(void) properties_decode_headers(&properties, &delivery->headers);
+	}
+	return state;
 }
 
 void
 delivery_header(BrokerConn *conn, int channel, const amqp_frame_t *frame)
 {
-	static const amqp_table_t no_headers = {0, NULL};
-	const amqp_basic_properties_t *properties = frame->payload.properties.decoded;
-	bool has_headers = (properties->_flags & AMQP_BASIC_HEADERS_FLAG) != 0;
+	amqp_bytes_t raw = frame->payload.properties.raw;
 	Consumption *consuming = consumption(conn, channel);
-	MemoryContext caller = MemoryContextSwitchTo(consuming->delivery->context);
+	BrokerDelivery *delivery = consuming->delivery;
+	MemoryContext caller = MemoryContextSwitchTo(delivery->context);
 
-	copy_properties(consuming->delivery, properties);
 	consuming->body_left = frame->payload.properties.body_size;
-	consuming->delivery->state =
-	    take_in(consuming, has_headers ? &properties->headers : &no_headers, consuming->body_left);
+	delivery->wanted = raw.len + (consuming->body_left <= consuming->max_body ? (Size) consuming->body_left : 0);
+	delivery->state = consuming->encoded ? take_in(consuming, raw) : take_in_decoded(consuming, raw);
 	consuming->step = DELIVERY_WANTS_BODY;
 	MemoryContextSwitchTo(caller);
-	if (consuming->body_left == 0)
+	if (consuming->encoded && delivery->state == BROKER_DELIVERY_OVER_BUDGET)
+		conn_lost(conn, "out of memory");
+	else if (consuming->body_left == 0)
 		hand_over(conn, channel);
 }
 
@@ -242,28 +276,4 @@ delivery_body(BrokerConn *conn, int channel, const amqp_frame_t *frame)
 	consuming->body_left -= fragment.len;
 	if (consuming->body_left == 0)
 		hand_over(conn, channel);
-}
-
-/* ---- what the library cannot read ---- */
-
-/*
- * A library that refuses headers nested too deeply takes the connection with
- * them, each time the broker delivers the message again.  So the second time it
- * is rejected, which needs no more than the tag that came before its header.
- */
-void
-delivery_unreadable(BrokerConn *conn)
-{
-	for (int i = 1; i <= BROKER_MAX_CHANNEL; i++)
-	{
-		Consumption *consuming = &conn->channels[i].consuming;
-
-		if (!conn->channels[i].open || consuming->step != DELIVERY_WANTS_HEADER || !consuming->delivery->redelivered)
-			continue;
-		if (broker_reject(conn, i, consuming->delivery->tag, false))
-		{
-			consuming->delivery->state = BROKER_DELIVERY_UNREADABLE;
-			hand_over(conn, i);
-		}
-	}
 }

@@ -32,22 +32,29 @@ typedef struct Address
 	struct sockaddr_storage storage;
 } Address;
 
-void
-broker_bound_resolver(void)
+/* Read resolv.conf again.  res_init() keeps these two unless they are zero. */
+static bool
+reset_resolver(void)
 {
-	/*
-	 * res_init() reads resolv.conf again, whose changes the resolver would not
-	 * notice by itself once the values below differ from it.  They have to
-	 * differ from what res_init() has found, too, or the resolver takes its
-	 * own back at the next question: so ours of the last time go first.
-	 */
 	_res.retrans = 0;
 	_res.retry = 0;
-	if (res_init() == 0)
+	return res_init() == 0;
+}
+
+/* getaddrinfo() has no deadline, so the resolver gives up early; for this call only, since others in the process use it. */
+static int
+bounded_getaddrinfo(const char *host, const char *port, const struct addrinfo *hint, struct addrinfo **list)
+{
+	int status;
+
+	if (reset_resolver())
 	{
 		_res.retrans = 1;
 		_res.retry = 1;
 	}
+	status = getaddrinfo(host, port, hint, list);
+	(void) reset_resolver();
+	return status;
 }
 
 /* Number of addresses, or 0 with *error filled. */
@@ -61,7 +68,7 @@ resolve(const BrokerEndpoint *endpoint, Address *addresses, BrokerError *error)
 	int count = 0;
 
 	snprintf(port, sizeof(port), "%d", endpoint->port);
-	status = getaddrinfo(endpoint->host, port, &hint, &list);
+	status = bounded_getaddrinfo(endpoint->host, port, &hint, &list);
 	if (status != 0)
 	{
 		(void) broker_fail(error, BROKER_UNREACHABLE, "could not resolve the host name of %s: %s",

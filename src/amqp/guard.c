@@ -9,10 +9,16 @@
 #include <signal.h>
 #include <sys/socket.h>
 
+#include "miscadmin.h"
 #include "utils/timeout.h"
+#include "utils/timestamp.h"
+
+#define WATCH_INTERVAL_MS 100
 
 static TimeoutId guard_timeout;
 static bool guard_is_ready = false;
+static TimeoutId watch_timeout;
+static bool watching = false;
 
 /* Shared with signal handlers. */
 static volatile sig_atomic_t guard_armed = 0;
@@ -73,6 +79,25 @@ guard_init(void)
 	guard_is_ready = true;
 }
 
+/* Runs in the SIGALRM handler.  A backend's other signal handlers are not ours to change, so we poll their flags. */
+static void
+check_interrupts(void)
+{
+	if (guard_armed && (QueryCancelPending || ProcDiePending))
+	{
+		guard_outcome = GUARD_KICKED;
+		shut_down();
+	}
+}
+
+void
+guard_watch_interrupts(void)
+{
+	if (!watching)
+		watch_timeout = RegisterTimeout(USER_TIMEOUT, check_interrupts);
+	watching = true;
+}
+
 static void
 arm(int timeout_ms)
 {
@@ -80,6 +105,9 @@ arm(int timeout_ms)
 	guard_outcome = GUARD_QUIET;
 	guard_armed = 1;
 	enable_timeout_after(guard_timeout, timeout_ms);
+	if (watching)
+		enable_timeout_every(watch_timeout, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), WATCH_INTERVAL_MS),
+		                     WATCH_INTERVAL_MS);
 
 	/* The signal may have come just before the guard was armed; nobody would send it again. */
 	if (process_is_to_end)
@@ -114,6 +142,8 @@ guard_end(void)
 	 */
 	guard_armed = 0;
 	disable_timeout(guard_timeout, false);
+	if (watching)
+		disable_timeout(watch_timeout, false);
 	errno = save_errno;
 	return (GuardOutcome) guard_outcome;
 }

@@ -24,11 +24,14 @@ typedef enum GuardOutcome
 {
 	GUARD_QUIET,
 	GUARD_TIMED_OUT,
-	GUARD_KICKED /* the process is to end */
+	GUARD_KICKED /* the process is to end, or its statement is cancelled */
 } GuardOutcome;
 
 /* Once per process, after InitializeTimeouts(). */
 extern void guard_init(void);
+
+/* From now on a pending query cancel or termination ends a guarded call too, without guard_kick(). */
+extern void guard_watch_interrupts(void);
 
 extern void guard_begin(pgsocket socket, int timeout_ms);
 

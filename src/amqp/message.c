@@ -3,133 +3,83 @@
  *		A message in the terms of the protocol: its method, properties and
  *		frames.
  *
- * May depend on: message.h, wire_headers.h.
+ * May depend on: message.h, big_endian.h.
  */
 #include "message.h"
 
-#include "wire_headers.h"
+#include "wire/big_endian.h"
 
-static amqp_bytes_t
-bytes_of(const char *text)
-{
-	amqp_bytes_t bytes = {strlen(text), unconstify(char *, text)};
-
-	return bytes;
-}
-
+/* Complete a frame whose payload already stands behind the space for its head; returns its length. */
 static Size
-shortstr_size(const char *text)
+close_frame(char *frame, int type, int channel, Size payload_len)
 {
-	return text != NULL ? 1 + strlen(text) : 0;
+	char *payload = big_endian_put(big_endian_put(big_endian_put(frame, type, 1), channel, 2), payload_len, 4);
+
+	payload[payload_len] = (char) AMQP_FRAME_END;
+	return payload_len + RABBIT_FRAME_OVERHEAD;
 }
 
 Size
-message_properties_size(const BrokerMessage *message)
+frame_encode(char *buffer, int type, int channel, const char *payload, Size len)
 {
-	return sizeof(uint16) + shortstr_size(message->content_type) + wire_table_size(message->headers) + sizeof(uint8) +
-	       (message->priority >= 0 ? sizeof(uint8) : 0) + shortstr_size(message->reply_to) +
-	       shortstr_size(message->expiration) + shortstr_size(message->message_id);
+	memcpy(buffer + RABBIT_FRAME_HEAD, payload, len);
+	return close_frame(buffer, type, channel, len);
 }
 
-amqp_basic_publish_t
-message_method(const BrokerMessage *message)
+Size
+frame_encode_method(char *buffer, int channel, amqp_method_number_t id, void *method)
 {
-	amqp_basic_publish_t method = {0};
+	char *arguments = big_endian_put(buffer + RABBIT_FRAME_HEAD, id, 4);
+	int len = amqp_encode_method(id, method, (amqp_bytes_t){METHOD_FRAME_MAX - RABBIT_FRAME_OVERHEAD - 4, arguments});
 
-	method.exchange = bytes_of(message->exchange);
-	method.routing_key = bytes_of(message->routing_key);
-	method.mandatory = 1;
-	return method;
+	return len >= 0 ? close_frame(buffer, AMQP_FRAME_METHOD, channel, 4 + len) : 0;
 }
 
-amqp_basic_properties_t
+/* RabbitMQ up to 4.1 both delivers and returns a mandatory direct reply. */
+bool
+message_is_mandatory(const BrokerMessage *message)
+{
+	static const char prefix[] = BROKER_DIRECT_REPLY_TO ".";
+
+	return !message->not_mandatory &&
+	       !(message->exchange[0] == '\0' && strncmp(message->routing_key, prefix, strlen(prefix)) == 0);
+}
+
+WireBytes
 message_properties(const BrokerMessage *message)
 {
-	amqp_basic_properties_t properties = {0};
+	WireProperties properties;
 
-	properties._flags = AMQP_BASIC_HEADERS_FLAG | AMQP_BASIC_DELIVERY_MODE_FLAG | AMQP_BASIC_MESSAGE_ID_FLAG;
-	properties.headers = wire_headers_build(message->headers);
-	properties.delivery_mode = message->persistent ? 2 : 1;
-	properties.message_id = bytes_of(message->message_id);
-	if (message->content_type != NULL)
-	{
-		properties._flags |= AMQP_BASIC_CONTENT_TYPE_FLAG;
-		properties.content_type = bytes_of(message->content_type);
-	}
-	if (message->priority >= 0)
-	{
-		properties._flags |= AMQP_BASIC_PRIORITY_FLAG;
-		properties.priority = (uint8_t) message->priority;
-	}
-	if (message->reply_to != NULL)
-	{
-		properties._flags |= AMQP_BASIC_REPLY_TO_FLAG;
-		properties.reply_to = bytes_of(message->reply_to);
-	}
-	if (message->expiration != NULL)
-	{
-		properties._flags |= AMQP_BASIC_EXPIRATION_FLAG;
-		properties.expiration = bytes_of(message->expiration);
-	}
-	return properties;
+	if (message->properties.data != NULL)
+		return message->properties;
+	properties_init(&properties);
+	properties_set_headers(&properties, message->headers);
+	properties.content_type = wire_bytes(message->content_type);
+	properties.delivery_mode = message->persistent ? PROPERTIES_PERSISTENT : 1;
+	properties.priority = message->priority;
+	properties.correlation_id = wire_bytes(message->correlation_id);
+	properties.reply_to = wire_bytes(message->reply_to);
+	properties.expiration = wire_bytes(message->expiration);
+	properties.message_id = wire_bytes(message->message_id);
+	return properties_write(&properties);
 }
 
-bool
-message_is_short(const BrokerMessage *message, Size properties_len, int frame_max)
+Size
+message_encode_start(char *buffer, int channel, const BrokerMessage *message, WireBytes properties, Size body_len)
 {
-	const Size most = SHORT_MESSAGE_MAX - MESSAGE_OVERHEAD;
+	amqp_basic_publish_t method = {.exchange = amqp_cstring_bytes(message->exchange),
+	                               .routing_key = amqp_cstring_bytes(message->routing_key),
+	                               .mandatory = message_is_mandatory(message)};
+	Size len = frame_encode_method(buffer, channel, AMQP_BASIC_PUBLISH_METHOD, &method);
+	char *payload = buffer + len + RABBIT_FRAME_HEAD;
 
-	return message->body_len <= most && properties_len <= most - message->body_len &&
-	       message->body_len <= (Size) frame_max - RABBIT_FRAME_OVERHEAD;
-}
+	payload = big_endian_put(payload, AMQP_BASIC_CLASS, 2);
+	payload = big_endian_put(payload, 0, 2);
+	payload = big_endian_put(payload, message->body_len, 8);
+	memcpy(payload, properties.data, properties.len);
+	len += close_frame(buffer + len, AMQP_FRAME_HEADER, channel, RABBIT_CONTENT_HEADER + properties.len);
 
-static uint8 *
-put_number(uint8 *out, uint64 value, int width)
-{
-	for (int shift = 8 * (width - 1); shift >= 0; shift -= 8)
-		*out++ = (uint8) (value >> shift);
-	return out;
-}
-
-/* Complete a frame whose payload already stands behind the space for its head; returns what follows it. */
-static uint8 *
-close_frame(uint8 *frame, int type, int channel, Size payload_len)
-{
-	uint8 *payload = put_number(put_number(put_number(frame, type, 1), channel, 2), payload_len, 4);
-
-	payload[payload_len] = AMQP_FRAME_END;
-	return payload + payload_len + 1;
-}
-
-int
-message_encode_short(uint8 *buffer, int channel, const BrokerMessage *message, amqp_basic_properties_t *properties)
-{
-	const int head = RABBIT_FRAME_OVERHEAD - 1;
-	amqp_basic_publish_t method = message_method(message);
-	uint8 *frame = buffer;
-	uint8 *payload;
-	int len;
-
-	payload = put_number(frame + head, AMQP_BASIC_PUBLISH_METHOD, 4);
-	len = amqp_encode_method(AMQP_BASIC_PUBLISH_METHOD, &method,
-	                         (amqp_bytes_t){buffer + SHORT_MESSAGE_MAX - payload, payload});
-	if (len < 0)
-		return -1;
-	frame = close_frame(frame, AMQP_FRAME_METHOD, channel, 4 + len);
-
-	payload = put_number(frame + head, AMQP_BASIC_CLASS, 2);
-	payload = put_number(payload, 0, 2);
-	payload = put_number(payload, message->body_len, 8);
-	len = amqp_encode_properties(AMQP_BASIC_CLASS, properties,
-	                             (amqp_bytes_t){buffer + SHORT_MESSAGE_MAX - payload, payload});
-	if (len < 0)
-		return -1;
-	frame = close_frame(frame, AMQP_FRAME_HEADER, channel, RABBIT_CONTENT_HEADER + len);
-
-	if (message->body_len > 0)
-	{
-		memcpy(frame + head, message->body, message->body_len);
-		frame = close_frame(frame, AMQP_FRAME_BODY, channel, message->body_len);
-	}
-	return (int) (frame - buffer);
+	if (body_len > 0)
+		len += frame_encode(buffer + len, AMQP_FRAME_BODY, channel, message->body, body_len);
+	return len;
 }

@@ -11,28 +11,23 @@
 #include "broker.h"
 #include "rabbit.h"
 
-/* A message up to this size, with all its frames, can be encoded in one piece. */
-#define SHORT_MESSAGE_MAX 65536
+/* Room for the frame of any method we send: a few short strings and MAX_ARGUMENTS_SIZE. */
+#define METHOD_FRAME_MAX 8192
 
-/* Upper bound of what stands around properties and body in the three frames of a short message. */
-#define MESSAGE_METHOD_FRAME_MAX (RABBIT_FRAME_OVERHEAD + 4 + 2 + 2 * (1 + ACEMQ_MAX_SHORTSTR) + 1)
-#define MESSAGE_OVERHEAD         (MESSAGE_METHOD_FRAME_MAX + 2 * RABBIT_FRAME_OVERHEAD + RABBIT_CONTENT_HEADER)
+/* Room for the method, the content header and the first body frame of a message. */
+#define MESSAGE_START_MAX (METHOD_FRAME_MAX + 2 * RABBIT_FRAME_MAX)
 
-extern amqp_basic_publish_t message_method(const BrokerMessage *message);
+/* These two return the length of the frame; 0 if the library refuses to encode the method. */
+extern Size frame_encode(char *buffer, int type, int channel, const char *payload, Size len);
+extern Size frame_encode_method(char *buffer, int channel, amqp_method_number_t id, void *method);
 
-/* Headers are palloc'd in the current context, everything else points into the message. */
-extern amqp_basic_properties_t message_properties(const BrokerMessage *message);
+extern bool message_is_mandatory(const BrokerMessage *message);
 
-/* Bytes of the content header behind its fixed part, as the library encodes it. */
-extern Size message_properties_size(const BrokerMessage *message);
+/* Its encoded properties: those it came with, or palloc'd.  Absent if they are too long. */
+extern WireBytes message_properties(const BrokerMessage *message);
 
-extern bool message_is_short(const BrokerMessage *message, Size properties_len, int frame_max);
-
-/*
- * All frames of a short message, into SHORT_MESSAGE_MAX bytes of memory.  The
- * length, or -1 if the library refuses to encode it.
- */
-extern int message_encode_short(uint8 *buffer, int channel, const BrokerMessage *message,
-                                amqp_basic_properties_t *properties);
+/* The frames of a message up to and including `body_len` bytes of its body; returns their length. */
+extern Size message_encode_start(char *buffer, int channel, const BrokerMessage *message, WireBytes properties,
+                                 Size body_len);
 
 #endif /* ACEMQ_AMQP_MESSAGE_H */

@@ -2,9 +2,7 @@
  * publish.c
  *		Publish one message: check it, note it in the window, send its frames.
  *
- * A message that fits into one buffer goes out with a single non-blocking
- * system call: the library needs three, and they are what a publish costs.
- * Longer ones, and all with TLS, go through the library frame by frame.
+ * A message of one body frame goes out with a single system call.
  *
  * Every check comes before the first byte.  After it there is no way back: a
  * message cut short makes the broker close the connection, so whatever goes
@@ -15,7 +13,6 @@
 #include "conn_internal.h"
 
 #include <poll.h>
-#include <sys/socket.h>
 
 #include "message.h"
 #include "miscadmin.h"
@@ -31,9 +28,6 @@
  */
 #define BYTES_PER_POLL 16384
 
-/* So long the process's other connections may be left alone: half of the shortest heartbeat. */
-#define ALONE_MS 500
-
 /* ---- checks ---- */
 
 static bool
@@ -45,6 +39,7 @@ refuse(BrokerError *error, const char *reason)
 static const char *
 name_problem(const BrokerMessage *message)
 {
+	bool encoded = message->properties.data != NULL; /* then only the destination is used */
 	const struct
 	{
 		const char *value;
@@ -53,35 +48,49 @@ name_problem(const BrokerMessage *message)
 	    {message->exchange, "exchange name is longer than 255 bytes"},
 	    {message->routing_key, "routing key is longer than 255 bytes"},
 	    {message->message_id, "message id is longer than 255 bytes"},
+	    {message->correlation_id, "correlation id is longer than 255 bytes"},
 	    {message->content_type, "content type is longer than 255 bytes"},
 	    {message->reply_to, "reply-to is longer than 255 bytes"},
 	    {message->expiration, "expiration is longer than 255 bytes"},
 	};
 
-	for (int i = 0; i < (int) lengthof(names); i++)
+	for (int i = 0; i < (encoded ? 2 : (int) lengthof(names)); i++)
 	{
 		if (names[i].value != NULL && strlen(names[i].value) > ACEMQ_MAX_SHORTSTR)
 			return names[i].problem;
 	}
-	if (message->priority > 255)
+	if (!encoded && message->priority > 255)
 		return "priority is above 255";
 	return NULL;
 }
 
-/* Also measures the properties, which is safe only once the nesting of the headers is known. */
-static bool
-check_message(BrokerConn *conn, const BrokerMessage *message, Size *properties_len, BrokerError *error)
+static Size
+frame_payload_max(BrokerConn *conn)
 {
-	Size room = amqp_get_frame_max(conn->rabbit) - RABBIT_FRAME_OVERHEAD - RABBIT_CONTENT_HEADER;
-	const char *problem = name_problem(message);
+	return Min(amqp_get_frame_max(conn->rabbit), RABBIT_FRAME_MAX) - RABBIT_FRAME_OVERHEAD;
+}
 
-	if (problem == NULL)
+/* Also encodes the properties, which is safe only once the nesting of the headers is known. */
+static bool
+check_message(BrokerConn *conn, const BrokerMessage *message, WireBytes *encoded, WireProperties *properties,
+              BrokerError *error)
+{
+	const char *problem = name_problem(message);
+	MemoryContext caller;
+
+	if (problem == NULL && message->properties.data == NULL)
 		problem = wire_headers_problem(message->headers);
 	if (problem != NULL)
 		return refuse(error, problem);
-	*properties_len = message_properties_size(message);
-	if (*properties_len > room)
+
+	MemoryContextReset(conn->scratch);
+	caller = MemoryContextSwitchTo(conn->scratch);
+	*encoded = message_properties(message);
+	MemoryContextSwitchTo(caller);
+	if (encoded->data == NULL || (Size) encoded->len + RABBIT_CONTENT_HEADER > frame_payload_max(conn))
 		return refuse(error, "its headers do not fit into one frame");
+	if (!properties_read(encoded->data, encoded->len, properties))
+		return refuse(error, "its properties are malformed");
 	return true;
 }
 
@@ -105,57 +114,33 @@ make_room(BrokerConn *conn, BrokerChannel *ch)
 	return true;
 }
 
-static void
-note_in_window(BrokerChannel *ch, const BrokerMessage *message, uint64 token)
+static uint64
+return_key_of(const BrokerMessage *message, WireBytes id)
 {
-	uint64 route =
-	    conn_route(message->exchange, strlen(message->exchange), message->routing_key, strlen(message->routing_key));
+	ReturnKey key = return_key_begin(rpc_bytes(message->exchange), rpc_bytes(message->routing_key));
 
-	window_push(&ch->window, token, GetCurrentTimestamp(), route, message->message_id,
-	            (int) strlen(message->message_id));
+	return_key_add_name(&key, id.data, id.len);
+	if (message->body_len > 0)
+		COMP_CRC32C(key.body, message->body, message->body_len);
+	return return_key_value(&key);
+}
+
+/* False if a return of it could be taken for that of another message. */
+static bool
+note_in_window(BrokerChannel *ch, const BrokerMessage *message, WireBytes encoded, WireBytes id, uint64 token)
+{
+	uint64 key = message_is_mandatory(message) ? return_key_of(message, id) : 0;
+	pg_crc32c variant;
+
+	INIT_CRC32C(variant);
+	COMP_CRC32C(variant, encoded.data, encoded.len);
+	if (window_is_ambiguous(&ch->window, key, variant))
+		return false;
+	window_push(&ch->window, token, GetCurrentTimestamp(), key, variant);
+	return true;
 }
 
 /* ---- frames ---- */
-
-/* poll() under the guard, for ALONE_MS at most; the revents, 0 if time ran out or a signal came. */
-static short
-poll_socket(BrokerConn *conn, short events, int timeout_ms)
-{
-	struct pollfd pfd = {.fd = broker_socket(conn), .events = events};
-	int ready;
-
-	if (timeout_ms == 0)
-		return poll(&pfd, 1, 0) > 0 ? pfd.revents : 0;
-
-	guard_begin(pfd.fd, timeout_ms);
-	ready = poll(&pfd, 1, Min(timeout_ms, ALONE_MS));
-	(void) conn_check(conn, AMQP_STATUS_OK, guard_end(), "send a message");
-	CHECK_FOR_INTERRUPTS();
-	return ready > 0 ? pfd.revents : 0;
-}
-
-/*
- * Wait until the socket is ready for one of `events`, at most io_timeout from
- * the first of a row of calls (*deadline is 0 then); after that the connection
- * is lost.  Returns the revents, if there are any yet.
- */
-static short
-wait_for_socket(BrokerConn *conn, short events, int64 *deadline)
-{
-	int64 begun = steady_ms();
-	int64 now;
-
-	conn_pump_others(conn);
-	now = steady_ms();
-	if (*deadline == 0)
-		*deadline = now + conn->io_timeout_ms;
-	else
-		*deadline += now - begun; /* the others' time is not ours */
-	if (now < *deadline)
-		return poll_socket(conn, events, (int) (*deadline - now));
-	(void) conn_check(conn, AMQP_STATUS_TIMEOUT, GUARD_TIMED_OUT, "send a message");
-	return 0;
-}
 
 /*
  * Between two body frames: wait for the kernel to take more, and read
@@ -166,7 +151,7 @@ static bool
 ready_for_more(BrokerConn *conn, BrokerChannel *ch)
 {
 	int64 deadline = 0;
-	short ready = poll_socket(conn, POLLIN | POLLOUT, 0);
+	short ready = transport_ready(conn, POLLIN | POLLOUT);
 
 	for (;;)
 	{
@@ -176,95 +161,29 @@ ready_for_more(BrokerConn *conn, BrokerChannel *ch)
 			return false;
 		if (ready & POLLOUT)
 			return true;
-		ready = wait_for_socket(conn, POLLIN | POLLOUT, &deadline);
+		ready = transport_wait(conn, POLLIN | POLLOUT, &deadline, "send a message");
 	}
 }
 
-static bool
-send_header(BrokerConn *conn, int channel, amqp_basic_properties_t *properties, Size body_len)
+/* Stops if the channel closes: the message is then among its unsettled ones. */
+static void
+send_frames(BrokerConn *conn, int channel, const BrokerMessage *message, WireBytes properties)
 {
-	amqp_frame_t frame;
+	Size offset = Min(frame_payload_max(conn), message->body_len);
+	Size len = message_encode_start(conn->buffer, channel, message, properties, offset);
 
-	frame.frame_type = AMQP_FRAME_HEADER;
-	frame.channel = (amqp_channel_t) channel;
-	frame.payload.properties.class_id = AMQP_BASIC_CLASS;
-	frame.payload.properties.body_size = body_len;
-	frame.payload.properties.decoded = properties;
-	return conn_send_frame(conn, &frame, "send a message");
-}
-
-static bool
-send_body(BrokerConn *conn, int channel, const BrokerMessage *message)
-{
-	Size most = amqp_get_frame_max(conn->rabbit) - RABBIT_FRAME_OVERHEAD;
-
-	for (Size offset = 0; offset < message->body_len; offset += most)
+	while (transport_send(conn, conn->buffer, len, "send a message"))
 	{
-		amqp_frame_t frame;
+		Size part = Min(frame_payload_max(conn), message->body_len - offset);
 
-		if (offset > 0 && !ready_for_more(conn, &conn->channels[channel]))
-			return !conn->lost; /* the channel closed: the message is among its unsettled ones */
-		frame.frame_type = AMQP_FRAME_BODY;
-		frame.channel = (amqp_channel_t) channel;
-		frame.payload.body_fragment.bytes = unconstify(char *, message->body + offset);
-		frame.payload.body_fragment.len = Min(most, message->body_len - offset);
-		if (!conn_send_frame(conn, &frame, "send a message"))
-			return false;
+		conn->sent_since_poll += len;
+		conn->bytes_sent += len;
+		if (part == 0 || !ready_for_more(conn, conn->channels[channel]))
+			return;
+		CHECK_FOR_INTERRUPTS();
+		len = frame_encode(conn->buffer, AMQP_FRAME_BODY, channel, message->body + offset, part);
+		offset += part;
 	}
-	return true;
-}
-
-static bool
-send_by_frames(BrokerConn *conn, int channel, const BrokerMessage *message, amqp_basic_properties_t *properties)
-{
-	amqp_basic_publish_t method = message_method(message);
-	bool own_cork = !conn->corked;
-	bool ok;
-
-	if (own_cork)
-		broker_cork(conn);
-	ok = conn_send_method(conn, channel, AMQP_BASIC_PUBLISH_METHOD, &method, "send a message") &&
-	     send_header(conn, channel, properties, message->body_len) && send_body(conn, channel, message);
-	if (own_cork)
-		broker_uncork(conn);
-	return ok;
-}
-
-/* ---- short messages ---- */
-
-/* Nothing may be read meanwhile: what the library answers would end up between our bytes. */
-static bool
-send_bytes(BrokerConn *conn, const uint8 *data, Size len)
-{
-	int64 deadline = 0;
-
-	while (len > 0 && !conn->lost)
-	{
-		ssize_t sent = send(broker_socket(conn), data, len, MSG_NOSIGNAL | MSG_DONTWAIT);
-
-		if (sent >= 0)
-		{
-			data += sent;
-			len -= sent;
-			deadline = 0;
-		}
-		else if (errno == EAGAIN || errno == EWOULDBLOCK)
-			(void) wait_for_socket(conn, POLLOUT, &deadline);
-		else if (errno != EINTR)
-			(void) conn_check_sent(conn, AMQP_STATUS_SOCKET_ERROR, GUARD_QUIET, "send a message");
-	}
-	return !conn->lost;
-}
-
-static bool
-send_short(BrokerConn *conn, int channel, const BrokerMessage *message, amqp_basic_properties_t *properties)
-{
-	int len = message_encode_short(conn->buffer, channel, message, properties);
-
-	if (len >= 0)
-		return send_bytes(conn, conn->buffer, len);
-	conn_lost(conn, "could not encode a message");
-	return false;
 }
 
 /* ---- one publish ---- */
@@ -275,51 +194,33 @@ has_room(BrokerConn *conn)
 {
 	if (conn->sent_since_poll >= BYTES_PER_POLL)
 	{
-		if (poll_socket(conn, POLLOUT, 0) == 0)
+		if (transport_ready(conn, POLLOUT) == 0)
 			return false;
 		conn->sent_since_poll = 0;
 	}
 	return true;
 }
 
-static bool
-send_message(BrokerConn *conn, int channel, const BrokerMessage *message, Size properties_len)
-{
-	Size len = MESSAGE_OVERHEAD + properties_len + message->body_len;
-	amqp_basic_properties_t properties;
-	MemoryContext caller;
-	bool ok;
-
-	MemoryContextReset(conn->scratch);
-	caller = MemoryContextSwitchTo(conn->scratch);
-	properties = message_properties(message);
-	MemoryContextSwitchTo(caller);
-
-	/* Cleared only at the end: an interrupt may take us out of here half-way. */
-	conn->mid_message = true;
-	if (!conn->tls && message_is_short(message, properties_len, amqp_get_frame_max(conn->rabbit)))
-		ok = send_short(conn, channel, message, &properties);
-	else
-		ok = send_by_frames(conn, channel, message, &properties);
-	conn->mid_message = false;
-	conn->sent_since_poll += len;
-	conn->bytes_sent += len;
-	return ok;
-}
-
 BrokerPublish
 broker_publish(BrokerConn *conn, int channel, const BrokerMessage *message, uint64 token, BrokerError *error)
 {
 	BrokerChannel *ch = conn_channel(conn, channel);
-	Size properties_len = 0;
+	WireBytes encoded = WIRE_ABSENT;
+	WireProperties properties = {0};
 
 	if (!conn_may_send(conn))
 		return BROKER_LOST;
 	if (ch == NULL || !ch->open || conn->blocked || !make_room(conn, ch) || !has_room(conn))
 		return BROKER_WOULD_BLOCK;
 
-	if (!check_message(conn, message, &properties_len, error))
+	if (!check_message(conn, message, &encoded, &properties, error))
 		return BROKER_REFUSED;
-	note_in_window(ch, message, token);
-	return send_message(conn, channel, message, properties_len) ? BROKER_SENT : BROKER_LOST;
+	if (!note_in_window(ch, message, encoded, properties.message_id, token))
+		return BROKER_AMBIGUOUS;
+
+	/* Cleared only at the end: an interrupt may take us out of here half-way. */
+	conn->mid_message = true;
+	send_frames(conn, channel, message, encoded);
+	conn->mid_message = false;
+	return conn->lost ? BROKER_LOST : BROKER_SENT;
 }

@@ -2,9 +2,8 @@
  * pump.c
  *		Everything that arrives: frames in, events out.
  *
- * The library is asked for single frames only.  What it decodes lies in a
- * pool of the channel, which is given back after each frame: whatever is to
- * survive has been copied by then.  A frame we have no use for is passed over.
+ * A frame is valid until the next is read: whatever is to survive has been
+ * copied by then.  A frame we have no use for is passed over.
  *
  * May depend on: conn_internal.h, src/base/text.h.
  */
@@ -14,7 +13,7 @@
 #include "miscadmin.h"
 #include "utils/timestamp.h"
 
-/* Every publish has three at most, every delivery one. */
+/* Every publish has three at most; deliveries are not counted. */
 #define MAX_EVENTS (4 * ACEMQ_MAX_IN_FLIGHT)
 
 /* Frames in a row that are no news: a returned body of 128 MB has a third of them. */
@@ -55,26 +54,21 @@ begin_return(BrokerConn *conn, int channel, const amqp_basic_return_t *method)
 	ch->returning.step = RETURN_WANTS_HEADER;
 	ch->returning.code = method->reply_code;
 	text_reason(ch->returning.text, sizeof(ch->returning.text), method->reply_text.bytes, method->reply_text.len);
-	ch->returning.route =
-	    conn_route(method->exchange.bytes, method->exchange.len, method->routing_key.bytes, method->routing_key.len);
+	ch->returning.key = return_key_begin(method->exchange, method->routing_key);
 }
 
-static const WindowEntry *
-match_return(BrokerChannel *ch, const amqp_basic_properties_t *properties)
-{
-	amqp_bytes_t id = properties->message_id;
-
-	if ((properties->_flags & AMQP_BASIC_MESSAGE_ID_FLAG) != 0 && id.len <= ACEMQ_MAX_SHORTSTR)
-		return window_mark_returned(&ch->window, id.bytes, (int) id.len, ch->returning.route);
-	return NULL;
-}
-
+/* After a frame of a return: if it was the last, find the publish. */
 static void
-return_header(BrokerConn *conn, int channel, const amqp_frame_t *frame)
+continue_return(BrokerConn *conn, int channel)
 {
 	BrokerChannel *ch = conn_channel(conn, channel);
-	const WindowEntry *entry = match_return(ch, frame->payload.properties.decoded);
+	const WindowEntry *entry;
 
+	ch->returning.step = ch->returning.body_left > 0 ? RETURN_WANTS_BODY : RETURN_NONE;
+	if (ch->returning.step != RETURN_NONE)
+		return;
+
+	entry = window_mark_returned(&ch->window, return_key_value(&ch->returning.key));
 	if (entry != NULL)
 	{
 		BrokerEvent *event = events_push(&conn->events, BROKER_EVENT_RETURNED, channel, ch->returning.text);
@@ -90,12 +84,19 @@ return_header(BrokerConn *conn, int channel, const amqp_frame_t *frame)
 		 * reached no queue.  Losing the connection sends it again instead.
 		 */
 		conn_lost(conn, "the broker returned a message that is not in flight");
-		return;
 	}
+}
 
-	/* Its body comes back too and is of no interest. */
-	ch->returning.body_left = frame->payload.properties.body_size;
-	ch->returning.step = ch->returning.body_left > 0 ? RETURN_WANTS_BODY : RETURN_NONE;
+static void
+return_header(BrokerConn *conn, int channel, const amqp_frame_t *frame)
+{
+	ReturnInProgress *returning = &conn_channel(conn, channel)->returning;
+	WireProperties properties;
+
+	(void) properties_read(frame->payload.properties.raw.bytes, frame->payload.properties.raw.len, &properties);
+	return_key_add_name(&returning->key, properties.message_id.data, properties.message_id.len);
+	returning->body_left = frame->payload.properties.body_size;
+	continue_return(conn, channel);
 }
 
 static void
@@ -104,8 +105,8 @@ return_body(BrokerConn *conn, int channel, const amqp_frame_t *frame)
 	ReturnInProgress *returning = &conn_channel(conn, channel)->returning;
 
 	returning->body_left -= Min(returning->body_left, frame->payload.body_fragment.len);
-	if (returning->body_left == 0)
-		returning->step = RETURN_NONE;
+	COMP_CRC32C(returning->key.body, frame->payload.body_fragment.bytes, frame->payload.body_fragment.len);
+	continue_return(conn, channel);
 }
 
 /* ---- the frames that follow a method ---- */
@@ -195,8 +196,13 @@ handle_content_method(BrokerConn *conn, int channel, const amqp_method_t *method
 		case AMQP_BASIC_CANCEL_METHOD:
 			consumer_cancelled(conn, channel, method->decoded);
 			break;
+		case AMQP_CHANNEL_CLOSE_OK_METHOD:
+			if (conn_channel(conn, channel) != NULL)
+				conn_channel(conn, channel)->closing = false;
+			(void) rpc_take_answer(conn, channel, method);
+			break;
 		default:
-			rpc_take_answer(conn, channel, method);
+			(void) rpc_take_answer(conn, channel, method);
 			break;
 	}
 }
@@ -216,9 +222,8 @@ handle_method(BrokerConn *conn, int channel, const amqp_method_t *method)
 			/* While hanging up nobody is to hear of a message of which he is about to hear that it is lost. */
 			if (!conn->hanging_up)
 			{
-				bool asked = conn->question.channel == channel;
+				bool asked = rpc_take_answer(conn, channel, method);
 
-				rpc_take_answer(conn, channel, method);
 				channel_closed_by_broker(conn, channel, method->decoded, !asked);
 			}
 			break;
@@ -240,8 +245,7 @@ handle_method(BrokerConn *conn, int channel, const amqp_method_t *method)
 static void
 handle_frame(BrokerConn *conn, const amqp_frame_t *frame)
 {
-	/* Each channel that is ever heard of costs the library a page of memory. */
-	if (frame->channel > BROKER_MAX_CHANNEL)
+	if (frame->channel > conn->max_channel)
 	{
 		conn_lost(conn, "the broker sent a frame on channel %d, which does not exist", (int) frame->channel);
 		return;
@@ -263,50 +267,24 @@ handle_frame(BrokerConn *conn, const amqp_frame_t *frame)
 	}
 }
 
-/* False: there is none, or the connection is lost. */
-static bool
-next_frame(BrokerConn *conn, amqp_frame_t *frame)
-{
-	struct timeval at_once = {0, 0};
-	GuardOutcome outcome;
-	int status;
-
-	if (conn->unreadable)
-		return false;
-
-	/* Guarded because a heartbeat that is due is sent from in there. */
-	guard_begin(broker_socket(conn), conn->io_timeout_ms);
-	status = amqp_simple_wait_frame_noblock(conn->rabbit, frame, &at_once);
-	outcome = guard_end();
-
-	if (status == AMQP_STATUS_TIMEOUT && outcome == GUARD_QUIET)
-		return false;
-	conn->unreadable = status < 0 && !conn_is_socket_failure(status);
-	/* The failure to send is why this one failed. */
-	if (conn->hanging_up && (status < 0 || outcome != GUARD_QUIET))
-		return false;
-	if (status == AMQP_STATUS_BAD_AMQP_DATA && outcome == GUARD_QUIET)
-		delivery_unreadable(conn);
-	return conn_check(conn, status, outcome, "read from the broker");
-}
-
 void
 pump_frames(BrokerConn *conn)
 {
 	amqp_frame_t frame;
 	int idle = 0;
 
-	while (!conn->lost && next_frame(conn, &frame))
+	while (!conn->lost && !conn->call.answered &&
+	       transport_next_frame(conn, conn->call.answer != 0 || broker_wants_input(conn), &frame))
 	{
 		int known = conn->events.count;
 
 		handle_frame(conn, &frame);
 		idle = conn->events.count == known ? idle + 1 : 0;
-		amqp_maybe_release_buffers_on_channel(conn->rabbit, frame.channel);
-		if (conn->events.count > MAX_EVENTS || idle > MAX_IDLE_FRAMES)
+		if (conn->events.count - conn->deliveries > MAX_EVENTS || idle > MAX_IDLE_FRAMES)
 			conn_lost(conn, "the broker sends more than could be an answer to anything");
 		CHECK_FOR_INTERRUPTS();
 	}
+	transport_heartbeat(conn);
 }
 
 void

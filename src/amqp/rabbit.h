@@ -35,14 +35,21 @@
 #define rabbit_leave_openssl_alone() ((void) 0)
 #endif
 
-/*
- * The frame size we offer.  Larger frames cost memory per channel and allow
- * deeper nesting of headers (stack.h), smaller ones cost system calls.
- */
+/* The frame size we offer.  Larger frames cost memory, smaller ones system calls. */
 #define RABBIT_FRAME_MAX 131072
+
+/*
+ * The largest frame we take.  RabbitMQ never splits a content header, and sends
+ * one that exceeds the agreed size when it has added headers of its own.
+ */
+#define RABBIT_RECEIVED_MAX (2 * (Size) RABBIT_FRAME_MAX)
+
+/* The number of channels we offer, which is RabbitMQ's default. */
+#define RABBIT_CHANNEL_MAX 2047
 
 /* Bytes of a frame around its payload: type, channel, length, end mark. */
 #define RABBIT_FRAME_OVERHEAD 8
+#define RABBIT_FRAME_HEAD     7
 
 /* Bytes of a content header before the property flags: class, weight, body size. */
 #define RABBIT_CONTENT_HEADER 12

@@ -3,17 +3,22 @@
  *		Requests that the broker answers.
  *
  * Those to which it has the answer at hand (opening a channel, consuming) are
- * waited for.  The library puts frames that come meanwhile aside, in its own
- * memory and for as long as the request takes.  Others it passes on to the
- * queue, which may be busy for seconds: the pump finds their answers.
+ * waited for.  Others it passes on to the queue, which may be busy for seconds:
+ * the caller polls for those.  The pump finds the answers to both.
  *
  * May depend on: conn_internal.h, src/base/text.h.
  */
 #include "conn_internal.h"
 
+#include <poll.h>
+
 #include "base/text.h"
-#include "miscadmin.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
+#include "wire_headers.h"
+
+/* Of the arguments of a method; more fits into a frame, and nobody needs it. */
+#define MAX_ARGUMENTS_SIZE 4096
 
 static void
 note_denial(BrokerDenial *denial, const amqp_channel_close_t *close)
@@ -25,62 +30,40 @@ note_denial(BrokerDenial *denial, const amqp_channel_close_t *close)
 	snprintf(denial->text, sizeof(denial->text), "%d %s", denial->code, words);
 }
 
-/* The broker closed the channel, or the whole connection, instead of answering. */
+/* End a request: what became of it. */
 static BrokerRequest
-refused(BrokerConn *conn, int channel, const amqp_method_t *method, const char *what, BrokerDenial *denial)
+fetch_answer(Question *question, BrokerDenial *denial)
 {
-	const amqp_channel_close_t *close = method->decoded;
-
-	if (method->id == AMQP_CONNECTION_CLOSE_METHOD)
-		conn_closed_by_broker(conn, method->decoded);
-	else if (method->id != AMQP_CHANNEL_CLOSE_METHOD)
-		conn_lost(conn, "could not %s: unexpected answer", what);
-	if (method->id != AMQP_CHANNEL_CLOSE_METHOD)
+	question->answer = 0;
+	if (!question->answered)
 		return BROKER_REQUEST_LOST;
-
-	note_denial(denial, close);
-	channel_closed_by_broker(conn, channel, close, false);
-	return BROKER_DENIED;
-}
-
-/* An answer other than the one asked for ends the connection, as it would for any client. */
-static BrokerRequest
-judge(BrokerConn *conn, int channel, const Rpc *rpc, const amqp_rpc_reply_t *reply, GuardOutcome outcome,
-      BrokerDenial *denial)
-{
-	int status = AMQP_STATUS_UNEXPECTED_STATE;
-
-	if (outcome == GUARD_QUIET && reply->reply_type == AMQP_RESPONSE_NORMAL)
-		return BROKER_DONE;
-	if (outcome == GUARD_QUIET && reply->reply_type == AMQP_RESPONSE_SERVER_EXCEPTION)
-		return refused(conn, channel, &reply->reply, rpc->what, denial);
-	if (reply->reply_type == AMQP_RESPONSE_LIBRARY_EXCEPTION && reply->library_error < 0)
-		status = reply->library_error;
-	(void) conn_check_sent(conn, status, outcome, rpc->what);
-	return BROKER_REQUEST_LOST;
+	question->answered = false;
+	if (question->result == BROKER_DENIED)
+		*denial = question->denial;
+	return question->result;
 }
 
 BrokerRequest
 rpc_ask(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial)
 {
-	amqp_method_number_t answers[] = {rpc->answer, 0};
-	amqp_rpc_reply_t reply;
-	BrokerRequest result;
 	bool was_corked = conn->corked;
+	int64 deadline = 0;
 
+	if (conn->call.answer != 0)
+		conn_lost(conn, "could not %s: an earlier request was interrupted", rpc->what);
 	if (!conn_may_send(conn))
 		return BROKER_REQUEST_LOST;
 
 	/* The broker must see what it is asked at once: a corked request would wait for the kernel's timer. */
 	broker_uncork(conn);
-	guard_begin(broker_socket(conn), conn->io_timeout_ms);
-	reply = amqp_simple_rpc(conn->rabbit, (amqp_channel_t) channel, rpc->request, answers, rpc->method);
-	result = judge(conn, channel, rpc, &reply, guard_end(), denial);
-	amqp_maybe_release_buffers_on_channel(conn->rabbit, (amqp_channel_t) channel);
+	conn->call = (Question){.channel = channel, .answer = rpc->answer};
+	if (rpc->request != 0)
+		(void) conn_send_method(conn, channel, rpc->request, rpc->method, rpc->what);
+	for (pump_frames(conn); !conn->lost && !conn->call.answered; pump_frames(conn))
+		(void) transport_wait(conn, POLLIN, &deadline, rpc->what);
 	if (was_corked)
 		broker_cork(conn);
-	CHECK_FOR_INTERRUPTS();
-	return result;
+	return fetch_answer(&conn->call, denial);
 }
 
 BrokerRequest
@@ -121,7 +104,7 @@ rpc_poll(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial)
 
 	if (conn->lost)
 		return BROKER_REQUEST_LOST;
-	if (question->channel == 0)
+	if (question->answer == 0)
 		return ask(conn, channel, rpc);
 	Assert(question->channel == channel && question->answer == rpc->answer);
 	if (!question->answered)
@@ -132,19 +115,14 @@ rpc_poll(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial)
 		(void) conn_check(conn, AMQP_STATUS_TIMEOUT, GUARD_TIMED_OUT, rpc->what);
 		return BROKER_REQUEST_LOST;
 	}
-	question->channel = 0;
-	if (question->result == BROKER_DENIED)
-		*denial = question->denial;
-	return question->result;
+	return fetch_answer(question, denial);
 }
 
-void
-rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method)
+static bool
+take_answer(Question *question, int channel, const amqp_method_t *method)
 {
-	Question *question = &conn->question;
-
-	if (question->channel != channel || question->answered)
-		return;
+	if (question->answer == 0 || question->channel != channel || question->answered)
+		return false;
 	if (method->id == AMQP_CHANNEL_CLOSE_METHOD)
 	{
 		question->result = BROKER_DENIED;
@@ -153,16 +131,30 @@ rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method)
 	else if (method->id == question->answer)
 		question->result = BROKER_DONE;
 	else
-		return;
+		return false;
 	question->answered = true;
 	if (method->id == AMQP_QUEUE_DECLARE_OK_METHOD)
-		question->consumers = ((const amqp_queue_declare_ok_t *) method->decoded)->consumer_count;
+	{
+		const amqp_queue_declare_ok_t *queue = method->decoded;
+
+		question->messages = queue->message_count;
+		question->consumers = queue->consumer_count;
+	}
+	return true;
+}
+
+bool
+rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method)
+{
+	bool polled = take_answer(&conn->question, channel, method);
+
+	return take_answer(&conn->call, channel, method) || polled;
 }
 
 TimestampTz
 broker_request_deadline(BrokerConn *conn)
 {
-	return conn->question.channel != 0 ? conn->question.deadline : 0;
+	return conn->question.answer != 0 ? conn->question.deadline : 0;
 }
 
 BrokerRequest
@@ -171,6 +163,26 @@ rpc_refuse(BrokerDenial *denial, const char *problem)
 	denial->code = 0;
 	strlcpy(denial->text, problem, sizeof(denial->text));
 	return BROKER_DENIED;
+}
+
+const char *
+rpc_arguments(BrokerConn *conn, const WireTable *arguments, amqp_table_t *table)
+{
+	const char *problem;
+	MemoryContext caller;
+
+	if (arguments == NULL)
+		return NULL;
+	problem = wire_headers_problem(arguments);
+	if (problem != NULL)
+		return problem;
+	if (wire_table_size(arguments) > MAX_ARGUMENTS_SIZE)
+		return "the arguments are too long";
+	MemoryContextReset(conn->scratch);
+	caller = MemoryContextSwitchTo(conn->scratch);
+	*table = wire_headers_build(arguments);
+	MemoryContextSwitchTo(caller);
+	return NULL;
 }
 
 amqp_bytes_t

@@ -35,6 +35,7 @@ typedef struct TlsVerdict
 	bool verify;      /* else everything but a development certificate passes */
 	int code;         /* X509_V_ERR_..., the first failure */
 	bool development; /* a development certificate was presented */
+	SSL *session;     /* the library's, which has no function that returns it */
 } TlsVerdict;
 
 const char *
@@ -114,8 +115,9 @@ no_passphrase(char *buffer, int size, int for_writing, void *arg)
 static void
 handshake_progress(const SSL *ssl, int where, int value)
 {
-	const TlsVerdict *verdict = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
+	TlsVerdict *verdict = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
 
+	verdict->session = unconstify(SSL *, ssl);
 	if ((where & SSL_CB_HANDSHAKE_START) != 0)
 		(void) SSL_set_tlsext_host_name(unconstify(SSL *, ssl), verdict->host);
 	guard_repeat();
@@ -350,7 +352,10 @@ broker_dial_tls(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOp
 	outcome = guard_end();
 
 	if (status == AMQP_STATUS_OK && outcome == GUARD_QUIET)
+	{
+		conn->tls = verdict->session;
 		return true;
+	}
 	if (verdict->development)
 		return broker_fail(error, BROKER_UNREACHABLE, "%s presented a development certificate", where);
 	if (verdict->code != X509_V_OK)
@@ -358,4 +363,40 @@ broker_dial_tls(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOp
 		                   certificate_problem(verdict->code));
 	return broker_fail(error, BROKER_UNREACHABLE, "could not connect to %s: %s", where,
 	                   connect_problem(status, outcome, save_errno));
+}
+
+static int
+io_result(SSL *session, int result)
+{
+	switch (SSL_get_error(session, result))
+	{
+		case SSL_ERROR_NONE:
+			return result;
+		case SSL_ERROR_WANT_READ:
+		case SSL_ERROR_WANT_WRITE:
+			return 0;
+		case SSL_ERROR_ZERO_RETURN:
+			return AMQP_STATUS_CONNECTION_CLOSED;
+		case SSL_ERROR_SYSCALL:
+			return errno != 0 ? AMQP_STATUS_SOCKET_ERROR : AMQP_STATUS_CONNECTION_CLOSED;
+		default:
+			return AMQP_STATUS_SSL_ERROR;
+	}
+}
+
+int
+tls_read(BrokerConn *conn, char *data, Size len)
+{
+	ERR_clear_error();
+	errno = 0;
+	return io_result(conn->tls, SSL_read(conn->tls, data, (int) len));
+}
+
+/* One record at a time, so that the caller sees progress on a slow network. */
+int
+tls_write(BrokerConn *conn, const char *data, Size len)
+{
+	ERR_clear_error();
+	errno = 0;
+	return io_result(conn->tls, SSL_write(conn->tls, data, (int) Min(len, SSL3_RT_MAX_PLAIN_LENGTH)));
 }

@@ -3,15 +3,9 @@
  *		Exchanges, queues and bindings: making them, and looking whether they are
  *		there.
  *
- * May depend on: conn_internal.h, wire_headers.h.
+ * May depend on: conn_internal.h.
  */
 #include "conn_internal.h"
-
-#include "utils/memutils.h"
-#include "wire_headers.h"
-
-/* Of the arguments of a queue; more fits into a frame, and nobody needs it. */
-#define MAX_ARGUMENTS_SIZE 4096
 
 static bool
 too_long(const char *name)
@@ -19,15 +13,32 @@ too_long(const char *name)
 	return strlen(name) > ACEMQ_MAX_SHORTSTR;
 }
 
+/* Poll a request after putting `arguments` into the `table` of its method. */
+static BrokerRequest
+poll_with_arguments(BrokerConn *conn, int channel, const Rpc *rpc, const WireTable *arguments, amqp_table_t *table,
+                    BrokerDenial *denial)
+{
+	const char *problem = rpc_arguments(conn, arguments, table);
+
+	return problem != NULL ? rpc_refuse(denial, problem) : rpc_poll(conn, channel, rpc, denial);
+}
+
 BrokerRequest
 broker_declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type, BrokerDenial *denial)
+{
+	return broker_declare_exchange_with(conn, channel, name, type, NULL, denial);
+}
+
+BrokerRequest
+broker_declare_exchange_with(BrokerConn *conn, int channel, const char *name, const char *type,
+                             const WireTable *arguments, BrokerDenial *denial)
 {
 	amqp_exchange_declare_t method = {.exchange = rpc_bytes(name), .type = rpc_bytes(type), .durable = 1};
 	const Rpc rpc = {AMQP_EXCHANGE_DECLARE_METHOD, &method, AMQP_EXCHANGE_DECLARE_OK_METHOD, "declare an exchange"};
 
 	if (too_long(name) || too_long(type))
 		return rpc_refuse(denial, "a name is longer than 255 bytes");
-	return rpc_poll(conn, channel, &rpc, denial);
+	return poll_with_arguments(conn, channel, &rpc, arguments, &method.arguments, denial);
 }
 
 static BrokerRequest
@@ -44,21 +55,10 @@ BrokerRequest
 broker_declare_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments, BrokerDenial *denial)
 {
 	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .durable = 1};
-	MemoryContext caller;
+	const char *problem = rpc_arguments(conn, arguments, &method.arguments);
 
-	if (arguments != NULL && conn->question.channel == 0)
-	{
-		const char *problem = wire_headers_problem(arguments);
-
-		if (problem == NULL && wire_table_size(arguments) > MAX_ARGUMENTS_SIZE)
-			problem = "the arguments are too long";
-		if (problem != NULL)
-			return rpc_refuse(denial, problem);
-		MemoryContextReset(conn->scratch);
-		caller = MemoryContextSwitchTo(conn->scratch);
-		method.arguments = wire_headers_build(arguments);
-		MemoryContextSwitchTo(caller);
-	}
+	if (problem != NULL)
+		return rpc_refuse(denial, problem);
 	return declare_queue(conn, channel, &method, "declare a queue", denial);
 }
 
@@ -66,13 +66,38 @@ BrokerRequest
 broker_bind_queue(BrokerConn *conn, int channel, const char *queue, const char *exchange, const char *routing_key,
                   BrokerDenial *denial)
 {
-	amqp_queue_bind_t method = {
-	    .queue = rpc_bytes(queue), .exchange = rpc_bytes(exchange), .routing_key = rpc_bytes(routing_key)};
+	return broker_bind(conn, channel, &(BrokerBinding){queue, exchange, routing_key}, denial);
+}
+
+static BrokerRequest
+poll_binding(BrokerConn *conn, int channel, const Rpc *rpc, const BrokerBinding *binding, amqp_table_t *table,
+             BrokerDenial *denial)
+{
+	if (too_long(binding->queue) || too_long(binding->exchange) || too_long(binding->routing_key))
+		return rpc_refuse(denial, "a name is longer than 255 bytes");
+	return poll_with_arguments(conn, channel, rpc, binding->arguments, table, denial);
+}
+
+BrokerRequest
+broker_bind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial)
+{
+	amqp_queue_bind_t method = {.queue = rpc_bytes(binding->queue),
+	                            .exchange = rpc_bytes(binding->exchange),
+	                            .routing_key = rpc_bytes(binding->routing_key)};
 	const Rpc rpc = {AMQP_QUEUE_BIND_METHOD, &method, AMQP_QUEUE_BIND_OK_METHOD, "bind a queue"};
 
-	if (too_long(queue) || too_long(exchange) || too_long(routing_key))
-		return rpc_refuse(denial, "a name is longer than 255 bytes");
-	return rpc_poll(conn, channel, &rpc, denial);
+	return poll_binding(conn, channel, &rpc, binding, &method.arguments, denial);
+}
+
+BrokerRequest
+broker_unbind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial)
+{
+	amqp_queue_unbind_t method = {.queue = rpc_bytes(binding->queue),
+	                              .exchange = rpc_bytes(binding->exchange),
+	                              .routing_key = rpc_bytes(binding->routing_key)};
+	const Rpc rpc = {AMQP_QUEUE_UNBIND_METHOD, &method, AMQP_QUEUE_UNBIND_OK_METHOD, "unbind a queue"};
+
+	return poll_binding(conn, channel, &rpc, binding, &method.arguments, denial);
 }
 
 BrokerRequest

@@ -63,17 +63,16 @@ window_move(Window *window, WindowEntry *entries, int capacity)
 }
 
 void
-window_push(Window *window, uint64_t token, int64_t sent_at, uint64_t route, const char *id, int id_len)
+window_push(Window *window, uint64_t token, int64_t sent_at, uint64_t key, uint32_t variant)
 {
 	WindowEntry *entry = &window->entries[window->tail++];
 
 	entry->tag = window->next_tag++;
 	entry->token = token;
 	entry->sent_at = sent_at;
-	entry->route = route;
+	entry->key = key;
+	entry->variant = variant;
 	entry->state = WINDOW_WAITING;
-	entry->id_len = (uint8_t) id_len;
-	memcpy(entry->id, id, id_len);
 	window->waiting++;
 	window->unsettled++;
 }
@@ -161,23 +160,30 @@ window_settle(Window *window, uint64_t tag, bool multiple)
 	return NULL;
 }
 
-/* Earliest waiting entry in [from, to) with this id and, if asked for, this route. */
+/* Earliest waiting entry in [from, to) with this key. */
 static WindowEntry *
-find_id(Window *window, int from, int to, const char *id, int id_len, const uint64_t *route)
+find_key(const Window *window, int from, int to, uint64_t key)
 {
 	for (int i = from; i < to; i++)
 	{
 		WindowEntry *entry = &window->entries[i];
 
-		if (entry->state == WINDOW_WAITING && entry->id_len == id_len && (route == NULL || entry->route == *route) &&
-		    memcmp(entry->id, id, id_len) == 0)
+		if (entry->key == key && entry->state == WINDOW_WAITING)
 			return entry;
 	}
 	return NULL;
 }
 
+bool
+window_is_ambiguous(const Window *window, uint64_t key, uint32_t variant)
+{
+	const WindowEntry *entry = key != 0 ? find_key(window, window->head, window->tail, key) : NULL;
+
+	return entry != NULL && entry->variant != variant;
+}
+
 const WindowEntry *
-window_mark_returned(Window *window, const char *id, int id_len, uint64_t route)
+window_mark_returned(Window *window, uint64_t key)
 {
 	WindowEntry *entry;
 	int hint = window->return_hint > window->head ? window->return_hint : window->head;
@@ -186,11 +192,9 @@ window_mark_returned(Window *window, const char *id, int id_len, uint64_t route)
 	 * Returns come in publish order.  Looking first behind the last one keeps
 	 * a window full of unroutable messages from costing its square.
 	 */
-	entry = find_id(window, hint, window->tail, id, id_len, &route);
+	entry = find_key(window, hint, window->tail, key);
 	if (entry == NULL)
-		entry = find_id(window, window->head, hint, id, id_len, &route);
-	if (entry == NULL)
-		entry = find_id(window, window->head, window->tail, id, id_len, NULL);
+		entry = find_key(window, window->head, hint, key);
 	if (entry == NULL)
 		return NULL;
 

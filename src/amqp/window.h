@@ -26,11 +26,10 @@ typedef struct WindowEntry
 {
 	uint64_t tag;
 	uint64_t token;
-	uint64_t route; /* any fingerprint of exchange and routing key */
+	uint64_t key; /* fingerprint of what a return would show of it; 0: it cannot be returned */
 	int64_t sent_at;
-	uint8_t state; /* WindowState */
-	uint8_t id_len;
-	char id[255]; /* message id, not terminated */
+	uint32_t variant; /* fingerprint of the rest */
+	uint8_t state;    /* WindowState */
 } WindowEntry;
 
 typedef struct Window
@@ -57,8 +56,15 @@ extern bool window_make_room(Window *window);
 /* Go on in a larger piece of memory; the caller frees the old one. */
 extern void window_move(Window *window, WindowEntry *entries, int capacity);
 
-/* Add an entry with the next tag.  Needs room; id_len is at most 255. */
-extern void window_push(Window *window, uint64_t token, int64_t sent_at, uint64_t route, const char *id, int id_len);
+/*
+ * Is a different message with this key waiting?  Then this one must not be sent
+ * yet: a return carries no delivery tag, so it could be of either.  Messages
+ * that are equal throughout are interchangeable.
+ */
+extern bool window_is_ambiguous(const Window *window, uint64_t key, uint32_t variant);
+
+/* Add an entry with the next tag.  Needs room, and must not be ambiguous. */
+extern void window_push(Window *window, uint64_t token, int64_t sent_at, uint64_t key, uint32_t variant);
 
 /*
  * Settle what an ack or nack covers, one waiting entry per call, in publish
@@ -69,11 +75,7 @@ extern void window_push(Window *window, uint64_t token, int64_t sent_at, uint64_
  */
 extern const WindowEntry *window_settle(Window *window, uint64_t tag, bool multiple);
 
-/*
- * The broker returned the message `id` that was sent to `route`: mark the
- * earliest waiting entry that matches, by both if possible, else by id.  NULL
- * if there is none.
- */
-extern const WindowEntry *window_mark_returned(Window *window, const char *id, int id_len, uint64_t route);
+/* The broker returned a message: mark a waiting entry with its key.  NULL if there is none. */
+extern const WindowEntry *window_mark_returned(Window *window, uint64_t key);
 
 #endif /* ACEMQ_WINDOW_H */

@@ -1,6 +1,6 @@
 /*
  * wire_headers.h
- *		The neutral header list in the form of the client library, and back.
+ *		The neutral header list in the form of the client library.
  *
  * May depend on: wire_fields.h, rabbit.h.
  */
@@ -19,15 +19,5 @@ extern const char *wire_headers_problem(const WireTable *table);
 
 /* Palloc'd in the current context; names and strings point into the argument. */
 extern amqp_table_t wire_headers_build(const WireTable *table);
-
-/*
- * The other way, for what was received: every kind and every byte as it came,
- * palloc'd in the current context.  False, and an empty result, if it is nested
- * deeper than ACEMQ_MAX_HEADER_DEPTH.
- */
-extern bool wire_headers_read(const amqp_table_t *table, WireTable *result);
-
-/* How much memory that takes, roughly.  False as above. */
-extern bool wire_headers_measure(const amqp_table_t *table, Size *memory);
 
 #endif /* ACEMQ_WIRE_HEADERS_H */

@@ -28,11 +28,12 @@ def build_driver(directory):
 
     amqp = os.path.join(_TOP, "src", "amqp")
     sources = [os.path.join(_TOP, "test", "broker", "driver", "driver.c"),
-               *(os.path.join(_TOP, "src", name) for name in ("wire/wire_fields.c", "config/broker_url.c", "base/text.c")),
+               *(os.path.join(_TOP, "src", name)
+                 for name in ("wire/wire_fields.c", "wire/properties.c", "config/broker_url.c", "base/text.c")),
                *(os.path.join(amqp, name) for name in sorted(os.listdir(amqp)) if name.endswith(".c"))]
     library = os.path.join(directory, "driver.so")
-    subprocess.run([os.environ.get("CC", "gcc"), "-std=gnu11", "-D_GNU_SOURCE", "-O1", "-g", "-fPIC", "-shared",
-                    "-Wl,-Bsymbolic", "-Wl,--wrap=guard_begin", "-Wl,--wrap=getaddrinfo", "-I" + os.path.join(_TOP, "src"),
+    subprocess.run([os.environ.get("CC", "gcc"), "-std=gnu11", "-D_GNU_SOURCE", "-fPIC", "-shared",
+                    "-Wl,-Bsymbolic", "-Wl,--wrap=send", "-Wl,--wrap=getaddrinfo", "-I" + os.path.join(_TOP, "src"),
                     "-isystem", pg_config("--includedir-server"), "-o", library, *sources,
                     "-lrabbitmq", "-lssl", "-lcrypto"], check=True)
     os.chmod(library, 0o755)
@@ -342,10 +343,9 @@ def test_headers_nested_as_deep_as_a_frame_can_hold(client, kind):
     put(client.vhost, "q", b"deepest", RawHeaders(nested_to_the_limit(kind)))
     put(client.vhost, "q", b"none")
 
-    # Not enough for the library to read the deepest, had the client not asked for more.
-    client("limit_stack", 1, 0)
+    # Not enough for rabbitmq-c 0.11 to decode the deepest.
+    client("limit_stack", 1, 1)
     client.connect()
-    assert client("may_consume") == "yes"
     assert settle_all(client, "q") == {("unreadable", "0", "0"), ("whole", "1", "7"), ("whole", "0", "4")}
     assert client.vhost.count("q") == 0
 
@@ -353,18 +353,13 @@ def test_headers_nested_as_deep_as_a_frame_can_hold(client, kind):
 def settle_all(client, queue):
     """Acknowledge what comes until nothing is left; the kinds of deliveries seen."""
     seen = set()
-    for _ in range(3):
-        outcome = client.consume(queue)
-        while client("lost") == "0 ":
-            events = client("pump", 1, 300).splitlines()
-            if not events and not broker_has_any(client, queue):
-                return seen
-            settle(client, events, seen)
-        # A library with a limit of its own loses the connection, and the second time the message is rejected.
-        assert outcome in ("done", "lost") and library_has_a_limit(client)
-        settle(client, client("pump", 100, 0).splitlines(), seen)
-        client.connect()
-    raise AssertionError("the connection was lost again and again")
+    assert client.consume(queue) == "done"
+    while client("lost") == "0 ":
+        events = client("pump", 1, 300).splitlines()
+        if not events and not broker_has_any(client, queue):
+            return seen
+        settle(client, events, seen)
+    raise AssertionError(client("lost"))
 
 
 def broker_has_any(client, queue):
@@ -381,17 +376,11 @@ def settle(client, events, seen):
             client("free", number)
 
 
-def library_has_a_limit(client):
-    return int(client("library_version")) >= 0x000e0000
-
-
-def test_nothing_is_consumed_where_the_stack_cannot_grow(client):
-    for soft, hard, allowed in ((1, 0, True), (1, 8, True), (8, 8, True), (1, 7, library_has_a_limit(client))):
-        client("limit_stack", soft, hard)
-        client.connect()
-        assert (client("may_consume") == "yes") == allowed
-    if not allowed:
-        assert client("may_consume").startswith("the stack of a process may not grow to 8 MB")
+def test_connecting_leaves_the_stack_limit_alone(client):
+    client("limit_stack", 1, 8)
+    client.connect()
+    with open(f"/proc/{client.session.get_backend_pid()}/limits") as limits:
+        assert [line.split()[3] for line in limits if line.startswith("Max stack size")] == ["1048576"]
 
 
 def test_the_queue_is_deleted(client):

@@ -7,7 +7,7 @@
  * what came of it as text.  Connection and deliveries live as long as the
  * session.  Not a part of the extension.
  *
- * May depend on: src/amqp/broker.h, src/amqp/guard.h.
+ * May depend on: src/amqp/broker.h.
  */
 #include "postgres.h"
 
@@ -29,15 +29,11 @@
 #include "utils/timestamp.h"
 
 #include "amqp/broker.h"
-#include "amqp/guard.h"
 
 PG_MODULE_MAGIC;
 PG_FUNCTION_INFO_V1(drive);
 
 #define MAX_DELIVERIES 1000
-
-/* Of the client library, whose headers are for src/amqp only. */
-extern uint32 amqp_version_number(void);
 
 static BrokerConn *conn = NULL;
 static BrokerDelivery *deliveries[MAX_DELIVERIES];
@@ -47,8 +43,8 @@ static int nasked = 0;        /* requests for that, */
 static int nasked_corked = 0; /* and those of them that the kernel has held back */
 
 /* The linker puts the second of each two around the client's calls of the first (--wrap). */
-extern void __real_guard_begin(pgsocket socket, int timeout_ms);
-extern void __wrap_guard_begin(pgsocket socket, int timeout_ms);
+extern ssize_t __real_send(int socket, const void *data, size_t len, int flags);
+extern ssize_t __wrap_send(int socket, const void *data, size_t len, int flags);
 extern int __real_getaddrinfo(const char *host, const char *port, const struct addrinfo *hint, struct addrinfo **list);
 extern int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hint, struct addrinfo **list);
 
@@ -273,15 +269,15 @@ is_corked(pgsocket socket)
 	return getsockopt(socket, IPPROTO_TCP, TCP_CORK, &corked, &len) == 0 && corked != 0;
 }
 
-void
-__wrap_guard_begin(pgsocket socket, int timeout_ms)
+ssize_t
+__wrap_send(int socket, const void *data, size_t len, int flags)
 {
 	if (opening != 0 && !broker_channel_is_open(conn, opening))
 	{
 		nasked++;
 		nasked_corked += is_corked(socket);
 	}
-	__real_guard_begin(socket, timeout_ms);
+	return __real_send(socket, data, len, flags);
 }
 
 /* open_corked CHANNEL: as in a batch of publishes */
@@ -315,14 +311,9 @@ run(Call *call)
 {
 	const char *name = call->words[0];
 	BrokerDelivery *delivery = call->count > 1 ? deliveries[number(call, 1) % MAX_DELIVERIES] : NULL;
-	const char *why;
 
 	if (strcmp(name, "connect") == 0)
 		connect_broker(call);
-	else if (strcmp(name, "may_consume") == 0)
-		appendStringInfoString(call->out, broker_may_consume(&why) ? "yes" : why);
-	else if (strcmp(name, "library_version") == 0)
-		appendStringInfo(call->out, "%u", amqp_version_number());
 	else if (strcmp(name, "limit_stack") == 0)
 		limit_stack(call);
 	else if (strcmp(name, "open") == 0)
