@@ -94,7 +94,7 @@ static const Duty duties[] = {
     /* What pg_extension_config_dump() is called for. */
     {"backup",
      {[MAY_READ] = {"identity", "outbox", "outbox_id_seq", "idempotency", "schema_registry", "schema_registry_seq",
-                    "claim_check", "consumer", "stream_position", "declaration", "pipeline", "saga", "saga_run"}}},
+                    "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run"}}},
     /* The last one comes and goes together with all the others. */
     {"admin",
      {[MAY_EXECUTE] = {"grant_access", "revoke_access"}}}};

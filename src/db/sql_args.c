@@ -8,7 +8,10 @@
 
 #include "base/compat.h"
 
+#include "access/htup_details.h"
 #include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "nodes/execnodes.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
@@ -79,4 +82,14 @@ arg_interval_ms(FunctionCallInfo fcinfo, int n, const char *name, int64 min_ms)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"%s\" is out of range", name),
 		                errhint("Pass an interval between %lld ms and 100 years.", (long long) min_ms)));
 	return (int64) ms;
+}
+
+void
+result_add_row(FunctionCallInfo fcinfo, Datum row)
+{
+	HeapTupleHeader header = DatumGetHeapTupleHeader(row);
+	HeapTupleData tuple = {.t_len = HeapTupleHeaderGetDatumLength(header), .t_data = header};
+
+	CHECK_FOR_INTERRUPTS();
+	tuplestore_puttuple(((ReturnSetInfo *) fcinfo->resultinfo)->setResult, &tuple);
 }

@@ -30,4 +30,7 @@ extern char *arg_words(FunctionCallInfo fcinfo, int n, const char *name);
  */
 extern int64 arg_interval_ms(FunctionCallInfo fcinfo, int n, const char *name, int64 min_ms);
 
+/* Add a composite value to the result that InitMaterializedSRF() has set up. */
+extern void result_add_row(FunctionCallInfo fcinfo, Datum row);
+
 #endif /* ACEMQ_SQL_ARGS_H */
