@@ -1,0 +1,344 @@
+/*
+ * attempt.c
+ *		One attempt at a message, and whose fault it is if it fails.
+ *
+ * An error before the handler is called stops the consumer, so no content of a
+ * message may raise one there.  From the call on, commit included, an error
+ * costs the message an attempt, unless it is a conflict with another
+ * transaction or the consumer turns out to be broken.
+ */
+#include "attempt.h"
+
+#include "base/compat.h"
+#include "config/guc.h"
+#include "dedupe.h"
+#include "handler_session.h"
+#include "invoke.h"
+#include "jobs/stream_position.h"
+#include "log_text.h"
+#include "message/message_value.h"
+#include "outbox/outbox_context.h"
+#include "outbox/payload.h"
+#include "reply.h"
+#include "wire/header_json.h"
+
+#include "catalog/pg_type.h"
+#include "common/pg_prng.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
+#include "utils/timestamp.h"
+
+/* The AceMQ libraries begin x-acemq-error with the same words, and replay filters match them. */
+#define CAUSE_UNDECODABLE "could not be decoded"
+#define CAUSE_REJECTED    "the handler rejected it"
+#define CAUSE_PARKED      "the handler parked it"
+#define CAUSE_UNUSABLE    "could not be handled"
+
+/* After a deadlock or serialization failure.  The random pause grows by this step. */
+#define MAX_REPEATS   100
+#define PAUSE_STEP_US 4000
+
+/* A longer value could make the handler's outbox_add() fail on the size of its headers. */
+#define MAX_INHERITED 1024
+
+#define MAX_REASON 900 /* bytes */
+
+/* An ordinary message fits into the block that a context keeps when it is reset. */
+#define KEPT_MEMORY ((Size) 64 * 1024)
+
+/* What lasts for one transaction. */
+typedef struct Run
+{
+	Attempt *attempt;
+	Invocation invocation;
+	Content content;
+	OutboxContext inherited;
+	bool in_handler;
+} Run;
+
+/* Record a verdict other than accept.  Returns false, for "do not go on". */
+static bool
+decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason)
+{
+	attempt->verdict = verdict;
+	attempt->cause = cause;
+	attempt->reason = log_text_clip(reason != NULL ? reason : "", MAX_REASON);
+	if (attempt->reason[0] == '\0')
+		attempt->reason = "no reason given";
+	return false;
+}
+
+/* Record the message's key.  False if it is not new. */
+static bool
+record_key(Attempt *attempt, const char *key)
+{
+	switch (dedupe_record(attempt->consumer->scope, key))
+	{
+		case DEDUPE_DUPLICATE:
+			return decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+		case DEDUPE_IN_PROGRESS:
+			return decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
+		default:
+			return true;
+	}
+}
+
+/* Is the message new and fit for the handler?  If not, the verdict says why. */
+static bool
+admit(Attempt *attempt, Content *content)
+{
+	const Definition *consumer = attempt->consumer;
+	const char *key;
+	const char *obstacle;
+
+	if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
+		return decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+	if (attempt->job->header.kind == JOB_PARK)
+		return decide(attempt, VERDICT_PARK, CAUSE_UNUSABLE,
+		              "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
+	if (attempt->message.unreadable)
+		return decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, "the headers are malformed or nested too deeply");
+
+	/* A duplicate is not parked for its content: the first copy's handler may have deleted the claim check. */
+	content_read(&attempt->message, content);
+	key = consumer->key != NULL ? selector_key(consumer->key, &attempt->message, content->payload) : NULL;
+	if (key != NULL && !record_key(attempt, key))
+		return false;
+	if (content->undecodable || (content->payload == NULL && !consumer->takes_message))
+		return decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
+
+	attempt->unkeyed = consumer->key != NULL && key == NULL;
+	if (attempt->unkeyed && selector_names_field(consumer->key))
+		return decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE,
+		              psprintf("its idempotency key %s is missing", consumer->key_text));
+	obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
+	return obstacle == NULL || decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, obstacle);
+}
+
+/* A value that the messages added by the handler inherit, or NULL. */
+static const char *
+inheritable(WireBytes value)
+{
+	return value.len > 0 && value.len <= MAX_INHERITED ? header_bytes_to_text(value.data, value.len) : NULL;
+}
+
+/* Call the consumer's function. */
+static NullableDatum
+call_handler(Run *run)
+{
+	const Attempt *attempt = run->attempt;
+	const Received *message = &attempt->message;
+	Datum argument = PointerGetDatum(run->content.payload);
+
+	run->inherited = (OutboxContext){inheritable(message->correlation_id), inheritable(message->id),
+	                                 inheritable(received_text(message, "traceparent")),
+	                                 inheritable(received_text(message, "tracestate"))};
+	outbox_context_set(&run->inherited);
+	if (attempt->consumer->takes_message)
+		argument = message_value(message, &run->content, attempt->consumer->queue, attempt->job->header.redelivered);
+	handler_session_limit(attempt->consumer->timeout);
+	return invoke(&run->invocation, argument);
+}
+
+/* Call a function that returns a body.  Absent for NULL. */
+static WireBytes
+call_for_body(Run *run, const char **content_type)
+{
+	NullableDatum result = call_handler(run);
+	Oid type = run->invocation.result_type;
+	PayloadKind kind = type == BYTEAOID ? PAYLOAD_BYTEA : type == JSONOID ? PAYLOAD_JSON : PAYLOAD_JSONB;
+	bytea *body;
+
+	*content_type = payload_default_content_type(kind);
+	if (result.isnull)
+		return WIRE_ABSENT;
+
+	/* payload_body() lets a body pass that outbox_add() would check in; this one goes on the wire. */
+	body = payload_body(result.value, kind, NULL);
+	if (VARSIZE_ANY_EXHDR(body) > (Size) acemq_max_body_size * 1024)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("the handler's result is too large"),
+		                errhint("Return less, or raise acemq.max_body_size.")));
+	return (WireBytes){VARDATA_ANY(body), (int) VARSIZE_ANY_EXHDR(body)};
+}
+
+/* A text attribute of an acemq.ack, or NULL. */
+static char *
+ack_attribute(Datum ack, AttrNumber number)
+{
+	bool isnull;
+	Datum value = GetAttributeByNum(DatumGetHeapTupleHeader(ack), number, &isnull);
+
+	return isnull ? NULL : TextDatumGetCString(value);
+}
+
+/* Mode handle: the function returns nothing, or its verdict. */
+static void
+handle(Run *run)
+{
+	NullableDatum ack = call_handler(run);
+	const char *kind = ack.isnull ? NULL : ack_attribute(ack.value, 1);
+
+	if (kind == NULL || strcmp(kind, "accept") == 0)
+		return;
+	if (strcmp(kind, "retry") == 0)
+		decide(run->attempt, VERDICT_RETRY, NULL, ack_attribute(ack.value, 2));
+	else if (strcmp(kind, "reject") == 0)
+		decide(run->attempt, VERDICT_REJECT, CAUSE_REJECTED, ack_attribute(ack.value, 2));
+	else if (strcmp(kind, "park") == 0)
+		decide(run->attempt, VERDICT_PARK, CAUSE_PARKED, ack_attribute(ack.value, 2));
+	else
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized kind of ack: \"%s\"", kind),
+		                errhint("Return acemq.accept(), acemq.retry(), acemq.reject() or acemq.park().")));
+}
+
+/* Mode serve: the function returns the answer. */
+static void
+serve(Run *run)
+{
+	const char *content_type;
+	WireBytes answer = call_for_body(run, &content_type);
+
+	reply_add(&run->attempt->message, answer, content_type, NULL);
+}
+
+/* Raises an error unless the consumer can work. */
+static bool
+prepare(void *argument)
+{
+	Run *run = argument;
+	Attempt *attempt = run->attempt;
+
+	debug_query_string = NULL; /* the lookup may free the former definition */
+	attempt->consumer = NULL;
+	attempt->consumer = definition_of(&attempt->job->header);
+	debug_query_string = attempt->consumer->activity;
+	pgstat_report_activity(STATE_RUNNING, debug_query_string);
+	invoke_prepare(&run->invocation, attempt->consumer);
+	return true;
+}
+
+/* The message's transaction.  True to commit. */
+static bool
+process(void *argument)
+{
+	Run *run = argument;
+	Attempt *attempt = run->attempt;
+
+	prepare(run);
+	if (!admit(attempt, &run->content))
+		return attempt->verdict == VERDICT_DUPLICATE;
+	run->in_handler = true;
+	if (attempt->consumer->mode == MODE_SERVE)
+		serve(run);
+	else
+		handle(run);
+	return attempt->verdict == VERDICT_ACCEPT;
+}
+
+/* Stop the consumer because of an error that is not the message's. */
+static void
+stop(Attempt *attempt, const ErrorData *error)
+{
+	decide(attempt, VERDICT_STOP, NULL, error->message);
+}
+
+/* The server log gets the detail and context, which may hold row data and stay out of the message's headers. */
+static void
+log_error(const Attempt *attempt, const ErrorData *error)
+{
+	ereport(WARNING, (errcode(error->sqlerrcode),
+	                  errmsg("acemq consumer \"%s\" failed on message %s, attempt %d: %s", attempt->consumer->name,
+	                         log_text_quote(attempt->message.id), attempt->message.attempt, attempt->reason),
+	                  error->detail != NULL ? errdetail_internal("%s", error->detail) : 0,
+	                  error->hint != NULL ? errhint("%s", error->hint) : 0,
+	                  error->context != NULL ? errcontext("%s", error->context) : 0));
+}
+
+/* Decide whose fault an error is.  False: nobody's, so repeat the transaction. */
+static bool
+blame(const Run *run, const ErrorData *error, bool may_repeat)
+{
+	Attempt *attempt = run->attempt;
+	int code = error->sqlerrcode;
+	Run again = {attempt};
+	const ErrorData *broken = error;
+
+	if (may_repeat && (code == ERRCODE_T_R_DEADLOCK_DETECTED || code == ERRCODE_T_R_SERIALIZATION_FAILURE))
+		return false;
+
+	/* The function or role may have been dropped or replaced while the handler ran. */
+	if (run->in_handler && code != ERRCODE_DISK_FULL)
+		broken = handler_session_transact(prepare, &again);
+	if (broken != NULL)
+		stop(attempt, broken);
+	else if (may_repeat && again.invocation.function != run->invocation.function)
+		return false;
+	else
+	{
+		decide(attempt, code == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED, error->message);
+		log_error(attempt, error);
+	}
+	return true;
+}
+
+/* Run the message's transaction until it has a verdict. */
+static void
+run_to_verdict(Attempt *attempt)
+{
+	static MemoryContext memory;
+	MemoryContext caller = CurrentMemoryContext;
+	TimestampTz first_error = 0;
+
+	if (memory == NULL)
+		memory = AllocSetContextCreate(TopMemoryContext, "acemq attempt", KEPT_MEMORY, KEPT_MEMORY,
+		                               ALLOCSET_DEFAULT_MAXSIZE);
+	for (int repeats = 0;; repeats++)
+	{
+		Run run = {attempt};
+		const ErrorData *error;
+
+		MemoryContextSwitchTo(memory);
+		attempt->verdict = VERDICT_ACCEPT;
+		error = handler_session_transact(process, &run);
+		if (error == NULL)
+			break;
+		if (repeats == 0)
+			first_error = GetCurrentTimestamp();
+		if (blame(&run, error,
+		          repeats < MAX_REPEATS && attempt->consumer != NULL &&
+		              GetCurrentTimestamp() - first_error < attempt->consumer->timeout))
+			break;
+		attempt->reason = NULL;
+		MemoryContextReset(memory);
+		pg_usleep((long) pg_prng_uint64_range(&pg_global_prng_state, 0, (uint64) repeats * PAUSE_STEP_US));
+	}
+	MemoryContextSwitchTo(caller);
+	if (attempt->reason != NULL)
+		attempt->reason = pstrdup(attempt->reason);
+	MemoryContextReset(memory);
+}
+
+void
+attempt_run(Attempt *attempt, const Job *job)
+{
+	const JobHeader *header = &job->header;
+	Received *message = &attempt->message;
+
+	*attempt = (Attempt){.job = job};
+	if (header->kind == JOB_CHECK)
+	{
+		const ErrorData *error = handler_session_transact(prepare, &(Run){attempt});
+
+		if (error != NULL)
+			stop(attempt, error);
+		return;
+	}
+	received_read(message, job->exchange, job->routing_key, (WireBytes){job->properties, (int) header->properties_len},
+	              (WireBytes){job->body, (int) header->body_len});
+	message->attempt = (int32) Min((int64) message->attempt + header->retries, PG_INT32_MAX);
+	message->stream_offset = header->stream_offset;
+	run_to_verdict(attempt);
+}

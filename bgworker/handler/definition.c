@@ -1,0 +1,134 @@
+/*
+ * definition.c
+ *		A handler process's copy of a row of acemq.consumer.
+ */
+#include "definition.h"
+
+#include "consumer/consumer_table.h"
+#include "db/as_owner.h"
+#include "db/saved_plan.h"
+
+#include "access/table.h"
+#include "catalog/pg_type.h"
+#include "utils/builtins.h"
+#include "utils/hsearch.h"
+#include "utils/memutils.h"
+#include "utils/varlena.h"
+
+typedef struct CacheEntry
+{
+	pg_uuid_t consumer;
+	uint32 generation;
+	Definition *definition;
+} CacheEntry;
+
+/* Outdated definitions are not freed one by one: the whole cache starts over after this many loads. */
+#define MAX_LOADS (2 * ACEMQ_MAX_CONSUMERS)
+
+static MemoryContext cache_memory;
+static HTAB *cache;
+static int loads;
+
+#define MICROSECONDS(column) "coalesce(extract(epoch FROM " column ") * 1000000, 0)::bigint"
+
+/* In the order in which read_row() takes them; the arrays are in the order of the enums. */
+/* clang-format off */
+static SavedPlan select_consumer = {
+    "SELECT name::text, queue::text, run_as::text, handler::text, takes_message::boolean,"
+    " array_position('{handle,serve,step,saga}', mode) - 1::bigint, pipeline::text, slip_form::text,"
+    MICROSECONDS("timeout") ", log::boolean, idempotency_key::text, idempotency_scope::text, max_attempts::bigint,"
+    MICROSECONDS("retry_delay") ", retry_backoff::float8," MICROSECONDS("retry_delay_max") ","
+    MICROSECONDS("give_up_after") ", coalesce(ordered_by, stream_offset) IS NOT NULL, stream_offset IS NOT NULL,"
+    " coalesce(array_position('{stop,skip}', on_error), 0)::bigint"
+    " FROM acemq.consumer WHERE id = $1",
+    1, {UUIDOID}};
+/* clang-format on */
+
+/* The result of select_consumer, in the current memory context. */
+static Definition *
+read_row(void)
+{
+	Definition *consumer = palloc(sizeof(Definition));
+	int column = 0;
+	bool isnull;
+
+	consumer->name = spi_text(0, ++column);
+	consumer->queue = spi_text(0, ++column);
+	consumer->run_as = spi_text(0, ++column);
+	consumer->handler = textToQualifiedNameList(cstring_to_text(spi_text(0, ++column)));
+	consumer->takes_message = spi_bool(0, ++column);
+	consumer->mode = (HandlerMode) spi_int64(0, ++column);
+	consumer->pipeline = spi_text(0, ++column);
+	consumer->slip_form = spi_text(0, ++column);
+	consumer->timeout = spi_int64(0, ++column);
+	consumer->log = spi_bool(0, ++column);
+	consumer->key_text = spi_text(0, ++column);
+	consumer->scope = spi_text(0, ++column);
+	consumer->max_attempts = (int32) spi_int64(0, ++column);
+	consumer->retry_delay = spi_int64(0, ++column);
+	consumer->retry_backoff = DatumGetFloat8(spi_value(0, ++column, &isnull));
+	consumer->retry_delay_max = spi_int64(0, ++column);
+	consumer->give_up_after = spi_int64(0, ++column);
+	consumer->retry_in_place = spi_bool(0, ++column);
+	consumer->is_stream = spi_bool(0, ++column);
+	consumer->on_error = (OnError) spi_int64(0, ++column);
+	consumer->key = selector_parse(consumer->key_text);
+	consumer->activity = psprintf("acemq consumer \"%s\"", consumer->name);
+	return consumer;
+}
+
+/* Read a consumer's row into the cache's memory. */
+static Definition *
+load(const pg_uuid_t *id)
+{
+	Relation table = consumer_table_open();
+	Datum values[] = {PointerGetDatum(id)};
+	Definition *consumer;
+	AsOwner save;
+
+	as_owner_begin_of(&save, table);
+	SPI_connect();
+	if (saved_plan_select(&select_consumer, values, NULL) == 0)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg_internal("the consumer has been dropped")));
+	MemoryContextSwitchTo(cache_memory); /* SPI_finish() switches back */
+	consumer = read_row();
+	SPI_finish();
+	as_owner_end(&save);
+	table_close(table, NoLock);
+	return consumer;
+}
+
+/* Start with an empty cache. */
+static void
+reset_cache(void)
+{
+	HASHCTL control = {.keysize = sizeof(pg_uuid_t), .entrysize = sizeof(CacheEntry)};
+
+	if (cache_memory == NULL)
+		cache_memory = AllocSetContextCreate(TopMemoryContext, "acemq consumer definitions", ALLOCSET_SMALL_SIZES);
+	cache = NULL;
+	loads = 0;
+	MemoryContextReset(cache_memory);
+	control.hcxt = cache_memory;
+	cache = hash_create("acemq consumer definitions", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+}
+
+const Definition *
+definition_of(const JobHeader *job)
+{
+	CacheEntry *entry;
+
+	if (cache == NULL || loads >= MAX_LOADS)
+		reset_cache();
+	entry = hash_search(cache, &job->consumer, HASH_FIND, NULL);
+	if (entry == NULL || entry->generation != job->generation)
+	{
+		Definition *loaded = load(&job->consumer);
+
+		loads++;
+		entry = hash_search(cache, &job->consumer, HASH_ENTER, NULL);
+		entry->generation = job->generation;
+		entry->definition = loaded;
+	}
+	return entry->definition;
+}

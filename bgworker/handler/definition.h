@@ -1,0 +1,61 @@
+/*
+ * definition.h
+ *		A handler process's copy of a row of acemq.consumer.
+ */
+#ifndef ACEMQ_DEFINITION_H
+#define ACEMQ_DEFINITION_H
+
+#include "jobs/job.h"
+#include "message/selector.h"
+
+#include "nodes/pg_list.h"
+
+typedef enum HandlerMode
+{
+	MODE_HANDLE,
+	MODE_SERVE,
+	MODE_STEP,
+	MODE_SAGA
+} HandlerMode;
+
+/* After the last attempt.  A queue's consumer always dead-letters. */
+typedef enum OnError
+{
+	ON_ERROR_DEAD_LETTER,
+	ON_ERROR_STOP,
+	ON_ERROR_SKIP
+} OnError;
+
+/* Text is in the database encoding, and times are in microseconds. */
+typedef struct Definition
+{
+	char *name;
+	char *queue;
+	char *run_as;
+	char *activity; /* what pg_stat_activity shows as the query */
+	List *handler;  /* its qualified name */
+	bool takes_message;
+	HandlerMode mode;
+	char *pipeline;  /* or NULL */
+	char *slip_form; /* or NULL */
+	int64 timeout;
+	bool log;
+
+	char *key_text;
+	Selector *key; /* NULL: no deduplication */
+	char *scope;
+
+	int32 max_attempts;
+	int64 retry_delay;
+	double retry_backoff;
+	int64 retry_delay_max;
+	int64 give_up_after; /* 0: no limit */
+	bool retry_in_place;
+	bool is_stream;
+	OnError on_error;
+} Definition;
+
+/* In a transaction; valid until the next call.  Error if the consumer has been dropped. */
+extern const Definition *definition_of(const JobHeader *job);
+
+#endif /* ACEMQ_DEFINITION_H */

@@ -1,0 +1,126 @@
+/*
+ * handler_session.c
+ *		The session of a handler process.
+ *
+ * The process logs in as the consumer's role, so there is no other role to
+ * return to and no need for a security-restricted operation, which would forbid
+ * temporary tables and deferred constraints.
+ */
+#include "handler_session.h"
+
+#include "outbox/outbox_context.h"
+
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "commands/prepare.h"
+#include "jit/jit.h"
+#include "miscadmin.h"
+#include "postmaster/bgworker.h"
+#include "replication/slot.h"
+#include "storage/lock.h"
+#include "utils/guc.h"
+#include "utils/portal.h"
+#include "utils/snapmgr.h"
+#include "utils/timeout.h"
+
+/* Not InvalidOid if the login role has a default for the setting "role". */
+static Oid initial_role;
+
+void
+handler_session_connect(Oid database, Oid role)
+{
+	BackgroundWorkerInitializeConnectionByOid(database, role, 0);
+	initial_role = GetCurrentRoleId();
+
+	/* The receiver waits for durability, once for many commits.  A handler's SET LOCAL overrides this. */
+	SetConfigOption("synchronous_commit", "off", PGC_USERSET, PGC_S_OVERRIDE);
+}
+
+void
+handler_session_limit(int64 microseconds)
+{
+	enable_timeout_after(STATEMENT_TIMEOUT, (int) (microseconds / 1000));
+}
+
+/* A timeout or cancel that comes too late must not hit the next transaction. */
+static void
+forget_cancel(void)
+{
+	disable_timeout(STATEMENT_TIMEOUT, false);
+	QueryCancelPending = false;
+}
+
+/* Like DISCARD ALL, but cached plans stay, and the parts that need a transaction run only when needed. */
+static void
+reset_session(bool used_temporary_schema)
+{
+	outbox_context_set(NULL);
+	ResetAllOptions();
+	LockReleaseSession(USER_LOCKMETHOD);
+	DropAllPreparedStatements();
+	PortalHashTableDeleteAll();
+	if (!used_temporary_schema && GetSessionUserId() == GetAuthenticatedUserId() && GetCurrentRoleId() == initial_role)
+		return;
+
+	HOLD_CANCEL_INTERRUPTS();
+	StartTransactionCommand();
+	SetPGVariable("session_authorization", NIL, false);
+	SetPGVariable("role", NIL, false);
+	PushActiveSnapshot(GetTransactionSnapshot());
+	ResetTempTableNamespace();
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	RESUME_CANCEL_INTERRUPTS();
+}
+
+/* What a client backend does after an error.  Returns the error, in the current memory context. */
+static ErrorData *
+recover(void)
+{
+	ErrorData *error;
+
+	HOLD_INTERRUPTS();
+	error = CopyErrorData();
+	FlushErrorState();
+	AbortOutOfAnyTransaction();
+	PortalErrorCleanup();
+	if (MyReplicationSlot != NULL)
+		ReplicationSlotRelease();
+	jit_reset_after_error();
+	RESUME_INTERRUPTS();
+	return error;
+}
+
+ErrorData *
+handler_session_transact(bool (*work)(void *), void *argument)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	ErrorData *volatile error = NULL;
+
+	PG_TRY();
+	{
+		bool commit;
+
+		SetCurrentStatementStartTimestamp();
+		StartTransactionCommand();
+		MemoryContextSwitchTo(caller);
+		PushActiveSnapshot(GetTransactionSnapshot());
+		commit = work(argument);
+		PopActiveSnapshot();
+		if (commit)
+			CommitTransactionCommand();
+		else
+			AbortCurrentTransaction();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(caller);
+		error = recover();
+	}
+	PG_END_TRY();
+
+	forget_cancel();
+	reset_session((MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) != 0);
+	MemoryContextSwitchTo(caller);
+	return error;
+}

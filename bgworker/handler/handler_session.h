@@ -1,0 +1,24 @@
+/*
+ * handler_session.h
+ *		The session of a handler process: its transactions, and what is reset
+ *		between them.
+ */
+#ifndef ACEMQ_HANDLER_SESSION_H
+#define ACEMQ_HANDLER_SESSION_H
+
+#include "base/acemq.h"
+
+/* Connect as the role, with the settings of that role and database. */
+extern void handler_session_connect(Oid database, Oid role);
+
+/*
+ * Run `work` in a transaction, with a snapshot and in the caller's memory
+ * context; commit if it returns true, else roll back.  Returns the error of the
+ * work or of the commit, or NULL.  Afterwards the session is as it was before.
+ */
+extern ErrorData *handler_session_transact(bool (*work)(void *), void *argument);
+
+/* Cancel the current transaction, with its deferred triggers, after this time. */
+extern void handler_session_limit(int64 microseconds);
+
+#endif /* ACEMQ_HANDLER_SESSION_H */
