@@ -12,6 +12,7 @@
 #include "wire/envelope.h"
 #include "wire/header_json.h"
 
+#include "mb/pg_wchar.h"
 #include "utils/timestamp.h"
 
 /* Longer headers of a request are not repeated, so that the reply's always fit into a frame. */
@@ -30,12 +31,15 @@ reply_obstacle(const Received *request)
 	return NULL;
 }
 
-/* Repeat a value of the request. */
+/* Repeat a value of the request.  Some clients cannot read a string header that is not UTF-8. */
 static void
 echo(WireTable *headers, const char *name, WireBytes value)
 {
-	if (value.len <= MAX_ECHO)
-		copy_add_header(headers, name, value);
+	if (value.data == NULL || value.len > MAX_ECHO)
+		return;
+	copy_add_header(headers, name, value);
+	if (!pg_verify_mbstr(PG_UTF8, value.data, value.len, true))
+		headers->fields[headers->count - 1].kind = WIRE_BYTES;
 }
 
 /* A new envelope, overlaid with the request's bytes, which need not be text. */
