@@ -54,11 +54,11 @@ BEGIN
     c.idempotency_scope := coalesce(idempotency_scope, name);
     c.ordered_by := nullif(ordered_by, 'none');
     c.log := coalesce(log, false);
-    c.mode := coalesce(mode, 'handle');
+    c.mode := coalesce(lower(mode COLLATE "C"), 'handle');
     c.pipeline := nullif(pipeline, '');
-    c.slip_form := nullif(slip_form, '');
+    c.slip_form := nullif(lower(slip_form COLLATE "C"), '');
     c.stream_offset := stream_offset;
-    c.on_error := coalesce(on_error, CASE WHEN stream_offset IS NOT NULL THEN 'stop' END);
+    c.on_error := coalesce(lower(on_error COLLATE "C"), CASE WHEN stream_offset IS NOT NULL THEN 'stop' END);
     c := acemq._consumer_checked(caller, c, handler);
 
     INSERT INTO acemq.consumer SELECT c.* ON CONFLICT DO NOTHING;
@@ -115,10 +115,10 @@ BEGIN
     c.idempotency_scope := coalesce(idempotency_scope, c.idempotency_scope);
     c.ordered_by := nullif(coalesce(ordered_by, c.ordered_by), 'none');
     c.log := coalesce(log, c.log);
-    c.mode := coalesce(mode, c.mode);
+    c.mode := coalesce(lower(mode COLLATE "C"), c.mode);
     c.pipeline := nullif(coalesce(pipeline, c.pipeline), '');
-    c.slip_form := nullif(coalesce(slip_form, c.slip_form), '');
-    c.on_error := coalesce(on_error, c.on_error);
+    c.slip_form := nullif(coalesce(lower(slip_form COLLATE "C"), c.slip_form), '');
+    c.on_error := coalesce(lower(on_error COLLATE "C"), c.on_error);
     IF handler IS NULL THEN
         handler := signature::regprocedure;
     END IF;
