@@ -23,6 +23,7 @@
 #include "relay/relay.h"
 #include "scheduler/scheduler.h"
 #include "shared/shmem.h"
+#include "topology/applier.h"
 
 #include <signal.h>
 
@@ -174,6 +175,7 @@ serve(AcemqSlot *slot)
 	Scheduler *scheduler = scheduler_create(TopMemoryContext, slot);
 	bool signalled = false;
 
+	topology_init(TopMemoryContext, slot);
 	while (!told_to_leave(slot) && !clock_was_set_back(relay, scheduler))
 	{
 		uint64 connections = pg_atomic_read_u64(&slot->reconnects);
@@ -184,6 +186,7 @@ serve(AcemqSlot *slot)
 		{
 			relay_config_changed(relay);
 			scheduler_config_changed(scheduler);
+			topology_config_changed();
 			signalled = false;
 		}
 		if (pg_atomic_exchange_u32(&slot->retry_now, 0) != 0)
@@ -194,6 +197,7 @@ serve(AcemqSlot *slot)
 		}
 		housekeeping_step();
 		more = relay_step(relay, signalled);
+		more |= topology_step();
 		/* The broker is there again, so the scheduler need not wait any longer. */
 		if (pg_atomic_read_u64(&slot->reconnects) != connections)
 			scheduler_try_now(scheduler);
@@ -203,6 +207,7 @@ serve(AcemqSlot *slot)
 	leaving = true;
 	relay_shutdown(relay);
 	scheduler_shutdown(scheduler);
+	topology_shutdown();
 }
 
 /*
@@ -238,10 +243,14 @@ static bool
 sleep_until_needed(Relay *relay, Scheduler *scheduler)
 {
 	WaitSocket sockets[] = {{relay_socket(relay), relay_wants_write(relay), relay_lets_broker_wait(relay)},
+	                        {topology_socket()},
 	                        {scheduler_socket(scheduler), scheduler_wants_write(scheduler), false}};
 	TimestampTz until = Min(relay_next_deadline(relay), housekeeping_next_deadline());
 	TimestampTz scheduled = scheduler_next_deadline(scheduler);
+	TimestampTz declaring = topology_next_deadline();
 
+	if (declaring != 0)
+		until = Min(until, declaring);
 	if (scheduled != 0)
 		until = Min(until, scheduled);
 	return wait_for_work(sockets, lengthof(sockets), until);

@@ -18,7 +18,7 @@ typedef struct WaitSocket
 	bool only_end;   /* what arrives can wait: wake up when the other side has closed it */
 } WaitSocket;
 
-#define WAIT_MAX_SOCKETS 2
+#define WAIT_MAX_SOCKETS 4
 
 /*
  * Sleep until the process's latch is set, one of the sockets can be read from

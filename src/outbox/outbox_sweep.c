@@ -13,6 +13,7 @@
 #include "db/sql_args.h"
 #include "db/store_table.h"
 #include "identity.h"
+#include "outbox_sweep.h"
 #include "shared/shmem.h"
 #include "shared/slot_text.h"
 #include "waited_rows.h"
@@ -366,4 +367,13 @@ acemq_outbox_sweep(PG_FUNCTION_ARGS)
 		try_now(sweep.slot);
 	wait_until_sent(&sweep);
 	PG_RETURN_INT64(waited_rows_count(sweep.rows));
+}
+
+void
+outbox_require_relay(TimestampTz began, TimestampTz deadline)
+{
+	Sweep sweep = {.deadline = deadline, .worker_seen = began, .no_obstacle = began, .slot = acemq_my_slot()};
+
+	check_server();
+	check_relay(&sweep);
 }

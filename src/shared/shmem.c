@@ -138,6 +138,8 @@ acemq_slot_reset(AcemqSlot *slot)
 	pg_atomic_init_u32(&slot->state, ACEMQ_STATE_STARTING);
 	pg_atomic_init_u32(&slot->pending_approximate, 1);
 	pg_atomic_init_u32(&slot->retry_now, 0);
+	pg_atomic_init_u64(&slot->topology_requested, 0);
+	pg_atomic_init_u64(&slot->topology_served, 0);
 	pg_atomic_init_u32(&slot->connect_problem, ACEMQ_CONNECT_FINE);
 	pg_atomic_init_u32(&slot->worker_settings, 0);
 	pg_atomic_init_u32(&slot->scheduler_state, ACEMQ_SCHEDULER_OFF);

@@ -1,0 +1,33 @@
+/*
+ * applier.h
+ *		The worker's step that applies the rows of acemq.declaration to the broker.
+ */
+#ifndef ACEMQ_TOPOLOGY_APPLIER_H
+#define ACEMQ_TOPOLOGY_APPLIER_H
+
+#include "shared/shmem.h"
+
+extern void topology_init(MemoryContext parent, AcemqSlot *slot);
+/* A bounded amount of work, after the relay's step.  True: run the worker's loop again at once. */
+extern bool topology_step(void);
+extern void topology_config_changed(void);
+extern void topology_shutdown(void);
+
+/* What to wait for: PGINVALID_SOCKET for no socket, 0 for no deadline. */
+extern pgsocket topology_socket(void);
+extern TimestampTz topology_next_deadline(void);
+
+/*
+ * Inside db_run(), after a snapshot was taken: is every declaration that it
+ * can see applied or refused?  Runs no query unless somebody is declaring.
+ */
+extern bool topology_is_applied(void);
+/* True from a false topology_is_applied(), or a connect of the relay, until the applier is done.  No I/O. */
+extern bool topology_is_pending(void);
+/* Grows whenever declarations were applied. */
+extern uint64 topology_generation(void);
+
+/* Was this exchange (UTF-8) declared with unroutable => 'drop'?  No I/O. */
+extern bool topology_drops_unroutable(const char *exchange);
+
+#endif /* ACEMQ_TOPOLOGY_APPLIER_H */

@@ -1,0 +1,48 @@
+/*
+ * declaration_store.h
+ *		Declarations as requests to the broker, and the answers back into the
+ *		table.  Every function runs inside db_run().
+ */
+#ifndef ACEMQ_DECLARATION_STORE_H
+#define ACEMQ_DECLARATION_STORE_H
+
+#include "wire/wire_fields.h"
+
+#include "nodes/pg_list.h"
+
+typedef enum TopologyMethod
+{
+	TOPOLOGY_EXCHANGE,
+	TOPOLOGY_QUEUE,
+	TOPOLOGY_BIND,
+	TOPOLOGY_UNBIND
+} TopologyMethod;
+
+/* All text is UTF-8.  A declaration may take several requests, which follow each other. */
+typedef struct TopologyRequest
+{
+	TopologyMethod method;
+	const char *revision;
+	const char *exchange;
+	const char *exchange_type;
+	const char *queue;
+	const char *routing_key;
+	WireTable arguments;
+	const char *error; /* why the broker refused it */
+} TopologyRequest;
+
+typedef struct TopologyPass
+{
+	MemoryContext context;
+	List *requests;   /* for pending and refused declarations, in the order to send them */
+	bool has_pending; /* not only refused ones */
+	List *dropping;   /* names of all exchanges that drop unroutable messages */
+} TopologyPass;
+
+/* Fill an empty pass.  With `all`, every declaration becomes pending first. */
+extern void declarations_load(TopologyPass *pass, bool all);
+/* Store the answers of a finished pass. */
+extern void declarations_record(const TopologyPass *pass);
+extern bool declarations_any_pending(void);
+
+#endif /* ACEMQ_DECLARATION_STORE_H */

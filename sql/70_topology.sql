@@ -1,0 +1,204 @@
+-- Topology: declarations are rows, which the worker applies after the commit and after each connect.
+
+CREATE TABLE acemq.declaration (
+    kind       text COLLATE "C" NOT NULL,
+    name       text COLLATE "C" NOT NULL,
+    definition jsonb NOT NULL,
+    revision   uuid NOT NULL DEFAULT gen_random_uuid(),
+    CONSTRAINT declaration_pkey PRIMARY KEY (kind, name)
+);
+COMMENT ON TABLE acemq.declaration IS 'exchanges, queues and bindings that the worker declares in the broker';
+COMMENT ON COLUMN acemq.declaration.kind IS 'exchange, queue or binding';
+COMMENT ON COLUMN acemq.declaration.name IS 'name in the broker; for a binding, derived from its definition';
+COMMENT ON COLUMN acemq.declaration.definition IS 'the declared values';
+COMMENT ON COLUMN acemq.declaration.revision IS 'changes with the definition';
+SELECT pg_catalog.pg_extension_config_dump('acemq.declaration', '');
+
+-- Separate, so that the worker never waits for a row that a user has locked, and a dump carries no result.
+CREATE TABLE acemq.declaration_result (
+    revision uuid NOT NULL,
+    error    text,
+    CONSTRAINT declaration_result_pkey PRIMARY KEY (revision)
+);
+COMMENT ON TABLE acemq.declaration_result IS 'the broker''s answers to declarations since the last connect';
+COMMENT ON COLUMN acemq.declaration_result.revision IS 'of the declaration';
+COMMENT ON COLUMN acemq.declaration_result.error IS 'why it was refused; null: it was applied';
+
+CREATE VIEW acemq.topology AS
+SELECT d.kind, d.name, d.definition,
+       CASE WHEN r.revision IS NULL THEN 'pending' WHEN r.error IS NULL THEN 'applied' ELSE 'refused' END AS state,
+       r.error
+FROM acemq.declaration d LEFT JOIN acemq.declaration_result r ON r.revision = d.revision;
+COMMENT ON VIEW acemq.topology IS 'declared exchanges, queues and bindings, and whether the broker has them';
+COMMENT ON COLUMN acemq.topology.kind IS 'exchange, queue (streams too) or binding';
+COMMENT ON COLUMN acemq.topology.name IS 'as undeclare() takes it';
+COMMENT ON COLUMN acemq.topology.definition IS 'the declared values';
+COMMENT ON COLUMN acemq.topology.state IS 'pending, applied or refused';
+COMMENT ON COLUMN acemq.topology.error IS 'the broker''s reason for refusing it';
+
+CREATE FUNCTION acemq._declaration_changed() RETURNS trigger
+LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_declaration_changed';
+COMMENT ON FUNCTION acemq._declaration_changed IS 'internal: tells the worker that this transaction changes declarations';
+
+CREATE TRIGGER declaration_changed AFTER INSERT OR UPDATE OR DELETE ON acemq.declaration
+FOR EACH ROW EXECUTE FUNCTION acemq._declaration_changed();
+ALTER TABLE acemq.declaration ENABLE ALWAYS TRIGGER declaration_changed;
+COMMENT ON TRIGGER declaration_changed ON acemq.declaration IS 'keeps the relay behind the declarations';
+
+CREATE FUNCTION acemq._check_arguments(arguments jsonb) RETURNS void
+LANGUAGE c STABLE STRICT AS 'MODULE_PATHNAME', 'acemq_check_arguments';
+COMMENT ON FUNCTION acemq._check_arguments IS 'internal: raises an error unless the value can be sent as AMQP arguments';
+
+CREATE FUNCTION acemq._check_broker_name(argument text, value text, may_be_empty boolean = false, max_bytes integer = 255)
+RETURNS void LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF value IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = format('argument "%s" must not be null', argument),
+            HINT = 'Pass a name.';
+    ELSIF value = '' AND NOT may_be_empty THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('argument "%s" must not be empty', argument),
+            HINT = 'Pass a name.';
+    ELSIF octet_length(convert_to(value, 'UTF8')) > max_bytes THEN
+        RAISE string_data_right_truncation USING MESSAGE = format('argument "%s" is too long', argument),
+            HINT = format('Use at most %s bytes of UTF-8.', max_bytes);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._check_broker_name IS 'internal: raises an error unless the value can be a name in the broker';
+
+CREATE FUNCTION acemq._check_choice(argument text, value text, VARIADIC choices text[])
+RETURNS void LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF value IS NULL OR value <> ALL (choices) THEN
+        RAISE invalid_parameter_value
+            USING MESSAGE = format('unrecognized value for argument "%s": "%s"', argument, value),
+                  HINT = format('Valid values: "%s".', array_to_string(choices, '", "'));
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._check_choice IS 'internal: raises an error unless the value is one of the choices';
+
+CREATE FUNCTION acemq._declare(kind text, name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acemq._check_arguments(definition -> 'arguments');
+    -- Repeating a declaration takes no row lock.  Compared as text, because 1 and 1.0 differ in AMQP.
+    PERFORM FROM acemq.declaration d
+    WHERE d.kind = _declare.kind AND d.name = _declare.name AND d.definition::text = _declare.definition::text;
+    IF NOT FOUND THEN
+        INSERT INTO acemq.declaration (kind, name, definition) VALUES (kind, name, definition)
+        ON CONFLICT ON CONSTRAINT declaration_pkey
+        DO UPDATE SET definition = excluded.definition, revision = excluded.revision;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._declare IS 'internal: adds or replaces a declaration';
+
+CREATE FUNCTION acemq.declare_exchange(name text, type text = 'topic', arguments jsonb = NULL, unroutable text = 'retry')
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    type := coalesce(type, 'topic');
+    unroutable := coalesce(unroutable, 'retry');
+    PERFORM acemq._check_broker_name('name', name), acemq._check_choice('unroutable', unroutable, 'retry', 'drop');
+    -- Only the broker knows which types its plugins add.
+    IF type LIKE 'x-%' THEN
+        PERFORM acemq._check_broker_name('type', type);
+    ELSE
+        PERFORM acemq._check_choice('type', type, 'topic', 'direct', 'fanout', 'headers', 'x-...');
+    END IF;
+    PERFORM acemq._declare('exchange', name,
+        jsonb_build_object('type', type, 'unroutable', unroutable, 'arguments', coalesce(arguments, '{}')));
+END $$;
+COMMENT ON FUNCTION acemq.declare_exchange IS 'declare a durable exchange when this transaction commits';
+
+CREATE FUNCTION acemq.declare_queue(name text, type text = 'quorum', dead_letter boolean = true, arguments jsonb = NULL)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    type := coalesce(type, 'quorum');
+    dead_letter := coalesce(dead_letter, true);
+    PERFORM acemq._check_broker_name('name', name, max_bytes => CASE WHEN dead_letter THEN 251 ELSE 255 END),
+            acemq._check_choice('type', type, 'quorum', 'classic'), acemq._check_arguments(arguments);
+    IF arguments ->> 'x-queue-type' <> type THEN
+        RAISE invalid_parameter_value USING MESSAGE = '"x-queue-type" in argument "arguments" conflicts with argument "type"',
+            HINT = 'Choose the type with argument "type", or call acemq.declare_stream().';
+    END IF;
+    arguments := coalesce(arguments, '{}') || jsonb_build_object('x-queue-type', type);
+    IF dead_letter THEN
+        IF arguments ?| '{x-dead-letter-exchange,x-dead-letter-routing-key}' THEN
+            RAISE invalid_parameter_value USING MESSAGE = 'argument "arguments" conflicts with argument "dead_letter"',
+                HINT = 'Pass dead_letter => false to use your own dead-letter exchange.';
+        END IF;
+        arguments := arguments
+            || jsonb_build_object('x-dead-letter-exchange', 'acemq.dlx', 'x-dead-letter-routing-key', name || '.dlq');
+    END IF;
+    PERFORM acemq._declare('queue', name,
+        jsonb_build_object('type', type, 'dead_letter', dead_letter, 'arguments', arguments));
+END $$;
+COMMENT ON FUNCTION acemq.declare_queue IS 'declare a durable queue and its dead-letter queue when this transaction commits';
+
+CREATE FUNCTION acemq.declare_stream(name text, max_age interval = NULL, max_bytes bigint = NULL, segment_bytes bigint = NULL)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    seconds bigint;
+BEGIN
+    PERFORM acemq._check_broker_name('name', name);
+    IF max_age NOT BETWEEN '1 second' AND '100 years' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'argument "max_age" is out of range',
+            HINT = 'Pass 1 second to 100 years, or NULL for no limit.';
+    ELSIF max_bytes <= 0 OR segment_bytes <= 0 THEN
+        RAISE invalid_parameter_value USING HINT = 'Pass NULL for the broker''s default.', MESSAGE =
+            format('argument "%s" must be positive', CASE WHEN max_bytes <= 0 THEN 'max_bytes' ELSE 'segment_bytes' END);
+    END IF;
+    seconds := ceil(extract(epoch FROM max_age));
+    PERFORM acemq._declare('queue', name, jsonb_build_object('type', 'stream', 'arguments', jsonb_strip_nulls(
+        jsonb_build_object(
+            'x-queue-type', 'stream', 'x-max-length-bytes', max_bytes, 'x-stream-max-segment-size-bytes', segment_bytes,
+            -- The broker compares the text, so it has to be the one that the AceMQ libraries write.
+            'x-max-age', CASE WHEN seconds % 86400 = 0 THEN seconds / 86400 || 'D'
+                              WHEN seconds % 3600 = 0 THEN seconds / 3600 || 'h'
+                              WHEN seconds % 60 = 0 THEN seconds / 60 || 'm'
+                              ELSE seconds || 's' END))));
+END $$;
+COMMENT ON FUNCTION acemq.declare_stream IS 'declare a stream when this transaction commits';
+
+CREATE FUNCTION acemq._declare_binding(queue text, exchange text, routing_key text, arguments jsonb, bound boolean)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    -- A stored key, so it must not depend on the server's keywords as quote_ident() does.
+    name text := format('%s -> %s (%s)', replace(exchange, ' ', '  '), replace(queue, ' ', '  '), routing_key);
+BEGIN
+    routing_key := coalesce(routing_key, '');
+    arguments := coalesce(arguments, '{}');
+    PERFORM acemq._check_broker_name('queue', queue), acemq._check_broker_name('exchange', exchange),
+            acemq._check_broker_name('routing_key', routing_key, may_be_empty => true);
+    IF arguments <> '{}' THEN
+        name := name || ' ' || left(encode(sha256(convert_to(arguments::text, 'UTF8')), 'hex'), 16);
+    END IF;
+    PERFORM acemq._declare('binding', name, jsonb_build_object(
+        'queue', queue, 'exchange', exchange, 'routing_key', routing_key, 'arguments', arguments, 'bound', bound));
+END $$;
+COMMENT ON FUNCTION acemq._declare_binding IS 'internal: records that a binding is to be added or removed';
+
+CREATE FUNCTION acemq.bind(queue text, exchange text, routing_key text = '', arguments jsonb = NULL)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, true)';
+COMMENT ON FUNCTION acemq.bind IS 'bind a queue to an exchange when this transaction commits';
+
+CREATE FUNCTION acemq.unbind(queue text, exchange text, routing_key text = '', arguments jsonb = NULL)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, false)';
+COMMENT ON FUNCTION acemq.unbind IS 'remove a binding, in the broker too, when this transaction commits';
+
+CREATE FUNCTION acemq.undeclare(kind text, name text)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM acemq._check_choice('kind', kind, 'exchange', 'queue', 'stream', 'binding'),
+            acemq._check_broker_name('name', name, max_bytes => 2000);
+    kind := replace(kind, 'stream', 'queue');
+    -- An unbind that is still pending stays, because the broker keeps the queue and the exchange.
+    DELETE FROM acemq.declaration d
+    WHERE d.kind = undeclare.kind AND d.name = undeclare.name
+       OR d.definition @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true);
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION acemq.undeclare IS 'forget a declaration and its bindings; nothing is deleted in the broker';
+
+CREATE FUNCTION acemq.topology_wait(timeout interval = '10 s') RETURNS void
+LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_topology_wait';
+COMMENT ON FUNCTION acemq.topology_wait IS 'wait until every committed declaration is applied; refused ones are tried again';

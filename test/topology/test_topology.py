@@ -1,0 +1,216 @@
+"""Declarations reach the broker after the commit, before the messages that need them, and after each connect."""
+
+import pika
+import psycopg2
+import pytest
+
+from checks import await_until
+from cluster import fetch
+from copies import restored_copy
+from proxy import Proxy
+
+WAIT = "SELECT acemq.topology_wait('60 s')"
+SHOP = """SELECT acemq.bind('billing', 'orders', 'order.*'), acemq.declare_queue('billing', 'classic'),
+                 acemq.declare_exchange('orders', unroutable => 'drop')"""
+ORDER = "SELECT acemq.outbox_add('orders', 'order.placed', '1')"
+SWEEP = "SELECT acemq.outbox_sweep('60 s')"
+
+
+def failure(db, statement):
+    with pytest.raises(psycopg2.Error) as caught:
+        db.sql(statement)
+    return caught.value
+
+
+def states(db):
+    return dict(db.sql("SELECT name, state FROM acemq.topology"))
+
+
+def exists(vhost, queue):
+    try:
+        vhost.count(queue)
+    except pika.exceptions.ChannelClosedByBroker:
+        return False
+    return True
+
+
+def test_queues_have_the_arguments_of_the_libraries(db):
+    db.sql("""SELECT acemq.declare_queue('work'), acemq.declare_stream('log', '48 hours', 1000000, 50000),
+                     acemq.declare_queue('plain', 'classic', false, '{"x-max-length": 5}')""")
+    db.sql(WAIT)
+    assert [exists(db.vhost, name) for name in ("work", "work.dlq", "log", "plain", "plain.dlq")] == 4 * [True] + [False]
+    # The broker refuses each of these if an argument differs.
+    db.vhost.declare("work", x_queue_type="quorum", x_dead_letter_exchange="acemq.dlx",
+                     x_dead_letter_routing_key="work.dlq")
+    db.vhost.declare("work.dlq")
+    db.vhost.declare("plain", x_max_length=5)
+    db.vhost.declare("log", x_queue_type="stream", x_max_age="2D", x_max_length_bytes=1000000,
+                     x_stream_max_segment_size_bytes=50000)
+    with db.vhost.channel() as channel:
+        channel.basic_publish("", "work", b"rejected")
+        channel.basic_reject(await_until(lambda: channel.basic_get("work")[0], 30).delivery_tag, requeue=False)
+    assert db.vhost.get("work.dlq", 30).body == b"rejected"
+
+
+def test_arguments_of_exchanges_and_bindings_and_unbind(db):
+    db.vhost.declare("rest", "other", kind="fanout")
+    db.sql("""SELECT acemq.declare_exchange('h', 'headers', '{"alternate-exchange": "other"}'),
+                     acemq.declare_queue('größe "q"', 'classic'),
+                     acemq.bind('größe "q"', 'h', arguments => '{"n": 1}'),
+                     acemq.bind('größe "q"', 'h', arguments => '{"n": 2}')""")
+    send = "SELECT acemq.outbox_add('h', '', n::text, headers => jsonb_build_object('n', n)) FROM generate_series(1, 3) n"
+    db.sql(send)
+    db.sql(SWEEP)
+    db.sql("""SELECT acemq.unbind('größe "q"', 'h', arguments => '{"n": 1}');""" + send)
+    db.sql(SWEEP)
+    assert [m.body for m in db.vhost.drain('größe "q"')] == [b"1", b"2", b"2"]
+    assert [m.body for m in db.vhost.drain("rest")] == [b"3", b"1", b"3"]
+    assert db.sql("SELECT definition -> 'arguments' FROM acemq.topology WHERE kind = 'binding'") == [({"n": 2},)]
+
+
+@pytest.mark.parametrize("commit", ["COMMIT", "PREPARE TRANSACTION 'topology'"])
+def test_a_message_never_overtakes_its_binding(db, commit):
+    db.sql(SHOP)
+    for n in range(30):
+        db.sql(f"BEGIN; SELECT acemq.outbox_add('orders', 'k{n}', '1'), acemq.bind('billing', 'orders', 'k{n}'); {commit}")
+        if commit != "COMMIT":
+            db.sql("COMMIT PREPARED 'topology'")
+        if n % 10 == 0:
+            db.sql(SWEEP)
+    db.sql(SWEEP)
+    assert (db.vhost.count("billing"), db.status()["failed"]) == (30, 0)
+
+
+def test_an_open_transaction_holds_nothing_up_and_its_rollback_declares_nothing(db):
+    db.sql(SHOP)
+    migration = db.connect()
+    fetch(migration, "SELECT acemq.declare_queue('never'), acemq.declare_queue('billing', 'quorum')")
+    fetch(migration, WAIT)
+    assert "not applied until it commits" in migration.notices[-1]
+    db.restart_worker(60)
+    db.sql(SHOP + ";" + ORDER)
+    db.sql(SWEEP)
+    migration.rollback()
+    db.sql(WAIT)
+    assert db.vhost.count("billing") == 1 and not exists(db.vhost, "never")
+
+
+def test_drop_applies_to_its_exchange_until_it_is_replaced(db):
+    db.sql(SHOP + "; SELECT acemq.outbox_add('orders', 'unwanted', '0');" + ORDER)
+    db.sql(SWEEP)
+    assert (db.vhost.count("billing"), db.status()["failed"]) == (1, 0)
+    db.sql("SELECT acemq.declare_exchange('orders'), acemq.outbox_add('orders', 'unwanted', '0')")
+    await_until(lambda: db.sql("SELECT FROM acemq.outbox WHERE last_error LIKE '%NO_ROUTE%'"), 30)
+
+
+def test_a_refused_declaration_harms_nothing_else(db):
+    """One closes the channel, another (before RabbitMQ 4) the connection."""
+    db.vhost.declare("taken")
+    db.await_state("idle", timeout=60)
+    before = db.status()
+    db.sql("SELECT acemq.declare_queue('taken'), acemq.declare_exchange('a', 'x-no-plugin');" + SHOP + ";" + ORDER)
+    db.sql(SWEEP)
+    assert states(db) == {"a": "refused", "taken": "refused", "orders": "applied", "billing": "applied",
+                          "orders -> billing (order.*)": "applied"}
+    error = failure(db, WAIT)
+    assert error.pgcode == "AQ006" and 'exchange "a"' in str(error) and "x-no-plugin" in str(error)
+    assert db.value("SELECT acemq.undeclare('exchange', 'a')")
+    assert "PRECONDITION_FAILED" in str(failure(db, WAIT))
+    db.sql("SELECT acemq.declare_queue('taken', 'classic', dead_letter => false)")
+    db.sql(WAIT)
+    assert db.vhost.count("billing") == 1 and db.status()["reconnects"] == before["reconnects"]
+
+
+def test_a_binding_waits_for_the_exchange_of_another_service(db):
+    db.sql("SELECT acemq.declare_queue('q', 'classic'), acemq.bind('q', 'theirs')")
+    assert "NOT_FOUND" in str(failure(db, WAIT))
+    db.vhost.declare_exchange("theirs")
+    await_until(lambda: set(states(db).values()) == {"applied"}, 60)
+
+
+def test_everything_is_declared_again_after_an_outage(db, broker):
+    with Proxy(broker.port) as proxy:
+        db.sql(f"ALTER DATABASE {db.name} SET acemq.url = '{db.vhost.url(port=proxy.port)}'")
+        db.restart_worker(60)
+        db.sql(SHOP)
+        db.sql(WAIT)
+        proxy.shut()
+        proxy.end_links()
+        db.await_state("disconnected", timeout=60)
+        db.vhost.delete("billing")
+        db.sql("SELECT acemq.declare_queue('late', 'classic');" + ORDER)
+        assert failure(db, "SELECT acemq.topology_wait('300 ms')").pgcode == "AQ004"
+        proxy.open()
+        db.sql(SWEEP)
+        assert db.vhost.count("billing") == 1 and exists(db.vhost, "late")
+
+
+def test_the_connection_is_closed_when_all_is_applied(db, broker):
+    oid = db.value("SELECT oid FROM pg_database WHERE datname = current_database()")
+    db.sql(SHOP)
+    db.sql(WAIT)
+    await_until(lambda: [line for line in broker.log_text().splitlines()
+                         if "closing AMQP connection" in line and f"acemq topology, database {oid}" in line], 30)
+
+
+def test_undeclare_forgets_bindings_and_deletes_nothing(db):
+    db.sql(SHOP)
+    db.sql(WAIT)
+    assert db.sql("SELECT acemq.undeclare('queue', 'billing'), acemq.undeclare('queue', 'billing')") == [(True, False)]
+    db.sql(ORDER)
+    db.sql(SWEEP)
+    assert states(db) == {"orders": "applied"} and db.vhost.count("billing") == 1
+
+
+def test_a_paused_database_declares_nothing(db):
+    db.sql("SELECT acemq.relay_pause();" + SHOP)
+    assert failure(db, WAIT).pgcode == "AQ003"
+    assert set(states(db).values()) == {"pending"} and not exists(db.vhost, "billing")
+    db.sql("SELECT acemq.relay_resume()")
+    db.sql(WAIT)
+    assert exists(db.vhost, "billing")
+
+
+def test_a_restored_copy_declares_once_it_is_resumed(db, broker, relay_settings):
+    db.sql(SHOP)
+    db.sql(WAIT)
+    vhost = broker.vhost()
+    with restored_copy(db, relay_settings(vhost)) as copy:
+        assert failure(copy, WAIT).pgcode == "AQ003"
+        assert states(copy) == dict.fromkeys(states(db), "pending") and not exists(vhost, "billing")
+        copy.sql("SELECT acemq.relay_resume();" + ORDER)
+        copy.sql(SWEEP)
+        assert vhost.count("billing") == 1
+
+
+def test_only_the_topology_set_may_declare(db):
+    role = db.name + "_declarer"
+    db.sql(f"CREATE ROLE {role}; SELECT acemq.grant_access('{role}', 'producer')")
+    assert failure(db, f"SET LOCAL ROLE {role};" + SHOP).pgcode == "42501"
+    db.sql(f"SELECT acemq.grant_access('{role}', 'topology'); SET ROLE {role};" + SHOP)
+    db.sql(WAIT)
+    assert states(db)["billing"] == "applied"
+    assert failure(db, "DELETE FROM acemq.declaration").pgcode == "42501"
+
+
+def test_bad_input_fails_at_the_call(db):
+    for call, code, argument in [
+        ("declare_exchange(NULL)", "22004", "name"),
+        ("declare_exchange('')", "22023", "name"),
+        ("declare_exchange(repeat('ä', 128))", "22001", "name"),
+        ("declare_exchange('e', 'topik')", "22023", "type"),
+        ("declare_exchange('e', unroutable => 'ignore')", "22023", "unroutable"),
+        ("declare_exchange('e', arguments => '[]')", "22023", "arguments"),
+        ("declare_queue('q', arguments => jsonb_build_object('a', repeat('x', 5000)))", "54000", "arguments"),
+        ("declare_queue(repeat('q', 252))", "22001", "name"),
+        ("declare_queue('q', 'lazy')", "22023", "type"),
+        ("""declare_queue('q', arguments => '{"x-queue-type": "classic"}')""", "22023", "type"),
+        ("""declare_queue('q', arguments => '{"x-dead-letter-exchange": "x"}')""", "22023", "dead_letter"),
+        ("declare_stream('s', '0')", "22023", "max_age"),
+        ("declare_stream('s', segment_bytes => -1)", "22023", "segment_bytes"),
+        ("bind('q', '')", "22023", "exchange"),
+        ("unbind(NULL, 'e')", "22004", "queue"),
+        ("undeclare('table', 'q')", "22023", "kind"),
+    ]:
+        error = failure(db, "SELECT acemq." + call)
+        assert error.pgcode == code and f'"{argument}"' in error.diag.message_primary and error.diag.message_hint, call
