@@ -93,8 +93,8 @@ COMMENT ON FUNCTION acemq._declare IS 'internal: adds or replaces a declaration'
 CREATE FUNCTION acemq.declare_exchange(name text, type text = 'topic', arguments jsonb = NULL, unroutable text = 'retry')
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    type := coalesce(type, 'topic');
-    unroutable := coalesce(unroutable, 'retry');
+    type := lower(coalesce(type, 'topic') COLLATE "C");
+    unroutable := lower(coalesce(unroutable, 'retry') COLLATE "C");
     PERFORM acemq._check_broker_name('name', name), acemq._check_choice('unroutable', unroutable, 'retry', 'drop');
     -- Only the broker knows which types its plugins add.
     IF type LIKE 'x-%' THEN
@@ -110,7 +110,7 @@ COMMENT ON FUNCTION acemq.declare_exchange IS 'declare a durable exchange when t
 CREATE FUNCTION acemq.declare_queue(name text, type text = 'quorum', dead_letter boolean = true, arguments jsonb = NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    type := coalesce(type, 'quorum');
+    type := lower(coalesce(type, 'quorum') COLLATE "C");
     dead_letter := coalesce(dead_letter, true);
     PERFORM acemq._check_broker_name('name', name, max_bytes => CASE WHEN dead_letter THEN 251 ELSE 255 END),
             acemq._check_choice('type', type, 'quorum', 'classic'), acemq._check_arguments(arguments);
@@ -188,6 +188,7 @@ COMMENT ON FUNCTION acemq.unbind IS 'remove a binding, in the broker too, when t
 CREATE FUNCTION acemq.undeclare(kind text, name text)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+    kind := lower(kind COLLATE "C");
     PERFORM acemq._check_choice('kind', kind, 'exchange', 'queue', 'stream', 'binding'),
             acemq._check_broker_name('name', name, max_bytes => 2000);
     kind := replace(kind, 'stream', 'queue');
