@@ -46,9 +46,8 @@ utf8_or_null(const text *value, const char *argument)
 	return value == NULL ? NULL : utf8_cstring(text_to_cstring(value), argument);
 }
 
-/* To the byte, as the relay will build it. */
-static Size
-exact_size(const OutboxMessage *message)
+void
+outbox_headers_build(const OutboxMessage *message, WireTable *table)
 {
 	Envelope envelope = {
 	    .message_id = utf8_or_null(message->message_id, "message_id"),
@@ -62,9 +61,8 @@ exact_size(const OutboxMessage *message)
 	    .first_seen = message->created_at,
 	    .headers = message->headers,
 	};
-	WireTable table = {0};
 
-	envelope_headers(&envelope, &table);
+	envelope_headers(&envelope, table);
 	if (message->on_ladder)
 	{
 		LadderTarget target = {
@@ -74,8 +72,17 @@ exact_size(const OutboxMessage *message)
 		    .due_at = message->ladder_due_at,
 		};
 
-		ladder_headers_add(&table, &target);
+		ladder_headers_add(table, &target);
 	}
+}
+
+/* To the byte, as the relay will build it. */
+static Size
+exact_size(const OutboxMessage *message)
+{
+	WireTable table = {0};
+
+	outbox_headers_build(message, &table);
 	return wire_table_size(&table);
 }
 

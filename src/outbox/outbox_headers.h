@@ -21,4 +21,7 @@ extern void outbox_headers_check(const OutboxMessage *message);
 /* Part of the above: refuse a CC or BCC header that the broker would refuse. */
 extern void outbox_headers_check_routing(const WireTable *table);
 
+/* Append the envelope and the application's headers, as they go on the wire. */
+extern void outbox_headers_build(const OutboxMessage *message, WireTable *table);
+
 #endif /* ACEMQ_OUTBOX_HEADERS_H */

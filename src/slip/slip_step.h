@@ -1,0 +1,22 @@
+/*
+ * slip_step.h
+ *		What a consumer in mode "step" does around its handler, in the handler's transaction.
+ */
+#ifndef ACEMQ_SLIP_STEP_H
+#define ACEMQ_SLIP_STEP_H
+
+#include "message/received.h"
+
+typedef struct SlipStep SlipStep;
+
+/*
+ * Before the handler.  NULL, with the reason in *problem, if the message must
+ * be rejected.  `pipeline` and `slip_form` may be NULL.  Text is in the database encoding.
+ */
+extern SlipStep *slip_step_read(const Received *message, const char *pipeline, const char *slip_form,
+                                const char **problem);
+
+/* After the handler: add the next hop to the outbox.  An absent body ends the run. */
+extern void slip_step_forward(SlipStep *step, WireBytes body, const char *content_type);
+
+#endif /* ACEMQ_SLIP_STEP_H */
