@@ -1,0 +1,81 @@
+-- Sagas: their definitions and runs.  Each saga also has a consumer "saga:NAME", which holds its queue and its role.
+
+CREATE TABLE acemq.saga (
+    name    text COLLATE "C" NOT NULL,
+    version integer NOT NULL,
+    steps   jsonb NOT NULL,
+    CONSTRAINT saga_pkey PRIMARY KEY (name, version)
+);
+COMMENT ON TABLE acemq.saga IS 'saga definitions; new runs use the highest version';
+COMMENT ON COLUMN acemq.saga.name IS 'the name of the saga';
+COMMENT ON COLUMN acemq.saga.version IS 'grows with each change of the steps';
+COMMENT ON COLUMN acemq.saga.steps IS 'the steps, with qualified function names and defaults filled in';
+SELECT pg_catalog.pg_extension_config_dump('acemq.saga', '');
+
+CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON acemq.saga FOR EACH STATEMENT EXECUTE FUNCTION acemq._consumer_guard();
+ALTER TABLE acemq.saga ENABLE ALWAYS TRIGGER guard;
+COMMENT ON TRIGGER guard ON acemq.saga IS 'a definition names functions that another role runs';
+
+-- Steps change no indexed column, and the free space lets them be HOT updates.
+CREATE TABLE acemq.saga_run (
+    id                  uuid NOT NULL,
+    started_at          timestamptz NOT NULL,
+    finished_at         timestamptz,
+    version             integer NOT NULL,
+    step_index          integer,
+    attempt             integer NOT NULL DEFAULT 1,
+    request             integer NOT NULL DEFAULT 1,
+    in_doubt            boolean NOT NULL DEFAULT false,
+    name                text COLLATE "C" NOT NULL,
+    key                 text COLLATE "C",
+    state               text COLLATE "C" NOT NULL,
+    data                jsonb NOT NULL,
+    completed           text[] NOT NULL DEFAULT '{}',
+    failed_at           text,
+    failure             text,
+    to_compensate       integer[],
+    unresolved          text[] NOT NULL DEFAULT '{}',
+    compensation_errors jsonb,
+    CONSTRAINT saga_run_pkey PRIMARY KEY (id)
+) WITH (fillfactor = 80);
+CREATE UNIQUE INDEX saga_run_key ON acemq.saga_run (name, key) WHERE key IS NOT NULL;
+CREATE INDEX saga_run_open ON acemq.saga_run (state, name) WHERE state IN ('running', 'compensating', 'unresolved');
+COMMENT ON TABLE acemq.saga_run IS 'the state of each run of a saga; read it through the view acemq.sagas';
+COMMENT ON COLUMN acemq.saga_run.id IS 'as saga_start() returned it';
+COMMENT ON COLUMN acemq.saga_run.started_at IS 'the start of the transaction that started the run';
+COMMENT ON COLUMN acemq.saga_run.finished_at IS 'null while it is running or compensating';
+COMMENT ON COLUMN acemq.saga_run.version IS 'of the definition that it began with';
+COMMENT ON COLUMN acemq.saga_run.step_index IS 'of the current step, from 0; null when finished';
+COMMENT ON COLUMN acemq.saga_run.attempt IS 'of the current action or compensation, from 1';
+COMMENT ON COLUMN acemq.saga_run.request IS 'the number that the awaited message has in its correlation id';
+COMMENT ON COLUMN acemq.saga_run.in_doubt IS 'the current remote action may have happened although no reply says so';
+COMMENT ON COLUMN acemq.saga_run.name IS 'of the saga';
+COMMENT ON COLUMN acemq.saga_run.key IS 'unique among the runs of a saga';
+COMMENT ON COLUMN acemq.saga_run.state IS 'running, compensating, complete, compensated or unresolved';
+COMMENT ON COLUMN acemq.saga_run.data IS 'what each step receives';
+COMMENT ON COLUMN acemq.saga_run.completed IS 'steps whose action has succeeded';
+COMMENT ON COLUMN acemq.saga_run.failed_at IS 'the step whose action has failed';
+COMMENT ON COLUMN acemq.saga_run.failure IS 'why; while running, a cancellation that is not acted on yet';
+COMMENT ON COLUMN acemq.saga_run.to_compensate IS 'indexes of the steps to compensate after the current one';
+COMMENT ON COLUMN acemq.saga_run.unresolved IS 'steps whose compensation has failed';
+COMMENT ON COLUMN acemq.saga_run.compensation_errors IS 'the error of each unresolved step';
+SELECT pg_catalog.pg_extension_config_dump('acemq.saga_run', '');
+
+CREATE VIEW acemq.sagas AS
+SELECT r.id, r.name, r.key, r.state, s.steps -> r.step_index ->> 'name' AS step, r.data, r.completed, r.failed_at,
+       r.failure, r.unresolved, r.started_at, r.finished_at, r.compensation_errors
+FROM acemq.saga_run r LEFT JOIN acemq.saga s ON s.name = r.name AND s.version = r.version;
+COMMENT ON VIEW acemq.sagas IS 'the runs of all sagas';
+COMMENT ON COLUMN acemq.sagas.id IS 'as saga_start() returned it';
+COMMENT ON COLUMN acemq.sagas.name IS 'of the saga';
+COMMENT ON COLUMN acemq.sagas.key IS 'as given to saga_start()';
+COMMENT ON COLUMN acemq.sagas.state IS 'running, compensating, complete, compensated or unresolved';
+COMMENT ON COLUMN acemq.sagas.step IS 'the step whose action or compensation the run waits for';
+COMMENT ON COLUMN acemq.sagas.data IS 'the initial data, merged with what the steps have returned';
+COMMENT ON COLUMN acemq.sagas.completed IS 'steps whose action has succeeded, in order';
+COMMENT ON COLUMN acemq.sagas.failed_at IS 'the step at which the run failed or was canceled';
+COMMENT ON COLUMN acemq.sagas.failure IS 'the error of that step';
+COMMENT ON COLUMN acemq.sagas.unresolved IS 'steps whose compensation has failed';
+COMMENT ON COLUMN acemq.sagas.started_at IS 'the start of the transaction that started the run';
+COMMENT ON COLUMN acemq.sagas.finished_at IS 'null while it is running or compensating';
+COMMENT ON COLUMN acemq.sagas.compensation_errors IS 'the error of each unresolved step, by name';

@@ -1,0 +1,17 @@
+/*
+ * saga.h
+ *		What a consumer in mode "saga" does with a message that has failed.
+ */
+#ifndef ACEMQ_SAGA_H
+#define ACEMQ_SAGA_H
+
+#include "message/received.h"
+
+/*
+ * Record the failure in the message's run, in a transaction after the handler's.
+ * False if it belongs to none: set the message aside then.  `reason` is in the
+ * database encoding.  `final`: rejected or parked, so no further attempt.
+ */
+extern bool saga_step_failed(const Received *message, const char *reason, bool final);
+
+#endif /* ACEMQ_SAGA_H */
