@@ -134,6 +134,8 @@ def test_everything_is_declared_again_after_an_outage(db, broker):
         db.restart_worker(60)
         db.sql(SHOP)
         db.sql(WAIT)
+        # The applier's connection closes; those of relay and scheduler stay.
+        await_until(lambda: sorted(link.alive for link in proxy.links) == [False, True, True], 30)
         proxy.shut()
         proxy.end_links()
         db.await_state("disconnected", timeout=60)
@@ -143,14 +145,6 @@ def test_everything_is_declared_again_after_an_outage(db, broker):
         proxy.open()
         db.sql(SWEEP)
         assert db.vhost.count("billing") == 1 and exists(db.vhost, "late")
-
-
-def test_the_connection_is_closed_when_all_is_applied(db, broker):
-    oid = db.value("SELECT oid FROM pg_database WHERE datname = current_database()")
-    db.sql(SHOP)
-    db.sql(WAIT)
-    await_until(lambda: [line for line in broker.log_text().splitlines()
-                         if "closing AMQP connection" in line and f"acemq topology, database {oid}" in line], 30)
 
 
 def test_undeclare_forgets_bindings_and_deletes_nothing(db):
