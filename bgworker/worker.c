@@ -4,8 +4,8 @@
  *		The process that serves one database: from its start to the loop.
  *
  * It first finds out whether there is anything to serve, and tells the
- * launcher.  Then it lets the relay, the scheduler and housekeeping work in
- * bounded steps and sleeps at the bottom of the loop.  An ERROR anywhere ends
+ * launcher.  Then it lets relay, topology, receiver, scheduler and housekeeping
+ * work in bounded steps and sleeps at the bottom of the loop.  An ERROR anywhere ends
  * the process; the launcher starts another one.
  *
  * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, session.h, wait.h, link.h, src/shared/shmem.h.
@@ -20,6 +20,7 @@
 #include "process/session.h"
 #include "process/slots.h"
 #include "process/wait.h"
+#include "receiver/receiver.h"
 #include "relay/relay.h"
 #include "scheduler/scheduler.h"
 #include "shared/shmem.h"
@@ -176,6 +177,7 @@ serve(AcemqSlot *slot)
 	bool signalled = false;
 
 	topology_init(TopMemoryContext, slot);
+	receiver_init(slot);
 	while (!told_to_leave(slot) && !clock_was_set_back(relay, scheduler))
 	{
 		uint64 connections = pg_atomic_read_u64(&slot->reconnects);
@@ -184,6 +186,7 @@ serve(AcemqSlot *slot)
 		CHECK_FOR_INTERRUPTS();
 		if (reload_if_needed())
 		{
+			receiver_config_changed();
 			relay_config_changed(relay);
 			scheduler_config_changed(scheduler);
 			topology_config_changed();
@@ -191,6 +194,7 @@ serve(AcemqSlot *slot)
 		}
 		if (pg_atomic_exchange_u32(&slot->retry_now, 0) != 0)
 		{
+			receiver_try_now();
 			relay_try_now(relay);
 			scheduler_try_now(scheduler);
 			signalled = false;
@@ -198,13 +202,18 @@ serve(AcemqSlot *slot)
 		housekeeping_step();
 		more = relay_step(relay, signalled);
 		more |= topology_step();
-		/* The broker is there again, so the scheduler need not wait any longer. */
+		/* The broker is there again, so the others need not wait any longer. */
 		if (pg_atomic_read_u64(&slot->reconnects) != connections)
+		{
 			scheduler_try_now(scheduler);
+			receiver_try_now();
+		}
+		more |= receiver_step();
 		more |= scheduler_step(scheduler, may_talk_to_broker(relay), signalled);
 		signalled = !more && sleep_until_needed(relay, scheduler);
 	}
 	leaving = true;
+	receiver_shutdown();
 	relay_shutdown(relay);
 	scheduler_shutdown(scheduler);
 	topology_shutdown();
@@ -244,6 +253,7 @@ sleep_until_needed(Relay *relay, Scheduler *scheduler)
 {
 	WaitSocket sockets[] = {{relay_socket(relay), relay_wants_write(relay), relay_lets_broker_wait(relay)},
 	                        {topology_socket()},
+	                        {receiver_socket()},
 	                        {scheduler_socket(scheduler), scheduler_wants_write(scheduler), false}};
 	TimestampTz until = Min(relay_next_deadline(relay), housekeeping_next_deadline());
 	TimestampTz scheduled = scheduler_next_deadline(scheduler);
@@ -253,7 +263,7 @@ sleep_until_needed(Relay *relay, Scheduler *scheduler)
 		until = Min(until, declaring);
 	if (scheduled != 0)
 		until = Min(until, scheduled);
-	return wait_for_work(sockets, lengthof(sockets), until);
+	return wait_for_work(sockets, lengthof(sockets), Min(until, receiver_next_deadline()));
 }
 
 static bool

@@ -62,6 +62,7 @@ static const Setting settings[] = {
 
     /* Durable here, but no waiting for a standby: the relay looks itself how far that one is. */
     {"synchronous_commit", "local"},
+    {"temp_file_limit", "-1"},
     {"zero_damaged_pages", "off"},
 
     {"plan_cache_mode", "force_generic_plan"},

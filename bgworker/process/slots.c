@@ -172,6 +172,7 @@ detach(int code, Datum arg)
 			ConditionVariableBroadcast(&slot->fetch_done);
 		}
 		pg_atomic_write_u64(&slot->in_flight, 0);
+		consumer_stats_worker_ended(&slot->consumers);
 		pg_atomic_write_u32(&slot->worker_settings, 0); /* the next one may have others */
 		acemq_slot_set_state(slot, ACEMQ_STATE_STARTING);
 	}

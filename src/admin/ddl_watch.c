@@ -75,6 +75,7 @@ static void clear_the_way(Oid database);
 static bool ask_worker(Oid database, Ask ask);
 static bool changes_databases(Node *statement);
 static Oid extension_at_stake(Node *statement);
+static bool handlers_in_the_way(Node *statement);
 static void transaction_ends(XactEvent event, void *arg);
 static void subtransaction_ends(SubXactEvent event, SubTransactionId mine, SubTransactionId parent, void *arg);
 
@@ -114,6 +115,8 @@ watch_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree, Proces
 				extension = extension_at_stake(pstmt->utilityStmt);
 				if (OidIsValid(database) && may_want_alone(database, pstmt->utilityStmt))
 					clear_the_way(database);
+				if (OidIsValid(extension) && handlers_in_the_way(pstmt->utilityStmt))
+					clear_the_way(MyDatabaseId);
 			}
 			break;
 		default:
@@ -292,6 +295,19 @@ extension_at_stake(Node *statement)
 	return at_stake ? get_extension_oid(ACEMQ_EXTENSION, true) : InvalidOid;
 }
 
+/* Unlike the worker, handlers hold locks for long and wait for more: they would block the statement or deadlock with it. */
+static bool
+handlers_in_the_way(Node *statement)
+{
+	AcemqSlot *slot = acemq_my_slot();
+
+	if (slot == NULL || slot->consumers.count == 0 || !superuser())
+		return false;
+	if (IsA(statement, DropStmt))
+		return list_member(((DropStmt *) statement)->objects, makeString(ACEMQ_EXTENSION));
+	return IsA(statement, AlterExtensionStmt);
+}
+
 /* At commit this runs after the changes have become visible to others.  It must not raise an error. */
 static void
 transaction_ends(XactEvent event, void *arg)
@@ -309,6 +325,8 @@ transaction_ends(XactEvent event, void *arg)
 
 		if (slot != NULL)
 			acemq_ask_to_leave(slot);
+		if (extension_changed)
+			acemq_wake_launcher(); /* a fenced copy has no worker to ask */
 	}
 	holds_placed = databases_changed = extension_changed = false;
 }

@@ -7,6 +7,7 @@
 #include "shmem.h"
 
 #include "access/xact.h"
+#include "utils/timestamp.h"
 
 static bool changed_in_transaction = false;
 
@@ -22,15 +23,24 @@ consumer_state_name(ConsumerState state)
 	return names[state];
 }
 
-/* Correct an entry that a worker has left behind. */
-static void
-show_without_worker(ConsumerStats *stats)
+void
+consumer_stats_worker_ended(ConsumerStatsTable *table)
 {
-	stats->in_flight = 0;
-	if (stats->state == CONSUMER_PAUSED)
-		return;
-	stats->state = CONSUMER_WAITING;
-	strlcpy(stats->problem, "no worker is running in this database", sizeof(stats->problem));
+	pg_atomic_write_u32(&table->handlers, 0);
+	LWLockAcquire(&table->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < table->count; i++)
+	{
+		ConsumerStats *stats = &table->entries[i];
+
+		stats->in_flight = 0;
+		if (stats->state == CONSUMER_PAUSED)
+			continue;
+		if (stats->state != CONSUMER_WAITING)
+			stats->state_since = GetCurrentTimestamp();
+		stats->state = CONSUMER_WAITING;
+		strlcpy(stats->problem, "no worker is running in this database", sizeof(stats->problem));
+	}
+	LWLockRelease(&table->lock);
 }
 
 ConsumerStats *
@@ -48,9 +58,6 @@ consumer_stats_copy(int *count)
 	copy = palloc(*count * sizeof(ConsumerStats));
 	memcpy(copy, slot->consumers.entries, *count * sizeof(ConsumerStats));
 	LWLockRelease(&slot->consumers.lock);
-
-	for (int i = 0; i < *count && slot->worker_pid == 0; i++)
-		show_without_worker(&copy[i]);
 	return copy;
 }
 

@@ -194,6 +194,35 @@ acemq_my_slot(void)
 	return cached;
 }
 
+bool
+acemq_is_fenced(void)
+{
+	AcemqSlot *slot = acemq_my_slot();
+	bool fenced = false;
+
+	if (slot != NULL)
+		return slot->finding == ACEMQ_FOUND_FENCED;
+	if (acemq_shared == NULL)
+		return false;
+	LWLockAcquire(acemq_shared->lock, LW_SHARED);
+	for (int i = 0; i < acemq_shared->nfenced && !fenced; i++)
+		fenced = acemq_shared->fenced[i] == MyDatabaseId;
+	LWLockRelease(acemq_shared->lock);
+	return fenced;
+}
+
+AcemqState
+acemq_my_state(void)
+{
+	AcemqSlot *slot = acemq_my_slot();
+
+	if (acemq_shared == NULL)
+		return ACEMQ_STATE_NEEDS_RESTART;
+	if (slot != NULL && slot->worker_pid != 0)
+		return (AcemqState) pg_atomic_read_u32(&slot->state);
+	return acemq_is_fenced() ? ACEMQ_STATE_FENCED : ACEMQ_STATE_STARTING;
+}
+
 /*
  * The latch is that of a PGPROC, so one that was just recycled costs somebody
  * a needless wake-up and nothing else.

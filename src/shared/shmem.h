@@ -66,6 +66,7 @@ typedef enum AcemqFinding
 	ACEMQ_FOUND_BUSY,        /* the extension is being created, altered or dropped */
 	ACEMQ_FOUND_ABSENT,      /* no extension here */
 	ACEMQ_FOUND_OVER_LIMIT,  /* extension is here, but acemq.max_databases others are served already */
+	ACEMQ_FOUND_FENCED,      /* a copy: it has no worker, and keeps its slot only until another database needs it */
 	ACEMQ_FOUND_SERVED       /* extension is here; stays while the slot keeps its database */
 } AcemqFinding;
 
@@ -254,6 +255,9 @@ typedef struct AcemqHold
 /* Databases that asked for a worker since the launcher last looked; more than fit: all are tried again. */
 #define ACEMQ_REQUESTS 32
 
+/* The status of further fenced copies reads "starting". */
+#define ACEMQ_MAX_FENCED 4096
+
 typedef struct AcemqShared
 {
 	LWLock *lock; /* guards identity of slots, holds, launcher fields */
@@ -263,6 +267,8 @@ typedef struct AcemqShared
 	bool slots_exhausted;          /* last start of a worker failed for lack of a background worker slot */
 	ConditionVariable worker_gone; /* broadcast when a slot's `launched` goes false */
 	AcemqHold holds[ACEMQ_HOLDS];
+	int nfenced; /* this and the next: the launcher's list for acemq_is_fenced() */
+	Oid fenced[ACEMQ_MAX_FENCED];
 	slock_t request_mutex; /* guards the two below */
 	int nrequests;         /* beyond ACEMQ_REQUESTS: not all are listed */
 	Oid requests[ACEMQ_REQUESTS];
@@ -280,6 +286,11 @@ extern void acemq_slot_reset(AcemqSlot *slot);
 /* The slot of a database, or NULL (not preloaded, or not served).  Takes no lock; check slot->database again if it matters. */
 extern AcemqSlot *acemq_slot_of(Oid database);
 extern AcemqSlot *acemq_my_slot(void); /* of MyDatabaseId, cached */
+
+/* Has the worker of this database found it to be a fenced copy, and exited?  It may or may not have a slot. */
+extern bool acemq_is_fenced(void);
+/* The state of this database as acemq.status shows it, with or without a worker, a slot or shared memory. */
+extern AcemqState acemq_my_state(void);
 
 /*
  * There are rows for the relay: set the flag, and the worker's latch if it was

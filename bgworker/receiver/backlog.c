@@ -1,0 +1,134 @@
+/*
+ * backlog.c
+ *		A consumer's unfinished deliveries, and which of them may run now.
+ *
+ * Order rests on one rule: a delivery may go only to the process that has the
+ * previous unfinished delivery of its key.  That process runs its jobs in order
+ * and returns all that are queued behind a failure.
+ */
+#include "backlog.h"
+
+#include "jobs/crashes.h"
+
+#include "utils/hsearch.h"
+#include "utils/memutils.h"
+
+typedef struct OrderingKey
+{
+	uint64 hash;
+	int deliveries;
+	uint64 pass;             /* the last dispatch that met this key */
+	HandlerProcess *process; /* of the key's latest delivery in that pass; NULL if that one waits */
+} OrderingKey;
+
+struct Backlog
+{
+	dlist_head deliveries; /* in order of arrival */
+	int unassigned;
+	Size bytes;
+	HTAB *keys;
+	uint64 pass;
+};
+
+Backlog *
+backlog_create(void)
+{
+	Backlog *backlog = MemoryContextAllocZero(TopMemoryContext, sizeof(Backlog));
+	HASHCTL control = {.keysize = sizeof(uint64), .entrysize = sizeof(OrderingKey)};
+
+	dlist_init(&backlog->deliveries);
+	backlog->keys = hash_create("acemq ordering keys", 16, &control, HASH_ELEM | HASH_BLOBS);
+	return backlog;
+}
+
+void
+backlog_free(Backlog *backlog)
+{
+	hash_destroy(backlog->keys);
+	pfree(backlog);
+}
+
+void
+backlog_add(Backlog *backlog, Delivery *delivery, uint64 key)
+{
+	bool found;
+
+	dlist_push_tail(&backlog->deliveries, &delivery->backlog_node);
+	backlog->unassigned++;
+	backlog->bytes += delivery->size;
+	if (key == BACKLOG_NO_KEY)
+		return;
+
+	delivery->key = hash_search(backlog->keys, &key, HASH_ENTER, &found);
+	if (!found)
+		*delivery->key = (OrderingKey){.hash = key};
+	delivery->key->deliveries++;
+}
+
+void
+backlog_remove(Backlog *backlog, Delivery *delivery)
+{
+	dlist_delete(&delivery->backlog_node);
+	backlog->bytes -= delivery->size;
+	if (delivery->key != NULL && --delivery->key->deliveries == 0)
+		(void) hash_search(backlog->keys, &delivery->key->hash, HASH_REMOVE, NULL);
+}
+
+void
+backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before)
+{
+	delivery->process = NULL;
+	delivery->not_before = not_before;
+	backlog->unassigned++;
+}
+
+/* Assign a waiting delivery if its key allows it.  False if no process has room for anything. */
+static bool
+try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, uint32 generation, StepClock *clock)
+{
+	bool follows = delivery->key != NULL && delivery->key->pass == backlog->pass;
+	HandlerProcess *process = follows ? delivery->key->process : pool_choose(borrower, clock);
+
+	if (process == NULL || !process_has_room(process, borrower->max_load))
+		return follows && (process == NULL || borrower->max_processes > 1);
+
+	if (delivery->job.kind == JOB_HANDLE && crashes_of(delivery->job.fingerprint) >= JOB_MAX_CRASHES)
+		delivery->job.kind = JOB_PARK;
+	delivery->job.generation = generation;
+	delivery->process = process;
+	backlog->unassigned--;
+	process_assign(process, delivery);
+	return true;
+}
+
+void
+backlog_dispatch(Backlog *backlog, Borrower *borrower, uint32 generation, StepClock *clock)
+{
+	dlist_iter iter;
+
+	backlog->pass++;
+	dlist_foreach (iter, &backlog->deliveries)
+	{
+		Delivery *delivery = dlist_container(Delivery, backlog_node, iter.cur);
+		bool runs_alone = delivery->key != NULL && delivery->key->hash == BACKLOG_UNKNOWN_KEY;
+
+		if (backlog->unassigned == 0 || (runs_alone && dlist_has_prev(&backlog->deliveries, iter.cur)))
+			return;
+		if (delivery->process == NULL && step_reached(clock, delivery->not_before) &&
+		    !try_to_assign(backlog, delivery, borrower, generation, clock))
+			return;
+		if (runs_alone)
+			return;
+		if (delivery->key != NULL)
+		{
+			delivery->key->pass = backlog->pass;
+			delivery->key->process = delivery->process;
+		}
+	}
+}
+
+Size
+backlog_bytes(const Backlog *backlog)
+{
+	return backlog->bytes;
+}

@@ -1,0 +1,30 @@
+/*
+ * backlog.h
+ *		A consumer's unfinished deliveries, and which of them may run now.
+ */
+#ifndef ACEMQ_BACKLOG_H
+#define ACEMQ_BACKLOG_H
+
+#include "pool.h"
+
+#define BACKLOG_NO_KEY      UINT64CONST(0)
+#define BACKLOG_UNKNOWN_KEY PG_UINT64_MAX /* runs after all before it, and before all after it */
+
+typedef struct Backlog Backlog;
+
+extern Backlog *backlog_create(void);
+/* Does not free the deliveries. */
+extern void backlog_free(Backlog *backlog);
+
+/* Deliveries of one key finish in the order in which they are added. */
+extern void backlog_add(Backlog *backlog, Delivery *delivery, uint64 key);
+/* A delivery has come back from its process: finished, or to be run again. */
+extern void backlog_remove(Backlog *backlog, Delivery *delivery);
+extern void backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before);
+
+/* Assign to handler processes what may run, under this generation of the consumer's definition. */
+extern void backlog_dispatch(Backlog *backlog, Borrower *borrower, uint32 generation, StepClock *clock);
+
+extern Size backlog_bytes(const Backlog *backlog);
+
+#endif /* ACEMQ_BACKLOG_H */

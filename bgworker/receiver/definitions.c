@@ -1,0 +1,181 @@
+/*
+ * definitions.c
+ *		Reads the consumers of this database.
+ */
+#include "definitions.h"
+
+#include "base/server_text.h"
+#include "base/utf8.h"
+#include "db/our_table.h"
+#include "db/saved_plan.h"
+#include "jobs/stream_position.h"
+#include "process/db.h"
+#include "topology/applier.h"
+
+#include "mb/pg_wchar.h"
+#include "storage/lmgr.h"
+#include "utils/memutils.h"
+
+/* The casts make the result safe to read whatever the table's owner has altered. */
+static SavedPlan select_consumers = {
+    "SELECT c.id::uuid, c.xmin,"
+    " hashtextextended(ROW(c.queue, r.oid, c.concurrency, c.prefetch, c.ordered_by, p.epoch)::text, 0),"
+    " c.name::text, c.queue::text, r.oid, c.paused IS TRUE,"
+    " GREATEST(c.concurrency, 1)::int8, GREATEST(c.prefetch, 1)::int8, c.ordered_by::text,"
+    " c.stream_offset IS NOT NULL, COALESCE(p.epoch, 0), COALESCE(p.handled, -1), COALESCE(p.fingerprint, 0),"
+    " p.start, p.error IS NOT NULL,"
+    " CASE WHEN p.error IS NOT NULL THEN p.error"
+    "  WHEN r.oid IS NULL THEN format('role \"%s\" does not exist', c.run_as)"
+    "  WHEN NOT r.rolcanlogin THEN format('role \"%s\" is not permitted to log in', c.run_as) END"
+    " FROM acemq.consumer c"
+    " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
+    " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
+    " WHERE c.id IS NOT NULL ORDER BY c.name LIMIT " CppAsString2(ACEMQ_MAX_CONSUMERS)};
+
+enum
+{
+	COL_ID = 1,
+	COL_GENERATION,
+	COL_SHAPE,
+	COL_NAME,
+	COL_QUEUE,
+	COL_ROLE,
+	COL_PAUSED,
+	COL_CONCURRENCY,
+	COL_PREFETCH,
+	COL_ORDERED_BY,
+	COL_IS_STREAM,
+	COL_EPOCH,
+	COL_HANDLED,
+	COL_FINGERPRINT,
+	COL_START,
+	COL_HALTED,
+	COL_PROBLEM
+};
+
+/* Not added with the consumer's row, because a restored dump brings its own. */
+static SavedPlan add_positions = {
+    "INSERT INTO acemq.consumer_position (consumer, start)"
+    " SELECT c.id, acemq._stream_start(c.stream_offset) FROM acemq.consumer c WHERE c.stream_offset IS NOT NULL"
+    " AND NOT EXISTS (SELECT FROM acemq.consumer_position p WHERE p.consumer = c.id) ON CONFLICT DO NOTHING"};
+
+static const StoreTable consumer_table = {"consumer"};
+
+static MemoryContext current = NULL; /* of the last successful read */
+static MemoryContext reading = NULL;
+
+void
+copy_clipped(char *target, Size size, const char *text)
+{
+	strlcpy(target, text, pg_encoding_mbcliplen(server_text_encoding(), text, (int) strlen(text), (int) size - 1) + 1);
+}
+
+/* Copy a text column; NULL becomes "". */
+static void
+read_text(uint64 row, int column, char *target, Size size)
+{
+	const char *text = spi_text(row, column);
+
+	copy_clipped(target, size, text != NULL ? text : "");
+}
+
+/* One row of select_consumers. */
+static Definition *
+read_row(uint64 row)
+{
+	Definition *definition = palloc0(sizeof(Definition));
+	const char *ordered_by = spi_text(row, COL_ORDERED_BY);
+	bool isnull;
+
+	definition->id = *DatumGetUUIDP(spi_value(row, COL_ID, &isnull));
+	definition->generation = DatumGetTransactionId(spi_value(row, COL_GENERATION, &isnull));
+	definition->shape = spi_int64(row, COL_SHAPE);
+	read_text(row, COL_NAME, definition->name, sizeof(definition->name));
+	read_text(row, COL_QUEUE, definition->queue, sizeof(definition->queue));
+	strlcpy(definition->wire_queue, utf8_cstring(definition->queue, "queue"), sizeof(definition->wire_queue));
+	definition->role = DatumGetObjectId(spi_value(row, COL_ROLE, &isnull));
+	definition->paused = spi_bool(row, COL_PAUSED);
+	definition->concurrency = (int) Min(spi_int64(row, COL_CONCURRENCY), ACEMQ_MAX_HANDLERS);
+	definition->prefetch = (int) Min(spi_int64(row, COL_PREFETCH), PG_UINT16_MAX);
+	definition->ordered_by = ordered_by != NULL ? selector_parse(ordered_by) : NULL;
+	definition->is_stream = spi_bool(row, COL_IS_STREAM);
+	definition->keeps_order = definition->is_stream || definition->ordered_by != NULL;
+	definition->position.epoch = spi_int64(row, COL_EPOCH);
+	definition->position.handled = spi_int64(row, COL_HANDLED);
+	definition->position.fingerprint = (uint64) spi_int64(row, COL_FINGERPRINT);
+	read_text(row, COL_START, definition->position.start, sizeof(definition->position.start));
+	definition->halted = spi_bool(row, COL_HALTED);
+	read_text(row, COL_PROBLEM, definition->problem, sizeof(definition->problem));
+	return definition;
+}
+
+/* Is there a new stream reader among the selected rows? */
+static bool
+position_is_missing(void)
+{
+	for (uint64 row = 0; row < SPI_processed; row++)
+		if (spi_bool(row, COL_IS_STREAM) && spi_text(row, COL_START) == NULL)
+			return true;
+	return false;
+}
+
+/* Has an open transaction written or locked rows of the table? */
+static bool
+is_being_edited(void)
+{
+	Oid table = our_table_id(consumer_table.name);
+
+	if (!ConditionalLockRelationOid(table, ExclusiveLock))
+		return true;
+	UnlockRelationOid(table, ExclusiveLock);
+	return false;
+}
+
+/* For db_run(). */
+static void
+read_rows(void *arg)
+{
+	Definitions *definitions = arg;
+	MemoryContext caller;
+
+	store_table_check(&consumer_table, AccessShareLock);
+	store_table_check(&store_consumer_position, AccessShareLock);
+	definitions->being_edited = is_being_edited();
+	while (saved_plan_run(&select_consumers, NULL, NULL) > 0 && position_is_missing())
+		if (saved_plan_run(&add_positions, NULL, NULL) == 0)
+			elog(ERROR, "could not add the position of a stream reader");
+
+	caller = MemoryContextSwitchTo(reading);
+	definitions->rows = NIL;
+	for (uint64 row = 0; row < SPI_processed; row++)
+		definitions->rows = lappend(definitions->rows, read_row(row));
+	MemoryContextSwitchTo(caller);
+
+	/* Makes topology_is_pending() true if a queue was declared together with its consumer. */
+	if (definitions->rows != NIL)
+		(void) topology_is_applied();
+}
+
+bool
+definitions_read(Definitions *definitions)
+{
+	static DbResult previous = DB_DONE;
+	DbResult result;
+
+	reading = AllocSetContextCreate(TopMemoryContext, "acemq consumer definitions", ALLOCSET_SMALL_SIZES);
+	result = db_run(read_rows, definitions, "reading consumers");
+	if (result == DB_FAILED && previous != DB_FAILED)
+		ereport(LOG, (errmsg("acemq: could not read the consumers: %s", db_failure()),
+		              errhint("Changes to consumers take effect when this is fixed.")));
+	previous = result;
+
+	if (result != DB_DONE)
+	{
+		MemoryContextDelete(reading);
+		return false;
+	}
+	if (current != NULL)
+		MemoryContextDelete(current);
+	current = reading;
+	return true;
+}

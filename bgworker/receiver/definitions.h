@@ -1,0 +1,54 @@
+/*
+ * definitions.h
+ *		What the receiver needs to know of the rows of acemq.consumer.
+ */
+#ifndef ACEMQ_DEFINITIONS_H
+#define ACEMQ_DEFINITIONS_H
+
+#include "message/selector.h"
+#include "shared/consumer_stats.h"
+
+#include "nodes/pg_list.h"
+
+/* A row of acemq.consumer_position. */
+typedef struct StreamPosition
+{
+	int64 epoch;
+	int64 handled; /* -1: nothing yet */
+	uint64 fingerprint;
+	char start[32]; /* first, last, next, an offset, or @ and seconds since 1970 */
+} StreamPosition;
+
+typedef struct Definition
+{
+	pg_uuid_t id;
+	uint32 generation; /* changes with the row */
+	int64 shape;       /* changes with whatever needs new subscriptions */
+	char name[ACEMQ_MAX_CONSUMER_NAME + 1];
+	char queue[ACEMQ_MAX_SHORTSTR + 1];
+	char wire_queue[ACEMQ_MAX_SHORTSTR + 1]; /* UTF-8 */
+	Oid role;
+	bool paused;
+	int concurrency;
+	int prefetch;
+	bool keeps_order;     /* by key, or of a stream */
+	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
+	bool is_stream;
+	StreamPosition position;
+	bool halted;                 /* a stream reader, until it is resumed */
+	char problem[CONSUMER_TEXT]; /* why it cannot start, or "" */
+} Definition;
+
+typedef struct Definitions
+{
+	List *rows;        /* of Definition */
+	bool being_edited; /* by an open transaction; a prepared one will not announce its commit */
+} Definitions;
+
+/* In a transaction of its own.  False if the tables cannot be read now. */
+extern bool definitions_read(Definitions *definitions);
+
+/* Copy text of the database encoding, cut to fit. */
+extern void copy_clipped(char *target, Size size, const char *text);
+
+#endif /* ACEMQ_DEFINITIONS_H */

@@ -1,0 +1,103 @@
+/*
+ * delivery.c
+ *		Keeps the content of deliveries, within a bounded amount of memory.
+ *
+ * The broker limits deliveries by number only.  Content beyond the budget goes
+ * to temporary files: requeueing it would break the order and count towards the
+ * queue's delivery limit, and not reading the socket would let one slow
+ * consumer hold up the others.
+ */
+#include "delivery.h"
+
+#include "storage/shm_mq.h"
+#include "utils/memutils.h"
+#include "utils/wait_event.h"
+
+#define MEMORY_BUDGET ((Size) 16 * 1024 * 1024)
+
+static MemoryContext context = NULL;
+static Size memory_used = 0;
+
+/* Put a part of the content in its place, in memory or in the file. */
+static void
+store_part(Delivery *delivery, Size offset, const shm_mq_iovec *part)
+{
+	if (part->len == 0)
+		return;
+	if (delivery->content != NULL)
+		memcpy(delivery->content + offset, part->data, part->len);
+	else if (FileWrite(delivery->file, unconstify(char *, part->data), (int) part->len, (off_t) offset,
+	                   WAIT_EVENT_BUFFILE_WRITE) != (int) part->len)
+		ereport(ERROR,
+		        (errcode_for_file_access(), errmsg("could not write to file \"%s\": %m", FilePathName(delivery->file)),
+		         errhint("Free disk space, or lower the prefetch of consumers that get large messages.")));
+}
+
+Delivery *
+delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill)
+{
+	const shm_mq_iovec parts[] = {{message->exchange, strlen(message->exchange) + 1},
+	                              {message->routing_key, strlen(message->routing_key) + 1},
+	                              {message->properties.data, message->properties.len},
+	                              {message->body, message->body_len}};
+	Size size = parts[0].len + parts[1].len + parts[2].len + parts[3].len;
+	bool spill = may_spill && memory_used + size > MEMORY_BUDGET;
+	Delivery *delivery;
+
+	if (context == NULL)
+		context = AllocSetContextCreate(TopMemoryContext, "acemq deliveries", ALLOCSET_DEFAULT_SIZES);
+	delivery = MemoryContextAlloc(context, sizeof(Delivery) + (spill ? 0 : size));
+	*delivery = (Delivery){.job = *job, .file = -1, .tag = message->tag};
+	delivery->job.redelivered = message->redelivered;
+	delivery->job.properties_len = message->properties.len;
+	delivery->job.body_len = message->body_len;
+
+	if (spill)
+		delivery->file = OpenTemporaryFile(true);
+	else
+	{
+		delivery->content = (char *) (delivery + 1);
+		memory_used += size;
+	}
+	for (int i = 0; i < lengthof(parts); i++)
+	{
+		store_part(delivery, delivery->size, &parts[i]);
+		delivery->size += parts[i].len;
+	}
+	return delivery;
+}
+
+void
+delivery_free(Delivery *delivery)
+{
+	delivery_unload(delivery);
+	if (delivery->file >= 0)
+		FileClose(delivery->file);
+	else
+		memory_used -= delivery->size;
+	pfree(delivery);
+}
+
+const char *
+delivery_load(Delivery *delivery)
+{
+	int size = (int) delivery->size;
+
+	if (delivery->content != NULL)
+		return delivery->content;
+	delivery->content = MemoryContextAlloc(context, size);
+	if (FileRead(delivery->file, delivery->content, size, 0, WAIT_EVENT_BUFFILE_READ) != size)
+		ereport(ERROR,
+		        (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", FilePathName(delivery->file)),
+		         errhint("The broker will deliver the message again.")));
+	return delivery->content;
+}
+
+void
+delivery_unload(Delivery *delivery)
+{
+	if (delivery->file < 0 || delivery->content == NULL)
+		return;
+	pfree(delivery->content);
+	delivery->content = NULL;
+}

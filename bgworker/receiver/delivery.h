@@ -1,0 +1,45 @@
+/*
+ * delivery.h
+ *		A message between its arrival and its acknowledgement.
+ */
+#ifndef ACEMQ_DELIVERY_H
+#define ACEMQ_DELIVERY_H
+
+#include "amqp/broker.h"
+#include "jobs/job.h"
+
+#include "access/xlogdefs.h"
+#include "lib/ilist.h"
+#include "storage/fd.h"
+
+typedef struct Delivery
+{
+	JobHeader job;
+
+	/* delivery.c: what follows the header in a job */
+	char *content;
+	Size size;
+	File file; /* -1 unless it is spilled */
+
+	/* subscription.c */
+	struct Subscription *subscription;
+	dlist_node subscription_node;
+	uint64 tag;
+	XLogRecPtr commit_lsn; /* past its commit; invalid until the WAL has been flushed for it */
+
+	/* backlog.c */
+	dlist_node backlog_node;
+	struct OrderingKey *key;        /* NULL: not ordered */
+	struct HandlerProcess *process; /* NULL: waiting for one */
+	TimestampTz not_before;
+} Delivery;
+
+/* Copy a message.  With `may_spill`, into a temporary file if the receiver's memory is used up. */
+extern Delivery *delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill);
+extern void delivery_free(Delivery *delivery);
+
+/* The content, read back if it was spilled.  Valid until delivery_unload(). */
+extern const char *delivery_load(Delivery *delivery);
+extern void delivery_unload(Delivery *delivery);
+
+#endif /* ACEMQ_DELIVERY_H */

@@ -1,0 +1,218 @@
+/*
+ * handler_process.c
+ *		The receiver's end of the pipe to a handler process.
+ */
+#include "handler_process.h"
+
+#include "jobs/job_pipe.h"
+
+#include "miscadmin.h"
+#include "postmaster/bgworker.h"
+#include "storage/proc.h"
+#include "utils/memutils.h"
+
+struct HandlerProcess
+{
+	BackgroundWorkerHandle *handle;
+	dsm_segment *segment;
+	JobPipe *pipe;
+	shm_mq_handle *queue; /* NULL once dismissed */
+	bool ended;
+
+	/* Counts of jobs, which wrap around: taken <= sent <= assigned. */
+	uint32 taken;
+	uint32 sent;
+	uint32 assigned;
+	uint32 idle_at; /* `taken` when the load was last 0 */
+	Size bytes;     /* of the load */
+	Delivery *jobs[JOB_PIPE_DEPTH];
+};
+
+/* Lay out a new segment. */
+static void
+create_pipe(HandlerProcess *process, Oid role, int position)
+{
+	JobPipe *pipe = dsm_segment_address(process->segment);
+	shm_mq *queue = shm_mq_create(JOB_PIPE_QUEUE(pipe), JOB_PIPE_BYTES);
+
+	memset(pipe, 0, offsetof(JobPipe, results));
+	pipe->magic = JOB_PIPE_MAGIC;
+	pipe->database = MyDatabaseId;
+	pipe->role = role;
+	pipe->position = position;
+	pipe->receiver_latch = MyLatch;
+	pg_atomic_init_u32(&pipe->assigned, 0);
+	pg_atomic_init_u32(&pipe->wake_every, 1);
+	pg_atomic_init_u32(&pipe->recalled, 0);
+	pg_atomic_init_u32(&pipe->started, 0);
+	pg_atomic_init_u32(&pipe->answered, 0);
+
+	shm_mq_set_sender(queue, MyProc);
+	process->pipe = pipe;
+	process->queue = shm_mq_attach(queue, process->segment, NULL);
+}
+
+/* Ask the postmaster for the process. */
+static bool
+register_process(HandlerProcess *process)
+{
+	BackgroundWorker worker = {.bgw_name = "acemq handler",
+	                           .bgw_type = "acemq handler",
+	                           .bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION,
+	                           .bgw_start_time = BgWorkerStart_RecoveryFinished,
+	                           .bgw_restart_time = BGW_NEVER_RESTART,
+	                           .bgw_library_name = "acemq",
+	                           .bgw_function_name = "acemq_handler_main",
+	                           .bgw_main_arg = UInt32GetDatum(dsm_segment_handle(process->segment)),
+	                           .bgw_notify_pid = MyProcPid};
+
+	return RegisterDynamicBackgroundWorker(&worker, &process->handle);
+}
+
+HandlerProcess *
+process_start(Oid role, int position)
+{
+	dsm_segment *segment = dsm_create(JOB_PIPE_SIZE, DSM_CREATE_NULL_IF_MAXSEGMENTS);
+	HandlerProcess *process;
+	MemoryContext caller;
+
+	if (segment == NULL)
+		return NULL;
+	dsm_pin_mapping(segment);
+
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	process = palloc0(sizeof(HandlerProcess));
+	process->segment = segment;
+	create_pipe(process, role, position);
+	if (!register_process(process))
+	{
+		process_free(process);
+		process = NULL;
+	}
+	MemoryContextSwitchTo(caller);
+	return process;
+}
+
+/* An idle process exits when the queue is detached, without the FATAL that a signal puts in the log. */
+void
+process_dismiss(HandlerProcess *process)
+{
+	if (process->queue == NULL)
+		return;
+	process_recall(process);
+	if (pg_atomic_read_u32(&process->pipe->answered) != process->assigned)
+		TerminateBackgroundWorker(process->handle);
+	shm_mq_detach(process->queue);
+	process->queue = NULL;
+}
+
+bool
+process_has_ended(HandlerProcess *process)
+{
+	pid_t pid;
+
+	if (!process->ended)
+		process->ended = GetBackgroundWorkerPid(process->handle, &pid) == BGWH_STOPPED;
+	return process->ended;
+}
+
+void
+process_free(HandlerProcess *process)
+{
+	process_dismiss(process);
+	dsm_detach(process->segment);
+	if (process->handle != NULL)
+		pfree(process->handle);
+	pfree(process);
+}
+
+int
+process_load(const HandlerProcess *process)
+{
+	return (int) (process->assigned - process->taken);
+}
+
+bool
+process_has_begun(const HandlerProcess *process)
+{
+	return pg_atomic_read_u32(&process->pipe->started) != process->idle_at;
+}
+
+bool
+process_has_room(const HandlerProcess *process, int max_load)
+{
+	return process_load(process) < Min(max_load, JOB_PIPE_DEPTH) && process->bytes < JOB_PIPE_BYTES &&
+	       pg_atomic_read_u32(&process->pipe->recalled) == 0;
+}
+
+void
+process_assign(HandlerProcess *process, Delivery *delivery)
+{
+	process->jobs[process->assigned++ % JOB_PIPE_DEPTH] = delivery;
+	process->bytes += delivery->size;
+}
+
+void
+process_send(HandlerProcess *process, int wake_every)
+{
+	pg_atomic_write_u32(&process->pipe->wake_every, Min(wake_every, JOB_PIPE_DEPTH / 2));
+	pg_atomic_write_u32(&process->pipe->assigned, process->assigned);
+	for (; process->sent != process->assigned; process->sent++)
+	{
+		Delivery *delivery = process->jobs[process->sent % JOB_PIPE_DEPTH];
+		shm_mq_iovec parts[] = {{(const char *) &delivery->job, sizeof(JobHeader)},
+		                        {delivery_load(delivery), delivery->size}};
+		bool is_last = process->sent + 1 == process->assigned;
+
+		/* Our latch is set when there is room again, or when the process has ended. */
+		if (shm_mq_sendv(process->queue, parts, lengthof(parts), true, is_last) != SHM_MQ_SUCCESS)
+			break;
+		delivery_unload(delivery);
+	}
+}
+
+void
+process_recall(HandlerProcess *process)
+{
+	if (process_load(process) > 0)
+		pg_atomic_write_u32(&process->pipe->recalled, 1);
+}
+
+/* The result of the next job of a process that has ended without answering it. */
+static const JobResult *
+result_after_end(HandlerProcess *process)
+{
+	static JobResult result;
+	JobPipe *pipe = process->pipe;
+
+	if (!pipe->connected)
+		result.status = JOB_STOP;
+	else if (pg_atomic_read_u32(&pipe->started) == process->taken + 1)
+		result.status = JOB_CRASHED;
+	else
+		result.status = JOB_NOT_RUN;
+	strlcpy(result.error, pipe->fatal[0] != '\0' ? pipe->fatal : "the handler process ended unexpectedly",
+	        sizeof(result.error));
+	return &result;
+}
+
+const JobResult *
+process_take_result(HandlerProcess *process, Delivery **delivery)
+{
+	bool answered = (int32) (pg_atomic_read_u32(&process->pipe->answered) - process->taken) > 0;
+	const JobResult *result;
+
+	if (process_load(process) == 0 || !(answered || process->ended))
+		return NULL;
+	pg_memory_barrier(); /* pairs with job_finish() */
+	result = answered ? &process->pipe->results[process->taken % JOB_PIPE_DEPTH] : result_after_end(process);
+
+	*delivery = process->jobs[process->taken++ % JOB_PIPE_DEPTH];
+	process->bytes -= (*delivery)->size;
+	if (process_load(process) == 0)
+	{
+		process->idle_at = process->taken;
+		pg_atomic_write_u32(&process->pipe->recalled, 0);
+	}
+	return result;
+}

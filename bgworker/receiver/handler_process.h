@@ -1,0 +1,38 @@
+/*
+ * handler_process.h
+ *		One handler process, as the receiver sees it.  Nothing here waits.
+ */
+#ifndef ACEMQ_HANDLER_PROCESS_H
+#define ACEMQ_HANDLER_PROCESS_H
+
+#include "delivery.h"
+
+typedef struct HandlerProcess HandlerProcess;
+
+/* NULL if the server has no free background worker slot.  It takes jobs at once. */
+extern HandlerProcess *process_start(Oid role, int position);
+/* Make it exit, cancelling the job that it is running.  Its results are lost. */
+extern void process_dismiss(HandlerProcess *process);
+/* Ask the postmaster whether it has exited. */
+extern bool process_has_ended(HandlerProcess *process);
+extern void process_free(HandlerProcess *process);
+
+/* Jobs whose results have not been taken. */
+extern int process_load(const HandlerProcess *process);
+/* Has it started a job since its load was last 0? */
+extern bool process_has_begun(const HandlerProcess *process);
+
+extern bool process_has_room(const HandlerProcess *process, int max_load);
+extern void process_assign(HandlerProcess *process, Delivery *delivery);
+/* Send what was assigned, as far as it fits.  The process will wake us after `wake_every` results, or its last. */
+extern void process_send(HandlerProcess *process, int wake_every);
+/* Have it return the jobs that it has not started.  It has no room until they are all back. */
+extern void process_recall(HandlerProcess *process);
+
+/*
+ * The next result, valid until the next call, or NULL.  Once process_has_ended()
+ * was true, every job has one.
+ */
+extern const JobResult *process_take_result(HandlerProcess *process, Delivery **delivery);
+
+#endif /* ACEMQ_HANDLER_PROCESS_H */

@@ -1,0 +1,49 @@
+/*
+ * intake.h
+ *		One consumer at work in the receiver: starting, consuming, stopping.
+ */
+#ifndef ACEMQ_INTAKE_H
+#define ACEMQ_INTAKE_H
+
+#include "subscription.h"
+
+typedef struct Intake Intake;
+
+/* What all consumers depend on, in one step. */
+typedef struct Conditions
+{
+	bool may_run;         /* in this database */
+	BrokerConn *conn;     /* NULL: not connected */
+	const char *obstacle; /* why not, for either; in the database encoding */
+} Conditions;
+
+/* `inherited`: what an earlier worker has counted for it, or NULL. */
+extern Intake *intake_create(const Definition *definition, const ConsumerStats *inherited);
+/* Call after each read of the definitions; with NULL if the consumer was dropped. */
+extern void intake_define(Intake *intake, const Definition *definition, StepClock *clock);
+/* It cannot start until the definitions are read again. */
+extern bool intake_needs_definition(const Intake *intake);
+extern bool intake_needs_connection(const Intake *intake);
+/* It has no subscription and no job.  Only then may it be freed, with pfree(). */
+extern bool intake_is_idle(const Intake *intake);
+/* What stopped it may have been fixed. */
+extern void intake_try_now(Intake *intake);
+
+/* Events. */
+extern void intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, StepClock *clock);
+extern void intake_take_result(void *owner, Delivery *delivery, const JobResult *result, StepClock *clock);
+extern void intake_lose_subscription(Subscription *subscription, const char *reason, StepClock *clock);
+extern void intake_lose_connection(Intake *intake, StepClock *clock);
+
+/* The two halves of a step.  Jobs are sent between them, so that handlers work while the WAL is flushed. */
+extern void intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock);
+extern void intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock);
+
+extern const ConsumerStats *intake_stats(const Intake *intake);
+/* Have they changed since the last call? */
+extern bool intake_stats_changed(Intake *intake);
+
+/* UTF-8 from the broker as text of this database, outside a transaction; palloc'd. */
+extern char *intake_broker_text(const char *utf8);
+
+#endif /* ACEMQ_INTAKE_H */

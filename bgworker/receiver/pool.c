@@ -1,0 +1,286 @@
+/*
+ * pool.c
+ *		The handler processes of a database, shared between its consumers.
+ *
+ * A process is lent to one consumer until it has answered all its jobs, so no
+ * message queues behind another consumer's handler.  Consumers without a
+ * process wait in line; while any does, every loan ends after a time slice.  A
+ * process is connected as one role, so it is replaced to serve another.
+ */
+#include "pool.h"
+
+#include "config/guc.h"
+
+#include "storage/ipc.h"
+
+#define TIME_SLICE_MS   100
+#define IDLE_TIMEOUT_MS 10000
+#define START_AGAIN_MS  1000 /* after the server had no free slot */
+
+/* A process does not announce every result, and the job after one may take long. */
+#define POLL_MS 20
+
+/* Replacing a process costs a fork and cold caches.  It has to be idle, or somebody has to wait, this long. */
+#define REPLACE_IDLE_MS 1000
+#define REPLACE_WAIT_MS 200
+
+typedef struct Member
+{
+	HandlerProcess *process; /* NULL: this position is free */
+	Oid role;
+	bool dismissed;
+	Borrower *borrower; /* of a dismissed process: who gets its successor */
+	TimestampTz since;  /* lent, or idle */
+} Member;
+
+static Member members[ACEMQ_MAX_HANDLERS];
+static Member *members_end = members; /* past the last position ever used */
+static int size = 0;
+static TimestampTz start_failed_at = 0;
+static dlist_head waiting = DLIST_STATIC_INIT(waiting);
+
+/* No handler may outlive the worker, which may be making room for DROP DATABASE. */
+static void
+dismiss_all(int code, Datum arg)
+{
+	for (Member *member = members; member < members_end; member++)
+		if (member->process != NULL)
+			process_dismiss(member->process);
+}
+
+/* Tell an idle process to exit.  It keeps its position until it has. */
+static void
+dismiss(Member *member)
+{
+	process_dismiss(member->process);
+	member->dismissed = true;
+}
+
+/* Start a process in a free position. */
+static bool
+start(Member *member, Oid role, StepClock *clock)
+{
+	if (members_end == members)
+		before_shmem_exit(dismiss_all, (Datum) 0);
+	members_end = Max(members_end, member + 1);
+
+	member->process = process_start(role, (int) (member - members));
+	member->role = role;
+	member->dismissed = false;
+	start_failed_at = member->process != NULL ? 0 : clock->now;
+	size += member->process != NULL;
+	return member->process != NULL;
+}
+
+/* One more process, if the pool may grow. */
+static Member *
+grow(Oid role, StepClock *clock)
+{
+	Member *member = members;
+
+	if (size >= acemq_max_handlers || !step_elapsed(clock, start_failed_at, START_AGAIN_MS))
+		return NULL;
+	while (member->process != NULL)
+		member++;
+	return start(member, role, clock) ? member : NULL;
+}
+
+/* Running, and lent to nobody. */
+static bool
+is_idle(const Member *member)
+{
+	return member->process != NULL && !member->dismissed && member->borrower == NULL;
+}
+
+/* Always the first one, so that the others time out when there is little to do. */
+static Member *
+find_idle(Oid role)
+{
+	for (Member *member = members; member < members_end; member++)
+		if (is_idle(member) && member->role == role)
+			return member;
+	return NULL;
+}
+
+/* Dismiss the longest idle process, unless the borrower had better wait for one of its own role. */
+static Member *
+make_room(const Borrower *borrower, StepClock *clock)
+{
+	Member *oldest = NULL;
+	bool role_is_served = false;
+
+	for (Member *member = members; member < members_end; member++)
+	{
+		role_is_served |= member->borrower != NULL && member->borrower->role == borrower->role;
+		if (is_idle(member) && (oldest == NULL || member->since < oldest->since))
+			oldest = member;
+	}
+	if (oldest == NULL)
+		return NULL;
+	if (role_is_served && !step_elapsed(clock, oldest->since, REPLACE_IDLE_MS) &&
+	    (borrower->waiting_since == 0 || !step_elapsed(clock, borrower->waiting_since, REPLACE_WAIT_MS)))
+		return NULL;
+	dismiss(oldest);
+	return oldest;
+}
+
+/* Take a borrower out of the line. */
+static void
+stop_waiting(Borrower *borrower)
+{
+	if (borrower->waiting_since != 0)
+		dlist_delete(&borrower->waiting_node);
+	borrower->waiting_since = 0;
+}
+
+/* Lend one more process, if there is any.  NULL also if it has yet to be replaced. */
+static HandlerProcess *
+lend(Borrower *borrower, StepClock *clock)
+{
+	Member *member = find_idle(borrower->role);
+
+	if (member == NULL)
+		member = grow(borrower->role, clock);
+	if (member == NULL)
+		member = make_room(borrower, clock);
+	if (member == NULL)
+		return NULL;
+
+	member->borrower = borrower;
+	member->since = clock->now;
+	borrower->processes++;
+	stop_waiting(borrower);
+	return member->dismissed ? NULL : member->process;
+}
+
+/* End a loan, if there is one. */
+static void
+take_back(Member *member, StepClock *clock)
+{
+	if (member->borrower == NULL)
+		return;
+	member->borrower->processes--;
+	member->borrower = NULL;
+	member->since = clock->now;
+}
+
+/* Report the results of one process, and clear up if it has ended. */
+static void
+collect(Member *member, PoolResultCallback callback, StepClock *clock)
+{
+	bool ended = process_has_ended(member->process);
+	const JobResult *result;
+	Delivery *delivery;
+
+	while ((result = process_take_result(member->process, &delivery)) != NULL)
+		callback(member->borrower->owner, delivery, result, clock);
+	if (!member->dismissed && process_load(member->process) == 0)
+		take_back(member, clock);
+
+	if (ended)
+	{
+		process_free(member->process);
+		member->process = NULL;
+		size--;
+		if (member->borrower != NULL && !start(member, member->borrower->role, clock))
+			take_back(member, clock);
+	}
+	else if (is_idle(member) && member - members >= acemq_max_handlers)
+		dismiss(member); /* the setting was lowered */
+}
+
+void
+pool_collect(PoolResultCallback callback, StepClock *clock)
+{
+	dlist_mutable_iter iter;
+
+	for (Member *member = members; member < members_end; member++)
+		if (member->process != NULL)
+			collect(member, callback, clock);
+	dlist_foreach_modify (iter, &waiting)
+		(void) lend(dlist_container(Borrower, waiting_node, iter.cur), clock);
+}
+
+/* Of the borrower's processes that have room, the one with the fewest jobs. */
+static HandlerProcess *
+least_loaded(const Borrower *borrower)
+{
+	HandlerProcess *best = NULL;
+
+	for (Member *member = members; member < members_end; member++)
+		if (member->borrower == borrower && !member->dismissed &&
+		    process_has_room(member->process, best != NULL ? process_load(best) : borrower->max_load))
+			best = member->process;
+	return best;
+}
+
+HandlerProcess *
+pool_choose(Borrower *borrower, StepClock *clock)
+{
+	HandlerProcess *best = least_loaded(borrower);
+	HandlerProcess *another = NULL;
+
+	if (best != NULL && process_load(best) == 0)
+		return best;
+
+	/* Nobody gets a second process while somebody has none. */
+	if (borrower->processes < (dlist_is_empty(&waiting) ? borrower->max_processes : 1))
+		another = lend(borrower, clock);
+	if (borrower->processes == 0 && borrower->waiting_since == 0)
+	{
+		borrower->waiting_since = clock->now;
+		dlist_push_tail(&waiting, &borrower->waiting_node);
+	}
+	return another != NULL ? another : best;
+}
+
+/* Send a process its jobs, and end its time slice if it is needed elsewhere. */
+static void
+feed(Member *member, StepClock *clock)
+{
+	bool needed = !dlist_is_empty(&waiting) || member - members >= acemq_max_handlers;
+
+	process_send(member->process, member->borrower->wake_every);
+	if (needed && process_has_begun(member->process) && step_elapsed(clock, member->since, TIME_SLICE_MS))
+		process_recall(member->process);
+	step_again_in(clock, POLL_MS);
+}
+
+void
+pool_send(StepClock *clock)
+{
+	for (Member *member = members; member < members_end; member++)
+	{
+		if (member->process == NULL || member->dismissed)
+			continue;
+		if (process_load(member->process) > 0)
+			feed(member, clock);
+		else if (member->borrower != NULL)
+			step_again_in(clock, 0); /* lent in vain: pool_collect() takes it back */
+		else if (step_elapsed(clock, member->since, IDLE_TIMEOUT_MS))
+			dismiss(member);
+	}
+	if (!dlist_is_empty(&waiting))
+		step_again_in(clock, REPLACE_WAIT_MS);
+}
+
+void
+pool_withdraw(Borrower *borrower)
+{
+	stop_waiting(borrower);
+	for (Member *member = members; member < members_end; member++)
+		if (member->borrower == borrower)
+			process_recall(member->process);
+}
+
+int
+pool_size(void)
+{
+	return size;
+}
+
+bool
+pool_lacks_slots(void)
+{
+	return start_failed_at != 0 && size < acemq_max_handlers;
+}

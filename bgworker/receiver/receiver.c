@@ -1,0 +1,369 @@
+/*
+ * receiver.c
+ *		The set of consumers, their connection, and the order of a step.
+ *
+ *		definitions.c      the rows of acemq.consumer
+ *		intake.c           one consumer: starting, consuming, stopping
+ *		preflight.c        declarations before subscribing
+ *		subscription.c     a channel and its acknowledgements
+ *		stream.c           attaching to a stream
+ *		identify.c         a message's fingerprint and ordering key
+ *		delivery.c         its content, in memory or in a file
+ *		backlog.c          order by key, retry in place
+ *		pool.c             sharing the handler processes
+ *		handler_process.c  the pipe to one of them
+ */
+#include "receiver.h"
+
+#include "config/guc.h"
+#include "intake.h"
+#include "link/link.h"
+#include "pool.h"
+#include "preflight.h"
+#include "process/fence.h"
+#include "process/wait.h"
+#include "topology/applier.h"
+
+#include "utils/memutils.h"
+
+#define READ_AGAIN_MS  250
+#define PUMP_EVERY_MS  500 /* half of the shortest heartbeat */
+#define BYTES_PER_PUMP ((Size) 1024 * 1024)
+#define SHORT_LIVED_MS 5000 /* connections that are lost this soon are retried with growing delay */
+
+static struct
+{
+	AcemqSlot *slot;
+	MemoryContext scratch; /* reset after each delivery and each step */
+	StepClock clock;
+	bool leaving;
+
+	List *intakes;       /* first those that are defined, then those that were dropped and still drain */
+	int ndefined;        /* the first ones, which have the same index in shared memory */
+	bool list_changed;   /* since the stats were published */
+	TimestampTz read_at; /* when to read the definitions; DT_NOEND: when they change */
+	uint64 topology_seen;
+
+	Link *link;
+	int losses; /* short-lived connections in a row */
+} receiver;
+
+void
+receiver_init(AcemqSlot *slot)
+{
+	receiver.slot = slot;
+	receiver.scratch = AllocSetContextCreate(TopMemoryContext, "acemq receiver step", ALLOCSET_DEFAULT_SIZES);
+	receiver.link = link_create(TopMemoryContext, slot, LINK_RECEIVER);
+}
+
+/* Is that true of some consumer? */
+static bool
+any_intake(bool (*test)(const Intake *))
+{
+	ListCell *cell;
+
+	foreach (cell, receiver.intakes)
+		if (test(lfirst(cell)))
+			return true;
+	return false;
+}
+
+/* ---- the set of consumers ---- */
+
+/* Remove the intake of a definition from the list, or create one. */
+static Intake *
+extract_intake(const Definition *definition)
+{
+	ConsumerStatsTable *table = &receiver.slot->consumers;
+	ListCell *cell;
+
+	foreach (cell, receiver.intakes)
+	{
+		Intake *intake = lfirst(cell);
+
+		if (memcmp(&intake_stats(intake)->id, &definition->id, UUID_LEN) == 0)
+		{
+			receiver.intakes = list_delete_cell(receiver.intakes, cell);
+			return intake;
+		}
+	}
+	/* We are the only writer, so this needs no lock. */
+	for (int i = 0; i < table->count; i++)
+		if (memcmp(&table->entries[i].id, &definition->id, UUID_LEN) == 0)
+			return intake_create(definition, &table->entries[i]);
+	return intake_create(definition, NULL);
+}
+
+/* Make the list of intakes follow the definitions. */
+static void
+apply_definitions(List *definitions)
+{
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+	List *intakes = NIL;
+	ListCell *cell;
+
+	foreach (cell, definitions)
+		intakes = lappend(intakes, extract_intake(lfirst(cell)));
+	intakes = list_concat(intakes, receiver.intakes);
+	list_free(receiver.intakes);
+	MemoryContextSwitchTo(caller);
+
+	receiver.intakes = intakes;
+	receiver.ndefined = list_length(definitions);
+	receiver.list_changed = true;
+	for (int i = 0; i < list_length(intakes); i++)
+		intake_define(list_nth(intakes, i), i < receiver.ndefined ? list_nth(definitions, i) : NULL, &receiver.clock);
+}
+
+/* Read the definitions if they have changed, or a consumer is about to start. */
+static void
+refresh_definitions(void)
+{
+	Definitions definitions;
+	bool done;
+
+	if (pg_atomic_exchange_u32(&receiver.slot->consumers.changed, 0) != 0 ||
+	    (receiver.read_at == DT_NOEND && any_intake(intake_needs_definition)))
+		receiver.read_at = 0;
+	if (!step_reached(&receiver.clock, receiver.read_at))
+		return;
+
+	done = definitions_read(&definitions);
+	if (done)
+		apply_definitions(definitions.rows);
+	receiver.read_at = DT_NOEND;
+	if (!done || definitions.being_edited)
+	{
+		receiver.read_at = TimestampTzPlusMilliseconds(receiver.clock.now, READ_AGAIN_MS);
+		step_again_in(&receiver.clock, READ_AGAIN_MS);
+	}
+}
+
+/* Copy what has changed to shared memory. */
+static void
+publish_stats(void)
+{
+	ConsumerStatsTable *table = &receiver.slot->consumers;
+
+	pg_atomic_write_u32(&table->handlers, pool_size());
+	LWLockAcquire(&table->lock, LW_EXCLUSIVE);
+	if (receiver.list_changed)
+		table->count = receiver.ndefined;
+	for (int i = 0; i < receiver.ndefined; i++)
+	{
+		Intake *intake = list_nth(receiver.intakes, i);
+
+		if (intake_stats_changed(intake) || receiver.list_changed)
+			table->entries[i] = *intake_stats(intake);
+	}
+	LWLockRelease(&table->lock);
+	receiver.list_changed = false;
+}
+
+/* ---- the connection ---- */
+
+/* Give up the connection; with a reason if it was lost. */
+static void
+disconnect(const char *reason)
+{
+	ListCell *cell;
+
+	if (link_conn(receiver.link) == NULL)
+		return;
+	foreach (cell, receiver.intakes)
+		intake_lose_connection(lfirst(cell), &receiver.clock);
+	preflight_connection_ended();
+	link_drop(receiver.link, reason, reason == NULL);
+	if (reason == NULL)
+		return;
+
+	if (TimestampDifferenceExceeds(link_tried_at(receiver.link), receiver.clock.now, SHORT_LIVED_MS))
+		receiver.losses = 0;
+	link_back_off(receiver.link, ++receiver.losses);
+}
+
+/* May consumers run in this database? */
+static bool
+may_run(void)
+{
+	return fence_may_run() && !receiver.leaving;
+}
+
+/* For any_intake(). */
+static bool
+is_busy(const Intake *intake)
+{
+	return !intake_is_idle(intake);
+}
+
+/* Be connected while a consumer needs it.  Connecting blocks the worker, so let the relay find the broker first. */
+static void
+keep_connection(void)
+{
+	if (!any_intake(may_run() ? intake_needs_connection : is_busy))
+		disconnect(NULL);
+	else if (link_conn(receiver.link) == NULL && may_run() &&
+	         pg_atomic_read_u32(&receiver.slot->state) != ACEMQ_STATE_DISCONNECTED)
+	{
+		if (link_ensure(receiver.link, receiver.clock.now))
+			broker_limit_deliveries(link_conn(receiver.link), BYTES_PER_PUMP);
+		else if (link_has_endpoint(receiver.link))
+			receiver.clock.next = Min(receiver.clock.next, link_next_try_at(receiver.link));
+	}
+}
+
+/* Pass an event to the consumer whose channel it is about. */
+static void
+take_event(const BrokerEvent *event)
+{
+	Subscription *subscription = subscription_on(event->channel);
+
+	if (subscription == NULL)
+		return;
+	if (event->kind == BROKER_EVENT_DELIVERY)
+		intake_take_delivery(subscription, event->delivery, &receiver.clock);
+	else if (event->kind == BROKER_EVENT_CHANNEL_CLOSED)
+		intake_lose_subscription(subscription, psprintf("the broker closed the channel: %s", event->text),
+		                         &receiver.clock);
+	else if (event->kind == BROKER_EVENT_CONSUMER_CANCELLED)
+		intake_lose_subscription(subscription, "the broker cancelled the subscription", &receiver.clock);
+}
+
+/* Take the queued events of the connection.  True if there were any. */
+static bool
+take_events(void)
+{
+	BrokerConn *conn = link_conn(receiver.link);
+	BrokerEvent event;
+	bool any = false;
+
+	if (conn == NULL)
+		return false;
+	step_again_in(&receiver.clock, broker_wants_input(conn) ? PUMP_EVERY_MS : 0);
+	while (broker_next_event(conn, &event))
+	{
+		take_event(&event);
+		if (event.delivery != NULL)
+			broker_delivery_free(conn, event.delivery);
+		MemoryContextReset(receiver.scratch);
+		any = true;
+	}
+	subscriptions_reuse_channels();
+	if (broker_is_lost(conn))
+	{
+		disconnect(broker_lost_reason(conn));
+		step_again_in(&receiver.clock, 0);
+	}
+	return any;
+}
+
+/* Why no consumer can run, or "". */
+static const char *
+obstacle(void)
+{
+	const char *problem = link_problem(receiver.link);
+
+	if (!acemq_relay)
+		return "acemq.relay is off";
+	if (!fence_may_run())
+		return "the database is paused; call acemq.relay_resume()";
+	if (!link_has_endpoint(receiver.link) && problem[0] == '\0')
+		return "acemq.url is not set";
+	if (link_conn(receiver.link) != NULL)
+		return "";
+	if (pg_atomic_read_u32(&receiver.slot->state) == ACEMQ_STATE_DISCONNECTED)
+		problem = receiver.slot->connection_error;
+	return psprintf("not connected to the broker%s%s", problem[0] != '\0' ? ": " : "", intake_broker_text(problem));
+}
+
+/* ---- a step ---- */
+
+/* Results in, jobs out, acknowledgements out. */
+static void
+run_consumers(void)
+{
+	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.intakes != NIL ? obstacle() : ""};
+	bool declared = topology_generation() != receiver.topology_seen;
+	ListCell *cell;
+
+	pool_collect(intake_take_result, &receiver.clock);
+	foreach (cell, receiver.intakes)
+		intake_dispatch(lfirst(cell), &conditions, &receiver.clock);
+	pool_send(&receiver.clock);
+
+	foreach (cell, receiver.intakes)
+	{
+		Intake *intake = lfirst(cell);
+
+		if (declared)
+			intake_try_now(intake);
+		intake_advance(intake, &conditions, &receiver.clock);
+		if (foreach_current_index(cell) >= receiver.ndefined && intake_is_idle(intake))
+		{
+			receiver.intakes = foreach_delete_current(receiver.intakes, cell);
+			pfree(intake);
+		}
+	}
+	receiver.topology_seen = topology_generation();
+}
+
+bool
+receiver_step(void)
+{
+	MemoryContext caller = MemoryContextSwitchTo(receiver.scratch);
+	bool more;
+
+	receiver.clock = (StepClock){.now = GetCurrentTimestamp(), .next = DT_NOEND};
+	if (!receiver.leaving && (fence_state() == FENCE_OPEN || fence_state() == FENCE_PAUSED))
+		refresh_definitions();
+	keep_connection();
+	if (link_conn(receiver.link) != NULL)
+		link_pump(receiver.link);
+	(void) take_events();
+	run_consumers();
+	/* A request reads whatever arrives before its answer, and the socket does not announce that again. */
+	more = take_events();
+	publish_stats();
+
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(receiver.scratch);
+	return more || receiver.clock.next <= receiver.clock.now;
+}
+
+void
+receiver_config_changed(void)
+{
+	if (link_settings_changed(receiver.link))
+		disconnect(NULL);
+	link_reread_settings(receiver.link);
+}
+
+void
+receiver_try_now(void)
+{
+	link_try_now(receiver.link);
+}
+
+void
+receiver_shutdown(void)
+{
+	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ACEMQ_LEAVE_MS / 2);
+
+	receiver.leaving = true;
+	while (any_intake(is_busy) && GetCurrentTimestamp() < deadline)
+		if (!receiver_step())
+			(void) wait_for_work(NULL, 0, Min(receiver.clock.next, deadline));
+	disconnect(NULL);
+}
+
+pgsocket
+receiver_socket(void)
+{
+	return link_socket(receiver.link);
+}
+
+TimestampTz
+receiver_next_deadline(void)
+{
+	return receiver.clock.next;
+}

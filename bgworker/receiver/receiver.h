@@ -1,0 +1,24 @@
+/*
+ * receiver.h
+ *		The worker's step that consumes queues.  It runs no user code: it
+ *		subscribes, dispatches to handler processes and acknowledges.
+ */
+#ifndef ACEMQ_RECEIVER_H
+#define ACEMQ_RECEIVER_H
+
+#include "shared/shmem.h"
+
+extern void receiver_init(AcemqSlot *slot);
+/* A bounded amount of work, after the steps of the relay and the topology.  True: call again at once. */
+extern bool receiver_step(void);
+extern void receiver_config_changed(void);
+/* Somebody may have fixed what keeps it from connecting. */
+extern void receiver_try_now(void);
+/* Give running handlers a moment, acknowledge what has finished, and disconnect. */
+extern void receiver_shutdown(void);
+
+/* What to wait for: PGINVALID_SOCKET for no socket, DT_NOEND for no deadline. */
+extern pgsocket receiver_socket(void);
+extern TimestampTz receiver_next_deadline(void);
+
+#endif /* ACEMQ_RECEIVER_H */
