@@ -85,11 +85,13 @@ _QUERIES = {
     "schema": f"""
         SELECT n.nspname, n.nspowner::regrole::text, {_rights("n.nspacl", "acldefault('n', n.nspowner)")}
         FROM pg_namespace n WHERE n.nspname = 'acemq'""",
-    # What pg_dump takes for the rights that came with the extension.
+    # What pg_dump takes for the rights that came with the extension.  An update cannot record those of
+    # pg_database_owner without recording the users' grants too.
     "rights at first": f"""
-        SELECT i.type || ' ' || i.identity, {_rights("p.initprivs", "NULL")}
+        SELECT i.type || ' ' || i.identity, r.granted
         FROM members m JOIN pg_init_privs p ON p.classoid = m.classid AND p.objoid = m.objid,
-             pg_identify_object(p.classoid, p.objoid, p.objsubid) i WHERE p.privtype = 'e'""",
+             pg_identify_object(p.classoid, p.objoid, p.objsubid) i, unnest({_rights("p.initprivs", "NULL")}) r (granted)
+        WHERE p.privtype = 'e' AND r.granted NOT LIKE '% pg_database_owner %'""",
     "dependency": """
         SELECT i.type || ' ' || i.identity, d.deptype, o.type || ' ' || o.identity
         FROM members m JOIN pg_depend d ON d.classid = m.classid AND d.objid = m.objid,

@@ -124,8 +124,14 @@ def test_stores_answer_as_before(shop):
     check_stores(shop)
 
 
-def test_the_backup_role_still_dumps(shop):
-    assert "all-options" in client(shop, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
+def test_the_backup_role_dumps_after_the_update(updated):
+    assert "all-options" in client(updated, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
+
+
+def test_granting_again_completes_a_restored_set(restored):
+    """A dump holds grants on the objects that 0.1.0 had."""
+    restored.sql("SELECT acemq.grant_access('had_backup', 'backup')")
+    assert "all-options" in client(restored, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
 
 
 def test_a_restored_dump_is_fenced(empty, broker):
