@@ -13,8 +13,10 @@ policy_saved=/usr/sbin/policy-rc.d.before-acemq
 cluster_dir=/etc/postgresql-common/createcluster.d
 cluster_file=$cluster_dir/acemq-no-cluster.conf
 
+# Itself, or a package that provides it.
 is_installed() {
-	[ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
+	[ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ] ||
+		dpkg-query -W -f '${db:Status-Status} ${Provides},\n' | grep "^installed.* $1[, ]" >/dev/null
 }
 
 # Prints those of its arguments that are not installed.
