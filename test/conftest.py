@@ -18,6 +18,7 @@ import pytest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
 
+import long_list  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
@@ -27,6 +28,7 @@ _sessions_servers = []
 
 def pytest_addoption(parser):
     parser.addoption("--long", action="store_true", help="full size for what runs small by default")
+    parser.addoption("--slow", action="store_true", help="also the tests of long.txt, at their small sizes")
 
 
 def pytest_configure(config):
@@ -39,7 +41,8 @@ def pytest_configure(config):
 def pytest_collection_modifyitems(config, items):
     if config.getoption("--long"):
         return
-    left_out = [item for item in items if item.get_closest_marker("long_only")]
+    slow = set() if config.getoption("--slow") else long_list.entries()
+    left_out = [item for item in items if item.get_closest_marker("long_only") or slow & long_list.names_of(item)]
     config.hook.pytest_deselected(items=left_out)
     items[:] = [item for item in items if item not in set(left_out)]
 

@@ -1,0 +1,19 @@
+"""What the gate's single pytest run relies on."""
+
+import collections
+
+from long_list import TESTS, entries
+
+
+def test_every_entry_of_the_long_list_matches():
+    for entry in entries():
+        file, _, function = entry.partition("::")
+        assert (TESTS / file).is_file(), entry
+        assert not function or f"\ndef {function}(" in (TESTS / file).read_text(), entry
+
+
+def test_module_names_are_unique():
+    """All these directories are on sys.path at once, so one module would silently stand in for the other."""
+    directories = {path.parent for path in TESTS.glob("*/test_*.py")} | {TESTS / "lib"}
+    names = collections.Counter(path.name for directory in directories for path in directory.glob("*.py"))
+    assert [name for name, count in names.items() if count > 1] == ["conftest.py"]
