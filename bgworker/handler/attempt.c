@@ -20,6 +20,7 @@
 #include "outbox/outbox_context.h"
 #include "outbox/payload.h"
 #include "reply.h"
+#include "slip/slip_step.h"
 #include "wire/header_json.h"
 
 #include "catalog/pg_type.h"
@@ -204,6 +205,25 @@ serve(Run *run)
 	reply_add(&run->attempt->message, answer, content_type, NULL);
 }
 
+/* Mode step: the function returns the payload for the next step. */
+static void
+step(Run *run)
+{
+	const Definition *consumer = run->attempt->consumer;
+	const char *problem;
+	const char *content_type;
+	SlipStep *slip = slip_step_read(&run->attempt->message, consumer->pipeline, consumer->slip_form, &problem);
+	WireBytes output;
+
+	if (slip == NULL)
+	{
+		decide(run->attempt, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
+		return;
+	}
+	output = call_for_body(run, &content_type);
+	slip_step_forward(slip, output, content_type);
+}
+
 /* Raises an error unless the consumer can work. */
 static bool
 prepare(void *argument)
@@ -233,6 +253,8 @@ process(void *argument)
 	run->in_handler = true;
 	if (attempt->consumer->mode == MODE_SERVE)
 		serve(run);
+	else if (attempt->consumer->mode == MODE_STEP)
+		step(run);
 	else
 		handle(run);
 	return attempt->verdict == VERDICT_ACCEPT;

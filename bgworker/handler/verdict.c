@@ -16,6 +16,7 @@
 #include "message/copy.h"
 #include "outbox/outbox_insert.h"
 #include "reply.h"
+#include "saga/saga.h"
 #include "wire/header_json.h"
 
 #include "common/pg_prng.h"
@@ -86,6 +87,12 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
 	{
 		result->outcome = CONSUME_DUPLICATE;
+		return;
+	}
+	if (consumer->mode == MODE_SAGA &&
+	    saga_step_failed(&attempt->message, attempt->reason, outcome != CONSUME_DEAD_LETTERED))
+	{
+		result->outcome = CONSUME_ACKED;
 		return;
 	}
 	if (consumer->mode == MODE_SERVE)

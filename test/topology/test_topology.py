@@ -135,7 +135,7 @@ def test_everything_is_declared_again_after_an_outage(db, broker):
         db.sql(SHOP)
         db.sql(WAIT)
         # The applier's connection closes; those of relay and scheduler stay.
-        await_until(lambda: sorted(link.alive for link in proxy.links) == [False, True, True], 30)
+        await_until(lambda: sorted(str(link.who) for link in proxy.links) == ["relay", "scheduler"], 30)
         proxy.shut()
         proxy.end_links()
         db.await_state("disconnected", timeout=60)
