@@ -149,7 +149,7 @@ SELECT is(pg_temp.refusal(call), expected, call) FROM (VALUES
     ($$schedule_in('-2000000000 days', 'e', 'k', '{}')$$, '22008 argument "delay" is out of range'),
     ($$schedule_in('2000000000 hours', 'e', 'k', '{}')$$, '22008 argument "delay" is out of range'),
     ($$schedule_in('99 years', 'e', 'k', '{}')$$, 'accepted'),
-    ($$schedule_in('1 h', 'e', 'k', '{}', via => 'Ladder')$$, '22023 argument "via" cannot be "Ladder"'),
+    ($$schedule_in('1 h', 'e', 'k', '{}', via => 'ladders')$$, '22023 argument "via" cannot be "ladders"'),
     ($$schedule_in('1 h', 'e', 'k', '{}', via => '')$$, '22023 argument "via" cannot be ""'),
     ($$schedule_in('1 h', 'e', 'k', '{}', via => 'ladder', expiration => '2 h')$$,
      '22023 argument "expiration" cannot be given together with via => ''ladder'''),

@@ -51,9 +51,9 @@ def relay(cluster, tls_broker):
     """Function: a database whose worker connects with amqps to that host, with these settings."""
     made = []
 
-    def make(host, **settings):
+    def make(host, query="", **settings):
         vhost = tls_broker.vhost()
-        values = {"acemq.url": vhost.url(scheme="amqps", host=host, port=tls_broker.tls_port),
+        values = {"acemq.url": vhost.url(scheme="amqps", host=host, port=tls_broker.tls_port) + query,
                   "acemq.password_file": cluster.secret_file("tls-password", tls_broker.password + "\n")}
         values.update({f"acemq.{name}": value for name, value in settings.items()})
         context = cluster.database(f"tls{len(made)}", values)
@@ -99,3 +99,12 @@ def test_verification_loosened(relay, tls_broker):
     db = relay("127.0.0.1", tls_verify="none")
     db.await_state("idle")
     assert "is not verified" in db.cluster.log_since(start)
+
+
+def test_parameters_of_the_url(relay, tls_broker):
+    """cacertfile and verify_peer count, and cacertfile does not replace the setting."""
+    query = f"?cacertfile={tls_broker.ca_file}&verify=verify_peer"
+    relay("localhost", query).await_state("idle", timeout=60)
+    for db, cause in ((relay("127.0.0.1", query, tls_verify="none"), "certificate"),
+                      (relay("localhost", query, tls_ca_file=tls_broker.ca_file + ".other"), "differs from")):
+        await_until(lambda: cause in (db.status()["last_error"] or ""), 60, db.status)

@@ -1,0 +1,102 @@
+"""URLs and password files as brokers, editors and Kubernetes hand them out."""
+
+import os
+import pathlib
+import socket
+
+import psycopg2
+import pytest
+
+from checks import await_until
+from consuming import WAIT
+from rabbit import Vhost
+
+
+def use(db, setting, value):
+    db.sql(f"ALTER DATABASE {db.name} SET acemq.{setting} = %s", (value,))
+    db.restart_worker(WAIT)
+
+
+def use_password_file(db, content, mode=0o600, owner=-1):
+    path = db.cluster.secret_file(f"password-{db.name}", "")
+    pathlib.Path(path).write_bytes(content)
+    os.chown(path, owner, -1)
+    os.chmod(path, mode)
+    use(db, "password_file", path)
+
+
+def assert_relays(db, vhost):
+    vhost.declare("login")
+    sent = db.value("SELECT acemq.outbox_add('', 'login', '1')")
+    db.sql("SELECT acemq.outbox_sweep('60 s')")
+    assert vhost.get("login", WAIT).properties.message_id == sent
+    vhost.delete("login")
+
+
+def await_error(db, text, wait=WAIT):
+    await_until(lambda: text in (db.status()["last_error"] or ""), wait, lambda: f"{text} in {db.status()}")
+
+
+def test_heartbeat_parameter_and_trailing_newline(db, broker):
+    use(db, "url", db.vhost.url() + "?heartbeat=30&connection_timeout=5000\n")
+    assert_relays(db, db.vhost)
+    await_until(lambda: broker.eval(
+        f'list_to_tuple(lists:usort([T || [{{vhost, <<"{db.vhost.name}">>}}, {{timeout, T}}]'
+        " <- rabbit_networking:connection_info_all([vhost, timeout])]))") == "{30}", WAIT, ignoring=(RuntimeError,))
+
+
+def test_connection_timeout_parameter(db):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        db.sql(f"ALTER DATABASE {db.name} SET acemq.connect_timeout = '60 s'")
+        use(db, "url", db.vhost.url(port=silent.getsockname()[1]) + "?connection_timeout=1000")
+        silent.settimeout(30)
+        with silent.accept()[0] as peer:
+            peer.settimeout(30)
+            assert peer.makefile("rb").read().startswith(b"AMQP")  # returns when the worker gives up
+
+
+def test_two_slashes_are_the_default_virtual_host(db, broker):
+    default = Vhost(broker, "/")
+    use(db, "url", default.url().replace("%2F", "/"))
+    assert_relays(db, default)
+
+
+@pytest.mark.parametrize("url, cause", [
+    ("amqp://u:sec,ret@h", "comma in a password as %2C"),
+    ("amqp://u:sec/ret@h", "slash in a password as %2F"),
+    ("amqp://u:sec?ret=1@h", "? in a password as %3F"),
+    ("amqp://u:sec#ret@h", "# as %23"),
+    ("amqp://u@h?channel_max=8", '"channel_max" is not supported'),
+    ("amqp://u@h?heartbeat=0", '"heartbeat" is not a number of seconds from 1'),
+    ("amqp://u@h?cacertfile=/ca.pem", '"cacertfile" needs amqps://'),
+    ("amqps://u@h?verify=verify_none", "acemq.tls_verify"),
+    ("amqps://u@h?server_name_indication=disable", '"server_name_indication" is not supported'),
+])
+def test_a_refused_url_names_the_cause(cluster, url, cause):
+    cluster.ensure_running()
+    with pytest.raises(psycopg2.errors.InvalidParameterValue) as refused:
+        cluster.sql("SET acemq.url = %s", (url,))
+    assert cause in str(refused.value) and "ret" not in str(refused.value)
+
+
+def test_a_password_file_of_root_may_be_readable_by_its_group(db, broker):
+    for mode in (0o440, 0o640):
+        use_password_file(db, broker.password.encode(), mode, owner=0)
+        assert_relays(db, db.vhost)
+
+
+@pytest.mark.parametrize("mode, owner", [(0o644, 0), (0o660, 0), (0o640, -1)])
+def test_a_more_open_password_file_is_refused(db, broker, mode, owner):
+    use_password_file(db, broker.password.encode(), mode, owner)
+    await_error(db, "or 0640 if it is root's")
+
+
+def test_password_files_from_editors(db, broker):
+    use_password_file(db, f"{broker.password}\r\n".encode("utf-8-sig"))
+    assert_relays(db, db.vhost)
+    for content, cause in ((f"{broker.password} \n".encode(), "begins or ends with a blank"),
+                           (f"\n{broker.password}\n".encode(), "first line of acemq.password_file is empty"),
+                           (broker.password.encode("utf-16"), "UTF-16")):
+        use_password_file(db, content)
+        await_error(db, cause)
+        assert broker.password not in db.status()["last_error"]
