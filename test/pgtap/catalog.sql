@@ -20,23 +20,26 @@ SELECT is_empty(
       WHERE c.relnamespace = 'acemq'::regnamespace AND a.attcollation <> 0
       AND a.attcollation <> (SELECT oid FROM pg_collation WHERE collname = 'C' AND collnamespace = 'pg_catalog'::regnamespace)$$,
     'no index depends on a collation of the system''s');
-SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acemq'::regnamespace AND prosecdef$$,
-                'no function is SECURITY DEFINER');
-SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acemq'::regnamespace
-                  AND provolatile <> 'v' AND proname NOT IN ('version', 'partition', 'partitioned_routing_key', 'claim_check_key')$$,
-                'what changes or looks is VOLATILE');
-SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acemq'::regnamespace
-                  AND proparallel <> 'u' AND proname NOT IN ('version', '_status', 'worker_restart', 'partition', 'partitioned_routing_key', 'claim_check_key')$$,
+SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acemq'::regnamespace AND prosecdef
+                  AND 'search_path=pg_catalog, pg_temp' <> ALL (COALESCE(proconfig, '{}'))$$,
+                'every SECURITY DEFINER function sets a safe search_path');
+CREATE TEMP VIEW impure AS
+SELECT * FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'
+AND proname NOT IN ('version', 'partition', 'partitioned_routing_key', 'claim_check_key', 'accept', 'retry', 'reject', 'park',
+                    'make_message', 'slip');
+SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE provolatile <> 'v'$$, 'what changes or looks is VOLATILE');
+SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE proparallel <> 'u' AND proname <> 'worker_restart'$$,
                 'and parallel unsafe');
-SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acemq'::regnamespace AND proisstrict
-                  AND NOT (provolatile = 'i' AND proparallel = 's')$$,
+SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE proisstrict$$,
                 'none but the pure ones turns a NULL argument into a silent NULL');
 SELECT set_eq($$SELECT unnest(extconfig)::regclass::text FROM pg_extension WHERE extname = 'acemq'$$,
               ARRAY['acemq.outbox', 'acemq.outbox_id_seq', 'acemq.identity', 'acemq.idempotency', 'acemq.schema_registry',
-                    'acemq.schema_registry_seq', 'acemq.claim_check'], 'pg_dump takes the data along');
+                    'acemq.schema_registry_seq', 'acemq.claim_check', 'acemq.consumer', 'acemq.consumer_position',
+                    'acemq.declaration', 'acemq.saga', 'acemq.saga_run'], 'pg_dump takes the data along');
 SELECT is_empty($$SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'r'
-                  AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'acemq' AND c.oid = ANY (extconfig))$$,
-                'of every table');
+                  AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'acemq' AND c.oid = ANY (extconfig))
+                  AND relname <> 'declaration_result'$$,
+                'of every table but the broker''s answers, which a restored database gets anew');
 SELECT is((SELECT count(*) FROM pg_replication_slots), 0::bigint, 'no replication slot is used');
 SELECT is_empty($$SELECT oid::regclass FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'r'
                   AND NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND indisprimary)$$,

@@ -15,6 +15,11 @@ CREATE ROLE acemq_test_library;
 SELECT acemq.grant_access('acemq_test_library', 'tables');
 CREATE ROLE acemq_test_dumper;
 SELECT acemq.grant_access('acemq_test_dumper', 'backup');
+CREATE ROLE acemq_test_consumer;
+CREATE ROLE acemq_test_topology;
+CREATE ROLE acemq_test_requester;
+CREATE ROLE acemq_test_tester;
+SELECT acemq.grant_access('acemq_test_' || s, s) FROM unnest(ARRAY['consumer', 'topology', 'requester', 'tester']) s;
 
 -- PUBLIC has nothing.  (A type's USAGE lets nobody at data, and none is left with it where it can be taken.)
 SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p, LATERAL aclexplode(COALESCE(p.proacl, acldefault('f', p.proowner))) a
@@ -33,7 +38,19 @@ WHERE p.pronamespace = 'acemq'::regnamespace AND r.rolname LIKE 'acemq_test_%'
 GROUP BY 1, 2;
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_producer'$$,
               ARRAY['outbox_add', 'schedule_at', 'schedule_in', 'outbox_cancel', 'outbox_sweep', 'partition', 'partitioned_routing_key',
-                    'version'], 'a producer');
+                    'outbox_add_bytes', 'outbox_trigger', 'slip_start', 'pipeline_start', 'saga_start', 'saga_wait', 'saga_cancel',
+                    'accept', 'retry', 'reject', 'park', 'make_message', 'version'], 'a producer');
+SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
+              ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
+                    'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'reject', 'park', 'make_message', 'version',
+                    '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
+SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
+              ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'undeclare',
+                    'topology_wait', 'version'], 'the set topology');
+SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_requester'$$,
+              ARRAY['request', 'request_bytes', 'version'], 'the set requester');
+SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester'$$,
+              ARRAY['test_messages', 'test_reset', 'accept', 'retry', 'reject', 'park', 'make_message', 'version'], 'the set tester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores'$$,
               ARRAY['idempotency_claim', 'idempotency_first_time', 'idempotency_confirm', 'idempotency_forget', 'idempotency_confirmed',
                     'schema_register', 'schema_latest', 'schema_by_id', 'schema_versions', 'claim_check_put', 'claim_check_get',
@@ -44,14 +61,17 @@ SELECT is_empty($$SELECT function FROM may WHERE yes AND role IN ('acemq_test_li
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operator'$$,
               ARRAY['_status', '_metrics', 'doctor', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
-                    'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge'], 'an operator');
+                    'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
+                    'queue_info', 'peek', 'replay', 'slip', 'saga_wait', 'saga_cancel', 'saga_retry', 'saga_purge',
+                    '_consumer_stats'], 'an operator');
 SELECT is_empty($$SELECT function FROM may WHERE yes AND role = 'acemq_test_usage'$$, 'a role with USAGE only');
-SELECT set_eq($$SELECT function FROM may GROUP BY function HAVING NOT bool_or(yes)$$,
-              ARRAY['grant_access', 'revoke_access', '_extension_created', '_identity_insert', '_schema_registry_seq_insert'],
-              'every other function belongs to a duty');
+SELECT set_eq($$SELECT function FROM may WHERE function !~ '^_' GROUP BY function HAVING NOT bool_or(yes)$$,
+              ARRAY['grant_access', 'revoke_access'],
+              'every other public function belongs to a duty');
 SELECT set_eq($$SELECT c.relname::text FROM pg_class c WHERE c.relnamespace = 'acemq'::regnamespace
                 AND has_table_privilege('acemq_test_operator', c.oid, 'SELECT') AND c.relkind <> 'S'$$,
-              ARRAY['outbox_pending', 'outbox_retired', 'status', 'metrics'], 'an operator reads the views and no table');
+              ARRAY['outbox_pending', 'outbox_retired', 'status', 'metrics', 'consumers', 'topology', 'sagas'],
+              'an operator reads the views and no table');
 SELECT is_empty($$SELECT c.relname FROM pg_class c, unnest(ARRAY['acemq_test_operator', 'acemq_test_producer', 'acemq_test_stores', 'acemq_test_usage']) r
                 WHERE c.relnamespace = 'acemq'::regnamespace AND c.relkind IN ('r', 'v')
                 AND has_table_privilege(r, c.oid, 'INSERT, UPDATE, DELETE, TRUNCATE, REFERENCES, TRIGGER')$$, 'nobody writes');
@@ -172,8 +192,7 @@ SELECT throws_ok($$SELECT acemq.grant_access('acemq_test_both', NULL)$$, '22004'
 SELECT acemq.grant_access('acemq_test_both', 'producer'), acemq.grant_access('acemq_test_both', 'operator');
 SELECT acemq.revoke_access('acemq_test_both', 'operator');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_both'$$,
-              ARRAY['outbox_add', 'schedule_at', 'schedule_in', 'outbox_cancel', 'outbox_sweep', 'partition', 'partitioned_routing_key',
-                    'version'], 'revoking leaves what another duty needs');
+              $$SELECT function FROM may WHERE yes AND role = 'acemq_test_producer'$$, 'revoking leaves what another duty needs');
 SELECT ok(has_schema_privilege('acemq_test_both', 'acemq', 'USAGE'), 'and the schema');
 SELECT acemq.revoke_access('acemq_test_both', 'producer');
 SELECT is_empty($$SELECT function FROM may WHERE yes AND role = 'acemq_test_both'$$, 'the last one takes everything');

@@ -51,6 +51,15 @@ CALLS = [
     "SELECT acemq.claim_check_decode(acemq.claim_check_encode('\\x01', 0)), acemq.claim_check_key(acemq.claim_check_encode('\\x02', 0))",
     "SELECT acemq.claim_check_get(acemq.claim_check_put('\\x03')), acemq.claim_check_delete(acemq.claim_check_put('\\x03'))",
     "SELECT acemq.claim_check_purge('1 h'), acemq.partition('k', 3), acemq.partitioned_routing_key('b', 'k', 3), acemq.version()",
+    "SELECT acemq.outbox_add_bytes('orders', 'k', 'x', message_id => 'b'), acemq.outbox_add_bytes('orders', 'k', 'y', message_id => 'b')",
+    "SELECT acemq.idempotency_claim(pg_catalog.gen_random_uuid()), acemq.make_message('1'), acemq.retry('r')",
+    "SELECT acemq.declare_exchange('x'), acemq.declare_queue('y', 'classic'), acemq.bind('y', 'x'), acemq.declare_pipeline('p', '{a}')",
+    "SELECT acemq.topology_wait('60 s')", "SELECT acemq.unbind('y', 'x'), acemq.undeclare('exchange', 'x')",
+    "SELECT acemq.consumer_create('c', 'y', 'public.handle'), acemq.consumer_alter('c', prefetch => 1), acemq.consumer_pause('c')",
+    "SELECT * FROM acemq.consumers, acemq.topology", "SELECT acemq.consumer_resume('c'), acemq.consumer_drop('c')",
+    """SELECT acemq.pipeline_start('p', '1'), acemq.slip_start('[{"exchange": "orders", "routing_key": "k"}]', '1')""",
+    """SELECT acemq.saga_define(current_user, '[{"name": "a", "action": "public.handle"}]'), acemq.saga_start(current_user, '{}')""",
+    "SELECT acemq.saga_wait(id, '60 s') FROM acemq.sagas", "SELECT acemq.saga_purge('0'), acemq.saga_drop(current_user)",
     "SELECT * FROM acemq.status", "SELECT * FROM acemq.metrics", "SELECT * FROM acemq.outbox_pending", "SELECT * FROM acemq.outbox_retired",
     "SELECT * FROM acemq.doctor()", "SELECT acemq.grant_access('attacker', 'tables'), acemq.revoke_access('attacker', 'tables')",
 ]
@@ -60,8 +69,9 @@ def test_shadows_of_everything(db, queue):
     """All names that our statements use exist in a schema that comes first: for callers, and for the worker by ALTER DATABASE."""
     db.sql("CREATE ROLE attacker LOGIN")
     try:
-        for duty in ("producer", "stores", "operator"):
+        for duty in ("producer", "stores", "operator", "consumer", "topology"):
             db.sql("SELECT acemq.grant_access('attacker', %s)", (duty,))
+        db.sql("CREATE FUNCTION public.handle(jsonb) RETURNS void LANGUAGE sql AS ''")
         db.sql("CREATE SCHEMA evil AUTHORIZATION attacker")
         with contextlib.closing(db.connect(autocommit=True, user="attacker")) as session:
             session.cursor().execute(SHADOWS)

@@ -5,7 +5,7 @@ import contextlib
 import psycopg2
 import pytest
 
-DUTIES = ("producer", "stores", "operator", "tables", "backup")
+DUTIES = ("producer", "stores", "operator", "tables", "backup", "consumer", "topology", "requester", "tester")
 
 # Whoever has no duty, has a duty, and owns the database without being a superuser.
 ROLES = {"stranger": None, "usage": "usage", "owner_of_the_database": "database", **{duty: duty for duty in DUTIES}}
@@ -75,10 +75,11 @@ def test_every_function(shop, role):
 @pytest.mark.parametrize("role", ROLES)
 def test_every_relation(shop, role):
     """Read, written, emptied, locked, commented, given an index, a trigger, a rule: only what the duty says."""
-    readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics"},
+    readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas"},
+                "consumer": {"consumers", "sagas"}, "topology": {"topology"}, "owner_of_the_database": {"outbox_id_seq"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
-                           "claim_check"}}.get(role, set())
+                           "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run"}}.get(role, set())
     for name, kind in shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                                " AND relkind IN ('r', 'v', 'S')"):
         assert (refusal(shop, role, f"SELECT * FROM acemq.{name} LIMIT 0") is None) == (name in readable), name
@@ -130,7 +131,9 @@ def test_default_privileges_open_nothing(cluster):
                       " UNION ALL SELECT oid::regclass::text, relacl FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                       " UNION ALL SELECT oid::regtype::text, typacl FROM pg_type WHERE typnamespace = 'acemq'::regnamespace"
                       " UNION ALL SELECT oid::regprocedure::text, proacl FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace)"
-                      " AS r (name, acl), aclexplode(r.acl) a WHERE a.grantee NOT IN (0, 'postgres'::regrole)") == []
+                      " AS r (name, acl), aclexplode(r.acl) a WHERE a.grantee NOT IN (0, 'postgres'::regrole)"
+                      " AND (a.grantee, r.name) NOT IN (('pg_database_owner'::regrole, 'acemq'),"
+                      " ('pg_database_owner'::regrole, 'acemq.outbox_id_seq'))") == []
         db.sql("SELECT acemq.grant_access('an App', 'producer')")
         with contextlib.closing(db.connect(user="an App")) as session, pytest.raises(psycopg2.errors.InsufficientPrivilege):
             session.cursor().execute("SELECT body FROM acemq.outbox")

@@ -1,4 +1,4 @@
-"""Who may see and change which setting: read from the server, compared with the README, and tried."""
+"""Who may see and change which setting: read from the server, compared with the manual, and tried."""
 
 import contextlib
 import pathlib
@@ -9,7 +9,7 @@ import pytest
 
 from cluster import Cluster
 
-README = pathlib.Path(__file__).parents[2] / "README.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/settings.md"
 # What tells where the broker is and whom we trust.
 HIDDEN = {"acemq.url", "acemq.password_file", "acemq.tls_ca_file", "acemq.tls_cert_file", "acemq.tls_key_file",
           "acemq.tls_verify"}
@@ -36,8 +36,8 @@ def settings(cluster):
 
 
 def documented():
-    """(who, marked as hidden) by name, of the table in README."""
-    rows = re.findall(r"^\| `(acemq\.\w+)`( \*)? \|(?:[^|]*\|){4} ([^|]*) \|", README.read_text(encoding="utf-8"), re.M)
+    """(who, marked as hidden) by name, of the table in the manual."""
+    rows = re.findall(r"^\| `(acemq\.\w+)`( \*)? \|(?:[^|]*\|){4} ([^|]*) \|", PAGE.read_text(encoding="utf-8"), re.M)
     return {name: (who, bool(star)) for name, star, who in rows}
 
 
