@@ -52,9 +52,8 @@ static void pass_over_own_end(ErrorData *error);
 static bool find_extension(AcemqSlot *slot);
 static void report_other_version(AcemqSlot *slot);
 static void serve(AcemqSlot *slot);
-static bool clock_was_set_back(Relay *relay, Scheduler *scheduler);
-static SchedulerPermission may_talk_to_broker(Relay *relay);
-static bool sleep_until_needed(Relay *relay, Scheduler *scheduler);
+static bool clock_was_set_back(void);
+static void sleep_until_needed(void);
 static bool reload_if_needed(void);
 static bool told_to_leave(AcemqSlot *slot);
 
@@ -172,13 +171,12 @@ report_other_version(AcemqSlot *slot)
 static void
 serve(AcemqSlot *slot)
 {
-	Relay *relay = relay_create(TopMemoryContext, slot);
-	Scheduler *scheduler = scheduler_create(TopMemoryContext, slot);
-	bool signalled = false;
+	relay_init(slot);
+	scheduler_init(slot);
 
 	topology_init(TopMemoryContext, slot);
 	receiver_init(slot);
-	while (!told_to_leave(slot) && !clock_was_set_back(relay, scheduler))
+	while (!told_to_leave(slot) && !clock_was_set_back())
 	{
 		uint64 connections = pg_atomic_read_u64(&slot->reconnects);
 		bool more;
@@ -187,35 +185,34 @@ serve(AcemqSlot *slot)
 		if (reload_if_needed())
 		{
 			receiver_config_changed();
-			relay_config_changed(relay);
-			scheduler_config_changed(scheduler);
+			relay_config_changed();
+			scheduler_config_changed();
 			topology_config_changed();
-			signalled = false;
 		}
 		if (pg_atomic_exchange_u32(&slot->retry_now, 0) != 0)
 		{
 			receiver_try_now();
-			relay_try_now(relay);
-			scheduler_try_now(scheduler);
-			signalled = false;
+			relay_try_now();
+			scheduler_try_now();
 		}
 		housekeeping_step();
-		more = relay_step(relay, signalled);
+		more = relay_step();
 		more |= topology_step();
 		/* The broker is there again, so the others need not wait any longer. */
 		if (pg_atomic_read_u64(&slot->reconnects) != connections)
 		{
-			scheduler_try_now(scheduler);
+			scheduler_try_now();
 			receiver_try_now();
 		}
 		more |= receiver_step();
-		more |= scheduler_step(scheduler, may_talk_to_broker(relay), signalled);
-		signalled = !more && sleep_until_needed(relay, scheduler);
+		more |= scheduler_step();
+		if (!more)
+			sleep_until_needed();
 	}
 	leaving = true;
 	receiver_shutdown();
-	relay_shutdown(relay);
-	scheduler_shutdown(scheduler);
+	relay_shutdown();
+	scheduler_shutdown();
 	topology_shutdown();
 }
 
@@ -224,14 +221,14 @@ serve(AcemqSlot *slot)
  * Set forward, what is on the wire seems to have waited for long.
  */
 static bool
-clock_was_set_back(Relay *relay, Scheduler *scheduler)
+clock_was_set_back(void)
 {
 	int step = wait_clock_was_set();
 
 	if (step > 0)
 	{
-		relay_expect_confirms_anew(relay);
-		scheduler_expect_confirms_anew(scheduler);
+		relay_expect_confirms_anew();
+		scheduler_expect_confirms_anew();
 	}
 	if (step >= 0)
 		return false;
@@ -239,31 +236,22 @@ clock_was_set_back(Relay *relay, Scheduler *scheduler)
 	return true;
 }
 
-static SchedulerPermission
-may_talk_to_broker(Relay *relay)
+static void
+sleep_until_needed(void)
 {
-	if (!relay_fence_known(relay))
-		return SCHEDULER_NOT_KNOWN_YET;
-	return relay_fence_allows_broker(relay) ? SCHEDULER_ALLOWED : SCHEDULER_FENCED;
-}
-
-/* True when a backend has woken us up, and nothing else has happened. */
-static bool
-sleep_until_needed(Relay *relay, Scheduler *scheduler)
-{
-	WaitSocket sockets[] = {{relay_socket(relay), relay_wants_write(relay), relay_lets_broker_wait(relay)},
+	WaitSocket sockets[] = {{relay_socket(), relay_wants_write()},
 	                        {topology_socket()},
 	                        {receiver_socket()},
-	                        {scheduler_socket(scheduler), scheduler_wants_write(scheduler), false}};
-	TimestampTz until = Min(relay_next_deadline(relay), housekeeping_next_deadline());
-	TimestampTz scheduled = scheduler_next_deadline(scheduler);
+	                        {scheduler_socket(), scheduler_wants_write()}};
+	TimestampTz until = Min(relay_next_deadline(), housekeeping_next_deadline());
+	TimestampTz scheduled = scheduler_next_deadline();
 	TimestampTz declaring = topology_next_deadline();
 
 	if (declaring != 0)
 		until = Min(until, declaring);
 	if (scheduled != 0)
 		until = Min(until, scheduled);
-	return wait_for_work(sockets, lengthof(sockets), Min(until, receiver_next_deadline()));
+	wait_for_work(sockets, lengthof(sockets), Min(until, receiver_next_deadline()));
 }
 
 static bool

@@ -48,27 +48,22 @@ static void build_events(const Watched *wanted, int nwanted);
 static void change_interest(const Watched *wanted, int nwanted);
 static uint32 wait_event(void);
 
-bool
+void
 wait_for_work(const WaitSocket *sockets, int count, TimestampTz until)
 {
 	long timeout = until == 0 ? MAX_SLEEP_MS : TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
 	Watched wanted[WAIT_MAX_SOCKETS];
 	int nwanted = identify(sockets, count, wanted);
 	WaitEvent occurred;
-	bool asked;
 
 	if (events != NULL && same_sockets(wanted, nwanted))
 		change_interest(wanted, nwanted);
 	else
 		build_events(wanted, nwanted);
 
-	/* With the latch set already the sockets are not even asked. */
-	asked = !MyLatch->is_set;
-	if (WaitEventSetWait(events, Min(timeout, MAX_SLEEP_MS), &occurred, 1, wait_event()) == 0 ||
-	    (occurred.events & WL_LATCH_SET) == 0)
-		return false;
-	ResetLatch(MyLatch);
-	return asked;
+	if (WaitEventSetWait(events, Min(timeout, MAX_SLEEP_MS), &occurred, 1, wait_event()) > 0 &&
+	    (occurred.events & WL_LATCH_SET) != 0)
+		ResetLatch(MyLatch);
 }
 
 int
@@ -101,8 +96,7 @@ identify(const WaitSocket *sockets, int count, Watched *found)
 			continue;
 		found[nfound].fd = sockets[i].fd;
 		found[nfound].inode = status.st_ino;
-		found[nfound].interest =
-		    sockets[i].only_end && WaitEventSetCanReportClosed() ? WL_SOCKET_CLOSED : WL_SOCKET_READABLE;
+		found[nfound].interest = WL_SOCKET_READABLE;
 		if (sockets[i].want_write)
 			found[nfound].interest |= WL_SOCKET_WRITEABLE;
 		nfound++;

@@ -15,22 +15,18 @@ typedef struct WaitSocket
 {
 	pgsocket fd;     /* PGINVALID_SOCKET: none */
 	bool want_write; /* also wake up when it can be written to */
-	bool only_end;   /* what arrives can wait: wake up when the other side has closed it */
 } WaitSocket;
 
 #define WAIT_MAX_SOCKETS 4
 
 /*
  * Sleep until the process's latch is set, one of the sockets can be read from
- * (with `want_write`, also written to; with `only_end`, see there), or that time
+ * (with `want_write`, also written to), or that time
  * has come (0: none).
  * Resets the latch: what it stands for has to be looked at afterwards.  May
  * return early.  The process ends here when the postmaster has died.
- *
- * True when it was the latch and, as far as is known, nothing else.  A socket
- * that has something all the same is reported by the next call.
  */
-extern bool wait_for_work(const WaitSocket *sockets, int count, TimestampTz until);
+extern void wait_for_work(const WaitSocket *sockets, int count, TimestampTz until);
 
 /*
  * To be asked in every turn: was the clock set by several seconds since the last

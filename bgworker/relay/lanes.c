@@ -1,42 +1,26 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * lanes.c
  *		Bookkeeping of lanes.
- *
- * May depend on: outbox_row.h.
- *
- *-------------------------------------------------------------------------
  */
 #include "lanes.h"
 
 #include "common/hashfn.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
-static int earlier_release(const pairingheap_node *a, const pairingheap_node *b, void *arg);
-static void lane_update_left_list(LaneTable *table, Lane *lane);
+#include "base/backoff.h"
+#include "config/guc.h"
 
-LaneTable *
-lanes_create(MemoryContext parent)
+static struct
 {
-	MemoryContext context = AllocSetContextCreate(parent, "acemq lanes", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext caller = MemoryContextSwitchTo(context);
-	LaneTable *table = palloc0(sizeof(LaneTable));
-	HASHCTL control = {0};
-
-	table->context = context;
-	control.keysize = sizeof(LaneKey);
-	control.entrysize = sizeof(Lane);
-	control.hcxt = context;
-	table->lanes = hash_create("acemq lanes", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	dlist_init(&table->ready);
-	dlist_init(&table->left);
-	dlist_init(&table->probe_backlog);
-	dlist_init(&table->holding);
-	table->held = pairingheap_allocate(earlier_release, NULL);
-	MemoryContextSwitchTo(caller);
-	return table;
-}
+	MemoryContext context;
+	HTAB *lanes;
+	dlist_head ready;
+	dlist_head left;
+	dlist_head probe_backlog;
+	Lane *backlog;
+	pairingheap held;   /* earliest held_until first */
+	dlist_head holding; /* the same lanes */
+} table;
 
 static int
 earlier_release(const pairingheap_node *a, const pairingheap_node *b, void *arg)
@@ -45,6 +29,31 @@ earlier_release(const pairingheap_node *a, const pairingheap_node *b, void *arg)
 	TimestampTz tb = pairingheap_const_container(Lane, held_node, b)->held_until;
 
 	return (ta < tb) - (ta > tb);
+}
+
+void
+lanes_reset(void)
+{
+	HASHCTL control = {.keysize = sizeof(LaneKey), .entrysize = sizeof(Lane)};
+
+	if (table.context != NULL)
+		MemoryContextDelete(table.context);
+	memset(&table, 0, sizeof(table));
+	table.context = control.hcxt = AllocSetContextCreate(relay.context, "acemq lanes", ALLOCSET_DEFAULT_SIZES);
+	table.lanes = hash_create("acemq lanes", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	table.held.ph_compare = earlier_release;
+}
+
+long
+lanes_count(void)
+{
+	return hash_get_num_entries(table.lanes);
+}
+
+void
+lanes_begin_scan(HASH_SEQ_STATUS *status)
+{
+	hash_seq_init(status, table.lanes);
 }
 
 static LaneKind
@@ -71,7 +80,7 @@ kind_of_row(const OutboxRow *row, const char **name)
 }
 
 Lane *
-lane_of_row(LaneTable *table, const OutboxRow *row)
+lane_of_row(const OutboxRow *row)
 {
 	const char *name;
 	LaneKind kind = kind_of_row(row, &name);
@@ -85,15 +94,14 @@ lane_of_row(LaneTable *table, const OutboxRow *row)
 		seed = hash_bytes_extended((const unsigned char *) row->exchange, strlen(row->exchange), seed);
 	key.hash[0] = hash_bytes_extended((const unsigned char *) name, len, seed);
 	key.hash[1] = hash_bytes_extended((const unsigned char *) name, len, seed + UINT64CONST(0x9E3779B97F4A7C15));
-	lane = hash_search(table->lanes, &key, HASH_ENTER, &found);
+	lane = hash_search(table.lanes, &key, HASH_ENTER, &found);
 	if (!found)
 	{
 		memset((char *) lane + sizeof(LaneKey), 0, sizeof(Lane) - sizeof(LaneKey));
 		lane->kind = kind;
-		lane->name = MemoryContextStrdup(table->context, name);
+		lane->name = MemoryContextStrdup(table.context, name);
 		if (kind == LANE_ROUTE)
-			lane->exchange = MemoryContextStrdup(table->context, row->exchange);
-		dlist_init(&lane->waiting);
+			lane->exchange = MemoryContextStrdup(table.context, row->exchange);
 	}
 	return lane;
 }
@@ -101,55 +109,96 @@ lane_of_row(LaneTable *table, const OutboxRow *row)
 bool
 lane_is_unused(const Lane *lane)
 {
-	return lane->nwaiting == 0 && lane->on_wire == 0 && lane->nfailed == 0 && !lane->held && lane->left_from == 0;
+	return lane->nrows == 0 && !lane->held && lane->left_from == 0;
 }
 
 void
-lane_forget_if_unused(LaneTable *table, Lane *lane)
+lane_forget_if_unused(Lane *lane)
 {
 	if (!lane_is_unused(lane))
 		return;
-	lane_unmark_ready(table, lane);
-	if (table->backlog == lane)
-		table->backlog = NULL;
+	lane_unmark_ready(lane);
 	pfree(lane->name);
 	if (lane->exchange)
 		pfree(lane->exchange);
-	hash_search(table->lanes, &lane->key, HASH_REMOVE, NULL);
+	hash_search(table.lanes, &lane->key, HASH_REMOVE, NULL);
 }
 
-/* Nearly always it is the last one; late commits, what has become due, and rows of a loss go before others. */
+/* ---- health ---- */
+
 void
-lane_insert_in_order(LaneTable *table, Lane *lane, OutboxRow *row)
+lane_suspect(Lane *lane)
 {
-	dlist_iter iter;
-
-	row->lane = lane;
-	row->state = ROW_WAITING;
-	lane->nwaiting++;
-	lane_mark_ready(table, lane);
-	dlist_reverse_foreach(iter, &lane->waiting)
-	{
-		OutboxRow *other = dlist_container(OutboxRow, node, iter.cur);
-
-		if (!row_goes_before(row, other))
-		{
-			dlist_insert_after(&other->node, &row->node);
-			return;
-		}
-	}
-	dlist_push_head(&lane->waiting, &row->node);
+	lane->suspect = true;
 }
 
-void
-lane_remove_waiting(Lane *lane, OutboxRow *row)
+bool
+lane_confirmed(Lane *lane, const OutboxRow *row)
 {
-	dlist_delete(&row->node);
-	lane->nwaiting--;
+	bool overtook = lane->held && !lane->slow && row->id > lane->held_row;
+
+	if (!overtook)
+		lane->suspect = false;
+	lane->slow = false;
+	lane->slow_count = 0;
+	return overtook;
+}
+
+/* The lane is probed with one row, less and less often, so that it cannot take the window again. */
+void
+lane_timed_out(Lane *lane, const OutboxRow *row)
+{
+	if (lane->held && (lane->slow || lane->held_until == HELD_UNTIL_WRITTEN))
+		return;
+	lane->slow = true;
+	lane->slow_count = Min(lane->slow_count + 1, 30);
+	lane_hold(lane, row,
+	          relay.now + backoff_delay_ms(lane->slow_count, acemq_retry_delay, acemq_retry_delay_max) * 1000);
+}
+
+bool
+lane_moves(const Lane *lane)
+{
+	return (lane->nwaiting == 0 && lane->on_wire == 0) || relay.now - lane->last_progress < RELAY_STALLED_MS * 1000;
+}
+
+/* One row at a time, or no outcome for a while. */
+bool
+lane_lags(const Lane *lane)
+{
+	return lane->slow || lane->suspect || !lane_moves(lane);
+}
+
+/* ---- rows left in the table ---- */
+
+/* On the list of lanes to read from, or on that of those that wait for a probe: something is left, and it is not held. */
+static void
+lane_update_left_list(Lane *lane)
+{
+	if (lane->in_left_list)
+		dlist_delete(&lane->left);
+	lane->in_left_list = lane->left_from != 0 && !lane->held;
+	if (lane->in_left_list)
+		dlist_push_tail(lane->probe_backlog ? &table.probe_backlog : &table.left, &lane->left);
+}
+
+dlist_head *
+lanes_left(void)
+{
+	return &table.left;
+}
+
+Lane *
+lanes_next_left(void)
+{
+	Lane *lane = dlist_head_element(Lane, left, &table.left);
+
+	dlist_move_tail(&table.left, &lane->left);
+	return lane;
 }
 
 void
-lane_leave_from(LaneTable *table, Lane *lane, int64 id, TimestampTz since)
+lane_leave_from(Lane *lane, int64 id, TimestampTz since)
 {
 	lane->left_since = lane->left_from == 0 ? since : Min(lane->left_since, since);
 	if (lane->left_from == 0 || id < lane->left_from)
@@ -159,66 +208,77 @@ lane_leave_from(LaneTable *table, Lane *lane, int64 id, TimestampTz since)
 		lane->left_size = 0;
 		lane->locked_until = 0;
 	}
-	lane_update_left_list(table, lane);
+	lane_update_left_list(lane);
 }
 
 void
-lane_left_read(LaneTable *table, Lane *lane, int64 next)
+lane_leave_requeued(Lane *lane, int64 id, TimestampTz since)
+{
+	lane_leave_from(lane, id, since);
+	lane->requeued = true;
+}
+
+void
+lane_left_read(Lane *lane, int64 next, TimestampTz since)
 {
 	lane->left_from = next;
-	if (next == 0 && table->backlog == lane)
-		table->backlog = NULL;
-	lane_update_left_list(table, lane);
-}
-
-/* On the list of lanes to read from, or on that of those that wait for a probe: something is left, and it is not held. */
-static void
-lane_update_left_list(LaneTable *table, Lane *lane)
-{
-	bool wanted = lane->left_from != 0 && !lane->held;
-
-	if (lane->in_left_list)
-	{
-		dlist_delete(&lane->left);
-		if (!lane->in_probe_backlog)
-			table->nleft--;
-		lane->in_left_list = false;
-	}
-	if (!wanted)
-		return;
-	lane->in_left_list = true;
-	lane->in_probe_backlog = lane->probe_backlog;
-	dlist_push_tail(lane->probe_backlog ? &table->probe_backlog : &table->left, &lane->left);
-	if (!lane->probe_backlog)
-		table->nleft++;
+	lane->left_since = Max(lane->left_since, since);
+	lane->requeued &= next != 0;
+	if (next == 0 && table.backlog == lane)
+		table.backlog = NULL;
+	lane_update_left_list(lane);
 }
 
 void
-lane_wait_for_probe(LaneTable *table, Lane *lane, uint64 of)
+lane_wait_for_bytes(Lane *lane, Size size)
+{
+	lane->left_size = size;
+}
+
+void
+lane_wait_for_lock(Lane *lane, TimestampTz until)
+{
+	lane->locked_until = until;
+}
+
+const Lane *
+lanes_backlog(void)
+{
+	return table.backlog;
+}
+
+void
+lanes_set_backlog(Lane *lane)
+{
+	table.backlog = lane;
+}
+
+void
+lane_wait_for_probe(Lane *lane, uint64 of)
 {
 	lane->probe_backlog = true;
 	lane->probe_of = of;
-	lane_update_left_list(table, lane);
+	lane_update_left_list(lane);
 }
 
 void
-lanes_resume_probes(LaneTable *table, int count)
+lanes_resume_probes(int count)
 {
-	while (count-- > 0 && !dlist_is_empty(&table->probe_backlog))
+	while (count-- > 0 && !dlist_is_empty(&table.probe_backlog))
 	{
-		Lane *lane = dlist_head_element(Lane, left, &table->probe_backlog);
+		Lane *lane = dlist_head_element(Lane, left, &table.probe_backlog);
 
 		lane->probe_backlog = false;
-		lane_update_left_list(table, lane);
+		lane_update_left_list(lane);
 	}
 }
 
 void
-lanes_resume_probes_of(LaneTable *table, uint64 of, int count)
+lanes_resume_probes_of(uint64 of, int count)
 {
 	dlist_mutable_iter iter;
 
-	dlist_foreach_modify (iter, &table->probe_backlog)
+	dlist_foreach_modify (iter, &table.probe_backlog)
 	{
 		Lane *lane = dlist_container(Lane, left, iter.cur);
 
@@ -227,88 +287,108 @@ lanes_resume_probes_of(LaneTable *table, uint64 of, int count)
 		if (count-- <= 0)
 			return;
 		lane->probe_backlog = false;
-		lane_update_left_list(table, lane);
+		lane_update_left_list(lane);
 	}
 }
 
-static void
-clear_held_message(Lane *lane)
+bool
+lanes_wait_for_probes(void)
 {
-	if (lane->held_message)
-		pfree(lane->held_message);
-	lane->held_message = NULL;
+	return !dlist_is_empty(&table.probe_backlog);
+}
+
+/* ---- holds ---- */
+
+dlist_head *
+lanes_holding(void)
+{
+	return &table.holding;
 }
 
 void
-lane_hold(LaneTable *table, Lane *lane, const OutboxRow *row, TimestampTz until)
+lane_hold(Lane *lane, const OutboxRow *row, TimestampTz until)
 {
 	if (lane->held)
-		pairingheap_remove(table->held, &lane->held_node);
+	{
+		pairingheap_remove(&table.held, &lane->held_node);
+		pfree(lane->held_message);
+	}
 	else
-		dlist_push_tail(&table->holding, &lane->holding);
+		dlist_push_tail(&table.holding, &lane->holding);
 	lane->held = true;
 	lane->held_until = until;
-	if (lane->held_message == NULL || lane->held_row != row->id)
-	{
-		clear_held_message(lane);
-		lane->held_message = MemoryContextStrdup(table->context, row->message_id);
-	}
+	lane->held_message = MemoryContextStrdup(table.context, row->message_id);
 	lane->held_row = row->id;
-	pairingheap_add(table->held, &lane->held_node);
-	lane_unmark_ready(table, lane);
-	lane_update_left_list(table, lane);
+	pairingheap_add(&table.held, &lane->held_node);
+	lane_unmark_ready(lane);
+	lane_update_left_list(lane);
 }
 
 void
-lane_hold_until(LaneTable *table, Lane *lane, TimestampTz until)
+lane_hold_checked(Lane *lane, TimestampTz until)
 {
-	pairingheap_remove(table->held, &lane->held_node);
+	dlist_move_tail(&table.holding, &lane->holding);
+	if (until >= lane->held_until)
+		return;
+	pairingheap_remove(&table.held, &lane->held_node);
 	lane->held_until = until;
-	pairingheap_add(table->held, &lane->held_node);
+	pairingheap_add(&table.held, &lane->held_node);
 }
 
-Lane *
-lanes_next_released(LaneTable *table, TimestampTz now)
+void
+lanes_release(void)
 {
-	Lane *lane;
+	while (!pairingheap_is_empty(&table.held) && lanes_next_release_at() <= relay.now)
+	{
+		Lane *lane = pairingheap_container(Lane, held_node, pairingheap_remove_first(&table.held));
 
-	if (pairingheap_is_empty(table->held))
-		return NULL;
-	lane = pairingheap_container(Lane, held_node, pairingheap_first(table->held));
-	if (lane->held_until > now)
-		return NULL;
-	pairingheap_remove_first(table->held);
-	dlist_delete(&lane->holding);
-	lane->held = false;
-	clear_held_message(lane);
-	lane_update_left_list(table, lane);
-	if (lane->nwaiting > 0)
-		lane_mark_ready(table, lane);
-	return lane;
+		dlist_delete(&lane->holding);
+		lane->held = false;
+		pfree(lane->held_message);
+		lane->held_message = NULL;
+		lane_update_left_list(lane);
+		if (lane->nwaiting > 0)
+			lane_mark_ready(lane);
+		lane_forget_if_unused(lane);
+	}
 }
 
 TimestampTz
-lanes_next_release_at(LaneTable *table)
+lanes_next_release_at(void)
 {
-	if (pairingheap_is_empty(table->held))
+	if (pairingheap_is_empty(&table.held))
 		return 0;
-	return pairingheap_container(Lane, held_node, pairingheap_first(table->held))->held_until;
+	return pairingheap_container(Lane, held_node, pairingheap_first(&table.held))->held_until;
+}
+
+/* ---- lanes that may be able to publish ---- */
+
+dlist_head *
+lanes_ready(void)
+{
+	return &table.ready;
 }
 
 void
-lane_mark_ready(LaneTable *table, Lane *lane)
+lane_mark_ready(Lane *lane)
 {
 	if (lane->in_ready_list || lane->held)
 		return;
-	dlist_push_tail(&table->ready, &lane->ready);
+	dlist_push_tail(&table.ready, &lane->ready);
 	lane->in_ready_list = true;
 }
 
 void
-lane_unmark_ready(LaneTable *table, Lane *lane)
+lane_unmark_ready(Lane *lane)
 {
 	if (!lane->in_ready_list)
 		return;
 	dlist_delete(&lane->ready);
 	lane->in_ready_list = false;
+}
+
+void
+lane_prefer(Lane *lane)
+{
+	dlist_move_head(&table.ready, &lane->ready);
 }

@@ -9,14 +9,15 @@
  * failed row that holds the others, or rows that were left in the table.
  *
  * Pure bookkeeping: knows no statement and no broker.
- * May depend on: outbox_row.h.
  */
 #ifndef ACEMQ_LANES_H
 #define ACEMQ_LANES_H
 
 #include "relay/table/outbox_row.h"
+#include "relay_context.h"
 
 #include "lib/pairingheap.h"
+#include "utils/hsearch.h"
 
 /* A lane's text is up to 255 bytes and there may be 100,000 failed ones: the table is keyed by a 128-bit hash instead. */
 typedef struct LaneKey
@@ -31,21 +32,9 @@ typedef enum LaneKind
 	LANE_ROUTE         /* exchange and routing key; pipelined */
 } LaneKind;
 
-struct Lane
+/* Written by relay_pace.c. */
+typedef struct LanePace
 {
-	LaneKey key; /* hash key: must be first */
-	LaneKind kind;
-	char *name;     /* UTF-8, palloc'd; of a route, the routing key */
-	char *exchange; /* of a route, else NULL */
-
-	dlist_head waiting; /* OutboxRow.node, in the order they will go out */
-	int nwaiting;
-	int nfailed; /* rows whose failed attempt is not written down yet */
-	int on_wire;
-	Size wire_bytes; /* of the bodies on the wire */
-	Size bytes;      /* of its rows in memory, unless they are extra */
-
-	/* relay_pace.c */
 	double rate; /* confirms per microsecond; 0: not known yet */
 	int nrated;  /* confirms since rate_from */
 	TimestampTz rate_from;
@@ -53,9 +42,29 @@ struct Lane
 	int64 trips_us;         /* sum of those measured so far ... */
 	int ntrips;             /* ... and how many */
 	TimestampTz trips_from; /* of rows sent since then */
+} LanePace;
 
+struct Lane
+{
+	LaneKey key; /* hash key: must be first */
+	LaneKind kind;
+	char *name;     /* UTF-8, palloc'd; of a route, the routing key */
+	char *exchange; /* of a route, else NULL */
+
+	/* ---- written by relay_memory.c ---- */
+	dlist_head waiting; /* OutboxRow.node, in the order they will go out */
+	int nwaiting;
+	int on_wire;
+	int nrows;                 /* these, and those whose failed attempt is not written down yet */
+	Size wire_bytes;           /* of the bodies on the wire */
+	Size bytes;                /* of its rows in memory, unless they are extra */
+	TimestampTz last_progress; /* of an outcome, or when the first row came in */
+
+	LanePace pace;
+
+	/* ---- written by lanes.c ---- */
 	bool in_ready_list;
-	dlist_node ready; /* in LaneTable.ready while the lane may be able to publish */
+	dlist_node ready; /* in lanes_ready() while the lane may be able to publish */
 
 	/* Either one: rows go out one at a time, on a channel whose death harms nobody, until one is confirmed. */
 	bool suspect;   /* a row has failed, or was in flight when a channel died */
@@ -68,69 +77,88 @@ struct Lane
 	int64 held_row;
 	char *held_message; /* its message id, palloc'd; NULL when not held */
 	pairingheap_node held_node;
-	dlist_node holding; /* in LaneTable.holding */
+	dlist_node holding; /* in lanes_holding() */
 
 	/* Rows of this lane from this id on have to be read from the table again; 0: none. */
 	int64 left_from;
 	TimestampTz left_since; /* none of them could have gone out before */
 	bool requeued;          /* some of them have become due and were given new ids */
 	bool in_left_list;
-	bool in_probe_backlog; /* which of the two lists it is on */
-	/* Its next row wants a probe channel and many others do too: it is on LaneTable.probe_backlog instead of `left`. */
+	/* Its next row wants a probe channel and many others do too: it is not in lanes_left() meanwhile. */
 	bool probe_backlog;
-	uint64 probe_of;           /* where that row goes: relay_trust.c */
-	Size left_size;            /* of the next row left, if there was no room for it; else 0 */
-	TimestampTz locked_until;  /* somebody has the first row left locked: not read before; 0: not known to be */
-	dlist_node left;           /* in LaneTable.left while it is neither held nor complete */
-	TimestampTz last_progress; /* of an outcome, or when the first row came in */
+	uint64 probe_of;          /* where that row goes: relay_trust.c */
+	Size left_size;           /* of the next row left, if there was no room for it; else 0 */
+	TimestampTz locked_until; /* somebody has the first row left locked: not read before; 0: not known to be */
+	dlist_node left;          /* in lanes_left() while it is neither held nor complete */
 };
 
-typedef struct LaneTable
-{
-	MemoryContext context;
-	struct HTAB *lanes;
-	dlist_head ready;
-	dlist_head left;
-	dlist_head probe_backlog;
-	int nleft;
-	Lane *backlog;      /* one of those that have rows left in the table; no ordering key */
-	pairingheap *held;  /* earliest held_until first */
-	dlist_head holding; /* the same lanes; those whose holder was looked at longest ago first */
-} LaneTable;
+/* A hold that lasts until a failed attempt is written down. */
+#define HELD_UNTIL_WRITTEN PG_INT64_MAX
 
-extern LaneTable *lanes_create(MemoryContext parent);
+/* Start without any lane. */
+extern void lanes_reset(void);
+extern long lanes_count(void);
+extern void lanes_begin_scan(HASH_SEQ_STATUS *status);
 
 /* The lane of a row, created if it is not there. */
-extern Lane *lane_of_row(LaneTable *table, const OutboxRow *row);
+extern Lane *lane_of_row(const OutboxRow *row);
 extern bool lane_is_unused(const Lane *lane);
 /* Forget the lane if nothing is going on in it.  The pointer is invalid afterwards. */
-extern void lane_forget_if_unused(LaneTable *table, Lane *lane);
+extern void lane_forget_if_unused(Lane *lane);
 
-/* Put a row where it belongs among those that wait. */
-extern void lane_insert_in_order(LaneTable *table, Lane *lane, OutboxRow *row);
-extern void lane_remove_waiting(Lane *lane, OutboxRow *row);
+/* ---- health ---- */
 
+extern void lane_suspect(Lane *lane);
+/* A row was confirmed.  True if it has overtaken one that failed. */
+extern bool lane_confirmed(Lane *lane, const OutboxRow *row);
+extern void lane_timed_out(Lane *lane, const OutboxRow *row);
+extern bool lane_moves(const Lane *lane);
+extern bool lane_lags(const Lane *lane);
+
+/* ---- rows left in the table ---- */
+
+/* Lanes that have some, and may be read. */
+extern dlist_head *lanes_left(void);
+/* The first of them, which becomes the last. */
+extern Lane *lanes_next_left(void);
 /* Rows of the lane from id on stay in the table and are read again later. */
-extern void lane_leave_from(LaneTable *table, Lane *lane, int64 id, TimestampTz since);
-/* They have all been read up to (excluding) this id; 0: nothing is left. */
-extern void lane_left_read(LaneTable *table, Lane *lane, int64 next);
+extern void lane_leave_from(Lane *lane, int64 id, TimestampTz since);
+/* The same for a row that is about to get a new id, which will not be below `id`. */
+extern void lane_leave_requeued(Lane *lane, int64 id, TimestampTz since);
+/* They have been read up to (excluding) `next`, 0: all.  The rest could not have gone out before `since`. */
+extern void lane_left_read(Lane *lane, int64 next, TimestampTz since);
+/* The first of them waits for so much memory, or for a lock until then; 0: it does not. */
+extern void lane_wait_for_bytes(Lane *lane, Size size);
+extern void lane_wait_for_lock(Lane *lane, TimestampTz until);
+/* One pipelined lane that has rows left, or NULL: the forward scan passes over it. */
+extern const Lane *lanes_backlog(void);
+extern void lanes_set_backlog(Lane *lane);
 
 /* Not to be read until one of the next two says so; `of` is a destination. */
-extern void lane_wait_for_probe(LaneTable *table, Lane *lane, uint64 of);
+extern void lane_wait_for_probe(Lane *lane, uint64 of);
 /* Let so many of the lanes that wait for a probe channel be read again; or of those whose next row goes there. */
-extern void lanes_resume_probes(LaneTable *table, int count);
-extern void lanes_resume_probes_of(LaneTable *table, uint64 of, int count);
+extern void lanes_resume_probes(int count);
+extern void lanes_resume_probes_of(uint64 of, int count);
+extern bool lanes_wait_for_probes(void);
 
-extern void lane_hold(LaneTable *table, Lane *lane, const OutboxRow *row, TimestampTz until);
-/* The row that holds it is not to be waited for as long as it was. */
-extern void lane_hold_until(LaneTable *table, Lane *lane, TimestampTz until);
-/* The next lane whose hold has run out, opened again; NULL when there is none. */
-extern Lane *lanes_next_released(LaneTable *table, TimestampTz now);
+/* ---- holds ---- */
+
+/* Held lanes; those that were checked longest ago come first. */
+extern dlist_head *lanes_holding(void);
+extern void lane_hold(Lane *lane, const OutboxRow *row, TimestampTz until);
+/* The row that holds it was checked, and is not to be waited for beyond `until`. */
+extern void lane_hold_checked(Lane *lane, TimestampTz until);
+/* Open the lanes whose hold has run out. */
+extern void lanes_release(void);
 /* 0 when nothing is held. */
-extern TimestampTz lanes_next_release_at(LaneTable *table);
+extern TimestampTz lanes_next_release_at(void);
 
-/* Put the lane on the list of those to look at when there is room. */
-extern void lane_mark_ready(LaneTable *table, Lane *lane);
-extern void lane_unmark_ready(LaneTable *table, Lane *lane);
+/* ---- lanes that may be able to publish ---- */
+
+extern dlist_head *lanes_ready(void);
+extern void lane_mark_ready(Lane *lane);
+extern void lane_unmark_ready(Lane *lane);
+/* Move a ready lane to the front. */
+extern void lane_prefer(Lane *lane);
 
 #endif /* ACEMQ_LANES_H */

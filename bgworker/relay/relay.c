@@ -1,390 +1,343 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay.c
- *		The relay's turn: signals from backends, the broker, the table, and
- *		when to be called again.
+ *		The relay's loop iteration: signals from backends, the broker's answers,
+ *		one transaction, then publishing.
  *
- *		relay_connection.c  the connection
- *		relay_fetch.c       table  -> memory
- *		relay_admit.c       which rows of a scan are taken in
- *		relay_due.c         rows with a due time
- *		relay_memory.c      what is in memory
- *		relay_holders.c     lanes whose failed row is gone
- *		relay_keys.c        ordering keys without a lane
- *		relay_publish.c     memory -> broker
- *		relay_pace.c        how many rows of a lane at a time
- *		relay_trust.c       which destinations may share a channel
- *		relay_ladder.c      rows that wait in the broker
- *		relay_outcome.c     broker -> memory
- *		relay_settle.c      memory -> table
- *		relay_upkeep.c      purging and counting
- *		relay_state.c       what status shows
+ * A worker has one relay.  Each module keeps its state to itself and calls only
+ * modules below it in this list:
+ *
+ *		relay_state.c    what acemq.status shows
+ *		relay_upkeep.c   purging and counting
+ *		relay_publish.c  memory -> broker
+ *		relay_outcome.c  broker -> memory
+ *		relay_settle.c   memory -> table
+ *		relay_fetch.c    table  -> memory
+ *		relay_keys.c     ordering keys without a lane
+ *		relay_due.c      rows with a due time
+ *		relay_memory.c   the rows in memory
+ *		relay_pace.c     how many rows of a lane may be in flight
+ *		relay_trust.c    which rows need a probe channel
+ *		relay_holders.c  lanes whose failed row is gone
+ *		relay_cursor.c   which ids are still to be read
+ *		lanes.c          the lanes
+ *		relay_context.c  slot, publisher and clock
+ *		table/           the statements
  *
  * Glossary.  On the wire: published, no outcome yet.  Window: rows on the wire
  * and confirmed rows whose delete is not flushed.  Lane: see lanes.h.  Left:
  * rows of a lane that were passed over and have to be read again.
- *
- * May depend on: relay_internal.h, outbox_store.h, durability.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
+#include "relay.h"
 
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
-#include "utils/timestamp.h"
 
-#include "config/guc.h"
+#include "base/backoff.h"
+#include "outbox/outbox_table.h"
 #include "process/durability.h"
-#include "relay/table/outbox_store.h"
+#include "process/fence.h"
+#include "process/kill_points.h"
+#include "relay_cursor.h"
+#include "relay_due.h"
+#include "relay_fetch.h"
+#include "relay_holders.h"
+#include "relay_keys.h"
+#include "relay_memory.h"
+#include "relay_outcome.h"
+#include "relay_publish.h"
+#include "relay_settle.h"
+#include "relay_state.h"
+#include "relay_trust.h"
+#include "relay_upkeep.h"
 
-#define POLL_STRETCH_MAX 10
-#define SWEEP_EVERY_MS   600000
+#define RETRY_DB_MS 100
+/* After an error that will come again: so long, doubled each time, and at most so long. */
+#define FAILED_TURN_MS     1000
+#define FAILED_TURN_MAX_MS 30000
 
-static void take_wake_up(Relay *relay);
-static void read_late(Relay *relay, bool keep);
-static void take_freed(Relay *relay);
-static bool poll_is_due(Relay *relay);
-static void release_lanes(Relay *relay);
-static void resume_probes(Relay *relay);
-static bool database_turn_is_due(Relay *relay, bool polled);
-static void ms_after(TimestampTz *at, TimestampTz now, int64 ms);
-
-Relay *
-relay_create(MemoryContext parent, AcemqSlot *slot)
+typedef struct Transaction
 {
-	MemoryContext context = AllocSetContextCreate(parent, "acemq relay", ALLOCSET_DEFAULT_SIZES);
-	Relay *relay = MemoryContextAllocZero(context, sizeof(Relay));
+	bool fetch;
+	XLogRecPtr horizon; /* past the commits of the rows fetched */
+	bool table_replaced;
+} Transaction;
 
-	relay->context = context;
-	relay->turn_context = AllocSetContextCreate(context, "acemq turn", ALLOCSET_DEFAULT_SIZES);
-	relay->slot = slot;
-	relay->link = link_create(context, slot, LINK_RELAY);
-	relay->lanes = lanes_create(context);
-	relay_memory_init(relay);
-	relay_trust_init(relay);
+static MemoryContext step_context;
 
-	relay->next_id = 1;
-	relay->fetch_wanted = true;
-	relay->due_read = (DuePlace){PG_INT64_MIN + 1, PG_INT64_MAX};
-	relay_falls_behind(relay, true);
-	relay->poll_delay_ms = acemq_poll_interval;
-	relay->sweep_at = GetCurrentTimestamp() + SWEEP_EVERY_MS * INT64CONST(1000);
-	pg_atomic_write_u32(&slot->pending_approximate, 1);
+static struct
+{
+	Oid file;             /* of acemq.outbox when we last looked */
+	int failures;         /* transactions in a row that ended with an error of the table */
+	TimestampTz retry_at; /* 0: the last one was committed */
+} table;
+
+/* Nothing is known of the table. */
+static void
+reset_modules(void)
+{
+	lanes_reset();
+	cursor_reset();
+	due_reset();
+	keys_reset();
+	upkeep_recount();
+}
+
+void
+relay_init(AcemqSlot *slot)
+{
+	MemoryContext caller =
+	    MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "acemq relay", ALLOCSET_DEFAULT_SIZES));
+
+	step_context = AllocSetContextCreate(CurrentMemoryContext, "acemq turn", ALLOCSET_DEFAULT_SIZES);
+	relay_context_init(slot);
+	memory_init();
+	trust_init();
+	reset_modules();
 	pg_atomic_write_u64(&slot->in_flight, 0);
 	acemq_slot_note_settings(slot);
-	return relay;
-}
-
-bool
-relay_fence_known(Relay *relay)
-{
-	return relay->fence_known;
-}
-
-bool
-relay_fence_allows_broker(Relay *relay)
-{
-	return relay->fence_known && relay->fence != FENCE_COPY;
-}
-
-bool
-relay_may_run(const Relay *relay)
-{
-	return acemq_relay && relay->fence_known && relay->fence == FENCE_OPEN;
-}
-
-static bool
-may_send(Relay *relay)
-{
-	return relay_may_run(relay) && link_takes_messages(relay->link);
-}
-
-bool
-relay_may_fetch(Relay *relay)
-{
-	return may_send(relay) && relay_wants_rows(relay) && relay_has_room(relay);
-}
-
-bool
-relay_has_read_all(Relay *relay)
-{
-	return relay->caught_up && may_send(relay);
-}
-
-bool
-relay_step(Relay *relay, bool signalled)
-{
-	bool polled;
-	bool more = false;
-	MemoryContext caller;
-
-	MemoryContextReset(relay->turn_context);
-	caller = MemoryContextSwitchTo(relay->turn_context);
-	relay->now = GetCurrentTimestamp();
-
-	take_wake_up(relay);
-	polled = poll_is_due(relay);
-	relay_keep_connection(relay, signalled);
-	release_lanes(relay);
-	resume_probes(relay);
-	if (!may_send(relay))
-		relay_falls_behind(relay, !relay_may_run(relay));
-	if (relay->memory_full || (!relay_has_room(relay) && relay_wants_rows(relay)))
-		relay_relieve_memory(relay);
-
-	if (database_turn_is_due(relay, polled))
-	{
-		relay_database_turn(relay);
-		relay->now = GetCurrentTimestamp();
-	}
-
-	/* Found out by publishing, of which there may be none in this turn. */
-	relay->socket_full = false;
-	relay->waits_for_standby = false;
-	if (relay_may_run(relay) && link_conn(relay->link))
-	{
-		relay->confirmed_upto = durability_confirmed();
-		relay_publish(relay);
-		/* Long bodies read what has come meanwhile: no socket would announce it again. */
-		more = relay_take_events(relay);
-		relay_notice_loss(relay);
-	}
-	relay_rest(relay);
-	relay_show_state(relay);
 	MemoryContextSwitchTo(caller);
-	/* Rows came while they could not be sent, and now they can be: nobody signals that again. */
-	return more || database_turn_is_due(relay, false) ||
-	       (may_send(relay) && pg_atomic_read_u32(&relay->slot->wake) != 0);
 }
 
-/*
- * Flag before table: a commit after this sets the flag and the latch again.
- * While rows could not be sent the flag stays until the next poll, so that commits signal no more often than that.
- */
+/* ---- the connection ---- */
+
 static void
-take_wake_up(Relay *relay)
+hang_up(const char *reason)
 {
-	uint32 keep = may_send(relay) || relay->now >= relay->poll_at ? 0 : ACEMQ_WAKE_ROWS;
-	uint32 wake = pg_atomic_fetch_and_u32(&relay->slot->wake, keep);
-
-	if (wake != 0)
-	{
-		relay->fetch_wanted = true;
-		relay->poll_delay_ms = acemq_poll_interval;
-		relay->poll_at = Min(relay->poll_at, relay->now + relay->poll_delay_ms * 1000);
-		/* It may be relay_resume. */
-		if ((wake & ACEMQ_WAKE_ASKED) && !relay_may_run(relay))
-			relay->poll_at = relay->now;
-	}
-	read_late(relay, false);
+	publisher_hang_up(relay.publisher, reason);
+	(void) outcomes_take();
 }
 
-void
-relay_try_now(Relay *relay)
-{
-	link_try_now(relay->link);
-	relay->retry_db_at = 0;
-}
-
-/* With `keep` they are there again for the next turn. */
+/* Paused, what is on the wire is waited for.  A copy must not talk to the broker at all. */
 static void
-read_late(Relay *relay, bool keep)
+keep_connection(void)
 {
-	AcemqSlot *slot = relay->slot;
-	AcemqRange late[ACEMQ_LATE_RANGES];
-	int nlate;
-
-	SpinLockAcquire(&slot->late_mutex);
-	nlate = slot->nlate;
-	memcpy(late, slot->late, sizeof(AcemqRange) * nlate);
-	if (!keep)
-	{
-		slot->nlate = 0;
-		take_freed(relay);
-	}
-	SpinLockRelease(&slot->late_mutex);
-	for (int i = 0; i < nlate; i++)
-		relay_add_range(relay, late[i].lo, late[i].hi);
+	if (fence_may_run())
+		link_ensure(relay.link, relay.now);
+	else if (fence_state() == FENCE_COPY || publisher_in_flight(relay.publisher) == 0)
+		hang_up(NULL);
+	publisher_poll(relay.publisher);
+	(void) outcomes_take();
 }
 
-/*
- * In the middle of a turn: see relay_fetch().  A transaction that has ended
- * since the snapshot was taken is invisible in it, so what is reported now is
- * read again by the next turn, which the same commit asks for.
- */
-void
-relay_look_at_late(Relay *relay)
-{
-	read_late(relay, true);
-}
+/* ---- the transaction ---- */
 
-/* When the list is full the last range grows: reading too much is only slower. */
-static void
-add_range(AcemqRange *ranges, int *count, int max, int64 lo, int64 hi)
-{
-	if (lo > hi)
-		return;
-	if (*count == max)
-	{
-		AcemqRange *last = &ranges[*count - 1];
-
-		last->lo = Min(last->lo, (uint64) lo);
-		last->hi = Max(last->hi, (uint64) hi);
-		return;
-	}
-	ranges[*count].lo = lo;
-	ranges[*count].hi = hi;
-	(*count)++;
-}
-
-void
-relay_add_range(Relay *relay, int64 lo, int64 hi)
-{
-	add_range(relay->ranges, &relay->nranges, RELAY_MAX_RANGES, lo, hi);
-}
-
-void
-relay_sweep(Relay *relay, int64 from)
-{
-	if (relay->sweep_from != 0)
-	{
-		relay->sweep_again = relay->sweep_again == 0 ? from : Min(relay->sweep_again, from);
-		return;
-	}
-	relay->sweep_again = 0;
-	relay->sweep_from = from;
-	relay->sweep_upto = relay->next_id - 1;
-}
-
-void
-relay_note_locked(Relay *relay, int64 id)
-{
-	add_range(relay->locked, &relay->nlocked, RELAY_MAX_RANGES, id, id);
-	relay->poll_at = Min(relay->poll_at, relay->now + acemq_poll_interval * INT64CONST(1000));
-}
-
-/* Under late_mutex.  Those of a turn at the database that was skipped are still there. */
-static void
-take_freed(Relay *relay)
-{
-	AcemqSlot *slot = relay->slot;
-
-	for (int i = 0; i < slot->nfreed; i++)
-		add_range(relay->freed, &relay->nfreed, ACEMQ_FREED_RANGES, slot->freed[i].lo, slot->freed[i].hi);
-	slot->nfreed = 0;
-}
-
-/*
- * The safety net: prepared transactions, rows that came by replication or by
- * hand, locked rows.  Stretched while nothing happens.
- */
 static bool
-poll_is_due(Relay *relay)
+transaction_is_due(void)
 {
-	if (relay->now < relay->poll_at)
-		return false;
+	bool freed = holders_take_freed();
 
-	relay->fetch_wanted = true;
-	for (int i = 0; i < relay->nlocked; i++)
-		relay_add_range(relay, relay->locked[i].lo, relay->locked[i].hi);
-	if (relay->now >= relay->sweep_at)
+	if (table.retry_at != 0)
+		return relay.now >= table.retry_at;
+	return freed || upkeep_is_due() || settle_is_due() || due_wants_places() || fetch_is_due();
+}
+
+/* Inside db_run(): remove what was confirmed, write down what failed, read what is next. */
+static void
+do_transaction(void *arg)
+{
+	Transaction *transaction = arg;
+	bool was_copy = fence_state() == FENCE_COPY;
+	bool polled = upkeep_is_due();
+	Oid file = store_table_file();
+
+	fence_read();
+	/* A dump was restored here: rows came past outbox_add. */
+	if (was_copy != (fence_state() == FENCE_COPY))
+		upkeep_recount();
+	transaction->table_replaced = OidIsValid(table.file) && file != table.file;
+	table.file = file;
+	if (transaction->table_replaced)
+		return;
+
+	outbox_table_lock_columns(NoLock); /* db_run() has locked the table */
+	/* First, since it counts rows: what this turn removes is taken off when it is committed. */
+	if (polled)
+		upkeep_step();
+	settle_write();
+	holders_check(polled);
+	if (transaction->fetch && fence_state() == FENCE_OPEN)
 	{
-		relay_sweep(relay, 1);
-		ms_after(&relay->sweep_at, relay->now, SWEEP_EVERY_MS);
+		transaction->horizon = fetch_rows();
+		KILL_POINT(RELAY_FETCHED);
 	}
+	if (due_wants_places())
+		due_place();
+}
 
-	/* A row that holds a lane may be deleted by hand. */
-	if (relay->nrows > 0 || relay->nlocked > 0 || relay->prepared != 0 || relay->prepared_announced ||
-	    !dlist_is_empty(&relay->lanes->holding))
-		relay->poll_delay_ms = acemq_poll_interval;
+/*
+ * The table was truncated or rewritten.  Rows in memory may be gone, and their
+ * ids may belong to others soon: what the broker says of them must not be
+ * believed, so the connection goes too.
+ */
+static void
+start_over(void)
+{
+	hang_up("table acemq.outbox was truncated or rewritten");
+	settle_reset();
+	memory_reset();
+	reset_modules();
+	upkeep_want();
+}
+
+/*
+ * A trigger of the owner's, most likely.  What was published keeps its place in
+ * the window, and is not published again.
+ */
+static void
+put_off_after_failure(void)
+{
+	table.failures = Min(table.failures + 1, 30);
+	table.retry_at =
+	    relay.now + backoff_delay_ms(table.failures, FAILED_TURN_MS, FAILED_TURN_MAX_MS) * INT64CONST(1000);
+	acemq_slot_set_error(relay.slot, psprintf("table acemq.outbox: %s", db_failure()));
+	ereport(WARNING,
+	        (errmsg("acemq: rows can neither be read nor removed: %s", db_failure()),
+	         errhint("Look at what has been put on table acemq.outbox. Messages that were published stay in it "
+	                 "until then, and no others are.")));
+}
+
+/* Rows read before the transaction broke off were really there; what it wrote is undone. */
+static void
+after_rollback(Transaction *transaction, DbResult result)
+{
+	pg_atomic_fetch_add_u64(&relay.slot->skipped_turns, 1);
+	if (pg_atomic_read_u64(&relay.slot->shut_out_since) == 0)
+		pg_atomic_write_u64(&relay.slot->shut_out_since, (uint64) relay.now);
+	table.retry_at = relay.now + RETRY_DB_MS * INT64CONST(1000);
+	if (result == DB_FAILED)
+		put_off_after_failure();
+	if (transaction->fetch)
+		cursor_want();
+	transaction->horizon = durability_horizon();
+	/* Whoever dropped it may not have been able to tell (COMMIT PREPARED): a new worker finds out what is here. */
+	if (result == DB_GONE)
+		pg_atomic_write_u32(&relay.slot->leave, 1);
+}
+
+static void
+run_transaction(void)
+{
+	Transaction transaction = {.fetch = fetch_is_due()};
+	DbResult result = db_run(do_transaction, &transaction, "acemq: settling and reading rows");
+
+	cursor_end_fetch();
+	due_end_transaction(result == DB_DONE);
+	upkeep_end_transaction(result == DB_DONE);
+	if (transaction.table_replaced)
+		start_over();
+	else if (result != DB_DONE)
+		after_rollback(&transaction, result);
 	else
-		relay->poll_delay_ms = Min(relay->poll_delay_ms * 2, (int64) acemq_poll_interval * POLL_STRETCH_MAX);
-	relay->nlocked = 0;
-	relay_look_for_places(relay);
-	relay->upkeep_at = Min(relay->upkeep_at, relay->now);
-	ms_after(&relay->poll_at, relay->now, relay->poll_delay_ms);
-	return true;
+	{
+		table.failures = 0;
+		table.retry_at = 0;
+		pg_atomic_write_u64(&relay.slot->shut_out_since, 0);
+		settle_committed();
+	}
+	/* A transaction that only reads has flushed nothing. */
+	if (memory_note_horizon(transaction.horizon))
+	{
+		KILL_POINT(RELAY_UNFLUSHED);
+		durability_flush(transaction.horizon);
+	}
+	relay_read_clock();
 }
 
-static void
-release_lanes(Relay *relay)
-{
-	Lane *lane;
+/* ---- what the worker calls ---- */
 
-	while ((lane = lanes_next_released(relay->lanes, relay->now)) != NULL)
-		lane_forget_if_unused(relay->lanes, lane);
-}
-
-/* Lanes whose rows were not taken in for want of a probe channel get a chance again, those of a slow queue among them. */
-static void
-resume_probes(Relay *relay)
+bool
+relay_step(void)
 {
-	if (dlist_is_empty(&relay->lanes->probe_backlog) || relay->now < relay->resume_at)
-		return;
-	ms_after(&relay->resume_at, relay->now, RELAY_RESUME_MS);
-	lanes_resume_probes(relay->lanes, RELAY_PROBE_ROWS);
-}
+	MemoryContext caller = MemoryContextSwitchTo(step_context);
+	bool more;
 
-static bool
-database_turn_is_due(Relay *relay, bool polled)
-{
-	if (relay->db_skipped && relay->now < relay->retry_db_at)
-		return false;
-	return polled || !relay->fence_known || relay->db_skipped || relay->upkeep_more || relay->nfreed > 0 ||
-	       relay_settle_is_due(relay) || relay_places_due(relay) || relay_may_fetch(relay);
-}
+	relay_read_clock();
+	/* A row that holds a lane may be deleted by hand. */
+	if (cursor_poll(memory_rows() > 0 || upkeep_awaits_prepared() || !dlist_is_empty(lanes_holding())))
+	{
+		due_look_for_places();
+		upkeep_want();
+	}
+	keep_connection();
+	lanes_release();
+	trust_resume_probes();
+	if (!relay_may_send())
+		due_falls_behind(!fence_may_run());
+	fetch_make_room();
+	if (transaction_is_due())
+		run_transaction();
+	publish_rows();
+	/* Long bodies read what has come meanwhile: no socket would announce it again. */
+	more = outcomes_take();
+	state_show();
 
-static void
-ms_after(TimestampTz *at, TimestampTz now, int64 ms)
-{
-	*at = now + ms * 1000;
-}
-
-static void
-earliest(TimestampTz *deadline, TimestampTz at)
-{
-	if (at != 0 && at < *deadline)
-		*deadline = at;
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(step_context);
+	/* Rows came while they could not be sent, and now they can be: nobody signals that again. */
+	return more || transaction_is_due() || (relay_may_send() && pg_atomic_read_u32(&relay.slot->wake) != 0);
 }
 
 TimestampTz
-relay_next_deadline(Relay *relay)
+relay_next_deadline(void)
 {
-	TimestampTz deadline = relay->poll_at;
+	TimestampTz at = earlier_deadline(cursor_poll_at(), publisher_next_deadline(relay.publisher));
 
-	if (relay_may_run(relay))
-		earliest(&deadline, link_next_try_at(relay->link));
-	if (link_conn(relay->link))
+	if (fence_may_run())
+		at = earlier_deadline(at, link_next_try_at(relay.link));
+	if (link_conn(relay.link))
 	{
-		earliest(&deadline, relay_next_read_at(relay));
-		earliest(&deadline, lanes_next_release_at(relay->lanes));
-		if (!dlist_is_empty(&relay->lanes->probe_backlog))
-			earliest(&deadline, Max(relay->resume_at, relay->now + 1000));
-		if (relay->next_due > relay->now)
-			earliest(&deadline, relay->next_due);
-		if (relay->channel_at > relay->now)
-			earliest(&deadline, relay->channel_at);
-		if (relay->full_until > relay->now)
-			earliest(&deadline, relay->full_until);
-		if ((relay->fetch_wanted || relay_due_rows_left(relay)) && relay->look_at > relay->now)
-			earliest(&deadline, relay->look_at);
+		at = earlier_deadline(at, lanes_next_release_at());
+		at = earlier_deadline(at, trust_resume_at());
+		at = earlier_deadline(at, fetch_next_deadline());
 	}
-	if (relay->db_skipped)
-		earliest(&deadline, relay->retry_db_at);
-	else
-	{
-		earliest(&deadline, relay_settle_due_at(relay));
-		earliest(&deadline, relay_next_place_at(relay));
-	}
-	if (relay->waits_for_standby)
-		earliest(&deadline, relay->now + DURABILITY_POLL_MS * INT64CONST(1000));
-	return deadline;
+	if (publish_waits_for_standby())
+		at = earlier_deadline(at, relay.now + DURABILITY_POLL_MS * INT64CONST(1000));
+	if (table.retry_at != 0)
+		return earlier_deadline(at, table.retry_at);
+	return earlier_deadline(at, earlier_deadline(settle_due_at(), due_next_place_at()));
+}
+
+pgsocket
+relay_socket(void)
+{
+	return link_socket(relay.link);
+}
+
+bool
+relay_wants_write(void)
+{
+	return publisher_wants_write(relay.publisher);
 }
 
 void
-relay_shutdown(Relay *relay)
+relay_config_changed(void)
 {
-	link_drop(relay->link, NULL, true);
-	MemoryContextDelete(relay->context);
+	if (link_settings_changed(relay.link) && link_conn(relay.link))
+	{
+		/* Our own decision and no error: the log says it, status does not. */
+		ereport(LOG, (errmsg("acemq: connecting again, because settings of the connection have changed")));
+		hang_up(NULL);
+	}
+	link_reread_settings(relay.link);
+	acemq_slot_note_settings(relay.slot);
+	upkeep_purge_all();
+	cursor_poll_now();
+}
+
+void
+relay_try_now(void)
+{
+	link_try_now(relay.link);
+	table.retry_at = Min(table.retry_at, relay.now);
+}
+
+void
+relay_expect_confirms_anew(void)
+{
+	publisher_restart_timeouts(relay.publisher);
+}
+
+void
+relay_shutdown(void)
+{
+	link_drop(relay.link, NULL, true);
 }

@@ -1,5 +1,4 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_due.c
  *		Rows with a due time: when they are read, and where their place is
  *		among rows without one.
@@ -9,19 +8,19 @@
  * lane is busy it is given the next id, at that moment.  The same happens to what
  * becomes due while nothing can be sent (behind_since).  What becomes due while a
  * backlog is being read does not wait for it, unless its ordering key has older rows there.
- *
- * May depend on: relay_internal.h, outbox_store.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
+#include "relay_due.h"
 
-#include "utils/hsearch.h"
 #include "utils/snapmgr.h"
-#include "utils/timestamp.h"
 
-#include "config/guc.h"
-#include "relay/table/outbox_store.h"
+#include "process/fence.h"
+#include "relay_cursor.h"
+#include "relay_memory.h"
+
+/* A row that is due is given its place in a lane that has its share, unless the lane sends one in less than this time. */
+#define RELAY_REQUEUE_US 200
+/* So many in a turn at most: nothing is sent meanwhile. */
+#define RELAY_MAX_REQUEUED 50
 
 /* Behind what there is now: found out by the next turn at the database. */
 #define BEHIND_ALL PG_INT64_MIN
@@ -33,33 +32,100 @@
 /* Each commit of new places is flushed, and nothing is sent meanwhile. */
 #define PLACE_PAUSE_US INT64CONST(20000)
 
-static void know_behind(Relay *relay);
-static void requeue_row(Relay *relay, int64 id);
-
-bool
-relay_due_scan_waits(const Relay *relay)
+static struct
 {
-	int64 waited = relay->now - relay->due_waits_since;
+	DuePlace read;           /* rows with not_before up to here have been dealt with */
+	TimestampTz next;        /* 0: none known */
+	int64 after_id;          /* of the rows that are due at that very moment, those behind this id are next */
+	bool known;              /* `next` has been looked up since the connection was made */
+	bool again;              /* from the first one on, when the scan is through */
+	TimestampTz waits_since; /* for a lane that has its share; 0: the scan does not */
+	int64 kept;              /* so many rows has it taken in since then */
 
-	return relay->due_waits_since != 0 && (waited < RELAY_SCAN_WAIT_US || relay->due_kept * RELAY_REQUEUE_US > waited);
+	int64 requeue[RELAY_MAX_REQUEUED]; /* rows to be given the next id */
+	int nrequeue;
+	bool scan_requeued; /* the scan has passed rows that get new ids only if this transaction commits */
+
+	TimestampTz behind_since; /* what became due after that, unsent, is given new ids; 0: none is */
+	DuePlace placed;          /* of these, up to here they have been given new ids ... */
+	TimestampTz place_at;     /* ... and the next ones then */
+	TimestampTz places_from;  /* but not before */
+	bool places_missing;      /* that has begun and not come to its end */
+} due;
+
+/* A scan in progress. */
+typedef struct DueScan
+{
+	StoreReader reader;
+	void *arg;
+	DuePlace done; /* nothing up to here has to be offered again; zero: it has got nowhere */
+} DueScan;
+
+static void
+place_again(void)
+{
+	due.placed = (DuePlace){due.behind_since, PG_INT64_MAX};
+	due.place_at = 0;
 }
+
+void
+due_reset(void)
+{
+	memset(&due, 0, sizeof(due));
+	due.read = (DuePlace){PG_INT64_MIN + 1, PG_INT64_MAX};
+	due_falls_behind(true);
+}
+
+void
+due_end_transaction(bool committed)
+{
+	if (!committed && due.scan_requeued)
+		due_from(PG_INT64_MIN + 1);
+	if (!committed)
+		place_again();
+	due.nrequeue = 0;
+	due.scan_requeued = false;
+}
+
+void
+due_disconnected(void)
+{
+	due.known = false;
+}
+
+/* ---- the scan by due times ---- */
 
 /*
  * Rows that became due before that are taken in.  The clock may be set back: what
  * was due once stays due, so this never falls.
  */
 static TimestampTz
-due_upto(const Relay *relay)
+due_upto(void)
 {
-	TimestampTz upto = relay->behind_since != 0 ? Min(relay->now, relay->behind_since) : relay->now;
+	TimestampTz upto = due.behind_since != 0 ? Min(relay.now, due.behind_since) : relay.now;
 
-	return Max(upto, relay->due_read.not_before);
+	return Max(upto, due.read.not_before);
+}
+
+TimestampTz
+due_next(void)
+{
+	return due.next;
 }
 
 bool
-relay_due_rows_left(const Relay *relay)
+due_rows_left(void)
 {
-	return relay->next_due != 0 && relay->next_due <= due_upto(relay);
+	return due.next != 0 && due.next <= due_upto();
+}
+
+void
+due_from(TimestampTz not_before)
+{
+	if (due.next != 0 && not_before > due.next)
+		return;
+	due.next = not_before;
+	due.after_id = 0;
 }
 
 /*
@@ -68,30 +134,39 @@ relay_due_rows_left(const Relay *relay)
  * that are due now.
  */
 void
-relay_note_first_due(Relay *relay)
+due_note_first(void)
 {
 	TimestampTz first;
 
-	relay->due_again = relay->next_due != 0 && relay->next_due <= relay->due_read.not_before;
-	if (relay->due_again)
+	due.again = due.next != 0 && due.next <= due.read.not_before;
+	if (due.again)
 		return;
 	first = store_next_due(PG_INT64_MIN + 1);
-	if (first != 0 && (relay->next_due == 0 || first < relay->next_due))
-		relay_due_from(relay, first);
+	if (first != 0 && (due.next == 0 || first < due.next))
+		due_from(first);
 }
 
 /* The same for a stretch of ids of which rows with a due time have been passed over. */
 void
-relay_note_due_among(Relay *relay, int64 from, int64 upto)
+due_note_among(int64 from, int64 upto)
 {
 	TimestampTz first = store_first_due(from, upto);
 
 	if (first == 0)
 		return;
-	if (relay->next_due != 0 && relay->next_due <= relay->due_read.not_before)
-		relay->due_again = true;
+	if (due.next != 0 && due.next <= due.read.not_before)
+		due.again = true;
 	else
-		relay_due_from(relay, first);
+		due_from(first);
+}
+
+static void
+know_behind(void)
+{
+	if (due.behind_since != BEHIND_ALL)
+		return;
+	due.behind_since = Max(Max(store_newest(), 1), due.read.not_before);
+	due.placed.not_before = due.behind_since;
 }
 
 /*
@@ -99,84 +174,106 @@ relay_note_due_among(Relay *relay, int64 from, int64 upto)
  * after that: it has to be known before the forward scan comes to either.
  */
 void
-relay_look_for_due(Relay *relay)
+due_look_ahead(void)
 {
 	TimestampTz first;
 
-	know_behind(relay);
+	know_behind();
 	/* Behind what is being read there may be some that are due before: they do not wait for that. */
-	if (relay->due_known && (relay->behind_since != 0 || (relay->caught_up && relay->nranges == 0)))
+	if (due.known && (due.behind_since != 0 || (cursor_caught_up() && cursor_ranges() == 0)))
 		return;
-	first = store_next_due(relay->due_read.not_before);
+	first = store_next_due(due.read.not_before);
 	if (first != 0)
-		relay_due_from(relay, first);
-	relay->due_known = true;
+		due_from(first);
+	due.known = true;
+}
+
+const DuePlace *
+due_read_upto(void)
+{
+	return &due.read;
+}
+
+/* The scan by due times has dealt with it. */
+bool
+due_was_read(const OutboxRow *row)
+{
+	DuePlace place = {row->not_before, row->id};
+
+	return !due_place_before(due.read, place);
+}
+
+/* Not for long, or as long as the lane sends fast. */
+static bool
+scan_waits(void)
+{
+	int64 waited = relay.now - due.waits_since;
+
+	return due.waits_since != 0 && (waited < RELAY_SCAN_WAIT_US || due.kept * RELAY_REQUEUE_US > waited);
+}
+
+bool
+due_wait_for_lane(void)
+{
+	if (due.waits_since == 0 || relay.now - due.waits_since >= USECS_PER_SEC)
+	{
+		due.waits_since = relay.now;
+		due.kept = 0;
+	}
+	return scan_waits();
+}
+
+bool
+due_is_waiting(void)
+{
+	return due.waits_since != 0;
+}
+
+/* A StoreReader that notes how far the caller's gets. */
+static bool
+offer_row(void *arg, const OutboxRow *row)
+{
+	DueScan *scan = arg;
+	int rows_before = memory_rows();
+	bool dealt_with = due.nrequeue < RELAY_MAX_REQUEUED && scan->reader(scan->arg, row);
+
+	due.kept += memory_rows() - rows_before;
+	if (dealt_with)
+		scan->done = (DuePlace){row->not_before, row->id};
+	else if (scan->done.not_before != 0 && scan->done.not_before != row->not_before)
+		scan->done = (DuePlace){row->not_before, 0};
+	return dealt_with;
 }
 
 void
-relay_due_from(Relay *relay, TimestampTz not_before)
+due_scan(int limit, StoreReader reader, void *arg)
 {
-	if (relay->next_due != 0 && not_before > relay->next_due)
-		return;
-	relay->next_due = not_before;
-	relay->due_after_id = 0;
-}
+	TimestampTz upto = due_upto();
+	TimestampTz from = due.next == 1 ? 0 : due.next; /* a stored 0 is read as 1 */
+	DueScan scan = {reader, arg};
 
-void
-relay_fetch_due(FetchState *state)
-{
-	Relay *relay = state->relay;
-	TimestampTz upto = due_upto(relay);
-	TimestampTz from = relay->next_due == 1 ? 0 : relay->next_due; /* a stored 0 is read as 1 */
-	int limit = relay_rows_that_fit(relay);
-	StoreScan scan;
-
-	if (relay->next_due == 0 || relay->next_due > upto)
+	if (!due_rows_left())
 		return;
-	state->source = SOURCE_DUE;
-	state->due_reached = relay->next_due;
-	state->due_done = 0;
-	if (relay->next_due < relay->due_read.not_before)
+	if (due.next < due.read.not_before)
 		limit = RELAY_ROWS_PER_SCAN; /* most of them are in memory already */
-	else if (relay->due_waits_since != 0)
-		limit = relay_due_scan_waits(relay) ? Min(limit, 2 * RELAY_ROWS_PER_SCAN_MIN) : RELAY_MAX_REQUEUED;
-	scan = store_scan_due(from, relay->due_after_id, upto, limit, relay_admit_row, state);
-	if (scan.complete)
+	else if (due.waits_since != 0)
+		limit = scan_waits() ? Min(limit, 2 * RELAY_ROWS_PER_SCAN_MIN) : RELAY_MAX_REQUEUED;
+	if (store_scan_due(from, due.after_id, upto, limit, offer_row, &scan).complete)
 	{
-		relay->due_waits_since = 0;
-		relay->due_read = (DuePlace){upto, PG_INT64_MAX};
-		relay->next_due = store_next_due(upto);
-		relay->due_after_id = 0;
-		if (relay->due_again)
-			relay_note_first_due(relay);
+		due.waits_since = 0;
+		due.read = (DuePlace){upto, PG_INT64_MAX};
+		due.next = store_next_due(upto);
+		due.after_id = 0;
+		if (due.again)
+			due_note_first();
 	}
-	else if (state->due_done != 0)
+	else if (scan.done.not_before != 0)
 	{
-		DuePlace done = {state->due_reached, state->due_done == state->due_reached ? state->due_done_id : 0};
-
-		if (due_place_before(relay->due_read, done))
-			relay->due_read = done;
-		relay->next_due = done.not_before;
-		relay->due_after_id = done.id;
+		if (due_place_before(due.read, scan.done))
+			due.read = scan.done;
+		due.next = scan.done.not_before;
+		due.after_id = scan.done.id;
 	}
-}
-
-void
-relay_requeue_due(Relay *relay)
-{
-	for (int i = 0; i < relay->nrequeue; i++)
-		requeue_row(relay, relay->requeue[i]);
-	if (relay->nrequeue > 0)
-		relay->caught_up = false;
-}
-
-static void
-requeue_row(Relay *relay, int64 id)
-{
-	if (store_requeue_due(id))
-		relay->moved++;
-	else
-		relay_note_locked(relay, id);
 }
 
 /*
@@ -184,131 +281,123 @@ requeue_row(Relay *relay, int64 id)
  * the lane does not know of them.  What one turn reads is put in order in memory.
  */
 bool
-relay_due_is_behind(Relay *relay, const Lane *lane, const OutboxRow *row)
+due_is_behind(const Lane *lane, const OutboxRow *row)
 {
 	TimestampTz newest;
 
 	/* Who has leased it knows it by its id. */
-	if (lane->kind != LANE_ORDERING_KEY || lane->left_from != 0 || row->leased_until > relay->now)
+	if (lane->kind != LANE_ORDERING_KEY || lane->left_from != 0 || row->leased_until > relay.now)
 		return false;
-	if (store_any_id(relay->next_id + RELAY_ROWS_PER_SCAN_MIN) == 0)
+	if (store_any_id(cursor_next_id() + RELAY_ROWS_PER_SCAN_MIN) == 0)
 		return false;
-	newest = store_since_of_key(lane->name, relay->next_id, true);
+	newest = store_since_of_key(lane->name, cursor_next_id(), true);
 	if (newest == 0 || newest <= row->not_before)
 		return newest != 0;
-	return relay->now - row->not_before < JUST_DUE_US &&
-	       store_since_of_key(lane->name, relay->next_id, false) <= row->not_before;
+	return relay.now - row->not_before < JUST_DUE_US &&
+	       store_since_of_key(lane->name, cursor_next_id(), false) <= row->not_before;
+}
+
+void
+due_requeue(int64 id)
+{
+	due.requeue[due.nrequeue++] = id;
+	due.scan_requeued = true;
+}
+
+void
+due_write_requeued(void)
+{
+	if (due.nrequeue == 0)
+		return;
+	for (int i = 0; i < due.nrequeue; i++)
+		if (!store_requeue_due(due.requeue[i]))
+			cursor_note_locked(due.requeue[i]);
+	due.nrequeue = 0;
+	cursor_advance(cursor_next_id(), false);
+	/* A count that is under way may meet them twice. */
+	pg_atomic_fetch_add_u64(&relay.slot->changes, 1);
 }
 
 /* ---- while there are older rows that have not been read ---- */
 
 void
-relay_falls_behind(Relay *relay, bool of_all)
+due_falls_behind(bool of_all)
 {
-	if (relay->behind_since != 0 && !of_all)
+	if (due.behind_since != 0 && !of_all)
 		return;
-	relay->behind_since = of_all ? BEHIND_ALL : relay->now;
-	relay->places_from = relay->now + PLACE_AFTER_US;
-	relay->places_missing = false;
-	relay_place_again(relay);
+	due.behind_since = of_all ? BEHIND_ALL : relay.now;
+	due.places_from = relay.now + PLACE_AFTER_US;
+	due.places_missing = false;
+	place_again();
 }
 
 /*
  * What becomes due from now on does not wait for the backlog that is there: most
- * likely it has nothing to do with it.  For ordering keys see relay_due_is_behind().
+ * likely it has nothing to do with it.  For ordering keys see due_is_behind().
  */
-void
-relay_catches_up(Relay *relay)
+bool
+due_catches_up(void)
 {
-	if (!relay->places_missing)
-		relay->behind_since = 0;
+	bool was_behind = due.behind_since != 0;
+
+	if (!due.places_missing)
+		due.behind_since = 0;
+	return was_behind;
 }
 
 void
-relay_look_for_places(Relay *relay)
+due_look_for_places(void)
 {
 	/* Not from the first one on each time: many that keep their ids would hide what is behind them for ever. */
-	if (relay->places_missing)
-		relay->place_at = 0;
+	if (due.places_missing)
+		due.place_at = 0;
 	else
-		relay_place_again(relay);
-}
-
-void
-relay_place_again(Relay *relay)
-{
-	relay->placed = (DuePlace){relay->behind_since, PG_INT64_MAX};
-	relay->place_at = 0;
+		place_again();
 }
 
 TimestampTz
-relay_next_place_at(const Relay *relay)
+due_next_place_at(void)
 {
-	return relay->behind_since != 0 && relay_may_run(relay) ? Max(relay->place_at, relay->places_from) : 0;
+	return due.behind_since != 0 && fence_may_run() ? Max(due.place_at, due.places_from) : 0;
 }
 
 bool
-relay_places_due(const Relay *relay)
+due_wants_places(void)
 {
-	TimestampTz at = relay_next_place_at(relay);
+	TimestampTz at = due_next_place_at();
 
-	return at != 0 && at <= relay->now;
+	return at != 0 && at <= relay.now;
 }
-
-static void
-know_behind(Relay *relay)
-{
-	if (relay->behind_since != BEHIND_ALL)
-		return;
-	relay->behind_since = Max(Max(store_newest(), 1), relay->due_read.not_before);
-	relay->placed.not_before = relay->behind_since;
-}
-
-typedef struct Placing
-{
-	Relay *relay;
-	int64 ids[RELAY_MAX_REQUEUED];
-	int count;
-} Placing;
 
 /* A StoreReader. */
 static bool
 place_row(void *arg, const OutboxRow *row)
 {
-	Placing *placing = arg;
-	Relay *relay = placing->relay;
-
-	if (placing->count == RELAY_MAX_REQUEUED)
+	if (due.nrequeue == RELAY_MAX_REQUEUED)
 		return false;
-	if (relay_keeps_its_id(relay, row))
-		relay->behind_since = Max(relay->behind_since, row->not_before); /* those behind it are given new ids */
-	else if (!row->locked && row->leased_until <= relay->now &&
-	         hash_search(relay->by_id, &row->id, HASH_FIND, NULL) == NULL)
-		placing->ids[placing->count++] = row->id;
-	relay->placed = (DuePlace){row->not_before, row->id};
+	if (memory_keeps_its_id(row))
+		due.behind_since = Max(due.behind_since, row->not_before); /* those behind it are given new ids */
+	else if (!row->locked && row->leased_until <= relay.now && !memory_has(row->id))
+		due.requeue[due.nrequeue++] = row->id;
+	due.placed = (DuePlace){row->not_before, row->id};
 	return true;
 }
 
 void
-relay_place_due(Relay *relay)
+due_place(void)
 {
-	Placing placing = {.relay = relay};
 	StoreScan scan;
 
-	know_behind(relay);
+	know_behind();
 	PushActiveSnapshot(GetTransactionSnapshot());
-	scan = store_scan_due(relay->placed.not_before, relay->placed.id, relay->now, RELAY_ROWS_PER_SCAN_MIN, place_row,
-	                      &placing);
+	scan = store_scan_due(due.placed.not_before, due.placed.id, relay.now, RELAY_ROWS_PER_SCAN_MIN, place_row, NULL);
 	PopActiveSnapshot();
-	for (int i = 0; i < placing.count; i++)
-		requeue_row(relay, placing.ids[i]);
-	if (placing.count > 0)
-		relay->caught_up = false;
-	relay->places_missing = !scan.complete;
+	due_write_requeued();
+	due.places_missing = !scan.complete;
 	if (scan.complete)
 	{
-		TimestampTz next = store_next_due(relay->now);
+		TimestampTz next = store_next_due(relay.now);
 
-		relay->place_at = next == 0 ? PG_INT64_MAX : Max(next, relay->now + PLACE_PAUSE_US);
+		due.place_at = next == 0 ? PG_INT64_MAX : Max(next, relay.now + PLACE_PAUSE_US);
 	}
 }

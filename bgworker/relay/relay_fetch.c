@@ -1,50 +1,63 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_fetch.c
- *		Table -> memory: which ids to read, and what to keep of them.
- *
- * The forward scan goes up the primary key and never looks back, so a table
- * full of dead rows costs it nothing.  What it passed before it was committed
- * comes back as a late range: a committing backend compares its ids with
- * AcemqSlot.scan_cursor, which is raised to the maximum before the snapshot of
- * a scan is taken.  So a row is either visible to that snapshot, or its
- * backend sees the raised cursor and reports it (shmem.h, wake.h).
- *
- * outbox_cancel agrees with us through AcemqSlot.fetch_epoch (odd while rows
- * are being read) and AcemqSlot.fetched (ids in memory): it locks its row
- * first and looks at these two afterwards, we make the epoch odd first and look
- * at row locks (xmax) afterwards, so one of us sees the other.
+ *		Table -> memory: the scans, and which of the rows they find are taken in.
  *
  * Six sources, in this order: ranges (late committers, rows given back), lanes of
- * which rows were left in the table, rows that have become due (relay_due.c), the forward scan,
+ * which rows were left in the table, rows that have become due, the forward scan,
  * ordering keys that have no lane, and a sweep over all ids now and then.
  *
- * May depend on: relay_internal.h, durability.h, outbox_store.h.
- *
- *-------------------------------------------------------------------------
+ * Whatever is refused must be found by a later scan: because the scan stops
+ * before it, because its lane is read again from it on (lane_leave_from), by its
+ * due time, or by the list of locked rows.
  */
-#include "relay_internal.h"
+#include "relay_fetch.h"
 
-#include "relay/table/outbox_store.h"
-#include "utils/hsearch.h"
-#include "utils/memutils.h"
 #include "utils/snapmgr.h"
-#include "utils/timestamp.h"
 
 #include "config/guc.h"
 #include "process/durability.h"
 #include "process/kill_points.h"
+#include "relay_cursor.h"
+#include "relay_due.h"
+#include "relay_keys.h"
+#include "relay_memory.h"
+#include "relay_trust.h"
 
 /* Lanes read per turn. */
 #define LANES_PER_TURN 64
 /* How often at most new rows are looked for while memory holds enough to send. */
 #define LOOK_EVERY_US INT64CONST(3000)
 
-static void fetch_ranges(FetchState *state);
-static void fetch_sweep(FetchState *state);
-static void fetch_lanes(FetchState *state);
-static void fetch_keys(FetchState *state);
-static void fetch_forward(FetchState *state);
+typedef enum FetchSource
+{
+	SOURCE_RANGE,
+	SOURCE_KEYS,
+	SOURCE_LANE,
+	SOURCE_DUE,
+	SOURCE_FORWARD
+} FetchSource;
+
+typedef struct FetchState
+{
+	FetchSource source;
+	Lane *lane; /* SOURCE_LANE: the lane being read */
+	bool full;  /* memory is full: no more reading in this turn */
+	int offered;
+	int kept;
+	TimestampTz lane_since; /* SOURCE_LANE: of the last row dealt with */
+	bool saw_dated;         /* by a scan of ids: rows that are left to the scan by due times */
+} FetchState;
+
+static struct
+{
+	TimestampTz look_at;          /* for new rows, while there are others to send */
+	TimestampTz scan_waits_since; /* for a lane that has its share, 0: it does not */
+	int64 full_at;                /* the row at which a scan stopped for want of room ... */
+	TimestampTz full_since;       /* ... for the first time */
+	bool skimming;                /* most of what the forward scan reads stays in the table: get past it quickly */
+} fetch;
+
+/* ---- when to fetch ---- */
 
 /*
  * Reading pays when there is room for a good part of a window.  What has just
@@ -52,100 +65,316 @@ static void fetch_forward(FetchState *state);
  * far, and does not wait for the rows of a busy one to go: a look now and then is
  * for it.
  */
-bool
-relay_has_room(Relay *relay)
+static bool
+has_room(void)
 {
-	int waiting = relay_waiting(relay);
+	int waiting = memory_waiting();
 
-	if (relay->nfree_entries == 0 || relay->now < relay->full_until || waiting >= acemq_max_in_flight)
+	if (!memory_has_entry() || relay.now < memory_full_until() || waiting >= acemq_max_in_flight)
 		return false;
-	return waiting <= Max(acemq_max_in_flight / 4, relay_stalled_rows()) ||
-	       ((relay->fetch_wanted || relay_due_rows_left(relay)) && relay->now >= relay->look_at);
+	return waiting <= Max(acemq_max_in_flight / 4, memory_stalled_rows()) ||
+	       ((cursor_wanted() || due_rows_left()) && relay.now >= fetch.look_at);
+}
+
+/* Enough of its share is free to read on. */
+static bool
+lane_wants_rows(const Lane *lane)
+{
+	return lane->locked_until <= relay.now && lane->nwaiting <= memory_lane_share(lane) / 2 &&
+	       lane->bytes <= memory_lane_share_bytes(lane) / 4 * 3 &&
+	       (lane->left_size == 0 || memory_has_bytes_for(lane, lane->left_size));
 }
 
 /* There is something to read, and reading it would get further. */
-bool
-relay_wants_rows(Relay *relay)
+static bool
+wants_rows(void)
 {
 	dlist_iter iter;
 
-	if (relay->fetch_wanted || !relay->caught_up || relay->nranges > 0 || relay->sweep_from != 0 ||
-	    relay_wants_keys(relay))
+	if (cursor_has_work() || keys_want_scan())
 		return true;
 	/* While they wait for a lane that has its share, not without a pause. */
-	if (relay_due_rows_left(relay) && (relay->due_waits_since == 0 || relay->now >= relay->look_at))
+	if (due_rows_left() && (!due_is_waiting() || relay.now >= fetch.look_at))
 		return true;
-	dlist_foreach (iter, &relay->lanes->left)
+	dlist_foreach (iter, lanes_left())
 	{
 		Lane *lane = dlist_container(Lane, left, iter.cur);
 
-		if ((lane->left_from < relay->next_id || relay->caught_up) && relay_lane_wants_rows(relay, lane))
+		if ((lane->left_from < cursor_next_id() || cursor_caught_up()) && lane_wants_rows(lane))
 			return true;
 	}
 	return false;
 }
 
-/* Inside db_run(). */
-XLogRecPtr
-relay_fetch(Relay *relay)
+bool
+fetch_is_due(void)
 {
-	FetchState state = {.relay = relay};
-	AcemqSlot *slot = relay->slot;
-	XLogRecPtr horizon;
+	return relay_may_send() && wants_rows() && has_room();
+}
 
-	pg_atomic_fetch_add_u32(&slot->fetch_epoch, 1);
-	pg_atomic_write_u64(&slot->scan_cursor, PG_UINT64_MAX);
-	pg_memory_barrier();
-	relay->look_at = relay->now + LOOK_EVERY_US;
+/* A time that has passed is no deadline. */
+static TimestampTz
+if_ahead(TimestampTz at)
+{
+	return at > relay.now ? at : 0;
+}
 
-	relay->nrequeue = 0;
-	relay->requeue = palloc(sizeof(int64) * RELAY_MAX_REQUEUED);
+TimestampTz
+fetch_next_deadline(void)
+{
+	TimestampTz at = earlier_deadline(if_ahead(due_next()), if_ahead(memory_full_until()));
 
-	/*
-	 * One snapshot for all, and what it shows of late committers is taken in
-	 * before anything that came after them: whoever saw them committed and added
-	 * to the same lane may be visible too.
-	 */
-	PushActiveSnapshot(GetTransactionSnapshot());
-	/* Not at the end: reading also cleans up the table's pages, and that need not be flushed. */
-	horizon = durability_horizon();
-	KILL_POINT(RELAY_SNAPSHOT_TAKEN);
-	relay_look_at_late(relay);
-	/* What is due meets the first rows in this turn, and is put in order among them. */
-	if (relay->next_id == 1)
-		relay->next_id = Max(store_any_id(1), 1);
-	fetch_ranges(&state);
-	if (!state.full && relay->nranges == 0)
-		fetch_lanes(&state);
-	if (!state.full)
+	return cursor_wanted() || due_rows_left() ? earlier_deadline(at, if_ahead(fetch.look_at)) : at;
+}
+
+void
+fetch_make_room(void)
+{
+	if (memory_full_until() != 0 || (!has_room() && wants_rows()))
+		memory_relieve();
+}
+
+/* ---- one row that a scan has found ---- */
+
+/*
+ * Rows with a due time leave in the order of these, also when many of them have
+ * become due by the time we see them first: after a start, or a pause.  So only
+ * the scan in this order takes them in; those that it has dealt with and that
+ * came back to the table since come with their lane.
+ */
+static bool
+waits_for_due_scan(const FetchState *state, const OutboxRow *row)
+{
+	if (row->not_before == 0 || state->source == SOURCE_DUE)
+		return false;
+	return state->source != SOURCE_LANE || !due_was_read(row);
+}
+
+/* One that the scan by due times meets for the first time. */
+static bool
+becomes_due(const FetchState *state, const Lane *lane, const OutboxRow *row)
+{
+	bool will_be_read = lane->left_from != 0 && lane->left_from <= row->id;
+
+	return state->source == SOURCE_DUE && !memory_keeps_its_id(row) && (!due_was_read(row) || !will_be_read);
+}
+
+/*
+ * It stays in the table and is read again with its lane.  Lanes are read in the
+ * order of ids: a row that has become due is given the next one, as if it had
+ * been added now, at the end of this turn.
+ */
+static void
+leave_row(FetchState *state, Lane *lane, const OutboxRow *row)
+{
+	if (becomes_due(state, lane, row))
 	{
-		relay_look_for_due(relay);
-		relay_fetch_due(&state);
+		due_requeue(row->id);
+		lane_leave_requeued(lane, cursor_next_id(), row_since(row));
 	}
-	if (!state.full && relay->nranges == 0)
-		fetch_forward(&state);
-	if (relay->behind_since != 0)
+	else
+		lane_leave_from(lane, row->id, row_since(row));
+	if (state->source == SOURCE_FORWARD && lane->kind != LANE_ORDERING_KEY)
+		lanes_set_backlog(lane);
+}
+
+/*
+ * It is looked at again with the next poll, or when whoever has locked it says
+ * that it is given back.  Rows with the same ordering key wait for that, and so
+ * does the lane of one that has failed: behind it they would be overtaking it if
+ * it is there still.
+ */
+static bool
+pass_over_locked(FetchState *state, Lane *lane, const OutboxRow *row)
+{
+	cursor_note_locked(row->id);
+	if (row->ordering_key == NULL && row->attempts == 0)
 	{
-		relay_catches_up(relay);
-		if (!state.full)
-			relay_fetch_due(&state);
+		lane_forget_if_unused(lane);
+		return true;
 	}
-	if (!state.full && relay->nranges == 0 && relay_wants_keys(relay))
-		fetch_keys(&state);
-	if (!state.full && relay->sweep_from != 0)
-		fetch_sweep(&state);
-	PopActiveSnapshot();
-	relay_requeue_due(relay);
-	return horizon;
+	lane_leave_from(lane, row->id, row_since(row));
+	/* A lane that is held is read anew when that is over; where the reading of this lane stops here, it would again. */
+	if (!lane->held && (state->source == SOURCE_LANE || row->id == lane->left_from))
+		lane_wait_for_lock(lane, cursor_poll_at());
+	return state->source != SOURCE_LANE;
+}
+
+/* Rows that may not go out now: of a held lane, behind rows that were left, not to be tried yet, leased to another relay. */
+static bool
+stays_in_table(FetchState *state, Lane *lane, const OutboxRow *row)
+{
+	/* Without an attempt next_attempt_at is a time that is past: see row_due(). */
+	TimestampTz until = Max(row->attempts > 0 ? row->next_attempt_at : 0, row->leased_until);
+	bool reading_lane = state->source == SOURCE_LANE && state->lane == lane;
+
+	if (until > relay.now)
+	{
+		if (!lane->held || row->id < lane->held_row)
+			lane_hold(lane, row, until);
+		lane_leave_from(lane, row->id, row_since(row));
+		lane_suspect(lane);
+		return true;
+	}
+	/* The row that holds its lane has been released by hand: the lane is opened with the next turn. */
+	if (lane->held && !lane->slow && row->id == lane->held_row && lane->held_until != HELD_UNTIL_WRITTEN)
+		lane_hold(lane, row, relay.now);
+
+	if (!lane->held && (lane->left_from == 0 || reading_lane))
+	{
+		bool has_room = lane->nwaiting < RELAY_STRICT_ROWS && lane->bytes < memory_lane_share_bytes(lane);
+
+		/* To wait for room with a row of an ordering key would cost its place: the next ones are read by ids. */
+		if (lane->kind != LANE_ORDERING_KEY || reading_lane || has_room)
+			return false;
+	}
+
+	leave_row(state, lane, row);
+	return true;
+}
+
+/*
+ * A scan waits for a lane that has its share and moves: to leave its rows means
+ * to read them twice, and to write them if they have become due.  But not for
+ * long: behind them there may be rows of lanes that have nothing else to send.
+ */
+static bool
+scan_waits(FetchSource source)
+{
+	if (source == SOURCE_DUE)
+		return due_wait_for_lane();
+	if (fetch.scan_waits_since == 0)
+		fetch.scan_waits_since = relay.now;
+	return relay.now - fetch.scan_waits_since < RELAY_SCAN_WAIT_US;
+}
+
+/* A lane that lags stops no other one, whatever the scan. */
+static bool
+lane_allows(FetchState *state, Lane *lane, const OutboxRow *row, bool *dealt_with)
+{
+	bool has_bytes = lane->bytes < memory_lane_share_bytes(lane);
+
+	if (lane->nwaiting < memory_lane_share(lane) && has_bytes)
+		return true;
+	*dealt_with = state->source != SOURCE_LANE && (lane_lags(lane) || !scan_waits(state->source));
+	if (*dealt_with)
+		leave_row(state, lane, row);
+	else if (state->source != SOURCE_LANE && state->source != SOURCE_DUE && !has_bytes)
+		memory_note_full(fetch.scan_waits_since + RELAY_SCAN_WAIT_US);
+	return false;
+}
+
+/*
+ * Rows of many lanes, more than there is room for in bytes: the scan stops until
+ * some are through, or else all that is in the table would be left to its lanes.
+ * But not for long at the same row, since what is in memory may have stalled.  A
+ * lane that has rows in memory, or a row larger than the budget, stops nobody.
+ */
+static bool
+stops_for_room(FetchState *state, const Lane *lane, const OutboxRow *row)
+{
+	if (memory_has_bytes_for(lane, row->size))
+		return false;
+	memory_note_full(relay.now);
+	if (state->source == SOURCE_LANE || memory_row_is_big(row) || lane->nwaiting > 0 || lane->on_wire > 0)
+		return false;
+	if (fetch.full_at != row->id)
+	{
+		fetch.full_at = row->id;
+		fetch.full_since = relay.now;
+	}
+	if (relay.now - fetch.full_since >= RELAY_SCAN_WAIT_US)
+		return false;
+	memory_note_full(fetch.full_since + RELAY_SCAN_WAIT_US);
+	return true;
+}
+
+/* Keys that had no lane are many at once, and leave room for others. */
+static int
+most_waiting(const FetchState *state)
+{
+	return state->source == SOURCE_KEYS ? Max(acemq_max_in_flight / 4 * 3, 1) : acemq_max_in_flight;
+}
+
+/* True: dealt with (in memory, or to be found again later); false: no room, stop before this row. */
+static bool
+deal_with(FetchState *state, const OutboxRow *row)
+{
+	Lane *lane;
+	bool dealt_with;
+
+	if (memory_has(row->id))
+		return true;
+	if (waits_for_due_scan(state, row))
+	{
+		state->saw_dated = true;
+		due_from(row->not_before);
+		return true;
+	}
+
+	lane = lane_of_row(row);
+	if (state->source != SOURCE_LANE && keys_row_stays(lane, row, state->source == SOURCE_KEYS))
+	{
+		lane_forget_if_unused(lane);
+		return true;
+	}
+	if (row->locked)
+		return pass_over_locked(state, lane, row);
+	if (row->id == lane->left_from)
+		lane_wait_for_lock(lane, 0);
+	if (becomes_due(state, lane, row) && due_is_behind(lane, row))
+	{
+		leave_row(state, lane, row);
+		return true;
+	}
+	if (stays_in_table(state, lane, row))
+		return state->source != SOURCE_LANE || !lane->held;
+	if (!lane_allows(state, lane, row, &dealt_with))
+		return dealt_with;
+	if (!trust_admits(lane, row))
+	{
+		leave_row(state, lane, row);
+		lane_wait_for_probe(lane, trust_destination(row));
+		return state->source != SOURCE_LANE;
+	}
+	if (!memory_has_entry() || memory_waiting() >= most_waiting(state) || stops_for_room(state, lane, row))
+	{
+		state->full = true;
+		lane_forget_if_unused(lane);
+		return false;
+	}
+	if (!memory_has_bytes_for(lane, row->size))
+	{
+		leave_row(state, lane, row);
+		if (state->source == SOURCE_LANE || lane->left_from == row->id)
+			lane_wait_for_bytes(lane, row->size);
+		return state->source != SOURCE_LANE;
+	}
+	memory_take_in(lane, row);
+	state->kept++;
+	return true;
+}
+
+/* The StoreReader of every scan. */
+static bool
+admit_row(void *arg, const OutboxRow *row)
+{
+	FetchState *state = arg;
+
+	state->offered++;
+	if (!deal_with(state, row))
+		return false;
+	state->lane_since = row_since(row);
+	return true;
 }
 
 /* ---- sources ---- */
 
 /* Reading a row costs as much as sending it: no more than there is a use for. */
-int
-relay_rows_that_fit(Relay *relay)
+static int
+rows_that_fit(void)
 {
-	int room = acemq_max_in_flight / 2 - relay_waiting(relay);
+	int room = acemq_max_in_flight / 2 - memory_waiting();
 
 	return Min(RELAY_ROWS_PER_SCAN, Max(RELAY_ROWS_PER_SCAN_MIN, room));
 }
@@ -172,12 +401,12 @@ scan_stretch(int64 from, int64 upto, int limit, const Lane *passed_over, FetchSt
 
 	if (passed_over)
 		name_lane(passed_over, &exchange, &queue);
-	scan = store_scan_undated(from, upto, exchange, queue, limit, relay_admit_row, state);
+	scan = store_scan_undated(from, upto, exchange, queue, limit, admit_row, state);
 	/* The index on due times has dead rows at its beginning, as a stretch of dead ones has: not both, again and again. */
-	if (state->source == SOURCE_FORWARD && !state->relay->caught_up && scan.last_id != 0)
-		relay_note_first_due(state->relay);
+	if (state->source == SOURCE_FORWARD && !cursor_caught_up() && scan.last_id != 0)
+		due_note_first();
 	else
-		relay_note_due_among(state->relay, from, scan.complete ? upto : scan.last_id);
+		due_note_among(from, scan.complete ? upto : scan.last_id);
 	return scan;
 }
 
@@ -188,9 +417,9 @@ scan_ids(int64 from, int64 upto, int limit, FetchState *state)
 	StoreScan scan;
 
 	state->saw_dated = false;
-	scan = store_scan_ids(from, upto, limit, relay_admit_row, state);
+	scan = store_scan_ids(from, upto, limit, admit_row, state);
 	if (state->saw_dated && !scan.complete)
-		relay_note_first_due(state->relay);
+		due_note_first();
 	return scan;
 }
 
@@ -201,6 +430,8 @@ read_step(FetchState *state, FetchSource source, int64 from, int64 upto)
 	int64 step = Min(upto, from + RELAY_ID_STEP - 1);
 	StoreScan scan;
 
+	if (from > upto)
+		return from;
 	state->source = source;
 	if (upto > step)
 		scan = scan_stretch(from, step, RELAY_ROWS_PER_SCAN, NULL, state);
@@ -217,140 +448,97 @@ read_step(FetchState *state, FetchSource source, int64 from, int64 upto)
 	return step + 1;
 }
 
-/* Those that were added first go first. */
-static AcemqRange *
-lowest_range(Relay *relay)
-{
-	AcemqRange *lowest = &relay->ranges[0];
-
-	for (int i = 1; i < relay->nranges; i++)
-		if (relay->ranges[i].lo < lowest->lo)
-			lowest = &relay->ranges[i];
-	return lowest;
-}
-
 static void
 fetch_ranges(FetchState *state)
 {
-	Relay *relay = state->relay;
-
-	while (relay->nranges > 0 && !state->full)
+	while (cursor_ranges() > 0 && !state->full)
 	{
-		AcemqRange *range = lowest_range(relay);
-		int64 upto = Min((int64) range->hi, relay->next_id - 1);
+		AcemqRange range = cursor_lowest_range();
+		int64 next = read_step(state, SOURCE_RANGE, range.lo, range.hi);
 
-		if ((int64) range->lo <= upto)
-			range->lo = read_step(state, SOURCE_RANGE, range->lo, upto);
-		if ((int64) range->lo <= upto)
+		cursor_range_read(next);
+		if (next <= (int64) range.hi)
 			break; /* no room, or a long one: the sockets wait */
-		*range = relay->ranges[--relay->nranges];
 	}
 }
 
-static void
-fetch_keys(FetchState *state)
+/* Where the reading of a lane goes on after a scan of the ids up to `upto`; 0: nothing is left. */
+static int64
+lane_reads_on_at(const Lane *lane, StoreScan scan, int64 upto)
 {
-	Relay *relay = state->relay;
+	int64 last = cursor_next_id() - 1;
 
-	if (relay->keys_next == 0)
-		relay_begin_keys(relay);
-	if (relay->keys_next < relay->next_id)
-		relay->keys_next = read_step(state, SOURCE_KEYS, relay->keys_next, relay->next_id - 1);
-	if (relay->keys_next >= relay->next_id)
-		relay_end_keys(relay);
+	/* A row that is not to be sent yet has held the lane. */
+	if (lane->held)
+		return Min(lane->left_from, lane->held_row);
+	if (!scan.complete)
+		return Max(lane->left_from, scan.last_id + 1);
+	if (upto < last)
+	{
+		int64 next = scan.last_id ? upto + 1 : store_any_id(upto + 1);
+
+		if (next != 0 && next <= last)
+			return next;
+	}
+	/* Of its rows that were given new ids some may be further up than the forward scan has come. */
+	return lane->requeued && !cursor_caught_up() ? last + 1 : 0;
 }
 
-/* Now and then all ids are looked at again; nothing waits for that. */
+/* One step through the rows that were left of it. */
 static void
-fetch_sweep(FetchState *state)
+fetch_lane(FetchState *state, Lane *lane)
 {
-	Relay *relay = state->relay;
+	int64 upto = cursor_next_id() - 1;
+	const char *exchange;
+	const char *queue;
+	StoreScan scan;
 
-	relay->sweep_from = read_step(state, SOURCE_RANGE, relay->sweep_from, relay->sweep_upto);
-	if (relay->sweep_from <= relay->sweep_upto)
-		return;
-	relay->sweep_from = 0;
-	if (relay->sweep_again != 0)
-		relay_sweep(relay, relay->sweep_again);
-}
-
-/* Of its rows that were given new ids some may be further up than the forward scan has come. */
-static void
-lane_read_up_to(Relay *relay, Lane *lane, int64 last)
-{
-	if (lane->requeued && !relay->caught_up)
-		lane_left_read(relay->lanes, lane, last + 1);
+	lane_wait_for_bytes(lane, 0);
+	lane_wait_for_lock(lane, 0);
+	state->source = SOURCE_LANE;
+	state->lane = lane;
+	state->lane_since = 0;
+	if (lane->kind == LANE_ORDERING_KEY)
+		scan = store_scan_key(lane->name, lane->left_from, upto, due_read_upto(), RELAY_STRICT_ROWS, admit_row, state);
 	else
 	{
-		lane_left_read(relay->lanes, lane, 0);
-		lane->requeued = false;
+		upto = Min(upto, lane->left_from + RELAY_ID_STEP - 1);
+		name_lane(lane, &exchange, &queue);
+		scan = store_scan_exchange(exchange, queue, lane->left_from, upto, due_read_upto(),
+		                           Max(RELAY_ROWS_PER_SCAN_MIN, memory_lane_share(lane) - lane->nwaiting), admit_row,
+		                           state);
 	}
+	lane_left_read(lane, lane_reads_on_at(lane, scan, upto), state->lane_since);
+	if (lane->held)
+		memory_give_back(lane);
+	lane_forget_if_unused(lane);
 }
 
+/* Lanes that have rows left take turns. */
 static void
 fetch_lanes(FetchState *state)
 {
-	Relay *relay = state->relay;
-	LaneTable *lanes = relay->lanes;
+	dlist_iter iter;
+	int count = 0;
 
-	state->source = SOURCE_LANE;
-	for (int n = Min(lanes->nleft, LANES_PER_TURN); n > 0 && lanes->nleft > 0 && !state->full; n--)
+	dlist_foreach (iter, lanes_left())
+		if (++count == LANES_PER_TURN)
+			break;
+	while (count-- > 0 && !dlist_is_empty(lanes_left()) && !state->full)
 	{
-		Lane *lane = dlist_head_element(Lane, left, &lanes->left);
-		int64 last = relay->next_id - 1;
-		int64 upto = Min(last, lane->left_from + RELAY_ID_STEP - 1);
-		const char *exchange;
-		const char *queue;
-		StoreScan scan;
+		Lane *lane = lanes_next_left();
 
-		dlist_move_tail(&lanes->left, &lane->left);
-		if (lane->left_from > last && !relay->caught_up)
-			continue; /* rows that were given new ids: the forward scan comes to them first */
-		if (!relay_lane_wants_rows(relay, lane))
-			continue;
-		lane->left_size = 0;
-		lane->locked_until = 0;
-
-		state->lane = lane;
-		state->lane_since = 0;
-		if (lane->kind == LANE_ORDERING_KEY)
-		{
-			upto = last;
-			scan = store_scan_key(lane->name, lane->left_from, last, &relay->due_read, RELAY_STRICT_ROWS,
-			                      relay_admit_row, state);
-		}
-		else
-		{
-			name_lane(lane, &exchange, &queue);
-			scan = store_scan_exchange(exchange, queue, lane->left_from, upto, &relay->due_read,
-			                           Max(RELAY_ROWS_PER_SCAN_MIN, relay_lane_share(relay, lane) - lane->nwaiting),
-			                           relay_admit_row, state);
-		}
-
-		/* What is still left came after what has been read. */
-		lane->left_since = Max(lane->left_since, state->lane_since);
-		/* A row that is not to be sent yet has held the lane: reading goes on from there later. */
-		if (lane->held)
-		{
-			lane_left_read(lanes, lane, Min(lane->left_from, lane->held_row));
-			relay_give_back(relay, lane);
-		}
-		else if (!scan.complete)
-			lane_left_read(lanes, lane, Max(lane->left_from, scan.last_id + 1));
-		else if (upto < last)
-		{
-			int64 next = scan.last_id ? upto + 1 : store_any_id(upto + 1);
-
-			if (next == 0 || next > last)
-				lane_read_up_to(relay, lane, last);
-			else
-				lane_left_read(lanes, lane, next);
-		}
-		else
-			lane_read_up_to(relay, lane, last);
-		lane_forget_if_unused(lanes, lane);
+		/* Rows that were given new ids: the forward scan comes to them first. */
+		if ((lane->left_from < cursor_next_id() || cursor_caught_up()) && lane_wants_rows(lane))
+			fetch_lane(state, lane);
 	}
-	state->lane = NULL;
+}
+
+static void
+fetch_due(FetchState *state)
+{
+	state->source = SOURCE_DUE;
+	due_scan(rows_that_fit(), admit_row, state);
 }
 
 /*
@@ -364,10 +552,9 @@ fetch_lanes(FetchState *state)
 static void
 fetch_forward(FetchState *state)
 {
-	Relay *relay = state->relay;
-	const Lane *backlog = relay->lanes->backlog;
-	int64 last = relay->caught_up && backlog == NULL ? 0 : store_last_id();
-	int64 upto = relay->next_id + RELAY_ID_STEP - 1;
+	const Lane *backlog = lanes_backlog();
+	int64 last = cursor_caught_up() && backlog == NULL ? 0 : store_last_id();
+	int64 upto = cursor_next_id() + RELAY_ID_STEP - 1;
 	StoreScan scan;
 
 	state->source = SOURCE_FORWARD;
@@ -375,26 +562,97 @@ fetch_forward(FetchState *state)
 	if (backlog)
 	{
 		upto = Min(upto, last);
-		scan = scan_stretch(relay->next_id, upto, RELAY_ROWS_PER_SCAN, backlog, state);
+		scan = scan_stretch(cursor_next_id(), upto, RELAY_ROWS_PER_SCAN, backlog, state);
 	}
 	else
 	{
-		int limit = relay->skimming ? RELAY_ROWS_PER_SCAN : relay_rows_that_fit(relay);
+		int limit = fetch.skimming ? RELAY_ROWS_PER_SCAN : rows_that_fit();
 
 		if (last <= upto)
 			upto = PG_INT64_MAX;
-		scan = upto == PG_INT64_MAX ? scan_ids(relay->next_id, upto, limit, state)
-		                            : scan_stretch(relay->next_id, upto, limit, NULL, state);
+		scan = upto == PG_INT64_MAX ? scan_ids(cursor_next_id(), upto, limit, state)
+		                            : scan_stretch(cursor_next_id(), upto, limit, NULL, state);
 	}
 
-	if (scan.last_id >= relay->next_id)
-		relay->next_id = scan.last_id + 1;
-	relay->caught_up = scan.complete && upto >= last;
+	cursor_advance(scan.last_id + 1, scan.complete && upto >= last);
 	if (scan.complete && upto != PG_INT64_MAX)
-		relay->next_id = Max(relay->next_id, relay->caught_up ? upto + 1 : Max(store_any_id(upto + 1), upto + 1));
-	if (relay->caught_up)
-		relay->scan_waits_since = 0;
+		cursor_advance(upto >= last ? upto + 1 : Max(store_any_id(upto + 1), upto + 1), upto >= last);
+	if (cursor_caught_up())
+		fetch.scan_waits_since = 0;
 
 	/* Most of it belongs to lanes that are held: get past them quickly. */
-	relay->skimming = state->kept * 2 < state->offered;
+	fetch.skimming = state->kept * 2 < state->offered;
+}
+
+/* Inside db_run(). */
+XLogRecPtr
+fetch_rows(void)
+{
+	FetchState state = {0};
+	AcemqRange sweep = cursor_sweep_range();
+	XLogRecPtr horizon;
+
+	cursor_begin_fetch();
+	fetch.look_at = relay.now + LOOK_EVERY_US;
+
+	/*
+	 * One snapshot for all, and what it shows of late committers is taken in
+	 * before anything that came after them: whoever saw them committed and added
+	 * to the same lane may be visible too.
+	 */
+	PushActiveSnapshot(GetTransactionSnapshot());
+	/* Not at the end: reading also cleans up the table's pages, and that need not be flushed. */
+	horizon = durability_horizon();
+	KILL_POINT(RELAY_SNAPSHOT_TAKEN);
+	cursor_snapshot_taken();
+	/* What is due meets the first rows in this turn, and is put in order among them. */
+	if (cursor_next_id() == 1)
+		cursor_advance(store_any_id(1), cursor_caught_up());
+	fetch_ranges(&state);
+	if (!state.full && cursor_ranges() == 0)
+		fetch_lanes(&state);
+	if (!state.full)
+	{
+		due_look_ahead();
+		fetch_due(&state);
+	}
+	if (!state.full && cursor_ranges() == 0)
+		fetch_forward(&state);
+	if (due_catches_up() && !state.full)
+		fetch_due(&state);
+	if (!state.full && cursor_ranges() == 0 && keys_want_scan())
+		keys_scanned(read_step(&state, SOURCE_KEYS, keys_scan_from(), cursor_next_id() - 1));
+	if (!state.full && sweep.lo != 0)
+		cursor_sweep_read(read_step(&state, SOURCE_RANGE, sweep.lo, sweep.hi));
+	PopActiveSnapshot();
+	due_write_requeued();
+	return horizon;
+}
+
+/* They are found again where they came from: by their lane if it will be read anyway, by due time, or by id. */
+void
+fetch_undo(void)
+{
+	HASH_SEQ_STATUS status;
+	Lane *lane;
+
+	lanes_begin_scan(&status);
+	while ((lane = hash_seq_search(&status)) != NULL)
+	{
+		if (lane->held || lane->left_from != 0)
+			memory_give_back(lane);
+		while (lane->nwaiting > 0)
+		{
+			OutboxRow *row = dlist_head_element(OutboxRow, node, &lane->waiting);
+
+			if (row->not_before != 0)
+				due_from(row->not_before);
+			else
+				cursor_read_again(row->id);
+			memory_dequeue(row);
+			memory_set_aside(row);
+		}
+		lane_forget_if_unused(lane);
+	}
+	due_disconnected();
 }

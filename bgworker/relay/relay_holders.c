@@ -1,5 +1,4 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_holders.c
  *		Lanes that are held for a row which does not hold them any more:
  *		cancelled, settled by a relay outside the server, deleted or changed by
@@ -9,111 +8,100 @@
  * at once those that a backend has reported at its commit, some of all at each
  * poll.  The lane is read again from the row on, and whatever else is in its way
  * holds it anew.
- *
- * May depend on: relay_internal.h, outbox_store.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
+#include "relay_holders.h"
 
 #include "relay/table/outbox_store.h"
+#include "shared/wake.h"
 
 /* What a poll may cost: a lookup by primary key each. */
 #define HOLDERS_PER_POLL 1000
 
-typedef struct Holders
+static struct
 {
-	Lane **lanes;
-	int64 *ids;
+	AcemqRange ranges[ACEMQ_FREED_RANGES];
 	int count;
-} Holders;
+} freed;
+
+bool
+holders_take_freed(void)
+{
+	AcemqSlot *slot = relay.slot;
+
+	SpinLockAcquire(&slot->late_mutex);
+	for (int i = 0; i < slot->nfreed; i++)
+		ranges_add(freed.ranges, &freed.count, ACEMQ_FREED_RANGES, slot->freed[i].lo, slot->freed[i].hi);
+	slot->nfreed = 0;
+	SpinLockRelease(&slot->late_mutex);
+	return freed.count > 0;
+}
 
 static bool
-is_freed(Relay *relay, int64 id)
+is_freed(int64 id)
 {
-	for (int i = 0; i < relay->nfreed; i++)
-		if ((uint64) id >= relay->freed[i].lo && (uint64) id <= relay->freed[i].hi)
+	for (int i = 0; i < freed.count; i++)
+		if ((uint64) id >= freed.ranges[i].lo && (uint64) id <= freed.ranges[i].hi)
 			return true;
 	return false;
 }
 
 /* A failed attempt that is not written down yet is not to be seen in the table. */
-static Holders
-collect_holders(Relay *relay, bool polled)
+static List *
+lanes_to_check(bool polled)
 {
-	dlist_head *holding = &relay->lanes->holding;
-	Holders holders = {0};
-	int size = 0;
+	List *lanes = NIL;
 	dlist_iter iter;
 
-	dlist_foreach (iter, holding)
-		size++;
-	holders.lanes = palloc(sizeof(Lane *) * Max(size, 1));
-	holders.ids = palloc(sizeof(int64) * Max(size, 1));
-	dlist_foreach (iter, holding)
+	dlist_foreach (iter, lanes_holding())
 	{
 		Lane *lane = dlist_container(Lane, holding, iter.cur);
-		bool in_turn = polled && holders.count < HOLDERS_PER_POLL;
+		bool in_turn = polled && list_length(lanes) < HOLDERS_PER_POLL;
 
-		if (lane->held_until == PG_INT64_MAX || !(in_turn || is_freed(relay, lane->held_row)))
-			continue;
-		holders.lanes[holders.count] = lane;
-		holders.ids[holders.count++] = lane->held_row;
+		if (lane->held_until != HELD_UNTIL_WRITTEN && (in_turn || is_freed(lane->held_row)))
+			lanes = lappend(lanes, lane);
 	}
-	return holders;
+	return lanes;
 }
 
 /* A queue that does not answer is left alone whatever its row says, unless the row is gone. */
 static TimestampTz
-hold_ends(Relay *relay, const Lane *lane, TimestampTz kept_until)
+hold_ends(const Lane *lane, TimestampTz kept_until)
 {
 	if (lane->slow && kept_until != STORE_ROW_GONE)
 		return lane->held_until;
-	return Max(kept_until, relay->now);
+	return Max(kept_until, relay.now);
 }
 
 /* Lanes that were not read on because of a locked row: it is gone now. */
 static void
-read_behind_freed(Relay *relay)
+read_behind_freed(void)
 {
 	dlist_iter iter;
 
-	dlist_foreach (iter, &relay->lanes->left)
+	dlist_foreach (iter, lanes_left())
 	{
 		Lane *lane = dlist_container(Lane, left, iter.cur);
 
-		if (lane->locked_until != 0 && is_freed(relay, lane->left_from))
-			lane->locked_until = 0;
+		if (lane->locked_until != 0 && is_freed(lane->left_from))
+			lane_wait_for_lock(lane, 0);
 	}
 }
 
-/* Inside db_run(). */
 void
-relay_look_at_holders(Relay *relay, bool polled)
+holders_check(bool polled)
 {
-	Holders holders;
-	TimestampTz *kept_until;
+	List *lanes = freed.count > 0 || polled ? lanes_to_check(polled) : NIL;
+	int count = list_length(lanes);
+	int64 *ids = palloc(sizeof(int64) * count);
+	TimestampTz *kept_until = palloc(sizeof(TimestampTz) * count);
 
-	if (relay->nfreed > 0)
-		read_behind_freed(relay);
-	if (dlist_is_empty(&relay->lanes->holding) || (relay->nfreed == 0 && !polled))
-	{
-		relay->nfreed = 0;
-		return;
-	}
-	holders = collect_holders(relay, polled);
-	kept_until = palloc(sizeof(TimestampTz) * Max(holders.count, 1));
-	if (holders.count > 0)
-		store_kept_until(holders.ids, holders.count, kept_until);
-	for (int i = 0; i < holders.count; i++)
-	{
-		Lane *lane = holders.lanes[i];
-		TimestampTz until = hold_ends(relay, lane, kept_until[i]);
-
-		dlist_delete(&lane->holding);
-		dlist_push_tail(&relay->lanes->holding, &lane->holding);
-		if (until < lane->held_until)
-			lane_hold_until(relay->lanes, lane, until);
-	}
-	relay->nfreed = 0;
+	if (freed.count > 0)
+		read_behind_freed();
+	for (int i = 0; i < count; i++)
+		ids[i] = ((Lane *) list_nth(lanes, i))->held_row;
+	if (count > 0)
+		store_kept_until(ids, count, kept_until);
+	for (int i = 0; i < count; i++)
+		lane_hold_checked(list_nth(lanes, i), hold_ends(list_nth(lanes, i), kept_until[i]));
+	freed.count = 0;
 }

@@ -1,5 +1,4 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_keys.c
  *		Ordering keys that wait without a lane of their own.
  *
@@ -11,17 +10,13 @@
  *
  * They are read again, all of them in the order of their ids, when there is room
  * for lanes again, or when a destination has taken its first message.
- *
- * May depend on: relay_internal.h, outbox_store.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
-
-#include "utils/hsearch.h"
-#include "utils/timestamp.h"
+#include "relay_keys.h"
 
 #include "relay/table/outbox_store.h"
+#include "relay_cursor.h"
+#include "relay_memory.h"
+#include "relay_trust.h"
 
 /* About 40 MB.  A build for tests has its own limit. */
 #ifndef RELAY_LANES_MAX
@@ -35,11 +30,27 @@
 #define AGAIN_PAUSE  20
 #define AGAIN_MIN_US INT64CONST(1000000)
 
+static struct
+{
+	int64 from;           /* from here on there are rows whose keys have no lane; 0: none */
+	int64 next;           /* they are being read again and this one is next; 0: they are not */
+	int64 left;           /* the first of them that stays all the same, 0: none so far */
+	bool wanted;          /* to be read again now */
+	TimestampTz began_at; /* the last reading */
+	TimestampTz again_at; /* the next one */
+} keys;
+
+void
+keys_reset(void)
+{
+	memset(&keys, 0, sizeof(keys));
+}
+
 /* At the moment, whatever key it has. */
 static bool
-is_taken(Relay *relay, const OutboxRow *row)
+is_taken(const OutboxRow *row)
 {
-	return relay_is_trusted(relay, row) || relay_trust_allows_probe(relay, row);
+	return trust_shares_channel(row) || trust_allows_probe(row);
 }
 
 /*
@@ -47,79 +58,93 @@ is_taken(Relay *relay, const OutboxRow *row)
  * memory do not count, and those from left_from on come with their lane.
  */
 static int64
-earlier_one(Relay *relay, const Lane *lane, const OutboxRow *row)
+earlier_one(const Lane *lane, const OutboxRow *row)
 {
 	int64 before = lane->left_from != 0 ? Min(row->id, lane->left_from) : row->id;
 	int64 ids[EARLIER_MAX];
 	int count;
 
-	if (relay->keys_from == 0 || before <= relay->keys_from)
+	if (keys.from == 0 || before <= keys.from)
 		return 0;
-	count = store_key_ids(lane->name, relay->keys_from, before, ids, EARLIER_MAX);
+	count = store_key_ids(lane->name, keys.from, before, ids, EARLIER_MAX);
 	for (int i = 0; i < count; i++)
-		if (hash_search(relay->by_id, &ids[i], HASH_FIND, NULL) == NULL)
+		if (!memory_has(ids[i]))
 			return ids[i];
 	return count == EARLIER_MAX ? ids[count - 1] : 0;
 }
 
 static void
-note_that_it_stays(FetchState *state, const OutboxRow *row)
+note_that_it_stays(const OutboxRow *row, bool rescan)
 {
-	Relay *relay = state->relay;
-	bool passed = state->source == SOURCE_KEYS || row->id < relay->keys_next;
+	bool passed = rescan || row->id < keys.next;
 
-	if (relay->keys_from == 0)
-		relay->keys_wanted = false;
-	if (relay->keys_from == 0 || row->id < relay->keys_from)
-		relay->keys_from = row->id;
-	if (relay->keys_next != 0 && passed && (relay->keys_left == 0 || row->id < relay->keys_left))
-		relay->keys_left = row->id;
+	if (keys.from == 0)
+		keys.wanted = false;
+	if (keys.from == 0 || row->id < keys.from)
+		keys.from = row->id;
+	if (keys.next != 0 && passed && (keys.left == 0 || row->id < keys.left))
+		keys.left = row->id;
 }
 
 /* Where there is a lane, or room for one, it is read from the earlier row on. */
 bool
-relay_key_stays(FetchState *state, Lane *lane, const OutboxRow *row)
+keys_row_stays(Lane *lane, const OutboxRow *row, bool rescan)
 {
-	Relay *relay = state->relay;
-	bool one_more = lane_is_unused(lane) && hash_get_num_entries(relay->lanes->lanes) > RELAY_LANES_MAX;
+	bool one_more = lane_is_unused(lane) && lanes_count() > RELAY_LANES_MAX;
 	int64 earlier;
 
-	if (lane->kind != LANE_ORDERING_KEY || state->source == SOURCE_LANE)
+	if (lane->kind != LANE_ORDERING_KEY)
 		return false;
-	earlier = one_more && !is_taken(relay, row) ? row->id : earlier_one(relay, lane, row);
+	earlier = one_more && !is_taken(row) ? row->id : earlier_one(lane, row);
 	if (earlier == 0)
 		return false;
 	if (one_more)
-		note_that_it_stays(state, row);
+		note_that_it_stays(row, rescan);
 	else
-		lane_leave_from(relay->lanes, lane, earlier, row_since(row));
+		lane_leave_from(lane, earlier, row_since(row));
 	return one_more;
 }
 
 bool
-relay_wants_keys(const Relay *relay)
+keys_wait(void)
 {
-	if (relay->keys_next != 0)
+	return keys.from != 0;
+}
+
+void
+keys_try_again(void)
+{
+	keys.wanted = true;
+}
+
+bool
+keys_want_scan(void)
+{
+	if (keys.next != 0)
 		return true;
-	return relay->keys_from != 0 &&
-	       (relay->keys_wanted || (relay->now >= relay->keys_again_at &&
-	                               hash_get_num_entries(relay->lanes->lanes) < RELAY_LANES_MAX / 4 * 3));
+	return keys.from != 0 && (keys.wanted || (relay.now >= keys.again_at && lanes_count() < RELAY_LANES_MAX / 4 * 3));
+}
+
+int64
+keys_scan_from(void)
+{
+	if (keys.next != 0)
+		return keys.next;
+	keys.next = keys.from;
+	keys.left = 0;
+	keys.wanted = false;
+	keys.began_at = relay.now;
+	return keys.next;
 }
 
 void
-relay_begin_keys(Relay *relay)
+keys_scanned(int64 next)
 {
-	relay->keys_next = relay->keys_from;
-	relay->keys_left = 0;
-	relay->keys_wanted = false;
-	relay->keys_began_at = relay->now;
-}
-
-/* All have been read again; some may have stayed. */
-void
-relay_end_keys(Relay *relay)
-{
-	relay->keys_from = relay->keys_left;
-	relay->keys_next = 0;
-	relay->keys_again_at = relay->now + Max(AGAIN_MIN_US, AGAIN_PAUSE * (relay->now - relay->keys_began_at));
+	keys.next = next;
+	if (next < cursor_next_id())
+		return;
+	/* All have been read again; some may have stayed. */
+	keys.from = keys.left;
+	keys.next = 0;
+	keys.again_at = relay.now + Max(AGAIN_MIN_US, AGAIN_PAUSE * (relay.now - keys.began_at));
 }

@@ -1,5 +1,4 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_memory.c
  *		The rows that the relay holds in memory: taking them in, letting them
  *		go, and giving them back to the table.
@@ -7,87 +6,208 @@
  * Every row in memory has an entry in AcemqSlot.fetched, where outbox_cancel
  * looks.  A row that has been on the wire keeps its entry when it is given
  * back: it may be in the broker, so it must not be cancelled.
- *
- * May depend on: relay_internal.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
+#include "relay_memory.h"
 
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #include "config/guc.h"
+#include "relay/table/outbox_store.h"
+#include "relay_pace.h"
+#include "relay_trust.h"
 
 #define STALLED_ROWS_MAX 8
+/* Rows of a paced lane in memory: fewer would have it wait for the next read. */
+#define LANE_SHARE_MIN 64
 
-static void give_back_lane(Relay *relay, Lane *lane, bool lane_will_be_read);
-static void let_go(Relay *relay, OutboxRow *row);
-static void inherit_entries(Relay *relay);
-static int take_entry(Relay *relay, OutboxRow *row);
-static void keep_some_free(Relay *relay);
-static void reclaim_entries(Relay *relay);
-
-void
-relay_memory_init(Relay *relay)
+typedef struct SentBefore
 {
-	HASHCTL control = {0};
+	int64 id;  /* hash key: must be first */
+	int entry; /* in AcemqSlot.fetched */
+	bool alone;
+} SentBefore;
 
-	relay->rows_context = AllocSetContextCreate(relay->context, "acemq rows", ALLOCSET_DEFAULT_SIZES);
-	dlist_init(&relay->all);
-	dlist_init(&relay->confirmed);
-	dlist_init(&relay->failed);
+static struct
+{
+	MemoryContext context; /* one chunk per row */
+	dlist_head all;        /* OutboxRow.all, in order of admission */
+	HTAB *by_id;           /* their ids */
+	int nrows;
+	int nwaiting;
+	Size bytes; /* of those that are not extra */
+	int nextra; /* rows that do not fit into the budget: one at a time */
+	int nalone; /* rows that go out with nothing else on the wire */
+	TimestampTz full_until;
+	TimestampTz relieve_at;
 
-	control.hcxt = relay->context;
-	control.keysize = sizeof(int64);
-	control.entrysize = sizeof(RowById);
-	relay->by_id = hash_create("acemq rows by id", 1024, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	control.entrysize = sizeof(SentBefore);
-	relay->sent_before = hash_create("acemq rows sent before", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	inherit_entries(relay);
+	/*
+	 * Ids that have been on the wire and were left in the table since (held
+	 * or stalled lane, lost connection, a worker before us), with their
+	 * entries in AcemqSlot.fetched: outbox_cancel goes on refusing them.
+	 */
+	HTAB *sent_before;
+	int *free_entries; /* of AcemqSlot.fetched */
+	int nfree_entries;
+} memory;
+
+/* ---- entries in AcemqSlot.fetched ---- */
+
+static void
+free_entry(int entry)
+{
+	pg_atomic_write_u64(&relay.slot->fetched[entry], 0);
+	memory.free_entries[memory.nfree_entries++] = entry;
 }
 
 static void
-list_sent_before(Relay *relay, int64 id, int entry, bool alone)
+list_sent_before(int64 id, int entry, bool alone)
 {
-	SentBefore *before = hash_search(relay->sent_before, &id, HASH_ENTER, NULL);
+	SentBefore *before = hash_search(memory.sent_before, &id, HASH_ENTER, NULL);
 
 	before->entry = entry;
 	before->alone = alone;
-	pg_atomic_write_u64(&relay->slot->fetched[entry], (uint64) id | ACEMQ_FETCHED_BEFORE);
+	pg_atomic_write_u64(&relay.slot->fetched[entry], (uint64) id | ACEMQ_FETCHED_BEFORE);
+}
+
+static void
+reclaim_entries(void)
+{
+	HASH_SEQ_STATUS status;
+	SentBefore *before;
+
+	hash_seq_init(&status, memory.sent_before);
+	while ((before = hash_seq_search(&status)) != NULL)
+	{
+		free_entry(before->entry);
+		hash_search(memory.sent_before, &before->id, HASH_REMOVE, NULL);
+	}
+}
+
+/*
+ * Entries are for the rows in memory first, and with fewer than a window of them
+ * the relay is held up.  It takes many windows of lost rows to get there.
+ */
+static void
+keep_some_free(void)
+{
+	if (memory.nfree_entries < acemq_max_in_flight)
+		reclaim_entries();
 }
 
 /* A worker that died leaves the ids it held, some of which were on the wire. */
 static void
-inherit_entries(Relay *relay)
+inherit_entries(void)
 {
-	relay->free_entries = MemoryContextAlloc(relay->context, sizeof(int) * ACEMQ_MAX_ROWS_IN_MEMORY);
+	memory.free_entries = MemoryContextAlloc(relay.context, sizeof(int) * ACEMQ_MAX_ROWS_IN_MEMORY);
 	for (int i = ACEMQ_MAX_ROWS_IN_MEMORY - 1; i >= 0; i--)
 	{
-		int64 id = (int64) (pg_atomic_read_u64(&relay->slot->fetched[i]) & ~ACEMQ_FETCHED_BEFORE);
+		int64 id = (int64) (pg_atomic_read_u64(&relay.slot->fetched[i]) & ~ACEMQ_FETCHED_BEFORE);
 
-		if (id != 0 && hash_search(relay->sent_before, &id, HASH_FIND, NULL) == NULL)
-			list_sent_before(relay, id, i, false);
+		if (id != 0 && hash_search(memory.sent_before, &id, HASH_FIND, NULL) == NULL)
+			list_sent_before(id, i, false);
 		else
-		{
-			pg_atomic_write_u64(&relay->slot->fetched[i], 0);
-			relay->free_entries[relay->nfree_entries++] = i;
-		}
+			free_entry(i);
 	}
-	keep_some_free(relay);
+	keep_some_free();
+}
+
+static int
+take_entry(OutboxRow *row)
+{
+	SentBefore *before = hash_search(memory.sent_before, &row->id, HASH_FIND, NULL);
+	int entry;
+
+	if (before)
+	{
+		entry = before->entry;
+		row->was_sent = row->maybe_delivered = true;
+		row->alone = before->alone;
+		hash_search(memory.sent_before, &row->id, HASH_REMOVE, NULL);
+	}
+	else
+		entry = memory.free_entries[--memory.nfree_entries];
+	pg_atomic_write_u64(&relay.slot->fetched[entry], (uint64) row->id);
+	return entry;
+}
+
+/* ---- what is in memory ---- */
+
+void
+memory_init(void)
+{
+	HASHCTL control = {.keysize = sizeof(int64), .entrysize = sizeof(int64), .hcxt = relay.context};
+
+	memory.context = AllocSetContextCreate(relay.context, "acemq rows", ALLOCSET_DEFAULT_SIZES);
+	memory.by_id = hash_create("acemq rows by id", 1024, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	control.entrysize = sizeof(SentBefore);
+	memory.sent_before = hash_create("acemq rows sent before", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	inherit_entries();
+}
+
+void
+memory_reset(void)
+{
+	while (!dlist_is_empty(&memory.all))
+		memory_forget(dlist_head_element(OutboxRow, all, &memory.all));
+	memory.nwaiting = 0;
+	reclaim_entries();
+}
+
+int
+memory_rows(void)
+{
+	return memory.nrows;
+}
+
+int
+memory_waiting(void)
+{
+	return memory.nwaiting;
+}
+
+bool
+memory_has(int64 id)
+{
+	return hash_search(memory.by_id, &id, HASH_FIND, NULL) != NULL;
+}
+
+bool
+memory_keeps_its_id(const OutboxRow *row)
+{
+	return row->attempts > 0 || hash_search(memory.sent_before, &row->id, HASH_FIND, NULL) != NULL;
+}
+
+bool
+memory_has_alone_rows(void)
+{
+	return memory.nalone > 0;
+}
+
+TimestampTz
+memory_oldest(void)
+{
+	return dlist_is_empty(&memory.all) ? 0 : row_since(dlist_head_element(OutboxRow, all, &memory.all));
+}
+
+/* ---- room ---- */
+
+Size
+memory_budget(void)
+{
+	return (Size) acemq_max_in_flight_bytes * 1024;
 }
 
 /* Larger than the whole budget: such rows are held one at a time, beside the others, and have the wire for themselves. */
 bool
-relay_row_is_big(const OutboxRow *row)
+memory_row_is_big(const OutboxRow *row)
 {
-	return row->size > relay_budget();
+	return row->size > memory_budget();
 }
 
-Size
-relay_budget(void)
+bool
+memory_has_entry(void)
 {
-	return (Size) acemq_max_in_flight_bytes * 1024;
+	return memory.nfree_entries > 0;
 }
 
 /*
@@ -96,222 +216,66 @@ relay_budget(void)
  * lanes have in memory, none waits until they are through.
  */
 bool
-relay_has_bytes_for(Relay *relay, const Lane *lane, Size size)
+memory_has_bytes_for(const Lane *lane, Size size)
 {
-	if (relay->bytes + size <= relay_budget())
+	if (memory.bytes + size <= memory_budget())
 		return true;
-	return relay->nextra == 0 && (size > relay_budget() || (lane->nwaiting == 0 && lane->on_wire == 0));
+	return memory.nextra == 0 && (size > memory_budget() || (lane->nwaiting == 0 && lane->on_wire == 0));
 }
 
 int
-relay_waiting(Relay *relay)
-{
-	return relay->nrows - relay->on_wire - relay->nconfirmed - relay->nfailed;
-}
-
-int
-relay_stalled_rows(void)
+memory_stalled_rows(void)
 {
 	return Min(STALLED_ROWS_MAX, Max(1, acemq_max_in_flight / 8));
 }
 
-bool
-relay_lane_moves(Relay *relay, const Lane *lane)
+/* Of a lane that is paced, no more than it sends between two reads: a light lane's rows wait for the turn that reads them. */
+int
+memory_lane_share(const Lane *lane)
 {
-	return (lane->nwaiting == 0 && lane->on_wire == 0) || relay->now - lane->last_progress < RELAY_STALLED_MS * 1000;
-}
-
-void
-relay_take_in(Relay *relay, Lane *lane, OutboxRow *row)
-{
-	RowById *by_id = hash_search(relay->by_id, &row->id, HASH_ENTER, NULL);
-
-	by_id->row = row;
-	row->lane = lane;
-	row->held_entry = take_entry(relay, row);
-	dlist_push_tail(&relay->all, &row->all);
-	relay->nrows++;
-	row->extra = relay->bytes + row->size > relay_budget();
-	if (row->extra)
-		relay->nextra++;
-	else
-	{
-		relay->bytes += row->size;
-		lane->bytes += row->size;
-	}
-	if (row->alone)
-		relay->nalone++;
-	if (row->wants_probe)
-		relay->nwant_probe++;
-	if (row->of_slow_lane)
-		relay->nslow++;
-	row->durable_at = 0; /* not known to be durable: set at the end of the turn */
-}
-
-static int
-take_entry(Relay *relay, OutboxRow *row)
-{
-	SentBefore *before = hash_search(relay->sent_before, &row->id, HASH_FIND, NULL);
-	int entry;
-
-	if (before)
-	{
-		entry = before->entry;
-		row->was_sent = row->maybe_delivered = true;
-		row->alone = before->alone;
-		hash_search(relay->sent_before, &row->id, HASH_REMOVE, NULL);
-	}
-	else
-		entry = relay->free_entries[--relay->nfree_entries];
-	pg_atomic_write_u64(&relay->slot->fetched[entry], (uint64) row->id);
-	return entry;
-}
-
-void
-relay_forget_row(Relay *relay, OutboxRow *row)
-{
-	pg_atomic_write_u64(&relay->slot->fetched[row->held_entry], 0);
-	relay->free_entries[relay->nfree_entries++] = row->held_entry;
-	let_go(relay, row);
-}
-
-void
-relay_leave_lane(OutboxRow *row)
-{
-	if (row->lane && !row->extra)
-		row->lane->bytes -= row->size;
-	row->lane = NULL;
-}
-
-/* The part of forgetting that is the same for every row. */
-static void
-let_go(Relay *relay, OutboxRow *row)
-{
-	hash_search(relay->by_id, &row->id, HASH_REMOVE, NULL);
-	dlist_delete(&row->all);
-	relay->nrows--;
-	relay_leave_lane(row);
-	if (row->extra)
-		relay->nextra--;
-	else
-		relay->bytes -= row->size;
-	if (row->alone)
-		relay->nalone--;
-	if (row->of_slow_lane)
-		relay->nslow--;
-	relay_trust_probe_ends(relay, row);
-	if (row->wants_probe && --relay->nwant_probe <= RELAY_PROBE_ROWS / 2)
-		lanes_resume_probes(relay->lanes, 1);
-	relay->memory_full = false;
-	relay->full_until = 0;
-	pfree(row);
-}
-
-/* Forget the row, but not that it may be in the broker. */
-void
-relay_set_aside(Relay *relay, OutboxRow *row)
-{
-	if (!row->was_sent)
-	{
-		relay_forget_row(relay, row);
-		return;
-	}
-	list_sent_before(relay, row->id, row->held_entry, row->alone);
-	let_go(relay, row);
-	keep_some_free(relay);
+	if (lane_lags(lane))
+		return memory_stalled_rows();
+	if (lane->kind == LANE_ORDERING_KEY)
+		return RELAY_STRICT_ROWS;
+	return Min(Max(acemq_max_in_flight / 2, 1), Max(LANE_SHARE_MIN, 2 * pace_window(lane)));
 }
 
 /*
- * Entries are for the rows in memory first, and with fewer than a window of them
- * the relay is held up.  It takes many windows of lost rows to get there.
+ * All of its rows in memory, those on the wire too: a lane alone keeps the broker
+ * busy with that, and another one finds room beside it.
  */
-static void
-keep_some_free(Relay *relay)
+Size
+memory_lane_share_bytes(const Lane *lane)
 {
-	if (relay->nfree_entries < acemq_max_in_flight)
-		reclaim_entries(relay);
-}
-
-static void
-reclaim_entries(Relay *relay)
-{
-	HASH_SEQ_STATUS status;
-	SentBefore *before;
-
-	hash_seq_init(&status, relay->sent_before);
-	while ((before = hash_seq_search(&status)) != NULL)
-	{
-		pg_atomic_write_u64(&relay->slot->fetched[before->entry], 0);
-		relay->free_entries[relay->nfree_entries++] = before->entry;
-		hash_search(relay->sent_before, &before->id, HASH_REMOVE, NULL);
-	}
-}
-
-/*
- * Rows that wait are found again where they came from: by their lane if it
- * will be read anyway, by the due time, or by their id.
- */
-static void
-give_back_lane(Relay *relay, Lane *lane, bool lane_will_be_read)
-{
-	dlist_mutable_iter iter;
-
-	dlist_foreach_modify (iter, &lane->waiting)
-	{
-		OutboxRow *row = dlist_container(OutboxRow, node, iter.cur);
-
-		lane_remove_waiting(lane, row);
-		if (lane_will_be_read)
-			lane_leave_from(relay->lanes, lane, row->id, row_since(row));
-		else if (row->not_before != 0)
-			relay_due_from(relay, row->not_before);
-		else if (row->id + RELAY_ID_STEP < relay->next_id)
-			relay_add_range(relay, row->id, row->id);
-		else
-		{
-			relay->next_id = Min(relay->next_id, row->id);
-			relay->unread_from = 0;
-			relay->caught_up = false;
-		}
-		relay_set_aside(relay, row);
-	}
+	if (lane_lags(lane) || lane->kind == LANE_ORDERING_KEY)
+		return memory_budget() / 8;
+	return memory_budget() / 4 * 3;
 }
 
 void
-relay_give_back(Relay *relay, Lane *lane)
+memory_note_full(TimestampTz until)
 {
-	HASH_SEQ_STATUS status;
-	Lane *each;
+	memory.full_until = Max(memory.full_until, until);
+}
 
-	if (lane)
-	{
-		give_back_lane(relay, lane, true);
-		return;
-	}
-	hash_seq_init(&status, relay->lanes->lanes);
-	while ((each = hash_seq_search(&status)) != NULL)
-	{
-		if (each->nwaiting > 0)
-			give_back_lane(relay, each, each->held || each->left_from != 0);
-		lane_forget_if_unused(relay->lanes, each);
-	}
-	relay->due_known = false;
-	/* The cursor must not claim more than will be read again. */
-	pg_atomic_write_u64(&relay->slot->scan_cursor, (uint64) (relay->next_id - 1));
+TimestampTz
+memory_full_until(void)
+{
+	return memory.full_until;
 }
 
 /* Those that have rows waiting in memory; of the others there may be very many. */
 static int
-lanes_that_wait(Relay *relay, Lane **lanes)
+lanes_that_wait(Lane **lanes)
 {
 	dlist_iter iter;
 	int count = 0;
 
-	dlist_foreach (iter, &relay->all)
+	dlist_foreach (iter, &memory.all)
 	{
 		OutboxRow *row = dlist_container(OutboxRow, all, iter.cur);
 
-		if (row->state == ROW_WAITING && dlist_head_node(&row->lane->waiting) == &row->node)
+		if (row->lane && row->lane->nwaiting > 0 && dlist_head_node(&row->lane->waiting) == &row->node)
 			lanes[count++] = row->lane;
 	}
 	return count;
@@ -322,68 +286,198 @@ lanes_that_wait(Relay *relay, Lane **lanes)
  * what waits, so that a queue which does not confirm holds up nobody else.
  */
 void
-relay_relieve_memory(Relay *relay)
+memory_relieve(void)
 {
 	Lane **lanes;
 	int count;
 
-	if (relay->now < relay->relieve_at)
+	if (relay.now < memory.relieve_at)
 		return;
-	relay->relieve_at = relay->now + RELAY_STALLED_MS * 1000;
-	lanes = palloc(sizeof(Lane *) * Max(relay->nrows, 1));
-	count = lanes_that_wait(relay, lanes);
+	memory.relieve_at = relay.now + RELAY_STALLED_MS * 1000;
+	lanes = palloc(sizeof(Lane *) * Max(memory.nrows, 1));
+	count = lanes_that_wait(lanes);
 	for (int i = 0; i < count; i++)
 	{
 		Lane *lane = lanes[i];
-		bool has_many = lane->nwaiting > relay_stalled_rows() || lane->bytes > relay_lane_share_bytes(relay, lane);
+		bool has_many = lane->nwaiting > memory_stalled_rows() || lane->bytes > memory_lane_share_bytes(lane);
 
-		if (has_many && !relay_lane_moves(relay, lane))
+		if (has_many && !lane_moves(lane))
 		{
-			give_back_lane(relay, lane, true);
-			lane_unmark_ready(relay->lanes, lane);
+			memory_give_back(lane);
+			lane_unmark_ready(lane);
 		}
 	}
 }
 
-/*
- * The table was truncated or rewritten.  Rows in memory may be gone, and their
- * ids may belong to others soon: what the broker says of them must not be
- * believed, so the connection goes too.
- */
-void
-relay_start_over(Relay *relay)
-{
-	dlist_mutable_iter iter;
+/* ---- the life of a row ---- */
 
-	relay_lost(relay, "table acemq.outbox was truncated or rewritten", 0);
-	dlist_foreach_modify (iter, &relay->all)
+void
+memory_take_in(Lane *lane, const OutboxRow *offered)
+{
+	OutboxRow *row = store_keep_row(offered, memory.context);
+
+	trust_row_enters(lane, row);
+	hash_search(memory.by_id, &row->id, HASH_ENTER, NULL);
+	row->lane = lane;
+	row->held_entry = take_entry(row);
+	dlist_push_tail(&memory.all, &row->all);
+	memory.nrows++;
+	lane->nrows++;
+	row->extra = memory.bytes + row->size > memory_budget();
+	if (row->extra)
+		memory.nextra++;
+	else
+	{
+		memory.bytes += row->size;
+		lane->bytes += row->size;
+	}
+	if (row->alone)
+		memory.nalone++;
+	if (lane->nwaiting == 0 && lane->on_wire == 0)
+		lane->last_progress = relay.now;
+	memory_enqueue(row);
+}
+
+bool
+memory_note_horizon(XLogRecPtr horizon)
+{
+	dlist_iter iter;
+	bool fresh = false;
+
+	dlist_reverse_foreach(iter, &memory.all)
 	{
 		OutboxRow *row = dlist_container(OutboxRow, all, iter.cur);
 
-		if (row->failure)
-			pfree(row->failure);
-		relay_set_aside(relay, row);
+		if (row->durable_at != 0)
+			break;
+		row->durable_at = horizon;
+		fresh = true;
 	}
-	dlist_init(&relay->confirmed);
-	dlist_init(&relay->failed);
-	relay->nconfirmed = relay->nfailed = 0;
-	reclaim_entries(relay);
-	MemoryContextDelete(relay->lanes->context);
-	relay->lanes = lanes_create(relay->context);
+	return fresh;
+}
 
-	relay->next_id = 1;
-	relay->unread_from = 0;
-	relay->caught_up = false;
-	relay->nranges = relay->nlocked = 0;
-	relay->sweep_from = relay->sweep_again = 0;
-	relay->counting = false;
-	relay->due_read = (DuePlace){PG_INT64_MIN + 1, PG_INT64_MAX};
-	relay->next_due = 0;
-	relay->due_after_id = 0;
-	relay->due_again = false;
-	relay_falls_behind(relay, true);
-	relay->keys_from = relay->keys_next = 0;
-	relay->due_waits_since = 0;
-	relay->fetch_wanted = true;
-	pg_atomic_write_u32(&relay->slot->pending_approximate, 1);
+/* Nearly always it is the last one; late commits, what has become due, and rows of a loss go before others. */
+void
+memory_enqueue(OutboxRow *row)
+{
+	Lane *lane = row->lane;
+	dlist_iter iter;
+
+	memory.nwaiting++;
+	lane->nwaiting++;
+	lane_mark_ready(lane);
+	dlist_reverse_foreach(iter, &lane->waiting)
+	{
+		OutboxRow *other = dlist_container(OutboxRow, node, iter.cur);
+
+		if (!row_goes_before(row, other))
+		{
+			dlist_insert_after(&other->node, &row->node);
+			return;
+		}
+	}
+	dlist_push_head(&lane->waiting, &row->node);
+}
+
+void
+memory_dequeue(OutboxRow *row)
+{
+	dlist_delete(&row->node);
+	memory.nwaiting--;
+	row->lane->nwaiting--;
+}
+
+void
+memory_note_sent(OutboxRow *row)
+{
+	memory_dequeue(row);
+	row->was_sent = true;
+	row->lane->wire_bytes += row->size;
+	if (row->lane->on_wire++ == 0)
+		row->lane->last_progress = relay.now;
+}
+
+void
+memory_note_outcome(OutboxRow *row, const Outcome *outcome)
+{
+	OutcomeKind kind = outcome->kind;
+
+	row->lane->on_wire--;
+	row->lane->wire_bytes -= row->size;
+	row->lane->last_progress = relay.now;
+	lane_mark_ready(row->lane);
+
+	/* After a nack too: of several queues one may have refused and the others not. */
+	row->maybe_delivered |=
+	    kind != OUTCOME_RETURNED && kind != OUTCOME_CLOSED_CHANNEL && kind != OUTCOME_ENDED_CONNECTION;
+	row->suspect |= kind == OUTCOME_SUSPECT;
+	if (kind >= OUTCOME_ENDED_CONNECTION && broker_blames_us(outcome->code) && !row->alone)
+	{
+		row->alone = true;
+		memory.nalone++;
+	}
+}
+
+void
+memory_leave_lane(OutboxRow *row)
+{
+	if (row->lane == NULL)
+		return;
+	row->lane->nrows--;
+	if (!row->extra)
+		row->lane->bytes -= row->size;
+	row->lane = NULL;
+}
+
+/* The part of forgetting that is the same for every row. */
+static void
+let_go(OutboxRow *row)
+{
+	hash_search(memory.by_id, &row->id, HASH_REMOVE, NULL);
+	dlist_delete(&row->all);
+	memory.nrows--;
+	memory_leave_lane(row);
+	if (row->extra)
+		memory.nextra--;
+	else
+		memory.bytes -= row->size;
+	if (row->alone)
+		memory.nalone--;
+	trust_row_leaves(row);
+	memory.full_until = 0;
+	pfree(row);
+}
+
+void
+memory_forget(OutboxRow *row)
+{
+	free_entry(row->held_entry);
+	let_go(row);
+}
+
+/* Forget the row, but not that it may be in the broker. */
+void
+memory_set_aside(OutboxRow *row)
+{
+	if (!row->was_sent)
+	{
+		memory_forget(row);
+		return;
+	}
+	list_sent_before(row->id, row->held_entry, row->alone);
+	let_go(row);
+	keep_some_free();
+}
+
+void
+memory_give_back(Lane *lane)
+{
+	while (lane->nwaiting > 0)
+	{
+		OutboxRow *row = dlist_head_element(OutboxRow, node, &lane->waiting);
+
+		memory_dequeue(row);
+		lane_leave_from(lane, row->id, row_since(row));
+		memory_set_aside(row);
+	}
 }

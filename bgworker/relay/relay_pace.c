@@ -1,5 +1,4 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_pace.c
  *		How many rows of a pipelined lane may be on the wire.
  *
@@ -16,12 +15,8 @@
  * That time is an average and is measured for each lane: a classic queue writes
  * to disk by the clock, so that the quickest confirm, or one of another queue,
  * says nothing about the next.
- *
- * May depend on: relay_internal.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
+#include "relay_pace.h"
 
 #include "config/guc.h"
 
@@ -39,15 +34,24 @@
 #define RATE_INTERVAL_US INT64CONST(20000)
 #define RATE_FADES       0.9
 
+typedef struct LightLane
+{
+	LaneKey key;
+	TimestampTz at; /* when it last sent something; 0: never */
+} LightLane;
+
+/* The last two lanes that had little to send. */
+static LightLane light_lanes[2];
+
 /* It is no light lane to itself, whatever it sent before. */
 static bool
-has_light_lanes(const Relay *relay, const Lane *lane)
+has_light_lanes(const Lane *lane)
 {
-	for (int i = 0; i < (int) lengthof(relay->light_lanes); i++)
+	for (int i = 0; i < (int) lengthof(light_lanes); i++)
 	{
-		const LightLane *light = &relay->light_lanes[i];
+		const LightLane *light = &light_lanes[i];
 
-		if (light->at != 0 && relay->now - light->at < LIGHT_LANE_US &&
+		if (light->at != 0 && relay.now - light->at < LIGHT_LANE_US &&
 		    memcmp(&light->key, &lane->key, sizeof(LaneKey)) != 0)
 			return true;
 	}
@@ -56,78 +60,79 @@ has_light_lanes(const Relay *relay, const Lane *lane)
 
 /* Two of them are enough to know one that is another lane's. */
 static void
-note_light_lane(Relay *relay, const Lane *lane)
+note_light_lane(const Lane *lane)
 {
-	LightLane *light = relay->light_lanes;
+	LightLane *light = light_lanes;
 
 	if (memcmp(&light[0].key, &lane->key, sizeof(LaneKey)) != 0)
 	{
 		light[1] = light[0];
 		light[0].key = lane->key;
 	}
-	light[0].at = relay->now;
+	light[0].at = relay.now;
 }
 
 static void
-measure_again(Relay *relay, Lane *lane)
+measure_again(Lane *lane)
 {
-	lane->round_trip = 0;
-	lane->ntrips = 0;
-	lane->trips_us = 0;
-	lane->trips_from = relay->now;
+	lane->pace.round_trip = 0;
+	lane->pace.ntrips = 0;
+	lane->pace.trips_us = 0;
+	lane->pace.trips_from = relay.now;
 }
 
 void
-relay_pace_sent(Relay *relay, Lane *lane, const OutboxRow *row)
+pace_sent(Lane *lane, const OutboxRow *row)
 {
 	/* A row that has failed before, or whose queue does not confirm, is in no hurry: nobody makes room for it. */
 	if (lane->nwaiting == 0 && lane->on_wire <= LIGHT_LANE_ROWS && row->attempts == 0 && !lane->slow)
-		note_light_lane(relay, lane);
+		note_light_lane(lane);
 	/* A lane that was idle meanwhile would seem slow. */
 	if (lane->on_wire == 1)
 	{
-		lane->rate_from = relay->now;
-		lane->nrated = 0;
+		lane->pace.rate_from = relay.now;
+		lane->pace.nrated = 0;
 	}
 }
 
 static void
-note_rate(Relay *relay, Lane *lane)
+note_rate(Lane *lane)
 {
-	int64 took = relay->now - lane->rate_from;
+	int64 took = relay.now - lane->pace.rate_from;
 
-	lane->nrated++;
+	lane->pace.nrated++;
 	if (took < RATE_INTERVAL_US)
 		return;
-	lane->rate = Max(lane->rate * RATE_FADES, (double) lane->nrated / took);
-	lane->nrated = 0;
-	lane->rate_from = relay->now;
+	lane->pace.rate = Max(lane->pace.rate * RATE_FADES, (double) lane->pace.nrated / took);
+	lane->pace.nrated = 0;
+	lane->pace.rate_from = relay.now;
 }
 
 void
-relay_pace_confirmed(Relay *relay, Lane *lane, TimestampTz sent_at)
+pace_confirmed(Lane *lane, TimestampTz sent_at)
 {
-	note_rate(relay, lane);
-	if (!has_light_lanes(relay, lane) || (lane->round_trip != 0 && relay->now - lane->trips_from > ROUND_TRIP_VALID_US))
-		measure_again(relay, lane);
-	else if (lane->round_trip == 0 && sent_at >= lane->trips_from && !relay->heard_late)
+	note_rate(lane);
+	if (!has_light_lanes(lane) ||
+	    (lane->pace.round_trip != 0 && relay.now - lane->pace.trips_from > ROUND_TRIP_VALID_US))
+		measure_again(lane);
+	else if (lane->pace.round_trip == 0 && sent_at >= lane->pace.trips_from)
 	{
-		lane->trips_us += relay->now - sent_at;
-		if (++lane->ntrips >= ROUND_TRIPS)
-			lane->round_trip = Max(lane->trips_us / lane->ntrips, ROUND_TRIP_MIN_US);
+		lane->pace.trips_us += relay.now - sent_at;
+		if (++lane->pace.ntrips >= ROUND_TRIPS)
+			lane->pace.round_trip = Max(lane->pace.trips_us / lane->pace.ntrips, ROUND_TRIP_MIN_US);
 	}
 }
 
 int
-relay_lane_window(const Relay *relay, const Lane *lane)
+pace_window(const Lane *lane)
 {
 	int most = Max(1, acemq_max_in_flight - Max(1, acemq_max_in_flight / 8));
 	double paced;
 
 	if (lane->kind == LANE_ORDERING_KEY || lane->suspect || lane->slow)
 		return 1;
-	if (!has_light_lanes(relay, lane))
+	if (!has_light_lanes(lane))
 		return most;
-	paced = lane->rate * 2 * lane->round_trip;
+	paced = lane->pace.rate * 2 * lane->pace.round_trip;
 	return (int) Min((double) most, Max((double) PACED_WINDOW_MIN, paced));
 }

@@ -1,5 +1,4 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_publish.c
  *		Memory -> broker: which row goes out next, on which channel.
  *
@@ -7,23 +6,19 @@
  * never all of it, so that a queue which does not confirm leaves room for the
  * others (relay_pace.c); a lane with an ordering key has one row.
  *
- * The broker closes a channel for one bad message and says nothing about the
- * others that were on it.  So what may be bad never shares a channel: a row
- * that failed before, one that was in flight when a channel died, and the first
- * row to an exchange on a connection each go out alone on a probe channel.
- *
- * May depend on: relay_internal.h, src/wire/envelope.h.
- *
- *-------------------------------------------------------------------------
+ * A row for the ladder goes onto a rung, or straight to its target when no rung
+ * fits.  From the rung on it is the scheduler's.
  */
-#include "relay_internal.h"
-
-#include "utils/memutils.h"
-#include "utils/timestamp.h"
+#include "relay_publish.h"
 
 #include "config/guc.h"
+#include "process/durability.h"
 #include "process/kill_points.h"
-#include "wire/envelope.h"
+#include "relay_memory.h"
+#include "relay_outcome.h"
+#include "relay_pace.h"
+#include "relay_settle.h"
+#include "relay_trust.h"
 
 /* Rows one lane sends before the next one has its turn. */
 #define LANE_BURST 64
@@ -38,119 +33,125 @@ typedef enum SendResult
 	SEND_STOP        /* socket full, connection lost, window full */
 } SendResult;
 
-static SendResult send_next(Relay *relay, Lane *lane);
-static bool may_go_now(Relay *relay, Lane *lane, const OutboxRow *row);
-static bool may_be_blocking(Relay *relay);
-static bool wire_moves(Relay *relay);
-static void prefer_alone_rows(Relay *relay);
-static SendResult send_row(Relay *relay, Lane *lane, OutboxRow *row, int channel);
-static Size lane_window_bytes(void);
-static int free_probe_channel(Relay *relay, const OutboxRow *row);
-static void build_message(const OutboxRow *row, WireTable *headers, char *expiration, BrokerMessage *message);
-
-void
-relay_publish(Relay *relay)
+static struct
 {
-	bool progress = true;
-	bool stop = false;
+	bool draining;             /* a big row waits for an empty wire: nothing else is sent while it empties */
+	XLogRecPtr confirmed_upto; /* by synchronous standbys; read once per turn */
+	bool waits_for_standby;
+} sending;
 
-	if (!link_takes_messages(relay->link))
-		return;
-	if (relay->draining && relay->on_wire > 0 && wire_moves(relay))
-		return;
-	relay->draining = false;
-	if (relay->nalone > 0)
-		prefer_alone_rows(relay);
+/* ---- one row ---- */
 
-	/* One by itself is sooner there without. */
-	if (relay->nrows - relay->nconfirmed - relay->on_wire > 1)
-		broker_cork(link_conn(relay->link));
-	while (progress && !stop && !dlist_is_empty(&relay->lanes->ready))
+/* Target and content type move into the headers. */
+static void
+put_on_rung(const OutboxRow *row, WireTable *headers, BrokerMessage *message)
+{
+	LadderTarget target = {.exchange = row->exchange,
+	                       .routing_key = row->routing_key,
+	                       .content_type = row->content_type,
+	                       .due_at = row->ladder_due_at};
+
+	ladder_headers_add(headers, &target);
+	message->content_type = LADDER_CONTENT_TYPE;
+	message->persistent = true;
+	message->expiration = NULL; /* of a row put in by hand: it would leave the rung too early */
+}
+
+static void
+build_message(const OutboxRow *row, WireTable *headers, BrokerMessage *message)
+{
+	const char *correlation_id = row->envelope.correlation_id;
+
+	*message = (BrokerMessage){.exchange = row_wire_exchange(row),
+	                           .routing_key = row_wire_routing_key(row),
+	                           .message_id = row->message_id,
+	                           .content_type = row->content_type,
+	                           .reply_to = row->envelope.reply_to,
+	                           .priority = row->priority,
+	                           .persistent = row->persistent,
+	                           .headers = headers,
+	                           .properties = row->properties,
+	                           .not_mandatory = !row->mandatory,
+	                           .body = row->body,
+	                           .body_len = row->body_len};
+	if (row->encoded)
+		return;
+	envelope_headers(&row->envelope, headers);
+	/* The header takes any length, the property does not. */
+	if (correlation_id && correlation_id[0] != '\0' && strlen(correlation_id) <= ACEMQ_MAX_SHORTSTR)
+		message->correlation_id = correlation_id;
+	if (row->expiration >= 0)
+		message->expiration = psprintf(INT64_FORMAT, row->expiration);
+	if (row->rung)
+		put_on_rung(row, headers, message);
+}
+
+/* Rows put in by hand can hold what outbox_add would have refused. */
+static bool
+try_build_message(const OutboxRow *row, WireTable *headers, BrokerMessage *message, BrokerError *error)
+{
+	MemoryContext caller = CurrentMemoryContext;
+
+	error->text[0] = '\0';
+	PG_TRY();
 	{
-		dlist_mutable_iter iter;
-
-		progress = false;
-		dlist_foreach_modify (iter, &relay->lanes->ready)
-		{
-			Lane *lane = dlist_container(Lane, ready, iter.cur);
-			SendResult result = SEND_DONE;
-
-			for (int n = 0; n < LANE_BURST && result == SEND_DONE; n++)
-			{
-				result = send_next(relay, lane);
-				progress |= result == SEND_DONE;
-			}
-			if (result == SEND_LANE_WAITS)
-				lane_unmark_ready(relay->lanes, lane);
-			stop = result == SEND_STOP;
-			if (stop)
-			{
-				/* The next room is for the others first, unless it is to be a wire of its own. */
-				if (!relay->draining)
-					dlist_move_tail(&relay->lanes->ready, &lane->ready);
-				break;
-			}
-		}
+		build_message(row, headers, message);
 	}
-	if (link_conn(relay->link))
-		broker_uncork(link_conn(relay->link));
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(caller);
+		snprintf(error->text, sizeof(error->text), "message cannot be built: %s", CopyErrorData()->message);
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	return error->text[0] == '\0';
 }
 
 static SendResult
-send_next(Relay *relay, Lane *lane)
+send_row(OutboxRow *row, int channel)
 {
-	OutboxRow *row;
-	int channel = BROKER_CHANNEL_MAIN;
+	WireTable headers = {0};
+	BrokerMessage message;
+	BrokerError error;
+	BrokerPublish result = BROKER_REFUSED;
 
-	if (lane->nwaiting == 0 || lane->held || lane->on_wire >= relay_lane_window(relay, lane))
+	KILL_POINT(RELAY_PUBLISHING);
+	if (try_build_message(row, &headers, &message, &error))
+		result = publisher_send(relay.publisher, channel, &message, row, &error);
+	if (result == BROKER_REFUSED)
+	{
+		memory_dequeue(row);
+		settle_failed(row, error.text);
 		return SEND_LANE_WAITS;
-	if (relay_window_is_full(relay))
-		return SEND_STOP;
+	}
+	if (result != BROKER_SENT)
+		return result == BROKER_AMBIGUOUS ? SEND_NOT_YET : SEND_STOP;
 
-	row = dlist_head_element(OutboxRow, node, &lane->waiting);
-	if (lane->on_wire > 0 && lane->wire_bytes + row->size > lane_window_bytes())
-		return SEND_LANE_WAITS;
-	if (row->durable_at > relay->confirmed_upto)
-	{
-		relay->waits_for_standby = true;
-		return SEND_NOT_YET;
-	}
-	if (!may_go_now(relay, lane, row))
-		return SEND_STOP;
-	row_choose_rung(row, pg_atomic_read_u32(&relay->slot->rungs_differ));
-	if (relay_needs_probe(relay, lane, row))
-	{
-		if (lane->on_wire > 0)
-			return SEND_LANE_WAITS;
-		channel = free_probe_channel(relay, row);
-		if (channel < 0)
-			return SEND_NOT_YET;
-	}
-	if (may_be_blocking(relay) && !broker_channel_is_open(link_conn(relay->link), channel))
-		return SEND_NOT_YET;
-	return send_row(relay, lane, row, channel);
+	KILL_POINT(RELAY_PUBLISHED);
+	if (row->was_sent)
+		pg_atomic_fetch_add_u64(&relay.slot->resent, 1);
+	memory_note_sent(row);
+	pace_sent(row->lane, row);
+	return SEND_DONE;
 }
+
+/* ---- which row goes next ---- */
 
 /*
- * A broker that is short of memory stops reading with the first message, and
- * says so at once.  A request to open a channel that was sent meanwhile would
- * find nobody, and cost the connection: so the first answer is waited for.
+ * A row keeps its place from the publish until its delete is flushed: so no
+ * loss can ever cause more duplicates than acemq.max_in_flight.
  */
 static bool
-may_be_blocking(Relay *relay)
+window_is_full(void)
 {
-	bool soon = relay->on_wire > 0 && relay->last_outcome < relay->last_sent &&
-	            GetCurrentTimestamp() - relay->last_sent < RELAY_FIRST_ANSWER_US;
-
-	relay->channel_at = soon ? relay->last_sent + RELAY_FIRST_ANSWER_US : 0;
-	return soon;
+	return publisher_in_flight(relay.publisher) + settle_confirmed_rows() >= acemq_max_in_flight;
 }
 
-/* The broker answers: worth waiting for. */
-static bool
-wire_moves(Relay *relay)
+/* The same share of the bytes as of the rows. */
+static Size
+lane_window_bytes(void)
 {
-	return relay->now - relay->last_outcome < RELAY_STALLED_MS * 1000;
+	return memory_budget() / 8 * 7;
 }
 
 /*
@@ -161,207 +162,136 @@ wire_moves(Relay *relay)
  * that does not confirm is not its fault.
  */
 static bool
-may_go_now(Relay *relay, Lane *lane, const OutboxRow *row)
+may_go_now(Lane *lane, const OutboxRow *row)
 {
-	if (relay->on_wire == 0)
+	if (publisher_in_flight(relay.publisher) == 0)
 		return true;
-	if (relay->nalone > 0)
+	if (memory_has_alone_rows())
 		return false;
-	if (!relay_row_is_big(row) || !wire_moves(relay))
+	if (!memory_row_is_big(row) || !outcomes_arrive())
 		return true;
-	relay->draining = true;
-	dlist_move_head(&relay->lanes->ready, &lane->ready);
+	sending.draining = true;
+	lane_prefer(lane);
 	return false;
+}
+
+/* Rows in flight of lanes whose confirms timed out. */
+static int
+slow_probes(void)
+{
+	dlist_iter iter;
+	int count = 0;
+
+	dlist_foreach (iter, publisher_publishes(relay.publisher))
+		count += ((OutboxRow *) dlist_container(Publish, node, iter.cur)->token)->lane->slow;
+	return count;
+}
+
+static SendResult
+send_next(Lane *lane)
+{
+	OutboxRow *row;
+	Doubt doubt = DOUBT_NONE;
+	int channel;
+
+	if (lane->nwaiting == 0 || lane->held || lane->on_wire >= pace_window(lane))
+		return SEND_LANE_WAITS;
+	if (window_is_full())
+		return SEND_STOP;
+
+	row = dlist_head_element(OutboxRow, node, &lane->waiting);
+	if (lane->on_wire > 0 && lane->wire_bytes + row->size > lane_window_bytes())
+		return SEND_LANE_WAITS;
+	if (row->durable_at > sending.confirmed_upto)
+	{
+		sending.waits_for_standby = true;
+		return SEND_NOT_YET;
+	}
+	if (!may_go_now(lane, row))
+		return SEND_STOP;
+	row_choose_rung(row, pg_atomic_read_u32(&relay.slot->rungs_differ));
+	if (trust_needs_probe(lane, row))
+	{
+		if (lane->on_wire > 0)
+			return SEND_LANE_WAITS;
+		if (lane->slow && slow_probes() >= SLOW_PROBES)
+			return SEND_NOT_YET;
+		doubt = trust_shares_channel(row) ? DOUBT_MESSAGE : DOUBT_DESTINATION;
+	}
+	channel = publisher_choose_channel(relay.publisher, row_wire_exchange(row), row_wire_routing_key(row), doubt);
+	return channel != 0 ? send_row(row, channel) : SEND_NOT_YET;
 }
 
 /* Rows that may have ended a connection go before all others. */
 static void
-prefer_alone_rows(Relay *relay)
+prefer_alone_rows(void)
 {
 	dlist_iter iter;
 
-	dlist_foreach (iter, &relay->lanes->ready)
+	dlist_foreach (iter, lanes_ready())
 	{
 		Lane *lane = dlist_container(Lane, ready, iter.cur);
 
 		if (lane->nwaiting == 0 || !dlist_head_element(OutboxRow, node, &lane->waiting)->alone)
 			continue;
-		dlist_move_head(&relay->lanes->ready, &lane->ready);
+		lane_prefer(lane);
 		return;
 	}
 }
 
-static SendResult
-send_row(Relay *relay, Lane *lane, OutboxRow *row, int channel)
-{
-	MemoryContext caller = MemoryContextSwitchTo(relay->turn_context);
-	WireTable headers = {0};
-	BrokerMessage message;
-	BrokerError error = {0};
-	char expiration[32];
-	BrokerPublish result;
-
-	if (broker_is_lost(link_conn(relay->link)) || !link_open_channel(relay->link, channel))
-	{
-		MemoryContextSwitchTo(caller);
-		return SEND_STOP;
-	}
-
-	/* Rows put in by hand can hold what outbox_add would have refused. */
-	PG_TRY();
-	{
-		build_message(row, &headers, expiration, &message);
-		result = BROKER_SENT;
-	}
-	PG_CATCH();
-	{
-		ErrorData *raised;
-
-		MemoryContextSwitchTo(relay->turn_context);
-		raised = CopyErrorData();
-		FlushErrorState();
-		snprintf(error.text, sizeof(error.text), "message cannot be built: %s", raised->message);
-		result = BROKER_REFUSED;
-	}
-	PG_END_TRY();
-
-	KILL_POINT(RELAY_PUBLISHING);
-	if (result == BROKER_SENT)
-		result = link_publish(relay->link, channel, &message, (uint64) (uintptr_t) row, &error);
-	MemoryContextSwitchTo(caller);
-
-	switch (result)
-	{
-		case BROKER_SENT:
-			KILL_POINT(RELAY_PUBLISHED);
-			break;
-		case BROKER_REFUSED:
-			lane_remove_waiting(lane, row);
-			relay_fail_row(relay, row, error.text);
-			return SEND_LANE_WAITS;
-		case BROKER_LOST:
-			/* In the middle of it, or at its end: the broker may have it, and it may be why. */
-			break;
-		default:
-			relay->socket_full = true;
-			return SEND_STOP;
-	}
-
-	lane_remove_waiting(lane, row);
-	if (row->was_sent)
-		pg_atomic_fetch_add_u64(&relay->slot->resent, 1);
-	row->state = ROW_ON_WIRE;
-	row->was_sent = true;
-	row->channel = channel;
-	row->sent_at = relay->last_sent = GetCurrentTimestamp(); /* a long one may have taken a while */
-	if (relay->unheard_since == 0)
-		relay->unheard_since = relay->last_sent;
-	row->sent_upto = broker_bytes_sent(link_conn(relay->link));
-	lane->on_wire++;
-	lane->wire_bytes += row->size;
-	relay->on_wire++;
-	if (lane->on_wire == 1)
-		lane->last_progress = relay->now;
-	relay_pace_sent(relay, lane, row);
-	if (channel != BROKER_CHANNEL_MAIN)
-		relay->probes[channel - BROKER_CHANNEL_PROBE] = row;
-	return result == BROKER_LOST ? SEND_STOP : SEND_DONE;
-}
-
-/*
- * A row keeps its place from the publish until its delete is flushed: so no
- * loss can ever cause more duplicates than acemq.max_in_flight.
- */
-bool
-relay_window_is_full(const Relay *relay)
-{
-	return relay->on_wire + relay->nconfirmed >= acemq_max_in_flight;
-}
-
-/* The same share of the bytes as of the rows. */
-static Size
-lane_window_bytes(void)
-{
-	return relay_budget() / 8 * 7;
-}
-
-bool
-relay_needs_probe(Relay *relay, const Lane *lane, const OutboxRow *row)
-{
-	return row->suspect || lane->suspect || lane->slow || row->attempts > 0 || !relay_is_trusted(relay, row);
-}
-
+/* Each ready lane has one turn.  True if another round may send more. */
 static bool
-same_destination(const OutboxRow *a, const OutboxRow *b)
+send_round(void)
 {
-	return strcmp(row_wire_exchange(a), row_wire_exchange(b)) == 0 &&
-	       (row_wire_exchange(a)[0] != '\0' || strcmp(row_wire_routing_key(a), row_wire_routing_key(b)) == 0);
-}
+	bool progress = false;
+	dlist_mutable_iter iter;
 
-/*
- * A destination that is not trusted (relay_trust.c) gets one probe
- * channel: if it is not there at all, the lanes to it must not take all of
- * them.  Nor must lanes whose queue does not confirm.
- */
-static int
-free_probe_channel(Relay *relay, const OutboxRow *row)
-{
-	bool trusted = relay_is_trusted(relay, row);
-	int found = -1;
-	int nslow = 0;
-
-	for (int i = 0; i < RELAY_PROBES; i++)
+	dlist_foreach_modify (iter, lanes_ready())
 	{
-		if (relay->probes[i] == NULL)
+		Lane *lane = dlist_container(Lane, ready, iter.cur);
+		SendResult result = SEND_DONE;
+
+		for (int n = 0; n < LANE_BURST && result == SEND_DONE; n++)
 		{
-			found = BROKER_CHANNEL_PROBE + i;
-			continue;
+			result = send_next(lane);
+			progress |= result == SEND_DONE;
 		}
-		if (relay->probes[i]->lane->slow && ++nslow >= SLOW_PROBES && row->lane->slow)
-			return -1;
-		if (!trusted && same_destination(relay->probes[i], row))
-			return -1;
+		if (result == SEND_LANE_WAITS)
+			lane_unmark_ready(lane);
+		if (result != SEND_STOP)
+			continue;
+		/* The next room is for the others first, unless it is to be a wire of its own. */
+		if (!sending.draining)
+		{
+			lane_unmark_ready(lane);
+			lane_mark_ready(lane);
+		}
+		return false;
 	}
-	return found;
+	return progress;
 }
 
-static void
-build_message(const OutboxRow *row, WireTable *headers, char *expiration, BrokerMessage *message)
+void
+publish_rows(void)
 {
-	Envelope envelope = {.message_id = row->message_id,
-	                     .routing_key = row->routing_key,
-	                     .type = row->type,
-	                     .version = row->version,
-	                     .correlation_id = row->correlation_id,
-	                     .causation_id = row->causation_id,
-	                     .origin = row->origin,
-	                     .reply_to = row->reply_to,
-	                     .first_seen = row->created_at,
-	                     .headers = row->headers};
+	sending.waits_for_standby = false;
+	if (!relay_may_send() || (sending.draining && publisher_in_flight(relay.publisher) > 0 && outcomes_arrive()))
+		return;
+	sending.draining = false;
+	sending.confirmed_upto = durability_confirmed();
+	if (memory_has_alone_rows())
+		prefer_alone_rows();
 
-	envelope_headers(&envelope, headers);
+	/* One by itself is sooner there without. */
+	if (memory_waiting() > 1)
+		broker_cork(link_conn(relay.link));
+	while (send_round())
+		;
+	broker_uncork(link_conn(relay.link));
+}
 
-	memset(message, 0, sizeof(*message));
-	message->exchange = row_wire_exchange(row);
-	message->routing_key = row_wire_routing_key(row);
-	message->message_id = row->message_id;
-	message->content_type = row->content_type;
-	message->reply_to = row->reply_to;
-	message->priority = row->priority;
-	message->persistent = row->persistent;
-	message->not_mandatory = !row->mandatory;
-	message->properties = row->properties;
-	/* The header takes any length, the property does not. */
-	if (row->correlation_id && row->correlation_id[0] != '\0' && strlen(row->correlation_id) <= ACEMQ_MAX_SHORTSTR)
-		message->correlation_id = row->correlation_id;
-	message->headers = headers;
-	message->body = row->body;
-	message->body_len = row->body_len;
-	if (row->expiration >= 0)
-	{
-		snprintf(expiration, 32, INT64_FORMAT, row->expiration);
-		message->expiration = expiration;
-	}
-	if (row->rung)
-		relay_put_on_rung(row, headers, message);
+bool
+publish_waits_for_standby(void)
+{
+	return sending.waits_for_standby;
 }

@@ -1,10 +1,8 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_trust.c
- *		Which destinations may share the main channel.
+ *		Which rows need a probe channel, and how many of those may be in memory.
  *
- * The broker closes a channel for one bad message, and then nothing is known
- * of the others that were on it.  An exchange is trusted once it has taken a
+ * The publisher lets an exchange share the main channel once it has taken a
  * message on this connection.  One to which a message has closed a channel is
  * not trusted for a while, whatever it takes meanwhile: where one bad message
  * came from there may be more.  The default exchange is always there, so its
@@ -14,20 +12,21 @@
  * A destination that confirms nothing costs a connection each time it is tried,
  * however many lanes lead to it.  So it is left alone for a while as a whole, and
  * of those lanes few rows are in memory: the room for probes is for all.
- *
- * May depend on: relay_internal.h, src/base/backoff.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
+#include "relay_trust.h"
 
 #include "common/hashfn.h"
-#include "utils/hsearch.h"
 
 #include "base/backoff.h"
 #include "config/guc.h"
 
-#define DISTRUST_MS INT64CONST(60000)
+/* Rows in memory that want a probe channel, at most: the others wait in the table, so that memory is for rows that can go. */
+#define RELAY_PROBE_ROWS 32
+#define RELAY_SLOW_ROWS  8
+#define RELAY_RESUME_MS  250
+/* The one on the wire and the next. */
+#define PROBE_ROWS_PER_LANE 2
+#define DISTRUST_MS         INT64CONST(60000)
 /* Rows in memory that want a probe channel, to one destination: of one that is trusted (its lanes are not), or not. */
 #define PROBE_ROWS_TRUSTED (RELAY_PROBE_ROWS / 2)
 #define PROBE_ROWS_OTHERS  2
@@ -36,27 +35,28 @@
 
 struct Trust
 {
-	uint64 hash[2]; /* hash key: two destinations that share 128 bits share their fate */
-	bool proven;
+	uint64 hash;                  /* hash key: two destinations that share it share their fate */
 	TimestampTz distrusted_until; /* 0: never was */
 	int nprobes;                  /* rows in memory that want a probe channel to it */
 	int silences;                 /* acemq.confirm_timeout ran out, times in a row, and nothing came through */
 	TimestampTz silent_until;     /* not tried before */
 };
 
-static Trust *find_trust(Relay *relay, const OutboxRow *row, HASHACTION action);
-static void forget_some_if_many(Relay *relay);
-static void forget_old(Relay *relay, bool for_room);
+static struct
+{
+	HTAB *destinations; /* of Trust */
+	int nslow;          /* rows in memory whose lane was slow when they came */
+	int nwanted;        /* other rows in memory that wanted a probe channel when they came */
+	TimestampTz resume_at;
+} probes;
 
 void
-relay_trust_init(Relay *relay)
+trust_init(void)
 {
-	HASHCTL control = {0};
+	HASHCTL control = {.keysize = sizeof(uint64), .entrysize = sizeof(Trust), .hcxt = relay.context};
 
-	control.keysize = sizeof(uint64) * 2;
-	control.entrysize = sizeof(Trust);
-	control.hcxt = relay->context;
-	relay->trust = hash_create("acemq trusted destinations", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	probes.destinations =
+	    hash_create("acemq trusted destinations", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
 /* Through the default exchange. */
@@ -66,129 +66,140 @@ to_queue(const OutboxRow *row)
 	return row_wire_exchange(row)[0] == '\0';
 }
 
-static void
-hash_destination(const OutboxRow *row, uint64 *key)
+uint64
+trust_destination(const OutboxRow *row)
 {
-	bool is_queue = to_queue(row);
-	const char *name = is_queue ? row_wire_routing_key(row) : row_wire_exchange(row);
-	int len = strlen(name);
+	const char *name = to_queue(row) ? row_wire_routing_key(row) : row_wire_exchange(row);
 
-	key[0] = hash_bytes_extended((const unsigned char *) name, len, is_queue ? 1 : 2);
-	key[1] = hash_bytes_extended((const unsigned char *) name, len, is_queue ? 3 : 4);
+	return hash_bytes_extended((const unsigned char *) name, (int) strlen(name), to_queue(row));
 }
 
-uint64
-relay_destination(const OutboxRow *row)
+/* Remove the entries that say nothing any more. */
+static void
+forget_old(void)
 {
-	uint64 key[2];
+	HASH_SEQ_STATUS status;
+	Trust *trust;
 
-	hash_destination(row, key);
-	return key[0];
+	hash_seq_init(&status, probes.destinations);
+	while ((trust = hash_seq_search(&status)) != NULL)
+		if (trust->nprobes == 0 && Max(trust->distrusted_until, trust->silent_until) <= relay.now)
+			hash_search(probes.destinations, &trust->hash, HASH_REMOVE, NULL);
 }
 
 static Trust *
-find_trust(Relay *relay, const OutboxRow *row, HASHACTION action)
+find_trust(const OutboxRow *row, HASHACTION action)
 {
-	uint64 key[2];
+	uint64 key = trust_destination(row);
 	Trust *trust;
 	bool found;
 
-	hash_destination(row, key);
-	trust = hash_search(relay->trust, key, action, &found);
+	if (action == HASH_ENTER && hash_get_num_entries(probes.destinations) >= TRUST_ENTRIES_MAX)
+		forget_old();
+	trust = hash_search(probes.destinations, &key, action, &found);
 	if (action == HASH_ENTER && !found)
-		memset((char *) trust + sizeof(trust->hash), 0, sizeof(Trust) - sizeof(trust->hash));
+		*trust = (Trust){.hash = key};
 	return trust;
 }
 
 bool
-relay_is_trusted(Relay *relay, const OutboxRow *row)
+trust_shares_channel(const OutboxRow *row)
 {
-	Trust *trust = find_trust(relay, row, HASH_FIND);
+	Trust *trust = find_trust(row, HASH_FIND);
 
-	if (trust == NULL)
-		return to_queue(row);
-	return (trust->proven || (to_queue(row) && trust->silences == 0)) && trust->distrusted_until <= relay->now;
+	return publisher_is_proven(relay.publisher, row_wire_exchange(row)) &&
+	       (trust == NULL || (trust->silences == 0 && trust->distrusted_until <= relay.now));
 }
 
-/* May one more row that wants a probe channel come into memory? */
 bool
-relay_trust_allows_probe(Relay *relay, const OutboxRow *row)
+trust_needs_probe(const Lane *lane, const OutboxRow *row)
 {
-	Trust *trust = find_trust(relay, row, HASH_FIND);
+	return row->suspect || lane->suspect || lane->slow || row->attempts > 0 || !trust_shares_channel(row);
+}
+
+bool
+trust_allows_probe(const OutboxRow *row)
+{
+	Trust *trust = find_trust(row, HASH_FIND);
 
 	if (trust == NULL)
 		return true;
-	if (trust->silent_until > relay->now)
+	if (trust->silent_until > relay.now)
 		return false;
-	return trust->nprobes < (relay_is_trusted(relay, row) ? PROBE_ROWS_TRUSTED : PROBE_ROWS_OTHERS);
+	return trust->nprobes < (trust_shares_channel(row) ? PROBE_ROWS_TRUSTED : PROBE_ROWS_OTHERS);
+}
+
+/*
+ * Rows that will go out one at a time: few of them, and fewer of one lane or to
+ * one destination, so that one which does not answer leaves room for those that do.
+ */
+bool
+trust_admits(const Lane *lane, const OutboxRow *row)
+{
+	if (!trust_needs_probe(lane, row))
+		return true;
+	if (lane->nwaiting + lane->on_wire >= PROBE_ROWS_PER_LANE)
+		return false;
+	if (!trust_allows_probe(row))
+		return false;
+	return lane->slow ? probes.nslow < RELAY_SLOW_ROWS : probes.nwanted < RELAY_PROBE_ROWS;
 }
 
 void
-relay_trust_probe_begins(Relay *relay, OutboxRow *row)
+trust_row_enters(const Lane *lane, OutboxRow *row)
 {
-	forget_some_if_many(relay);
-	row->probes = find_trust(relay, row, HASH_ENTER);
-	row->probes->nprobes++;
+	if (!trust_needs_probe(lane, row))
+		return;
+	row->probe = (RowProbe){find_trust(row, HASH_ENTER), .slow = lane->slow, .wanted = !lane->slow};
+	row->probe.destination->nprobes++;
+	probes.nslow += row->probe.slow;
+	probes.nwanted += row->probe.wanted;
 }
 
 /* An outcome, or the row leaves memory; where it goes may have changed since (another rung).  The next one may come. */
 void
-relay_trust_probe_ends(Relay *relay, OutboxRow *row)
+trust_probe_ends(OutboxRow *row)
 {
-	if (row->probes == NULL)
+	if (row->probe.destination == NULL)
 		return;
-	row->probes->nprobes--;
-	lanes_resume_probes_of(relay->lanes, row->probes->hash[0], 1);
-	row->probes = NULL;
+	row->probe.destination->nprobes--;
+	lanes_resume_probes_of(row->probe.destination->hash, 1);
+	row->probe.destination = NULL;
 }
 
-/* Distrust that is over ends with the first message taken since. */
-static bool
-is_trusted_again(Relay *relay, Trust *trust)
-{
-	bool over = trust->distrusted_until != 0 && trust->distrusted_until <= relay->now;
-
-	if (over)
-		trust->distrusted_until = 0;
-	return over;
-}
-
-/* The destination's exchange has taken a message, or returned it: it is there. */
 void
-relay_trust(Relay *relay, const OutboxRow *row)
+trust_row_leaves(OutboxRow *row)
 {
-	Trust *trust;
+	trust_probe_ends(row);
+	probes.nslow -= row->probe.slow;
+	if (row->probe.wanted && --probes.nwanted <= RELAY_PROBE_ROWS / 2)
+		lanes_resume_probes(1);
+}
 
-	if (to_queue(row))
-	{
-		trust = hash_get_num_entries(relay->trust) > 0 ? find_trust(relay, row, HASH_FIND) : NULL;
-		if (trust == NULL)
-			return;
-		relay->keys_wanted |= is_trusted_again(relay, trust) || trust->silences > 0;
-		if (trust->silences > 0)
-		{
-			trust->silences = 0;
-			lanes_resume_probes_of(relay->lanes, trust->hash[0], PG_INT32_MAX);
-		}
-		return;
-	}
-	forget_some_if_many(relay);
-	trust = find_trust(relay, row, HASH_ENTER);
-	relay->keys_wanted |= is_trusted_again(relay, trust) || (!trust->proven && trust->distrusted_until == 0);
-	if (!trust->proven)
-		lanes_resume_probes_of(relay->lanes, trust->hash[0], PG_INT32_MAX);
-	trust->proven = true;
+bool
+trust_note_answer(const OutboxRow *row, bool newly_proven)
+{
+	Trust *trust = find_trust(row, HASH_FIND);
+	bool news = newly_proven || (trust != NULL && trust->silences > 0);
+
+	if (news)
+		lanes_resume_probes_of(trust_destination(row), PG_INT32_MAX);
+	if (trust == NULL)
+		return news;
 	trust->silences = 0;
+	if (trust->distrusted_until > relay.now)
+		return false;
+	/* Distrust that is over ends with the first message taken since. */
+	news |= trust->distrusted_until != 0;
+	trust->distrusted_until = 0;
+	return news;
 }
 
 /* This message has closed the channel it had for itself. */
 void
-relay_distrust(Relay *relay, const OutboxRow *row)
+trust_note_closed(const OutboxRow *row)
 {
-	Trust *trust = find_trust(relay, row, HASH_ENTER);
-
-	trust->proven = false;
-	trust->distrusted_until = relay->now + DISTRUST_MS * 1000;
+	find_trust(row, HASH_ENTER)->distrusted_until = relay.now + DISTRUST_MS * 1000;
 }
 
 /*
@@ -196,52 +207,29 @@ relay_distrust(Relay *relay, const OutboxRow *row)
  * connection it is a matter of this row's queue, and so of its lane.
  */
 void
-relay_trust_silent(Relay *relay, const OutboxRow *row)
+trust_note_silent(const OutboxRow *row)
 {
-	Trust *trust = find_trust(relay, row, HASH_ENTER);
+	Trust *trust = find_trust(row, HASH_ENTER);
 
-	if (trust->proven || trust->silent_until > relay->now)
+	if ((!to_queue(row) && publisher_is_proven(relay.publisher, row_wire_exchange(row))) ||
+	    trust->silent_until > relay.now)
 		return;
 	trust->silences = Min(trust->silences + 1, 30);
 	trust->silent_until =
-	    relay->now + backoff_delay_ms(trust->silences, acemq_retry_delay, acemq_retry_delay_max) * 1000;
+	    relay.now + backoff_delay_ms(trust->silences, acemq_retry_delay, acemq_retry_delay_max) * 1000;
 }
 
-/* A new connection, or a main channel that died: everything has to be shown again. */
 void
-relay_forget_trust(Relay *relay)
+trust_resume_probes(void)
 {
-	forget_old(relay, false);
+	if (!lanes_wait_for_probes() || relay.now < probes.resume_at)
+		return;
+	probes.resume_at = relay.now + RELAY_RESUME_MS * INT64CONST(1000);
+	lanes_resume_probes(RELAY_PROBE_ROWS);
 }
 
-/* How often a destination was silent in a row outlives a connection, which the silence may have cost. */
-static bool
-is_forgettable(Relay *relay, const Trust *trust, bool for_room)
+TimestampTz
+trust_resume_at(void)
 {
-	if (trust->proven || trust->nprobes > 0 || trust->distrusted_until > relay->now)
-		return false;
-	return trust->silences == 0 || (for_room && trust->silent_until <= relay->now);
-}
-
-static void
-forget_some_if_many(Relay *relay)
-{
-	if (hash_get_num_entries(relay->trust) >= TRUST_ENTRIES_MAX)
-		forget_old(relay, true);
-}
-
-static void
-forget_old(Relay *relay, bool for_room)
-{
-	HASH_SEQ_STATUS status;
-	Trust *trust;
-
-	hash_seq_init(&status, relay->trust);
-	while ((trust = hash_seq_search(&status)) != NULL)
-	{
-		if (!for_room)
-			trust->proven = false;
-		if (is_forgettable(relay, trust, for_room))
-			hash_search(relay->trust, trust->hash, HASH_REMOVE, NULL);
-	}
+	return lanes_wait_for_probes() ? Max(probes.resume_at, relay.now + 1000) : 0;
 }

@@ -1,21 +1,19 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * relay_upkeep.c
  *		What the relay does once per poll while something happens: kept
  *		messages are purged, rows counted, prepared transactions looked for.
- *
- * May depend on: relay_internal.h, outbox_store.h, src/config/guc.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "relay_internal.h"
+#include "relay_upkeep.h"
 
 #include "access/twophase.h"
-#include "utils/hsearch.h"
-#include "utils/timestamp.h"
 
 #include "config/guc.h"
-#include "relay/table/outbox_store.h"
+#include "process/fence.h"
+#include "relay_cursor.h"
+#include "relay_due.h"
+#include "relay_keys.h"
+#include "relay_memory.h"
+#include "relay_settle.h"
 
 /* Counting takes no more than a twentieth of the time. */
 #define COUNT_AGAIN_MS    INT64CONST(10000)
@@ -26,61 +24,54 @@
 #define PURGE_AGAIN_MS INT64CONST(86400000)
 #define COUNT_STEP     50000
 
-static void look_for_prepared(Relay *relay);
-static void count_step(Relay *relay);
-static bool count_looks_wrong(Relay *relay);
-static uint64 count_changes(Relay *relay);
+static struct
+{
+	bool due; /* a step was asked for, or the last one has not come to the end */
+	TimestampTz oldest_unread;
+
+	TimestampTz purge_again_at; /* from the beginning: at a start, a reload, once a day */
+	TimestampTz purged_upto;
+	bool purge_all; /* whatever acemq.outbox_retention is now: rows that an earlier value has kept */
+	int purged;     /* by the current transaction */
+
+	uint64 prepared;         /* store_prepared() at the last poll ... */
+	bool prepared_announced; /* ... and one was being prepared */
+	bool prepared_known;     /* there was a first look */
+	int64 prepared_from;     /* the lowest id of those that may still be prepared and are counted already, 0: none */
+
+	bool counting;
+	int64 count_next;
+	int64 count_pending;
+	int64 count_retired;
+	uint64 count_changes; /* of the counters when the count began */
+	TimestampTz count_began_at;
+	TimestampTz count_again_at;
+} upkeep;
 
 /* In steps, since before it there may be millions that wait for their time, or are kept. */
 static TimestampTz
-oldest_undated(Relay *relay)
+oldest_undated(void)
 {
-	int64 from = Max(relay->next_id, relay->unread_from);
+	int64 from = cursor_first_unread();
 	TimestampTz oldest = store_oldest(from, from + RELAY_ID_STEP - 1);
 	int64 next = oldest == 0 ? store_any_id(from + RELAY_ID_STEP) : 0;
 
 	if (next != 0)
 	{
-		relay->unread_from = next;
-		relay->upkeep_more = true;
+		cursor_set_first_unread(next);
+		upkeep.due = true;
 	}
 	return oldest;
 }
 
 /* Of the rows that have not been read: since when the first of them could have gone out. */
 static TimestampTz
-oldest_unread(Relay *relay)
+oldest_unread(void)
 {
-	TimestampTz oldest = oldest_undated(relay);
+	TimestampTz oldest = oldest_undated();
 	TimestampTz due = store_next_due(PG_INT64_MIN + 1);
 
-	return due != 0 && due <= relay->now && (oldest == 0 || due < oldest) ? due : oldest;
-}
-
-void
-relay_upkeep(Relay *relay, int *purged)
-{
-	relay->upkeep_at = relay->now + (int64) acemq_poll_interval * 1000;
-	relay->upkeep_more = false;
-	if (relay->now >= relay->purge_again_at)
-	{
-		relay->purge_all = true;
-		relay->purged_upto = 0;
-		relay->purge_again_at = relay->now + PURGE_AGAIN_MS * 1000;
-	}
-	if (acemq_outbox_retention > 0 || relay->purge_all)
-	{
-		*purged = store_purge_published(&relay->purged_upto, PURGE_BATCH);
-		relay->upkeep_more = *purged == PURGE_BATCH;
-		/* Without retention there is nothing new to purge, once what an earlier setting has kept is gone. */
-		relay->purge_all = relay->upkeep_more;
-	}
-	relay->oldest_unread = relay_has_read_all(relay) ? 0 : oldest_unread(relay);
-	if (max_prepared_xacts > 0)
-		look_for_prepared(relay);
-	count_step(relay);
-	if (relay->upkeep_more)
-		relay->upkeep_at = relay->now;
+	return due != 0 && due <= relay.now && (oldest == 0 || due < oldest) ? due : oldest;
 }
 
 /*
@@ -91,50 +82,71 @@ relay_upkeep(Relay *relay, int *purged)
  * Those that have nothing to do with the outbox are none of our business.
  */
 static void
-look_for_prepared(Relay *relay)
+look_for_prepared(void)
 {
-	int64 lowest = (int64) pg_atomic_exchange_u64(&relay->slot->prepared_from, 0);
+	int64 lowest = (int64) pg_atomic_exchange_u64(&relay.slot->prepared_from, 0);
 	uint64 prepared;
 
 	/* Before anything can fail.  It need not be there yet when we look, so the next look counts it as a change too. */
 	if (lowest != 0)
 	{
-		relay->prepared_from = relay->prepared_from == 0 ? lowest : Min(relay->prepared_from, lowest);
-		relay->prepared_announced = true;
+		upkeep.prepared_from = upkeep.prepared_from == 0 ? lowest : Min(upkeep.prepared_from, lowest);
+		upkeep.prepared_announced = true;
 	}
 	prepared = store_prepared();
-	if (prepared != 0 && !relay->prepared_known)
-		relay->prepared_from = 1; /* after a start nobody knows whose they are */
-	relay->prepared_known = true;
-	if (relay->prepared_from == 0)
+	if (prepared != 0 && !upkeep.prepared_known)
+		upkeep.prepared_from = 1; /* after a start nobody knows whose they are */
+	upkeep.prepared_known = true;
+	if (upkeep.prepared_from == 0)
 		return;
 
 	/* What was prepared at the last look, or since, may be committed now, with ids that the forward scan has passed. */
-	if ((prepared != relay->prepared || relay->prepared_announced) && relay->prepared_from < relay->next_id)
+	if ((prepared != upkeep.prepared || upkeep.prepared_announced) && upkeep.prepared_from < cursor_next_id())
 	{
-		relay_sweep(relay, relay->prepared_from);
-		relay->fetch_wanted = true;
+		cursor_sweep(upkeep.prepared_from);
+		cursor_want();
 	}
-	relay->prepared = prepared;
-	relay->prepared_announced = lowest != 0;
+	upkeep.prepared = prepared;
+	upkeep.prepared_announced = lowest != 0;
 
-	pg_atomic_write_u32(&relay->slot->pending_approximate, 1);
+	pg_atomic_write_u32(&relay.slot->pending_approximate, 1);
 	if (prepared == 0)
 	{
-		relay->prepared_from = lowest;
-		relay->count_changes = PG_UINT64_MAX; /* a count that is under way may have missed them */
+		upkeep.prepared_from = lowest;
+		upkeep.count_changes = PG_UINT64_MAX; /* a count that is under way may have missed them */
 	}
 }
 
 static bool
-may_count(Relay *relay)
+may_count(void)
 {
-	TimestampTz at = relay->count_again_at;
+	TimestampTz at = upkeep.count_again_at;
 
 	/* The first count after a start does not wait; later ones not for ever. */
-	if (relay->prepared_from != 0 && relay->prepared != 0 && at != 0)
+	if (upkeep.prepared_from != 0 && upkeep.prepared != 0 && at != 0)
 		at += COUNT_PREPARED_MS * 1000;
-	return relay->now >= at;
+	return relay.now >= at;
+}
+
+/* Rows that came past outbox_add come and leave without having been counted. */
+static bool
+count_looks_wrong(void)
+{
+	int64 pending = (int64) pg_atomic_read_u64(&relay.slot->pending);
+	bool nothing_left =
+	    !cursor_has_work() && memory_rows() == 0 && due_next() == 0 && !keys_wait() && lanes_count() == 0;
+
+	return pending < 0 || (pending == 0 && upkeep.oldest_unread != 0) ||
+	       (nothing_left && pending > 0 && fence_state() == FENCE_OPEN);
+}
+
+static uint64
+count_changes(void)
+{
+	AcemqSlot *slot = relay.slot;
+
+	return pg_atomic_read_u64(&slot->changes) + pg_atomic_read_u64(&slot->published) +
+	       pg_atomic_read_u64(&slot->failed) + settle_confirmed_rows();
 }
 
 /*
@@ -143,66 +155,115 @@ may_count(Relay *relay)
  * count is exact, otherwise it is taken as an approximation and repeated.
  */
 static void
-count_step(Relay *relay)
+count_step(void)
 {
-	AcemqSlot *slot = relay->slot;
+	AcemqSlot *slot = relay.slot;
 	int64 pending;
 	int64 retired;
 
-	if (count_looks_wrong(relay))
+	if (count_looks_wrong())
 		pg_atomic_write_u32(&slot->pending_approximate, 1);
-	if (!relay->counting)
+	if (!upkeep.counting)
 	{
-		if (pg_atomic_read_u32(&slot->pending_approximate) == 0 || !may_count(relay))
+		if (pg_atomic_read_u32(&slot->pending_approximate) == 0 || !may_count())
 			return;
-		relay->count_began_at = relay->now;
-		relay->count_pending = relay->count_retired = 0;
-		relay->count_changes = count_changes(relay); /* before any row is looked at */
-		relay->count_next = store_any_id(1);
-		relay->counting = true;
+		upkeep.count_began_at = relay.now;
+		upkeep.count_pending = upkeep.count_retired = 0;
+		upkeep.count_changes = count_changes(); /* before any row is looked at */
+		upkeep.count_next = store_any_id(1);
+		upkeep.counting = true;
 	}
 
-	if (relay->count_next > 0)
+	if (upkeep.count_next > 0)
 	{
-		int64 upto = relay->count_next + COUNT_STEP - 1;
+		int64 upto = upkeep.count_next + COUNT_STEP - 1;
 		int64 next = store_any_id(upto + 1);
 
-		store_count(relay->count_next, upto, &pending, &retired);
-		relay->count_pending += pending;
-		relay->count_retired += retired;
-		relay->count_next = next;
+		store_count(upkeep.count_next, upto, &pending, &retired);
+		upkeep.count_pending += pending;
+		upkeep.count_retired += retired;
+		upkeep.count_next = next;
 	}
-	if (relay->count_next > 0)
+	if (upkeep.count_next > 0)
 	{
-		relay->upkeep_more = true;
+		upkeep.due = true;
 		return;
 	}
-	relay->counting = false;
-	relay->count_again_at =
-	    relay->now + Max(COUNT_AGAIN_MS * 1000, COUNT_PAUSE * (GetCurrentTimestamp() - relay->count_began_at));
-	pg_atomic_write_u64(&slot->pending, (uint64) relay->count_pending);
-	pg_atomic_write_u64(&slot->retired, (uint64) relay->count_retired);
-	if (relay->count_changes == count_changes(relay) && relay->prepared_from == 0)
+	upkeep.counting = false;
+	upkeep.count_again_at =
+	    relay.now + Max(COUNT_AGAIN_MS * 1000, COUNT_PAUSE * (GetCurrentTimestamp() - upkeep.count_began_at));
+	pg_atomic_write_u64(&slot->pending, (uint64) upkeep.count_pending);
+	pg_atomic_write_u64(&slot->retired, (uint64) upkeep.count_retired);
+	if (upkeep.count_changes == count_changes() && upkeep.prepared_from == 0)
 		pg_atomic_write_u32(&slot->pending_approximate, 0);
 }
 
-/* Rows that came past outbox_add come and leave without having been counted. */
-static bool
-count_looks_wrong(Relay *relay)
+void
+upkeep_step(void)
 {
-	int64 pending = (int64) pg_atomic_read_u64(&relay->slot->pending);
-	bool nothing_left = relay->caught_up && relay->nrows == 0 && relay->nranges == 0 && relay->sweep_from == 0 &&
-	                    relay->next_due == 0 && relay->keys_from == 0 && hash_get_num_entries(relay->lanes->lanes) == 0;
-
-	return pending < 0 || (pending == 0 && relay->oldest_unread != 0) ||
-	       (nothing_left && pending > 0 && relay->fence == FENCE_OPEN && !relay->fetch_wanted);
+	upkeep.due = false;
+	if (relay.now >= upkeep.purge_again_at)
+	{
+		upkeep.purge_all = true;
+		upkeep.purged_upto = 0;
+		upkeep.purge_again_at = relay.now + PURGE_AGAIN_MS * 1000;
+	}
+	if (acemq_outbox_retention > 0 || upkeep.purge_all)
+	{
+		upkeep.purged = store_purge_published(&upkeep.purged_upto, PURGE_BATCH);
+		upkeep.due = upkeep.purged == PURGE_BATCH;
+		/* Without retention there is nothing new to purge, once what an earlier setting has kept is gone. */
+		upkeep.purge_all = upkeep.due;
+	}
+	upkeep.oldest_unread = cursor_has_read_all() ? 0 : oldest_unread();
+	if (max_prepared_xacts > 0)
+		look_for_prepared();
+	count_step();
 }
 
-static uint64
-count_changes(Relay *relay)
+void
+upkeep_end_transaction(bool committed)
 {
-	AcemqSlot *slot = relay->slot;
+	if (committed)
+		pg_atomic_fetch_add_u64(&relay.slot->outbox_purged, upkeep.purged);
+	else if (upkeep.purged > 0)
+		upkeep_purge_all();
+	upkeep.purged = 0;
+}
 
-	return pg_atomic_read_u64(&slot->changes) + pg_atomic_read_u64(&slot->published) +
-	       pg_atomic_read_u64(&slot->failed) + relay->nconfirmed + relay->moved;
+void
+upkeep_recount(void)
+{
+	upkeep.counting = false;
+	pg_atomic_write_u32(&relay.slot->pending_approximate, 1);
+}
+
+void
+upkeep_purge_all(void)
+{
+	upkeep.purge_again_at = 0;
+}
+
+void
+upkeep_want(void)
+{
+	upkeep.due = true;
+}
+
+bool
+upkeep_is_due(void)
+{
+	return upkeep.due;
+}
+
+bool
+upkeep_awaits_prepared(void)
+{
+	return upkeep.prepared != 0 || upkeep.prepared_announced;
+}
+
+TimestampTz
+upkeep_oldest_unread(void)
+{
+	return cursor_has_read_all() ? 0 : upkeep.oldest_unread;
 }

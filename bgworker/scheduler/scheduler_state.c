@@ -1,102 +1,110 @@
-/*-------------------------------------------------------------------------
- *
+/*
  * scheduler_state.c
  *		What acemq.status shows of the scheduler: its state, and what is the
  *		matter with it, which the log is told too.
- *
- * May depend on: scheduler_internal.h, src/config/guc.h, src/base/text.h.
- *
- *-------------------------------------------------------------------------
  */
-#include "scheduler_internal.h"
+#include "scheduler_state.h"
 
 #include "lib/stringinfo.h"
 #include "utils/timestamp.h"
 
 #include "base/text.h"
-#include "config/guc.h"
 
 #define LOG_AGAIN_MS INT64CONST(60000)
+/* After an interruption status goes on telling of it for so long. */
+#define SCHEDULER_TROUBLE_MS INT64CONST(60000)
 
-static void show_problem(Scheduler *scheduler);
-static bool is_stuck(Scheduler *scheduler);
+SchedulerContext scheduler;
 
-static AcemqSchedulerState
-current_state(Scheduler *scheduler, const char *off_because)
+static struct
 {
-	BrokerConn *conn = link_conn(scheduler->link);
+	char trouble[ACEMQ_ERROR_TEXT]; /* the last interruption */
+	TimestampTz trouble_at;         /* 0: none */
+	TimestampTz trouble_logged_at;
+	char shown[ACEMQ_ERROR_TEXT];
+	bool shown_known;              /* false: something else may be in shared memory */
+	char detour[ACEMQ_ERROR_TEXT]; /* the last message whose target did not take it, and why */
+	TimestampTz detour_at;         /* 0: none */
+	uint64 detours_unlogged;
+	TimestampTz detours_logged_at;
+	uint64 malformed_unlogged;
+	TimestampTz malformed_logged_at;
+} report;
 
-	if (off_because != NULL && !(acemq_scheduler && scheduler->permission == SCHEDULER_NOT_KNOWN_YET))
-		return ACEMQ_SCHEDULER_OFF;
-	if (conn == NULL)
-		return ACEMQ_SCHEDULER_DISCONNECTED;
-	if (broker_is_blocked(conn))
-		return ACEMQ_SCHEDULER_BLOCKED;
-	return scheduler->consuming ? ACEMQ_SCHEDULER_CONSUMING : ACEMQ_SCHEDULER_NOT_CONSUMING;
-}
-
-static void
-show_text(Scheduler *scheduler, const char *text)
+void
+scheduler_context_init(AcemqSlot *slot)
 {
-	if (scheduler->shown_known && strncmp(scheduler->shown, text, sizeof(scheduler->shown) - 1) == 0)
-		return;
-	strlcpy(scheduler->shown, text, sizeof(scheduler->shown));
-	scheduler->shown_known = true;
-	acemq_slot_set_scheduler_problem(scheduler->slot, text);
+	scheduler.slot = slot;
+	scheduler.link = link_create(CurrentMemoryContext, slot, LINK_SCHEDULER);
+	scheduler.publisher = publisher_create(scheduler.link, SCHEDULER_PROBES);
 }
 
 void
-scheduler_show_state(Scheduler *scheduler, const char *off_because)
+scheduler_read_clock(void)
 {
-	AcemqSchedulerState state = current_state(scheduler, off_because);
-
-	if (state == ACEMQ_SCHEDULER_OFF)
-		show_text(scheduler, off_because);
-	else if (state == ACEMQ_SCHEDULER_DISCONNECTED)
-		scheduler->shown_known = false; /* the link shows why */
-	else
-		show_problem(scheduler);
-	acemq_slot_set_scheduler_state(scheduler->slot, state);
+	scheduler.now = GetCurrentTimestamp();
 }
 
 static void
-show_problem(Scheduler *scheduler)
+show_text(const char *text)
 {
-	bool fresh = scheduler->now - scheduler->trouble_at < SCHEDULER_TROUBLE_MS * 1000;
-	bool well = scheduler->consuming && !broker_is_blocked(link_conn(scheduler->link)) && !is_stuck(scheduler);
+	if (report.shown_known && strncmp(report.shown, text, sizeof(report.shown) - 1) == 0)
+		return;
+	strlcpy(report.shown, text, sizeof(report.shown));
+	report.shown_known = true;
+	acemq_slot_set_scheduler_problem(scheduler.slot, text);
+}
+
+static void
+show_problem(const char *ladder_problem, bool well)
+{
+	bool fresh = scheduler.now - report.trouble_at < SCHEDULER_TROUBLE_MS * 1000;
 	StringInfoData text;
 
-	if (scheduler->trouble_at != 0 && well && !fresh)
-		scheduler->trouble_at = 0;
-	if (scheduler->now - scheduler->detour_at >= SCHEDULER_TROUBLE_MS * 1000)
-		scheduler->detour_at = 0;
+	if (report.trouble_at != 0 && well && !fresh)
+		report.trouble_at = 0;
+	if (scheduler.now - report.detour_at >= SCHEDULER_TROUBLE_MS * 1000)
+		report.detour_at = 0;
 	initStringInfo(&text);
-	if (scheduler->trouble_at != 0)
-		appendStringInfo(&text, "at %s: %s", timestamptz_to_str(scheduler->trouble_at), scheduler->trouble);
-	if (scheduler->ladder_problem[0] != '\0')
-		appendStringInfo(&text, "%s%s", text.len > 0 ? "; " : "", scheduler->ladder_problem);
-	if (scheduler->detour_at != 0)
-		appendStringInfo(&text, "%sat %s: %s", text.len > 0 ? "; " : "", timestamptz_to_str(scheduler->detour_at),
-		                 scheduler->detour);
-	show_text(scheduler, text.data);
-}
-
-/* Is something held that the broker does not take at all? */
-static bool
-is_stuck(Scheduler *scheduler)
-{
-	dlist_iter iter;
-
-	dlist_foreach (iter, &scheduler->moves)
-	{
-		if (dlist_container(Move, node, iter.cur)->refused)
-			return true;
-	}
-	return false;
+	if (report.trouble_at != 0)
+		appendStringInfo(&text, "at %s: %s", timestamptz_to_str(report.trouble_at), report.trouble);
+	if (ladder_problem[0] != '\0')
+		appendStringInfo(&text, "%s%s", text.len > 0 ? "; " : "", ladder_problem);
+	if (report.detour_at != 0)
+		appendStringInfo(&text, "%sat %s: %s", text.len > 0 ? "; " : "", timestamptz_to_str(report.detour_at),
+		                 report.detour);
+	show_text(text.data);
 }
 
 void
-scheduler_note_trouble(Scheduler *scheduler, const char *what, const char *detail)
+scheduler_show_state(AcemqSchedulerState state, const char *lasting, bool stuck)
+{
+	if (state == ACEMQ_SCHEDULER_OFF)
+		show_text(lasting);
+	else if (state == ACEMQ_SCHEDULER_DISCONNECTED)
+		report.shown_known = false; /* the link shows why */
+	else
+		show_problem(lasting, state == ACEMQ_SCHEDULER_CONSUMING && !stuck);
+	acemq_slot_set_scheduler_state(scheduler.slot, state);
+}
+
+TimestampTz
+scheduler_report_expires_at(void)
+{
+	TimestampTz since = earlier_deadline(report.trouble_at, report.detour_at);
+
+	return since == 0 ? 0 : Max(since + SCHEDULER_TROUBLE_MS * 1000, scheduler.now + USECS_PER_SEC);
+}
+
+void
+scheduler_note_loss(const char *reason)
+{
+	strlcpy(report.trouble, reason, sizeof(report.trouble));
+	report.trouble_at = report.trouble_logged_at = scheduler.now;
+}
+
+void
+scheduler_note_trouble(const char *what, const char *detail)
 {
 	char text[ACEMQ_ERROR_TEXT];
 
@@ -104,13 +112,13 @@ scheduler_note_trouble(Scheduler *scheduler, const char *what, const char *detai
 		snprintf(text, sizeof(text), "%s: %s", what, detail);
 	else
 		strlcpy(text, what, sizeof(text));
-	if (strcmp(text, scheduler->trouble) != 0 || scheduler->now - scheduler->trouble_logged_at >= LOG_AGAIN_MS * 1000)
+	if (strcmp(text, report.trouble) != 0 || scheduler.now - report.trouble_logged_at >= LOG_AGAIN_MS * 1000)
 	{
 		ereport(LOG, (errmsg("acemq: scheduler: %s", text)));
-		scheduler->trouble_logged_at = scheduler->now;
+		report.trouble_logged_at = scheduler.now;
 	}
-	strlcpy(scheduler->trouble, text, sizeof(scheduler->trouble));
-	scheduler->trouble_at = scheduler->now;
+	strlcpy(report.trouble, text, sizeof(report.trouble));
+	report.trouble_at = scheduler.now;
 }
 
 /*
@@ -118,7 +126,7 @@ scheduler_note_trouble(Scheduler *scheduler, const char *what, const char *detai
  * every ten seconds.  Its names are whatever somebody has put into a header.
  */
 void
-scheduler_note_detour(Scheduler *scheduler, const WaitingMessage *waiting, const char *why)
+scheduler_note_detour(const WaitingMessage *waiting, const char *why)
 {
 	char text[ACEMQ_ERROR_TEXT];
 
@@ -127,28 +135,28 @@ scheduler_note_detour(Scheduler *scheduler, const WaitingMessage *waiting, const
 	    "a message is not taken by its target and goes around the ladder until it is (exchange \"%s\", routing key "
 	    "\"%s\"): %s",
 	    waiting->exchange, waiting->routing_key, why);
-	text_clean(scheduler->detour, sizeof(scheduler->detour), text, strlen(text));
-	scheduler->detour_at = scheduler->now;
-	scheduler->detours_unlogged++;
-	if (scheduler->detours_logged_at != 0 && scheduler->now - scheduler->detours_logged_at < LOG_AGAIN_MS * 1000)
+	text_clean(report.detour, sizeof(report.detour), text, strlen(text));
+	report.detour_at = scheduler.now;
+	report.detours_unlogged++;
+	if (report.detours_logged_at != 0 && scheduler.now - report.detours_logged_at < LOG_AGAIN_MS * 1000)
 		return;
-	ereport(LOG, (errmsg("acemq: scheduler: %s", scheduler->detour),
+	ereport(LOG, (errmsg("acemq: scheduler: %s", report.detour),
 	              errdetail("Attempts that ended so since the last line of this kind: %llu.",
-	                        (unsigned long long) scheduler->detours_unlogged)));
-	scheduler->detours_unlogged = 0;
-	scheduler->detours_logged_at = scheduler->now;
+	                        (unsigned long long) report.detours_unlogged)));
+	report.detours_unlogged = 0;
+	report.detours_logged_at = scheduler.now;
 }
 
 /* Whoever sends such messages may send many. */
 void
-scheduler_note_malformed(Scheduler *scheduler, const char *reason)
+scheduler_note_malformed(const char *reason)
 {
-	scheduler->malformed_unlogged++;
-	if (scheduler->malformed_logged_at != 0 && scheduler->now - scheduler->malformed_logged_at < LOG_AGAIN_MS * 1000)
+	report.malformed_unlogged++;
+	if (report.malformed_logged_at != 0 && scheduler.now - report.malformed_logged_at < LOG_AGAIN_MS * 1000)
 		return;
 	ereport(LOG, (errmsg("acemq: scheduler: %llu malformed %s dropped from queue %s, the last because %s",
-	                     (unsigned long long) scheduler->malformed_unlogged,
-	                     scheduler->malformed_unlogged == 1 ? "message" : "messages", LADDER_DUE_QUEUE, reason)));
-	scheduler->malformed_unlogged = 0;
-	scheduler->malformed_logged_at = scheduler->now;
+	                     (unsigned long long) report.malformed_unlogged,
+	                     report.malformed_unlogged == 1 ? "message" : "messages", LADDER_DUE_QUEUE, reason)));
+	report.malformed_unlogged = 0;
+	report.malformed_logged_at = scheduler.now;
 }

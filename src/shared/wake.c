@@ -13,8 +13,6 @@
  */
 #include "wake.h"
 
-#include "shmem.h"
-
 #include "access/xact.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
@@ -63,9 +61,8 @@ range_growth(const AcemqRange *range, uint64 lo, uint64 hi)
 	return 0;
 }
 
-/* Put lo..hi into one of at most `max` ranges; the nearest one takes it in when there is no room, or next to no distance. */
-static void
-add_range(AcemqRange *ranges, int *nranges, int max, uint64 lo, uint64 hi)
+void
+ranges_add(AcemqRange *ranges, int *nranges, int max, uint64 lo, uint64 hi)
 {
 	int nearest = *nranges - 1;
 	int i;
@@ -111,7 +108,7 @@ report_late(AcemqSlot *slot, const WakeLevel *level)
 		if (lo > cursor)
 			continue; /* the scan will come to it */
 		SpinLockAcquire(&slot->late_mutex);
-		add_range(slot->late, &slot->nlate, ACEMQ_LATE_RANGES, lo, hi);
+		ranges_add(slot->late, &slot->nlate, ACEMQ_LATE_RANGES, lo, hi);
 		SpinLockRelease(&slot->late_mutex);
 	}
 }
@@ -122,7 +119,7 @@ report_freed(AcemqSlot *slot, const WakeLevel *level)
 {
 	SpinLockAcquire(&slot->late_mutex);
 	for (int i = 0; i < level->nfreed; i++)
-		add_range(slot->freed, &slot->nfreed, ACEMQ_FREED_RANGES, level->freed[i].lo, level->freed[i].hi);
+		ranges_add(slot->freed, &slot->nfreed, ACEMQ_FREED_RANGES, level->freed[i].lo, level->freed[i].hi);
 	SpinLockRelease(&slot->late_mutex);
 }
 
@@ -134,7 +131,7 @@ wake_report_late(int64 id)
 	if (slot == NULL || slot->database != MyDatabaseId)
 		return;
 	SpinLockAcquire(&slot->late_mutex);
-	add_range(slot->late, &slot->nlate, ACEMQ_LATE_RANGES, id, id);
+	ranges_add(slot->late, &slot->nlate, ACEMQ_LATE_RANGES, id, id);
 	SpinLockRelease(&slot->late_mutex);
 	acemq_wake_worker(slot);
 }
@@ -231,9 +228,9 @@ merge_into_parent(WakeLevel *child)
 	int i;
 
 	for (i = 0; i < child->nranges; i++)
-		add_range(parent->ranges, &parent->nranges, RANGES_PER_LEVEL, child->ranges[i].lo, child->ranges[i].hi);
+		ranges_add(parent->ranges, &parent->nranges, RANGES_PER_LEVEL, child->ranges[i].lo, child->ranges[i].hi);
 	for (i = 0; i < child->nfreed; i++)
-		add_range(parent->freed, &parent->nfreed, RANGES_PER_LEVEL, child->freed[i].lo, child->freed[i].hi);
+		ranges_add(parent->freed, &parent->nfreed, RANGES_PER_LEVEL, child->freed[i].lo, child->freed[i].hi);
 	parent->added += child->added;
 	parent->pending += child->pending;
 	parent->retired += child->retired;
@@ -312,7 +309,7 @@ wake_note_back(int64 id)
 	if (acemq_shared == NULL)
 		return;
 	level = current_level();
-	add_range(level->ranges, &level->nranges, RANGES_PER_LEVEL, id, id);
+	ranges_add(level->ranges, &level->nranges, RANGES_PER_LEVEL, id, id);
 }
 
 void
@@ -323,7 +320,7 @@ wake_note_freed(int64 id)
 	if (acemq_shared == NULL)
 		return;
 	level = current_level();
-	add_range(level->freed, &level->nfreed, RANGES_PER_LEVEL, id, id);
+	ranges_add(level->freed, &level->nfreed, RANGES_PER_LEVEL, id, id);
 }
 
 void

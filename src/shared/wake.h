@@ -9,7 +9,10 @@
 #ifndef ACEMQ_WAKE_H
 #define ACEMQ_WAKE_H
 
-#include "base/acemq.h"
+#include "shmem.h"
+
+/* Put lo..hi into one of at most `max` ranges; the nearest one takes it in when there is no room, or next to no distance. */
+extern void ranges_add(AcemqRange *ranges, int *nranges, int max, uint64 lo, uint64 hi);
 
 /*
  * Note that the current (sub)transaction added the row `id`.  Registers the

@@ -58,7 +58,7 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->next_attempt_at = read_time(&fields, OUTBOX_NEXT_ATTEMPT_AT);
 	row->leased_until = read_time(&fields, OUTBOX_LEASED_UNTIL);
 	row->attempts = (int) read_int(&fields, OUTBOX_ATTEMPTS, INT4OID, 0);
-	row->version = (int) read_int(&fields, OUTBOX_VERSION, INT4OID, 1);
+	row->envelope.version = (int) read_int(&fields, OUTBOX_VERSION, INT4OID, 1);
 	row->expiration = read_int(&fields, OUTBOX_EXPIRATION, INT8OID, -1);
 	row->priority = (int) read_int(&fields, OUTBOX_PRIORITY, INT2OID, -1);
 	row->persistent = DatumGetBool(fields.values[OUTBOX_PERSISTENT]);
@@ -68,11 +68,11 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->exchange = read_required(&fields, OUTBOX_EXCHANGE);
 	row->routing_key = read_required(&fields, OUTBOX_ROUTING_KEY);
 	row->content_type = read_required(&fields, OUTBOX_CONTENT_TYPE);
-	row->type = read_text(&fields, OUTBOX_TYPE);
-	row->origin = read_text(&fields, OUTBOX_ORIGIN);
-	row->correlation_id = read_text(&fields, OUTBOX_CORRELATION_ID);
-	row->causation_id = read_text(&fields, OUTBOX_CAUSATION_ID);
-	row->reply_to = read_text(&fields, OUTBOX_REPLY_TO);
+	row->envelope.type = read_text(&fields, OUTBOX_TYPE);
+	row->envelope.origin = read_text(&fields, OUTBOX_ORIGIN);
+	row->envelope.correlation_id = read_text(&fields, OUTBOX_CORRELATION_ID);
+	row->envelope.causation_id = read_text(&fields, OUTBOX_CAUSATION_ID);
+	row->envelope.reply_to = read_text(&fields, OUTBOX_REPLY_TO);
 	row->ordering_key = read_text(&fields, OUTBOX_ORDERING_KEY);
 	row_choose_rung(row, 0);
 	row->body_len = toast_raw_datum_size(fields.values[OUTBOX_BODY]) - VARHDRSZ;
@@ -93,9 +93,9 @@ static Size
 texts_size(const OutboxRow *row)
 {
 	return text_size(row->message_id) + text_size(row->exchange) + text_size(row->routing_key) +
-	       text_size(row->content_type) + text_size(row->type) + text_size(row->origin) +
-	       text_size(row->correlation_id) + text_size(row->causation_id) + text_size(row->reply_to) +
-	       text_size(row->ordering_key);
+	       text_size(row->content_type) + text_size(row->envelope.type) + text_size(row->envelope.origin) +
+	       text_size(row->envelope.correlation_id) + text_size(row->envelope.causation_id) +
+	       text_size(row->envelope.reply_to) + text_size(row->ordering_key);
 }
 
 /* 0 is none; the moment that is stored as 0, 2000-01-01 in UTC, is taken for the microsecond after it. */
@@ -228,7 +228,7 @@ outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryCon
 	*copy = *row;
 	copy->body = VARDATA(copy_column(&next, tuple, desc, OUTBOX_BODY));
 	if (!heap_attisnull(tuple, OUTBOX_HEADERS + 1, desc))
-		copy->headers = (Jsonb *) copy_column(&next, tuple, desc, OUTBOX_HEADERS);
+		copy->envelope.headers = (Jsonb *) copy_column(&next, tuple, desc, OUTBOX_HEADERS);
 	if (row->encoded)
 	{
 		bytea *properties = copy_column(&next, tuple, desc, OUTBOX_PROPERTIES);
@@ -239,11 +239,14 @@ outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryCon
 	copy->exchange = copy_text(&next, row->exchange);
 	copy->routing_key = copy_text(&next, row->routing_key);
 	copy->content_type = copy_text(&next, row->content_type);
-	copy->type = copy_text(&next, row->type);
-	copy->origin = copy_text(&next, row->origin);
-	copy->correlation_id = copy_text(&next, row->correlation_id);
-	copy->causation_id = copy_text(&next, row->causation_id);
-	copy->reply_to = copy_text(&next, row->reply_to);
+	copy->envelope.type = copy_text(&next, row->envelope.type);
+	copy->envelope.origin = copy_text(&next, row->envelope.origin);
+	copy->envelope.correlation_id = copy_text(&next, row->envelope.correlation_id);
+	copy->envelope.causation_id = copy_text(&next, row->envelope.causation_id);
+	copy->envelope.reply_to = copy_text(&next, row->envelope.reply_to);
 	copy->ordering_key = copy_text(&next, row->ordering_key);
+	copy->envelope.message_id = copy->message_id;
+	copy->envelope.routing_key = copy->routing_key;
+	copy->envelope.first_seen = row->created_at;
 	return copy;
 }

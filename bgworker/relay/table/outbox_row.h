@@ -7,6 +7,7 @@
 #ifndef ACEMQ_OUTBOX_ROW_H
 #define ACEMQ_OUTBOX_ROW_H
 
+#include "wire/envelope.h"
 #include "wire/ladder_message.h"
 #include "wire/properties.h"
 
@@ -21,13 +22,13 @@
 typedef struct Lane Lane;
 typedef struct Trust Trust;
 
-typedef enum RowState
+/* How a row was counted among the probes when it was taken in.  Written by relay_trust.c. */
+typedef struct RowProbe
 {
-	ROW_WAITING,   /* on its lane's list of waiting rows */
-	ROW_ON_WIRE,   /* published, no outcome yet */
-	ROW_CONFIRMED, /* on the list of rows to settle; keeps its place in the window until the delete is flushed */
-	ROW_FAILED     /* on the list of rows whose failed attempt has to be written down */
-} RowState;
+	Trust *destination; /* until its outcome; NULL: none */
+	bool slow;          /* its lane was slow */
+	bool wanted;        /* it needed a probe channel for another reason */
+} RowProbe;
 
 typedef struct OutboxRow
 {
@@ -38,7 +39,6 @@ typedef struct OutboxRow
 	TimestampTz leased_until;    /* 0: none */
 	TimestampTz ladder_due_at;   /* 0: not for the ladder */
 	int attempts;
-	int version;
 	int64 expiration; /* ms, -1: none */
 	int priority;     /* -1: none */
 	bool persistent;
@@ -49,40 +49,28 @@ typedef struct OutboxRow
 	char *exchange;
 	char *routing_key;
 	char *content_type;
-	char *type;
-	char *origin;
-	char *correlation_id;
-	char *causation_id;
-	char *reply_to;
 	char *ordering_key;
-	Jsonb *headers;
+	Envelope envelope;
 	WireBytes properties;
 	char *body;
 	Size body_len;
 	Size size; /* of headers, texts and body: what the row costs in memory, and about what it costs on the wire */
+	const LadderRung *rung; /* the one it takes if it is sent now; NULL: it goes to its target */
+	bool locked;            /* somebody has, or had, the row locked, probably to cancel it */
 
-	/* ---- the relay's own; not columns ---- */
-	const LadderRung
-	    *rung;   /* of a row for the ladder: the one it takes if it is sent now; NULL: it goes to its target */
-	bool locked; /* somebody has, or had, the row locked, probably to cancel it */
-	RowState state;
+	RowProbe probe;
+
+	/* ---- written by relay_memory.c ---- */
 	Lane *lane;
-	dlist_node node;       /* in the list its state names */
+	dlist_node node;       /* in its lane's list of waiting rows */
 	dlist_node all;        /* in the list of all rows, oldest admission first */
-	bool of_slow_lane;     /* when it was taken in */
-	bool wants_probe;      /* when it was taken in */
-	Trust *probes;         /* destination that it was to be a probe of when it was taken in; NULL: none */
 	bool extra;            /* taken in although it did not fit into the budget, and not counted there */
 	int held_entry;        /* index in AcemqSlot.fetched */
-	int channel;           /* while on the wire */
-	TimestampTz sent_at;   /* while on the wire */
-	uint64 sent_upto;      /* of the bytes of the connection */
 	bool was_sent;         /* has been on the wire before: sending it again may duplicate */
 	bool maybe_delivered;  /* an earlier attempt had no outcome, or was nacked: some queue may hold a copy */
 	bool suspect;          /* was in flight when a channel died: goes out on a channel of its own */
 	bool alone;            /* was in flight when the broker ended the connection: nothing else is on the wire with it */
 	XLogRecPtr durable_at; /* not published before this position is confirmed */
-	char *failure;         /* why the attempt failed */
 } OutboxRow;
 
 /* In the order of OutboxColumn, as in a tuple of the table itself, and who has it locked, which that has in its header. */

@@ -4,7 +4,7 @@
  *		Reading rows of the outbox for the relay.
  *
  * Every reader selects by state (pending), never by "id > last seen" alone:
- * which ids to look at is the relay's business (relay_fetch.c).  A row that
+ * which ids to look at is the relay's business (relay_cursor.c).  A row that
  * somebody is cancelling right now is still visible to us, but its xmax is
  * set: then we ask for the lock without waiting and say so if it is not to be
  * had.  That costs the rows that nobody touches nothing.

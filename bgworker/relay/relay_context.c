@@ -1,0 +1,33 @@
+/*
+ * relay_context.c
+ *		What every module of the relay reads.
+ */
+#include "relay_context.h"
+
+#include "utils/timestamp.h"
+
+#include "process/fence.h"
+
+RelayContext relay;
+
+void
+relay_context_init(AcemqSlot *slot)
+{
+	relay.context = CurrentMemoryContext;
+	relay.slot = slot;
+	relay.link = link_create(relay.context, slot, LINK_RELAY);
+	relay.publisher = publisher_create(relay.link, BROKER_MAX_CHANNEL - BROKER_CHANNEL_PROBE + 1);
+	relay_read_clock();
+}
+
+void
+relay_read_clock(void)
+{
+	relay.now = GetCurrentTimestamp();
+}
+
+bool
+relay_may_send(void)
+{
+	return fence_may_run() && link_takes_messages(relay.link);
+}

@@ -1,0 +1,313 @@
+/*
+ * relay_cursor.c
+ *		Which ids of the outbox are still to be read, and when to poll for more.
+ *
+ * The forward scan goes up the primary key and never looks back, so a table
+ * full of dead rows costs it nothing.  What it passed before it was committed
+ * comes back as a late range: a committing backend compares its ids with
+ * AcemqSlot.scan_cursor, which is raised to the maximum before the snapshot of
+ * a scan is taken.  So a row is either visible to that snapshot, or its
+ * backend sees the raised cursor and reports it (shmem.h, wake.h).
+ *
+ * outbox_cancel agrees with us through AcemqSlot.fetch_epoch (odd while rows
+ * are being read) and AcemqSlot.fetched (ids in memory): it locks its row
+ * first and looks at these two afterwards, we make the epoch odd first and look
+ * at row locks (xmax) afterwards, so one of us sees the other.
+ */
+#include "relay_cursor.h"
+
+#include "config/guc.h"
+#include "process/fence.h"
+#include "shared/wake.h"
+
+#define MAX_RANGES       1024
+#define POLL_STRETCH_MAX 10
+#define SWEEP_EVERY_US   (600 * USECS_PER_SEC)
+
+static struct
+{
+	bool wanted;
+	int64 first_unread;
+	int64 next_id;                 /* of the forward scan */
+	bool caught_up;                /* the forward scan has seen everything there was */
+	AcemqRange ranges[MAX_RANGES]; /* late committers, rows given back; merged when full */
+	int nranges;
+	int64 sweep_from; /* 0: no sweep is going on */
+	int64 sweep_upto;
+	int64 sweep_again;             /* from there, when this one is through; 0: no */
+	AcemqRange locked[MAX_RANGES]; /* rows somebody had locked: looked at again with the next poll */
+	int nlocked;
+	TimestampTz poll_at;
+	int64 poll_delay_ms;
+	TimestampTz sweep_at;
+} cursor;
+
+void
+cursor_reset(void)
+{
+	memset(&cursor, 0, sizeof(cursor));
+	cursor.next_id = 1;
+	cursor.poll_delay_ms = acemq_poll_interval;
+	cursor.sweep_at = relay.now + SWEEP_EVERY_US;
+}
+
+/* ---- signals and polls ---- */
+
+/* With `keep` they are there again for the next turn. */
+static void
+read_late(bool keep)
+{
+	AcemqSlot *slot = relay.slot;
+	AcemqRange late[ACEMQ_LATE_RANGES];
+	int nlate;
+
+	SpinLockAcquire(&slot->late_mutex);
+	nlate = slot->nlate;
+	memcpy(late, slot->late, sizeof(AcemqRange) * nlate);
+	if (!keep)
+		slot->nlate = 0;
+	SpinLockRelease(&slot->late_mutex);
+	for (int i = 0; i < nlate; i++)
+		ranges_add(cursor.ranges, &cursor.nranges, MAX_RANGES, late[i].lo, late[i].hi);
+}
+
+/*
+ * Flag before table: a commit after this sets the flag and the latch again.
+ * While rows could not be sent the flag stays until the next poll, so that commits signal no more often than that.
+ */
+static void
+take_wake_up(void)
+{
+	uint32 keep = relay_may_send() || relay.now >= cursor.poll_at ? 0 : ACEMQ_WAKE_ROWS;
+	uint32 wake = pg_atomic_fetch_and_u32(&relay.slot->wake, keep);
+
+	if (wake != 0)
+	{
+		cursor.wanted = true;
+		cursor.poll_delay_ms = acemq_poll_interval;
+		cursor.poll_at = Min(cursor.poll_at, relay.now + cursor.poll_delay_ms * 1000);
+		/* It may be relay_resume. */
+		if ((wake & ACEMQ_WAKE_ASKED) && !fence_may_run())
+			cursor.poll_at = relay.now;
+	}
+	read_late(false);
+}
+
+/*
+ * The safety net: prepared transactions, rows that came by replication or by
+ * hand, locked rows.  Stretched while nothing happens.
+ */
+bool
+cursor_poll(bool busy)
+{
+	take_wake_up();
+	if (relay.now < cursor.poll_at)
+		return false;
+
+	cursor.wanted = true;
+	for (int i = 0; i < cursor.nlocked; i++)
+		ranges_add(cursor.ranges, &cursor.nranges, MAX_RANGES, cursor.locked[i].lo, cursor.locked[i].hi);
+	if (relay.now >= cursor.sweep_at)
+	{
+		cursor_sweep(1);
+		cursor.sweep_at = relay.now + SWEEP_EVERY_US;
+	}
+
+	if (busy || cursor.nlocked > 0)
+		cursor.poll_delay_ms = acemq_poll_interval;
+	else
+		cursor.poll_delay_ms = Min(cursor.poll_delay_ms * 2, (int64) acemq_poll_interval * POLL_STRETCH_MAX);
+	cursor.nlocked = 0;
+	cursor.poll_at = relay.now + cursor.poll_delay_ms * 1000;
+	return true;
+}
+
+TimestampTz
+cursor_poll_at(void)
+{
+	return cursor.poll_at;
+}
+
+void
+cursor_poll_now(void)
+{
+	cursor.poll_at = 0;
+}
+
+bool
+cursor_wanted(void)
+{
+	return cursor.wanted;
+}
+
+void
+cursor_want(void)
+{
+	cursor.wanted = true;
+}
+
+bool
+cursor_has_work(void)
+{
+	return cursor.wanted || !cursor.caught_up || cursor.nranges > 0 || cursor.sweep_from != 0;
+}
+
+bool
+cursor_has_read_all(void)
+{
+	return cursor.caught_up && relay_may_send();
+}
+
+/* ---- a fetch, as backends see it ---- */
+
+void
+cursor_begin_fetch(void)
+{
+	cursor.wanted = false;
+	pg_atomic_fetch_add_u32(&relay.slot->fetch_epoch, 1);
+	pg_atomic_write_u64(&relay.slot->scan_cursor, PG_UINT64_MAX);
+	pg_memory_barrier();
+}
+
+/*
+ * A transaction that has ended since the snapshot was taken is invisible in it, so
+ * what is reported now is read again by the next fetch, which the same commit asks for.
+ */
+void
+cursor_snapshot_taken(void)
+{
+	read_late(true);
+}
+
+/* Rows read are in memory and listed: backends that commit or cancel from now on are compared with what is true now. */
+void
+cursor_end_fetch(void)
+{
+	AcemqSlot *slot = relay.slot;
+
+	if ((pg_atomic_read_u32(&slot->fetch_epoch) & 1) == 0)
+		return;
+	pg_atomic_write_u64(&slot->scan_cursor, (uint64) (cursor.next_id - 1));
+	pg_memory_barrier();
+	pg_atomic_fetch_add_u32(&slot->fetch_epoch, 1);
+	ConditionVariableBroadcast(&slot->fetch_done);
+}
+
+/* ---- the forward scan ---- */
+
+int64
+cursor_next_id(void)
+{
+	return cursor.next_id;
+}
+
+bool
+cursor_caught_up(void)
+{
+	return cursor.caught_up;
+}
+
+void
+cursor_advance(int64 next_id, bool caught_up)
+{
+	cursor.next_id = Max(cursor.next_id, next_id);
+	cursor.caught_up = caught_up;
+}
+
+int64
+cursor_first_unread(void)
+{
+	return Max(cursor.next_id, cursor.first_unread);
+}
+
+void
+cursor_set_first_unread(int64 id)
+{
+	cursor.first_unread = id;
+}
+
+/* ---- ids behind the forward scan ---- */
+
+void
+cursor_read_again(int64 id)
+{
+	if (id + RELAY_ID_STEP < cursor.next_id)
+	{
+		ranges_add(cursor.ranges, &cursor.nranges, MAX_RANGES, id, id);
+		return;
+	}
+	cursor.next_id = Min(cursor.next_id, id);
+	cursor.first_unread = 0;
+	cursor.caught_up = false;
+	pg_atomic_write_u64(&relay.slot->scan_cursor, (uint64) (cursor.next_id - 1));
+}
+
+void
+cursor_note_locked(int64 id)
+{
+	ranges_add(cursor.locked, &cursor.nlocked, MAX_RANGES, id, id);
+	cursor.poll_at = Min(cursor.poll_at, relay.now + acemq_poll_interval * INT64CONST(1000));
+}
+
+int
+cursor_ranges(void)
+{
+	return cursor.nranges;
+}
+
+/* Those that were added first go first. */
+static AcemqRange *
+lowest_range(void)
+{
+	AcemqRange *lowest = &cursor.ranges[0];
+
+	for (int i = 1; i < cursor.nranges; i++)
+		if (cursor.ranges[i].lo < lowest->lo)
+			lowest = &cursor.ranges[i];
+	return lowest;
+}
+
+AcemqRange
+cursor_lowest_range(void)
+{
+	const AcemqRange *range = lowest_range();
+
+	return (AcemqRange){range->lo, Min(range->hi, (uint64) cursor.next_id - 1)};
+}
+
+void
+cursor_range_read(int64 next)
+{
+	AcemqRange *range = lowest_range();
+
+	range->lo = next;
+	if (range->lo > range->hi || next >= cursor.next_id)
+		*range = cursor.ranges[--cursor.nranges];
+}
+
+void
+cursor_sweep(int64 from)
+{
+	if (cursor.sweep_from != 0)
+	{
+		cursor.sweep_again = cursor.sweep_again == 0 ? from : Min(cursor.sweep_again, from);
+		return;
+	}
+	cursor.sweep_again = 0;
+	cursor.sweep_from = from;
+	cursor.sweep_upto = cursor.next_id - 1;
+}
+
+AcemqRange
+cursor_sweep_range(void)
+{
+	return (AcemqRange){cursor.sweep_from, cursor.sweep_upto};
+}
+
+void
+cursor_sweep_read(int64 next)
+{
+	cursor.sweep_from = next <= cursor.sweep_upto ? next : 0;
+	if (cursor.sweep_from == 0 && cursor.sweep_again != 0)
+		cursor_sweep(cursor.sweep_again);
+}
