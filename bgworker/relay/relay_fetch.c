@@ -22,6 +22,7 @@
 #include "relay_keys.h"
 #include "relay_memory.h"
 #include "relay_trust.h"
+#include "topology/applier.h"
 
 /* Lanes read per turn. */
 #define LANES_PER_TURN 64
@@ -109,7 +110,7 @@ wants_rows(void)
 bool
 fetch_is_due(void)
 {
-	return relay_may_send() && wants_rows() && has_room();
+	return relay_may_send() && !topology_is_pending() && wants_rows() && has_room();
 }
 
 /* A time that has passed is no deadline. */
@@ -605,6 +606,13 @@ fetch_rows(void)
 	horizon = durability_horizon();
 	KILL_POINT(RELAY_SNAPSHOT_TAKEN);
 	cursor_snapshot_taken();
+	/* The rows that this snapshot shows may need declarations that it shows too. */
+	if (!topology_is_applied())
+	{
+		PopActiveSnapshot();
+		cursor_want();
+		return horizon;
+	}
 	/* What is due meets the first rows in this turn, and is put in order among them. */
 	if (cursor_next_id() == 1)
 		cursor_advance(store_any_id(1), cursor_caught_up());

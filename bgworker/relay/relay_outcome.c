@@ -17,6 +17,7 @@
 #include "relay_pace.h"
 #include "relay_settle.h"
 #include "relay_trust.h"
+#include "topology/applier.h"
 
 /* With nothing to do, a connection that lasts so long is as good as any. */
 #define IDLE_WELL_MS INT64CONST(10000)
@@ -64,9 +65,17 @@ returned(OutboxRow *row, const Outcome *outcome)
 {
 	char failure[ACEMQ_ERROR_TEXT];
 
+	pg_atomic_fetch_add_u64(&relay.slot->returned, 1);
+	if (row->rung == NULL && topology_drops_unroutable(row->exchange))
+	{
+		pg_atomic_fetch_add_u64(&relay.slot->dropped, 1);
+		pace_confirmed(row->lane, outcome->sent_at);
+		(void) lane_confirmed(row->lane, row);
+		settle_confirmed(row);
+		return;
+	}
 	snprintf(failure, sizeof(failure), "returned by the broker: %d %s (exchange \"%s\", routing key \"%s\")%s",
 	         outcome->code, outcome->text, row_wire_exchange(row), row_wire_routing_key(row), rung_missing(row));
-	pg_atomic_fetch_add_u64(&relay.slot->returned, 1);
 	settle_failed(row, failure);
 }
 

@@ -33,6 +33,7 @@
 #include "process/kill_points.h"
 #include "scheduler_ladder.h"
 #include "scheduler_targets.h"
+#include "topology/applier.h"
 
 #define PUBLISHES_PER_TURN 50
 #define REQUEUE_EVERY_MS   50
@@ -508,7 +509,13 @@ returned(Move *move, const Outcome *outcome)
 		target_is_there(&move->waiting);
 	if (is_given_up(move))
 		return;
-	if (!hop)
+	/* While declarations are pending, its binding may be among them. */
+	if (!hop && topology_drops_unroutable(move->waiting.exchange) && !topology_is_pending())
+	{
+		pg_atomic_fetch_add_u64(&scheduler.slot->dropped, 1);
+		settle_move(move);
+	}
+	else if (!hop)
 		take_detour(move, psprintf("%d %s", outcome->code, outcome->text));
 	else if (move->returned)
 		refused_by_rung(move, "returns messages"); /* declaring it has not helped */
