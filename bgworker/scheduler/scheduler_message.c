@@ -207,6 +207,7 @@ fill_common(BrokerMessage *message, const WireTable *headers, const BrokerDelive
 	memset(message, 0, sizeof(*message));
 	message->message_id = waiting->message_id;
 	message->reply_to = delivery->reply_to;
+	message->correlation_id = delivery->correlation_id;
 	message->priority = delivery->priority;
 	message->persistent = true;
 	message->headers = headers;

@@ -521,8 +521,8 @@ def test_properties_that_close_the_channel(quick):
     sent = set()
     with vhost.collect(queue) as collector:
         for n in range(40):
-            db.sql("SELECT acemq.outbox_add('bad', 'k', '1', headers => '{\"CC\": \"not a list\"}', ordering_key => %s)",
-                   (f"key-{n}",))
+            db.sql("INSERT INTO acemq.outbox (exchange, routing_key, body, headers, ordering_key)"
+                   " VALUES ('bad', 'k', '1', '{\"CC\": \"not a list\"}', %s)", (f"key-{n}",))
             sent |= {row[0] for row in db.sql("SELECT acemq.outbox_add('orders', 'k', '1') FROM generate_series(1, 100)")}
         await_until(lambda: sent <= set(collector.ids), 30, "the good lane is through")
     await_until(lambda: len(retired(db)) == 40, 60, "all bad records are retired")

@@ -118,7 +118,7 @@ def test_every_option_on_a_rung(db, ladder):
     assert message.body == b"plain"
     assert properties_set(message.properties) == {
         "content_type": "application/octet-stream", "delivery_mode": 2, "message_id": "letter-1", "priority": 7,
-        "reply_to": "answers"}
+        "reply_to": "answers", "correlation_id": "basket-3"}
     expected = {"x-acemq-id": "letter-1", "x-acemq-type": "mail.letter", "x-acemq-version": 2,
                 "x-acemq-correlation": "basket-3", "x-acemq-causation": "click-9", "acemq-reply-to": "answers",
                 "x-schedule-exchange": "", "x-schedule-routing-key": "letters", "x-schedule-content-type": "text/plain"}

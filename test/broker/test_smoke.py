@@ -70,7 +70,7 @@ def test_every_option(db, queue):
     assert (properties.message_id, properties.content_type) == ("order-17", "text/plain")
     assert (properties.priority, properties.expiration, properties.reply_to) == (7, "90000", "answers")
     assert properties.delivery_mode == 1
-    assert properties.correlation_id is None
+    assert properties.correlation_id == "basket-3"
     expected = {"x-acemq-id": "order-17", "x-acemq-type": "order.placed.v2", "x-acemq-version": 2,
                 "x-acemq-correlation": "basket-3", "x-acemq-causation": "click-9", "acemq-reply-to": "answers"}
     assert {name: message.headers[name] for name in expected} == expected
