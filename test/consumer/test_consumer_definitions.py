@@ -1,0 +1,147 @@
+"""consumer_create and its relatives: arguments, rights, transactions.  No broker."""
+
+import psycopg2
+import pytest
+
+from consuming import call, role
+
+FUNCTIONS = """
+CREATE FUNCTION f(acemq.message) RETURNS void LANGUAGE sql AS '';
+CREATE FUNCTION answer(jsonb) RETURNS jsonb LANGUAGE sql AS 'SELECT $1';
+CREATE FUNCTION of_text(text) RETURNS void LANGUAGE sql AS '';
+CREATE FUNCTION of_nothing() RETURNS void LANGUAGE sql AS '';
+CREATE FUNCTION of_two(jsonb, int) RETURNS void LANGUAGE sql AS '';
+CREATE FUNCTION many(jsonb) RETURNS SETOF acemq.ack LANGUAGE sql AS 'SELECT acemq.accept()';
+CREATE FUNCTION pg_temp.fleeting(jsonb) RETURNS void LANGUAGE sql AS '';
+CREATE PROCEDURE proc(jsonb) LANGUAGE sql AS '';
+CREATE FUNCTION closed(jsonb) RETURNS void LANGUAGE sql AS '';
+REVOKE ALL ON FUNCTION closed FROM PUBLIC;
+"""
+
+
+@pytest.fixture(scope="module")
+def database(cluster):
+    with cluster.database("consumer_definitions") as made:
+        made.sql(FUNCTIONS)
+        yield made
+
+
+@pytest.fixture
+def db(database):
+    database.sql("RESET ROLE; DELETE FROM acemq.consumer")
+    return database
+
+
+def refusal(db, function, *arguments, **options):
+    with pytest.raises(psycopg2.Error) as raised:
+        call(db, function, *arguments, **options)
+    return raised.value.diag
+
+
+def definition(db):
+    return db.value("SELECT jsonb_strip_nulls(to_jsonb(c) - 'id') FROM acemq.consumer c")
+
+
+def test_defaults(db):
+    call(db, "consumer_create", "c", "q", "f")
+    assert definition(db) == {
+        "name": "c", "queue": "q", "handler": "public.f", "takes_message": True, "run_as": "postgres", "paused": False,
+        "concurrency": 1, "prefetch": 100, "max_attempts": 1, "retry_delay": "00:00:01", "retry_backoff": 2,
+        "retry_delay_max": "00:05:00", "timeout": "00:00:30", "idempotency_key": "id", "idempotency_scope": "c",
+        "log": False, "mode": "handle"}
+
+
+def test_alter_changes_only_what_is_given(db):
+    call(db, "consumer_create", "c", "q", "f", prefetch=7)
+    before = definition(db)
+    changes = {"concurrency": 3, "max_attempts": 2, "retry_delay": "00:06:00", "retry_backoff": 1.5, "log": True,
+               "give_up_after": "1 day", "timeout": "00:00:02", "idempotency_key": "payload:a.b", "pipeline": "p",
+               "idempotency_scope": "", "ordered_by": "header:x y", "slip_form": "route"}
+    call(db, "consumer_alter", "c", "answer", mode="Step", **changes)
+    assert definition(db) == {**before, **changes, "handler": "public.answer", "takes_message": False, "mode": "step",
+                              "retry_delay_max": "00:06:00"}
+    call(db, "consumer_alter", "c", ordered_by="none", give_up_after="0", pipeline="", slip_form="")
+    assert definition(db).keys() == before.keys()
+
+
+@pytest.mark.parametrize("options", [
+    {"name": ""}, {"name": "n" * 128}, {"queue": ""}, {"queue": "é" * 125}, {"concurrency": 0}, {"concurrency": 65},
+    {"prefetch": 0}, {"max_attempts": 0}, {"retry_delay": "-1 s"}, {"retry_backoff": 0.5}, {"retry_backoff": "NaN"},
+    {"retry_delay_max": "1 s", "retry_delay": "2 s"}, {"give_up_after": "-1 s"}, {"timeout": "0"},
+    {"idempotency_key": "order_id"}, {"idempotency_key": "header:"}, {"idempotency_scope": "s" * 128},
+    {"ordered_by": "payload:a..b"}, {"ordered_by": "payload: a"}, {"ordered_by": "payload:$.a"},
+    {"ordered_by": "header:a "}, {"mode": "saga"}, {"pipeline": "p"}, {"slip_form": "route", "mode": "step"},
+    {"on_error": "skip"}, {"on_error": "ignore", "stream_offset": "first"}, {"handler": "pg_temp.fleeting"},
+    {"concurrency": 2, "stream_offset": "first"}, {"ordered_by": "id", "stream_offset": "first"}, {"handler": "0"},
+], ids=lambda options: str(options)[:50])
+def test_an_invalid_argument_is_named(db, options):
+    error = refusal(db, "consumer_create", **{"name": "c", "queue": "q", "handler": "f", **options})
+    assert error.sqlstate == "22023" and error.message_hint
+    assert f'argument "{next(iter(options))}"' in error.message_primary
+
+
+@pytest.mark.parametrize("arguments, options, sqlstate", [
+    ((None, "q", "f"), {}, "22004"), (("c", None, "f"), {}, "22004"), (("c", "q", None), {}, "22004"),
+    (("c", "q", "nowhere"), {}, "42883"), (("c", "q", "f"), {"mode": "serve"}, "42P13"),
+    *[(("c", "q", name), {}, "42P13") for name in ("answer", "of_text", "of_nothing", "of_two", "many", "proc")],
+    (("c", "q", "f"), {"run_as": "nobody_at_all"}, "42704"), (("c", "q", "f"), {"run_as": "pg_monitor"}, "22023"),
+])
+def test_a_wrong_handler_or_role_is_refused(db, arguments, options, sqlstate):
+    assert refusal(db, "consumer_create", *arguments, **options).sqlstate == sqlstate
+
+
+def test_waits_in_place_are_limited_to_ten_minutes(db):
+    call(db, "consumer_create", "c", "q", "f", max_attempts=11)
+    assert "max_attempts to 10" in refusal(db, "consumer_alter", "c", ordered_by="id").message_hint
+    call(db, "consumer_alter", "c", ordered_by="id", retry_delay="1 min", retry_backoff=1)
+
+
+def test_names_and_their_number(db):
+    db.sql("BEGIN; SELECT acemq.consumer_create('c', 'q', 'f'); ROLLBACK")
+    for function in ("consumer_alter", "consumer_pause", "consumer_resume", "consumer_drop"):
+        assert refusal(db, function, "c").sqlstate == "42704"
+    db.sql("SELECT acemq.consumer_create('c' || n, 'q', 'f') FROM generate_series(1, 256) n")
+    assert refusal(db, "consumer_create", "c1", "q", "f").sqlstate == "42710"
+    assert refusal(db, "consumer_create", "c", "q", "f").sqlstate == "54000"
+    call(db, "consumer_drop", "c1")
+    assert db.value("SELECT count(*) FROM acemq.consumer") == 255
+
+
+def test_only_who_may_become_the_role_controls_its_consumer(db):
+    with role(db, "consumer") as first, role(db, "consumer") as second, role(db, "operator") as operator:
+        db.sql(f"SET ROLE {first}")
+        call(db, "consumer_create", "c", "q", "f")
+        assert refusal(db, "consumer_create", "d", "q", "f", run_as=second).sqlstate == "42501"
+        assert refusal(db, "consumer_alter", "c", run_as="postgres").sqlstate == "42501"
+        assert refusal(db, "consumer_alter", "c", "closed").sqlstate == "42501"
+        assert refusal(db, "_consumer_create", "postgres", "d", "q", "f").sqlstate == "42501"
+
+        db.sql(f"SET ROLE {second}")
+        for function in ("consumer_alter", "consumer_pause", "consumer_resume", "consumer_drop"):
+            assert refusal(db, function, "c").message_primary == 'permission denied for consumer "c"'
+
+        db.sql(f"SET ROLE {operator}")
+        call(db, "consumer_pause", "c")
+        assert refusal(db, "consumer_drop", "c").sqlstate == "42501"
+
+        db.sql(f"RESET ROLE; GRANT {first} TO {second}")
+        assert (definition(db)["run_as"], definition(db)["paused"]) == (first, True)
+        db.sql(f"SET ROLE {second}")
+        call(db, "consumer_drop", "c")
+
+
+def test_a_right_on_the_table_is_not_enough(db):
+    call(db, "consumer_create", "c", "q", "f")
+    with role(db) as writer:
+        db.sql(f"GRANT pg_write_all_data TO {writer}; SET ROLE {writer}")
+        with pytest.raises(psycopg2.errors.InsufficientPrivilege, match="to write table acemq.consumer"):
+            db.sql("UPDATE acemq.consumer SET handler = 'public.closed'")
+        db.sql("RESET ROLE")
+        with pytest.raises(psycopg2.Error, match="must be owned by a superuser"):
+            db.sql(f"ALTER TABLE acemq.consumer OWNER TO {writer}; SELECT acemq.consumer_pause('c')")
+
+
+def test_make_message_has_the_defaults_of_a_delivery(db):
+    made = db.value("""SELECT to_jsonb(acemq.make_message('{}', routing_key => 'order.placed', attempt => 2))""")
+    assert made["correlation_id"] == made["id"] and len(made["id"]) == 36
+    assert [made[name] for name in ("type", "attempt", "headers", "body")] == ["order.placed", 2, {}, "\\x7b7d"]
