@@ -38,7 +38,8 @@ def test_queues_have_the_arguments_of_the_libraries(db):
     db.sql("""SELECT acemq.declare_queue('work'), acemq.declare_stream('log', '48 hours', 1000000, 50000),
                      acemq.declare_queue('plain', 'classic', false, '{"x-max-length": 5}')""")
     db.sql(WAIT)
-    assert [exists(db.vhost, name) for name in ("work", "work.dlq", "log", "plain", "plain.dlq")] == 4 * [True] + [False]
+    assert all(exists(db.vhost, name) for name in ("work", "work.dlq", "log", "plain"))
+    assert not exists(db.vhost, "plain.dlq")
     # The broker refuses each of these if an argument differs.
     db.vhost.declare("work", x_queue_type="quorum", x_dead_letter_exchange="acemq.dlx",
                      x_dead_letter_routing_key="work.dlq")
@@ -58,7 +59,7 @@ def test_arguments_of_exchanges_and_bindings_and_unbind(db):
                      acemq.declare_queue('größe "q"', 'classic'),
                      acemq.bind('größe "q"', 'h', arguments => '{"n": 1}'),
                      acemq.bind('größe "q"', 'h', arguments => '{"n": 2}')""")
-    send = "SELECT acemq.outbox_add('h', '', n::text, headers => jsonb_build_object('n', n)) FROM generate_series(1, 3) n"
+    send = "SELECT acemq.outbox_add('h', '', n::text, NULL, jsonb_build_object('n', n)) FROM generate_series(1, 3) n"
     db.sql(send)
     db.sql(SWEEP)
     db.sql("""SELECT acemq.unbind('größe "q"', 'h', arguments => '{"n": 1}');""" + send)
@@ -72,7 +73,8 @@ def test_arguments_of_exchanges_and_bindings_and_unbind(db):
 def test_a_message_never_overtakes_its_binding(db, commit):
     db.sql(SHOP)
     for n in range(30):
-        db.sql(f"BEGIN; SELECT acemq.outbox_add('orders', 'k{n}', '1'), acemq.bind('billing', 'orders', 'k{n}'); {commit}")
+        db.sql(f"BEGIN; SELECT acemq.outbox_add('orders', 'k{n}', '1'), acemq.bind('billing', 'orders', 'k{n}');"
+               + commit)
         if commit != "COMMIT":
             db.sql("COMMIT PREPARED 'topology'")
         if n % 10 == 0:
