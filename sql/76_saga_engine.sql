@@ -38,15 +38,17 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_send IS 'internal: adds the messages for the current step to the outbox';
 
-CREATE FUNCTION acemq._saga_withdraw(r acemq.saga_run) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION acemq._saga_is_unsent(message_id text, will_repeat boolean) RETURNS boolean
+LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_is_unsent';
+COMMENT ON FUNCTION acemq._saga_is_unsent IS 'internal: whether the message still waits in the outbox';
+
+CREATE FUNCTION acemq._saga_withdraw(r acemq.saga_run, will_repeat boolean = false) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    ids constant text[] := ARRAY[r.id || ':' || r.request, r.id || ':' || r.request || ':' || r.attempt];
+    token constant text := r.id || ':' || r.request;
 BEGIN
     -- Only for rows that exist: outbox_cancel() reads the whole outbox for one that does not.
-    PERFORM acemq.outbox_cancel(message_id) FROM acemq.outbox
-    WHERE caller_id AND message_id = ANY (ids) AND published_at IS NULL;
-    -- Kept by acemq.outbox_retention, they would suppress a repetition.
-    DELETE FROM acemq.outbox WHERE caller_id AND message_id = ANY (ids) AND published_at IS NOT NULL;
+    PERFORM acemq.outbox_cancel(id) FROM unnest(ARRAY[token, token || ':' || r.attempt]) id
+    WHERE acemq._saga_is_unsent(id, will_repeat);
 END $$;
 COMMENT ON FUNCTION acemq._saga_withdraw IS 'internal: takes the request and timeout of a remote step out of the outbox';
 
@@ -165,7 +167,7 @@ BEGIN
     IF m.type = 'acemq.saga.timeout' AND m.payload <> to_jsonb(r.attempt) THEN
         RETURN;
     END IF;
-    PERFORM acemq._saga_withdraw(r);
+    PERFORM acemq._saga_withdraw(r, will_repeat => m.type = 'acemq.saga.timeout');
     IF m.type = 'acemq.saga.timeout' THEN
         PERFORM acemq._saga_attempt_failed(r, steps, queue, 'timed out waiting for the reply', timed_out => true);
     ELSIF m.headers ->> 'acemq-error' IS NOT NULL THEN

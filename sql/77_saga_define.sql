@@ -161,6 +161,10 @@ CREATE TRIGGER keep_for_saga AFTER UPDATE OR DELETE ON acemq.consumer
 FOR EACH ROW WHEN (OLD.mode = 'saga') EXECUTE FUNCTION acemq._saga_keep_consumer();
 COMMENT ON TRIGGER keep_for_saga ON acemq.consumer IS 'a saga depends on its consumer';
 
+CREATE FUNCTION acemq._saga_redirect(old_queue text, new_queue text) RETURNS void
+LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_redirect';
+COMMENT ON FUNCTION acemq._saga_redirect IS 'internal: readdresses the outbox rows for a saga''s queue';
+
 -- A copy must not take the original's messages, and those that its runs await are not in the dump.
 CREATE FUNCTION acemq._saga_adopt() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -173,7 +177,7 @@ BEGIN
         CONTINUE WHEN own_queue = saga.queue;
         PERFORM acemq.undeclare('queue', saga.queue);
         UPDATE acemq.consumer SET queue = own_queue WHERE name = 'saga:' || saga.name;
-        UPDATE acemq.outbox SET routing_key = own_queue WHERE exchange = '' AND routing_key = saga.queue;
+        PERFORM acemq._saga_redirect(saga.queue, own_queue);
         PERFORM acemq.saga_retry(id) FROM acemq.saga_run WHERE name = saga.name AND state IN ('running', 'compensating');
     END LOOP;
     RETURN NULL;

@@ -120,7 +120,7 @@ BEGIN
         r.finished_at := NULL;
         PERFORM acemq._saga_advance(r, locked.steps, locked.queue);
     ELSIF r.finished_at IS NULL THEN
-        PERFORM acemq._saga_withdraw(r);
+        PERFORM acemq._saga_withdraw(r, will_repeat => true);
         PERFORM acemq._saga_send(r, locked.steps, locked.queue);
     END IF;
     RETURN r.finished_at IS NULL;

@@ -18,8 +18,18 @@
 
 PG_FUNCTION_INFO_V1(acemq_saga_set_timeout);
 PG_FUNCTION_INFO_V1(acemq_saga_count);
+PG_FUNCTION_INFO_V1(acemq_saga_is_unsent);
+PG_FUNCTION_INFO_V1(acemq_saga_redirect);
 
 static SavedPlan record_failure = {"SELECT acemq._saga_message_failed($1, $2, $3)", 3, {TEXTOID, TEXTOID, BOOLOID}};
+
+#define MESSAGE_ROW " FROM acemq.outbox WHERE caller_id AND message_id = $1"
+
+static SavedPlan find_unsent = {"SELECT" MESSAGE_ROW " AND published_at IS NULL", 1, {TEXTOID}};
+static SavedPlan find_retained = {"SELECT" MESSAGE_ROW " AND published_at IS NOT NULL", 1, {TEXTOID}};
+static SavedPlan delete_retained = {"DELETE" MESSAGE_ROW " AND published_at IS NOT NULL", 1, {TEXTOID}};
+static SavedPlan redirect = {
+    "UPDATE acemq.outbox SET routing_key = $2 WHERE exchange = '' AND routing_key = $1", 2, {TEXTOID, TEXTOID}};
 
 bool
 saga_step_failed(const Received *message, const char *reason, bool final)
@@ -57,5 +67,43 @@ acemq_saga_count(PG_FUNCTION_ARGS)
 
 	series_add(SERIES_SAGA, text_to_cstring(PG_GETARG_TEXT_PP(0)), NULL, text_to_cstring(PG_GETARG_TEXT_PP(1)), 1,
 	           duration_ms * INT64CONST(1000));
+	PG_RETURN_VOID();
+}
+
+/* Run a statement as the owner of the outbox, who may not be the extension's.  True if it found a row. */
+static bool
+run_on_outbox(SavedPlan *statement, Datum *values)
+{
+	AsOwner save;
+	bool found;
+
+	as_owner_begin(&save, RowExclusiveLock);
+	SPI_connect();
+	found = saved_plan_run(statement, values, NULL) > 0;
+	SPI_finish();
+	as_owner_end(&save);
+	return found;
+}
+
+/* Does the message wait in the outbox?  A row that acemq.outbox_retention keeps would suppress a repetition. */
+Datum
+acemq_saga_is_unsent(PG_FUNCTION_ARGS)
+{
+	Datum id = PG_GETARG_DATUM(0);
+	bool will_repeat = PG_GETARG_BOOL(1);
+
+	/* Even a DELETE of no rows makes the worker count the outbox again. */
+	if (will_repeat && run_on_outbox(&find_retained, &id))
+		(void) run_on_outbox(&delete_retained, &id);
+	PG_RETURN_BOOL(run_on_outbox(&find_unsent, &id));
+}
+
+/* Readdress the outbox rows for one queue to another. */
+Datum
+acemq_saga_redirect(PG_FUNCTION_ARGS)
+{
+	Datum queues[] = {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)};
+
+	(void) run_on_outbox(&redirect, queues);
 	PG_RETURN_VOID();
 }

@@ -94,6 +94,8 @@ def test_a_remote_step_in_doubt_is_compensated_too(db):
 
 
 def test_a_request_is_repeated_with_its_id_only_after_a_timeout(db):
+    db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1h'")
+    db.restart_worker(WAIT)
     define(db, remote(db, "a", timeout="3 s", attempts=5))
     with db.vhost.collect("a") as requests:
         run = start(db)
