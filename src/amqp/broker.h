@@ -27,10 +27,14 @@
 typedef struct BrokerConn BrokerConn;
 
 /* Reply codes of a close (AMQP 0-9-1, section 1.1). */
+#define BROKER_REPLY_FORCED         320
 #define BROKER_REPLY_ACCESS_REFUSED 403
 #define BROKER_REPLY_NOT_FOUND      404
 #define BROKER_REPLY_PRECONDITION   406
 #define BROKER_REPLY_NOT_ALLOWED    530
+
+/* RabbitMQ cannot be configured to take a larger body. */
+#define BROKER_MAX_BODY ((Size) 512 * 1024 * 1024)
 
 /* The pseudo-queue of RabbitMQ's direct reply-to. */
 #define BROKER_DIRECT_REPLY_TO "amq.rabbitmq.reply-to"
@@ -97,6 +101,8 @@ extern bool broker_channel_is_open(BrokerConn *conn, int channel);
  * still be freed.  False: connection lost.
  */
 extern bool broker_close_channel(BrokerConn *conn, int channel);
+/* Wait for the broker's answer to that, at most io_timeout. */
+extern bool broker_await_closed(BrokerConn *conn, int channel);
 
 typedef struct BrokerMessage
 {
@@ -240,6 +246,12 @@ extern BrokerRequest broker_unbind(BrokerConn *conn, int channel, const BrokerBi
 /* Passive declare: is it there (404 if not), and how many consumers has it? */
 extern BrokerRequest broker_inspect_queue(BrokerConn *conn, int channel, const char *name, uint32 *consumers,
                                           BrokerDenial *denial);
+/* After that: how many messages were ready in it. */
+extern uint32 broker_inspected_messages(BrokerConn *conn);
+
+/* A transient queue that ends with this connection. */
+extern BrokerRequest broker_declare_exclusive_queue(BrokerConn *conn, int channel, const char *name,
+                                                    BrokerDenial *denial);
 
 /* When the pending request, if there is one, is given up and the connection with it; 0: none. */
 extern TimestampTz broker_request_deadline(BrokerConn *conn);
@@ -282,6 +294,14 @@ extern BrokerRequest broker_consume(BrokerConn *conn, int channel, const BrokerC
  * and another one of that name may be asked for at once.
  */
 extern bool broker_cancel_consumer(BrokerConn *conn, int channel, const char *tag);
+
+/*
+ * basic.get, without waiting, on a channel that has no consumer.  The answer is
+ * a delivery with encoded properties, or counts as an empty get.
+ */
+extern void broker_get(BrokerConn *conn, int channel, const char *queue);
+/* How many have found the queue empty since the last call. */
+extern int broker_take_empty_gets(BrokerConn *conn, int channel);
 
 typedef enum BrokerDeliveryState
 {

@@ -77,6 +77,22 @@ broker_close_channel(BrokerConn *conn, int channel)
 	       conn_send_method(conn, channel, AMQP_CHANNEL_CLOSE_METHOD, &method, "close a channel");
 }
 
+bool
+broker_await_closed(BrokerConn *conn, int channel)
+{
+	BrokerChannel *ch = conn_channel(conn, channel);
+	const Rpc closing = {0, NULL, AMQP_CHANNEL_CLOSE_OK_METHOD, "close a channel"};
+	BrokerDenial denial;
+
+	/* More than once if the broker's own close has crossed ours. */
+	while (ch != NULL && ch->closing && !conn->lost)
+	{
+		(void) rpc_ask(conn, channel, &closing, &denial);
+		pump_frames(conn);
+	}
+	return !conn->lost;
+}
+
 void
 channel_closed_by_broker(BrokerConn *conn, int channel, const amqp_channel_close_t *method, bool announce)
 {
@@ -114,18 +130,15 @@ open_now(BrokerConn *conn, int channel)
 	amqp_confirm_select_t select = {0};
 	const Rpc opening = {AMQP_CHANNEL_OPEN_METHOD, &open, AMQP_CHANNEL_OPEN_OK_METHOD, "open a channel"};
 	const Rpc selecting = {AMQP_CONFIRM_SELECT_METHOD, &select, AMQP_CONFIRM_SELECT_OK_METHOD, "ask for confirms"};
-	const Rpc closing = {0, NULL, AMQP_CHANNEL_CLOSE_OK_METHOD, "close a channel"};
-	BrokerDenial denial;
 
-	/* More than once if the broker's own close has crossed ours. */
-	while (ch->closing && !conn->lost)
-		(void) rpc_ask(conn, channel, &closing, &denial);
-	if (!ask_to_open(conn, channel, &opening) || !ask_to_open(conn, channel, &selecting))
+	if (!broker_await_closed(conn, channel) || !ask_to_open(conn, channel, &opening) ||
+	    !ask_to_open(conn, channel, &selecting))
 		return false;
 
 	window_init(&ch->window, ch->entries, ch->window.capacity);
 	ch->returning.step = RETURN_NONE;
 	ch->consuming.started = false;
+	ch->consuming.empty_gets = 0;
 	ch->opening = ++openings;
 	ch->wanted = false;
 	ch->open = true;

@@ -106,6 +106,7 @@ typedef struct Consumption
 {
 	bool started; /* on this opening of the channel; deliveries may come */
 	bool encoded;
+	int empty_gets;
 	Size max_body;
 	Size budget;
 	int count; /* of the deliveries handed out and not freed */

@@ -46,6 +46,29 @@ broker_cancel_consumer(BrokerConn *conn, int channel, const char *tag)
 	return conn_may_send(conn) && conn_send_method(conn, channel, AMQP_BASIC_CANCEL_METHOD, &method, "end a consumer");
 }
 
+void
+broker_get(BrokerConn *conn, int channel, const char *queue)
+{
+	amqp_basic_get_t method = {.queue = rpc_bytes(queue)};
+	BrokerChannel *ch = conn_channel(conn, channel);
+
+	if (!conn_may_send(conn) || ch == NULL || !ch->open)
+		return;
+	ch->consuming.max_body = BROKER_MAX_BODY;
+	ch->consuming.encoded = ch->consuming.started = true;
+	(void) conn_send_method(conn, channel, AMQP_BASIC_GET_METHOD, &method, "read a queue");
+}
+
+int
+broker_take_empty_gets(BrokerConn *conn, int channel)
+{
+	Consumption *consuming = &conn_channel(conn, channel)->consuming;
+	int count = consuming->empty_gets;
+
+	consuming->empty_gets = 0;
+	return count;
+}
+
 /* What it had delivered before may still be settled, and what is on its way may still come. */
 void
 consumer_cancelled(BrokerConn *conn, int channel, const amqp_basic_cancel_t *method)

@@ -169,6 +169,17 @@ in_the_middle(const BrokerChannel *ch)
 }
 
 static void
+begin_get(BrokerConn *conn, int channel, const amqp_basic_get_ok_t *method)
+{
+	amqp_basic_deliver_t delivery = {.delivery_tag = method->delivery_tag,
+	                                 .redelivered = method->redelivered,
+	                                 .exchange = method->exchange,
+	                                 .routing_key = method->routing_key};
+
+	delivery_begin(conn, channel, &delivery);
+}
+
+static void
 handle_content_method(BrokerConn *conn, int channel, const amqp_method_t *method)
 {
 	switch (method->id)
@@ -192,6 +203,13 @@ handle_content_method(BrokerConn *conn, int channel, const amqp_method_t *method
 			break;
 		case AMQP_BASIC_DELIVER_METHOD:
 			delivery_begin(conn, channel, method->decoded);
+			break;
+		case AMQP_BASIC_GET_OK_METHOD:
+			begin_get(conn, channel, method->decoded);
+			break;
+		case AMQP_BASIC_GET_EMPTY_METHOD:
+			if (broker_channel_is_open(conn, channel))
+				conn_channel(conn, channel)->consuming.empty_gets++;
 			break;
 		case AMQP_BASIC_CANCEL_METHOD:
 			consumer_cancelled(conn, channel, method->decoded);

@@ -109,3 +109,17 @@ broker_inspect_queue(BrokerConn *conn, int channel, const char *name, uint32 *co
 	*consumers = result == BROKER_DONE ? conn->question.consumers : 0;
 	return result;
 }
+
+uint32
+broker_inspected_messages(BrokerConn *conn)
+{
+	return conn->question.messages;
+}
+
+BrokerRequest
+broker_declare_exclusive_queue(BrokerConn *conn, int channel, const char *name, BrokerDenial *denial)
+{
+	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .exclusive = 1, .auto_delete = 1};
+
+	return declare_queue(conn, channel, &method, "declare a queue", denial);
+}

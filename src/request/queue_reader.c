@@ -1,0 +1,258 @@
+/*
+ * queue_reader.c
+ *		One pass over the messages that are ready in a queue.
+ *
+ * It reads by pipelined basic.get, which unlike a consumer takes an exact number
+ * of messages and reports the end of the queue.  Messages that stay are held
+ * unacknowledged until the pass ends, so each is seen once and keeps its place.
+ */
+#include "queue_reader.h"
+
+#include "miscadmin.h"
+#include "utils/builtins.h"
+
+#include "base/server_text.h"
+#include "base/utf8.h"
+#include "config/guc.h"
+#include "db/sql_args.h"
+#include "wire/inequivalent.h"
+
+/* Messages asked for and not yet taken by the caller.  Bounds memory. */
+#define READ_AHEAD 32
+
+/* For each ack RabbitMQ walks the channel's older unacknowledged messages; after so many, reading moves to a new channel. */
+#define HELD_PER_CHANNEL 1000
+
+/* More than a queue has arguments. */
+#define MAX_DECLARATIONS 20
+
+struct QueueReader
+{
+	BackendLink *link;
+	BrokerConn *conn;
+	const char *queue;
+	int channel;
+	int64 remaining; /* of the depth at the start, not asked for yet */
+	int64 allowed;
+	int pending; /* asked for and not yet taken */
+	int64 held;  /* unacknowledged on this channel */
+};
+
+const char *
+arg_broker_name(FunctionCallInfo fcinfo, int n, const char *name)
+{
+	const char *value = PG_ARGISNULL(n) ? NULL : utf8_cstring(text_to_cstring(PG_GETARG_TEXT_PP(n)), name);
+
+	if (value != NULL && strlen(value) > ACEMQ_MAX_SHORTSTR)
+		ereport(ERROR, (errcode(ERRCODE_STRING_DATA_RIGHT_TRUNCATION), errmsg("argument \"%s\" is too long", name),
+		                errhint("Use at most %d bytes in UTF-8.", ACEMQ_MAX_SHORTSTR)));
+	return value;
+}
+
+const char *
+arg_queue(FunctionCallInfo fcinfo)
+{
+	(void) arg_filled_text(fcinfo, 0, "queue");
+	return arg_broker_name(fcinfo, 0, "queue");
+}
+
+pg_noreturn static void
+report_denial(const char *queue, int code, const char *reason)
+{
+	if (code == BROKER_REPLY_NOT_FOUND)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", server_text(queue)),
+		                errdetail_broker(code, reason),
+		                errhint("After declaring a queue, commit and call acemq.topology_wait().")));
+	ereport(ERROR, (errcode(code == BROKER_REPLY_ACCESS_REFUSED ? ERRCODE_INSUFFICIENT_PRIVILEGE
+	                                                            : ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+	                errmsg("could not read queue \"%s\"", server_text(queue)), errdetail_broker(code, reason),
+	                errhint("The broker user needs the read permission, and the queue must not be exclusive.")));
+}
+
+QueueInfo
+queue_inspect(BackendLink *link, const char *queue)
+{
+	BrokerConn *conn = backend_link_conn(link);
+	BrokerDenial denial;
+	BrokerRequest result;
+	QueueInfo info;
+
+	backend_link_open_channel(link, CHANNEL_DECLARE);
+	do
+		result = broker_inspect_queue(conn, CHANNEL_DECLARE, queue, &info.consumers, &denial);
+	while (backend_link_pending(link, result));
+	if (result == BROKER_DENIED)
+		report_denial(queue, denial.code, denial.text);
+	info.messages = broker_inspected_messages(conn);
+	return info;
+}
+
+/*
+ * AMQP cannot ask for the type of a queue, but declaring it again succeeds only
+ * with equivalent arguments, and a refusal names one that differs.  So declare
+ * it as classic, adopting its other arguments one by one.  False when in doubt.
+ */
+static bool
+is_classic(BackendLink *link, const char *queue, BrokerDenial *denial)
+{
+	WireTable arguments = {0};
+
+	wire_table_add_string(&arguments, "x-queue-type", "classic");
+	for (int i = 0; i < MAX_DECLARATIONS; i++)
+	{
+		BrokerRequest result;
+		WireField current;
+
+		backend_link_open_channel(link, CHANNEL_DECLARE);
+		do
+			result = broker_declare_queue(backend_link_conn(link), CHANNEL_DECLARE, queue, &arguments, denial);
+		while (backend_link_pending(link, result));
+		if (result == BROKER_DONE)
+			return true;
+		if (!inequivalent_argument(denial->text, &current))
+			return false;
+
+		/* Only a classic queue can lack a type, be transient or be auto-delete. */
+		if (strcmp(current.name, "x-queue-type") == 0)
+			return current.kind == WIRE_VOID;
+		if (strcmp(current.name, "durable") == 0 || strcmp(current.name, "auto_delete") == 0)
+			return true;
+		*wire_table_add(&arguments, NULL, 0, current.kind) = current;
+	}
+	return false;
+}
+
+QueueReader *
+queue_reader_begin(BackendLink *link, const char *queue, bool requeues)
+{
+	QueueReader *reader = palloc(sizeof(QueueReader));
+	BrokerDenial denial;
+
+	*reader = (QueueReader){.link = link,
+	                        .conn = backend_link_conn(link),
+	                        .queue = queue,
+	                        .channel = CHANNEL_FIRST_READ,
+	                        .remaining = queue_inspect(link, queue).messages};
+
+	/* A policy can give any quorum queue a delivery limit, and clients cannot see policies. */
+	if (requeues && !is_classic(link, queue, &denial))
+		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+		                errmsg("queue \"%s\" is not known to be a classic queue", server_text(queue)),
+		                errdetail_broker(denial.code, denial.text),
+		                errhint("Reading a message and leaving it in a quorum queue counts toward the delivery limit. "
+		                        "Move the messages to a classic queue first, with acemq.replay() and no filter.")));
+	backend_link_open_channel(link, reader->channel);
+	return reader;
+}
+
+void
+queue_reader_allow(QueueReader *reader, int64 count)
+{
+	reader->allowed = count;
+}
+
+/* Keep between half of READ_AHEAD and all of it asked for. */
+static void
+read_ahead(QueueReader *reader)
+{
+	int empty = broker_take_empty_gets(reader->conn, reader->channel);
+
+	reader->pending -= empty;
+	if (empty > 0)
+		reader->remaining = 0;
+	if (reader->pending > READ_AHEAD / 2 || reader->allowed == 0 || reader->remaining == 0)
+		return;
+
+	broker_cork(reader->conn);
+	for (; reader->pending < READ_AHEAD && reader->allowed > 0 && reader->remaining > 0; reader->pending++)
+	{
+		broker_get(reader->conn, reader->channel, reader->queue);
+		reader->allowed--;
+		reader->remaining--;
+	}
+	broker_uncork(reader->conn);
+}
+
+/* The next delivery among the queued events, or NULL. */
+static BrokerDelivery *
+take_delivery(QueueReader *reader)
+{
+	BrokerEvent event;
+
+	while (broker_next_event(reader->conn, &event))
+	{
+		if (event.kind == BROKER_EVENT_CHANNEL_CLOSED)
+			report_denial(reader->queue, event.code, event.text);
+		if (event.kind != BROKER_EVENT_DELIVERY)
+			continue;
+		if (event.channel == reader->channel)
+			return event.delivery;
+		broker_delivery_free(reader->conn, event.delivery); /* a second reply to an earlier request */
+	}
+	return NULL;
+}
+
+BrokerDelivery *
+queue_reader_next(QueueReader *reader, Received *message)
+{
+	TimestampTz deadline = deadline_after_ms(acemq_confirm_timeout);
+	BrokerDelivery *delivery;
+
+	for (;;)
+	{
+		CHECK_FOR_INTERRUPTS();
+		read_ahead(reader);
+		if (reader->pending <= 0)
+			return NULL;
+		delivery = take_delivery(reader);
+		if (delivery != NULL)
+			break;
+		if (!backend_link_wait(reader->link, deadline))
+			backend_link_fail(reader->link);
+	}
+	if (delivery->state != BROKER_DELIVERY_WHOLE)
+		elog(ERROR, "message is larger than RabbitMQ allows");
+	reader->pending--;
+	reader->held++;
+	received_read(message, delivery->exchange, delivery->routing_key, delivery->properties,
+	              (WireBytes){delivery->body, (int) delivery->body_len});
+	return delivery;
+}
+
+bool
+queue_reader_drained(const QueueReader *reader)
+{
+	return reader->remaining == 0 && reader->pending <= 0;
+}
+
+void
+queue_reader_ack(QueueReader *reader, const uint64 *tags, int count)
+{
+	broker_cork(reader->conn);
+	if (count > 0 && count == reader->held)
+		(void) broker_ack_through(reader->conn, reader->channel, tags[count - 1]);
+	else
+	{
+		for (int i = 0; i < count; i++)
+			(void) broker_ack(reader->conn, reader->channel, tags[i]);
+	}
+	broker_uncork(reader->conn);
+
+	reader->held -= count;
+	if (reader->held >= HELD_PER_CHANNEL && reader->pending == 0 && reader->channel < broker_max_channel(reader->conn))
+	{
+		backend_link_open_channel(reader->link, ++reader->channel);
+		reader->held = 0;
+	}
+}
+
+/* A nack has no answer, but the broker answers the close of a channel only after it has requeued its messages. */
+void
+queue_reader_end(QueueReader *reader)
+{
+	for (int channel = reader->channel; channel >= CHANNEL_FIRST_READ; channel--)
+	{
+		if (!broker_close_channel(reader->conn, channel) || !broker_await_closed(reader->conn, channel))
+			backend_link_fail(reader->link);
+	}
+}

@@ -1,0 +1,466 @@
+/*
+ * replay.c
+ *		acemq.replay(): move messages from one queue to another destination.
+ *
+ * It works in batches: read and choose, publish the copies, wait for their
+ * confirms, acknowledge the originals.  Whatever ends it loses nothing and leaves
+ * at most one batch in both places.  No copy is unconfirmed while the filter
+ * runs, so an error in the filter duplicates nothing.
+ */
+#include "queue_reader.h"
+
+#include "catalog/pg_collation.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "pgtime.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/regproc.h"
+#include "utils/timestamp.h"
+
+#include "base/server_text.h"
+#include "config/guc.h"
+#include "db/sql_args.h"
+#include "message/copy.h"
+#include "message/message_value.h"
+#include "shared/series.h"
+#include "wire/header_json.h"
+
+PG_FUNCTION_INFO_V1(acemq_replay);
+
+#define BATCH_MESSAGES 500
+#define BATCH_BYTES    ((Size) 16 * 1024 * 1024)
+#define PROGRESS_MS    5000
+
+#define HEADER_REPLAY_COUNT "acemq-replay-count"
+
+enum
+{
+	ARG_QUEUE,
+	ARG_EXCHANGE,
+	ARG_ROUTING_KEY,
+	ARG_ERROR_LIKE,
+	ARG_FILTER,
+	ARG_MAX_MESSAGES,
+	ARG_DEADLINE,
+	ARG_RESTART,
+	ARG_DRY_RUN
+};
+
+typedef struct Replay
+{
+	/* The arguments; names in UTF-8. */
+	const char *queue;
+	const char *exchange;
+	const char *routing_key; /* NULL: each message's own */
+	text *error_like;
+	FmgrInfo *filter;
+	int64 max_messages;
+	TimestampTz deadline;
+	bool restart;
+	bool dry_run;
+
+	const char *shown_queue; /* in the database encoding */
+	BackendLink *link;
+	QueueReader *reader;
+	MemoryContext per_message;
+	int64 moved;
+	int64 skipped;
+	const char *reason;
+	TimestampTz next_notice;
+	char replayed_at
+	    [40]; /* one time for a batch, so that equal messages have equal copies and need not wait for each other */
+
+	/* Why the first copy was refused; NULL if none was. */
+	const char *refusal;
+	int refusal_code;
+} Replay;
+
+/* The messages chosen to be moved together.  A position is the token of the copy. */
+typedef struct Batch
+{
+	int count;
+	BrokerDelivery *deliveries[BATCH_MESSAGES];
+	bool confirmed[BATCH_MESSAGES];
+} Batch;
+
+/* ---- arguments ---- */
+
+/* The queue that a dead-letter or parked queue belongs to. */
+static const char *
+source_queue(const Replay *replay)
+{
+	const char *suffix = strrchr(replay->queue, '.');
+
+	if (suffix == NULL || (strcmp(suffix, ".dlq") != 0 && strcmp(suffix, ".parked") != 0))
+		ereport(
+		    ERROR,
+		    (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		     errmsg("replay of queue \"%s\" needs a destination", replay->shown_queue),
+		     errhint("Name a queue that ends in \".dlq\" or \".parked\", or pass \"exchange\" or \"routing_key\".")));
+	return pnstrdup(replay->queue, suffix - replay->queue);
+}
+
+/* Refuses the loops that names reveal.  One through other bindings ends with the pass. */
+static void
+read_destination(FunctionCallInfo fcinfo, Replay *replay)
+{
+	replay->exchange = PG_ARGISNULL(ARG_EXCHANGE) ? "" : arg_broker_name(fcinfo, ARG_EXCHANGE, "exchange");
+	replay->routing_key = arg_broker_name(fcinfo, ARG_ROUTING_KEY, "routing_key");
+	if (replay->exchange[0] == '\0' && replay->routing_key == NULL)
+		replay->routing_key = source_queue(replay);
+
+	if ((replay->exchange[0] == '\0' || strcmp(replay->exchange, "acemq.dlx") == 0) &&
+	    (replay->routing_key == NULL || strcmp(replay->routing_key, replay->queue) == 0))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		                errmsg("cannot replay queue \"%s\" into itself", replay->shown_queue),
+		                errhint("Pass another \"exchange\" or \"routing_key\".")));
+}
+
+/* The filter runs as the caller, who must be allowed to execute it. */
+static FmgrInfo *
+read_filter(Oid function)
+{
+	FmgrInfo *filter = palloc(sizeof(FmgrInfo));
+	const char *name = get_func_name(function);
+	Oid *types;
+	int count;
+
+	if (name == NULL || get_func_signature(function, &types, &count) != BOOLOID || count != 1 ||
+	    types[0] != message_type() || get_func_prokind(function) != PROKIND_FUNCTION || get_func_retset(function))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		                errmsg("function %s cannot be a replay filter", format_procedure(function)),
+		                errhint("A filter takes one argument of type acemq.message and returns boolean.")));
+	if (!DatumGetBool(
+	        DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function), CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, name);
+	fmgr_info(function, filter);
+	return filter;
+}
+
+static void
+read_arguments(FunctionCallInfo fcinfo, Replay *replay)
+{
+	replay->queue = arg_queue(fcinfo);
+	replay->shown_queue = server_text(replay->queue);
+	read_destination(fcinfo, replay);
+	replay->error_like = PG_ARGISNULL(ARG_ERROR_LIKE) ? NULL : PG_GETARG_TEXT_PP(ARG_ERROR_LIKE);
+	replay->filter = PG_ARGISNULL(ARG_FILTER) ? NULL : read_filter(PG_GETARG_OID(ARG_FILTER));
+
+	replay->max_messages = PG_ARGISNULL(ARG_MAX_MESSAGES) ? PG_INT64_MAX : PG_GETARG_INT64(ARG_MAX_MESSAGES);
+	if (replay->max_messages < 1)
+		ereport(ERROR,
+		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"max_messages\" must be at least 1"),
+		         errhint("Leave it out to move all messages.")));
+	replay->deadline =
+	    PG_ARGISNULL(ARG_DEADLINE) ? DT_NOEND : deadline_after_ms(arg_interval_ms(fcinfo, ARG_DEADLINE, "deadline", 1));
+
+	arg_not_null(fcinfo, ARG_RESTART, "restart");
+	arg_not_null(fcinfo, ARG_DRY_RUN, "dry_run");
+	replay->restart = PG_GETARG_BOOL(ARG_RESTART);
+	replay->dry_run = PG_GETARG_BOOL(ARG_DRY_RUN);
+}
+
+/* ---- choosing ---- */
+
+static bool
+error_matches(WireBytes error, text *pattern)
+{
+	return error.data != NULL &&
+	       DatumGetBool(DirectFunctionCall2Coll(textlike, DEFAULT_COLLATION_OID,
+	                                            CStringGetTextDatum(header_bytes_to_text(error.data, error.len)),
+	                                            PointerGetDatum(pattern)));
+}
+
+/* As in a WHERE clause, null declines. */
+static bool
+is_chosen(const Replay *replay, const Received *message, bool redelivered)
+{
+	LOCAL_FCINFO(call, 1);
+	Datum result;
+
+	if (replay->error_like != NULL && !error_matches(message->error, replay->error_like))
+		return false;
+	if (replay->filter == NULL)
+		return true;
+	InitFunctionCallInfoData(*call, replay->filter, 1, InvalidOid, NULL, NULL);
+	call->args[0] = (NullableDatum){.value = message_value(message, NULL, replay->shown_queue, redelivered)};
+	result = FunctionCallInvoke(call);
+	return !call->isnull && DatumGetBool(result);
+}
+
+static void
+report_progress(Replay *replay)
+{
+	if (GetCurrentTimestamp() < replay->next_notice)
+		return;
+	ereport(NOTICE, (errmsg("replay of queue \"%s\": %lld moved, %lld skipped so far", replay->shown_queue,
+	                        (long long) replay->moved, (long long) replay->skipped)));
+	replay->next_notice = deadline_after_ms(PROGRESS_MS);
+}
+
+/* Add to the result and to the metrics. */
+static void
+count_messages(const Replay *replay, int64 *total, const char *outcome, int count)
+{
+	*total += count;
+	if (!replay->dry_run && count > 0)
+		series_add(SERIES_REPLAY, replay->shown_queue, NULL, outcome, count, 0);
+}
+
+static void
+choose_batch(Replay *replay, Batch *batch)
+{
+	BrokerDelivery *delivery;
+	Received message;
+	Size bytes = 0;
+
+	queue_reader_allow(replay->reader, Min(BATCH_MESSAGES, replay->max_messages - replay->moved));
+	while ((delivery = queue_reader_next(replay->reader, &message)) != NULL)
+	{
+		bool late;
+
+		if (is_chosen(replay, &message, delivery->redelivered))
+		{
+			batch->deliveries[batch->count++] = delivery;
+			bytes += delivery->wanted;
+		}
+		else
+		{
+			broker_delivery_free(backend_link_conn(replay->link), delivery);
+			count_messages(replay, &replay->skipped, "skipped", 1);
+		}
+		MemoryContextReset(replay->per_message);
+		report_progress(replay);
+
+		/* A filter may be slow.  Without one, take what was read ahead: a quorum queue would count its requeue. */
+		late = GetCurrentTimestamp() >= replay->deadline;
+		if (late && replay->filter != NULL)
+		{
+			replay->deadline = DT_NOBEGIN; /* final, even if the clock is set back */
+			return;
+		}
+		if (late || bytes >= BATCH_BYTES)
+			queue_reader_allow(replay->reader, 0);
+	}
+}
+
+/* ---- moving ---- */
+
+/* RFC 3339, in UTC with milliseconds. */
+static void
+set_replayed_at(Replay *replay)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	pg_time_t seconds = timestamptz_to_time_t(now);
+	char text[32];
+
+	pg_strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", pg_gmtime(&seconds));
+	snprintf(replay->replayed_at, sizeof(replay->replayed_at), "%s.%03dZ", text, (int) (now % USECS_PER_SEC / 1000));
+}
+
+/* The encoded properties of the copy; without the replay headers if a frame has no room for them. */
+static WireBytes
+copy_properties(const Replay *replay, const Received *message)
+{
+	WireProperties properties = message->properties;
+	WireProperties stamped;
+	WireTable stamps = {0};
+	WireBytes encoded;
+	int64 count = received_integer(message, HEADER_REPLAY_COUNT, 0);
+
+	copy_strip(&properties);
+	if (replay->exchange[0] != '\0')
+	{
+		/* It is routed anew, and its handler is to see how. */
+		properties_remove_header(&properties, HEADER_ORIGINAL_EXCHANGE);
+		properties_remove_header(&properties, HEADER_ORIGINAL_ROUTING_KEY);
+	}
+	if (replay->restart)
+	{
+		properties_remove_header(&properties, HEADER_ERROR);
+		properties_remove_header(&properties, HEADER_ATTEMPT);
+		wire_table_add_int(&stamps, HEADER_ATTEMPT, WIRE_INT32, 1);
+	}
+	wire_table_add_string(&stamps, "acemq-replayed-from", replay->queue);
+	wire_table_add_string(&stamps, "acemq-replayed-at", replay->replayed_at);
+	wire_table_add_int(&stamps, HEADER_REPLAY_COUNT, WIRE_INT32, Min(Max(count, 0), PG_INT32_MAX - 1) + 1);
+
+	stamped = properties;
+	properties_set_headers(&stamped, &stamps);
+	encoded = properties_write(&stamped);
+	return encoded.data != NULL ? encoded : properties_write(&properties);
+}
+
+static void
+note_refusal(Replay *replay, int code, const char *reason)
+{
+	if (replay->refusal != NULL)
+		return;
+	replay->refusal = MemoryContextStrdup(MemoryContextGetParent(replay->per_message),
+	                                      reason[0] != '\0' ? reason : "A queue refused it.");
+	replay->refusal_code = code;
+}
+
+/* False if it was refused. */
+static bool
+publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
+{
+	BrokerMessage copy = {.exchange = replay->exchange,
+	                      .routing_key = replay->routing_key,
+	                      .body = delivery->body,
+	                      .body_len = delivery->body_len};
+	BrokerError error;
+	BrokerPublish result;
+	Received message;
+
+	received_read(&message, delivery->exchange, delivery->routing_key, delivery->properties, WIRE_ABSENT);
+	if (copy.routing_key == NULL)
+		copy.routing_key = pnstrdup(message.routing_key.data, message.routing_key.len);
+	copy.properties = copy_properties(replay, &message);
+	if (copy.properties.data == NULL)
+		copy.properties = delivery->properties;
+
+	result = backend_link_publish(replay->link, CHANNEL_REPLAY, &copy, token, deadline_after_ms(acemq_confirm_timeout),
+	                              &error);
+	if (result == BROKER_REFUSED)
+		note_refusal(replay, 0, error.text);
+	else if (result != BROKER_SENT && broker_channel_is_open(backend_link_conn(replay->link), CHANNEL_REPLAY))
+		backend_link_fail(replay->link);
+	MemoryContextReset(replay->per_message);
+	return result == BROKER_SENT;
+}
+
+/* Wait until every published copy has an outcome. */
+static void
+await_confirms(Replay *replay, Batch *batch)
+{
+	BrokerConn *conn = backend_link_conn(replay->link);
+	TimestampTz deadline = deadline_after_ms(acemq_confirm_timeout);
+	BrokerEvent event;
+
+	while (broker_in_flight(conn, CHANNEL_REPLAY) > 0)
+	{
+		if (!backend_link_wait(replay->link, deadline))
+			backend_link_fail(replay->link);
+	}
+	while (broker_next_event(conn, &event))
+	{
+		if (event.kind == BROKER_EVENT_DELIVERY)
+			broker_delivery_free(conn, event.delivery);
+		else if (event.channel == CHANNEL_REPLAY && event.kind == BROKER_EVENT_CONFIRMED)
+			batch->confirmed[event.token] = true;
+		else if (event.channel == CHANNEL_REPLAY || event.kind == BROKER_EVENT_CHANNEL_CLOSED)
+			note_refusal(replay, event.code, event.text);
+	}
+}
+
+/* Publish the copies, and remove the originals of those that were confirmed. */
+static void
+move_batch(Replay *replay, Batch *batch)
+{
+	uint64 tags[BATCH_MESSAGES];
+	int moved = 0;
+
+	set_replayed_at(replay);
+	broker_cork(backend_link_conn(replay->link));
+	for (int i = 0; i < batch->count && publish_copy(replay, batch->deliveries[i], i); i++)
+		continue;
+	broker_uncork(backend_link_conn(replay->link));
+	await_confirms(replay, batch);
+
+	for (int i = 0; i < batch->count; i++)
+	{
+		if (batch->confirmed[i])
+			tags[moved++] = batch->deliveries[i]->tag;
+	}
+	count_messages(replay, &replay->moved, "moved", moved);
+	queue_reader_ack(replay->reader, tags, moved);
+}
+
+/* ---- the pass ---- */
+
+/* Why the pass is over; NULL if it is not. */
+static const char *
+reason_to_stop(const Replay *replay)
+{
+	if (queue_reader_drained(replay->reader))
+		return "drained";
+	if (replay->moved >= replay->max_messages)
+		return "limit";
+	return GetCurrentTimestamp() >= replay->deadline ? "deadline" : NULL;
+}
+
+/* Every error says how far the replay had come, a cancel too. */
+static void
+replay_context(void *arg)
+{
+	const Replay *replay = arg;
+
+	if (!replay->dry_run)
+		errcontext("replay of queue \"%s\", after moving %lld and skipping %lld messages", replay->shown_queue,
+		           (long long) replay->moved, (long long) replay->skipped);
+}
+
+static void
+run_pass(BackendLink *link, void *arg)
+{
+	Replay *replay = arg;
+	ErrorContextCallback context = {.previous = error_context_stack, .callback = replay_context, .arg = replay};
+	MemoryContext caller;
+
+	replay->link = link;
+	replay->reader = queue_reader_begin(link, replay->queue,
+	                                    replay->dry_run || replay->error_like != NULL || replay->filter != NULL);
+	backend_link_open_channel(link, CHANNEL_REPLAY);
+
+	error_context_stack = &context;
+	caller = MemoryContextSwitchTo(replay->per_message);
+	while (replay->refusal == NULL && (replay->reason = reason_to_stop(replay)) == NULL)
+	{
+		Batch batch = {0};
+
+		choose_batch(replay, &batch);
+		if (replay->dry_run)
+			replay->moved += batch.count;
+		else
+			move_batch(replay, &batch);
+		for (int i = 0; i < batch.count; i++)
+			broker_delivery_free(backend_link_conn(link), batch.deliveries[i]);
+	}
+	MemoryContextSwitchTo(caller);
+	queue_reader_end(replay->reader);
+	error_context_stack = context.previous;
+}
+
+Datum
+acemq_replay(PG_FUNCTION_ARGS)
+{
+	Replay replay = {.next_notice = deadline_after_ms(PROGRESS_MS)};
+	TupleDesc row;
+	Datum values[3];
+	bool nulls[3] = {0};
+
+	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
+		elog(ERROR, "return type must be a row type");
+	read_arguments(fcinfo, &replay);
+	replay.per_message = AllocSetContextCreate(CurrentMemoryContext, "acemq replay", ALLOCSET_DEFAULT_SIZES);
+	backend_link_run(run_pass, &replay, DT_NOEND);
+	MemoryContextDelete(replay.per_message);
+	if (replay.refusal != NULL)
+		ereport(ERROR,
+		        (errcode(ERRCODE_ACEMQ_MESSAGE_REFUSED),
+		         errmsg("could not replay a message of queue \"%s\", after moving %lld", replay.shown_queue,
+		                (long long) replay.moved),
+		         errdetail_broker(replay.refusal_code, replay.refusal),
+		         errhint("The rest are still in the queue. Check that the destination exists and is not full.")));
+
+	values[0] = Int64GetDatum(replay.moved);
+	values[1] = Int64GetDatum(replay.skipped);
+	values[2] = CStringGetTextDatum(replay.reason);
+	return HeapTupleGetDatum(heap_form_tuple(row, values, nulls));
+}
