@@ -1,0 +1,179 @@
+"""On a three-node RabbitMQ cluster, the loss of one node loses and retires nothing, and delivery goes on."""
+
+import concurrent.futures
+import contextlib
+import threading
+
+import pytest
+
+import ladder
+from checks import Ledger, await_until
+from rabbit import Vhost
+from rabbit_nodes import Node, leader_of, new_vhost, replicas_of
+
+pytestmark = pytest.mark.long_only
+
+WINDOW = 200
+
+
+@pytest.fixture(scope="module")
+def nodes():
+    with Node() as first, Node(first) as second, Node(first) as third:
+        yield first, second, third
+
+
+@pytest.fixture
+def vhosts(nodes):
+    """One virtual host, as seen through each node.  A queue lives on, or is led by, the node that declares it."""
+    vhost = new_vhost(nodes)
+    yield [Vhost(node, vhost.name) for node in nodes]
+    nodes[0].delete_vhost(vhost)
+
+
+@contextlib.contextmanager
+def relaying(cluster, vhosts):
+    """A database with the URLs of these nodes, connected to the first."""
+    settings = {"acemq.url": ",".join(vhost.url() for vhost in vhosts),
+                "acemq.password_file": cluster.secret_file("cluster-password", vhosts[0].broker.password),
+                "acemq.confirm_timeout": "5s", "acemq.max_in_flight": WINDOW}
+    cluster.ensure_running()
+    with cluster.database("three_nodes", settings) as db:
+        db.await_state("idle", timeout=60)
+        assert is_connected_to(db, vhosts[0].broker)
+        yield db
+
+
+def is_connected_to(db, node):
+    return f":{node.port}" in (db.status()["broker"] or "")
+
+
+def declare_quorum(nodes, vhost):
+    vhost.declare("events", exchange="orders", x_queue_type="quorum")
+    assert leader_of(nodes, vhost, "events") is vhost.broker
+    assert replicas_of(vhost, "events") == 3
+
+
+@contextlib.contextmanager
+def producing(db, ledger):
+    """Commits about 100 messages a second."""
+    stop = threading.Event()
+
+    def produce(cursor):
+        while not stop.wait(0.05):
+            cursor.execute("SELECT acemq.outbox_add('orders', 'k', '1') FROM generate_series(1, 5)")
+            ledger.commit(*(message_id for (message_id,) in cursor))
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        producer = pool.submit(produce, db.connect(autocommit=True).cursor())
+        try:
+            yield
+        finally:
+            stop.set()
+            producer.result()
+
+
+def await_progress(db, ledger, counter):
+    """Until the counter has passed all that is committed now, and 100 more."""
+    goal = len(ledger.committed) + 100
+    await_until(lambda: db.value(counter) >= goal, 150,
+                lambda: f"{counter} reaches {goal}: {db.status()} {db.sql('TABLE acemq.consumers')}", interval=0.2)
+
+
+def run_through(db, trouble, counter):
+    """The counter advances before, during and after the trouble.  Returns what was committed."""
+    ledger = Ledger()
+    with producing(db, ledger):
+        await_progress(db, ledger, counter)
+        with trouble():
+            await_progress(db, ledger, counter)
+        await_progress(db, ledger, counter)
+    await_until(lambda: not db.sql("TABLE acemq.outbox_pending"), 120, db.status, interval=0.2)
+    assert db.sql("TABLE acemq.outbox_retired") == []
+    return ledger
+
+
+# The database is connected to node 0.
+troubles = pytest.mark.parametrize("trouble, victim, leader", [
+    pytest.param("killed", 0, 1, id="connected node killed"),
+    pytest.param("killed", 1, 1, id="leader killed"),
+    pytest.param("drained", 0, 0, id="connected leader drained"),
+    pytest.param("partitioned", 0, 1, id="connected node partitioned"),
+    pytest.param("partitioned", 0, 0, id="connected leader partitioned"),
+])
+
+
+@troubles
+def test_relay(cluster, nodes, vhosts, trouble, victim, leader):
+    declare_quorum(nodes, vhosts[leader])
+    with relaying(cluster, vhosts) as db:
+        ledger = run_through(db, getattr(nodes[victim], trouble), "SELECT published FROM acemq.status")
+        status = db.status()
+    with vhosts[2].collect("events") as collector:
+        await_until(lambda: ledger.committed <= set(collector.ids), 60, "no committed messages lost", interval=0.2)
+    ledger.check(collector.ids, duplicates=WINDOW * (status["reconnects"] + 1))
+
+
+@troubles
+def test_consumer(cluster, nodes, vhosts, trouble, victim, leader):
+    """Each message takes effect once, although the relay repeats some and the broker redelivers others."""
+    declare_quorum(nodes, vhosts[leader])
+    with relaying(cluster, vhosts) as db:
+        db.sql("""CREATE TABLE effects (id text);
+                  CREATE FUNCTION note(m acemq.message) RETURNS void LANGUAGE sql
+                  AS 'INSERT INTO effects VALUES (m.id)';
+                  SELECT acemq.consumer_create('events', 'events', 'note')""")
+        counter = "SELECT count(DISTINCT id) FROM effects"
+        ledger = run_through(db, getattr(nodes[victim], trouble), counter)
+        await_until(lambda: db.value(counter) == len(ledger.committed) and vhosts[2].count("events") == 0, 120,
+                    "no committed messages lost", interval=0.2)
+        ledger.check([message_id for (message_id,) in db.sql("TABLE effects")])
+
+
+def test_a_single_message_leaves_a_partitioned_node(cluster, nodes, vhosts):
+    declare_quorum(nodes, vhosts[1])
+    with relaying(cluster, vhosts) as db, nodes[0].partitioned():
+        message_id = db.value("SELECT acemq.outbox_add('orders', 'k', '1')")
+        await_until(lambda: db.status()["published"] == 1, 120, db.status, interval=0.2)
+        assert not is_connected_to(db, nodes[0])
+        assert vhosts[2].get("events").properties.message_id == message_id
+
+
+def test_doctor_reports_a_partition(cluster, nodes, vhosts):
+    """With one URL there is nowhere else to go."""
+    declare_quorum(nodes, vhosts[1])
+    findings = """SELECT "check" || ': ' || detail FROM acemq.doctor() WHERE NOT ok"""
+    with relaying(cluster, vhosts[:1]) as db:
+        with nodes[0].partitioned():
+            message_id = db.value("SELECT acemq.outbox_add('orders', 'k', '1')")
+            await_until(lambda: any("confirm" in finding for (finding,) in db.sql(findings)), 120,
+                        lambda: db.sql(findings), interval=0.5)
+        assert vhosts[2].get("events", timeout=120).properties.message_id == message_id
+
+
+def test_ladder_while_the_control_queue_is_down(cluster, nodes, vhosts):
+    """A rung would drop what expires meanwhile, so the rows stay in the outbox."""
+    declare_quorum(nodes, vhosts[0])
+    vhosts[1].declare(ladder.DUE)
+    with relaying(cluster, vhosts) as db, vhosts[2].collect("events") as collector:
+        ledger = Ledger()
+
+        def schedule(count):
+            rows = db.sql("SELECT acemq.schedule_in('3 s', 'orders', 'k', '1', via => 'ladder')"
+                          " FROM generate_series(1, %s)", (count,))
+            ledger.commit(*(message_id for (message_id,) in rows))
+
+        schedule(1)
+        collector.wait(1, 60)
+        assert leader_of(nodes, vhosts[0], ladder.DUE) is nodes[1]
+        assert leader_of(nodes, vhosts[0], "acemq.schedule.1s") is nodes[0]
+        with nodes[1].stopped():
+            schedule(10)
+            await_until(lambda: db.status()["scheduler"] != "consuming", 60, db.status)
+            schedule(20)
+            # Other messages go on, and when this one is there, every rung has expired.
+            marker = db.value("SELECT acemq.schedule_in('6 s', 'orders', 'k', '1')")
+            ledger.commit(marker)
+            await_until(lambda: marker in collector.ids, 60, db.status)
+        await_until(lambda: ledger.committed <= set(collector.ids), 120, "no committed messages lost")
+        ledger.check(collector.ids, duplicates=1)
+        assert db.status()["failed"] == 0
