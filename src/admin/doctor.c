@@ -140,5 +140,6 @@ acemq_doctor(PG_FUNCTION_ARGS)
 	as_owner_end(&save);
 	doctor_check_relay(report);
 	doctor_check_scheduler(report);
+	doctor_check_receiving(report);
 	return (Datum) 0;
 }

@@ -25,6 +25,9 @@ extern void doctor_check_processes(ReturnSetInfo *report);
 extern void doctor_check_relay(ReturnSetInfo *report);
 extern void doctor_check_scheduler(ReturnSetInfo *report);
 
+/* Checks of topology, consumers and sagas. */
+extern void doctor_check_receiving(ReturnSetInfo *report);
+
 /* Checks of the settings.  SPI is connected, and we are the owner. */
 extern void doctor_check_settings(ReturnSetInfo *report);
 

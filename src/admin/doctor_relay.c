@@ -211,6 +211,19 @@ check_broker(ReturnSetInfo *report, AcemqSlot *slot, const SlotTexts *texts)
 	doctor_report(report, "broker", false, detail, trouble.hint);
 }
 
+/* A node that is cut off from its cluster keeps the connection open and confirms nothing. */
+static void
+check_confirms(ReturnSetInfo *report, AcemqSlot *slot)
+{
+	TimestampTz since = (TimestampTz) pg_atomic_read_u64(&slot->unconfirmed_since);
+
+	doctor_report(
+	    report, "confirms", since == 0,
+	    since == 0 ? "none is overdue" : psprintf("nothing has been confirmed since %s", timestamptz_to_str(since)),
+	    "Check the broker for a network partition, or a queue that is full or has lost its quorum.  List every node "
+	    "in acemq.url, so that the relay can move to another one.");
+}
+
 /* A lock is named by the check of the locks; what else it is only the worker has seen. */
 static void
 check_table_access(ReturnSetInfo *report, AcemqSlot *slot, const SlotTexts *texts)
@@ -264,7 +277,8 @@ check_held_lanes(ReturnSetInfo *report, const SlotTexts *texts)
 	    report, "held lanes", !held, held ? texts->held_by : "none",
 	    "See acemq.outbox_pending, which has each message's last error: it is tried again by itself.  Once "
 	    "the cause is mended, acemq.outbox_release() tries it at once; acemq.outbox_cancel() gives it up, unless a "
-	    "queue may have it already.");
+	    "queue may have it already.  For events that may have no subscriber, call acemq.declare_exchange() with "
+	    "unroutable => 'drop'.");
 }
 
 void
@@ -293,6 +307,7 @@ doctor_check_relay(ReturnSetInfo *report)
 		return;
 	texts = slot_texts(slot);
 	check_broker(report, slot, &texts);
+	check_confirms(report, slot);
 	check_table_access(report, slot, &texts);
 	check_backlog(report, slot);
 	check_held_lanes(report, &texts);

@@ -4,32 +4,24 @@
  *		acemq._metrics(): the numbers of this database's relay, one a row,
  *		under the names that the AceMQ libraries give theirs.
  *
- * Like status it reads shared memory and no table.  A number that is not known
+ * Like status it never reads the outbox.  A number that is not known
  * has no row; the states are always there.
  *
  * May depend on: shmem.h, server_text.h.
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
+#include "metrics.h"
 
 #include "base/server_text.h"
 #include "shared/shmem.h"
 
 #include "funcapi.h"
-#include "utils/builtins.h"
-#include "utils/jsonb.h"
 #include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(acemq_metrics);
 
 #define MAX_LABELS 3
-
-typedef struct Label
-{
-	const char *name;
-	const char *value;
-} Label;
 
 typedef struct NumberMetric
 {
@@ -39,6 +31,7 @@ typedef struct NumberMetric
 
 static const NumberMetric numbers[] = {{"acemq.outbox.added.total", offsetof(AcemqSlot, added)},
                                        {"acemq.outbox.returned.total", offsetof(AcemqSlot, returned)},
+                                       {"acemq.outbox.dropped.total", offsetof(AcemqSlot, dropped)},
                                        {"acemq.outbox.nacked.total", offsetof(AcemqSlot, nacked)},
                                        {"acemq.outbox.resent.total", offsetof(AcemqSlot, resent)},
                                        {"acemq.outbox.overtaken.total", offsetof(AcemqSlot, overtaken)},
@@ -56,43 +49,8 @@ static const NumberMetric numbers[] = {{"acemq.outbox.added.total", offsetof(Ace
 
 /* Ages in seconds of times kept in a pg_atomic_uint64; 0 while there is none. */
 static const NumberMetric ages[] = {{"acemq.outbox.oldest.age", offsetof(AcemqSlot, oldest)},
+                                    {"acemq.outbox.lag", offsetof(AcemqSlot, oldest)},
                                     {"acemq.outbox.held.age", offsetof(AcemqSlot, held_since)}};
-
-static void
-push_text(JsonbParseState **parse, JsonbIteratorToken token, const char *text)
-{
-	JsonbValue value;
-
-	value.type = jbvString;
-	value.val.string.val = (char *) text;
-	value.val.string.len = strlen(text);
-	pushJsonbValue(parse, token, &value);
-}
-
-static Datum
-labels_datum(const Label *labels, int count)
-{
-	JsonbParseState *parse = NULL;
-	JsonbValue *object;
-
-	pushJsonbValue(&parse, WJB_BEGIN_OBJECT, NULL);
-	for (int i = 0; i < count; i++)
-	{
-		push_text(&parse, WJB_KEY, labels[i].name);
-		push_text(&parse, WJB_VALUE, labels[i].value);
-	}
-	object = pushJsonbValue(&parse, WJB_END_OBJECT, NULL);
-	return JsonbPGetDatum(JsonbValueToJsonb(object));
-}
-
-static void
-put_labelled(ReturnSetInfo *out, const char *name, const Label *labels, int count, double value)
-{
-	Datum values[] = {CStringGetTextDatum(name), labels_datum(labels, count), Float8GetDatum(value)};
-	bool nulls[lengthof(values)] = {false};
-
-	tuplestore_putvalues(out->setResult, out->setDesc, values, nulls);
-}
 
 static void
 put(ReturnSetInfo *out, const char *name, double value)
@@ -219,6 +177,7 @@ acemq_metrics(PG_FUNCTION_ARGS)
 		put_numbers(out, slot);
 		put_lag_quantiles(out, slot);
 		put_targets(out, slot);
+		metrics_put_receiving(out, slot);
 	}
 	return (Datum) 0;
 }
