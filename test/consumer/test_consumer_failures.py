@@ -7,8 +7,8 @@ import pytest
 
 import wire
 from checks import await_until
-from consuming import (WAIT, assert_clean, await_consumer, await_effects, calls, consume, effects, publish, publish_all,
-                       publish_numbers)
+from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, publish,
+                       publish_all, publish_numbers)
 
 ENVELOPE = {"x-acemq-id": "m1", "x-acemq-type": "order.placed", "x-acemq-version": 2, "x-acemq-correlation": "corr",
             "x-acemq-causation": "cause", "x-acemq-attempt": 1, "x-acemq-first-seen": 1767323045678,
@@ -135,3 +135,30 @@ def test_a_message_stays_queued_while_its_copy_cannot_be_written(db):
     db.sql("ALTER TABLE acemq.outbox DROP CONSTRAINT refuse")
     assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-attempt"] == 1
     assert_clean(db)
+
+
+def test_a_copy_is_exempt_from_the_outbox_size_limit_and_claim_check(db):
+    db.sql(f"ALTER DATABASE {db.name} SET acemq.max_body_size = '64kB'")
+    db.sql(f"ALTER DATABASE {db.name} SET acemq.claim_check_threshold = 1000")
+    db.restart_worker(WAIT)
+    db.vhost.declare("q", x_queue_type="quorum")
+    consume(db, "RETURN m.body;", returns="bytea", declare=False, mode="serve", max_attempts=2, retry_delay="0")
+    body = bytes(range(256)) * 12000
+    publish(db, body, reply_to="nobody")
+    dead = db.vhost.get("q.dlq", WAIT)
+    assert dead.headers["x-acemq-error"] == "exhausted 2 attempts: the handler's result is too large"
+    assert dead.body == body
+
+
+def test_no_outcome_leaks_memory(db):
+    db.sql("""CREATE TABLE memory (pid int, bytes bigint);
+              CREATE FUNCTION divide(jsonb) RETURNS acemq.ack LANGUAGE sql AS $$
+                  INSERT INTO memory SELECT pg_backend_pid(), (SELECT sum(used_bytes) FROM pg_backend_memory_contexts)
+                  WHERE $1 = '3';
+                  SELECT CASE WHEN 1 / $1::int = 1 THEN acemq.reject() END $$""")
+    call(db, "consumer_create", "q", db.vhost.declare("q"), "divide")
+    outcomes = [(0, {}), (1, {}), (2, {}), (2, {"message_id": "same"}), (b"{", {})]
+    publish_all(db, (outcomes * 300 + [(3, {})]) * 3)
+    await_consumer(db, dead_lettered=900, rejected=900, acked=904, duplicates=899, parked=900)
+    _, (pid, before), (same_pid, after) = db.sql("TABLE memory")
+    assert pid == same_pid and after - before < 50_000
