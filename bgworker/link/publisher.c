@@ -6,6 +6,10 @@
  * others on it.  So a message that may be bad goes alone on a probe channel:
  * the first one to an exchange, and any that the caller doubts.  All others
  * share the main channel.
+ *
+ * A connection can stay open and yet be useless: its token has expired, or its
+ * node is cut off from the cluster.  The publisher then ends it, so that the
+ * link logs in again, or goes to the next URL.
  */
 #include "publisher.h"
 
@@ -13,12 +17,20 @@
 #include "utils/hsearch.h"
 #include "utils/timestamp.h"
 
+#include "base/backoff.h"
 #include "config/guc.h"
 
 #define TIMEOUT_CHECK_US INT64CONST(500000)
 /* After a publish the broker either answers within so long, or is busy. */
 #define FIRST_ANSWER_US INT64CONST(50000)
 #define PROVEN_MAX      10000
+/* Rounds of refusals, with no confirm in between, after which the next URL is tried. */
+#define REFUSALS_MAX 3
+/* If that does not help either, as with a full queue, it is done less and less often. */
+#define FAILOVER_PAUSE_MS     1000
+#define FAILOVER_PAUSE_MAX_MS 60000
+/* Before a connection is left, messages in flight are waited for so long, to spare duplicates. */
+#define DRAIN_US INT64CONST(2000000)
 
 /* What ends with the connection. */
 typedef struct Session
@@ -31,15 +43,30 @@ typedef struct Session
 	TimestampTz channel_at;    /* a message waits until then for its channel to be opened */
 	TimestampTz check_at;      /* for timeouts */
 	uint64 bytes_taken;        /* by the broker, at the last check */
+	TimestampTz first_used_at;
+	TimestampTz leave_at; /* at the latest; nothing more is sent.  0: it is to stay */
+	bool login_stale;     /* it is left for a 403 */
 	bool ending;
 	bool cause_found;
 } Session;
+
+/* What has happened since the last confirm. */
+typedef struct Failures
+{
+	TimestampTz since;
+	int refusals; /* rounds of them */
+	TimestampTz refused_at;
+	int failovers;
+	TimestampTz next_failover_at;
+} Failures;
 
 struct Publisher
 {
 	MemoryContext context;
 	Link *link;
 	int nprobes;
+	int login_fresh_s;
+	bool login_renewed;        /* this connection replaces one that was left for a 403 */
 	TimestampTz now;           /* of the last poll */
 	TimestampTz timeouts_from; /* no confirm was to be expected before */
 	HTAB *proven;              /* hashes of exchange names */
@@ -47,6 +74,7 @@ struct Publisher
 	char close_text[ACEMQ_ERROR_TEXT];
 	char end_text[ACEMQ_ERROR_TEXT]; /* why the connection ends; "": for no error */
 	Session session;
+	Failures failures;
 };
 
 /* ---- proven exchanges ---- */
@@ -90,19 +118,21 @@ publisher_prove(Publisher *publisher, const char *exchange)
 static void
 reset_session(Publisher *publisher)
 {
+	publisher->login_renewed = publisher->session.login_stale;
 	memset(&publisher->session, 0, sizeof(Session));
 	dlist_init(&publisher->session.publishes);
 	forget_proofs(publisher);
 }
 
 Publisher *
-publisher_create(Link *link, int nprobes)
+publisher_create(Link *link, int nprobes, int login_fresh_s)
 {
 	Publisher *publisher = palloc0(sizeof(Publisher));
 
 	publisher->context = CurrentMemoryContext;
 	publisher->link = link;
 	publisher->nprobes = nprobes;
+	publisher->login_fresh_s = login_fresh_s;
 	reset_session(publisher);
 	return publisher;
 }
@@ -134,6 +164,8 @@ publisher_choose_channel(Publisher *publisher, const char *exchange, const char 
 	Session *session = &publisher->session;
 	int channel = BROKER_CHANNEL_MAIN;
 
+	if (session->leave_at != 0)
+		return 0;
 	if (!publisher_is_proven(publisher, exchange))
 		doubt = DOUBT_DESTINATION;
 	if (doubt != DOUBT_NONE)
@@ -181,6 +213,7 @@ publisher_send(Publisher *publisher, int channel, const BrokerMessage *message, 
 	                     .sent_upto = broker_bytes_sent(conn)};
 	dlist_push_tail(&session->publishes, &publish->node);
 	session->in_flight++;
+	session->first_used_at = earlier_deadline(session->first_used_at, publish->sent_at);
 	session->unanswered_at = publish->sent_at;
 	if (channel != BROKER_CHANNEL_MAIN)
 		session->probes[channel] = publish;
@@ -199,7 +232,7 @@ publisher_publishes(Publisher *publisher)
 	return &publisher->session.publishes;
 }
 
-/* ---- timeouts ---- */
+/* ---- leaving a connection ---- */
 
 void
 publisher_hang_up(Publisher *publisher, const char *reason)
@@ -209,6 +242,65 @@ publisher_hang_up(Publisher *publisher, const char *reason)
 	publisher->session.ending = true;
 	strlcpy(publisher->end_text, reason != NULL ? reason : "", sizeof(publisher->end_text));
 }
+
+/* Hang up once nothing is in flight. */
+static void
+leave(Publisher *publisher, const char *why)
+{
+	if (publisher->session.leave_at != 0)
+		return;
+	publisher->session.leave_at = publisher->now + DRAIN_US;
+	ereport(LOG, (errmsg("acemq: connecting again, because %s", why)));
+}
+
+/* After a 403: log in again, unless that has just been tried.  The broker does not say whether it would help. */
+static bool
+renew_login(Publisher *publisher)
+{
+	Session *session = &publisher->session;
+
+	session->first_used_at = earlier_deadline(session->first_used_at, publisher->now);
+	if (publisher->login_renewed && publisher->now - session->first_used_at < publisher->login_fresh_s * USECS_PER_SEC)
+		return false;
+	session->login_stale = true;
+	leave(publisher, "access was refused and the login may have expired");
+	return true;
+}
+
+/* Count rounds of refusals, and go to the next URL after enough of them. */
+static void
+count_refusals(Publisher *publisher, TimestampTz sent_at, int rounds)
+{
+	Failures *failures = &publisher->failures;
+
+	failures->since = earlier_deadline(failures->since, sent_at);
+	failures->refusals = Min(failures->refusals + rounds, REFUSALS_MAX);
+	failures->refused_at = publisher->now;
+	if (failures->refusals < REFUSALS_MAX || publisher->now < failures->next_failover_at ||
+	    !link_next_endpoint(publisher->link))
+		return;
+	failures->failovers = Min(failures->failovers + 1, 30);
+	failures->next_failover_at = publisher->now + DRAIN_US +
+	                             backoff_delay_ms(failures->failovers, FAILOVER_PAUSE_MS, FAILOVER_PAUSE_MAX_MS) * 1000;
+	leave(publisher, "this node does not confirm messages and acemq.url names another");
+}
+
+void
+publisher_note_denial(Publisher *publisher, int code)
+{
+	if (code == BROKER_REPLY_ACCESS_REFUSED)
+		(void) renew_login(publisher);
+	else
+		count_refusals(publisher, publisher->now, 1);
+}
+
+TimestampTz
+publisher_unconfirmed_since(const Publisher *publisher)
+{
+	return publisher->failures.refusals == REFUSALS_MAX ? publisher->failures.since : 0;
+}
+
+/* ---- timeouts ---- */
 
 void
 publisher_restart_timeouts(Publisher *publisher)
@@ -243,8 +335,10 @@ check_timeouts(Publisher *publisher, BrokerConn *conn)
 	}
 	session->bytes_taken = taken;
 	session->check_at = publisher->now + TIMEOUT_CHECK_US;
-	if (expired)
-		publisher_hang_up(publisher, "no confirm within acemq.confirm_timeout");
+	if (!expired)
+		return;
+	count_refusals(publisher, publisher->now - acemq_confirm_timeout * INT64CONST(1000), REFUSALS_MAX);
+	publisher_hang_up(publisher, "no confirm within acemq.confirm_timeout");
 }
 
 /* ---- outcomes ---- */
@@ -277,6 +371,11 @@ finish(Session *session, Publish *publish, OutcomeKind kind, Outcome *outcome)
 static void
 take_answer(Publisher *publisher, Publish *publish, OutcomeKind kind, Outcome *outcome)
 {
+	if (kind == OUTCOME_CONFIRMED)
+		publisher->failures = (Failures){0};
+	/* Messages that were in flight together are one round. */
+	else if (kind == OUTCOME_NACKED && publish->sent_at > publisher->failures.refused_at)
+		count_refusals(publisher, publish->sent_at, 1);
 	outcome->newly_proven = publisher_prove(publisher, publish->exchange);
 	finish(&publisher->session, publish, kind, outcome);
 }
@@ -291,6 +390,8 @@ take_unsettled(Publisher *publisher, Publish *publish, Outcome *outcome)
 	outcome->text = publisher->close_text;
 	if (outcome->code == BROKER_REPLY_NOT_FOUND)
 		(void) search_proofs(publisher, publish->exchange, HASH_REMOVE);
+	if (outcome->code == BROKER_REPLY_ACCESS_REFUSED && kind == OUTCOME_CLOSED_CHANNEL && renew_login(publisher))
+		kind = OUTCOME_STALE_LOGIN;
 	finish(&publisher->session, publish, kind, outcome);
 }
 
@@ -366,6 +467,8 @@ check_connection(Publisher *publisher, BrokerConn *conn)
 		session->cause_found = session->in_flight == 1 && broker_blames_us(broker_lost_code(conn));
 		publisher_hang_up(publisher, broker_lost_reason(conn));
 	}
+	else if (session->leave_at != 0 && (session->in_flight == 0 || publisher->now >= session->leave_at))
+		publisher_hang_up(publisher, NULL);
 	else if (session->in_flight > 0 && publisher->now >= session->check_at && !broker_is_blocked(conn))
 		check_timeouts(publisher, conn);
 }

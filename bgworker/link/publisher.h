@@ -37,6 +37,7 @@ typedef enum OutcomeKind
 
 	/* The broker closed its channel. */
 	OUTCOME_CLOSED_CHANNEL, /* which it had for itself */
+	OUTCOME_STALE_LOGIN,    /* the same with 403, maybe for an expired token: send it again after the reconnect */
 	OUTCOME_SUSPECT,        /* which it shared; it may have arrived */
 
 	/* The connection ends with the message in flight; it may have arrived.  OUTCOME_DISCONNECTED follows. */
@@ -70,14 +71,22 @@ typedef enum Doubt
 	DOUBT_DESTINATION /* and only one message to that destination is in flight */
 } Doubt;
 
-/* It uses the main channel and `nprobes` channels from BROKER_CHANNEL_PROBE on.  The caller connects the link. */
-extern Publisher *publisher_create(Link *link, int nprobes);
+/*
+ * It uses the main channel and `nprobes` channels from BROKER_CHANNEL_PROBE on.  The caller connects the link.
+ * For `login_fresh_s` seconds after a 403 has caused a new login, another 403 is believed.
+ */
+extern Publisher *publisher_create(Link *link, int nprobes, int login_fresh_s);
 
 /* Once per loop iteration: read from the broker.  Take the outcomes afterwards. */
 extern void publisher_poll(Publisher *publisher);
 extern bool publisher_next_outcome(Publisher *publisher, Outcome *outcome);
 /* The connection ends as the outcomes are taken.  Without a reason it is closed politely, and nothing is logged. */
 extern void publisher_hang_up(Publisher *publisher, const char *reason);
+
+/* The broker refused a request of the caller's with this reply code: a new login or another node may help. */
+extern void publisher_note_denial(Publisher *publisher, int code);
+/* Since when messages time out or are nacked again and again, and none is confirmed; 0: they are not. */
+extern TimestampTz publisher_unconfirmed_since(const Publisher *publisher);
 
 /* The channel for such a message; 0: none is free now. */
 extern int publisher_choose_channel(Publisher *publisher, const char *exchange, const char *routing_key, Doubt doubt);

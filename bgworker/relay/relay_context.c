@@ -8,6 +8,9 @@
 
 #include "process/fence.h"
 
+/* Short, since a 403 that is believed costs an attempt. */
+#define LOGIN_FRESH_S 5
+
 RelayContext relay;
 
 void
@@ -16,7 +19,7 @@ relay_context_init(AcemqSlot *slot)
 	relay.context = CurrentMemoryContext;
 	relay.slot = slot;
 	relay.link = link_create(relay.context, slot, LINK_RELAY);
-	relay.publisher = publisher_create(relay.link, BROKER_MAX_CHANNEL - BROKER_CHANNEL_PROBE + 1);
+	relay.publisher = publisher_create(relay.link, BROKER_MAX_CHANNEL - BROKER_CHANNEL_PROBE + 1, LOGIN_FRESH_S);
 	relay_read_clock();
 }
 

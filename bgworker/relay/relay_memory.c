@@ -408,8 +408,9 @@ memory_note_outcome(OutboxRow *row, const Outcome *outcome)
 	lane_mark_ready(row->lane);
 
 	/* After a nack too: of several queues one may have refused and the others not. */
-	row->maybe_delivered |=
-	    kind != OUTCOME_RETURNED && kind != OUTCOME_CLOSED_CHANNEL && kind != OUTCOME_ENDED_CONNECTION;
+	row->maybe_delivered |= kind == OUTCOME_NACKED || kind == OUTCOME_SUSPECT || kind > OUTCOME_ENDED_CONNECTION;
+	if (kind == OUTCOME_STALE_LOGIN)
+		row->was_sent = row->maybe_delivered; /* so that it can still be cancelled */
 	row->suspect |= kind == OUTCOME_SUSPECT;
 	if (kind >= OUTCOME_ENDED_CONNECTION && broker_blames_us(outcome->code) && !row->alone)
 	{

@@ -80,6 +80,9 @@ state_show(void)
 		ConditionVariableBroadcast(&relay.slot->progress);
 	}
 	pg_atomic_write_u64(&relay.slot->in_flight, publisher_in_flight(relay.publisher));
+	/* No confirm would end the alarm once the rows are gone. */
+	pg_atomic_write_u64(&relay.slot->unconfirmed_since,
+	                    lanes_count() > 0 ? publisher_unconfirmed_since(relay.publisher) : 0);
 	if (relay.now >= summary_at || (memory_rows() == 0 && lanes_count() == 0))
 		summarize();
 }

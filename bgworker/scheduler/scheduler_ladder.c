@@ -454,6 +454,7 @@ scheduler_keep_consumer(int nmoves)
 			break;
 		case BROKER_DENIED:
 			scheduler_consumer_gone("queue " LADDER_DUE_QUEUE " cannot be consumed", denial.text);
+			publisher_note_denial(scheduler.publisher, denial.code);
 			break;
 		case BROKER_REQUEST_LOST:
 			note_hung(0, asked_at);

@@ -595,6 +595,9 @@ take_outcome(Move *move, const Outcome *outcome)
 			if (!is_given_up(move) && outcome->kind == OUTCOME_CLOSED_CHANNEL)
 				closed_alone(move, outcome);
 			break;
+		case OUTCOME_STALE_LOGIN:
+			message_closed_channel(move->key, scheduler.now);
+			break;
 		case OUTCOME_ENDED_CONNECTION:
 			if (move->rung != NULL)
 				message_ended_connection(move->key, outcome->text, outcome->sent_at);

@@ -13,6 +13,8 @@
 #define LOG_AGAIN_MS INT64CONST(60000)
 /* After an interruption status goes on telling of it for so long. */
 #define SCHEDULER_TROUBLE_MS INT64CONST(60000)
+/* Long, since a forbidden message comes back every ten seconds, and a 403 only delays one. */
+#define LOGIN_FRESH_S 60
 
 SchedulerContext scheduler;
 
@@ -36,7 +38,7 @@ scheduler_context_init(AcemqSlot *slot)
 {
 	scheduler.slot = slot;
 	scheduler.link = link_create(CurrentMemoryContext, slot, LINK_SCHEDULER);
-	scheduler.publisher = publisher_create(scheduler.link, SCHEDULER_PROBES);
+	scheduler.publisher = publisher_create(scheduler.link, SCHEDULER_PROBES, LOGIN_FRESH_S);
 }
 
 void
