@@ -6,8 +6,8 @@
  * never all of it, so that a queue which does not confirm leaves room for the
  * others (relay_pace.c); a lane with an ordering key has one row.
  *
- * A row for the ladder goes onto a rung, or straight to its target when no rung
- * fits.  From the rung on it is the scheduler's.
+ * A row for the ladder goes onto a rung, or straight to its target when it is
+ * due.  From the rung on it is the scheduler's.
  */
 #include "relay_publish.h"
 
@@ -24,6 +24,9 @@
 #define LANE_BURST 64
 /* Lanes whose confirms timed out may keep a channel for as long again: so many of them at a time. */
 #define SLOW_PROBES 2
+/* While the ladder is down, a row for it is tried again when it is twice as old, within these bounds. */
+#define LADDER_RETRY_MIN_US INT64CONST(100000)
+#define LADDER_RETRY_MAX_US USECS_PER_MINUTE
 
 typedef enum SendResult
 {
@@ -187,6 +190,28 @@ slow_probes(void)
 	return count;
 }
 
+/*
+ * A row for the ladder waits in the table if no rung is short enough, and while
+ * the control queue is down: a rung drops what expires meanwhile.
+ */
+static bool
+postpone_ladder_row(OutboxRow *row)
+{
+	TimestampTz until = row->ladder_due_at;
+
+	if (until <= relay.now || (row->rung != NULL && pg_atomic_read_u32(&relay.slot->ladder_down) == 0))
+		return false;
+	if (row->rung != NULL)
+	{
+		TimestampTz added = Max(row->created_at, relay.now - LADDER_RETRY_MAX_US);
+
+		until = Min(until, relay.now + Max(relay.now - added, LADDER_RETRY_MIN_US));
+	}
+	memory_dequeue(row);
+	settle_postponed(row, until);
+	return true;
+}
+
 static SendResult
 send_next(Lane *lane)
 {
@@ -210,6 +235,8 @@ send_next(Lane *lane)
 	if (!may_go_now(lane, row))
 		return SEND_STOP;
 	row_choose_rung(row, pg_atomic_read_u32(&relay.slot->rungs_differ));
+	if (postpone_ladder_row(row))
+		return SEND_DONE;
 	if (trust_needs_probe(lane, row))
 	{
 		if (lane->on_wire > 0)

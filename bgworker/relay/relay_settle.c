@@ -26,7 +26,7 @@ typedef struct FailedRow
 	OutboxRow *row;
 	StoreFailure failure;
 	bool written; /* by the current transaction */
-	char error[FLEXIBLE_ARRAY_MEMBER];
+	char error[ACEMQ_ERROR_TEXT];
 } FailedRow;
 
 static struct
@@ -83,20 +83,35 @@ failure_of(const OutboxRow *row, const char *error)
 	                      .off_ladder = row->ladder_due_at != 0 && row->rung == NULL};
 }
 
-/* Its lane goes no further until the attempt is written down. */
-void
-settle_failed(OutboxRow *row, const char *error)
+/* The caller fills in what is to be written. */
+static FailedRow *
+add_failed(OutboxRow *row)
 {
-	Size size = strlen(error) + 1;
-	FailedRow *failed = MemoryContextAlloc(relay.context, sizeof(FailedRow) + size);
+	FailedRow *failed = MemoryContextAlloc(relay.context, sizeof(FailedRow));
 
 	failed->row = row;
-	failed->failure = failure_of(row, memcpy(failed->error, error, size));
 	if (dlist_is_empty(&settle.failed))
 		settle.failed_due_at = relay.now + SETTLE_DELAY_US;
 	dlist_push_tail(&settle.failed, &failed->node);
 	trust_probe_ends(row);
+	return failed;
+}
 
+void
+settle_postponed(OutboxRow *row, TimestampTz until)
+{
+	add_failed(row)->failure =
+	    (StoreFailure){.id = row->id, .attempts = row->attempts, .next_attempt_at = until, .postpone = true};
+}
+
+/* Its lane goes no further until the attempt is written down. */
+void
+settle_failed(OutboxRow *row, const char *error)
+{
+	FailedRow *failed = add_failed(row);
+
+	strlcpy(failed->error, error, sizeof(failed->error));
+	failed->failure = failure_of(row, failed->error);
 	pg_atomic_fetch_add_u64(&relay.slot->failed, 1);
 	acemq_slot_note_failed(relay.slot, row->exchange, row->routing_key);
 	acemq_slot_set_error(relay.slot, error);
@@ -245,6 +260,17 @@ after_failure(OutboxRow *row, const StoreFailure *failure)
 		memory_forget(row);
 }
 
+/* It is found again by its new due time. */
+static void
+after_postponing(OutboxRow *row, TimestampTz until)
+{
+	Lane *lane = row->lane;
+
+	due_from(until);
+	memory_set_aside(row);
+	lane_forget_if_unused(lane);
+}
+
 static void
 release_failed(void)
 {
@@ -257,7 +283,10 @@ release_failed(void)
 
 		if (!failed->written)
 			continue;
-		after_failure(failed->row, &failed->failure);
+		if (failed->failure.error != NULL)
+			after_failure(failed->row, &failed->failure);
+		else
+			after_postponing(failed->row, failed->failure.next_attempt_at);
 		dlist_delete(&failed->node);
 		pfree(failed);
 	}

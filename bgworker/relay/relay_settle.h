@@ -13,6 +13,8 @@ extern void settle_reset(void);
 /* Hand over a row that is neither waiting nor in flight: to be removed, or to be charged an attempt. */
 extern void settle_confirmed(OutboxRow *row);
 extern void settle_failed(OutboxRow *row, const char *error);
+/* Or to wait in the table until then, at no attempt and without holding its lane. */
+extern void settle_postponed(OutboxRow *row, TimestampTz until);
 extern int settle_confirmed_rows(void);
 
 /* Whether a transaction is due for them, and when at the latest (0: never). */

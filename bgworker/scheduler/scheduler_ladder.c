@@ -48,6 +48,7 @@ static struct
 	TimestampTz declare_at;
 	bool declare_again;                           /* once more when this pass has ended */
 	bool seen;                                    /* a pass has ended since the connection or the consumer was lost */
+	bool up;                                      /* see scheduler_ladder_is_up() */
 	uint32 rungs_differ;                          /* what they do with a message is not known */
 	uint32 rungs_unusable;                        /* these, and those that cannot be had; for the relay too */
 	uint32 rungs_differ_found;                    /* by this pass so far */
@@ -87,6 +88,7 @@ scheduler_ladder_reset(void)
 	ladder.asked_at = 0;
 	ladder.declare_again = false;
 	ladder.seen = false;
+	ladder.up = false;
 	ladder.consuming = false;
 	ladder.consume_at = 0;
 	ladder.consume_failures = 0;
@@ -97,6 +99,12 @@ scheduler_declare_again(void)
 {
 	ladder.declare_at = 0;
 	ladder.declare_again = ladder.next_step < LADDER_STEPS;
+}
+
+bool
+scheduler_ladder_is_up(void)
+{
+	return ladder.up;
 }
 
 const char *
@@ -192,6 +200,9 @@ look_at_consumers(BrokerDenial *denial)
 	BrokerRequest answer =
 	    link_inspect_queue(scheduler.link, BROKER_CHANNEL_TOPOLOGY, LADDER_DUE_QUEUE, &consumers, denial);
 
+	/* Without the right to look, it may well be there. */
+	if (answer == BROKER_DONE || answer == BROKER_DENIED)
+		ladder.up = answer == BROKER_DONE || denial->code == BROKER_REPLY_ACCESS_REFUSED;
 	if (answer == BROKER_DONE && consumers == 0 && ladder.consuming && ladder.consuming_since < ladder.asked_at)
 		scheduler_consumer_gone("the control queue has lost its consumer", NULL);
 	return answer;
@@ -471,6 +482,9 @@ scheduler_consumer_gone(const char *why, const char *detail)
 {
 	if (scheduler_has_consumed_for(CONSUMED_WELL_MS))
 		ladder.consume_failures = 0;
+	/* That a consumer is not let in says nothing of the queue; that one is ended does. */
+	if (ladder.consuming)
+		ladder.up = false;
 	ladder.consuming = false;
 	ladder.seen = false;
 	ladder.consume_at = scheduler.now;

@@ -28,6 +28,8 @@ extern bool scheduler_ladder_hangs(void);
 extern void scheduler_rung_refuses(const LadderRung *rung);
 /* As soon as possible: something of it is missing. */
 extern void scheduler_declare_again(void);
+/* The control queue was there at the last look, and nothing has spoken against it since. */
+extern bool scheduler_ladder_is_up(void);
 /* What the last pass found; "": nothing. */
 extern const char *scheduler_ladder_problem(void);
 extern TimestampTz scheduler_ladder_deadline(void);

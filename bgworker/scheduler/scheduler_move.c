@@ -49,7 +49,9 @@
 #define LATER_EACH_MS INT64CONST(2000)
 /* RabbitMQ ends a consumer that leaves a delivery unsettled for half an hour. */
 #define LATER_MAX_MS INT64CONST(600000)
-#define REFUSED      "the broker refused it (basic.nack)"
+/* So many deliveries may wait in memory for their due time. */
+#define WAITING_MAX (SCHEDULER_PREFETCH / 2)
+#define REFUSED     "the broker refused it (basic.nack)"
 
 typedef enum SendResult
 {
@@ -327,24 +329,46 @@ others_are_stuck(const Move *move)
 	return to_place >= STUCK_MAX || to_exchange >= 2 * STUCK_MAX;
 }
 
+/*
+ * With less time left than the shortest rung takes, it waits here until its
+ * millisecond is over.  If too many do, it takes that rung and is late instead:
+ * they would keep all others in the control queue.
+ */
+static bool
+waits_until_due(Move *move)
+{
+	int64 left_ms = waiting_message_left_ms(&move->waiting, now_ms());
+	int nwaiting = 0;
+	dlist_iter iter;
+
+	if (left_ms < 0 || ladder_rung_for(left_ms) != NULL)
+		return false;
+	dlist_foreach (iter, &moves.list)
+	{
+		const Move *other = dlist_container(Move, node, iter.cur);
+
+		nwaiting += other->state == MOVE_READY && other->not_before > scheduler.now;
+	}
+	if (nwaiting >= WAITING_MAX)
+		return false;
+	move->not_before = scheduler.now + (left_ms + 1) * 1000;
+	return true;
+}
+
 /* NULL: to its target.  `away` is set if it could be tried there and is not, because that would be in vain. */
 static const LadderRung *
 choose_rung(const Move *move, const char **away)
 {
-	const LadderRung *rung;
+	int64 left_ms = waiting_message_left_ms(&move->waiting, now_ms());
 
 	if (move->detour)
 		return scheduler_usable_rung(ladder_detour());
-	rung = ladder_rung_for(waiting_message_left_ms(&move->waiting, now_ms()));
-	if (rung == NULL)
-	{
-		*away = target_is_away(&move->waiting);
-		if (*away == NULL && others_are_stuck(move))
-			*away = "others have not been confirmed for seconds";
-		if (*away != NULL)
-			rung = ladder_detour();
-	}
-	return rung != NULL ? scheduler_usable_rung(rung) : NULL;
+	if (left_ms >= 0)
+		return scheduler_usable_rung(ladder_rung_for(Max(left_ms, ladder_rungs[LADDER_RUNGS - 1].wait_ms)));
+	*away = target_is_away(&move->waiting);
+	if (*away == NULL && others_are_stuck(move))
+		*away = "others have not been confirmed for seconds";
+	return *away != NULL ? scheduler_usable_rung(ladder_detour()) : NULL;
 }
 
 /* 0: none now. */
@@ -420,7 +444,7 @@ moves_publish(void)
 		Move *move = dlist_container(Move, node, iter.cur);
 		SendResult result;
 
-		if (move->state != MOVE_READY || move->not_before > scheduler.now)
+		if (move->state != MOVE_READY || move->not_before > scheduler.now || waits_until_due(move))
 			continue;
 		result = send_move(move);
 		if (result == SEND_STOP || (result == SEND_DONE && ++nsent == PUBLISHES_PER_TURN))

@@ -40,7 +40,7 @@ typedef struct LadderRung
 /* Longest first. */
 extern const LadderRung ladder_rungs[LADDER_RUNGS];
 
-/* The longest rung that is not longer than the time left; NULL below a second: deliver now. */
+/* The longest rung that is not longer than the time left; NULL below a second. */
 extern const LadderRung *ladder_rung_for(int64 left_ms);
 
 /*

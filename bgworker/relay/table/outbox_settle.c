@@ -128,7 +128,7 @@ bool
 store_fail(const StoreFailure *failure)
 {
 	static SavedPlan statement = {
-	    "UPDATE acemq.outbox SET attempts = $2, last_error = $3, next_attempt_at = $4,"
+	    "UPDATE acemq.outbox SET attempts = $2, last_error = COALESCE($3, last_error), next_attempt_at = $4,"
 	    " leased_until = NULL, leased_by = NULL, not_before = CASE WHEN $7 THEN $4 ELSE not_before END,"
 	    " retired_at = CASE WHEN $5 THEN pg_catalog.clock_timestamp() END,"
 	    " ladder_due_at = CASE WHEN NOT $6 THEN ladder_due_at END WHERE id OPERATOR(pg_catalog.=) $1",
@@ -136,11 +136,12 @@ store_fail(const StoreFailure *failure)
 	    {INT8OID, INT4OID, TEXTOID, TIMESTAMPTZOID, BOOLOID, BOOLOID, BOOLOID}};
 	Datum values[] = {Int64GetDatum(failure->id),
 	                  Int32GetDatum(failure->attempts),
-	                  CStringGetTextDatum(server_text(failure->error)),
+	                  failure->error ? CStringGetTextDatum(server_text(failure->error)) : (Datum) 0,
 	                  TimestampTzGetDatum(failure->next_attempt_at),
 	                  BoolGetDatum(failure->retire),
 	                  BoolGetDatum(failure->off_ladder),
 	                  BoolGetDatum(failure->postpone)};
+	const char nulls[] = {' ', ' ', failure->error ? ' ' : 'n', failure->retire ? 'n' : ' ', ' ', ' ', ' '};
 	int64 locked;
 
 	if (lock_rows(&failure->id, 1, &locked) == 0)
@@ -150,7 +151,7 @@ store_fail(const StoreFailure *failure)
 		mark_absent_done(&failure->id, 1, &gone);
 		return gone;
 	}
-	if (saved_plan_run(&statement, values, failure->retire ? "   n   " : NULL) == 0)
+	if (saved_plan_run(&statement, values, nulls) == 0)
 		ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
 		                errmsg("a trigger has kept the failed attempt of the row with id " INT64_FORMAT " from being "
 		                       "written down",

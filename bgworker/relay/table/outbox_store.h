@@ -89,7 +89,7 @@ typedef struct StoreFailure
 {
 	int64 id;
 	int attempts;
-	const char *error;
+	const char *error; /* NULL: there was no attempt, it is only postponed */
 	TimestampTz next_attempt_at;
 	bool retire;
 	bool postpone;   /* not due before its next attempt, so that it does not hold its lane */
