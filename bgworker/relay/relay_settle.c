@@ -35,6 +35,7 @@ static struct
 	OutboxRow *confirmed[ACEMQ_MAX_IN_FLIGHT];
 	bool removed[ACEMQ_MAX_IN_FLIGHT]; /* by the current transaction, if `removing` */
 	bool removing;
+	int nremoved; /* without those that somebody else had deleted */
 	int nconfirmed;
 	TimestampTz confirmed_due_at;
 
@@ -153,7 +154,7 @@ remove_confirmed(void)
 	for (int i = 0; i < settle.nconfirmed; i++)
 		ids[i] = settle.confirmed[i]->id;
 	KILL_POINT(RELAY_SETTLING);
-	store_settle(ids, settle.nconfirmed, settle.removed);
+	settle.nremoved = store_settle(ids, settle.nconfirmed, settle.removed);
 	KILL_POINT(RELAY_DELETED);
 }
 
@@ -190,7 +191,7 @@ release_confirmed(void)
 		else
 			settle.confirmed[kept++] = settle.confirmed[i];
 	}
-	pg_atomic_fetch_sub_u64(&relay.slot->pending, settle.nconfirmed - kept);
+	pg_atomic_fetch_sub_u64(&relay.slot->pending, settle.nremoved);
 	settle.nconfirmed = kept;
 	settle.confirmed_due_at = relay.now + SETTLE_DELAY_US;
 	ConditionVariableBroadcast(&relay.slot->progress);

@@ -190,12 +190,13 @@ count_step(void)
 		return;
 	}
 	upkeep.counting = false;
-	upkeep.count_again_at =
-	    relay.now + Max(COUNT_AGAIN_MS * 1000, COUNT_PAUSE * (GetCurrentTimestamp() - upkeep.count_began_at));
+	upkeep.count_again_at = relay.now + COUNT_PAUSE * (GetCurrentTimestamp() - upkeep.count_began_at);
 	pg_atomic_write_u64(&slot->pending, (uint64) upkeep.count_pending);
 	pg_atomic_write_u64(&slot->retired, (uint64) upkeep.count_retired);
 	if (upkeep.count_changes == count_changes() && upkeep.prepared_from == 0)
 		pg_atomic_write_u32(&slot->pending_approximate, 0);
+	else
+		upkeep.count_again_at = Max(upkeep.count_again_at, relay.now + COUNT_AGAIN_MS * 1000);
 }
 
 void

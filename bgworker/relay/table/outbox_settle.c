@@ -28,30 +28,33 @@ static bool be_careful = false;
 
 static int lock_rows(const int64 *ids, int count, int64 *locked);
 static void mark_absent_done(const int64 *ids, int count, bool *done);
-static void remove_rows(const int64 *ids, int count);
+static int remove_rows(const int64 *ids, int count);
 static void require_removed(const int64 *ids, int count);
 
-void
+int
 store_settle(const int64 *ids, int count, bool *done)
 {
+	int removed;
+
 	if (be_careful)
 	{
 		int64 *locked = palloc(sizeof(int64) * count);
 		int nlocked = lock_rows(ids, count, locked);
 
-		remove_rows(locked, nlocked);
+		removed = remove_rows(locked, nlocked);
 		mark_absent_done(ids, count, done);
 		be_careful = false;
-		return;
+		return removed;
 	}
 
 	be_careful = true;
-	remove_rows(ids, count);
+	removed = remove_rows(ids, count);
 	be_careful = false;
 	memset(done, true, sizeof(bool) * count);
+	return removed;
 }
 
-static void
+static int
 remove_rows(const int64 *ids, int count)
 {
 	static SavedPlan delete_rows = {
@@ -70,6 +73,7 @@ remove_rows(const int64 *ids, int count)
 		removed = saved_plan_run(&delete_rows, values, NULL);
 	if (removed < (uint64) count)
 		require_removed(ids, count);
+	return (int) removed;
 }
 
 /* Fewer than there were: somebody else has removed the others, or a trigger has kept them, and they would be sent again. */

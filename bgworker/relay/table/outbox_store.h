@@ -80,9 +80,10 @@ extern TimestampTz store_oldest(int64 from, int64 upto);
 /*
  * Delete confirmed rows (or mark them published while acemq.outbox_retention
  * keeps them).  done[i] is set for each row that is settled now or gone; rows
- * that somebody else has locked stay undone and are tried again.
+ * that somebody else has locked stay undone and are tried again.  Returns how many
+ * it has settled itself.
  */
-extern void store_settle(const int64 *ids, int count, bool *done);
+extern int store_settle(const int64 *ids, int count, bool *done);
 
 /* store_fail(): write down a failed attempt.  False: the row is locked by somebody else, try again. */
 typedef struct StoreFailure
