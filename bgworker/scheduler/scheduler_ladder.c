@@ -48,6 +48,7 @@ static struct
 	TimestampTz declare_at;
 	bool declare_again;                           /* once more when this pass has ended */
 	bool seen;                                    /* a pass has ended since the connection or the consumer was lost */
+	bool could_declare;                           /* the exchange, in the last pass on this connection */
 	bool up;                                      /* see scheduler_ladder_is_up() */
 	uint32 rungs_differ;                          /* what they do with a message is not known */
 	uint32 rungs_unusable;                        /* these, and those that cannot be had; for the relay too */
@@ -88,7 +89,7 @@ scheduler_ladder_reset(void)
 	ladder.asked_at = 0;
 	ladder.declare_again = false;
 	ladder.seen = false;
-	ladder.up = false;
+	ladder.up = ladder.could_declare = false;
 	ladder.consuming = false;
 	ladder.consume_at = 0;
 	ladder.consume_failures = 0;
@@ -251,6 +252,12 @@ note_denial(int step, const BrokerDenial *denial)
 	else if (step == STEP_LOOK)
 		verdict = "could not be looked at";
 
+	/* A right that the login had a moment ago: its token may have expired. */
+	if (step == STEP_EXCHANGE && ladder.could_declare)
+	{
+		ladder.could_declare = false;
+		publisher_note_denial(scheduler.publisher, denial->code);
+	}
 	/* Without the right to declare it, it may well be there. */
 	if (denial->code != BROKER_REPLY_ACCESS_REFUSED && queue > 0 && step != STEP_LOOK)
 		*(denial->code == BROKER_REPLY_PRECONDITION ? &ladder.rungs_differ_found : &ladder.rungs_missing_found) |=
@@ -374,7 +381,10 @@ take_step(void)
 	{
 		case BROKER_DONE:
 			if (step == STEP_EXCHANGE)
+			{
+				ladder.could_declare = true;
 				(void) publisher_prove(scheduler.publisher, LADDER_EXCHANGE);
+			}
 			break;
 		case BROKER_DENIED:
 			note_denial(step, &denial);
