@@ -21,15 +21,10 @@ import pytest
 
 from checks import await_until
 from fake_broker import FakeBroker
-from load import WINDOW
+from load import SETTINGS
 from proxy import Proxy
 
 _numbers = itertools.count(1)
-
-# What a test can wait for, and what a broker that is well never takes, however busy the machine.
-SETTINGS = {"acemq.scheduler": "off", "acemq.io_timeout": "3s", "acemq.connect_timeout": "3s",
-            "acemq.confirm_timeout": "6s", "acemq.max_in_flight": str(WINDOW), "acemq.retry_delay": "200ms",
-            "acemq.retry_delay_max": "400ms"}
 
 
 def pytest_configure(config):

@@ -13,6 +13,11 @@ from checks import Ledger, await_until, in_order
 WINDOW = int(os.environ.get("ACEMQ_FAULTS_WINDOW", "100"))
 KEYS = 3
 
+# What a test can wait for, and what a broker that is well never takes, however busy the machine.
+SETTINGS = {"acemq.scheduler": "off", "acemq.io_timeout": "3s", "acemq.connect_timeout": "3s",
+            "acemq.confirm_timeout": "6s", "acemq.max_in_flight": str(WINDOW), "acemq.retry_delay": "200ms",
+            "acemq.retry_delay_max": "400ms"}
+
 
 class Load:
     """Messages of one exchange: a fourth of them in a lane of their own without a key, the others in three keyed lanes."""

@@ -15,9 +15,8 @@ import pytest
 
 import ladder
 from checks import await_until, in_order
-from conftest import SETTINGS
 from kill_build import KillableCluster, names
-from load import Load, pending, worker_pid
+from load import SETTINGS, Load, pending, worker_pid
 from proxy import Proxy
 
 PREFETCH = 50  # of the scheduler: the bound on its copies
