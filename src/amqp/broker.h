@@ -258,9 +258,6 @@ extern TimestampTz broker_request_deadline(BrokerConn *conn);
 
 /* ---- consuming ---- */
 
-/* Receiving no longer depends on the size of the stack. */
-#define broker_may_consume(why) true
-
 typedef struct BrokerConsumer
 {
 	const char *queue;

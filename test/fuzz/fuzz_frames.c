@@ -26,9 +26,8 @@ static bool lost;
 bool
 broker_login(BrokerConn *c, const BrokerEndpoint *endpoint, const BrokerOptions *options, BrokerError *error)
 {
-	struct timeval at_once = {0, 1};
-
-	return amqp_set_rpc_timeout(c->rabbit, &at_once) == AMQP_STATUS_OK;
+	c->io_timeout_ms = 0;
+	return true;
 }
 
 /* ---- what comes out ---- */
@@ -271,7 +270,7 @@ answer_opening(int channel)
 static void
 consume(void)
 {
-	Consumption *consuming = &conn->channels[BROKER_CHANNEL_CONSUME].consuming;
+	Consumption *consuming = &conn->channels[BROKER_CHANNEL_CONSUME]->consuming;
 
 	consuming->max_body = MAX_BODY;
 	consuming->budget = BUDGET;
@@ -288,6 +287,13 @@ ask(Input *input)
 	int channel = (how & 1) != 0 ? BROKER_CHANNEL_CONSUME : BROKER_CHANNEL_MAIN;
 	amqp_queue_declare_ok_t found = {.queue = some_bytes(input)};
 
+	if (how >= 240)
+	{
+		(void) broker_close_channel(conn, channel);
+		if ((how & 8) != 0)
+			peer_method(channel, AMQP_CHANNEL_CLOSE_OK_METHOD, &(amqp_channel_close_ok_t){0});
+		return;
+	}
 	if ((how & 6) == 0 || !broker_channel_is_open(conn, channel))
 	{
 		if ((how & 8) != 0)
@@ -298,6 +304,7 @@ ask(Input *input)
 	if ((how & 6) == 2 && channel == BROKER_CHANNEL_CONSUME)
 	{
 		consume();
+		conn->channels[channel]->consuming.encoded = (how & 16) != 0;
 		return;
 	}
 	/* One at a time: the first one's answer is asked for until it is there. */
@@ -386,8 +393,9 @@ fuzz_one(Input *input)
 
 	while (nheld > 0)
 		broker_delivery_free(conn, held[--nheld]);
-	MUST(conn->channels[BROKER_CHANNEL_CONSUME].consuming.step != DELIVERY_NONE ||
-	     conn->channels[BROKER_CHANNEL_CONSUME].consuming.held == 0);
+	MUST(conn->channels[BROKER_CHANNEL_CONSUME]->consuming.step != DELIVERY_NONE ||
+	     conn->channels[BROKER_CHANNEL_CONSUME]->consuming.held == 0);
+	MUST(conn->deliveries == 0 && conn->delivery_bytes == 0);
 	peer_end();
 	broker_pump(conn);
 	take_events();

@@ -180,24 +180,16 @@ fuzz_one(Input *input)
 	Jsonb headers = {{0}};
 	WireTable table = {0};
 	WireTable received = {0};
-	amqp_pool_t pool;
-	amqp_table_t native;
 	char *encoded;
 	Size len;
-	bool is_read;
 
 	standin_database_encoding = encodings[input_byte(input) % lengthof(encodings)];
 	make_container(input, &headers.root, false, 0);
 
-	/* From here to the decoded form nothing of the library's is held, since an error leaves. */
 	header_json_to_table(&headers, &table);
 	MUST(wire_headers_problem(&table) == NULL);
 	encoded = table_encode(&table, &len);
 
-	init_amqp_pool(&pool, 4096);
-	MUST(table_decode(encoded + 4, len - 4, &pool, &native));
-	is_read = wire_headers_read(&native, &received);
-	empty_amqp_pool(&pool);
-	MUST(is_read);
+	MUST(table_read(encoded + 4, len - 4, &received));
 	check_same(&headers.root, &header_table_to_json(&received)->root);
 }

@@ -8,9 +8,7 @@
 #include "amqp/message.h"
 #include "scheduler/scheduler_message.h"
 
-#define FRAME_MAX RABBIT_FRAME_MAX
-
-static uint8 buffer[SHORT_MESSAGE_MAX];
+static char buffer[MESSAGE_START_MAX];
 
 static bool
 has_header(const WireTable *headers, const char *prefix)
@@ -27,8 +25,7 @@ has_header(const WireTable *headers, const char *prefix)
 static void
 check_sendable(const BrokerMessage *message)
 {
-	amqp_basic_properties_t properties;
-	Size size;
+	WireBytes properties;
 
 	MUST(strlen(message->exchange) <= ACEMQ_MAX_SHORTSTR && strlen(message->routing_key) <= ACEMQ_MAX_SHORTSTR);
 	MUST(message->content_type == NULL || strlen(message->content_type) <= ACEMQ_MAX_SHORTSTR);
@@ -38,13 +35,9 @@ check_sendable(const BrokerMessage *message)
 	if (wire_headers_problem(message->headers) != NULL)
 		return; /* refused before a byte is sent */
 	properties = message_properties(message);
-	size = message_properties_size(message);
-	if (message_is_short(message, size, FRAME_MAX))
-	{
-		int len = message_encode_short(buffer, BROKER_CHANNEL_CONSUME, message, &properties);
-
-		MUST(len > 0 && (Size) len <= MESSAGE_OVERHEAD + size + message->body_len);
-	}
+	MUST(properties.data != NULL);
+	MUST(message_encode_start(buffer, BROKER_CHANNEL_CONSUME, message, properties, message->body_len) >
+	     properties.len + message->body_len);
 }
 
 static void
@@ -79,9 +72,6 @@ fuzz_one(Input *input)
 	BrokerDelivery delivery = {.state = BROKER_DELIVERY_WHOLE, .priority = -1};
 	uint8 flags = input_byte(input);
 	int64 now = (int64) input_byte(input) << (input_byte(input) % 56);
-	amqp_pool_t pool;
-	amqp_table_t native;
-	bool is_read;
 	Size len;
 	char *bytes;
 
@@ -96,9 +86,6 @@ fuzz_one(Input *input)
 	delivery.body = input_bytes(input, input_byte(input), &delivery.body_len);
 	bytes = input_bytes(input, input->left, &len);
 
-	init_amqp_pool(&pool, 4096);
-	is_read = table_decode(bytes, len, &pool, &native) && wire_headers_read(&native, &delivery.headers);
-	empty_amqp_pool(&pool);
-	if (is_read)
+	if (table_read(bytes, len, &delivery.headers))
 		check_delivery(&delivery, now);
 }

@@ -8,8 +8,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "amqp/stack.h"
-
 const char *peer_greeting = NULL;
 Size peer_greeting_len = 0;
 
@@ -44,9 +42,16 @@ broker_dial_tls(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOp
 	abort();
 }
 
-void
-broker_bound_resolver(void)
+int
+tls_read(BrokerConn *conn, char *data, Size len)
 {
+	abort();
+}
+
+int
+tls_write(BrokerConn *conn, const char *data, Size len)
+{
+	abort();
 }
 
 const char *
@@ -56,7 +61,7 @@ broker_tls_reason(void)
 }
 
 void
-stack_prepare(void)
+guard_watch_interrupts(void)
 {
 }
 

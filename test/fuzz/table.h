@@ -6,6 +6,7 @@
 #define ACEMQ_FUZZ_TABLE_H
 
 #include "amqp/wire_headers.h"
+#include "wire/properties.h"
 
 #include "input.h"
 
@@ -25,6 +26,13 @@ table_decode(const char *bytes, Size len, amqp_pool_t *pool, amqp_table_t *nativ
 	memcpy(encoded + 4, bytes, len);
 	ok = amqp_decode_table((amqp_bytes_t){len + 4, encoded}, pool, native, &offset) == AMQP_STATUS_OK;
 	return ok && offset == len + 4;
+}
+
+/* The same bytes by our decoder. */
+static inline bool
+table_read(const char *bytes, Size len, WireTable *table)
+{
+	return properties_decode_headers(&(WireProperties){.headers = {bytes, (int) len}}, table);
 }
 
 /* Encoded by the library into just the room that we say it takes. */

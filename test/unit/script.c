@@ -86,43 +86,38 @@ int sent_methods[SENT_MAX];
 int nsent = 0;
 uint64 sent_tag;
 
-int
-amqp_simple_wait_frame_noblock(amqp_connection_state_t state, amqp_frame_t *frame, const struct timeval *timeout)
+/* Unless the test has given the bytes itself. */
+static void
+encode_properties(amqp_frame_t *frame)
 {
-	Step *step = &script[next_step];
+	static char encoded[4096];
+	int len = amqp_encode_properties(AMQP_BASIC_CLASS, frame->payload.properties.decoded,
+	                                 (amqp_bytes_t){sizeof(encoded), encoded});
 
-	if (next_step == steps)
-		return AMQP_STATUS_TIMEOUT;
-	next_step++;
-	lent = step->payload;
-	*frame = step->frame;
-	if (step->status < 0)
-		amqp_maybe_release_buffers_on_channel(state, 0);
-	return step->status;
+	assert(len > 0);
+	if (frame->payload.properties.raw.bytes != NULL)
+		return;
+	lent = memcpy(realloc(lent, len), encoded, len);
+	frame->payload.properties.raw = (amqp_bytes_t){len, lent};
 }
 
-void
-amqp_maybe_release_buffers_on_channel(amqp_connection_state_t state, amqp_channel_t channel)
+bool
+transport_next_frame(BrokerConn *c, bool may_read, amqp_frame_t *frame)
 {
 	free(lent);
 	lent = NULL;
-}
-
-pgsocket
-broker_socket(BrokerConn *c)
-{
-	return -1;
+	if (next_step == steps || !may_read)
+		return false;
+	lent = script[next_step].payload;
+	*frame = script[next_step++].frame;
+	if (frame->frame_type == AMQP_FRAME_HEADER)
+		encode_properties(frame);
+	return true;
 }
 
 void
-guard_begin(pgsocket socket, int timeout_ms)
+transport_heartbeat(BrokerConn *c)
 {
-}
-
-GuardOutcome
-guard_end(void)
-{
-	return GUARD_QUIET;
 }
 
 void
@@ -132,7 +127,8 @@ conn_lost(BrokerConn *c, const char *format, ...)
 		return;
 	c->lost = true;
 	for (int i = 0; i <= BROKER_MAX_CHANNEL; i++)
-		c->channels[i].open = false;
+		if (c->channels[i] != NULL)
+			c->channels[i]->open = false;
 	(void) events_push(&c->events, BROKER_EVENT_LOST, 0, format);
 }
 
@@ -140,20 +136,6 @@ void
 conn_closed_by_broker(BrokerConn *c, const amqp_connection_close_t *method)
 {
 	conn_lost(c, "closed");
-}
-
-bool
-conn_check(BrokerConn *c, int status, GuardOutcome outcome, const char *what)
-{
-	if (status < 0)
-		conn_lost(c, "failed");
-	return status >= 0;
-}
-
-bool
-conn_is_socket_failure(int status)
-{
-	return status == AMQP_STATUS_SOCKET_ERROR || status == AMQP_STATUS_CONNECTION_CLOSED;
 }
 
 bool
@@ -188,10 +170,16 @@ rpc_request(BrokerConn *c, int channel, const Rpc *rpc, BrokerDenial *denial)
 }
 
 /* Nothing is asked here. */
-void
+bool
 rpc_take_answer(BrokerConn *c, int channel, const amqp_method_t *method)
 {
-	(void) c, (void) channel, (void) method;
+	return false;
+}
+
+const char *
+rpc_arguments(BrokerConn *c, const WireTable *arguments, amqp_table_t *table)
+{
+	return NULL;
 }
 
 BrokerRequest
@@ -218,6 +206,7 @@ begin_with(Size max_body, Size budget)
 	steps = next_step = nsent = 0;
 	conn = memset(MemoryContextAlloc(context, sizeof(BrokerConn)), 0, sizeof(BrokerConn));
 	conn->context = context;
+	conn->max_channel = BROKER_MAX_CHANNEL;
 	events_init(&conn->events, context);
 	CHECK(broker_open_channel(conn, CHANNEL));
 	CHECK(broker_open_channel(conn, BROKER_CHANNEL_MAIN));

@@ -19,7 +19,6 @@
 typedef struct Step
 {
 	amqp_frame_t frame;
-	int status;    /* negative: the library fails to read it */
 	void *payload; /* malloc'd: what the frame points to */
 } Step;
 

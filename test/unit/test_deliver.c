@@ -61,7 +61,7 @@ deliver(uint64 tag, Size body_len)
 static Size
 held(void)
 {
-	return conn->channels[CHANNEL].consuming.held;
+	return conn->channels[CHANNEL]->consuming.held;
 }
 
 /* ---- tests ---- */
@@ -405,22 +405,59 @@ test_cancelled_by_the_broker(void)
 	}
 }
 
-/* A header the library does not take: the message is given another chance, and then rejected. */
+/* Headers that the library would not take cost no connection, and come as they are if that was asked for. */
 static void
 test_unreadable_for_the_library(void)
 {
-	for (int redelivered = 0; redelivered <= 1; redelivered++)
+	static char raw[] = "\x20\0\0\0\0\3\1k?";
+
+	for (int encoded = 0; encoded <= 1; encoded++)
 	{
 		begin();
-		deliver_on(CHANNEL, 9)->redelivered = redelivered;
-		push(AMQP_FRAME_HEADER, CHANNEL, 0)->status = AMQP_STATUS_BAD_AMQP_DATA;
+		conn->channels[CHANNEL]->consuming.encoded = encoded;
+		deliver(9, 5);
+		script[steps - 2].frame.payload.properties.raw = (amqp_bytes_t){sizeof(raw) - 1, raw};
 		broker_pump(conn);
-		CHECK(nsent == redelivered && (!redelivered || sent_tag == 9));
-		if (redelivered)
+		if (encoded)
+			CHECK(memcmp(expect(BROKER_DELIVERY_WHOLE, 5)->properties.data, raw, sizeof(raw) - 1) == 0);
+		else
 			(void) expect(BROKER_DELIVERY_UNREADABLE, 0);
-		CHECK(next_event().kind == BROKER_EVENT_LOST && nothing_more());
+		CHECK(nsent == 0 && nothing_more());
 		end();
 	}
+}
+
+static void
+test_reading_stops_at_the_limit(void)
+{
+	begin();
+	broker_limit_deliveries(conn, 1);
+	deliver(1, 1);
+	deliver(2, 2);
+	for (int i = 1; i <= 2; i++)
+	{
+		broker_pump(conn);
+		CHECK(!broker_wants_input(conn));
+		broker_delivery_free(conn, expect(BROKER_DELIVERY_WHOLE, i));
+		CHECK(nothing_more() && broker_wants_input(conn));
+	}
+	end();
+}
+
+/* Its number is free again only when the broker has answered. */
+static void
+test_closed_by_us(void)
+{
+	begin();
+	CHECK(broker_close_channel(conn, CHANNEL));
+	deliver(1, 5);
+	close_channel(CHANNEL);
+	broker_pump(conn);
+	CHECK(nothing_more() && broker_unused_channel(conn, CHANNEL) == CHANNEL + 1);
+	(void) push_method(CHANNEL, AMQP_CHANNEL_CLOSE_OK_METHOD, 0);
+	broker_pump(conn);
+	CHECK(nothing_more() && broker_unused_channel(conn, CHANNEL) == CHANNEL);
+	end();
 }
 
 int
@@ -439,5 +476,7 @@ main(void)
 	RUN(test_channel_closed_in_the_middle());
 	RUN(test_cancelled_by_the_broker());
 	RUN(test_unreadable_for_the_library());
+	RUN(test_reading_stops_at_the_limit());
+	RUN(test_closed_by_us());
 	return check_report();
 }

@@ -111,8 +111,8 @@ test_random(unsigned seed)
 		}
 		for (int i = 0; i < nkept; i++)
 			broker_delivery_free(conn, kept[i]);
-		if (conn->channels[CHANNEL].consuming.step == DELIVERY_NONE)
-			CHECK(conn->channels[CHANNEL].consuming.held == 0);
+		if (conn->channels[CHANNEL]->consuming.step == DELIVERY_NONE)
+			CHECK(conn->channels[CHANNEL]->consuming.held == 0);
 		end();
 	}
 	CHECK(whole > 2000);

@@ -1,16 +1,15 @@
 /*
  * test_message.c
- *		The frames of a short message, read back by the client library's own
+ *		The frames of a message, read back by the client library's own
  *		decoder.
  */
 #include "amqp/message.h"
 
 #include "check.h"
 
-#define CHANNEL   5
-#define FRAME_MAX 131072
+#define CHANNEL 5
 
-static uint8 buffer[SHORT_MESSAGE_MAX];
+static char buffer[MESSAGE_START_MAX];
 
 /* Next frame of `bytes`; what it decodes to lives as long as the handle. */
 static amqp_frame_t
@@ -61,15 +60,12 @@ static void
 round_trip(const BrokerMessage *message)
 {
 	amqp_connection_state_t rabbit = amqp_new_connection();
-	amqp_basic_properties_t properties = message_properties(message);
-	Size properties_len = message_properties_size(message);
+	WireBytes properties = message_properties(message);
 	amqp_bytes_t bytes = {0, buffer};
 	amqp_basic_publish_t *method;
 	amqp_frame_t frame;
 
-	CHECK(message_is_short(message, properties_len, FRAME_MAX));
-	bytes.len = message_encode_short(buffer, CHANNEL, message, &properties);
-	CHECK(bytes.len <= MESSAGE_OVERHEAD + properties_len + message->body_len);
+	bytes.len = message_encode_start(buffer, CHANNEL, message, properties, message->body_len);
 
 	frame = read_frame(rabbit, &bytes);
 	CHECK(frame.frame_type == AMQP_FRAME_METHOD && frame.payload.method.id == AMQP_BASIC_PUBLISH_METHOD);
@@ -80,7 +76,7 @@ round_trip(const BrokerMessage *message)
 	frame = read_frame(rabbit, &bytes);
 	CHECK(frame.frame_type == AMQP_FRAME_HEADER && frame.payload.properties.class_id == AMQP_BASIC_CLASS);
 	CHECK(frame.payload.properties.body_size == message->body_len);
-	CHECK(frame.payload.properties.raw.len == properties_len);
+	CHECK(frame.payload.properties.raw.len == properties.len);
 	check_properties(frame.payload.properties.decoded, message);
 
 	if (message->body_len > 0)
@@ -96,7 +92,7 @@ round_trip(const BrokerMessage *message)
 static void
 test_round_trips(void)
 {
-	static char body[SHORT_MESSAGE_MAX];
+	static char body[65536 - RABBIT_FRAME_OVERHEAD];
 	static char name[256];
 	WireTable none = {0};
 	WireTable some = {0};
@@ -112,30 +108,33 @@ test_round_trips(void)
 
 	memset(body, AMQP_FRAME_END, sizeof(body));
 	message.priority = 0;
-	message.body_len = SHORT_MESSAGE_MAX - MESSAGE_OVERHEAD - message_properties_size(&message);
+	message.body_len = sizeof(body);
 	round_trip(&message);
-	message.body_len++;
-	CHECK(!message_is_short(&message, message_properties_size(&message), FRAME_MAX));
 }
 
 static void
-test_what_is_short(void)
+test_largest_start(void)
 {
-	BrokerMessage message = {.body_len = 4088};
+	static char payload[RABBIT_FRAME_MAX - RABBIT_FRAME_OVERHEAD];
+	BrokerMessage message = {.exchange = "", .routing_key = "", .body = payload, .body_len = (Size) -1};
 
-	CHECK(message_is_short(&message, 100, 4096));
-	message.body_len = 4089;
-	CHECK(!message_is_short(&message, 100, 4096));
-	message.body_len = (Size) -1;
-	CHECK(!message_is_short(&message, 100, FRAME_MAX));
-	message.body_len = 0;
-	CHECK(!message_is_short(&message, SHORT_MESSAGE_MAX, FRAME_MAX));
+	CHECK(message_encode_start(buffer, CHANNEL, &message, (WireBytes){payload, PROPERTIES_MAX_SIZE}, sizeof(payload)) ==
+	      17 + 2 * RABBIT_FRAME_MAX);
+}
+
+static void
+test_what_is_mandatory(void)
+{
+	CHECK(!message_is_mandatory(&(BrokerMessage){"e", "k", .not_mandatory = true}));
+	CHECK(!message_is_mandatory(&(BrokerMessage){"", "amq.rabbitmq.reply-to.g1h"}));
+	CHECK(message_is_mandatory(&(BrokerMessage){"e", "amq.rabbitmq.reply-to.g1h"}));
 }
 
 int
 main(void)
 {
 	RUN(test_round_trips());
-	RUN(test_what_is_short());
+	RUN(test_largest_start());
+	RUN(test_what_is_mandatory());
 	return check_report();
 }

@@ -13,11 +13,19 @@
 
 static WindowEntry memory[CAPACITY];
 
+static uint64_t
+key_of(const char *id, int len, uint64_t route)
+{
+	for (int i = 0; i < len; i++)
+		route = route * 1000003 + id[i];
+	return route;
+}
+
 static void
 push(Window *window, uint64_t token, const char *id, uint64_t route)
 {
 	CHECK(window_make_room(window));
-	window_push(window, token, (int64_t) (token * 10), route, id, (int) strlen(id));
+	window_push(window, token, (int64_t) (token * 10), key_of(id, (int) strlen(id), route), 0);
 }
 
 static void
@@ -96,15 +104,15 @@ test_returned(void)
 	Window window;
 
 	fill(&window, 5);
-	CHECK(window_mark_returned(&window, "c", 1, 1)->token == 103);
+	CHECK(window_mark_returned(&window, key_of("c", 1, 1))->token == 103);
 	CHECK(window.waiting == 4 && window.unsettled == 5);
-	CHECK(window_mark_returned(&window, "c", 1, 1) == NULL);
-	CHECK(window_mark_returned(&window, "cc", 2, 1) == NULL);
-	CHECK(window_mark_returned(&window, "", 0, 1) == NULL);
+	CHECK(window_mark_returned(&window, key_of("c", 1, 1)) == NULL);
+	CHECK(window_mark_returned(&window, key_of("cc", 2, 1)) == NULL);
+	CHECK(window_mark_returned(&window, key_of("", 0, 1)) == NULL);
 	expect(&window, 3, false, NO_TOKENS);
-	CHECK(window_mark_returned(&window, "a", 1, 1)->token == 101);
+	CHECK(window_mark_returned(&window, key_of("a", 1, 1))->token == 101);
 	expect(&window, 5, true, TOKENS(102, 104, 105));
-	CHECK(window_mark_returned(&window, "e", 1, 1) == NULL);
+	CHECK(window_mark_returned(&window, key_of("e", 1, 1)) == NULL);
 }
 
 static void
@@ -116,10 +124,11 @@ test_same_id_twice(void)
 	push(&window, 1, "same", 10);
 	push(&window, 2, "same", 20);
 	push(&window, 3, "same", 10);
-	CHECK(window_mark_returned(&window, "same", 4, 20)->token == 2);
-	CHECK(window_mark_returned(&window, "same", 4, 10)->token == 3);
-	CHECK(window_mark_returned(&window, "same", 4, 99)->token == 1);
-	CHECK(window_mark_returned(&window, "same", 4, 10) == NULL);
+	CHECK(window_mark_returned(&window, key_of("same", 4, 20))->token == 2);
+	CHECK(window_mark_returned(&window, key_of("same", 4, 10))->token == 3);
+	CHECK(window_mark_returned(&window, key_of("same", 4, 99)) == NULL);
+	CHECK(window_mark_returned(&window, key_of("same", 4, 10))->token == 1);
+	CHECK(window_mark_returned(&window, key_of("same", 4, 10)) == NULL);
 }
 
 /* One message that stays unconfirmed must not stop the others. */
@@ -161,11 +170,26 @@ test_long_id(void)
 
 	memset(id, 'i', sizeof(id));
 	window_init(&window, memory, CAPACITY);
-	window_push(&window, 1, 0, 1, id, 255);
-	window_push(&window, 2, 0, 1, id, 0);
-	CHECK(window_mark_returned(&window, id, 0, 1)->token == 2);
-	CHECK(window_mark_returned(&window, id, 254, 1) == NULL);
-	CHECK(window_mark_returned(&window, id, 255, 1)->token == 1);
+	window_push(&window, 1, 0, key_of(id, 255, 1), 0);
+	window_push(&window, 2, 0, key_of(id, 0, 1), 0);
+	CHECK(window_mark_returned(&window, key_of(id, 0, 1))->token == 2);
+	CHECK(window_mark_returned(&window, key_of(id, 254, 1)) == NULL);
+	CHECK(window_mark_returned(&window, key_of(id, 255, 1))->token == 1);
+}
+
+static void
+test_ambiguous(void)
+{
+	Window window;
+
+	window_init(&window, memory, CAPACITY);
+	window_push(&window, 1, 0, 7, 1);
+	window_push(&window, 2, 0, 0, 1);
+	CHECK(window_is_ambiguous(&window, 7, 2));
+	CHECK(!window_is_ambiguous(&window, 7, 1) && !window_is_ambiguous(&window, 8, 2));
+	CHECK(!window_is_ambiguous(&window, 0, 2));
+	expect(&window, 1, false, TOKENS(1));
+	CHECK(!window_is_ambiguous(&window, 7, 2));
 }
 
 /* ---- against a model that keeps everything for ever ---- */
@@ -226,7 +250,7 @@ test_against_model(unsigned seed)
 			int len = snprintf(id, sizeof(id), "%llu", (unsigned long long) ++pushed);
 
 			CHECK_CASE(window_make_room(&window), "room while half the window is free");
-			window_push(&window, pushed + 7, 0, pushed % 3, id, len);
+			window_push(&window, pushed + 7, 0, key_of(id, len, pushed % 3), 0);
 		}
 		else if (dice < 8)
 			settle_in_both(&window, recent, false, pushed);
@@ -236,7 +260,7 @@ test_against_model(unsigned seed)
 		{
 			char id[24];
 			int len = snprintf(id, sizeof(id), "%llu", (unsigned long long) recent);
-			const WindowEntry *entry = window_mark_returned(&window, id, len, recent % 3);
+			const WindowEntry *entry = window_mark_returned(&window, key_of(id, len, recent % 3));
 
 			CHECK_CASE((entry != NULL) == (fate[recent] == OUT), "returned what was out");
 			if (entry != NULL)
@@ -260,6 +284,7 @@ main(void)
 	RUN(test_straggler());
 	RUN(test_growing());
 	RUN(test_long_id());
+	RUN(test_ambiguous());
 	for (unsigned seed = 1; seed <= 5; seed++)
 		RUN(test_against_model(seed));
 	return check_report();

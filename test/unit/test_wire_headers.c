@@ -4,6 +4,7 @@
  *		library's own encoder and decoder, and how deep is too deep.
  */
 #include "amqp/wire_headers.h"
+#include "wire/properties.h"
 
 #include "check.h"
 
@@ -31,24 +32,27 @@ decode(Size len, amqp_pool_t *pool, amqp_table_t *native)
 	return amqp_decode_table((amqp_bytes_t){len, first}, pool, native, &offset) == AMQP_STATUS_OK && offset == len;
 }
 
-/* What lies in `first` comes out the same again, and nothing of the result points into the library's memory. */
+/* What lies in `first`, by our decoder, from a copy of just its size. */
+static bool
+read_table(Size len, WireTable *table)
+{
+	WireProperties properties = {.headers = {memcpy(palloc(len - 4), first + 4, len - 4), (int) len - 4}};
+
+	return properties_decode_headers(&properties, table);
+}
+
+/* What lies in `first` comes out the same again, by the library's encoder and by ours. */
 static void
 round_trip(Size len)
 {
-	amqp_pool_t pool;
-	amqp_table_t native;
+	WireProperties written = {0};
 	WireTable table;
-	Size memory = 0;
 
-	init_amqp_pool(&pool, 4096);
-	CHECK(decode(len, &pool, &native));
-	CHECK(wire_headers_measure(&native, &memory) && memory > 0);
-	CHECK(wire_headers_read(&native, &table));
-	empty_amqp_pool(&pool);
-	memcpy(second, first, len);
-	memset(first, 0xa5, len);
+	CHECK(read_table(len, &table));
 	CHECK(wire_table_size(&table) == len);
-	CHECK(encode(&table, first) == len && memcmp(first, second, len) == 0);
+	CHECK(encode(&table, second) == len && memcmp(first, second, len) == 0);
+	properties_set_headers(&written, &table);
+	CHECK(written.headers.len == len - 4 && memcmp(written.headers.data, first + 4, len - 4) == 0);
 }
 
 static WireField *
@@ -114,9 +118,7 @@ can_be_read(WireKind kind, int levels)
 {
 	WireTable top = {0};
 	WireField *level = add(&top, "deep", kind);
-	amqp_table_t native;
 	WireTable result = {.count = 1};
-	Size memory;
 	bool readable;
 
 	for (int i = 1; i < levels; i++)
@@ -127,10 +129,8 @@ can_be_read(WireKind kind, int levels)
 		level->value.list.count = 1;
 		level = level->value.list.items;
 	}
-	native = wire_headers_build(&top);
-	readable = wire_headers_read(&native, &result);
+	readable = read_table(encode(&top, first), &result);
 	CHECK(readable || result.count == 0);
-	CHECK(wire_headers_measure(&native, &memory) == readable);
 	CHECK((wire_headers_problem(&top) == NULL) == readable);
 	return readable;
 }
@@ -190,7 +190,7 @@ read_damaged(Size len)
 	for (int i = rand() % 4; i >= 0; i--)
 		first[rand() % len] ^= (uint8_t) (1 << rand() % 8);
 	init_amqp_pool(&pool, 4096);
-	if (decode(len, &pool, &native) && wire_headers_read(&native, &table))
+	if (decode(len, &pool, &native) && read_table(len, &table))
 	{
 		size_t offset = 0;
 

@@ -110,3 +110,28 @@ pg_any_to_server(const char *text, int len, int encoding)
 	*out = '\0';
 	return converted;
 }
+
+int
+server_text_encoding(void)
+{
+	return standin_database_encoding == PG_LATIN1 ? PG_LATIN1 : PG_UTF8;
+}
+
+char *
+server_text_convert(const char *text, int from, int to)
+{
+	for (const char *p = text; *p != '\0'; p++)
+	{
+		if ((unsigned char) *p >= 0xc4)
+			return NULL;
+	}
+	return pg_any_to_server(text, (int) strlen(text), from);
+}
+
+uint64
+hex_encode(const char *data, size_t len, char *target)
+{
+	for (size_t i = 0; i < 2 * len; i++)
+		target[i] = "0123456789abcdef"[((uint8) data[i / 2] >> (i % 2 == 0 ? 4 : 0)) & 15];
+	return 2 * len;
+}

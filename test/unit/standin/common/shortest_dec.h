@@ -7,4 +7,6 @@
 /* jsonb.c only; not the shortest, but all of it. */
 extern char *double_to_shortest_decimal(double number);
 
+#define float_to_shortest_decimal(number) double_to_shortest_decimal(number)
+
 #endif /* ACEMQ_STANDIN_SHORTEST_DEC_H */

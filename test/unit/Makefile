@@ -1,0 +1,41 @@
+# Builds the programs of test/unit/run and test/fuzz/run, with stand-ins for the server:
+#
+#   make -f test/unit/Makefile OUT=DIRECTORY DIRECTORY/test_NAME
+#   make -f test/unit/Makefile OUT=DIRECTORY CC=clang INSTRUMENT=-fsanitize=fuzzer-no-link DIRECTORY/fuzz_NAME
+#
+# Run it in the top directory.  A program takes from the archive whatever it does not define itself.
+
+CCACHE := $(shell command -v ccache)
+SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all
+FLAGS = -std=gnu11 -D_GNU_SOURCE -g -O1 -Wall -Wextra -Werror -Wno-unused-parameter -Wno-sign-compare \
+	-Wno-missing-field-initializers -fno-omit-frame-pointer -Itest/unit/standin -Isrc -Ibgworker
+
+STANDIN = $(OUT)/test/unit/standin
+ARCHIVED = \
+	$(addprefix src/amqp/,channel conn consume deliver events login message publish pump rpc topology transport \
+		window wire_headers) \
+	$(addprefix src/wire/,claim_check_frame header_json inequivalent ladder properties wire_fields) \
+	src/base/text src/base/utf8 src/config/broker_url src/message/copy src/message/received \
+	bgworker/scheduler/scheduler_message $(addprefix test/unit/standin/,contexts encodings errors jsonb)
+
+.SECONDARY:
+
+$(OUT)/%.o: %.c
+	@mkdir -p $(@D)
+	$(CCACHE) $(CC) $(FLAGS) $(SANITIZE) $(INSTRUMENT) -c -o $@ $<
+
+$(OUT)/acemq.a: $(ARCHIVED:%=$(OUT)/%.o)
+	ar rcs $@ $^
+
+$(OUT)/test_%: $(OUT)/test/unit/test_%.o $(OUT)/acemq.a
+	$(CC) $(SANITIZE) -o $@ $(filter %.o,$^) $(OUT)/acemq.a -lrabbitmq -lm
+
+$(OUT)/fuzz_%: $(OUT)/test/fuzz/fuzz_%.o $(OUT)/test/fuzz/main.o $(OUT)/acemq.a
+	$(CC) $(SANITIZE) -fsanitize=fuzzer -o $@ $(filter %.o,$^) $(OUT)/acemq.a -lrabbitmq -lm
+
+# These allocate without memory contexts.
+$(addprefix $(OUT)/test_,broker_url message scheduler_message wire_fields wire_headers): $(STANDIN)/palloc.o
+
+$(OUT)/test_deliver $(OUT)/test_deliver_random: $(OUT)/test/unit/script.o
+$(OUT)/test_properties: $(OUT)/test/fuzz/fuzz_received.o
+$(OUT)/fuzz_frames $(OUT)/fuzz_login: $(OUT)/test/fuzz/peer.o
