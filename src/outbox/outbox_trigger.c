@@ -287,6 +287,7 @@ append_row(StringInfo body, const Source *source, TupleTableSlot *row)
 static text *
 event_body(const Source *source, const Operation *operation, TupleTableSlot *before, TupleTableSlot *after)
 {
+	long long unix_ms = GetCurrentTimestamp() / 1000 + timestamptz_to_time_t(0) * 1000;
 	StringInfoData body;
 
 	initStringInfo(&body);
@@ -294,8 +295,7 @@ event_body(const Source *source, const Operation *operation, TupleTableSlot *bef
 	append_row(&body, source, before);
 	appendStringInfoString(&body, ",\"after\":");
 	append_row(&body, source, after);
-	appendStringInfo(&body, ",\"op\":\"%c\",\"ts_ms\":%lld,\"source\":%s}", operation->code,
-	                 (long long) (GetCurrentTimestamp() / 1000 + timestamptz_to_time_t(0) * 1000), source->json);
+	appendStringInfo(&body, ",\"op\":\"%c\",\"ts_ms\":%lld,\"source\":%s}", operation->code, unix_ms, source->json);
 	return cstring_to_text_with_len(body.data, body.len);
 }
 

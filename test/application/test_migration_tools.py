@@ -30,7 +30,8 @@ def test_the_owner_of_a_database_dumps_its_structure(offline, cluster):
     with role(offline) as name:
         offline.sql(f"ALTER DATABASE {offline.name} OWNER TO {name}")
         try:
-            dump = cluster.run("pg_dump", "-s", "-h", cluster.sockets, "-p", str(cluster.port), "-U", name, offline.name)
+            dump = cluster.run("pg_dump", "-s", "-h", cluster.sockets, "-p", str(cluster.port), "-U", name,
+                               offline.name)
         finally:
             offline.sql(f"ALTER DATABASE {offline.name} OWNER TO postgres")
     assert "CREATE EXTENSION IF NOT EXISTS acemq" in dump

@@ -74,7 +74,8 @@ def test_a_wrong_trigger_fails_the_write(offline):
     offline.sql("CREATE TABLE t (id int)")
     for definition, sqlstate in (({"when": "BEFORE INSERT"}, "39P01"), ({"each": "STATEMENT"}, "39P01"),
                                  ({"arguments": ""}, "22023"), ({"arguments": "'e', '', 'id', 'id'"}, "22023"),
-                                 ({"arguments": "'e', '', 'a b'"}, "22023"), ({"arguments": "'e', '', 'xmin'"}, "42703"),
+                                 ({"arguments": "'e', '', 'a b'"}, "22023"),
+                                 ({"arguments": "'e', '', 'xmin'"}, "42703"),
                                  ({"arguments": f"'e', '{'p' * 250}'"}, "22001")):
         offline.sql("BEGIN")
         publish_changes(offline, **definition)
@@ -111,7 +112,7 @@ def test_a_deferred_trigger_publishes_at_commit(offline):
     assert added(offline, "payload -> 'after' -> 'id'") == [1, 2, 3]
 
 
-TABLE = "CREATE TABLE t (id int PRIMARY KEY, n numeric, f float8 DEFAULT random(), at timestamptz DEFAULT now(), v text)"
+TABLE = "CREATE TABLE t (id int PRIMARY KEY, n numeric, f float DEFAULT random(), at timestamptz DEFAULT now(), v text)"
 APPLY = """
 CREATE FUNCTION apply(event jsonb) RETURNS void LANGUAGE sql AS $$
     DELETE FROM t WHERE event ->> 'op' = 't' OR id = (event -> 'before' ->> 'id')::int;

@@ -39,7 +39,8 @@ def functions(db):
     return db.sql("""
         SELECT p.oid::regprocedure::text,
                format('SELECT acemq.%I(%s) FROM (SELECT 1%s OFFSET 0) v', p.proname,
-                      (SELECT string_agg(format('v.a%s', o), ', ' ORDER BY o) FROM unnest(p.proargtypes) WITH ORDINALITY a (t, o)),
+                      (SELECT string_agg(format('%s v.a%s', CASE WHEN o = p.pronargs AND p.provariadic <> 0 THEN 'VARIADIC' END, o),
+                                         ', ' ORDER BY o) FROM unnest(p.proargtypes) WITH ORDINALITY a (t, o)),
                       (SELECT string_agg(format(', NULL::%s AS a%s', format_type(t, NULL), o), '' ORDER BY o)
                        FROM unnest(p.proargtypes) WITH ORDINALITY a (t, o))),
                ARRAY(SELECT r.rolname::text FROM pg_roles r WHERE r.rolname LIKE 'denied%'
