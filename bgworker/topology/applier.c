@@ -149,6 +149,9 @@ load_work(void *pass)
 {
 	applier.table = our_table_id("declaration");
 	declarations_load(pass, relay_reconnected());
+	/* A pause may have been committed with them, after the relay's last transaction. */
+	if (fence_may_run() && ((TopologyPass *) pass)->requests != NIL)
+		fence_read();
 }
 
 static void
@@ -350,7 +353,7 @@ topology_step(void)
 	}
 	if (applier.locked_until != 0)
 		return false;
-	if (applier.next < list_length(applier.pass.requests) && ensure_connection())
+	if (applier.next < list_length(applier.pass.requests) && fence_may_run() && ensure_connection())
 		progress |= apply_next();
 	if (applier.pass.requests != NIL && applier.next == list_length(applier.pass.requests))
 	{

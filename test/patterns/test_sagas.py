@@ -34,7 +34,7 @@ def test_a_run_completes_through_local_and_served_steps(db):
     refused = finished(db, start(db, 1, b=FAIL))
     assert (refused["state"], refused["failed_at"]) == ("compensated", "b") and "by zero" in refused["failure"]
     assert journals(db) == {0: "a b c", 1: "a undo_a"}
-    await_until(lambda: not db.sql("SELECT FROM acemq.outbox"), WAIT, "the timeouts are withdrawn")
+    await_until(lambda: not db.sql("SELECT 1 FROM acemq.outbox"), WAIT, "the timeouts are withdrawn")
 
 
 def test_every_kind_of_local_failure_is_compensated(db):
@@ -108,7 +108,7 @@ def test_a_request_is_repeated_with_its_id_only_after_a_timeout(db):
 def test_an_unroutable_request_is_withdrawn_at_its_timeout(db):
     define(db, local(db, "a", action={"routing_key": "nobody"}, timeout="500 ms"))
     assert finished(db, start(db))["state"] == "compensated"
-    assert db.sql("SELECT FROM acemq.outbox WHERE routing_key = 'nobody'") == []
+    assert db.sql("SELECT 1 FROM acemq.outbox WHERE routing_key = 'nobody'") == []
 
 
 def test_data_too_large_to_send_ends_the_run(db):

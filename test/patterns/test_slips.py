@@ -172,7 +172,7 @@ def test_a_malformed_slip_is_dead_lettered_with_the_reason(db):
     consume(db, ECHO, returns="jsonb", mode="step", max_attempts=3)
     publish_all(db, [(n, {"headers": headers}) for n, (headers, _) in enumerate(cases)])
     await_until(lambda: db.vhost.count("q.dlq") == len(cases), WAIT)
-    assert db.sql("SELECT FROM acemq.peek('q.dlq', 8) m, acemq.slip(m)") == []
+    assert db.sql("SELECT 1 FROM acemq.peek('q.dlq', 8) m, acemq.slip(m)") == []
     for dead in db.vhost.drain("q.dlq", len(cases), WAIT):
         assert cases[int(dead.body)][1] in dead.headers["x-acemq-error"]
     assert calls(db) == 0

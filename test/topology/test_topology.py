@@ -102,7 +102,7 @@ def test_drop_applies_to_its_exchange_until_it_is_replaced(db):
     db.sql(SWEEP)
     assert (db.vhost.count("billing"), db.status()["failed"]) == (1, 0)
     db.sql("SELECT acemq.declare_exchange('orders'), acemq.outbox_add('orders', 'unwanted', '0')")
-    await_until(lambda: db.sql("SELECT FROM acemq.outbox WHERE last_error LIKE '%NO_ROUTE%'"), 30)
+    await_until(lambda: db.sql("SELECT 1 FROM acemq.outbox WHERE last_error LIKE '%NO_ROUTE%'"), 30, db.status)
 
 
 def test_a_refused_declaration_harms_nothing_else(db):
