@@ -1,0 +1,82 @@
+"""Helpers for tests of the receiver: handlers that wait, and what the broker knows of subscriptions."""
+
+import contextlib
+import re
+
+import psycopg2
+
+from checks import await_until
+from cluster import Cluster, fetch
+from consuming import WAIT
+
+# PL/pgSQL that waits while the gate is closed.
+AT_GATE = "PERFORM pg_advisory_xact_lock_shared(1);"
+
+
+def eventually(condition, what=None):
+    """await_until() for a loaded machine and a server that may be restarting."""
+    return await_until(condition, WAIT, what, 0.05, (psycopg2.DatabaseError, psycopg2.InterfaceError))
+
+
+@contextlib.contextmanager
+def closed_gate(db):
+    with contextlib.closing(db.connect(autocommit=True)) as session:
+        fetch(session, "SELECT pg_advisory_lock(1)")
+        yield
+
+
+def await_at_gate(db, count=1):
+    """Wait until exactly so many handlers wait at the gate; their process ids."""
+    query = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'"
+    return eventually(lambda: len(rows := db.sql(query)) == count and [pid for (pid,) in rows], f"{count} at the gate")
+
+
+def handlers(db):
+    return db.cluster.backends("acemq handler", db.name)
+
+
+def numbers(db):
+    """The field n of the messages that took effect, in that order."""
+    return [n for (n,) in db.sql("SELECT (payload ->> 'n')::int FROM effects ORDER BY n")]
+
+
+def await_numbers(db, count):
+    eventually(lambda: db.value("SELECT count(*) FROM effects") >= count,
+               lambda: f"{count} effects; {db.sql('SELECT to_jsonb(c) FROM acemq.consumers c')}")
+    return numbers(db)
+
+
+def prefetches(db, queue="q"):
+    """The prefetch count of each subscription to the queue, as the broker's channels report it."""
+    said = db.vhost.broker.eval(
+        f'Q = rabbit_misc:r(<<"{db.vhost.name}">>, queue, <<"{queue}">>), '
+        "[{Prefetch} || {{Queue, Channel, _}, _, _, Prefetch, _, _, _} <- ets:tab2list(consumer_created),"
+        " Queue =:= Q, is_process_alive(Channel)]")
+    return [int(count) for count in re.findall(r"\d+", said)]
+
+
+def close_connections(db):
+    """The broker closes every connection to the database's virtual host."""
+    db.vhost.broker.eval(
+        '[catch rabbit_networking:close_connection(C, "closed by the test")'
+        " || C <- rabbit_networking:local_connections(),"
+        f' (catch rabbit_networking:connection_info(C, [vhost])) =:= [{{vhost, <<"{db.vhost.name}">>}}]], ok')
+
+
+def set_for_database(db, name, value):
+    db.sql(f'ALTER DATABASE "{db.name}" SET {name} = %s', (value,))
+    db.restart_worker(WAIT)
+
+
+@contextlib.contextmanager
+def own_server(broker, **settings):
+    """Like the `db` fixture, in a cluster with these settings."""
+    broker.ensure_running()
+    vhost = broker.vhost()
+    try:
+        with Cluster({"acemq.url": vhost.url(password=broker.password), **settings}) as cluster:
+            with cluster.database("shop") as db:
+                db.vhost = vhost
+                yield db
+    finally:
+        broker.delete_vhost(vhost)

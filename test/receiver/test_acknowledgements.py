@@ -1,0 +1,62 @@
+"""A message is acknowledged when its effect is durable, and not before."""
+
+import contextlib
+
+from cluster import Cluster, Database
+from consuming import assert_clean, await_consumer, consume, publish_numbers
+from receiving import await_numbers, eventually, numbers, own_server
+
+
+def test_an_immediate_stop_loses_nothing(broker):
+    """Only the receiver flushes the WAL here."""
+    with own_server(broker, synchronous_commit="off", wal_writer_delay="10s", wal_writer_flush_after="1GB") as db:
+        consume(db)
+        db.sql("CHECKPOINT")
+        publish_numbers(db, [0])
+        await_consumer(db, acked=1, in_flight=0)
+        db.cluster.restart("immediate")
+        assert numbers(db) == [0]
+
+        for first in (1, 1001, 2001):
+            publish_numbers(db, [n for n in range(first, first + 1000) for _ in range(2)])
+            await_numbers(db, first + 100)
+            db.cluster.restart("immediate")
+        await_numbers(db, 3001)
+        eventually(lambda: db.vhost.count("q") == 0)
+        assert_clean(db)
+        assert sorted(numbers(db)) == list(range(3001))
+
+
+def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
+    consume(db, "IF m.id = 'm5' AND NOT m.redelivered THEN RAISE 'later'; END IF;",
+            ordered_by="id", idempotency_key="none", max_attempts=2, retry_delay="4 min")
+    publish_numbers(db, range(1, 51))
+    await_consumer(db, acked=49, in_flight=1)
+    db.sql("SELECT pg_terminate_backend(worker_pid) FROM acemq.status")
+    assert await_numbers(db, 50) == [1, 2, 3, 4, *range(6, 51), 5]
+    assert_clean(db)
+
+
+def test_acknowledgements_wait_for_the_synchronous_standby(broker):
+    """So the standby, once promoted, gets again what it has missed, duplicates included."""
+    standby = Cluster()
+    with own_server(broker, synchronous_commit="local") as db, contextlib.ExitStack() as stack:
+        stack.callback(standby.destroy)
+        consume(db)
+        standby.settings["acemq.url"] = db.cluster.settings["acemq.url"]
+        standby.copy_of(db.cluster)
+        db.cluster.configure(synchronous_standby_names="*")
+        eventually(lambda: db.sql("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'"))
+        publish_numbers(db, range(300))
+        await_consumer(db, acked=300, in_flight=0)
+
+        standby.stop()
+        publish_numbers(db, [300, 300, 301])
+        await_consumer(db, in_flight=3, problem="acknowledgements are waiting for a synchronous standby")
+        assert db.cluster.stop("fast") < 10
+
+        standby.start()
+        standby.promote()
+        promoted = stack.enter_context(contextlib.closing(Database(standby, db.name)))
+        await_consumer(promoted, acked=2, duplicates=1, in_flight=0)
+        assert numbers(promoted) == list(range(302))

@@ -1,0 +1,79 @@
+"""With ordered_by, the messages of one key take effect in queue order."""
+
+from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers
+from receiving import await_numbers, close_connections, eventually, handlers, numbers
+
+
+def publish_keyed(db, count, keys):
+    publish_all(db, [({"n": n, "key": n % keys}, {"message_id": f"m{n}"}) for n in range(count)])
+
+
+def assert_keys_ascend(handled, count, keys):
+    for key in range(keys):
+        assert [n for n in handled if n % keys == key] == list(range(key, count, keys))
+
+
+def test_order_across_processes_and_retries(db, long_run):
+    count = 10000 if long_run else 3000
+    db.vhost.declare("q", x_queue_type="quorum")
+    consume(db, "IF m.attempt = 1 AND (m.payload ->> 'n')::int % 19 = 0 THEN RAISE 'once'; END IF;", declare=False,
+            ordered_by="payload:key", concurrency=4, max_attempts=2, retry_delay="5 ms")
+    publish_keyed(db, count, 20)
+    assert_keys_ascend(await_numbers(db, count), count, 20)
+    assert len(handlers(db)) == 4
+    await_consumer(db, acked=count, retried=len(range(0, count, 19)), duplicates=0)
+    assert_clean(db)
+
+
+def test_order_across_faults(db):
+    db.vhost.declare("q", x_queue_type="quorum")
+    consume(db, "PERFORM pg_sleep(0.005);", declare=False, ordered_by="payload:key", concurrency=3)
+    publish_keyed(db, 1500, 7)
+    faults = [lambda: db.sql("SELECT pg_terminate_backend(unnest(%s::int[]))", (handlers(db),)),
+              lambda: db.sql("SELECT pg_terminate_backend(worker_pid) FROM acemq.status"),
+              lambda: close_connections(db),
+              lambda: call(db, "consumer_alter", "q", prefetch=consumer(db)["prefetch"] + 1)]
+    for step, fault in enumerate(faults * 2, 1):
+        await_numbers(db, step * 150)
+        fault()
+    assert_keys_ascend(await_numbers(db, 1500), 1500, 7)
+
+
+def test_a_retry_holds_back_only_its_key(db):
+    consume(db, "IF m.payload ? 'fail' THEN RAISE 'later'; END IF;",
+            ordered_by="header:key", max_attempts=2, retry_delay="4 min")
+    a, b = {"headers": {"key": "a"}}, {"headers": {"key": "b"}}
+    publish_all(db, [({"fail": 1}, a), ({"n": 1}, a), ({"n": 2}, b), ({"fail": 1}, {}), ({"n": 3}, {})])
+    await_consumer(db, acked=2, retried=2, in_flight=3)
+    assert numbers(db) == [2, 3]
+
+
+def test_a_single_active_consumer_hands_over_in_order(db):
+    db.vhost.declare("q", x_queue_type="quorum", x_single_active_consumer=True)
+    function = handler(db, "PERFORM pg_sleep(0.005);")
+    for name in "ab":
+        call(db, "consumer_create", name, "q", function, ordered_by="routing_key", idempotency_key="none")
+        await_consumer(db, name, state="consuming")
+    for turn, name in enumerate("ab" * 5):
+        publish_numbers(db, range(turn * 60, turn * 60 + 60))
+        await_numbers(db, turn * 60 + 1)
+        call(db, "consumer_pause", name)
+        await_consumer(db, name, state="paused")
+        call(db, "consumer_resume", name)
+        await_consumer(db, name, state="consuming")
+    assert await_numbers(db, 600) == list(range(600))
+    assert consumer(db, "a")["acked"] > 0 and consumer(db, "b")["acked"] > 0
+
+
+def test_it_waits_for_a_connection_that_still_holds_messages(db):
+    """As after a failover, when the broker has not yet noticed that the old primary is gone."""
+    db.vhost.declare("q", x_queue_type="quorum")
+    publish_numbers(db, range(10))
+    with db.vhost.channel() as channel:
+        channel.basic_qos(prefetch_count=3)
+        channel.basic_consume("q", lambda *_: None)
+        eventually(lambda: db.vhost.count("q") == 7)
+        call(db, "consumer_create", "q", "q", handler(db), ordered_by="routing_key")
+        eventually(lambda: "another consumer" in (consumer(db)["problem"] or ""))
+        close_connections(db)
+    assert await_numbers(db, 10) == list(range(10))
