@@ -9,7 +9,7 @@ CREATE TABLE acemq.consumer_position (
     start       text NOT NULL,
     error       text,
     CONSTRAINT consumer_position_pkey PRIMARY KEY (consumer)
-) WITH (fillfactor = 10); -- every message updates a row: prune early, and keep the chain of versions short
+);
 
 COMMENT ON TABLE acemq.consumer_position IS 'how far each stream reader has got; written in the handler''s transaction';
 COMMENT ON COLUMN acemq.consumer_position.consumer IS 'the id in acemq.consumer';

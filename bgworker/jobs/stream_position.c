@@ -1,21 +1,43 @@
 /*
  * stream_position.c
  *		Writes to acemq.consumer_position.
+ *
+ * Every message of a stream updates its reader's row.  Through SPI that takes a
+ * third of the reader's time, and more while an old snapshot keeps dead versions
+ * around.  So a row that is still where this process wrote it is updated
+ * directly, without firing triggers.
  */
 #include "stream_position.h"
 
 #include "db/saved_plan.h"
 
+#include "access/heapam.h"
+#include "access/tableam.h"
+#include "access/xact.h"
 #include "catalog/pg_type.h"
+#include "executor/executor.h"
+#include "storage/bufmgr.h"
 #include "utils/builtins.h"
+#include "utils/snapmgr.h"
 
-#define UPDATE_POSITION(assignments)                                                                                   \
-	"UPDATE acemq.consumer_position SET " assignments " WHERE consumer = $1 AND epoch = $2"
+#define UPDATE_POSITION(assignments, condition)                                                                        \
+	"UPDATE acemq.consumer_position SET " assignments " WHERE consumer = $1 AND epoch = $2 AND " condition             \
+	" RETURNING ctid"
 
 const StoreTable store_consumer_position = {
     "consumer_position",
     6,
     {{UUIDOID, true}, {INT8OID, true}, {INT8OID, false}, {INT8OID, false}, {TEXTOID, true}, {TEXTOID, false}}};
+
+enum
+{
+	COL_CONSUMER = 1,
+	COL_EPOCH,
+	COL_HANDLED,
+	COL_FINGERPRINT
+};
+
+static ItemPointerData last_written; /* only a hint */
 
 /* Run an UPDATE_POSITION with up to two more arguments, as the table's owner.  True if it found the row. */
 static bool
@@ -24,29 +46,113 @@ update_position(SavedPlan *statement, const JobHeader *job, Datum third, Datum f
 	Datum values[] = {UUIDPGetDatum(&job->consumer), Int64GetDatum(job->stream_epoch), third, fourth};
 	AsOwner save;
 	bool found;
+	bool isnull;
 
 	store_table_as_owner(&store_consumer_position, RowExclusiveLock, &save);
 	SPI_connect();
 	found = saved_plan_run(statement, values, NULL) > 0;
+	if (found)
+		last_written = *(ItemPointer) DatumGetPointer(spi_value(0, 1, &isnull));
 	SPI_finish();
 	as_owner_end(&save);
 	return found;
 }
 
+/* Fetch what is at the place of the last update.  Unlike a scan, a fetch does not prune the page by itself. */
+static bool
+fetch_last_written(Relation table, TupleTableSlot *row)
+{
+	Buffer buffer;
+
+	if (!ItemPointerIsValid(&last_written) ||
+	    ItemPointerGetBlockNumber(&last_written) >= RelationGetNumberOfBlocks(table))
+		return false;
+	buffer = ReadBuffer(table, ItemPointerGetBlockNumber(&last_written));
+	heap_page_prune_opt(table, buffer);
+	ReleaseBuffer(buffer);
+	return table_tuple_fetch_row_version(table, &last_written, GetActiveSnapshot(), row);
+}
+
+/* Is it the position of the job's reader, in the job's epoch and before its message? */
+static bool
+precedes(TupleTableSlot *row, const JobHeader *job)
+{
+	bool isnull;
+
+	return memcmp(DatumGetUUIDP(slot_getattr(row, COL_CONSUMER, &isnull)), &job->consumer, UUID_LEN) == 0 &&
+	       DatumGetInt64(slot_getattr(row, COL_EPOCH, &isnull)) == job->stream_epoch &&
+	       !slot_attisnull(row, COL_HANDLED) &&
+	       DatumGetInt64(slot_getattr(row, COL_HANDLED, &isnull)) < job->stream_offset;
+}
+
+/* After the rare update that is not heap-only. */
+static void
+update_indexes(Relation table, TupleTableSlot *row, CompatUpdateIndexes which)
+{
+	EState *estate = CreateExecutorState();
+	ResultRelInfo target;
+	AsOwner save;
+
+	as_owner_begin_of(&save, table);
+	InitResultRelInfo(&target, table, 0, NULL, 0);
+	ExecOpenIndices(&target, false);
+	(void) compat_insert_index_tuples(&target, row, estate, false, false, NULL, NIL, which);
+	ExecCloseIndices(&target);
+	as_owner_end(&save);
+	FreeExecutorState(estate);
+}
+
+/* Move the fetched row to the job's message.  False if somebody else has changed it. */
+static bool
+advance_row(Relation table, TupleTableSlot *row, const JobHeader *job)
+{
+	int columns[] = {COL_HANDLED, COL_FINGERPRINT};
+	Datum values[] = {Int64GetDatum(job->stream_offset), UInt64GetDatum(job->fingerprint)};
+	bool nulls[] = {false, false};
+	HeapTuple tuple = heap_modify_tuple_by_cols(ExecFetchSlotHeapTuple(row, false, NULL), RelationGetDescr(table),
+	                                            lengthof(columns), columns, values, nulls);
+	CompatUpdateIndexes indexes;
+	TM_FailureData failure;
+	LockTupleMode mode;
+
+	ExecForceStoreHeapTuple(tuple, row, true);
+	if (table_tuple_update(table, &last_written, row, GetCurrentCommandId(true), GetActiveSnapshot(), InvalidSnapshot,
+	                       true, &failure, &mode, &indexes) != TM_Ok)
+		return false;
+	if (indexes != COMPAT_UPDATE_NO_INDEXES)
+		update_indexes(table, row, indexes);
+	last_written = row->tts_tid;
+	return true;
+}
+
+/* False if the statement has to decide. */
+static bool
+advance_directly(const JobHeader *job)
+{
+	Relation table = store_table_open(&store_consumer_position, RowExclusiveLock);
+	TupleTableSlot *row = table_slot_create(table, NULL);
+	bool done = fetch_last_written(table, row) && precedes(row, job) && advance_row(table, row, job);
+
+	ExecDropSingleTupleTableSlot(row);
+	table_close(table, NoLock);
+	return done;
+}
+
 bool
 stream_position_advance(const JobHeader *job)
 {
-	static SavedPlan advance = {UPDATE_POSITION("handled = $3, fingerprint = $4") " AND COALESCE(handled, -1) < $3",
+	static SavedPlan advance = {UPDATE_POSITION("handled = $3, fingerprint = $4", "COALESCE(handled, -1) < $3"),
 	                            4,
 	                            {UUIDOID, INT8OID, INT8OID, INT8OID}};
 
-	return update_position(&advance, job, Int64GetDatum(job->stream_offset), UInt64GetDatum(job->fingerprint));
+	return advance_directly(job) ||
+	       update_position(&advance, job, Int64GetDatum(job->stream_offset), UInt64GetDatum(job->fingerprint));
 }
 
 void
 stream_position_halt(const JobHeader *job, const char *error)
 {
-	static SavedPlan halt = {UPDATE_POSITION("error = $3"), 3, {UUIDOID, INT8OID, TEXTOID}};
+	static SavedPlan halt = {UPDATE_POSITION("error = $3", "true"), 3, {UUIDOID, INT8OID, TEXTOID}};
 	char *text = psprintf("failed at offset " INT64_FORMAT ": %s", job->stream_offset, error);
 
 	(void) update_position(&halt, job, CStringGetTextDatum(text), (Datum) 0);
@@ -55,7 +161,7 @@ stream_position_halt(const JobHeader *job, const char *error)
 void
 stream_position_set_start(const JobHeader *job, const char *start)
 {
-	static SavedPlan set_start = {UPDATE_POSITION("start = $3"), 3, {UUIDOID, INT8OID, TEXTOID}};
+	static SavedPlan set_start = {UPDATE_POSITION("start = $3", "handled IS NULL"), 3, {UUIDOID, INT8OID, TEXTOID}};
 
 	(void) update_position(&set_start, job, CStringGetTextDatum(start), (Datum) 0);
 }

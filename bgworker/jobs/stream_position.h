@@ -15,7 +15,8 @@ extern const StoreTable store_consumer_position;
 
 /*
  * Move the position to the job's message.  False if it is there or beyond, or
- * of another epoch: the message is a duplicate.  Needs no privilege.
+ * of another epoch: the message is a duplicate.  Needs an active snapshot, and no
+ * privilege.
  */
 extern bool stream_position_advance(const JobHeader *job);
 

@@ -6,6 +6,7 @@ import time
 import psycopg2
 import pytest
 
+from cluster import fetch
 from consuming import await_consumer, call, calls, consume, consumer, handler
 from receiving import await_numbers, close_connections, eventually, numbers, own_server, prefetches
 
@@ -131,6 +132,23 @@ def test_a_seek_under_load_rebuilds_a_projection(db):
         rebuild(db, "first")
     await_consumer(db, stream_position=99)
     assert numbers(db) == list(range(100))
+
+
+def test_two_readers_beside_an_old_snapshot(db):
+    """No version of the positions can be pruned, so they move from page to page, and then the table shrinks."""
+    declare(db)
+    read(db)
+    call(db, "consumer_create", "second", "q", "handle_q", stream_offset="100")
+    session = db.connect()
+    fetch(session, "SELECT txid_current()")
+    append(db, range(300))
+    await_numbers(db, 500)
+    db.sql("SET enable_seqscan = off")
+    assert db.sql("SELECT handled FROM acemq.consumer_position ORDER BY consumer") == [(299,), (299,)]
+    session.rollback()
+    db.sql("VACUUM FULL acemq.consumer_position")
+    append(db, [300])
+    assert sorted(await_numbers(db, 502)) == sorted([*range(301), *range(100, 301)])
 
 
 @pytest.mark.parametrize("length", [2, 10])
