@@ -12,6 +12,7 @@
 #include "backlog.h"
 #include "base/backoff.h"
 #include "base/server_text.h"
+#include "config/guc.h"
 #include "config/link_options.h"
 #include "identify.h"
 #include "jobs/crashes.h"
@@ -26,6 +27,7 @@
 #define RETRY_MAX_MS      5000
 #define DRAIN_TIMEOUT_MS  20000 /* for a standby; a running handler is bounded by its own timeout */
 #define REPORT_AFTER_MS   5000  /* a wait this long is shown as a problem */
+#define HUNG_QUEUE_MS     60000
 #define MIN_RIVAL_WAIT_MS 10000
 
 /* With several processes, each is sent about this much work ahead, so that slow jobs are spread evenly. */
@@ -57,6 +59,8 @@ struct Intake
 	TimestampTz retry_at;            /* no start and no dispatch before this */
 	bool requeued;                   /* it gave its messages back for a JOB_STOP, and has finished none since */
 	TimestampTz rivals_since;        /* see must_wait_for_rivals(); 0: it is not waiting */
+
+	bool refused; /* by the broker, for the first time; see intake_take_refusal() */
 
 	Preflight preflight;
 	Delivery *check;
@@ -406,6 +410,31 @@ must_wait_for_rivals(Intake *intake, StepClock *clock)
 	return false;
 }
 
+/* A request to the broker has failed: with a denial, or with the connection. */
+static void
+fail_to_start(Intake *intake, BrokerConn *conn, const BrokerDenial *denial, StepClock *clock)
+{
+	const char *reason = intake_broker_text(denial->text);
+	bool timed_out = broker_is_lost(conn) &&
+	                 TimestampDifferenceExceeds(intake->phase_since, GetCurrentTimestamp(), acemq_io_timeout);
+
+	intake->refused = denial->code == BROKER_REPLY_ACCESS_REFUSED && strcmp(reason, intake->stop_reason) != 0;
+	stop(intake, timed_out ? "its queue does not answer" : reason, clock);
+
+	/* Each try costs the other consumers their connection. */
+	if (timed_out && intake->failures > 1)
+		intake->retry_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), HUNG_QUEUE_MS);
+}
+
+bool
+intake_take_refusal(Intake *intake)
+{
+	bool refused = intake->refused;
+
+	intake->refused = false;
+	return refused;
+}
+
 /* Have a handler process find out whether the consumer can work. */
 static void
 begin_check(Intake *intake, StepClock *clock)
@@ -439,11 +468,10 @@ advance_preflight(Intake *intake, BrokerConn *conn, StepClock *clock)
 				begin_check(intake, clock);
 			break;
 		case BROKER_DENIED:
-			stop(intake, intake_broker_text(denial.text), clock);
+			fail_to_start(intake, conn, &denial, clock);
 			break;
 		case BROKER_REQUEST_LOST:
-			/* Its queue may be the cause: let the others start first. */
-			stop(intake, "", clock);
+			fail_to_start(intake, conn, &(BrokerDenial){0}, clock);
 			break;
 		case BROKER_REQUEST_BLOCKED:
 		case BROKER_PENDING:
@@ -467,7 +495,7 @@ advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
 		subscription = subscription_open(conn, definition, &arguments, intake, &denial);
 	if (subscription == NULL)
 	{
-		stop(intake, intake_broker_text(denial.text), clock);
+		fail_to_start(intake, conn, &denial, clock);
 		return;
 	}
 	intake->subscriptions[intake->nsubscriptions++] = subscription;
@@ -633,6 +661,10 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 {
 	for (int i = 0; i < intake->nsubscriptions; i++)
 		subscription_acknowledge(intake->subscriptions[i], intake->borrower.processes > 0, clock);
+
+	/* Lost earlier in this step, and not by this consumer. */
+	if (conditions->conn != NULL && broker_is_lost(conditions->conn))
+		drain(intake, clock);
 
 	switch (intake->phase)
 	{

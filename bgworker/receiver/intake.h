@@ -28,6 +28,8 @@ extern bool intake_needs_connection(const Intake *intake);
 extern bool intake_is_idle(const Intake *intake);
 /* What stopped it may have been fixed. */
 extern void intake_try_now(Intake *intake);
+/* Has the broker newly refused it access?  True once. */
+extern bool intake_take_refusal(Intake *intake);
 
 /* Events. */
 extern void intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, StepClock *clock);

@@ -10,6 +10,7 @@
 #include "pool.h"
 
 #include "config/guc.h"
+#include "shared/shmem.h"
 
 #include "storage/ipc.h"
 
@@ -38,6 +39,13 @@ static Member *members_end = members; /* past the last position ever used */
 static int size = 0;
 static TimestampTz start_failed_at = 0;
 static dlist_head waiting = DLIST_STATIC_INIT(waiting);
+
+/* The pool shrinks while some database cannot get a worker for lack of a background worker slot. */
+static int
+max_size(void)
+{
+	return acemq_shared->slots_exhausted ? 1 : acemq_max_handlers;
+}
 
 /* No handler may outlive the worker, which may be making room for DROP DATABASE. */
 static void
@@ -78,7 +86,7 @@ grow(Oid role, StepClock *clock)
 {
 	Member *member = members;
 
-	if (size >= acemq_max_handlers || !step_elapsed(clock, start_failed_at, START_AGAIN_MS))
+	if (size >= max_size() || !step_elapsed(clock, start_failed_at, START_AGAIN_MS))
 		return NULL;
 	while (member->process != NULL)
 		member++;
@@ -185,8 +193,8 @@ collect(Member *member, PoolResultCallback callback, StepClock *clock)
 		if (member->borrower != NULL && !start(member, member->borrower->role, clock))
 			take_back(member, clock);
 	}
-	else if (is_idle(member) && member - members >= acemq_max_handlers)
-		dismiss(member); /* the setting was lowered */
+	else if (is_idle(member) && member - members >= max_size())
+		dismiss(member);
 }
 
 void
@@ -238,7 +246,7 @@ pool_choose(Borrower *borrower, StepClock *clock)
 static void
 feed(Member *member, StepClock *clock)
 {
-	bool needed = !dlist_is_empty(&waiting) || member - members >= acemq_max_handlers;
+	bool needed = !dlist_is_empty(&waiting) || member - members >= max_size();
 
 	process_send(member->process, member->borrower->wake_every);
 	if (needed && process_has_begun(member->process) && step_elapsed(clock, member->since, TIME_SLICE_MS))
@@ -282,5 +290,5 @@ pool_size(void)
 bool
 pool_lacks_slots(void)
 {
-	return start_failed_at != 0 && size < acemq_max_handlers;
+	return (start_failed_at != 0 || acemq_shared->slots_exhausted) && size < acemq_max_handlers;
 }

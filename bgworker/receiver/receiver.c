@@ -162,6 +162,13 @@ publish_stats(void)
 
 /* ---- the connection ---- */
 
+/* Was the connection made more than a moment ago? */
+static bool
+connection_is_old(void)
+{
+	return TimestampDifferenceExceeds(link_tried_at(receiver.link), receiver.clock.now, SHORT_LIVED_MS);
+}
+
 /* Give up the connection; with a reason if it was lost. */
 static void
 disconnect(const char *reason)
@@ -177,7 +184,7 @@ disconnect(const char *reason)
 	if (reason == NULL)
 		return;
 
-	if (TimestampDifferenceExceeds(link_tried_at(receiver.link), receiver.clock.now, SHORT_LIVED_MS))
+	if (connection_is_old())
 		receiver.losses = 0;
 	link_back_off(receiver.link, ++receiver.losses);
 }
@@ -284,6 +291,7 @@ run_consumers(void)
 {
 	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.intakes != NIL ? obstacle() : ""};
 	bool declared = topology_generation() != receiver.topology_seen;
+	bool refused = false;
 	ListCell *cell;
 
 	pool_collect(intake_take_result, &receiver.clock);
@@ -298,6 +306,7 @@ run_consumers(void)
 		if (declared)
 			intake_try_now(intake);
 		intake_advance(intake, &conditions, &receiver.clock);
+		refused |= intake_take_refusal(intake);
 		if (foreach_current_index(cell) >= receiver.ndefined && intake_is_idle(intake))
 		{
 			receiver.intakes = foreach_delete_current(receiver.intakes, cell);
@@ -305,6 +314,10 @@ run_consumers(void)
 		}
 	}
 	receiver.topology_seen = topology_generation();
+
+	/* RabbitMQ 3 keeps a connection open after its OAuth token has expired, and refuses everything on it. */
+	if (refused && connection_is_old())
+		disconnect("access was refused, so the login may have expired");
 }
 
 bool

@@ -79,6 +79,17 @@ def test_too_few_background_workers(broker):
         assert len(await_numbers(db, 400)) == 400
 
 
+def test_busy_handlers_make_room_for_the_worker_of_another_database(broker):
+    with own_server(broker, max_worker_processes=4, max_logical_replication_workers=0) as db:
+        consume(db, "PERFORM pg_sleep(0.2);", concurrency=2)
+        publish_numbers(db, range(2000))
+        eventually(lambda: len(handlers(db)) == 2)
+        with db.cluster.database("second") as second:
+            second.await_state("idle", timeout=60)
+            done = len(numbers(db))
+            await_numbers(db, done + 2)
+
+
 def test_large_messages_wait_on_disk(db):
     bodies = [random.Random(n).randbytes(2_000_000) for n in range(50)]
     db.sql(f"CREATE TABLE digests (n serial, digest text); CREATE FUNCTION digest(m acemq.message) RETURNS void"

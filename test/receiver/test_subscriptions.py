@@ -1,5 +1,7 @@
 """Starting and stopping: consumer groups, pauses, and problems that end by themselves."""
 
+import time
+
 import pytest
 
 from cluster import fetch
@@ -176,3 +178,36 @@ def test_a_broker_restart(db, broker):
     broker.start_app()
     publish_numbers(db, [1])
     assert await_numbers(db, 1) == [1]
+
+
+def test_a_queue_that_hangs(db, broker):
+    set_for_database(db, "acemq.io_timeout", "3s")
+    db.vhost.declare("hung")
+    with broker.suspended_queue(db.vhost, "hung"):
+        call(db, "consumer_create", "hung", "hung", handler(db))
+        consume(db)
+        publish_numbers(db, [1])
+        await_consumer(db, "hung", state="stopped", problem="its queue does not answer")
+        assert await_numbers(db, 1) == [1]
+    call(db, "consumer_resume", "hung")
+    await_consumer(db, "hung", state="consuming")
+
+
+def test_refused_access_is_tried_on_one_new_connection(db, broker):
+    """The login may have expired.  After that the other consumers are left alone."""
+    def allow(read):
+        broker.eval(f'rabbit_auth_backend_internal:set_permissions(<<"acemq">>, <<"{db.vhost.name}">>,'
+                    f' <<".*">>, <<".*">>, <<"{read}">>, <<"acemq">>)')
+
+    consume(db)
+    old = time.monotonic() + 5
+    allow("^(q|acemq.*)$")
+    eventually(lambda: time.monotonic() > old)
+    mark = db.cluster.log_mark()
+    call(db, "consumer_create", "secret", db.vhost.declare("secret"), "handle_q")
+    assert "403" in await_consumer(db, "secret", state="stopped")["problem"]
+    publish_numbers(db, [1])
+    await_numbers(db, 1)
+    allow(".*")
+    await_consumer(db, "secret", state="consuming")
+    assert db.cluster.log_since(mark).count("receiver: connected") == 1
