@@ -36,6 +36,8 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     c acemq.consumer;
+    is_stream constant boolean :=
+        (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
 BEGIN
     c.name := name;
     c.id := gen_random_uuid();
@@ -60,6 +62,11 @@ BEGIN
     c.stream_offset := stream_offset;
     c.on_error := coalesce(lower(on_error COLLATE "C"), CASE WHEN stream_offset IS NOT NULL THEN 'stop' END);
     c := acemq._consumer_checked(caller, c, handler);
+
+    -- Read as a queue, a stream would keep no position and grow by every retry.
+    PERFORM acemq._consumer_require(coalesce(is_stream = (stream_offset IS NOT NULL), true), 'stream_offset', stream_offset,
+        CASE WHEN is_stream THEN 'The queue is declared as a stream: say where to start, such as ''first'' or ''next''.'
+             ELSE 'The queue is not declared as a stream.' END);
 
     INSERT INTO acemq.consumer SELECT c.* ON CONFLICT DO NOTHING;
     IF NOT FOUND THEN

@@ -96,6 +96,14 @@ def test_waits_in_place_are_limited_to_ten_minutes(db):
     call(db, "consumer_alter", "c", ordered_by="id", retry_delay="1 min", retry_backoff=1)
 
 
+def test_a_declared_stream_needs_an_offset_and_a_declared_queue_takes_none(db):
+    db.sql("SELECT acemq.declare_stream('log'), acemq.declare_queue('work')")
+    assert "is declared as a stream" in refusal(db, "consumer_create", "c", "log", "f").message_hint
+    assert "not declared as" in refusal(db, "consumer_create", "c", "work", "f", stream_offset="first").message_hint
+    call(db, "consumer_create", "c", "log", "f", stream_offset="first")
+    call(db, "consumer_create", "d", "work", "f")
+
+
 def test_names_and_their_number(db):
     db.sql("BEGIN; SELECT acemq.consumer_create('c', 'q', 'f'); ROLLBACK")
     for function in ("consumer_alter", "consumer_pause", "consumer_resume", "consumer_drop"):
