@@ -154,7 +154,7 @@ def test_made_by_another_superuser(cluster, target):
 def test_by_an_owner_without_superuser(cluster, source, target):
     cluster.sql(f"CREATE ROLE dumper LOGIN; ALTER DATABASE {source.name} OWNER TO dumper")
     try:
-        with pytest.raises(RuntimeError, match="permission denied for schema acemq|may lack SELECT privilege"):
+        with pytest.raises(RuntimeError, match="permission denied for table"):
             dump(cluster, source.name, user="dumper")
         source.sql("SELECT acemq.grant_access('dumper', 'backup')")
         file = dump(cluster, source.name, user="dumper")
