@@ -109,6 +109,7 @@ write_identity(bool paused)
 	SPI_finish();
 	as_owner_end(&save);
 	ask_worker_at_commit();
+	wake_launcher_at_commit(); /* a fenced copy has no worker */
 }
 
 /* The other switch, of which the caller may know nothing. */
@@ -174,7 +175,10 @@ acemq_identity_insert(PG_FUNCTION_ARGS)
 	saved_plan_run_fresh(&pause_too, values, NULL, false);
 	there = SPI_processed;
 	if (there > 0 && is_own(values))
+	{
 		saved_plan_run_fresh(&remove_mark, NULL, NULL, false);
+		wake_launcher_at_commit();
+	}
 	SPI_finish();
 	as_owner_end(&save);
 	return PointerGetDatum(there > 0 ? NULL : row);
