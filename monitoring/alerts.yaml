@@ -8,15 +8,15 @@ groups:
     rules:
       # Fires when no database has metrics.  To miss a single one: absent(acemq_relay_in_state{datname="shop"})
       - alert: AcemqNotWatched
-        expr: absent(acemq_relay_in_state)
+        expr: absent(acemq_relay_in_state) or sql_exporter_last_scrape_failed{sql_job="acemq"} == 1
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "Nothing is known of acemq: no alert about it can fire"
           description: >-
-            Prometheus has no acemq metrics of any primary. Does PostgreSQL run, does prometheus-postgres-exporter
-            (pg_up, and its log), and may its role read acemq.metrics?
+            Prometheus has no acemq metrics of any primary. Does PostgreSQL run, does the exporter
+            (see its log), and may its role read acemq.metrics?
 
       - alert: AcemqNotRelaying
         expr: acemq_relay_in_state{state!~"relaying|idle|paused"} == 1
@@ -75,3 +75,42 @@ groups:
           description: >-
             They wait in the broker. SELECT scheduler_problem FROM acemq.status and, for what to do about it,
             SELECT * FROM acemq.doctor() WHERE NOT ok. Databases whose relay has stopped too are left out here.
+
+      - alert: AcemqConsumerNotConsuming
+        expr: >-
+          acemq_consumer_in_state{state=~"stopped|waiting"} == 1
+          unless on (instance, server, datname) acemq_relay_in_state{state!~"relaying|idle"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} of {{ $labels.datname }} is {{ $labels.state }}"
+          description: >-
+            Its messages wait in queue {{ $labels.queue }}. acemq.doctor() and column problem of acemq.consumers say why.
+
+      - alert: AcemqMessagesSetAside
+        expr: increase(acemq_messages_dead_lettered_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} of {{ $labels.datname }} has set messages aside: {{ $labels.outcome }}"
+          description: >-
+            acemq.peek() shows them with their errors, in {{ $labels.queue }}.dlq or {{ $labels.queue }}.parked.
+            Fix the cause, check acemq.doctor(), and call acemq.replay().
+
+      - alert: AcemqDeclarationRefused
+        expr: acemq_topology_refused > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The broker refused {{ $value }} declarations of {{ $labels.datname }}"
+          description: acemq.doctor() and acemq.topology give the broker's reason.
+
+      - alert: AcemqSagaUnresolved
+        expr: acemq_saga_unresolved > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} saga runs of {{ $labels.datname }} could not be compensated"
+          description: acemq.doctor() and acemq.sagas name the runs. Fix the cause and call acemq.saga_retry().

@@ -3,7 +3,6 @@
 # are those of the view, with underscores for dots.  README.md says how to set it up.
 #
 # Every metric has the label datname: one server may relay from several databases.
-# All of these read shared memory and no table.
 
 # ---- by destination, under the names that the AceMQ libraries use ----
 
@@ -83,6 +82,11 @@ acemq:
     sum(value) FILTER (WHERE name = 'acemq.schedule.hops.total') AS schedule_hops_total,
     sum(value) FILTER (WHERE name = 'acemq.schedule.malformed.total') AS schedule_malformed_total,
     sum(value) FILTER (WHERE name = 'acemq.schedule.ladder.problems') AS schedule_ladder_problems,
+    sum(value) FILTER (WHERE name = 'acemq.outbox.lag') AS outbox_lag,
+    sum(value) FILTER (WHERE name = 'acemq.outbox.dropped.total') AS outbox_dropped_total,
+    sum(value) FILTER (WHERE name = 'acemq.handler.processes') AS handler_processes,
+    sum(value) FILTER (WHERE name = 'acemq.topology.refused') AS topology_refused,
+    sum(value) FILTER (WHERE name = 'acemq.saga.unresolved') AS saga_unresolved,
     sum(value) FILTER (WHERE name = 'acemq.idempotency.purged.total') AS idempotency_purged_total
     FROM acemq.metrics HAVING count(*) FILTER (WHERE name = 'acemq.outbox.pending') > 0
   metrics:
@@ -112,3 +116,215 @@ acemq:
     - schedule_malformed_total: {usage: COUNTER, description: "Messages of the ladder that could not be read and were dropped"}
     - schedule_ladder_problems: {usage: GAUGE, description: "Objects of the ladder that are not as they should be"}
     - idempotency_purged_total: {usage: COUNTER, description: "Expired idempotency claims that the worker removed"}
+    - outbox_lag: {usage: GAUGE, description: "The same as acemq_outbox_oldest_age, under the name that the libraries use"}
+    - outbox_dropped_total: {usage: COUNTER, description: "Unroutable messages dropped as their exchange was declared to"}
+    - handler_processes: {usage: GAUGE, description: "Handler processes"}
+    - topology_refused: {usage: GAUGE, description: "Declarations that the broker refused"}
+    - saga_unresolved: {usage: GAUGE, description: "Saga runs with a failed compensation"}
+
+# ---- consumers and patterns: one query for each set of labels ----
+
+acemq_consume:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.consume.total') AS total,
+    sum(value) FILTER (WHERE name = 'acemq.consume.duration.count') AS duration_count,
+    sum(value) FILTER (WHERE name = 'acemq.consume.duration.sum') AS duration_sum
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - outcome: {usage: LABEL, description: "Outcome"}
+    - total: {usage: COUNTER, description: "Attempts"}
+    - duration_count: {usage: COUNTER, description: "Attempts whose duration is in the sum"}
+    - duration_sum: {usage: COUNTER, description: "Their seconds"}
+
+acemq_consume_attempts:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.attempts.count') AS count,
+    sum(value) FILTER (WHERE name = 'acemq.consume.attempts.sum') AS sum
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.attempts.count')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - count: {usage: COUNTER, description: "Attempts"}
+    - sum: {usage: COUNTER, description: "Sum of their attempt numbers"}
+
+acemq_consume_in:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.in.flight') AS flight
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.in.flight')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - flight: {usage: GAUGE, description: "Deliveries not acknowledged yet"}
+
+acemq_consume_duplicates:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.duplicates.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.duplicates.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Duplicates skipped"}
+
+acemq_consume_unkeyed:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.unkeyed.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.unkeyed.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Messages without an idempotency key"}
+
+acemq_consume_answered:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.answered.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.answered.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Requests answered"}
+
+acemq_consume_unanswerable:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.unanswerable.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.unanswerable.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Requests without a reply address"}
+
+acemq_consume_crashes:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.crashes.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.crashes.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Handler processes that ended during a message"}
+
+acemq_messages:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.messages.retried.total') AS retried_total,
+    sum(value) FILTER (WHERE name = 'acemq.messages.set.aside.failed') AS set_aside_failed
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.messages.retried.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - retried_total: {usage: COUNTER, description: "Retries"}
+    - set_aside_failed: {usage: COUNTER, description: "Copies that could not be written to the outbox"}
+
+acemq_messages_dead_lettered:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.messages.dead.lettered.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.messages.dead.lettered.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - outcome: {usage: LABEL, description: "Outcome"}
+    - total: {usage: COUNTER, description: "Messages dead-lettered or parked"}
+
+acemq_consumer:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'state' AS state,
+    sum(value) FILTER (WHERE name = 'acemq.consumer.in.state') AS in_state
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consumer.in.state')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - state: {usage: LABEL, description: "State"}
+    - in_state: {usage: GAUGE, description: "1: the consumer is in this state"}
+
+acemq_request:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'routing.key' AS routing_key, labels->>'message.type' AS message_type, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.request.total') AS total,
+    sum(value) FILTER (WHERE name = 'acemq.request.duration.count') AS duration_count,
+    sum(value) FILTER (WHERE name = 'acemq.request.duration.sum') AS duration_sum
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.request.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - routing_key: {usage: LABEL, description: "Routing key"}
+    - message_type: {usage: LABEL, description: "Message type"}
+    - outcome: {usage: LABEL, description: "Outcome"}
+    - total: {usage: COUNTER, description: "Requests"}
+    - duration_count: {usage: COUNTER, description: "Requests whose duration is in the sum"}
+    - duration_sum: {usage: COUNTER, description: "Their seconds"}
+
+acemq_replay:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'queue' AS queue, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.replay.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.replay.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - outcome: {usage: LABEL, description: "Outcome"}
+    - total: {usage: COUNTER, description: "Messages that a replay moved or skipped"}
+
+acemq_pipeline_run:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'pipeline' AS pipeline, labels->>'step' AS step, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.pipeline.run.total') AS total,
+    sum(value) FILTER (WHERE name = 'acemq.pipeline.run.duration.count') AS duration_count,
+    sum(value) FILTER (WHERE name = 'acemq.pipeline.run.duration.sum') AS duration_sum
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.pipeline.run.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - pipeline: {usage: LABEL, description: "Pipeline"}
+    - step: {usage: LABEL, description: "Step"}
+    - outcome: {usage: LABEL, description: "Outcome"}
+    - total: {usage: COUNTER, description: "Finished runs"}
+    - duration_count: {usage: COUNTER, description: "Finished runs whose duration is in the sum"}
+    - duration_sum: {usage: COUNTER, description: "Their seconds"}
+
+acemq_saga_run:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'saga' AS saga, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.saga.run.total') AS total,
+    sum(value) FILTER (WHERE name = 'acemq.saga.run.duration.count') AS duration_count,
+    sum(value) FILTER (WHERE name = 'acemq.saga.run.duration.sum') AS duration_sum
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.saga.run.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - saga: {usage: LABEL, description: "Saga"}
+    - outcome: {usage: LABEL, description: "Outcome"}
+    - total: {usage: COUNTER, description: "Finished runs"}
+    - duration_count: {usage: COUNTER, description: "Finished runs whose duration is in the sum"}
+    - duration_sum: {usage: COUNTER, description: "Their seconds"}

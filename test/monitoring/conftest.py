@@ -9,6 +9,7 @@ import pytest
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import ladder  # noqa: E402
+from every_pattern import use_every_pattern  # noqa: E402
 from watchers import Exporter, Prometheus, impatient, read  # noqa: E402
 
 
@@ -22,6 +23,7 @@ def shop(cluster, broker):
         database.queue = vhost.declare("events", exchange="orders", binding="order.*")
         database.await_state("idle", "relaying")
         ladder.await_consuming(database)
+        use_every_pattern(database)
         yield database
 
 

@@ -12,15 +12,16 @@ import jsonschema
 import pytest
 import yaml
 
+import consuming
 import ladder
 import processes
 from checks import await_until
-from watchers import MONITORING, Exporter, get, read
+from watchers import MONITORING, Exporter, Prometheus, SqlExporter, get, impatient, read
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 # These go on changing when nothing happens.
-MOVING = re.compile(r"\.(age|lag\.p\d+)$|skipped")
+MOVING = re.compile(r"\.(age|lag|lag\.p\d+|processes)$|skipped\.")
 
 
 def prometheus_name(name):
@@ -58,6 +59,7 @@ def test_files_are_sound():
 
 def test_every_metric_is_exported(shop, prometheus):
     """Each row of acemq.metrics is a series with that value; names and labels are the view's."""
+    before = shop.status()["published"]
     with load(shop):
         published = 'sum(acemq_outbox_total{outcome="published"})'
         first = await_until(lambda: prometheus.value(published), 30, "messages are counted")
@@ -66,8 +68,25 @@ def test_every_metric_is_exported(shop, prometheus):
         lags = [await_until(lambda p=p: prometheus.value(f"acemq_outbox_lag_{p}"), 30, p) for p in ("p50", "p95", "p99")]
     assert 0 < lags[0] <= 60 and lags == sorted(lags)
     shop.sql("SELECT acemq.outbox_sweep('60 s')")
-    assert shop.status()["published"] == shop.vhost.count(shop.queue)
+    assert shop.status()["published"] - before == shop.vhost.count(shop.queue)
+    await_same_as_view(shop, prometheus)
 
+
+def test_sql_exporter(shop, source):
+    """With the relabelling that the page gives; an alert covers the stale values after a failed query."""
+    (job,) = yaml.safe_load(re.search(r"```yaml\n(.*?)```", read("README.md"), re.S)[1])["scrape_configs"]
+    with SqlExporter(source) as exporter, \
+            Prometheus(exporter.port, impatient(read("alerts.yaml")), job["metric_relabel_configs"]) as prometheus:
+        await_same_as_view(shop, prometheus)
+        prometheus.await_quiet("AcemqNotWatched")
+        shop.sql("REVOKE SELECT ON acemq.metrics FROM prometheus")
+        try:
+            prometheus.await_firing("AcemqNotWatched")
+        finally:
+            shop.sql("GRANT SELECT ON acemq.metrics TO prometheus")
+
+
+def await_same_as_view(shop, prometheus):
     def differences():
         found = []
         for name, labels, value in shop.sql("SELECT name, labels, value FROM acemq.metrics"):
@@ -77,7 +96,7 @@ def test_every_metric_is_exported(shop, prometheus):
                 found.append((name, labels, value, shown))
         return found
 
-    await_until(lambda: not differences(), 30, lambda: f"the same in Prometheus as in the view: {differences()}")
+    await_until(lambda: not differences(), 30, lambda: f"the same in Prometheus as in the view: {differences()}", 0.5)
 
 
 def test_more_databases_of_one_server(cluster, source):
@@ -154,6 +173,21 @@ def test_scheduler_not_consuming(shop, prometheus):
         await_until(lambda: set(prometheus.firing()) == {"AcemqSchedulerNotConsuming"}, 30, lambda: str(prometheus.firing()))
     ladder.await_consuming(shop)
     prometheus.await_quiet()
+
+
+def test_alerts_of_the_receiving_side(shop, prometheus):
+    await_until(lambda: prometheus.query("acemq_messages_dead_lettered_total"), 30, "the counter is scraped")
+    consuming.publish(shop, b"not JSON", "echo", content_type="application/json")
+    assert prometheus.await_firing("AcemqMessagesSetAside")["labels"]["outcome"] == "parked"
+    shop.sql("""SELECT acemq.consumer_create('lost', 'no such queue', 'work'), acemq.declare_exchange('orders', 'fanout');
+                INSERT INTO broken VALUES (true)""")
+    run = shop.value("SELECT acemq.saga_start('trip', '{}')")
+    alerts = ("AcemqConsumerNotConsuming", "AcemqDeclarationRefused", "AcemqSagaUnresolved")
+    for alert in alerts:
+        prometheus.await_firing(alert, 60)
+    shop.sql("DELETE FROM broken")
+    shop.sql("SELECT acemq.consumer_drop('lost'), acemq.undeclare('exchange', 'orders'), acemq.saga_retry(%s)", (run,))
+    prometheus.await_quiet("AcemqMessagesSetAside", *alerts)
 
 
 def test_not_relaying(shop, prometheus):

@@ -21,6 +21,7 @@ MONITORING = os.path.join(TOP, "monitoring")
 
 # The packages' programs; their services are not ours.
 EXPORTER = "/usr/bin/prometheus-postgres-exporter"
+SQL_EXPORTER = "/usr/bin/prometheus-sql-exporter"
 PROMETHEUS = "/usr/bin/prometheus"
 
 
@@ -107,29 +108,45 @@ class Exporter(Watcher):
         return dict(super().environment(), DATA_SOURCE_NAME=self.source)
 
 
+class SqlExporter(Watcher):
+    """prometheus-sql-exporter with the shipped configuration."""
+
+    name = "sql-exporter"
+
+    def __init__(self, source):
+        super().__init__()
+        config = yaml.safe_load(read("sql-exporter.yaml"))
+        config["jobs"][0].update(interval="500ms", connections=[source.replace("postgresql:", "postgres:")])
+        self.config = processes.write_file(os.path.join(self.directory, "config.yaml"), yaml.safe_dump(config), self.user)
+
+    def argv(self):
+        return [SQL_EXPORTER, f"-web.listen-address=127.0.0.1:{self.port}", f"-config.file={self.config}"]
+
+
 def impatient(rules):
     """The shipped rules as they are for a test: no waiting, and seconds for limits."""
     groups = yaml.safe_load(rules)
     for group in groups["groups"]:
         for rule in group["rules"]:
             rule["for"] = "0s"
-            rule["expr"] = re.sub(r"> \d{2,}$", "> 1", rule["expr"])
+            rule["expr"] = re.sub(r"> \d{2,}$", "> 1", rule["expr"]).replace("[15m]", "[5s]")
     return yaml.safe_dump(groups)
 
 
 class Prometheus(Watcher):
-    """Scrapes one target and evaluates the rules twice a second."""
+    """Scrapes one target every second and evaluates the rules twice a second."""
 
     name = "prometheus"
     ready = "/-/ready"
 
-    def __init__(self, target, rules):
+    def __init__(self, target, rules, relabelling=()):
         super().__init__()
         processes.write_file(os.path.join(self.directory, "alerts.yaml"), rules, self.user)
         self.config = processes.write_file(os.path.join(self.directory, "prometheus.yaml"), yaml.safe_dump({
-            "global": {"scrape_interval": "500ms", "scrape_timeout": "500ms", "evaluation_interval": "500ms"},
+            "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "500ms"},
             "rule_files": ["alerts.yaml"],
-            "scrape_configs": [{"job_name": "acemq", "static_configs": [{"targets": [f"127.0.0.1:{target}"]}]}]}), self.user)
+            "scrape_configs": [{"job_name": "acemq", "metric_relabel_configs": list(relabelling),
+                                "static_configs": [{"targets": [f"127.0.0.1:{target}"]}]}]}), self.user)
 
     def argv(self):
         return [PROMETHEUS, f"--config.file={self.config}", f"--storage.tsdb.path={self.directory}/data",

@@ -1,0 +1,29 @@
+"""One use of each pattern, so that every metric has a row."""
+
+import consuming
+
+# The saga's second step always fails; its compensation fails while table broken has a row.
+SCHEMA = """
+CREATE TABLE broken (yes boolean);
+CREATE FUNCTION echo(jsonb) RETURNS jsonb LANGUAGE sql AS 'SELECT $1';
+CREATE FUNCTION work(jsonb) RETURNS void LANGUAGE sql AS '';
+CREATE FUNCTION fail(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN RAISE 'sold out'; END $$;
+CREATE FUNCTION undo(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM fail($1) FROM broken; END $$;
+SELECT acemq.declare_queue('echo', 'classic'), acemq.consumer_create('echo', 'echo', 'echo', mode => 'serve');
+SELECT acemq.declare_pipeline('line', '{only}');
+SELECT acemq.consumer_create('only', 'line.only', 'echo', mode => 'step', pipeline => 'line');
+SELECT acemq.saga_define('trip', '[{"name": "hotel", "action": "work", "compensation": "undo", "attempts": 1},
+                                   {"name": "flight", "action": "fail", "attempts": 1}]');
+"""
+
+
+def use_every_pattern(db):
+    db.sql(SCHEMA)
+    db.sql("SELECT acemq.topology_wait('60 s')")
+    db.sql("SELECT acemq.request('', 'echo', '1', type => 'ping'), acemq.pipeline_start('line', '1')")
+    db.sql("SELECT acemq.saga_wait(%s, '60 s')", (db.value("SELECT acemq.saga_start('trip', '{}')"),))
+    consuming.publish(db, 1, "echo.dlq")
+    db.sql("SELECT acemq.replay('echo.dlq')")
+    consuming.await_consumer(db, "only", acked=1)
+    consuming.await_consumer(db, "echo", unanswerable=1)
+    db.sql("SELECT acemq.outbox_sweep('60 s')")
