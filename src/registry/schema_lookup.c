@@ -6,14 +6,13 @@
  */
 #include "postgres.h"
 
+#include "db/our_table.h"
 #include "db/sql_args.h"
 #include "schema_rows.h"
 
-#include "access/htup_details.h"
+#include "access/table.h"
 #include "access/xlog.h"
 #include "funcapi.h"
-#include "miscadmin.h"
-#include "nodes/execnodes.h"
 #include "utils/builtins.h"
 
 PG_FUNCTION_INFO_V1(acemq_schema_latest);
@@ -69,19 +68,15 @@ acemq_schema_by_id(PG_FUNCTION_ARGS)
 Datum
 acemq_schema_versions(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	SchemaScan scan;
-	Datum values[MaxHeapAttributeNumber];
-	bool isnull[MaxHeapAttributeNumber];
+	text *subject = arg_text(fcinfo, 0, "subject");
+	List *rows;
+	ListCell *cell;
 
 	/* First, for its lock keeps the columns what they are. */
-	schema_versions_open(&scan, arg_text(fcinfo, 0, "subject"));
+	table_close(our_table_open("schema_registry", AccessShareLock), NoLock);
 	InitMaterializedSRF(fcinfo, 0);
-	while (schema_versions_next(&scan, values, isnull))
-	{
-		CHECK_FOR_INTERRUPTS();
-		tuplestore_putvalues(result->setResult, result->setDesc, values, isnull);
-	}
-	schema_versions_close(&scan);
+	rows = schema_find_versions(subject);
+	foreach (cell, rows)
+		result_add_row(fcinfo, PointerGetDatum(lfirst(cell)));
 	return (Datum) 0;
 }

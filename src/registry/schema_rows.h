@@ -9,9 +9,8 @@
 
 #include "base/acemq.h"
 
-#include "access/genam.h"
-#include "utils/rel.h"
-#include "utils/snapshot.h"
+#include "access/attnum.h"
+#include "nodes/pg_list.h"
 
 /* Columns, by attribute number. */
 enum
@@ -52,18 +51,7 @@ extern int32 schema_max_id(void);
 extern int32 schema_max_version(text *subject);
 
 /* All rows of a subject, in the order of their versions. */
-typedef struct SchemaScan
-{
-	Relation table;
-	Relation index;
-	Snapshot snapshot;
-	SysScanDesc scan;
-} SchemaScan;
-
-extern void schema_versions_open(SchemaScan *scan, text *subject);
-/* False: there is no further one.  The arrays have room for every column of the table. */
-extern bool schema_versions_next(SchemaScan *scan, Datum *values, bool *isnull);
-extern void schema_versions_close(SchemaScan *scan);
+extern List *schema_find_versions(text *subject);
 
 /* Fields of a row. */
 extern int32 schema_row_int(Datum row, AttrNumber column);
