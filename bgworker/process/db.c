@@ -18,23 +18,19 @@
  */
 #include "db.h"
 
-#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
-#include "access/tableam.h"
 #include "access/xact.h"
-#include "catalog/indexing.h"
 #include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_extension.h"
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "storage/bufmgr.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
@@ -278,54 +274,23 @@ table_owner(Oid table)
 	return owner;
 }
 
-/* What the row at this place says now, whatever our snapshots show; false if it is not, or no longer, the extension's. */
-static bool
-read_extension_at(Relation rel, ItemPointer place, Oid extension, bool *version_fits)
-{
-	TupleTableSlot *slot = table_slot_create(rel, NULL);
-	bool isnull;
-	bool found = table_tuple_fetch_row_version(rel, place, SnapshotSelf, slot) &&
-	             DatumGetObjectId(slot_getattr(slot, Anum_pg_extension_oid, &isnull)) == extension;
-
-	if (found)
-	{
-		Datum version = slot_getattr(slot, Anum_pg_extension_extversion, &isnull);
-
-		*version_fits = !isnull && strcmp(TextDatumGetCString(version), ACEMQ_VERSION) == 0;
-	}
-	ExecDropSingleTupleTableSlot(slot);
-	return found;
-}
-
 /*
- * pg_extension has no syscache by oid in all supported versions, and every
- * message would pay for the scan: the row is looked for where it was last time.
- * The SQL fits when it has the library's own version: releases that accept an
- * older one will widen this test.
+ * pg_extension has no syscache by oid in all supported versions.  The SQL fits when
+ * it has the library's own version: releases that accept an older one will widen this test.
  */
 static bool
 read_extension(Oid extension, bool *version_fits)
 {
-	static ItemPointerData place;
 	Relation rel = table_open(ExtensionRelationId, AccessShareLock);
-	/* Since then a VACUUM may have made the table shorter. */
-	bool found = ItemPointerIsValid(&place) && ItemPointerGetBlockNumber(&place) < RelationGetNumberOfBlocks(rel) &&
-	             read_extension_at(rel, &place, extension, version_fits);
+	HeapTuple tuple = get_catalog_object_by_oid(rel, Anum_pg_extension_oid, extension);
 
-	if (!found)
+	if (HeapTupleIsValid(tuple))
 	{
-		ScanKeyData key;
-		SysScanDesc scan;
-		HeapTuple tuple;
+		bool isnull;
+		Datum version = heap_getattr(tuple, Anum_pg_extension_extversion, RelationGetDescr(rel), &isnull);
 
-		ScanKeyInit(&key, Anum_pg_extension_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(extension));
-		scan = systable_beginscan(rel, ExtensionOidIndexId, true, NULL, 1, &key);
-		tuple = systable_getnext(scan);
-		if (HeapTupleIsValid(tuple))
-			place = tuple->t_self;
-		found = HeapTupleIsValid(tuple) && read_extension_at(rel, &place, extension, version_fits);
-		systable_endscan(scan);
+		*version_fits = !isnull && strcmp(TextDatumGetCString(version), ACEMQ_VERSION) == 0;
 	}
 	table_close(rel, AccessShareLock);
-	return found;
+	return HeapTupleIsValid(tuple);
 }

@@ -48,9 +48,7 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	if (fields.nulls[OUTBOX_BODY])
 		refuse_null(&fields, OUTBOX_BODY);
 	memset(row, 0, sizeof(OutboxRow));
-	row->locked =
-	    TransactionIdIsValid(desc->natts > OUTBOX_COLUMNS ? DatumGetTransactionId(fields.values[OUTBOX_COLUMNS])
-	                                                      : HeapTupleHeaderGetRawXmax(tuple->t_data));
+	row->locked = TransactionIdIsValid(DatumGetTransactionId(fields.values[OUTBOX_COLUMNS]));
 	row->id = read_int(&fields, OUTBOX_ID, INT8OID, 0);
 	row->created_at = read_time(&fields, OUTBOX_CREATED_AT);
 	row->not_before = read_time(&fields, OUTBOX_NOT_BEFORE);

@@ -73,17 +73,14 @@ typedef struct OutboxRow
 	XLogRecPtr durable_at; /* not published before this position is confirmed */
 } OutboxRow;
 
-/* In the order of OutboxColumn, as in a tuple of the table itself, and who has it locked, which that has in its header. */
+/* In the order of OutboxColumn, and who has it locked. */
 #define OUTBOX_ROW_COLUMNS                                                                                             \
 	"id, created_at, attempts, version, persistent, caller_id, message_id, exchange, routing_key, content_type, body," \
 	" headers, type, origin, correlation_id, causation_id, reply_to, ordering_key, expiration, priority, not_before,"  \
 	" ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, properties,"      \
 	" mandatory, xmax"
 
-/*
- * From a tuple with these columns, or one of the table as CREATE EXTENSION has made it.  What is of variable length
- * is in the current context; body and headers come with the copy.
- */
+/* From a tuple with these columns.  Texts are in the current context; body and headers come with the copy. */
 extern void outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc);
 /* A copy of what was read from that tuple, with headers and body. */
 extern OutboxRow *outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryContext context);

@@ -9,24 +9,14 @@
  * set: then we ask for the lock without waiting and say so if it is not to be
  * had.  That costs the rows that nobody touches nothing.
  *
- * May depend on: db.h, src/outbox/outbox_table.h.
+ * May depend on: db.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "outbox_store.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
-#include "access/table.h"
 #include "catalog/pg_type.h"
-#include "miscadmin.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
-#include "utils/rel.h"
-#include "utils/snapmgr.h"
-#include "utils/timestamp.h"
-
-#include "outbox/outbox_table.h"
 
 #define ROW_SELECT                                                                                                     \
 	"SELECT " OUTBOX_ROW_COLUMNS " FROM acemq.outbox"                                                                  \
@@ -52,7 +42,6 @@ typedef struct OfferedRow
 
 static OfferedRow offered;
 
-static StoreScan offer_by_key(Relation rel, Oid key, const Datum *range, int limit, StoreReader reader, void *arg);
 static StoreScan offer_rows(long limit, StoreReader reader, void *arg);
 static StoreScan offer_lane_rows(long limit, StoreReader reader, void *arg);
 static void look_at_row(OutboxRow *row, HeapTuple tuple);
@@ -66,58 +55,9 @@ store_scan_ids(int64 from, int64 upto, int limit, StoreReader reader, void *arg)
 	    3,
 	    {INT8OID, INT8OID, INT8OID}};
 	Datum values[] = {Int64GetDatum(from), Int64GetDatum(upto), Int64GetDatum(limit)};
-	const OutboxShape *shape;
-	Relation rel = outbox_table_open(&shape);
-	StoreScan scan;
 
-	if (outbox_table_is_scannable(rel, shape))
-		scan = offer_by_key(rel, shape->id_index, values, limit, reader, arg);
-	else
-	{
-		saved_plan_select(&statement, values, NULL);
-		scan = offer_rows(limit, reader, arg);
-	}
-	table_close(rel, NoLock);
-	return scan;
-}
-
-/*
- * The same without the executor, for the table as we know it.  This is how a
- * message is read that comes while nothing else waits, and to start a plan
- * takes longer than all the rest of it.
- */
-static StoreScan
-offer_by_key(Relation rel, Oid key, const Datum *range, int limit, StoreReader reader, void *arg)
-{
-	Relation index = index_open(key, AccessShareLock);
-	ScanKeyData between[2];
-	SysScanDesc rows;
-	StoreScan scan = {0, true};
-	int count = 0;
-
-	ScanKeyInit(&between[0], OUTBOX_ID + 1, BTGreaterEqualStrategyNumber, F_INT8GE, range[0]);
-	ScanKeyInit(&between[1], OUTBOX_ID + 1, BTLessEqualStrategyNumber, F_INT8LE, range[1]);
-	rows = systable_beginscan_ordered(rel, index, GetActiveSnapshot(), lengthof(between), between);
-	offered.desc = RelationGetDescr(rel);
-	while (scan.complete && (offered.tuple = systable_getnext_ordered(rows, ForwardScanDirection)) != NULL)
-	{
-		OutboxRow row;
-
-		CHECK_FOR_INTERRUPTS();
-		if (!heap_attisnull(offered.tuple, OUTBOX_RETIRED_AT + 1, offered.desc) ||
-		    !heap_attisnull(offered.tuple, OUTBOX_PUBLISHED_AT + 1, offered.desc))
-			continue;
-		look_at_row(&row, offered.tuple);
-		scan.complete = reader(arg, &row);
-		if (scan.complete)
-		{
-			scan.last_id = row.id;
-			scan.complete = ++count < limit;
-		}
-	}
-	systable_endscan_ordered(rows);
-	index_close(index, NoLock);
-	return scan;
+	saved_plan_select(&statement, values, NULL);
+	return offer_rows(limit, reader, arg);
 }
 
 StoreScan
