@@ -32,7 +32,6 @@
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "optimizer/optimizer.h"
-#include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
@@ -143,8 +142,8 @@ has_other_triggers(Relation rel)
 
 /*
  * Apart from indexes, nothing has to happen at an insert but storing the row: no
- * check, trigger, rule or policy, no partition bound.  And nothing at a SELECT but
- * reading it, each column where OutboxColumn has it.
+ * check, trigger, rule or policy, no partition bound.  And each column is
+ * where OutboxColumn has it.
  */
 static bool
 table_is_plain(Relation rel)
@@ -240,8 +239,6 @@ add_index(OutboxShape *found, Relation rel, Relation index)
 	int c;
 
 	entry->relid = RelationGetRelid(index);
-	if (index->rd_index->indisprimary && is_key_of_id(rel, index))
-		found->id_index = entry->relid;
 	entry->info = BuildIndexInfo(index);
 	simple = index_is_simple(index, entry->info);
 	memset(entry->holds, false, sizeof(entry->holds));
@@ -371,15 +368,6 @@ outbox_table_open(const OutboxShape **result)
 		find_out_shape(rel);
 	*result = &shape;
 	return rel;
-}
-
-/* Rights, children and the name of the schema change without a word to those who hold the table open. */
-bool
-outbox_table_is_scannable(Relation rel, const OutboxShape *known)
-{
-	return OidIsValid(known->id_index) && !rel->rd_rel->relhassubclass &&
-	       RelationGetNamespace(rel) == LookupExplicitNamespace(ACEMQ_SCHEMA, false) &&
-	       pg_class_aclcheck(RelationGetRelid(rel), GetUserId(), ACL_SELECT) == ACLCHECK_OK;
 }
 
 /* ---- its columns, by name ---- */

@@ -1,7 +1,7 @@
 /*
  * outbox_table.h
  *		The outbox table as this backend finds it: its columns, and whether
- *		rows may be put into it and read from it without the executor.
+ *		rows may be put into it without the executor.
  *
  * May depend on: compat.h.
  */
@@ -69,7 +69,6 @@ typedef struct OutboxIndex
 typedef struct OutboxShape
 {
 	bool direct[ROW_CLASSES]; /* such a row may go straight into the heap and into the indexes that hold it */
-	Oid id_index;             /* the primary key, if that is on the id, and the table is as CREATE EXTENSION made it */
 	Oid sequence;
 	int nindexes;
 	OutboxIndex indexes[OUTBOX_MAX_INDEXES];
@@ -83,12 +82,6 @@ typedef struct OutboxShape
  * runs no function that could make one: no trigger, no expression or predicate of an index.
  */
 extern Relation outbox_table_open(const OutboxShape **shape);
-
-/*
- * A SELECT of ours would find what a scan of the heap by id_index finds, all of
- * it and nothing else.  Error (42501) if we may not look into the schema.
- */
-extern bool outbox_table_is_scannable(Relation rel, const OutboxShape *shape);
 
 /*
  * Error (55000) unless every column of ours is there, by name, with a type that
