@@ -47,6 +47,9 @@ typedef struct Obstacle
 	const char *hint;
 } Obstacle;
 
+static const Obstacle fenced = {"This database is a copy of another one, so its relay is fenced.",
+                                "Call acemq.relay_resume() if this copy may send messages."};
+
 typedef struct Sweep
 {
 	WaitedRows *rows;
@@ -87,8 +90,6 @@ obstacle_of(AcemqSlot *slot)
 	                             "Turn acemq.relay on; if that is a setting of the database, call "
 	                             "acemq.worker_restart() afterwards."};
 	static const Obstacle paused = {"Relaying is paused.", "Call acemq.relay_resume()."};
-	static const Obstacle fenced = {"This database is a copy of another one, so its relay is fenced.",
-	                                "Call acemq.relay_resume() if this copy may send messages."};
 	static const Obstacle restart = {"The library and the extension are of different versions.",
 	                                 "Update the extension with ALTER EXTENSION, or restart the server."};
 	static const Obstacle no_url = {"The worker of this database has no broker URL.",
@@ -118,9 +119,9 @@ obstacle_of(AcemqSlot *slot)
 
 /* Paused or fenced also says the table, as committed: then there is nothing for the worker to follow. */
 static bool
-table_agrees(AcemqSlot *slot)
+table_agrees(void)
 {
-	AcemqState state = (AcemqState) pg_atomic_read_u32(&slot->state);
+	AcemqState state = acemq_my_state();
 	Identity identity;
 	AsOwner save;
 
@@ -144,7 +145,7 @@ check_state(Sweep *sweep, AcemqSlot *slot, TimestampTz now)
 	if (obstacle == NULL)
 		sweep->no_obstacle = now;
 	else if (now >= sweep->deadline || TimestampDifferenceExceeds(sweep->no_obstacle, now, FOLLOW_GRACE_MS) ||
-	         table_agrees(slot))
+	         table_agrees())
 		no_relay(obstacle->detail, obstacle->hint);
 }
 
@@ -181,6 +182,8 @@ check_relay(Sweep *sweep)
 		check_state(sweep, slot, now);
 		return;
 	}
+	if (acemq_is_fenced() && table_agrees())
+		no_relay(fenced.detail, fenced.hint);
 	if (TimestampDifferenceExceeds(sweep->worker_seen, now, NO_WORKER_GRACE_MS))
 		no_relay("No worker serves this database.", "See acemq.doctor() and the server's log for the reason.");
 }
