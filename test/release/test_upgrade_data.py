@@ -179,3 +179,15 @@ def test_grants_are_dumped_after_the_update(updated, tmp_path):
         run_script(second, tmp_path / "dump.sql")
         for access in PRIVILEGE_SETS:
             assert set(second.sql(GRANTS, (f"had_{access}",))) == set(updated.sql(GRANTS, (f"had_{access}",))), access
+
+
+def test_the_update_opens_nothing_else(old):
+    """Neither default privileges nor a part of a set, granted by hand, reach the new objects."""
+    old.sql("CREATE ROLE by_hand; GRANT EXECUTE ON FUNCTION acemq.relay_pause, acemq.version TO by_hand;"
+            " GRANT EXECUTE ON FUNCTION acemq.partition TO PUBLIC;"
+            " ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO by_hand;"
+            " ALTER DEFAULT PRIVILEGES GRANT ALL ON ROUTINES TO by_hand")
+    old.sql("ALTER EXTENSION acemq UPDATE")
+    assert set(old.sql(GRANTS, ("by_hand",))) == {("acemq.relay_pause()", "EXECUTE"), ("acemq.version()", "EXECUTE")}
+    assert old.sql("SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace"
+                   " AND has_function_privilege('public', oid, 'EXECUTE')") == [("partition",)]
