@@ -23,6 +23,7 @@ from rabbit import Broker  # noqa: E402
 from wire import properties_set  # noqa: E402
 
 COMMITS = 200
+SHIPPED = """SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 1, "total": 99.50}', message_id => 'shipped-1');"""
 
 
 def heading(text):
@@ -52,11 +53,12 @@ class Shop:
     def value(self, query):
         return self.cluster.sql(query, dbname="shop")[0][0]
 
+    def wait_for(self, query):
+        await_until(lambda: self.value(query), 60, query)
+
 
 def set_up(cluster, vhost):
     heading("Setting up")
-    print("RabbitMQ: a topic exchange `orders`, and a queue `order-events` bound to it with `order.#`.")
-    vhost.declare("order-events", exchange="orders", binding="order.#")
     password_file = cluster.secret_file("broker-password", vhost.broker.password + "\n")
     cluster.sql("CREATE DATABASE shop")
     shop = Shop(cluster)
@@ -69,7 +71,12 @@ def set_up(cluster, vhost):
     """)
     await_until(lambda: shop.value("SELECT state FROM acemq.status") in ("idle", "relaying"), 15,
                 lambda: f"the worker relays; status is {cluster.sql('SELECT * FROM acemq.status', dbname='shop')}")
-    shop.run("SELECT state, broker FROM acemq.status;")
+    shop.run("""
+        SELECT acemq.declare_exchange('orders'), acemq.declare_queue('order-events'),
+               acemq.bind('order-events', 'orders', 'order.#');
+        SELECT acemq.topology_wait('60 s');
+        SELECT state, broker FROM acemq.status;
+    """)
     return shop
 
 
@@ -136,10 +143,48 @@ def latency(shop, vhost):
     for label, values in (("COMMIT itself (with its flush to disk)", commits), ("COMMIT sent until consumer has it", delays)):
         p99 = statistics.quantiles(values, n=100)[98]
         print(f"    {label:38} {statistics.median(values) * 1000:6.2f}  {p99 * 1000:6.2f}  ms")
-    print()
+
+
+def consume(shop):
+    heading("5. A SQL function handles a queue")
+    shop.run("""
+        CREATE TABLE invoices (order_id int, total numeric CHECK (total > 0));
+        CREATE FUNCTION bill(m acemq.message) RETURNS void LANGUAGE sql
+        AS $$ INSERT INTO invoices VALUES ((m.payload ->> 'id')::int, (m.payload ->> 'total')::numeric) $$;
+        SELECT acemq.declare_queue('billing'), acemq.bind('billing', 'orders', 'order.shipped');
+        SELECT acemq.consumer_create('billing', 'billing', 'bill', max_attempts => 3, retry_delay => '200 ms');
+    """)
+    shop.run(SHIPPED)
+    shop.wait_for("SELECT count(*) = 1 FROM invoices WHERE (order_id, total) = (1, 99.50)")
+    shop.run("SELECT * FROM invoices;")
+
+
+def duplicate(shop):
+    heading("6. The same message again is skipped")
+    shop.wait_for("SELECT count(*) = 0 FROM acemq.outbox")
+    shop.run(SHIPPED)
+    shop.wait_for("SELECT duplicates = 1 FROM acemq.consumers")
+    shop.run("SELECT duplicates, (SELECT count(*) FROM invoices) AS invoices FROM acemq.consumers;")
+    expect(shop.value("SELECT count(*) FROM invoices") == 1, "a duplicate took effect")
+
+
+def dead_letter(shop):
+    heading("7. A message whose handler fails is retried, then dead-lettered")
+    shop.run("""SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 3, "total": -5}');""")
+    shop.wait_for("SELECT (retried, dead_lettered) = (2, 1) FROM acemq.consumers")
+    shop.wait_for("SELECT messages = 1 FROM acemq.queue_info('billing.dlq')")
+    shop.run("""
+        SELECT name, state, retried, dead_lettered FROM acemq.consumers;
+        SELECT payload, attempt, error FROM acemq.peek('billing.dlq') \\gx
+    """)
+    expect(shop.value("SELECT count(*) FROM invoices") == 1, "a failed handler left a row")
+
+
+def health(shop):
+    heading("8. Status")
     shop.run("""
         SELECT published, failed, returned, pending FROM acemq.status;
-        SELECT * FROM acemq.doctor();
+        SELECT "check", ok, detail FROM acemq.doctor();
     """)
 
 
@@ -153,6 +198,10 @@ def main():
         read_back(vhost)
         roll_back(shop, vhost)
         latency(shop, vhost)
+        consume(shop)
+        duplicate(shop)
+        dead_letter(shop)
+        health(shop)
         print("\nDone: both servers are being stopped.", flush=True)
 
 

@@ -18,7 +18,7 @@ def test_control_is_made_of_its_template():
 
 @pytest.mark.long_only
 def test_package():
-    """A clean bookworm builds it, installs it and passes the tier regress with it."""
+    """A clean bookworm builds it, installs it and passes the tier regress and the demo's round trip with it."""
     directory = processes.new_dir("packages")
     environment = {name: value for name, value in os.environ.items() if name not in ("PG_CONFIG", "ACEMQ_RUN_DIR")}
     done = subprocess.run([f"{TOP}/dev/build-deb", "--on", "bookworm", "--check", directory], env=environment,
