@@ -17,6 +17,7 @@
 #include "housekeeping/housekeeping.h"
 #include "link/link.h"
 #include "process/db.h"
+#include "process/fence.h"
 #include "process/session.h"
 #include "process/slots.h"
 #include "process/wait.h"
@@ -206,8 +207,15 @@ serve(AcemqSlot *slot)
 		}
 		more |= receiver_step();
 		more |= scheduler_step();
-		if (!more)
-			sleep_until_needed();
+		if (more)
+			continue;
+		/* A copy has nothing to do once it has counted its messages; relay_resume() starts another worker. */
+		if (fence_state() == FENCE_COPY)
+		{
+			slot_report(slot, ACEMQ_FOUND_FENCED);
+			break;
+		}
+		sleep_until_needed();
 	}
 	leaving = true;
 	receiver_shutdown();

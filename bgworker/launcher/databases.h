@@ -18,6 +18,7 @@ typedef enum DatabaseState
 	DATABASE_DUE,       /* a worker is to be started at start_at */
 	DATABASE_LAUNCHED,  /* the server was asked for a worker, which has not been seen to end */
 	DATABASE_ABSENT,    /* no extension there: until somebody says that there is */
+	DATABASE_FENCED,    /* a copy: until somebody says that it may relay */
 	DATABASE_OVER_LIMIT /* extension is there, but acemq.max_databases others are served */
 } DatabaseState;
 

@@ -70,6 +70,8 @@ static void worker_ended(Database *database);
 static void died(Database *database, bool on_request, int64 last_delay_ms);
 static void report_over_limit(Database *database);
 static void give_up_slot(Database *database);
+static void publish_fenced(void);
+static void free_a_slot(void);
 static void start_due_workers(void);
 static void report_exhaustion(Database *refused);
 
@@ -135,6 +137,7 @@ launcher_turn(void)
 
 	take_requests();
 	attend_all();
+	publish_fenced();
 	start_due_workers();
 }
 
@@ -282,6 +285,10 @@ worker_ended(Database *database)
 			if (!asked_again)
 				database->state = DATABASE_ABSENT;
 			break;
+		case ACEMQ_FOUND_FENCED:
+			if (!asked_again)
+				database->state = DATABASE_FENCED;
+			break;
 		case ACEMQ_FOUND_OVER_LIMIT:
 			give_up_slot(database);
 			database->state = DATABASE_OVER_LIMIT;
@@ -345,6 +352,44 @@ give_up_slot(Database *database)
 	database->slot = NULL;
 }
 
+/* So that a fenced copy can show its state without a slot. */
+static void
+publish_fenced(void)
+{
+	dlist_iter iter;
+
+	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
+	acemq_shared->nfenced = 0;
+	dlist_foreach (iter, &databases)
+	{
+		Database *database = dlist_container(Database, node, iter.cur);
+
+		if (database->state == DATABASE_FENCED && acemq_shared->nfenced < ACEMQ_MAX_FENCED)
+			acemq_shared->fenced[acemq_shared->nfenced++] = database->oid;
+	}
+	LWLockRelease(acemq_shared->lock);
+}
+
+/* If all slots are taken, take that of the oldest fenced copy, which loses only its counters. */
+static void
+free_a_slot(void)
+{
+	Database *copy = NULL;
+	int taken = 0;
+	dlist_iter iter;
+
+	dlist_foreach (iter, &databases)
+	{
+		Database *database = dlist_container(Database, node, iter.cur);
+
+		taken += database->slot != NULL;
+		if (copy == NULL && database->slot != NULL && database->state == DATABASE_FENCED)
+			copy = database;
+	}
+	if (copy != NULL && taken == acemq_shared->nslots)
+		give_up_slot(copy);
+}
+
 /*
  * At most ACEMQ_PROBES workers may be on their way to find out whether there
  * is an extension: a cluster of a thousand databases is looked through
@@ -376,6 +421,8 @@ start_due_workers(void)
 			all_tried = false;
 			continue;
 		}
+		if (is_probe)
+			free_a_slot();
 		switch (launch_worker(database, now))
 		{
 			case LAUNCH_DONE:

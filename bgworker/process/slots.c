@@ -136,6 +136,7 @@ slot_attach(Oid database)
 		/* Whatever asked us to look again before this point, we are about to look. */
 		pg_atomic_write_u32(&slot->leave, 0);
 		/* What was true of the one before it is not of this one. */
+		acemq_slot_set_state(slot, ACEMQ_STATE_STARTING);
 		acemq_slot_set_scheduler_state(slot, ACEMQ_SCHEDULER_DISCONNECTED);
 		slot->worker_latch = MyLatch;
 		slot->worker_started_at = GetCurrentTimestamp();
@@ -174,7 +175,8 @@ detach(int code, Datum arg)
 		pg_atomic_write_u64(&slot->in_flight, 0);
 		consumer_stats_worker_ended(&slot->consumers);
 		pg_atomic_write_u32(&slot->worker_settings, 0); /* the next one may have others */
-		acemq_slot_set_state(slot, ACEMQ_STATE_STARTING);
+		if (slot->finding != ACEMQ_FOUND_FENCED)
+			acemq_slot_set_state(slot, ACEMQ_STATE_STARTING);
 	}
 	acemq_nudge_launcher();
 }

@@ -98,6 +98,8 @@ check_worker(ReturnSetInfo *report)
 		    report, "worker", true,
 		    psprintf("process %d, since %s", (int) slot->worker_pid, timestamptz_to_str(slot->worker_started_at)),
 		    NULL);
+	else if (acemq_is_fenced())
+		doctor_report(report, "worker", true, "none: a fenced copy needs no process", NULL);
 	else if (served_elsewhere() >= acemq_max_databases)
 		doctor_report(
 		    report, "worker", false,

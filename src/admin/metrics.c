@@ -150,14 +150,11 @@ put_states(ReturnSetInfo *out, AcemqState relay, AcemqSchedulerState scheduler)
 static void
 put_processes(ReturnSetInfo *out, AcemqSlot *slot)
 {
-	AcemqState relay = acemq_shared != NULL ? ACEMQ_STATE_STARTING : ACEMQ_STATE_NEEDS_RESTART;
+	AcemqState relay = acemq_my_state();
 	AcemqSchedulerState scheduler = ACEMQ_SCHEDULER_OFF;
 
 	if (slot != NULL && slot->worker_pid != 0)
-	{
-		relay = (AcemqState) pg_atomic_read_u32(&slot->state);
 		scheduler = (AcemqSchedulerState) pg_atomic_read_u32(&slot->scheduler_state);
-	}
 	put_states(out, relay, scheduler);
 	if (slot != NULL)
 		put(out, "acemq.relay.connected",

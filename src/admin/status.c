@@ -150,9 +150,7 @@ set_slot(StatusRow *row, AcemqSlot *slot)
 {
 	SlotTexts texts = slot_texts(slot);
 	pid_t worker = slot->worker_pid;
-	AcemqState state = worker ? (AcemqState) pg_atomic_read_u32(&slot->state) : ACEMQ_STATE_STARTING;
 
-	set_text(row, ST_STATE, acemq_state_name(state));
 	set_time(row, ST_SINCE, (TimestampTz) pg_atomic_read_u64(&slot->state_since));
 	set_text(row, ST_BROKER, texts.broker);
 	set_counters(row, slot);
@@ -179,14 +177,10 @@ acemq_status(PG_FUNCTION_ARGS)
 		elog(ERROR, "return type must be a row type");
 
 	memset(row.nulls, true, sizeof(row.nulls));
+	set_text(&row, ST_STATE, acemq_state_name(acemq_my_state()));
 	if (slot != NULL)
 		set_slot(&row, slot);
-	else if (acemq_shared != NULL)
-		set_text(&row, ST_STATE, acemq_state_name(ACEMQ_STATE_STARTING));
-	else
-	{
-		set_text(&row, ST_STATE, acemq_state_name(ACEMQ_STATE_NEEDS_RESTART));
+	else if (acemq_shared == NULL)
 		set_text(&row, ST_LAST_ERROR, "the library is not in shared_preload_libraries");
-	}
 	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), row.values, row.nulls)));
 }

@@ -4,6 +4,7 @@ import contextlib
 import os
 import socket
 
+import psycopg2
 import pytest
 
 import processes
@@ -154,10 +155,10 @@ def test_a_copy_in_the_same_cluster(db, cluster, relay_settings, copy):
             cluster.sql(f'ALTER DATABASE "{name}" SET {setting} = \'{value}\'')
         copied = Database(cluster, name)
         stack.callback(copied.close)
-        copied.restart_worker()
+        copied.sql("SELECT acemq.worker_restart()")
         is_fenced_and_silent(cluster, name, db.vhost, mark)
         cluster.sql("SELECT acemq.relay_pause()", dbname=name)
-        copied.restart_worker()
+        copied.sql("SELECT acemq.worker_restart()")
         is_fenced_and_silent(cluster, name, db.vhost, mark)
         db.await_state("paused")
         resumed_sends(cluster, name, db.vhost)
@@ -184,7 +185,7 @@ def test_a_copy_that_sends_nothing_old(db, cluster, relay_settings):
         for setting, value in relay_settings(db.vhost).items():
             cluster.sql(f'ALTER DATABASE "{name}" SET {setting} = \'{value}\'')
         with contextlib.closing(Database(cluster, name)) as copied:
-            copied.restart_worker()
+            copied.sql("SELECT acemq.worker_restart()")
             copied.await_state("fenced")
             copied.sql("DELETE FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL")
             copied.sql("SELECT acemq.relay_resume()")
@@ -258,3 +259,32 @@ def test_a_dump_restored_into_its_own_database(db, cluster):
     db.await_state("idle", "relaying")
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
     assert db.vhost.get("events", 20).body == b"1"
+
+
+def test_copies_keep_no_process(broker):
+    """More of them than there are background workers or slots.  Each shows its state and can be resumed."""
+    broker.ensure_running()
+    vhost = broker.vhost()
+    vhost.declare("events")
+    settings = {"acemq.url": vhost.url(password=broker.password), "max_worker_processes": 8, "acemq.max_databases": 3}
+    with Cluster(settings) as cluster, cluster.database("dev") as dev:
+        dev.sql("SELECT acemq.schedule_in('1 d', '', 'events', '1')")
+        dev.close()
+        copies = [f"copy{n}" for n in range(8)]
+        for name in copies:
+            cluster.sql(f"CREATE DATABASE {name} TEMPLATE dev")
+            await_until(lambda: status(cluster, name)["state"] == "fenced", 30)
+        await_until(lambda: cluster.backends("acemq worker") == [dev.status()["worker_pid"]], 30)
+        assert status(cluster, copies[-1])["pending"] == 1
+
+        for name in (copies[0], copies[-1]):
+            assert cluster.sql("SELECT state, worker_pid FROM acemq.status", dbname=name) == [("fenced", None)]
+            checks = dict(cluster.sql('SELECT "check", ok FROM acemq.doctor()', dbname=name))
+            assert checks["worker"] and not checks["identity"]
+            cluster.sql("SELECT acemq.outbox_add('', 'events', '1')", dbname=name)
+            with pytest.raises(psycopg2.Error, match="fenced"):
+                cluster.sql("SELECT acemq.outbox_sweep()", dbname=name)
+        for name in ("dev", copies[0], copies[-1]):
+            cluster.sql("SELECT acemq.relay_resume(), acemq.outbox_add('', 'events', '2')", dbname=name)
+            cluster.sql("SELECT acemq.outbox_sweep('30 s')", dbname=name)
+        assert vhost.count("events") == 5
