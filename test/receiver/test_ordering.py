@@ -1,7 +1,10 @@
 """With ordered_by, the messages of one key take effect in queue order."""
 
-from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers
-from receiving import await_numbers, close_connections, eventually, handlers, numbers
+import random
+
+from cluster import fetch
+from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers, role
+from receiving import await_numbers, close_connections, eventually, handlers, numbers, set_for_database
 
 
 def publish_keyed(db, count, keys):
@@ -77,3 +80,49 @@ def test_it_waits_for_a_connection_that_still_holds_messages(db):
         eventually(lambda: "another consumer" in (consumer(db)["problem"] or ""))
         close_connections(db)
     assert await_numbers(db, 10) == list(range(10))
+
+
+def test_a_key_that_cannot_be_read_at_once(db):
+    """Behind a claim check it takes a transaction, which the worker skips while the outbox is locked."""
+    db.vhost.declare("q")
+    db.sql("SET acemq.claim_check_threshold = 1")
+    db.sql("SELECT acemq.outbox_add('', 'q', jsonb_build_object('n', n, 'key', n % 2)) FROM generate_series(0, 199) n")
+    call(db, "outbox_sweep", "60 s")
+    consume(db, "PERFORM pg_sleep(random() / 50);", declare=False, ordered_by="payload:key", concurrency=4, prefetch=8)
+    await_numbers(db, 10)
+    session = db.connect()
+    fetch(session, "LOCK acemq.outbox")
+    await_numbers(db, 100)
+    session.rollback()
+    assert_keys_ascend(await_numbers(db, 200), 200, 2)
+
+
+def test_random_work_on_a_small_pool(db, long_run):
+    """Any mix of sizes, failures and changes of options gives each effect once and in order, with no dedupe key."""
+    rng = random.Random(7)
+    queues, rounds = ["a", "b", "c"], 100 if long_run else 12
+    code = """
+        IF m.attempt = 1 AND m.payload ->> 'does' = 'fail' THEN RAISE 'once'; END IF;
+        IF NOT m.redelivered AND m.payload ->> 'does' = 'exit' THEN
+            PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9);
+        END IF;
+        PERFORM pg_sleep(0.15) WHERE m.payload ->> 'does' = 'sleep';"""
+
+    def message(n):
+        (does,) = rng.choices(["nothing", "fail", "exit", "sleep", "x" * 600_000], [90, 6, 1, 1, 2])
+        return {"n": n, "key": n % 5, "does": does}, {}
+
+    set_for_database(db, "acemq.max_handlers", "2")
+    with role(db, "consumer") as other:
+        for queue in queues:
+            consume(db, code, queue, ordered_by="payload:key", idempotency_key="none", max_attempts=2, retry_delay="0")
+        for turn in range(rounds):
+            for queue in queues:
+                publish_all(db, map(message, range(turn * 40, turn * 40 + 40)), queue)
+            call(db, "consumer_alter", rng.choice(queues), concurrency=rng.randint(1, 3),
+                 prefetch=rng.choice([1, 7, 500]), run_as=rng.choice(["postgres", other]))
+            await_numbers(db, turn * 120)
+        await_numbers(db, rounds * 120)
+    for queue in queues:
+        handled = db.value("SELECT array_agg(payload -> 'n' ORDER BY n) FROM effects WHERE queue = %s", (queue,))
+        assert_keys_ascend(handled, rounds * 40, 5)
