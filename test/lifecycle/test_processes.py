@@ -204,7 +204,8 @@ def test_copy_by_template(cluster, shop, session):
     cluster.sql("CREATE DATABASE copy TEMPLATE shop", dbname=session)
     try:
         await_worker(cluster, shop, other_than={before})
-        await_worker(cluster, "copy")
+        await_until(lambda: cluster.sql("SELECT state FROM acemq.status", dbname="copy") == [("fenced",)], 30)
+        await_no_worker(cluster, "copy")
     finally:
         cluster.sql("DROP DATABASE copy")
 
