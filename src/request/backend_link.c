@@ -8,6 +8,8 @@
  */
 #include "backend_link.h"
 
+#include <sys/stat.h>
+
 #include "catalog/pg_authid.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
@@ -24,7 +26,7 @@
 #include "db/store_table.h"
 #include "outbox/identity.h"
 
-/* An older connection is replaced: a firewall may have dropped it silently, or its token may have expired. */
+/* An older connection is replaced: a firewall may have dropped it silently. */
 #define MAX_AGE_MS 60000
 
 /* An attempt to connect gets this long, however near the caller's deadline is. */
@@ -38,7 +40,7 @@ struct BackendLink
 {
 	MemoryContext context; /* of this struct and the connection; deleting it closes the socket */
 	BrokerConn *conn;
-	char *settings; /* link_settings() when it was made */
+	char *settings; /* current_settings() when it was made */
 	TimestampTz expires_at;
 	char reply_queue[sizeof(REPLY_QUEUE_PREFIX) + UUID_TEXT_LEN]; /* "": none yet */
 };
@@ -198,10 +200,21 @@ is_reusable(BackendLink *link, const char *settings)
 	return !broker_is_lost(link->conn) && !broker_is_blocked(link->conn);
 }
 
+/* Includes when the password file was written: the broker keeps a connection whose token has expired, and refuses all work. */
+static char *
+current_settings(void)
+{
+	struct stat file;
+
+	if (acemq_password_file == NULL || stat(acemq_password_file, &file) != 0)
+		return link_settings();
+	return psprintf("%s|%lld.%ld", link_settings(), (long long) file.st_mtim.tv_sec, file.st_mtim.tv_nsec);
+}
+
 static void
 ensure_connected(BackendLink *link, TimestampTz deadline)
 {
-	char *settings = link_settings();
+	char *settings = current_settings();
 
 	if (link->conn != NULL && !is_reusable(link, settings))
 	{

@@ -10,6 +10,7 @@
 
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/timestamp.h"
 
 #include "base/server_text.h"
 #include "base/utf8.h"
@@ -26,6 +27,9 @@
 /* More than a queue has arguments. */
 #define MAX_DECLARATIONS 20
 
+/* How long the end of a pass waits for messages that have expired meanwhile, or that somebody else has taken. */
+#define REQUEUE_WAIT_MS 2000
+
 struct QueueReader
 {
 	BackendLink *link;
@@ -34,8 +38,9 @@ struct QueueReader
 	int channel;
 	int64 remaining; /* of the depth at the start, not asked for yet */
 	int64 allowed;
-	int pending; /* asked for and not yet taken */
-	int64 held;  /* unacknowledged on this channel */
+	int pending;        /* asked for and not yet taken */
+	int64 held;         /* unacknowledged on this channel */
+	int64 held_earlier; /* on the channels before it */
 };
 
 const char *
@@ -242,17 +247,39 @@ queue_reader_ack(QueueReader *reader, const uint64 *tags, int count)
 	if (reader->held >= HELD_PER_CHANNEL && reader->pending == 0 && reader->channel < broker_max_channel(reader->conn))
 	{
 		backend_link_open_channel(reader->link, ++reader->channel);
+		reader->held_earlier += reader->held;
 		reader->held = 0;
 	}
 }
 
-/* A nack has no answer, but the broker answers the close of a channel only after it has requeued its messages. */
+/* The broker confirms no requeue, not even by answering the close of a channel: only the depth shows it. */
+static void
+await_depth(QueueReader *reader, int64 expected)
+{
+	TimestampTz deadline = deadline_after_ms(REQUEUE_WAIT_MS);
+
+	for (;;)
+	{
+		QueueInfo info = queue_inspect(reader->link, reader->queue);
+
+		if (info.messages >= expected || info.consumers > 0 || GetCurrentTimestamp() >= deadline)
+			return;
+		(void) backend_link_wait(reader->link, deadline_after_ms(2));
+	}
+}
+
 void
 queue_reader_end(QueueReader *reader)
 {
+	int64 staying = reader->held_earlier + reader->held + reader->pending;
+	int64 ready = staying > 0 ? queue_inspect(reader->link, reader->queue).messages : 0;
+
+	/* Closing requeues.  Last channel first, so that the broker inserts at the head of the queue. */
 	for (int channel = reader->channel; channel >= CHANNEL_FIRST_READ; channel--)
 	{
 		if (!broker_close_channel(reader->conn, channel) || !broker_await_closed(reader->conn, channel))
 			backend_link_fail(reader->link);
 	}
+	if (staying > 0)
+		await_depth(reader, ready + staying);
 }

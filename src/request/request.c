@@ -31,6 +31,7 @@ typedef struct Request
 	const char *outcome; /* for the metrics */
 
 	const char *reply_queue;
+	const char *refusal; /* if no queue took it; raised later, so that the connection is kept */
 	Received reply;
 } Request;
 
@@ -145,7 +146,7 @@ take_reply(BrokerConn *conn, BrokerDelivery *delivery, Request *request)
 	                 wire_bytes_equal(reply->properties.correlation_id, request->id));
 }
 
-/* Handle the queued events up to the reply.  False if it has not come. */
+/* Handle the queued events up to the reply or refusal.  False if neither has come. */
 static bool
 find_reply(BrokerConn *conn, Request *request)
 {
@@ -157,7 +158,12 @@ find_reply(BrokerConn *conn, Request *request)
 
 		if (event.kind == BROKER_EVENT_DELIVERY && take_reply(conn, event.delivery, request))
 			return true;
-		if ((refused && event.token == request->token) || event.kind == BROKER_EVENT_CHANNEL_CLOSED)
+		if (refused && event.token == request->token)
+		{
+			request->refusal = pstrdup(event.text);
+			return true;
+		}
+		if (event.kind == BROKER_EVENT_CHANNEL_CLOSED)
 			report_refusal(request, event.code, event.text);
 	}
 	return false;
@@ -195,6 +201,8 @@ reply_value(const Request *request, PayloadKind kind)
 	WireField marker;
 	Content content;
 
+	if (request->refusal != NULL)
+		report_refusal(request, 0, request->refusal);
 	if (properties_find_header(&request->reply.properties, "acemq-error", &marker) && marker.kind != WIRE_VOID)
 	{
 		WireBytes reason = received_text(&request->reply, "acemq-error");
