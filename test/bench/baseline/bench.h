@@ -95,5 +95,9 @@ extern void run_latency(void);
 extern void run_schedule(void);
 extern void run_service(void);
 extern void run_trickle(void);
+extern void run_respond(void);
+extern void run_request(void);
+extern void run_ask(void);
+extern void run_replay(void);
 
 #endif /* BENCH_H */

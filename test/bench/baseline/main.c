@@ -9,6 +9,10 @@
  *		schedule   from the due time to the delivery
  *		service    a consumer that deduplicates, inserts, commits and acknowledges
  *		trickle    from publish to the committed effect
+ *		respond    a responder that commits before it replies
+ *		request    round trips of a plain requester
+ *		ask        round trips of acemq.request()
+ *		replay     rate of a loop of get, publish, confirm, ack
  *
  * May depend on: bench.h.
  */
@@ -55,12 +59,9 @@ static const struct
 	const char *name;
 	void (*run)(void);
 } programs[] = {
-    {"publish", run_publish},
-    {"watch", run_watch},
-    {"latency", run_latency},
-    {"schedule", run_schedule},
-    {"service", run_service},
-    {"trickle", run_trickle},
+    {"publish", run_publish}, {"watch", run_watch},     {"latency", run_latency}, {"schedule", run_schedule},
+    {"service", run_service}, {"trickle", run_trickle}, {"respond", run_respond}, {"request", run_request},
+    {"ask", run_ask},         {"replay", run_replay},
 };
 
 #define LENGTH(array) (sizeof(array) / sizeof((array)[0]))
