@@ -13,7 +13,6 @@
 #include "access/relscan.h"
 #include "access/table.h"
 #include "access/tableam.h"
-#include "access/xact.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_class.h"
@@ -25,7 +24,6 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
-#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
@@ -163,60 +161,6 @@ delete_batch(PurgeTurn *turn)
 	turn->result = count == turn->limit ? PURGE_MORE : count > 0 ? PURGE_LAST_BATCH : PURGE_NOTHING;
 }
 
-/* db_run() knows what to do with these. */
-static bool
-is_about_the_moment(const ErrorData *error)
-{
-	return error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE || error->sqlerrcode == ERRCODE_QUERY_CANCELED ||
-	       error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED;
-}
-
-static void
-report_failure(PurgeTurn *turn, ErrorData *error)
-{
-	if (is_about_the_moment(error))
-		ReThrowError(error);
-	turn->result = PURGE_FAILED;
-	turn->purged = 0;
-	ereport(WARNING, (errcode(error->sqlerrcode),
-	                  errmsg("acemq: expired rows of the idempotency store are not removed: %s", error->message),
-	                  errhint("Look at what has been put on table acemq.idempotency; acemq.idempotency_purge() shows "
-	                          "the error.")));
-	FreeErrorData(error);
-}
-
-/*
- * A foreign key on the table, or a trigger, may refuse.  That is no reason for
- * the worker to die, and the relay with it.
- */
-static void
-delete_in_subtransaction(PurgeTurn *turn)
-{
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	ErrorData *volatile error = NULL;
-
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
-	{
-		delete_batch(turn);
-		ReleaseCurrentSubTransaction();
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
-	if (error != NULL)
-		report_failure(turn, error);
-}
-
 static void
 purge(void *arg)
 {
@@ -234,7 +178,7 @@ purge(void *arg)
 	if (is_expiry_index(table, expiry) && !anything_expired(table, expiry, turn))
 		return;
 	db_commit_may_be_lost();
-	delete_in_subtransaction(turn);
+	delete_batch(turn);
 }
 
 /* Nothing is left of the stretch but what is locked; a later sweep finds that. */
@@ -250,9 +194,20 @@ idempotency_purge_batch(int limit, TimestampTz *from)
 {
 	PurgeTurn turn = {limit, from, GetCurrentTimestamp(), false, PURGE_NOTHING, 0};
 	AcemqSlot *slot = acemq_my_slot();
+	DbResult result = db_run(purge, &turn, "acemq: removing expired rows of the idempotency store");
 
+	/* A foreign key on the table, or a trigger, may refuse. */
+	if (result == DB_FAILED)
+	{
+		ereport(
+		    WARNING,
+		    (errmsg("acemq: expired rows of the idempotency store are not removed: %s", db_failure()),
+		     errhint(
+		         "Look at what has been put on table acemq.idempotency; acemq.idempotency_purge() shows the error.")));
+		return PURGE_FAILED;
+	}
 	/* A turn that was skipped comes again like one that found nothing. */
-	if (db_run(purge, &turn, "acemq: removing expired rows of the idempotency store") == DB_DONE && slot != NULL)
+	if (result == DB_DONE && slot != NULL)
 		pg_atomic_fetch_add_u64(&slot->claims_purged, turn.purged);
 	if (turn.more && (turn.result == PURGE_NOTHING || turn.result == PURGE_LAST_BATCH))
 		go_on_behind(&turn);

@@ -32,31 +32,13 @@
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
-#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
-/* An ALTER EXTENSION sends no invalidation of its own: the worker is told to go, and looks itself after so long. */
-#define KNOWN_FOR_US INT64CONST(1000000)
-
-/* Of relations and schemas. */
-static uint64 invalidations = 0;
-
-/* As they were found. */
-static struct
-{
-	Oid extension;
-	Oid outbox; /* InvalidOid: it was not */
-	Oid owner;
-	uint64 invalidations; /* before that */
-	TimestampTz until;
-} known;
-
 static DbExtension lock_extension(Oid *owner);
-static DbExtension find_outbox(Oid *owner);
 static bool read_extension(Oid extension, bool *version_fits);
 static Oid table_owner(Oid table);
 static bool is_passing_error(int sqlerrcode);
@@ -173,70 +155,26 @@ is_passing_error(int sqlerrcode)
 	       sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED || sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE;
 }
 
-static void
-relation_invalidated(Datum arg, Oid relation)
-{
-	invalidations++;
-}
-
-static void
-schema_invalidated(Datum arg, int cache, uint32 hash)
-{
-	invalidations++;
-}
-
-/*
- * Lock the extension and the outbox for this transaction.  Where nothing has
- * changed, that is all: to look for everything again costs a single message more
- * than reading its row does.
- */
+/* Lock the extension and the outbox for this transaction. */
 static DbExtension
 lock_extension(Oid *owner)
 {
-	static bool registered = false;
-	TimestampTz now = GetCurrentTransactionStartTimestamp();
-
-	if (!registered)
-	{
-		CacheRegisterRelcacheCallback(relation_invalidated, (Datum) 0);
-		CacheRegisterSyscacheCallback(NAMESPACEOID, schema_invalidated, (Datum) 0);
-		registered = true;
-	}
-	if (!OidIsValid(known.extension))
-		known.extension = get_extension_oid(ACEMQ_EXTENSION, true);
-	if (!OidIsValid(known.extension))
-		return DB_EXTENSION_ABSENT;
-	if (!ConditionalLockDatabaseObject(ExtensionRelationId, known.extension, 0, AccessShareLock))
-		return DB_BUSY;
-	/* Invalidations are received with every lock. */
-	if (OidIsValid(known.outbox) && known.invalidations == invalidations && now < known.until)
-	{
-		if (!ConditionalLockRelationOid(known.outbox, RowExclusiveLock))
-			return DB_BUSY;
-		if (known.invalidations == invalidations)
-		{
-			*owner = known.owner;
-			return DB_EXTENSION_PRESENT;
-		}
-	}
-	known.outbox = InvalidOid;
-	known.invalidations = invalidations;
-	known.until = now + KNOWN_FOR_US;
-	return find_outbox(owner);
-}
-
-/* A second look after the lock tells a dropped and recreated extension from the one we found. */
-static DbExtension
-find_outbox(Oid *owner)
-{
+	static Oid extension = InvalidOid;
 	Oid schema;
 	Oid outbox;
 	bool version_fits;
 
-	if (!read_extension(known.extension, &version_fits))
+	if (!OidIsValid(extension))
+		extension = get_extension_oid(ACEMQ_EXTENSION, true);
+	if (!OidIsValid(extension))
+		return DB_EXTENSION_ABSENT;
+	if (!ConditionalLockDatabaseObject(ExtensionRelationId, extension, 0, AccessShareLock))
+		return DB_BUSY;
+	/* A second look after the lock tells a dropped and recreated extension from the one we found. */
+	if (!read_extension(extension, &version_fits))
 	{
-		known.extension = get_extension_oid(ACEMQ_EXTENSION, true);
-		return OidIsValid(known.extension) ? DB_BUSY : DB_EXTENSION_ABSENT;
+		extension = get_extension_oid(ACEMQ_EXTENSION, true);
+		return OidIsValid(extension) ? DB_BUSY : DB_EXTENSION_ABSENT;
 	}
 	if (!version_fits)
 		return DB_EXTENSION_OTHER_VERSION;
@@ -249,11 +187,7 @@ find_outbox(Oid *owner)
 	if (!ConditionalLockRelationOid(outbox, RowExclusiveLock) || get_relname_relid("outbox", schema) != outbox)
 		return DB_BUSY;
 	*owner = table_owner(outbox);
-	if (!OidIsValid(*owner))
-		return DB_BUSY;
-	known.outbox = outbox;
-	known.owner = *owner;
-	return DB_EXTENSION_PRESENT;
+	return OidIsValid(*owner) ? DB_EXTENSION_PRESENT : DB_BUSY;
 }
 
 /*

@@ -30,29 +30,12 @@
 #include "db/our_table.h"
 #include "outbox/outbox_table.h"
 
-/* The first column of the first row that the statement has found; null when there is none. */
-static Datum
-first_value(uint64 count, bool *isnull)
-{
-	*isnull = true;
-	return count == 0 ? (Datum) 0 : spi_value(0, 1, isnull);
-}
-
-/* 0 when there is none. */
-static int64
-first_id(uint64 count)
-{
-	bool isnull;
-	Datum id = first_value(count, &isnull);
-
-	return isnull ? 0 : DatumGetInt64(id);
-}
-
+/* The first column of the first row; 0 when there is none, or it is null. */
 static TimestampTz
 look_up_time(SavedPlan *statement, Datum *values)
 {
-	bool isnull;
-	Datum value = first_value(saved_plan_run(statement, values, NULL), &isnull);
+	bool isnull = true;
+	Datum value = saved_plan_run(statement, values, NULL) > 0 ? spi_value(0, 1, &isnull) : (Datum) 0;
 
 	if (isnull)
 		return 0;
@@ -173,7 +156,7 @@ store_last_id(void)
 {
 	static SavedPlan statement = {"SELECT id FROM acemq.outbox ORDER BY id DESC LIMIT 1", 0, {0}};
 
-	return first_id(saved_plan_select(&statement, NULL, NULL));
+	return saved_plan_select(&statement, NULL, NULL) > 0 ? spi_int64(0, 1) : 0;
 }
 
 void
