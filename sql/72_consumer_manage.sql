@@ -36,6 +36,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     c acemq.consumer;
+    existing acemq.consumer;
     is_stream constant boolean :=
         (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
 BEGIN
@@ -59,7 +60,9 @@ BEGIN
     c.mode := coalesce(lower(mode COLLATE "C"), 'handle');
     c.pipeline := nullif(pipeline, '');
     c.slip_form := nullif(lower(slip_form COLLATE "C"), '');
-    c.stream_offset := stream_offset;
+    IF stream_offset IS NOT NULL THEN
+        c.stream_offset := acemq._stream_offset(stream_offset);
+    END IF;
     c.on_error := coalesce(lower(on_error COLLATE "C"), CASE WHEN stream_offset IS NOT NULL THEN 'stop' END);
     c := acemq._consumer_checked(caller, c, handler);
 
@@ -70,8 +73,14 @@ BEGIN
 
     INSERT INTO acemq.consumer SELECT c.* ON CONFLICT DO NOTHING;
     IF NOT FOUND THEN
-        RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists', name),
-            HINT = 'Change it with acemq.consumer_alter(), or drop it first.';
+        -- The same definition again changes nothing, so that a migration can be rerun.
+        SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name;
+        c.id := existing.id;
+        c.paused := existing.paused;
+        IF c IS DISTINCT FROM existing THEN
+            RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
+                HINT = 'Change it with acemq.consumer_alter().';
+        END IF;
     ELSIF (SELECT count(*) FROM acemq.consumer) > 256 THEN
         RAISE program_limit_exceeded USING MESSAGE = 'a database can have at most 256 consumers',
             HINT = 'Bind several routing keys to one queue, and let its handler tell them apart.';

@@ -104,12 +104,22 @@ def test_a_declared_stream_needs_an_offset_and_a_declared_queue_takes_none(db):
     call(db, "consumer_create", "d", "work", "f")
 
 
+@pytest.mark.parametrize("offset", [None, "First", "2026-01-01 12:00"])
+def test_the_same_create_again_changes_nothing(db, offset):
+    call(db, "consumer_create", "c", "q", "f", max_attempts=3, stream_offset=offset)
+    call(db, "consumer_pause", "c")
+    before = db.sql("TABLE acemq.consumer")
+    call(db, "consumer_create", "c", "q", "f", max_attempts=3, stream_offset=offset)
+    assert db.sql("TABLE acemq.consumer") == before
+    assert refusal(db, "consumer_create", "c", "q", "f", stream_offset=offset).sqlstate == "42710"
+
+
 def test_names_and_their_number(db):
     db.sql("BEGIN; SELECT acemq.consumer_create('c', 'q', 'f'); ROLLBACK")
     for function in ("consumer_alter", "consumer_pause", "consumer_resume", "consumer_drop"):
         assert refusal(db, function, "c").sqlstate == "42704"
     db.sql("SELECT acemq.consumer_create('c' || n, 'q', 'f') FROM generate_series(1, 256) n")
-    assert refusal(db, "consumer_create", "c1", "q", "f").sqlstate == "42710"
+    assert refusal(db, "consumer_create", "c1", "other", "f").sqlstate == "42710"
     assert refusal(db, "consumer_create", "c", "q", "f").sqlstate == "54000"
     call(db, "consumer_drop", "c1")
     assert db.value("SELECT count(*) FROM acemq.consumer") == 255
