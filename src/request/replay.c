@@ -24,10 +24,12 @@
 
 #include "base/server_text.h"
 #include "config/guc.h"
+#include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "message/copy.h"
 #include "message/message_value.h"
 #include "shared/series.h"
+#include "topology/declaration.h"
 #include "wire/header_json.h"
 
 PG_FUNCTION_INFO_V1(acemq_replay);
@@ -90,6 +92,31 @@ typedef struct Batch
 
 /* ---- arguments ---- */
 
+/* Every reader of a stream would handle a replayed message again.  Only streams that this database uses are known. */
+static void
+refuse_stream(const char *queue)
+{
+	static SavedPlan find_stream = {
+	    "SELECT FROM acemq.declaration WHERE kind = 'queue' AND name = $1 AND definition ->> 'type' = 'stream'"
+	    " UNION ALL SELECT FROM acemq.consumer WHERE queue = $1 AND stream_offset IS NOT NULL",
+	    1,
+	    {TEXTOID}};
+	Datum name = CStringGetTextDatum(queue);
+	AsOwner save;
+
+	declaration_as_owner(&save);
+	SPI_connect();
+	if (saved_plan_run(&find_stream, &name, NULL) > 0)
+		ereport(
+		    ERROR,
+		    (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("replay would append to stream \"%s\"", queue),
+		     errdetail("All its readers would handle the messages again."),
+		     errhint(
+		         "Create a consumer of another queue with the same handler, and pass that queue as \"routing_key\".")));
+	SPI_finish();
+	as_owner_end(&save);
+}
+
 /* The queue that a dead-letter or parked queue belongs to. */
 static const char *
 source_queue(const Replay *replay)
@@ -112,7 +139,10 @@ read_destination(FunctionCallInfo fcinfo, Replay *replay)
 	replay->exchange = PG_ARGISNULL(ARG_EXCHANGE) ? "" : arg_broker_name(fcinfo, ARG_EXCHANGE, "exchange");
 	replay->routing_key = arg_broker_name(fcinfo, ARG_ROUTING_KEY, "routing_key");
 	if (replay->exchange[0] == '\0' && replay->routing_key == NULL)
+	{
 		replay->routing_key = source_queue(replay);
+		refuse_stream(server_text(replay->routing_key));
+	}
 
 	if ((replay->exchange[0] == '\0' || strcmp(replay->exchange, "acemq.dlx") == 0) &&
 	    (replay->routing_key == NULL || strcmp(replay->routing_key, replay->queue) == 0))

@@ -172,6 +172,16 @@ def test_bad_calls_and_loops_move_nothing(db):
     assert replay(db, exchange="round") == (3, 0, "drained"), "a loop through a binding ends after one pass"
 
 
+def test_a_stream_is_never_the_default_destination(db):
+    dead_letters(db, 0)
+    call(db, "declare_stream", "declared")
+    call(db, "consumer_create", "reader", "read", handler(db), stream_offset="first")
+    for stream in ("declared", "read"):
+        publish(db, {}, db.vhost.declare(f"{stream}.dlq"))
+        assert "stream" in fails("22023", replay, db, f"{stream}.dlq")
+        assert replay(db, f"{stream}.dlq", routing_key="q") == (1, 0, "drained")
+
+
 def test_only_routed_messages_leave_the_queue(db):
     """They have no id and the same body: only a header tells them apart."""
     dead_letters(db, 0)

@@ -108,3 +108,14 @@ def test_parameters_of_the_url(relay, tls_broker):
     for db, cause in ((relay("127.0.0.1", query, tls_verify="none"), "certificate"),
                       (relay("localhost", query, tls_ca_file=tls_broker.ca_file + ".other"), "differs from")):
         await_until(lambda: cause in (db.status()["last_error"] or ""), 60, db.status)
+
+
+def test_large_messages_are_received_and_sent_by_a_backend(relay, tls_broker):
+    db = relay("localhost", tls_ca_file=tls_broker.ca_file)
+    db.vhost.declare("q")
+    body = bytes(range(251)) * 40_000
+    with db.vhost.channel() as channel:
+        channel.confirm_delivery()
+        channel.basic_publish("", db.vhost.declare("q.dlq"), body)
+    assert db.value("SELECT moved FROM acemq.replay('q.dlq')") == 1
+    assert db.vhost.get("q").body == body
