@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from bad_reply_address import skip_if_harmless
 from checks import await_until, in_order
 
 QUICK_RETRIES = {"acemq.retry_delay": "100ms", "acemq.retry_delay_max": "200ms", "acemq.max_attempts": "3"}
@@ -407,9 +408,10 @@ def test_not_before(db):
 def test_a_record_that_ends_the_connection(quick):
     """
     The broker answers a malformed direct reply-to address with an internal
-    error that ends the whole connection (RabbitMQ 4.3 has learnt to return it).
+    error that ends the whole connection.
     The record is found, and charged for it.
     """
+    skip_if_harmless(quick)
     db, vhost = quick, quick.vhost
     queue = vhost.declare("events", exchange="orders", binding="#")
     with db.connect() as connection, connection.cursor() as cursor:

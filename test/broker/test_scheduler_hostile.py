@@ -7,6 +7,7 @@ import time
 import pytest
 
 import ladder
+from bad_reply_address import skip_if_harmless
 from checks import await_until
 from ladder import await_consuming, counters, header, in_ms, put
 
@@ -127,9 +128,10 @@ def connections_made(cluster, mark):
 def test_a_message_that_ends_the_connection(db, queue, cluster, long_run):
     """
     The broker answers a malformed direct reply-to address with an internal
-    error that ends the whole connection (RabbitMQ 4.3 has learnt to return it).
+    error that ends the whole connection.
     The message is found, and circles; those around it arrive, hardly any twice.
     """
+    skip_if_harmless(db)
     cluster.configure(acemq__scheduler="off")
     try:
         await_until(lambda: db.status()["scheduler"] == "off", what="nobody consumes")
