@@ -80,10 +80,10 @@ read_text(uint64 row, int column, char *target, Size size)
 }
 
 /* One row of select_consumers. */
-static Definition *
+static ConsumerSpec *
 read_row(uint64 row)
 {
-	Definition *definition = palloc0(sizeof(Definition));
+	ConsumerSpec *definition = palloc0(sizeof(ConsumerSpec));
 	const char *ordered_by = spi_text(row, COL_ORDERED_BY);
 	bool isnull;
 

@@ -19,7 +19,7 @@ typedef struct StreamPosition
 	char start[32]; /* first, last, next, an offset, or @ and seconds since 1970 */
 } StreamPosition;
 
-typedef struct Definition
+typedef struct ConsumerSpec
 {
 	pg_uuid_t id;
 	uint32 generation; /* changes with the row */
@@ -37,11 +37,11 @@ typedef struct Definition
 	StreamPosition position;
 	bool halted;                 /* a stream reader, until it is resumed */
 	char problem[CONSUMER_TEXT]; /* why it cannot start, or "" */
-} Definition;
+} ConsumerSpec;
 
 typedef struct Definitions
 {
-	List *rows;        /* of Definition */
+	List *rows;        /* of ConsumerSpec */
 	bool being_edited; /* by an open transaction; a prepared one will not announce its commit */
 } Definitions;
 

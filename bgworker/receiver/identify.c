@@ -30,7 +30,7 @@ mix(uint64 hash, const void *data, Size len)
  * redelivers.  Stream readers store it, so its definition must not change.
  */
 void
-identify_message(const Definition *definition, const BrokerDelivery *message, JobHeader *job)
+identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, JobHeader *job)
 {
 	uint64 hash = mix(0, &definition->id, sizeof(definition->id));
 	WireProperties properties;
@@ -61,7 +61,7 @@ look_up_key(void *arg)
 }
 
 uint64
-identify_ordering_key(const Definition *definition, const BrokerDelivery *message)
+identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *message)
 {
 	KeyLookup lookup;
 

@@ -9,9 +9,9 @@
 #include "delivery.h"
 
 /* Set the job's stream offset and fingerprint. */
-extern void identify_message(const Definition *definition, const BrokerDelivery *message, JobHeader *job);
+extern void identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, JobHeader *job);
 
 /* Its key for backlog_add().  May run a transaction; leaks into the current memory context. */
-extern uint64 identify_ordering_key(const Definition *definition, const BrokerDelivery *message);
+extern uint64 identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *message);
 
 #endif /* ACEMQ_IDENTIFY_H */

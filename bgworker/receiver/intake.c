@@ -49,7 +49,7 @@ typedef enum Phase
 
 struct Intake
 {
-	Definition definition;
+	ConsumerSpec definition;
 	bool dropped;
 	Phase phase;
 	TimestampTz phase_since;
@@ -126,7 +126,7 @@ is_enabled(const Intake *intake)
 /* ---- definition ---- */
 
 Intake *
-intake_create(const Definition *definition, const ConsumerStats *inherited)
+intake_create(const ConsumerSpec *definition, const ConsumerStats *inherited)
 {
 	Intake *intake = MemoryContextAllocZero(TopMemoryContext, sizeof(Intake));
 
@@ -141,7 +141,7 @@ intake_create(const Definition *definition, const ConsumerStats *inherited)
 }
 
 void
-intake_define(Intake *intake, const Definition *definition, StepClock *clock)
+intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 {
 	intake->dropped = definition == NULL;
 	if (definition == NULL || definition->shape != intake->definition.shape)
@@ -483,7 +483,7 @@ advance_preflight(Intake *intake, BrokerConn *conn, StepClock *clock)
 static void
 advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
 {
-	const Definition *definition = &intake->definition;
+	const ConsumerSpec *definition = &intake->definition;
 	JobHeader job = new_job(intake, JOB_CHECK);
 	WireTable arguments = {0};
 	BrokerDenial denial = {0};

@@ -18,9 +18,9 @@ typedef struct Conditions
 } Conditions;
 
 /* `inherited`: what an earlier worker has counted for it, or NULL. */
-extern Intake *intake_create(const Definition *definition, const ConsumerStats *inherited);
+extern Intake *intake_create(const ConsumerSpec *definition, const ConsumerStats *inherited);
 /* Call after each read of the definitions; with NULL if the consumer was dropped. */
-extern void intake_define(Intake *intake, const Definition *definition, StepClock *clock);
+extern void intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock);
 /* It cannot start until the definitions are read again. */
 extern bool intake_needs_definition(const Intake *intake);
 extern bool intake_needs_connection(const Intake *intake);

@@ -72,7 +72,7 @@ any_intake(bool (*test)(const Intake *))
 
 /* Remove the intake of a definition from the list, or create one. */
 static Intake *
-extract_intake(const Definition *definition)
+extract_intake(const ConsumerSpec *definition)
 {
 	ConsumerStatsTable *table = &receiver.slot->consumers;
 	ListCell *cell;

@@ -69,7 +69,7 @@ consume(Subscription *subscription, int prefetch, const WireTable *arguments, Br
 }
 
 Subscription *
-subscription_open(BrokerConn *conn, const Definition *definition, const WireTable *arguments, void *owner,
+subscription_open(BrokerConn *conn, const ConsumerSpec *definition, const WireTable *arguments, void *owner,
                   BrokerDenial *denial)
 {
 	int channel = free_channel(conn);
@@ -300,7 +300,7 @@ subscription_acknowledge(Subscription *subscription, bool more_to_come, StepCloc
 
 /* The rest of the prefetch keeps the handler busy while the broker refills. */
 int
-subscription_batch_size(const Definition *definition)
+subscription_batch_size(const ConsumerSpec *definition)
 {
 	return Max(definition->prefetch / 3, 1);
 }

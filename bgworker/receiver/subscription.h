@@ -12,7 +12,7 @@
 typedef struct Subscription Subscription;
 
 /* NULL on failure, with the reason in *denial; that is empty if the connection is to blame. */
-extern Subscription *subscription_open(BrokerConn *conn, const Definition *definition, const WireTable *arguments,
+extern Subscription *subscription_open(BrokerConn *conn, const ConsumerSpec *definition, const WireTable *arguments,
                                        void *owner, BrokerDenial *denial);
 /* It is about to be closed: ask for no more messages, where that cannot break their order. */
 extern void subscription_cancel(Subscription *subscription);
@@ -37,7 +37,7 @@ extern void subscription_finish(Delivery *delivery, StepClock *clock);
 extern void subscription_acknowledge(Subscription *subscription, bool more_to_come, StepClock *clock);
 
 /* How many deliveries share a WAL flush and an acknowledgement, under load. */
-extern int subscription_batch_size(const Definition *definition);
+extern int subscription_batch_size(const ConsumerSpec *definition);
 extern int subscription_in_flight(const Subscription *subscription);
 /* Since when finished deliveries have waited without any acknowledgement; DT_NOEND if none waits. */
 extern TimestampTz subscription_owes_since(const Subscription *subscription);
