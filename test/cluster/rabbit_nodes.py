@@ -33,6 +33,16 @@ class Node(Broker):
         self.start_app()
 
     @contextlib.contextmanager
+    def spreading_queues(self):
+        """New queues go to the least loaded node.  RabbitMQ 3 and 4 name the setting differently."""
+        self.eval('application:set_env(rabbit, queue_master_locator, <<"min-masters">>), '
+                  'application:set_env(rabbit, queue_leader_locator, <<"balanced">>)')
+        try:
+            yield
+        finally:
+            self.eval("[application:unset_env(rabbit, K) || K <- [queue_master_locator, queue_leader_locator]]")
+
+    @contextlib.contextmanager
     def killed(self):
         self.kill()
         try:

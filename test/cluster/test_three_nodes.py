@@ -2,6 +2,9 @@
 
 import concurrent.futures
 import contextlib
+import pathlib
+import re
+import shlex
 import threading
 
 import pytest
@@ -177,3 +180,15 @@ def test_ladder_while_the_control_queue_is_down(cluster, nodes, vhosts):
         await_until(lambda: ledger.committed <= set(collector.ids), 120, "no committed messages lost")
         ledger.check(collector.ids, duplicates=1)
         assert db.status()["failed"] == 0
+
+
+@pytest.mark.parametrize("with_policy", [False, True])
+def test_the_manuals_policy_keeps_the_ladder_on_one_node(cluster, nodes, vhosts, with_policy):
+    if with_policy:
+        page = (pathlib.Path(__file__).resolve().parents[2] / "docs/ladder.md").read_text()
+        (command,) = re.findall(r"^rabbitmqctl (set_policy .*client-local.*)", page, re.M)
+        nodes[0].ctl(*shlex.split(command.replace("VHOST", vhosts[0].name)))
+    with nodes[0].spreading_queues(), relaying(cluster, vhosts) as db:
+        ladder.await_consuming(db, 60)
+        hosts = {leader_of(nodes, vhosts[0], queue) for queue in (ladder.DUE, *ladder.RUNGS)}
+    assert (len(hosts) == 1) == with_policy
