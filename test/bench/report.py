@@ -28,6 +28,9 @@ PARTS = {
     "idempotency": "Idempotency store",
     "registry": "Schema registry",
     "consume": "Consuming",
+    "request": "Request and replay",
+    "saga": "Sagas",
+    "trigger": "Row changes",
 }
 CHARTS = {"latency": plot.latency, "flatness": plot.backlog}
 

@@ -1,0 +1,16 @@
+"""The broker permissions that docs/install.md lists are enough for the README's round trip."""
+
+from pages import TOP
+from test_examples import left_as_it_was, run_page
+
+CONFIGURE = "orders|billing|acemq.dlx|billing.dlq|billing.parked"
+WRITE = "orders|billing|acemq.dlx|billing.dlq|billing.parked|amq.default"
+READ = "orders|billing|acemq.dlx|billing.dlq"
+
+
+def test_narrow_permissions(cluster, broker, relay_settings):
+    vhost = broker.vhost()
+    broker.ctl("set_permissions", "-p", vhost.name, "acemq", *(f"^({names})$" for names in (CONFIGURE, WRITE, READ)))
+    with left_as_it_was(cluster), cluster.database("docs_narrow", {"acemq.scheduler": "off"}, ()) as database:
+        run_page(TOP / "README.md", database, vhost, relay_settings(vhost))
+        assert database.value("SELECT moved FROM acemq.replay('billing.dlq')") == 1
