@@ -28,6 +28,7 @@
 #define DRAIN_TIMEOUT_MS  20000 /* for a standby; a running handler is bounded by its own timeout */
 #define REPORT_AFTER_MS   5000  /* a wait this long is shown as a problem */
 #define HUNG_QUEUE_MS     60000
+#define RECOVERY_MS       3000
 #define MIN_RIVAL_WAIT_MS 10000
 
 /* With several processes, each is sent about this much work ahead, so that slow jobs are spread evenly. */
@@ -390,6 +391,21 @@ intake_lose_connection(Intake *intake, StepClock *clock)
 /* ---- phases ---- */
 
 /*
+ * A restarted broker accepts connections before its quorum queues have recovered.
+ * Until then a queue reports an old state, and a subscription gets ahead of the
+ * return of the messages that we held.  AMQP has no request that waits for the
+ * recovery without taking a message, so an ordered consumer allows it some time.
+ */
+static bool
+may_start(const Intake *intake, const Conditions *conditions, StepClock *clock)
+{
+	if (!conditions->may_run || conditions->conn == NULL || !is_enabled(intake) ||
+	    !step_reached(clock, intake->retry_at))
+		return false;
+	return intake->definition.ordered_by == NULL || step_elapsed(clock, conditions->resumed_at, RECOVERY_MS);
+}
+
+/*
  * The broker may not have noticed yet that our previous connection is dead.  It
  * would then send us the messages behind those that it still holds for that
  * connection.  So an ordered consumer waits for other consumers of its queue to
@@ -399,7 +415,7 @@ static bool
 must_wait_for_rivals(Intake *intake, StepClock *clock)
 {
 	if (intake->definition.ordered_by != NULL &&
-	    intake->preflight.consumers > subscriptions_to(intake->preflight.queue))
+	    (intake->preflight.doubtful || intake->preflight.consumers > subscriptions_to(intake->preflight.queue)))
 	{
 		if (intake->rivals_since == 0)
 			intake->rivals_since = clock->now;
@@ -567,6 +583,8 @@ why_waiting(const Intake *intake, const Conditions *conditions, StepClock *clock
 
 	if (!conditions->may_run || conditions->conn == NULL)
 		return conditions->obstacle;
+	if (intake->rivals_since != 0 && intake->preflight.doubtful)
+		return "the queue is slow to answer and may still be recovering";
 	if (intake->rivals_since != 0)
 		return "the queue has another consumer, which may be a lost connection that still holds earlier messages";
 	if (since == 0 || (pool_size() > 0 && !step_elapsed(clock, since, REPORT_AFTER_MS)))
@@ -669,8 +687,7 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 	switch (intake->phase)
 	{
 		case PHASE_IDLE:
-			if (conditions->may_run && conditions->conn != NULL && is_enabled(intake) &&
-			    step_reached(clock, intake->retry_at))
+			if (may_start(intake, conditions, clock))
 				enter(intake, PHASE_REREADING, clock);
 			break;
 		case PHASE_PREFLIGHT:

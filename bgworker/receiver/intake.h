@@ -12,9 +12,10 @@ typedef struct Intake Intake;
 /* What all consumers depend on, in one step. */
 typedef struct Conditions
 {
-	bool may_run;         /* in this database */
-	BrokerConn *conn;     /* NULL: not connected */
-	const char *obstacle; /* why not, for either; in the database encoding */
+	bool may_run;           /* in this database */
+	BrokerConn *conn;       /* NULL: not connected */
+	const char *obstacle;   /* why not, for either; in the database encoding */
+	TimestampTz resumed_at; /* when consuming could last go on after a lost connection or a restart */
 } Conditions;
 
 /* `inherited`: what an earlier worker has counted for it, or NULL. */

@@ -6,6 +6,11 @@
  */
 #include "preflight.h"
 
+#include "utils/timestamp.h"
+
+/* If a quorum queue takes longer to answer, as while it replays its log, the broker reports no consumers. */
+#define QUORUM_STAT_TIMEOUT_MS 250
+
 #define DEAD_LETTER_EXCHANGE "acemq.dlx"
 
 enum
@@ -37,6 +42,10 @@ request(Preflight *preflight, BrokerConn *conn, BrokerDenial *denial)
 	switch (preflight->next_request)
 	{
 		case INSPECT_SOURCE:
+			if (running == NULL)
+				preflight->asked_at = GetCurrentTimestamp();
+			preflight->doubtful =
+			    TimestampDifferenceExceeds(preflight->asked_at, GetCurrentTimestamp(), QUORUM_STAT_TIMEOUT_MS);
 			return broker_inspect_queue(conn, BROKER_CHANNEL_MAIN, preflight->queue, &preflight->consumers, denial);
 		case DECLARE_EXCHANGE:
 			return broker_declare_exchange(conn, BROKER_CHANNEL_MAIN, DEAD_LETTER_EXCHANGE, "direct", denial);

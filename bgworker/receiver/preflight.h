@@ -13,6 +13,8 @@ typedef struct Preflight
 	char queue[ACEMQ_MAX_SHORTSTR + 1];
 	int next_request;
 	uint32 consumers; /* that the queue has */
+	bool doubtful;    /* the broker may have made that number up */
+	TimestampTz asked_at;
 } Preflight;
 
 extern void preflight_begin(Preflight *preflight, const char *wire_queue);

@@ -45,13 +45,16 @@ static struct
 	uint64 topology_seen;
 
 	Link *link;
-	int losses; /* short-lived connections in a row */
+	int losses;             /* short-lived connections in a row */
+	bool interrupted;       /* consumers were at work when the last connection, or worker, ended */
+	TimestampTz resumed_at; /* see Conditions */
 } receiver;
 
 void
 receiver_init(AcemqSlot *slot)
 {
 	receiver.slot = slot;
+	receiver.interrupted = true;
 	receiver.scratch = AllocSetContextCreate(TopMemoryContext, "acemq receiver step", ALLOCSET_DEFAULT_SIZES);
 	receiver.link = link_create(TopMemoryContext, slot, LINK_RECEIVER);
 }
@@ -111,6 +114,7 @@ apply_definitions(List *definitions)
 	receiver.intakes = intakes;
 	receiver.ndefined = list_length(definitions);
 	receiver.list_changed = true;
+	receiver.interrupted &= definitions != NIL;
 	for (int i = 0; i < list_length(intakes); i++)
 		intake_define(list_nth(intakes, i), i < receiver.ndefined ? list_nth(definitions, i) : NULL, &receiver.clock);
 }
@@ -181,6 +185,7 @@ disconnect(const char *reason)
 		intake_lose_connection(lfirst(cell), &receiver.clock);
 	preflight_connection_ended();
 	link_drop(receiver.link, reason, reason == NULL);
+	receiver.interrupted = reason != NULL;
 	if (reason == NULL)
 		return;
 
@@ -213,7 +218,11 @@ keep_connection(void)
 	         pg_atomic_read_u32(&receiver.slot->state) != ACEMQ_STATE_DISCONNECTED)
 	{
 		if (link_ensure(receiver.link, receiver.clock.now))
+		{
 			broker_limit_deliveries(link_conn(receiver.link), BYTES_PER_PUMP);
+			if (receiver.interrupted)
+				receiver.resumed_at = GetCurrentTimestamp();
+		}
 		else if (link_has_endpoint(receiver.link))
 			receiver.clock.next = Min(receiver.clock.next, link_next_try_at(receiver.link));
 	}
@@ -289,7 +298,8 @@ obstacle(void)
 static void
 run_consumers(void)
 {
-	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.intakes != NIL ? obstacle() : ""};
+	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.intakes != NIL ? obstacle() : "",
+	                         receiver.resumed_at};
 	bool declared = topology_generation() != receiver.topology_seen;
 	bool refused = false;
 	ListCell *cell;

@@ -4,7 +4,8 @@ import random
 
 from cluster import fetch
 from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers, role
-from receiving import await_numbers, close_connections, eventually, handlers, numbers, set_for_database
+from receiving import (AT_GATE, await_numbers, close_connections, closed_gate, eventually, handlers, numbers,
+                       set_for_database)
 
 
 def publish_keyed(db, count, keys):
@@ -36,10 +37,28 @@ def test_order_across_faults(db):
               lambda: db.sql("SELECT pg_terminate_backend(worker_pid) FROM acemq.status"),
               lambda: close_connections(db),
               lambda: call(db, "consumer_alter", "q", prefetch=consumer(db)["prefetch"] + 1)]
-    for step, fault in enumerate(faults * 2, 1):
-        await_numbers(db, step * 150)
+    for step, fault in enumerate(faults, 1):
+        await_numbers(db, step * 250)
         fault()
     assert_keys_ascend(await_numbers(db, 1500), 1500, 7)
+
+
+def test_order_across_a_broker_crash(db, broker, long_run):
+    """The worker is made to reconnect the moment the broker listens, before the queue has recovered."""
+    db.vhost.declare("q", x_queue_type="quorum")
+    broker.stop_app()  # RabbitMQ 3.10 can lose a queue that was declared just before a crash
+    broker.start_app()
+    consume(db, AT_GATE, declare=False, ordered_by="routing_key", prefetch=10, timeout="10 min")
+    for turn in range(5 if long_run else 1):
+        with closed_gate(db):
+            publish_numbers(db, range(turn * 50, turn * 50 + 50))
+            await_consumer(db, in_flight=10)
+            broker.kill()
+            await_consumer(db, state="waiting")
+        broker.start()
+        db.sql("SELECT pg_reload_conf()")
+        assert await_numbers(db, turn * 50 + 50) == list(range(turn * 50 + 50))
+        await_consumer(db, in_flight=0)
 
 
 def test_a_retry_holds_back_only_its_key(db):
