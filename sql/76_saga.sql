@@ -61,11 +61,14 @@ COMMENT ON COLUMN acemq.saga_run.unresolved IS 'steps whose compensation has fai
 COMMENT ON COLUMN acemq.saga_run.compensation_errors IS 'the error of each unresolved step';
 SELECT pg_catalog.pg_extension_config_dump('acemq.saga_run', '');
 
-CREATE VIEW acemq.sagas AS
+CREATE VIEW acemq.sagas WITH (security_barrier) AS
 SELECT r.id, r.name, r.key, r.state, s.steps -> r.step_index ->> 'name' AS step, r.data, r.completed, r.failed_at,
        r.failure, r.unresolved, r.started_at, r.finished_at, r.compensation_errors
-FROM acemq.saga_run r LEFT JOIN acemq.saga s ON s.name = r.name AND s.version = r.version;
-COMMENT ON VIEW acemq.sagas IS 'the runs of all sagas';
+FROM acemq.saga_run r LEFT JOIN acemq.saga s ON s.name = r.name AND s.version = r.version
+WHERE (SELECT has_function_privilege('acemq.relay_pause'::regproc, 'EXECUTE'))
+   OR 'saga:' || r.name IN (SELECT c.name FROM acemq.consumer c JOIN pg_roles o ON o.rolname = c.run_as
+                            WHERE pg_has_role(o.oid, 'USAGE'));
+COMMENT ON VIEW acemq.sagas IS 'the runs of the sagas whose role''s privileges you have; for operators, of all sagas';
 COMMENT ON COLUMN acemq.sagas.id IS 'as saga_start() returned it';
 COMMENT ON COLUMN acemq.sagas.name IS 'of the saga';
 COMMENT ON COLUMN acemq.sagas.key IS 'as given to saga_start()';

@@ -168,12 +168,16 @@ BEGIN
         RETURN;
     END IF;
     PERFORM acemq._saga_withdraw(r, will_repeat => m.type = 'acemq.saga.timeout');
-    IF m.type = 'acemq.saga.timeout' THEN
+    IF m.type = 'acemq.saga.timeout' AND acemq._saga_is_unsent(m.correlation_id, false) THEN
+        -- The relay is trying the request right now.  If that fails, it must not go out after the compensation.
+        PERFORM acemq.schedule_in('300 ms', '', queue, m.payload, m.type, correlation_id => m.correlation_id);
+    ELSIF m.type = 'acemq.saga.timeout' THEN
         PERFORM acemq._saga_attempt_failed(r, steps, queue, 'timed out waiting for the reply', timed_out => true);
     ELSIF m.headers ->> 'acemq-error' IS NOT NULL THEN
         PERFORM acemq._saga_attempt_failed(r, steps, queue, m.headers ->> 'acemq-error');
     ELSE
-        PERFORM acemq._saga_succeeded(r, steps, queue, m.payload);
+        -- Whatever its content type: a reply that is neither empty nor JSON raises an error, which fails the step.
+        PERFORM acemq._saga_succeeded(r, steps, queue, coalesce(m.payload, nullif(convert_from(m.body, 'UTF8'), '')::jsonb));
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._saga_reply IS 'internal: acts on the reply or the timeout of a remote step';

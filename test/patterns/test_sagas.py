@@ -106,9 +106,31 @@ def test_a_request_is_repeated_with_its_id_only_after_a_timeout(db):
 
 
 def test_an_unroutable_request_is_withdrawn_at_its_timeout(db):
-    define(db, local(db, "a", action={"routing_key": "nobody"}, timeout="500 ms"))
-    assert finished(db, start(db))["state"] == "compensated"
-    assert db.sql("SELECT 1 FROM acemq.outbox WHERE routing_key = 'nobody'") == []
+    """Also when that coincides with an attempt of the relay, and behind other requests."""
+    db.vhost.declare_exchange("e")
+    for timeout in ("1 ms", "500 ms", "1 s"):
+        define(db, {"name": "a", "action": {"exchange": "e", "routing_key": "nobody"}, "timeout": timeout})
+        db.sql("SELECT acemq.saga_start('s', '{}') FROM generate_series(1, 5)")
+        await_all_finished(db)
+        assert db.sql("SELECT DISTINCT state FROM acemq.sagas") == [("compensated",)]
+        assert db.sql("SELECT 1 FROM acemq.outbox WHERE routing_key = 'nobody'") == []
+
+
+def test_a_reply_must_be_empty_or_json(db):
+    define(db, remote(db, "a"))
+    for body, content_type, state, ok in [(b"", None, "complete", None), (b'{"ok": 1}', "text/plain", "complete", 1),
+                                          (b"declined", None, "compensated", None)]:
+        run_id = start(db)
+        answer(db, db.vhost.drain("a", 1, WAIT), body, content_type=content_type)
+        run = finished(db, run_id)
+        assert (run["state"], run["data"].get("ok")) == (state, ok)
+
+
+def test_a_slow_sql_responder_answers_a_later_attempt(db):
+    define(db, remote(db, "charge", timeout="1 s", attempts=6), local(db, "length"))
+    call(db, "consumer_create", "charge", "charge", "public.charge", mode="serve")
+    assert finished(db, start(db, charge="SELECT pg_sleep(2.5)"))["state"] == "complete"
+    assert journals(db) == {0: "charge length"}
 
 
 def test_data_too_large_to_send_ends_the_run(db):
@@ -219,6 +241,9 @@ def test_steps_run_as_the_defining_role_and_no_other_may_interfere(db):
                           f"SET LOCAL SESSION AUTHORIZATION {other};"
                           "SELECT acemq._saga_end_step(acemq.saga_start('s', '{}') || ':1', NULL)"):
             assert sqlstate(db, statement) == "42501"
+        assert db.value("SELECT count(*) FROM acemq.sagas") == 0
+        db.sql(f"RESET ROLE; SELECT acemq.grant_access('{other}', 'operator')")
+        assert [db.value(f"SET ROLE {who}; SELECT count(*) FROM acemq.sagas") for who in (owner, other)] == [1, 1]
 
 
 def test_functions_are_found_as_the_caller_would_find_them(db):
