@@ -329,7 +329,7 @@ check_timeouts(Publisher *publisher, BrokerConn *conn)
 
 		/* Still on its way over a slow network link: its time begins when it has arrived. */
 		if (taken > session->bytes_taken && publish->sent_upto > taken)
-			publish->sent_at = publisher->now;
+			publish->sent_at = GetCurrentTimestamp();
 		publish->timed_out = publisher_is_overdue(publisher, publish, acemq_confirm_timeout);
 		expired |= publish->timed_out;
 	}
