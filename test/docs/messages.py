@@ -8,8 +8,8 @@ import re
 from pages import files
 
 # Functions that take a message, and which of their arguments it is.
-CALLS = {"errmsg": 1, "GUC_check_errmsg": 1, "broker_fail": 3, "conn_lost": 2, "relay_lost": 2, "scheduler_lost": 2,
-         "scheduler_consumer_gone": 2, "scheduler_note_trouble": 2, "refuse": 2}
+CALLS = {"errmsg": 1, "GUC_check_errmsg": 1, "broker_fail": 3, "conn_lost": 2, "publisher_hang_up": 2, "hang_up": 1,
+         "scheduler_consumer_gone": 1, "scheduler_note_trouble": 1, "refuse": 2, "misconfigured": 2}
 
 # What the preprocessor puts between two pieces of a text.
 NAMES = {"ACEMQ_SCHEMA": "acemq", "ACEMQ_EXTENSION": "acemq", "LADDER_DUE_QUEUE": "acemq.schedule.due"}

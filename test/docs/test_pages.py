@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from messages import VARIES, checks_of_the_doctor, errors_of, messages
+from messages import CALLS, VARIES, checks_of_the_doctor, errors_of, messages
 from pages import PAGES, TOP, blocks, files, manual, name_of, prose, text_of
 
 README = TOP / "README.md"
@@ -171,6 +171,12 @@ def test_every_message_is_in_troubleshooting():
         if not any(re.fullmatch(pattern + "(: .*)?", span) for span in spans):
             missing.append(f"{file}: {message}")
     assert not missing, "\n".join(["neither with a hint nor in the manual:", *missing])
+
+
+def test_the_functions_that_take_messages_exist():
+    """A renamed one would take its messages out of the check above."""
+    sources = "".join(map(text_of, files("src/**/*.c", "bgworker/**/*.c")))
+    assert [name for name in CALLS if not re.search(rf"\b{name}\(", sources)] == []
 
 
 def test_errors_about_arguments_say_what_to_do():
