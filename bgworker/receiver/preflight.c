@@ -77,6 +77,9 @@ preflight_continue(Preflight *preflight, BrokerConn *conn, BrokerDenial *denial)
 		/* It exists with other arguments, as a quorum queue for example, and serves as well. */
 		if (result == BROKER_DENIED && denial->code == BROKER_REPLY_PRECONDITION)
 			continue;
+		/* It exists on a node that is down.  Its copies wait in the outbox, and consuming goes on. */
+		if (result == BROKER_DENIED && denial->code == BROKER_REPLY_NOT_FOUND && preflight->next_request >= DECLARE_DLQ)
+			continue;
 		if (result != BROKER_DONE)
 			return result;
 	}
