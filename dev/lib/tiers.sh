@@ -122,12 +122,13 @@ sanitized_pgtap() {
 		pg_prove "$tree"/test/pgtap/*.sql
 }
 
-# What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it.
+# What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it, messages in.
 sanitized_broker() {
 	local tests=(broker/test_smoke.py broker/test_claim_check.py
 		broker/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
-		broker/test_scheduler.py::test_{what_arrives,malformed_messages})
-	[ "$long" = no ] || tests=(broker)
+		broker/test_scheduler.py::test_{what_arrives,malformed_messages}
+		consumer/test_consumer_{any_bytes,messages}.py)
+	[ "$long" = no ] || tests=(broker consumer patterns request streams topology)
 	PG_CONFIG=$sanitized_config run_pytest sanitize "${tests[@]/#/$tree/test/}"
 }
 
