@@ -66,6 +66,8 @@ struct Link
 	char problem[ACEMQ_ERROR_TEXT];
 };
 
+static Link *relay_link = NULL;
+
 static void read_endpoints(Link *link);
 static void show_problem(Link *link, AcemqConnectProblem problem, const char *text);
 static void note_failure(Link *link, const BrokerError *error, int64 took_ms);
@@ -92,6 +94,8 @@ link_create(MemoryContext parent, AcemqSlot *slot, LinkRole role)
 	link->config_context = AllocSetContextCreate(link->context, "acemq endpoints", ALLOCSET_SMALL_SIZES);
 	link->slot = slot;
 	link->role = role;
+	if (role == LINK_RELAY)
+		relay_link = link;
 	read_endpoints(link);
 	return link;
 }
@@ -356,6 +360,16 @@ note_connected(Link *link, const BrokerEndpoint *endpoint)
 	link->next_endpoint = (link->next_endpoint + link->nendpoints - 1) % link->nendpoints;
 	pfree(text);
 	pfree(where);
+}
+
+bool
+link_follow_relay(Link *link)
+{
+	if (relay_link->conn == NULL || relay_link->tried_at <= link->tried_at ||
+	    relay_link->next_endpoint == link->next_endpoint || relay_link->nendpoints != link->nendpoints)
+		return false;
+	link->next_endpoint = relay_link->next_endpoint;
+	return true;
 }
 
 void

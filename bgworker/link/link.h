@@ -56,6 +56,8 @@ extern void link_drop(Link *link, const char *reason, bool politely);
 extern void link_back_off(Link *link, int losses);
 /* After link_drop(): try the next URL of the list first.  False if there is no other. */
 extern bool link_next_endpoint(Link *link);
+/* Has the relay moved to another URL since this link last tried to connect?  Then that one is tried next. */
+extern bool link_follow_relay(Link *link);
 /* Why the last attempt failed or the connection was dropped; "" once connected. */
 extern const char *link_problem(Link *link);
 /* When the last attempt to connect began. */

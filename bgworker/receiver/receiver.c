@@ -208,6 +208,25 @@ is_busy(const Intake *intake)
 	return !intake_is_idle(intake);
 }
 
+/* For any_intake(). */
+static bool
+holds_messages(const Intake *intake)
+{
+	return intake_stats(intake)->in_flight > 0;
+}
+
+/*
+ * A node that is cut off from its cluster looks like one with empty queues; only
+ * the relay notices.  But the relay also leaves a healthy node whose queues are
+ * full, so follow it only when that causes no redelivery.
+ */
+static void
+follow_relay(void)
+{
+	if (may_run() && !any_intake(holds_messages) && link_follow_relay(receiver.link))
+		disconnect("the relay has moved to another node");
+}
+
 /* Be connected while a consumer needs it.  Connecting blocks the worker, so let the relay find the broker first. */
 static void
 keep_connection(void)
@@ -339,6 +358,7 @@ receiver_step(void)
 	receiver.clock = (StepClock){.now = GetCurrentTimestamp(), .next = DT_NOEND};
 	if (!receiver.leaving && (fence_state() == FENCE_OPEN || fence_state() == FENCE_PAUSED))
 		refresh_definitions();
+	follow_relay();
 	keep_connection();
 	if (link_conn(receiver.link) != NULL)
 		link_pump(receiver.link);

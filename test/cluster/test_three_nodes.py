@@ -132,6 +132,19 @@ def test_consumer(cluster, nodes, vhosts, trouble, victim, leader):
         ledger.check([message_id for (message_id,) in db.sql("TABLE effects")])
 
 
+def test_dead_letters_wait_for_the_node_of_their_queue(cluster, nodes, vhosts):
+    """The dead-letter queue is a classic one.  The consumer goes on without it."""
+    with relaying(cluster, vhosts) as db:
+        db.sql("""CREATE FUNCTION refuse(jsonb) RETURNS acemq.ack LANGUAGE sql AS $$ SELECT acemq.reject('no') $$;
+                  SELECT acemq.declare_queue('events'), acemq.consumer_create('events', 'events', 'refuse')""")
+        await_until(lambda: db.value("SELECT state FROM acemq.consumers") == "consuming", 60, "it consumes")
+        with leader_of(nodes, vhosts[0], "events.dlq").stopped():
+            message_id = db.value("SELECT acemq.outbox_add('', 'events', '1')")
+            await_until(lambda: db.sql("SELECT 1 FROM acemq.outbox WHERE routing_key = 'events.dlq' AND attempts > 0"),
+                        60, lambda: f"the copy waits: {db.sql('TABLE acemq.consumers')} {db.status()}")
+        assert vhosts[0].get("events.dlq", timeout=120).properties.message_id == message_id
+
+
 def test_a_single_message_leaves_a_partitioned_node(cluster, nodes, vhosts):
     declare_quorum(nodes, vhosts[1])
     with relaying(cluster, vhosts) as db, nodes[0].partitioned():
