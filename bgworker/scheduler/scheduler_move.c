@@ -49,8 +49,8 @@
 #define LATER_EACH_MS INT64CONST(2000)
 /* RabbitMQ ends a consumer that leaves a delivery unsettled for half an hour. */
 #define LATER_MAX_MS INT64CONST(600000)
-/* So many deliveries may wait in memory for their due time. */
-#define WAITING_MAX (SCHEDULER_PREFETCH / 2)
+/* A delivery waits in memory for its due time so long at most. */
+#define WAIT_MAX_MS 10
 #define REFUSED     "the broker refused it (basic.nack)"
 
 typedef enum SendResult
@@ -330,26 +330,16 @@ others_are_stuck(const Move *move)
 }
 
 /*
- * With less time left than the shortest rung takes, it waits here until its
- * millisecond is over.  If too many do, it takes that rung and is late instead:
- * they would keep all others in the control queue.
+ * A message that is all but due waits here until its millisecond is over.  Any
+ * other takes a rung, even if that makes it late: the broker dead-letters without
+ * confirms, so what lingers in the control queue may be lost when it crashes.
  */
 static bool
 waits_until_due(Move *move)
 {
 	int64 left_ms = waiting_message_left_ms(&move->waiting, now_ms());
-	int nwaiting = 0;
-	dlist_iter iter;
 
-	if (left_ms < 0 || ladder_rung_for(left_ms) != NULL)
-		return false;
-	dlist_foreach (iter, &moves.list)
-	{
-		const Move *other = dlist_container(Move, node, iter.cur);
-
-		nwaiting += other->state == MOVE_READY && other->not_before > scheduler.now;
-	}
-	if (nwaiting >= WAITING_MAX)
+	if (left_ms < 0 || left_ms >= WAIT_MAX_MS)
 		return false;
 	move->not_before = scheduler.now + (left_ms + 1) * 1000;
 	return true;

@@ -116,7 +116,6 @@ def test_an_expired_token_costs_no_attempt(oauth, db):
 
 @pytest.mark.parametrize("source", ["outbox", "another service"])
 def test_the_ladder_is_never_early(db, source):
-    """More of them in their last second than the scheduler keeps in memory."""
     queue = db.vhost.declare("events", exchange="orders")
     ladder.await_consuming(db)
     with db.vhost.collect(queue) as collector:

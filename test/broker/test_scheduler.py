@@ -118,7 +118,7 @@ def test_what_arrives(db, queue):
         channel.basic_publish("", "expiring", b"", ladder.Properties(KEPT + header("x-acemq-id", b"S", "first")))
         expected = {name: value for name, value in db.vhost.get("expired").properties.raw.items()
                     if not name.startswith(("x-death", "x-first-death-", "x-last-death-"))}
-        message_id = put(db.vhost, 1.5, "acemq.schedule.1s", b"\x00body\xff", "first", KEPT,
+        message_id = put(db.vhost, 0.9, "acemq.schedule.1s", b"\x00body\xff", "first", KEPT,
                          {"reply_to": "answers", "priority": 3})
         message = db.vhost.get(queue)
     assert message.body == b"\x00body\xff"
@@ -166,7 +166,7 @@ def test_hops_and_a_detour(db, queue, long_run):
     """12 s: ten, then one and one.  Targets that are not there meanwhile, and one beside them that is."""
     started = time.monotonic()
     with db.vhost.collect(queue) as collector:
-        put(db.vhost, 12.9, message_id="hops")
+        put(db.vhost, 11.9, message_id="hops")
         unbound = put(db.vhost, exchange="amq.topic", message_id="unbound")
         missing = [put(db.vhost, exchange="later", message_id=f"missing-{i}") for i in range(5)]
         unknown = put(db.vhost, exchange="", routing_key="later", message_id="no queue")
