@@ -14,7 +14,7 @@
 --   via     'outbox', the default: the message waits in the table and leaves within milliseconds of
 --           its time, never before it
 --           'ladder': it goes to the broker at once and waits there on the rung queues that all AceMQ
---           libraries share; up to a second early.  Its type is ScheduledMessage unless one
+--           libraries share; up to a second late.  Its type is ScheduledMessage unless one
 --           is given.  Cannot be had together with expiration, persistent => false or headers
 --           that start with x-schedule-
 --
