@@ -18,6 +18,13 @@ CREATE FUNCTION acemq._saga_target(r acemq.saga_run, steps jsonb) RETURNS jsonb 
 AS $$ SELECT steps -> r.step_index -> CASE r.state WHEN 'running' THEN 'action' ELSE 'compensation' END $$;
 COMMENT ON FUNCTION acemq._saga_target IS 'internal: the current action or compensation: a function name or a destination';
 
+CREATE FUNCTION acemq._saga_order_call(run uuid, request integer, queue text, not_before timestamptz = NULL)
+RETURNS text LANGUAGE sql AS $$
+    SELECT acemq.outbox_add('', queue, '{}'::json, 'acemq.saga.step', correlation_id => run || ':' || request,
+                            not_before => not_before)
+$$;
+COMMENT ON FUNCTION acemq._saga_order_call IS 'internal: adds the message that has the current local function called';
+
 CREATE FUNCTION acemq._saga_send(r acemq.saga_run, steps jsonb, queue text, not_before timestamptz = NULL)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -26,7 +33,7 @@ DECLARE
     timeout interval;
 BEGIN
     IF jsonb_typeof(target) = 'string' THEN
-        PERFORM acemq.outbox_add('', queue, '{}'::json, 'acemq.saga.step', correlation_id => token, not_before => not_before);
+        PERFORM acemq._saga_order_call(r.id, r.request, queue, not_before);
         RETURN;
     END IF;
     timeout := (steps -> r.step_index -> 'timeout_ms')::integer * interval '1 ms';
@@ -140,15 +147,19 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_attempt_failed IS 'internal: schedules the next attempt, or gives up after the last';
 
+CREATE FUNCTION acemq._saga_run_id(token text) RETURNS uuid LANGUAGE sql STABLE AS $$
+    SELECT CASE WHEN translate(left(token, 37), '123456789abcdef', '000000000000000') = '00000000-0000-0000-0000-000000000000:'
+                THEN left(token, 36)::uuid END
+$$;
+COMMENT ON FUNCTION acemq._saga_run_id IS 'internal: the run that a token names; null for any other text';
+
 -- Only the saga's own role gets the run, because every role of the consumer set may call the entry points.
 CREATE FUNCTION acemq._saga_lock(token text, OUT run acemq.saga_run, OUT steps jsonb, OUT queue text)
 LANGUAGE plpgsql AS $$
 DECLARE
     run_id uuid;
 BEGIN
-    IF translate(left(token, 37), '123456789abcdef', '000000000000000') = '00000000-0000-0000-0000-000000000000:' THEN
-        run_id := left(token, 36)::uuid;
-    END IF;
+    run_id := acemq._saga_run_id(token);
     SELECT * INTO run FROM acemq.saga_run WHERE id = run_id AND request::text = substr(token, 38) FOR UPDATE;
     IF run.step_index IS NOT NULL THEN
         SELECT s.steps, c.queue INTO steps, queue FROM acemq.saga s, acemq.consumer c
@@ -185,9 +196,28 @@ COMMENT ON FUNCTION acemq._saga_reply IS 'internal: acts on the reply or the tim
 CREATE FUNCTION acemq._saga_begin_step(m acemq.message, OUT call text, OUT data jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    locked record := acemq._saga_lock(m.correlation_id);
+    token constant text := m.correlation_id;
+    run_id constant uuid := acemq._saga_run_id(token);
+    timeout_ms integer;
+    locked record;
     r acemq.saga_run;
 BEGIN
+    -- The order to call a local function, unless the run was canceled.  This decides the rate of steps.
+    SELECT format('SELECT pg_catalog.to_jsonb(%s($1))', target #>> '{}'), run.data, (step -> 'timeout_ms')::integer
+    INTO call, data, timeout_ms
+    FROM acemq.saga_run run, acemq.saga s, acemq.consumer c,
+         LATERAL (SELECT s.steps -> run.step_index AS step) current_step,
+         LATERAL (SELECT step -> CASE run.state WHEN 'running' THEN 'action' ELSE 'compensation' END AS target) t
+    WHERE run.id = run_id AND run.request::text = substr(token, 38) AND (run.state <> 'running' OR run.failure IS NULL)
+      AND s.name = run.name AND s.version = run.version AND c.name = 'saga:' || run.name AND c.run_as = session_user
+      AND jsonb_typeof(target) = 'string'
+    FOR UPDATE OF run;
+    IF FOUND THEN
+        PERFORM acemq._saga_set_timeout(timeout_ms);
+        RETURN;
+    END IF;
+
+    locked := acemq._saga_lock(token);
     -- A responder may echo the property and have a correlation header of its own.
     IF locked.steps IS NULL THEN
         locked := acemq._saga_lock(m.properties ->> 'correlation_id');
@@ -199,10 +229,6 @@ BEGIN
         PERFORM acemq._saga_reply(r, locked.steps, locked.queue, m);
     ELSIF r.state = 'running' AND r.failure IS NOT NULL THEN
         PERFORM acemq._saga_give_up(r, locked.steps, locked.queue, r.failure);
-    ELSIF m.correlation_id = r.id || ':' || r.request THEN
-        PERFORM acemq._saga_set_timeout((locked.steps -> r.step_index -> 'timeout_ms')::integer);
-        call := format('SELECT pg_catalog.to_jsonb(%s($1))', acemq._saga_target(r, locked.steps) #>> '{}');
-        data := r.data;
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._saga_begin_step IS 'internal: acts on a message, or returns the local call that it asks for';
@@ -210,8 +236,24 @@ COMMENT ON FUNCTION acemq._saga_begin_step IS 'internal: acts on a message, or r
 CREATE FUNCTION acemq._saga_end_step(token text, result jsonb)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    locked constant record := acemq._saga_lock(token);
+    locked record;
 BEGIN
+    -- The common transition, from one local action to the next, in one statement.
+    UPDATE acemq.saga_run r
+    SET step_index = r.step_index + 1, request = r.request + 1, attempt = 1, in_doubt = false,
+        data = CASE WHEN jsonb_typeof(result) = 'object' THEN r.data || result ELSE r.data END,
+        completed = r.completed || (s.steps -> r.step_index ->> 'name')
+    FROM acemq.saga s, acemq.consumer c
+    WHERE r.id = left(token, 36)::uuid AND r.request::text = substr(token, 38) AND r.failure IS NULL
+      AND r.state IS NOT DISTINCT FROM 'running'  -- with "=" the planner could prefer the index saga_run_open
+      AND s.name = r.name AND s.version = r.version AND c.name = 'saga:' || r.name AND c.run_as = session_user
+      AND jsonb_typeof(s.steps -> r.step_index + 1 -> 'action') = 'string'
+    RETURNING acemq._saga_order_call(r.id, r.request, c.queue) INTO locked;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    locked := acemq._saga_lock(token);
     IF locked.steps IS NOT NULL THEN
         PERFORM acemq._saga_succeeded(locked.run, locked.steps, locked.queue, result);
     END IF;
