@@ -13,6 +13,7 @@ import itertools
 import os
 import signal
 import sys
+import threading
 
 import pytest
 
@@ -33,8 +34,10 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     """A termination request must run the fixtures' ends, as Ctrl-C does."""
-    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
-        signal.signal(number, signal.default_int_handler)
+    # xdist sometimes runs a worker in another thread, which cannot set handlers.
+    if threading.current_thread() is threading.main_thread():
+        for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
+            signal.signal(number, signal.default_int_handler)
     config.addinivalue_line("markers", "long_only: with --long")
 
 
