@@ -17,21 +17,6 @@
 
 /* ---- reading ---- */
 
-static const WireField *
-find_header(const BrokerDelivery *delivery, const char *name)
-{
-	int len = (int) strlen(name);
-
-	for (int i = 0; i < delivery->headers.count; i++)
-	{
-		const WireField *field = &delivery->headers.fields[i];
-
-		if (field->name_len == len && memcmp(field->name, name, len) == 0)
-			return field;
-	}
-	return NULL;
-}
-
 /* Some clients write every text as bytes. */
 static bool
 is_text(const WireField *field)
@@ -124,7 +109,7 @@ read_message_id(const BrokerDelivery *delivery)
 	const char *id = delivery->message_id;
 
 	if (id == NULL || id[0] == '\0')
-		id = short_text(find_header(delivery, HEADER_MESSAGE_ID));
+		id = short_text(wire_table_find(&delivery->headers, HEADER_MESSAGE_ID));
 	return id != NULL && id[0] != '\0' ? id : NULL;
 }
 
@@ -133,17 +118,18 @@ waiting_message_read(const BrokerDelivery *delivery, WaitingMessage *waiting)
 {
 	const char *problem;
 
-	waiting->exchange = short_text(find_header(delivery, LADDER_HEADER_EXCHANGE));
+	waiting->exchange = short_text(wire_table_find(&delivery->headers, LADDER_HEADER_EXCHANGE));
 	if (waiting->exchange == NULL)
 		return LADDER_HEADER_EXCHANGE " is missing, or no text of up to 255 bytes";
-	waiting->routing_key = short_text(find_header(delivery, LADDER_HEADER_ROUTING_KEY));
+	waiting->routing_key = short_text(wire_table_find(&delivery->headers, LADDER_HEADER_ROUTING_KEY));
 	if (waiting->routing_key == NULL)
 		return LADDER_HEADER_ROUTING_KEY " is missing, or no text of up to 255 bytes";
 	if (waiting->exchange[0] == '\0' && waiting->routing_key[0] == '\0')
 		return LADDER_HEADER_EXCHANGE " and " LADDER_HEADER_ROUTING_KEY " are both empty";
-	problem = read_due_at(find_header(delivery, LADDER_HEADER_DUE_AT), &waiting->due_at_ms);
+	problem = read_due_at(wire_table_find(&delivery->headers, LADDER_HEADER_DUE_AT), &waiting->due_at_ms);
 	if (problem == NULL)
-		problem = read_content_type(find_header(delivery, LADDER_HEADER_CONTENT_TYPE), &waiting->content_type);
+		problem =
+		    read_content_type(wire_table_find(&delivery->headers, LADDER_HEADER_CONTENT_TYPE), &waiting->content_type);
 	waiting->message_id = read_message_id(delivery);
 	return problem;
 }

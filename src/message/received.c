@@ -15,22 +15,6 @@
 #define MAX_DIGITS            18 /* so many cannot overflow an int64 */
 #define INT64_TEXT            21
 
-/* The first header of this name, or NULL. */
-static const WireField *
-find_header(const Received *message, const char *name)
-{
-	int len = (int) strlen(name);
-
-	for (int i = 0; i < message->headers.count; i++)
-	{
-		const WireField *field = &message->headers.fields[i];
-
-		if (field->name_len == len && memcmp(field->name, name, len) == 0)
-			return field;
-	}
-	return NULL;
-}
-
 /* Decimal digits, perhaps after a minus sign. */
 static bool
 parse_integer(const char *digits, int len, int64 *value)
@@ -94,7 +78,7 @@ field_integer(const WireField *field, int64 *value)
 int64
 received_integer(const Received *message, const char *header, int64 fallback)
 {
-	const WireField *field = find_header(message, header);
+	const WireField *field = wire_table_find(&message->headers, header);
 	int64 value;
 
 	return field != NULL && field_integer(field, &value) ? value : fallback;
@@ -112,7 +96,7 @@ either(WireBytes first, WireBytes second)
 WireBytes
 received_text(const Received *message, const char *header)
 {
-	const WireField *field = find_header(message, header);
+	const WireField *field = wire_table_find(&message->headers, header);
 	int64 value;
 	char *digits;
 

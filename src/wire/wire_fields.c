@@ -52,6 +52,21 @@ wire_table_add_int(WireTable *table, const char *name, WireKind kind, int64 valu
 	field->value.integer = value;
 }
 
+const WireField *
+wire_table_find(const WireTable *table, const char *name)
+{
+	int len = (int) strlen(name);
+
+	for (int i = 0; i < table->count; i++)
+	{
+		const WireField *field = &table->fields[i];
+
+		if (field->name_len == len && memcmp(field->name, name, len) == 0)
+			return field;
+	}
+	return NULL;
+}
+
 static Size list_size(const WireField *items, int count, bool named);
 
 int

@@ -79,6 +79,9 @@ extern WireField *wire_table_add(WireTable *table, const char *name, int name_le
 extern void wire_table_add_string(WireTable *table, const char *name, const char *value);
 extern void wire_table_add_int(WireTable *table, const char *name, WireKind kind, int64 value);
 
+/* The first field of this name, or NULL. */
+extern const WireField *wire_table_find(const WireTable *table, const char *name);
+
 /* Bytes of a value of this kind; -1 if its length varies or the kind is unknown. */
 extern int wire_kind_width(WireKind kind);
 
