@@ -282,7 +282,7 @@ count_refusals(Publisher *publisher, TimestampTz sent_at, int rounds)
 	failures->failovers = Min(failures->failovers + 1, 30);
 	failures->next_failover_at = publisher->now + DRAIN_US +
 	                             backoff_delay_ms(failures->failovers, FAILOVER_PAUSE_MS, FAILOVER_PAUSE_MAX_MS) * 1000;
-	leave(publisher, "this node does not confirm messages and acemq.url names another");
+	leave(publisher, "publishing or consuming keeps failing on this node and acemq.url names another");
 }
 
 void
