@@ -10,6 +10,7 @@ import pytest
 import processes
 from checks import await_until
 from cluster import Cluster, Database
+from copies import pg_upgrade
 
 FILL = """
 SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'waits-' || n) FROM generate_series(1, 3) n;
@@ -97,11 +98,7 @@ def test_pg_upgrade(broker):
             new.create()
             new.configure(**settings)
             new.stop("fast")
-            place = processes.new_dir("upgrade", new.user, 0o700)
-            said = processes.run_as(new.user, [
-                os.path.join(new.bin, "pg_upgrade"), "-b", old.bin, "-B", new.bin, "-d", old.data, "-D", new.data,
-                "-p", str(processes.free_ports(1)[0]), "-P", str(processes.free_ports(1)[0]), "-s", place,
-                "-U", "postgres"], place, timeout=240)
+            said = pg_upgrade(old, new)
             assert "Upgrade Complete" in said
 
             mark = new.log_mark()

@@ -124,6 +124,11 @@ def test_stores_answer_as_before(shop):
     check_stores(shop)
 
 
+def test_the_operator_monitors_as_before(shop):
+    for source in ("status", "metrics", "outbox_pending", "outbox_retired", "doctor()"):
+        assert as_role(shop, "had_operator", f"SELECT * FROM acemq.{source}"), source
+
+
 def test_the_backup_role_dumps_after_the_update(updated):
     assert "all-options" in client(updated, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
 
