@@ -191,7 +191,7 @@ take_delivery(BrokerDelivery *delivery)
 	if (delivery->state == BROKER_DELIVERY_TOO_LONG)
 		problem = "its body is longer than 128 MB";
 	else if (delivery->state == BROKER_DELIVERY_UNREADABLE)
-		problem = "its headers are nested too deep";
+		problem = "its headers are malformed or nested too deeply";
 	else
 		problem = read_waiting(move);
 	KILL_POINT(SCHEDULER_DELIVERED);
