@@ -143,6 +143,8 @@ def test_headers_at_random(scheduling, conn, long_run):
         headers = bytearray(good_headers(f"random-{number}") + ladder.header("list", b"A", b"S\0\0\0\1xtV"))
         for _ in range(source.randrange(1, 4)):
             headers[source.randrange(len(headers))] = source.randrange(256)
-        consuming(scheduling).deliver(bytes(headers), redelivered=bool(number % 2))
+        tag = conn.deliver(bytes(headers), redelivered=bool(number % 2))
+        await_until(lambda: any(one.conn is conn and one.tag == tag for one in reversed(scheduling.fake.settled)), 10,
+                    f"{headers} is settled", interval=0.001)
     passes_one_on(scheduling, "after them")
     assert worker_pid(scheduling) == pid

@@ -31,7 +31,7 @@ def _read_table(encoded, offset):
     values, kinds = {}, {}
     while offset < end:
         after_name = _skip_short_string(encoded, offset)
-        name = encoded[offset + 1:after_name].decode("utf-8")
+        name = encoded[offset + 1:after_name].decode("utf-8", "surrogateescape")
         if name in values:
             raise ValueError(f"header {name} is there twice")
         values[name], kinds[name], offset = _read_value(encoded, after_name)
@@ -64,7 +64,7 @@ def _read_value(encoded, offset):
     if kind in b"Sx":
         end = offset + 4 + struct.unpack_from(">I", encoded, offset)[0]
         text = bytes(encoded[offset + 4:end])
-        return text.decode("utf-8") if kind == b"S" else text, letter, end
+        return text.decode("utf-8", "surrogateescape") if kind == b"S" else text, letter, end
     layout = _NUMBERS[kind]
     return struct.unpack_from(layout, encoded, offset)[0], letter, offset + struct.calcsize(layout)
 
