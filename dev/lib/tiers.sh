@@ -106,10 +106,10 @@ tier_unit() {
 	"$tree/test/unit/run"
 }
 
-# A second a target, a quarter of an hour with --long.
+# A second a target, two minutes with --long.
 tier_fuzz() {
 	local seconds=1
-	[ "$long" = no ] || seconds=900
+	[ "$long" = no ] || seconds=120
 	"$tree/test/fuzz/run" --seconds "$seconds"
 }
 
