@@ -51,7 +51,7 @@ request(Preflight *preflight, BrokerConn *conn, BrokerDenial *denial)
 			return broker_declare_exchange(conn, BROKER_CHANNEL_MAIN, DEAD_LETTER_EXCHANGE, "direct", denial);
 		case DECLARE_DLQ:
 		case DECLARE_PARKED:
-			return broker_declare_queue(conn, BROKER_CHANNEL_MAIN, name, NULL, denial);
+			return broker_ensure_queue(conn, BROKER_CHANNEL_MAIN, name, NULL, denial);
 		default:
 			return broker_bind_queue(conn, BROKER_CHANNEL_MAIN, name, DEAD_LETTER_EXCHANGE, name, denial);
 	}

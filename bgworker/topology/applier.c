@@ -257,7 +257,7 @@ poll_request(BrokerConn *conn, const TopologyRequest *request, BrokerDenial *den
 			return broker_declare_exchange_with(conn, CHANNEL, request->exchange, request->exchange_type,
 			                                    &request->arguments, denial);
 		case TOPOLOGY_QUEUE:
-			return broker_declare_queue(conn, CHANNEL, request->queue, &request->arguments, denial);
+			return broker_ensure_queue(conn, CHANNEL, request->queue, &request->arguments, denial);
 		case TOPOLOGY_BIND:
 			return broker_bind(conn, CHANNEL, &binding, denial);
 		case TOPOLOGY_UNBIND:

@@ -232,6 +232,10 @@ extern BrokerRequest broker_bind_queue(BrokerConn *conn, int channel, const char
 extern BrokerRequest broker_declare_exchange_with(BrokerConn *conn, int channel, const char *name, const char *type,
                                                   const WireTable *arguments, BrokerDenial *denial);
 
+/* As broker_declare_queue(), but it does not wait for an existing queue that hangs or whose node is down. */
+extern BrokerRequest broker_ensure_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments,
+                                         BrokerDenial *denial);
+
 typedef struct BrokerBinding
 {
 	const char *queue;

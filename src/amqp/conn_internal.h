@@ -254,6 +254,9 @@ typedef struct Rpc
 	void *method;
 	amqp_method_number_t answer;
 	const char *what; /* completes "could not ..." */
+
+	/* For rpc_poll(): a method without an answer of its own that is sent first, or NULL. */
+	const struct Rpc *before;
 } Rpc;
 
 /*

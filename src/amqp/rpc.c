@@ -81,6 +81,12 @@ rpc_request(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial)
 	return conn->lost && result == BROKER_DONE ? BROKER_REQUEST_LOST : result;
 }
 
+static bool
+send_request(BrokerConn *conn, int channel, const Rpc *rpc)
+{
+	return conn_may_send(conn) && conn_send_method(conn, channel, rpc->request, rpc->method, rpc->what);
+}
+
 static BrokerRequest
 ask(BrokerConn *conn, int channel, const Rpc *rpc)
 {
@@ -88,7 +94,7 @@ ask(BrokerConn *conn, int channel, const Rpc *rpc)
 
 	if (ch == NULL || !ch->open || conn->blocked)
 		return BROKER_REQUEST_BLOCKED;
-	if (!conn_may_send(conn) || !conn_send_method(conn, channel, rpc->request, rpc->method, rpc->what))
+	if ((rpc->before != NULL && !send_request(conn, channel, rpc->before)) || !send_request(conn, channel, rpc))
 		return BROKER_REQUEST_LOST;
 	memset(&conn->question, 0, sizeof(conn->question));
 	conn->question.channel = channel;

@@ -62,6 +62,23 @@ broker_declare_queue(BrokerConn *conn, int channel, const char *name, const Wire
 	return declare_queue(conn, channel, &method, "declare a queue", denial);
 }
 
+/*
+ * With no-wait the broker does not ask the queue for its counts, and answers only a
+ * refusal.  A channel works in order, so the answer to basic.qos shows that there was none.
+ */
+BrokerRequest
+broker_ensure_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments, BrokerDenial *denial)
+{
+	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .durable = 1, .nowait = 1};
+	amqp_basic_qos_t unlimited = {0};
+	const Rpc declare = {AMQP_QUEUE_DECLARE_METHOD, &method, 0, "declare a queue"};
+	const Rpc barrier = {AMQP_BASIC_QOS_METHOD, &unlimited, AMQP_BASIC_QOS_OK_METHOD, declare.what, &declare};
+
+	if (too_long(name))
+		return rpc_refuse(denial, "queue name is longer than 255 bytes");
+	return poll_with_arguments(conn, channel, &barrier, arguments, &method.arguments, denial);
+}
+
 BrokerRequest
 broker_bind_queue(BrokerConn *conn, int channel, const char *queue, const char *exchange, const char *routing_key,
                   BrokerDenial *denial)

@@ -211,7 +211,8 @@ class Conn:
             self.fake.on_consume(self, channel)
         elif isinstance(method, spec.Queue.Declare):
             consumers = sum(queue == method.queue for queue, _ in self.consumers.values())
-            self.method(channel, spec.Queue.DeclareOk(method.queue, 0, consumers))
+            if not method.nowait:
+                self.method(channel, spec.Queue.DeclareOk(method.queue, 0, consumers))
         elif isinstance(method, (spec.Basic.Ack, spec.Basic.Reject, spec.Basic.Nack)):
             self.fake.settled.append(Settled(self, channel, method.NAME.lower(), method.delivery_tag,
                                              getattr(method, "requeue", None)))

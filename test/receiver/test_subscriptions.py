@@ -193,6 +193,18 @@ def test_a_queue_that_hangs(db, broker):
     await_consumer(db, "hung", state="consuming")
 
 
+@pytest.mark.parametrize("hung", ["q.dlq", "q.parked"])
+def test_a_hung_queue_for_copies_delays_neither_declaring_nor_consuming(db, broker, hung):
+    """On RabbitMQ 4, a classic queue behaves like this while its node is down."""
+    db.vhost.declare(hung)
+    with broker.suspended_queue(db.vhost, hung):
+        call(db, "declare_queue", "q")
+        call(db, "topology_wait", "60 s")
+        consume(db, declare=False)
+        publish_numbers(db, [1])
+        assert await_numbers(db, 1) == [1]
+
+
 def test_refused_access_is_tried_on_one_new_connection(db, broker):
     """The login may have expired.  After that the other consumers are left alone."""
     def allow(read):
