@@ -200,6 +200,8 @@ def test_the_manuals_policy_keeps_the_ladder_on_one_node(cluster, nodes, vhosts,
     if with_policy:
         page = (pathlib.Path(__file__).resolve().parents[2] / "docs/ladder.md").read_text()
         (command,) = re.findall(r"^rabbitmqctl (set_policy .*client-local.*)", page, re.M)
+        if nodes[0].eval("rabbit_misc:version()").startswith('"3.'):
+            command = command.replace("queue-leader-locator", "queue-master-locator")
         nodes[0].ctl(*shlex.split(command.replace("VHOST", vhosts[0].name)))
     with nodes[0].spreading_queues(), relaying(cluster, vhosts) as db:
         ladder.await_consuming(db, 60)
