@@ -82,7 +82,8 @@ def test_broker_stopped_under_load(db, broker, queue, long_run, capsys):
     with capsys.disabled():
         print(f"\n  commit with broker {medians[0]:.2f} ms, without {medians[1]:.2f} ms (medians); "
               f"worker {memory} kB before, {away_memory} kB away, {worker_memory(db)} kB after")
-    assert away_memory <= 64 * 1024 and worker_memory(db) <= 64 * 1024
+    if not db.cluster.sanitized:
+        assert away_memory <= 64 * 1024 and worker_memory(db) <= 64 * 1024
 
 
 def test_application_restarted_again_and_again(db, broker, queue, long_run):

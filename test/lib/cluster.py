@@ -186,6 +186,12 @@ class Cluster:
     def pid(self):
         return self.process.pid
 
+    @property
+    def sanitized(self):
+        """Under AddressSanitizer, which holds on to freed memory, the size of a process says nothing."""
+        with open(f"/proc/{self.pid}/maps", encoding="utf-8") as maps:
+            return "libasan" in maps.read()
+
     def promote(self):
         self.run("pg_ctl", "promote", "-D", self.data, "-w")
 

@@ -64,7 +64,9 @@ def test_cancelled_calls_leak_nothing(db, long_run):
     fails("AQ007", ask, session, timeout="500 ms")
     descriptors, kilobytes = usage_after(25)
     after = usage_after(1000 if long_run else 150)
-    assert after[0] == descriptors and after[1] < kilobytes + 2048
+    assert after[0] == descriptors
+    if not db.cluster.sanitized:
+        assert after[1] < kilobytes + 2048
     assert fetch(session, "SELECT name FROM pg_backend_memory_contexts WHERE name LIKE 'acemq b%'") == []
     await_until(lambda: reply_queues(db) == 0, WAIT)
 
