@@ -9,14 +9,18 @@ OBJS = $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgwor
 SQL_PARTS = $(sort $(wildcard sql/[0-9]*.sql))
 INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
 
-# The upgrade script: new parts as they are, and from sql/from-0.1.0/ what changed in the others, in order of name.
-PARTS_OF_0_1_0 = 00_schema 10_outbox 20_outbox_add 25_schedule 30_outbox_manage 40_outbox_external \
-	50_status 60_idempotency 62_schema_registry 64_claim_check 66_partition 80_dump \
-	85_processes 90_grants
-UPGRADE_FILES = $(wildcard sql/from-0.1.0/*.sql) $(filter-out $(PARTS_OF_0_1_0:%=sql/%.sql),$(SQL_PARTS))
+# The upgrade script from the last release: sql/from-0.2.0/ and the parts, in order of name.  See sql/upgrade.awk.
+RELEASED_PARTS = 00_schema 10_outbox 20_outbox_add 25_schedule 30_outbox_manage 40_outbox_external 50_status \
+	60_idempotency 62_schema_registry 64_claim_check 66_partition 70_topology 71_message 72_consumer \
+	72_consumer_check 72_consumer_manage 73_consumer_stream 73_consumer_view 74_request 75_slip 76_saga \
+	76_saga_engine 77_saga_define 77_saga_runs 78_argument_types 78_outbox_trigger 79_direct_changes 79_testing \
+	80_dump 85_processes 90_grants
+UPGRADE_FILES = $(wildcard sql/from-0.2.0/*.sql) $(SQL_PARTS)
 UPGRADE_PARTS = $(foreach name,$(sort $(notdir $(UPGRADE_FILES))),$(filter %/$(name),$(UPGRADE_FILES)))
-UPGRADE_SQL = sql/acemq--0.1.0--0.2.0.sql
+UPGRADE_SQL = sql/acemq--0.2.0--$(EXTVERSION).sql
 
+# Released upgrade scripts never change.
+DATA = sql/acemq--0.1.0--0.2.0.sql
 DATA_built = $(INSTALL_SQL) $(UPGRADE_SQL)
 
 REGRESS = $(sort $(notdir $(basename $(wildcard test/sql/*.sql))))
@@ -39,8 +43,8 @@ include $(PGXS)
 $(INSTALL_SQL): $(SQL_PARTS)
 	cat $^ > $@
 
-$(UPGRADE_SQL): $(UPGRADE_PARTS)
-	cat $^ > $@
+$(UPGRADE_SQL): sql/upgrade.awk $(UPGRADE_PARTS)
+	awk -v released='$(RELEASED_PARTS:%=sql/%.sql)' -f $^ > $@
 
 # A header change rebuilds everything: the tree is small and stale objects in a server are not worth the seconds.
 $(OBJS): $(wildcard $(addsuffix *.h,$(sort $(dir $(OBJS)))))

@@ -7,5 +7,3 @@ SELECT tableoid || '/' || oid AS object FROM pg_namespace WHERE nspname = 'acemq
 UNION ALL SELECT tableoid || '/' || oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
 UNION ALL SELECT tableoid || '/' || oid FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace
 UNION ALL SELECT tableoid || '/' || oid FROM pg_type WHERE typnamespace = 'acemq'::regnamespace;
-
-COMMENT ON SCHEMA acemq IS 'acemq: transactional messaging with RabbitMQ';
