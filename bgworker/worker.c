@@ -179,7 +179,7 @@ serve(AcemqSlot *slot)
 	receiver_init(slot);
 	while (!told_to_leave(slot) && !clock_was_set_back())
 	{
-		uint64 connections = pg_atomic_read_u64(&slot->reconnects);
+		uint64 connections = pg_atomic_read_u64(&slot->relay.reconnects);
 		bool more;
 
 		CHECK_FOR_INTERRUPTS();
@@ -200,7 +200,7 @@ serve(AcemqSlot *slot)
 		more = relay_step();
 		more |= topology_step();
 		/* The broker is there again, so the others need not wait any longer. */
-		if (pg_atomic_read_u64(&slot->reconnects) != connections)
+		if (pg_atomic_read_u64(&slot->relay.reconnects) != connections)
 		{
 			scheduler_try_now();
 			receiver_try_now();

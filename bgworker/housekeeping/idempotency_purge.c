@@ -208,7 +208,7 @@ idempotency_purge_batch(int limit, TimestampTz *from)
 	}
 	/* A turn that was skipped comes again like one that found nothing. */
 	if (result == DB_DONE && slot != NULL)
-		pg_atomic_fetch_add_u64(&slot->claims_purged, turn.purged);
+		pg_atomic_fetch_add_u64(&slot->housekeeping.claims_purged, turn.purged);
 	if (turn.more && (turn.result == PURGE_NOTHING || turn.result == PURGE_LAST_BATCH))
 		go_on_behind(&turn);
 	return turn.result;

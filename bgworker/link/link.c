@@ -159,7 +159,7 @@ show_problem(Link *link, AcemqConnectProblem problem, const char *text)
 	else
 		link->problem[0] = '\0';
 	if (link->role == LINK_RELAY)
-		pg_atomic_write_u32(&link->slot->connect_problem, problem);
+		pg_atomic_write_u32(&link->slot->relay.connect_problem, problem);
 }
 
 const char *
@@ -329,7 +329,7 @@ note_failure(Link *link, const BrokerError *error, int64 took_ms)
 	/* Text first: whoever sees the counter grow shows it. */
 	show_problem(link, connect_problem(error), error->text);
 	if (error->kind == BROKER_LOGIN_REFUSED && link->failures >= link->nendpoints && link->role == LINK_RELAY)
-		pg_atomic_fetch_add_u64(&link->slot->login_refused, 1);
+		pg_atomic_fetch_add_u64(&link->slot->relay.login_refused, 1);
 	ConditionVariableBroadcast(&link->slot->progress);
 	if (link->logged_at == 0 || now - link->logged_at >= LOG_AGAIN_MS * INT64CONST(1000))
 	{
@@ -351,7 +351,7 @@ note_connected(Link *link, const BrokerEndpoint *endpoint)
 	if (link->role == LINK_RELAY)
 	{
 		acemq_slot_set_broker(link->slot, text);
-		pg_atomic_fetch_add_u64(&link->slot->reconnects, 1);
+		pg_atomic_fetch_add_u64(&link->slot->relay.reconnects, 1);
 	}
 	show_problem(link, ACEMQ_CONNECT_FINE, NULL);
 	link->failures = 0;

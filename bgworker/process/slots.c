@@ -167,12 +167,12 @@ detach(int code, Datum arg)
 		slot->ended_on_request |= end_was_requested;
 		LWLockRelease(acemq_shared->lock);
 
-		if (pg_atomic_read_u32(&slot->fetch_epoch) % 2 == 1)
+		if (pg_atomic_read_u32(&slot->fetch.fetch_epoch) % 2 == 1)
 		{
-			pg_atomic_fetch_add_u32(&slot->fetch_epoch, 1);
-			ConditionVariableBroadcast(&slot->fetch_done);
+			pg_atomic_fetch_add_u32(&slot->fetch.fetch_epoch, 1);
+			ConditionVariableBroadcast(&slot->fetch.fetch_done);
 		}
-		pg_atomic_write_u64(&slot->in_flight, 0);
+		pg_atomic_write_u64(&slot->relay.in_flight, 0);
 		consumer_stats_worker_ended(&slot->consumers);
 		pg_atomic_write_u32(&slot->worker_settings, 0); /* the next one may have others */
 		if (slot->finding != ACEMQ_FOUND_FENCED)

@@ -307,7 +307,7 @@ obstacle(void)
 	if (link_conn(receiver.link) != NULL)
 		return "";
 	if (pg_atomic_read_u32(&receiver.slot->state) == ACEMQ_STATE_DISCONNECTED)
-		problem = receiver.slot->connection_error;
+		problem = receiver.slot->texts.connection_error;
 	return psprintf("not connected to the broker%s%s", problem[0] != '\0' ? ": " : "", intake_broker_text(problem));
 }
 

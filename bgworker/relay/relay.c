@@ -92,7 +92,7 @@ relay_init(AcemqSlot *slot)
 	memory_init();
 	trust_init();
 	reset_modules();
-	pg_atomic_write_u64(&slot->in_flight, 0);
+	pg_atomic_write_u64(&slot->relay.in_flight, 0);
 	acemq_slot_note_settings(slot);
 	MemoryContextSwitchTo(caller);
 }
@@ -199,9 +199,9 @@ put_off_after_failure(void)
 static void
 after_rollback(Transaction *transaction, DbResult result)
 {
-	pg_atomic_fetch_add_u64(&relay.slot->skipped_turns, 1);
-	if (pg_atomic_read_u64(&relay.slot->shut_out_since) == 0)
-		pg_atomic_write_u64(&relay.slot->shut_out_since, (uint64) relay.now);
+	pg_atomic_fetch_add_u64(&relay.slot->relay.skipped_turns, 1);
+	if (pg_atomic_read_u64(&relay.slot->relay.shut_out_since) == 0)
+		pg_atomic_write_u64(&relay.slot->relay.shut_out_since, (uint64) relay.now);
 	table.retry_at = relay.now + RETRY_DB_MS * INT64CONST(1000);
 	if (result == DB_FAILED)
 		put_off_after_failure();
@@ -230,7 +230,7 @@ run_transaction(void)
 	{
 		table.failures = 0;
 		table.retry_at = 0;
-		pg_atomic_write_u64(&relay.slot->shut_out_since, 0);
+		pg_atomic_write_u64(&relay.slot->relay.shut_out_since, 0);
 		settle_committed();
 	}
 	/* A transaction that only reads has flushed nothing. */

@@ -5,12 +5,12 @@
  * The forward scan goes up the primary key and never looks back, so a table
  * full of dead rows costs it nothing.  What it passed before it was committed
  * comes back as a late range: a committing backend compares its ids with
- * AcemqSlot.scan_cursor, which is raised to the maximum before the snapshot of
+ * AcemqCommits.scan_cursor, which is raised to the maximum before the snapshot of
  * a scan is taken.  So a row is either visible to that snapshot, or its
  * backend sees the raised cursor and reports it (shmem.h, wake.h).
  *
- * outbox_cancel agrees with us through AcemqSlot.fetch_epoch (odd while rows
- * are being read) and AcemqSlot.fetched (ids in memory): it locks its row
+ * outbox_cancel agrees with us through AcemqFetch.fetch_epoch (odd while rows
+ * are being read) and AcemqFetch.fetched (ids in memory): it locks its row
  * first and looks at these two afterwards, we make the epoch odd first and look
  * at row locks (xmax) afterwards, so one of us sees the other.
  */
@@ -61,12 +61,12 @@ read_late(bool keep)
 	AcemqRange late[ACEMQ_LATE_RANGES];
 	int nlate;
 
-	SpinLockAcquire(&slot->late_mutex);
-	nlate = slot->nlate;
-	memcpy(late, slot->late, sizeof(AcemqRange) * nlate);
+	SpinLockAcquire(&slot->commits.late_mutex);
+	nlate = slot->commits.nlate;
+	memcpy(late, slot->commits.late, sizeof(AcemqRange) * nlate);
 	if (!keep)
-		slot->nlate = 0;
-	SpinLockRelease(&slot->late_mutex);
+		slot->commits.nlate = 0;
+	SpinLockRelease(&slot->commits.late_mutex);
 	for (int i = 0; i < nlate; i++)
 		ranges_add(cursor.ranges, &cursor.nranges, MAX_RANGES, late[i].lo, late[i].hi);
 }
@@ -164,8 +164,8 @@ void
 cursor_begin_fetch(void)
 {
 	cursor.wanted = false;
-	pg_atomic_fetch_add_u32(&relay.slot->fetch_epoch, 1);
-	pg_atomic_write_u64(&relay.slot->scan_cursor, PG_UINT64_MAX);
+	pg_atomic_fetch_add_u32(&relay.slot->fetch.fetch_epoch, 1);
+	pg_atomic_write_u64(&relay.slot->commits.scan_cursor, PG_UINT64_MAX);
 	pg_memory_barrier();
 }
 
@@ -185,12 +185,12 @@ cursor_end_fetch(void)
 {
 	AcemqSlot *slot = relay.slot;
 
-	if ((pg_atomic_read_u32(&slot->fetch_epoch) & 1) == 0)
+	if ((pg_atomic_read_u32(&slot->fetch.fetch_epoch) & 1) == 0)
 		return;
-	pg_atomic_write_u64(&slot->scan_cursor, (uint64) (cursor.next_id - 1));
+	pg_atomic_write_u64(&slot->commits.scan_cursor, (uint64) (cursor.next_id - 1));
 	pg_memory_barrier();
-	pg_atomic_fetch_add_u32(&slot->fetch_epoch, 1);
-	ConditionVariableBroadcast(&slot->fetch_done);
+	pg_atomic_fetch_add_u32(&slot->fetch.fetch_epoch, 1);
+	ConditionVariableBroadcast(&slot->fetch.fetch_done);
 }
 
 /* ---- the forward scan ---- */
@@ -239,7 +239,7 @@ cursor_read_again(int64 id)
 	cursor.next_id = Min(cursor.next_id, id);
 	cursor.first_unread = 0;
 	cursor.caught_up = false;
-	pg_atomic_write_u64(&relay.slot->scan_cursor, (uint64) (cursor.next_id - 1));
+	pg_atomic_write_u64(&relay.slot->commits.scan_cursor, (uint64) (cursor.next_id - 1));
 }
 
 void

@@ -315,7 +315,7 @@ due_write_requeued(void)
 	due.nrequeue = 0;
 	cursor_advance(cursor_next_id(), false);
 	/* A count that is under way may meet them twice. */
-	pg_atomic_fetch_add_u64(&relay.slot->changes, 1);
+	pg_atomic_fetch_add_u64(&relay.slot->backlog.changes, 1);
 }
 
 /* ---- while there are older rows that have not been read ---- */

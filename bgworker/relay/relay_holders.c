@@ -28,11 +28,12 @@ holders_take_freed(void)
 {
 	AcemqSlot *slot = relay.slot;
 
-	SpinLockAcquire(&slot->late_mutex);
-	for (int i = 0; i < slot->nfreed; i++)
-		ranges_add(freed.ranges, &freed.count, ACEMQ_FREED_RANGES, slot->freed[i].lo, slot->freed[i].hi);
-	slot->nfreed = 0;
-	SpinLockRelease(&slot->late_mutex);
+	SpinLockAcquire(&slot->commits.late_mutex);
+	for (int i = 0; i < slot->commits.nfreed; i++)
+		ranges_add(freed.ranges, &freed.count, ACEMQ_FREED_RANGES, slot->commits.freed[i].lo,
+		           slot->commits.freed[i].hi);
+	slot->commits.nfreed = 0;
+	SpinLockRelease(&slot->commits.late_mutex);
 	return freed.count > 0;
 }
 

@@ -3,7 +3,7 @@
  *		The rows that the relay holds in memory: taking them in, letting them
  *		go, and giving them back to the table.
  *
- * Every row in memory has an entry in AcemqSlot.fetched, where outbox_cancel
+ * Every row in memory has an entry in AcemqFetch.fetched, where outbox_cancel
  * looks.  A row that has been on the wire keeps its entry when it is given
  * back: it may be in the broker, so it must not be cancelled.
  */
@@ -23,7 +23,7 @@
 typedef struct SentBefore
 {
 	int64 id;  /* hash key: must be first */
-	int entry; /* in AcemqSlot.fetched */
+	int entry; /* in AcemqFetch.fetched */
 	bool alone;
 } SentBefore;
 
@@ -43,19 +43,19 @@ static struct
 	/*
 	 * Ids that have been on the wire and were left in the table since (held
 	 * or stalled lane, lost connection, a worker before us), with their
-	 * entries in AcemqSlot.fetched: outbox_cancel goes on refusing them.
+	 * entries in AcemqFetch.fetched: outbox_cancel goes on refusing them.
 	 */
 	HTAB *sent_before;
-	int *free_entries; /* of AcemqSlot.fetched */
+	int *free_entries; /* of AcemqFetch.fetched */
 	int nfree_entries;
 } memory;
 
-/* ---- entries in AcemqSlot.fetched ---- */
+/* ---- entries in AcemqFetch.fetched ---- */
 
 static void
 free_entry(int entry)
 {
-	pg_atomic_write_u64(&relay.slot->fetched[entry], 0);
+	pg_atomic_write_u64(&relay.slot->fetch.fetched[entry], 0);
 	memory.free_entries[memory.nfree_entries++] = entry;
 }
 
@@ -66,7 +66,7 @@ list_sent_before(int64 id, int entry, bool alone)
 
 	before->entry = entry;
 	before->alone = alone;
-	pg_atomic_write_u64(&relay.slot->fetched[entry], (uint64) id | ACEMQ_FETCHED_BEFORE);
+	pg_atomic_write_u64(&relay.slot->fetch.fetched[entry], (uint64) id | ACEMQ_FETCHED_BEFORE);
 }
 
 static void
@@ -101,7 +101,7 @@ inherit_entries(void)
 	memory.free_entries = MemoryContextAlloc(relay.context, sizeof(int) * ACEMQ_MAX_ROWS_IN_MEMORY);
 	for (int i = ACEMQ_MAX_ROWS_IN_MEMORY - 1; i >= 0; i--)
 	{
-		int64 id = (int64) (pg_atomic_read_u64(&relay.slot->fetched[i]) & ~ACEMQ_FETCHED_BEFORE);
+		int64 id = (int64) (pg_atomic_read_u64(&relay.slot->fetch.fetched[i]) & ~ACEMQ_FETCHED_BEFORE);
 
 		if (id != 0 && hash_search(memory.sent_before, &id, HASH_FIND, NULL) == NULL)
 			list_sent_before(id, i, false);
@@ -126,7 +126,7 @@ take_entry(OutboxRow *row)
 	}
 	else
 		entry = memory.free_entries[--memory.nfree_entries];
-	pg_atomic_write_u64(&relay.slot->fetched[entry], (uint64) row->id);
+	pg_atomic_write_u64(&relay.slot->fetch.fetched[entry], (uint64) row->id);
 	return entry;
 }
 

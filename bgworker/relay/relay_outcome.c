@@ -31,8 +31,9 @@ count_scheduled(const OutboxRow *row)
 {
 	if (row->ladder_due_at == 0)
 		return;
-	pg_atomic_fetch_add_u64(&relay.slot->ladder_scheduled, 1);
-	pg_atomic_fetch_add_u64(row->rung ? &relay.slot->ladder_hops : &relay.slot->ladder_delivered, 1);
+	pg_atomic_fetch_add_u64(&relay.slot->scheduler.ladder_scheduled, 1);
+	pg_atomic_fetch_add_u64(row->rung ? &relay.slot->scheduler.ladder_hops : &relay.slot->scheduler.ladder_delivered,
+	                        1);
 }
 
 static void
@@ -43,8 +44,8 @@ confirmed(OutboxRow *row, const Outcome *outcome)
 	KILL_POINT(RELAY_CONFIRMED);
 	pace_confirmed(row->lane, outcome->sent_at);
 	if (lane_confirmed(row->lane, row))
-		pg_atomic_fetch_add_u64(&relay.slot->overtaken, 1);
-	pg_atomic_fetch_add_u64(&relay.slot->published, 1);
+		pg_atomic_fetch_add_u64(&relay.slot->relay.overtaken, 1);
+	pg_atomic_fetch_add_u64(&relay.slot->relay.published, 1);
 	count_scheduled(row);
 	acemq_slot_note_lag(relay.slot, Max(lag, 0), relay.now);
 	acemq_slot_note_published(relay.slot, row->exchange, row->routing_key, lag);
@@ -65,10 +66,10 @@ returned(OutboxRow *row, const Outcome *outcome)
 {
 	char failure[ACEMQ_ERROR_TEXT];
 
-	pg_atomic_fetch_add_u64(&relay.slot->returned, 1);
+	pg_atomic_fetch_add_u64(&relay.slot->relay.returned, 1);
 	if (row->rung == NULL && topology_drops_unroutable(row->exchange))
 	{
-		pg_atomic_fetch_add_u64(&relay.slot->dropped, 1);
+		pg_atomic_fetch_add_u64(&relay.slot->relay.dropped, 1);
 		pace_confirmed(row->lane, outcome->sent_at);
 		(void) lane_confirmed(row->lane, row);
 		settle_confirmed(row);
@@ -99,7 +100,7 @@ take_outcome(OutboxRow *row, const Outcome *outcome)
 			returned(row, outcome);
 			break;
 		case OUTCOME_NACKED:
-			pg_atomic_fetch_add_u64(&relay.slot->nacked, 1);
+			pg_atomic_fetch_add_u64(&relay.slot->relay.nacked, 1);
 			settle_failed(row, "the broker refused the message (basic.nack)");
 			break;
 		case OUTCOME_CLOSED_CHANNEL:

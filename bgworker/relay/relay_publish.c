@@ -132,7 +132,7 @@ send_row(OutboxRow *row, int channel)
 
 	KILL_POINT(RELAY_PUBLISHED);
 	if (row->was_sent)
-		pg_atomic_fetch_add_u64(&relay.slot->resent, 1);
+		pg_atomic_fetch_add_u64(&relay.slot->relay.resent, 1);
 	memory_note_sent(row);
 	pace_sent(row->lane, row);
 	return SEND_DONE;
@@ -199,7 +199,7 @@ postpone_ladder_row(OutboxRow *row)
 {
 	TimestampTz until = row->ladder_due_at;
 
-	if (until <= relay.now || (row->rung != NULL && pg_atomic_read_u32(&relay.slot->ladder_down) == 0))
+	if (until <= relay.now || (row->rung != NULL && pg_atomic_read_u32(&relay.slot->scheduler.ladder_down) == 0))
 		return false;
 	if (row->rung != NULL)
 	{
@@ -234,7 +234,7 @@ send_next(Lane *lane)
 	}
 	if (!may_go_now(lane, row))
 		return SEND_STOP;
-	row_choose_rung(row, pg_atomic_read_u32(&relay.slot->rungs_differ));
+	row_choose_rung(row, pg_atomic_read_u32(&relay.slot->scheduler.rungs_differ));
 	if (postpone_ladder_row(row))
 		return SEND_DONE;
 	if (trust_needs_probe(lane, row))

@@ -113,7 +113,7 @@ settle_failed(OutboxRow *row, const char *error)
 
 	strlcpy(failed->error, error, sizeof(failed->error));
 	failed->failure = failure_of(row, failed->error);
-	pg_atomic_fetch_add_u64(&relay.slot->failed, 1);
+	pg_atomic_fetch_add_u64(&relay.slot->relay.failed, 1);
 	acemq_slot_note_failed(relay.slot, row->exchange, row->routing_key);
 	acemq_slot_set_error(relay.slot, error);
 	lane_suspect(row->lane);
@@ -191,7 +191,7 @@ release_confirmed(void)
 		else
 			settle.confirmed[kept++] = settle.confirmed[i];
 	}
-	pg_atomic_fetch_sub_u64(&relay.slot->pending, settle.nremoved);
+	pg_atomic_fetch_sub_u64(&relay.slot->backlog.pending, settle.nremoved);
 	settle.nconfirmed = kept;
 	settle.confirmed_due_at = relay.now + SETTLE_DELAY_US;
 	ConditionVariableBroadcast(&relay.slot->progress);
@@ -204,8 +204,8 @@ retired(const OutboxRow *row, const StoreFailure *failure)
 	    LOG,
 	    (errmsg("acemq: message %s retired after %d attempts: %s", row->message_id, failure->attempts, failure->error),
 	     errhint("Mend the cause and call acemq.outbox_release('%s'), or acemq.outbox_discard().", row->message_id)));
-	pg_atomic_fetch_add_u64(&relay.slot->retired, 1);
-	pg_atomic_fetch_sub_u64(&relay.slot->pending, 1);
+	pg_atomic_fetch_add_u64(&relay.slot->backlog.retired, 1);
+	pg_atomic_fetch_sub_u64(&relay.slot->backlog.pending, 1);
 }
 
 /* The row has left the ladder: the lane of the target waits for the row as for any other. */
@@ -254,7 +254,7 @@ after_failure(OutboxRow *row, const StoreFailure *failure)
 		if (lane->held_until == HELD_UNTIL_WRITTEN || row->id <= lane->held_row)
 			lane_hold(lane, row, again);
 	}
-	pg_atomic_fetch_add_u64(&relay.slot->failures_written, 1);
+	pg_atomic_fetch_add_u64(&relay.slot->relay.failures_written, 1);
 	if (row->maybe_delivered || (row->alone && !failure->retire))
 		memory_set_aside(row); /* cannot be cancelled; goes alone the next time too */
 	else

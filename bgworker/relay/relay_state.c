@@ -48,8 +48,8 @@ summarize(void)
 		if (lane->held && (longest == NULL || lane->left_since < longest->left_since))
 			longest = lane;
 	}
-	pg_atomic_write_u64(&relay.slot->oldest, (uint64) oldest);
-	pg_atomic_write_u64(&relay.slot->held_since, longest ? (uint64) longest->left_since : 0);
+	pg_atomic_write_u64(&relay.slot->backlog.oldest, (uint64) oldest);
+	pg_atomic_write_u64(&relay.slot->relay.held_since, longest ? (uint64) longest->left_since : 0);
 	acemq_slot_set_held_by(relay.slot, longest ? held_text(longest, nheld - 1) : "");
 }
 
@@ -79,9 +79,9 @@ state_show(void)
 		acemq_slot_set_state(relay.slot, state);
 		ConditionVariableBroadcast(&relay.slot->progress);
 	}
-	pg_atomic_write_u64(&relay.slot->in_flight, publisher_in_flight(relay.publisher));
+	pg_atomic_write_u64(&relay.slot->relay.in_flight, publisher_in_flight(relay.publisher));
 	/* No confirm would end the alarm once the rows are gone. */
-	pg_atomic_write_u64(&relay.slot->unconfirmed_since,
+	pg_atomic_write_u64(&relay.slot->relay.unconfirmed_since,
 	                    lanes_count() > 0 ? publisher_unconfirmed_since(relay.publisher) : 0);
 	if (relay.now >= summary_at || (memory_rows() == 0 && lanes_count() == 0))
 		summarize();

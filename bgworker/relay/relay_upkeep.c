@@ -84,7 +84,7 @@ oldest_unread(void)
 static void
 look_for_prepared(void)
 {
-	int64 lowest = (int64) pg_atomic_exchange_u64(&relay.slot->prepared_from, 0);
+	int64 lowest = (int64) pg_atomic_exchange_u64(&relay.slot->commits.prepared_from, 0);
 	uint64 prepared;
 
 	/* Before anything can fail.  It need not be there yet when we look, so the next look counts it as a change too. */
@@ -109,7 +109,7 @@ look_for_prepared(void)
 	upkeep.prepared = prepared;
 	upkeep.prepared_announced = lowest != 0;
 
-	pg_atomic_write_u32(&relay.slot->pending_approximate, 1);
+	pg_atomic_write_u32(&relay.slot->backlog.pending_approximate, 1);
 	if (prepared == 0)
 	{
 		upkeep.prepared_from = lowest;
@@ -132,7 +132,7 @@ may_count(void)
 static bool
 count_looks_wrong(void)
 {
-	int64 pending = (int64) pg_atomic_read_u64(&relay.slot->pending);
+	int64 pending = (int64) pg_atomic_read_u64(&relay.slot->backlog.pending);
 	bool nothing_left =
 	    !cursor_has_work() && memory_rows() == 0 && due_next() == 0 && !keys_wait() && lanes_count() == 0;
 
@@ -145,8 +145,8 @@ count_changes(void)
 {
 	AcemqSlot *slot = relay.slot;
 
-	return pg_atomic_read_u64(&slot->changes) + pg_atomic_read_u64(&slot->published) +
-	       pg_atomic_read_u64(&slot->failed) + settle_confirmed_rows();
+	return pg_atomic_read_u64(&slot->backlog.changes) + pg_atomic_read_u64(&slot->relay.published) +
+	       pg_atomic_read_u64(&slot->relay.failed) + settle_confirmed_rows();
 }
 
 /*
@@ -162,10 +162,10 @@ count_step(void)
 	int64 retired;
 
 	if (count_looks_wrong())
-		pg_atomic_write_u32(&slot->pending_approximate, 1);
+		pg_atomic_write_u32(&slot->backlog.pending_approximate, 1);
 	if (!upkeep.counting)
 	{
-		if (pg_atomic_read_u32(&slot->pending_approximate) == 0 || !may_count())
+		if (pg_atomic_read_u32(&slot->backlog.pending_approximate) == 0 || !may_count())
 			return;
 		upkeep.count_began_at = relay.now;
 		upkeep.count_pending = upkeep.count_retired = 0;
@@ -191,10 +191,10 @@ count_step(void)
 	}
 	upkeep.counting = false;
 	upkeep.count_again_at = relay.now + COUNT_PAUSE * (GetCurrentTimestamp() - upkeep.count_began_at);
-	pg_atomic_write_u64(&slot->pending, (uint64) upkeep.count_pending);
-	pg_atomic_write_u64(&slot->retired, (uint64) upkeep.count_retired);
+	pg_atomic_write_u64(&slot->backlog.pending, (uint64) upkeep.count_pending);
+	pg_atomic_write_u64(&slot->backlog.retired, (uint64) upkeep.count_retired);
 	if (upkeep.count_changes == count_changes() && upkeep.prepared_from == 0)
-		pg_atomic_write_u32(&slot->pending_approximate, 0);
+		pg_atomic_write_u32(&slot->backlog.pending_approximate, 0);
 	else
 		upkeep.count_again_at = Max(upkeep.count_again_at, relay.now + COUNT_AGAIN_MS * 1000);
 }
@@ -226,7 +226,7 @@ void
 upkeep_end_transaction(bool committed)
 {
 	if (committed)
-		pg_atomic_fetch_add_u64(&relay.slot->outbox_purged, upkeep.purged);
+		pg_atomic_fetch_add_u64(&relay.slot->housekeeping.outbox_purged, upkeep.purged);
 	else if (upkeep.purged > 0)
 		upkeep_purge_all();
 	upkeep.purged = 0;
@@ -236,7 +236,7 @@ void
 upkeep_recount(void)
 {
 	upkeep.counting = false;
-	pg_atomic_write_u32(&relay.slot->pending_approximate, 1);
+	pg_atomic_write_u32(&relay.slot->backlog.pending_approximate, 1);
 }
 
 void

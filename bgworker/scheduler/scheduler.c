@@ -54,7 +54,7 @@ scheduler_init(AcemqSlot *slot)
 	MemoryContextSwitchTo(caller);
 	acemq_slot_set_scheduler_state(slot, acemq_scheduler ? ACEMQ_SCHEDULER_DISCONNECTED : ACEMQ_SCHEDULER_OFF);
 	acemq_slot_set_scheduler_problem(slot, "");
-	pg_atomic_write_u32(&slot->ladder_down, acemq_scheduler);
+	pg_atomic_write_u32(&slot->scheduler.ladder_down, acemq_scheduler);
 }
 
 /* NULL: it is to run.  "" where nobody has to be told why it does not. */
@@ -206,7 +206,7 @@ scheduler_step(void)
 	keep_connection(off_because == NULL);
 	/* A blocked connection is not read: requests would time out. */
 	more = off_because == NULL && link_takes_messages(scheduler.link) && work();
-	pg_atomic_write_u32(&scheduler.slot->ladder_down,
+	pg_atomic_write_u32(&scheduler.slot->scheduler.ladder_down,
 	                    current_state(off_because) != ACEMQ_SCHEDULER_OFF && !scheduler_ladder_is_up());
 	scheduler_show_state(current_state(off_because), off_because != NULL ? off_because : scheduler_ladder_problem(),
 	                     moves_are_stuck());

@@ -75,9 +75,9 @@ scheduler_ladder_init(void)
 {
 	initStringInfo(&ladder.found);
 	scheduler_ladder_reset();
-	pg_atomic_write_u64(&scheduler.slot->ladder_seen_at, 0);
-	pg_atomic_write_u32(&scheduler.slot->rungs_differ, 0);
-	pg_atomic_write_u32(&scheduler.slot->ladder_problems, 0);
+	pg_atomic_write_u64(&scheduler.slot->scheduler.ladder_seen_at, 0);
+	pg_atomic_write_u32(&scheduler.slot->scheduler.rungs_differ, 0);
+	pg_atomic_write_u32(&scheduler.slot->scheduler.ladder_problems, 0);
 }
 
 /* A new connection: nothing is known. */
@@ -327,7 +327,7 @@ end_pass(void)
 	ladder.seen = true;
 	ladder.rungs_differ = ladder.rungs_differ_found;
 	ladder.rungs_unusable = rather_missing(ladder.rungs_differ | ladder.rungs_missing_found);
-	pg_atomic_write_u32(&scheduler.slot->rungs_differ, ladder.rungs_unusable);
+	pg_atomic_write_u32(&scheduler.slot->scheduler.rungs_differ, ladder.rungs_unusable);
 	if (ladder.declare_again)
 		ladder.declare_at = 0;
 	if (ladder.nfound > FOUND_TOLD)
@@ -344,8 +344,8 @@ end_pass(void)
 			         "Delete a queue that differs once it is empty: it is declared again within seconds.  Where "
 			         "access is refused, give the user of acemq.url the permissions, or set acemq.scheduler = off.")));
 	}
-	pg_atomic_write_u32(&scheduler.slot->ladder_problems, ladder.nfound);
-	pg_atomic_write_u64(&scheduler.slot->ladder_seen_at, (uint64) scheduler.now);
+	pg_atomic_write_u32(&scheduler.slot->scheduler.ladder_problems, ladder.nfound);
+	pg_atomic_write_u64(&scheduler.slot->scheduler.ladder_seen_at, (uint64) scheduler.now);
 }
 
 static bool

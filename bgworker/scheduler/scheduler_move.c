@@ -120,7 +120,7 @@ settle_move(Move *move)
 static void
 drop_malformed(Move *move, const char *reason)
 {
-	pg_atomic_fetch_add_u64(&scheduler.slot->ladder_malformed, 1);
+	pg_atomic_fetch_add_u64(&scheduler.slot->scheduler.ladder_malformed, 1);
 	scheduler_note_malformed(reason);
 	KILL_POINT(SCHEDULER_MALFORMED);
 	if (!move->orphan)
@@ -504,11 +504,11 @@ confirmed(Move *move)
 {
 	KILL_POINT(SCHEDULER_CONFIRMED);
 	if (move->rung != NULL)
-		pg_atomic_fetch_add_u64(&scheduler.slot->ladder_hops, 1);
+		pg_atomic_fetch_add_u64(&scheduler.slot->scheduler.ladder_hops, 1);
 	else
 	{
 		target_took(&move->waiting);
-		pg_atomic_fetch_add_u64(&scheduler.slot->ladder_delivered, 1);
+		pg_atomic_fetch_add_u64(&scheduler.slot->scheduler.ladder_delivered, 1);
 	}
 	settle_move(move);
 }
@@ -526,7 +526,7 @@ returned(Move *move, const Outcome *outcome)
 	/* While declarations are pending, its binding may be among them. */
 	if (!hop && topology_drops_unroutable(move->waiting.exchange) && !topology_is_pending())
 	{
-		pg_atomic_fetch_add_u64(&scheduler.slot->dropped, 1);
+		pg_atomic_fetch_add_u64(&scheduler.slot->relay.dropped, 1);
 		settle_move(move);
 	}
 	else if (!hop)

@@ -92,7 +92,7 @@ topology_init(MemoryContext parent, AcemqSlot *slot)
 static bool
 relay_reconnected(void)
 {
-	return applier.connects != pg_atomic_read_u64(&applier.slot->reconnects);
+	return applier.connects != pg_atomic_read_u64(&applier.slot->relay.reconnects);
 }
 
 bool
@@ -186,7 +186,7 @@ begin_pass(void)
 	applier.pass = pass;
 	applier.next = applier.losses = 0;
 	applier.ticket = ticket;
-	applier.connects = pg_atomic_read_u64(&applier.slot->reconnects);
+	applier.connects = pg_atomic_read_u64(&applier.slot->relay.reconnects);
 }
 
 /* Record the answers, and plan another pass if something was refused. */

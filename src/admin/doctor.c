@@ -98,7 +98,7 @@ static const char *
 ok_text(const TableCheck *check)
 {
 	AcemqSlot *slot = acemq_my_slot();
-	uint64 skipped = slot ? pg_atomic_read_u64(&slot->skipped_turns) : 0;
+	uint64 skipped = slot ? pg_atomic_read_u64(&slot->relay.skipped_turns) : 0;
 
 	if (strcmp(check->name, "locks") != 0 || skipped == 0)
 		return check->when_ok;

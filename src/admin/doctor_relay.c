@@ -37,7 +37,7 @@ doctor_relay_is_not_wanted(void)
 	uint32 settings = slot ? pg_atomic_read_u32(&slot->worker_settings) : 0;
 
 	return (settings & ACEMQ_WORKER_READ_SETTINGS) != 0 && (settings & ACEMQ_WORKER_RELAY_ON) == 0 && !acemq_relay &&
-	       !is_longer_ago(&slot->oldest, OLD_ROW_MS);
+	       !is_longer_ago(&slot->backlog.oldest, OLD_ROW_MS);
 }
 
 static bool
@@ -124,9 +124,9 @@ trouble_of_connection(AcemqSlot *slot)
 	uint32 settings = pg_atomic_read_u32(&slot->worker_settings);
 
 	if ((settings & ACEMQ_WORKER_READ_SETTINGS) != 0 && (settings & ACEMQ_WORKER_HAS_URL) == 0 &&
-	    pg_atomic_read_u32(&slot->connect_problem) == ACEMQ_CONNECT_FINE)
+	    pg_atomic_read_u32(&slot->relay.connect_problem) == ACEMQ_CONNECT_FINE)
 		return (Trouble){"not connected: the worker has no broker URL", "See the check of the broker URL.", false};
-	switch ((AcemqConnectProblem) pg_atomic_read_u32(&slot->connect_problem))
+	switch ((AcemqConnectProblem) pg_atomic_read_u32(&slot->relay.connect_problem))
 	{
 		case ACEMQ_CONNECT_LOGIN_REFUSED:
 			return (Trouble){"the broker refuses the login",
@@ -217,7 +217,7 @@ check_broker(ReturnSetInfo *report, AcemqSlot *slot, const SlotTexts *texts)
 static void
 check_confirms(ReturnSetInfo *report, AcemqSlot *slot)
 {
-	TimestampTz since = (TimestampTz) pg_atomic_read_u64(&slot->unconfirmed_since);
+	TimestampTz since = (TimestampTz) pg_atomic_read_u64(&slot->relay.unconfirmed_since);
 
 	doctor_report(
 	    report, "confirms", since == 0,
@@ -230,8 +230,8 @@ check_confirms(ReturnSetInfo *report, AcemqSlot *slot)
 static void
 check_table_access(ReturnSetInfo *report, AcemqSlot *slot, const SlotTexts *texts)
 {
-	TimestampTz since = (TimestampTz) pg_atomic_read_u64(&slot->shut_out_since);
-	bool shut_out = is_longer_ago(&slot->shut_out_since, SHUT_OUT_MS);
+	TimestampTz since = (TimestampTz) pg_atomic_read_u64(&slot->relay.shut_out_since);
+	bool shut_out = is_longer_ago(&slot->relay.shut_out_since, SHUT_OUT_MS);
 	bool told = texts->row_error_at >= since && strncmp(texts->row_error, "table ", 6) == 0;
 	char *detail = "the worker reads and writes it";
 
@@ -248,10 +248,10 @@ check_table_access(ReturnSetInfo *report, AcemqSlot *slot, const SlotTexts *text
 static void
 check_backlog(ReturnSetInfo *report, AcemqSlot *slot)
 {
-	TimestampTz oldest = (TimestampTz) pg_atomic_read_u64(&slot->oldest);
-	int64 pending = Max((int64) pg_atomic_read_u64(&slot->pending), 0);
-	bool approximate = pg_atomic_read_u32(&slot->pending_approximate) != 0;
-	bool old = is_longer_ago(&slot->oldest, OLD_ROW_MS);
+	TimestampTz oldest = (TimestampTz) pg_atomic_read_u64(&slot->backlog.oldest);
+	int64 pending = Max((int64) pg_atomic_read_u64(&slot->backlog.pending), 0);
+	bool approximate = pg_atomic_read_u32(&slot->backlog.pending_approximate) != 0;
+	bool old = is_longer_ago(&slot->backlog.oldest, OLD_ROW_MS);
 	char *detail = psprintf("%s%s %s waiting", approximate ? "about " : "", doctor_count_messages(pending),
 	                        pending == 1 ? "is" : "are");
 
@@ -264,7 +264,7 @@ check_backlog(ReturnSetInfo *report, AcemqSlot *slot)
 static void
 check_retired(ReturnSetInfo *report, AcemqSlot *slot)
 {
-	int64 retired = Max((int64) pg_atomic_read_u64(&slot->retired), 0);
+	int64 retired = Max((int64) pg_atomic_read_u64(&slot->backlog.retired), 0);
 
 	doctor_report(report, "retired messages", retired == 0, doctor_count_messages(retired),
 	              "See acemq.outbox_retired, then call acemq.outbox_release() or acemq.outbox_discard().");

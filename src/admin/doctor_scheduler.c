@@ -31,7 +31,7 @@ hint_of(AcemqSchedulerState state, AcemqSlot *slot)
 		case ACEMQ_SCHEDULER_DISCONNECTED:
 			return "See the check of the broker; the worker goes on trying by itself.";
 		case ACEMQ_SCHEDULER_NOT_CONSUMING:
-			if (pg_atomic_read_u32(&slot->ladder_problems) > 0)
+			if (pg_atomic_read_u32(&slot->scheduler.ladder_problems) > 0)
 				return "See the check of the ladder.";
 			return "The worker declares the control queue and consumes it again by itself; see the broker's log if "
 			       "this stays.";
@@ -47,14 +47,14 @@ hint_of(AcemqSchedulerState state, AcemqSlot *slot)
 static bool
 tells_of_ladder(AcemqSchedulerState state, AcemqSlot *slot)
 {
-	return pg_atomic_read_u32(&slot->ladder_problems) > 0 && state != ACEMQ_SCHEDULER_OFF &&
+	return pg_atomic_read_u32(&slot->scheduler.ladder_problems) > 0 && state != ACEMQ_SCHEDULER_OFF &&
 	       state != ACEMQ_SCHEDULER_DISCONNECTED;
 }
 
 static void
 check_scheduler(ReturnSetInfo *report, AcemqSlot *slot, AcemqSchedulerState state, const SlotTexts *texts)
 {
-	TimestampTz since = (TimestampTz) pg_atomic_read_u64(&slot->scheduler_since);
+	TimestampTz since = (TimestampTz) pg_atomic_read_u64(&slot->scheduler.scheduler_since);
 	char *detail;
 
 	if (is_switched_off(state, texts))
@@ -82,8 +82,8 @@ ladder_detail(AcemqSchedulerState state, AcemqSlot *slot, const SlotTexts *texts
 static void
 check_ladder(ReturnSetInfo *report, AcemqSlot *slot, AcemqSchedulerState state, const SlotTexts *texts)
 {
-	TimestampTz seen_at = (TimestampTz) pg_atomic_read_u64(&slot->ladder_seen_at);
-	uint32 problems = pg_atomic_read_u32(&slot->ladder_problems);
+	TimestampTz seen_at = (TimestampTz) pg_atomic_read_u64(&slot->scheduler.ladder_seen_at);
+	uint32 problems = pg_atomic_read_u32(&slot->scheduler.ladder_problems);
 
 	if (is_switched_off(state, texts))
 		doctor_report(report, "ladder", true, "not looked at: acemq.scheduler is off in the worker", NULL);
@@ -112,7 +112,7 @@ doctor_check_scheduler(ReturnSetInfo *report)
 
 	if (slot == NULL || slot->worker_pid == 0)
 		return;
-	state = (AcemqSchedulerState) pg_atomic_read_u32(&slot->scheduler_state);
+	state = (AcemqSchedulerState) pg_atomic_read_u32(&slot->scheduler.scheduler_state);
 	texts = slot_texts(slot);
 	check_scheduler(report, slot, state, &texts);
 	check_ladder(report, slot, state, &texts);

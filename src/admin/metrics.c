@@ -29,28 +29,29 @@ typedef struct NumberMetric
 	Size offset; /* of a pg_atomic_uint64 in AcemqSlot */
 } NumberMetric;
 
-static const NumberMetric numbers[] = {{"acemq.outbox.added.total", offsetof(AcemqSlot, added)},
-                                       {"acemq.outbox.returned.total", offsetof(AcemqSlot, returned)},
-                                       {"acemq.outbox.dropped.total", offsetof(AcemqSlot, dropped)},
-                                       {"acemq.outbox.nacked.total", offsetof(AcemqSlot, nacked)},
-                                       {"acemq.outbox.resent.total", offsetof(AcemqSlot, resent)},
-                                       {"acemq.outbox.overtaken.total", offsetof(AcemqSlot, overtaken)},
-                                       {"acemq.outbox.purged.total", offsetof(AcemqSlot, outbox_purged)},
-                                       {"acemq.outbox.pending", offsetof(AcemqSlot, pending)},
-                                       {"acemq.outbox.retired", offsetof(AcemqSlot, retired)},
-                                       {"acemq.outbox.in.flight", offsetof(AcemqSlot, in_flight)},
-                                       {"acemq.relay.reconnects.total", offsetof(AcemqSlot, reconnects)},
-                                       {"acemq.relay.skipped.turns.total", offsetof(AcemqSlot, skipped_turns)},
-                                       {"acemq.schedule.scheduled.total", offsetof(AcemqSlot, ladder_scheduled)},
-                                       {"acemq.schedule.delivered.total", offsetof(AcemqSlot, ladder_delivered)},
-                                       {"acemq.schedule.hops.total", offsetof(AcemqSlot, ladder_hops)},
-                                       {"acemq.schedule.malformed.total", offsetof(AcemqSlot, ladder_malformed)},
-                                       {"acemq.idempotency.purged.total", offsetof(AcemqSlot, claims_purged)}};
+static const NumberMetric numbers[] = {
+    {"acemq.outbox.added.total", offsetof(AcemqSlot, backlog.added)},
+    {"acemq.outbox.returned.total", offsetof(AcemqSlot, relay.returned)},
+    {"acemq.outbox.dropped.total", offsetof(AcemqSlot, relay.dropped)},
+    {"acemq.outbox.nacked.total", offsetof(AcemqSlot, relay.nacked)},
+    {"acemq.outbox.resent.total", offsetof(AcemqSlot, relay.resent)},
+    {"acemq.outbox.overtaken.total", offsetof(AcemqSlot, relay.overtaken)},
+    {"acemq.outbox.purged.total", offsetof(AcemqSlot, housekeeping.outbox_purged)},
+    {"acemq.outbox.pending", offsetof(AcemqSlot, backlog.pending)},
+    {"acemq.outbox.retired", offsetof(AcemqSlot, backlog.retired)},
+    {"acemq.outbox.in.flight", offsetof(AcemqSlot, relay.in_flight)},
+    {"acemq.relay.reconnects.total", offsetof(AcemqSlot, relay.reconnects)},
+    {"acemq.relay.skipped.turns.total", offsetof(AcemqSlot, relay.skipped_turns)},
+    {"acemq.schedule.scheduled.total", offsetof(AcemqSlot, scheduler.ladder_scheduled)},
+    {"acemq.schedule.delivered.total", offsetof(AcemqSlot, scheduler.ladder_delivered)},
+    {"acemq.schedule.hops.total", offsetof(AcemqSlot, scheduler.ladder_hops)},
+    {"acemq.schedule.malformed.total", offsetof(AcemqSlot, scheduler.ladder_malformed)},
+    {"acemq.idempotency.purged.total", offsetof(AcemqSlot, housekeeping.claims_purged)}};
 
 /* Ages in seconds of times kept in a pg_atomic_uint64; 0 while there is none. */
-static const NumberMetric ages[] = {{"acemq.outbox.oldest.age", offsetof(AcemqSlot, oldest)},
-                                    {"acemq.outbox.lag", offsetof(AcemqSlot, oldest)},
-                                    {"acemq.outbox.held.age", offsetof(AcemqSlot, held_since)}};
+static const NumberMetric ages[] = {{"acemq.outbox.oldest.age", offsetof(AcemqSlot, backlog.oldest)},
+                                    {"acemq.outbox.lag", offsetof(AcemqSlot, backlog.oldest)},
+                                    {"acemq.outbox.held.age", offsetof(AcemqSlot, relay.held_since)}};
 
 static void
 put(ReturnSetInfo *out, const char *name, double value)
@@ -78,8 +79,8 @@ put_numbers(ReturnSetInfo *out, AcemqSlot *slot)
 
 		put(out, ages[i].name, Max(age, 0) / (double) USECS_PER_SEC);
 	}
-	put(out, "acemq.outbox.pending.approximate", pg_atomic_read_u32(&slot->pending_approximate) != 0);
-	put(out, "acemq.schedule.ladder.problems", pg_atomic_read_u32(&slot->ladder_problems));
+	put(out, "acemq.outbox.pending.approximate", pg_atomic_read_u32(&slot->backlog.pending_approximate) != 0);
+	put(out, "acemq.schedule.ladder.problems", pg_atomic_read_u32(&slot->scheduler.ladder_problems));
 	put(out, "acemq.relay.blocked.seconds.total", acemq_slot_blocked_us(slot) / (double) USECS_PER_SEC);
 }
 
@@ -118,14 +119,14 @@ put_target(ReturnSetInfo *out, AcemqTarget *target, const char *exchange, const 
 static void
 put_targets(ReturnSetInfo *out, AcemqSlot *slot)
 {
-	uint32 count = pg_atomic_read_u32(&slot->ntargets);
+	uint32 count = pg_atomic_read_u32(&slot->by_target.ntargets);
 
 	pg_read_barrier(); /* see target_of() */
 	for (uint32 i = 0; i < count; i++)
-		put_target(out, &slot->targets[i], server_text(slot->targets[i].exchange),
-		           server_text(slot->targets[i].routing_key));
+		put_target(out, &slot->by_target.targets[i], server_text(slot->by_target.targets[i].exchange),
+		           server_text(slot->by_target.targets[i].routing_key));
 	if (count == ACEMQ_TARGETS)
-		put_target(out, &slot->targets[ACEMQ_TARGET_OTHER], "(other)", "(other)");
+		put_target(out, &slot->by_target.targets[ACEMQ_TARGET_OTHER], "(other)", "(other)");
 }
 
 /* One row per state: 1 for the one that it is in, 0 for the others. */
@@ -154,7 +155,7 @@ put_processes(ReturnSetInfo *out, AcemqSlot *slot)
 	AcemqSchedulerState scheduler = ACEMQ_SCHEDULER_OFF;
 
 	if (slot != NULL && slot->worker_pid != 0)
-		scheduler = (AcemqSchedulerState) pg_atomic_read_u32(&slot->scheduler_state);
+		scheduler = (AcemqSchedulerState) pg_atomic_read_u32(&slot->scheduler.scheduler_state);
 	put_states(out, relay, scheduler);
 	if (slot != NULL)
 		put(out, "acemq.relay.connected",

@@ -108,7 +108,7 @@ set_lag(StatusRow *row, int column, AcemqSlot *slot, double quantile)
 static void
 set_oldest_age(StatusRow *row, AcemqSlot *slot)
 {
-	TimestampTz oldest = (TimestampTz) pg_atomic_read_u64(&slot->oldest);
+	TimestampTz oldest = (TimestampTz) pg_atomic_read_u64(&slot->backlog.oldest);
 
 	if (oldest != 0)
 		set_value(row, ST_OLDEST_AGE,
@@ -119,21 +119,21 @@ set_oldest_age(StatusRow *row, AcemqSlot *slot)
 static void
 set_counters(StatusRow *row, AcemqSlot *slot)
 {
-	set_gauge(row, ST_PENDING, &slot->pending);
-	set_gauge(row, ST_RETIRED, &slot->retired);
-	set_gauge(row, ST_IN_FLIGHT, &slot->in_flight);
-	set_counter(row, ST_PUBLISHED, &slot->published);
-	set_counter(row, ST_FAILED, &slot->failed);
-	set_counter(row, ST_RETURNED, &slot->returned);
-	set_counter(row, ST_NACKED, &slot->nacked);
-	set_counter(row, ST_RECONNECTS, &slot->reconnects);
-	set_counter(row, ST_OVERTAKEN, &slot->overtaken);
-	set_counter(row, ST_RESENT, &slot->resent);
-	set_counter(row, ST_SKIPPED_TURNS, &slot->skipped_turns);
-	set_counter(row, ST_LADDER_SCHEDULED, &slot->ladder_scheduled);
-	set_counter(row, ST_LADDER_DELIVERED, &slot->ladder_delivered);
-	set_counter(row, ST_LADDER_HOPS, &slot->ladder_hops);
-	set_counter(row, ST_LADDER_MALFORMED, &slot->ladder_malformed);
+	set_gauge(row, ST_PENDING, &slot->backlog.pending);
+	set_gauge(row, ST_RETIRED, &slot->backlog.retired);
+	set_gauge(row, ST_IN_FLIGHT, &slot->relay.in_flight);
+	set_counter(row, ST_PUBLISHED, &slot->relay.published);
+	set_counter(row, ST_FAILED, &slot->relay.failed);
+	set_counter(row, ST_RETURNED, &slot->relay.returned);
+	set_counter(row, ST_NACKED, &slot->relay.nacked);
+	set_counter(row, ST_RECONNECTS, &slot->relay.reconnects);
+	set_counter(row, ST_OVERTAKEN, &slot->relay.overtaken);
+	set_counter(row, ST_RESENT, &slot->relay.resent);
+	set_counter(row, ST_SKIPPED_TURNS, &slot->relay.skipped_turns);
+	set_counter(row, ST_LADDER_SCHEDULED, &slot->scheduler.ladder_scheduled);
+	set_counter(row, ST_LADDER_DELIVERED, &slot->scheduler.ladder_delivered);
+	set_counter(row, ST_LADDER_HOPS, &slot->scheduler.ladder_hops);
+	set_counter(row, ST_LADDER_MALFORMED, &slot->scheduler.ladder_malformed);
 	set_lag(row, ST_LAG_P50, slot, 0.50);
 	set_lag(row, ST_LAG_P95, slot, 0.95);
 	set_lag(row, ST_LAG_P99, slot, 0.99);
@@ -142,7 +142,7 @@ set_counters(StatusRow *row, AcemqSlot *slot)
 static AcemqSchedulerState
 scheduler_state(AcemqSlot *slot)
 {
-	return (AcemqSchedulerState) pg_atomic_read_u32(&slot->scheduler_state);
+	return (AcemqSchedulerState) pg_atomic_read_u32(&slot->scheduler.scheduler_state);
 }
 
 static void
@@ -157,12 +157,12 @@ set_slot(StatusRow *row, AcemqSlot *slot)
 	set_oldest_age(row, slot);
 	set_text(row, ST_LAST_ERROR, texts.last_error);
 	set_time(row, ST_LAST_ERROR_AT, texts.last_error_at);
-	set_value(row, ST_PENDING_APPROXIMATE, BoolGetDatum(pg_atomic_read_u32(&slot->pending_approximate) != 0));
+	set_value(row, ST_PENDING_APPROXIMATE, BoolGetDatum(pg_atomic_read_u32(&slot->backlog.pending_approximate) != 0));
 	set_text(row, ST_HELD_BY, texts.held_by);
 	if (worker != 0)
 		set_value(row, ST_WORKER_PID, Int32GetDatum(worker));
 	set_text(row, ST_SCHEDULER, acemq_scheduler_state_name(worker ? scheduler_state(slot) : ACEMQ_SCHEDULER_OFF));
-	set_time(row, ST_SCHEDULER_SINCE, (TimestampTz) pg_atomic_read_u64(&slot->scheduler_since));
+	set_time(row, ST_SCHEDULER_SINCE, (TimestampTz) pg_atomic_read_u64(&slot->scheduler.scheduler_since));
 	set_text(row, ST_SCHEDULER_PROBLEM, texts.scheduler_problem);
 }
 

@@ -225,7 +225,7 @@ rung_of_row(TimestampTz now)
 	Datum due_at = spi_value(0, COL_LADDER_DUE_AT, &isnull);
 
 	rung = isnull ? NULL : ladder_rung_for(Max(ladder_left_ms(DatumGetTimestampTz(due_at), now), 1000));
-	return rung && slot ? ladder_usable_rung(rung, pg_atomic_read_u32(&slot->rungs_differ)) : rung;
+	return rung && slot ? ladder_usable_rung(rung, pg_atomic_read_u32(&slot->scheduler.rungs_differ)) : rung;
 }
 
 static void

@@ -169,9 +169,9 @@ check_relay(Sweep *sweep)
 	if (slot != sweep->slot)
 	{
 		/* In the middle of the wait: any other value, so that every row is looked at. */
-		sweep->failed = slot ? pg_atomic_read_u64(&slot->failures_written) + (sweep->rows ? 1 : 0) : 0;
+		sweep->failed = slot ? pg_atomic_read_u64(&slot->relay.failures_written) + (sweep->rows ? 1 : 0) : 0;
 		sweep->slot = slot;
-		sweep->login_refused = slot ? pg_atomic_read_u64(&slot->login_refused) : 0;
+		sweep->login_refused = slot ? pg_atomic_read_u64(&slot->relay.login_refused) : 0;
 		sweep->refusals = 0;
 		if (slot != NULL)
 			try_now(slot);
@@ -202,7 +202,7 @@ check_login(Sweep *sweep)
 
 	if (slot == NULL)
 		return;
-	refused = pg_atomic_read_u64(&slot->login_refused);
+	refused = pg_atomic_read_u64(&slot->relay.login_refused);
 	pg_read_barrier();
 	if (refused == sweep->login_refused)
 		return;
@@ -280,7 +280,7 @@ timed_out(Sweep *sweep)
 static bool
 look_at_rows(Sweep *sweep)
 {
-	uint64 failed = sweep->slot ? pg_atomic_read_u64(&sweep->slot->failures_written) : sweep->failed;
+	uint64 failed = sweep->slot ? pg_atomic_read_u64(&sweep->slot->relay.failures_written) : sweep->failed;
 	TimestampTz begin = GetCurrentTimestamp();
 	MemoryContext old = MemoryContextSwitchTo(sweep->look_context);
 	WaitedOutcome outcome = waited_rows_look(sweep->rows, failed != sweep->failed);

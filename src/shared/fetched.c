@@ -22,12 +22,13 @@
 static void
 wait_for_reader(AcemqSlot *slot)
 {
-	uint32 epoch = pg_atomic_read_u32(&slot->fetch_epoch);
+	uint32 epoch = pg_atomic_read_u32(&slot->fetch.fetch_epoch);
 
 	if ((epoch & 1) == 0)
 		return;
-	while (pg_atomic_read_u32(&slot->fetch_epoch) == epoch && slot->worker_pid != 0 && slot->database == MyDatabaseId)
-		ConditionVariableTimedSleep(&slot->fetch_done, LOOK_AGAIN_MS, PG_WAIT_EXTENSION);
+	while (pg_atomic_read_u32(&slot->fetch.fetch_epoch) == epoch && slot->worker_pid != 0 &&
+	       slot->database == MyDatabaseId)
+		ConditionVariableTimedSleep(&slot->fetch.fetch_done, LOOK_AGAIN_MS, PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 }
 
@@ -49,7 +50,7 @@ fetched_now(bool sent_before)
 	fetched.ids = palloc(sizeof(int64) * ACEMQ_MAX_ROWS_IN_MEMORY);
 	for (int i = 0; i < ACEMQ_MAX_ROWS_IN_MEMORY; i++)
 	{
-		uint64 entry = pg_atomic_read_u64(&slot->fetched[i]);
+		uint64 entry = pg_atomic_read_u64(&slot->fetch.fetched[i]);
 
 		if (entry != 0 && (sent_before || (entry & ACEMQ_FETCHED_BEFORE) == 0))
 			fetched.ids[fetched.count++] = (int64) (entry & ~ACEMQ_FETCHED_BEFORE);

@@ -30,12 +30,12 @@ acemq_slot_note_lag(AcemqSlot *slot, int64 lag_us, TimestampTz now)
 	int bucket = 0;
 	pg_atomic_uint32 *count;
 
-	if (now - (TimestampTz) pg_atomic_read_u64(&slot->lag_since) >= HALF_LENGTH)
+	if (now - (TimestampTz) pg_atomic_read_u64(&slot->lags.lag_since) >= HALF_LENGTH)
 		turn_halves(slot, now);
 	if (lag_us > FIRST_BUCKET_US)
 		bucket = Min((int) (4.0 * log2(lag_us / FIRST_BUCKET_US)), ACEMQ_LAG_BUCKETS - 1);
 
-	count = &slot->lag[pg_atomic_read_u32(&slot->lag_half)][bucket];
+	count = &slot->lags.lag[pg_atomic_read_u32(&slot->lags.lag_half)][bucket];
 	pg_atomic_write_u32(count, pg_atomic_read_u32(count) + 1);
 }
 
@@ -43,17 +43,17 @@ acemq_slot_note_lag(AcemqSlot *slot, int64 lag_us, TimestampTz now)
 static void
 turn_halves(AcemqSlot *slot, TimestampTz now)
 {
-	uint32 next = 1 - pg_atomic_read_u32(&slot->lag_half);
-	bool both = now - (TimestampTz) pg_atomic_read_u64(&slot->lag_since) >= 2 * HALF_LENGTH;
+	uint32 next = 1 - pg_atomic_read_u32(&slot->lags.lag_half);
+	bool both = now - (TimestampTz) pg_atomic_read_u64(&slot->lags.lag_since) >= 2 * HALF_LENGTH;
 
 	for (int i = 0; i < ACEMQ_LAG_BUCKETS; i++)
 	{
-		pg_atomic_write_u32(&slot->lag[next][i], 0);
+		pg_atomic_write_u32(&slot->lags.lag[next][i], 0);
 		if (both)
-			pg_atomic_write_u32(&slot->lag[1 - next][i], 0);
+			pg_atomic_write_u32(&slot->lags.lag[1 - next][i], 0);
 	}
-	pg_atomic_write_u32(&slot->lag_half, next);
-	pg_atomic_write_u64(&slot->lag_since, now);
+	pg_atomic_write_u32(&slot->lags.lag_half, next);
+	pg_atomic_write_u64(&slot->lags.lag_since, now);
 }
 
 double
@@ -65,7 +65,7 @@ acemq_slot_lag_quantile(AcemqSlot *slot, double q)
 
 	for (int i = 0; i < ACEMQ_LAG_BUCKETS; i++)
 	{
-		counts[i] = (uint64) pg_atomic_read_u32(&slot->lag[0][i]) + pg_atomic_read_u32(&slot->lag[1][i]);
+		counts[i] = (uint64) pg_atomic_read_u32(&slot->lags.lag[0][i]) + pg_atomic_read_u32(&slot->lags.lag[1][i]);
 		total += counts[i];
 	}
 	if (total == 0)

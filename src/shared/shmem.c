@@ -95,10 +95,10 @@ first_init(AcemqShared *shared)
 	{
 		AcemqSlot *slot = &shared->slots[i];
 
-		SpinLockInit(&slot->late_mutex);
-		LWLockInitialize(&slot->text_lock, shared->lock->tranche);
+		SpinLockInit(&slot->commits.late_mutex);
+		LWLockInitialize(&slot->texts.text_lock, shared->lock->tranche);
 		LWLockInitialize(&slot->consumers.lock, shared->lock->tranche);
-		ConditionVariableInit(&slot->fetch_done);
+		ConditionVariableInit(&slot->fetch.fetch_done);
 		ConditionVariableInit(&slot->progress);
 		acemq_slot_reset(slot);
 	}
@@ -112,42 +112,62 @@ first_init(AcemqShared *shared)
 void
 acemq_slot_reset(AcemqSlot *slot)
 {
-	pg_atomic_uint64 *counters[] = {
-	    &slot->scan_cursor,      &slot->state_since,      &slot->pending,       &slot->retired,
-	    &slot->oldest,           &slot->in_flight,        &slot->added,         &slot->published,
-	    &slot->failed,           &slot->returned,         &slot->nacked,        &slot->reconnects,
-	    &slot->overtaken,        &slot->resent,           &slot->login_refused, &slot->skipped_turns,
-	    &slot->held_since,       &slot->claims_purged,    &slot->outbox_purged, &slot->lag_since,
-	    &slot->ladder_scheduled, &slot->ladder_delivered, &slot->ladder_hops,   &slot->ladder_malformed,
-	    &slot->scheduler_since,  &slot->ladder_seen_at,   &slot->changes,       &slot->failures_written,
-	    &slot->shut_out_since};
+	pg_atomic_uint64 *counters[] = {&slot->commits.scan_cursor,
+	                                &slot->state_since,
+	                                &slot->backlog.pending,
+	                                &slot->backlog.retired,
+	                                &slot->backlog.oldest,
+	                                &slot->relay.in_flight,
+	                                &slot->backlog.added,
+	                                &slot->relay.published,
+	                                &slot->relay.failed,
+	                                &slot->relay.returned,
+	                                &slot->relay.nacked,
+	                                &slot->relay.reconnects,
+	                                &slot->relay.overtaken,
+	                                &slot->relay.resent,
+	                                &slot->relay.login_refused,
+	                                &slot->relay.skipped_turns,
+	                                &slot->relay.held_since,
+	                                &slot->housekeeping.claims_purged,
+	                                &slot->housekeeping.outbox_purged,
+	                                &slot->lags.lag_since,
+	                                &slot->scheduler.ladder_scheduled,
+	                                &slot->scheduler.ladder_delivered,
+	                                &slot->scheduler.ladder_hops,
+	                                &slot->scheduler.ladder_malformed,
+	                                &slot->scheduler.scheduler_since,
+	                                &slot->scheduler.ladder_seen_at,
+	                                &slot->backlog.changes,
+	                                &slot->relay.failures_written,
+	                                &slot->relay.shut_out_since};
 
 	for (int i = 0; i < lengthof(counters); i++)
 		pg_atomic_init_u64(counters[i], 0);
-	for (int i = 0; i < lengthof(slot->fetched); i++)
-		pg_atomic_init_u64(&slot->fetched[i], 0);
+	for (int i = 0; i < lengthof(slot->fetch.fetched); i++)
+		pg_atomic_init_u64(&slot->fetch.fetched[i], 0);
 	for (int half = 0; half < 2; half++)
 		for (int i = 0; i < ACEMQ_LAG_BUCKETS; i++)
-			pg_atomic_init_u32(&slot->lag[half][i], 0);
+			pg_atomic_init_u32(&slot->lags.lag[half][i], 0);
 	acemq_slot_forget_targets(slot);
-	pg_atomic_init_u32(&slot->lag_half, 0);
+	pg_atomic_init_u32(&slot->lags.lag_half, 0);
 	pg_atomic_init_u32(&slot->leave, 0);
-	pg_atomic_init_u64(&slot->prepared_from, 0);
+	pg_atomic_init_u64(&slot->commits.prepared_from, 0);
 	pg_atomic_init_u32(&slot->wake, 0);
-	pg_atomic_init_u32(&slot->fetch_epoch, 0);
+	pg_atomic_init_u32(&slot->fetch.fetch_epoch, 0);
 	pg_atomic_init_u32(&slot->state, ACEMQ_STATE_STARTING);
-	pg_atomic_init_u32(&slot->pending_approximate, 1);
+	pg_atomic_init_u32(&slot->backlog.pending_approximate, 1);
 	pg_atomic_init_u32(&slot->retry_now, 0);
 	pg_atomic_init_u64(&slot->topology_requested, 0);
 	pg_atomic_init_u64(&slot->topology_served, 0);
-	pg_atomic_init_u32(&slot->connect_problem, ACEMQ_CONNECT_FINE);
+	pg_atomic_init_u32(&slot->relay.connect_problem, ACEMQ_CONNECT_FINE);
 	pg_atomic_init_u32(&slot->worker_settings, 0);
-	pg_atomic_init_u32(&slot->scheduler_state, ACEMQ_SCHEDULER_OFF);
-	pg_atomic_init_u32(&slot->rungs_differ, 0);
-	pg_atomic_init_u64(&slot->dropped, 0);
-	pg_atomic_init_u64(&slot->unconfirmed_since, 0);
-	pg_atomic_init_u32(&slot->ladder_down, 0);
-	pg_atomic_init_u32(&slot->ladder_problems, 0);
+	pg_atomic_init_u32(&slot->scheduler.scheduler_state, ACEMQ_SCHEDULER_OFF);
+	pg_atomic_init_u32(&slot->scheduler.rungs_differ, 0);
+	pg_atomic_init_u64(&slot->relay.dropped, 0);
+	pg_atomic_init_u64(&slot->relay.unconfirmed_since, 0);
+	pg_atomic_init_u32(&slot->scheduler.ladder_down, 0);
+	pg_atomic_init_u32(&slot->scheduler.ladder_problems, 0);
 	pg_atomic_init_u32(&slot->worker_url_hash, 0);
 
 	series_reset(&slot->series);
@@ -158,18 +178,18 @@ acemq_slot_reset(AcemqSlot *slot)
 	slot->consumers.count = 0;
 	LWLockRelease(&slot->consumers.lock);
 
-	SpinLockAcquire(&slot->late_mutex);
-	slot->nlate = 0;
-	slot->nfreed = 0;
-	SpinLockRelease(&slot->late_mutex);
+	SpinLockAcquire(&slot->commits.late_mutex);
+	slot->commits.nlate = 0;
+	slot->commits.nfreed = 0;
+	SpinLockRelease(&slot->commits.late_mutex);
 
-	LWLockAcquire(&slot->text_lock, LW_EXCLUSIVE);
-	slot->broker[0] = slot->last_error[0] = slot->connection_error[0] = slot->held_by[0] = '\0';
-	slot->scheduler_problem[0] = '\0';
-	slot->last_error_at = slot->connection_error_at = 0;
-	slot->blocked_us = 0;
-	slot->blocked_at = 0;
-	LWLockRelease(&slot->text_lock);
+	LWLockAcquire(&slot->texts.text_lock, LW_EXCLUSIVE);
+	slot->texts.broker[0] = slot->texts.last_error[0] = slot->texts.connection_error[0] = slot->texts.held_by[0] = '\0';
+	slot->texts.scheduler_problem[0] = '\0';
+	slot->texts.last_error_at = slot->texts.connection_error_at = 0;
+	slot->texts.blocked_us = 0;
+	slot->texts.blocked_at = 0;
+	LWLockRelease(&slot->texts.text_lock);
 }
 
 AcemqSlot *
@@ -315,11 +335,11 @@ acemq_state_name(AcemqState state)
 static void
 note_blocked(AcemqSlot *slot, bool begins, TimestampTz now)
 {
-	LWLockAcquire(&slot->text_lock, LW_EXCLUSIVE);
-	if (slot->blocked_at != 0)
-		slot->blocked_us += Max(now - slot->blocked_at, 0);
-	slot->blocked_at = begins ? now : 0;
-	LWLockRelease(&slot->text_lock);
+	LWLockAcquire(&slot->texts.text_lock, LW_EXCLUSIVE);
+	if (slot->texts.blocked_at != 0)
+		slot->texts.blocked_us += Max(now - slot->texts.blocked_at, 0);
+	slot->texts.blocked_at = begins ? now : 0;
+	LWLockRelease(&slot->texts.text_lock);
 }
 
 int64
@@ -327,11 +347,11 @@ acemq_slot_blocked_us(AcemqSlot *slot)
 {
 	int64 blocked;
 
-	LWLockAcquire(&slot->text_lock, LW_SHARED);
-	blocked = slot->blocked_us;
-	if (slot->blocked_at != 0)
-		blocked += Max(GetCurrentTimestamp() - slot->blocked_at, 0);
-	LWLockRelease(&slot->text_lock);
+	LWLockAcquire(&slot->texts.text_lock, LW_SHARED);
+	blocked = slot->texts.blocked_us;
+	if (slot->texts.blocked_at != 0)
+		blocked += Max(GetCurrentTimestamp() - slot->texts.blocked_at, 0);
+	LWLockRelease(&slot->texts.text_lock);
 	return blocked;
 }
 
@@ -376,34 +396,34 @@ acemq_slot_note_settings(AcemqSlot *slot)
 void
 acemq_slot_set_error(AcemqSlot *slot, const char *text)
 {
-	set_text(slot, slot->last_error, sizeof(slot->last_error), text);
+	set_text(slot, slot->texts.last_error, sizeof(slot->texts.last_error), text);
 }
 
 void
 acemq_slot_set_connection_error(AcemqSlot *slot, const char *text)
 {
-	set_text(slot, slot->connection_error, sizeof(slot->connection_error), text);
+	set_text(slot, slot->texts.connection_error, sizeof(slot->texts.connection_error), text);
 }
 
 void
 acemq_slot_set_broker(AcemqSlot *slot, const char *text)
 {
-	set_text(slot, slot->broker, sizeof(slot->broker), text);
+	set_text(slot, slot->texts.broker, sizeof(slot->texts.broker), text);
 }
 
 void
 acemq_slot_set_scheduler_problem(AcemqSlot *slot, const char *text)
 {
-	set_text(slot, slot->scheduler_problem, sizeof(slot->scheduler_problem), text);
+	set_text(slot, slot->texts.scheduler_problem, sizeof(slot->texts.scheduler_problem), text);
 }
 
 void
 acemq_slot_set_scheduler_state(AcemqSlot *slot, AcemqSchedulerState state)
 {
-	if (pg_atomic_read_u32(&slot->scheduler_state) == (uint32) state)
+	if (pg_atomic_read_u32(&slot->scheduler.scheduler_state) == (uint32) state)
 		return;
-	pg_atomic_write_u64(&slot->scheduler_since, GetCurrentTimestamp());
-	pg_atomic_write_u32(&slot->scheduler_state, state);
+	pg_atomic_write_u64(&slot->scheduler.scheduler_since, GetCurrentTimestamp());
+	pg_atomic_write_u32(&slot->scheduler.scheduler_state, state);
 }
 
 const char *
@@ -421,18 +441,18 @@ acemq_scheduler_state_name(AcemqSchedulerState state)
 void
 acemq_slot_set_held_by(AcemqSlot *slot, const char *text)
 {
-	set_text(slot, slot->held_by, sizeof(slot->held_by), text);
+	set_text(slot, slot->texts.held_by, sizeof(slot->texts.held_by), text);
 }
 
 /* UTF-8 whatever the database, and whoever's words they are: one invalid byte would make the whole view unreadable. */
 static void
 set_text(AcemqSlot *slot, char *field, Size size, const char *text)
 {
-	LWLockAcquire(&slot->text_lock, LW_EXCLUSIVE);
+	LWLockAcquire(&slot->texts.text_lock, LW_EXCLUSIVE);
 	text_clean(field, size, text, strlen(text));
-	if (field == slot->last_error)
-		slot->last_error_at = GetCurrentTimestamp();
-	else if (field == slot->connection_error)
-		slot->connection_error_at = GetCurrentTimestamp();
-	LWLockRelease(&slot->text_lock);
+	if (field == slot->texts.last_error)
+		slot->texts.last_error_at = GetCurrentTimestamp();
+	else if (field == slot->texts.connection_error)
+		slot->texts.connection_error_at = GetCurrentTimestamp();
+	LWLockRelease(&slot->texts.text_lock);
 }

@@ -108,7 +108,7 @@ typedef struct AcemqRange
 
 typedef struct AcemqTarget
 {
-	/* written once, before AcemqSlot.ntargets says that the entry is there; valid UTF-8, cut to fit */
+	/* written once, before AcemqTargets.ntargets says that the entry is there; valid UTF-8, cut to fit */
 	uint64 hash;
 	char exchange[ACEMQ_TARGET_NAME];
 	char routing_key[ACEMQ_TARGET_NAME];
@@ -118,8 +118,132 @@ typedef struct AcemqTarget
 	pg_atomic_uint64 lag_us; /* sum over the published ones */
 } AcemqTarget;
 
-/* In AcemqSlot.fetched beside an id: given back to the table, but it may be in the broker. */
+/* In AcemqFetch.fetched beside an id: given back to the table, but it may be in the broker. */
 #define ACEMQ_FETCHED_BEFORE (UINT64CONST(1) << 63)
+
+/* Rows that the relay's forward scan would miss.  Backends report them (wake.c); the relay takes the reports. */
+typedef struct AcemqCommits
+{
+	/* Lowest id of the rows of transactions that were prepared: whoever commits one cannot report them.  0: none. */
+	pg_atomic_uint64 prepared_from;
+
+	/*
+	 * Highest id the worker's forward scan may already have passed, or
+	 * PG_UINT64_MAX while a scan is under way.  The worker raises it before
+	 * it takes its snapshot, so a commit either is visible to that snapshot
+	 * or finds its own ids at or below the cursor and reports them as late.
+	 */
+	pg_atomic_uint64 scan_cursor;
+	slock_t late_mutex; /* guards the four below */
+	int nlate;
+	AcemqRange late[ACEMQ_LATE_RANGES];
+	/* Of rows that a lane may be held for, and that are gone now or no longer to be waited for. */
+	int nfreed;
+	AcemqRange freed[ACEMQ_FREED_RANGES];
+} AcemqCommits;
+
+/* From the relay to outbox_cancel. */
+typedef struct AcemqFetch
+{
+	/*
+	 * Ids that the worker holds in memory (0: unused entry), and a counter
+	 * that is odd while the worker is reading rows.  See wake.h and
+	 * bgworker/README.md, "Cancel".
+	 */
+	pg_atomic_uint32 fetch_epoch;
+	ConditionVariable fetch_done;
+	pg_atomic_uint64 fetched[ACEMQ_MAX_ROWS_IN_MEMORY]; /* 0: free */
+} AcemqFetch;
+
+/* The size of the outbox.  Commits add to it; the relay subtracts and recounts. */
+typedef struct AcemqBacklog
+{
+	pg_atomic_uint64 pending;             /* int64: rows, committed or prepared, neither sent nor retired */
+	pg_atomic_uint32 pending_approximate; /* 1 until counted: after a start, or where rows came uncounted */
+	pg_atomic_uint64 retired;
+	pg_atomic_uint64 oldest;  /* TimestampTz of the oldest unsent row the worker knows, 0: none */
+	pg_atomic_uint64 added;   /* rows committed by backends since the server's start */
+	pg_atomic_uint64 changes; /* commits that changed pending or retired, whatever they did */
+} AcemqBacklog;
+
+/* Written by the worker's purges. */
+typedef struct AcemqHousekeeping
+{
+	pg_atomic_uint64 claims_purged; /* expired rows of the idempotency store that the worker removed */
+	pg_atomic_uint64 outbox_purged; /* published rows that the worker removed after acemq.outbox_retention */
+} AcemqHousekeeping;
+
+/* Written by the relay and its link. */
+typedef struct AcemqRelayStats
+{
+	pg_atomic_uint64 in_flight;
+	pg_atomic_uint64 published;
+	pg_atomic_uint64 failed;           /* failed attempts = returned + nacked + refused */
+	pg_atomic_uint64 failures_written; /* those that the table shows */
+	pg_atomic_uint64 returned;
+	pg_atomic_uint64 nacked;
+	pg_atomic_uint64 reconnects;
+	pg_atomic_uint64 overtaken; /* rows that were confirmed while an earlier row of their lane had failed */
+	pg_atomic_uint64 resent;    /* rows put on the wire again after a loss: possible duplicates */
+	pg_atomic_uint64
+	    login_refused; /* logins the broker refused when all of the list had their turn: see outbox_sweep */
+	pg_atomic_uint32 connect_problem; /* AcemqConnectProblem */
+	pg_atomic_uint64 skipped_turns;   /* turns skipped because a lock was not to be had at once */
+	pg_atomic_uint64 shut_out_since;  /* TimestampTz since when every turn has failed, or 0 */
+	pg_atomic_uint64 held_since; /* TimestampTz of the oldest message in the lane that held_by names, 0: none is held */
+
+	/* Returned by an exchange that is declared with unroutable => 'drop'. */
+	pg_atomic_uint64 dropped;
+	/* TimestampTz since when the relay's publishes time out or are nacked, and none is confirmed; 0: they are not. */
+	pg_atomic_uint64 unconfirmed_since;
+} AcemqRelayStats;
+
+/* Written by the scheduler; see src/wire/ladder.h. */
+typedef struct AcemqSchedulerStats
+{
+	pg_atomic_uint64 ladder_scheduled; /* messages of this database that went onto it, or out at once */
+	pg_atomic_uint64 ladder_delivered; /* arrived at their target, whoever scheduled them */
+	pg_atomic_uint64 ladder_hops;      /* publishes onto a rung */
+	pg_atomic_uint64 ladder_malformed; /* dropped */
+	pg_atomic_uint32 scheduler_state;  /* AcemqSchedulerState */
+	pg_atomic_uint64 scheduler_since;  /* TimestampTz */
+	pg_atomic_uint64 ladder_seen_at;   /* TimestampTz: all its objects were declared last; 0: not yet by this worker */
+	pg_atomic_uint32 rungs_differ;     /* bit i: the queue of ladder_rungs[i] is another one, or cannot be had */
+	pg_atomic_uint32 ladder_down;      /* 1: the control queue is not known to be up, so nothing may go onto a rung */
+	pg_atomic_uint32 ladder_problems;  /* how many of them are not as they should be: scheduler_problem says which */
+} AcemqSchedulerStats;
+
+/* Owned by lag.c. */
+typedef struct AcemqLags
+{
+	pg_atomic_uint32 lag_half;  /* which half is being filled */
+	pg_atomic_uint64 lag_since; /* TimestampTz the current half began */
+	pg_atomic_uint32 lag[2][ACEMQ_LAG_BUCKETS];
+} AcemqLags;
+
+/* Counters by exchange and routing key, owned by targets.c. */
+typedef struct AcemqTargets
+{
+	pg_atomic_uint32 ntargets;
+	uint16 target_index[ACEMQ_TARGET_INDEX]; /* by hash: entry + 1, 0: free; the worker's alone */
+	AcemqTarget targets[ACEMQ_TARGETS + 1];
+} AcemqTargets;
+
+/* Texts, and what has to be read together; guarded by text_lock. */
+typedef struct AcemqTexts
+{
+	LWLock text_lock;
+	char broker[256];                  /* scheme://host:port/vhost, product and version; never a user or password */
+	char last_error[ACEMQ_ERROR_TEXT]; /* of a message or a channel */
+	TimestampTz last_error_at;
+	char connection_error[ACEMQ_ERROR_TEXT]; /* why there was no connection, or no publishing, the last time */
+	TimestampTz connection_error_at;
+	char scheduler_problem
+	    [ACEMQ_ERROR_TEXT]; /* why it does not consume, or what of the ladder does not match; "": nothing */
+	char held_by[256];      /* the longest held lane and why, for doctor() */
+	int64 blocked_us;       /* time in ACEMQ_STATE_BLOCKED, the present one not included */
+	TimestampTz blocked_at; /* when the present one began; 0: not blocked */
+} AcemqTexts;
 
 typedef struct AcemqSlot
 {
@@ -137,110 +261,31 @@ typedef struct AcemqSlot
 	pg_atomic_uint32 leave;
 
 	/* ---- from backends to the worker ---- */
-	/* Lowest id of the rows of transactions that were prepared: whoever commits one cannot report them.  0: none. */
-	pg_atomic_uint64 prepared_from;
 	pg_atomic_uint32 wake;      /* ACEMQ_WAKE_...; set before the latch, cleared before the table is read */
 	pg_atomic_uint32 retry_now; /* set before wake: try to connect soon, somebody may have mended what was wrong */
 
 	pg_atomic_uint64 topology_requested; /* calls of topology_wait() */
 	pg_atomic_uint64 topology_served;    /* those for which the applier has finished a pass */
 
-	/*
-	 * Highest id the worker's forward scan may already have passed, or
-	 * PG_UINT64_MAX while a scan is under way.  The worker raises it before
-	 * it takes its snapshot, so a commit either is visible to that snapshot
-	 * or finds its own ids at or below the cursor and reports them as late.
-	 */
-	pg_atomic_uint64 scan_cursor;
-	slock_t late_mutex; /* guards the four below */
-	int nlate;
-	AcemqRange late[ACEMQ_LATE_RANGES];
-	/* Of rows that a lane may be held for, and that are gone now or no longer to be waited for. */
-	int nfreed;
-	AcemqRange freed[ACEMQ_FREED_RANGES];
-
-	/* ---- from the worker to outbox_cancel ---- */
-
-	/*
-	 * Ids that the worker holds in memory (0: unused entry), and a counter
-	 * that is odd while the worker is reading rows.  See wake.h and
-	 * bgworker/README.md, "Cancel".
-	 */
-	pg_atomic_uint32 fetch_epoch;
-	ConditionVariable fetch_done;
-	pg_atomic_uint64 fetched[ACEMQ_MAX_ROWS_IN_MEMORY]; /* 0: free */
-
 	/* ---- what status() shows ---- */
-	ConditionVariable progress;           /* broadcast after every settle, failed attempt and change of state */
-	pg_atomic_uint32 state;               /* AcemqState */
-	pg_atomic_uint64 state_since;         /* TimestampTz */
-	pg_atomic_uint64 pending;             /* int64: rows, committed or prepared, neither sent nor retired */
-	pg_atomic_uint32 pending_approximate; /* 1 until counted: after a start, or where rows came uncounted */
-	pg_atomic_uint64 retired;
-	pg_atomic_uint64 oldest; /* TimestampTz of the oldest unsent row the worker knows, 0: none */
-	pg_atomic_uint64 in_flight;
-	pg_atomic_uint64 added; /* rows committed by backends since the server's start */
-	pg_atomic_uint64 published;
-	pg_atomic_uint64 changes;          /* commits that changed pending or retired, whatever they did */
-	pg_atomic_uint64 failed;           /* failed attempts = returned + nacked + refused */
-	pg_atomic_uint64 failures_written; /* those that the table shows */
-	pg_atomic_uint64 returned;
-	pg_atomic_uint64 nacked;
-	pg_atomic_uint64 reconnects;
-	pg_atomic_uint64 overtaken; /* rows that were confirmed while an earlier row of their lane had failed */
-	pg_atomic_uint64 resent;    /* rows put on the wire again after a loss: possible duplicates */
-	pg_atomic_uint64
-	    login_refused; /* logins the broker refused when all of the list had their turn: see outbox_sweep */
-	pg_atomic_uint32 connect_problem; /* AcemqConnectProblem */
+	ConditionVariable progress;       /* broadcast after every settle, failed attempt and change of state */
+	pg_atomic_uint32 state;           /* AcemqState */
+	pg_atomic_uint64 state_since;     /* TimestampTz */
 	pg_atomic_uint32 worker_settings; /* ACEMQ_WORKER_... */
 	pg_atomic_uint32 worker_url_hash; /* acemq_url_hash() in the worker */
-	pg_atomic_uint64 skipped_turns;   /* turns skipped because a lock was not to be had at once */
-	pg_atomic_uint64 shut_out_since;  /* TimestampTz since when every turn has failed, or 0 */
-	pg_atomic_uint64 held_since; /* TimestampTz of the oldest message in the lane that held_by names, 0: none is held */
-	pg_atomic_uint64 claims_purged; /* expired rows of the idempotency store that the worker removed */
-	pg_atomic_uint64 outbox_purged; /* published rows that the worker removed after acemq.outbox_retention */
 
-	/* Returned by an exchange that is declared with unroutable => 'drop'. */
-	pg_atomic_uint64 dropped;
-	/* TimestampTz since when the relay's publishes time out or are nacked, and none is confirmed; 0: they are not. */
-	pg_atomic_uint64 unconfirmed_since;
-
-	/* the ladder; see src/wire/ladder.h */
-	pg_atomic_uint64 ladder_scheduled; /* messages of this database that went onto it, or out at once */
-	pg_atomic_uint64 ladder_delivered; /* arrived at their target, whoever scheduled them */
-	pg_atomic_uint64 ladder_hops;      /* publishes onto a rung */
-	pg_atomic_uint64 ladder_malformed; /* dropped */
-	pg_atomic_uint32 scheduler_state;  /* AcemqSchedulerState */
-	pg_atomic_uint64 scheduler_since;  /* TimestampTz */
-	pg_atomic_uint64 ladder_seen_at;   /* TimestampTz: all its objects were declared last; 0: not yet by this worker */
-	pg_atomic_uint32 rungs_differ;     /* bit i: the queue of ladder_rungs[i] is another one, or cannot be had */
-	pg_atomic_uint32 ladder_down;      /* 1: the control queue is not known to be up, so nothing may go onto a rung */
-	pg_atomic_uint32 ladder_problems;  /* how many of them are not as they should be: scheduler_problem says which */
-
-	pg_atomic_uint32 lag_half;  /* which half is being filled */
-	pg_atomic_uint64 lag_since; /* TimestampTz the current half began */
-	pg_atomic_uint32 lag[2][ACEMQ_LAG_BUCKETS];
-
-	/* ---- counters by exchange and routing key: targets.c ---- */
-	pg_atomic_uint32 ntargets;
-	uint16 target_index[ACEMQ_TARGET_INDEX]; /* by hash: entry + 1, 0: free; the worker's alone */
-	AcemqTarget targets[ACEMQ_TARGETS + 1];
-
+	/* ---- one part per owner ---- */
+	AcemqCommits commits;
+	AcemqFetch fetch;
+	AcemqBacklog backlog;
+	AcemqHousekeeping housekeeping;
+	AcemqRelayStats relay;
+	AcemqSchedulerStats scheduler;
+	AcemqLags lags;
+	AcemqTargets by_target;
+	AcemqTexts texts;
 	SeriesTable series;
 	ConsumerStatsTable consumers;
-
-	/* ---- texts, and what has to be read together; guarded by text_lock ---- */
-	LWLock text_lock;
-	char broker[256];                  /* scheme://host:port/vhost, product and version; never a user or password */
-	char last_error[ACEMQ_ERROR_TEXT]; /* of a message or a channel */
-	TimestampTz last_error_at;
-	char connection_error[ACEMQ_ERROR_TEXT]; /* why there was no connection, or no publishing, the last time */
-	TimestampTz connection_error_at;
-	char scheduler_problem
-	    [ACEMQ_ERROR_TEXT]; /* why it does not consume, or what of the ladder does not match; "": nothing */
-	char held_by[256];      /* the longest held lane and why, for doctor() */
-	int64 blocked_us;       /* time in ACEMQ_STATE_BLOCKED, the present one not included */
-	TimestampTz blocked_at; /* when the present one began; 0: not blocked */
 } AcemqSlot;
 
 /* A database whose worker has to stay away while somebody drops, renames, moves or copies it. */

@@ -26,15 +26,15 @@ slot_texts(AcemqSlot *slot)
 {
 	SlotTexts texts;
 
-	LWLockAcquire(&slot->text_lock, LW_SHARED);
-	texts.broker = to_server(slot->broker);
-	texts.last_error = texts.row_error = to_server(slot->last_error);
-	texts.last_error_at = texts.row_error_at = slot->last_error_at;
-	texts.connection_error = to_server(slot->connection_error);
-	texts.connection_error_at = slot->connection_error_at;
-	texts.held_by = to_server(slot->held_by);
-	texts.scheduler_problem = to_server(slot->scheduler_problem);
-	LWLockRelease(&slot->text_lock);
+	LWLockAcquire(&slot->texts.text_lock, LW_SHARED);
+	texts.broker = to_server(slot->texts.broker);
+	texts.last_error = texts.row_error = to_server(slot->texts.last_error);
+	texts.last_error_at = texts.row_error_at = slot->texts.last_error_at;
+	texts.connection_error = to_server(slot->texts.connection_error);
+	texts.connection_error_at = slot->texts.connection_error_at;
+	texts.held_by = to_server(slot->texts.held_by);
+	texts.scheduler_problem = to_server(slot->texts.scheduler_problem);
+	LWLockRelease(&slot->texts.text_lock);
 
 	if (texts.connection_error_at > texts.last_error_at)
 	{

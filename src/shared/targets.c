@@ -58,7 +58,7 @@ target_of(AcemqSlot *slot, const char *exchange, const char *routing_key)
 	char key_buffer[ACEMQ_TARGET_NAME];
 	int exchange_len;
 	int key_len;
-	uint32 count = pg_atomic_read_u32(&slot->ntargets);
+	uint32 count = pg_atomic_read_u32(&slot->by_target.ntargets);
 	uint64 hash;
 	uint32 place;
 	AcemqTarget *target;
@@ -68,23 +68,23 @@ target_of(AcemqSlot *slot, const char *exchange, const char *routing_key)
 	hash = hash_bytes_extended((const unsigned char *) routing_key, key_len,
 	                           hash_bytes_extended((const unsigned char *) exchange, exchange_len, 0));
 	place = hash % ACEMQ_TARGET_INDEX;
-	for (; slot->target_index[place] != 0; place = (place + 1) % ACEMQ_TARGET_INDEX)
+	for (; slot->by_target.target_index[place] != 0; place = (place + 1) % ACEMQ_TARGET_INDEX)
 	{
-		target = &slot->targets[slot->target_index[place] - 1];
+		target = &slot->by_target.targets[slot->by_target.target_index[place] - 1];
 		if (target->hash == hash && is_name(target->exchange, exchange, exchange_len) &&
 		    is_name(target->routing_key, routing_key, key_len))
 			return target;
 	}
 	if (count == ACEMQ_TARGETS)
-		return &slot->targets[ACEMQ_TARGET_OTHER];
+		return &slot->by_target.targets[ACEMQ_TARGET_OTHER];
 
-	target = &slot->targets[count];
+	target = &slot->by_target.targets[count];
 	target->hash = hash;
 	set_name(target->exchange, exchange, exchange_len);
 	set_name(target->routing_key, routing_key, key_len);
 	pg_write_barrier(); /* names before the number that shows them */
-	pg_atomic_write_u32(&slot->ntargets, count + 1);
-	slot->target_index[place] = count + 1;
+	pg_atomic_write_u32(&slot->by_target.ntargets, count + 1);
+	slot->by_target.target_index[place] = count + 1;
 	return target;
 }
 
@@ -108,12 +108,12 @@ acemq_slot_note_failed(AcemqSlot *slot, const char *exchange, const char *routin
 void
 acemq_slot_forget_targets(AcemqSlot *slot)
 {
-	pg_atomic_init_u32(&slot->ntargets, 0);
-	memset(slot->target_index, 0, sizeof(slot->target_index));
+	pg_atomic_init_u32(&slot->by_target.ntargets, 0);
+	memset(slot->by_target.target_index, 0, sizeof(slot->by_target.target_index));
 	for (int i = 0; i <= ACEMQ_TARGETS; i++)
 	{
-		pg_atomic_init_u64(&slot->targets[i].published, 0);
-		pg_atomic_init_u64(&slot->targets[i].failed, 0);
-		pg_atomic_init_u64(&slot->targets[i].lag_us, 0);
+		pg_atomic_init_u64(&slot->by_target.targets[i].published, 0);
+		pg_atomic_init_u64(&slot->by_target.targets[i].failed, 0);
+		pg_atomic_init_u64(&slot->by_target.targets[i].lag_us, 0);
 	}
 }

@@ -99,7 +99,7 @@ report_late(AcemqSlot *slot, const WakeLevel *level)
 	int i;
 
 	pg_memory_barrier();
-	cursor = pg_atomic_read_u64(&slot->scan_cursor);
+	cursor = pg_atomic_read_u64(&slot->commits.scan_cursor);
 	for (i = 0; i < level->nranges; i++)
 	{
 		uint64 lo = level->ranges[i].lo;
@@ -107,9 +107,9 @@ report_late(AcemqSlot *slot, const WakeLevel *level)
 
 		if (lo > cursor)
 			continue; /* the scan will come to it */
-		SpinLockAcquire(&slot->late_mutex);
-		ranges_add(slot->late, &slot->nlate, ACEMQ_LATE_RANGES, lo, hi);
-		SpinLockRelease(&slot->late_mutex);
+		SpinLockAcquire(&slot->commits.late_mutex);
+		ranges_add(slot->commits.late, &slot->commits.nlate, ACEMQ_LATE_RANGES, lo, hi);
+		SpinLockRelease(&slot->commits.late_mutex);
 	}
 }
 
@@ -117,10 +117,11 @@ report_late(AcemqSlot *slot, const WakeLevel *level)
 static void
 report_freed(AcemqSlot *slot, const WakeLevel *level)
 {
-	SpinLockAcquire(&slot->late_mutex);
+	SpinLockAcquire(&slot->commits.late_mutex);
 	for (int i = 0; i < level->nfreed; i++)
-		ranges_add(slot->freed, &slot->nfreed, ACEMQ_FREED_RANGES, level->freed[i].lo, level->freed[i].hi);
-	SpinLockRelease(&slot->late_mutex);
+		ranges_add(slot->commits.freed, &slot->commits.nfreed, ACEMQ_FREED_RANGES, level->freed[i].lo,
+		           level->freed[i].hi);
+	SpinLockRelease(&slot->commits.late_mutex);
 }
 
 void
@@ -130,9 +131,9 @@ wake_report_late(int64 id)
 
 	if (slot == NULL || slot->database != MyDatabaseId)
 		return;
-	SpinLockAcquire(&slot->late_mutex);
-	ranges_add(slot->late, &slot->nlate, ACEMQ_LATE_RANGES, id, id);
-	SpinLockRelease(&slot->late_mutex);
+	SpinLockAcquire(&slot->commits.late_mutex);
+	ranges_add(slot->commits.late, &slot->commits.nlate, ACEMQ_LATE_RANGES, id, id);
+	SpinLockRelease(&slot->commits.late_mutex);
 	acemq_wake_worker(slot);
 }
 
@@ -140,15 +141,15 @@ static void
 count_level(AcemqSlot *slot, const WakeLevel *level)
 {
 	if (level->added > 0)
-		pg_atomic_fetch_add_u64(&slot->added, level->added);
+		pg_atomic_fetch_add_u64(&slot->backlog.added, level->added);
 	if (level->added + level->pending != 0)
-		pg_atomic_fetch_add_u64(&slot->pending, level->added + level->pending);
+		pg_atomic_fetch_add_u64(&slot->backlog.pending, level->added + level->pending);
 	if (level->added > 0 || level->pending != 0 || level->retired != 0 || level->uncounted)
-		pg_atomic_fetch_add_u64(&slot->changes, 1);
+		pg_atomic_fetch_add_u64(&slot->backlog.changes, 1);
 	if (level->uncounted)
-		pg_atomic_write_u32(&slot->pending_approximate, 1);
+		pg_atomic_write_u32(&slot->backlog.pending_approximate, 1);
 	if (level->retired != 0)
-		pg_atomic_fetch_add_u64(&slot->retired, level->retired);
+		pg_atomic_fetch_add_u64(&slot->backlog.retired, level->retired);
 }
 
 static void
@@ -187,7 +188,8 @@ announce_prepared(const WakeLevel *level)
 	count_level(slot, level);
 	for (int i = 0; i < level->nranges; i++)
 		lowest = Min(lowest, level->ranges[i].lo);
-	while ((known == 0 || lowest < known) && !pg_atomic_compare_exchange_u64(&slot->prepared_from, &known, lowest))
+	while ((known == 0 || lowest < known) &&
+	       !pg_atomic_compare_exchange_u64(&slot->commits.prepared_from, &known, lowest))
 		;
 	acemq_wake_worker(slot);
 }

@@ -65,7 +65,7 @@ typedef struct OutboxRow
 	dlist_node node;       /* in its lane's list of waiting rows */
 	dlist_node all;        /* in the list of all rows, oldest admission first */
 	bool extra;            /* taken in although it did not fit into the budget, and not counted there */
-	int held_entry;        /* index in AcemqSlot.fetched */
+	int held_entry;        /* index in AcemqFetch.fetched */
 	bool was_sent;         /* has been on the wire before: sending it again may duplicate */
 	bool maybe_delivered;  /* an earlier attempt had no outcome, or was nacked: some queue may hold a copy */
 	bool suspect;          /* was in flight when a channel died: goes out on a channel of its own */
