@@ -28,17 +28,22 @@ REGRESS_OPTS = --inputdir=test --load-extension=acemq
 ISOLATION = $(sort $(notdir $(basename $(wildcard test/specs/*.spec))))
 ISOLATION_OPTS = --inputdir=test --load-extension=acemq
 
-EXTRA_CLEAN = $(INSTALL_SQL) acemq-*.zip $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
+EXTRA_CLEAN = $(INSTALL_SQL) acemq.exports acemq-*.zip $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that our own warnings can be errors.
 PG_CPPFLAGS = -I$(srcdir)/src -I$(srcdir)/bgworker -isystem $(shell $(PG_CONFIG) --includedir-server)
 PG_CFLAGS = -std=gnu11 -Wall -Wextra -Werror -Wno-unused-parameter -Wno-sign-compare -Wno-missing-field-initializers
-# -Bsymbolic: a function of ours must not be taken for one of the server, or of libc, that has the same name.
-SHLIB_LINK = -Wl,-Bsymbolic -lrabbitmq -lssl -lcrypto
+SHLIB_LINK = -Wl,--version-script=acemq.exports -lrabbitmq -lssl -lcrypto
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
+
+# Export only what the server looks up: any other name could collide with one of the server or of another extension.
+$(shlib): acemq.exports
+acemq.exports: $(OBJS)
+	{ echo '{ global: _PG_init; Pg_magic_func; acemq_*_main; pg_finfo_*;'; \
+	  nm --defined-only $^ | sed -n 's/.* T pg_finfo_\(.*\)/\1;/p'; echo 'local: *; };'; } > $@
 
 $(INSTALL_SQL): $(SQL_PARTS)
 	cat $^ > $@
