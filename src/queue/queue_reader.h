@@ -5,7 +5,7 @@
 #ifndef ACEMQ_QUEUE_READER_H
 #define ACEMQ_QUEUE_READER_H
 
-#include "backend_link.h"
+#include "request/backend_link.h"
 
 #include "fmgr.h"
 
