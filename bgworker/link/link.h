@@ -76,7 +76,7 @@ extern bool link_open_channel(Link *link, int channel);
 extern BrokerPublish link_publish(Link *link, int channel, const BrokerMessage *message, uint64 token,
                                   BrokerError *error);
 
-/* ---- link_consume.c: topology and consuming; broker.h says what they do ---- */
+/* ---- topology and consuming; broker.h says what they do ---- */
 
 extern BrokerRequest link_declare_exchange(Link *link, int channel, const char *name, const char *type,
                                            BrokerDenial *denial);

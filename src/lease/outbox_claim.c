@@ -1,33 +1,46 @@
 /*
  * outbox_claim.c
- *		acemq.outbox_claim(): lease rows to a relay outside the server.
+ *		acemq.outbox_claim(): lease rows to a relay outside the server, and take
+ *		its reports (docs/protocol.md, section 2.4).
  *
  * Claims are one at a time, since two that do not see each other's leases
  * could not keep the order of a lane; the second one gets nothing and comes
  * again.  A row is locked before anybody's hold on it is judged, as in
  * outbox_cancel().
  *
- * May depend on: shmem.h, as_owner.h, saved_plan.h, sql_args.h, claim_candidates.h,
- * external_relay.h, fetched.h, given_back.h, identity.h, ids.h, guc.h, envelope.h, header_json.h, ladder_message.h,
- * outbox_table.h, utf8.h.
+ * The pending rows are walked in the order in which they should go out: by id,
+ * and a row with not_before as if it had been added when it became due (one
+ * that was due already when it was added is like any other).  A row that backs
+ * off or is leased to another relay holds its lane, and a row with an ordering
+ * key that is leased or taken now holds it too, since one row of a key is on the
+ * wire at a time.  Rows of held lanes are read past.
+ *
+ * Finishing needs the lease, and the lease is the name in leased_by: a relay
+ * whose time ran out may still finish as long as nobody else took the row,
+ * because what it reports is true.  The in-server relay takes a row by holding
+ * it in memory, without a write, so that has to be looked at too.
  */
 #include "postgres.h"
 
+#include "base/backoff.h"
+#include "base/compat.h"
 #include "base/ids.h"
+#include "base/server_text.h"
 #include "base/utf8.h"
-#include "claim_candidates.h"
+#include "base/uuid.h"
 #include "config/guc.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
-#include "external_relay.h"
 #include "outbox/identity.h"
 #include "outbox/outbox_table.h"
 #include "shared/fetched.h"
 #include "shared/given_back.h"
 #include "shared/shmem.h"
+#include "shared/wake.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"
+#include "wire/ladder.h"
 #include "wire/ladder_message.h"
 
 #include "access/table.h"
@@ -35,13 +48,350 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
+#include "common/hashfn.h"
 #include "funcapi.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
+#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/resowner.h"
+#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
+
+/* Most rows of one claim, as in the family's libraries. */
+#define EXTERNAL_RELAY_MAX_BATCH 10000
+
+/* ---- reports ---- */
+
+PG_FUNCTION_INFO_V1(acemq_outbox_mark_published);
+PG_FUNCTION_INFO_V1(acemq_outbox_mark_failed);
+
+static SavedPlan lock_leased = {"SELECT attempts::bigint FROM acemq.outbox WHERE id = $1 AND leased_by = $2"
+                                " AND retired_at IS NULL AND published_at IS NULL FOR UPDATE",
+                                2,
+                                {INT8OID, TEXTOID}};
+
+static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
+
+static SavedPlan keep_published = {"UPDATE acemq.outbox SET published_at = clock_timestamp(), next_attempt_at = NULL,"
+                                   " leased_until = NULL, leased_by = NULL WHERE id = $1",
+                                   1,
+                                   {INT8OID}};
+
+static SavedPlan write_failure = {"UPDATE acemq.outbox SET attempts = $2, last_error = $3, next_attempt_at = $4,"
+                                  " retired_at = CASE WHEN $4 IS NULL THEN clock_timestamp() END,"
+                                  " leased_until = NULL, leased_by = NULL WHERE id = $1",
+                                  4,
+                                  {INT8OID, INT4OID, TEXTOID, TIMESTAMPTZOID}};
+
+/* Random and not the process id, which another process will have tomorrow. */
+static text *
+external_relay_arg(FunctionCallInfo fcinfo, int n)
+{
+	static char session[UUID_TEXT_LEN + 1];
+
+	if (!PG_ARGISNULL(n))
+		return cstring_to_text(arg_words(fcinfo, n, "relay"));
+	if (session[0] == '\0')
+		uuid_v4(session);
+	return cstring_to_text(session);
+}
+
+/* The row, locked, if it is still ours to finish. */
+static bool
+lock_own_row(int64 id, text *relay, int *attempts)
+{
+	Datum values[] = {Int64GetDatum(id), PointerGetDatum(relay)};
+	FetchedIds fetched;
+
+	saved_plan_run_fresh(&lock_leased, values, NULL, false);
+	if (SPI_processed == 0)
+		return false;
+	*attempts = (int) spi_int64(0, 1);
+	fetched = fetched_now(false);
+	return !fetched_contains(&fetched, id);
+}
+
+static text *
+shortened(const char *reason)
+{
+	int len = strlen(reason);
+	int kept = pg_encoding_mbcliplen(server_text_encoding(), reason, len, ACEMQ_ERROR_TEXT - 1);
+
+	/* Bytes that are no UTF-8 after all may end in a character that claims to be longer than what is left. */
+	return cstring_to_text_with_len(reason, Min(kept, len));
+}
+
+/*
+ * Count a failed attempt of a row that this transaction has locked, and end
+ * its lease: tried again after the back-off, or retired after
+ * acemq.max_attempts.  SPI is connected, and we are the owner.
+ */
+static void
+external_relay_fail(int64 id, int attempts_so_far, const char *reason)
+{
+	int attempts = attempts_so_far + 1;
+	bool retire = attempts >= acemq_max_attempts;
+	int64 delay = backoff_delay_ms(attempts, acemq_retry_delay, acemq_retry_delay_max);
+	Datum values[] = {Int64GetDatum(id), Int32GetDatum(attempts), PointerGetDatum(shortened(reason)),
+	                  TimestampTzGetDatum(TimestampTzPlusMilliseconds(GetCurrentTimestamp(), delay))};
+
+	saved_plan_change_row(&write_failure, values, retire ? "   n" : NULL);
+	wake_note_freed(id);
+	if (retire)
+		wake_note_change(-1, 1);
+}
+
+Datum
+acemq_outbox_mark_published(PG_FUNCTION_ARGS)
+{
+	text *relay = external_relay_arg(fcinfo, 1);
+	int attempts;
+	AsOwner save;
+	bool ours;
+	Datum values[1];
+
+	arg_not_null(fcinfo, 0, "id");
+	values[0] = Int64GetDatum(PG_GETARG_INT64(0));
+
+	as_owner_begin(&save, RowExclusiveLock);
+	saved_plan_in_index_order();
+	SPI_connect();
+	ours = lock_own_row(PG_GETARG_INT64(0), relay, &attempts);
+	if (ours)
+	{
+		saved_plan_change_row(acemq_outbox_retention > 0 ? &keep_published : &delete_row, values, NULL);
+		wake_note_freed(PG_GETARG_INT64(0));
+		wake_note_change(-1, 0);
+	}
+	SPI_finish();
+	as_owner_end(&save);
+	PG_RETURN_BOOL(ours);
+}
+
+Datum
+acemq_outbox_mark_failed(PG_FUNCTION_ARGS)
+{
+	char *reason = arg_words(fcinfo, 1, "reason");
+	text *relay = external_relay_arg(fcinfo, 2);
+	int attempts;
+	AsOwner save;
+	bool ours;
+
+	arg_not_null(fcinfo, 0, "id");
+
+	as_owner_begin(&save, RowExclusiveLock);
+	saved_plan_in_index_order();
+	SPI_connect();
+	ours = lock_own_row(PG_GETARG_INT64(0), relay, &attempts);
+	if (ours)
+		external_relay_fail(PG_GETARG_INT64(0), attempts, reason);
+	SPI_finish();
+	as_owner_end(&save);
+	PG_RETURN_BOOL(ours);
+}
+
+/* ---- candidates ---- */
+
+/* A lane is told from others by 128 bits of hash: its text may be long, and there may be many that are held. */
+typedef struct ClaimLane
+{
+	uint64 hash[2];
+} ClaimLane;
+
+typedef struct ClaimCandidate
+{
+	int64 id;
+	ClaimLane lane;
+} ClaimCandidate;
+
+/* Lanes of which nothing may go out behind the row that holds them. */
+typedef HTAB HeldLanes;
+
+#define FETCH_ROWS 500
+
+/* A lane's name is marked with its kind, so that a queue is not taken for an exchange of that name. */
+#define STREAM(time)                                                                                                   \
+	"SELECT id, " time ", "                                                                                            \
+	"CASE WHEN ordering_key IS NOT NULL THEN 'k' || ordering_key"                                                      \
+	" WHEN ladder_due_at IS NOT NULL THEN 'e" LADDER_EXCHANGE "'"                                                      \
+	" WHEN exchange <> '' THEN 'e' || exchange ELSE 'q' || routing_key END, "                                          \
+	"ordering_key IS NOT NULL, "                                                                                       \
+	"COALESCE(leased_until > $1, false), "                                                                             \
+	"attempts > 0 AND COALESCE(next_attempt_at > $1, false) OR COALESCE(leased_until > $1 AND leased_by IS DISTINCT "  \
+	"FROM $2, false) "                                                                                                 \
+	"FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL AND "
+
+/* The conditions are those of the index that docs/protocol.md, section 2.4, recommends. */
+#define BY_ID       "(not_before IS NULL OR not_before <= created_at) ORDER BY id"
+#define BY_DUE_TIME "not_before > created_at AND not_before <= $1 ORDER BY not_before, id"
+
+/*
+ * Indexed by outbox_table_has_properties().  The result of a claim cannot hold
+ * encoded properties, so such rows wait for the relay in the server.
+ */
+static SavedPlan rows_by_id[] = {{STREAM("created_at") BY_ID, 2, {TIMESTAMPTZOID, TEXTOID}},
+                                 {STREAM("created_at") "properties IS NULL AND " BY_ID, 2, {TIMESTAMPTZOID, TEXTOID}}};
+
+static SavedPlan rows_by_due_time[] = {
+    {STREAM("not_before") BY_DUE_TIME, 2, {TIMESTAMPTZOID, TEXTOID}},
+    {STREAM("not_before") "properties IS NULL AND " BY_DUE_TIME, 2, {TIMESTAMPTZOID, TEXTOID}}};
+
+typedef struct WalkRow
+{
+	int64 id;
+	TimestampTz time;
+	ClaimLane lane;
+	bool strict; /* has an ordering key */
+	bool leased; /* by anybody */
+	bool holds;  /* backs off, or is leased to another relay */
+} WalkRow;
+
+typedef struct Stream
+{
+	Portal portal;
+	WalkRow rows[FETCH_ROWS];
+	int count;
+	int next;
+	bool at_end;
+} Stream;
+
+/* ---- held lanes ---- */
+
+static HeldLanes *
+held_lanes_create(void)
+{
+	HASHCTL info = {.keysize = sizeof(ClaimLane), .entrysize = sizeof(ClaimLane), .hcxt = CurrentMemoryContext};
+
+	return hash_create("acemq held lanes", 256, &info, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+}
+
+static void
+held_lanes_add(HeldLanes *lanes, const ClaimLane *lane)
+{
+	(void) hash_search(lanes, lane, HASH_ENTER, NULL);
+}
+
+static bool
+held_lanes_contain(HeldLanes *lanes, const ClaimLane *lane)
+{
+	return hash_search(lanes, lane, HASH_FIND, NULL) != NULL;
+}
+
+/* ---- the two streams ---- */
+
+static ClaimLane
+lane_of_name(Datum name, bool isnull)
+{
+	text *bytes = isnull ? cstring_to_text("") : DatumGetTextPP(name);
+	const unsigned char *data = (const unsigned char *) VARDATA_ANY(bytes);
+	int len = VARSIZE_ANY_EXHDR(bytes);
+	ClaimLane lane;
+
+	lane.hash[0] = hash_bytes_extended(data, len, 0);
+	lane.hash[1] = hash_bytes_extended(data, len, lane.hash[0] | 1);
+	return lane;
+}
+
+/* With a snapshot of its own, whatever the isolation level; the portal keeps it. */
+static void
+stream_open(Stream *stream, SavedPlan *statement, TimestampTz now, text *relay)
+{
+	Datum values[] = {TimestampTzGetDatum(now), PointerGetDatum(relay)};
+
+	PushActiveSnapshot(GetLatestSnapshot());
+	stream->portal = SPI_cursor_open(NULL, saved_plan(statement), values, NULL, true);
+	PopActiveSnapshot();
+	stream->count = stream->next = 0;
+	stream->at_end = false;
+}
+
+static void
+stream_fill(Stream *stream)
+{
+	CHECK_FOR_INTERRUPTS();
+	SPI_cursor_fetch(stream->portal, true, FETCH_ROWS);
+	stream->count = (int) SPI_processed;
+	stream->next = 0;
+	stream->at_end = (stream->count == 0);
+	for (int i = 0; i < stream->count; i++)
+	{
+		WalkRow *row = &stream->rows[i];
+		Datum name;
+		bool isnull;
+
+		row->id = spi_int64(i, 1);
+		row->time = DatumGetTimestampTz(spi_value(i, 2, &isnull));
+		name = spi_value(i, 3, &isnull);
+		row->lane = lane_of_name(name, isnull);
+		row->strict = spi_bool(i, 4);
+		row->leased = spi_bool(i, 5);
+		row->holds = spi_bool(i, 6);
+	}
+	SPI_freetuptable(SPI_tuptable);
+}
+
+/* The row at the head of the stream, NULL at its end. */
+static const WalkRow *
+stream_head(Stream *stream)
+{
+	if (stream->next == stream->count && !stream->at_end)
+		stream_fill(stream);
+	return stream->at_end ? NULL : &stream->rows[stream->next];
+}
+
+/* Takes from either stream; each keeps its own order whatever the clock did. */
+static const WalkRow *
+next_row(Stream *by_id, Stream *by_due_time)
+{
+	const WalkRow *plain = stream_head(by_id);
+	const WalkRow *due = stream_head(by_due_time);
+
+	if (due != NULL && (plain == NULL || due->time < plain->time))
+	{
+		by_due_time->next++;
+		return due;
+	}
+	if (plain != NULL)
+		by_id->next++;
+	return plain;
+}
+
+/*
+ * At most `limit` rows for that relay in the order in which they should go out; returns how
+ * many.  Reads with a fresh snapshot and locks nothing.  SPI is connected, and we are the
+ * owner.
+ */
+static int
+claim_candidates_find(TimestampTz now, text *relay, int limit, ClaimCandidate *candidates)
+{
+	Stream *by_id = palloc(sizeof(Stream));
+	Stream *by_due_time = palloc(sizeof(Stream));
+	HeldLanes *held = held_lanes_create();
+	bool has_properties = outbox_table_has_properties();
+	const WalkRow *row;
+	int count = 0;
+
+	saved_plan_in_index_order();
+	stream_open(by_id, &rows_by_id[has_properties], now, relay);
+	stream_open(by_due_time, &rows_by_due_time[has_properties], now, relay);
+	while (count < limit && (row = next_row(by_id, by_due_time)) != NULL)
+	{
+		bool free = !row->leased && !row->holds && !held_lanes_contain(held, &row->lane);
+
+		if (free)
+			candidates[count++] = (ClaimCandidate){row->id, row->lane};
+		if (row->holds || row->strict)
+			held_lanes_add(held, &row->lane);
+	}
+	SPI_cursor_close(by_id->portal);
+	SPI_cursor_close(by_due_time->portal);
+	return count;
+}
+
+/* ---- the claim ---- */
 
 PG_FUNCTION_INFO_V1(acemq_outbox_claim);
 
