@@ -20,9 +20,25 @@
 static AcemqSlot *attached = NULL;
 static volatile sig_atomic_t end_was_requested = false;
 
-static AcemqSlot *free_slot_for(Oid database);
-static int count_served(void);
-static void detach(int code, Datum arg);
+/* Backends find a slot by its database without a lock, so that is written last. */
+static AcemqSlot *
+free_slot_for(Oid database)
+{
+	for (int i = 0; i < acemq_shared->nslots; i++)
+	{
+		AcemqSlot *slot = &acemq_shared->slots[i];
+
+		if (!OidIsValid(slot->database))
+		{
+			acemq_slot_reset(slot);
+			slot->finding = ACEMQ_FOUND_NOTHING_YET;
+			pg_write_barrier();
+			slot->database = database;
+			return slot;
+		}
+	}
+	return NULL;
+}
 
 AcemqSlot *
 slot_begin_launch(Oid database)
@@ -46,26 +62,6 @@ slot_begin_launch(Oid database)
 	}
 	LWLockRelease(acemq_shared->lock);
 	return slot;
-}
-
-/* Backends find a slot by its database without a lock, so that is written last. */
-static AcemqSlot *
-free_slot_for(Oid database)
-{
-	for (int i = 0; i < acemq_shared->nslots; i++)
-	{
-		AcemqSlot *slot = &acemq_shared->slots[i];
-
-		if (!OidIsValid(slot->database))
-		{
-			acemq_slot_reset(slot);
-			slot->finding = ACEMQ_FOUND_NOTHING_YET;
-			pg_write_barrier();
-			slot->database = database;
-			return slot;
-		}
-	}
-	return NULL;
 }
 
 AcemqFinding
@@ -95,17 +91,6 @@ slot_free(AcemqSlot *slot)
 	ConditionVariableBroadcast(&slot->progress);
 }
 
-int
-slot_free_seats(void)
-{
-	int result;
-
-	LWLockAcquire(acemq_shared->lock, LW_SHARED);
-	result = Max(acemq_max_databases - count_served(), 0);
-	LWLockRelease(acemq_shared->lock);
-	return result;
-}
-
 static int
 count_served(void)
 {
@@ -117,35 +102,15 @@ count_served(void)
 	return count;
 }
 
-/*
- * Called before the process connects to its database: registered first, the
- * detaching runs last, when the transaction that was open has been aborted.
- * So a successor never meets the locks of its predecessor.
- */
-AcemqSlot *
-slot_attach(Oid database)
+int
+slot_free_seats(void)
 {
-	AcemqSlot *slot;
+	int result;
 
-	before_shmem_exit(detach, (Datum) 0);
-
-	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
-	slot = acemq_slot_of(database);
-	if (slot != NULL && slot->launched && slot->worker_pid == 0 && !acemq_is_held(database))
-	{
-		/* Whatever asked us to look again before this point, we are about to look. */
-		pg_atomic_write_u32(&slot->leave, 0);
-		/* What was true of the one before it is not of this one. */
-		acemq_slot_set_state(slot, ACEMQ_STATE_STARTING);
-		acemq_slot_set_scheduler_state(slot, ACEMQ_SCHEDULER_DISCONNECTED);
-		slot->worker_latch = MyLatch;
-		slot->worker_started_at = GetCurrentTimestamp();
-		pg_write_barrier(); /* acemq.doctor() reads the two without the lock */
-		slot->worker_pid = slot->last_pid = MyProcPid;
-		attached = slot;
-	}
+	LWLockAcquire(acemq_shared->lock, LW_SHARED);
+	result = Max(acemq_max_databases - count_served(), 0);
 	LWLockRelease(acemq_shared->lock);
-	return attached;
+	return result;
 }
 
 /*
@@ -179,6 +144,37 @@ detach(int code, Datum arg)
 			acemq_slot_set_state(slot, ACEMQ_STATE_STARTING);
 	}
 	acemq_nudge_launcher();
+}
+
+/*
+ * Called before the process connects to its database: registered first, the
+ * detaching runs last, when the transaction that was open has been aborted.
+ * So a successor never meets the locks of its predecessor.
+ */
+AcemqSlot *
+slot_attach(Oid database)
+{
+	AcemqSlot *slot;
+
+	before_shmem_exit(detach, (Datum) 0);
+
+	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
+	slot = acemq_slot_of(database);
+	if (slot != NULL && slot->launched && slot->worker_pid == 0 && !acemq_is_held(database))
+	{
+		/* Whatever asked us to look again before this point, we are about to look. */
+		pg_atomic_write_u32(&slot->leave, 0);
+		/* What was true of the one before it is not of this one. */
+		acemq_slot_set_state(slot, ACEMQ_STATE_STARTING);
+		acemq_slot_set_scheduler_state(slot, ACEMQ_SCHEDULER_DISCONNECTED);
+		slot->worker_latch = MyLatch;
+		slot->worker_started_at = GetCurrentTimestamp();
+		pg_write_barrier(); /* acemq.doctor() reads the two without the lock */
+		slot->worker_pid = slot->last_pid = MyProcPid;
+		attached = slot;
+	}
+	LWLockRelease(acemq_shared->lock);
+	return attached;
 }
 
 void
