@@ -10,12 +10,13 @@
 #include "attempt.h"
 
 #include "base/compat.h"
+#include "base/server_text.h"
 #include "config/guc.h"
-#include "dedupe.h"
 #include "handler_session.h"
+#include "idempotency/idempotency_write.h"
+#include "registry/fingerprint.h"
 #include "invoke.h"
 #include "jobs/stream_position.h"
-#include "log_text.h"
 #include "message/message_value.h"
 #include "outbox/outbox_context.h"
 #include "outbox/payload.h"
@@ -26,6 +27,7 @@
 #include "catalog/pg_type.h"
 #include "common/pg_prng.h"
 #include "executor/executor.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "tcop/tcopprot.h"
@@ -41,6 +43,10 @@
 /* After a deadlock or serialization failure.  The random pause grows by this step. */
 #define MAX_REPEATS   100
 #define PAUSE_STEP_US 4000
+
+/* An open transaction on the same key is usually another handler, about to commit. */
+#define BUSY_WAIT_US USECS_PER_SEC
+#define BUSY_POLL_US 1000
 
 /* A longer value could make the handler's outbox_add() fail on the size of its headers. */
 #define MAX_INHERITED 1024
@@ -60,6 +66,32 @@ typedef struct Run
 	bool in_handler;
 } Run;
 
+char *
+log_text_clip(const char *text, int limit)
+{
+	return pnstrdup(text, pg_encoding_verifymbstr(server_text_encoding(), text, (int) strnlen(text, limit)));
+}
+
+char *
+log_text_quote(WireBytes bytes)
+{
+	StringInfoData quoted;
+
+	initStringInfo(&quoted);
+	appendStringInfoChar(&quoted, '"');
+	for (int i = 0; i < Min(bytes.len, ACEMQ_MAX_SHORTSTR); i++)
+	{
+		unsigned char c = bytes.data[i];
+
+		if (c < ' ' || c > '~' || c == '"' || c == '\\')
+			appendStringInfo(&quoted, "\\x%02x", c);
+		else
+			appendStringInfoChar(&quoted, (char) c);
+	}
+	appendStringInfoChar(&quoted, '"');
+	return quoted.data;
+}
+
 /* Record a verdict other than accept.  Returns false, for "do not go on". */
 static bool
 decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason)
@@ -72,19 +104,73 @@ decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason)
 	return false;
 }
 
-/* Record the message's key.  False if it is not new. */
+/* scope:key, or the key alone for an empty scope. */
+static char *
+scoped(const char *scope, const char *key)
+{
+	StringInfoData result;
+
+	initStringInfo(&result);
+	appendStringInfoString(&result, scope);
+	if (result.len > 0)
+		appendStringInfoChar(&result, ':');
+	appendStringInfoString(&result, key);
+	return result.data;
+}
+
+/* The key as the table holds it: hashed, if it is too long. */
+static text *
+stored_key(const char *scope, const char *key)
+{
+	const char *whole = scoped(scope, key);
+
+	if (strlen(whole) > ACEMQ_MAX_IDEMPOTENCY_KEY && pg_mbstrlen(whole) > ACEMQ_MAX_IDEMPOTENCY_KEY)
+		whole = scoped(scope, text_to_cstring(fingerprint_of(cstring_to_text(key), "key")));
+	return cstring_to_text(whole);
+}
+
+/* Nearly every key is new, so the insert comes first and the lookup only after a conflict. */
+static Verdict
+write_key(IdempotencyTable *table, text *key)
+{
+	TimestampTz began = GetCurrentTimestamp();
+	IdempotencyRow row = {IDEMPOTENCY_CONFIRMED, NULL, began, began + acemq_idempotency_retention * USECS_PER_SEC};
+	IdempotencyLook found = LOOK_NOTHING;
+
+	for (;;)
+	{
+		TimestampTz now;
+
+		if ((found == LOOK_NOTHING && idempotency_insert(table, key, &row) != WRITE_LOST) ||
+		    (found == LOOK_EXPIRED && idempotency_replace(table, key, &row, false) != WRITE_LOST))
+			return VERDICT_ACCEPT;
+		if (found != LOOK_NOTHING)
+			pg_usleep(BUSY_POLL_US);
+		CHECK_FOR_INTERRUPTS();
+
+		now = GetCurrentTimestamp();
+		found = idempotency_look(table, key, now, NULL);
+		if (found == LOOK_CONFIRMED)
+			return VERDICT_DUPLICATE;
+		if (found == LOOK_CLAIMED || now - began > BUSY_WAIT_US)
+			return VERDICT_IN_PROGRESS;
+	}
+}
+
+/*
+ * Record the message's key.  False if it is not new.  The key commits or rolls
+ * back with the handler's work, so it is written once, as confirmed.
+ */
 static bool
 record_key(Attempt *attempt, const char *key)
 {
-	switch (dedupe_record(attempt->consumer->scope, key))
-	{
-		case DEDUPE_DUPLICATE:
-			return decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
-		case DEDUPE_IN_PROGRESS:
-			return decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
-		default:
-			return true;
-	}
+	IdempotencyTable table;
+	Verdict verdict;
+
+	idempotency_open(&table, RowExclusiveLock);
+	verdict = write_key(&table, stored_key(attempt->consumer->scope, key));
+	idempotency_close(&table);
+	return verdict == VERDICT_ACCEPT || decide(attempt, verdict, NULL, "its idempotency key is claimed");
 }
 
 /* Is the message new and fit for the handler?  If not, the verdict says why. */

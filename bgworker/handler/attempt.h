@@ -36,4 +36,10 @@ typedef struct Attempt
 /* Outside a transaction; raises no error.  A JOB_CHECK gives VERDICT_ACCEPT or VERDICT_STOP. */
 extern void attempt_run(Attempt *attempt, const Job *job);
 
+/* A copy of text of this database with at most so many bytes, and only whole, valid characters. */
+extern char *log_text_clip(const char *text, int limit);
+
+/* Received bytes in double quotes, clipped, as printable ASCII.  Needs no transaction. */
+extern char *log_text_quote(WireBytes bytes);
+
 #endif /* ACEMQ_ATTEMPT_H */

@@ -7,7 +7,6 @@
  */
 #include "attempt.h"
 #include "handler_session.h"
-#include "log_text.h"
 #include "verdict.h"
 
 #include "access/xact.h"

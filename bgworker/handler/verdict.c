@@ -10,9 +10,9 @@
 
 #include <math.h>
 
+#include "base/server_text.h"
 #include "handler_session.h"
 #include "jobs/stream_position.h"
-#include "log_text.h"
 #include "message/copy.h"
 #include "outbox/outbox_insert.h"
 #include "reply.h"
@@ -20,6 +20,7 @@
 #include "wire/header_json.h"
 
 #include "common/pg_prng.h"
+#include "mb/pg_wchar.h"
 #include "utils/timestamp.h"
 
 /* As in the AceMQ libraries. */
@@ -31,6 +32,21 @@ typedef struct Failure
 	const Attempt *attempt;
 	JobResult *result;
 } Failure;
+
+/* Clipped text as UTF-8, with question marks if it does not convert. */
+static char *
+log_text_utf8(const char *text)
+{
+	int encoding = server_text_encoding();
+	char *utf8 = encoding == PG_UTF8 ? pstrdup(text) : server_text_convert(text, encoding, PG_UTF8);
+
+	if (utf8 == NULL)
+	{
+		utf8 = pstrdup(text);
+		server_text_mask(utf8);
+	}
+	return utf8;
+}
 
 /* What the view acemq.consumers shows as last_error or problem. */
 static void
