@@ -12,6 +12,7 @@
 
 #include "access/xact.h"
 #include "catalog/namespace.h"
+#include "commands/extension.h"
 #include "commands/prepare.h"
 #include "jit/jit.h"
 #include "miscadmin.h"
@@ -29,11 +30,24 @@ static Oid initial_role;
 void
 handler_session_connect(Oid database, Oid role)
 {
+	bool has_citus;
+
 	BackgroundWorkerInitializeConnectionByOid(database, role, 0);
 	initial_role = GetCurrentRoleId();
 
-	/* The receiver waits for durability, once for many commits.  A handler's SET LOCAL overrides this. */
-	SetConfigOption("synchronous_commit", "off", PGC_USERSET, PGC_S_OVERRIDE);
+	StartTransactionCommand();
+	has_citus = OidIsValid(get_extension_oid("citus", true));
+	CommitTransactionCommand();
+
+	/*
+	 * The receiver waits for durability, once for many commits.  A handler's
+	 * SET LOCAL overrides this.  But Citus commits on other nodes right after
+	 * our commit, so a crash must not be able to undo that.
+	 */
+	if (!has_citus)
+		SetConfigOption("synchronous_commit", "off", PGC_USERSET, PGC_S_OVERRIDE);
+	else if (synchronous_commit < SYNCHRONOUS_COMMIT_ON)
+		SetConfigOption("synchronous_commit", "on", PGC_USERSET, PGC_S_OVERRIDE);
 }
 
 void
@@ -103,10 +117,14 @@ handler_session_transact(bool (*work)(void *), void *argument)
 
 		SetCurrentStatementStartTimestamp();
 		StartTransactionCommand();
+
+		/* Outside a transaction block, Citus commits a single-shard write at once. */
+		BeginImplicitTransactionBlock();
 		MemoryContextSwitchTo(caller);
 		PushActiveSnapshot(GetTransactionSnapshot());
 		commit = work(argument);
 		PopActiveSnapshot();
+		EndImplicitTransactionBlock();
 		if (commit)
 			CommitTransactionCommand();
 		else
