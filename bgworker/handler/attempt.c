@@ -18,7 +18,7 @@
 #include "invoke.h"
 #include "jobs/stream_position.h"
 #include "message/message_value.h"
-#include "outbox/outbox_context.h"
+#include "outbox/outbox_args.h"
 #include "outbox/payload.h"
 #include "reply.h"
 #include "slip/slip_step.h"

@@ -8,7 +8,7 @@
  */
 #include "handler_session.h"
 
-#include "outbox/outbox_context.h"
+#include "outbox/outbox_args.h"
 
 #include "access/xact.h"
 #include "catalog/namespace.h"

@@ -32,7 +32,7 @@ typedef enum LaneKind
 	LANE_ROUTE         /* exchange and routing key; pipelined */
 } LaneKind;
 
-/* Written by relay_pace.c. */
+/* Written by the pace_ functions. */
 typedef struct LanePace
 {
 	double rate; /* confirms per microsecond; 0: not known yet */
@@ -160,5 +160,9 @@ extern void lane_mark_ready(Lane *lane);
 extern void lane_unmark_ready(Lane *lane);
 /* Move a ready lane to the front. */
 extern void lane_prefer(Lane *lane);
+
+extern void pace_sent(Lane *lane, const OutboxRow *row);
+extern void pace_confirmed(Lane *lane, TimestampTz sent_at);
+extern int pace_window(const Lane *lane);
 
 #endif /* ACEMQ_LANES_H */

@@ -6,16 +6,13 @@
  * A worker has one relay.  Each module keeps its state to itself and calls only
  * modules below it in this list:
  *
- *		relay_state.c    what acemq.status shows
- *		relay_upkeep.c   purging and counting
- *		relay_publish.c  memory -> broker
- *		relay_outcome.c  broker -> memory
+ *		relay_upkeep.c   purging, counting, and what acemq.status shows
+ *		relay_publish.c  memory -> broker, and its answers
  *		relay_settle.c   memory -> table
  *		relay_fetch.c    table  -> memory
  *		relay_keys.c     ordering keys without a lane
  *		relay_due.c      rows with a due time
  *		relay_memory.c   the rows in memory
- *		relay_pace.c     how many rows of a lane may be in flight
  *		relay_trust.c    which rows need a probe channel
  *		relay_holders.c  lanes whose failed row is gone
  *		relay_cursor.c   which ids are still to be read
@@ -42,10 +39,8 @@
 #include "relay_holders.h"
 #include "relay_keys.h"
 #include "relay_memory.h"
-#include "relay_outcome.h"
 #include "relay_publish.h"
 #include "relay_settle.h"
-#include "relay_state.h"
 #include "relay_trust.h"
 #include "relay_upkeep.h"
 

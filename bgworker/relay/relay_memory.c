@@ -12,8 +12,8 @@
 #include "utils/memutils.h"
 
 #include "config/guc.h"
+#include "lanes.h"
 #include "relay/table/outbox_store.h"
-#include "relay_pace.h"
 #include "relay_trust.h"
 
 #define STALLED_ROWS_MAX 8

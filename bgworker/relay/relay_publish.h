@@ -12,4 +12,7 @@ extern void publish_rows(void);
 /* That has left a row whose commit a synchronous standby has not confirmed yet. */
 extern bool publish_waits_for_standby(void);
 
+/* Act on all outcomes that the publisher has; true if there were any. */
+extern bool outcomes_take(void);
+
 #endif /* ACEMQ_RELAY_PUBLISH_H */

@@ -21,7 +21,7 @@ extern void upkeep_end_transaction(bool committed);
 
 /* A prepared transaction may commit rows, and nobody would signal that. */
 extern bool upkeep_awaits_prepared(void);
-/* Since when the first row that has not been read could have gone out; 0: none is known. */
-extern TimestampTz upkeep_oldest_unread(void);
+
+extern void state_show(void);
 
 #endif /* ACEMQ_RELAY_UPKEEP_H */

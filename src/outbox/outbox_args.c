@@ -4,8 +4,6 @@
  *
  * Lengths are those of the UTF-8 form, in bytes, because that is what the
  * broker counts.  An explicit NULL for an optional argument means its default.
- *
- * May depend on: payload.h, outbox_headers.h, envelope.h, guc.h, utf8.h, uuid.h.
  */
 #include "outbox_args.h"
 
@@ -13,14 +11,236 @@
 #include "base/utf8.h"
 #include "base/uuid.h"
 #include "config/guc.h"
-#include "outbox_context.h"
-#include "outbox_headers.h"
 #include "wire/envelope.h"
+#include "wire/header_json.h"
+#include "wire/ladder_message.h"
+#include "wire/wire_fields.h"
 
 #include "access/xact.h"
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
+
+/* ---- what a message inherits from the one being handled ---- */
+
+static const OutboxContext *current = NULL;
+
+void
+outbox_context_set(const OutboxContext *context)
+{
+	current = context;
+}
+
+static bool
+is_given(const char *value)
+{
+	return value != NULL && value[0] != '\0';
+}
+
+/* Append a key or a value to an object under construction. */
+static void
+push_string(JsonbParseState **state, JsonbIteratorToken token, const char *string)
+{
+	JsonbValue value = {.type = jbvString, .val.string = {(int) strlen(string), unconstify(char *, string)}};
+
+	(void) pushJsonbValue(state, token, &value);
+}
+
+/* The current trace context as a JSON object. */
+static Jsonb *
+trace_headers(void)
+{
+	JsonbParseState *state = NULL;
+
+	(void) pushJsonbValue(&state, WJB_BEGIN_OBJECT, NULL);
+	push_string(&state, WJB_KEY, "traceparent");
+	push_string(&state, WJB_VALUE, current->traceparent);
+	if (is_given(current->tracestate))
+	{
+		push_string(&state, WJB_KEY, "tracestate");
+		push_string(&state, WJB_VALUE, current->tracestate);
+	}
+	return JsonbValueToJsonb(pushJsonbValue(&state, WJB_END_OBJECT, NULL));
+}
+
+/* A tracestate belongs to its traceparent, so a caller who gives a traceparent inherits neither. */
+static Jsonb *
+with_trace_headers(Jsonb *headers)
+{
+	if (headers == NULL)
+		return trace_headers();
+	if (!JB_ROOT_IS_OBJECT(headers) ||
+	    getKeyJsonValueFromContainer(&headers->root, "traceparent", strlen("traceparent"), NULL) != NULL)
+		return headers;
+	return DatumGetJsonbP(DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(trace_headers()), JsonbPGetDatum(headers)));
+}
+
+/* Fill in what the caller has not given. */
+static void
+outbox_context_inherit(OutboxMessage *message)
+{
+	if (current == NULL)
+		return;
+	if (message->correlation_id == NULL && is_given(current->correlation_id))
+		message->correlation_id = cstring_to_text(current->correlation_id);
+	if (message->causation_id == NULL && is_given(current->causation_id))
+		message->causation_id = cstring_to_text(current->causation_id);
+	if (is_given(current->traceparent))
+		message->headers = with_trace_headers(message->headers);
+}
+
+/* ---- headers ---- */
+
+/* More than the names, kinds and numbers of all reserved headers (and the ladder's) take, without their texts. */
+#define ENVELOPE_FIXED_SIZE 512
+
+/* No character grows more than this on its way from a server encoding to UTF-8. */
+#define MAX_UTF8_GROWTH 3
+
+static Size
+text_size(const text *value)
+{
+	return value == NULL ? 0 : VARSIZE_ANY_EXHDR(value);
+}
+
+/* At least what the reserved headers take: id and type may be written twice. */
+static Size
+envelope_at_most(const OutboxMessage *message)
+{
+	Size texts = 2 * text_size(message->message_id) + text_size(message->correlation_id) +
+	             text_size(message->routing_key) + text_size(message->type) + text_size(message->causation_id) +
+	             text_size(message->origin) + text_size(message->reply_to);
+
+	if (message->on_ladder)
+		texts += text_size(message->exchange) + text_size(message->routing_key) + text_size(message->content_type);
+	return ENVELOPE_FIXED_SIZE + MAX_UTF8_GROWTH * texts;
+}
+
+static const char *
+utf8_or_null(const text *value, const char *argument)
+{
+	return value == NULL ? NULL : utf8_cstring(text_to_cstring(value), argument);
+}
+
+void
+outbox_headers_build(const OutboxMessage *message, WireTable *table)
+{
+	Envelope envelope = {
+	    .message_id = utf8_or_null(message->message_id, "message_id"),
+	    .routing_key = utf8_or_null(message->routing_key, "routing_key"),
+	    .type = utf8_or_null(message->type, "type"),
+	    .version = message->version,
+	    .correlation_id = utf8_or_null(message->correlation_id, "correlation_id"),
+	    .causation_id = utf8_or_null(message->causation_id, "causation_id"),
+	    .origin = utf8_or_null(message->origin, "acemq.origin"),
+	    .reply_to = utf8_or_null(message->reply_to, "reply_to"),
+	    .first_seen = message->created_at,
+	    .headers = message->headers,
+	};
+
+	envelope_headers(&envelope, table);
+	if (message->on_ladder)
+	{
+		LadderTarget target = {
+		    .exchange = utf8_or_null(message->exchange, "exchange"),
+		    .routing_key = envelope.routing_key,
+		    .content_type = utf8_or_null(message->content_type, "content_type"),
+		    .due_at = message->ladder_due_at,
+		};
+
+		ladder_headers_add(table, &target);
+	}
+}
+
+/* To the byte, as the relay will build it. */
+static Size
+exact_size(const OutboxMessage *message)
+{
+	WireTable table = {0};
+
+	outbox_headers_build(message, &table);
+	return wire_table_size(&table);
+}
+
+/* The broker routes by these, at every hop of the ladder. */
+static bool
+is_copy_header(const WireField *field)
+{
+	return (field->name_len == 2 && memcmp(field->name, "CC", 2) == 0) ||
+	       (field->name_len == 3 && memcmp(field->name, "BCC", 3) == 0);
+}
+
+/* Refuse a CC or BCC header that the broker would refuse. */
+static void
+outbox_headers_check_routing(const WireTable *table)
+{
+	for (int i = 0; i < table->count; i++)
+	{
+		const WireField *field = &table->fields[i];
+
+		if (is_copy_header(field) && field->kind != WIRE_ARRAY)
+			ereport(ERROR,
+			        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			         errmsg("header \"%.*s\" of argument \"headers\" must be an array", field->name_len, field->name),
+			         errdetail("RabbitMQ reads it as further routing keys and refuses any other value."),
+			         errhint("Pass an array of routing keys, or use another name for data of your own.")));
+	}
+}
+
+/* Who moves the message on takes the first header of a name that it finds. */
+static void
+refuse_ladder_headers(const WireTable *table)
+{
+	int prefix_len = strlen(LADDER_HEADER_PREFIX);
+
+	for (int i = 0; i < table->count; i++)
+	{
+		const WireField *field = &table->fields[i];
+
+		if (field->name_len >= prefix_len && memcmp(field->name, LADDER_HEADER_PREFIX, prefix_len) == 0)
+			ereport(ERROR, (errcode(ERRCODE_RESERVED_NAME),
+			                errmsg("argument \"headers\" has a header that starts with \"%s\"", LADDER_HEADER_PREFIX),
+			                errdetail("On the ladder such headers say where a message goes, and when."),
+			                errhint("Use another name, or let the message wait in the outbox (without via).")));
+		if (is_copy_header(field))
+			ereport(ERROR, (errcode(ERRCODE_RESERVED_NAME),
+			                errmsg("argument \"headers\" has a header \"%.*s\", which the ladder cannot carry",
+			                       field->name_len, field->name),
+			                errdetail("The broker would make further copies at each hop."),
+			                errhint("Let the message wait in the outbox (without via).")));
+	}
+}
+
+void
+outbox_headers_check(const OutboxMessage *message)
+{
+	Size limit = (Size) acemq_max_headers_size * 1024;
+	Size size = envelope_at_most(message);
+
+	if (message->headers != NULL)
+	{
+		WireTable table = {0};
+
+		header_json_to_table(message->headers, &table);
+		if (message->on_ladder)
+			refuse_ladder_headers(&table);
+		outbox_headers_check_routing(&table);
+		size += wire_table_size(&table);
+	}
+
+	/* The estimate settles nearly every call; only near the limit the envelope is built. */
+	if (size <= limit)
+		return;
+	size = exact_size(message);
+	if (size > limit)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+		                errmsg("argument \"headers\" makes headers of %zu bytes, which is over the limit", size),
+		                errdetail("acemq.max_headers_size is %d kB, and the message envelope counts too.",
+		                          acemq_max_headers_size),
+		                errhint("Move large values into the payload, or raise acemq.max_headers_size.")));
+}
+
+/* ---- arguments ---- */
 
 #define MAX_PRIORITY      255
 #define MAX_EXPIRATION_MS PG_UINT32_MAX

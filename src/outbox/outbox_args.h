@@ -3,13 +3,12 @@
  *		The arguments that every publishing function takes, checked: what the
  *		broker or a receiver would refuse later is an error of the caller's
  *		transaction now.
- *
- * May depend on: payload.h.
  */
 #ifndef ACEMQ_OUTBOX_ARGS_H
 #define ACEMQ_OUTBOX_ARGS_H
 
 #include "payload.h"
+#include "wire/wire_fields.h"
 
 #include "datatype/timestamp.h"
 #include "fmgr.h"
@@ -81,5 +80,30 @@ extern void outbox_args_delay(OutboxMessage *message, TimestampTz due);
 
 /* Refuse an infinite time and one more than 100 years from `now`. */
 extern void outbox_args_check_time(TimestampTz time, TimestampTz now, const char *argument);
+
+/*
+ * Raises what header_json_to_table raises, and an error if envelope and headers
+ * are over acemq.max_headers_size.  Those of the ladder count for a message that goes
+ * onto it, and the caller may not give any of them.
+ */
+extern void outbox_headers_check(const OutboxMessage *message);
+
+/* Append the envelope and the application's headers, as they go on the wire. */
+extern void outbox_headers_build(const OutboxMessage *message, WireTable *table);
+
+/* What messages added in a handler inherit, in the database encoding.  NULL or empty: nothing. */
+typedef struct OutboxContext
+{
+	const char *correlation_id;
+	const char *causation_id; /* the id of the message being handled */
+	const char *traceparent;
+	const char *tracestate;
+} OutboxContext;
+
+/*
+ * Nothing is copied: the struct and its strings must live until the next call.
+ * Pass NULL once the transaction has ended (deferred triggers inherit too).
+ */
+extern void outbox_context_set(const OutboxContext *context);
 
 #endif /* ACEMQ_OUTBOX_ARGS_H */

@@ -11,7 +11,7 @@
 #include "claim_check/claim_check_store.h"
 #include "db/saved_plan.h"
 #include "message/copy.h"
-#include "outbox/outbox_headers.h"
+#include "outbox/outbox_args.h"
 #include "outbox/outbox_insert.h"
 #include "shared/series.h"
 #include "topology/declaration.h"

@@ -10,9 +10,6 @@
 /* Become the table's owner until as_owner_end(). */
 extern void declaration_as_owner(AsOwner *save);
 
-/* Has the current transaction changed a declaration? */
-extern bool declaration_changed_here(void);
-
 /*
  * Is a transaction that changes declarations still running or committing?  If
  * not, the caller has received a relcache invalidation of the table for every

@@ -449,7 +449,7 @@ def test_many_keys_to_a_deleted_exchange(db):
 
 
 def test_retries_leave_the_window_to_others(db):
-    """A new message finds a short queue in front of it (relay_pace.c); one that fails again and again needs none."""
+    """A new message finds a short queue in front of it (lanes.c); one that fails again and again needs none."""
     db.vhost.declare_exchange("lonely")
     queue = db.vhost.declare("events", exchange="orders", binding="#")
     for name, value in {"retry_delay": "20ms", "retry_delay_max": "20ms", "max_attempts": "1000000"}.items():
