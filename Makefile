@@ -4,7 +4,7 @@ EXTENSION = acemq
 EXTVERSION := $(shell sed -n "s/^default_version *= *'\(.*\)'/\1/p" acemq.control)
 
 MODULE_big = acemq
-OBJS = $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgworker/*/*.c bgworker/*/*/*.c)))
+OBJS = $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgworker/*/*.c bgworker/*/*/*.c))) sql/embedded.o
 
 SQL_PARTS = $(sort $(wildcard sql/[0-9]*.sql))
 INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
@@ -28,7 +28,7 @@ REGRESS_OPTS = --inputdir=test --load-extension=acemq
 ISOLATION = $(sort $(notdir $(basename $(wildcard test/specs/*.spec))))
 ISOLATION_OPTS = --inputdir=test --load-extension=acemq
 
-EXTRA_CLEAN = $(INSTALL_SQL) acemq.exports acemq-*.zip $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
+EXTRA_CLEAN = $(INSTALL_SQL) sql/embedded.c acemq.exports acemq-*.zip $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that our own warnings can be errors.
@@ -50,6 +50,9 @@ $(INSTALL_SQL): $(SQL_PARTS)
 
 $(UPGRADE_SQL): sql/upgrade.awk $(UPGRADE_PARTS)
 	awk -v released='$(RELEASED_PARTS:%=sql/%.sql)' -f $^ > $@
+
+sql/embedded.c: sql/embed.awk $(SQL_PARTS)
+	awk -f $^ > $@
 
 # A header change rebuilds everything: the tree is small and stale objects in a server are not worth the seconds.
 $(OBJS): $(wildcard $(addsuffix *.h,$(sort $(dir $(OBJS)))))

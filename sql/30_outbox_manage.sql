@@ -3,7 +3,7 @@
 --
 -- All of these run with the rights of the extension's owner where they touch a
 -- table, so EXECUTE and USAGE on the schema are all a caller needs; which duty
--- has which EXECUTE is in grant_access().  None is SECURITY DEFINER: the C
+-- has which EXECUTE is in 86_access.sql.  None is SECURITY DEFINER: the C
 -- functions switch for the table access only, with a search_path of their own.
 --
 -- A NULL where a value is needed is an error, 22004, that names the argument.
@@ -117,32 +117,6 @@ CREATE FUNCTION acemq.relay_resume() RETURNS void
     AS 'MODULE_PATHNAME', 'acemq_relay_resume';
 COMMENT ON FUNCTION acemq.relay_resume() IS
     'starts relaying in this database again; for a restored copy: allows it to send';
-
--- acemq.grant_access, acemq.revoke_access: the rights of a duty.
---
---   role     an existing role; its members have the duty too
---   access   a privilege set, in any case; src/admin/access.c lists what each holds.
---            admin is all the others and these two functions
---
--- USAGE on the schema goes with each.  ALTER EXTENSION UPDATE grants the new objects
--- of a set to the roles that hold it.
---
--- DROP ROLE fails for a role that was granted something here: call revoke_access() for
--- each of its duties first, in every database.
---
---   22023   access is another word
---   42704   there is no such role
-CREATE FUNCTION acemq.grant_access(role name, access text) RETURNS void
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'acemq_grant_access';
-COMMENT ON FUNCTION acemq.grant_access(name, text) IS
-    'grants a role a privilege set (producer, consumer, topology, requester, stores, operator, tester, tables, backup, admin); revoke_access() has to come before DROP ROLE';
-
-CREATE FUNCTION acemq.revoke_access(role name, access text) RETURNS void
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'acemq_revoke_access';
-COMMENT ON FUNCTION acemq.revoke_access(name, text) IS
-    'takes it back, except what another duty of the role needs';
 
 -- A dump restored into its own database brings a row that is there already.
 CREATE FUNCTION acemq._identity_insert() RETURNS trigger
