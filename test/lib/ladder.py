@@ -165,13 +165,16 @@ def _consumed_alone(vhost, stack):
     return True
 
 
-def consume_alone(vhost, stack):
+def consume_alone(db, stack):
     """
     Take the control queue from the scheduler, until the stack ends.  Deleting it
     ends the scheduler's consumer, which is back within seconds, sometimes before us.
     """
-    await_until(lambda: _consumed_alone(vhost, stack), 60, "we are quicker than the scheduler",
+    await_until(lambda: _consumed_alone(db.vhost, stack), 60, "we are quicker than the scheduler",
                 ignoring=(pika.exceptions.AMQPError,))
+    # RabbitMQ may send no cancel for a queue that is deleted as a consumer subscribes.  The scheduler
+    # notices that only once the queue has no consumer at all, and now it has ours.
+    db.restart_worker()
 
 
 def await_consuming(db, timeout=30):

@@ -13,7 +13,7 @@ def test_exclusive_consumer(db, queue, broker):
     await_consuming(db)
     db.sql("SELECT acemq.relay_resume()")
     with contextlib.ExitStack() as stack:
-        ladder.consume_alone(db.vhost, stack)
+        ladder.consume_alone(db, stack)
         await_until(lambda: "exclusive" in (db.status()["scheduler_problem"] or ""), 20, lambda: db.status())
         assert db.status()["scheduler"] == "not consuming"
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")

@@ -168,7 +168,7 @@ def test_scheduler_not_consuming(shop, prometheus):
     ladder.await_consuming(shop)
     prometheus.await_quiet()
     with contextlib.ExitStack() as stack:
-        ladder.consume_alone(shop.vhost, stack)
+        ladder.consume_alone(shop, stack)
         prometheus.await_firing("AcemqSchedulerNotConsuming")
         await_until(lambda: set(prometheus.firing()) == {"AcemqSchedulerNotConsuming"}, 30, lambda: str(prometheus.firing()))
     ladder.await_consuming(shop)
