@@ -36,6 +36,9 @@ PG_CPPFLAGS = -I$(srcdir)/src -I$(srcdir)/bgworker -isystem $(shell $(PG_CONFIG)
 PG_CFLAGS = -std=gnu11 -Wall -Wextra -Werror -Wno-unused-parameter -Wno-sign-compare -Wno-missing-field-initializers
 SHLIB_LINK = -Wl,--version-script=acemq.exports -lrabbitmq -lssl -lcrypto
 
+# No bitcode: a function that the JIT inlined could not reach the symbols that we do not export.
+override with_llvm = no
+
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
@@ -44,6 +47,12 @@ $(shlib): acemq.exports
 acemq.exports: $(OBJS)
 	{ echo '{ global: _PG_init; Pg_magic_func; acemq_*_main; pg_finfo_*;'; \
 	  nm --defined-only $^ | sed -n 's/.* T pg_finfo_\(.*\)/\1;/p'; echo 'local: *; };'; } > $@
+
+# Earlier releases installed bitcode, which the JIT would take for this library's.
+.PHONY: remove-bitcode
+install: remove-bitcode
+remove-bitcode:
+	$(call uninstall_llvm_module,acemq)
 
 $(INSTALL_SQL): $(SQL_PARTS)
 	cat $^ > $@

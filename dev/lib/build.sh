@@ -18,13 +18,13 @@ copy_tree() {
 		tar -C "$1" --no-same-owner -xf -
 }
 
-# build_tree DIRECTORY [MAKE-ARGUMENT...]: without JIT bitcode, which would compile everything twice.
+# build_tree DIRECTORY [MAKE-ARGUMENT...]
 build_tree() {
 	local dir=$1
 	shift
-	make -s -C "$dir" -j"$(nproc)" PG_CONFIG="$PG_CONFIG" with_llvm=no "$@"
+	make -s -C "$dir" -j"$(nproc)" PG_CONFIG="$PG_CONFIG" "$@"
 }
 
 install_tree() {
-	as_root "install the extension" make -s -C "$1" install PG_CONFIG="$PG_CONFIG" with_llvm=no
+	as_root "install the extension" make -s -C "$1" install PG_CONFIG="$PG_CONFIG"
 }

@@ -56,9 +56,9 @@ make_sanitized_server() {
 	sanitized_config=$prefix$("$PG_CONFIG" --bindir)/pg_config
 	wrap_server "$(dirname "$sanitized_config")" "$sanitized_reports"
 	copy_tree "$build"
-	make -s -C "$build" -j2 PG_CONFIG="$PG_CONFIG" with_llvm=no \
+	make -s -C "$build" -j2 PG_CONFIG="$PG_CONFIG" \
 		COPT="-Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer" &&
-		make -s -C "$build" install PG_CONFIG="$sanitized_config" with_llvm=no
+		make -s -C "$build" install PG_CONFIG="$sanitized_config"
 }
 
 # The servers have reported nothing.
