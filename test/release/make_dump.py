@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Write dumps/VERSION.sql: dumps/shop.sql as the installed release stores it.  Run once for each release."""
+"""Write dumps/VERSION.sql: billing.sql and shop.sql as the installed release stores them.  Run once per release."""
 
 import os
 import pathlib
@@ -14,6 +14,7 @@ from rabbit import Broker  # noqa: E402
 
 DUMPS = HERE / "dumps"
 PRIVILEGE_SETS = ("producer", "stores", "operator", "tables", "backup")
+SETS_SINCE_0_2_0 = ("consumer", "topology", "requester", "tester", "admin")
 
 
 def client(db, program, *arguments):
@@ -29,7 +30,7 @@ def run_script(db, path):
 
 
 def create_roles(cluster):
-    for access in PRIVILEGE_SETS:
+    for access in PRIVILEGE_SETS + SETS_SINCE_0_2_0:
         cluster.sql(f"CREATE ROLE had_{access} LOGIN")
 
 
@@ -38,6 +39,7 @@ def main():
         create_roles(cluster)
         cluster.configure(acemq__url=broker.vhost().url(password=broker.password))
         with cluster.database("shop") as db:
+            run_script(db, DUMPS / "billing.sql")
             run_script(db, DUMPS / "shop.sql")
             version = db.value("SELECT extversion FROM pg_extension WHERE extname = 'acemq'")
             # Older minor releases of psql do not know \restrict.

@@ -1,0 +1,98 @@
+"""What 0.2.0 stored works under this version, updated in place or restored from its dump.
+
+dumps/0.2.0.sql was written by that release's library and pg_dump (make_dump.py).
+"""
+
+import io
+import re
+import shutil
+
+import pika
+import pytest
+
+from checks import await_until
+from make_dump import DUMPS, HERE, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
+from test_upgrade_data import DUE, GRANTS, as_role, check_stores, connect_to, received
+
+DUMP = DUMPS / "0.2.0.sql"
+
+
+@pytest.fixture(scope="module")
+def own_cluster(server):
+    shutil.copy(HERE / "released/acemq--0.2.0.sql", server.extensions)
+    with server.cluster(settings={"timezone": "UTC"}) as cluster:
+        create_roles(cluster)
+        yield cluster
+
+
+@pytest.fixture
+def shop(own_cluster, how):
+    """Fenced in every case, since the rows come from the dump."""
+    with own_cluster.database("shop", extensions=()) as db:
+        if how != "restored":
+            db.sql("CREATE EXTENSION acemq VERSION '0.2.0'")
+        run_script(db, DUMP)
+        if how == "updated":
+            db.sql("ALTER EXTENSION acemq UPDATE")
+        yield db
+
+
+both_ways = pytest.mark.parametrize("how", ["updated", "restored"])
+
+
+@both_ways
+def test_rows_are_unchanged(shop):
+    tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", DUMP.read_text(), re.S | re.M)
+    assert len(tables) == 10
+    for table, rows in tables:
+        stored = io.StringIO()
+        shop.connect().cursor().copy_expert(f"COPY {table} TO STDOUT", stored)
+        assert rows and sorted(stored.getvalue().splitlines()) == sorted(rows.splitlines()), table
+
+
+@both_ways
+def test_unfinished_work_is_finished_once(shop, broker):
+    shop.sql("TRUNCATE effects")
+    vhost = connect_to(broker, shop)
+    vhost.declare("ledger", x_queue_type="stream", x_max_age="30D")
+    with vhost.channel() as channel:
+        channel.confirm_delivery()
+        for n in "123":
+            channel.basic_publish("", "ledger", n, pika.BasicProperties(
+                "application/json", message_id=f"entry-{n}", headers={"x-acemq-id": f"entry-{n}"}))
+    as_role(shop, "had_operator", "SELECT acemq.relay_resume()")
+    as_role(shop, "had_consumer", "SELECT acemq.consumer_resume(name) FROM acemq.consumers")
+    as_role(shop, "had_producer", "SELECT acemq.outbox_add('invoices', 'invoice.due', to_jsonb(id), message_id => id)"
+                                  " FROM unnest('{handled,new}'::text[]) id")
+
+    def effects():
+        return shop.sql("SELECT what, payload, attempt FROM effects WHERE who = 'had_consumer' ORDER BY 1, 2")
+
+    expected = [("billing", "new", 1), ("billing", "retried", 2), ("ledger", 3, 1), ("reserve", {"order": 2}, None),
+                ("ship", {"order": 1, "paid": True}, None), ("ship", {"order": 2, "paid": True}, None)]
+    await_until(lambda: effects() == expected, 90, lambda: f"{effects()}; {shop.sql('TABLE consumer_health')}")
+    assert shop.sql("SELECT state FROM runs") == [("complete",)] * 2
+    assert received(vhost, len(DUE)).keys() == DUE
+
+
+@pytest.mark.parametrize("how", ["not updated yet", "updated", "restored"])
+def test_roles_and_views_work_as_before(shop):
+    check_stores(shop)
+    assert as_role(shop, "had_producer", "SELECT place_order(2)") == [("order-2",)]
+    for source in ("status", "metrics", "outbox_pending", "consumers", "topology", "sagas", "doctor()"):
+        assert as_role(shop, "had_operator", f"SELECT * FROM acemq.{source}"), source
+    for view in ("relay_health", "waiting", "consumer_health", "declared", "runs", "numbers", "findings"):
+        assert shop.sql(f"TABLE {view}"), view
+    as_role(shop, "had_topology", "SELECT acemq.declare_queue('more'), acemq.bind('more', 'invoices', '#')")
+    as_role(shop, "had_consumer", "SELECT acemq.consumer_create('more', 'more', 'note')")
+    as_role(shop, "had_producer", "SELECT acemq.saga_start('checkout', '{}', 'third')")
+    dump = client(shop, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
+    assert "invoices -> more" in dump and "third" in dump
+
+
+@pytest.mark.parametrize("how", ["updated"])
+def test_roles_get_the_new_functions_of_their_sets(shop):
+    for access in PRIVILEGE_SETS + SETS_SINCE_0_2_0:
+        shop.sql(f"CREATE ROLE gets_{access}")
+        as_role(shop, "had_admin", f"SELECT acemq.grant_access('gets_{access}', '{access}')")
+        assert set(shop.sql(GRANTS, (f"had_{access}",))) == set(shop.sql(GRANTS, (f"gets_{access}",))), access
