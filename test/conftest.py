@@ -23,6 +23,8 @@ import long_list  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
+pytest_plugins = ["repeats"]
+
 _numbers = itertools.count(1)
 _sessions_servers = []
 

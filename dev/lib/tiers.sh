@@ -155,20 +155,17 @@ tier_pgtap() {
 	"$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap pg_prove -v "$tree"/test/pgtap/*.sql
 }
 
-# A load on the machine explains neither of these.
-never_repeated='^E .*(committed messages lost|messages of no commit)|terminated by signal (6|11)\b'
-
 # run_pytest NAME ARGUMENT...
 #
-# Many tests set a deadline, and tests beside them can use up the time.  So if a
-# few fail, they are repeated once on their own; the first failure is still shown.
+# Where test/lib/repeats.py allows it, the failed tests are repeated once on
+# their own.  The first failure is still shown.
 run_pytest() {
 	local log=$run_dir/$1.pytest passed failed passed_first=0 failed_first code=0
 	local pytest=("$python" -m pytest -o "cache_dir=$log.cache" -p no:logging --rootdir="$tree/test" -q -ra --tb=short)
 	[ "$long" = yes ] || pytest+=(--timeout=300)
 	"${pytest[@]}" "${@:2}" | tee "$log" || code=$?
 	count_pytest "$log"
-	if [ "$code" = 1 ] && [ "$failed" -gt 0 ] && [ "$failed" -le 10 ] && ! grep -qE "$never_repeated" "$log"; then
+	if [ "$code" = 1 ] && grep -qx 'The failed tests may be repeated.' "$log"; then
 		passed_first=$passed failed_first=$failed code=0
 		"${pytest[@]}" "${@:2}" -n 0 --last-failed | tee "$log" || code=$?
 		count_pytest "$log"

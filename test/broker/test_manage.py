@@ -8,7 +8,7 @@ import pytest
 from psycopg2 import errorcodes
 
 import pika
-from checks import Ledger, await_until
+from checks import Ledger, await_until, timing_sensitive
 from fake_broker import FakeBroker
 
 RETRY = {"acemq.retry_delay": "100ms", "acemq.retry_delay_max": "100ms", "acemq.max_attempts": "2"}
@@ -44,7 +44,7 @@ def raises(connection, query, sqlstate, within=15.0):
     with connection.cursor() as cursor, pytest.raises(psycopg2.Error) as caught:
         cursor.execute(query)
     assert caught.value.pgcode == sqlstate, caught.value
-    assert time.monotonic() - begun < within
+    timing_sensitive(time.monotonic() - begun, within)
     return str(caught.value)
 
 
@@ -129,7 +129,7 @@ def test_sweep_follows_a_setting(db, queue):
             begun = time.monotonic()
             raises(db.connect(), "SELECT acemq.outbox_sweep('0')", "AQ003")
             took.append(time.monotonic() - begun)
-        assert min(took) < 2.8  # the other one has waited for 3 s
+        timing_sensitive(min(took), 2.8)  # the other one has waited for 3 s
         add(db, "m")
         db.cluster.configure(acemq__relay=None)
         assert db.value("SELECT acemq.outbox_sweep()") <= 1

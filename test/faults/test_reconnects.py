@@ -3,7 +3,7 @@
 import os
 import time
 
-from checks import await_until
+from checks import await_until, timing_sensitive
 from fake_broker import FakeBroker
 from load import Load, worker_pid
 
@@ -76,7 +76,7 @@ def test_a_connection_that_is_reset_by_each_message(faked):
     load.check(fake.ids, losses=connections)
     load.check_uncharged()
 
-    assert min(seconds_to_come_again(fake) for _ in range(3)) < 1
+    timing_sensitive(min(seconds_to_come_again(fake) for _ in range(3)), 1)
 
 
 def test_the_next_of_the_list_after_one_that_is_of_no_use(make_database):

@@ -29,6 +29,16 @@ def await_until(condition, timeout=10.0, what=None, interval=0.02, ignoring=()):
         time.sleep(interval)
 
 
+class TooSlow(AssertionError):
+    """Something happened, but late.  A wait that runs out is not this: its message may be lost."""
+
+
+def timing_sensitive(seconds, limit):
+    """Check a measured duration that a busy machine can stretch.  The gate repeats a test that fails here."""
+    if not seconds < limit:
+        raise TooSlow(f"took {seconds:.2f} s, the limit is {limit} s")
+
+
 class Ledger:
     """Which messages were committed, which rolled back; compared with what came out."""
 

@@ -14,7 +14,7 @@ import time
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_until, timing_sensitive
 from cluster import Cluster
 from processes import children_of, give, make_dir
 
@@ -144,7 +144,7 @@ def test_another_version_of_the_sql_objects(cluster, shop):
 def test_drop_database_does_not_wait(cluster, shop):
     begun = time.monotonic()
     cluster.sql("DROP DATABASE shop")
-    assert time.monotonic() - begun < 6
+    timing_sensitive(time.monotonic() - begun, 6)
     assert not workers(cluster, shop)
 
 
@@ -232,7 +232,7 @@ def test_a_broker_that_says_nothing(cluster, shop):
             for name, limit in (("other", 9), ("shop", 4.5)):
                 begun = time.monotonic()
                 cluster.sql(f"DROP DATABASE {name}")
-                assert time.monotonic() - begun < limit
+                timing_sensitive(time.monotonic() - begun, limit)
 
 
 def test_a_failed_drop_brings_the_worker_back(cluster, shop):
@@ -275,7 +275,7 @@ def test_a_terminated_worker_is_back_at_once(cluster, shop):
         cluster.sql("SELECT pg_terminate_backend(%s)", (pid,))
         pid = await_worker(cluster, shop, other_than={pid})
         took.append(time.monotonic() - begun)
-    assert statistics.median(took) < RELAYING_AGAIN
+    timing_sensitive(statistics.median(took), RELAYING_AGAIN)
 
 
 def test_a_cancel_ends_no_process(cluster, shop):

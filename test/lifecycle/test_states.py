@@ -15,7 +15,7 @@ import time
 import psycopg2
 import pytest
 
-from checks import Ledger, await_until
+from checks import Ledger, await_until, timing_sensitive
 from cluster import Cluster
 from ladder import await_consuming
 from line import Line
@@ -301,7 +301,7 @@ def test_worker_ended_how_soon_it_relays_again(db, queue, long_run, capsys):
         took.append(time.monotonic() - begun)
     with capsys.disabled():
         print(f"\n  worker ended, relaying again: median {statistics.median(took):.2f} s, longest {max(took):.2f} s", end="")
-    assert statistics.median(took) < 2.0
+    timing_sensitive(statistics.median(took), 2.0)
 
 
 def test_broker_back_how_soon_the_first_confirm(db, broker, queue, long_run, capsys):
@@ -323,4 +323,4 @@ def test_broker_back_how_soon_the_first_confirm(db, broker, queue, long_run, cap
             took.append(time.monotonic() - begun)
     with capsys.disabled():
         print(f"\n  broker back, first confirm: median {statistics.median(took):.2f} s, longest {max(took):.2f} s", end="")
-    assert statistics.median(took) < 2.0
+    timing_sensitive(statistics.median(took), 2.0)

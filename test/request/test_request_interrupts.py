@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from checks import await_until
+from checks import await_until, timing_sensitive
 from cluster import fetch
 from consuming import WAIT
 from proxy import Proxy
@@ -31,7 +31,7 @@ def test_with_the_broker_frozen(db, how):
         begun = time.monotonic()
         fails("57014", fetch, session,
               f"SET LOCAL statement_timeout = {0 if how == 'cancel' else 300}; SELECT acemq.{call}")
-        assert time.monotonic() - begun < 1.3, call
+        timing_sensitive(time.monotonic() - begun, 1.3)
 
     db.vhost.broker.freeze()
     try:

@@ -14,7 +14,7 @@ import psycopg2
 import psycopg2.extensions
 import pytest
 
-from checks import await_until
+from checks import await_until, timing_sensitive
 from cluster import Cluster
 
 _names = itertools.count(1)
@@ -107,7 +107,7 @@ def test_a_claim_does_not_wait_for_an_open_transaction(db, level, first):
         begun = time.monotonic()
         assert ask(ours, "SELECT acemq.idempotency_claim(%s)::text", (key,)) == ("in_progress",)
         took.append(time.monotonic() - begun)
-    assert min(took) < 0.1
+    timing_sensitive(min(took), 0.1)
     other.rollback()
     assert ask(ours, "SELECT acemq.idempotency_claim(%s)::text", (key,)) == ("claimed",)
 
