@@ -8,7 +8,7 @@
  * work in bounded steps and sleeps at the bottom of the loop.  An ERROR anywhere ends
  * the process; the launcher starts another one.
  *
- * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, session.h, wait.h, link.h, src/shared/shmem.h.
+ * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, wait.h, link.h, src/shared/shmem.h.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,7 +18,6 @@
 #include "link/link.h"
 #include "process/db.h"
 #include "process/fence.h"
-#include "process/session.h"
 #include "process/slots.h"
 #include "process/wait.h"
 #include "receiver/receiver.h"

@@ -17,14 +17,14 @@
  * and nothing harder, which the server would take for a crash.  When the launcher itself ends its workers go on, and the next
  * launcher adopts them.
  *
- * May depend on: session.h, slots.h, wait.h, src/shared/shmem.h, src/config/guc.h.
+ * May depend on: db.h, slots.h, wait.h, src/shared/shmem.h, src/config/guc.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "base/acemq.h"
 
 #include "config/guc.h"
-#include "process/session.h"
+#include "process/db.h"
 #include "process/slots.h"
 #include "process/wait.h"
 #include "shared/shmem.h"

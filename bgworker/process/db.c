@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * db.c
- *		The transaction bracket of our processes.
+ *		The database session and the transaction bracket of our processes.
  *
  * No transaction and no snapshot may be open while bytes travel, and the
  * worker must never wait for a lock that somebody else holds: a user's
@@ -18,6 +18,10 @@
  */
 #include "db.h"
 
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
+
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
@@ -26,10 +30,13 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_extension.h"
 #include "catalog/pg_type.h"
+#include "commands/dbcommands.h"
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "postmaster/interrupt.h"
 #include "storage/lmgr.h"
+#include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
@@ -38,13 +45,90 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
-static DbExtension lock_extension(Oid *owner);
-static bool read_extension(Oid extension, bool *version_fits);
-static Oid table_owner(Oid table);
-static bool is_passing_error(int sqlerrcode);
-
 static char failure[ACEMQ_ERROR_TEXT];
 static bool commit_may_be_lost; /* that of the present db_run() */
+
+/* Errors that say "not now" about the moment and nothing about the data. */
+static bool
+is_passing_error(int sqlerrcode)
+{
+	return sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE || sqlerrcode == ERRCODE_QUERY_CANCELED ||
+	       sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED || sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE;
+}
+
+/*
+ * Whose rights our statements run with.  The owner of the table and not of the
+ * extension: triggers and index expressions that the owner has put on the table
+ * must not get more than the owner has.
+ */
+static Oid
+table_owner(Oid table)
+{
+	HeapTuple tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(table));
+	Oid owner;
+
+	if (!HeapTupleIsValid(tuple))
+		return InvalidOid;
+	owner = ((Form_pg_class) GETSTRUCT(tuple))->relowner;
+	ReleaseSysCache(tuple);
+	return owner;
+}
+
+/*
+ * pg_extension has no syscache by oid in all supported versions.  The SQL fits when
+ * it has the library's own version: releases that accept an older one will widen this test.
+ */
+static bool
+read_extension(Oid extension, bool *version_fits)
+{
+	Relation rel = table_open(ExtensionRelationId, AccessShareLock);
+	HeapTuple tuple = get_catalog_object_by_oid(rel, Anum_pg_extension_oid, extension);
+
+	if (HeapTupleIsValid(tuple))
+	{
+		bool isnull;
+		Datum version = heap_getattr(tuple, Anum_pg_extension_extversion, RelationGetDescr(rel), &isnull);
+
+		*version_fits = !isnull && strcmp(TextDatumGetCString(version), ACEMQ_VERSION) == 0;
+	}
+	table_close(rel, AccessShareLock);
+	return HeapTupleIsValid(tuple);
+}
+
+/* Lock the extension and the outbox for this transaction. */
+static DbExtension
+lock_extension(Oid *owner)
+{
+	static Oid extension = InvalidOid;
+	Oid schema;
+	Oid outbox;
+	bool version_fits;
+
+	if (!OidIsValid(extension))
+		extension = get_extension_oid(ACEMQ_EXTENSION, true);
+	if (!OidIsValid(extension))
+		return DB_EXTENSION_ABSENT;
+	if (!ConditionalLockDatabaseObject(ExtensionRelationId, extension, 0, AccessShareLock))
+		return DB_BUSY;
+	/* A second look after the lock tells a dropped and recreated extension from the one we found. */
+	if (!read_extension(extension, &version_fits))
+	{
+		extension = get_extension_oid(ACEMQ_EXTENSION, true);
+		return OidIsValid(extension) ? DB_BUSY : DB_EXTENSION_ABSENT;
+	}
+	if (!version_fits)
+		return DB_EXTENSION_OTHER_VERSION;
+
+	schema = get_namespace_oid(ACEMQ_SCHEMA, true);
+	outbox = OidIsValid(schema) ? get_relname_relid("outbox", schema) : InvalidOid;
+	if (!OidIsValid(outbox))
+		return DB_BUSY;
+	/* By now another table may have the name, and another owner. */
+	if (!ConditionalLockRelationOid(outbox, RowExclusiveLock) || get_relname_relid("outbox", schema) != outbox)
+		return DB_BUSY;
+	*owner = table_owner(outbox);
+	return OidIsValid(*owner) ? DB_EXTENSION_PRESENT : DB_BUSY;
+}
 
 DbExtension
 db_check_extension(void)
@@ -147,84 +231,142 @@ db_failure(void)
 	return failure;
 }
 
-/* Errors that say "not now" about the moment and nothing about the data. */
-static bool
-is_passing_error(int sqlerrcode)
+/* ---- the session ---- */
+
+typedef struct Setting
 {
-	return sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE || sqlerrcode == ERRCODE_QUERY_CANCELED ||
-	       sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED || sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE;
-}
+	const char *name;
+	const char *value;
+} Setting;
 
-/* Lock the extension and the outbox for this transaction. */
-static DbExtension
-lock_extension(Oid *owner)
-{
-	static Oid extension = InvalidOid;
-	Oid schema;
-	Oid outbox;
-	bool version_fits;
-
-	if (!OidIsValid(extension))
-		extension = get_extension_oid(ACEMQ_EXTENSION, true);
-	if (!OidIsValid(extension))
-		return DB_EXTENSION_ABSENT;
-	if (!ConditionalLockDatabaseObject(ExtensionRelationId, extension, 0, AccessShareLock))
-		return DB_BUSY;
-	/* A second look after the lock tells a dropped and recreated extension from the one we found. */
-	if (!read_extension(extension, &version_fits))
-	{
-		extension = get_extension_oid(ACEMQ_EXTENSION, true);
-		return OidIsValid(extension) ? DB_BUSY : DB_EXTENSION_ABSENT;
-	}
-	if (!version_fits)
-		return DB_EXTENSION_OTHER_VERSION;
-
-	schema = get_namespace_oid(ACEMQ_SCHEMA, true);
-	outbox = OidIsValid(schema) ? get_relname_relid("outbox", schema) : InvalidOid;
-	if (!OidIsValid(outbox))
-		return DB_BUSY;
-	/* By now another table may have the name, and another owner. */
-	if (!ConditionalLockRelationOid(outbox, RowExclusiveLock) || get_relname_relid("outbox", schema) != outbox)
-		return DB_BUSY;
-	*owner = table_owner(outbox);
-	return OidIsValid(*owner) ? DB_EXTENSION_PRESENT : DB_BUSY;
-}
+/* Of the database we are connected to.  A rename ends the worker, so it stays right. */
+static char database_name[NAMEDATALEN];
 
 /*
- * Whose rights our statements run with.  The owner of the table and not of the
- * extension: triggers and index expressions that the owner has put on the table
- * must not get more than the owner has.
+ * A worker gets what a user has put on the database or on the superuser's
+ * role.  A read-only default, a statement timeout of a millisecond or a
+ * search_path must not change what our statements do, and planner switches
+ * that somebody turned off for their own queries must not slow them down.
  */
-static Oid
-table_owner(Oid table)
-{
-	HeapTuple tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(table));
-	Oid owner;
+static const Setting settings[] = {
+    {"role", "none"},
+    {"search_path", ""},
+    {"session_replication_role", "origin"},
+    {"TimeZone", "UTC"},
+    {"DateStyle", "ISO"},
+    {"IntervalStyle", "postgres"},
+    {"bytea_output", "hex"},
+    {"extra_float_digits", "1"},
 
-	if (!HeapTupleIsValid(tuple))
-		return InvalidOid;
-	owner = ((Form_pg_class) GETSTRUCT(tuple))->relowner;
-	ReleaseSysCache(tuple);
-	return owner;
+    /* Locks are taken conditionally; what is left (of tuples, of catalogs) may not keep us waiting. */
+    {"lock_timeout", "5ms"},
+    {"statement_timeout", "0"},
+    {"idle_in_transaction_session_timeout", "0"},
+    {"idle_session_timeout", "0"},
+    {"transaction_timeout", "0"},
+
+    {"default_transaction_isolation", "read committed"},
+    {"default_transaction_read_only", "off"},
+    {"default_transaction_deferrable", "off"},
+
+    /* Durable here, but no waiting for a standby: the relay looks itself how far that one is. */
+    {"synchronous_commit", "local"},
+    {"temp_file_limit", "-1"},
+    {"zero_damaged_pages", "off"},
+
+    {"plan_cache_mode", "force_generic_plan"},
+    {"jit", "off"},
+    {"max_parallel_workers_per_gather", "0"},
+    {"force_parallel_mode", "off"},
+    {"debug_parallel_query", "off"},
+
+    /*
+	 * Our tables go from empty to millions of rows and back while their
+	 * statistics say something else, and our plans are kept: every statement is
+	 * written for an index that gives its order, so nothing else is to be
+	 * considered.
+	 */
+    {"enable_seqscan", "off"},
+    {"enable_bitmapscan", "off"},
+    {"enable_sort", "off"},
+    {"enable_indexscan", "on"},
+    {"enable_indexonlyscan", "on"},
+    {"enable_tidscan", "on"},
+    {"enable_incremental_sort", "on"},
+    {"enable_hashagg", "on"},
+    {"enable_hashjoin", "on"},
+    {"enable_mergejoin", "on"},
+    {"enable_nestloop", "on"},
+    {"enable_material", "on"},
+    {"enable_memoize", "on"},
+};
+
+void
+session_reload_first(void)
+{
+	ConfigReloadPending = true;
 }
 
-/*
- * pg_extension has no syscache by oid in all supported versions.  The SQL fits when
- * it has the library's own version: releases that accept an older one will widen this test.
- */
-static bool
-read_extension(Oid extension, bool *version_fits)
+static void
+handle_sigint(SIGNAL_ARGS)
 {
-	Relation rel = table_open(ExtensionRelationId, AccessShareLock);
-	HeapTuple tuple = get_catalog_object_by_oid(rel, Anum_pg_extension_oid, extension);
+	if (IsTransactionState())
+		StatementCancelHandler(postgres_signal_arg);
+}
 
-	if (HeapTupleIsValid(tuple))
-	{
-		bool isnull;
-		Datum version = heap_getattr(tuple, Anum_pg_extension_extversion, RelationGetDescr(rel), &isnull);
+void
+session_cancel_only_statements(void)
+{
+	pqsignal(SIGINT, handle_sigint);
+}
 
-		*version_fits = !isnull && strcmp(TextDatumGetCString(version), ACEMQ_VERSION) == 0;
-	}
-	table_close(rel, AccessShareLock);
-	return HeapTupleIsValid(tuple);
+/* Not every version of the server knows every one of them. */
+void
+session_fix_settings(void)
+{
+	for (int i = 0; i < lengthof(settings); i++)
+		if (GetConfigOption(settings[i].name, true, false) != NULL)
+			SetConfigOption(settings[i].name, settings[i].value, PGC_SUSET, PGC_S_OVERRIDE);
+
+	/*
+	 * Messages are built outside transactions, in UTF-8.  Conversion there is
+	 * only possible to the client's encoding, whose functions are looked up
+	 * now.
+	 */
+	StartTransactionCommand();
+	SetConfigOption("client_encoding", "UTF8", PGC_SUSET, PGC_S_OVERRIDE);
+	CommitTransactionCommand();
+}
+
+/* A log_line_prefix cannot: its %d stays empty in a background worker. */
+static void
+name_database(void *process)
+{
+	errcontext("%s of database \"%s\"", (const char *) process, database_name);
+}
+
+void
+session_name_messages(const char *process)
+{
+	static ErrorContextCallback callback;
+	const char *name;
+
+	StartTransactionCommand();
+	name = get_database_name(MyDatabaseId);
+	strlcpy(database_name, name != NULL ? name : "", sizeof(database_name));
+	CommitTransactionCommand();
+
+	callback.callback = name_database;
+	callback.arg = unconstify(char *, process);
+	callback.previous = error_context_stack;
+	error_context_stack = &callback;
+}
+
+void
+session_keep_memory(void)
+{
+#ifdef __GLIBC__
+	(void) mallopt(M_MMAP_THRESHOLD, 4 * 1024 * 1024);
+	(void) mallopt(M_TRIM_THRESHOLD, 8 * 1024 * 1024);
+#endif
 }

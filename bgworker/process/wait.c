@@ -42,45 +42,6 @@ static WaitEventSet *events = NULL;
 static Watched watched[WAIT_MAX_SOCKETS];
 static int nwatched = 0;
 
-static int identify(const WaitSocket *sockets, int count, Watched *found);
-static bool same_sockets(const Watched *wanted, int nwanted);
-static void build_events(const Watched *wanted, int nwanted);
-static void change_interest(const Watched *wanted, int nwanted);
-static uint32 wait_event(void);
-
-void
-wait_for_work(const WaitSocket *sockets, int count, TimestampTz until)
-{
-	long timeout = until == 0 ? MAX_SLEEP_MS : TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
-	Watched wanted[WAIT_MAX_SOCKETS];
-	int nwanted = identify(sockets, count, wanted);
-	WaitEvent occurred;
-
-	if (events != NULL && same_sockets(wanted, nwanted))
-		change_interest(wanted, nwanted);
-	else
-		build_events(wanted, nwanted);
-
-	if (WaitEventSetWait(events, Min(timeout, MAX_SLEEP_MS), &occurred, 1, wait_event()) > 0 &&
-	    (occurred.events & WL_LATCH_SET) != 0)
-		ResetLatch(MyLatch);
-}
-
-int
-wait_clock_was_set(void)
-{
-	static int64 last = 0;
-	struct timespec steady;
-	int64 ahead;
-	int64 step;
-
-	(void) clock_gettime(CLOCK_MONOTONIC, &steady);
-	ahead = GetCurrentTimestamp() - (steady.tv_sec * USECS_PER_SEC + steady.tv_nsec / 1000);
-	step = last == 0 ? 0 : ahead - last;
-	last = ahead;
-	return (step > CLOCK_STEP_US) - (step < -CLOCK_STEP_US);
-}
-
 /* Those that are there; how many. */
 static int
 identify(const WaitSocket *sockets, int count, Watched *found)
@@ -154,4 +115,37 @@ wait_event(void)
 	if (event == 0)
 		event = compat_wait_event("AcemqWork");
 	return event;
+}
+
+void
+wait_for_work(const WaitSocket *sockets, int count, TimestampTz until)
+{
+	long timeout = until == 0 ? MAX_SLEEP_MS : TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
+	Watched wanted[WAIT_MAX_SOCKETS];
+	int nwanted = identify(sockets, count, wanted);
+	WaitEvent occurred;
+
+	if (events != NULL && same_sockets(wanted, nwanted))
+		change_interest(wanted, nwanted);
+	else
+		build_events(wanted, nwanted);
+
+	if (WaitEventSetWait(events, Min(timeout, MAX_SLEEP_MS), &occurred, 1, wait_event()) > 0 &&
+	    (occurred.events & WL_LATCH_SET) != 0)
+		ResetLatch(MyLatch);
+}
+
+int
+wait_clock_was_set(void)
+{
+	static int64 last = 0;
+	struct timespec steady;
+	int64 ahead;
+	int64 step;
+
+	(void) clock_gettime(CLOCK_MONOTONIC, &steady);
+	ahead = GetCurrentTimestamp() - (steady.tv_sec * USECS_PER_SEC + steady.tv_nsec / 1000);
+	step = last == 0 ? 0 : ahead - last;
+	last = ahead;
+	return (step > CLOCK_STEP_US) - (step < -CLOCK_STEP_US);
 }

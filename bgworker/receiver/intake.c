@@ -16,7 +16,6 @@
 #include "config/link_options.h"
 #include "identify.h"
 #include "jobs/crashes.h"
-#include "preflight.h"
 #include "stream.h"
 #include "topology/applier.h"
 

@@ -4,8 +4,7 @@
  *
  *		definitions.c      the rows of acemq.consumer
  *		intake.c           one consumer: starting, consuming, stopping
- *		preflight.c        declarations before subscribing
- *		subscription.c     a channel and its acknowledgements
+ *		subscription.c     declarations before subscribing, a channel and its acknowledgements
  *		stream.c           attaching to a stream
  *		identify.c         a message's fingerprint and ordering key
  *		delivery.c         its content, in memory or in a file
@@ -19,7 +18,6 @@
 #include "intake.h"
 #include "link/link.h"
 #include "pool.h"
-#include "preflight.h"
 #include "process/fence.h"
 #include "process/wait.h"
 #include "topology/applier.h"

@@ -2,7 +2,7 @@
  * conn_internal.h
  *		What the files of this folder share about a connection.
  *
- * May depend on: broker.h, rabbit.h, guard.h, window.h, events.h.
+ * May depend on: broker.h, rabbit.h, guard.h, window.h.
  */
 #ifndef ACEMQ_CONN_INTERNAL_H
 #define ACEMQ_CONN_INTERNAL_H
@@ -10,7 +10,6 @@
 #include <time.h>
 
 #include "broker.h"
-#include "events.h"
 #include "guard.h"
 #include "port/pg_crc32c.h"
 #include "rabbit.h"
@@ -142,6 +141,16 @@ typedef struct Question
 	uint32 consumers;
 } Question;
 
+typedef struct EventQueue
+{
+	MemoryContext context; /* of the queue itself */
+	MemoryContext texts;   /* what event->text points to */
+	BrokerEvent *items;    /* ring */
+	int capacity;
+	int head;
+	int count;
+} EventQueue;
+
 typedef struct Transport Transport;
 
 struct BrokerConn
@@ -270,12 +279,6 @@ extern BrokerRequest rpc_ask(BrokerConn *conn, int channel, const Rpc *rpc, Brok
 /* The same on an open channel of a connection that is not blocked, pump_frames() included. */
 extern BrokerRequest rpc_request(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial);
 
-/*
- * Ask, and be told BROKER_PENDING until the pump has found the answer.  Of it
- * only what Question keeps is left.
- */
-extern BrokerRequest rpc_poll(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial);
-
 /* For the pump: is it, or a channel.close, the answer that is waited for? */
 extern bool rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method);
 
@@ -297,7 +300,7 @@ extern void channel_open_wanted(BrokerConn *conn);
  */
 extern void channel_closed_by_broker(BrokerConn *conn, int channel, const amqp_channel_close_t *method, bool announce);
 
-/* ---- deliver.c: a message that the broker delivers, from its frames ---- */
+/* ---- consume.c ---- */
 
 extern void delivery_begin(BrokerConn *conn, int channel, const amqp_basic_deliver_t *method);
 extern void delivery_header(BrokerConn *conn, int channel, const amqp_frame_t *frame);
@@ -306,23 +309,26 @@ extern void delivery_body(BrokerConn *conn, int channel, const amqp_frame_t *fra
 /* The channel is gone: what has arrived of it by half goes too. */
 extern void delivery_drop(BrokerConn *conn, int channel);
 
-/* ---- consume.c ---- */
-
 extern void consumer_cancelled(BrokerConn *conn, int channel, const amqp_basic_cancel_t *method);
 
 /* ---- pump.c ---- */
 
+extern void events_init(EventQueue *queue, MemoryContext parent);
+
+/* Append an event, the text copied, and return it for the rest to be filled in; valid until the next call. */
+extern BrokerEvent *events_push(EventQueue *queue, BrokerEventKind kind, int channel, const char *text);
+
+extern bool events_next(EventQueue *queue, BrokerEvent *event);
+
 /* Read and handle every frame that is there; inside rpc_ask(), up to its answer. */
 extern void pump_frames(BrokerConn *conn);
 
-/* ---- dial.c, tls.c, login.c: the steps of broker_connect(); false with *error filled ---- */
+/* ---- dial.c, tls.c: the first step of broker_connect(); false with *error filled ---- */
 
 extern bool broker_dial_tcp(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOptions *options,
                             BrokerError *error);
 extern bool broker_dial_tls(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOptions *options,
                             BrokerError *error);
-extern bool broker_login(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOptions *options,
-                         BrokerError *error);
 
 /* Without blocking; results as of transport_try_send(). */
 extern int tls_read(BrokerConn *conn, char *data, Size len);

@@ -30,4 +30,14 @@ extern WireBytes message_properties(const BrokerMessage *message);
 extern Size message_encode_start(char *buffer, int channel, const BrokerMessage *message, WireBytes properties,
                                  Size body_len);
 
+/*
+ * NULL if the library would put every field on the wire as it is, else a
+ * reason (static text).  It does not check by itself: a name over 255 bytes
+ * goes out with a wrong length.
+ */
+extern const char *wire_headers_problem(const WireTable *table);
+
+/* Palloc'd in the current context; names and strings point into the argument. */
+extern amqp_table_t wire_headers_build(const WireTable *table);
+
 #endif /* ACEMQ_AMQP_MESSAGE_H */

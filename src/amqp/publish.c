@@ -8,7 +8,7 @@
  * message cut short makes the broker close the connection, so whatever goes
  * wrong from there on loses the connection, and with it the message's outcome.
  *
- * May depend on: conn_internal.h, message.h, wire_headers.h.
+ * May depend on: conn_internal.h, message.h.
  */
 #include "conn_internal.h"
 
@@ -18,7 +18,6 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
-#include "wire_headers.h"
 
 #define FIRST_WINDOW 2048
 

@@ -5,7 +5,7 @@
 #ifndef ACEMQ_FUZZ_TABLE_H
 #define ACEMQ_FUZZ_TABLE_H
 
-#include "amqp/wire_headers.h"
+#include "amqp/message.h"
 #include "wire/properties.h"
 
 #include "input.h"

@@ -5,7 +5,7 @@
  */
 #include "wire/wire_fields.h"
 
-#include "amqp/wire_headers.h"
+#include "amqp/message.h"
 #include "check.h"
 
 static uint8_t buffer[1 << 20];

@@ -3,7 +3,7 @@
  *		Received headers: every kind there and back byte for byte, by the client
  *		library's own encoder and decoder, and how deep is too deep.
  */
-#include "amqp/wire_headers.h"
+#include "amqp/message.h"
 #include "wire/properties.h"
 
 #include "check.h"
