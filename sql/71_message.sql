@@ -1,6 +1,6 @@
 -- What a handler takes and what it returns.
 
--- src/message/message_value.c fills in these attributes by position.
+-- src/message/content.c fills in these attributes by position.
 CREATE TYPE acemq.message AS (
     id             text,
     type           text,

@@ -17,7 +17,7 @@
 #include "registry/fingerprint.h"
 #include "invoke.h"
 #include "jobs/stream_position.h"
-#include "message/message_value.h"
+#include "message/content.h"
 #include "outbox/outbox_args.h"
 #include "outbox/payload.h"
 #include "reply.h"

@@ -7,7 +7,7 @@
  */
 #include "invoke.h"
 
-#include "message/message_value.h"
+#include "message/content.h"
 
 #include "access/htup_details.h"
 #include "access/xact.h"

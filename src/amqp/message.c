@@ -3,11 +3,11 @@
  *		A message in the terms of the protocol: its method, properties and
  *		frames.
  *
- * May depend on: message.h, big_endian.h.
+ * May depend on: message.h, wire_fields.h.
  */
 #include "message.h"
 
-#include "wire/big_endian.h"
+#include "wire/wire_fields.h"
 
 /* Complete a frame whose payload already stands behind the space for its head; returns its length. */
 static Size

@@ -15,7 +15,7 @@
 
 #include "message.h"
 #include "miscadmin.h"
-#include "wire/big_endian.h"
+#include "wire/wire_fields.h"
 
 /* One read takes a whole TLS record, so no input waits inside OpenSSL where poll() cannot see it. */
 #define READ_SIZE 65536

@@ -41,7 +41,6 @@
 #include "wire/envelope.h"
 #include "wire/header_json.h"
 #include "wire/ladder.h"
-#include "wire/ladder_message.h"
 
 #include "access/table.h"
 #include "access/xact.h"

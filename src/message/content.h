@@ -1,6 +1,6 @@
 /*
  * content.h
- *		The content of a received message: claim check redeemed, JSON parsed.
+ *		A received message as SQL values: its body and payload, and acemq.message.
  */
 #ifndef ACEMQ_CONTENT_H
 #define ACEMQ_CONTENT_H
@@ -23,5 +23,12 @@ extern bool content_needs_transaction(const Received *message);
 
 /* UTF-8 bytes as jsonb, or NULL with the reason in *problem. */
 extern Jsonb *content_parse_json(WireBytes json, const char **problem);
+
+/* The OID of acemq.message, or of another type of the extension; needs no privilege on the schema. */
+extern Oid message_type(void);
+extern Oid message_schema_type(const char *name);
+
+/* `queue` is in the database encoding, or NULL.  `content` may be NULL: then it is read here. */
+extern Datum message_value(const Received *message, const Content *content, const char *queue, bool redelivered);
 
 #endif /* ACEMQ_CONTENT_H */

@@ -9,7 +9,6 @@
 
 #include "utils/timestamp.h"
 
-#define MS_FROM_1970_TO_2000  INT64_C(946684800000)
 #define MS_FROM_1970_TO_10000 INT64_C(253402300800000)
 #define MAX_EXACT_DOUBLE      9007199254740992.0
 #define MAX_DIGITS            18 /* so many cannot overflow an int64 */

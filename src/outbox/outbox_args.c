@@ -13,7 +13,7 @@
 #include "config/guc.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"
-#include "wire/ladder_message.h"
+#include "wire/ladder.h"
 #include "wire/wire_fields.h"
 
 #include "access/xact.h"

@@ -14,7 +14,6 @@
 #include "outbox_insert.h"
 
 #include "base/uuid.h"
-#include "claim_check/claim_check_offload.h"
 #include "claim_check/claim_check_store.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"

@@ -5,14 +5,14 @@
  * The parser of the server judges what is JSON: a message that this accepts is
  * one that a consumer can store in a json column.
  *
- * May depend on: claim_check_offload.h, guc.h, server_text.h, utf8.h, compat.h.
+ * May depend on: claim_check_store.h, guc.h, server_text.h, utf8.h, compat.h.
  */
 #include "payload.h"
 
 #include "base/compat.h"
 #include "base/server_text.h"
 #include "base/utf8.h"
-#include "claim_check/claim_check_offload.h"
+#include "claim_check/claim_check_store.h"
 #include "config/guc.h"
 
 #include <fnmatch.h>

@@ -9,7 +9,7 @@
 
 #include "base/server_text.h"
 #include "db/sql_args.h"
-#include "message/message_value.h"
+#include "message/content.h"
 
 PG_FUNCTION_INFO_V1(acemq_queue_info);
 PG_FUNCTION_INFO_V1(acemq_peek);

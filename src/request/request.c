@@ -10,7 +10,7 @@
 #include "base/utf8.h"
 #include "config/guc.h"
 #include "db/sql_args.h"
-#include "message/message_value.h"
+#include "message/content.h"
 #include "outbox/outbox_args.h"
 #include "shared/series.h"
 #include "wire/envelope.h"

@@ -7,7 +7,6 @@
 
 #include "base/utf8.h"
 #include "base/uuid.h"
-#include "claim_check/claim_check_offload.h"
 #include "claim_check/claim_check_store.h"
 #include "db/saved_plan.h"
 #include "message/copy.h"

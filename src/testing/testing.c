@@ -11,7 +11,7 @@
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "db/store_table.h"
-#include "message/message_value.h"
+#include "message/content.h"
 #include "outbox/identity.h"
 #include "outbox/outbox_table.h"
 #include "shared/shmem.h"

@@ -9,8 +9,6 @@
 
 #include "header_json.h"
 
-#include "utils/timestamp.h"
-
 #define REPLY_TO_HEADER "acemq-reply-to"
 
 /* A copy that leaves the outbox is always the first delivery attempt of its message. */
@@ -19,13 +17,12 @@
 static int64
 epoch_ms(TimestampTz time)
 {
-	int64 epoch_shift_s = (int64) (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * SECS_PER_DAY;
 	int64 ms = time / 1000;
 
 	/* Towards the past for times before 2000 too, where C's division rounds the other way. */
 	if (time % 1000 < 0)
 		ms--;
-	return ms + epoch_shift_s * 1000;
+	return ms + MS_FROM_1970_TO_2000;
 }
 
 static const char *

@@ -1,11 +1,11 @@
 /*
  * ladder.c
- *		Which rung a scheduled message takes.
+ *		Which rung a scheduled message takes, and what it carries there.
  *
  * 90 s is one minute and three times ten seconds, four hours are four times
  * one hour: a message takes the longest rung that fits, then looks again.
  *
- * May depend on: acemq.h.
+ * May depend on: wire_fields.h.
  */
 #include "ladder.h"
 
@@ -45,4 +45,26 @@ const LadderRung *
 ladder_detour(void)
 {
 	return &ladder_rungs[3];
+}
+
+/* As everybody on the ladder reckons: in whole milliseconds since 1970. */
+static int64
+epoch_ms(TimestampTz time)
+{
+	return (time + MS_FROM_1970_TO_2000 * 1000) / 1000;
+}
+
+void
+ladder_headers_add(WireTable *table, const LadderTarget *target)
+{
+	wire_table_add_string(table, LADDER_HEADER_EXCHANGE, target->exchange);
+	wire_table_add_string(table, LADDER_HEADER_ROUTING_KEY, target->routing_key);
+	wire_table_add_int(table, LADDER_HEADER_DUE_AT, WIRE_INT64, epoch_ms(target->due_at));
+	wire_table_add_string(table, LADDER_HEADER_CONTENT_TYPE, target->content_type);
+}
+
+int64
+ladder_left_ms(TimestampTz due_at, TimestampTz now)
+{
+	return epoch_ms(due_at) - epoch_ms(now);
 }

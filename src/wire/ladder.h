@@ -5,12 +5,14 @@
  *
  * docs/protocol.md, section 8.  Pure: knows neither table nor broker.
  *
- * May depend on: acemq.h.
+ * May depend on: wire_fields.h.
  */
 #ifndef ACEMQ_LADDER_H
 #define ACEMQ_LADDER_H
 
-#include "base/acemq.h"
+#include "wire_fields.h"
+
+#include "datatype/timestamp.h"
 
 #define LADDER_EXCHANGE  "acemq.schedule"     /* direct, durable */
 #define LADDER_DUE_QUEUE "acemq.schedule.due" /* where every rung expires into; the only one consumed */
@@ -51,5 +53,20 @@ extern const LadderRung *ladder_usable_rung(const LadderRung *rung, uint32 diffe
 
 /* Where a due message goes whose target does not take it: the rung of 10 s. */
 extern const LadderRung *ladder_detour(void);
+
+/* Where a waiting message is to go, and when.  Texts in UTF-8, zero-terminated. */
+typedef struct LadderTarget
+{
+	const char *exchange; /* "": the default exchange */
+	const char *routing_key;
+	const char *content_type; /* of the body, as the receiver will be told */
+	TimestampTz due_at;
+} LadderTarget;
+
+/* The four headers that say so. */
+extern void ladder_headers_add(WireTable *table, const LadderTarget *target);
+
+/* What is left at `now`, in ms. */
+extern int64 ladder_left_ms(TimestampTz due_at, TimestampTz now);
 
 #endif /* ACEMQ_LADDER_H */

@@ -8,8 +8,6 @@
  */
 #include "properties.h"
 
-#include "big_endian.h"
-
 #define FIRST_FLAG 0x8000
 
 /* The flags, ten short strings, two octets, a timestamp and the length of the headers. */

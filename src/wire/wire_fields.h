@@ -13,6 +13,9 @@
 
 #include "base/acemq.h"
 
+/* Times on the wire count from 1970, PostgreSQL's from 2000. */
+#define MS_FROM_1970_TO_2000 INT64_C(946684800000)
+
 typedef enum WireKind
 {
 	WIRE_STRING = 'S',
@@ -87,5 +90,25 @@ extern int wire_kind_width(WireKind kind);
 
 /* Bytes the table takes in a content header frame: AMQP 0-9-1 section 4.2.5.5, with the 4 length bytes. */
 extern Size wire_table_size(const WireTable *table);
+
+/* Unsigned integers of up to eight bytes in network byte order, unaligned. */
+static inline uint64
+big_endian_get(const char *in, int width)
+{
+	uint64 value = 0;
+
+	for (int i = 0; i < width; i++)
+		value = (value << 8) | (uint8) in[i];
+	return value;
+}
+
+/* Returns the position after the number. */
+static inline char *
+big_endian_put(char *out, uint64 value, int width)
+{
+	for (int shift = 8 * (width - 1); shift >= 0; shift -= 8)
+		*out++ = (char) (value >> shift);
+	return out;
+}
 
 #endif /* ACEMQ_WIRE_FIELDS_H */

@@ -2,13 +2,13 @@
  * outbox_row.h
  *		One row of the outbox in the worker's memory.
  *
- * May depend on: src/wire/ladder_message.h.
+ * May depend on: src/wire/ladder.h.
  */
 #ifndef ACEMQ_OUTBOX_ROW_H
 #define ACEMQ_OUTBOX_ROW_H
 
 #include "wire/envelope.h"
-#include "wire/ladder_message.h"
+#include "wire/ladder.h"
 #include "wire/properties.h"
 
 #include "access/htup.h"
