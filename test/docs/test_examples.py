@@ -30,7 +30,7 @@ BEFORE["docs/migrating.md"] = """
     CREATE TABLE java_outbox (id varchar(64) PRIMARY KEY, exchange_name varchar(255) NOT NULL, routing_key varchar(255) NOT NULL,
         message_type varchar(255) NOT NULL, payload text NOT NULL, correlation_id varchar(64), causation_id varchar(64),
         created_at timestamptz NOT NULL, published_at timestamptz, attempts integer NOT NULL DEFAULT 0, last_error varchar(1000),
-        locked_by varchar(64), locked_until timestamptz);
+        locked_by varchar(64), locked_until timestamptz, headers text DEFAULT '{"x-region": "eu"}');
     CREATE TABLE dotnet_outbox (id varchar(64) PRIMARY KEY, exchange varchar(255) NOT NULL, routing_key varchar(255) NOT NULL,
         type varchar(255) NOT NULL, payload text NOT NULL, correlation_id varchar(64), causation_id varchar(64),
         created_at timestamp NOT NULL, published integer NOT NULL, attempts integer NOT NULL, last_error text, leased_until timestamp);
@@ -69,6 +69,7 @@ def check_moved(vhost):
             assert (message.headers["x-tenant"], message.headers["x-items"], message.headers["x-acemq-version"]) == ("acme", 3, 2)
     assert sum("x-tenant" in message.headers for message in messages) == 6
     assert [m.headers.get("x-acemq-causation") for m in messages[2:4]] == ["a-1", "a-1"]
+    assert [m.headers.get("x-region") for m in messages[2:6]] == ["eu", "eu", None, None]
 
 
 UUID = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
