@@ -14,7 +14,7 @@
 #include "config/guc.h"
 #include "handler_session.h"
 #include "idempotency/idempotency_write.h"
-#include "registry/fingerprint.h"
+#include "registry/schema_rows.h"
 #include "invoke.h"
 #include "jobs/stream_position.h"
 #include "message/content.h"

@@ -1,20 +1,57 @@
 /*
  * schema_rows.c
- *		Looking for rows of acemq.schema_registry.
- *
- * May depend on: saved_plan.h, store_table.h.
+ *		Looking for rows of acemq.schema_registry: schema_latest(), schema_by_id() and schema_versions().
  */
 #include "schema_rows.h"
 
+#include "base/compat.h"
+#include "base/utf8.h"
+#include "db/our_table.h"
 #include "db/saved_plan.h"
+#include "db/sql_args.h"
 #include "db/store_table.h"
 
+#include "access/table.h"
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "catalog/pg_type.h"
+#include "common/cryptohash.h"
+#include "common/sha2.h"
 #include "executor/executor.h"
+#include "funcapi.h"
 #include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/resowner.h"
+
+PG_FUNCTION_INFO_V1(acemq_schema_latest);
+PG_FUNCTION_INFO_V1(acemq_schema_by_id);
+PG_FUNCTION_INFO_V1(acemq_schema_versions);
+
+static void
+sha256(const char *bytes, int len, uint8 *digest)
+{
+	pg_cryptohash_ctx *context = pg_cryptohash_create(PG_SHA256);
+
+	if (pg_cryptohash_init(context) < 0 || pg_cryptohash_update(context, (const uint8 *) bytes, len) < 0 ||
+	    pg_cryptohash_final(context, digest, PG_SHA256_DIGEST_LENGTH) < 0)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR),
+		                errmsg("could not compute a SHA-256 hash: %s", pg_cryptohash_error(context))));
+	pg_cryptohash_free(context);
+}
+
+text *
+fingerprint_of(const text *definition, const char *argument)
+{
+	uint8 digest[PG_SHA256_DIGEST_LENGTH];
+	text *fingerprint = palloc(VARHDRSZ + FINGERPRINT_LEN);
+	int len;
+	const char *utf8 = utf8_from_server(VARDATA_ANY(definition), VARSIZE_ANY_EXHDR(definition), &len, argument);
+
+	sha256(utf8, len, digest);
+	SET_VARSIZE(fingerprint, VARHDRSZ + FINGERPRINT_LEN);
+	(void) hex_encode((const char *) digest, sizeof(digest), VARDATA(fingerprint));
+	return fingerprint;
+}
 
 #define ROWS "SELECT r.*::acemq.schema_registry FROM ONLY acemq.schema_registry r "
 
@@ -142,4 +179,66 @@ schema_row_text(Datum row, AttrNumber column)
 	bool isnull;
 
 	return TextDatumGetCString(GetAttributeByNum(DatumGetHeapTupleHeader(row), column, &isnull));
+}
+
+/*
+ * What a standby does not have may be on its way there, and a consumer must not
+ * give up on the message for that.  `standby` is from before the look at the
+ * table: it may have been promoted in between.
+ */
+static void
+refuse_on_standby(bool standby, const char *what)
+{
+	if (standby)
+		ereport(ERROR,
+		        (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("this standby has no schema %s", what),
+		         errhint("It may not have arrived here yet: try again later, or ask the primary.")));
+}
+
+Datum
+acemq_schema_latest(PG_FUNCTION_ARGS)
+{
+	text *subject = arg_text(fcinfo, 0, "subject");
+	bool standby = RecoveryInProgress();
+	Datum row;
+
+	if (schema_find_latest(subject, &row))
+		PG_RETURN_DATUM(row);
+	refuse_on_standby(standby, psprintf("of subject \"%s\"", text_to_cstring(subject)));
+	ereport(ERROR, (errcode(ERRCODE_ACEMQ_SCHEMA_NOT_FOUND),
+	                errmsg("no schema is registered for subject \"%s\"", text_to_cstring(subject)),
+	                errhint("Register one with acemq.schema_register(); subjects are compared byte by byte.")));
+}
+
+Datum
+acemq_schema_by_id(PG_FUNCTION_ARGS)
+{
+	bool standby = RecoveryInProgress();
+	int32 id;
+	Datum row;
+
+	arg_not_null(fcinfo, 0, "id");
+	id = PG_GETARG_INT32(0);
+	if (schema_find_id(id, &row))
+		PG_RETURN_DATUM(row);
+	refuse_on_standby(standby, psprintf("with the id %d", id));
+	ereport(ERROR, (errcode(ERRCODE_ACEMQ_SCHEMA_NOT_FOUND), errmsg("no schema has the id %d", id),
+	                errhint("Ids are those of this database's registry; acemq.schema_import() brings in a schema with "
+	                        "the id that it has elsewhere.")));
+}
+
+Datum
+acemq_schema_versions(PG_FUNCTION_ARGS)
+{
+	text *subject = arg_text(fcinfo, 0, "subject");
+	List *rows;
+	ListCell *cell;
+
+	/* First, for its lock keeps the columns what they are. */
+	table_close(our_table_open("schema_registry", AccessShareLock), NoLock);
+	InitMaterializedSRF(fcinfo, 0);
+	rows = schema_find_versions(subject);
+	foreach (cell, rows)
+		result_add_row(fcinfo, PointerGetDatum(lfirst(cell)));
+	return (Datum) 0;
 }

@@ -33,6 +33,15 @@ typedef struct SchemaEntry
 	text *fingerprint;
 } SchemaEntry;
 
+#define FINGERPRINT_LEN 64
+
+/*
+ * SHA-256 of the text's bytes in UTF-8, lower-case hexadecimal: FINGERPRINT_LEN
+ * characters.  Nothing is normalised, so a blank more is another definition.
+ * Errors as in utf8.h, naming `argument`.
+ */
+extern text *fingerprint_of(const text *definition, const char *argument);
+
 /*
  * A look sees what is committed at this moment, and what this transaction has
  * done, at every isolation level: a row never changes, so an old snapshot could
