@@ -49,6 +49,13 @@ static SavedPlan remove_mark = {"DELETE FROM acemq.identity WHERE system_identif
 
 static SavedPlan remove_foreign = {"DELETE FROM acemq.identity WHERE NOT " IS_OURS, 2, {INT8OID, OIDOID}};
 
+/* Logical replication copies rows, but not the sequence. */
+static SavedPlan advance_sequence = {"SELECT setval('acemq.outbox_id_seq', max(id)) FROM acemq.outbox"
+                                     " HAVING max(id) > (SELECT last_value - (NOT is_called)::int"
+                                     " FROM acemq.outbox_id_seq)",
+                                     0,
+                                     {0}};
+
 /* The same two values as pg_control_system() and pg_database show. */
 static void
 own_identity(Datum *values)
@@ -103,7 +110,11 @@ write_identity(bool paused)
 	store_table_as_owner(&store_identity, RowExclusiveLock, &save);
 	SPI_connect();
 	if (!paused)
+	{
+		/* First, because a trigger on the delete adds the messages of unfinished sagas. */
+		saved_plan_run_fresh(&advance_sequence, NULL, NULL, false);
 		saved_plan_run_fresh(&remove_foreign, values, NULL, false);
+	}
 	if (saved_plan_run_fresh(&set_paused, values, NULL, false) == SPI_OK_UPDATE && SPI_processed == 0)
 		saved_plan_run_fresh(&add_row, values, NULL, false);
 	SPI_finish();
