@@ -13,11 +13,12 @@
  *
  * DROP and ALTER EXTENSION are noticed too, and at commit the worker is told
  * to go; the one that is started in its place looks at what is there now.
+ * COMMIT PREPARED is noticed because no commit callback runs for it.
  *
  * A statement needs no privilege that it would not need without us: a worker
  * is only stopped for a user who may do what the statement says.
  *
- * May depend on: shmem.h, guc.h, compat.h.
+ * May depend on: shmem.h, wake.h, guc.h, compat.h.
  *
  *-------------------------------------------------------------------------
  */
@@ -26,6 +27,7 @@
 #include "base/compat.h"
 #include "config/guc.h"
 #include "shared/shmem.h"
+#include "shared/wake.h"
 
 #include <signal.h>
 
@@ -41,6 +43,7 @@
 #include "nodes/parsenodes.h"
 #include "tcop/utility.h"
 #include "utils/acl.h"
+#include "utils/inval.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
@@ -242,17 +245,35 @@ handlers_in_the_way(Node *statement)
 	return IsA(statement, AlterExtensionStmt);
 }
 
+/* A database that is served is spared the catalog lookup. */
+static bool
+lacks_extension(void)
+{
+	AcemqSlot *slot = acemq_my_slot();
+
+	if (slot != NULL && slot->finding == ACEMQ_FOUND_SERVED)
+		return false;
+	AcceptInvalidationMessages();
+	return !OidIsValid(get_extension_oid(ACEMQ_EXTENSION, true));
+}
+
 static void
 watch_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree, ProcessUtilityContext context,
               ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest, QueryCompletion *completion)
 {
 	ProcessUtility_hook_type next = previous_hook ? previous_hook : standard_ProcessUtility;
 	bool alters = IsA(pstmt->utilityStmt, AlterExtensionStmt);
+	bool commits_prepared = false;
+	bool lacked_extension = false;
 	Oid extension = InvalidOid;
 
 	/* Many statements come by here: the common ones cost one comparison of a node tag. */
 	switch (nodeTag(pstmt->utilityStmt))
 	{
+		case T_TransactionStmt:
+			commits_prepared = ((TransactionStmt *) pstmt->utilityStmt)->kind == TRANS_STMT_COMMIT_PREPARED;
+			lacked_extension = commits_prepared && lacks_extension();
+			break;
 		case T_DropdbStmt:
 		case T_CreatedbStmt:
 		case T_AlterDatabaseStmt:
@@ -276,6 +297,11 @@ watch_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree, Proces
 			break;
 	}
 	next(pstmt, query, read_only_tree, context, params, environment, dest, completion);
+
+	if (commits_prepared)
+		wake_after_commit_prepared();
+	if (lacked_extension && !lacks_extension())
+		acemq_wake_launcher(); /* whichever session prepared the CREATE EXTENSION */
 
 	/* Only now: anybody may try, and the worker must not go for that. */
 	if (OidIsValid(extension) && (alters || get_extension_oid(ACEMQ_EXTENSION, true) != extension))

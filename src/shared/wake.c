@@ -6,8 +6,8 @@
  * The commit callback runs when the commit can no longer fail, so nothing in
  * it may: it writes to shared memory that is there already, and all memory it
  * needs was allocated when the rows were added.  A prepared transaction is
- * counted, and the worker is told that there is one; another backend will commit
- * it, so the worker's safety net finds its rows.
+ * counted, and the worker is told that there is one; if another backend commits
+ * it, the worker's safety net finds its rows.
  *
  * May depend on: shmem.h.
  */
@@ -42,6 +42,9 @@ typedef struct WakeLevel
 
 /* Innermost level first.  In TopTransactionContext, which outlives the callbacks. */
 static WakeLevel *levels = NULL;
+
+/* What is left to tell when the transaction that this session prepared last is committed. */
+static WakeLevel prepared;
 
 static void
 extend_range(AcemqRange *range, uint64 lo, uint64 hi)
@@ -172,7 +175,7 @@ tell_worker(const WakeLevel *level)
 }
 
 /*
- * Another backend will commit the rows and know nothing of them: the worker has
+ * Another backend may commit the rows and know nothing of them: the worker has
  * to look for itself.  They are counted now, as if that were certain; the worker
  * counts again when no prepared transaction is left.
  */
@@ -214,6 +217,8 @@ at_transaction_end(XactEvent event, void *arg)
 			levels = NULL;
 			if (level != NULL && (level->nranges > 0 || level->pending != 0 || level->retired != 0 || level->uncounted))
 				announce_prepared(level);
+			if (level != NULL)
+				prepared = *level;
 			break;
 		case XACT_EVENT_ABORT:
 			levels = NULL;
@@ -342,6 +347,16 @@ wake_note_uncounted(void)
 {
 	if (acemq_shared != NULL)
 		current_level()->uncounted = true;
+}
+
+void
+wake_after_commit_prepared(void)
+{
+	prepared.added = prepared.pending = prepared.retired = 0; /* counted at PREPARE */
+	tell_worker(&prepared);
+	if (prepared.wake_launcher)
+		acemq_wake_launcher();
+	memset(&prepared, 0, sizeof(prepared));
 }
 
 void

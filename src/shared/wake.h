@@ -46,6 +46,9 @@ extern void wake_note_freed(int64 id);
  */
 extern void wake_report_late(int64 id);
 
+/* COMMIT PREPARED runs no commit callback.  Harmless if it was of another session's transaction. */
+extern void wake_after_commit_prepared(void);
+
 /* Have the worker (or launcher) look around if this transaction commits; no row has to do with it. */
 extern void ask_worker_at_commit(void);
 extern void wake_launcher_at_commit(void);

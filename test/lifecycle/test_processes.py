@@ -103,13 +103,12 @@ def test_a_rolled_back_drop_extension_changes_nothing(cluster, shop):
 
 
 def test_create_and_drop_extension_by_prepared_transactions(cluster):
-    """No session's commit tells the launcher: worker_restart() does, and a worker notices by itself."""
+    """Also where the session that commits is not the one that prepared."""
     with throwaway(cluster, "shop"), contextlib.closing(cluster.connect("shop")) as session:
         await_no_worker(cluster, "shop")  # one that looks for the extension comes and goes
         cursor = session.cursor()
         cursor.execute("BEGIN; CREATE EXTENSION acemq; PREPARE TRANSACTION 'create'")
-        cursor.execute("COMMIT PREPARED 'create'")
-        cursor.execute("SELECT acemq.worker_restart()")
+        cluster.sql("COMMIT PREPARED 'create'", dbname="shop")
         await_worker(cluster, "shop")
         cursor.execute("BEGIN; DROP EXTENSION acemq; PREPARE TRANSACTION 'drop'")
         cursor.execute("COMMIT PREPARED 'drop'")

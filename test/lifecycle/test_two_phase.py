@@ -1,0 +1,25 @@
+"""COMMIT PREPARED tells the worker and the launcher what COMMIT would."""
+
+from consuming import WAIT
+from copies import restored_copy
+from receiving import set_for_database
+
+ADD = "SELECT acemq.outbox_add('orders', 'k', %s, ordering_key => %s)"
+
+
+def test_a_prepared_message_is_not_overtaken_after_its_commit(db, queue):
+    set_for_database(db, "acemq.poll_interval", "60 s")
+    db.sql(f"BEGIN; {ADD}; PREPARE TRANSACTION 'first'", ("1", "a"))
+    db.sql(ADD, ("0", "b"))
+    assert db.vhost.get(queue, WAIT).body == b"0"  # the relay has read past the prepared row
+    db.sql("COMMIT PREPARED 'first'")
+    db.sql(ADD, ("2", "a"))
+    assert db.vhost.get(queue, WAIT).body == b"1"
+    assert db.vhost.get(queue, WAIT).body == b"2"
+
+
+def test_a_copy_is_resumed_by_a_prepared_transaction(db, relay_settings):
+    with restored_copy(db, relay_settings(db.vhost)) as copy:
+        copy.sql("BEGIN; SELECT acemq.relay_resume(); PREPARE TRANSACTION 'resume'")
+        copy.sql("COMMIT PREPARED 'resume'")
+        copy.await_state("idle", timeout=WAIT)
