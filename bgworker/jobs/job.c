@@ -74,6 +74,14 @@ receive(void)
 	return result == SHM_MQ_SUCCESS ? data : NULL;
 }
 
+/* Announce the next job, then check for a recall.  process_reclaim() does the reverse, so one side sees the other. */
+static bool
+may_start(void)
+{
+	(void) pg_atomic_exchange_u32(&shared->started, answered + 1); /* a full barrier */
+	return pg_atomic_read_u32(&shared->recalled) == 0;
+}
+
 bool
 job_next(Job *job)
 {
@@ -81,7 +89,7 @@ job_next(Job *job)
 	const char *data;
 
 	shared->connected = true;
-	while ((data = receive()) != NULL && pg_atomic_read_u32(&shared->recalled) != 0)
+	while ((data = receive()) != NULL && !may_start())
 		job_finish(&not_run);
 	if (data == NULL)
 		return false;
@@ -92,7 +100,6 @@ job_next(Job *job)
 	job->properties = job->routing_key + strlen(job->routing_key) + 1;
 	job->body = job->properties + job->header.properties_len;
 
-	pg_atomic_write_u32(&shared->started, answered + 1);
 	crashes_set_running(job->header.fingerprint);
 	return true;
 }
@@ -106,7 +113,6 @@ job_finish(const JobResult *result)
 	/* The jobs behind one that is not done must not overtake it. */
 	if (result->status != JOB_DONE)
 		pg_atomic_write_u32(&shared->recalled, 1);
-	pg_atomic_write_u32(&shared->started, answered + 1);
 	answered = pg_atomic_add_fetch_u32(&shared->answered, 1); /* a full barrier */
 
 	if (!job_is_waiting() || answered - announced >= pg_atomic_read_u32(&shared->wake_every))

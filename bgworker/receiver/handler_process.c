@@ -23,9 +23,9 @@ struct HandlerProcess
 	uint32 taken;
 	uint32 sent;
 	uint32 assigned;
-	uint32 idle_at; /* `taken` when the load was last 0 */
-	Size bytes;     /* of the load */
-	Delivery *jobs[JOB_PIPE_DEPTH];
+	uint32 idle_at;                 /* `taken` when the load was last 0 */
+	Size bytes;                     /* of the load */
+	Delivery *jobs[JOB_PIPE_DEPTH]; /* NULL: reclaimed */
 };
 
 /* Lay out a new segment. */
@@ -178,6 +178,24 @@ process_recall(HandlerProcess *process)
 		pg_atomic_write_u32(&process->pipe->recalled, 1);
 }
 
+Delivery *
+process_reclaim(HandlerProcess *process)
+{
+	process_recall(process);
+	pg_memory_barrier();
+	for (uint32 i = pg_atomic_read_u32(&process->pipe->started); (int32) (process->sent - i) > 0; i++)
+	{
+		Delivery *delivery = process->jobs[i % JOB_PIPE_DEPTH];
+
+		if (delivery == NULL)
+			continue;
+		process->jobs[i % JOB_PIPE_DEPTH] = NULL;
+		process->bytes -= delivery->size;
+		return delivery;
+	}
+	return NULL;
+}
+
 /* The result of the next job of a process that has ended without answering it. */
 static const JobResult *
 result_after_end(HandlerProcess *process)
@@ -208,7 +226,8 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 	result = answered ? &process->pipe->results[process->taken % JOB_PIPE_DEPTH] : result_after_end(process);
 
 	*delivery = process->jobs[process->taken++ % JOB_PIPE_DEPTH];
-	process->bytes -= (*delivery)->size;
+	if (*delivery != NULL)
+		process->bytes -= (*delivery)->size;
 	if (process_load(process) == 0)
 	{
 		process->idle_at = process->taken;

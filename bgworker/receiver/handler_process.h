@@ -28,10 +28,12 @@ extern void process_assign(HandlerProcess *process, Delivery *delivery);
 extern void process_send(HandlerProcess *process, int wake_every);
 /* Have it return the jobs that it has not started.  It has no room until they are all back. */
 extern void process_recall(HandlerProcess *process);
+/* Recall, and take one such job back without waiting for the running one; NULL if there is none. */
+extern Delivery *process_reclaim(HandlerProcess *process);
 
 /*
  * The next result, valid until the next call, or NULL.  Once process_has_ended()
- * was true, every job has one.
+ * was true, every job has one.  *delivery is NULL for a job that was reclaimed.
  */
 extern const JobResult *process_take_result(HandlerProcess *process, Delivery **delivery);
 

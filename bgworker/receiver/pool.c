@@ -21,6 +21,9 @@
 /* A process does not announce every result, and the job after one may take long. */
 #define POLL_MS 20
 
+/* The jobs behind one that runs this long go to the consumer's other processes. */
+#define LONG_JOB_MS 50
+
 /* Replacing a process costs a fork and cold caches.  It has to be idle, or somebody has to wait, this long. */
 #define REPLACE_IDLE_MS 1000
 #define REPLACE_WAIT_MS 200
@@ -32,6 +35,7 @@ typedef struct Member
 	bool dismissed;
 	Borrower *borrower; /* of a dismissed process: who gets its successor */
 	TimestampTz since;  /* lent, or idle */
+	TimestampTz answered_at;
 } Member;
 
 static Member members[ACEMQ_MAX_HANDLERS];
@@ -172,6 +176,19 @@ take_back(Member *member, StepClock *clock)
 	member->since = clock->now;
 }
 
+/* Keep jobs from waiting behind a long one. */
+static void
+relieve(Member *member, PoolResultCallback callback, StepClock *clock)
+{
+	static const JobResult not_run = {.status = JOB_NOT_RUN};
+	Delivery *delivery;
+
+	if (member->borrower->max_processes > 1 && process_has_begun(member->process) &&
+	    step_elapsed(clock, Max(member->since, member->answered_at), LONG_JOB_MS))
+		while ((delivery = process_reclaim(member->process)) != NULL)
+			callback(member->borrower->owner, delivery, &not_run, clock);
+}
+
 /* Report the results of one process, and clear up if it has ended. */
 static void
 collect(Member *member, PoolResultCallback callback, StepClock *clock)
@@ -181,8 +198,14 @@ collect(Member *member, PoolResultCallback callback, StepClock *clock)
 	Delivery *delivery;
 
 	while ((result = process_take_result(member->process, &delivery)) != NULL)
-		callback(member->borrower->owner, delivery, result, clock);
-	if (!member->dismissed && process_load(member->process) == 0)
+	{
+		member->answered_at = clock->now;
+		if (delivery != NULL)
+			callback(member->borrower->owner, delivery, result, clock);
+	}
+	if (process_load(member->process) > 0)
+		relieve(member, callback, clock);
+	else if (!member->dismissed)
 		take_back(member, clock);
 
 	if (ended)

@@ -15,8 +15,8 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
-#include "utils/timestamp.h"
 #include "utils/syscache.h"
+#include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(acemq_call_with_caller);
 PG_FUNCTION_INFO_V1(acemq_consumers_changed);

@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from cluster import fetch
 from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers, role
 from receiving import (AT_GATE, await_numbers, close_connections, closed_gate, eventually, handlers, numbers,
@@ -145,3 +147,14 @@ def test_random_work_on_a_small_pool(db, long_run):
     for queue in queues:
         handled = db.value("SELECT array_agg(payload -> 'n' ORDER BY n) FROM effects WHERE queue = %s", (queue,))
         assert_keys_ascend(handled, rounds * 40, 5)
+
+
+@pytest.mark.parametrize("ordered_by, held", [("none", [300]), ("payload:key", [300, 350])])
+def test_short_messages_do_not_wait_behind_a_long_one(db, ordered_by, held):
+    consume(db, f"IF m.id = 'm300' THEN {AT_GATE} END IF;", concurrency=4, ordered_by=ordered_by,
+            idempotency_key="none", timeout="10 min")
+    with closed_gate(db):
+        publish_keyed(db, 400, 50)
+        assert sorted(await_numbers(db, 400 - len(held)) + held) == list(range(400))
+    assert_clean(db)
+    assert sorted(numbers(db)) == list(range(400))
