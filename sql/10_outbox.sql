@@ -82,8 +82,8 @@ COMMENT ON COLUMN acemq.outbox.published_at IS 'when the broker confirmed it; th
 COMMENT ON COLUMN acemq.outbox.leased_until IS 'a relay outside the server holds the row until then (outbox_claim)';
 COMMENT ON COLUMN acemq.outbox.leased_by IS 'the name that the relay outside the server gave';
 COMMENT ON COLUMN acemq.outbox.last_error IS 'what the broker said at the last failed attempt';
-COMMENT ON COLUMN acemq.outbox.properties IS 'encoded AMQP properties of a retry, dead letter, reply or next hop, sent unchanged; such a row is never retired';
-COMMENT ON COLUMN acemq.outbox.mandatory IS 'false: the message counts as published even if no queue takes it; null means true';
+COMMENT ON COLUMN acemq.outbox.properties IS 'encoded AMQP properties, sent unchanged: of outbox_add_raw, or of a consumer''s retry, dead letter, reply or hop';
+COMMENT ON COLUMN acemq.outbox.mandatory IS 'false: the message counts as published even if no queue takes it; true: it was added by outbox_add_raw; null: any other';
 
 ALTER TABLE acemq.outbox SET (
     autovacuum_vacuum_scale_factor = 0.0, autovacuum_vacuum_threshold = 20000,

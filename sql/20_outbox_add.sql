@@ -108,3 +108,12 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.outbox_add(text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
     IS 'record a message in this transaction and return its id (bytea payload, as it is)';
+
+CREATE FUNCTION acemq.outbox_add_raw(
+    exchange text, routing_key text, body bytea, properties jsonb DEFAULT NULL, headers jsonb DEFAULT NULL,
+    ordering_key text DEFAULT NULL, not_before timestamptz DEFAULT NULL)
+RETURNS text
+AS 'MODULE_PATHNAME', 'acemq_outbox_add_raw'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+COMMENT ON FUNCTION acemq.outbox_add_raw IS 'record a message with these AMQP properties and no envelope, and return its id';

@@ -157,21 +157,25 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq.declare_stream IS 'declare a stream when this transaction commits';
 
-CREATE FUNCTION acemq._declare_binding(queue text, exchange text, routing_key text, arguments jsonb, bound boolean)
-RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION acemq._declare_binding(
+    target text, source text, routing_key text, arguments jsonb, bound boolean, to_exchange boolean = false
+) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     -- A stored key, so it must not depend on the server's keywords as quote_ident() does.
-    name text := format('%s -> %s (%s)', replace(exchange, ' ', '  '), replace(queue, ' ', '  '), routing_key);
+    name text := format(CASE WHEN to_exchange THEN '%s => %s (%s)' ELSE '%s -> %s (%s)' END,
+                        replace(source, ' ', '  '), replace(target, ' ', '  '), routing_key);
+    target_field constant text := CASE WHEN to_exchange THEN 'destination' ELSE 'queue' END;
 BEGIN
     routing_key := coalesce(routing_key, '');
     arguments := coalesce(arguments, '{}');
-    PERFORM acemq._check_broker_name('queue', queue), acemq._check_broker_name('exchange', exchange),
+    PERFORM acemq._check_broker_name(target_field, target),
+            acemq._check_broker_name(CASE WHEN to_exchange THEN 'source' ELSE 'exchange' END, source),
             acemq._check_broker_name('routing_key', routing_key, may_be_empty => true);
     IF arguments <> '{}' THEN
         name := name || ' ' || left(encode(sha256(convert_to(arguments::text, 'UTF8')), 'hex'), 16);
     END IF;
     PERFORM acemq._declare('binding', name, jsonb_build_object(
-        'queue', queue, 'exchange', exchange, 'routing_key', routing_key, 'arguments', arguments, 'bound', bound));
+        target_field, target, 'exchange', source, 'routing_key', routing_key, 'arguments', arguments, 'bound', bound));
 END $$;
 COMMENT ON FUNCTION acemq._declare_binding IS 'internal: records that a binding is to be added or removed';
 
@@ -185,6 +189,16 @@ RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, false)';
 COMMENT ON FUNCTION acemq.unbind IS 'remove a binding, in the broker too, when this transaction commits';
 
+CREATE FUNCTION acemq.bind_exchange(destination text, source text, routing_key text = '', arguments jsonb = NULL)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS 'SELECT acemq._declare_binding(destination, source, routing_key, arguments, true, to_exchange => true)';
+COMMENT ON FUNCTION acemq.bind_exchange IS 'bind an exchange to another when this transaction commits';
+
+CREATE FUNCTION acemq.unbind_exchange(destination text, source text, routing_key text = '', arguments jsonb = NULL)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS 'SELECT acemq._declare_binding(destination, source, routing_key, arguments, false, to_exchange => true)';
+COMMENT ON FUNCTION acemq.unbind_exchange IS 'remove a binding between exchanges, in the broker too, when this transaction commits';
+
 CREATE FUNCTION acemq.undeclare(kind text, name text)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -195,7 +209,8 @@ BEGIN
     -- An unbind that is still pending stays, because the broker keeps the queue and the exchange.
     DELETE FROM acemq.declaration d
     WHERE d.kind = undeclare.kind AND d.name = undeclare.name
-       OR d.definition @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true);
+       OR d.definition @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true)
+       OR undeclare.kind = 'exchange' AND d.definition @> jsonb_build_object('destination', undeclare.name, 'bound', true);
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.undeclare IS 'forget a declaration and its bindings; nothing is deleted in the broker';

@@ -8,7 +8,8 @@ AS $$ -- embedded
     SELECT access, privilege, member, member IS NOT DISTINCT FROM marker AS is_marker
     FROM (VALUES
         ('producer', 'EXECUTE', 'outbox_add', '{
-            outbox_add, outbox_add_bytes, outbox_trigger, outbox_cancel, outbox_sweep, schedule_at, schedule_in,
+            outbox_add, outbox_add_bytes, outbox_add_raw,
+            outbox_trigger, outbox_cancel, outbox_sweep, schedule_at, schedule_in,
             slip_start, pipeline_start, saga_start, saga_wait, saga_cancel, partition, partitioned_routing_key,
             accept, retry, reject, park, make_message, version}'::text[]),
 
@@ -19,7 +20,8 @@ AS $$ -- embedded
         ('consumer', 'SELECT', NULL, '{consumers, sagas}'),
 
         ('topology', 'EXECUTE', 'declare_exchange', '{
-            declare_exchange, declare_queue, declare_stream, declare_pipeline, bind, unbind, undeclare,
+            declare_exchange, declare_queue, declare_stream, declare_pipeline,
+            bind, unbind, bind_exchange, unbind_exchange, undeclare,
             topology_wait, version}'),
         ('topology', 'SELECT', NULL, '{topology}'),
 

@@ -70,7 +70,7 @@ kind_of_row(const OutboxRow *row, const char **name)
 		*name = LADDER_EXCHANGE;
 		return LANE_EXCHANGE;
 	}
-	if (row->exchange[0] != '\0' && !row->encoded)
+	if (row->exchange[0] != '\0' && !row->is_copy)
 	{
 		*name = row->exchange;
 		return LANE_EXCHANGE;

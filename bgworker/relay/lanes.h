@@ -4,7 +4,7 @@
  *		section 2.2).
  *
  * A lane is an ordering key, or else an exchange (of a row for the ladder:
- * the ladder's), or else (default exchange, encoded properties) an exchange and a
+ * the ladder's), or else (default exchange, a consumer's copy) an exchange and a
  * routing key.  Only lanes with something going on are kept: rows in memory, a
  * failed row that holds the others, or rows that were left in the table.
  *

@@ -79,8 +79,8 @@ failure_of(const OutboxRow *row, const char *error)
 	                      .attempts = attempts,
 	                      .error = error,
 	                      .next_attempt_at = relay.now + delay_ms * 1000,
-	                      .retire = attempts >= acemq_max_attempts && !row->encoded,
-	                      .postpone = attempts >= acemq_max_attempts && row->encoded,
+	                      .retire = attempts >= acemq_max_attempts && !row->is_copy,
+	                      .postpone = attempts >= acemq_max_attempts && row->is_copy,
 	                      .off_ladder = row->ladder_due_at != 0 && row->rung == NULL};
 }
 

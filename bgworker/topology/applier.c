@@ -246,7 +246,8 @@ ensure_connection(void)
 static BrokerRequest
 poll_request(BrokerConn *conn, const TopologyRequest *request, BrokerDenial *denial)
 {
-	BrokerBinding binding = {request->queue, request->exchange, request->routing_key, &request->arguments};
+	BrokerBinding binding = {request->queue, request->exchange, request->routing_key, &request->arguments,
+	                         request->to_exchange};
 
 	if (broker_request_deadline(conn) == 0 && !broker_channel_is_open(conn, CHANNEL) &&
 	    !broker_open_channel(conn, CHANNEL))

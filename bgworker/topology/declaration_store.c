@@ -124,7 +124,8 @@ append_declaration(TopologyPass *pass, uint64 row)
 	}
 	else
 	{
-		request.queue = text_member(definition, "queue");
+		request.to_exchange = member(definition, "destination", jbvString) != NULL;
+		request.queue = text_member(definition, request.to_exchange ? "destination" : "queue");
 		request.exchange = text_member(definition, "exchange");
 		request.routing_key = text_member(definition, "routing_key");
 		append(pass, is_true(definition, "bound") ? TOPOLOGY_BIND : TOPOLOGY_UNBIND, &request);

@@ -26,6 +26,7 @@ typedef struct TopologyRequest
 	const char *exchange;
 	const char *exchange_type;
 	const char *queue;
+	bool to_exchange; /* of a binding: `queue` names an exchange */
 	const char *routing_key;
 	WireTable arguments;
 	const char *error; /* why the broker refused it */

@@ -242,6 +242,7 @@ typedef struct BrokerBinding
 	const char *exchange;
 	const char *routing_key;
 	const WireTable *arguments; /* may be NULL */
+	bool to_exchange;           /* `queue` names an exchange */
 } BrokerBinding;
 
 extern BrokerRequest broker_bind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial);

@@ -290,6 +290,19 @@ poll_binding(BrokerConn *conn, int channel, const Rpc *rpc, const BrokerBinding 
 	return poll_with_arguments(conn, channel, rpc, binding->arguments, table, denial);
 }
 
+/* exchange.bind and exchange.unbind have the same fields. */
+static BrokerRequest
+poll_exchange_binding(BrokerConn *conn, int channel, const BrokerBinding *binding, bool bound, BrokerDenial *denial)
+{
+	amqp_exchange_bind_t method = {.destination = rpc_bytes(binding->queue),
+	                               .source = rpc_bytes(binding->exchange),
+	                               .routing_key = rpc_bytes(binding->routing_key)};
+	const Rpc bind = {AMQP_EXCHANGE_BIND_METHOD, &method, AMQP_EXCHANGE_BIND_OK_METHOD, "bind an exchange"};
+	const Rpc unbind = {AMQP_EXCHANGE_UNBIND_METHOD, &method, AMQP_EXCHANGE_UNBIND_OK_METHOD, "unbind an exchange"};
+
+	return poll_binding(conn, channel, bound ? &bind : &unbind, binding, &method.arguments, denial);
+}
+
 BrokerRequest
 broker_bind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial)
 {
@@ -298,6 +311,8 @@ broker_bind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerD
 	                            .routing_key = rpc_bytes(binding->routing_key)};
 	const Rpc rpc = {AMQP_QUEUE_BIND_METHOD, &method, AMQP_QUEUE_BIND_OK_METHOD, "bind a queue"};
 
+	if (binding->to_exchange)
+		return poll_exchange_binding(conn, channel, binding, true, denial);
 	return poll_binding(conn, channel, &rpc, binding, &method.arguments, denial);
 }
 
@@ -309,6 +324,8 @@ broker_unbind(BrokerConn *conn, int channel, const BrokerBinding *binding, Broke
 	                              .routing_key = rpc_bytes(binding->routing_key)};
 	const Rpc rpc = {AMQP_QUEUE_UNBIND_METHOD, &method, AMQP_QUEUE_UNBIND_OK_METHOD, "unbind a queue"};
 
+	if (binding->to_exchange)
+		return poll_exchange_binding(conn, channel, binding, false, denial);
 	return poll_binding(conn, channel, &rpc, binding, &method.arguments, denial);
 }
 

@@ -212,6 +212,15 @@ refuse_ladder_headers(const WireTable *table)
 }
 
 void
+outbox_headers_convert(const OutboxMessage *message, WireTable *table)
+{
+	header_json_to_table(message->headers, table);
+	if (message->on_ladder)
+		refuse_ladder_headers(table);
+	outbox_headers_check_routing(table);
+}
+
+void
 outbox_headers_check(const OutboxMessage *message)
 {
 	Size limit = (Size) acemq_max_headers_size * 1024;
@@ -221,10 +230,7 @@ outbox_headers_check(const OutboxMessage *message)
 	{
 		WireTable table = {0};
 
-		header_json_to_table(message->headers, &table);
-		if (message->on_ladder)
-			refuse_ladder_headers(&table);
-		outbox_headers_check_routing(&table);
+		outbox_headers_convert(message, &table);
 		size += wire_table_size(&table);
 	}
 
@@ -507,7 +513,7 @@ read_not_before(FunctionCallInfo fcinfo, int position, OutboxMessage *message)
 }
 
 void
-outbox_args_read(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind, OutboxMessage *message)
+outbox_args_read_bare(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind, OutboxMessage *message)
 {
 	memset(message, 0, sizeof(*message));
 	message->created_at = GetCurrentTimestamp();
@@ -520,7 +526,12 @@ outbox_args_read(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind
 	message->ordering_key = read_text(fcinfo, first, ARG_ORDERING_KEY);
 	if (nargs > ARG_NOT_BEFORE)
 		read_not_before(fcinfo, first + ARG_NOT_BEFORE, message);
+}
 
+void
+outbox_args_read(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind, OutboxMessage *message)
+{
+	outbox_args_read_bare(fcinfo, first, nargs, kind, message);
 	outbox_context_inherit(message);
 	outbox_headers_check(message);
 }

@@ -39,6 +39,7 @@ typedef struct OutboxMessage
 	TimestampTz not_before;
 	bool on_ladder; /* goes onto the ladder; ladder_due_at is given */
 	TimestampTz ladder_due_at;
+	bytea *properties; /* encoded; they replace the envelope */
 } OutboxMessage;
 
 /*
@@ -71,6 +72,9 @@ typedef enum OutboxArg
  * error that names the argument and says what to do.
  */
 extern void outbox_args_read(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind, OutboxMessage *message);
+/* The same for a message without an envelope: it inherits nothing, and its headers are not checked yet. */
+extern void outbox_args_read_bare(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind,
+                                  OutboxMessage *message);
 
 /* An argument `headers`, not yet checked; NULL for SQL NULL, JSON null and an empty array. */
 extern Jsonb *outbox_args_headers(FunctionCallInfo fcinfo, int position);
@@ -87,6 +91,9 @@ extern void outbox_args_check_time(TimestampTz time, TimestampTz now, const char
  * onto it, and the caller may not give any of them.
  */
 extern void outbox_headers_check(const OutboxMessage *message);
+
+/* Check the application's headers, apart from their size, and append them. */
+extern void outbox_headers_convert(const OutboxMessage *message, WireTable *table);
 
 /* Append the envelope and the application's headers, as they go on the wire. */
 extern void outbox_headers_build(const OutboxMessage *message, WireTable *table);

@@ -37,8 +37,8 @@ PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
 
 /* A consumer's copy has the id of a message that was published long ago: it is not the caller's to cancel. */
 static SavedPlan lookups[] = {{LOOKUP("caller_id"), 1, {TEXTOID}},
-                              {LOOKUP(INDEXED " AND properties IS NULL"), 1, {TEXTOID}},
-                              {LOOKUP(WAITING " AND properties IS NULL"), 1, {TEXTOID}}};
+                              {LOOKUP(INDEXED " AND NOT " OUTBOX_IS_COPY), 1, {TEXTOID}},
+                              {LOOKUP(WAITING " AND NOT " OUTBOX_IS_COPY), 1, {TEXTOID}}};
 
 static SavedPlan lookups_before_update[] = {
     {LOOKUP("caller_id"), 1, {TEXTOID}}, {LOOKUP(INDEXED), 1, {TEXTOID}}, {LOOKUP(WAITING), 1, {TEXTOID}}};

@@ -173,6 +173,7 @@ fill_row(RowValues *row, const OutboxMessage *message)
 	set_pointer(row, OUTBOX_CAUSATION_ID, message->causation_id);
 	set_pointer(row, OUTBOX_REPLY_TO, message->reply_to);
 	set_pointer(row, OUTBOX_ORDERING_KEY, message->ordering_key);
+	set_pointer(row, OUTBOX_PROPERTIES, message->properties);
 	if (message->expiration >= 0)
 		set_value(row, OUTBOX_EXPIRATION, Int64GetDatum(message->expiration));
 	if (message->priority >= 0)
@@ -239,15 +240,18 @@ static SavedPlan insert_plan = {
 
 static SavedPlan insert_encoded_plan = {
     .sql = "INSERT INTO acemq.outbox (created_at, message_id, exchange, routing_key, content_type, body, ordering_key, "
-           "not_before, properties, mandatory) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING id",
-    .nargs = 10,
+           "not_before, properties, mandatory, caller_id, reply_to) "
+           "VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12) "
+           "ON CONFLICT (message_id) WHERE caller_id DO NOTHING RETURNING id",
+    .nargs = 12,
     .argtypes = {TIMESTAMPTZOID, TEXTOID, TEXTOID, TEXTOID, TEXTOID, BYTEAOID, TEXTOID, TIMESTAMPTZOID, BYTEAOID,
-                 BOOLOID},
+                 BOOLOID, BOOLOID, TEXTOID},
 };
 
-static const OutboxColumn encoded_columns[] = {
-    OUTBOX_CREATED_AT, OUTBOX_MESSAGE_ID,   OUTBOX_EXCHANGE,   OUTBOX_ROUTING_KEY, OUTBOX_CONTENT_TYPE,
-    OUTBOX_BODY,       OUTBOX_ORDERING_KEY, OUTBOX_NOT_BEFORE, OUTBOX_PROPERTIES,  OUTBOX_MANDATORY};
+static const OutboxColumn encoded_columns[] = {OUTBOX_CREATED_AT,   OUTBOX_MESSAGE_ID,   OUTBOX_EXCHANGE,
+                                               OUTBOX_ROUTING_KEY,  OUTBOX_CONTENT_TYPE, OUTBOX_BODY,
+                                               OUTBOX_ORDERING_KEY, OUTBOX_NOT_BEFORE,   OUTBOX_PROPERTIES,
+                                               OUTBOX_MANDATORY,    OUTBOX_CALLER_ID,    OUTBOX_REPLY_TO};
 
 /* insert_plan names only the columns of 0.1.0, so adding works before the extension is updated. */
 static bool
@@ -301,6 +305,8 @@ insert_row(const OutboxMessage *message, int64 *id)
 	RowValues row;
 
 	fill_row(&row, message);
+	if (message->properties != NULL)
+		set_value(&row, OUTBOX_MANDATORY, BoolGetDatum(true)); /* see OUTBOX_IS_COPY */
 	if (!message->caller_id && try_direct(message, &row, id))
 		return true;
 	return insert_with_executor(&row, id);
@@ -347,9 +353,10 @@ warn_if_not_preloaded(void)
 void
 outbox_record(const OutboxMessage *message)
 {
+	bool offloads = message->properties == NULL && claim_check_offloads(message->body);
 	int64 id;
 
-	if (claim_check_offloads(message->body) ? insert_checked_in(message, &id) : insert_row(message, &id))
+	if (offloads ? insert_checked_in(message, &id) : insert_row(message, &id))
 		wake_note_added(id);
 	else if (message->caller_id)
 		outbox_repeat_check(message);
@@ -380,12 +387,12 @@ outbox_record_encoded(const EncodedMessage *encoded)
 	    .created_at = GetCurrentTimestamp(),
 	    .delayed = encoded->not_before != 0,
 	    .not_before = encoded->not_before,
+	    .properties = cstring_to_text_with_len(encoded->properties, encoded->properties_len),
 	};
 	RowValues row;
 	int64 id;
 
 	fill_row(&row, &message);
-	set_pointer(&row, OUTBOX_PROPERTIES, cstring_to_text_with_len(encoded->properties, encoded->properties_len));
 	if (encoded->not_mandatory)
 		set_value(&row, OUTBOX_MANDATORY, BoolGetDatum(false));
 

@@ -50,6 +50,12 @@ typedef enum OutboxColumn
 } OutboxColumn;
 
 /*
+ * A consumer's retry, dead letter, reply or hop.  Rows of outbox_add_raw() have
+ * properties too, and are the only ones that set `mandatory` to true.
+ */
+#define OUTBOX_IS_COPY "(properties IS NOT NULL AND mandatory IS NOT TRUE)"
+
+/*
  * Rows without a message id of the caller's, by what decides in which partial
  * indexes they belong.
  */

@@ -38,14 +38,14 @@ WHERE p.pronamespace = 'acemq'::regnamespace AND r.rolname LIKE 'acemq_test_%'
 GROUP BY 1, 2;
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_producer'$$,
               ARRAY['outbox_add', 'schedule_at', 'schedule_in', 'outbox_cancel', 'outbox_sweep', 'partition', 'partitioned_routing_key',
-                    'outbox_add_bytes', 'outbox_trigger', 'slip_start', 'pipeline_start', 'saga_start', 'saga_wait', 'saga_cancel',
+                    'outbox_add_bytes', 'outbox_add_raw', 'outbox_trigger', 'slip_start', 'pipeline_start', 'saga_start', 'saga_wait', 'saga_cancel',
                     'accept', 'retry', 'reject', 'park', 'make_message', 'version'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'reject', 'park', 'make_message', 'version',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
-              ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'undeclare',
+              ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',
                     'topology_wait', 'version'], 'the set topology');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_requester'$$,
               ARRAY['request', 'request_bytes', 'version'], 'the set requester');

@@ -69,6 +69,24 @@ def test_arguments_of_exchanges_and_bindings_and_unbind(db):
     assert db.sql("SELECT definition -> 'arguments' FROM acemq.topology WHERE kind = 'binding'") == [({"n": 2},)]
 
 
+def test_exchanges_are_bound_to_exchanges(db):
+    """The queue has the name of its exchange, as in MassTransit."""
+    db.sql("""SELECT acemq.bind_exchange('e', 'h', arguments => '{"n": 1}'), acemq.bind_exchange('h', 'in', 'a.*'),
+                     acemq.declare_exchange('in', unroutable => 'drop'), acemq.declare_exchange('h', 'headers'),
+                     acemq.declare_exchange('e', 'fanout'), acemq.declare_queue('e', 'classic'), acemq.bind('e', 'e'),
+                     acemq.unbind('e', 'h', arguments => '{"n": 1}')""")
+    send = """SELECT acemq.outbox_add('in', k, n::text, NULL, jsonb_build_object('n', n))
+              FROM generate_series(1, 2) n, unnest('{a.x,b.x}'::text[]) k"""
+    db.sql(send)
+    db.sql(SWEEP)
+    assert states(db)["in => h (a.*)"] == "applied"
+    db.sql("SELECT acemq.unbind_exchange('h', 'in', 'a.*');" + send)
+    db.sql(SWEEP)
+    assert [(m.routing_key, m.body) for m in db.vhost.drain("e")] == [("a.x", b"1")]
+    db.sql("SELECT acemq.undeclare('exchange', 'e')")
+    assert set(states(db)) == {"in", "h", "e"}
+
+
 @pytest.mark.parametrize("commit", ["COMMIT", "PREPARE TRANSACTION 'topology'"])
 def test_a_message_never_overtakes_its_binding(db, commit):
     db.sql(SHOP)
@@ -206,6 +224,8 @@ def test_bad_input_fails_at_the_call(db):
         ("declare_stream('s', segment_bytes => -1)", "22023", "segment_bytes"),
         ("bind('q', '')", "22023", "exchange"),
         ("unbind(NULL, 'e')", "22004", "queue"),
+        ("bind_exchange('e', '')", "22023", "source"),
+        ("unbind_exchange(NULL, 'e')", "22004", "destination"),
         ("undeclare('table', 'q')", "22023", "kind"),
     ]:
         error = failure(db, "SELECT acemq." + call)

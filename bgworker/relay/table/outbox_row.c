@@ -62,6 +62,7 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->persistent = DatumGetBool(fields.values[OUTBOX_PERSISTENT]);
 	row->mandatory = fields.nulls[OUTBOX_MANDATORY] || DatumGetBool(fields.values[OUTBOX_MANDATORY]);
 	row->encoded = !fields.nulls[OUTBOX_PROPERTIES];
+	row->is_copy = row->encoded && (fields.nulls[OUTBOX_MANDATORY] || !row->mandatory);
 	row->message_id = read_required(&fields, OUTBOX_MESSAGE_ID);
 	row->exchange = read_required(&fields, OUTBOX_EXCHANGE);
 	row->routing_key = read_required(&fields, OUTBOX_ROUTING_KEY);

@@ -43,7 +43,8 @@ typedef struct OutboxRow
 	int priority;     /* -1: none */
 	bool persistent;
 	bool mandatory;
-	bool encoded; /* it has `properties`: a copy or reply of a consumer */
+	bool encoded; /* it has `properties` */
+	bool is_copy; /* OUTBOX_IS_COPY */
 	/* UTF-8; the optional ones NULL when the column is null */
 	char *message_id;
 	char *exchange;

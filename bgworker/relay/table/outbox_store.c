@@ -18,6 +18,8 @@
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
 
+#include "outbox/outbox_table.h"
+
 #define ROW_SELECT                                                                                                     \
 	"SELECT " OUTBOX_ROW_COLUMNS " FROM acemq.outbox"                                                                  \
 	" WHERE retired_at IS NULL AND published_at IS NULL"
@@ -29,7 +31,7 @@
 #define IN_LANE(exchange, key)                                                                                         \
 	"(ordering_key IS NULL AND CASE WHEN ladder_due_at IS NOT NULL"                                                    \
 	" THEN " exchange " OPERATOR(pg_catalog.=) '" LADDER_EXCHANGE "' AND " key " IS NULL"                              \
-	" WHEN exchange OPERATOR(pg_catalog.<>) '' AND properties IS NULL"                                                 \
+	" WHEN exchange OPERATOR(pg_catalog.<>) '' AND NOT " OUTBOX_IS_COPY                                                \
 	" THEN exchange OPERATOR(pg_catalog.=) " exchange " AND " key " IS NULL"                                           \
 	" ELSE exchange OPERATOR(pg_catalog.=) " exchange " AND routing_key OPERATOR(pg_catalog.=) " key " END)"
 

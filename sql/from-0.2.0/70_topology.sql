@@ -1,0 +1,1 @@
+DROP FUNCTION acemq._declare_binding(text, text, text, jsonb, boolean);
