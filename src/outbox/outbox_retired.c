@@ -1,20 +1,85 @@
 /*
  * outbox_retired.c
  *		What an operator does with rows that failed: retired ones go back into
- *		their lane, or away; one that backs off is tried now.
- *
- * May depend on: as_owner.h, batches.h, sql_args.h, wake.h.
+ *		their lane, or away; one that backs off is tried now.  Also the purge.
  */
-#include "postgres.h"
+#include "base/acemq.h"
 
+#include "base/ids.h"
 #include "db/as_owner.h"
-#include "db/batches.h"
+#include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "shared/wake.h"
 
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/snapmgr.h"
+#include "utils/timestamp.h"
+
+/* ---- changing a thousand rows at a time, to bound memory and serve interrupts ---- */
+
+#define BATCH_ROWS 1000
+
+static Datum
+spi_id_array(void)
+{
+	int64 *ids = palloc(sizeof(int64) * Max(SPI_processed, 1));
+	Datum array;
+
+	for (uint64 i = 0; i < SPI_processed; i++)
+		ids[i] = spi_int64(i, 1);
+	array = ids_array(ids, (int) SPI_processed);
+	pfree(ids);
+	return array;
+}
+
+static uint64
+change_batch(SavedPlan *change, void (*each)(int64 id))
+{
+	Datum values[] = {spi_id_array()};
+	uint64 changed;
+
+	SPI_freetuptable(SPI_tuptable);
+	saved_plan_run_fresh(change, values, NULL, false);
+	changed = SPI_processed;
+	if (each != NULL)
+		for (uint64 i = 0; i < changed; i++)
+			each(spi_int64(i, 1));
+	SPI_freetuptable(SPI_tuptable);
+	pfree(DatumGetPointer(values[0]));
+	return changed;
+}
+
+/*
+ * `find` yields ids and locks nothing; it is read once, through a cursor, so
+ * that rows already dealt with are not walked over again.  `change` takes an
+ * array of ids as its only parameter and returns the ids it changed, and `each`
+ * (may be NULL) is called for those.  Returns how many there were.  Snapshots
+ * are as in saved_plan_run_fresh().  SPI is connected, and we are the owner.
+ */
+static int64
+run_in_batches(SavedPlan *find, Datum *values, const char *nulls, SavedPlan *change, void (*each)(int64 id))
+{
+	Portal portal;
+	int64 changed = 0;
+
+	PushActiveSnapshot(GetLatestSnapshot());
+	portal = SPI_cursor_open(NULL, saved_plan(find), values, nulls, true);
+	PopActiveSnapshot();
+	for (;;)
+	{
+		CHECK_FOR_INTERRUPTS();
+		SPI_cursor_fetch(portal, true, BATCH_ROWS);
+		if (SPI_processed == 0)
+			break;
+		changed += change_batch(change, each);
+	}
+	SPI_cursor_close(portal);
+	return changed;
+}
+
+/* ---- releasing and discarding ---- */
 
 PG_FUNCTION_INFO_V1(acemq_outbox_release);
 PG_FUNCTION_INFO_V1(acemq_outbox_release_all);
@@ -174,4 +239,39 @@ acemq_outbox_discard(PG_FUNCTION_ARGS)
 	if (discarded > 0)
 		wake_note_change(0, -(int64) discarded);
 	PG_RETURN_BOOL(discarded > 0);
+}
+
+/* ---- purging published rows that were kept ---- */
+
+PG_FUNCTION_INFO_V1(acemq_outbox_purge);
+
+/* Published is a row's last state, so a row that was found need not be tested again. */
+static SavedPlan find_published = {
+    "SELECT id FROM acemq.outbox WHERE published_at < $1 ORDER BY published_at", 1, {TIMESTAMPTZOID}};
+
+/*
+ * A row that somebody else is purging, or looking at FOR UPDATE, is passed
+ * over: two purges never wait for each other, let alone deadlock.
+ */
+static SavedPlan delete_published = {
+    "DELETE FROM acemq.outbox WHERE id = ANY (ARRAY("
+    "SELECT id FROM acemq.outbox WHERE id = ANY ($1) FOR UPDATE SKIP LOCKED)) RETURNING id",
+    1,
+    {INT8ARRAYOID}};
+
+Datum
+acemq_outbox_purge(PG_FUNCTION_ARGS)
+{
+	int64 older_than_ms = arg_interval_ms(fcinfo, 0, "older_than", 0);
+	Datum values[] = {TimestampTzGetDatum(TimestampTzPlusMilliseconds(GetCurrentTimestamp(), -older_than_ms))};
+	AsOwner save;
+	int64 purged;
+
+	PreventCommandIfReadOnly("acemq.outbox_purge()"); /* also if there is nothing to purge */
+	as_owner_begin(&save, RowExclusiveLock);
+	SPI_connect();
+	purged = run_in_batches(&find_published, values, NULL, &delete_published, NULL);
+	SPI_finish();
+	as_owner_end(&save);
+	PG_RETURN_INT64(purged);
 }
