@@ -1,5 +1,5 @@
--- What is going on: the waiting and the retired messages, the relay's state, and
--- the doctor.  No secret and no body is shown.  For operators.
+-- What is going on: the waiting and the retired messages, and the relay's state.
+-- No secret and no body is shown.  For operators.
 
 CREATE VIEW acemq.outbox_pending AS
 SELECT o.id, o.message_id, o.exchange, o.routing_key, o.ordering_key,
@@ -36,8 +36,10 @@ CREATE FUNCTION acemq._status(
     OUT pending_approximate boolean, OUT resent bigint, OUT skipped_turns bigint, OUT held_by text,
     OUT worker_pid integer, OUT ladder_scheduled bigint, OUT ladder_delivered bigint, OUT ladder_hops bigint,
     OUT ladder_malformed bigint, OUT scheduler text, OUT scheduler_since timestamptz, OUT scheduler_problem text)
-    LANGUAGE c VOLATILE PARALLEL RESTRICTED
-    AS 'MODULE_PATHNAME', 'acemq_status';
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT * FROM jsonb_populate_record(NULL::acemq.status, acemq._read_relay())
+$$;
 COMMENT ON FUNCTION acemq._status() IS 'internal: the row of acemq.status';
 
 CREATE VIEW acemq.status AS SELECT s.* FROM acemq._status() s;
@@ -73,37 +75,3 @@ COMMENT ON COLUMN acemq.status.ladder_malformed IS 'messages in the ladder''s co
 COMMENT ON COLUMN acemq.status.scheduler IS 'consumer of the ladder''s control queue: off, disconnected, not consuming, consuming or blocked';
 COMMENT ON COLUMN acemq.status.scheduler_since IS 'when that began';
 COMMENT ON COLUMN acemq.status.scheduler_problem IS 'why it does not consume, what of the ladder is not as it should be, or where a message goes that its target does not take; stays for about a minute after an interruption';
-
--- acemq.metrics: the same and more, as numbers for a monitoring system: one row per name
--- and labels.  Counters (their names end in total, count or sum) begin at zero with the
--- server.  Seconds are seconds.  Costs the same with no row waiting or ten million.
---
--- docs/monitoring.md lists them.
---
--- The first 256 pairs of exchange and routing key have rows of their own; what comes after
--- them is counted under (other).  While no worker has a place in shared memory for this database
--- (or without a preloaded library) only the states are there.
-CREATE FUNCTION acemq._metrics()
-RETURNS TABLE (name text, labels jsonb, value double precision)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 50
-    AS 'MODULE_PATHNAME', 'acemq_metrics';
-COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';
-
-CREATE VIEW acemq.metrics AS SELECT m.* FROM acemq._metrics() m;
-
-COMMENT ON VIEW acemq.metrics IS 'the numbers of this database''s relay for a monitoring system, read from shared memory';
-COMMENT ON COLUMN acemq.metrics.name IS 'what is counted or measured; for Prometheus each dot becomes an underscore';
-COMMENT ON COLUMN acemq.metrics.labels IS 'which of several, as an object of texts; an empty exchange is the default exchange';
-COMMENT ON COLUMN acemq.metrics.value IS 'counters begin at zero with the server; durations and ages are seconds';
-
--- acemq.doctor: is all well here, in words.
---
--- Reads shared memory, settings, catalogs and, if the owner may, the configuration file for lines
--- of ours that were refused (name and reason, never the value); never the network: what it says of the broker is
--- what the worker last saw, and when.  One row per check; hint says what to do about one
--- that is not ok.  Without a preloaded library, checks of the processes are left out.
-CREATE FUNCTION acemq.doctor()
-RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 20
-    AS 'MODULE_PATHNAME', 'acemq_doctor';
-COMMENT ON FUNCTION acemq.doctor() IS 'checks of library, worker, broker, backlog and tables, with a hint for what is not ok';

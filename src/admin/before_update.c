@@ -5,12 +5,66 @@
  * These functions are written in SQL now.  The symbols are called only between
  * the server's restart and ALTER EXTENSION acemq UPDATE.
  */
-#include "base/acemq.h"
+#include "readers.h"
 
-#include "fmgr.h"
+#include "executor/spi.h"
+#include "funcapi.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
 
+PG_FUNCTION_INFO_V1(acemq_status);
+PG_FUNCTION_INFO_V1(acemq_metrics);
+PG_FUNCTION_INFO_V1(acemq_doctor);
 PG_FUNCTION_INFO_V1(acemq_grant_access);
 PG_FUNCTION_INFO_V1(acemq_revoke_access);
+
+/* See sql/embed.awk. */
+extern const char sql_relay_metrics[];
+extern const char sql_event_metrics[];
+extern const char sql_check_versions[];
+
+/* Append the rows of a query with one argument to the function's result. */
+static void
+return_query(FunctionCallInfo fcinfo, const char *query, Oid type, Datum argument)
+{
+	int nest_level = NewGUCNestLevel();
+
+	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+	                         false);
+	SPI_connect();
+	if (SPI_execute_with_args(query, 1, &type, &argument, NULL, true, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not run \"%s\"", query);
+	for (uint64 i = 0; i < SPI_processed; i++)
+		tuplestore_puttuple(((ReturnSetInfo *) fcinfo->resultinfo)->setResult, SPI_tuptable->vals[i]);
+	SPI_finish();
+	AtEOXact_GUC(false, nest_level);
+}
+
+/* jsonb_to_record() takes the columns from the function that `flinfo` describes. */
+Datum
+acemq_status(PG_FUNCTION_ARGS)
+{
+	return CallerFInfoFunctionCall1(jsonb_to_record, fcinfo->flinfo, InvalidOid, read_relay());
+}
+
+/* No consumer runs before the update. */
+Datum
+acemq_metrics(PG_FUNCTION_ARGS)
+{
+	InitMaterializedSRF(fcinfo, 0);
+	return_query(fcinfo, sql_relay_metrics, JSONBOID, read_relay());
+	return_query(fcinfo, sql_event_metrics, JSONBOID, read_counters());
+	return (Datum) 0;
+}
+
+/* The worker does nothing before the update, so there is one thing to report. */
+Datum
+acemq_doctor(PG_FUNCTION_ARGS)
+{
+	InitMaterializedSRF(fcinfo, 0);
+	return_query(fcinfo, sql_check_versions, TEXTOID, CStringGetTextDatum(ACEMQ_VERSION));
+	return (Datum) 0;
+}
 
 Datum
 acemq_grant_access(PG_FUNCTION_ARGS)

@@ -74,9 +74,5 @@ def errors_of(path):
 
 
 def checks_of_the_doctor():
-    names = set()
-    for path in files("src/admin/doctor*.c"):
-        source = path.read_text(encoding="utf-8")
-        names.update(re.findall(r'doctor_report\(\s*doctor,\s*"([^"]+)"', source))
-        names.update(re.findall(r'^    \{"([^"]+)",$', source, re.M))
-    return names
+    (path,) = files("sql/53_doctor.sql")
+    return set(re.findall(r"(?:RETURN QUERY SELECT |_verdict\()'([^']+)'", path.read_text(encoding="utf-8")))

@@ -1,0 +1,13 @@
+/*
+ * readers.h
+ *		Shared memory as jsonb, for status, metrics and doctor().  See sql/49_readers.sql.
+ */
+#ifndef ACEMQ_READERS_H
+#define ACEMQ_READERS_H
+
+#include "base/acemq.h"
+
+extern Datum read_relay(void);
+extern Datum read_counters(void);
+
+#endif /* ACEMQ_READERS_H */
