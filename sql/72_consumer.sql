@@ -26,6 +26,7 @@ CREATE TABLE acemq.consumer (
     slip_form         text,
     stream_offset     text,
     on_error          text,
+    takes_body        boolean NOT NULL DEFAULT false,
     CONSTRAINT consumer_pkey PRIMARY KEY (name)
 );
 
@@ -34,7 +35,8 @@ COMMENT ON COLUMN acemq.consumer.name IS 'the name of the consumer';
 COMMENT ON COLUMN acemq.consumer.id IS 'tells the consumer from an earlier one of the same name';
 COMMENT ON COLUMN acemq.consumer.queue IS 'the queue or stream to read';
 COMMENT ON COLUMN acemq.consumer.handler IS 'the schema-qualified name of the function';
-COMMENT ON COLUMN acemq.consumer.takes_message IS 'true: the handler takes acemq.message; false: jsonb';
+COMMENT ON COLUMN acemq.consumer.takes_message IS 'whether the handler takes acemq.message';
+COMMENT ON COLUMN acemq.consumer.takes_body IS 'whether the handler takes bytea; with neither, it takes jsonb';
 COMMENT ON COLUMN acemq.consumer.run_as IS 'the role that the handler process connects as';
 COMMENT ON COLUMN acemq.consumer.paused IS 'set by consumer_pause(), cleared by consumer_resume()';
 COMMENT ON COLUMN acemq.consumer.concurrency IS 'how many handlers may run at once';

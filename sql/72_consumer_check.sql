@@ -49,9 +49,14 @@ CREATE FUNCTION acemq._consumer_check_options(c acemq.consumer) RETURNS void
 AS $$
 DECLARE
     -- A blank around a name, or a JSONPath, would silently select nothing.
-    selector constant text :=
-        '^(id|correlation_id|routing_key|header:\S.*|payload:(?!\s|\$\.)[^.]+(\.[^.]+)*)(?<!\s)$';
-    selectors constant text := 'Use id, correlation_id, routing_key, header:NAME, payload:a.b or none.';
+    part constant text := '(id|correlation_id|routing_key|header:[^\s,][^,]*|payload:(?!\s|\$\.)[^.,]+(\.[^.,]+)*'
+        '|property:(content_type|content_encoding|delivery_mode|priority|correlation_id|reply_to|expiration|message_id'
+        '|timestamp|type|user_id|app_id|cluster_id|route|route_position|route_id))(?<!\s)';
+    selector constant text := format('^%1$s(, *%1$s)*$', part);
+    selectors constant text := 'Use id, correlation_id, routing_key, header:NAME, payload:a.b, property:NAME (as in '
+        'acemq.message.properties), several of them separated by commas, or none.';
+    -- A stored selector may have a comma inside a name.
+    stored constant acemq.consumer := (SELECT t FROM acemq.consumer t WHERE t.name = c.name);
     is_stream constant boolean := c.stream_offset IS NOT NULL;
     broken record;
 BEGIN
@@ -71,11 +76,11 @@ BEGIN
         ('give_up_after', c.give_up_after::text, coalesce(c.give_up_after, '0') BETWEEN '0' AND '100 years',
          'Use up to 100 years, or 0 for no limit.'),
         ('timeout', c.timeout::text, c.timeout BETWEEN '1 ms' AND '1 day', 'Use 1 ms to 1 day.'),
-        ('idempotency_key', c.idempotency_key, c.idempotency_key = 'none' OR c.idempotency_key ~ selector
-             AND octet_length(convert_to(c.idempotency_key, 'UTF8')) <= 255, selectors),
+        ('idempotency_key', c.idempotency_key, c.idempotency_key IN ('none', stored.idempotency_key)
+             OR c.idempotency_key ~ selector AND octet_length(convert_to(c.idempotency_key, 'UTF8')) <= 255, selectors),
         ('idempotency_scope', c.idempotency_scope, octet_length(c.idempotency_scope) <= 127, 'Use at most 127 bytes.'),
-        ('ordered_by', c.ordered_by, c.ordered_by IS NULL OR c.ordered_by ~ selector
-             AND octet_length(convert_to(c.ordered_by, 'UTF8')) <= 255, selectors),
+        ('ordered_by', c.ordered_by, c.ordered_by IS NULL OR c.ordered_by = stored.ordered_by
+             OR c.ordered_by ~ selector AND octet_length(convert_to(c.ordered_by, 'UTF8')) <= 255, selectors),
         ('mode', c.mode, c.mode IN ('handle', 'serve', 'step') OR c.mode = 'saga' AND c.handler = 'acemq._saga_handle',
          'Use handle, serve or step.'),
         ('pipeline', c.pipeline, c.pipeline IS NULL OR c.mode = 'step', 'A pipeline needs mode => ''step''.'),
@@ -91,7 +96,7 @@ BEGIN
          'A stream reader handles one message at a time.'),
         ('ordered_by', c.ordered_by, NOT is_stream OR c.ordered_by IS NULL, 'A stream is always read in order.')
     ) AS rule (argument, value, valid, hint)
-    WHERE valid IS NOT TRUE;
+    WHERE valid IS NOT TRUE LIMIT 1;
     PERFORM acemq._consumer_require(NOT FOUND, broken.argument, broken.value, broken.hint);
 END
 $$;
@@ -159,15 +164,16 @@ BEGIN
     PERFORM acemq._consumer_require(f.nspname !~ '^pg_temp_', 'handler', handler, 'Name a function that is not temporary.');
     c.handler := format('%I.%I', f.nspname, f.proname);
     c.takes_message := f.argument = 'acemq.message'::regtype;
+    c.takes_body := f.argument = 'bytea'::regtype;
 
     PERFORM acemq._consumer_check_options(c);
     PERFORM acemq._consumer_check_waits(c);
     PERFORM acemq._consumer_check_role(caller, c.run_as);
 
-    IF f.prokind <> 'f' OR f.pronargs <> 1 OR NOT (c.takes_message OR f.argument = 'jsonb'::regtype)
+    IF f.prokind <> 'f' OR f.pronargs <> 1 OR NOT (c.takes_message OR c.takes_body OR f.argument = 'jsonb'::regtype)
        OR f.proretset OR f.prorettype <> ALL (results::oid[]) THEN
         RAISE invalid_function_definition USING MESSAGE = format('%s cannot be a handler', f.oid::regprocedure),
-            HINT = format('In mode %s, a handler is a function that takes acemq.message or jsonb and returns %s.',
+            HINT = format('In mode %s, a handler is a function that takes acemq.message, jsonb or bytea and returns %s.',
                           c.mode, array_to_string(results, ' or '));
     ELSIF NOT (has_function_privilege(c.run_as, f.oid, 'EXECUTE') AND has_schema_privilege(c.run_as, f.nspname, 'USAGE')) THEN
         RAISE insufficient_privilege USING

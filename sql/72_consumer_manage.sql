@@ -1,5 +1,6 @@
 -- Creating, altering, pausing and dropping consumers.  Each public function calls the internal one of its name with
--- current_user as the first argument: see src/consumer/consumer_table.c.
+-- current_user as the first argument, and the given options as a jsonb object: see
+-- src/consumer/consumer_table.c.
 
 CREATE FUNCTION acemq._consumer_for_update(caller name, name text, or_operator boolean = false) RETURNS acemq.consumer
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -23,48 +24,48 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_for_update IS 'internal: locks and returns a consumer that the caller may change';
 
-CREATE FUNCTION acemq._consumer_create(
-    caller name, name text, queue text, handler regproc,
-    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
-    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
-    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
-    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
-    stream_offset text = NULL, on_error text = NULL
-) RETURNS void
+CREATE FUNCTION acemq._consumer_with_options(c acemq.consumer, options jsonb) RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    c := jsonb_populate_record(c, options);
+    IF NOT options ? 'retry_delay_max' THEN
+        c.retry_delay_max := greatest(c.retry_delay_max, c.retry_delay);
+    END IF;
+    c.give_up_after := nullif(c.give_up_after, '0');
+    c.ordered_by := nullif(c.ordered_by, 'none');
+    c.mode := lower(c.mode COLLATE "C");
+    c.pipeline := nullif(c.pipeline, '');
+    c.slip_form := nullif(lower(c.slip_form COLLATE "C"), '');
+    c.on_error := lower(c.on_error COLLATE "C");
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
+
+CREATE FUNCTION acemq._consumer_create(caller name, name text, queue text, handler regproc, options jsonb = '{}')
+RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_variable
 DECLARE
-    c acemq.consumer;
+    c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, jsonb_build_object(
+        'name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false,
+        'concurrency', 1, 'prefetch', 100, 'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
+        'retry_delay_max', '5 min', 'timeout', '30 s', 'idempotency_key', 'id', 'idempotency_scope', name,
+        'run_as', caller, 'log', false, 'mode', 'handle'));
     existing acemq.consumer;
+    stream_offset constant text := options ->> 'stream_offset';
     is_stream constant boolean :=
         (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
 BEGIN
-    c.name := name;
-    c.id := gen_random_uuid();
-    c.queue := queue;
-    c.run_as := coalesce(run_as, caller);
-    c.paused := false;
-    c.concurrency := coalesce(concurrency, 1);
-    c.prefetch := coalesce(prefetch, 100);
-    c.max_attempts := coalesce(max_attempts, 1);
-    c.retry_delay := coalesce(retry_delay, least('1 s', greatest(coalesce(retry_delay_max, '1 s'), '0')));
-    c.retry_backoff := coalesce(retry_backoff, 2);
-    c.retry_delay_max := coalesce(retry_delay_max, greatest('5 min', retry_delay));
-    c.give_up_after := nullif(give_up_after, '0');
-    c.timeout := coalesce(timeout, '30 s');
-    c.idempotency_key := coalesce(idempotency_key, CASE WHEN stream_offset IS NULL THEN 'id' ELSE 'none' END);
-    c.idempotency_scope := coalesce(idempotency_scope, name);
-    c.ordered_by := nullif(ordered_by, 'none');
-    c.log := coalesce(log, false);
-    c.mode := coalesce(lower(mode COLLATE "C"), 'handle');
-    c.pipeline := nullif(pipeline, '');
-    c.slip_form := nullif(lower(slip_form COLLATE "C"), '');
+    c.retry_delay := greatest(least(c.retry_delay, (options ->> 'retry_delay_max')::interval), '0');
     IF stream_offset IS NOT NULL THEN
         c.stream_offset := acemq._stream_offset(stream_offset);
+        c.idempotency_key := 'none';
+        c.on_error := 'stop';
     END IF;
-    c.on_error := coalesce(lower(on_error COLLATE "C"), CASE WHEN stream_offset IS NOT NULL THEN 'stop' END);
-    c := acemq._consumer_checked(caller, c, handler);
+    c := acemq._consumer_checked(caller, acemq._consumer_with_options(c, options - 'stream_offset'), handler);
 
     -- Read as a queue, a stream would keep no position and grow by every retry.
     PERFORM acemq._consumer_require(coalesce(is_stream = (stream_offset IS NOT NULL), true), 'stream_offset', stream_offset,
@@ -77,6 +78,9 @@ BEGIN
         SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name;
         c.id := existing.id;
         c.paused := existing.paused;
+        IF acemq._stream_start(c.stream_offset) = acemq._stream_start(existing.stream_offset) THEN
+            c.stream_offset := existing.stream_offset;  -- it may be written in another time zone
+        END IF;
         IF c IS DISTINCT FROM existing THEN
             RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
                 HINT = 'Change it with acemq.consumer_alter().';
@@ -101,53 +105,25 @@ CREATE FUNCTION acemq.consumer_create(
 COMMENT ON FUNCTION acemq.consumer_create IS
     'has a function handle the messages of a queue, from the commit on; an option that is null gets its default';
 
-CREATE FUNCTION acemq._consumer_alter(
-    caller name, name text, handler regproc = NULL,
-    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
-    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
-    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
-    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
-    stream_offset text = NULL, on_error text = NULL
-) RETURNS void
+CREATE FUNCTION acemq._consumer_alter(caller name, name text, handler regproc, options jsonb) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-#variable_conflict use_variable
 DECLARE
-    c acemq.consumer := acemq._consumer_for_update(caller, name);
-    signature constant text := c.handler || CASE WHEN c.takes_message THEN '(acemq.message)' ELSE '(jsonb)' END;
+    stored constant acemq.consumer := acemq._consumer_for_update(caller, name);
+    c acemq.consumer := acemq._consumer_with_options(stored, options);
+    assignments text;
 BEGIN
-    PERFORM acemq._consumer_require(stream_offset IS NULL OR stream_offset = c.stream_offset, 'stream_offset',
-                                    stream_offset, 'Move a stream reader with acemq.consumer_seek().');
-    c.run_as := coalesce(run_as, c.run_as);
-    c.concurrency := coalesce(concurrency, c.concurrency);
-    c.prefetch := coalesce(prefetch, c.prefetch);
-    c.max_attempts := coalesce(max_attempts, c.max_attempts);
-    c.retry_delay := coalesce(retry_delay, c.retry_delay);
-    c.retry_backoff := coalesce(retry_backoff, c.retry_backoff);
-    c.retry_delay_max := coalesce(retry_delay_max, greatest(c.retry_delay_max, retry_delay));
-    c.give_up_after := nullif(coalesce(give_up_after, c.give_up_after), '0');
-    c.timeout := coalesce(timeout, c.timeout);
-    c.idempotency_key := coalesce(idempotency_key, c.idempotency_key);
-    c.idempotency_scope := coalesce(idempotency_scope, c.idempotency_scope);
-    c.ordered_by := nullif(coalesce(ordered_by, c.ordered_by), 'none');
-    c.log := coalesce(log, c.log);
-    c.mode := coalesce(lower(mode COLLATE "C"), c.mode);
-    c.pipeline := nullif(coalesce(pipeline, c.pipeline), '');
-    c.slip_form := nullif(coalesce(lower(slip_form COLLATE "C"), c.slip_form), '');
-    c.on_error := coalesce(lower(on_error COLLATE "C"), c.on_error);
+    PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
+                                    c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
     IF handler IS NULL THEN
-        handler := signature::regprocedure;
+        handler := (c.handler || CASE WHEN c.takes_message THEN '(acemq.message)' WHEN c.takes_body THEN '(bytea)'
+                                      ELSE '(jsonb)' END)::regprocedure;
     END IF;
     c := acemq._consumer_checked(caller, c, handler);
 
-    UPDATE acemq.consumer t
-    SET handler = c.handler, takes_message = c.takes_message, run_as = c.run_as, concurrency = c.concurrency,
-        prefetch = c.prefetch, max_attempts = c.max_attempts, retry_delay = c.retry_delay,
-        retry_backoff = c.retry_backoff, retry_delay_max = c.retry_delay_max, give_up_after = c.give_up_after,
-        timeout = c.timeout, idempotency_key = c.idempotency_key, idempotency_scope = c.idempotency_scope,
-        ordered_by = c.ordered_by, log = c.log, mode = c.mode, pipeline = c.pipeline, slip_form = c.slip_form,
-        on_error = c.on_error
-    WHERE t.name = c.name;
+    -- Assigning "paused" would resume a stream reader that has stopped at an error.
+    SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
+    EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_alter IS 'internal: consumer_alter() on behalf of the caller';

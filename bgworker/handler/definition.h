@@ -35,6 +35,7 @@ typedef struct Definition
 	char *activity; /* what pg_stat_activity shows as the query */
 	List *handler;  /* its qualified name */
 	bool takes_message;
+	bool takes_body;
 	HandlerMode mode;
 	char *pipeline;  /* or NULL */
 	char *slip_form; /* or NULL */

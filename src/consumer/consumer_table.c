@@ -8,12 +8,15 @@
 #include "db/our_table.h"
 #include "shared/consumer_stats.h"
 
+#include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "utils/array.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
@@ -35,49 +38,120 @@ consumer_table_open(void)
 	return table;
 }
 
-/* For f(arguments), the function _f(name, arguments) of the same schema and result. */
+/* The function _NAME beside a public one, a superuser's, with the same result and these argument types; or InvalidOid. */
 static Oid
-find_implementation(Oid function)
+find_implementation(Form_pg_proc function, const Oid *types, int count)
 {
-	char *name = psprintf("_%s", get_func_name(function));
+	HeapTuple tuple =
+	    SearchSysCacheCopy3(PROCNAMEARGSNSP, CStringGetDatum(psprintf("_%s", NameStr(function->proname))),
+	                        PointerGetDatum(buildoidvector(types, count)), ObjectIdGetDatum(function->pronamespace));
+	Form_pg_proc found = HeapTupleIsValid(tuple) ? (Form_pg_proc) GETSTRUCT(tuple) : NULL;
+
+	return found != NULL && superuser_arg(found->proowner) && found->prorettype == function->prorettype ? found->oid
+	                                                                                                    : InvalidOid;
+}
+
+/* The arguments from `first` on that are not null, as a jsonb object of strings. */
+static Datum
+pack_options(FunctionCallInfo fcinfo, int first, const Oid *types, char **names)
+{
+	Datum pairs[2 * FUNC_MAX_ARGS];
+	int count = 0;
+
+	for (int i = first; i < PG_NARGS(); i++)
+	{
+		Oid output;
+		bool is_varlena;
+
+		if (PG_ARGISNULL(i))
+			continue;
+		getTypeOutputInfo(types[i], &output, &is_varlena);
+		pairs[count++] = CStringGetTextDatum(names[i]);
+		pairs[count++] = CStringGetTextDatum(OidOutputFunctionCall(output, PG_GETARG_DATUM(i)));
+	}
+	return DirectFunctionCall1(jsonb_object,
+	                           PointerGetDatum(construct_array(pairs, count, TEXTOID, -1, false, TYPALIGN_INT)));
+}
+
+/*
+ * For f(a, b, c), call _f(current_user, a, b, c), or else one like
+ * _f(current_user, a, options jsonb), which gets b and c by name.
+ */
+static void
+call_implementation(FunctionCallInfo fcinfo)
+{
+	LOCAL_FCINFO(call, FUNC_MAX_ARGS);
+	HeapTuple function = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(fcinfo->flinfo->fn_oid));
 	Oid types[FUNC_MAX_ARGS + 1] = {NAMEOID};
 	Oid *given;
-	int count;
-	Oid result = get_func_signature(function, &given, &count);
+	char **names;
+	char *modes;
+	int last = PG_NARGS();
 	Oid found;
+	FmgrInfo implementation;
+	NameData caller;
 
-	memcpy(types + 1, given, count * sizeof(Oid));
-	found = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
-	                        PointerGetDatum(buildoidvector(types, count + 1)),
-	                        ObjectIdGetDatum(get_func_namespace(function)));
-	if (!OidIsValid(found) || get_func_rettype(found) != result)
-		elog(ERROR, "function acemq.%s is missing", name);
-	return found;
+	if (!HeapTupleIsValid(function))
+		elog(ERROR, "cache lookup failed for function %u", fcinfo->flinfo->fn_oid);
+	(void) get_func_arg_info(function, &given, &names, &modes);
+	memcpy(types + 1, given, last * sizeof(Oid));
+	while (!OidIsValid(found = find_implementation((Form_pg_proc) GETSTRUCT(function), types, last + 1)))
+	{
+		if (--last < 1)
+			elog(ERROR, "function acemq._%s is missing", get_func_name(fcinfo->flinfo->fn_oid));
+		types[last] = JSONBOID;
+	}
+	fmgr_info(found, &implementation);
+	namestrcpy(&caller, GetUserNameFromId(GetUserId(), false));
+
+	InitFunctionCallInfoData(*call, &implementation, last + 1, InvalidOid, NULL, NULL);
+	call->args[0] = (NullableDatum){NameGetDatum(&caller), false};
+	memcpy(call->args + 1, fcinfo->args, last * sizeof(NullableDatum));
+	if (last < PG_NARGS())
+		call->args[last] = (NullableDatum){pack_options(fcinfo, last - 1, given, names), false};
+	(void) FunctionCallInvoke(call);
 }
 
 /*
  * A SECURITY DEFINER function cannot tell who has called it.  So the public
  * function is this one, and passes current_user on to an implementation that is
- * granted to nobody.
+ * granted to nobody.  Both return void.
  */
 Datum
 acemq_call_with_caller(PG_FUNCTION_ARGS)
 {
-	LOCAL_FCINFO(call, FUNC_MAX_ARGS);
-	FmgrInfo implementation;
-	NameData caller;
-	Datum result;
+	/* The caller's values would change how the implementation is parsed, or what it stores. */
+	static const char *const settings[][2] = {{"standard_conforming_strings", "on"},
+	                                          {"quote_all_identifiers", "off"},
+	                                          {"extra_float_digits", "1"},
+	                                          {"IntervalStyle", "postgres"}};
+	MemoryContext memory = CurrentMemoryContext;
+	int nest_level = NewGUCNestLevel();
 
 	table_close(consumer_table_open(), NoLock);
-	fmgr_info(find_implementation(fcinfo->flinfo->fn_oid), &implementation);
-	namestrcpy(&caller, GetUserNameFromId(GetUserId(), false));
+	for (int i = 0; i < lengthof(settings); i++)
+		(void) set_config_option(settings[i][0], settings[i][1], PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+		                         false);
+	PG_TRY();
+	{
+		call_implementation(fcinfo);
+	}
+	PG_CATCH();
+	{
+		ErrorData *error;
 
-	InitFunctionCallInfoData(*call, &implementation, PG_NARGS() + 1, InvalidOid, NULL, NULL);
-	call->args[0] = (NullableDatum){NameGetDatum(&caller), false};
-	memcpy(call->args + 1, fcinfo->args, PG_NARGS() * sizeof(NullableDatum));
-	result = FunctionCallInvoke(call);
-	fcinfo->isnull = call->isnull;
-	return result;
+		/* A RAISE is about the caller's arguments, so it gets only the caller's CONTEXT. */
+		MemoryContextSwitchTo(memory);
+		error = CopyErrorData();
+		if (error->funcname == NULL || strcmp(error->funcname, "exec_stmt_raise") != 0)
+			PG_RE_THROW();
+		FlushErrorState();
+		error->context = NULL;
+		ThrowErrorData(error);
+	}
+	PG_END_TRY();
+	AtEOXact_GUC(true, nest_level);
+	PG_RETURN_VOID();
 }
 
 /* A statement trigger. */

@@ -1,8 +1,11 @@
 """consumer_create and its relatives: arguments, rights, transactions.  No broker."""
 
+import json
+
 import psycopg2
 import pytest
 
+from cluster import fetch
 from consuming import call, role
 
 FUNCTIONS = """
@@ -48,7 +51,7 @@ def test_defaults(db):
         "name": "c", "queue": "q", "handler": "public.f", "takes_message": True, "run_as": "postgres", "paused": False,
         "concurrency": 1, "prefetch": 100, "max_attempts": 1, "retry_delay": "00:00:01", "retry_backoff": 2,
         "retry_delay_max": "00:05:00", "timeout": "00:00:30", "idempotency_key": "id", "idempotency_scope": "c",
-        "log": False, "mode": "handle"}
+        "log": False, "mode": "handle", "takes_body": False}
 
 
 def test_alter_changes_only_what_is_given(db):
@@ -163,3 +166,37 @@ def test_make_message_has_the_defaults_of_a_delivery(db):
     made = db.value("""SELECT to_jsonb(acemq.make_message('{}', routing_key => 'order.placed', attempt => 2))""")
     assert made["correlation_id"] == made["id"] and len(made["id"]) == 36
     assert [made[name] for name in ("type", "attempt", "headers", "body")] == ["order.placed", 2, {}, "\\x7b7d"]
+
+
+def test_a_refusal_has_only_the_callers_context(db):
+    assert refusal(db, "consumer_create", "c", "q", "f", prefetch=0).context is None
+    assert refusal(db, "saga_define", "s", '[{"name": "a"}]').context is None
+    with pytest.raises(psycopg2.errors.InvalidParameterValue) as raised:
+        db.sql("DO $$ BEGIN PERFORM acemq.consumer_create('c', 'q', 'f', prefetch => 0); END $$")
+    assert "inline_code_block" in raised.value.diag.context and "acemq._" not in raised.value.diag.context
+
+
+@pytest.mark.parametrize("setting", [
+    "standard_conforming_strings = off", "quote_all_identifiers = on", "TimeZone = 'Asia/Kathmandu'",
+    "DateStyle = 'SQL, DMY'", "IntervalStyle = sql_standard", "extra_float_digits = -15", "array_nulls = off",
+    "search_path = ''", "transform_null_equals = on", "plpgsql.extra_errors = 'all'", "row_security = off",
+    "bytea_output = escape", "plan_cache_mode = force_generic_plan"])
+def test_the_callers_settings_change_no_definition(db, setting):
+    steps = json.dumps([{"name": "a", "action": "public.answer( jsonb )", "timeout": "-1 25:00:00"}])
+    migration = f"""
+        SELECT acemq.consumer_create('c', 'q', 'public.f', retry_backoff => 1.2345678, idempotency_key => 'header:k',
+                                     give_up_after => '1 mon -1 day', stream_offset => '2026-03-01 12:00Z');
+        SELECT acemq.consumer_alter('c', prefetch => 100), acemq.consumer_seek('c', '2026-03-05 12:00Z');
+        SELECT acemq.consumer_pause('c'), acemq.consumer_resume('c'), acemq.saga_define('s', '{steps}');
+        SELECT acemq.saga_retry(id), acemq.saga_cancel(id), acemq.saga_purge('1 day')
+        FROM acemq.saga_start('s', '{{}}', 'key') id;"""
+    session = db.connect()
+    try:
+        fetch(session, f"SET {setting}")
+        fetch(session, migration + "RESET ALL")
+        fetch(session, migration)
+        assert fetch(session, "SELECT handler, retry_backoff FROM acemq.consumer WHERE name = 'c'") == [
+            ("public.f", 1.2345678)]
+        assert fetch(session, "SELECT steps -> 0 -> 'timeout_ms' FROM acemq.saga") == [(3600000,)]
+    finally:
+        session.close()

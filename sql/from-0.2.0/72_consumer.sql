@@ -1,0 +1,1 @@
+ALTER TABLE acemq.consumer ADD takes_body boolean NOT NULL DEFAULT false;

@@ -1,0 +1,1 @@
+DROP FUNCTION acemq._consumer_create, acemq._consumer_alter;
