@@ -49,9 +49,9 @@ CREATE FUNCTION acemq._consumer_check_options(c acemq.consumer) RETURNS void
 AS $$
 DECLARE
     -- A blank around a name, or a JSONPath, would silently select nothing.
-    part constant text := '(id|correlation_id|routing_key|header:[^\s,][^,]*|payload:(?!\s|\$\.)[^.,]+(\.[^.,]+)*'
+    part constant text := E'(id|correlation_id|routing_key|header:[^\\s,][^,]*|payload:(?!\\s|\\$\\.)[^.,]+(\\.[^.,]+)*'
         '|property:(content_type|content_encoding|delivery_mode|priority|correlation_id|reply_to|expiration|message_id'
-        '|timestamp|type|user_id|app_id|cluster_id|route|route_position|route_id))(?<!\s)';
+        '|timestamp|type|user_id|app_id|cluster_id|route|route_position|route_id))(?<!\\s)';
     selector constant text := format('^%1$s(, *%1$s)*$', part);
     selectors constant text := 'Use id, correlation_id, routing_key, header:NAME, payload:a.b, property:NAME (as in '
         'acemq.message.properties), several of them separated by commas, or none.';

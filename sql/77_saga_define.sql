@@ -8,7 +8,7 @@ DECLARE
     f record;
 BEGIN
     BEGIN
-        parts := parse_ident(regexp_replace(written, '\(\s*jsonb\s*\)\s*$', '', 'i'));
+        parts := parse_ident(regexp_replace(written, E'\\(\\s*jsonb\\s*\\)\\s*$', '', 'i'));
     EXCEPTION WHEN invalid_parameter_value THEN
         parts := NULL;
     END;

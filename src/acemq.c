@@ -19,6 +19,7 @@
 #include "admin/ddl_watch.h"
 #include "base/compat.h"
 #include "config/guc.h"
+#include "consumer/schema_change.h"
 #include "shared/shmem.h"
 
 #include "fmgr.h"
@@ -45,6 +46,7 @@ _PG_init(void)
 	MarkGUCPrefixReserved("acemq");
 	acemq_shmem_init();
 	ddl_watch_init();
+	schema_change_init();
 	register_launcher();
 }
 

@@ -5,25 +5,28 @@
  * An error before the handler is called stops the consumer, so no content of a
  * message may raise one there.  From the call on, commit included, an error
  * costs the message an attempt, unless it is a conflict with another
- * transaction or the consumer turns out to be broken.
+ * transaction, the call has overlapped a migration, or the consumer turns out
+ * to be broken.
  */
 #include "attempt.h"
 
 #include "base/compat.h"
 #include "base/server_text.h"
 #include "config/guc.h"
+#include "consumer/schema_change.h"
 #include "handler_session.h"
 #include "idempotency/idempotency_write.h"
-#include "registry/schema_rows.h"
 #include "invoke.h"
 #include "jobs/stream_position.h"
 #include "message/content.h"
 #include "outbox/outbox_args.h"
 #include "outbox/payload.h"
+#include "registry/schema_rows.h"
 #include "reply.h"
 #include "slip/slip_step.h"
 #include "wire/header_json.h"
 
+#include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "common/pg_prng.h"
 #include "executor/executor.h"
@@ -40,9 +43,12 @@
 #define CAUSE_PARKED      "the handler parked it"
 #define CAUSE_UNUSABLE    "could not be handled"
 
-/* After a deadlock or serialization failure.  The random pause grows by this step. */
+/* After a conflict.  The random pause grows by this step. */
 #define MAX_REPEATS   100
 #define PAUSE_STEP_US 4000
+
+/* Of VERDICT_REPEAT.  With the default timeout a message waits for a lock for about 10 minutes. */
+#define MAX_OVERLAPS 20
 
 /* An open transaction on the same key is usually another handler, about to commit. */
 #define BUSY_WAIT_US USECS_PER_SEC
@@ -65,6 +71,8 @@ typedef struct Run
 	OutboxContext inherited;
 	bool in_handler;
 } Run;
+
+static bool session_used;
 
 char *
 log_text_clip(const char *text, int limit)
@@ -317,12 +325,23 @@ prepare(void *argument)
 	Run *run = argument;
 	Attempt *attempt = run->attempt;
 
+	session_used = true;
 	debug_query_string = NULL; /* the lookup may free the former definition */
 	attempt->consumer = NULL;
 	attempt->consumer = definition_of(&attempt->job->header);
 	debug_query_string = attempt->consumer->activity;
 	pgstat_report_activity(STATE_RUNNING, debug_query_string);
 	invoke_prepare(&run->invocation, attempt->consumer);
+	return true;
+}
+
+/* Have the receiver send the message again without spending an attempt.  False if it has done that too often. */
+static bool
+repeat_later(Attempt *attempt)
+{
+	if (attempt->job->header.repeats >= MAX_OVERLAPS)
+		return false;
+	attempt->verdict = VERDICT_REPEAT;
 	return true;
 }
 
@@ -333,6 +352,9 @@ process(void *argument)
 	Run *run = argument;
 	Attempt *attempt = run->attempt;
 
+	/* A session's first job always runs, so that constant DDL stops no consumer. */
+	if (session_used && schema_needs_new_session())
+		return decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
 	prepare(run);
 	if (!admit(attempt, &run->content))
 		return attempt->verdict == VERDICT_DUPLICATE;
@@ -343,6 +365,14 @@ process(void *argument)
 		step(run);
 	else
 		handle(run);
+
+	/*
+	 * Even a success is suspect if old code has waited for the migration's
+	 * lock, or an old snapshot may have seen a rewritten table as empty.
+	 */
+	if (schema_has_changed() &&
+	    (attempt->verdict != VERDICT_ACCEPT || handler_session_was_blocked() || IsolationUsesXactSnapshot()))
+		(void) repeat_later(attempt);
 	return attempt->verdict == VERDICT_ACCEPT;
 }
 
@@ -365,6 +395,13 @@ log_error(const Attempt *attempt, const ErrorData *error)
 	                  error->context != NULL ? errcontext("%s", error->context) : 0));
 }
 
+bool
+is_conflict(const ErrorData *error)
+{
+	return error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED ||
+	       error->sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE || error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
+}
+
 /* Decide whose fault an error is.  False: nobody's, so repeat the transaction. */
 static bool
 blame(const Run *run, const ErrorData *error, bool may_repeat)
@@ -374,12 +411,20 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 	Run again = {attempt};
 	const ErrorData *broken = error;
 
-	if (may_repeat && (code == ERRCODE_T_R_DEADLOCK_DETECTED || code == ERRCODE_T_R_SERIALIZATION_FAILURE))
+	if (schema_has_changed() && repeat_later(attempt))
+		return true;
+	if (may_repeat && is_conflict(error) && !schema_has_changed())
 		return false;
+	if ((is_conflict(error) || code == ERRCODE_QUERY_CANCELED) && handler_session_was_blocked() &&
+	    repeat_later(attempt))
+		return true;
 
-	/* The function or role may have been dropped or replaced while the handler ran. */
+	/* The function or role may have been dropped, or the consumer altered, while the handler ran. */
 	if (run->in_handler && code != ERRCODE_DISK_FULL)
+	{
+		definition_forget();
 		broken = handler_session_transact(prepare, &again);
+	}
 	if (broken != NULL)
 		stop(attempt, broken);
 	else if (may_repeat && again.invocation.function != run->invocation.function)
@@ -440,7 +485,7 @@ attempt_run(Attempt *attempt, const Job *job)
 	{
 		const ErrorData *error = handler_session_transact(prepare, &(Run){attempt});
 
-		if (error != NULL)
+		if (error != NULL && !(schema_has_changed() && repeat_later(attempt)))
 			stop(attempt, error);
 		return;
 	}

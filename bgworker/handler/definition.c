@@ -133,3 +133,9 @@ definition_of(const JobHeader *job)
 	}
 	return entry->definition;
 }
+
+void
+definition_forget(void)
+{
+	cache = NULL;
+}

@@ -59,4 +59,7 @@ typedef struct Definition
 /* In a transaction; valid until the next call.  Error if the consumer has been dropped. */
 extern const Definition *definition_of(const JobHeader *job);
 
+/* Read the row again at the next definition_of(): a job can be older than a consumer_alter(). */
+extern void definition_forget(void);
+
 #endif /* ACEMQ_DEFINITION_H */

@@ -6,10 +6,10 @@
  * has no connection to the broker.
  */
 #include "attempt.h"
+#include "consumer/schema_change.h"
 #include "handler_session.h"
 #include "verdict.h"
 
-#include "access/xact.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
@@ -40,8 +40,8 @@ log_delivery(const Attempt *attempt, const JobResult *result)
 	              errhidestmt(true)));
 }
 
-/* Do a job and answer it. */
-static void
+/* Do a job and answer it.  False if DDL has outdated this session: the receiver sends our other jobs to a new one. */
+static bool
 run_job(const Job *job)
 {
 	TimestampTz began = GetCurrentTimestamp();
@@ -51,9 +51,11 @@ run_job(const Job *job)
 	attempt_run(&attempt, job);
 	verdict_apply(&attempt, &result);
 	result.duration_us = GetCurrentTimestamp() - began;
-	if (job->header.kind != JOB_CHECK && attempt.consumer != NULL && attempt.consumer->log)
+	if (job->header.kind != JOB_CHECK && result.status != JOB_NOT_RUN && attempt.consumer != NULL &&
+	    attempt.consumer->log)
 		log_delivery(&attempt, &result);
 	job_finish(&result);
+	return !(result.repeated ? schema_has_changed() : schema_needs_new_session());
 }
 
 void
@@ -78,13 +80,11 @@ acemq_handler_main(Datum main_arg)
 			ConfigReloadPending = false;
 			ProcessConfigFile(PGC_SIGHUP);
 		}
-		run_job(&job);
+		if (!run_job(&job))
+			break;
 		MemoryContextSwitchTo(TopMemoryContext);
 		MemoryContextReset(job_memory);
 
-		/* Only a new session would see ALTER DATABASE or ALTER ROLE make it writable again. */
-		if (job.header.kind == JOB_CHECK && DefaultXactReadOnly)
-			break;
 		pgstat_report_stat(false);
 		if (!job_is_waiting())
 			pgstat_report_activity(STATE_IDLE, NULL);

@@ -8,34 +8,64 @@
  */
 #include "handler_session.h"
 
+#include "consumer/schema_change.h"
 #include "outbox/outbox_args.h"
 
 #include "access/xact.h"
 #include "catalog/namespace.h"
 #include "commands/extension.h"
 #include "commands/prepare.h"
+#include "commands/sequence.h"
 #include "jit/jit.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "replication/slot.h"
-#include "storage/lock.h"
+#include "storage/proc.h"
 #include "utils/guc.h"
 #include "utils/portal.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
+#include "utils/timestamp.h"
+#include "utils/wait_event.h"
+
+#define SAMPLE_MS 20
 
 /* Not InvalidOid if the login role has a default for the setting "role". */
 static Oid initial_role;
+
+/* An error does not say what its transaction has waited for, so a timer samples that. */
+static TimeoutId sampler;
+static volatile sig_atomic_t samples;
+static volatile sig_atomic_t samples_blocked;
+
+/* Runs in a signal handler.  Advisory locks are the application's own affair. */
+static void
+take_sample(void)
+{
+	uint32 event = MyProc->wait_event_info;
+
+	samples++;
+	samples_blocked += event >= PG_WAIT_LOCK && event <= (PG_WAIT_LOCK | LOCKTAG_OBJECT);
+}
+
+bool
+handler_session_was_blocked(void)
+{
+	return samples_blocked > 0 && 2 * samples_blocked >= samples;
+}
 
 void
 handler_session_connect(Oid database, Oid role)
 {
 	bool has_citus;
 
+	schema_change_watch(database);
 	BackgroundWorkerInitializeConnectionByOid(database, role, 0);
 	initial_role = GetCurrentRoleId();
+	sampler = RegisterTimeout(USER_TIMEOUT, take_sample);
 
 	StartTransactionCommand();
+	schema_change_watch_prepared();
 	has_citus = OidIsValid(get_extension_oid("citus", true));
 	CommitTransactionCommand();
 
@@ -60,7 +90,9 @@ handler_session_limit(int64 microseconds)
 static void
 forget_cancel(void)
 {
-	disable_timeout(STATEMENT_TIMEOUT, false);
+	const DisableTimeoutParams timers[] = {{STATEMENT_TIMEOUT, false}, {sampler, false}};
+
+	disable_timeouts(timers, lengthof(timers));
 	QueryCancelPending = false;
 }
 
@@ -71,6 +103,7 @@ reset_session(bool used_temporary_schema)
 	outbox_context_set(NULL);
 	ResetAllOptions();
 	LockReleaseSession(USER_LOCKMETHOD);
+	ResetSequenceCaches();
 	DropAllPreparedStatements();
 	PortalHashTableDeleteAll();
 	if (!used_temporary_schema && GetSessionUserId() == GetAuthenticatedUserId() && GetCurrentRoleId() == initial_role)
@@ -116,6 +149,9 @@ handler_session_transact(bool (*work)(void *), void *argument)
 		bool commit;
 
 		SetCurrentStatementStartTimestamp();
+		samples = samples_blocked = 0;
+		enable_timeout_every(sampler, TimestampTzPlusMilliseconds(GetCurrentStatementStartTimestamp(), SAMPLE_MS),
+		                     SAMPLE_MS);
 		StartTransactionCommand();
 
 		/* Outside a transaction block, Citus commits a single-shard write at once. */

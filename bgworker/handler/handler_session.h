@@ -21,4 +21,7 @@ extern ErrorData *handler_session_transact(bool (*work)(void *), void *argument)
 /* Cancel the current transaction, with its deferred triggers, after this time. */
 extern void handler_session_limit(int64 microseconds);
 
+/* Has the current or last transaction spent most of its time waiting for locks on tables or rows? */
+extern bool handler_session_was_blocked(void);
+
 #endif /* ACEMQ_HANDLER_SESSION_H */

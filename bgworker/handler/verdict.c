@@ -27,6 +27,9 @@
 #define JITTER               0.2
 #define IN_PROGRESS_DELAY_US (5 * USECS_PER_SEC)
 
+/* How often the transaction that records a failure is repeated. */
+#define MAX_CONFLICTS 20
+
 typedef struct Failure
 {
 	const Attempt *attempt;
@@ -203,12 +206,19 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 		case VERDICT_DUPLICATE:
 			result->outcome = CONSUME_DUPLICATE;
 			break;
+		case VERDICT_NOT_RUN:
+		case VERDICT_REPEAT:
+			result->status = JOB_NOT_RUN;
+			result->repeated = attempt->verdict == VERDICT_REPEAT;
+			break;
 		case VERDICT_STOP:
 			result->status = JOB_STOP;
 			set_error(result, attempt->reason);
 			break;
 		default:
 			error = handler_session_transact(record_failure, &(Failure){attempt, result});
+			for (int i = 0; i < MAX_CONFLICTS && error != NULL && is_conflict(error); i++)
+				error = handler_session_transact(record_failure, &(Failure){attempt, result});
 			if (error == NULL)
 				break;
 			*result = (JobResult){.status = JOB_STOP, .set_aside_failed = true};

@@ -27,6 +27,7 @@ typedef struct JobHeader
 	pg_uuid_t consumer;
 	uint32 generation; /* changes with the consumer's row: a definition cached under another one is stale */
 	int32 retries;     /* attempts that have failed in place; add them to the message's attempt */
+	int32 repeats;     /* results with `repeated` so far */
 	bool redelivered;
 	int64 stream_offset; /* -1 unless the consumer reads a stream */
 	int64 stream_epoch;  /* see stream_position.h */
@@ -64,6 +65,7 @@ typedef struct JobResult
 	bool answered;
 	bool unanswerable;
 	bool set_aside_failed; /* with JOB_STOP */
+	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
 	int64 duration_us;
 	int64 delay_us;
 	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Sent only up to its terminator */

@@ -363,6 +363,7 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 				take_stop(intake, result, clock);
 			break;
 		case JOB_NOT_RUN:
+			delivery->job.repeats += result->repeated;
 			break;
 	}
 	backlog_put_back(intake->backlog, delivery, not_before);

@@ -120,11 +120,9 @@ call_implementation(FunctionCallInfo fcinfo)
 Datum
 acemq_call_with_caller(PG_FUNCTION_ARGS)
 {
-	/* The caller's values would change how the implementation is parsed, or what it stores. */
-	static const char *const settings[][2] = {{"standard_conforming_strings", "on"},
-	                                          {"quote_all_identifiers", "off"},
-	                                          {"extra_float_digits", "1"},
-	                                          {"IntervalStyle", "postgres"}};
+	/* The caller's values would change what the implementation stores. */
+	static const char *const settings[][2] = {
+	    {"quote_all_identifiers", "off"}, {"extra_float_digits", "1"}, {"IntervalStyle", "postgres"}};
 	MemoryContext memory = CurrentMemoryContext;
 	int nest_level = NewGUCNestLevel();
 

@@ -72,6 +72,10 @@ typedef struct ConsumerStats
 
 typedef struct ConsumerStatsTable
 {
+	/* Commits of DDL: see schema_change.c. */
+	pg_atomic_uint32 code_changes;
+	pg_atomic_uint32 type_changes;
+
 	pg_atomic_uint32 changed;  /* definitions have changed since the receiver read them */
 	pg_atomic_uint32 handlers; /* handler processes */
 	LWLock lock;               /* guards the rest */

@@ -58,6 +58,15 @@ def test_nothing_is_left_behind_for_the_next_message(db):
         ("postgres", "postgres", '"$user", public', "off", None, None, 0, 0, 0)]
 
 
+def test_sequence_values_are_forgotten_and_listen_is_refused(db):
+    db.sql("CREATE SEQUENCE s")
+    consume(db, RUN_PAYLOAD)
+    run(db, "SELECT nextval('s')", "SELECT currval('s')", "LISTEN news")
+    await_consumer(db, acked=1, dead_lettered=2)
+    sequence, listen = errors(db, 2)
+    assert "not yet defined in this session" in sequence and "LISTEN" in listen
+
+
 def test_ordinary_sql_works_and_an_error_at_commit_fails_one_message(db):
     db.sql("CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent INITIALLY DEFERRED)")
     listener = db.connect(autocommit=True)

@@ -97,6 +97,11 @@ def calls(db):
     return db.value("SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM calls")
 
 
+def await_lock_wait(db, backend_type="acemq handler"):
+    await_until(lambda: db.sql("SELECT 1 FROM pg_stat_activity WHERE backend_type = %s AND wait_event_type = 'Lock'"
+                               " AND datname = current_database()", (backend_type,)), WAIT, "it waits for a lock")
+
+
 def assert_clean(db, queue="q"):
     """Once nothing is in flight or in the outbox: the queue, its .dlq and its .parked are empty."""
     await_consumer(db, queue, in_flight=0)
