@@ -34,7 +34,7 @@ PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that our own warnings can be errors.
 PG_CPPFLAGS = -I$(srcdir)/src -I$(srcdir)/bgworker -isystem $(shell $(PG_CONFIG) --includedir-server)
 PG_CFLAGS = -std=gnu11 -Wall -Wextra -Werror -Wno-unused-parameter -Wno-sign-compare -Wno-missing-field-initializers
-SHLIB_LINK = -Wl,--version-script=acemq.exports -lrabbitmq -lssl -lcrypto
+SHLIB_LINK = -Wl,--version-script=acemq.exports -lrabbitmq -lssl -lcrypto -lz
 
 # No bitcode: a function that the JIT inlined could not reach the symbols that we do not export.
 override with_llvm = no

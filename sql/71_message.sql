@@ -25,7 +25,7 @@ CREATE TYPE acemq.message AS (
 );
 
 COMMENT ON TYPE acemq.message IS 'a message received from the broker';
-COMMENT ON COLUMN acemq.message.id IS 'x-acemq-id, else property message-id, else null';
+COMMENT ON COLUMN acemq.message.id IS 'property message-id, else x-acemq-id, else null';
 COMMENT ON COLUMN acemq.message.type IS 'x-acemq-type, else property type, else the routing key, else "message"';
 COMMENT ON COLUMN acemq.message.version IS 'x-acemq-version, else 1';
 COMMENT ON COLUMN acemq.message.correlation_id IS 'x-acemq-correlation, else property correlation-id, else the id';
@@ -41,10 +41,10 @@ COMMENT ON COLUMN acemq.message.content_type IS 'property content-type';
 COMMENT ON COLUMN acemq.message.reply_to IS 'acemq-reply-to, else property reply-to';
 COMMENT ON COLUMN acemq.message.error IS 'x-acemq-error: why the message was dead-lettered or parked';
 COMMENT ON COLUMN acemq.message.stream_offset IS 'the position in a stream; null for a queue';
-COMMENT ON COLUMN acemq.message.headers IS 'the application''s headers: all that do not begin with x-acemq-';
+COMMENT ON COLUMN acemq.message.headers IS 'the application''s headers: all that do not begin with x-acemq-, and x-acemq-claim';
 COMMENT ON COLUMN acemq.message.properties IS 'the AMQP basic properties that are set, and the route of a pipeline';
 COMMENT ON COLUMN acemq.message.body IS 'the bytes of the message, after redeeming a claim check';
-COMMENT ON COLUMN acemq.message.payload IS 'the body as JSON; null unless the content is JSON';
+COMMENT ON COLUMN acemq.message.payload IS 'the body as JSON, decompressed and converted from its charset; null unless the content is JSON';
 
 CREATE TYPE acemq.ack AS (kind text, reason text);
 

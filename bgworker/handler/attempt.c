@@ -181,11 +181,32 @@ record_key(Attempt *attempt, const char *key)
 	return verdict == VERDICT_ACCEPT || decide(attempt, verdict, NULL, "its idempotency key is claimed");
 }
 
+/* Redeem a claim check, and parse the body if the consumer needs a payload. */
+static void
+read_content(Run *run)
+{
+	const Definition *consumer = run->attempt->consumer;
+
+	content_open(&run->attempt->message, &run->content);
+	if (run->content.claim != NULL)
+	{
+		/* A shared store may fail for one key alone, so its errors count like the handler's. */
+		run->in_handler = true;
+		handler_session_limit(consumer->timeout);
+		content_fetch(&run->content);
+	}
+	if (!consumer->takes_body || selector_reads_payload(consumer->key))
+		content_parse(&run->attempt->message, &run->content);
+}
+
 /* Is the message new and fit for the handler?  If not, the verdict says why. */
 static bool
-admit(Attempt *attempt, Content *content)
+admit(Run *run)
 {
+	Attempt *attempt = run->attempt;
+	const Content *content = &run->content;
 	const Definition *consumer = attempt->consumer;
+	bool key_in_payload = selector_reads_payload(consumer->key);
 	const char *key;
 	const char *obstacle;
 
@@ -198,11 +219,14 @@ admit(Attempt *attempt, Content *content)
 		return decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, "the headers are malformed or nested too deeply");
 
 	/* A duplicate is not parked for its content: the first copy's handler may have deleted the claim check. */
-	content_read(&attempt->message, content);
+	if (key_in_payload)
+		read_content(run);
 	key = consumer->key != NULL ? selector_key(consumer->key, &attempt->message, content->payload) : NULL;
 	if (key != NULL && !record_key(attempt, key))
 		return false;
-	if (content->undecodable || (content->payload == NULL && !consumer->takes_message))
+	if (!key_in_payload)
+		read_content(run);
+	if (content->undecodable || (content->payload == NULL && !consumer->takes_message && !consumer->takes_body))
 		return decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
 
 	attempt->unkeyed = consumer->key != NULL && key == NULL;
@@ -234,6 +258,8 @@ call_handler(Run *run)
 	outbox_context_set(&run->inherited);
 	if (attempt->consumer->takes_message)
 		argument = message_value(message, &run->content, attempt->consumer->queue, attempt->job->header.redelivered);
+	else if (attempt->consumer->takes_body)
+		argument = PointerGetDatum(cstring_to_text_with_len(run->content.body.data, run->content.body.len));
 	handler_session_limit(attempt->consumer->timeout);
 	return invoke(&run->invocation, argument);
 }
@@ -356,7 +382,7 @@ process(void *argument)
 	if (session_used && schema_needs_new_session())
 		return decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
 	prepare(run);
-	if (!admit(attempt, &run->content))
+	if (!admit(run))
 		return attempt->verdict == VERDICT_DUPLICATE;
 	run->in_handler = true;
 	if (attempt->consumer->mode == MODE_SERVE)

@@ -62,7 +62,7 @@ invoke_prepare(Invocation *invocation, const Definition *consumer)
 		ereport(ERROR, (errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION), errmsg("the database is read-only"),
 		                errhint("Turn off default_transaction_read_only for the consumer's role.")));
 
-	argument->typeId = consumer->takes_message ? message_type() : JSONBOID;
+	argument->typeId = consumer->takes_message ? message_type() : consumer->takes_body ? BYTEAOID : JSONBOID;
 	argument->typeMod = -1;
 	function = LookupFuncName(consumer->handler, 1, &argument->typeId, false);
 	invocation->function = function;

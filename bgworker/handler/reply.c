@@ -13,6 +13,7 @@
 #include "wire/header_json.h"
 
 #include "mb/pg_wchar.h"
+#include "utils/json.h"
 #include "utils/timestamp.h"
 
 /* Longer headers of a request are not repeated, so that the reply's always fit into a frame. */
@@ -63,6 +64,25 @@ set_headers(WireProperties *properties, const Received *request, const char *id,
 	properties_set_headers(properties, &headers);
 }
 
+/* Was it sent by an AceMQ library?  Headers that were copied from another message do not count. */
+static bool
+has_envelope(const Received *request)
+{
+	WireBytes id = received_text(request, HEADER_ID);
+
+	return id.data != NULL && id.len == request->id.len && memcmp(id.data, request->id.data, id.len) == 0;
+}
+
+/* Other clients ignore the header acemq-error, and would take null for an answer.  NestJS reads "err". */
+static char *
+error_body(const char *error)
+{
+	StringInfo quoted = makeStringInfo();
+
+	escape_json(quoted, error);
+	return psprintf("{\"error\": %s, \"err\": %s}", quoted->data, quoted->data);
+}
+
 void
 reply_add(const Received *request, WireBytes body, const char *content_type, const char *error)
 {
@@ -72,7 +92,7 @@ reply_add(const Received *request, WireBytes body, const char *content_type, con
 
 	if (body.data == NULL)
 	{
-		body = wire_bytes("null");
+		body = wire_bytes(error == NULL || has_envelope(request) ? "null" : error_body(error));
 		content_type = "application/json";
 	}
 	uuid_v4(id);

@@ -11,6 +11,8 @@
 
 #define STREAM_KEY UINT64CONST(1)
 
+StaticAssertDecl(SELECTOR_UNKNOWN == BACKLOG_UNKNOWN_KEY, "the backlog takes a selector's hash as it is");
+
 typedef struct KeyLookup
 {
 	const Selector *selector;

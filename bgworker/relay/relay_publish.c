@@ -75,6 +75,30 @@ rung_missing(const OutboxRow *row)
 	                 : "";
 }
 
+/* Nobody wants the message, and that is no failure. */
+static void
+drop(OutboxRow *row, const Outcome *outcome)
+{
+	pg_atomic_fetch_add_u64(&relay.slot->relay.dropped, 1);
+	pace_confirmed(row->lane, outcome->sent_at);
+	(void) lane_confirmed(row->lane, row);
+	settle_confirmed(row);
+}
+
+/* No queue has the name of the reply address, so send the reply again to "exchange/key". */
+static void
+split_address(OutboxRow *row)
+{
+	char *slash = strchr(row->routing_key, '/');
+
+	*slash = '\0';
+	row->exchange = row->routing_key;
+	row->routing_key = slash + 1;
+	row->address_split = true;
+	row->was_sent = row->maybe_delivered;
+	memory_enqueue(row);
+}
+
 static void
 returned(OutboxRow *row, const Outcome *outcome)
 {
@@ -83,10 +107,7 @@ returned(OutboxRow *row, const Outcome *outcome)
 	pg_atomic_fetch_add_u64(&relay.slot->relay.returned, 1);
 	if (row->rung == NULL && topology_drops_unroutable(row->exchange))
 	{
-		pg_atomic_fetch_add_u64(&relay.slot->relay.dropped, 1);
-		pace_confirmed(row->lane, outcome->sent_at);
-		(void) lane_confirmed(row->lane, row);
-		settle_confirmed(row);
+		drop(row, outcome);
 		return;
 	}
 	snprintf(failure, sizeof(failure), "returned by the broker: %d %s (exchange \"%s\", routing key \"%s\")%s",
@@ -111,7 +132,10 @@ take_outcome(OutboxRow *row, const Outcome *outcome)
 			confirmed(row, outcome);
 			break;
 		case OUTCOME_RETURNED:
-			returned(row, outcome);
+			if (row_has_ambiguous_address(row))
+				split_address(row);
+			else
+				returned(row, outcome);
 			break;
 		case OUTCOME_NACKED:
 			pg_atomic_fetch_add_u64(&relay.slot->relay.nacked, 1);
@@ -119,8 +143,11 @@ take_outcome(OutboxRow *row, const Outcome *outcome)
 			break;
 		case OUTCOME_CLOSED_CHANNEL:
 			trust_note_closed(row);
-			settle_failed(row, psprintf("channel closed by the broker: %s%s", outcome->text,
-			                            outcome->code == BROKER_REPLY_NOT_FOUND ? rung_missing(row) : ""));
+			if (row->address_split && (outcome->code == BROKER_REPLY_NOT_FOUND || row->attempts >= acemq_max_attempts))
+				drop(row, outcome); /* it may as well have been a queue whose requester has gone */
+			else
+				settle_failed(row, psprintf("channel closed by the broker: %s%s", outcome->text,
+				                            outcome->code == BROKER_REPLY_NOT_FOUND ? rung_missing(row) : ""));
 			break;
 		case OUTCOME_ENDED_CONNECTION:
 			settle_failed(row, outcome->text);
@@ -261,7 +288,7 @@ build_message(const OutboxRow *row, WireTable *headers, BrokerMessage *message)
 	                           .persistent = row->persistent,
 	                           .headers = headers,
 	                           .properties = row->properties,
-	                           .not_mandatory = !row->mandatory,
+	                           .not_mandatory = !row->mandatory && !row_has_ambiguous_address(row),
 	                           .body = row->body,
 	                           .body_len = row->body_len};
 	if (row->encoded)

@@ -11,6 +11,7 @@
 
 #include "base/compat.h"
 #include "base/uuid.h"
+#include "claim_check_shared.h"
 #include "claim_check_store.h"
 #include "db/sql_args.h"
 #include "wire/claim_check_frame.h"
@@ -81,10 +82,18 @@ acemq_claim_check_put(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text_with_len(key, UUID_TEXT_LEN));
 }
 
+static bytea *
+find_payload(text *key)
+{
+	bytea *payload = claim_check_store_get(key);
+
+	return payload != NULL ? payload : claim_check_shared_get(text_to_cstring(key));
+}
+
 Datum
 acemq_claim_check_get(PG_FUNCTION_ARGS)
 {
-	bytea *payload = claim_check_store_get(arg_key(fcinfo, 0, "key"));
+	bytea *payload = find_payload(arg_key(fcinfo, 0, "key"));
 
 	if (payload == NULL)
 		PG_RETURN_NULL();
@@ -129,7 +138,7 @@ checked_payload(const bytea *body)
 {
 	text *key = key_of(body);
 	bool standby = RecoveryInProgress();
-	bytea *payload = claim_check_store_get(key);
+	bytea *payload = find_payload(key);
 
 	if (payload == NULL && standby)
 		ereport(ERROR,

@@ -1,11 +1,15 @@
 /*
  * claim_check_store.c
  *		The table of payloads that are checked in, and which bodies are.
+ *
+ * A payload in the shared directory has a row with a NULL payload, by which the
+ * purge tells this database's files from those of other services.
  */
 #include "claim_check_store.h"
 
 #include "base/compat.h"
 #include "base/uuid.h"
+#include "claim_check_shared.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
@@ -14,22 +18,18 @@
 
 #include "access/detoast.h"
 #include "catalog/pg_type.h"
+#include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(acemq_claim_check_purge);
 
-/*
- * As text, which is how pg_dump and most clients read it, a payload is twice as
- * long, and a row of that has to stay below 1 GB.
- */
-#define MAX_PAYLOAD_MB 500
-
 static SavedPlan insert_payload = {
     "INSERT INTO acemq.claim_check (key, payload) VALUES ($1, $2)", 2, {TEXTOID, BYTEAOID}};
 
-static SavedPlan find_payload = {"SELECT payload FROM acemq.claim_check WHERE key = $1", 1, {TEXTOID}};
+static SavedPlan find_payload = {
+    "SELECT payload FROM acemq.claim_check WHERE key = $1 AND payload IS NOT NULL", 1, {TEXTOID}};
 
 static SavedPlan delete_payload = {"DELETE FROM acemq.claim_check WHERE key = $1", 1, {TEXTOID}};
 
@@ -58,13 +58,15 @@ claim_check_store_put(const char *key, Datum payload)
 	check_size(payload);
 	store_table_as_owner(&store_claim_check, RowExclusiveLock, &save);
 	SPI_connect();
-	saved_plan_run_fresh(&insert_payload, values, NULL, false);
+	saved_plan_run_fresh(&insert_payload, values, claim_check_has_directory() ? " n" : NULL, false);
 	/* Only a trigger of the table's owner can do that; the key is on its way to a receiver already. */
 	if (SPI_processed != 1)
 		ereport(ERROR, (errcode(ERRCODE_TRIGGERED_ACTION_EXCEPTION),
 		                errmsg("a trigger or rule of table \"%s.claim_check\" has dropped the payload", ACEMQ_SCHEMA)));
 	SPI_finish();
 	as_owner_end(&save);
+	if (claim_check_has_directory())
+		claim_check_file_put(key, DatumGetByteaPP(payload));
 }
 
 /*
@@ -110,7 +112,7 @@ claim_check_store_delete(text *key)
 	deleted = SPI_processed > 0;
 	SPI_finish();
 	as_owner_end(&save);
-	return deleted;
+	return claim_check_file_delete(text_to_cstring(key)) || deleted;
 }
 
 bool
@@ -157,13 +159,14 @@ static SavedPlan keep_young = {
     1,
     {BYTEAOID}};
 
-static SavedPlan purge = {
-    "WITH unused AS MATERIALIZED ("
-    " SELECT c.key FROM acemq.claim_check c WHERE c.created_at <= $2 AND NOT EXISTS " MESSAGES_THAT_NEED_IT
-    " FOR UPDATE OF c SKIP LOCKED) "
-    "DELETE FROM acemq.claim_check c USING unused u WHERE c.key = u.key",
-    2,
-    {BYTEAOID, TIMESTAMPTZOID}};
+#define PURGE(which)                                                                                                   \
+	"WITH unused AS MATERIALIZED ("                                                                                    \
+	" SELECT c.key FROM acemq.claim_check c WHERE " which " AND c.created_at <= $2"                                    \
+	" AND NOT EXISTS " MESSAGES_THAT_NEED_IT " FOR UPDATE OF c SKIP LOCKED) "                                          \
+	"DELETE FROM acemq.claim_check c USING unused u WHERE c.key = u.key"
+
+static SavedPlan purge = {PURGE("c.payload IS NOT NULL"), 2, {BYTEAOID, TIMESTAMPTZOID}};
+static SavedPlan purge_files = {PURGE("c.payload IS NULL") " RETURNING c.key", 2, {BYTEAOID, TIMESTAMPTZOID}};
 
 /*
  * Rows of the outbox that a policy hides are referred to all the same: better an
@@ -196,6 +199,16 @@ acemq_claim_check_purge(PG_FUNCTION_ARGS)
 	saved_plan_run_fresh(&keep_young, values, NULL, false);
 	saved_plan_run_fresh(&purge, values, NULL, false);
 	purged = (int64) SPI_processed;
+	if (claim_check_has_directory())
+	{
+		saved_plan_run_fresh(&purge_files, values, NULL, false);
+		for (uint64 i = 0; i < SPI_processed; i++)
+		{
+			CHECK_FOR_INTERRUPTS();
+			(void) claim_check_file_delete(spi_text(i, 1));
+		}
+		purged += (int64) SPI_processed;
+	}
 	SPI_finish();
 	as_owner_end(&save);
 	PG_RETURN_INT64(purged);

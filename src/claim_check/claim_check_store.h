@@ -15,7 +15,7 @@
 /* `payload` is a bytea in whatever form; `key` is new. */
 extern void claim_check_store_put(const char *key, Datum payload);
 
-/* Palloc'd; NULL if there is none under that key. */
+/* Palloc'd; NULL if the table has none under that key.  See also claim_check_shared.h. */
 extern bytea *claim_check_store_get(text *key);
 
 /* Whether there was one. */

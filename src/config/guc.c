@@ -24,6 +24,7 @@
 
 #include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"
+#include "miscadmin.h"
 #include "utils/guc.h"
 
 char *acemq_url = "";
@@ -44,10 +45,13 @@ int acemq_retry_delay = 1000;
 int acemq_retry_delay_max = 300000;
 int acemq_outbox_retention = 0;
 int acemq_max_body_size = 15360;
+int acemq_max_payload_size = 128 * 1024;
 int acemq_max_headers_size = 64;
 int acemq_idempotency_lease = 300000;
 int acemq_idempotency_retention = 86400;
 int acemq_claim_check_threshold = -1;
+char *acemq_claim_check_directory = "";
+char *acemq_claim_check_fetch = "";
 char *acemq_origin = "";
 char *acemq_owner = "";
 bool acemq_relay = true;
@@ -98,7 +102,9 @@ static const IntSetting int_settings[] = {
     {"acemq.outbox_retention", &acemq_outbox_retention, 0, S_PER_TEN_YEARS, GUC_UNIT_S, PGC_SUSET,
      "How long published messages are kept; 0 deletes them when they are confirmed."},
     {"acemq.max_body_size", &acemq_max_body_size, 1, ACEMQ_BODY_SIZE_LIMIT / 1024, GUC_UNIT_KB, PGC_SUSET,
-     "Largest body outbox_add() accepts."},
+     "Largest body outbox_add() accepts, and to which a compressed one is expanded."},
+    {"acemq.max_payload_size", &acemq_max_payload_size, 1, 1024 * 1024, GUC_UNIT_KB, PGC_SUSET,
+     "Largest received body that is parsed."},
     /* The envelope's own headers and the properties have to fit into the same frame of 128 kB. */
     {"acemq.max_headers_size", &acemq_max_headers_size, 1, 112, GUC_UNIT_KB, PGC_SUSET,
      "Largest headers outbox_add() accepts."},
@@ -144,6 +150,17 @@ static bool check_owner(char **newval, void **extra, GucSource source);
 static void assign_origin(const char *newval, void *extra);
 static void set_default_origin(void);
 
+/* Any publisher can name a file of this directory, so it must not be the server's own. */
+static bool
+check_claim_directory(char **newval, void **extra, GucSource source)
+{
+	canonicalize_path(*newval);
+	if (**newval == '\0' || (is_absolute_path(*newval) && strcmp(DataDir, *newval) != 0))
+		return true;
+	GUC_check_errdetail("The path must be absolute, and not that of the data directory.");
+	return false;
+}
+
 void
 acemq_guc_init(bool preloading)
 {
@@ -157,6 +174,13 @@ acemq_guc_init(bool preloading)
 		                        s->unit, NULL, NULL, NULL);
 	}
 
+	DefineCustomStringVariable("acemq.claim_check_directory", "Directory in which services share claim-check payloads.",
+	                           "Empty: payloads are kept in a table.", &acemq_claim_check_directory, "", PGC_SUSET,
+	                           GUC_SUPERUSER_ONLY, check_claim_directory, NULL, NULL);
+	/* Not a session's choice: it would run its own function inside another role's SECURITY DEFINER function. */
+	DefineCustomStringVariable("acemq.claim_check_fetch", "Function that fetches a claim check found nowhere else.",
+	                           "It takes the key as text and returns bytea.", &acemq_claim_check_fetch, "", PGC_SUSET,
+	                           0, NULL, NULL, NULL);
 	DefineCustomStringVariable("acemq.origin", "What x-acemq-origin says of messages added by this session.",
 	                           "Empty: acemq@<host name>.", &acemq_origin, "", PGC_USERSET, 0, check_origin,
 	                           assign_origin, NULL);

@@ -35,10 +35,13 @@ extern int acemq_retry_delay;           /* ms */
 extern int acemq_retry_delay_max;       /* ms */
 extern int acemq_outbox_retention;      /* s */
 extern int acemq_max_body_size;         /* kB */
+extern int acemq_max_payload_size;      /* kB */
 extern int acemq_max_headers_size;      /* kB */
 extern int acemq_idempotency_lease;     /* ms */
 extern int acemq_idempotency_retention; /* s */
 extern int acemq_claim_check_threshold; /* bytes; -1: off */
+extern char *acemq_claim_check_directory;
+extern char *acemq_claim_check_fetch;
 extern char *acemq_origin;
 extern char *acemq_owner;
 extern bool acemq_relay;

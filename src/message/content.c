@@ -5,17 +5,24 @@
 #include "content.h"
 
 #include "base/compat.h"
+#include "base/server_text.h"
+#include "claim_check/claim_check_shared.h"
 #include "claim_check/claim_check_store.h"
+#include "config/guc.h"
 #include "copy.h"
+#include "decode.h"
 #include "wire/claim_check_frame.h"
 #include "wire/header_json.h"
 
 #include "access/htup_details.h"
+#include "access/xact.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
+#include "utils/memutils.h"
+#include "utils/resowner.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 #include "utils/typcache.h"
@@ -24,10 +31,27 @@
 #define BYTE_ORDER_MARK     "\xef\xbb\xbf"
 #define BYTE_ORDER_MARK_LEN 3
 
-/* Raises an error unless the bytes are JSON that this database can hold. */
-static Jsonb *
-parse_json(WireBytes json)
+/* The parser's detail quotes a token, which can be the whole body. */
+#define MAX_DETAIL 200
+
+/* One attempt to turn a body into a payload. */
+typedef struct Parse
 {
+	const Received *message;
+	WireBytes bytes; /* the body, as far as it is decoded */
+	const char *problem;
+	bool too_large;
+} Parse;
+
+/* Returns the payload, or sets the problem, or raises an error.  It may hold nothing but memory. */
+typedef Jsonb *(*Parser)(Parse *parse);
+
+/* ---- the payload ---- */
+
+static Jsonb *
+parse_utf8(Parse *parse)
+{
+	WireBytes json = parse->bytes;
 	char *string;
 
 	if (json.len >= BYTE_ORDER_MARK_LEN && memcmp(json.data, BYTE_ORDER_MARK, BYTE_ORDER_MARK_LEN) == 0)
@@ -38,34 +62,153 @@ parse_json(WireBytes json)
 	return DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(string)));
 }
 
-/*
- * PostgreSQL 15 has no soft input errors.  The parser holds nothing but memory,
- * so its errors can be caught without a subtransaction.
- */
-Jsonb *
-content_parse_json(WireBytes json, const char **problem)
+/* Decompress the body and apply the limits.  False if that gives a problem. */
+static bool
+unpack(Parse *parse)
 {
-	MemoryContext caller = CurrentMemoryContext;
-	Jsonb *volatile result = NULL;
+	Expansion expansion = decode_compression(parse->message, &parse->bytes, acemq_max_body_size * 1024);
+
+	if (expansion == EXPANSION_DAMAGED)
+		parse->problem = "the compressed body is damaged or incomplete";
+	else if (expansion == EXPANSION_TOO_LARGE)
+		parse->problem =
+		    psprintf("the compressed body expands beyond acemq.max_body_size (%d kB)", acemq_max_body_size);
+	else if (parse->bytes.len > acemq_max_payload_size * 1024)
+		parse->problem = psprintf("the body has %d bytes, more than acemq.max_payload_size (%d kB)", parse->bytes.len,
+		                          acemq_max_payload_size);
+	else
+		return true;
+	parse->too_large = expansion != EXPANSION_DAMAGED;
+	return false;
+}
+
+static Jsonb *
+parse_json_body(Parse *parse)
+{
+	const char *charset;
+
+	if (!unpack(parse))
+		return NULL;
+	charset = decode_charset(parse->message, &parse->bytes);
+	if (charset == NULL)
+		return parse_utf8(parse);
+	parse->problem = psprintf("the body could not be converted from %s", charset);
+	return NULL;
+}
+
+/* Does it begin like a JSON object, array or string?  Skips byte order marks and the zeros of UTF-16. */
+static bool
+resembles_json(WireBytes bytes)
+{
+	for (int i = 0; i < bytes.len; i++)
+	{
+		char c = bytes.data[i];
+
+		if (c == '\0' ? i > 2 : strchr(" \t\r\n\xfe\xff" BYTE_ORDER_MARK, c) == NULL)
+			return c == '{' || c == '[' || c == '"';
+	}
+	return true;
+}
+
+/* In PG_CATCH: a cancel or a recovery conflict says nothing about the message. */
+static bool
+was_interrupted(void)
+{
+	int category = ERRCODE_TO_CATEGORY(geterrcode());
+
+	return category == ERRCODE_OPERATOR_INTERVENTION || category == ERRCODE_TRANSACTION_ROLLBACK;
+}
+
+/* In PG_CATCH: end the error and return its text. */
+static char *
+take_error(void)
+{
+	ErrorData *error = CopyErrorData();
+	int len;
+
+	FlushErrorState();
+	if (error->detail == NULL)
+		return error->message;
+	len = pg_encoding_verifymbstr(server_text_encoding(), error->detail, (int) strnlen(error->detail, MAX_DETAIL));
+	return psprintf("%s: %.*s", error->message, len, error->detail);
+}
+
+/*
+ * Set the payload or the problem.  PostgreSQL 15 has no soft input errors, but a parser's
+ * can be caught without a subtransaction.  It takes many times the body's size,
+ * so its memory is released at once, and before a failure is described.
+ */
+static void
+run_parser(Parser parser, Parse *parse, Content *content)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq payload", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
 
 	PG_TRY();
 	{
-		result = parse_json(json);
+		Jsonb *payload = parser(parse);
+
+		MemoryContextSwitchTo(caller);
+		content->payload = payload != NULL ? DatumGetJsonbPCopy(JsonbPGetDatum(payload)) : NULL;
+		content->problem = payload != NULL ? NULL : pstrdup(parse->problem);
+		content->too_large = parse->too_large && resembles_json(parse->bytes);
 	}
 	PG_CATCH();
 	{
-		int category = ERRCODE_TO_CATEGORY(geterrcode());
+		bool out_of_memory = geterrcode() == ERRCODE_OUT_OF_MEMORY;
+		const char *cause =
+		    parse->message != NULL && !out_of_memory ? decode_diagnose(parse->message, parse->bytes) : NULL;
 
-		/* A cancel or a recovery conflict says nothing about the bytes. */
-		if (category == ERRCODE_OPERATOR_INTERVENTION || category == ERRCODE_TRANSACTION_ROLLBACK)
-			PG_RE_THROW();
 		MemoryContextSwitchTo(caller);
-		*problem = CopyErrorData()->message;
-		FlushErrorState();
+		if (was_interrupted())
+			PG_RE_THROW();
+		content->too_large = ERRCODE_TO_CATEGORY(geterrcode()) != ERRCODE_DATA_EXCEPTION &&
+		                     geterrcode() != ERRCODE_STATEMENT_TOO_COMPLEX && resembles_json(parse->bytes);
+		MemoryContextReset(scratch);
+		content->problem = take_error();
+		if (out_of_memory)
+			content->problem = psprintf("out of memory while parsing a body of %d bytes", parse->bytes.len);
+		else if (cause != NULL)
+			content->problem = cause;
 	}
 	PG_END_TRY();
-	return result;
+	MemoryContextDelete(scratch);
 }
+
+Jsonb *
+content_parse_json(WireBytes json, const char **problem)
+{
+	Content content = {0};
+
+	run_parser(parse_utf8, &(Parse){.bytes = json}, &content);
+	*problem = content.problem;
+	return content.payload;
+}
+
+void
+content_parse_as_json(const Received *message, Content *content)
+{
+	run_parser(parse_json_body, &(Parse){message, content->body}, content);
+}
+
+void
+content_parse(const Received *message, Content *content)
+{
+	WireBytes label = message->properties.content_type;
+	bool labelled_json = content_type_is_json(label);
+
+	if (content->undecodable)
+		return;
+	if (labelled_json || content_type_is_generic(label))
+		content_parse_as_json(message, content);
+	else
+		content->problem = "the content type is not JSON";
+
+	/* A handler that gets small JSON as a payload must not silently get NULL for large JSON. */
+	content->undecodable = content->payload == NULL && (labelled_json || content->too_large);
+}
+
+/* ---- the body ---- */
 
 /* The claim-check frame around a body, judged by its first bytes. */
 static ClaimCheckFrame
@@ -80,48 +223,85 @@ content_needs_transaction(const Received *message)
 	return GetDatabaseEncoding() != PG_UTF8 || frame_of(message->body) == CLAIM_CHECK_CHECKED;
 }
 
-/* Replace a framed body by its payload.  Returns the problem, or NULL. */
-static const char *
-redeem(WireBytes *body)
+/* Replace a claim check by its payload, if that was found. */
+static void
+redeem(Content *content, bytea *stored)
 {
-	ClaimCheckFrame frame = frame_of(*body);
-	WireBytes inner;
-	bytea *stored;
+	if (stored != NULL)
+		*content = (Content){.body = {VARDATA(stored), (int) VARSIZE(stored) - VARHDRSZ}};
+}
 
+void
+content_open(const Received *message, Content *content)
+{
+	ClaimCheckFrame frame = frame_of(message->body);
+	WireBytes inner;
+
+	*content = (Content){.body = message->body, .undecodable = frame == CLAIM_CHECK_CHECKED};
 	if (frame == CLAIM_CHECK_UNFRAMED)
-		return NULL;
-	inner = (WireBytes){body->data + CLAIM_CHECK_HEADER, body->len - CLAIM_CHECK_HEADER};
+		return;
+	inner = (WireBytes){message->body.data + CLAIM_CHECK_HEADER, message->body.len - CLAIM_CHECK_HEADER};
 	if (frame == CLAIM_CHECK_INLINE)
+		content->body = inner;
+	else if (!claim_check_is_key(inner.data, inner.len))
+		content->problem = "the claim check has a malformed key";
+	else
 	{
-		*body = inner;
-		return NULL;
+		content->claim = pnstrdup(inner.data, inner.len);
+		content->problem = psprintf("claim check \"%s\" is not in the store of this database", content->claim);
+		redeem(content, claim_check_store_get(cstring_to_text(content->claim)));
 	}
-	if (!claim_check_is_key(inner.data, inner.len))
-		return "the claim check has a malformed key";
-	stored = claim_check_store_get(cstring_to_text_with_len(inner.data, inner.len));
-	if (stored == NULL)
-		return psprintf("claim check \"%s\" is not in the store of this database", pnstrdup(inner.data, inner.len));
-	*body = (WireBytes){VARDATA(stored), (int) VARSIZE(stored) - VARHDRSZ};
-	return NULL;
+}
+
+void
+content_fetch(Content *content)
+{
+	if (content->claim != NULL)
+		redeem(content, claim_check_shared_get(content->claim));
 }
 
 void
 content_read(const Received *message, Content *content)
 {
-	WireBytes label = message->properties.content_type;
-
-	*content = (Content){.body = message->body};
-	content->problem = redeem(&content->body);
-	if (content->problem != NULL)
-		content->undecodable = true;
-	else if (label.len > 0 && !content_type_is_json(label))
-		content->problem = "the content type is not JSON";
-	else
-	{
-		content->payload = content_parse_json(content->body, &content->problem);
-		content->undecodable = content->payload == NULL && label.len > 0;
-	}
+	content_open(message, content);
+	content_fetch(content);
+	content_parse(message, content);
 }
+
+/* An operator must be able to list the dead letters that a failing store has caused. */
+static void
+fetch_or_warn(Content *content)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(caller);
+	PG_TRY();
+	{
+		content_fetch(content);
+		ReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		bool interrupted = was_interrupted();
+		ErrorData *error;
+
+		MemoryContextSwitchTo(caller);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+		if (interrupted)
+			ReThrowError(error);
+		ereport(WARNING, (errcode(error->sqlerrcode), errmsg("could not redeem a claim check: %s", error->message),
+		                  errhint("The message is shown with its claim check as the body, and without a payload.")));
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(caller);
+	CurrentResourceOwner = owner;
+}
+
+/* ---- acemq.message ---- */
 
 #define MESSAGE_ATTRIBUTES 20
 
@@ -173,18 +353,17 @@ add_text(Row *row, WireBytes bytes)
 	add_pointer(row, TEXTOID, bytes.data != NULL ? cstring_to_text(header_bytes_to_text(bytes.data, bytes.len)) : NULL);
 }
 
-/* The headers outside the reserved prefix. */
+/* The headers that are not reserved. */
 static Jsonb *
 application_headers(const Received *message)
 {
-	const int prefix_len = sizeof(ACEMQ_RESERVED_PREFIX) - 1;
 	WireTable table = {0};
 
 	for (int i = 0; i < message->headers.count; i++)
 	{
 		const WireField *field = &message->headers.fields[i];
 
-		if (field->name_len < prefix_len || memcmp(field->name, ACEMQ_RESERVED_PREFIX, prefix_len) != 0)
+		if (!header_is_reserved(field->name, field->name_len))
 			*wire_table_add(&table, field->name, field->name_len, field->kind) = *field;
 	}
 	return header_table_to_json(&table);
@@ -198,9 +377,8 @@ add_number(WireTable *table, const char *name, int64 value)
 		wire_table_add_int(table, name, WIRE_INT64, value);
 }
 
-/* The basic properties that are set, and the route of a pipeline. */
-static Jsonb *
-properties_json(const Received *message)
+WireTable
+message_property_table(const Received *message)
 {
 	const WireProperties *basic = &message->properties;
 	WireTable table = {0};
@@ -222,19 +400,23 @@ properties_json(const Received *message)
 	copy_add_header(&table, "route", received_text(message, "x-acemq-route"));
 	add_number(&table, "route_position", received_integer(message, "x-acemq-route-position", -1));
 	copy_add_header(&table, "route_id", received_text(message, "x-acemq-route-id"));
-	return header_table_to_json(&table);
+	return table;
 }
 
 Datum
 message_value(const Received *message, const Content *content, const char *queue, bool redelivered)
 {
+	WireTable properties = message_property_table(message);
 	Content read_here;
 	Row row = {0};
 	HeapTuple tuple;
 
 	if (content == NULL)
 	{
-		content_read(message, &read_here);
+		content_open(message, &read_here);
+		if (read_here.claim != NULL)
+			fetch_or_warn(&read_here);
+		content_parse(message, &read_here);
 		content = &read_here;
 	}
 	row.desc = lookup_rowtype_tupdesc(message_type(), -1);
@@ -255,7 +437,7 @@ message_value(const Received *message, const Content *content, const char *queue
 	add_text(&row, message->error);
 	add(&row, INT8OID, Int64GetDatum(message->stream_offset), message->stream_offset < 0);
 	add_pointer(&row, JSONBOID, application_headers(message));
-	add_pointer(&row, JSONBOID, properties_json(message));
+	add_pointer(&row, JSONBOID, header_table_to_json(&properties));
 	add_pointer(&row, BYTEAOID, cstring_to_text_with_len(content->body.data, content->body.len));
 	add_pointer(&row, JSONBOID, content->payload);
 	tuple = heap_form_tuple(row.desc, row.values, row.nulls);

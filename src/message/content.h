@@ -11,24 +11,45 @@
 
 typedef struct Content
 {
-	WireBytes body;      /* as received, if a claim check could not be redeemed */
+	WireBytes body;      /* never decompressed; as received, if a claim check could not be redeemed */
 	Jsonb *payload;      /* NULL unless it is JSON */
 	const char *problem; /* why there is no payload; database encoding */
-	bool undecodable;    /* labelled JSON and is not, or a claim check that could not be redeemed */
+	const char *claim;   /* the key of a claim check that has not been found */
+	bool undecodable;    /* it should have a payload and has none, or its claim check is not redeemed */
+	bool too_large;      /* for a setting or for this process's memory */
 } Content;
 
-/* No content raises an error.  Needs a transaction and a snapshot if content_needs_transaction(). */
-extern void content_read(const Received *message, Content *content);
+/*
+ * Reading has three steps: redeem a claim check from the table, fetch one that
+ * is not there from the shared stores, and parse the body.  No content raises
+ * an error, but content_fetch() runs user code and raises the errors of a store.
+ * They need a transaction and a snapshot if content_needs_transaction().
+ */
+extern void content_open(const Received *message, Content *content);
+extern void content_fetch(Content *content);
+extern void content_parse(const Received *message, Content *content);
 extern bool content_needs_transaction(const Received *message);
+
+/* In place of content_parse(): read the body as JSON whatever its content type. */
+extern void content_parse_as_json(const Received *message, Content *content);
+
+/* All three steps. */
+extern void content_read(const Received *message, Content *content);
 
 /* UTF-8 bytes as jsonb, or NULL with the reason in *problem. */
 extern Jsonb *content_parse_json(WireBytes json, const char **problem);
+
+/* The basic properties that are set, and the route of a pipeline, by their names in acemq.message.  Pure. */
+extern WireTable message_property_table(const Received *message);
 
 /* The OID of acemq.message, or of another type of the extension; needs no privilege on the schema. */
 extern Oid message_type(void);
 extern Oid message_schema_type(const char *name);
 
-/* `queue` is in the database encoding, or NULL.  `content` may be NULL: then it is read here. */
+/*
+ * `queue` is in the database encoding, or NULL.  `content` may be NULL: then it
+ * is read here, and a store that fails only causes a warning.
+ */
 extern Datum message_value(const Received *message, const Content *content, const char *queue, bool redelivered);
 
 #endif /* ACEMQ_CONTENT_H */

@@ -95,7 +95,12 @@ either(WireBytes first, WireBytes second)
 WireBytes
 received_text(const Received *message, const char *header)
 {
-	const WireField *field = wire_table_find(&message->headers, header);
+	return received_field_text(wire_table_find(&message->headers, header));
+}
+
+WireBytes
+received_field_text(const WireField *field)
+{
 	int64 value;
 	char *digits;
 
@@ -125,8 +130,9 @@ read_first_seen(const Received *message)
 	const WireProperties *properties = &message->properties;
 	int64 ms = received_integer(message, HEADER_FIRST_SEEN, 0);
 
-	if (ms <= 0 && properties->has_timestamp && properties->timestamp < MS_FROM_1970_TO_10000 / 1000)
-		ms = (int64) properties->timestamp * 1000;
+	/* Many clients write milliseconds.  As seconds, any since 1978 would lie beyond the year 10000. */
+	if (ms <= 0 && properties->has_timestamp && properties->timestamp < MS_FROM_1970_TO_10000)
+		ms = (int64) properties->timestamp * (properties->timestamp < MS_FROM_1970_TO_10000 / 1000 ? 1000 : 1);
 	if (ms <= 0 || ms >= MS_FROM_1970_TO_10000)
 		return GetCurrentTimestamp() / 1000 * 1000;
 	return (ms - MS_FROM_1970_TO_2000) * 1000;
@@ -165,7 +171,8 @@ received_read(Received *message, const char *exchange, const char *routing_key, 
 	message->body = body.data != NULL ? body : wire_bytes("");
 	read_destination(message, exchange, routing_key);
 
-	message->id = either(received_text(message, "x-acemq-id"), basic->message_id);
+	/* The libraries write the two equal.  If they differ, the headers were copied from another message. */
+	message->id = either(basic->message_id, received_text(message, HEADER_ID));
 	message->type = either(either(received_text(message, "x-acemq-type"), basic->type),
 	                       either(message->routing_key, wire_bytes("message")));
 	message->correlation_id =
@@ -179,34 +186,4 @@ received_read(Received *message, const char *exchange, const char *routing_key, 
 	message->first_seen = read_first_seen(message);
 	offset = received_integer(message, "x-stream-offset", -1);
 	message->stream_offset = Max(offset, -1);
-}
-
-/* Does the text end in this lower-case ASCII word, in any case? */
-static bool
-ends_in(WireBytes text, const char *word)
-{
-	int len = (int) strlen(word);
-
-	if (text.len < len)
-		return false;
-	for (int i = 0; i < len; i++)
-	{
-		char c = text.data[text.len - len + i];
-
-		if ((c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c) != word[i])
-			return false;
-	}
-	return true;
-}
-
-bool
-content_type_is_json(WireBytes content_type)
-{
-	WireBytes type = {content_type.data, 0};
-
-	while (type.len < content_type.len && type.data[type.len] != ';')
-		type.len++;
-	while (type.len > 0 && (type.data[type.len - 1] == ' ' || type.data[type.len - 1] == '\t'))
-		type.len--;
-	return ends_in(type, "/json") || ends_in(type, "+json");
 }

@@ -16,6 +16,9 @@
 #define HEADER_ORIGINAL_EXCHANGE    "x-acemq-original-exchange"
 #define HEADER_ORIGINAL_ROUTING_KEY "x-acemq-original-routing-key"
 
+#define HEADER_COMPRESSION "compression" /* kombu's */
+
+#define HEADER_ID         "x-acemq-id"
 #define HEADER_ATTEMPT    "x-acemq-attempt"
 #define HEADER_ERROR      "x-acemq-error"
 #define HEADER_FIRST_SEEN "x-acemq-first-seen"
@@ -49,14 +52,12 @@ extern void received_read(Received *message, const char *exchange, const char *r
 
 /* A header as text: a string, a byte array or an integer.  Absent if it is missing, empty or of another kind. */
 extern WireBytes received_text(const Received *message, const char *header);
+extern WireBytes received_field_text(const WireField *field);
 
 /* A header as an integer: one of any width, a whole float, or decimal digits.  Else `fallback`. */
 extern int64 received_integer(const Received *message, const char *header, int64 fallback);
 
 /* first_seen as on the wire: milliseconds since 1970. */
 extern int64 received_first_seen_ms(const Received *message);
-
-/* Does this content type say JSON? */
-extern bool content_type_is_json(WireBytes content_type);
 
 #endif /* ACEMQ_RECEIVED_H */

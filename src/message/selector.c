@@ -11,8 +11,9 @@
 #include "common/hashfn.h"
 #include "utils/builtins.h"
 
-#define HEADER_PREFIX  "header:"
-#define PAYLOAD_PREFIX "payload:"
+#define HEADER_PREFIX   "header:"
+#define PAYLOAD_PREFIX  "payload:"
+#define PROPERTY_PREFIX "property:"
 
 typedef enum SelectorKind
 {
@@ -20,15 +21,17 @@ typedef enum SelectorKind
 	SELECT_CORRELATION_ID,
 	SELECT_ROUTING_KEY,
 	SELECT_HEADER,
+	SELECT_PROPERTY,
 	SELECT_PAYLOAD
 } SelectorKind;
 
 struct Selector
 {
 	SelectorKind kind;
-	char *header; /* UTF-8 */
-	Datum *path;  /* of text */
+	char *name;  /* of the header or property, in UTF-8 */
+	Datum *path; /* of text */
 	int depth;
+	Selector *next; /* the next part of a compound key */
 };
 
 /* Split a.b.c at its dots. */
@@ -48,8 +51,9 @@ parse_path(Selector *selector, const char *path)
 	}
 }
 
-Selector *
-selector_parse(const char *text)
+/* One part of a list; NULL if it is no selector. */
+static Selector *
+parse_part(const char *text)
 {
 	Selector *selector = palloc0(sizeof(Selector));
 
@@ -61,6 +65,8 @@ selector_parse(const char *text)
 		selector->kind = SELECT_ROUTING_KEY;
 	else if (strncmp(text, HEADER_PREFIX, strlen(HEADER_PREFIX)) == 0)
 		*selector = (Selector){SELECT_HEADER, pstrdup(utf8_cstring(text + strlen(HEADER_PREFIX), "selector"))};
+	else if (strncmp(text, PROPERTY_PREFIX, strlen(PROPERTY_PREFIX)) == 0)
+		*selector = (Selector){SELECT_PROPERTY, pstrdup(text + strlen(PROPERTY_PREFIX))};
 	else if (strncmp(text, PAYLOAD_PREFIX, strlen(PAYLOAD_PREFIX)) == 0)
 		parse_path(selector, text + strlen(PAYLOAD_PREFIX));
 	else
@@ -71,10 +77,42 @@ selector_parse(const char *text)
 	return selector;
 }
 
+Selector *
+selector_parse(const char *text)
+{
+	Selector *first = NULL;
+	const char *rest = text;
+
+	for (Selector **part = &first;; part = &(*part)->next)
+	{
+		Size len = strcspn(rest, ",");
+
+		/* A consumer created by 0.2.0 may have a single name with a comma in it. */
+		*part = parse_part(pnstrdup(rest, len));
+		if (*part == NULL)
+			return parse_part(text);
+		if (rest[len] == '\0')
+			return first;
+		rest += len + 1 + strspn(rest + len + 1, " ");
+	}
+}
+
+static bool
+has_part(const Selector *selector, SelectorKind kind)
+{
+	return selector != NULL && (selector->kind == kind || has_part(selector->next, kind));
+}
+
+bool
+selector_reads_payload(const Selector *selector)
+{
+	return has_part(selector, SELECT_PAYLOAD);
+}
+
 bool
 selector_names_field(const Selector *selector)
 {
-	return selector->kind == SELECT_HEADER || selector->kind == SELECT_PAYLOAD;
+	return has_part(selector, SELECT_HEADER) || has_part(selector, SELECT_PROPERTY) || selector_reads_payload(selector);
 }
 
 /* A payload field as text, like #>>; NULL if it is missing, null or empty. */
@@ -107,6 +145,8 @@ payload_key(const Selector *selector, Jsonb *payload)
 static WireBytes
 envelope_key(const Selector *selector, const Received *message)
 {
+	WireTable properties;
+
 	switch (selector->kind)
 	{
 		case SELECT_ID:
@@ -115,13 +155,16 @@ envelope_key(const Selector *selector, const Received *message)
 			return message->correlation_id;
 		case SELECT_ROUTING_KEY:
 			return message->routing_key;
+		case SELECT_PROPERTY:
+			properties = message_property_table(message);
+			return received_field_text(wire_table_find(&properties, selector->name));
 		default:
-			return received_text(message, selector->header);
+			return received_text(message, selector->name);
 	}
 }
 
-char *
-selector_key(const Selector *selector, const Received *message, Jsonb *payload)
+static char *
+part_key(const Selector *selector, const Received *message, Jsonb *payload)
 {
 	WireBytes key;
 
@@ -131,29 +174,54 @@ selector_key(const Selector *selector, const Received *message, Jsonb *payload)
 	return key.len > 0 ? header_bytes_to_text(key.data, key.len) : NULL;
 }
 
+char *
+selector_key(const Selector *selector, const Received *message, Jsonb *payload)
+{
+	StringInfoData joined;
+
+	if (selector->next == NULL)
+		return part_key(selector, message, payload);
+
+	/* Each part follows its length, so that no two lists of values give the same key. */
+	initStringInfo(&joined);
+	for (const Selector *part = selector; part != NULL; part = part->next)
+	{
+		const char *key = part_key(part, message, payload);
+
+		if (key == NULL)
+			return NULL;
+		appendStringInfo(&joined, "%s%zu:%s", part == selector ? "" : ",", strlen(key), key);
+	}
+	return joined.data;
+}
+
 bool
 selector_needs_transaction(const Selector *selector, const Received *message)
 {
-	return selector->kind == SELECT_PAYLOAD && content_needs_transaction(message);
+	return selector_reads_payload(selector) && content_needs_transaction(message);
 }
 
 uint64
 selector_hash(const Selector *selector, const Received *message)
 {
-	WireBytes key;
-	uint64 hash;
+	Content content = {0};
+	uint64 hash = 0;
 
-	if (selector->kind == SELECT_PAYLOAD)
+	if (selector_reads_payload(selector))
 	{
-		Content content;
-
-		content_read(message, &content);
-		key = wire_bytes(payload_key(selector, content.payload));
+		content_open(message, &content);
+		content_parse(message, &content);
+		if (content.claim != NULL || content.too_large)
+			return SELECTOR_UNKNOWN;
 	}
-	else
-		key = envelope_key(selector, message);
-	if (key.len == 0)
-		return 0;
-	hash = hash_bytes_extended((const unsigned char *) key.data, key.len, 0);
+	for (const Selector *part = selector; part != NULL; part = part->next)
+	{
+		WireBytes key =
+		    part->kind == SELECT_PAYLOAD ? wire_bytes(payload_key(part, content.payload)) : envelope_key(part, message);
+
+		if (key.len == 0)
+			return 0;
+		hash = hash_bytes_extended((const unsigned char *) key.data, key.len, hash);
+	}
 	return Max(hash, 1);
 }

@@ -1,7 +1,8 @@
 /*
  * selector.h
  *		Picks a key out of a message without running user code:
- *		id, correlation_id, routing_key, header:NAME or payload:a.b.
+ *		id, correlation_id, routing_key, header:NAME, property:NAME, payload:a.b,
+ *		or a comma-separated list of these.
  */
 #ifndef ACEMQ_SELECTOR_H
 #define ACEMQ_SELECTOR_H
@@ -13,11 +14,20 @@ typedef struct Selector Selector;
 /* In a transaction; allocates in the current memory context.  NULL if the text is no selector. */
 extern Selector *selector_parse(const char *text);
 
-/* Does it name a header or a payload field, as opposed to a part of the envelope? */
+/* Does it name a header, property or payload field, as opposed to a part of the envelope? */
 extern bool selector_names_field(const Selector *selector);
 
-/* The key in the database encoding; NULL if it is missing or empty.  In a transaction. */
+/* False for NULL. */
+extern bool selector_reads_payload(const Selector *selector);
+
+/* The key in the database encoding; NULL if a part is missing or empty.  In a transaction. */
 extern char *selector_key(const Selector *selector, const Received *message, Jsonb *payload);
+
+/*
+ * Only a handler process may be able to read the payload: the worker neither
+ * runs a fetch function nor waits for a shared file system.
+ */
+#define SELECTOR_UNKNOWN PG_UINT64_MAX
 
 /*
  * A hash of the key of a delivery; 0 if it has none.  No content raises an

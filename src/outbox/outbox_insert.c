@@ -14,6 +14,7 @@
 #include "outbox_insert.h"
 
 #include "base/uuid.h"
+#include "claim_check/claim_check_shared.h"
 #include "claim_check/claim_check_store.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
@@ -65,6 +66,8 @@ redeemed(const bytea *body)
 
 		if (claim_check_is_key(key, len))
 			payload = claim_check_store_get(cstring_to_text_with_len(key, len));
+		if (payload == NULL)
+			payload = claim_check_file_get(pnstrdup(key, len));
 	}
 	return payload != NULL ? payload : body;
 }

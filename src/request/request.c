@@ -216,7 +216,7 @@ reply_value(const Request *request, PayloadKind kind)
 
 	/* The caller expects JSON, whatever the responder has labelled it. */
 	if (content.payload == NULL && !content.undecodable)
-		content.payload = content_parse_json(content.body, &content.problem);
+		content_parse_as_json(&request->reply, &content);
 	if (content.payload == NULL)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errmsg("reply is not valid JSON"),
 		                errdetail("%s", content.problem), errhint("Use acemq.request_bytes() for other content.")));

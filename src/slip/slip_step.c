@@ -124,8 +124,9 @@ add_to_outbox(const Slip *slip, WireProperties *properties, const char *id, byte
 static WireProperties
 hop_properties(const Received *message, const char *id, const char *content_type)
 {
-	static const char *const dropped[] = {HEADER_ORIGINAL_EXCHANGE, HEADER_ORIGINAL_ROUTING_KEY, HEADER_ERROR,
-	                                      "x-acemq-causation"};
+	static const char *const dropped[] = {
+	    HEADER_ORIGINAL_EXCHANGE, HEADER_ORIGINAL_ROUTING_KEY, HEADER_ERROR,
+	    "x-acemq-causation",      HEADER_COMPRESSION,          "springAutoDecompress"};
 	WireProperties properties = message->properties;
 	WireTable headers = {0};
 

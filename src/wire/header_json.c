@@ -43,6 +43,17 @@ quoted_name(const char *name, int len)
 	return IsTransactionState() ? pg_any_to_server(shown, strlen(shown), PG_UTF8) : shown;
 }
 
+bool
+header_is_reserved(const char *name, int len)
+{
+	static const char claim[] = ACEMQ_RESERVED_PREFIX "claim";
+
+	if (len == strlen(claim) && memcmp(name, claim, len) == 0)
+		return false;
+	return len >= strlen(ACEMQ_RESERVED_PREFIX) &&
+	       memcmp(name, ACEMQ_RESERVED_PREFIX, strlen(ACEMQ_RESERVED_PREFIX)) == 0;
+}
+
 static void
 check_name(const char *name, int len, int depth)
 {
@@ -54,8 +65,7 @@ check_name(const char *name, int len, int depth)
 		        (errcode(ERRCODE_NAME_TOO_LONG), errmsg("argument \"headers\" has a header name of %d bytes", len),
 		         errdetail("The name begins with \"%s\".", quoted_name(name, len)),
 		         errhint("A header name has at most %d bytes in UTF-8.", ACEMQ_MAX_HEADER_NAME)));
-	if (depth == 0 && len >= strlen(ACEMQ_RESERVED_PREFIX) &&
-	    memcmp(name, ACEMQ_RESERVED_PREFIX, strlen(ACEMQ_RESERVED_PREFIX)) == 0)
+	if (depth == 0 && header_is_reserved(name, len))
 		ereport(ERROR,
 		        (errcode(ERRCODE_RESERVED_NAME),
 		         errmsg("argument \"headers\" has the reserved header \"%s\"", quoted_name(name, len)),

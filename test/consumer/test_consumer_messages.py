@@ -16,7 +16,7 @@ def test_the_envelope_and_its_fallbacks(db):
     db.sql("SET TimeZone = 'UTC'")
     consume(db)
     standard = dict(correlation_id="pc", type="pt", app_id="app", reply_to="pr", timestamp=1700000000, priority=3)
-    publish(db, {"a": "é"}, "order.placed", "orders", message_id="ignored", **standard, headers={
+    publish(db, {"a": "é"}, "order.placed", "orders", message_id="i", **standard, headers={
         "x-acemq-id": "i", "x-acemq-type": b"t", "x-acemq-version": "3", "x-acemq-correlation": "c",
         "x-acemq-causation": "u", "x-acemq-attempt": 2, "x-acemq-first-seen": 1767323045678, "x-acemq-origin": "o",
         "x-acemq-error": "e", "x-acemq-future": "hidden", "acemq-reply-to": "r", "tenant": {"ids": [1, None]}})
@@ -49,7 +49,7 @@ def test_a_sql_handler_of_jsonb_gets_json_only(db):
     call(db, "consumer_create", "q", "q", '''"My.A"."it's ""x"" "''')
     labels = [None, "", "Application/JSON ; charset=utf-8", "text/json", "application/cloudevents+json"]
     publish_all(db, [(b"1", {"content_type": label}) for label in labels] + [(b"\xef\xbb\xbf1", {})]
-                + [(b"2", {"content_type": "text/plain"}), (b"plain", {})])
+                + [(b"2", {"content_type": "text/csv"}), (b"plain", {})])
     await_consumer(db, acked=6, parked=2)
     assert db.sql("TABLE seen") == [(1,)] * 6
 

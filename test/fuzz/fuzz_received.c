@@ -43,7 +43,6 @@ fuzz_one(Input *input)
 
 	received_read(&message, exchange, "key", (WireBytes){bytes, (int) len}, WIRE_ABSENT);
 	MUST(message.attempt >= 1 && message.version >= 1 && message.type.len > 0);
-	MUST(!content_type_is_json(message.properties.content_type) || message.properties.content_type.len >= 5);
 
 	dead = read_copy(&message, copy_for_set_aside(&message, "why"));
 	if (message.unreadable)

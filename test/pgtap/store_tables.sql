@@ -37,7 +37,7 @@ FROM (VALUES ('schema_registry', ARRAY['ALTER id TYPE bigint', 'ALTER id TYPE te
                     'SELECT acemq.schema_register(''s'', ''avro'', ''"int"'')', 'SELECT acemq.schema_import(7, ''s'', ''avro'', ''"x"'')']),
              ('schema_registry_seq', ARRAY['ALTER last_id TYPE bigint', 'OWNER TO acemq_test_other'],
               ARRAY['SELECT acemq.schema_register(''s'', ''avro'', ''"int"'')', 'SELECT acemq.schema_import(7, ''s'', ''avro'', ''"x"'')']),
-             ('claim_check', ARRAY['ALTER payload TYPE integer USING 5', 'ALTER payload DROP NOT NULL', 'OWNER TO acemq_test_other'],
+             ('claim_check', ARRAY['ALTER payload TYPE integer USING 5', 'ALTER created_at DROP NOT NULL', 'OWNER TO acemq_test_other'],
               ARRAY['SELECT acemq.claim_check_get(''k'')', 'SELECT acemq.claim_check_put(''\x01'')', 'SELECT acemq.claim_check_delete(''k'')',
                     'SELECT acemq.claim_check_purge(''0'')', 'SELECT acemq.claim_check_decode(''\xac01016b'')']),
              ('idempotency', ARRAY['ALTER state TYPE text', 'ALTER expires_at TYPE timestamp', 'ALTER claimed_by SET NOT NULL', :'forbidden',

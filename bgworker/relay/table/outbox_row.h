@@ -43,8 +43,9 @@ typedef struct OutboxRow
 	int priority;     /* -1: none */
 	bool persistent;
 	bool mandatory;
-	bool encoded; /* it has `properties` */
-	bool is_copy; /* OUTBOX_IS_COPY */
+	bool encoded;       /* it has `properties` */
+	bool is_copy;       /* OUTBOX_IS_COPY */
+	bool address_split; /* in memory only: see row_has_ambiguous_address() */
 	/* UTF-8; the optional ones NULL when the column is null */
 	char *message_id;
 	char *exchange;
@@ -139,6 +140,19 @@ row_choose_rung(OutboxRow *row, uint32 rungs_differ)
 	row->rung = ladder_rung_for(ladder_left_ms(row->ladder_due_at, GetCurrentTimestamp()));
 	if (row->rung != NULL)
 		row->rung = ladder_usable_rung(row->rung, rungs_differ);
+}
+
+/*
+ * A reply address with a slash is a queue's name, or Spring's "exchange/key".
+ * Only the broker can tell: the queue is tried first, as a mandatory message.
+ */
+static inline bool
+row_has_ambiguous_address(const OutboxRow *row)
+{
+	static const char direct[] = "amq.rabbitmq.reply-to"; /* followed by Base64 */
+
+	return row->encoded && !row->mandatory && !row->address_split && row->exchange[0] == '\0' &&
+	       strchr(row->routing_key, '/') != NULL && strncmp(row->routing_key, direct, strlen(direct)) != 0;
 }
 
 /* Where it goes on the wire: exchange and routing_key are its target, which may be some rungs away. */

@@ -1,0 +1,1 @@
+ALTER TABLE acemq.claim_check ALTER payload DROP NOT NULL;
