@@ -15,7 +15,7 @@
 #include "config/guc.h"
 #include "consumer/schema_change.h"
 #include "handler_session.h"
-#include "idempotency/idempotency_write.h"
+#include "idempotency/idempotency_table.h"
 #include "invoke.h"
 #include "jobs/stream_position.h"
 #include "message/content.h"

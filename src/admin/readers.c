@@ -13,7 +13,7 @@
 #include "db/saved_plan.h"
 #include "db/store_table.h"
 #include "outbox/identity.h"
-#include "shared/slot_text.h"
+#include "shared/shmem.h"
 
 #include "access/table.h"
 #include "catalog/namespace.h"

@@ -76,4 +76,29 @@ extern bool idempotency_index_is_of_key(Relation table, Relation index);
 /* Columns of table->row. */
 extern bool idempotency_row_is_claim_of(IdempotencyTable *table, const text *owner);
 
+typedef struct IdempotencyRow
+{
+	const char *state;
+	const text *claimed_by; /* NULL: nobody */
+	TimestampTz recorded_at;
+	TimestampTz expires_at;
+} IdempotencyRow;
+
+typedef enum IdempotencyWrite
+{
+	WRITE_DONE,
+	WRITE_LOST,      /* somebody else was there first; nothing was changed */
+	WRITE_SUPPRESSED /* a trigger of the owner's did not let it happen */
+} IdempotencyWrite;
+
+/* For a key that has no row.  Waits for nobody, unless the owner has put rules or forced policies on the table. */
+extern IdempotencyWrite idempotency_insert(IdempotencyTable *table, const text *key, const IdempotencyRow *row);
+
+/*
+ * For the row that idempotency_look() has left in table->row.  `wait`: for
+ * whoever is changing it; if not, that means WRITE_LOST.
+ */
+extern IdempotencyWrite idempotency_replace(IdempotencyTable *table, const text *key, const IdempotencyRow *row,
+                                            bool wait);
+
 #endif /* ACEMQ_IDEMPOTENCY_TABLE_H */

@@ -18,7 +18,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "idempotency_write.h"
+#include "idempotency_table.h"
 
 #include "base/compat.h"
 #include "db/as_owner.h"

@@ -35,7 +35,6 @@
 #include "outbox/identity.h"
 #include "outbox/outbox_table.h"
 #include "shared/fetched.h"
-#include "shared/given_back.h"
 #include "shared/shmem.h"
 #include "shared/wake.h"
 #include "wire/envelope.h"

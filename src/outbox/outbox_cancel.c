@@ -11,7 +11,6 @@
 #include "db/sql_args.h"
 #include "outbox_table.h"
 #include "shared/fetched.h"
-#include "shared/given_back.h"
 #include "shared/wake.h"
 
 #include "access/xact.h"

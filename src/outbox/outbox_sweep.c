@@ -14,7 +14,6 @@
 #include "identity.h"
 #include "outbox_table.h"
 #include "shared/shmem.h"
-#include "shared/slot_text.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"

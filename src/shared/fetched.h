@@ -31,4 +31,13 @@ extern FetchedIds fetched_now(bool sent_before);
 
 extern bool fetched_contains(const FetchedIds *fetched, int64 id);
 
+/*
+ * If the current (sub)transaction aborts, the worker looks at that row again.
+ *
+ * The relay does not wait for a lock: it passes over a row that somebody is
+ * cancelling or leasing.  When that comes to nothing the relay has to be told,
+ * or the row would wait for its next sweep through the table.
+ */
+extern void given_back_on_abort(int64 id);
+
 #endif /* ACEMQ_FETCHED_H */

@@ -10,12 +10,15 @@
  */
 #include "shmem.h"
 
+#include "base/server_text.h"
 #include "base/text.h"
 #include "config/guc.h"
 
 #include "common/hashfn.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
+#include "storage/procarray.h"
 #include "storage/shmem.h"
 #include "utils/timestamp.h"
 
@@ -457,4 +460,117 @@ set_text(AcemqSlot *slot, char *field, Size size, const char *text)
 	else if (field == slot->texts.connection_error)
 		slot->texts.connection_error_at = GetCurrentTimestamp();
 	LWLockRelease(&slot->texts.text_lock);
+}
+
+/* Masked in any other encoding, whatever converts: a client's own encoding may not have it, and status is for all. */
+static char *
+to_server(const char *text)
+{
+	char *copy = pstrdup(text);
+
+	if (GetDatabaseEncoding() != PG_UTF8)
+		server_text_mask(copy);
+	return copy;
+}
+
+SlotTexts
+slot_texts(AcemqSlot *slot)
+{
+	SlotTexts texts;
+
+	LWLockAcquire(&slot->texts.text_lock, LW_SHARED);
+	texts.broker = to_server(slot->texts.broker);
+	texts.last_error = texts.row_error = to_server(slot->texts.last_error);
+	texts.last_error_at = texts.row_error_at = slot->texts.last_error_at;
+	texts.connection_error = to_server(slot->texts.connection_error);
+	texts.connection_error_at = slot->texts.connection_error_at;
+	texts.held_by = to_server(slot->texts.held_by);
+	texts.scheduler_problem = to_server(slot->texts.scheduler_problem);
+	LWLockRelease(&slot->texts.text_lock);
+
+	if (texts.connection_error_at > texts.last_error_at)
+	{
+		texts.last_error = texts.connection_error;
+		texts.last_error_at = texts.connection_error_at;
+	}
+	return texts;
+}
+
+/*
+ * Holds: a backend asks that a database's worker stays away.
+ *
+ * The launcher looks for a hold and marks a slot as launched under one lock,
+ * so after a hold has been placed either no worker of that database exists
+ * and none will, or the slot says there is one to wait for.
+ */
+
+bool
+acemq_hold_place(Oid database, int nest_level)
+{
+	AcemqHold *hold = NULL;
+
+	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < ACEMQ_HOLDS && hold == NULL; i++)
+		if (!OidIsValid(acemq_shared->holds[i].database))
+			hold = &acemq_shared->holds[i];
+	if (hold != NULL)
+	{
+		hold->database = database;
+		hold->holder = MyProcPid;
+		hold->nest_level = nest_level;
+	}
+	LWLockRelease(acemq_shared->lock);
+	return hold != NULL;
+}
+
+void
+acemq_hold_release(int nest_level)
+{
+	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < ACEMQ_HOLDS; i++)
+	{
+		AcemqHold *hold = &acemq_shared->holds[i];
+
+		if (hold->holder == MyProcPid && hold->nest_level >= nest_level)
+			memset(hold, 0, sizeof(*hold));
+	}
+	LWLockRelease(acemq_shared->lock);
+	acemq_nudge_launcher();
+}
+
+void
+acemq_hold_reparent(int nest_level)
+{
+	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < ACEMQ_HOLDS; i++)
+	{
+		AcemqHold *hold = &acemq_shared->holds[i];
+
+		if (hold->holder == MyProcPid && hold->nest_level >= nest_level)
+			hold->nest_level = nest_level - 1;
+	}
+	LWLockRelease(acemq_shared->lock);
+}
+
+bool
+acemq_is_held(Oid database)
+{
+	for (int i = 0; i < ACEMQ_HOLDS; i++)
+		if (acemq_shared->holds[i].database == database)
+			return true;
+	return false;
+}
+
+void
+acemq_hold_drop_dead(void)
+{
+	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < ACEMQ_HOLDS; i++)
+	{
+		AcemqHold *hold = &acemq_shared->holds[i];
+
+		if (OidIsValid(hold->database) && BackendPidGetProc(hold->holder) == NULL)
+			memset(hold, 0, sizeof(*hold));
+	}
+	LWLockRelease(acemq_shared->lock);
 }

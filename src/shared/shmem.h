@@ -213,7 +213,7 @@ typedef struct AcemqSchedulerStats
 	pg_atomic_uint32 ladder_problems;  /* how many of them are not as they should be: scheduler_problem says which */
 } AcemqSchedulerStats;
 
-/* Owned by lag.c. */
+/* Owned by counters.c. */
 typedef struct AcemqLags
 {
 	pg_atomic_uint32 lag_half;  /* which half is being filled */
@@ -221,7 +221,7 @@ typedef struct AcemqLags
 	pg_atomic_uint32 lag[2][ACEMQ_LAG_BUCKETS];
 } AcemqLags;
 
-/* Counters by exchange and routing key, owned by targets.c. */
+/* Counters by exchange and routing key, owned by counters.c. */
 typedef struct AcemqTargets
 {
 	pg_atomic_uint32 ntargets;
@@ -399,5 +399,21 @@ extern int64 acemq_slot_blocked_us(AcemqSlot *slot);
 extern void acemq_slot_note_published(AcemqSlot *slot, const char *exchange, const char *routing_key, int64 lag_us);
 extern void acemq_slot_note_failed(AcemqSlot *slot, const char *exchange, const char *routing_key);
 extern void acemq_slot_forget_targets(AcemqSlot *slot);
+
+typedef struct SlotTexts
+{
+	/* palloc'd, "" when there is none */
+	char *broker;
+	char *last_error; /* the newer one, of a message or of the connection */
+	char *connection_error;
+	char *row_error; /* of a message, or of the table */
+	char *held_by;
+	char *scheduler_problem;
+	TimestampTz last_error_at; /* 0: none */
+	TimestampTz connection_error_at;
+	TimestampTz row_error_at;
+} SlotTexts;
+
+extern SlotTexts slot_texts(AcemqSlot *slot);
 
 #endif /* ACEMQ_SHMEM_H */

@@ -15,7 +15,7 @@
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "outbox/outbox_sweep.h"
-#include "shared/slot_text.h"
+#include "shared/shmem.h"
 #include "shared/wake.h"
 #include "wire/header_json.h"
 
