@@ -10,25 +10,6 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._may_become IS 'internal: whether the caller may SET ROLE to the role; a superuser always may';
 
--- Members of pg_write_all_data may write every table, and a row of this one runs a function as any role.
-CREATE FUNCTION acemq._consumer_guard() RETURNS trigger
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = current_user AND rolsuper) THEN
-        RAISE insufficient_privilege USING MESSAGE = format('permission denied to write table acemq.%s', TG_TABLE_NAME),
-            HINT = 'Use the functions of the extension.';
-    END IF;
-    RETURN NULL;
-END
-$$;
-COMMENT ON FUNCTION acemq._consumer_guard IS 'internal: lets only superusers write a table directly';
-
-CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON acemq.consumer
-    FOR EACH STATEMENT EXECUTE FUNCTION acemq._consumer_guard();
-ALTER TABLE acemq.consumer ENABLE ALWAYS TRIGGER guard;
-COMMENT ON TRIGGER guard ON acemq.consumer IS 'lets only superusers write the table directly';
-
 CREATE FUNCTION acemq._consumer_require(valid boolean, argument text, value anyelement, hint text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

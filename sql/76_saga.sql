@@ -12,10 +12,6 @@ COMMENT ON COLUMN acemq.saga.version IS 'grows with each change of the steps';
 COMMENT ON COLUMN acemq.saga.steps IS 'the steps, with qualified function names and defaults filled in';
 SELECT pg_catalog.pg_extension_config_dump('acemq.saga', '');
 
-CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON acemq.saga FOR EACH STATEMENT EXECUTE FUNCTION acemq._consumer_guard();
-ALTER TABLE acemq.saga ENABLE ALWAYS TRIGGER guard;
-COMMENT ON TRIGGER guard ON acemq.saga IS 'a definition names functions that another role runs';
-
 -- Steps change no indexed column, and the free space lets them be HOT updates.
 CREATE TABLE acemq.saga_run (
     id                  uuid NOT NULL,

@@ -27,7 +27,8 @@
 const StoreTable store_consumer_position = {
     "consumer_position",
     6,
-    {{UUIDOID, true}, {INT8OID, true}, {INT8OID, false}, {INT8OID, false}, {TEXTOID, true}, {TEXTOID, false}}};
+    {{UUIDOID, true}, {INT8OID, true}, {INT8OID, false}, {INT8OID, false}, {TEXTOID, true}, {TEXTOID, false}},
+    .of_superuser = true};
 
 enum
 {

@@ -59,7 +59,7 @@ static SavedPlan add_positions = {
     " SELECT c.id, acemq._stream_start(c.stream_offset) FROM acemq.consumer c WHERE c.stream_offset IS NOT NULL"
     " AND NOT EXISTS (SELECT FROM acemq.consumer_position p WHERE p.consumer = c.id) ON CONFLICT DO NOTHING"};
 
-static const StoreTable consumer_table = {"consumer"};
+static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 
 static MemoryContext current = NULL; /* of the last successful read */
 static MemoryContext reading = NULL;
@@ -137,8 +137,9 @@ read_rows(void *arg)
 {
 	Definitions *definitions = arg;
 	MemoryContext caller;
+	AsOwner save;
 
-	store_table_check(&consumer_table, AccessShareLock);
+	store_table_as_owner(&consumer_table, AccessShareLock, &save);
 	store_table_check(&store_consumer_position, AccessShareLock);
 	definitions->being_edited = is_being_edited();
 	while (saved_plan_run(&select_consumers, NULL, NULL) > 0 && position_is_missing())
@@ -150,6 +151,7 @@ read_rows(void *arg)
 	for (uint64 row = 0; row < SPI_processed; row++)
 		definitions->rows = lappend(definitions->rows, read_row(row));
 	MemoryContextSwitchTo(caller);
+	as_owner_end(&save);
 
 	/* Makes topology_is_pending() true if a queue was declared together with its consumer. */
 	if (definitions->rows != NIL)

@@ -12,6 +12,7 @@
 #include "access/table.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "commands/trigger.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "utils/array.h"
@@ -22,6 +23,7 @@
 #include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(acemq_call_with_caller);
+PG_FUNCTION_INFO_V1(acemq_consumer_guard);
 PG_FUNCTION_INFO_V1(acemq_consumers_changed);
 PG_FUNCTION_INFO_V1(acemq_consumer_stats);
 
@@ -150,6 +152,20 @@ acemq_call_with_caller(PG_FUNCTION_ARGS)
 	PG_END_TRY();
 	AtEOXact_GUC(true, nest_level);
 	PG_RETURN_VOID();
+}
+
+/* The triggers of sql/79_guards.sql.  In C because every saga step fires one. */
+Datum
+acemq_consumer_guard(PG_FUNCTION_ARGS)
+{
+	if (!CALLED_AS_TRIGGER(fcinfo))
+		elog(ERROR, "acemq._consumer_guard() was not called as a trigger");
+	if (!superuser())
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+		                errmsg("permission denied to write table acemq.%s",
+		                       RelationGetRelationName(((TriggerData *) fcinfo->context)->tg_relation)),
+		                errhint("Use the functions of the extension.")));
+	return PointerGetDatum(NULL);
 }
 
 /* A statement trigger. */

@@ -64,18 +64,19 @@ store_table_has_form(Relation rel, const StoreTable *table)
 bool
 store_table_is_ours(Relation rel, const StoreTable *table)
 {
-	return rel->rd_rel->relowner == as_owner_role() && store_table_has_form(rel, table);
+	Oid owner = rel->rd_rel->relowner;
+
+	return (table->of_superuser ? superuser_arg(owner) : owner == as_owner_role()) && store_table_has_form(rel, table);
 }
 
 void
 store_table_refuse(const StoreTable *table)
 {
-	ereport(ERROR,
-	        (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-	         errmsg("table \"%s.%s\" has been changed", ACEMQ_SCHEMA, table->name),
-	         errhint("Give its columns, its indexes, its storage and its owner (that of %s.outbox) back the form in "
-	                 "which the extension created them.",
-	                 ACEMQ_SCHEMA)));
+	ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+	                errmsg("table \"%s.%s\" has been changed", ACEMQ_SCHEMA, table->name),
+	                errhint("Give its columns, its indexes, its storage and its owner (%s) back the form in "
+	                        "which the extension created them.",
+	                        table->of_superuser ? "a superuser" : "that of " ACEMQ_SCHEMA ".outbox")));
 }
 
 Relation

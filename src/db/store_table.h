@@ -27,6 +27,7 @@ typedef struct StoreTable
 	const char *name;
 	int ncolumns; /* the first ones; an owner's own come after them */
 	StoreColumn columns[7];
+	bool of_superuser; /* it stays with a superuser when the outbox is transferred */
 } StoreTable;
 
 extern const StoreTable store_idempotency;

@@ -1,0 +1,2 @@
+DROP TRIGGER guard ON acemq.consumer;
+DROP TRIGGER guard ON acemq.saga;
