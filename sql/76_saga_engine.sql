@@ -80,7 +80,8 @@ BEGIN
     UPDATE acemq.saga_run
     SET state = r.state, step_index = r.step_index, request = r.request, attempt = 1, in_doubt = false, data = r.data,
         completed = r.completed, failed_at = r.failed_at, failure = r.failure, to_compensate = r.to_compensate,
-        unresolved = r.unresolved, compensation_errors = r.compensation_errors, finished_at = r.finished_at
+        unresolved = r.unresolved, compensation_errors = r.compensation_errors, finished_at = r.finished_at,
+        sent_at = clock_timestamp()
     WHERE id = r.id;
 END $$;
 COMMENT ON FUNCTION acemq._saga_advance IS 'internal: goes on to the next action or compensation, or finishes, and stores the run';
@@ -141,9 +142,10 @@ BEGIN
         RETURN;
     END IF;
     -- After a timeout the request keeps its id: the responder can recognize it, and a late reply still counts.
-    UPDATE acemq.saga_run SET attempt = attempt + 1, request = request + (NOT timed_out)::integer, in_doubt = r.in_doubt
+    UPDATE acemq.saga_run SET attempt = attempt + 1, request = request + (NOT timed_out)::integer, in_doubt = r.in_doubt,
+        sent_at = clock_timestamp() + least(2 ^ (attempt - 1), 60) * interval '1 s'
     WHERE id = r.id RETURNING * INTO r;
-    PERFORM acemq._saga_send(r, steps, queue, clock_timestamp() + least(2 ^ (r.attempt - 2), 60) * interval '1 s');
+    PERFORM acemq._saga_send(r, steps, queue, r.sent_at);
 END $$;
 COMMENT ON FUNCTION acemq._saga_attempt_failed IS 'internal: schedules the next attempt, or gives up after the last';
 
@@ -175,7 +177,8 @@ COMMENT ON FUNCTION acemq._saga_lock IS 'internal: locks the run that awaits thi
 CREATE FUNCTION acemq._saga_reply(r acemq.saga_run, steps jsonb, queue text, m acemq.message)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    IF m.type = 'acemq.saga.timeout' AND m.payload <> to_jsonb(r.attempt) THEN
+    -- After point-in-time recovery, the queue can hold an order from a run that took another course.
+    IF m.type = 'acemq.saga.step' OR m.type = 'acemq.saga.timeout' AND m.payload <> to_jsonb(r.attempt) THEN
         RETURN;
     END IF;
     PERFORM acemq._saga_withdraw(r, will_repeat => m.type = 'acemq.saga.timeout');
@@ -238,21 +241,6 @@ RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_
 DECLARE
     locked record;
 BEGIN
-    -- The common transition, from one local action to the next, in one statement.
-    UPDATE acemq.saga_run r
-    SET step_index = r.step_index + 1, request = r.request + 1, attempt = 1, in_doubt = false,
-        data = CASE WHEN jsonb_typeof(result) = 'object' THEN r.data || result ELSE r.data END,
-        completed = r.completed || (s.steps -> r.step_index ->> 'name')
-    FROM acemq.saga s, acemq.consumer c
-    WHERE r.id = left(token, 36)::uuid AND r.request::text = substr(token, 38) AND r.failure IS NULL
-      AND r.state IS NOT DISTINCT FROM 'running'  -- with "=" the planner could prefer the index saga_run_open
-      AND s.name = r.name AND s.version = r.version AND c.name = 'saga:' || r.name AND c.run_as = session_user
-      AND jsonb_typeof(s.steps -> r.step_index + 1 -> 'action') = 'string'
-    RETURNING acemq._saga_order_call(r.id, r.request, c.queue) INTO locked;
-    IF FOUND THEN
-        RETURN;
-    END IF;
-
     locked := acemq._saga_lock(token);
     IF locked.steps IS NOT NULL THEN
         PERFORM acemq._saga_succeeded(locked.run, locked.steps, locked.queue, result);
@@ -299,3 +287,31 @@ EXCEPTION WHEN insufficient_privilege THEN
     RETURN false;
 END $$;
 COMMENT ON FUNCTION acemq._saga_message_failed IS 'internal: records that the handler''s transaction was rolled back';
+
+-- A run's message is lost if its queue is purged, or if it was consumed after the point to which the database is
+-- recovered.  Sending it twice does no harm.  A consumer with a backlog may just not have reached it.
+CREATE FUNCTION acemq._saga_resend_overdue() RETURNS void LANGUAGE plpgsql SET jit = off AS $$
+DECLARE
+    cutoff constant timestamptz := now() - interval '20 s';
+    late record;
+BEGIN
+    FOR late IN
+        SELECT r.id, r.attempt, c.queue, is_local, token, token || ':' || r.attempt AS message_id
+        FROM acemq.saga_run r JOIN acemq.saga s USING (name, version)
+        JOIN acemq.consumer c ON c.name = 'saga:' || s.name JOIN acemq._consumer_stats() stats ON stats.id = c.id,
+             LATERAL (SELECT jsonb_typeof(acemq._saga_target(r, s.steps)) = 'string', r.id || ':' || r.request)
+                 AS step (is_local, token)
+        WHERE r.state IN ('running', 'compensating') AND r.sent_at < cutoff
+          AND (is_local OR r.sent_at + (s.steps -> r.step_index -> 'timeout_ms')::integer * interval '1 ms' < cutoff)
+          AND stats.state = 'consuming' AND stats.in_flight <= c.prefetch / 2
+        LIMIT 500 FOR UPDATE OF r SKIP LOCKED
+    LOOP
+        -- A remote step is past its deadline, so what it lacks is its timeout.
+        PERFORM acemq.outbox_add('', late.queue, to_jsonb(late.attempt),
+                                 CASE WHEN late.is_local THEN 'acemq.saga.step' ELSE 'acemq.saga.timeout' END,
+                                 message_id => late.message_id, correlation_id => late.token)
+        WHERE NOT acemq._saga_is_unsent(late.message_id, will_repeat => true);
+        UPDATE acemq.saga_run SET sent_at = now() WHERE id = late.id;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._saga_resend_overdue IS 'internal: sends again the messages that runs have awaited for too long';

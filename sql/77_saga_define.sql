@@ -111,6 +111,8 @@ BEGIN
     END LOOP;
     IF checked IS DISTINCT FROM latest.steps THEN
         INSERT INTO acemq.saga VALUES (name, coalesce(latest.version, 0) + 1, checked);
+        -- A transaction whose snapshot misses this version then fails to lock the consumer.
+        UPDATE acemq.consumer c SET mode = c.mode WHERE c.name = 'saga:' || name;
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._saga_define IS 'internal: saga_define() for this caller';
@@ -120,24 +122,32 @@ CREATE FUNCTION acemq.saga_define(name text, steps jsonb, run_as name = NULL, sc
 RETURNS void LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
 COMMENT ON FUNCTION acemq.saga_define IS 'define a saga, or replace its steps for the runs that start from now on';
 
+CREATE FUNCTION acemq._saga_has_runs(name text) RETURNS boolean
+LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_has_runs';
+COMMENT ON FUNCTION acemq._saga_has_runs IS 'internal: whether the saga has runs now, whatever the transaction''s snapshot';
+
 CREATE FUNCTION acemq._saga_drop(caller name, name text)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
     queue text;
 BEGIN
+    LOCK acemq.saga IN SHARE ROW EXCLUSIVE MODE;
+    -- Waits for transactions that are starting a run.
     DELETE FROM acemq.saga s WHERE s.name = name;
     IF NOT FOUND THEN
         RAISE undefined_object USING MESSAGE = format('saga "%s" does not exist', name), HINT = 'Check the name.';
     END IF;
     queue := (acemq._consumer_for_update(caller, 'saga:' || name)).queue;
-    -- Waits for transactions that are starting a run.
-    LOCK acemq.saga_run IN SHARE ROW EXCLUSIVE MODE;
     IF EXISTS (SELECT FROM acemq.saga_run r WHERE r.name = name AND r.state IN ('running', 'compensating', 'unresolved')) THEN
         RAISE object_in_use USING MESSAGE = format('saga "%s" has unfinished or unresolved runs', name),
             HINT = 'See acemq.sagas, and end them with acemq.saga_cancel(), saga_retry() or saga_purge().';
     END IF;
     DELETE FROM acemq.saga_run r WHERE r.name = name;
+    IF acemq._saga_has_runs(name) THEN
+        RAISE serialization_failure USING MESSAGE = format('a run of saga "%s" was started concurrently', name),
+            HINT = 'Repeat the transaction.';
+    END IF;
     PERFORM acemq._consumer_drop(caller, 'saga:' || name), acemq.undeclare('queue', queue);
 END $$;
 COMMENT ON FUNCTION acemq._saga_drop IS 'internal: saga_drop() for this caller';

@@ -15,11 +15,14 @@ BEGIN
     ELSIF key IS NOT NULL THEN
         PERFORM acemq._check_broker_name('key', key);
     END IF;
-    -- Before reading the definition, so that saga_drop() cannot come between.
-    LOCK acemq.saga_run IN ROW EXCLUSIVE MODE;
-    SELECT s.version, s.steps, c.queue INTO saga FROM acemq.saga s, acemq.consumer c
-    WHERE s.name = saga_start.name AND c.name = 'saga:' || saga_start.name ORDER BY s.version DESC LIMIT 1;
-    IF NOT FOUND THEN
+    -- The lock keeps saga_drop() out.  A second look finds a saga that was dropped and defined while we waited.
+    FOR look IN 1 .. 2 LOOP
+        SELECT s.version, s.steps, c.queue INTO saga FROM acemq.saga s, acemq.consumer c
+        WHERE s.name = saga_start.name AND c.name = 'saga:' || saga_start.name
+        ORDER BY s.version DESC LIMIT 1 FOR KEY SHARE OF s;
+        EXIT WHEN FOUND;
+    END LOOP;
+    IF saga.version IS NULL THEN
         RAISE undefined_object USING MESSAGE = format('saga "%s" does not exist', name),
             HINT = 'Call acemq.saga_define() first.';
     END IF;

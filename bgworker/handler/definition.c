@@ -8,7 +8,6 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 
-#include "access/table.h"
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
@@ -82,12 +81,11 @@ read_row(void)
 static Definition *
 load(const pg_uuid_t *id)
 {
-	Relation table = consumer_table_open();
 	Datum values[] = {PointerGetDatum(id)};
 	Definition *consumer;
 	AsOwner save;
 
-	as_owner_begin_of(&save, table);
+	consumer_table_as_owner(&save);
 	SPI_connect();
 	if (saved_plan_select(&select_consumer, values, NULL) == 0)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg_internal("the consumer has been dropped")));
@@ -95,7 +93,6 @@ load(const pg_uuid_t *id)
 	consumer = read_row();
 	SPI_finish();
 	as_owner_end(&save);
-	table_close(table, NoLock);
 	return consumer;
 }
 

@@ -13,6 +13,7 @@
 #include "housekeeping.h"
 
 #include "base/compat.h"
+#include "consumer/consumer_table.h"
 #include "db/store_table.h"
 #include "process/db.h"
 #include "shared/shmem.h"
@@ -261,10 +262,46 @@ housekeeping_next_deadline(void)
 	return next_at;
 }
 
+/* For db_run(). */
+static void
+resend_overdue_steps(void *arg)
+{
+	static SavedPlan resend = {"SELECT acemq._saga_resend_overdue()"};
+	AsOwner save;
+
+	consumer_table_as_owner(&save);
+	saved_plan_run(&resend, NULL, NULL);
+	as_owner_end(&save);
+	db_commit_may_be_lost();
+}
+
+/* Look for overdue saga steps every 5 s or at the next poll, and for at most a fiftieth of the time. */
+static void
+watch_sagas(TimestampTz now)
+{
+	static TimestampTz last_at;
+	static int64 pause;
+	const ConsumerStatsTable *consumers = &acemq_my_slot()->consumers; /* this process is its only writer */
+	bool any = false;
+
+	if (now >= last_at && now < last_at + pause)
+		return;
+	for (int i = 0; i < consumers->count; i++)
+		any |=
+		    consumers->entries[i].state == CONSUMER_CONSUMING && strncmp(consumers->entries[i].name, "saga:", 5) == 0;
+	if (any && db_run(resend_overdue_steps, NULL, "acemq: looking for overdue saga steps") == DB_FAILED)
+		ereport(WARNING, (errmsg("acemq: could not send overdue saga steps again: %s", db_failure()),
+		                  errhint("acemq.saga_retry() sends the current step of one run.")));
+	last_at = GetCurrentTimestamp();
+	pause = Max(5 * USECS_PER_SEC, 50 * (last_at - now));
+}
+
 void
 housekeeping_step(void)
 {
 	TimestampTz begun = GetCurrentTimestamp();
+
+	watch_sagas(begun);
 
 	/* Further away than we ever put it: the clock has been set back. */
 	if (begun < next_at && next_at <= ms_after(begun, AFTER_TROUBLE_MS))

@@ -1,7 +1,7 @@
 /*
  * housekeeping.h
  *		What the worker does now and then whether it relays or not: remove
- *		expired keys of the idempotency store.
+ *		expired keys of the idempotency store, and resend overdue saga steps.
  *
  * May depend on: nothing of ours.
  */

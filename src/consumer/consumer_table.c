@@ -40,6 +40,15 @@ consumer_table_open(void)
 	return table;
 }
 
+void
+consumer_table_as_owner(AsOwner *save)
+{
+	Relation table = consumer_table_open();
+
+	as_owner_begin_of(save, table);
+	table_close(table, NoLock);
+}
+
 /* The function _NAME beside a public one, a superuser's, with the same result and these argument types; or InvalidOid. */
 static Oid
 find_implementation(Form_pg_proc function, const Oid *types, int count)

@@ -10,7 +10,6 @@
 #include "shared/series.h"
 #include "wire/header_json.h"
 
-#include "access/table.h"
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
 #include "utils/timeout.h"
@@ -18,6 +17,7 @@
 
 PG_FUNCTION_INFO_V1(acemq_saga_set_timeout);
 PG_FUNCTION_INFO_V1(acemq_saga_count);
+PG_FUNCTION_INFO_V1(acemq_saga_has_runs);
 PG_FUNCTION_INFO_V1(acemq_saga_is_unsent);
 PG_FUNCTION_INFO_V1(acemq_saga_redirect);
 
@@ -37,12 +37,10 @@ saga_step_failed(const Received *message, const char *reason, bool final)
 	WireBytes token = message->correlation_id.data != NULL ? message->correlation_id : wire_bytes("");
 	Datum values[] = {CStringGetTextDatum(header_bytes_to_text(token.data, token.len)), CStringGetTextDatum(reason),
 	                  BoolGetDatum(final)};
-	Relation consumers = consumer_table_open();
 	AsOwner save;
 	bool recorded;
 
-	as_owner_begin_of(&save, consumers);
-	table_close(consumers, NoLock);
+	consumer_table_as_owner(&save);
 	SPI_connect();
 	saved_plan_run(&record_failure, values, NULL);
 	recorded = spi_bool(0, 1);
@@ -68,6 +66,21 @@ acemq_saga_count(PG_FUNCTION_ARGS)
 	series_add(SERIES_SAGA, text_to_cstring(PG_GETARG_TEXT_PP(0)), NULL, text_to_cstring(PG_GETARG_TEXT_PP(1)), 1,
 	           duration_ms * INT64CONST(1000));
 	PG_RETURN_VOID();
+}
+
+/* With a new snapshot, as a foreign key would check it. */
+Datum
+acemq_saga_has_runs(PG_FUNCTION_ARGS)
+{
+	static SavedPlan find_run = {"SELECT FROM acemq.saga_run WHERE name = $1 LIMIT 1", 1, {TEXTOID}};
+	Datum name = PG_GETARG_DATUM(0);
+	bool found;
+
+	SPI_connect();
+	(void) saved_plan_run_fresh(&find_run, &name, NULL, false);
+	found = SPI_processed > 0;
+	SPI_finish();
+	PG_RETURN_BOOL(found);
 }
 
 /* Run a statement as the owner of the outbox, who may not be the extension's.  True if it found a row. */
