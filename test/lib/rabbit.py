@@ -36,11 +36,12 @@ Message = collections.namedtuple("Message", "body headers kinds properties excha
 class Broker:
     """One node; use it as a context manager, or call create() and destroy()."""
 
-    def __init__(self, config=None):
+    def __init__(self, config=None, plugins=()):
         self.user = processes.server_user("rabbitmq")
         self.directory = processes.new_dir("rabbit", self.user, 0o750)
         self.log = os.path.join(self.directory, "out")
         self.config = dict(config or {})
+        self.plugins = plugins
         self.password = secrets.token_hex(12)
         self.process = None
         self.epmd = None
@@ -64,7 +65,7 @@ class Broker:
         """First start, with other ports if somebody took ours."""
         cookie = os.path.join(self.directory, ".erlang.cookie")
         processes.write_file(cookie, secrets.token_hex(16), self.user, 0o400)
-        processes.write_file(self._path("enabled_plugins"), "[].\n", self.user)
+        processes.write_file(self._path("enabled_plugins"), f"[{','.join(self.plugins)}].\n", self.user)
         for attempt in range(3):
             self.port, self.tls_port, self.dist_port, self.epmd_port = processes.free_ports(4)
             try:
