@@ -119,7 +119,7 @@ def test_the_parts_of_a_compound_key_cannot_run_together(db):
 
 
 def test_properties_select_and_a_compound_key_orders(db):
-    consume(db, "IF m.payload = '1' AND NOT EXISTS (SELECT FROM effects WHERE payload = '3') THEN RAISE 'wait'; END IF;",
+    consume(db, "IF m.payload = '1' AND NOT EXISTS (SELECT FROM effects WHERE payload = '3') THEN RAISE 'no'; END IF;",
             idempotency_key="property:timestamp", ordered_by="property:app_id, header:k", max_attempts=1000,
             retry_delay="50 ms", retry_backoff=1)
     publish_all(db, [(n, {"timestamp": n, "app_id": app, "headers": {"k": k}}) for n, app, k in [

@@ -30,7 +30,7 @@ $(OUT)/test_%: $(OUT)/test/unit/test_%.o $(OUT)/acemq.a
 	$(CC) $(SANITIZE) -o $@ $(filter %.o,$^) $(OUT)/acemq.a -lrabbitmq -lm
 
 $(OUT)/fuzz_%: $(OUT)/test/fuzz/fuzz_%.o $(OUT)/test/fuzz/main.o $(OUT)/acemq.a
-	$(CC) $(SANITIZE) -fsanitize=fuzzer -o $@ $(filter %.o,$^) $(OUT)/acemq.a -lrabbitmq -lm
+	$(CC) $(SANITIZE) -fsanitize=fuzzer -o $@ $(filter %.o,$^) $(OUT)/acemq.a -lrabbitmq -lm -lz
 
 # These allocate without memory contexts.
 $(addprefix $(OUT)/test_,broker_url message scheduler_message wire_fields wire_headers): $(STANDIN)/palloc.o
@@ -38,3 +38,5 @@ $(addprefix $(OUT)/test_,broker_url message scheduler_message wire_fields wire_h
 $(OUT)/test_deliver $(OUT)/test_deliver_random: $(OUT)/test/unit/script.o
 $(OUT)/test_properties: $(OUT)/test/fuzz/fuzz_received.o
 $(OUT)/fuzz_frames $(OUT)/fuzz_login: $(OUT)/test/fuzz/peer.o
+$(OUT)/fuzz_decode: $(OUT)/src/message/decode.o
+$(OUT)/fuzz_slip: $(OUT)/src/slip/slip.o

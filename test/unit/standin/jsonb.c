@@ -149,7 +149,7 @@ pushJsonbValue(JsonbParseState **state, JsonbIteratorToken token, JsonbValue *va
 		return NULL;
 	result = palloc0(sizeof(JsonbValue));
 	result->type = jbvBinary;
-	result->val.binary = (*state)->made;
+	result->val.binary.data = &(*state)->made->root;
 	return result;
 }
 
@@ -157,5 +157,5 @@ Jsonb *
 JsonbValueToJsonb(JsonbValue *value)
 {
 	assert(value->type == jbvBinary);
-	return value->val.binary;
+	return (Jsonb *) value->val.binary.data;
 }

@@ -42,7 +42,10 @@ typedef struct JsonbValue
 			int len;
 			char *val;
 		} string;
-		Jsonb *binary;
+		struct
+		{
+			struct JsonbContainer *data;
+		} binary;
 	} val;
 } JsonbValue;
 
@@ -77,6 +80,14 @@ typedef struct JsonbParseState
 } JsonbParseState;
 
 #define JB_ROOT_IS_OBJECT(jsonb) ((jsonb)->root.count > 0 && (jsonb)->root.tokens[0].token == WJB_BEGIN_OBJECT)
+
+/* fuzz_slip.c only: there a container has no end token, and holds another as one jbvBinary value. */
+#define JsonContainerIsObject(container) ((container)->tokens[0].token == WJB_BEGIN_OBJECT)
+#define JsonContainerIsArray(container)  ((container)->tokens[0].token == WJB_BEGIN_ARRAY)
+#define JsonContainerSize(container)     ((container)->count - 1)
+extern JsonbValue *getKeyJsonValueFromContainer(JsonbContainer *container, const char *key, int len,
+                                                JsonbValue *result);
+extern JsonbValue *getIthJsonbValueFromContainer(JsonbContainer *container, uint32 i);
 
 /* jsonb.c only */
 extern void standin_jsonb_append(JsonbContainer *container, JsonbIteratorToken token, const JsonbValue *value);
