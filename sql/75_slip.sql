@@ -111,7 +111,7 @@ COMMENT ON FUNCTION acemq.pipeline_start IS 'add a message for the first step of
 
 CREATE FUNCTION acemq.slip(m acemq.message)
 RETURNS TABLE ("position" integer, name text, exchange text, routing_key text, done boolean, completed_at timestamptz)
-LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET TimeZone = 'UTC' SET DateStyle = 'ISO, MDY' AS $$
 DECLARE
     itinerary jsonb;
     finished jsonb;
@@ -126,8 +126,9 @@ BEGIN
     ELSE
         RETURN QUERY
         SELECT n::integer - 1, s[1], nullif(m.exchange, ''), s[1],
-               n <= coalesce(substring(m.properties ->> 'route_position' FROM '^\d+$')::numeric, 0), NULL::timestamptz
-        FROM regexp_matches(m.properties ->> 'route', '[^,\s](?:[^,]*[^,\s])?', 'g') WITH ORDINALITY AS e (s, n);
+               n <= coalesce(substring(m.properties ->> 'route_position' FROM '^[0-9]+$')::numeric, 0), NULL::timestamptz
+        FROM regexp_matches(m.properties ->> 'route', '[^,[:space:]](?:[^,]*[^,[:space:]])?', 'g')
+             WITH ORDINALITY AS e (s, n);
     END IF;
 EXCEPTION WHEN data_exception OR statement_too_complex THEN
     -- A malformed slip must not fail a query over a dead-letter queue; m.error has the reason.

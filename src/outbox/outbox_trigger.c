@@ -14,6 +14,7 @@
 #include "access/sysattr.h"
 #include "access/table.h"
 #include "catalog/partition.h"
+#include "catalog/pg_namespace.h"
 #include "catalog/pg_trigger.h"
 #include "commands/dbcommands.h"
 #include "commands/trigger.h"
@@ -23,7 +24,10 @@
 #include "miscadmin.h"
 #include "parser/scansup.h"
 #include "utils/builtins.h"
+#include "utils/bytea.h"
 #include "utils/datum.h"
+#include "utils/float.h"
+#include "utils/guc.h"
 #include "utils/json.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -48,6 +52,8 @@ typedef struct Source
 	int nkeys;
 	int key_columns[INDEX_MAX_KEYS]; /* of the primary key, from 0 */
 	bool one_lane;
+	bool has_money;        /* among the sent columns */
+	bool has_object_names; /* regclass and the like */
 } Source;
 
 typedef struct Operation
@@ -115,23 +121,50 @@ open_named_table(const TriggerData *data)
 	return table;
 }
 
+/* On a Citus node the trigger fires on a shard, TABLE_SHARDID.  Long names are cut, so ask the catalog. */
+static Oid
+distributed_table(Relation table)
+{
+	const char *suffix = strrchr(RelationGetRelationName(table), '_');
+	Oid result = RelationGetRelid(table);
+	Oid types[] = {INT8OID, REGCLASSOID};
+	Datum values[] = {(Datum) 0, ObjectIdGetDatum(result)};
+	bool isnull;
+
+	if (suffix == NULL || !isdigit((unsigned char) suffix[1]) ||
+	    !OidIsValid(get_relname_relid("pg_dist_shard", PG_CATALOG_NAMESPACE)))
+		return result;
+	values[0] = Int64GetDatum(strtoi64(suffix + 1, NULL, 10));
+	SPI_connect();
+	SPI_execute_with_args("SELECT logicalrelid FROM pg_catalog.pg_dist_shard"
+	                      " WHERE shardid OPERATOR(pg_catalog.=) $1 AND pg_catalog.relation_is_a_known_shard($2)",
+	                      lengthof(values), types, values, NULL, false, 1);
+	if (SPI_processed > 0)
+		result = DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
+	SPI_finish();
+	return result;
+}
+
 /* The table's name as the routing key and the body have it. */
 static void
 read_names(Source *source, Relation table)
 {
 	const char *schema = get_namespace_name(RelationGetNamespace(table));
+	const char *name = get_rel_name(distributed_table(table));
 	StringInfoData json;
 
+	if (name == NULL)
+		elog(ERROR, "cache lookup failed for the table of shard %u", RelationGetRelid(table));
 	initStringInfo(&json);
 	appendStringInfoString(&json, "{\"db\":");
 	escape_json(&json, get_database_name(MyDatabaseId));
 	appendStringInfoString(&json, ",\"schema\":");
 	escape_json(&json, schema);
 	appendStringInfoString(&json, ",\"table\":");
-	escape_json(&json, RelationGetRelationName(table));
+	escape_json(&json, name);
 	appendStringInfoChar(&json, '}');
 	source->json = json.data;
-	source->name = psprintf("%s.%s", schema, RelationGetRelationName(table));
+	source->name = psprintf("%s.%s", schema, name);
 }
 
 /* Positions of the columns in the third argument.  A misspelt or renamed secret must not be published. */
@@ -163,6 +196,31 @@ omitted_columns(const Trigger *trigger, TupleDesc desc)
 	return omitted;
 }
 
+/* Note the rare types whose text depends on settings that are costly to change. */
+static void
+note_type(Source *source, Oid type)
+{
+	static const Oid object_names[] = {REGCLASSOID,     REGCOLLATIONOID, REGCONFIGOID,   REGDICTIONARYOID,
+	                                   REGNAMESPACEOID, REGOPEROID,      REGOPERATOROID, REGPROCOID,
+	                                   REGPROCEDUREOID, REGROLEOID,      REGTYPEOID};
+
+	check_stack_depth();
+	type = getBaseType(type);
+	source->has_money |= type == MONEYOID;
+	for (int i = 0; i < (int) lengthof(object_names); i++)
+		source->has_object_names |= type == object_names[i];
+	if (type_is_array(type))
+		note_type(source, get_element_type(type));
+	else if (type_is_rowtype(type))
+	{
+		TupleDesc desc = lookup_rowtype_tupdesc_copy(type, -1);
+
+		for (int i = 0; i < desc->natts; i++)
+			if (!TupleDescAttr(desc, i)->attisdropped)
+				note_type(source, TupleDescAttr(desc, i)->atttypid);
+	}
+}
+
 /* The row type of "before" and "after".  A trigger sees no value for a virtual generated column. */
 static void
 read_columns(Source *source, TupleDesc desc, const Bitmapset *omitted)
@@ -176,7 +234,10 @@ read_columns(Source *source, TupleDesc desc, const Bitmapset *omitted)
 			source->sent_columns[count++] = i;
 	source->sent = CreateTemplateTupleDesc(count);
 	for (int i = 0; i < count; i++)
+	{
 		TupleDescCopyEntry(source->sent, (AttrNumber) (i + 1), desc, (AttrNumber) (source->sent_columns[i] + 1));
+		note_type(source, TupleDescAttr(source->sent, i)->atttypid);
+	}
 	BlessTupleDesc(source->sent);
 }
 
@@ -283,11 +344,39 @@ append_row(StringInfo body, const Source *source, TupleTableSlot *row)
 	appendBinaryStringInfo(body, VARDATA_ANY(json), (int) VARSIZE_ANY_EXHDR(json));
 }
 
+/* Change a setting until AtEOXact_GUC(); NULL restores its value at login. */
+static void
+override_if(bool needed, const char *name, const char *value)
+{
+	if (needed)
+		(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+}
+
+/* Make every writer render a value alike, as postgres_fdw does.  Returns the level for AtEOXact_GUC(). */
+static int
+use_portable_output(const Source *source)
+{
+	int level = NewGUCNestLevel();
+	long offset;
+
+	override_if(DateStyle != USE_ISO_DATES, "datestyle", "ISO");
+	override_if(IntervalStyle != INTSTYLE_POSTGRES, "intervalstyle", "postgres");
+	override_if(!pg_get_timezone_offset(session_timezone, &offset) || offset != 0, "timezone", "GMT");
+	override_if(extra_float_digits < 1, "extra_float_digits", "1");
+	override_if(bytea_output != BYTEA_OUTPUT_HEX, "bytea_output", "hex");
+	override_if(quote_all_identifiers, "quote_all_identifiers", "off");
+	override_if(source->has_object_names, "search_path", "pg_catalog, pg_temp");
+	/* The locale says what the stored number means, so there is no neutral one. */
+	override_if(source->has_money, "lc_monetary", NULL);
+	return level;
+}
+
 /* The event as a json value. */
 static text *
 event_body(const Source *source, const Operation *operation, TupleTableSlot *before, TupleTableSlot *after)
 {
 	long long unix_ms = GetCurrentTimestamp() / 1000 + timestamptz_to_time_t(0) * 1000;
+	int level = use_portable_output(source);
 	StringInfoData body;
 
 	initStringInfo(&body);
@@ -295,6 +384,7 @@ event_body(const Source *source, const Operation *operation, TupleTableSlot *bef
 	append_row(&body, source, before);
 	appendStringInfoString(&body, ",\"after\":");
 	append_row(&body, source, after);
+	AtEOXact_GUC(true, level);
 	appendStringInfo(&body, ",\"op\":\"%c\",\"ts_ms\":%lld,\"source\":%s}", operation->code, unix_ms, source->json);
 	return cstring_to_text_with_len(body.data, body.len);
 }

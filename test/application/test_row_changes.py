@@ -157,3 +157,17 @@ def test_a_consumer_rebuilds_the_table_in_another_database(db, cluster, relay_se
         await_consumer(replica, wait=10 * WAIT if long_run else WAIT, acked=db.status()["published"], dead_lettered=0)
         rows = "SELECT id, md5(t::text) FROM t ORDER BY id"
         assert replica.sql(rows) == db.sql(rows) != []
+
+
+def test_how_a_writer_gets_its_id(db):
+    """The ways that the manual offers in place of lastval()."""
+    db.sql("""CREATE TABLE t (id serial PRIMARY KEY); SELECT setval('t_id_seq', 100);
+              GRANT ALL ON t, t_id_seq TO PUBLIC;
+              CREATE CONSTRAINT TRIGGER publish AFTER INSERT ON t DEFERRABLE INITIALLY DEFERRED
+              FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('', 't')""")
+    db.vhost.declare("t.insert")
+    with role(db) as name:
+        db.sql(f"SET ROLE {name}")
+        assert db.value("INSERT INTO t DEFAULT VALUES; SELECT lastval()") == 101
+        assert db.value("SELECT currval('t_id_seq')") == 101
+    assert json.loads(db.vhost.get("t.insert", WAIT).body)["after"] == {"id": 101}
