@@ -479,6 +479,10 @@ acemq_replay(PG_FUNCTION_ARGS)
 		elog(ERROR, "return type must be a row type");
 	read_arguments(fcinfo, &replay);
 	replay.per_message = AllocSetContextCreate(CurrentMemoryContext, "acemq replay", ALLOCSET_DEFAULT_SIZES);
+	if (!replay.dry_run && !backend_link_await_unblocked(deadline_after_ms(acemq_io_timeout)))
+		ereport(ERROR, (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE),
+		                errmsg("could not replay while the broker blocks publishers"),
+		                errhint("The broker is short of memory or disk space.")));
 	backend_link_run(run_pass, &replay, DT_NOEND);
 	MemoryContextDelete(replay.per_message);
 	if (replay.refusal != NULL)

@@ -8,6 +8,7 @@
  */
 #include "backend_link.h"
 
+#include <sys/socket.h>
 #include <sys/stat.h>
 
 #include "catalog/pg_authid.h"
@@ -32,6 +33,9 @@
 /* An attempt to connect gets this long, however near the caller's deadline is. */
 #define MIN_CONNECT_MS 1000
 
+/* A blocked connection is watched no longer than this: its broker may have vanished. */
+#define MAX_BLOCKED_MS 300000
+
 #define WAIT_SLICE_MS 1000
 
 #define REPLY_QUEUE_PREFIX "acemq-reply-"
@@ -47,6 +51,9 @@ struct BackendLink
 
 /* The connection between calls.  A call takes it out, so a nested call makes its own. */
 static BackendLink *idle_link = NULL;
+
+/* See give_up(). */
+static BackendLink *blocked_link = NULL;
 
 /* The position in acemq.url to try first. */
 static int next_endpoint = 0;
@@ -253,6 +260,67 @@ take_link(void)
 	return link;
 }
 
+/*
+ * During an alarm the broker does not read a connection that has published, so it
+ * does not notice a close, and each call would leave another one behind.  So close
+ * only our half of it: the broker closes the other when the alarm ends.
+ */
+static void
+give_up(BackendLink *link)
+{
+	if (blocked_link == NULL && link->conn != NULL && broker_is_blocked(link->conn) && !broker_is_lost(link->conn) &&
+	    shutdown(broker_socket(link->conn), SHUT_WR) == 0)
+	{
+		link->expires_at = deadline_after_ms(MAX_BLOCKED_MS);
+		blocked_link = link;
+	}
+	else
+		MemoryContextDelete(link->context);
+}
+
+/* Discard the socket's input.  True unless the broker has closed it. */
+static bool
+is_still_open(pgsocket socket)
+{
+	char ignored[8192];
+	ssize_t len;
+
+	do
+		len = recv(socket, ignored, sizeof(ignored), MSG_DONTWAIT);
+	while (len > 0);
+	return len < 0 && (errno == EAGAIN || errno == EINTR);
+}
+
+/* Wait once for input or for `more_events` of the socket.  False: the deadline had passed. */
+static bool
+sleep_on_socket(BackendLink *link, int more_events, TimestampTz deadline)
+{
+	int timeout_ms = ms_until(deadline, WAIT_SLICE_MS);
+
+	if (timeout_ms == 0)
+		return false;
+	(void) WaitLatchOrSocket(MyLatch,
+	                         WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | more_events,
+	                         broker_socket(link->conn), timeout_ms, PG_WAIT_EXTENSION);
+	ResetLatch(MyLatch);
+	CHECK_FOR_INTERRUPTS();
+	return true;
+}
+
+bool
+backend_link_await_unblocked(TimestampTz deadline)
+{
+	if (blocked_link == NULL)
+		return true;
+	while (is_still_open(broker_socket(blocked_link->conn)) && GetCurrentTimestamp() < blocked_link->expires_at &&
+	       strcmp(blocked_link->settings, current_settings()) == 0)
+		if (!sleep_on_socket(blocked_link, 0, deadline))
+			return false;
+	MemoryContextDelete(blocked_link->context);
+	blocked_link = NULL;
+	return true;
+}
+
 void
 backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadline)
 {
@@ -269,7 +337,7 @@ backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadline)
 	PG_CATCH();
 	{
 		MemoryContextSwitchTo(caller);
-		MemoryContextDelete(link->context);
+		give_up(link);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
@@ -294,21 +362,14 @@ backend_link_open_channel(BackendLink *link, int channel)
 		backend_link_fail(link);
 }
 
-/* Wait once for input or for `more_events` of the socket. */
+/* Sleep once, and queue the events that have come. */
 static bool
 wait_for_socket(BackendLink *link, int more_events, TimestampTz deadline)
 {
-	int timeout_ms = ms_until(deadline, WAIT_SLICE_MS);
-
 	if (broker_is_lost(link->conn))
 		backend_link_fail(link);
-	if (timeout_ms == 0)
+	if (!sleep_on_socket(link, more_events, deadline))
 		return false;
-	(void) WaitLatchOrSocket(MyLatch,
-	                         WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | more_events,
-	                         broker_socket(link->conn), timeout_ms, PG_WAIT_EXTENSION);
-	ResetLatch(MyLatch);
-	CHECK_FOR_INTERRUPTS();
 	broker_pump(link->conn);
 	return true;
 }

@@ -24,6 +24,12 @@ typedef void (*BackendLinkWork)(BackendLink *link, void *arg);
  */
 extern void backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadline);
 
+/*
+ * Call before work that publishes.  Waits while the broker still blocks a
+ * connection that this session has given up; false if it does at `deadline`.
+ */
+extern bool backend_link_await_unblocked(TimestampTz deadline);
+
 extern BrokerConn *backend_link_conn(BackendLink *link);
 
 /* The rest raise AQ004 when the connection is lost, and serve interrupts. */

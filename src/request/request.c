@@ -169,6 +169,19 @@ find_reply(BrokerConn *conn, Request *request)
 	return false;
 }
 
+/* Time out without sending while the broker's alarm lasts. */
+static void
+await_unblocked(Request *request)
+{
+	if (backend_link_await_unblocked(request->deadline))
+		return;
+	request->outcome = "timed_out";
+	ereport(ERROR, (errcode(ERRCODE_ACEMQ_TIMED_OUT),
+	                errmsg("request was not answered within %lld ms", (long long) request->timeout_ms),
+	                errdetail("It was not sent, because the broker blocks publishers."),
+	                errhint("The broker is short of memory or disk space.")));
+}
+
 /* A timeout closes the connection, and a late reply then finds no queue. */
 static void
 round_trip(BackendLink *link, void *arg)
@@ -241,6 +254,7 @@ run_request(FunctionCallInfo fcinfo, PayloadKind kind)
 
 	PG_TRY();
 	{
+		await_unblocked(request);
 		backend_link_run(round_trip, request, request->deadline);
 		result = reply_value(request, kind);
 		request->outcome = "answered";
