@@ -51,6 +51,10 @@ CREATE INDEX outbox_lane ON acemq.outbox (ordering_key, id)
     WHERE ordering_key IS NOT NULL AND retired_at IS NULL AND published_at IS NULL;
 CREATE INDEX outbox_retired_idx ON acemq.outbox (id) WHERE retired_at IS NOT NULL;
 CREATE INDEX outbox_published_idx ON acemq.outbox (published_at) WHERE published_at IS NOT NULL;
+-- A consumer's copies that the broker has refused.
+CREATE INDEX outbox_stuck ON acemq.outbox (created_at)
+    WHERE properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL
+      AND retired_at IS NULL AND published_at IS NULL;
 
 COMMENT ON TABLE acemq.outbox IS 'messages waiting for the broker, retired ones, and published ones while acemq.outbox_retention keeps them';
 COMMENT ON COLUMN acemq.outbox.id IS 'order of adding; rows of a lane leave in this order';
@@ -69,7 +73,7 @@ COMMENT ON COLUMN acemq.outbox.type IS 'x-acemq-type; null: the routing key';
 COMMENT ON COLUMN acemq.outbox.origin IS 'x-acemq-origin; null: no header';
 COMMENT ON COLUMN acemq.outbox.correlation_id IS 'x-acemq-correlation and property correlation-id; null: the message id, in the header only';
 COMMENT ON COLUMN acemq.outbox.causation_id IS 'x-acemq-causation: the message that caused this one';
-COMMENT ON COLUMN acemq.outbox.reply_to IS 'property reply-to and acemq-reply-to';
+COMMENT ON COLUMN acemq.outbox.reply_to IS 'property reply-to and acemq-reply-to; of a hop, the queue of the step that sent it';
 COMMENT ON COLUMN acemq.outbox.ordering_key IS 'rows with the same one leave strictly one after the other; null: the lane is that of the exchange';
 COMMENT ON COLUMN acemq.outbox.headers IS 'the application''s own headers; the reserved ones are built from the other columns';
 COMMENT ON COLUMN acemq.outbox.expiration IS 'milliseconds, as the AMQP property';

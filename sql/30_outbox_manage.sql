@@ -77,14 +77,15 @@ COMMENT ON FUNCTION acemq.outbox_release_all(text) IS
 --
 --   reason   why, for the server's log, where the message is recorded at level LOG
 --
--- Only retired messages are dropped; a waiting one is cancelled instead.
+-- A consumer's copy is never retired, and can be dropped once the broker has refused it.
+-- Any other waiting message is cancelled instead.
 --
 --   22023   reason is empty
 CREATE FUNCTION acemq.outbox_discard(message_id text, reason text) RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_outbox_discard';
 COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
-    'drops a retired message and logs it with the reason; false if no such message is retired';
+    'drops a retired message or a stuck copy and logs it with the reason; false if there is none';
 
 -- acemq.outbox_purge: remove published messages that acemq.outbox_retention keeps.
 --

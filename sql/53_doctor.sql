@@ -306,7 +306,8 @@ BEGIN
         concat(CASE WHEN f.pending_approximate THEN 'about ' END, f.pending,
                CASE f.pending WHEN 1 THEN ' message is' ELSE ' messages are' END, ' waiting',
                ', the oldest since ' || f.oldest),
-        'See the checks of the broker, of the access to the outbox, and of held lanes.';
+        'See the checks of the broker, of the access to the outbox, and of held lanes.  If they pass, look in '
+        'acemq.outbox_pending for a retry or dead letter with a last_error; acemq.outbox_discard() removes one.';
 
     RETURN QUERY SELECT * FROM acemq._verdict('held lanes', f.held_by, 'none',
         'See acemq.outbox_pending, which has each message''s last error: it is tried again by itself.  Once the cause '

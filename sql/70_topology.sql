@@ -1,4 +1,4 @@
--- Topology: declarations are rows, which the worker applies after the commit and after each connect.
+-- Topology: declarations are rows, which the worker applies after the commit, and again from time to time.
 
 CREATE TABLE acemq.declaration (
     kind       text COLLATE "C" NOT NULL,
@@ -45,6 +45,10 @@ FOR EACH ROW EXECUTE FUNCTION acemq._declaration_changed();
 ALTER TABLE acemq.declaration ENABLE ALWAYS TRIGGER declaration_changed;
 COMMENT ON TRIGGER declaration_changed ON acemq.declaration IS 'keeps the relay behind the declarations';
 
+CREATE FUNCTION acemq._declaration_repeated() RETURNS void
+LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_declaration_repeated';
+COMMENT ON FUNCTION acemq._declaration_repeated IS 'internal: asks the worker to apply all declarations again';
+
 CREATE FUNCTION acemq._check_arguments(arguments jsonb) RETURNS void
 LANGUAGE c STABLE STRICT AS 'MODULE_PATHNAME', 'acemq_check_arguments';
 COMMENT ON FUNCTION acemq._check_arguments IS 'internal: raises an error unless the value can be sent as AMQP arguments';
@@ -82,7 +86,9 @@ BEGIN
     -- Repeating a declaration takes no row lock.  Compared as text, because 1 and 1.0 differ in AMQP.
     PERFORM FROM acemq.declaration d
     WHERE d.kind = _declare.kind AND d.name = _declare.name AND d.definition::text = _declare.definition::text;
-    IF NOT FOUND THEN
+    IF FOUND THEN
+        PERFORM acemq._declaration_repeated();
+    ELSE
         INSERT INTO acemq.declaration (kind, name, definition) VALUES (kind, name, definition)
         ON CONFLICT ON CONSTRAINT declaration_pkey
         DO UPDATE SET definition = excluded.definition, revision = excluded.revision;
@@ -217,4 +223,4 @@ COMMENT ON FUNCTION acemq.undeclare IS 'forget a declaration and its bindings; n
 
 CREATE FUNCTION acemq.topology_wait(timeout interval = '10 s') RETURNS void
 LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_topology_wait';
-COMMENT ON FUNCTION acemq.topology_wait IS 'wait until every committed declaration is applied; refused ones are tried again';
+COMMENT ON FUNCTION acemq.topology_wait IS 'apply every committed declaration again and wait for the result';

@@ -332,7 +332,8 @@ step(Run *run)
 	const Definition *consumer = run->attempt->consumer;
 	const char *problem;
 	const char *content_type;
-	SlipStep *slip = slip_step_read(&run->attempt->message, consumer->pipeline, consumer->slip_form, &problem);
+	SlipStep *slip =
+	    slip_step_read(&run->attempt->message, consumer->queue, consumer->pipeline, consumer->slip_form, &problem);
 	WireBytes output;
 
 	if (slip == NULL)
@@ -340,6 +341,8 @@ step(Run *run)
 		decide(run->attempt, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
 		return;
 	}
+	if (slip_step_resend(slip))
+		return;
 	output = call_for_body(run, &content_type);
 	slip_step_forward(slip, output, content_type);
 }

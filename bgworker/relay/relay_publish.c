@@ -107,6 +107,7 @@ returned(OutboxRow *row, const Outcome *outcome)
 	pg_atomic_fetch_add_u64(&relay.slot->relay.returned, 1);
 	if (row->rung == NULL && topology_drops_unroutable(row->exchange))
 	{
+		topology_suspect(SYMPTOM_DROPPED);
 		drop(row, outcome);
 		return;
 	}

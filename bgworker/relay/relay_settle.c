@@ -9,10 +9,12 @@
 
 #include "base/backoff.h"
 #include "config/guc.h"
+#include "message/received.h"
 #include "process/kill_points.h"
 #include "relay_due.h"
 #include "relay_memory.h"
 #include "relay_trust.h"
+#include "topology/applier.h"
 
 /* Settle when so many are confirmed, or the first of them has waited so long. */
 #define SETTLE_BATCH_MAX 512
@@ -64,6 +66,13 @@ settle_confirmed(OutboxRow *row)
 	lane_forget_if_unused(lane);
 }
 
+/* Is it a hop of a routing slip, whose attempt of this number is its last? */
+static bool
+hop_is_undeliverable(const OutboxRow *row, int attempts)
+{
+	return row->is_copy && row->envelope.reply_to != NULL && attempts >= acemq_max_attempts;
+}
+
 /*
  * What a failed attempt makes of the row.  A consumer's copy is never retired:
  * where another row would be, it only stops holding its lane.  A row for the
@@ -78,7 +87,7 @@ failure_of(const OutboxRow *row, const char *error)
 	return (StoreFailure){.id = row->id,
 	                      .attempts = attempts,
 	                      .error = error,
-	                      .next_attempt_at = relay.now + delay_ms * 1000,
+	                      .next_attempt_at = relay.now + (hop_is_undeliverable(row, attempts) ? 0 : delay_ms * 1000),
 	                      .retire = attempts >= acemq_max_attempts && !row->is_copy,
 	                      .postpone = attempts >= acemq_max_attempts && row->is_copy,
 	                      .off_ladder = row->ladder_due_at != 0 && row->rung == NULL};
@@ -158,6 +167,24 @@ remove_confirmed(void)
 	KILL_POINT(RELAY_DELETED);
 }
 
+/* Say in the hop why it comes back.  slip_step.c has left room for these headers. */
+static void
+dead_letter_hop(const OutboxRow *row, const char *error)
+{
+	WireProperties properties;
+	WireTable headers = {0};
+	WireBytes encoded;
+
+	(void) properties_read(row->properties.data, row->properties.len, &properties);
+	wire_table_add_string(&headers, HEADER_ERROR, psprintf("could not reach the next step: %s", error));
+	wire_table_add_string(&headers, HEADER_UNDELIVERED_BY, row->envelope.reply_to);
+	properties_set_headers(&properties, &headers);
+	encoded = properties_write(&properties);
+	store_dead_letter(row->id, encoded.data != NULL ? encoded : row->properties);
+	ereport(LOG, (errmsg("acemq: hop %s goes to queue \"%s.dlq\": %s", row->message_id, row->envelope.reply_to, error),
+	              errhint("Fix the cause and call acemq.replay().")));
+}
+
 void
 settle_write(void)
 {
@@ -171,6 +198,9 @@ settle_write(void)
 		FailedRow *failed = dlist_container(FailedRow, node, iter.cur);
 
 		failed->written = store_fail(&failed->failure);
+		if (failed->written && failed->failure.error != NULL &&
+		    hop_is_undeliverable(failed->row, failed->failure.attempts))
+			dead_letter_hop(failed->row, failed->error);
 		KILL_POINT(RELAY_FAILURE_WRITTEN);
 	}
 }
@@ -237,6 +267,7 @@ after_failure(OutboxRow *row, const StoreFailure *failure)
 	TimestampTz again = failure->next_attempt_at;
 	bool leaves = failure->retire || failure->postpone || (failure->off_ladder && row->ordering_key == NULL);
 
+	topology_suspect(SYMPTOM_FAILED);
 	if (failure->retire)
 		retired(row, failure);
 	else if (failure->postpone)

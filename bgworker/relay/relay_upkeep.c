@@ -30,6 +30,7 @@ static struct
 {
 	bool due;                  /* a step was asked for, or the last one has not come to the end */
 	TimestampTz oldest_unread; /* since when the first unread row could have gone out; 0: none is known */
+	TimestampTz oldest_stuck;  /* such a copy holds no lane, and looks as if it were not due */
 
 	TimestampTz purge_again_at; /* from the beginning: at a start, a reload, once a day */
 	TimestampTz purged_upto;
@@ -219,6 +220,7 @@ upkeep_step(void)
 		upkeep.purge_all = upkeep.due;
 	}
 	upkeep.oldest_unread = cursor_has_read_all() ? 0 : oldest_unread();
+	upkeep.oldest_stuck = store_oldest_stuck();
 	if (max_prepared_xacts > 0)
 		look_for_prepared();
 	count_step();
@@ -289,7 +291,7 @@ held_text(const Lane *lane, int others)
 static void
 summarize(void)
 {
-	TimestampTz oldest = earlier_deadline(upkeep.oldest_unread, memory_oldest());
+	TimestampTz oldest = earlier_deadline(earlier_deadline(upkeep.oldest_unread, upkeep.oldest_stuck), memory_oldest());
 	Lane *lane;
 	Lane *longest = NULL;
 	int nheld = 0;

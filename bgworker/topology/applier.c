@@ -6,13 +6,17 @@
  * and records the answers.  The relay waits while a pass has pending ones.  The
  * applier has a connection of its own, because the broker answers some bad
  * declarations by closing it, and keeps it only while there is work.
+ *
+ * AMQP tells nobody when a binding, an exchange or an unconsumed queue is deleted.
+ * So a pass that sends every declaration, a refresh, follows each symptom of that,
+ * and also runs once a minute.
  */
 #include "applier.h"
 #include "declaration_store.h"
 
 #include "base/backoff.h"
 #include "db/our_table.h"
-#include "link/link.h"
+#include "link/publisher.h"
 #include "process/db.h"
 #include "process/fence.h"
 #include "topology/declaration.h"
@@ -29,8 +33,16 @@
 #define LOCKED_RETRY_MS 50
 #define RETRY_FIRST_MS  1000
 #define RETRY_MAX_MS    60000
+#define REFRESH_MS      60000
 /* A request that stays unanswered so often counts as refused, or it would hold the relay for ever. */
 #define MAX_LOSSES 2
+
+/* Each symptom backs off by itself, so that one which is normal here does not delay the others. */
+typedef struct Suspicion
+{
+	TimestampTz due_at; /* of the refresh that it last asked for */
+	int count;
+} Suspicion;
 
 static struct
 {
@@ -49,7 +61,11 @@ static struct
 	int refused_passes;
 	uint64 generation;
 
+	Suspicion suspicions[TOPOLOGY_SYMPTOMS];
+	bool hold_relay; /* during the next pass */
+
 	/* 0: not set */
+	TimestampTz refresh_at;
 	TimestampTz retry_at;
 	TimestampTz locked_until;
 	TimestampTz close_at;
@@ -95,6 +111,40 @@ relay_reconnected(void)
 	return applier.connects != pg_atomic_read_u64(&applier.slot->relay.reconnects);
 }
 
+void
+topology_suspect(TopologySymptom symptom)
+{
+	Suspicion *suspicion = &applier.suspicions[symptom];
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (TimestampDifferenceExceeds(suspicion->due_at, now, REFRESH_MS))
+		*suspicion = (Suspicion){now};
+	else if (now >= suspicion->due_at)
+	{
+		int64 pause_ms = backoff_delay_ms(++suspicion->count, RETRY_FIRST_MS, REFRESH_MS);
+
+		suspicion->due_at = Max(now, TimestampTzPlusMilliseconds(suspicion->due_at, pause_ms));
+	}
+	applier.refresh_at = earlier_deadline(applier.refresh_at, suspicion->due_at);
+}
+
+static bool
+refresh_is_due(void)
+{
+	return applier.refresh_at != 0 && GetCurrentTimestamp() >= applier.refresh_at;
+}
+
+/* The messages of a migration that is run again wait for its declarations, as they did the first time. */
+static void
+notice_repeats(void)
+{
+	if (pg_atomic_exchange_u32(&applier.slot->topology_repeated, 0) == 0)
+		return;
+	topology_suspect(SYMPTOM_REPEATED);
+	if (refresh_is_due())
+		applier.changed = applier.hold_relay = true;
+}
+
 bool
 topology_is_pending(void)
 {
@@ -104,6 +154,7 @@ topology_is_pending(void)
 bool
 topology_is_applied(void)
 {
+	notice_repeats();
 	if (!topology_is_pending() && declaration_is_changing(applier.table) && declarations_any_pending())
 		applier.changed = true;
 	return !topology_is_pending();
@@ -167,10 +218,12 @@ begin_pass(void)
 	TopologyPass pass = {AllocSetContextCreate(applier.context, "acemq topology", ALLOCSET_SMALL_SIZES)};
 	uint64 ticket = pg_atomic_read_u64(&applier.slot->topology_requested);
 
+	pass.refresh =
+	    refresh_is_due() || ticket != applier.ticket || (applier.pass.refresh && applier.pass.requests != NIL);
 	/* Before the snapshot: a later commit sets it again. */
 	applier.changed = false;
 	if (run_transaction(load_work, &pass) != DB_DONE)
-		pass = (TopologyPass){pass.context};
+		pass = (TopologyPass){pass.context, pass.refresh};
 	if (applier.locked_until != 0)
 	{
 		applier.changed = true;
@@ -183,6 +236,10 @@ begin_pass(void)
 		applier.refused_passes = 0;
 	if (ticket != applier.ticket || relay_reconnected())
 		link_try_now(applier.link);
+	if (pass.refresh)
+		applier.refresh_at = 0;
+	pass.has_pending |= applier.hold_relay && pass.requests != NIL;
+	applier.hold_relay = false;
 	applier.pass = pass;
 	applier.next = applier.losses = 0;
 	applier.ticket = ticket;
@@ -204,11 +261,12 @@ finish_pass(void)
 	{
 		const TopologyRequest *request = lfirst(cell);
 
-		refused |= request->error != NULL;
-		applied |= request->error == NULL;
+		refused |= request->error != NULL && request->revision != NULL;
+		applied |= request->error == NULL && !request->was_applied;
 	}
 	if (refused)
 		applier.retry_at = after_ms(backoff_delay_ms(++applier.refused_passes, RETRY_FIRST_MS, RETRY_MAX_MS));
+	applier.refresh_at = earlier_deadline(applier.refresh_at, after_ms(REFRESH_MS));
 	applier.generation += applied;
 	applier.pass.requests = NIL;
 	applier.pass.has_pending = false;
@@ -336,7 +394,7 @@ needs_new_pass(void)
 		return false;
 	return applier.changed || relay_reconnected() ||
 	       applier.ticket != pg_atomic_read_u64(&applier.slot->topology_requested) ||
-	       (applier.pass.requests == NIL && expired(&applier.retry_at));
+	       (applier.pass.requests == NIL && (expired(&applier.retry_at) || refresh_is_due()));
 }
 
 bool
@@ -345,6 +403,7 @@ topology_step(void)
 	bool progress = false;
 
 	maintain_connection();
+	notice_repeats();
 	if (applier.locked_until != 0 && !expired(&applier.locked_until))
 		return false;
 	if (needs_new_pass())
@@ -383,7 +442,7 @@ topology_next_deadline(void)
 	if (applier.changed && applier.pass.requests == NIL)
 		return GetCurrentTimestamp();
 	if (applier.pass.requests == NIL)
-		return connected ? applier.close_at : applier.retry_at;
+		return earlier_deadline(connected ? applier.close_at : applier.retry_at, applier.refresh_at);
 	/* Often enough for heartbeats and for the request's timeout. */
 	if (connected)
 		return after_ms(LINGER_MS);

@@ -27,6 +27,19 @@ extern bool topology_is_pending(void);
 /* Grows whenever declarations were applied. */
 extern uint64 topology_generation(void);
 
+/* Signs that a declared object may have been deleted in the broker. */
+typedef enum TopologySymptom
+{
+	SYMPTOM_FAILED,   /* a message was refused */
+	SYMPTOM_DROPPED,  /* an unroutable one was dropped */
+	SYMPTOM_NO_QUEUE, /* a consumer has lost its queue */
+	SYMPTOM_REPEATED, /* somebody has repeated a declaration */
+	TOPOLOGY_SYMPTOMS
+} TopologySymptom;
+
+/* Have everything declared again: at once, but less and less often while the symptom recurs.  No I/O. */
+extern void topology_suspect(TopologySymptom symptom);
+
 /* Was this exchange (UTF-8) declared with unroutable => 'drop'?  No I/O. */
 extern bool topology_drops_unroutable(const char *exchange);
 

@@ -7,6 +7,7 @@
 #include "base/server_text.h"
 #include "base/utf8.h"
 #include "db/saved_plan.h"
+#include "outbox/outbox_table.h"
 #include "topology/declaration.h"
 #include "wire/header_json.h"
 
@@ -21,14 +22,22 @@ enum
 	COLUMN_KIND,
 	COLUMN_NAME,
 	COLUMN_DEFINITION,
-	COLUMN_PENDING
+	COLUMN_PENDING,
+	COLUMN_APPLIED
 };
 
 /* Unbinds come last, so that replacing a binding leaves no gap. */
-static SavedPlan select_unapplied = {
+static SavedPlan select_declarations = {
     "SELECT d.revision::text, concat(d.kind), concat(d.name), coalesce(d.definition::jsonb, '{}'),"
-    " r.revision IS NULL" WITH_RESULTS " WHERE r.revision IS NULL OR r.error IS NOT NULL"
-    " ORDER BY d.kind = 'binding', d.definition @> '{\"bound\": false}', d.kind, d.name"};
+    " r.revision IS NULL, r.revision IS NOT NULL AND r.error IS NULL" WITH_RESULTS
+    " WHERE $1 OR r.revision IS NULL OR r.error IS NOT NULL"
+    " ORDER BY d.kind = 'binding', d.definition @> '{\"bound\": false}', d.kind, d.name",
+    1,
+    {BOOLOID}};
+/* A consumer declares these when it subscribes, and they are no rows of the table. */
+static SavedPlan select_missing_queues = {
+    "SELECT DISTINCT concat(routing_key) FROM acemq.outbox WHERE " OUTBOX_IS_STUCK
+    " AND exchange = '' AND routing_key ~ '[.](dlq|parked)$' AND last_error LIKE '%NO_ROUTE%'"};
 static SavedPlan select_pending = {"SELECT" WITH_RESULTS " WHERE r.revision IS NULL LIMIT 1"};
 static SavedPlan select_dropping = {
     "SELECT concat(name) FROM acemq.declaration WHERE kind = 'exchange' AND definition ->> 'unroutable' = 'drop'"};
@@ -83,20 +92,23 @@ append(TopologyPass *pass, TopologyMethod method, const TopologyRequest *request
 	pass->requests = lappend(pass->requests, copy);
 }
 
-/* Add the exchange, queue and binding that a queue's dead-letter arguments name. */
+/* Add a dead-letter queue, with its exchange and binding, as part of the declaration of `whole`. */
 static void
-append_dead_letter_queue(TopologyPass *pass, const char *revision, Jsonb *arguments)
+append_dead_letter_queue(TopologyPass *pass, const TopologyRequest *whole, const char *name)
 {
-	TopologyRequest request = {.revision = revision, .exchange_type = "direct"};
+	TopologyRequest request = {.revision = whole->revision,
+	                           .was_applied = whole->was_applied,
+	                           .exchange = "acemq.dlx",
+	                           .exchange_type = "direct",
+	                           .queue = name,
+	                           .routing_key = name};
 
-	request.exchange = text_member(arguments, "x-dead-letter-exchange");
-	request.queue = request.routing_key = text_member(arguments, "x-dead-letter-routing-key");
 	append(pass, TOPOLOGY_EXCHANGE, &request);
 	append(pass, TOPOLOGY_QUEUE, &request);
 	append(pass, TOPOLOGY_BIND, &request);
 }
 
-/* Add the requests for one row of select_unapplied. */
+/* Add the requests for one row of select_declarations. */
 static void
 append_declaration(TopologyPass *pass, uint64 row)
 {
@@ -110,6 +122,7 @@ append_declaration(TopologyPass *pass, uint64 row)
 	if (arguments == NULL || request.revision == NULL)
 		elog(ERROR, "invalid row in acemq.declaration");
 	header_json_to_table(JsonbValueToJsonb(arguments), &request.arguments);
+	request.was_applied = spi_bool(row, COLUMN_APPLIED);
 	pass->has_pending |= spi_bool(row, COLUMN_PENDING);
 	if (strcmp(kind, "exchange") == 0)
 	{
@@ -119,7 +132,7 @@ append_declaration(TopologyPass *pass, uint64 row)
 	else if (strcmp(kind, "queue") == 0)
 	{
 		if (is_true(definition, "dead_letter"))
-			append_dead_letter_queue(pass, request.revision, JsonbValueToJsonb(arguments));
+			append_dead_letter_queue(pass, &request, psprintf("%s.dlq", name));
 		append(pass, TOPOLOGY_QUEUE, &request);
 	}
 	else
@@ -136,6 +149,7 @@ void
 declarations_load(TopologyPass *pass, bool all)
 {
 	MemoryContext caller = CurrentMemoryContext;
+	Datum refresh = BoolGetDatum(pass->refresh);
 	Datum delete_all = BoolGetDatum(all);
 	AsOwner save;
 	uint64 rows;
@@ -143,7 +157,7 @@ declarations_load(TopologyPass *pass, bool all)
 	declaration_as_owner(&save);
 	saved_plan_run(&delete_results, &delete_all, NULL);
 
-	rows = saved_plan_run(&select_unapplied, NULL, NULL);
+	rows = saved_plan_run(&select_declarations, &refresh, NULL);
 	MemoryContextSwitchTo(pass->context);
 	for (uint64 row = 0; row < rows; row++)
 		append_declaration(pass, row);
@@ -156,6 +170,12 @@ declarations_load(TopologyPass *pass, bool all)
 		pass->dropping = lappend(pass->dropping, pstrdup(utf8_cstring(spi_text(row, 1), "name")));
 	MemoryContextSwitchTo(caller);
 	as_owner_end(&save);
+
+	rows = pass->refresh ? saved_plan_run(&select_missing_queues, NULL, NULL) : 0;
+	MemoryContextSwitchTo(pass->context);
+	for (uint64 row = 0; row < rows; row++)
+		append_dead_letter_queue(pass, &(TopologyRequest){.was_applied = true}, utf8_cstring(spi_text(row, 1), "name"));
+	MemoryContextSwitchTo(caller);
 }
 
 /* Store one result, and log a refusal that is new. */
@@ -186,7 +206,8 @@ declarations_record(const TopologyPass *pass)
 			error = request->error;
 		if (next != NULL && ((TopologyRequest *) lfirst(next))->revision == request->revision)
 			continue;
-		record_result(request->revision, error);
+		if (request->revision != NULL && (error != NULL || !request->was_applied))
+			record_result(request->revision, error);
 		error = NULL;
 	}
 	saved_plan_run(&delete_unbound, NULL, NULL);

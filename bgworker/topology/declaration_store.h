@@ -22,7 +22,8 @@ typedef enum TopologyMethod
 typedef struct TopologyRequest
 {
 	TopologyMethod method;
-	const char *revision;
+	const char *revision; /* NULL: of no declaration */
+	bool was_applied;
 	const char *exchange;
 	const char *exchange_type;
 	const char *queue;
@@ -35,8 +36,9 @@ typedef struct TopologyRequest
 typedef struct TopologyPass
 {
 	MemoryContext context;
-	List *requests;   /* for pending and refused declarations, in the order to send them */
-	bool has_pending; /* not only refused ones */
+	bool refresh;     /* it includes the declarations that are applied */
+	List *requests;   /* in the order to send them */
+	bool has_pending; /* the relay waits for it */
 	List *dropping;   /* names of all exchanges that drop unroutable messages */
 } TopologyPass;
 

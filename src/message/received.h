@@ -16,6 +16,9 @@
 #define HEADER_ORIGINAL_EXCHANGE    "x-acemq-original-exchange"
 #define HEADER_ORIGINAL_ROUTING_KEY "x-acemq-original-routing-key"
 
+/* On a dead-lettered hop: the queue of the step that could not deliver it. */
+#define HEADER_UNDELIVERED_BY "x-acemq-undelivered-by"
+
 #define HEADER_COMPRESSION "compression" /* kombu's */
 
 #define HEADER_ID         "x-acemq-id"

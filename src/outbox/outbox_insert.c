@@ -373,11 +373,24 @@ clipped_text(const char *string)
 	return cstring_to_text_with_len(string, pg_mbcliplen(string, strlen(string), ACEMQ_MAX_SHORTSTR));
 }
 
+/* An operator must be able to name the copy of a message that has no id. */
+static text *
+row_name(const char *message_id)
+{
+	char generated[UUID_TEXT_LEN + 1];
+
+	if (message_id != NULL && message_id[0] != '\0')
+		return clipped_text(message_id);
+	uuid_v4(generated);
+	return cstring_to_text(generated);
+}
+
 void
 outbox_record_encoded(const EncodedMessage *encoded)
 {
 	OutboxMessage message = {
-	    .message_id = clipped_text(encoded->message_id ? encoded->message_id : ""),
+	    .message_id = row_name(encoded->message_id),
+	    .reply_to = encoded->step_queue ? cstring_to_text(encoded->step_queue) : NULL,
 	    .exchange = cstring_to_text(encoded->exchange),
 	    .routing_key = cstring_to_text(encoded->routing_key),
 	    .content_type = cstring_to_text(""),

@@ -9,6 +9,7 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
+#include "outbox_table.h"
 #include "shared/wake.h"
 
 #include "catalog/pg_type.h"
@@ -91,8 +92,10 @@ PG_FUNCTION_INFO_V1(acemq_outbox_discard);
 	"UNION ALL "                                                                                                       \
 	"SELECT id FROM acemq.outbox WHERE message_id = $1 AND NOT caller_id AND retired_at IS NOT NULL"
 
+/* A stuck copy has its back-off in not_before too. */
 #define MAKE_PENDING                                                                                                   \
-	"UPDATE acemq.outbox SET attempts = 0, last_error = NULL, retired_at = NULL, next_attempt_at = NULL "
+	"UPDATE acemq.outbox SET attempts = 0, last_error = NULL, retired_at = NULL, next_attempt_at = NULL, "             \
+	"not_before = NULLIF(not_before, next_attempt_at) "
 
 static SavedPlan release_one = {MAKE_PENDING "WHERE id = ANY (ARRAY(" RETIRED_BY_MESSAGE_ID
                                              ")) AND retired_at IS NOT NULL RETURNING id",
@@ -133,6 +136,11 @@ static SavedPlan discard_one = {"DELETE FROM acemq.outbox WHERE id = ANY (ARRAY(
                                 "RETURNING id, exchange, routing_key, attempts, last_error",
                                 1,
                                 {TEXTOID}};
+
+static SavedPlan discard_stuck = {"DELETE FROM acemq.outbox WHERE message_id = $1 AND " OUTBOX_IS_STUCK
+                                  " RETURNING id, exchange, routing_key, attempts, last_error",
+                                  1,
+                                  {TEXTOID}};
 
 /*
  * The worker has long read past a row that comes back, so it has to be told
@@ -204,18 +212,17 @@ acemq_outbox_release_all(PG_FUNCTION_ARGS)
 
 /* One line per row in the server's log: it is all that will be left of the message if the transaction commits. */
 static void
-log_discarded(const char *message_id, const char *reason, Oid role)
+log_discarded(const char *state, const char *message_id, const char *reason, Oid role)
 {
 	for (uint64 i = 0; i < SPI_processed; i++)
 	{
 		char *error = spi_text(i, 5);
 
-		ereport(
-		    LOG,
-		    (errmsg("acemq: role \"%s\" discards retired message \"%s\" for exchange \"%s\", routing key \"%s\": %s",
-		            GetUserNameFromId(role, false), message_id, spi_text(i, 2), spi_text(i, 3), reason),
-		     errdetail("It had failed %s times; the last error was: %s", spi_text(i, 4), error ? error : "unknown"),
-		     errhidestmt(true)));
+		ereport(LOG,
+		        (errmsg("acemq: role \"%s\" discards %s message \"%s\" for exchange \"%s\", routing key \"%s\": %s",
+		                GetUserNameFromId(role, false), state, message_id, spi_text(i, 2), spi_text(i, 3), reason),
+		         errdetail("It had failed %s times; the last error was: %s", spi_text(i, 4), error ? error : "unknown"),
+		         errhidestmt(true)));
 	}
 }
 
@@ -227,18 +234,25 @@ acemq_outbox_discard(PG_FUNCTION_ARGS)
 	Datum values[] = {PointerGetDatum(message_id)};
 	AsOwner save;
 	uint64 discarded;
+	uint64 stuck = 0;
 
 	as_owner_begin(&save, RowExclusiveLock);
 	SPI_connect();
 	saved_plan_run_fresh(&discard_one, values, NULL, false);
 	discarded = SPI_processed;
-	log_discarded(TextDatumGetCString(values[0]), reason, save.user);
+	if (discarded == 0 && outbox_table_has_properties())
+	{
+		saved_plan_run_fresh(&discard_stuck, values, NULL, false);
+		for (; stuck < SPI_processed; stuck++)
+			wake_note_freed(spi_int64(stuck, 1));
+	}
+	log_discarded(stuck > 0 ? "stuck" : "retired", TextDatumGetCString(values[0]), reason, save.user);
 	SPI_finish();
 	as_owner_end(&save);
 
-	if (discarded > 0)
-		wake_note_change(0, -(int64) discarded);
-	PG_RETURN_BOOL(discarded > 0);
+	if (discarded + stuck > 0)
+		wake_note_change(-(int64) stuck, -(int64) discarded);
+	PG_RETURN_BOOL(discarded + stuck > 0);
 }
 
 /* ---- purging published rows that were kept ---- */

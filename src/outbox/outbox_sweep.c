@@ -168,7 +168,8 @@ reader_is_due(OutboxReader *reader, HeapTuple row, TimestampTz now)
 	bool isnull;
 	Datum not_before = reader_value(reader, row, reader->not_before, &isnull);
 
-	return isnull || DatumGetTimestampTz(not_before) <= now;
+	/* A stuck copy was due; its not_before is only its back-off. */
+	return isnull || DatumGetTimestampTz(not_before) <= now || reader_attempts(reader, row) > 0;
 }
 
 static bool

@@ -161,6 +161,7 @@ acemq_slot_reset(AcemqSlot *slot)
 	pg_atomic_init_u32(&slot->state, ACEMQ_STATE_STARTING);
 	pg_atomic_init_u32(&slot->backlog.pending_approximate, 1);
 	pg_atomic_init_u32(&slot->retry_now, 0);
+	pg_atomic_init_u32(&slot->topology_repeated, 0);
 	pg_atomic_init_u64(&slot->topology_requested, 0);
 	pg_atomic_init_u64(&slot->topology_served, 0);
 	pg_atomic_init_u32(&slot->relay.connect_problem, ACEMQ_CONNECT_FINE);

@@ -264,6 +264,7 @@ typedef struct AcemqSlot
 	pg_atomic_uint32 wake;      /* ACEMQ_WAKE_...; set before the latch, cleared before the table is read */
 	pg_atomic_uint32 retry_now; /* set before wake: try to connect soon, somebody may have mended what was wrong */
 
+	pg_atomic_uint32 topology_repeated;  /* a declaration was repeated; cleared by the applier */
 	pg_atomic_uint64 topology_requested; /* calls of topology_wait() */
 	pg_atomic_uint64 topology_served;    /* those for which the applier has finished a pass */
 

@@ -21,9 +21,13 @@
 
 PG_FUNCTION_INFO_V1(acemq_pipeline_add);
 
+/* For the headers that the relay adds to an undeliverable hop. */
+#define DEAD_LETTER_ROOM (ACEMQ_ERROR_TEXT + 2 * ACEMQ_MAX_SHORTSTR)
+
 struct SlipStep
 {
 	const Received *message;
+	const char *queue;
 	const char *pipeline;
 	Slip slip;
 };
@@ -69,11 +73,12 @@ enter_pipeline(SlipStep *step)
 }
 
 SlipStep *
-slip_step_read(const Received *message, const char *pipeline, const char *slip_form, const char **problem)
+slip_step_read(const Received *message, const char *queue, const char *pipeline, const char *slip_form,
+               const char **problem)
 {
 	SlipStep *step = palloc(sizeof(SlipStep));
 
-	*step = (SlipStep){message, pipeline};
+	*step = (SlipStep){message, queue, pipeline};
 	*problem = slip_read(message, pipeline, &step->slip);
 	if (*problem == NULL && step->slip.stops == NIL && !enter_pipeline(step))
 		*problem = "the message has none";
@@ -92,7 +97,7 @@ slip_step_read(const Received *message, const char *pipeline, const char *slip_f
 
 /* Add the message for the slip's current stop to the outbox.  A large body is checked in, as by outbox_add(). */
 static void
-add_to_outbox(const Slip *slip, WireProperties *properties, const char *id, bytea *body)
+add_to_outbox(const Slip *slip, const char *step_queue, WireProperties *properties, const char *id, bytea *body)
 {
 	const SlipStop *stop = list_nth(slip->stops, slip->position);
 	WireBytes encoded;
@@ -100,7 +105,7 @@ add_to_outbox(const Slip *slip, WireProperties *properties, const char *id, byte
 	properties->message_id = wire_bytes(utf8_cstring(id, "message_id"));
 	slip_write(slip, properties);
 	encoded = properties_write(properties);
-	if (encoded.data == NULL)
+	if (encoded.data == NULL || encoded.len > PROPERTIES_MAX_SIZE - DEAD_LETTER_ROOM)
 		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("routing slip and headers exceed one frame"),
 		                errhint("Use fewer steps, or move large headers into the payload.")));
 	if (claim_check_offloads(body))
@@ -114,6 +119,7 @@ add_to_outbox(const Slip *slip, WireProperties *properties, const char *id, byte
 	outbox_record_encoded(&(EncodedMessage){.exchange = stop->exchange,
 	                                        .routing_key = stop->routing_key,
 	                                        .message_id = id,
+	                                        .step_queue = step_queue,
 	                                        .properties = encoded.data,
 	                                        .properties_len = encoded.len,
 	                                        .body = VARDATA_ANY(body),
@@ -124,9 +130,9 @@ add_to_outbox(const Slip *slip, WireProperties *properties, const char *id, byte
 static WireProperties
 hop_properties(const Received *message, const char *id, const char *content_type)
 {
-	static const char *const dropped[] = {
-	    HEADER_ORIGINAL_EXCHANGE, HEADER_ORIGINAL_ROUTING_KEY, HEADER_ERROR,
-	    "x-acemq-causation",      HEADER_COMPRESSION,          "springAutoDecompress"};
+	static const char *const dropped[] = {HEADER_ORIGINAL_EXCHANGE, HEADER_ORIGINAL_ROUTING_KEY, HEADER_ERROR,
+	                                      HEADER_UNDELIVERED_BY,    "x-acemq-causation",         HEADER_COMPRESSION,
+	                                      "springAutoDecompress"};
 	WireProperties properties = message->properties;
 	WireTable headers = {0};
 
@@ -142,6 +148,25 @@ hop_properties(const Received *message, const char *id, const char *content_type
 	wire_table_add_int(&headers, HEADER_FIRST_SEEN, WIRE_INT64, received_first_seen_ms(message));
 	properties_set_headers(&properties, &headers);
 	return properties;
+}
+
+bool
+slip_step_resend(SlipStep *step)
+{
+	const Received *message = step->message;
+	char id[UUID_TEXT_LEN + 1];
+	WireProperties properties;
+
+	if (step->slip.position >= list_length(step->slip.stops) ||
+	    !wire_bytes_equal(received_text(message, HEADER_UNDELIVERED_BY), utf8_cstring(step->queue, "queue")))
+		return false;
+	/* With the old id, a second replay would count as a duplicate. */
+	uuid_v4(id);
+	properties = hop_properties(message, id, NULL);
+	properties.content_type = message->properties.content_type;
+	add_to_outbox(&step->slip, step->queue, &properties, id,
+	              cstring_to_text_with_len(message->body.data, message->body.len));
+	return true;
 }
 
 /* Now, in RFC 3339 and UTC. */
@@ -176,7 +201,7 @@ slip_step_forward(SlipStep *step, WireBytes body, const char *content_type)
 	slip->position++;
 	uuid_v4(id);
 	properties = hop_properties(step->message, id, content_type);
-	add_to_outbox(slip, &properties, id,
+	add_to_outbox(slip, step->queue, &properties, id,
 	              payload_body(PointerGetDatum(cstring_to_text_with_len(body.data, body.len)), PAYLOAD_BYTEA, NULL));
 }
 
@@ -207,6 +232,6 @@ acemq_pipeline_add(PG_FUNCTION_ARGS)
 	properties.delivery_mode = PROPERTIES_PERSISTENT;
 	outbox_headers_build(&message, &headers);
 	properties_set_headers(&properties, &headers);
-	add_to_outbox(&slip, &properties, text_to_cstring(message.message_id), message.body);
+	add_to_outbox(&slip, NULL, &properties, text_to_cstring(message.message_id), message.body);
 	PG_RETURN_TEXT_P(cstring_to_text(run_id));
 }

@@ -13,8 +13,14 @@ typedef struct SlipStep SlipStep;
  * Before the handler.  NULL, with the reason in *problem, if the message must
  * be rejected.  `pipeline` and `slip_form` may be NULL.  Text is in the database encoding.
  */
-extern SlipStep *slip_step_read(const Received *message, const char *pipeline, const char *slip_form,
+extern SlipStep *slip_step_read(const Received *message, const char *queue, const char *pipeline, const char *slip_form,
                                 const char **problem);
+
+/*
+ * If the message is a hop that this step could not deliver, replayed from its
+ * dead-letter queue, send it again.  The handler has done its work already.
+ */
+extern bool slip_step_resend(SlipStep *step);
 
 /* After the handler: add the next hop to the outbox.  An absent body ends the run. */
 extern void slip_step_forward(SlipStep *step, WireBytes body, const char *content_type);

@@ -29,6 +29,7 @@
 #include "utils/wait_event.h"
 
 PG_FUNCTION_INFO_V1(acemq_declaration_changed);
+PG_FUNCTION_INFO_V1(acemq_declaration_repeated);
 PG_FUNCTION_INFO_V1(acemq_check_arguments);
 
 /* The broker client sends no more. */
@@ -68,6 +69,17 @@ acemq_declaration_changed(PG_FUNCTION_ARGS)
 	ask_worker_at_commit();
 	last_writer = GetCurrentTransactionId();
 	return PointerGetDatum(NULL);
+}
+
+/* At the call, so that the worker knows before it can see a message of this transaction. */
+Datum
+acemq_declaration_repeated(PG_FUNCTION_ARGS)
+{
+	AcemqSlot *slot = acemq_my_slot();
+
+	if (slot != NULL && pg_atomic_exchange_u32(&slot->topology_repeated, 1) == 0)
+		acemq_ask_worker(slot);
+	PG_RETURN_VOID();
 }
 
 /* Refuse at the call what the worker could not send. */

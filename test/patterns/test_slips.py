@@ -108,6 +108,24 @@ def test_a_run_resumes_after_dead_lettering_and_replay(db, slip):
     assert "x-acemq-error" not in hop.headers and slip.keys() <= hop.headers.keys()
 
 
+def test_an_undeliverable_hop_is_dead_lettered_and_replayed_without_the_handler(db):
+    db.sql(f"ALTER DATABASE {db.name} SET acemq.max_attempts = 1")
+    db.restart_worker(WAIT)
+    consume(db, "RETURN '2';", "st", "jsonb", mode="step")
+    call(db, "slip_start", '[{"routing_key": "st"}, {"routing_key": "typo"}]', "1")
+    for fixed in (False, True):
+        await_until(lambda: db.vhost.count("st.dlq") == 1, 30)
+        error = db.value("SELECT error FROM acemq.peek('st.dlq')")
+        assert error.startswith("could not reach the next step") and '"typo"' in error
+        if fixed:
+            consume(db, ECHO, "typo", "jsonb", mode="step")
+        assert db.value("SELECT moved FROM acemq.replay('st.dlq')") == 1
+    assert [(e["queue"], e["payload"], e["error"]) for e in await_effects(db, 2)] == [
+        ("st", 1, None), ("typo", 2, None)]
+    assert_clean(db, "st")
+    assert calls(db) == 2
+
+
 def test_every_step_has_its_own_attempts(db):
     pipeline(db, code="IF m.attempt < 3 THEN RAISE 'not yet'; END IF; RETURN m.payload || to_jsonb(m.routing_key);",
              max_attempts=3, retry_delay="10 ms")

@@ -56,6 +56,15 @@ store_next_due(TimestampTz after)
 }
 
 TimestampTz
+store_oldest_stuck(void)
+{
+	static SavedPlan statement = {"SELECT created_at FROM acemq.outbox WHERE " OUTBOX_IS_STUCK
+	                              " ORDER BY created_at LIMIT 1"};
+
+	return look_up_time(&statement, NULL);
+}
+
+TimestampTz
 store_first_due(int64 from, int64 upto)
 {
 	/* In the order of ids, or all that waits for its time would be gone through. */

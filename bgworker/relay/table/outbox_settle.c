@@ -163,6 +163,19 @@ store_fail(const StoreFailure *failure)
 	return true;
 }
 
+void
+store_dead_letter(int64 id, WireBytes properties)
+{
+	static SavedPlan statement = {
+	    "UPDATE acemq.outbox SET exchange = '', routing_key = pg_catalog.concat(reply_to, '.dlq'), reply_to = NULL,"
+	    " properties = $2, attempts = 0, last_error = NULL WHERE id OPERATOR(pg_catalog.=) $1",
+	    2,
+	    {INT8OID, BYTEAOID}};
+	Datum values[] = {Int64GetDatum(id), PointerGetDatum(cstring_to_text_with_len(properties.data, properties.len))};
+
+	saved_plan_run(&statement, values, NULL);
+}
+
 bool
 store_requeue_due(int64 id)
 {

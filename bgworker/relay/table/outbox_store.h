@@ -54,6 +54,9 @@ extern TimestampTz store_next_due(TimestampTz after);
 /* The first not_before among the rows with from <= id <= upto, 0 when there is none. */
 extern TimestampTz store_first_due(int64 from, int64 upto);
 
+/* When the oldest copy that the broker has refused was added, 0 when there is none. */
+extern TimestampTz store_oldest_stuck(void);
+
 /* When the row that was added last could have gone out at the earliest, 0 when the table is empty. */
 extern TimestampTz store_newest(void);
 
@@ -98,6 +101,8 @@ typedef struct StoreFailure
 } StoreFailure;
 
 extern bool store_fail(const StoreFailure *failure);
+/* After that, for a hop: readdress it to its step's dead-letter queue, with these properties. */
+extern void store_dead_letter(int64 id, WireBytes properties);
 
 /* Give a due row of a busy lane the next id, so that it waits at the end of its lane as if added now. */
 extern bool store_requeue_due(int64 id);
