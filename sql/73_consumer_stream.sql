@@ -15,7 +15,8 @@ COMMENT ON TABLE acemq.consumer_position IS 'how far each stream reader has got;
 COMMENT ON COLUMN acemq.consumer_position.consumer IS 'the id in acemq.consumer';
 COMMENT ON COLUMN acemq.consumer_position.epoch IS 'changed by a seek, so that messages read before it cannot commit';
 COMMENT ON COLUMN acemq.consumer_position.handled IS 'the offset of the last message handled; null: none yet';
-COMMENT ON COLUMN acemq.consumer_position.fingerprint IS 'a hash of that message, to notice a stream that was replaced';
+COMMENT ON COLUMN acemq.consumer_position.fingerprint IS
+    'a hash of that message, or of the first one until it is handled, to notice a stream that was replaced';
 COMMENT ON COLUMN acemq.consumer_position.start IS
     'where to begin while nothing is handled: first, last, next, an offset, or @ and seconds since 1970';
 COMMENT ON COLUMN acemq.consumer_position.error IS 'the failure at which the reader has stopped; null: none';
@@ -26,7 +27,7 @@ CREATE FUNCTION acemq._stream_offset(given text) RETURNS text
     LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    result text := lower(btrim(given, E' \t\r\n'));
+    result text := lower(btrim(given, E' \t\r\n') COLLATE "C");
 BEGIN
     IF result ~ '^(first|last|next|[0-9]{1,18})$' THEN
         RETURN result;

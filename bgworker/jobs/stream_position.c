@@ -162,7 +162,9 @@ stream_position_halt(const JobHeader *job, const char *error)
 void
 stream_position_set_start(const JobHeader *job, const char *start)
 {
-	static SavedPlan set_start = {UPDATE_POSITION("start = $3", "handled IS NULL"), 3, {UUIDOID, INT8OID, TEXTOID}};
+	static SavedPlan set_start = {UPDATE_POSITION("start = $3, fingerprint = NULLIF($4, 0)", "handled IS NULL"),
+	                              4,
+	                              {UUIDOID, INT8OID, TEXTOID, INT8OID}};
 
-	(void) update_position(&set_start, job, CStringGetTextDatum(start), (Datum) 0);
+	(void) update_position(&set_start, job, CStringGetTextDatum(start), UInt64GetDatum(job->fingerprint));
 }

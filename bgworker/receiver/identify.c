@@ -6,6 +6,7 @@
 
 #include "backlog.h"
 #include "process/db.h"
+#include "stream.h"
 
 #include "common/hashfn.h"
 
@@ -51,6 +52,8 @@ identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, 
 		hash = mix(hash, message->routing_key, strlen(message->routing_key));
 	}
 	job->fingerprint = mix(hash, message->body, message->body_len) | 1;
+	if (definition->is_stream)
+		job->fingerprint = stream_fingerprint(job->fingerprint, properties.message_id);
 }
 
 /* For db_run(). */

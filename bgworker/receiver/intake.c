@@ -374,6 +374,7 @@ intake_lose_subscription(Subscription *subscription, const char *reason, StepClo
 {
 	Intake *intake = subscription_owner(subscription);
 
+	topology_suspect(SYMPTOM_NO_QUEUE);
 	subscription_abandon(subscription);
 	note_error(intake, intake_broker_text(reason), clock);
 	if (intake->phase != PHASE_DRAINING)
@@ -434,6 +435,8 @@ fail_to_start(Intake *intake, BrokerConn *conn, const BrokerDenial *denial, Step
 	bool timed_out = broker_is_lost(conn) &&
 	                 TimestampDifferenceExceeds(intake->phase_since, GetCurrentTimestamp(), acemq_io_timeout);
 
+	if (denial->code == BROKER_REPLY_NOT_FOUND)
+		topology_suspect(SYMPTOM_NO_QUEUE);
 	intake->refused = denial->code == BROKER_REPLY_ACCESS_REFUSED && strcmp(reason, intake->stop_reason) != 0;
 	stop(intake, timed_out ? "its queue does not answer" : reason, clock);
 
@@ -520,6 +523,8 @@ advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
 	if (definition->keeps_order || intake->nsubscriptions == definition->concurrency)
 		enter(intake, PHASE_CONSUMING, clock);
 	step_again_in(clock, 0);
+	if (intake->attaching && !stream_pin_last(&definition->position, job, clock->now))
+		stop(intake, "", clock);
 }
 
 /* Since when acknowledgements are outstanding; DT_NOEND if none is. */
@@ -569,7 +574,7 @@ why_stopped(const Intake *intake, StepClock *clock)
 	if (intake->definition.halted)
 		return intake->definition.problem;
 	/* For an offset past its end, a stream sends nothing. */
-	if (intake->attaching && intake->definition.position.handled >= 0 &&
+	if (intake->attaching && intake->definition.position.fingerprint != 0 &&
 	    step_elapsed(clock, intake->phase_since, REPORT_AFTER_MS))
 		return stream_lacks_position(&intake->definition.position);
 	return intake->stop_reason;

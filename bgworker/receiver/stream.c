@@ -11,10 +11,44 @@
 #include "jobs/stream_position.h"
 #include "process/db.h"
 
-#include <time.h>
+#include "common/hashfn.h"
+#include "utils/timestamp.h"
 
 #define OFFSET_ARGUMENT "x-stream-offset"
 #define SEEK_ADVICE     "; call acemq.consumer_seek() to say where to go on"
+
+/*
+ * Release 0.2.0 stored the hash of offset and body alone, which is odd.  Keeping
+ * its upper half in an even number lets such a position be checked too.
+ */
+#define CONTENT_BITS UINT64CONST(0xFFFFFFFF00000000)
+
+typedef struct Start
+{
+	const JobHeader *job;
+	const char *start;
+} Start;
+
+uint64
+stream_fingerprint(uint64 content_hash, WireBytes message_id)
+{
+	uint32 id_hash = message_id.len > 0 ? hash_bytes((const unsigned char *) message_id.data, message_id.len) : 0;
+
+	return (content_hash & CONTENT_BITS) | (uint32) (id_hash << 2) | 2;
+}
+
+static bool
+is_same_message(uint64 stored, uint64 seen)
+{
+	return (stored & 1) != 0 ? (stored & CONTENT_BITS) == (seen & CONTENT_BITS) : stored == seen;
+}
+
+/* Of the message whose fingerprint is stored: the last one handled, or else the first one received. */
+static int64
+known_offset(const StreamPosition *position)
+{
+	return position->handled >= 0 ? position->handled : strtoi64(position->start, NULL, 10);
+}
 
 void
 stream_add_offset(const StreamPosition *position, WireTable *arguments)
@@ -36,20 +70,38 @@ stream_add_offset(const StreamPosition *position, WireTable *arguments)
 static void
 write_start(void *arg)
 {
-	const JobHeader *job = arg;
+	const Start *start = arg;
 
-	if (job->stream_offset >= 0)
-		stream_position_set_start(job, psprintf(INT64_FORMAT, job->stream_offset));
-	else
-		stream_position_set_start(job, psprintf("@" INT64_FORMAT, (int64) time(NULL)));
+	stream_position_set_start(start->job, start->start);
+}
+
+static bool
+pin(const JobHeader *job, const char *prefix, int64 value)
+{
+	return db_run(write_start, &(Start){job, psprintf("%s" INT64_FORMAT, prefix, value)}, "starting a stream reader") ==
+	       DB_DONE;
 }
 
 bool
 stream_pin_start(const StreamPosition *position, const JobHeader *job)
 {
-	if (position->handled >= 0 || (job->stream_offset < 0 && strcmp(position->start, "next") != 0))
+	int64 now = timestamptz_to_time_t(GetCurrentTimestamp());
+
+	if (position->handled >= 0)
 		return true;
-	return db_run(write_start, unconstify(JobHeader *, job), "starting a stream reader") == DB_DONE;
+	if (job->stream_offset >= 0)
+		return pin(job, "", job->stream_offset);
+	if (strcmp(position->start, "next") == 0)
+		return pin(job, "@", now);
+	/* The broker would take a time in the future for "next". */
+	return position->start[0] != '@' || strtoi64(position->start + 1, NULL, 10) <= now;
+}
+
+bool
+stream_pin_last(const StreamPosition *position, JobHeader job, TimestampTz asked_at)
+{
+	return position->handled >= 0 || strcmp(position->start, "last") != 0 ||
+	       pin(&job, "@", timestamptz_to_time_t(asked_at));
 }
 
 const char *
@@ -57,19 +109,19 @@ stream_check_first(const StreamPosition *position, const JobHeader *job)
 {
 	if (job->stream_offset < 0)
 		return "the consumer has a stream_offset, but its queue is not a stream";
-	if (position->handled < 0 || job->stream_offset - 1 == position->handled)
+	if (position->fingerprint == 0 || (position->handled >= 0 && job->stream_offset - 1 == position->handled))
 		return NULL;
-	if (job->stream_offset > position->handled)
+	if (job->stream_offset > known_offset(position))
 		return psprintf("the stream has discarded unread messages: the reader is at offset " INT64_FORMAT
 		                " and the stream begins at " INT64_FORMAT SEEK_ADVICE,
-		                position->handled, job->stream_offset);
-	return job->fingerprint == position->fingerprint ? NULL : stream_lacks_position(position);
+		                known_offset(position), job->stream_offset);
+	return is_same_message(position->fingerprint, job->fingerprint) ? NULL : stream_lacks_position(position);
 }
 
 const char *
 stream_lacks_position(const StreamPosition *position)
 {
-	return psprintf("the stream does not have the message that was handled at offset " INT64_FORMAT
+	return psprintf("the stream does not have the message that was read at offset " INT64_FORMAT
 	                ", so it was probably deleted and declared again" SEEK_ADVICE,
-	                position->handled);
+	                known_offset(position));
 }

@@ -3,6 +3,7 @@
 import json
 import time
 
+import pika
 import psycopg2
 import pytest
 
@@ -17,12 +18,12 @@ def declare(db, **arguments):
     db.vhost.declare("q", x_queue_type="stream", **arguments)
 
 
-def append(db, values, padding=0):
-    """Messages without any property, each in a chunk of its own."""
+def append(db, values, padding=0, **properties):
+    """Each message is in a chunk of its own."""
     with db.vhost.channel() as channel:
         channel.confirm_delivery()
         for n in values:
-            channel.basic_publish("", "q", json.dumps({"n": n}) + " " * padding)
+            channel.basic_publish("", "q", json.dumps({"n": n}) + " " * padding, pika.BasicProperties(**properties))
 
 
 def read(db, code="", stream_offset="first", **options):
@@ -166,6 +167,50 @@ def test_a_replaced_stream_is_reported(db, length):
     assert calls(db) == 5
     rebuild(db, "first")
     assert await_numbers(db, length) == list(range(length))
+
+
+@pytest.mark.parametrize("stream_offset", ["first", "last", "next", "0", "3", "2020-01-01"])
+def test_a_reader_of_an_empty_stream_misses_nothing_while_it_is_away(db, stream_offset):
+    declare(db)
+    read(db, stream_offset=stream_offset)
+    pause(db)
+    append(db, range(10))
+    call(db, "consumer_resume", "q")
+    await_consumer(db, stream_position=9)
+    assert numbers(db) == list(range(3 if stream_offset == "3" else 0, 10))
+
+
+def test_a_start_beyond_the_end_is_waited_for(db):
+    declare(db)
+    read(db, stream_offset="3")
+    append(db, range(5))
+    await_consumer(db, stream_position=4)
+    assert numbers(db) == [3, 4]
+
+    rebuild(db, "2999-01-01")
+    eventually(lambda: prefetches(db) == [])
+    append(db, [5])
+    second = int(time.time()) + 1
+    await_consumer(db, state="waiting", stream_position=None)
+    rebuild(db, db.value("SELECT to_timestamp(%s)::text", (second,)))
+    await_consumer(db, state="consuming")
+    append(db, [6])
+    assert await_numbers(db, 1) == [6]
+
+
+@pytest.mark.parametrize("code", ["", "RAISE 'no';"], ids=["handled", "failed at its first message"])
+def test_a_replaced_stream_with_equal_bodies_is_reported(db, code):
+    declare(db)
+    append(db, [1] * 10, message_id="old")
+    call(db, "consumer_create", "q", "q", handler(db, code), stream_offset="last")
+    await_consumer(db, **{"state": "stopped"} if code else {"stream_position": 9})
+    pause(db)
+    db.vhost.delete("q")
+    declare(db)
+    append(db, [1] * 12, message_id="new")
+    call(db, "consumer_resume", "q")
+    eventually(lambda: calls(db) > 1 or "deleted and declared again" in str(consumer(db)["problem"]))
+    assert calls(db) == 1
 
 
 def test_messages_lost_to_retention_are_reported(db):
