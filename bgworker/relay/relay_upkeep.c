@@ -291,7 +291,8 @@ held_text(const Lane *lane, int others)
 static void
 summarize(void)
 {
-	TimestampTz oldest = earlier_deadline(earlier_deadline(upkeep.oldest_unread, upkeep.oldest_stuck), memory_oldest());
+	TimestampTz unread = cursor_has_read_all() ? 0 : upkeep.oldest_unread;
+	TimestampTz oldest = earlier_deadline(earlier_deadline(unread, upkeep.oldest_stuck), memory_oldest());
 	Lane *lane;
 	Lane *longest = NULL;
 	int nheld = 0;
