@@ -23,7 +23,7 @@ COMMENT ON TABLE acemq.schema_registry IS 'definitions by id; a row never change
 COMMENT ON COLUMN acemq.schema_registry.id IS 'what a message carries; never given out twice';
 COMMENT ON COLUMN acemq.schema_registry.subject IS 'what the definition is of; compared by bytes';
 COMMENT ON COLUMN acemq.schema_registry.schema_version IS 'counted from 1 within the subject';
-COMMENT ON COLUMN acemq.schema_registry.format IS 'free text, for example avro, protobuf, json-schema; never interpreted';
+COMMENT ON COLUMN acemq.schema_registry.format IS 'free text, for example avro, protobuf, json-schema; only avro is interpreted';
 COMMENT ON COLUMN acemq.schema_registry.definition IS 'exactly as it was registered';
 COMMENT ON COLUMN acemq.schema_registry.fingerprint IS 'SHA-256 of the definition''s bytes in UTF-8, lower-case hexadecimal';
 COMMENT ON COLUMN acemq.schema_registry.registered_at IS 'when it was registered, or what schema_import() was told';
@@ -78,6 +78,7 @@ ALTER TABLE acemq.schema_registry_seq ENABLE ALWAYS TRIGGER schema_registry_seq_
 --   40001                 a new one in a REPEATABLE READ or SERIALIZABLE transaction that had to wait; or
 --                         somebody who writes the table past the counter was faster several times
 --   55000                 acemq.schema_registry_seq has lost its row
+--   AQ009                 the subject's compatibility level does not allow it
 --   2200H                 the highest id is 2147483647
 CREATE FUNCTION acemq.schema_register(subject text, format text, definition text) RETURNS acemq.schema_registry
     LANGUAGE c VOLATILE PARALLEL UNSAFE

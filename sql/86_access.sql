@@ -29,7 +29,7 @@ AS $$ -- embedded
 
         ('stores', 'EXECUTE', 'idempotency_claim', '{
             idempotency_claim, idempotency_first_time, idempotency_confirm, idempotency_forget, idempotency_confirmed,
-            schema_register, schema_latest, schema_by_id, schema_versions,
+            schema_register, schema_latest, schema_by_id, schema_versions, schema_check, avro_encode, avro_decode,
             claim_check_put, claim_check_get, claim_check_delete, claim_check_encode, claim_check_decode,
             claim_check_key, partition, partitioned_routing_key, version}'),
 
@@ -37,7 +37,7 @@ AS $$ -- embedded
             relay_pause, relay_resume, worker_restart,
             outbox_cancel, outbox_sweep, outbox_release, outbox_release_all, outbox_discard, outbox_purge,
             outbox_claim, outbox_mark_published, outbox_mark_failed,
-            idempotency_purge, schema_import, claim_check_purge,
+            idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
             consumer_pause, consumer_resume, _consumer_stats, queue_info, peek, replay, slip,
             saga_wait, saga_cancel, saga_retry, saga_purge,
             doctor, _status, _metrics, version}'),

@@ -18,9 +18,9 @@
 #include "db/sql_args.h"
 #include "db/store_table.h"
 #include "outbox/outbox_args.h"
+#include "schema_compatibility.h"
 #include "schema_rows.h"
 
-#include "access/detoast.h"
 #include "access/htup_details.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
@@ -32,25 +32,10 @@
 PG_FUNCTION_INFO_V1(acemq_schema_registry_seq_insert);
 PG_FUNCTION_INFO_V1(acemq_schema_registry_seq_truncate);
 PG_FUNCTION_INFO_V1(acemq_schema_register);
+PG_FUNCTION_INFO_V1(acemq_schema_set_compatibility);
 PG_FUNCTION_INFO_V1(acemq_schema_import);
 
-#define MAX_SUBJECT 255
-#define MAX_FORMAT  32
-
-/* What doubles in a dump (a backslash) must still fit into one field of it. */
-#define MAX_DEFINITION_MB 16
-
-static void
-check_size(FunctionCallInfo fcinfo, int n)
-{
-	Size size = PG_ARGISNULL(n) ? 0 : toast_raw_datum_size(PG_GETARG_DATUM(n)) - VARHDRSZ;
-
-	if (size > (Size) MAX_DEFINITION_MB * 1024 * 1024)
-		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-		                errmsg("argument \"definition\" has %zu bytes, which is more than the registry keeps", size),
-		                errdetail("It keeps up to %d MB.", MAX_DEFINITION_MB),
-		                errhint("Register the parts of the schema each by itself.")));
-}
+#define MAX_FORMAT 32
 
 /* subject, format and definition, from argument `first` on, and the fingerprint of the latter. */
 static SchemaEntry
@@ -58,10 +43,9 @@ schema_entry_args(FunctionCallInfo fcinfo, int first)
 {
 	SchemaEntry entry;
 
-	entry.subject = arg_short_text(fcinfo, first, "subject", MAX_SUBJECT, "Use a shorter name.");
+	entry.subject = schema_subject_arg(fcinfo, first);
 	entry.format = arg_short_text(fcinfo, first + 1, "format", MAX_FORMAT, "Use a shorter name.");
-	check_size(fcinfo, first + 2);
-	entry.definition = arg_filled_text(fcinfo, first + 2, "definition");
+	entry.definition = schema_definition_arg(fcinfo, first + 2);
 	entry.fingerprint = fingerprint_of(entry.definition, "definition");
 	return entry;
 }
@@ -256,6 +240,7 @@ add_row(const SchemaEntry *entry)
 	for (int round = 1; !is_registered(entry); round++)
 	{
 		schema_check_round(round, entry);
+		schema_enforce_level(entry);
 		if (schema_insert(entry, schema_next_id(last_id), schema_next_version(entry->subject), GetCurrentTimestamp()))
 			break;
 	}
@@ -289,6 +274,24 @@ acemq_schema_register(PG_FUNCTION_ARGS)
 	if (!schema_find_entry(&entry, &row))
 		elog(ERROR, "a schema of subject \"%s\" is gone right after it was registered", text_to_cstring(entry.subject));
 	PG_RETURN_DATUM(row);
+}
+
+/* Takes the counter's row, so that a concurrent registration either commits first or sees the level. */
+Datum
+acemq_schema_set_compatibility(PG_FUNCTION_ARGS)
+{
+	text *subject = schema_subject_arg(fcinfo, 0);
+	text *level = arg_text(fcinfo, 1, "level");
+	AsOwner save;
+
+	PreventCommandIfReadOnly("acemq.schema_set_compatibility()");
+	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
+	SPI_connect();
+	(void) schema_counter_lock();
+	schema_store_level(subject, level);
+	SPI_finish();
+	as_owner_end(&save);
+	PG_RETURN_VOID();
 }
 
 typedef struct Import

@@ -11,6 +11,7 @@
 #include "db/sql_args.h"
 #include "db/store_table.h"
 
+#include "access/detoast.h"
 #include "access/table.h"
 #include "access/xact.h"
 #include "access/xlog.h"
@@ -26,6 +27,28 @@
 PG_FUNCTION_INFO_V1(acemq_schema_latest);
 PG_FUNCTION_INFO_V1(acemq_schema_by_id);
 PG_FUNCTION_INFO_V1(acemq_schema_versions);
+
+/* What doubles in a dump (a backslash) must still fit into one field of it. */
+#define MAX_DEFINITION_MB 16
+
+text *
+schema_definition_arg(FunctionCallInfo fcinfo, int n)
+{
+	Size size = PG_ARGISNULL(n) ? 0 : toast_raw_datum_size(PG_GETARG_DATUM(n)) - VARHDRSZ;
+
+	if (size > (Size) MAX_DEFINITION_MB * 1024 * 1024)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+		                errmsg("argument \"definition\" has %zu bytes, which is more than the registry keeps", size),
+		                errdetail("It keeps up to %d MB.", MAX_DEFINITION_MB),
+		                errhint("Register the parts of the schema each by itself.")));
+	return arg_filled_text(fcinfo, n, "definition");
+}
+
+text *
+schema_subject_arg(FunctionCallInfo fcinfo, int n)
+{
+	return arg_short_text(fcinfo, n, "subject", SCHEMA_MAX_SUBJECT, "Use a shorter name.");
+}
 
 static void
 sha256(const char *bytes, int len, uint8 *digest)
@@ -59,6 +82,8 @@ static SavedPlan by_id = {ROWS "WHERE id = $1", 1, {INT4OID}};
 static SavedPlan by_fingerprint = {ROWS "WHERE subject = $1 AND fingerprint = $2", 2, {TEXTOID, TEXTOID}};
 static SavedPlan versions = {ROWS "WHERE subject = $1 ORDER BY schema_version, id", 1, {TEXTOID}};
 static SavedPlan latest = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 1", 1, {TEXTOID}};
+static SavedPlan by_version = {
+    ROWS "WHERE subject = $1 AND schema_version = $2 ORDER BY id DESC LIMIT 1", 2, {TEXTOID, INT4OID}};
 static SavedPlan highest = {ROWS "ORDER BY id DESC LIMIT 1", 0, {0}};
 
 /* Run a query as the owner and copy its rows into the current memory context. */
@@ -196,14 +221,22 @@ refuse_on_standby(bool standby, const char *what)
 }
 
 Datum
-acemq_schema_latest(PG_FUNCTION_ARGS)
+schema_get_version(text *subject, int32 version)
 {
-	text *subject = arg_text(fcinfo, 0, "subject");
 	bool standby = RecoveryInProgress();
 	Datum row;
 
+	if (version != 0 && find_row(&by_version, (Datum[]){PointerGetDatum(subject), Int32GetDatum(version)}, &row))
+		return row;
 	if (schema_find_latest(subject, &row))
-		PG_RETURN_DATUM(row);
+	{
+		if (version == 0)
+			return row;
+		refuse_on_standby(standby, psprintf("of subject \"%s\" with version %d", text_to_cstring(subject), version));
+		ereport(ERROR, (errcode(ERRCODE_ACEMQ_SCHEMA_NOT_FOUND),
+		                errmsg("subject \"%s\" has no version %d", text_to_cstring(subject), version),
+		                errhint("Its latest version is %d.", schema_row_int(row, SCHEMA_VERSION))));
+	}
 	refuse_on_standby(standby, psprintf("of subject \"%s\"", text_to_cstring(subject)));
 	ereport(ERROR, (errcode(ERRCODE_ACEMQ_SCHEMA_NOT_FOUND),
 	                errmsg("no schema is registered for subject \"%s\"", text_to_cstring(subject)),
@@ -211,20 +244,30 @@ acemq_schema_latest(PG_FUNCTION_ARGS)
 }
 
 Datum
-acemq_schema_by_id(PG_FUNCTION_ARGS)
+schema_get_id(int32 id)
 {
 	bool standby = RecoveryInProgress();
-	int32 id;
 	Datum row;
 
-	arg_not_null(fcinfo, 0, "id");
-	id = PG_GETARG_INT32(0);
 	if (schema_find_id(id, &row))
-		PG_RETURN_DATUM(row);
+		return row;
 	refuse_on_standby(standby, psprintf("with the id %d", id));
 	ereport(ERROR, (errcode(ERRCODE_ACEMQ_SCHEMA_NOT_FOUND), errmsg("no schema has the id %d", id),
 	                errhint("Ids are those of this database's registry; acemq.schema_import() brings in a schema with "
 	                        "the id that it has elsewhere.")));
+}
+
+Datum
+acemq_schema_latest(PG_FUNCTION_ARGS)
+{
+	return schema_get_version(arg_text(fcinfo, 0, "subject"), 0);
+}
+
+Datum
+acemq_schema_by_id(PG_FUNCTION_ARGS)
+{
+	arg_not_null(fcinfo, 0, "id");
+	return schema_get_id(PG_GETARG_INT32(0));
 }
 
 Datum

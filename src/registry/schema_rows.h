@@ -10,6 +10,7 @@
 #include "base/acemq.h"
 
 #include "access/attnum.h"
+#include "fmgr.h"
 #include "nodes/pg_list.h"
 
 /* Columns, by attribute number. */
@@ -33,7 +34,14 @@ typedef struct SchemaEntry
 	text *fingerprint;
 } SchemaEntry;
 
-#define FINGERPRINT_LEN 64
+#define SCHEMA_MAX_SUBJECT 255
+#define FINGERPRINT_LEN    64
+
+#define schema_format_is_avro(format) (pg_strcasecmp(format, "avro") == 0)
+
+/* Argument n, within the registry's limits. */
+extern text *schema_subject_arg(FunctionCallInfo fcinfo, int n);
+extern text *schema_definition_arg(FunctionCallInfo fcinfo, int n);
 
 /*
  * SHA-256 of the text's bytes in UTF-8, lower-case hexadecimal: FINGERPRINT_LEN
@@ -54,6 +62,10 @@ extern text *fingerprint_of(const text *definition, const char *argument);
 extern bool schema_find_id(int32 id, Datum *row);
 extern bool schema_find_latest(text *subject, Datum *row);
 extern bool schema_find_entry(const SchemaEntry *entry, Datum *row);
+
+/* These raise AQ001 instead, or 55000 on a standby.  Version 0 is the latest. */
+extern Datum schema_get_id(int32 id);
+extern Datum schema_get_version(text *subject, int32 version);
 
 /* The highest there is; 0 if there is none. */
 extern int32 schema_max_id(void);

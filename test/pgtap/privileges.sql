@@ -53,6 +53,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester
               ARRAY['test_messages', 'test_reset', 'accept', 'retry', 'reject', 'park', 'make_message', 'version'], 'the set tester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores'$$,
               ARRAY['idempotency_claim', 'idempotency_first_time', 'idempotency_confirm', 'idempotency_forget', 'idempotency_confirmed',
+                    'schema_check', 'avro_encode', 'avro_decode',
                     'schema_register', 'schema_latest', 'schema_by_id', 'schema_versions', 'claim_check_put', 'claim_check_get',
                     'claim_check_delete', 'claim_check_encode', 'claim_check_decode', 'claim_check_key', 'partition',
                     'partitioned_routing_key', 'version'], 'a user of the stores');
@@ -61,6 +62,7 @@ SELECT is_empty($$SELECT function FROM may WHERE yes AND role IN ('acemq_test_li
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operator'$$,
               ARRAY['_status', '_metrics', 'doctor', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
+                    'schema_set_compatibility',
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
                     'queue_info', 'peek', 'replay', 'slip', 'saga_wait', 'saga_cancel', 'saga_retry', 'saga_purge',
                     '_consumer_stats'], 'an operator');

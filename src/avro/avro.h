@@ -1,0 +1,47 @@
+/*
+ * avro.h
+ *		Avro 1.11's binary encoding, to and from jsonb.
+ *
+ * The codec reads no table and holds nothing but memory, so its errors can be
+ * caught without a subtransaction: see avro_catch().
+ */
+#ifndef ACEMQ_AVRO_H
+#define ACEMQ_AVRO_H
+
+#include "base/acemq.h"
+#include "base/compat.h"
+
+#include "lib/stringinfo.h"
+#include "nodes/pg_list.h"
+#include "utils/jsonb.h"
+
+typedef struct AvroType AvroType;
+
+typedef struct AvroProblem
+{
+	const char *path;
+	const char *text;
+} AvroProblem;
+
+/*
+ * Parse a schema into the current memory context, or raise AQ009.  Only `strict` checks
+ * the spelling of names and the defaults: many writers do not, and their data is readable.
+ */
+extern const AvroType *avro_parse(const char *definition, bool strict);
+
+/* Append the value to `out`.  Raises 22023 if it does not fit the type, and 54000 past a limit. */
+extern void avro_encode(const AvroType *type, Jsonb *value, int max_size, StringInfo out);
+
+/* Raises 22P03 for damaged data, AQ009 if `reader` cannot hold the value, and 54000 past a limit. */
+extern Jsonb *avro_decode(const AvroType *writer, const AvroType *reader, const char *data, int len, int max_size);
+
+/* Why `reader` cannot read everything that `writer` can write: a list of AvroProblem. */
+extern List *avro_problems(const AvroType *writer, const AvroType *reader);
+
+/*
+ * For PG_CATCH(): switch to `context` and return the error if the input caused it, else
+ * throw it again.  Its column_name is the path, if it has one.
+ */
+extern ErrorData *avro_catch(MemoryContext context);
+
+#endif /* ACEMQ_AVRO_H */

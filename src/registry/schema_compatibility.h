@@ -1,0 +1,18 @@
+/*
+ * schema_compatibility.h
+ *		The compatibility level of a subject.
+ */
+#ifndef ACEMQ_SCHEMA_COMPATIBILITY_H
+#define ACEMQ_SCHEMA_COMPATIBILITY_H
+
+#include "schema_rows.h"
+
+/* For both, the caller holds the counter's row, so that no version or level changes meanwhile. */
+
+/* Raise AQ009 unless the subject's level allows this new definition. */
+extern void schema_enforce_level(const SchemaEntry *entry);
+
+/* Raises 22023 if there is no such level. */
+extern void schema_store_level(text *subject, const text *name);
+
+#endif /* ACEMQ_SCHEMA_COMPATIBILITY_H */

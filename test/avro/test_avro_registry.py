@@ -1,0 +1,160 @@
+"""Compatibility levels, the validation of definitions, and the cache of parsed schemas."""
+
+import concurrent.futures
+import json
+import os
+
+import pytest
+
+from avro_support import Schema, array, logical, raises, record
+from checks import await_until
+from cluster import fetch
+from processes import new_dir
+
+REGISTER = "SELECT id FROM acemq.schema_register(%s, 'avro', %s)"
+SET_LEVEL = "SELECT acemq.schema_set_compatibility(%s, %s)"
+LEVELS = ["none", "backward", "forward", "full", "backward_transitive", "forward_transitive", "full_transitive"]
+
+
+@pytest.fixture(scope="module")
+def database(cluster):
+    with cluster.database(__name__, {"synchronous_commit": "off"}) as database:
+        yield database
+
+
+@pytest.mark.parametrize("level", LEVELS)
+@pytest.mark.parametrize("new, refused_at", [
+    (record(a="int", c=("int", 0)), ""),
+    (record(a="long"), "forward full forward_transitive full_transitive"),
+    (record(a="int", c="int"), "backward full backward_transitive full_transitive"),
+    (record(a="int", b="int"), "backward_transitive full_transitive"),
+    (record(), "forward_transitive full_transitive"),
+    ("nonsense", " ".join(LEVELS[1:]))])
+def test_levels(database, level, new, refused_at):
+    first = Schema(database, record(a="int"))
+    Schema(database, record(a=("int", 0), b=("int", 0)), first.subject)
+    database.sql(SET_LEVEL, (first.subject, level.upper()))
+    if level in refused_at.split():
+        assert first.check(new, None)
+        with raises("AQ009", f"level {level}"):
+            Schema(database, new, first.subject)
+    else:
+        assert Schema(database, new, first.subject).id == first.id + 2
+    assert Schema(database, record(a="int"), first.subject).id == first.id
+
+
+def test_problems_have_version_and_path(database):
+    old = Schema(database, record(lines=array(record("L", n="long")), at=logical("long", "timestamp-millis")))
+    assert old.check(record(lines=array(record("L", n="int")), at=logical("long", "timestamp-micros")), "backward") == [
+        (1, "$.lines[*].n", "new reader, old data: long cannot be read as int"),
+        (1, "$.at", "new reader, old data: timestamp-millis cannot be read as timestamp-micros")]
+
+
+@pytest.mark.parametrize("definition, path, problem", [
+    ('{"type": "int",\r\n}', "$", "line 2"), ('// licence\n"int"', "$", 'Token "/"'), ("{“type”: 1}", "$", "“type”"),
+    ('"\\é"', "$", "not JSON"), ("[" * 100_000, "$", "stack depth"), ("[null]", "$", "in quotes"),
+    (record(a="integer"), "$.a", '"integer" is not defined'), (record(a="array"), "$.a", "object of its own"),
+    (record(a=record()), "$.a", "already defined"), (record("a-b"), "$", "must match"), (record("int"), "$", "defined"),
+    (record(a=("int", "1")), "$.a", "default"), (record(a=(["int", "null"], None)), "$.a", "first type"),
+    (record(a=("bytes", "€")), "$.a", "default"), (["int", logical("int", "date")], "$", "twice"),
+    ([["int"]], "$", "contain a union"), ({"type": "fixed", "name": "F", "size": -1}, "$", "size"),
+    ({"type": "enum", "name": "E", "symbols": ["A", "A"]}, "$", "twice"), ({"type": "map"}, "$", '"values" is missing'),
+    ({"type": "enum", "name": "E", "symbols": ["A"], "default": "B"}, "$", "default"),
+], ids=lambda value: str(value)[:20])
+def test_invalid_definitions(database, definition, path, problem):
+    text = definition if isinstance(definition, str) else json.dumps(definition)
+    row, = database.sql("SELECT * FROM acemq.schema_check('unknown', %s)", (text,))
+    assert row[:2] == (None, path) and problem in row[2]
+
+
+def test_a_definition_as_windows_saves_it(database):
+    database.sql(SET_LEVEL, ("windows", "full"))
+    database.sql(REGISTER, ("windows", "\ufeff" + json.dumps(record(a=("int", 1)), indent="\t").replace("\n", "\r\n")))
+    assert database.value("SELECT acemq.avro_decode(acemq.avro_encode('windows', '{}'))") == {"a": 1}
+
+
+def test_a_format_that_cannot_be_checked_never_passes(database):
+    database.sql("""SELECT acemq.schema_register('proto', 'protobuf', '"int"')""")
+    database.sql(SET_LEVEL, ("proto", "backward"))
+    for call in ("""schema_register('proto', 'protobuf', '"long"')""", """schema_register('proto', 'avro', '"long"')""",
+                 "avro_encode('proto', '1')"):
+        with raises("AQ009", 'format "protobuf"'):
+            database.sql(f"SELECT acemq.{call}")
+    database.sql(SET_LEVEL, ("proto", "none"))
+    assert Schema(database, "long", "proto").encode(1) == b"\x02"
+
+
+@pytest.mark.parametrize("call, sqlstate", [
+    ("avro_encode('unknown', '1')", "AQ001"), ("avro_encode('known', '1', 2)", "AQ001"),
+    ("avro_encode(repeat('x', 9999), '1')", "AQ001"), ("avro_encode('known', '1', 0)", "22023"),
+    ("avro_encode('known', NULL)", "22004"), ("avro_encode(NULL, '1')", "22004"), ("avro_decode(NULL)", "22004"),
+    ("avro_decode('')", "22P03"), ("avro_decode('Obj...')", "22P03"), (r"avro_decode('\x00ffffffff')", "AQ001"),
+    ("avro_decode('', version => 1)", "22023"), ("schema_check('known', '1', 'both')", "22023"),
+    ("schema_check('known', NULL)", "22004"), ("schema_set_compatibility('known', 'both')", "22023"),
+    ("schema_set_compatibility('', 'full')", "22023"), ("schema_set_compatibility('known', NULL)", "22004")])
+def test_wrong_arguments(database, call, sqlstate):
+    Schema(database, "int", "known")
+    with raises(sqlstate):
+        database.sql(f"SELECT acemq.{call}")
+
+
+@pytest.mark.parametrize("first_does, isolation, sqlstate", [
+    ("register", "READ COMMITTED", "AQ009"), ("register", "REPEATABLE READ", "40001"),
+    ("set the level", "READ COMMITTED", "AQ009"), ("set the level", "SERIALIZABLE", "AQ009")])
+def test_a_registration_that_waited_is_checked_against_the_winner(database, first_does, isolation, sqlstate):
+    subject = Schema(database, "int").subject
+    database.sql(SET_LEVEL, (subject, "backward"))
+    first, second = database.connect(), database.connect()
+    second.set_session(isolation)
+    fetch(first, *((REGISTER, (subject, '"double"')) if first_does == "register" else (SET_LEVEL, (subject, "full"))))
+    pid = second.get_backend_pid()
+    with concurrent.futures.ThreadPoolExecutor() as pool, second:
+        with first:
+            waiting = pool.submit(fetch, second, REGISTER, (subject, '"long"'))
+            await_until(lambda: database.value("SELECT pg_blocking_pids(%s)", (pid,)), 60, "the second session waits")
+        with raises(sqlstate):
+            waiting.result()
+
+
+@pytest.mark.parametrize("begin, undo", [
+    ("BEGIN", "ROLLBACK"), ("BEGIN; SAVEPOINT s", "ROLLBACK TO s"),
+    ("TRUNCATE acemq.schema_registry, acemq.schema_registry_seq",) * 2,
+    ("DROP EXTENSION acemq; CREATE EXTENSION acemq",) * 2])
+def test_a_reused_id_means_its_new_schema(database, request, begin, undo):
+    request.addfinalizer(database.close)
+    database.sql(begin)
+    old = Schema(database, "int")
+    assert old.decode(old.encode(-1)) == -1
+    database.sql(undo)
+    with raises("AQ001"):
+        database.sql("BEGIN; SAVEPOINT attempt")
+        old.decode(b"\x01")
+    database.sql("ROLLBACK TO attempt")
+    new = Schema(database, "boolean", old.subject)
+    assert new.id == old.id and new.decode(new.encode(True)) is True
+
+
+def test_a_session_sees_the_changes_of_others(database):
+    def encoded(version=None):
+        return bytes(fetch(session, "SELECT acemq.avro_encode(%s, '0', %s)", (old.subject, version))[0][0])
+
+    old = Schema(database, "int")
+    with database.connect() as session:
+        session.set_session("REPEATABLE READ", readonly=True)
+        assert encoded() == old.frame + b"\0"
+        new = Schema(database, "float", old.subject)
+        assert (encoded(), encoded(1)) == (new.frame + bytes(4), old.frame + b"\0")
+        database.sql("DELETE FROM acemq.schema_registry WHERE id = %s", (new.id,))
+        assert encoded() == old.frame + b"\0"
+
+
+def test_levels_are_dumped_and_restored(cluster, database):
+    subject = Schema(database, "long").subject
+    database.sql(SET_LEVEL, (subject, "backward"))
+    server = ("-h", cluster.environment()["PGHOST"], "-p", str(cluster.port), "-U", "postgres")
+    dump = os.path.join(new_dir("avro-dump", cluster.user), "dump")
+    cluster.run("pg_dump", *server, "-Fc", "-f", dump, database.name)
+    with cluster.database("avro_restored", extensions=()) as restored:
+        cluster.run("pg_restore", *server, "--exit-on-error", "-d", restored.name, dump)
+        with raises("AQ009", "long cannot be read as int"):
+            Schema(restored, "int", subject)
