@@ -202,9 +202,9 @@ static void
 decode_enum(Decoder *decoder, const AvroType *writer, const AvroType *reader, const AvroPath *path, JsonbValue *out)
 {
 	const AvroMember *written = read_member(decoder, writer, path);
-	const AvroMember *symbol = reader == writer || reader == NULL ? written : avro_resolve_symbol(written, reader);
+	const AvroMember *symbol = written;
 
-	if (symbol == NULL)
+	if (reader != writer && reader != NULL && (symbol = avro_resolve_symbol(written, reader)) == NULL)
 		avro_error(AVRO_UNRESOLVED, path, psprintf(AVRO_NO_SYMBOL, written->name.data));
 	set_string(out, symbol->name);
 }

@@ -11,6 +11,7 @@
 #include "config/guc.h"
 #include "copy.h"
 #include "decode.h"
+#include "registry/schema_avro.h"
 #include "wire/claim_check_frame.h"
 #include "wire/header_json.h"
 
@@ -191,6 +192,21 @@ content_parse_as_json(const Received *message, Content *content)
 	run_parser(parse_json_body, &(Parse){message, content->body}, content);
 }
 
+/* Not a Parser, because it reads the registry.  A handler of acemq.message is called even if this fails. */
+static void
+parse_avro_body(Parse *parse, Content *content)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq payload", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	Jsonb *payload = unpack(parse) ? schema_avro_payload(parse->bytes.data, parse->bytes.len, &parse->problem) : NULL;
+
+	MemoryContextSwitchTo(caller);
+	content->payload = payload != NULL ? DatumGetJsonbPCopy(JsonbPGetDatum(payload)) : NULL;
+	content->problem = payload != NULL ? NULL : pstrdup(parse->problem);
+	content->failed_avro = payload == NULL;
+	MemoryContextDelete(scratch);
+}
+
 void
 content_parse(const Received *message, Content *content)
 {
@@ -201,6 +217,8 @@ content_parse(const Received *message, Content *content)
 		return;
 	if (labelled_json || content_type_is_generic(label))
 		content_parse_as_json(message, content);
+	else if (content_type_is(label, AVRO_CONTENT_TYPE))
+		parse_avro_body(&(Parse){message, content->body}, content);
 	else
 		content->problem = "the content type is not JSON";
 
@@ -220,7 +238,8 @@ frame_of(WireBytes body)
 bool
 content_needs_transaction(const Received *message)
 {
-	return GetDatabaseEncoding() != PG_UTF8 || frame_of(message->body) == CLAIM_CHECK_CHECKED;
+	return GetDatabaseEncoding() != PG_UTF8 || frame_of(message->body) == CLAIM_CHECK_CHECKED ||
+	       content_type_is(message->properties.content_type, AVRO_CONTENT_TYPE);
 }
 
 /* Replace a claim check by its payload, if that was found. */

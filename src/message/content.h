@@ -12,11 +12,12 @@
 typedef struct Content
 {
 	WireBytes body;      /* never decompressed; as received, if a claim check could not be redeemed */
-	Jsonb *payload;      /* NULL unless it is JSON */
+	Jsonb *payload;      /* NULL unless it is JSON or Avro */
 	const char *problem; /* why there is no payload; database encoding */
 	const char *claim;   /* the key of a claim check that has not been found */
 	bool undecodable;    /* it should have a payload and has none, or its claim check is not redeemed */
 	bool too_large;      /* for a setting or for this process's memory */
+	bool failed_avro;    /* a later attempt may succeed, once the schema is imported */
 } Content;
 
 /*

@@ -211,7 +211,7 @@ selector_hash(const Selector *selector, const Received *message)
 	{
 		content_open(message, &content);
 		content_parse(message, &content);
-		if (content.claim != NULL || content.too_large)
+		if (content.claim != NULL || content.too_large || content.failed_avro)
 			return SELECTOR_UNKNOWN;
 	}
 	for (const Selector *part = selector; part != NULL; part = part->next)

@@ -51,7 +51,8 @@ class Schema:
 
     def __init__(self, database, schema, subject=None):
         self.database, self.subject = database, subject or uuid.uuid4().hex
-        self.id = database.value("SELECT id FROM acemq.schema_register(%s, 'avro', %s)", (self.subject, json.dumps(schema)))
+        self.id = database.value("SELECT id FROM acemq.schema_register(%s, 'avro', %s)",
+                                 (self.subject, json.dumps(schema)))
         self.frame = b"\0" + self.id.to_bytes(4, "big")
 
     def encode(self, value):
@@ -60,11 +61,13 @@ class Schema:
         return body[5:]
 
     def decode(self, data, reader=None):
-        text = self.database.value("SELECT acemq.avro_decode(%s, %s)::text", (self.frame + data, reader and reader.subject))
+        text = self.database.value("SELECT acemq.avro_decode(%s, %s)::text",
+                                   (self.frame + data, reader and reader.subject))
         return json.loads(text, parse_float=Decimal)
 
     def check(self, schema, level):
-        return self.database.sql("SELECT * FROM acemq.schema_check(%s, %s, %s)", (self.subject, json.dumps(schema), level))
+        return self.database.sql("SELECT * FROM acemq.schema_check(%s, %s, %s)",
+                                 (self.subject, json.dumps(schema), level))
 
 
 def as_json(datum):
@@ -109,7 +112,8 @@ class Generator:
         if kind == "reference":
             return ["null", random.choice(list(self.named))]
         if kind == "union":
-            return [self.type(depth - 1, random.choice(group)) for group in random.sample(self.GROUPS, random.randint(1, 4))]
+            return [self.type(depth - 1, random.choice(group))
+                    for group in random.sample(self.GROUPS, random.randint(1, 4))]
         if kind in ("array", "map"):
             return {"type": kind, "items" if kind == "array" else "values": self.type(depth - 1)}
         if kind == "enum":
@@ -152,7 +156,8 @@ class Generator:
             "string": lambda: "".join(random.choices('ab "\\\né€😀', k=random.choice([0, 1, 2, 70]))),
             "enum": lambda: random.choice(schema["symbols"]),
             "array": lambda: [self.datum(schema["items"], depth + 1) for _ in range(random.randrange(4))],
-            "map": lambda: {self.datum("string"): self.datum(schema["values"], depth + 1) for _ in range(random.randrange(4))},
+            "map": lambda: {self.datum("string"): self.datum(schema["values"], depth + 1)
+                            for _ in range(random.randrange(4))},
             "record": lambda: {field["name"]: self.datum(field["type"], depth + 1) for field in schema["fields"]},
             "decimal": lambda: Decimal(f"{integer(92)}e-{schema['scale']}"),
             "uuid": lambda: str(uuid.UUID(int=random.getrandbits(128), version=4)),

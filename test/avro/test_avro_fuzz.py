@@ -74,7 +74,8 @@ def test_fuzz(target):
             input=f"CREATE FUNCTION fuzz(bool, cstring) RETURNS int LANGUAGE c AS '{work}/fuzz.so'\n"
                   f"SELECT fuzz({target == 'data'}, '{options}')\n",
             env={"LD_PRELOAD": f"{runtime('asan-%s.so')}:{work}/no_messages.so", "PATH": os.environ["PATH"],
-                 "ASAN_OPTIONS": "detect_leaks=0:detect_stack_use_after_return=0:quarantine_size_mb=16:malloc_context_size=4"},
+                 "ASAN_OPTIONS": "detect_leaks=0:detect_stack_use_after_return=0:"
+                                 "quarantine_size_mb=16:malloc_context_size=4"},
             user=owner, cwd=work, capture_output=True, text=True, errors="replace", timeout=SECONDS + 120)
     done = re.search(r"#\d+\s+DONE\s+cov: \d+.*", run.stderr)
     assert run.returncode == 0 and done, run.stderr[-6000:]

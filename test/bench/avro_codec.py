@@ -32,7 +32,8 @@ def prepare(database, count):
         database.sql("SELECT acemq.schema_register('bench', 'avro', %s)",
                      (json.dumps({"type": "record", "name": "Bench", "fields": version}),))
     columns = ", ".join(f"{value} AS field_{i}" for i, (_, value) in enumerate(FIELDS))
-    database.sql("CREATE TABLE bodies AS SELECT to_json(r)::text AS plain, acemq.avro_encode('bench', to_jsonb(r), 1) AS avro"
+    database.sql("CREATE TABLE bodies AS SELECT to_json(r)::text AS plain,"
+                 " acemq.avro_encode('bench', to_jsonb(r), 1) AS avro"
                  f" FROM (SELECT {columns} FROM generate_series(1, {count}) n) r")
     database.sql("VACUUM bodies")
 
@@ -53,8 +54,10 @@ def decode(stage, database, count):
 def consumer(stage, database, count):
     def rate(column, content_type):
         consume.prepare(stage, database, 0)
-        database.sql(f"SELECT count(acemq.outbox_add('', %s, {column}, content_type => %s)) FROM bodies", (QUEUE, content_type))
-        await_until(lambda: not database.sql("SELECT 1 FROM acemq.outbox LIMIT 1"), 300, "the queue is full", interval=0.2)
+        database.sql(f"SELECT count(acemq.outbox_add('', %s, {column}, content_type => %s)) FROM bodies",
+                     (QUEUE, content_type))
+        await_until(lambda: not database.sql("SELECT 1 FROM acemq.outbox LIMIT 1"), 300, "the queue is full",
+                    interval=0.2)
         stage.await_quiet()
         with consume.consumer(database):
             result = consume.rate(database, count)

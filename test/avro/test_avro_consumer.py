@@ -1,0 +1,57 @@
+"""Avro bodies as the payload of handlers, selectors and peek()."""
+
+import gzip
+
+from avro_support import Schema, record, varint
+from checks import await_until
+from consuming import await_effects, call, consume, publish, publish_all, role
+
+AVRO = {"content_type": "application/vnd.acemq.avro"}
+UNKNOWN_ID = b"\0\0\0\0\x63\x02"
+
+
+def test_peek_and_a_message_handler_get_the_payload_or_null(db):
+    body = Schema(db, record(n="int")).frame + b"\x02"
+    db.vhost.declare("q")
+    publish_all(db, [(body, AVRO), (body, {"content_type": "Application/VND.acemq.avro; v=1"}),
+                     (gzip.compress(body), {**AVRO, "content_encoding": "gzip"}),
+                     (body + b"\0", AVRO), (UNKNOWN_ID, AVRO), (body, {"content_type": "avro/binary"})])
+    expected = [{"n": 1}] * 3 + [None] * 3
+    with role(db, "operator") as operator:
+        db.sql(f"SET ROLE {operator}")
+        assert [payload for payload, in db.sql("SELECT payload FROM acemq.peek('q')")] == expected
+    await_until(lambda: db.vhost.count("q") == 6, 60, "the messages are back")
+    consume(db, declare=False)
+    assert [effect["payload"] for effect in await_effects(db, 6)] == expected
+
+
+def test_a_jsonb_handlers_message_is_parked_until_its_schema_is_imported(db):
+    frame = Schema(db, record(n="int")).frame
+    db.sql("CREATE TABLE got (payload jsonb); CREATE FUNCTION take(jsonb) RETURNS void LANGUAGE sql"
+           " AS 'INSERT INTO got VALUES ($1)'")
+    db.vhost.declare("q")
+    call(db, "consumer_create", "q", "q", "take")
+    publish_all(db, [(body, AVRO) for body in (frame, UNKNOWN_ID, b"{}", frame + b"\x02")])
+    await_until(lambda: db.sql("TABLE got") == [({"n": 1},)] and db.vhost.count("q.parked") == 3, 60,
+                "three are parked")
+    errors = " ".join(error for error, in db.sql("SELECT error FROM acemq.peek('q.parked')"))
+    for reason in ("$.n: the body ends too early", "no schema has the id 99", "does not begin with a zero byte"):
+        assert reason in errors
+
+    call(db, "schema_import", 99, "late", "AVRO", '"long"')
+    publish(db, UNKNOWN_ID, **AVRO)
+    await_until(lambda: (1,) in db.sql("TABLE got"), 60, "the running handler finds the schema")
+
+
+def test_selectors_read_avro_fields(db):
+    frame = Schema(db, record(k="int", n="int")).frame
+    consume(db, "PERFORM pg_advisory_xact_lock((m.payload->>'n')::int);", concurrency=2,
+            ordered_by="payload:k", idempotency_key="payload:n")
+    db.sql("SELECT pg_advisory_lock(1)")
+    publish(db, frame + varint(7) + varint(1), **AVRO)
+    await_until(lambda: db.sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"), 60,
+                "key 7 is busy")
+    publish_all(db, [(frame + varint(k) + varint(n), AVRO) for k, n in ((7, 2), (7, 2), (7, 3), (8, 4))])
+    assert [effect["payload"]["n"] for effect in await_effects(db, 1)] == [4]
+    db.sql("SELECT pg_advisory_unlock(1)")
+    assert [effect["payload"]["n"] for effect in await_effects(db, 4)] == [1, 4, 2, 3]
