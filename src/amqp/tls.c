@@ -107,6 +107,14 @@ no_passphrase(char *buffer, int size, int for_writing, void *arg)
 	return 0;
 }
 
+static bool
+is_address(const char *host)
+{
+	unsigned char address[sizeof(struct in6_addr)];
+
+	return inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1;
+}
+
 /*
  * The handshake begins: if the guard fired while the library was still
  * connecting, there was no socket yet that could have been shut down.  And the
@@ -118,8 +126,9 @@ handshake_progress(const SSL *ssl, int where, int value)
 	TlsVerdict *verdict = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
 
 	verdict->session = unconstify(SSL *, ssl);
+	/* RFC 6066 forbids an address as the server name. */
 	if ((where & SSL_CB_HANDSHAKE_START) != 0)
-		(void) SSL_set_tlsext_host_name(unconstify(SSL *, ssl), verdict->host);
+		(void) SSL_set_tlsext_host_name(unconstify(SSL *, ssl), (is_address(verdict->host) ? NULL : verdict->host));
 	guard_repeat();
 }
 
@@ -218,9 +227,8 @@ static bool
 expect_name(SSL_CTX *context, const char *host)
 {
 	X509_VERIFY_PARAM *param = SSL_CTX_get0_param(context);
-	unsigned char address[sizeof(struct in6_addr)];
 
-	if (inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1)
+	if (is_address(host))
 		return X509_VERIFY_PARAM_set1_ip_asc(param, host) == 1;
 	X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
 	return X509_VERIFY_PARAM_set1_host(param, host, strlen(host)) == 1;

@@ -174,13 +174,14 @@ def test_not_even_loosened(shop, authority):
         await_until(lambda: "presented a development certificate" in said()[0], 10, said)
 
 
-def test_asks_for_the_name(shop, authority):
-    """Of several that share an address, the one is meant that the URL names."""
+@pytest.mark.parametrize("host, name", [("localhost", "localhost"), ("127.0.0.1", None)])
+def test_asks_for_the_name(shop, authority, host, name):
+    """Of several that share an address, the one is meant that the URL names.  An address is no name."""
     asked = []
     with presenting(*authority.sign("named"), asked=asked) as port:
-        said_with(shop, url=f"amqps://me@localhost:{port}", tls_ca_file=authority.certificate, tls_verify="full")
+        said_with(shop, url=f"amqps://me@{host}:{port}", tls_ca_file=authority.certificate, tls_verify="full")
         await_until(lambda: asked, 10, "somebody has come")
-    assert set(asked) == {"localhost"}
+    assert set(asked) == {name}
 
 
 # -- certificates of ours ------------------------------------------------------
