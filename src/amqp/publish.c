@@ -75,6 +75,7 @@ check_message(BrokerConn *conn, const BrokerMessage *message, WireBytes *encoded
               BrokerError *error)
 {
 	const char *problem = name_problem(message);
+	int room = (int) frame_payload_max(conn) - RABBIT_CONTENT_HEADER;
 	MemoryContext caller;
 
 	if (problem == NULL && message->properties.data == NULL)
@@ -85,8 +86,12 @@ check_message(BrokerConn *conn, const BrokerMessage *message, WireBytes *encoded
 	MemoryContextReset(conn->scratch);
 	caller = MemoryContextSwitchTo(conn->scratch);
 	*encoded = message_properties(message);
+	/* A copy is made without knowing that the broker asks for smaller frames. */
+	if (message->properties.data != NULL && encoded->len > room &&
+	    properties_read(encoded->data, encoded->len, properties) && properties_fit(properties, room))
+		*encoded = properties_write(properties);
 	MemoryContextSwitchTo(caller);
-	if (encoded->data == NULL || (Size) encoded->len + RABBIT_CONTENT_HEADER > frame_payload_max(conn))
+	if (encoded->data == NULL || encoded->len > room)
 		return refuse(error, "its headers do not fit into one frame");
 	if (!properties_read(encoded->data, encoded->len, properties))
 		return refuse(error, "its properties are malformed");

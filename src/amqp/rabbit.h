@@ -38,12 +38,6 @@
 /* The frame size we offer.  Larger frames cost memory, smaller ones system calls. */
 #define RABBIT_FRAME_MAX 131072
 
-/*
- * The largest frame we take.  RabbitMQ never splits a content header, and sends
- * one that exceeds the agreed size when it has added headers of its own.
- */
-#define RABBIT_RECEIVED_MAX (2 * (Size) RABBIT_FRAME_MAX)
-
 /* The number of channels we offer, which is RabbitMQ's default. */
 #define RABBIT_CHANNEL_MAX 2047
 

@@ -20,6 +20,9 @@
 /* One read takes a whole TLS record, so no input waits inside OpenSSL where poll() cannot see it. */
 #define READ_SIZE 65536
 
+/* The input buffer grows beyond this only while it holds an oversized content header. */
+#define INPUT_SIZE ((Size) 2 * RABBIT_FRAME_MAX + READ_SIZE)
+
 /* The methods we receive hold a few short strings.  The limit bounds the library's recursion on others. */
 #define MAX_METHOD_RECEIVED 4096
 
@@ -34,15 +37,17 @@ struct Transport
 	amqp_pool_t pool; /* of the last method decoded */
 	Size start;       /* input[start..end) has not been parsed */
 	Size end;
-	char input[FLEXIBLE_ARRAY_MEMBER];
+	Size capacity;
+	char *input;
 };
 
 void
 transport_start(BrokerConn *conn)
 {
-	Transport *transport = MemoryContextAlloc(conn->context, sizeof(Transport) + RABBIT_RECEIVED_MAX + READ_SIZE);
+	Transport *transport = MemoryContextAllocZero(conn->context, sizeof(Transport));
 
-	memset(transport, 0, sizeof(Transport));
+	transport->capacity = INPUT_SIZE;
+	transport->input = MemoryContextAlloc(conn->context, INPUT_SIZE);
 	transport->heartbeat_ms = amqp_get_heartbeat(conn->rabbit) * 1000;
 	transport->sent_at = transport->received_at = steady_ms();
 	init_amqp_pool(&transport->pool, MAX_METHOD_RECEIVED);
@@ -197,7 +202,8 @@ parse_frame(Transport *transport, amqp_frame_t *frame)
 	if (available < RABBIT_FRAME_HEAD)
 		return AMQP_STATUS_TIMEOUT;
 	len = big_endian_get(head + 3, 4);
-	if (len > RABBIT_RECEIVED_MAX - RABBIT_FRAME_OVERHEAD)
+	/* RabbitMQ never splits a content header, whatever size was agreed, and other protocols allow huge ones. */
+	if (len > (head[0] == AMQP_FRAME_HEADER ? BROKER_MAX_BODY : 2 * (Size) RABBIT_FRAME_MAX))
 		return AMQP_STATUS_BAD_AMQP_DATA;
 	if (available < len + RABBIT_FRAME_OVERHEAD)
 		return AMQP_STATUS_TIMEOUT;
@@ -210,6 +216,24 @@ parse_frame(Transport *transport, amqp_frame_t *frame)
 	return decode_payload(transport, head + RABBIT_FRAME_HEAD, len, frame);
 }
 
+/* Drop what has been parsed, and leave room for one read.  The buffer follows what arrives, not what is announced. */
+static void
+make_room(Transport *transport)
+{
+	Size capacity = INPUT_SIZE;
+
+	transport->end -= transport->start;
+	if (transport->start > 0)
+		memmove(transport->input, transport->input + transport->start, transport->end);
+	transport->start = 0;
+
+	while (capacity < transport->end + READ_SIZE)
+		capacity *= 2;
+	if (capacity != transport->capacity)
+		transport->input = repalloc(transport->input, capacity);
+	transport->capacity = capacity;
+}
+
 /* Append what the socket holds to the input buffer.  AMQP_STATUS_TIMEOUT: nothing. */
 static int
 read_input(BrokerConn *conn)
@@ -218,11 +242,7 @@ read_input(BrokerConn *conn)
 	char *target;
 	int got;
 
-	transport->end -= transport->start;
-	if (transport->start > 0)
-		memmove(transport->input, transport->input + transport->start, transport->end);
-	transport->start = 0;
-
+	make_room(transport);
 	target = transport->input + transport->end;
 	got = conn->tls != NULL ? tls_read(conn, target, READ_SIZE)
 	                        : socket_result(recv(broker_socket(conn), target, READ_SIZE, MSG_DONTWAIT));

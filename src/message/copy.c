@@ -7,6 +7,9 @@
  */
 #include "copy.h"
 
+/* For the headers that a copy gains. */
+#define SPARE_BYTES 8192
+
 void
 copy_strip(WireProperties *properties)
 {
@@ -14,9 +17,11 @@ copy_strip(WireProperties *properties)
 
 	properties->user_id = WIRE_ABSENT;
 	properties->expiration = WIRE_ABSENT;
-	properties->delivery_mode = PROPERTIES_PERSISTENT;
 	for (int i = 0; i < (int) lengthof(headers); i++)
 		properties_remove_header(properties, headers[i]);
+	if (properties->headers.len > PROPERTIES_MAX_SIZE - SPARE_BYTES && properties_write(properties).data == NULL)
+		(void) properties_fit(properties, PROPERTIES_MAX_SIZE - SPARE_BYTES);
+	properties->delivery_mode = PROPERTIES_PERSISTENT;
 }
 
 void
@@ -71,8 +76,7 @@ copy_for_set_aside(const Received *message, const char *error)
 {
 	WireTable headers = {0};
 	WireField field;
-	Received bare;
-	WireBytes encoded;
+	WireBytes encoded = WIRE_ABSENT;
 
 	wire_table_add_string(&headers, HEADER_ERROR, error);
 	if (!properties_find_header(&message->properties, HEADER_ATTEMPT, &field) ||
@@ -81,16 +85,7 @@ copy_for_set_aside(const Received *message, const char *error)
 	add_destination(&headers, message);
 
 	/* If the received headers nearly fill a frame, ours give way, the error last. */
-	for (; headers.count >= 0; headers.count--)
-	{
+	for (; encoded.data == NULL && headers.count >= 0; headers.count--)
 		encoded = encode(message, &headers);
-		if (encoded.data != NULL)
-			return encoded;
-	}
-
-	/* Headers that exceed a frame by themselves cannot be published at all. */
-	bare = *message;
-	bare.properties.headers = WIRE_ABSENT;
-	headers.count = 1;
-	return encode(&bare, &headers);
+	return encoded;
 }

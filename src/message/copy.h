@@ -10,7 +10,8 @@
 
 /*
  * Remove what the broker would act on a second time (user-id, expiration, CC,
- * BCC, delivery counts, the stream offset) and make the message persistent.
+ * BCC, delivery counts, the stream offset) and make the message persistent.  If
+ * the rest exceeds a frame, leave out the largest headers: see properties_fit().
  */
 extern void copy_strip(WireProperties *properties);
 

@@ -431,3 +431,99 @@ properties_write(const WireProperties *properties)
 	pfree(encoded);
 	return WIRE_ABSENT;
 }
+
+/* ---- fitting into a frame ---- */
+
+#define MAX_OMITTED_NAMES 512
+#define MORE_NAMES        "..."
+
+typedef struct Omission
+{
+	char *headers; /* edited in place */
+	int len;
+	int max_len;
+	char names[MAX_OMITTED_NAMES + sizeof(MORE_NAMES)];
+	int names_len;
+	bool more_names;
+} Omission;
+
+/* Is it part of the envelope, or of a pattern such as a routing slip? */
+static bool
+is_acemq_header(const WireField *field)
+{
+	return (field->name_len > 8 && memcmp(field->name, "x-acemq-", 8) == 0) ||
+	       (field->name_len > 6 && memcmp(field->name, "acemq-", 6) == 0);
+}
+
+/* Add a name and a comma to the list. */
+static void
+note_omitted(Omission *omission, const char *name, int len)
+{
+	if (omission->names_len + len >= MAX_OMITTED_NAMES)
+	{
+		omission->more_names = true;
+		return;
+	}
+	*put_bytes(omission->names + omission->names_len, name, len) = ',';
+	omission->names_len += len + 1;
+}
+
+/* Leave out headers of at least `min_size` bytes, as far as needed, and all from a malformed one on. */
+static void
+omit_headers(Omission *omission, int min_size, bool acemq_too)
+{
+	Reader reader = reader_of((WireBytes){omission->headers, omission->len});
+	char *out = omission->headers;
+	WireField field;
+	WireBytes items;
+
+	for (const char *start = reader.next; take_field(&reader, true, &field, &items); start = reader.next)
+	{
+		int size = (int) (reader.next - start);
+
+		if (omission->len > omission->max_len && size >= min_size && (acemq_too || !is_acemq_header(&field)))
+		{
+			note_omitted(omission, field.name, field.name_len);
+			omission->len -= size;
+		}
+		else
+			out = (char *) memmove(out, start, size) + size;
+	}
+	omission->more_names |= reader.failed;
+	omission->len = (int) (out - omission->headers);
+}
+
+/* Halving the threshold finds the largest ones without sorting.  True if the rest fits. */
+static bool
+omit_largest(Omission *omission, bool acemq_too)
+{
+	for (int size = omission->len; size > 0 && omission->len > omission->max_len; size /= 2)
+		omit_headers(omission, size, acemq_too);
+	return omission->len <= omission->max_len;
+}
+
+bool
+properties_fit(WireProperties *properties, int max_size)
+{
+	Omission omission = {.len = properties->headers.len};
+	WireField note;
+	bool kept_ours;
+
+	/* The note's name, kind and length take fewer than 32 bytes. */
+	omission.max_len = max_size - MAX_SIZE_WITHOUT_HEADERS - (int) sizeof(omission.names) - 32;
+	if (omission.len <= Max(omission.max_len, 0))
+		return true;
+	if (properties_find_header(properties, HEADER_OMITTED, &note) && note.kind == WIRE_STRING)
+		note_omitted(&omission, note.value.string.data, note.value.string.len);
+	omission.headers = memcpy(palloc(omission.len), properties->headers.data, omission.len);
+	kept_ours = omit_largest(&omission, false);
+	(void) omit_largest(&omission, true);
+
+	memcpy(omission.names + omission.names_len, MORE_NAMES, sizeof(MORE_NAMES));
+	note = (WireField){.name = HEADER_OMITTED, .name_len = sizeof(HEADER_OMITTED) - 1, .kind = WIRE_STRING};
+	note.value.string.data = omission.names;
+	note.value.string.len = omission.names_len + (omission.more_names ? (int) strlen(MORE_NAMES) : -1);
+	properties->headers = (WireBytes){omission.headers, omission.len};
+	properties_set_headers(properties, &(WireTable){&note, 1, 1});
+	return kept_ours;
+}

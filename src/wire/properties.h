@@ -83,4 +83,14 @@ extern bool properties_find_header(const WireProperties *properties, const char 
 extern void properties_set_headers(WireProperties *properties, const WireTable *headers);
 extern void properties_remove_header(WireProperties *properties, const char *name);
 
+/* Names what properties_fit() has left out, separated by commas. */
+#define HEADER_OMITTED "acemq-omitted-headers"
+
+/*
+ * Leave out the largest headers until the encoded properties take at most
+ * `max_size` bytes, which is 4,000 or more.  AceMQ's own headers go last: false
+ * if the others were not enough.
+ */
+extern bool properties_fit(WireProperties *properties, int max_size);
+
 #endif /* ACEMQ_PROPERTIES_H */

@@ -123,6 +123,47 @@ test_limits(void)
 	CHECK(properties_write(&properties).data == NULL);
 }
 
+/* Whatever the sizes: it fits, keeps the envelope, and each header is either there or named. */
+static void
+test_fit(unsigned seed)
+{
+	static char filling[200000];
+	static char names[300][8];
+	WireProperties properties;
+	WireTable headers = {0};
+	WireField note = {.value.string.data = ""};
+	WireField field;
+	const char *omitted;
+	int max_size;
+	int count;
+
+	srand(seed);
+	max_size = rand() % 2 == 0 ? 4000 : PROPERTIES_MAX_SIZE;
+	count = rand() % lengthof(names);
+	wire_table_add_string(&headers, "x-acemq-id", "longer than many of the others");
+	for (int i = 0; i < count; i++)
+	{
+		WireField *added = wire_table_add(&headers, names[i], sprintf(names[i], "<%u>", i % 1000U), WIRE_STRING);
+
+		added->value.string.data = filling;
+		added->value.string.len = rand() % (sizeof(filling) >> (seed % 8 + rand() % 9));
+	}
+	properties_init(&properties);
+	properties_set_headers(&properties, &headers);
+	CHECK(properties_fit(&properties, max_size));
+	CHECK(properties_write(&properties).data != NULL && properties_write(&properties).len <= max_size);
+	CHECK(properties_count_fields(&properties) > 0 && properties_find_header(&properties, "x-acemq-id", &field));
+	if (properties_find_header(&properties, HEADER_OMITTED, &field))
+		note = field;
+	omitted = pnstrdup(note.value.string.data, note.value.string.len);
+	for (int i = 0; i < count; i++)
+	{
+		bool named = strstr(omitted, names[i]) != NULL;
+
+		CHECK(properties_find_header(&properties, names[i], &field) ? !named : named || strstr(omitted, "...") != NULL);
+	}
+}
+
 int
 main(void)
 {
@@ -131,5 +172,7 @@ main(void)
 	RUN(test_limits());
 	for (unsigned seed = 1; seed <= 3; seed++)
 		RUN(test_random(seed));
+	for (unsigned seed = 1; seed <= 32; seed++)
+		RUN(test_fit(seed));
 	return check_report();
 }
