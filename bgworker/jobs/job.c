@@ -74,6 +74,16 @@ receive(void)
 	return result == SHM_MQ_SUCCESS ? data : NULL;
 }
 
+void
+job_unpack(Job *job, const JobHeader *header, const char *content)
+{
+	job->header = *header;
+	job->exchange = content;
+	job->routing_key = job->exchange + strlen(job->exchange) + 1;
+	job->properties = job->routing_key + strlen(job->routing_key) + 1;
+	job->body = job->properties + header->properties_len;
+}
+
 /* Announce the next job, then check for a recall.  process_reclaim() does the reverse, so one side sees the other. */
 static bool
 may_start(void)
@@ -94,12 +104,7 @@ job_next(Job *job)
 	if (data == NULL)
 		return false;
 
-	memcpy(&job->header, data, sizeof(JobHeader));
-	job->exchange = data + sizeof(JobHeader);
-	job->routing_key = job->exchange + strlen(job->exchange) + 1;
-	job->properties = job->routing_key + strlen(job->routing_key) + 1;
-	job->body = job->properties + job->header.properties_len;
-
+	job_unpack(job, (const JobHeader *) data, data + sizeof(JobHeader));
 	crashes_set_running(job->header.fingerprint);
 	return true;
 }

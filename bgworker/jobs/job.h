@@ -46,6 +46,9 @@ typedef struct Job
 	const char *body;
 } Job;
 
+/* Point into the content that follows a header: see job_pipe.h. */
+extern void job_unpack(Job *job, const JobHeader *header, const char *content);
+
 typedef enum JobStatus
 {
 	JOB_DONE,    /* committed, with its copy if it needs one: acknowledge it when that is durable */

@@ -22,6 +22,9 @@
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "storage/lwlock.h"
+#include "utils/timestamp.h"
+
+#define STANDBY_LOST_MS 10000
 
 /*
  * The insert position is where the next record will start.  When the previous
@@ -61,4 +64,32 @@ durability_confirmed(void)
 	confirmed = WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
 	LWLockRelease(SyncRepLock);
 	return confirmed;
+}
+
+/* Are as many synchronous standbys connected as a commit needs? */
+static bool
+standbys_are_connected(void)
+{
+	SyncRepStandbyData *standbys;
+	int count = SyncRepGetCandidateStandbys(&standbys);
+
+	pfree(standbys);
+	return SyncRepConfig == NULL || count >= SyncRepConfig->num_sync;
+}
+
+/* A standby that is cut off stays connected until wal_sender_timeout, so progress counts as well. */
+bool
+durability_standby_is_lost(TimestampTz now)
+{
+	static XLogRecPtr last_confirmed = InvalidXLogRecPtr;
+	static TimestampTz silent_since = 0; /* DT_NOEND: it is not silent.  A new process assumes the worst */
+	XLogRecPtr confirmed = durability_confirmed();
+
+	if (confirmed == PG_UINT64_MAX ||
+	    (standbys_are_connected() && (confirmed != last_confirmed || confirmed >= GetFlushRecPtr(NULL))))
+		silent_since = DT_NOEND;
+	else
+		silent_since = Min(silent_since, now);
+	last_confirmed = confirmed;
+	return silent_since != DT_NOEND && TimestampDifferenceExceeds(silent_since, now, STANDBY_LOST_MS);
 }

@@ -12,6 +12,7 @@
 #include "base/acemq.h"
 
 #include "access/xlogdefs.h"
+#include "datatype/timestamp.h"
 
 /* Nothing wakes the worker when a standby confirms: it polls at this interval while it waits. */
 #define DURABILITY_POLL_MS 10
@@ -24,5 +25,8 @@ extern void durability_flush(XLogRecPtr upto);
 
 /* Up to where synchronous standbys have confirmed; the largest position there is when none are configured. */
 extern XLogRecPtr durability_confirmed(void);
+
+/* Have the synchronous standbys been missing or silent for ten seconds?  Call it about once a second. */
+extern bool durability_standby_is_lost(TimestampTz now);
 
 #endif /* ACEMQ_DURABILITY_H */

@@ -25,6 +25,8 @@ struct Backlog
 {
 	dlist_head deliveries; /* in order of arrival */
 	int unassigned;
+	int redelivered;
+	int stopped; /* deliveries with stops */
 	Size bytes;
 	HTAB *keys;
 	uint64 pass;
@@ -55,6 +57,7 @@ backlog_add(Backlog *backlog, Delivery *delivery, uint64 key)
 
 	dlist_push_tail(&backlog->deliveries, &delivery->backlog_node);
 	backlog->unassigned++;
+	backlog->redelivered += delivery->returns >= 0;
 	backlog->bytes += delivery->size;
 	if (key == BACKLOG_NO_KEY)
 		return;
@@ -69,6 +72,9 @@ void
 backlog_remove(Backlog *backlog, Delivery *delivery)
 {
 	dlist_delete(&delivery->backlog_node);
+	backlog->unassigned -= delivery->process == NULL;
+	backlog->redelivered -= delivery->returns >= 0;
+	backlog->stopped -= delivery->stops > 0;
 	backlog->bytes -= delivery->size;
 	if (delivery->key != NULL && --delivery->key->deliveries == 0)
 		(void) hash_search(backlog->keys, &delivery->key->hash, HASH_REMOVE, NULL);
@@ -131,4 +137,47 @@ Size
 backlog_bytes(const Backlog *backlog)
 {
 	return backlog->bytes;
+}
+
+int
+backlog_count_stop(Backlog *backlog, Delivery *delivery)
+{
+	backlog->stopped += delivery->stops == 0;
+	return ++delivery->stops;
+}
+
+bool
+backlog_has_stopped(const Backlog *backlog)
+{
+	return backlog->stopped > 0;
+}
+
+int
+backlog_most_returns(Backlog *backlog)
+{
+	int most = -1;
+	dlist_iter iter;
+
+	if (backlog->redelivered > 0)
+		dlist_foreach (iter, &backlog->deliveries)
+			most = Max(most, dlist_container(Delivery, backlog_node, iter.cur)->returns);
+	return most;
+}
+
+List *
+backlog_returned(Backlog *backlog, int min_returns)
+{
+	List *found = NIL;
+	dlist_iter iter;
+
+	if (backlog->redelivered == 0)
+		return NIL;
+	dlist_foreach (iter, &backlog->deliveries)
+	{
+		Delivery *delivery = dlist_container(Delivery, backlog_node, iter.cur);
+
+		if (delivery->process == NULL && delivery->returns >= min_returns)
+			found = lappend(found, delivery);
+	}
+	return found;
 }

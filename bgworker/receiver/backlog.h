@@ -7,6 +7,8 @@
 
 #include "pool.h"
 
+#include "nodes/pg_list.h"
+
 #define BACKLOG_NO_KEY      UINT64CONST(0)
 #define BACKLOG_UNKNOWN_KEY PG_UINT64_MAX /* runs after all before it, and before all after it */
 
@@ -18,7 +20,7 @@ extern void backlog_free(Backlog *backlog);
 
 /* Deliveries of one key finish in the order in which they are added. */
 extern void backlog_add(Backlog *backlog, Delivery *delivery, uint64 key);
-/* A delivery has come back from its process: finished, or to be run again. */
+/* A delivery is finished, or has come back from its process to be run again. */
 extern void backlog_remove(Backlog *backlog, Delivery *delivery);
 extern void backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before);
 
@@ -26,5 +28,13 @@ extern void backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz n
 extern void backlog_dispatch(Backlog *backlog, Borrower *borrower, uint32 generation, StepClock *clock);
 
 extern Size backlog_bytes(const Backlog *backlog);
+
+/* Count a JOB_STOP of this delivery; how many it has had. */
+extern int backlog_count_stop(Backlog *backlog, Delivery *delivery);
+extern bool backlog_has_stopped(const Backlog *backlog);
+
+/* The highest Delivery.returns, or -1; the deliveries with at least so many that no process has. */
+extern int backlog_most_returns(Backlog *backlog);
+extern List *backlog_returned(Backlog *backlog, int min_returns);
 
 #endif /* ACEMQ_BACKLOG_H */

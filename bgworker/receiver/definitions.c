@@ -19,7 +19,7 @@
 /* The casts make the result safe to read whatever the table's owner has altered. */
 static SavedPlan select_consumers = {
     "SELECT c.id::uuid, c.xmin,"
-    " hashtextextended(ROW(c.queue, r.oid, c.concurrency, c.prefetch, c.ordered_by, p.epoch)::text, 0),"
+    " hashtextextended(ROW(c.queue, r.oid, c.ordered_by, p.epoch)::text, 0),"
     " c.name::text, c.queue::text, r.oid, c.paused IS TRUE,"
     " GREATEST(c.concurrency, 1)::int8, GREATEST(c.prefetch, 1)::int8, c.ordered_by::text,"
     " c.stream_offset IS NOT NULL, COALESCE(p.epoch, 0), COALESCE(p.handled, -1), COALESCE(p.fingerprint, 0),"

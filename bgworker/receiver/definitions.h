@@ -23,7 +23,7 @@ typedef struct ConsumerSpec
 {
 	pg_uuid_t id;
 	uint32 generation; /* changes with the row */
-	int64 shape;       /* changes with whatever needs new subscriptions */
+	int64 shape;       /* changes with whatever needs new subscriptions at once */
 	char name[ACEMQ_MAX_CONSUMER_NAME + 1];
 	char queue[ACEMQ_MAX_SHORTSTR + 1];
 	char wire_queue[ACEMQ_MAX_SHORTSTR + 1]; /* UTF-8 */

@@ -33,8 +33,54 @@ store_part(Delivery *delivery, Size offset, const shm_mq_iovec *part)
 		         errhint("Free disk space, or lower the prefetch of consumers that get large messages.")));
 }
 
+/* The same for all parts. */
+static void
+store(Delivery *delivery, const shm_mq_iovec *parts, int nparts)
+{
+	for (int i = 0; i < nparts; i++)
+	{
+		store_part(delivery, delivery->size, &parts[i]);
+		delivery->size += parts[i].len;
+	}
+}
+
+/* Store them in a new file.  An error leaves nothing to clean up but that file, and must not end the worker. */
+static void
+store_in_file(Delivery *delivery, const shm_mq_iovec *parts, int nparts, const char **error)
+{
+	MemoryContext caller = CurrentMemoryContext;
+
+	PG_TRY();
+	{
+		delivery->file = OpenTemporaryFile(true);
+		store(delivery, parts, nparts);
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(caller);
+		*error = CopyErrorData()->message;
+		FlushErrorState();
+	}
+	PG_END_TRY();
+}
+
+/* See Delivery.returns.  On a first delivery, the header can only be left over from another queue. */
+static int
+count_returns(const BrokerDelivery *message)
+{
+	WireProperties properties;
+	WireField count;
+
+	if (!message->redelivered)
+		return -1;
+	(void) properties_read(message->properties.data, message->properties.len, &properties);
+	if (!properties_find_header(&properties, "x-delivery-count", &count) || count.kind != WIRE_INT64)
+		return 0;
+	return (int) Min(Max(count.value.integer, 0), PG_INT32_MAX);
+}
+
 Delivery *
-delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill)
+delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill, const char **error)
 {
 	const shm_mq_iovec parts[] = {{message->exchange, strlen(message->exchange) + 1},
 	                              {message->routing_key, strlen(message->routing_key) + 1},
@@ -47,22 +93,18 @@ delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_sp
 	if (context == NULL)
 		context = AllocSetContextCreate(TopMemoryContext, "acemq deliveries", ALLOCSET_DEFAULT_SIZES);
 	delivery = MemoryContextAlloc(context, sizeof(Delivery) + (spill ? 0 : size));
-	*delivery = (Delivery){.job = *job, .file = -1, .tag = message->tag};
+	*delivery = (Delivery){.job = *job, .returns = count_returns(message), .file = -1, .tag = message->tag};
 	delivery->job.redelivered = message->redelivered;
 	delivery->job.properties_len = message->properties.len;
 	delivery->job.body_len = message->body_len;
 
 	if (spill)
-		delivery->file = OpenTemporaryFile(true);
+		store_in_file(delivery, parts, lengthof(parts), error);
 	else
 	{
 		delivery->content = (char *) (delivery + 1);
 		memory_used += size;
-	}
-	for (int i = 0; i < lengthof(parts); i++)
-	{
-		store_part(delivery, delivery->size, &parts[i]);
-		delivery->size += parts[i].len;
+		store(delivery, parts, lengthof(parts));
 	}
 	return delivery;
 }
@@ -82,15 +124,17 @@ const char *
 delivery_load(Delivery *delivery)
 {
 	int size = (int) delivery->size;
+	char *content = delivery->content;
 
-	if (delivery->content != NULL)
-		return delivery->content;
-	delivery->content = MemoryContextAlloc(context, size);
-	if (FileRead(delivery->file, delivery->content, size, 0, WAIT_EVENT_BUFFILE_READ) != size)
+	if (content != NULL)
+		return content;
+	content = MemoryContextAlloc(context, size);
+	if (FileRead(delivery->file, content, size, 0, WAIT_EVENT_BUFFILE_READ) != size)
 		ereport(ERROR,
 		        (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", FilePathName(delivery->file)),
 		         errhint("The broker will deliver the message again.")));
-	return delivery->content;
+	delivery->content = content;
+	return content;
 }
 
 void

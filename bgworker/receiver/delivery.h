@@ -15,6 +15,7 @@
 typedef struct Delivery
 {
 	JobHeader job;
+	int returns; /* to its queue so far; 0: it is redelivered by a queue that does not count; -1: it is new */
 
 	/* delivery.c: what follows the header in a job */
 	char *content;
@@ -32,10 +33,15 @@ typedef struct Delivery
 	struct OrderingKey *key;        /* NULL: not ordered */
 	struct HandlerProcess *process; /* NULL: waiting for one */
 	TimestampTz not_before;
+	int stops; /* results of JOB_STOP */
 } Delivery;
 
-/* Copy a message.  With `may_spill`, into a temporary file if the receiver's memory is used up. */
-extern Delivery *delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill);
+/*
+ * Copy a message.  With `may_spill`, into a temporary file if the receiver's memory
+ * is used up.  If that fails, *error is set and the delivery can only be requeued.
+ */
+extern Delivery *delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill,
+                                 const char **error);
 extern void delivery_free(Delivery *delivery);
 
 /* The content, read back if it was spilled.  Valid until delivery_unload(). */

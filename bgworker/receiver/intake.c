@@ -6,6 +6,9 @@
  * pause, a new definition, a problem, a lost connection) leads to DRAINING and
  * from there to IDLE.  So it subscribes only when it is able to work, and never
  * while a handler still runs a message of an earlier subscription.
+ *
+ * Draining returns the prefetched messages to their queue, which may count that
+ * toward a delivery limit.  So no cause may drain a consumer again and again.
  */
 #include "intake.h"
 
@@ -16,6 +19,8 @@
 #include "config/link_options.h"
 #include "identify.h"
 #include "jobs/crashes.h"
+#include "process/db.h"
+#include "redelivery.h"
 #include "stream.h"
 #include "topology/applier.h"
 
@@ -24,9 +29,10 @@
 
 #define RETRY_FIRST_MS    250
 #define RETRY_MAX_MS      5000
-#define DRAIN_TIMEOUT_MS  20000 /* for a standby; a running handler is bounded by its own timeout */
-#define REPORT_AFTER_MS   5000  /* a wait this long is shown as a problem */
-#define HUNG_QUEUE_MS     60000
+#define DRAIN_TIMEOUT_MS  20000  /* for a standby; a running handler is bounded by its own timeout */
+#define REPORT_AFTER_MS   5000   /* a wait this long is shown as a problem */
+#define PAUSE_HOLD_MS     300000 /* see must_hold() */
+#define NO_SPILL_MS       60000
 #define RECOVERY_MS       3000
 #define MIN_RIVAL_WAIT_MS 10000
 
@@ -56,17 +62,23 @@ struct Intake
 
 	char stop_reason[CONSUMER_TEXT]; /* "" unless it is stopped */
 	int failures;                    /* since it last worked */
-	TimestampTz retry_at;            /* no start and no dispatch before this */
-	bool requeued;                   /* it gave its messages back for a JOB_STOP, and has finished none since */
+	TimestampTz retry_at;            /* no start before this */
+	bool requeued;                   /* it has returned its messages for a JOB_STOP */
 	TimestampTz rivals_since;        /* see must_wait_for_rivals(); 0: it is not waiting */
+	const char *rival;
+	TimestampTz paused_at;
+	TimestampTz no_spill_until; /* temporary files have failed, so it takes one message at a time; 0: they have not */
+	TimestampTz failing_since;  /* the first retry in place since a message was accepted; 0: none */
+	Replacement replacement;    /* how redelivery_replace() last ended */
+	TimestampTz replace_at;
 
 	bool refused; /* by the broker, for the first time; see intake_take_refusal() */
 
-	Preflight preflight;
 	Delivery *check;
 	Backlog *backlog;
 	Borrower borrower;
 	int64 typical_us; /* moving average of the duration of a job */
+	int prefetch;     /* of the present subscriptions */
 	int nsubscriptions;
 	Subscription *subscriptions[ACEMQ_MAX_HANDLERS];
 	bool attaching; /* a stream reader that has not got its first message */
@@ -98,13 +110,11 @@ drain(Intake *intake, StepClock *clock)
 	enter(intake, PHASE_DRAINING, clock);
 }
 
-/* Delay the next try, longer each time. */
-static void
-back_off(Intake *intake, StepClock *clock)
+/* The time of the next try, later after each failure. */
+static TimestampTz
+next_try(int failures, StepClock *clock)
 {
-	intake->failures = Min(intake->failures + 1, 10);
-	intake->retry_at =
-	    TimestampTzPlusMilliseconds(clock->now, backoff_delay_ms(intake->failures, RETRY_FIRST_MS, RETRY_MAX_MS));
+	return TimestampTzPlusMilliseconds(clock->now, backoff_delay_ms(Min(failures, 10), RETRY_FIRST_MS, RETRY_MAX_MS));
 }
 
 /* Give up the subscriptions and start again later.  Without a reason, it is not shown as stopped. */
@@ -112,8 +122,16 @@ static void
 stop(Intake *intake, const char *reason, StepClock *clock)
 {
 	copy_clipped(intake->stop_reason, sizeof(intake->stop_reason), reason);
-	back_off(intake, clock);
+	intake->retry_at = next_try(++intake->failures, clock);
 	drain(intake, clock);
+}
+
+/* The same where another try could make the queue drop a message. */
+static void
+stop_until_resumed(Intake *intake, const char *reason, StepClock *clock)
+{
+	stop(intake, psprintf("%s; call acemq.consumer_resume() when that is fixed", reason), clock);
+	intake->retry_at = DT_NOEND;
 }
 
 /* Should it be consuming, as far as its definition says? */
@@ -156,6 +174,8 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 		intake->requeued = false;
 		intake->stop_reason[0] = '\0';
 	}
+	if (!intake->definition.paused)
+		intake->paused_at = clock->now;
 	intake->definition = *definition;
 	strlcpy(intake->stats.name, definition->name, sizeof(intake->stats.name));
 	strlcpy(intake->stats.queue, definition->queue, sizeof(intake->stats.queue));
@@ -163,10 +183,7 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 	if (intake->phase == PHASE_REREADING && definition->problem[0] != '\0')
 		stop(intake, definition->problem, clock);
 	else if (intake->phase == PHASE_REREADING)
-	{
-		preflight_begin(&intake->preflight, definition->wire_queue);
 		enter(intake, PHASE_PREFLIGHT, clock);
-	}
 }
 
 bool
@@ -238,26 +255,6 @@ attach_to_stream(Intake *intake, Delivery *delivery, StepClock *clock)
 	return false;
 }
 
-void
-intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, StepClock *clock)
-{
-	Intake *intake = subscription_owner(subscription);
-	JobHeader job = new_job(intake, JOB_HANDLE);
-	Size bytes = backlog_bytes(intake->backlog) + message->properties.len + message->body_len;
-	Delivery *delivery;
-
-	identify_message(&intake->definition, message, &job);
-	delivery = delivery_create(&job, message, bytes > RESERVED_BYTES);
-	subscription_add(subscription, delivery);
-
-	if (intake->phase == PHASE_DRAINING)
-		return;
-	if (message->state != BROKER_DELIVERY_WHOLE)
-		stop(intake, "a message is too large for the worker's memory", clock);
-	else if (!intake->attaching || attach_to_stream(intake, delivery, clock))
-		backlog_add(intake->backlog, delivery, identify_ordering_key(&intake->definition, message));
-}
-
 /* Show an error as the consumer's last one. */
 static void
 note_error(Intake *intake, const char *error, StepClock *clock)
@@ -265,6 +262,36 @@ note_error(Intake *intake, const char *error, StepClock *clock)
 	copy_clipped(intake->stats.last_error, sizeof(intake->stats.last_error), error);
 	intake->stats.last_error_at = clock->now;
 	intake->stats_changed = true;
+}
+
+void
+intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, StepClock *clock)
+{
+	Intake *intake = subscription_owner(subscription);
+	JobHeader job = new_job(intake, JOB_HANDLE);
+	Size bytes = backlog_bytes(intake->backlog) + message->properties.len + message->body_len;
+	bool may_spill = bytes > RESERVED_BYTES && (intake->prefetch > 1 || intake->no_spill_until == 0);
+	const char *error = NULL;
+	Delivery *delivery;
+
+	identify_message(&intake->definition, message, &job);
+	delivery = delivery_create(&job, message, may_spill, &error);
+	subscription_add(subscription, delivery);
+
+	/* Files are tried again only after the messages that their failure has returned. */
+	if (error != NULL || (intake->no_spill_until != 0 && message->redelivered))
+		intake->no_spill_until = TimestampTzPlusMilliseconds(clock->now, NO_SPILL_MS);
+	if (error != NULL)
+	{
+		note_error(intake, error, clock);
+		drain(intake, clock);
+	}
+	else if (message->state != BROKER_DELIVERY_WHOLE)
+		stop_until_resumed(intake, "a message is too large for the worker's memory", clock);
+	else if (intake->phase == PHASE_DRAINING)
+		backlog_add(intake->backlog, delivery, BACKLOG_NO_KEY);
+	else if (!intake->attaching || attach_to_stream(intake, delivery, clock))
+		backlog_add(intake->backlog, delivery, identify_ordering_key(&intake->definition, message));
 }
 
 /* Count an attempt, which also shows that the consumer works. */
@@ -281,34 +308,35 @@ count_attempt(Intake *intake, const JobResult *result)
 	counters->unanswerable += result->unanswerable;
 	intake->typical_us += (result->duration_us - intake->typical_us) / 8;
 
-	if (intake->phase == PHASE_CONSUMING)
+	if (result->outcome == CONSUME_ACKED)
+		intake->failing_since = 0;
+	if (intake->phase == PHASE_CONSUMING && !backlog_has_stopped(intake->backlog))
 	{
 		intake->failures = 0;
-		intake->requeued = false;
 		intake->stop_reason[0] = '\0';
 	}
 }
 
 /*
- * A handler process cannot work.  If the check passes and messages still fail,
- * as on a full disk, keep them: every requeue may count towards the queue's
- * delivery limit.
+ * A handler process cannot work.  Return the messages once, so that another consumer
+ * can have them.  If the check passes and they come back and still fail, as on a
+ * full disk, keep them.  Returns when to try this one again.
  */
-static void
-take_stop(Intake *intake, const JobResult *result, StepClock *clock)
+static TimestampTz
+take_stop(Intake *intake, Delivery *delivery, const JobResult *result, StepClock *clock)
 {
 	intake->stats.counters.set_aside_failed += result->set_aside_failed;
 	if (intake->phase == PHASE_DRAINING)
-		return;
-	if (intake->phase == PHASE_CONSUMING && intake->requeued)
+		return 0;
+	if (intake->phase == PHASE_CONSUMING && intake->requeued &&
+	    (delivery->returns >= 0 || intake->failures > 0 || backlog_most_returns(intake->backlog) >= 0))
 	{
 		copy_clipped(intake->stop_reason, sizeof(intake->stop_reason), result->error);
-		back_off(intake, clock);
-		pool_withdraw(&intake->borrower);
-		return;
+		return next_try(backlog_count_stop(intake->backlog, delivery), clock);
 	}
 	intake->requeued |= intake->phase == PHASE_CONSUMING;
 	stop(intake, result->error, clock);
+	return 0;
 }
 
 /* A job is done: the check, or a message. */
@@ -345,9 +373,11 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			count_attempt(intake, result);
 			delivery->job.retries += result->outcome == CONSUME_RETRIED;
 			not_before = GetCurrentTimestamp() + result->delay_us;
+			if (intake->failing_since == 0)
+				intake->failing_since = clock->now;
 			break;
 		case JOB_STOP:
-			take_stop(intake, result, clock);
+			not_before = take_stop(intake, delivery, result, clock);
 			break;
 		case JOB_HALT:
 			/* The next start finds the reason in the table. */
@@ -360,7 +390,7 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			if (delivery->job.kind == JOB_HANDLE)
 				crashes_add(delivery->job.fingerprint);
 			else
-				take_stop(intake, result, clock);
+				not_before = take_stop(intake, delivery, result, clock);
 			break;
 		case JOB_NOT_RUN:
 			delivery->job.repeats += result->repeated;
@@ -391,6 +421,20 @@ intake_lose_connection(Intake *intake, StepClock *clock)
 
 /* ---- phases ---- */
 
+/* A stream reader's acknowledgements remove nothing, so they need no standby. */
+static bool
+lacks_standby(const Intake *intake, const Conditions *conditions)
+{
+	return conditions->standby_lost && !intake->definition.is_stream;
+}
+
+/* The prefetch that a new subscription would get. */
+static int
+wanted_prefetch(const Intake *intake)
+{
+	return intake->no_spill_until != 0 ? 1 : intake->definition.prefetch;
+}
+
 /*
  * A restarted broker accepts connections before its quorum queues have recovered.
  * Until then a queue reports an old state, and a subscription gets ahead of the
@@ -400,7 +444,7 @@ intake_lose_connection(Intake *intake, StepClock *clock)
 static bool
 may_start(const Intake *intake, const Conditions *conditions, StepClock *clock)
 {
-	if (!conditions->may_run || conditions->conn == NULL || !is_enabled(intake) ||
+	if (!conditions->may_run || conditions->conn == NULL || !is_enabled(intake) || lacks_standby(intake, conditions) ||
 	    !step_reached(clock, intake->retry_at))
 		return false;
 	return intake->definition.ordered_by == NULL || step_elapsed(clock, conditions->resumed_at, RECOVERY_MS);
@@ -415,8 +459,8 @@ may_start(const Intake *intake, const Conditions *conditions, StepClock *clock)
 static bool
 must_wait_for_rivals(Intake *intake, StepClock *clock)
 {
-	if (intake->definition.ordered_by != NULL &&
-	    (intake->preflight.doubtful || intake->preflight.consumers > subscriptions_to(intake->preflight.queue)))
+	intake->rival = intake->definition.ordered_by != NULL ? subscription_rival(intake->subscriptions[0]) : NULL;
+	if (intake->rival != NULL)
 	{
 		if (intake->rivals_since == 0)
 			intake->rivals_since = clock->now;
@@ -429,20 +473,14 @@ must_wait_for_rivals(Intake *intake, StepClock *clock)
 
 /* A request to the broker has failed: with a denial, or with the connection. */
 static void
-fail_to_start(Intake *intake, BrokerConn *conn, const BrokerDenial *denial, StepClock *clock)
+fail_to_start(Intake *intake, const BrokerDenial *denial, StepClock *clock)
 {
 	const char *reason = intake_broker_text(denial->text);
-	bool timed_out = broker_is_lost(conn) &&
-	                 TimestampDifferenceExceeds(intake->phase_since, GetCurrentTimestamp(), acemq_io_timeout);
 
 	if (denial->code == BROKER_REPLY_NOT_FOUND)
 		topology_suspect(SYMPTOM_NO_QUEUE);
 	intake->refused = denial->code == BROKER_REPLY_ACCESS_REFUSED && strcmp(reason, intake->stop_reason) != 0;
-	stop(intake, timed_out ? "its queue does not answer" : reason, clock);
-
-	/* Each try costs the other consumers their connection. */
-	if (timed_out && intake->failures > 1)
-		intake->retry_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), HUNG_QUEUE_MS);
+	stop(intake, reason, clock);
 }
 
 bool
@@ -463,11 +501,23 @@ begin_check(Intake *intake, StepClock *clock)
 
 	intake->borrower =
 	    (Borrower){.owner = intake, .role = intake->definition.role, .max_processes = intake->definition.concurrency};
+	intake->prefetch = wanted_prefetch(intake);
 	intake->typical_us = WORK_AHEAD_US;
 	intake->backlog = backlog_create();
-	intake->check = delivery_create(&job, &nothing, false);
+	intake->check = delivery_create(&job, &nothing, false, NULL);
 	backlog_add(intake->backlog, intake->check, BACKLOG_NO_KEY);
 	enter(intake, PHASE_CHECKING, clock);
+}
+
+/* False if there is no channel for one more. */
+static bool
+add_subscription(Intake *intake, BrokerConn *conn)
+{
+	Subscription *subscription = subscription_open(conn, &intake->definition, intake->nsubscriptions > 0, intake);
+
+	if (subscription != NULL)
+		intake->subscriptions[intake->nsubscriptions++] = subscription;
+	return subscription != NULL;
 }
 
 /* Go on with the preflight, once the queues that were declared in SQL exist. */
@@ -475,56 +525,76 @@ static void
 advance_preflight(Intake *intake, BrokerConn *conn, StepClock *clock)
 {
 	BrokerDenial denial;
+	BrokerRequest result;
 
-	if (topology_is_pending() && !preflight_is_running(&intake->preflight))
+	if (intake->nsubscriptions == 0 && topology_is_pending())
 		return;
-	switch (preflight_continue(&intake->preflight, conn, &denial))
+	if (intake->nsubscriptions == 0 && !add_subscription(intake, conn))
 	{
-		case BROKER_DONE:
-			if (must_wait_for_rivals(intake, clock))
-				stop(intake, "", clock);
-			else
-				begin_check(intake, clock);
-			break;
-		case BROKER_DENIED:
-			fail_to_start(intake, conn, &denial, clock);
-			break;
-		case BROKER_REQUEST_LOST:
-			fail_to_start(intake, conn, &(BrokerDenial){0}, clock);
-			break;
-		case BROKER_REQUEST_BLOCKED:
-		case BROKER_PENDING:
-			break;
+		stop(intake, "the broker allows no more channels", clock);
+		return;
 	}
+	result = subscription_preflight(intake->subscriptions[0], &denial, clock);
+	if (result == BROKER_PENDING)
+		return;
+	if (result != BROKER_DONE)
+		fail_to_start(intake, &denial, clock);
+	else if (must_wait_for_rivals(intake, clock))
+		stop(intake, "", clock);
+	else
+		begin_check(intake, clock);
 }
 
-/* Open one more subscription. */
-static void
-advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
+/* Ask for messages on a subscription, or poll for the answer. */
+static BrokerRequest
+subscribe(Intake *intake, Subscription *subscription, BrokerDenial *denial, StepClock *clock)
 {
 	const ConsumerSpec *definition = &intake->definition;
 	JobHeader job = new_job(intake, JOB_CHECK);
 	WireTable arguments = {0};
-	BrokerDenial denial = {0};
-	Subscription *subscription = NULL;
 
-	if (definition->is_stream)
-		stream_add_offset(&definition->position, &arguments);
-	if (!definition->is_stream || stream_pin_start(&definition->position, &job))
-		subscription = subscription_open(conn, definition, &arguments, intake, &denial);
-	if (subscription == NULL)
+	if (definition->is_stream && subscription_asked_at(subscription) == 0)
 	{
-		fail_to_start(intake, conn, &denial, clock);
+		stream_add_offset(&definition->position, &arguments);
+		if (!stream_pin_start(&definition->position, &job))
+			return BROKER_DENIED;
+		intake->attaching = true;
+	}
+	return subscription_consume(subscription, intake->prefetch, &arguments, denial, clock);
+}
+
+/* Start the subscriptions one by one.  Any of them feeds all processes, so the consumer works with those it gets. */
+static void
+advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
+{
+	int wanted = intake->definition.keeps_order ? 1 : intake->borrower.max_processes;
+	BrokerDenial denial = {0};
+	BrokerRequest result = subscribe(intake, intake->subscriptions[intake->nsubscriptions - 1], &denial, clock);
+
+	if (result == BROKER_PENDING)
+		return;
+	if (result != BROKER_DONE && intake->nsubscriptions == 1)
+	{
+		fail_to_start(intake, &denial, clock);
 		return;
 	}
-	intake->subscriptions[intake->nsubscriptions++] = subscription;
-	intake->attaching = definition->is_stream;
 	intake->stop_reason[0] = '\0';
-	if (definition->keeps_order || intake->nsubscriptions == definition->concurrency)
-		enter(intake, PHASE_CONSUMING, clock);
 	step_again_in(clock, 0);
-	if (intake->attaching && !stream_pin_last(&definition->position, job, clock->now))
+	if (result != BROKER_DONE)
+		subscription_abandon(intake->subscriptions[intake->nsubscriptions - 1]);
+	else if (intake->nsubscriptions < wanted && add_subscription(intake, conn))
+		return;
+	if (result == BROKER_DENIED)
+		note_error(intake, intake_broker_text(denial.text), clock);
+	else if (result == BROKER_DONE && intake->nsubscriptions < wanted)
+		note_error(intake,
+		           psprintf("the broker has channels for only %d of %d subscriptions", intake->nsubscriptions, wanted),
+		           clock);
+	if (intake->attaching &&
+	    !stream_pin_last(&intake->definition.position, new_job(intake, JOB_CHECK), intake->phase_since))
 		stop(intake, "", clock);
+	else
+		enter(intake, PHASE_CONSUMING, clock);
 }
 
 /* Since when acknowledgements are outstanding; DT_NOEND if none is. */
@@ -540,18 +610,17 @@ owes_since(const Intake *intake)
 
 /* Close the subscriptions once the running jobs have ended and are acknowledged. */
 static void
-advance_draining(Intake *intake, BrokerConn *conn, StepClock *clock)
+advance_draining(Intake *intake, StepClock *clock)
 {
-	BrokerDenial denial;
-
-	if (preflight_is_running(&intake->preflight) &&
-	    preflight_continue(&intake->preflight, conn, &denial) == BROKER_PENDING)
-		return;
-	if (intake->borrower.processes > 0)
+	if (intake->borrower.processes > 0 || intake->replacement == REPLACED_SOME)
 		return;
 	if (owes_since(intake) != DT_NOEND && !step_elapsed(clock, owes_since(intake), DRAIN_TIMEOUT_MS))
 		return;
 
+	if (intake->replacement == REPLACE_FAILED && backlog_most_returns(intake->backlog) >= RETURNS_LAST_CHANCE)
+		stop_until_resumed(intake, "messages near the queue's delivery limit could not be copied to the outbox", clock);
+	intake->replacement = REPLACED_NONE;
+	intake->replace_at = 0;
 	while (intake->nsubscriptions > 0)
 		subscription_close(intake->subscriptions[--intake->nsubscriptions]);
 	if (intake->backlog != NULL)
@@ -571,10 +640,15 @@ advance_draining(Intake *intake, BrokerConn *conn, StepClock *clock)
 static const char *
 why_stopped(const Intake *intake, StepClock *clock)
 {
+	TimestampTz asked_at =
+	    intake->nsubscriptions > 0 ? subscription_asked_at(intake->subscriptions[intake->nsubscriptions - 1]) : 0;
+
 	if (intake->definition.halted)
 		return intake->definition.problem;
+	if (asked_at != 0 && intake->phase != PHASE_DRAINING && step_elapsed(clock, asked_at, acemq_io_timeout))
+		return "its queue does not answer";
 	/* For an offset past its end, a stream sends nothing. */
-	if (intake->attaching && intake->definition.position.fingerprint != 0 &&
+	if (intake->attaching && asked_at == 0 && intake->definition.position.fingerprint != 0 &&
 	    step_elapsed(clock, intake->phase_since, REPORT_AFTER_MS))
 		return stream_lacks_position(&intake->definition.position);
 	return intake->stop_reason;
@@ -588,14 +662,35 @@ why_waiting(const Intake *intake, const Conditions *conditions, StepClock *clock
 
 	if (!conditions->may_run || conditions->conn == NULL)
 		return conditions->obstacle;
-	if (intake->rivals_since != 0 && intake->preflight.doubtful)
-		return "the queue is slow to answer and may still be recovering";
+	if (lacks_standby(intake, conditions))
+		return "no synchronous standby confirms commits, so messages are left in the queue";
 	if (intake->rivals_since != 0)
-		return "the queue has another consumer, which may be a lost connection that still holds earlier messages";
+		return intake->rival;
 	if (since == 0 || (pool_size() > 0 && !step_elapsed(clock, since, REPORT_AFTER_MS)))
 		return "";
 	return pool_lacks_slots() ? "no background worker is free for a handler process; increase max_worker_processes"
 	                          : "all handler processes are busy; consider increasing acemq.max_handlers";
+}
+
+/* What slows it down while it consumes, or "". */
+static const char *
+why_slow(const Intake *intake, StepClock *clock)
+{
+	if (owes_since(intake) != DT_NOEND && step_elapsed(clock, owes_since(intake), REPORT_AFTER_MS))
+		return "acknowledgements are waiting for a synchronous standby";
+	if (intake->no_spill_until != 0)
+		return "temporary files could not be written, so it takes one message at a time";
+	if (intake->failing_since != 0 && intake->stats.in_flight >= intake->prefetch && !intake->definition.is_stream &&
+	    step_elapsed(clock, intake->failing_since, REPORT_AFTER_MS))
+		return "messages behind a failing one fill the prefetch and hold up all other keys; see last_error";
+	return "";
+}
+
+/* Has a pause taken effect?  It may still hold messages: see must_hold(). */
+static bool
+is_at_rest(const Intake *intake)
+{
+	return intake->phase != PHASE_DRAINING && intake->borrower.processes == 0 && owes_since(intake) == DT_NOEND;
 }
 
 /* The state, and the problem that goes with it. */
@@ -604,15 +699,14 @@ current_state(const Intake *intake, const Conditions *conditions, const char **p
 {
 	*problem = "";
 	if (intake->definition.paused)
-		return intake_is_idle(intake) ? CONSUMER_PAUSED : CONSUMER_WAITING;
+		return is_at_rest(intake) ? CONSUMER_PAUSED : CONSUMER_WAITING;
 	*problem = why_stopped(intake, clock);
 	if (**problem != '\0')
 		return CONSUMER_STOPPED;
 	*problem = why_waiting(intake, conditions, clock);
 	if (**problem != '\0' || intake->phase != PHASE_CONSUMING)
 		return CONSUMER_WAITING;
-	if (owes_since(intake) != DT_NOEND && step_elapsed(clock, owes_since(intake), REPORT_AFTER_MS))
-		*problem = "acknowledgements are waiting for a synchronous standby";
+	*problem = why_slow(intake, clock);
 	return CONSUMER_CONSUMING;
 }
 
@@ -629,6 +723,8 @@ show_state(Intake *intake, const Conditions *conditions, StepClock *clock)
 		in_flight += subscription_in_flight(intake->subscriptions[i]);
 	intake->stats_changed |= in_flight != stats->in_flight;
 	stats->in_flight = in_flight;
+	if (in_flight == 0)
+		intake->failing_since = 0;
 	if (state == stats->state && strcmp(problem, stats->problem) == 0)
 		return;
 
@@ -659,23 +755,84 @@ intake_stats_changed(Intake *intake)
 
 /* ---- a step ---- */
 
+/* An ordered consumer cannot replace its messages by copies, so it keeps those with so many returns if it can. */
+static bool
+must_hold(Intake *intake, int returns)
+{
+	return intake->phase == PHASE_CONSUMING && intake->definition.keeps_order &&
+	       backlog_most_returns(intake->backlog) >= returns;
+}
+
+/* Should it subscribe again, with another prefetch or concurrency? */
+static bool
+must_resize(Intake *intake)
+{
+	return intake->backlog != NULL &&
+	       (intake->prefetch != wanted_prefetch(intake) ||
+	        intake->borrower.max_processes != intake->definition.concurrency) &&
+	       !must_hold(intake, RETURNS_BEFORE_REQUEUE);
+}
+
+/* Give up the subscriptions if the conditions or the definition ask for that. */
+static void
+interrupt_if_needed(Intake *intake, const Conditions *conditions, StepClock *clock)
+{
+	if (intake->no_spill_until != 0 && step_reached(clock, intake->no_spill_until))
+		intake->no_spill_until = 0;
+
+	/* Another server may be the primary by now.  Do not wait for handlers, which may be waiting for the standby. */
+	if (lacks_standby(intake, conditions))
+		intake_lose_connection(intake, clock);
+	else if (conditions->may_run && !intake->dropped && intake->definition.paused &&
+	         must_hold(intake, RETURNS_TO_HOLD) && !step_elapsed(clock, intake->paused_at, PAUSE_HOLD_MS))
+		pool_withdraw(&intake->borrower);
+	else if (!conditions->may_run || !is_enabled(intake) || must_resize(intake))
+	{
+		drain(intake, clock);
+		intake->rivals_since = 0;
+	}
+}
+
+/* Replace deliveries that have returned to their queue too often, unless the copies might never be relayed. */
+static void
+replace_redelivered(Intake *intake, const Conditions *conditions, StepClock *clock)
+{
+	Replacement result;
+
+	if (intake->replacement == REPLACED_SOME)
+		intake->replacement = REPLACED_NONE;
+	if (intake->backlog == NULL || !conditions->may_run || intake->dropped || !step_reached(clock, intake->replace_at))
+		return;
+	result = redelivery_replace(intake->backlog, &intake->definition,
+	                            intake->phase == PHASE_DRAINING ? RETURNS_BEFORE_REQUEUE : RETURNS_ON_ARRIVAL,
+	                            &intake->stats.counters, clock);
+	if (result == REPLACED_NONE)
+		return;
+	intake->replacement = result;
+	intake->stats_changed = true;
+	if (result == REPLACE_FAILED)
+		note_error(intake, psprintf("could not copy a redelivered message: %s", db_failure()), clock);
+	if (result != REPLACED_SOME)
+		intake->replace_at =
+		    TimestampTzPlusMilliseconds(clock->now, result == REPLACE_LATER ? RETRY_FIRST_MS : RETRY_MAX_MS);
+	step_again_in(clock, 0);
+}
+
 void
 intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 {
 	Borrower *borrower = &intake->borrower;
 
-	if (!conditions->may_run || !is_enabled(intake))
-	{
-		drain(intake, clock);
-		intake->rivals_since = 0;
-	}
-	if ((intake->phase != PHASE_CHECKING && intake->phase != PHASE_CONSUMING) || !step_reached(clock, intake->retry_at))
+	interrupt_if_needed(intake, conditions, clock);
+	replace_redelivered(intake, conditions, clock);
+	if ((intake->phase != PHASE_CHECKING && intake->phase != PHASE_CONSUMING) || intake->definition.paused ||
+	    intake->replacement == REPLACED_SOME)
 		return;
 
 	borrower->max_load = PG_INT32_MAX;
 	if (borrower->max_processes > 1)
 		borrower->max_load = (int) Max(WORK_AHEAD_US / Max(intake->typical_us, 1), 1);
-	borrower->wake_every = Min(subscription_batch_size(&intake->definition), borrower->max_load / 2);
+	borrower->wake_every = Min(subscription_batch_size(intake->prefetch), borrower->max_load / 2);
 	backlog_dispatch(intake->backlog, borrower, intake->definition.generation, clock);
 }
 
@@ -702,11 +859,14 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 			advance_subscribing(intake, conditions->conn, clock);
 			break;
 		case PHASE_DRAINING:
-			advance_draining(intake, conditions->conn, clock);
+			advance_draining(intake, clock);
+			break;
+		case PHASE_CONSUMING:
+			if (subscription_is_forgotten(intake->subscriptions[0], clock))
+				intake_lose_subscription(intake->subscriptions[0], "the queue has lost the subscription", clock);
 			break;
 		case PHASE_REREADING:
 		case PHASE_CHECKING:
-		case PHASE_CONSUMING:
 			break;
 	}
 	show_state(intake, conditions, clock);

@@ -16,6 +16,7 @@ typedef struct Conditions
 	BrokerConn *conn;       /* NULL: not connected */
 	const char *obstacle;   /* why not, for either; in the database encoding */
 	TimestampTz resumed_at; /* when consuming could last go on after a lost connection or a restart */
+	bool standby_lost;      /* nothing can be acknowledged */
 } Conditions;
 
 /* `inherited`: what an earlier worker has counted for it, or NULL. */

@@ -9,6 +9,7 @@
  *		identify.c         a message's fingerprint and ordering key
  *		delivery.c         its content, in memory or in a file
  *		backlog.c          order by key, retry in place
+ *		redelivery.c       copies of messages that near the delivery limit
  *		pool.c             sharing the handler processes
  *		handler_process.c  the pipe to one of them
  */
@@ -18,6 +19,7 @@
 #include "intake.h"
 #include "link/link.h"
 #include "pool.h"
+#include "process/durability.h"
 #include "process/fence.h"
 #include "process/wait.h"
 #include "topology/applier.h"
@@ -181,7 +183,6 @@ disconnect(const char *reason)
 		return;
 	foreach (cell, receiver.intakes)
 		intake_lose_connection(lfirst(cell), &receiver.clock);
-	preflight_connection_ended();
 	link_drop(receiver.link, reason, reason == NULL);
 	receiver.interrupted = reason != NULL;
 	if (reason == NULL)
@@ -284,6 +285,9 @@ take_events(void)
 	subscriptions_reuse_channels();
 	if (broker_is_lost(conn))
 	{
+		/* A limit per user or node, unlike channel_max, shows only when it is exceeded. */
+		if (broker_lost_code(conn) == BROKER_REPLY_NOT_ALLOWED && strstr(broker_lost_reason(conn), "channels") != NULL)
+			subscriptions_lower_limit();
 		disconnect(broker_lost_reason(conn));
 		step_again_in(&receiver.clock, 0);
 	}
@@ -316,7 +320,7 @@ static void
 run_consumers(void)
 {
 	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.intakes != NIL ? obstacle() : "",
-	                         receiver.resumed_at};
+	                         receiver.resumed_at, durability_standby_is_lost(receiver.clock.now)};
 	bool declared = topology_generation() != receiver.topology_seen;
 	bool refused = false;
 	ListCell *cell;
@@ -362,7 +366,7 @@ receiver_step(void)
 		link_pump(receiver.link);
 	(void) take_events();
 	run_consumers();
-	/* A request reads whatever arrives before its answer, and the socket does not announce that again. */
+	/* Sending may have lost the connection. */
 	more = take_events();
 	publish_stats();
 

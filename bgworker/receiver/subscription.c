@@ -15,9 +15,29 @@
 #include "nodes/bitmapset.h"
 #include "utils/memutils.h"
 
-#define MAX_CHANNEL   2047
-#define MAX_BODY      ((Size) 512 * 1024 * 1024) /* RabbitMQ accepts no more */
-#define BATCH_WAIT_MS 10
+#define MAX_CHANNEL      2047
+#define CHANNEL_LIMIT_MS 600000 /* how long a limit holds that the broker did not announce */
+#define BATCH_WAIT_MS    10
+#define ANSWER_POLL_MS   50 /* the socket does not announce an answer that was read during another connection's wait */
+#define VERIFY_FIRST_MS  2000
+#define VERIFY_AGAIN_MS  60000
+
+/* If a quorum queue takes longer to answer, as while it replays its log, the broker reports no consumers. */
+#define QUORUM_STAT_TIMEOUT_MS 250
+
+#define DEAD_LETTER_EXCHANGE "acemq.dlx"
+
+/* The source queue comes first, so that a misspelt name declares nothing. */
+typedef enum PreflightStep
+{
+	INSPECT_SOURCE,
+	DECLARE_EXCHANGE,
+	DECLARE_DLQ,
+	BIND_DLQ,
+	DECLARE_PARKED,
+	BIND_PARKED,
+	PREFLIGHT_DONE
+} PreflightStep;
 
 struct Subscription
 {
@@ -28,8 +48,15 @@ struct Subscription
 	char tag[ACEMQ_MAX_SHORTSTR + 1];
 	bool keeps_order;
 	bool is_stream;
-	bool cancelled;
+	bool consuming; /* confirmed by the broker, and not cancelled */
 	int batch_size;
+
+	PreflightStep preflight;
+	TimestampTz asked_at;
+	uint32 consumers;      /* that the queue had when it was last inspected */
+	bool doubtful;         /* the broker may have made that number up */
+	bool proven;           /* a delivery has arrived */
+	TimestampTz verify_at; /* see subscription_is_forgotten() */
 
 	dlist_head unfinished; /* in order of their tags */
 	dlist_head finished;   /* in order of finishing, and so of commit_lsn */
@@ -40,63 +67,181 @@ struct Subscription
 
 static Subscription *by_channel[MAX_CHANNEL + 1];
 static Bitmapset *just_closed = NULL; /* channels whose events may still be queued */
+static int channel_limit;
+static TimestampTz channel_limit_until = 0;
+
+/* ---- starting ---- */
 
 /* 0 if there is none. */
 static int
-free_channel(BrokerConn *conn)
+free_channel(BrokerConn *conn, bool additional)
 {
+	int limit = GetCurrentTimestamp() < channel_limit_until ? channel_limit : broker_max_channel(conn);
 	int channel = BROKER_CHANNEL_MAIN;
 
-	while ((channel = broker_unused_channel(conn, channel + 1)) != 0 && channel <= MAX_CHANNEL)
+	while ((channel = broker_unused_channel(conn, channel + 1)) != 0 &&
+	       channel <= Min(additional ? limit / 2 : limit, MAX_CHANNEL))
 		if (by_channel[channel] == NULL && !bms_is_member(channel, just_closed))
 			return channel;
 	return 0;
 }
 
-/* Open the channel and start to consume. */
-static bool
-consume(Subscription *subscription, int prefetch, const WireTable *arguments, BrokerDenial *denial)
-{
-	BrokerConsumer request = {.queue = subscription->queue,
-	                          .tag = subscription->tag,
-	                          .prefetch = prefetch,
-	                          .max_body = MAX_BODY,
-	                          .arguments = arguments,
-	                          .encoded = true};
-
-	return broker_open_channel(subscription->conn, subscription->channel) &&
-	       broker_consume(subscription->conn, subscription->channel, &request, denial) == BROKER_DONE;
-}
-
 Subscription *
-subscription_open(BrokerConn *conn, const ConsumerSpec *definition, const WireTable *arguments, void *owner,
-                  BrokerDenial *denial)
+subscription_open(BrokerConn *conn, const ConsumerSpec *definition, bool additional, void *owner)
 {
-	int channel = free_channel(conn);
+	int channel = free_channel(conn, additional);
 	Subscription *subscription;
 
-	strlcpy(denial->text, channel == 0 ? "the broker allows no more channels" : "", sizeof(denial->text));
 	if (channel == 0)
 		return NULL;
-
 	subscription = by_channel[channel] = MemoryContextAlloc(TopMemoryContext, sizeof(Subscription));
 	*subscription = (Subscription){.owner = owner,
 	                               .conn = conn,
 	                               .channel = channel,
 	                               .keeps_order = definition->keeps_order,
-	                               .is_stream = definition->is_stream,
-	                               .batch_size = subscription_batch_size(definition)};
+	                               .is_stream = definition->is_stream};
 	strlcpy(subscription->queue, definition->wire_queue, sizeof(subscription->queue));
 	snprintf(subscription->tag, sizeof(subscription->tag), "acemq-%s", definition->name);
 	server_text_mask(subscription->tag);
 	dlist_init(&subscription->unfinished);
 	dlist_init(&subscription->finished);
+	(void) broker_open_independent_channel(conn, channel);
+	return subscription;
+}
 
-	if (consume(subscription, definition->prefetch, arguments, denial))
-		return subscription;
-	subscription_close(subscription);
+/* Note whether a request is pending. */
+static BrokerRequest
+track(Subscription *subscription, BrokerRequest result, StepClock *clock)
+{
+	if (result != BROKER_PENDING)
+		subscription->asked_at = 0;
+	else
+	{
+		if (subscription->asked_at == 0)
+			subscription->asked_at = GetCurrentTimestamp();
+		step_again_in(clock, ANSWER_POLL_MS);
+	}
+	return result;
+}
+
+/* Ask for the number of the queue's consumers, or poll for the answer. */
+static BrokerRequest
+inspect(Subscription *subscription, BrokerDenial *denial)
+{
+	subscription->doubtful =
+	    TimestampDifferenceExceeds(subscription->asked_at, GetCurrentTimestamp(), QUORUM_STAT_TIMEOUT_MS);
+	return broker_inspect_queue(subscription->conn, subscription->channel, subscription->queue,
+	                            &subscription->consumers, denial);
+}
+
+/* Send the request of the present step, or poll for its answer. */
+static BrokerRequest
+request_step(Subscription *subscription, BrokerDenial *denial)
+{
+	char *name = psprintf("%s.%s", subscription->queue, subscription->preflight < DECLARE_PARKED ? "dlq" : "parked");
+	BrokerConn *conn = subscription->conn;
+
+	switch (subscription->preflight)
+	{
+		case INSPECT_SOURCE:
+			return inspect(subscription, denial);
+		case DECLARE_EXCHANGE:
+			return broker_declare_exchange(conn, subscription->channel, DEAD_LETTER_EXCHANGE, "direct", denial);
+		case DECLARE_DLQ:
+		case DECLARE_PARKED:
+			return broker_ensure_queue(conn, subscription->channel, name, NULL, denial);
+		default:
+			return broker_bind_queue(conn, subscription->channel, name, DEAD_LETTER_EXCHANGE, name, denial);
+	}
+}
+
+/*
+ * The object exists with other arguments, as a quorum queue for example, and serves
+ * as well.  Or it is on a node that is down: copies wait in the outbox meanwhile.
+ */
+static bool
+is_harmless(const BrokerDenial *denial, PreflightStep step)
+{
+	return denial->code == BROKER_REPLY_PRECONDITION || (denial->code == BROKER_REPLY_NOT_FOUND && step >= DECLARE_DLQ);
+}
+
+BrokerRequest
+subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClock *clock)
+{
+	for (; subscription->preflight < PREFLIGHT_DONE; subscription->preflight++)
+	{
+		BrokerDenial answer = {0};
+		BrokerRequest result = track(subscription, request_step(subscription, &answer), clock);
+
+		/* A denial closes the channel. */
+		if (result == BROKER_DENIED && is_harmless(&answer, subscription->preflight))
+			(void) broker_open_independent_channel(subscription->conn, subscription->channel);
+		else if (result != BROKER_DONE)
+		{
+			*denial = answer;
+			return result;
+		}
+	}
+	return BROKER_DONE;
+}
+
+const char *
+subscription_rival(const Subscription *subscription)
+{
+	uint32 ours = 0;
+
+	if (subscription->doubtful)
+		return "the queue is slow to answer and may still be recovering";
+	for (int i = 0; i <= MAX_CHANNEL; i++)
+		ours +=
+		    by_channel[i] != NULL && by_channel[i]->consuming && strcmp(by_channel[i]->queue, subscription->queue) == 0;
+	if (subscription->consumers > ours)
+		return "the queue has another consumer, which may be a lost connection that still holds earlier messages";
 	return NULL;
 }
+
+BrokerRequest
+subscription_consume(Subscription *subscription, int prefetch, const WireTable *arguments, BrokerDenial *denial,
+                     StepClock *clock)
+{
+	BrokerConsumer request = {.queue = subscription->queue,
+	                          .tag = subscription->tag,
+	                          .prefetch = prefetch,
+	                          .max_body = BROKER_MAX_BODY,
+	                          .arguments = arguments,
+	                          .encoded = true};
+	BrokerRequest result = broker_consume(subscription->conn, subscription->channel, &request, denial);
+
+	subscription->batch_size = subscription_batch_size(prefetch);
+	subscription->consuming = result == BROKER_DONE;
+	subscription->verify_at = TimestampTzPlusMilliseconds(clock->now, VERIFY_FIRST_MS);
+	return track(subscription, result, clock);
+}
+
+TimestampTz
+subscription_asked_at(const Subscription *subscription)
+{
+	return subscription->asked_at;
+}
+
+/* RabbitMQ may confirm a subscription to a queue that is just being deleted, and never cancel it. */
+bool
+subscription_is_forgotten(Subscription *subscription, StepClock *clock)
+{
+	BrokerDenial denial;
+	BrokerRequest result;
+
+	if (subscription->asked_at == 0 &&
+	    (subscription->proven || subscription->is_stream || !step_reached(clock, subscription->verify_at)))
+		return false;
+	result = track(subscription, inspect(subscription, &denial), clock);
+	subscription->verify_at = TimestampTzPlusMilliseconds(clock->now, VERIFY_AGAIN_MS);
+	if (result == BROKER_DENIED)
+		return true;
+	return result == BROKER_DONE && subscription->consumers == 0 && !subscription->doubtful && !subscription->proven;
+}
+
+/* ---- ending ---- */
 
 /* After a basic.cancel, the next single active consumer would overtake the messages that we still hold. */
 void
@@ -104,7 +249,7 @@ subscription_cancel(Subscription *subscription)
 {
 	if (subscription->conn != NULL && !subscription->keeps_order)
 		(void) broker_cancel_consumer(subscription->conn, subscription->channel, subscription->tag);
-	subscription->cancelled = true;
+	subscription->consuming = false;
 }
 
 void
@@ -150,6 +295,12 @@ subscription_close(Subscription *subscription)
 	pfree(subscription);
 }
 
+bool
+subscription_is_open(const Subscription *subscription)
+{
+	return subscription->conn != NULL;
+}
+
 Subscription *
 subscription_on(int channel)
 {
@@ -169,15 +320,16 @@ subscriptions_reuse_channels(void)
 	just_closed = NULL;
 }
 
-int
-subscriptions_to(const char *wire_queue)
+void
+subscriptions_lower_limit(void)
 {
-	int count = 0;
-
-	for (int i = 0; i <= MAX_CHANNEL; i++)
-		count += by_channel[i] != NULL && !by_channel[i]->cancelled && strcmp(by_channel[i]->queue, wire_queue) == 0;
-	return count;
+	channel_limit = MAX_CHANNEL - 1;
+	while (channel_limit > BROKER_CHANNEL_MAIN + 1 && by_channel[channel_limit + 1] == NULL)
+		channel_limit--;
+	channel_limit_until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CHANNEL_LIMIT_MS);
 }
+
+/* ---- acknowledging ---- */
 
 void
 subscription_add(Subscription *subscription, Delivery *delivery)
@@ -185,6 +337,7 @@ subscription_add(Subscription *subscription, Delivery *delivery)
 	delivery->subscription = subscription;
 	dlist_push_tail(&subscription->unfinished, &delivery->subscription_node);
 	subscription->in_flight++;
+	subscription->proven = true;
 }
 
 void
@@ -300,9 +453,9 @@ subscription_acknowledge(Subscription *subscription, bool more_to_come, StepCloc
 
 /* The rest of the prefetch keeps the handler busy while the broker refills. */
 int
-subscription_batch_size(const ConsumerSpec *definition)
+subscription_batch_size(int prefetch)
 {
-	return Max(definition->prefetch / 3, 1);
+	return Max(prefetch / 3, 1);
 }
 
 int
@@ -317,96 +470,4 @@ subscription_owes_since(const Subscription *subscription)
 	bool owes = subscription->conn != NULL && !dlist_is_empty(unconstify(dlist_head *, &subscription->finished));
 
 	return owes ? subscription->owes_since : DT_NOEND;
-}
-
-/* ---- the preflight; the source queue comes first, so that a misspelt name declares nothing ---- */
-
-/* If a quorum queue takes longer to answer, as while it replays its log, the broker reports no consumers. */
-#define QUORUM_STAT_TIMEOUT_MS 250
-
-#define DEAD_LETTER_EXCHANGE "acemq.dlx"
-
-enum
-{
-	INSPECT_SOURCE,
-	DECLARE_EXCHANGE,
-	DECLARE_DLQ,
-	BIND_DLQ,
-	DECLARE_PARKED,
-	BIND_PARKED,
-	ALL_DONE
-};
-
-static const Preflight *running = NULL;
-
-void
-preflight_begin(Preflight *preflight, const char *wire_queue)
-{
-	strlcpy(preflight->queue, wire_queue, sizeof(preflight->queue));
-	preflight->next_request = INSPECT_SOURCE;
-}
-
-/* Send the next request, or poll for its answer. */
-static BrokerRequest
-request(Preflight *preflight, BrokerConn *conn, BrokerDenial *denial)
-{
-	char *name = psprintf("%s.%s", preflight->queue, preflight->next_request < DECLARE_PARKED ? "dlq" : "parked");
-
-	switch (preflight->next_request)
-	{
-		case INSPECT_SOURCE:
-			if (running == NULL)
-				preflight->asked_at = GetCurrentTimestamp();
-			preflight->doubtful =
-			    TimestampDifferenceExceeds(preflight->asked_at, GetCurrentTimestamp(), QUORUM_STAT_TIMEOUT_MS);
-			return broker_inspect_queue(conn, BROKER_CHANNEL_MAIN, preflight->queue, &preflight->consumers, denial);
-		case DECLARE_EXCHANGE:
-			return broker_declare_exchange(conn, BROKER_CHANNEL_MAIN, DEAD_LETTER_EXCHANGE, "direct", denial);
-		case DECLARE_DLQ:
-		case DECLARE_PARKED:
-			return broker_ensure_queue(conn, BROKER_CHANNEL_MAIN, name, NULL, denial);
-		default:
-			return broker_bind_queue(conn, BROKER_CHANNEL_MAIN, name, DEAD_LETTER_EXCHANGE, name, denial);
-	}
-}
-
-BrokerRequest
-preflight_continue(Preflight *preflight, BrokerConn *conn, BrokerDenial *denial)
-{
-	if (running != NULL && running != preflight)
-		return BROKER_PENDING;
-
-	for (; preflight->next_request < ALL_DONE; preflight->next_request++)
-	{
-		BrokerRequest result;
-
-		/* A denial closes the channel. */
-		if (running == NULL && !broker_channel_is_open(conn, BROKER_CHANNEL_MAIN) &&
-		    !broker_open_channel(conn, BROKER_CHANNEL_MAIN))
-			return BROKER_REQUEST_LOST;
-		result = request(preflight, conn, denial);
-		running = result == BROKER_PENDING ? preflight : NULL;
-
-		/* It exists with other arguments, as a quorum queue for example, and serves as well. */
-		if (result == BROKER_DENIED && denial->code == BROKER_REPLY_PRECONDITION)
-			continue;
-		/* It exists on a node that is down.  Its copies wait in the outbox, and consuming goes on. */
-		if (result == BROKER_DENIED && denial->code == BROKER_REPLY_NOT_FOUND && preflight->next_request >= DECLARE_DLQ)
-			continue;
-		if (result != BROKER_DONE)
-			return result;
-	}
-	return BROKER_DONE;
-}
-
-bool
-preflight_is_running(const Preflight *preflight)
-{
-	return running == preflight;
-}
-
-void
-preflight_connection_ended(void)
-{
-	running = NULL;
 }

@@ -11,23 +11,38 @@
 
 typedef struct Subscription Subscription;
 
-/* NULL on failure, with the reason in *denial; that is empty if the connection is to blame. */
-extern Subscription *subscription_open(BrokerConn *conn, const ConsumerSpec *definition, const WireTable *arguments,
-                                       void *owner, BrokerDenial *denial);
+/* NULL if there is no channel for it.  An `additional` one leaves half of the channels to other consumers. */
+extern Subscription *subscription_open(BrokerConn *conn, const ConsumerSpec *definition, bool additional, void *owner);
+
+/*
+ * Inspect the queue and declare its .dlq and .parked; start to consume.  Call
+ * either again in each step while it is BROKER_PENDING.
+ */
+extern BrokerRequest subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClock *clock);
+extern BrokerRequest subscription_consume(Subscription *subscription, int prefetch, const WireTable *arguments,
+                                          BrokerDenial *denial, StepClock *clock);
+/* Since when a request is pending; 0 if none is. */
+extern TimestampTz subscription_asked_at(const Subscription *subscription);
+/* After the preflight: why somebody else may hold earlier messages of the queue, or NULL. */
+extern const char *subscription_rival(const Subscription *subscription);
+/* Call it in each step while consuming.  True if the queue turns out not to know this subscription. */
+extern bool subscription_is_forgotten(Subscription *subscription, StepClock *clock);
+
 /* It is about to be closed: ask for no more messages, where that cannot break their order. */
 extern void subscription_cancel(Subscription *subscription);
 /* Return what is unacknowledged to the queue, and free it with all its deliveries. */
 extern void subscription_close(Subscription *subscription);
 /* Its channel, or the connection, is of no more use: nothing more will be acknowledged. */
 extern void subscription_abandon(Subscription *subscription);
+extern bool subscription_is_open(const Subscription *subscription);
 
 /* The subscription of a channel, or NULL. */
 extern Subscription *subscription_on(int channel);
 extern void *subscription_owner(const Subscription *subscription);
 /* No event of the connection is queued, so the numbers of closed channels are safe to reuse. */
 extern void subscriptions_reuse_channels(void);
-/* How many of ours consume that queue and are not cancelled. */
-extern int subscriptions_to(const char *wire_queue);
+/* The broker has closed the connection for having too many channels: use fewer for a while. */
+extern void subscriptions_lower_limit(void);
 
 /* Take ownership of a delivery. */
 extern void subscription_add(Subscription *subscription, Delivery *delivery);
@@ -37,29 +52,9 @@ extern void subscription_finish(Delivery *delivery, StepClock *clock);
 extern void subscription_acknowledge(Subscription *subscription, bool more_to_come, StepClock *clock);
 
 /* How many deliveries share a WAL flush and an acknowledgement, under load. */
-extern int subscription_batch_size(const ConsumerSpec *definition);
+extern int subscription_batch_size(int prefetch);
 extern int subscription_in_flight(const Subscription *subscription);
 /* Since when finished deliveries have waited without any acknowledgement; DT_NOEND if none waits. */
 extern TimestampTz subscription_owes_since(const Subscription *subscription);
-
-/* ---- before a consumer subscribes: inspect its queue, and declare its .dlq and .parked ---- */
-
-typedef struct Preflight
-{
-	char queue[ACEMQ_MAX_SHORTSTR + 1];
-	int next_request;
-	uint32 consumers; /* that the queue has */
-	bool doubtful;    /* the broker may have made that number up */
-	TimestampTz asked_at;
-} Preflight;
-
-extern void preflight_begin(Preflight *preflight, const char *wire_queue);
-
-/* Call it after each broker_pump() while it is BROKER_PENDING.  One preflight runs at a time. */
-extern BrokerRequest preflight_continue(Preflight *preflight, BrokerConn *conn, BrokerDenial *denial);
-
-/* Does it wait for an answer?  Then it has to be continued to its end, or to that of the connection. */
-extern bool preflight_is_running(const Preflight *preflight);
-extern void preflight_connection_ended(void);
 
 #endif /* ACEMQ_SUBSCRIPTION_H */

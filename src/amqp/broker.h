@@ -96,6 +96,13 @@ extern bool broker_open_channel(BrokerConn *conn, int channel);
 extern bool broker_channel_is_open(BrokerConn *conn, int channel);
 
 /*
+ * Open an unused channel for consuming, without waiting.  Its requests, including
+ * broker_consume(), are BROKER_PENDING for as long as they take, beside those of
+ * other channels, so a slow queue never costs the connection.  False: lost.
+ */
+extern bool broker_open_independent_channel(BrokerConn *conn, int channel);
+
+/*
  * Close a channel without waiting; the broker requeues its unacknowledged
  * deliveries.  Events that are queued already still come, and deliveries must
  * still be freed.  False: connection lost.

@@ -122,6 +122,20 @@ ask_to_open(BrokerConn *conn, int channel, const Rpc *rpc)
 	return outcome == BROKER_DONE;
 }
 
+static void
+mark_open(BrokerChannel *ch, bool independent)
+{
+	ch->independent = independent;
+	ch->question = (Question){0};
+	window_init(&ch->window, ch->entries, ch->window.capacity);
+	ch->returning.step = RETURN_NONE;
+	ch->consuming.started = false;
+	ch->consuming.empty_gets = 0;
+	ch->opening = ++openings;
+	ch->wanted = false;
+	ch->open = true;
+}
+
 static bool
 open_now(BrokerConn *conn, int channel)
 {
@@ -135,29 +149,43 @@ open_now(BrokerConn *conn, int channel)
 	    !ask_to_open(conn, channel, &selecting))
 		return false;
 
-	window_init(&ch->window, ch->entries, ch->window.capacity);
-	ch->returning.step = RETURN_NONE;
-	ch->consuming.started = false;
-	ch->consuming.empty_gets = 0;
-	ch->opening = ++openings;
-	ch->wanted = false;
-	ch->open = true;
+	mark_open(ch, false);
 	pump_frames(conn);
 	return !conn->lost;
+}
+
+/* NULL if it cannot be opened. */
+static BrokerChannel *
+channel_to_open(BrokerConn *conn, int channel)
+{
+	if (channel < 1 || channel > conn->max_channel || conn->lost)
+		return NULL;
+	if (conn->channels[channel] == NULL)
+		conn->channels[channel] = MemoryContextAllocZero(conn->context, sizeof(BrokerChannel));
+	conn->last_channel = Max(conn->last_channel, channel);
+	return conn->channels[channel];
+}
+
+/* A channel works in order, so requests may follow before the broker has answered. */
+bool
+broker_open_independent_channel(BrokerConn *conn, int channel)
+{
+	BrokerChannel *ch = channel_to_open(conn, channel);
+	amqp_channel_open_t open = {.out_of_band = amqp_empty_bytes};
+
+	if (ch == NULL)
+		return false;
+	mark_open(ch, true);
+	return conn_may_send(conn) && conn_send_method(conn, channel, AMQP_CHANNEL_OPEN_METHOD, &open, "open a channel");
 }
 
 bool
 broker_open_channel(BrokerConn *conn, int channel)
 {
-	BrokerChannel *ch = conn_channel(conn, channel);
+	BrokerChannel *ch = channel_to_open(conn, channel);
 
-	if (channel < 1 || channel > conn->max_channel || conn->lost)
-		return false;
 	if (ch == NULL)
-	{
-		ch = conn->channels[channel] = MemoryContextAllocZero(conn->context, sizeof(BrokerChannel));
-		conn->last_channel = Max(conn->last_channel, channel);
-	}
+		return false;
 	if (ch->open)
 		return true;
 	if (conn->blocked)

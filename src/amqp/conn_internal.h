@@ -116,18 +116,6 @@ typedef struct Consumption
 	uint64 body_left;
 } Consumption;
 
-typedef struct BrokerChannel
-{
-	bool open;
-	bool closing;   /* we have closed it, and the broker has not answered yet */
-	bool wanted;    /* to be opened as soon as the broker listens again */
-	uint16 opening; /* which of the process's openings of a channel this is: see DELIVERY_TAG */
-	Consumption consuming;
-	Window window;
-	WindowEntry *entries; /* memory of the window; kept when the channel closes */
-	ReturnInProgress returning;
-} BrokerChannel;
-
 /* A request whose answer has not been fetched. */
 typedef struct Question
 {
@@ -140,6 +128,20 @@ typedef struct Question
 	uint32 messages; /* of a queue */
 	uint32 consumers;
 } Question;
+
+typedef struct BrokerChannel
+{
+	bool open;
+	bool closing;   /* we have closed it, and the broker has not answered yet */
+	bool wanted;    /* to be opened as soon as the broker listens again */
+	uint16 opening; /* which of the process's openings of a channel this is: see DELIVERY_TAG */
+	Consumption consuming;
+	Window window;
+	WindowEntry *entries; /* memory of the window; kept when the channel closes */
+	ReturnInProgress returning;
+	bool independent;  /* see broker_open_independent_channel() */
+	Question question; /* of such a channel */
+} BrokerChannel;
 
 typedef struct EventQueue
 {
@@ -278,6 +280,9 @@ extern BrokerRequest rpc_ask(BrokerConn *conn, int channel, const Rpc *rpc, Brok
 
 /* The same on an open channel of a connection that is not blocked, pump_frames() included. */
 extern BrokerRequest rpc_request(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial);
+
+/* Ask, and be told BROKER_PENDING until the pump has found the answer. */
+extern BrokerRequest rpc_poll(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial);
 
 /* For the pump: is it, or a channel.close, the answer that is waited for? */
 extern bool rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method);

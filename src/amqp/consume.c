@@ -289,7 +289,7 @@ broker_consume(BrokerConn *conn, int channel, const BrokerConsumer *consumer, Br
 	                                .no_ack = consumer->no_ack,
 	                                .exclusive = consumer->exclusive};
 	const Rpc limit = {AMQP_BASIC_QOS_METHOD, &qos, AMQP_BASIC_QOS_OK_METHOD, "limit a consumer"};
-	const Rpc start = {AMQP_BASIC_CONSUME_METHOD, &consume, AMQP_BASIC_CONSUME_OK_METHOD, "consume a queue"};
+	const Rpc start = {AMQP_BASIC_CONSUME_METHOD, &consume, AMQP_BASIC_CONSUME_OK_METHOD, "consume a queue", &limit};
 	BrokerChannel *ch = conn_channel(conn, channel);
 	const char *problem = rpc_arguments(conn, consumer->arguments, &consume.arguments);
 	BrokerRequest result;
@@ -298,7 +298,7 @@ broker_consume(BrokerConn *conn, int channel, const BrokerConsumer *consumer, Br
 		return rpc_refuse(denial, problem);
 	if (consume.queue.len > ACEMQ_MAX_SHORTSTR || consume.consumer_tag.len > ACEMQ_MAX_SHORTSTR)
 		return rpc_refuse(denial, "a name is longer than 255 bytes");
-	result = rpc_request(conn, channel, &limit, denial);
+	result = ch != NULL && ch->independent ? BROKER_DONE : rpc_request(conn, channel, &limit, denial);
 	if (result != BROKER_DONE)
 		return result;
 
@@ -307,7 +307,7 @@ broker_consume(BrokerConn *conn, int channel, const BrokerConsumer *consumer, Br
 	ch->consuming.budget = consumer->body_budget;
 	ch->consuming.encoded = consumer->encoded;
 	ch->consuming.started = true;
-	return rpc_request(conn, channel, &start, denial);
+	return (ch->independent ? rpc_poll : rpc_request)(conn, channel, &start, denial);
 }
 
 bool

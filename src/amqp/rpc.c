@@ -87,6 +87,15 @@ send_request(BrokerConn *conn, int channel, const Rpc *rpc)
 	return conn_may_send(conn) && conn_send_method(conn, channel, rpc->request, rpc->method, rpc->what);
 }
 
+/* Where the polled request of a channel is kept. */
+static Question *
+question_of(BrokerConn *conn, int channel)
+{
+	BrokerChannel *ch = conn_channel(conn, channel);
+
+	return ch != NULL && ch->independent ? &ch->question : &conn->question;
+}
+
 static BrokerRequest
 ask(BrokerConn *conn, int channel, const Rpc *rpc)
 {
@@ -96,18 +105,17 @@ ask(BrokerConn *conn, int channel, const Rpc *rpc)
 		return BROKER_REQUEST_BLOCKED;
 	if ((rpc->before != NULL && !send_request(conn, channel, rpc->before)) || !send_request(conn, channel, rpc))
 		return BROKER_REQUEST_LOST;
-	memset(&conn->question, 0, sizeof(conn->question));
-	conn->question.channel = channel;
-	conn->question.answer = rpc->answer;
-	conn->question.deadline = GetCurrentTimestamp() + (int64) conn->io_timeout_ms * 1000;
+	*question_of(conn, channel) = (Question){
+	    .channel = channel,
+	    .answer = rpc->answer,
+	    .deadline = ch->independent ? INT64_MAX : GetCurrentTimestamp() + (int64) conn->io_timeout_ms * 1000};
 	return BROKER_PENDING;
 }
 
-/* Ask, and be told BROKER_PENDING until the pump has found the answer. */
-static BrokerRequest
+BrokerRequest
 rpc_poll(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial)
 {
-	Question *question = &conn->question;
+	Question *question = question_of(conn, channel);
 
 	if (conn->lost)
 		return BROKER_REQUEST_LOST;
@@ -153,7 +161,7 @@ take_answer(Question *question, int channel, const amqp_method_t *method)
 bool
 rpc_take_answer(BrokerConn *conn, int channel, const amqp_method_t *method)
 {
-	bool polled = take_answer(&conn->question, channel, method);
+	bool polled = take_answer(question_of(conn, channel), channel, method);
 
 	return take_answer(&conn->call, channel, method) || polled;
 }
@@ -335,7 +343,7 @@ broker_inspect_queue(BrokerConn *conn, int channel, const char *name, uint32 *co
 	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .passive = 1};
 	BrokerRequest result = declare_queue(conn, channel, &method, "look at a queue", denial);
 
-	*consumers = result == BROKER_DONE ? conn->question.consumers : 0;
+	*consumers = result == BROKER_DONE ? question_of(conn, channel)->consumers : 0;
 	return result;
 }
 

@@ -1,9 +1,13 @@
 """A message is acknowledged when its effect is durable, and not before."""
 
 import contextlib
+import os
+import signal
+
+import pytest
 
 from cluster import Cluster, Database
-from consuming import assert_clean, await_consumer, consume, publish_numbers
+from consuming import assert_clean, await_consumer, consume, consumer, publish_numbers
 from receiving import await_numbers, eventually, numbers, own_server
 
 
@@ -60,3 +64,32 @@ def test_acknowledgements_wait_for_the_synchronous_standby(broker):
         promoted = stack.enter_context(contextlib.closing(Database(standby, db.name)))
         await_consumer(promoted, acked=2, duplicates=1, in_flight=0)
         assert numbers(promoted) == list(range(302))
+
+
+@pytest.mark.parametrize("fault, code", [("stopped", ""), ("frozen", "SET LOCAL synchronous_commit = on;")])
+def test_without_its_standby_a_server_returns_its_deliveries_once(broker, fault, code):
+    """It may have been deposed, and the new primary needs them."""
+    standby = Cluster()
+    with own_server(broker, synchronous_commit="local") as db, contextlib.ExitStack() as stack:
+        stack.callback(standby.destroy)
+        db.vhost.declare("q", x_queue_type="quorum", x_delivery_limit=1)
+        consume(db, code, declare=False, ordered_by="routing_key", timeout="10 min")
+        standby.copy_of(db.cluster)
+        db.cluster.configure(synchronous_standby_names="*")
+        ((sender,),) = eventually(lambda: db.sql("SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"))
+        with contextlib.ExitStack() as outage:
+            if fault == "stopped":
+                standby.stop()
+                outage.callback(standby.start)
+            else:
+                os.kill(sender, signal.SIGSTOP)
+                outage.callback(os.kill, sender, signal.SIGCONT)
+            publish_numbers(db, range(150))
+            await_consumer(db, in_flight=100)
+            assert "no synchronous standby" in await_consumer(db, state="waiting")["problem"]
+            eventually(lambda: db.vhost.count("q") == 150)
+            if fault == "stopped":
+                db.restart_worker(60)
+                eventually(lambda: "no synchronous standby" in (consumer(db)["problem"] or ""))
+        assert await_numbers(db, 150) == list(range(150))
+        await_consumer(db, state="consuming", problem=None, in_flight=0, duplicates=100 if fault == "stopped" else 1)

@@ -158,3 +158,11 @@ def test_short_messages_do_not_wait_behind_a_long_one(db, ordered_by, held):
         assert sorted(await_numbers(db, 400 - len(held)) + held) == list(range(400))
     assert_clean(db)
     assert sorted(numbers(db)) == list(range(400))
+
+
+def test_a_failing_key_that_fills_the_prefetch_is_reported(db):
+    consume(db, "RAISE 'later';", ordered_by="payload:key", max_attempts=500, retry_delay="0.5 s", retry_backoff=1)
+    publish_keyed(db, 101, 1)
+    eventually(lambda: "fill the prefetch" in (consumer(db)["problem"] or ""))
+    handler(db, name="handle_q")
+    await_consumer(db, acked=101, problem=None)

@@ -1,5 +1,6 @@
 """Starting and stopping: consumer groups, pauses, and problems that end by themselves."""
 
+import struct
 import time
 
 import pytest
@@ -7,7 +8,8 @@ import pytest
 from cluster import fetch
 from consuming import (assert_clean, await_consumer, call, calls, consume, consumer, handler, publish, publish_all,
                        publish_numbers, role)
-from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, prefetches,
+from proxy import Proxy
+from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, own_server, prefetches,
                        set_for_database)
 
 
@@ -142,7 +144,7 @@ def test_the_brokers_acknowledgement_timeout(db, broker):
 
 
 def test_worker_restarts_lose_no_message(db, long_run):
-    """Past the delivery limit of RabbitMQ 4 a message is dead-lettered.  None is blamed for the restarts."""
+    """None is blamed for the restarts, or reaches the delivery limit of RabbitMQ 4."""
     call(db, "declare_queue", "q")
     consume(db, AT_GATE, declare=False, prefetch=50)
     with closed_gate(db):
@@ -151,15 +153,8 @@ def test_worker_restarts_lose_no_message(db, long_run):
             (pid,) = await_at_gate(db)
             db.restart_worker(60)
             eventually(lambda: not db.sql("SELECT 1 FROM pg_stat_activity WHERE pid = %s", (pid,)))
-            publish_numbers(db, [59])  # so that a handler runs even when all the others are dead-lettered
-    dead = set()
-
-    def accounted_for():
-        dead.update(int(message.properties.message_id[1:]) for message in db.vhost.drain("q.dlq"))
-        return dead | set(numbers(db)) == set(range(60))
-
-    eventually(accounted_for)
-    assert consumer(db)["parked"] == 0 and (long_run or not dead)
+    assert sorted(await_numbers(db, 60)) == list(range(60))
+    assert_clean(db)
 
 
 def test_a_lasting_failure_to_write_does_not_use_up_the_delivery_limit(db):
@@ -189,7 +184,6 @@ def test_a_queue_that_hangs(db, broker):
         publish_numbers(db, [1])
         await_consumer(db, "hung", state="stopped", problem="its queue does not answer")
         assert await_numbers(db, 1) == [1]
-    call(db, "consumer_resume", "hung")
     await_consumer(db, "hung", state="consuming")
 
 
@@ -223,3 +217,20 @@ def test_refused_access_is_tried_on_one_new_connection(db, broker):
     allow(".*")
     await_consumer(db, "secret", state="consuming")
     assert db.cluster.log_since(mark).count("receiver: connected") == 1
+
+
+@pytest.mark.parametrize("declared_again", [False, True])
+def test_a_subscription_that_the_broker_forgets_to_cancel(broker, declared_again):
+    """That happens to a queue which is deleted as a consumer subscribes.  Here the proxy hides the basic.cancel."""
+    with Proxy(broker.port) as proxy, own_server(broker) as db:
+        db.cluster.configure(**{"acemq.url": db.vhost.url(password=broker.password, port=proxy.port)})
+        hidden = proxy.rule("to_worker", "basic.cancel", action=struct.pack(">BHI", 9, 0, 13 + len("acemq-q")))
+        consume(db)
+        db.vhost.delete("q")
+        hidden.wait()
+        if declared_again:
+            db.vhost.declare("q")
+        await_consumer(db, wait=120, last_error="the queue has lost the subscription")
+        db.vhost.declare("q")
+        publish_numbers(db, [1])
+        assert await_numbers(db, 1) == [1]

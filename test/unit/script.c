@@ -170,6 +170,12 @@ rpc_request(BrokerConn *c, int channel, const Rpc *rpc, BrokerDenial *denial)
 }
 
 /* Nothing is asked here. */
+BrokerRequest
+rpc_poll(BrokerConn *c, int channel, const Rpc *rpc, BrokerDenial *denial)
+{
+	return rpc_request(c, channel, rpc, denial);
+}
+
 bool
 rpc_take_answer(BrokerConn *c, int channel, const amqp_method_t *method)
 {
