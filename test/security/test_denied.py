@@ -46,7 +46,7 @@ def functions(db):
                ARRAY(SELECT r.rolname::text FROM pg_roles r WHERE r.rolname LIKE 'denied%'
                      AND has_function_privilege(r.oid, p.oid, 'EXECUTE'))
         FROM pg_proc p
-        WHERE p.pronamespace = 'acemq'::regnamespace AND p.prorettype <> 'trigger'::regtype ORDER BY 1""")
+        WHERE p.pronamespace = 'acemq'::regnamespace AND p.prorettype <> ALL ('{trigger,event_trigger}'::regtype[]) ORDER BY 1""")
 
 
 def refusal(db, role, statement):

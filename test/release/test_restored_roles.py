@@ -1,0 +1,75 @@
+"""A role keeps what it could do when the dump of an earlier release is restored, and gains nothing else."""
+
+import shutil
+
+import psycopg2
+import pytest
+
+from make_dump import DUMPS, HERE, client, create_roles, run_script
+from test_upgrade_data import GRANTS, as_role
+
+RELEASES = sorted(path.stem for path in DUMPS.glob("[0-9]*.sql"))
+
+
+@pytest.fixture(scope="module")
+def own_cluster(server):
+    for release in RELEASES:
+        shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
+    with server.cluster() as cluster:
+        create_roles(cluster)
+        yield cluster
+
+
+@pytest.fixture
+def empty(own_cluster):
+    with own_cluster.database("copy", extensions=()) as db:
+        yield db
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def old(request, own_cluster):
+    with own_cluster.database("shop", extensions=()) as db:
+        db.sql("CREATE EXTENSION acemq VERSION %s", (request.param,))
+        run_script(db, DUMPS / f"{request.param}.sql")
+        yield db
+
+
+def check_roles(db):
+    assert "all-options" in client(db, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
+    for source in ("status", "metrics", "doctor()"):
+        assert as_role(db, "had_operator", f"SELECT * FROM acemq.{source}"), source
+    assert len({table for table, _ in db.sql(GRANTS, ("had_tables",))}) == 3
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_script(empty, release):
+    run_script(empty, DUMPS / f"{release}.sql")
+    check_roles(empty)
+
+
+@pytest.mark.parametrize("option", ["--jobs=4", "--single-transaction"])
+def test_an_archive(old, empty, tmp_path, option):
+    client(old, "pg_dump", "--format=custom", "--file", tmp_path / "dump")
+    client(empty, "pg_restore", "--dbname", empty.name, option, tmp_path / "dump")
+    check_roles(empty)
+
+
+def test_before_the_update(old):
+    check_roles(old)
+    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="ALTER EXTENSION acemq UPDATE"):
+        old.sql("SELECT acemq.grant_access('had_tester', 'producer')")
+
+
+def test_a_table_that_was_denied_stays_denied(empty, tmp_path):
+    script = (DUMPS / "0.2.0.sql").read_text().replace("GRANT SELECT ON TABLE acemq.saga_run TO had_backup;", "")
+    (tmp_path / "dump.sql").write_text(script)
+    run_script(empty, tmp_path / "dump.sql")
+    assert len(empty.sql(GRANTS, ("had_backup",))) == 11
+
+
+def test_only_a_restore_completes_the_set(empty):
+    lines = (DUMPS / "0.1.0.sql").read_text().splitlines()
+    empty.sql("CREATE EXTENSION acemq; CREATE TABLE own (); ALTER TABLE own OWNER TO had_backup")
+    empty.sql("".join(line for line in lines if line.endswith("TO had_backup;")))
+    as_role(empty, "had_backup", "SET row_security = off; GRANT SELECT ON own TO PUBLIC")
+    assert len(empty.sql(GRANTS, ("had_backup",))) == 7
