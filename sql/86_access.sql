@@ -40,7 +40,7 @@ AS $$ -- embedded
             idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
             consumer_pause, consumer_resume, _consumer_stats, queue_info, peek, replay, slip,
             saga_wait, saga_cancel, saga_retry, saga_purge,
-            doctor, _status, _metrics, version}'),
+            doctor, diagram, _status, _metrics, version}'),
         ('operator', 'SELECT', NULL, '{outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{

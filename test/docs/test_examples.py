@@ -91,7 +91,7 @@ def comparable(lines):
 
 def shown_output(page, block):
     """What the page says that the block prints."""
-    return next((comparable(b.lines) for b in blocks(page) if b.info == "" and b.line == block.end + 2), [])
+    return next((comparable(b.lines) for b in blocks(page) if b.info in ("", "mermaid") and b.line == block.end + 2), [])
 
 
 def run_block(session, page, block, text):

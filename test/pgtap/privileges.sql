@@ -60,7 +60,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores
 SELECT is_empty($$SELECT function FROM may WHERE yes AND role IN ('acemq_test_library', 'acemq_test_dumper')$$,
                 'a library calls nothing, nor does who dumps');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operator'$$,
-              ARRAY['_status', '_metrics', 'doctor', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
+              ARRAY['_status', '_metrics', 'doctor', 'diagram', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
                     'schema_set_compatibility',
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
