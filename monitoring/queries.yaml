@@ -167,6 +167,18 @@ acemq_consume_in:
     - queue: {usage: LABEL, description: "Queue"}
     - flight: {usage: GAUGE, description: "Deliveries not acknowledged yet"}
 
+acemq_consume_duration:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'le' AS le, value AS bucket
+    FROM acemq.metrics WHERE name = 'acemq.consume.duration.bucket'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - le: {usage: LABEL, description: "Upper bound in seconds"}
+    - bucket: {usage: COUNTER, description: "Attempts that took at most that long"}
+
 acemq_consume_duplicates:
   query: >-
     SELECT pg_catalog.current_database() AS datname,
@@ -283,6 +295,20 @@ acemq_request:
     - total: {usage: COUNTER, description: "Requests"}
     - duration_count: {usage: COUNTER, description: "Requests whose duration is in the sum"}
     - duration_sum: {usage: COUNTER, description: "Their seconds"}
+
+acemq_request_duration:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'routing.key' AS routing_key, labels->>'message.type' AS message_type, labels->>'outcome' AS outcome,
+    labels->>'le' AS le, value AS bucket
+    FROM acemq.metrics WHERE name = 'acemq.request.duration.bucket'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - routing_key: {usage: LABEL, description: "Routing key"}
+    - message_type: {usage: LABEL, description: "Message type"}
+    - outcome: {usage: LABEL, description: "Outcome"}
+    - le: {usage: LABEL, description: "Upper bound in seconds"}
+    - bucket: {usage: COUNTER, description: "Requests that took at most that long"}
 
 acemq_replay:
   query: >-

@@ -9,7 +9,7 @@ jobs:
     queries:
       - name: acemq
         help: The rows of acemq.metrics
-        labels: [metric, datname, consumer, exchange, message_type, outcome, pipeline, queue, routing_key, saga, state, step]
+        labels: [metric, datname, consumer, exchange, le, message_type, outcome, pipeline, queue, routing_key, saga, state, step]
         values: [value]
         allow_zero_rows: true  # a standby has none
         query: >-
@@ -18,5 +18,6 @@ jobs:
           concat(labels->>'message.type') AS message_type, concat(labels->>'outcome') AS outcome,
           concat(labels->>'pipeline') AS pipeline, concat(labels->>'queue') AS queue,
           concat(labels->>'routing.key') AS routing_key, concat(labels->>'saga') AS saga,
-          concat(labels->>'state') AS state, concat(labels->>'step') AS step
+          concat(labels->>'state') AS state, concat(labels->>'le') AS le,
+          concat(nullif(labels->>'step', labels->>'le')) AS step
           FROM acemq.metrics WHERE NOT pg_is_in_recovery()

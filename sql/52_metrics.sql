@@ -3,6 +3,9 @@
 --
 -- It never reads the outbox, so it costs the same however many rows wait.  An unknown number has no row: without a
 -- slot in shared memory only the states are there.
+--
+-- Rows of one name must differ in a label that the sql_exporter configuration of 0.2.0 lists, or its whole scrape
+-- fails.  That is why buckets repeat `le` as `step`.
 
 CREATE FUNCTION acemq._relay_metrics(relay jsonb) RETURNS TABLE (name text, labels jsonb, value double precision)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
@@ -60,7 +63,7 @@ AS $$ -- embedded
         SELECT *, jsonb_build_object('outcome', outcome, key1, coalesce(label1, ''), key2, coalesce(label2, '')) - ''
                AS labels
         FROM jsonb_to_recordset($1 -> 'series')
-             AS s (kind text, outcome text, label1 text, label2 text, events float8, duration_us float8)
+             AS s (kind text, outcome text, label1 text, label2 text, events float8, duration_us float8, buckets jsonb)
         JOIN (VALUES ('request', 'routing.key', 'message.type'), ('replay', 'queue', ''),
                      ('pipeline', 'pipeline', 'step'), ('saga', 'saga', '')) AS label_keys (kind, key1, key2) USING (kind))
     SELECT name, jsonb_build_object('exchange', coalesce(exchange, ''), 'routing.key', coalesce(routing_key, ''),
@@ -84,6 +87,9 @@ AS $$ -- embedded
         ('saga', 'acemq.saga.run.total', events),
         ('saga', 'acemq.saga.run.duration.count', events),
         ('saga', 'acemq.saga.run.duration.sum', duration_us / 1e6)) AS m (kind, name, value) USING (kind)
+    UNION ALL
+    SELECT 'acemq.request.duration.bucket', labels || jsonb_build_object('le', le, 'step', le), count::float8
+    FROM series, jsonb_each(buckets) AS b (le, count)
 $$;
 COMMENT ON FUNCTION acemq._event_metrics IS 'internal: the metrics of publishes, requests, replays, pipelines and sagas';
 
@@ -104,6 +110,9 @@ AS $$
     FROM outcomes, LATERAL (VALUES ('acemq.consume.total', events),
                                    ('acemq.consume.duration.count', events),
                                    ('acemq.consume.duration.sum', seconds)) AS m (name, value)
+    UNION ALL
+    SELECT 'acemq.consume.duration.bucket', labels || jsonb_build_object('le', le, 'step', le), count::float8
+    FROM consumers, jsonb_each(c -> 'buckets') AS b (le, count)
     UNION ALL
     SELECT 'acemq.consume.attempts.count', labels, sum(events) FROM outcomes GROUP BY labels
     UNION ALL

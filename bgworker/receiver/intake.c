@@ -302,6 +302,7 @@ count_attempt(Intake *intake, const JobResult *result)
 
 	counters->outcomes[result->outcome]++;
 	counters->duration_us[result->outcome] += result->duration_us;
+	counters->buckets[duration_bucket(result->duration_us)]++;
 	counters->attempts += result->attempt;
 	counters->unkeyed += result->unkeyed;
 	counters->answered += result->answered;

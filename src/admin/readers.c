@@ -233,6 +233,23 @@ put_targets(StringInfo json, AcemqTargets *table)
 	appendStringInfoChar(json, ']');
 }
 
+/* Cumulative counts by upper bound in seconds, as Prometheus has them. */
+static void
+put_histogram(StringInfo json, const int64 *buckets)
+{
+	int64 count = 0;
+
+	put(json, "buckets", "{");
+	for (int i = 0; i < DURATION_BUCKETS; i++)
+	{
+		count += buckets[i];
+		put_int(json,
+		        i < DURATION_BUCKETS - 1 ? psprintf("%g", (double) duration_bounds_us[i] / USECS_PER_SEC) : "+Inf",
+		        count);
+	}
+	appendStringInfoChar(json, '}');
+}
+
 static void
 put_series(StringInfo json, SeriesTable *table)
 {
@@ -245,6 +262,7 @@ put_series(StringInfo json, SeriesTable *table)
 	for (uint32 i = 0; i < series_count(table); i++)
 	{
 		Series *series = &table->entries[i];
+		int64 buckets[DURATION_BUCKETS];
 
 		put(json, NULL, "{");
 		put_text(json, "kind", kinds[series->key.kind]);
@@ -253,6 +271,10 @@ put_series(StringInfo json, SeriesTable *table)
 		put_text(json, "label2", series->key.labels[1]);
 		put_int(json, "events", load(&series->events));
 		put_int(json, "duration_us", load(&series->duration_us));
+		for (int bucket = 0; bucket < DURATION_BUCKETS; bucket++)
+			buckets[bucket] = load(&series->buckets[bucket]);
+		if (series->key.kind == SERIES_REQUEST)
+			put_histogram(json, buckets);
 		appendStringInfoChar(json, '}');
 	}
 	appendStringInfoChar(json, ']');
@@ -280,6 +302,7 @@ put_consumer(StringInfo json, const ConsumerStats *consumer)
 	put_int(json, "unanswerable", counters->unanswerable);
 	put_int(json, "set_aside_failed", counters->set_aside_failed);
 	put_int(json, "crashes", counters->crashes);
+	put_histogram(json, counters->buckets);
 	for (int i = 0; i < CONSUME_OUTCOMES; i++)
 	{
 		put_int(json, outcomes[i], counters->outcomes[i]);

@@ -9,6 +9,7 @@
 #define ACEMQ_CONSUMER_STATS_H
 
 #include "base/acemq.h"
+#include "series.h"
 
 #include "datatype/timestamp.h"
 #include "port/atomics.h"
@@ -47,6 +48,7 @@ typedef struct ConsumerCounters
 {
 	int64 outcomes[CONSUME_OUTCOMES];
 	int64 duration_us[CONSUME_OUTCOMES];
+	int64 buckets[DURATION_BUCKETS];
 	int64 attempts; /* sum of the attempt numbers, over all outcomes */
 	int64 unkeyed;
 	int64 answered;

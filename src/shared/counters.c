@@ -12,6 +12,19 @@
 #include "mb/pg_wchar.h"
 #include "utils/timestamp.h"
 
+const int64 duration_bounds_us[] = {100,    250,    500,    1000,    2500,    5000,    10000,    25000,    50000,
+                                    100000, 250000, 500000, 1000000, 2500000, 5000000, 10000000, 30000000, 60000000};
+
+int
+duration_bucket(int64 duration_us)
+{
+	int bucket = 0;
+
+	while (bucket < lengthof(duration_bounds_us) && duration_us > duration_bounds_us[bucket])
+		bucket++;
+	return bucket;
+}
+
 void
 series_reset(SeriesTable *table)
 {
@@ -21,6 +34,8 @@ series_reset(SeriesTable *table)
 	{
 		pg_atomic_init_u64(&table->entries[i].events, 0);
 		pg_atomic_init_u64(&table->entries[i].duration_us, 0);
+		for (int bucket = 0; bucket < DURATION_BUCKETS; bucket++)
+			pg_atomic_init_u64(&table->entries[i].buckets[bucket], 0);
 	}
 }
 
@@ -91,6 +106,8 @@ series_add(SeriesKind kind, const char *label1, const char *label2, const char *
 		return;
 	pg_atomic_fetch_add_u64(&series->events, (int64) events);
 	pg_atomic_fetch_add_u64(&series->duration_us, Max(duration_us, 0));
+	if (kind == SERIES_REQUEST)
+		pg_atomic_fetch_add_u64(&series->buckets[duration_bucket(duration_us)], 1);
 }
 
 /*

@@ -10,6 +10,11 @@
 #include "port/atomics.h"
 #include "storage/spin.h"
 
+/* A duration histogram.  The upper bounds are inclusive, and the last bucket has none. */
+#define DURATION_BUCKETS 19
+extern const int64 duration_bounds_us[DURATION_BUCKETS - 1];
+extern int duration_bucket(int64 duration_us);
+
 typedef enum SeriesKind
 {
 	SERIES_REQUEST,  /* labels: routing key, message type */
@@ -35,6 +40,7 @@ typedef struct Series
 	SeriesKey key;
 	pg_atomic_uint64 events;
 	pg_atomic_uint64 duration_us;
+	pg_atomic_uint64 buckets[DURATION_BUCKETS]; /* of requests only */
 } Series;
 
 /* Append-only, so that readers need no lock. */

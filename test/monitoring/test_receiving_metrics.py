@@ -99,3 +99,18 @@ def test_label_sets_are_bounded(db):
         assert refused.value.pgcode == "AQ005"
     assert metric(db, "request.total", outcome="failed") == 260
     assert metric(db, "request.total", routing_key="(other)") == 4
+
+
+def test_duration_histograms(db):
+    consume(db, "PERFORM pg_sleep(m.payload::float8); RETURN '1';", returns="jsonb", mode="serve")
+    durations = {"consume": [], "request": []}
+    for count, seconds in enumerate(("0", "0", "0.03", "0.3"), start=1):
+        db.sql("SELECT acemq.request('', 'q', %s)", (seconds,))
+        await_consumer(db, acked=count)
+        for family, seen in durations.items():
+            seen.append(round(metric(db, f"{family}.duration.sum") - sum(seen), 6))
+    for family, seen in durations.items():
+        buckets = db.sql("SELECT labels ->> 'le', value FROM acemq.metrics WHERE name = %s"
+                         " ORDER BY (labels ->> 'le')::float8", (f"acemq.{family}.duration.bucket",))
+        assert (buckets[0][0], buckets[-2][0], buckets[-1]) == ("0.0001", "60", ("+Inf", 4))
+        assert buckets == [(bound, sum(duration <= float(bound) for duration in seen)) for bound, _ in buckets]
