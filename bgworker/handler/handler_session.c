@@ -42,7 +42,7 @@ static volatile sig_atomic_t samples_blocked;
 static void
 take_sample(void)
 {
-	uint32 event = MyProc->wait_event_info;
+	uint32 event = *my_wait_event_info; /* the timer can fire during exit, when MyProc is NULL */
 
 	samples++;
 	samples_blocked += event >= PG_WAIT_LOCK && event <= (PG_WAIT_LOCK | LOCKTAG_OBJECT);
