@@ -41,6 +41,7 @@ override with_llvm = no
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
+include managed/managed.mk
 
 # Export only what the server looks up: any other name could collide with one of the server or of another extension.
 $(shlib): acemq.exports

@@ -37,6 +37,7 @@ AS $$ -- embedded
             relay_pause, relay_resume, worker_restart,
             outbox_cancel, outbox_sweep, outbox_release, outbox_release_all, outbox_discard, outbox_purge,
             outbox_claim, outbox_mark_published, outbox_mark_failed,
+            _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
             idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
             consumer_pause, consumer_resume, _consumer_stats, queue_info, peek, replay, slip,
             saga_wait, saga_cancel, saga_retry, saga_purge,

@@ -38,15 +38,16 @@ def expect(truth, text):
 class Shop:
     """A database with an orders table, and psql sessions shown as they run."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, user="postgres"):
         self.cluster = cluster
+        self.user = user
 
     def run(self, script):
         """Run SQL through psql, printing each statement and its result."""
         argv = [os.path.join(self.cluster.bin, "psql"), "-X", "-e", "-v", "ON_ERROR_STOP=1", "-P", "pager=off"]
         done = subprocess.run(argv, input=textwrap.dedent(script).strip() + "\n", text=True, check=False,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              env={**os.environ, **self.cluster.environment("shop")})
+                              env={**os.environ, **self.cluster.environment("shop"), "PGUSER": self.user})
         print(textwrap.indent(done.stdout.rstrip("\n"), "    "), flush=True)
         expect(done.returncode == 0, "psql failed")
 

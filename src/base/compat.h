@@ -25,12 +25,14 @@
 
 /* 17 can fill a lexer that the caller owns; identity sequences are found from the open table. */
 #if PG_VERSION_NUM >= 170000
-#define compat_json_lexer(json, len, encoding) makeJsonLexContextCstringLen(NULL, json, len, encoding, false)
-#define compat_identity_sequence(rel, attnum)  getIdentitySequence(rel, attnum, true)
+#define compat_json_lexer(json, len, encoding)  makeJsonLexContextCstringLen(NULL, json, len, encoding, false)
+#define compat_json_unescaping_lexer(json, len) makeJsonLexContextCstringLen(NULL, json, len, PG_UTF8, true)
+#define compat_identity_sequence(rel, attnum)   getIdentitySequence(rel, attnum, true)
 #else
 #define compat_json_lexer(json, len, encoding)                                                                         \
 	makeJsonLexContextCstringLen(unconstify(char *, json), len, encoding, false)
-#define compat_identity_sequence(rel, attnum) getIdentitySequence(RelationGetRelid(rel), attnum, true)
+#define compat_json_unescaping_lexer(json, len) makeJsonLexContextCstringLen(json, len, PG_UTF8, true)
+#define compat_identity_sequence(rel, attnum)   getIdentitySequence(RelationGetRelid(rel), attnum, true)
 #endif
 
 /* Up to 17 it is called pg_attribute_noreturn() and may stand behind a declaration too. */

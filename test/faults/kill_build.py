@@ -27,7 +27,7 @@ REACHED, GO_ON = "acemq_kill_point.reached", "acemq_kill_point.go_on"
 
 def names():
     """Of all kill points."""
-    with open(os.path.join(_TOP, "bgworker", "process", "kill_points.h"), encoding="ascii") as header:
+    with open(os.path.join(_TOP, "bgworker", "managed", "process", "kill_points.h"), encoding="ascii") as header:
         return re.findall(r"^\tX\(\w+, \"(\w+)\"\)", header.read(), re.M)
 
 
@@ -49,14 +49,14 @@ def _link_all(source, target):
 
 def _build(directory):
     """The library, without what takes time and is of no use here."""
-    for name in ("src", "bgworker", "sql", "Makefile", "acemq.control"):
+    for name in ("src", "bgworker", "managed", "sql", "Makefile", "acemq.control"):
         source = os.path.join(_TOP, name)
         if os.path.isdir(source):
             shutil.copytree(source, os.path.join(directory, name), ignore=shutil.ignore_patterns("*.o", "*.bc"))
         else:
             shutil.copy(source, directory)
     subprocess.run(["make", "-s", "-j2", "-C", directory, f"PG_CONFIG={_PG_CONFIG}", "with_llvm=no",
-                    "COPT=-DACEMQ_KILL_POINTS -DRELAY_LANES_MAX=100 -O1 -g0"], check=True)
+                    "COPT=-DACEMQ_KILL_POINTS -DRELAY_LANES_MAX=100 -O1 -g0", "acemq.so"], check=True)
 
 
 def make_server():

@@ -11,7 +11,7 @@ TOP = pathlib.Path(__file__).resolve().parents[2]
 
 @pytest.fixture
 def tree(tmp_path):
-    for name in ("src", "bgworker", "dev"):
+    for name in ("src", "bgworker", "managed", "dev"):
         shutil.copytree(TOP / name, tmp_path / name, ignore=shutil.ignore_patterns("*.o", "*.bc"))
     for name in (".clang-format", ".clang-tidy", "setup.cfg"):
         shutil.copy(TOP / name, tmp_path)

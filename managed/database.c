@@ -1,0 +1,385 @@
+/*
+ * database.c
+ *		Calls of SQL functions over libpq.
+ *
+ * A call is one transaction and one round trip, and leaves nothing in the
+ * session, so a pooler may give each to another backend.  Any failure closes
+ * the connection: the next one may reach a new primary.
+ */
+#include "database.h"
+
+#include <math.h>
+#include <poll.h>
+#include <signal.h>
+
+#include "common/jsonapi.h"
+#include "mb/pg_wchar.h"
+
+#include "base/compat.h"
+#include "base/text.h"
+#include "wire/header_json.h"
+
+/* A connection that stays silent for so long counts as lost. */
+#define SILENCE_S         30
+#define HURRIED_SILENCE_S 3
+#define RETRY_MS          500
+#define LOG_AGAIN_MS      60000
+
+static volatile sig_atomic_t silence_s = SILENCE_S;
+
+static struct
+{
+	const char *dbname;
+	PGconn *conn;
+	TimestampTz failed_at;
+	char problem[ACEMQ_ERROR_TEXT]; /* of the current call */
+	char logged[ACEMQ_ERROR_TEXT];
+	TimestampTz logged_at;
+	bool announced; /* success has been logged since */
+} database;
+
+/* libpq's errors would quote a malformed string, or the part of a password that it took for a host name. */
+bool
+database_init(const char *dbname)
+{
+	PQconninfoOption *options = PQconninfoParse(dbname, NULL);
+	const char *authority = strstr(dbname, "://");
+	bool valid = options != NULL || (authority == NULL && strchr(dbname, '=') == NULL);
+
+	if (authority != NULL)
+	{
+		const char *rest = strpbrk(authority + 3, "@/");
+
+		valid &= rest == NULL || memchr(rest + 1, '@', strcspn(rest + 1, "=")) == NULL;
+	}
+	PQconninfoFree(options);
+	database.dbname = dbname;
+	return valid;
+}
+
+void
+database_close(void)
+{
+	PQfinish(database.conn);
+	database.conn = NULL;
+}
+
+void
+database_hurry(void)
+{
+	silence_s = HURRIED_SILENCE_S;
+}
+
+/* Keep the first problem of a call.  Returns false. */
+static bool
+fail(const char *problem)
+{
+	if (database.problem[0] == '\0')
+		text_reason(database.problem, sizeof(database.problem), problem, strlen(problem));
+	return false;
+}
+
+static void
+fail_with_result(const PGresult *result)
+{
+	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+	const char *hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
+
+	if (state == NULL)
+	{
+		fail(PQresultErrorMessage(result));
+		return;
+	}
+	if (strcmp(state, "3F000") == 0 || strcmp(state, "42883") == 0)
+		hint = "Install acemq " ACEMQ_VERSION " with \"" PROGRAM_NAME " sql | psql\", or update the extension.";
+	else if (strcmp(state, "42501") == 0)
+		hint = "Call acemq.grant_access(role, 'operator') for the relay's role.";
+	fail(psprintf("%s. %s", PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY), hint != NULL ? hint : ""));
+}
+
+/* A commit whose wait for a synchronous standby was cancelled succeeds, with only a warning. */
+static void
+receive_notice(void *arg, const PGresult *notice)
+{
+	const char *severity = PQresultErrorField(notice, PG_DIAG_SEVERITY_NONLOCALIZED);
+
+	if (severity != NULL && strcmp(severity, "WARNING") == 0)
+		fail_with_result(notice);
+}
+
+/* The connection string overrides what stands before "dbname". */
+static bool
+connect_database(void)
+{
+	const char *names[] = {
+	    "fallback_application_name", "connect_timeout", "tcp_user_timeout", "dbname", "client_encoding", NULL};
+	const char *values[] = {PROGRAM_NAME, getenv("PGCONNECT_TIMEOUT") ? NULL : "10", "30000", database.dbname, "UTF8",
+	                        NULL};
+
+	database.conn = PQconnectdbParams(names, values, true);
+	if (PQstatus(database.conn) != CONNECTION_OK || !PQenterPipelineMode(database.conn))
+		return fail(PQerrorMessage(database.conn));
+	PQsetNoticeReceiver(database.conn, receive_notice, NULL);
+	return true;
+}
+
+static bool
+send_statement(const char *sql, int count, const char *const *values)
+{
+	return PQsendQueryParams(database.conn, sql, count, NULL, values, NULL, NULL, 1);
+}
+
+/* Wait until PQgetResult() would not block. */
+static bool
+await_result(void)
+{
+	int silent_s = 0;
+
+	while (PQisBusy(database.conn))
+	{
+		struct pollfd socket = {PQsocket(database.conn), POLLIN};
+
+		silent_s = poll(&socket, 1, 1000) > 0 ? 0 : silent_s + 1;
+		if (silent_s >= silence_s)
+			return fail("the server does not answer");
+		if (!PQconsumeInput(database.conn))
+			return fail(PQerrorMessage(database.conn));
+	}
+	return PQstatus(database.conn) == CONNECTION_OK || fail(PQerrorMessage(database.conn));
+}
+
+/* The rows are valid only if database.problem stays empty. */
+static PGresult *
+run_transaction(const char *sql, int count, const char *const *values)
+{
+	PGresult *rows = NULL;
+	ExecStatusType status = PGRES_COMMAND_OK;
+
+	if (!send_statement("BEGIN ISOLATION LEVEL READ COMMITTED", 0, NULL) || !send_statement(sql, count, values) ||
+	    !send_statement("COMMIT", 0, NULL) || !PQpipelineSync(database.conn))
+		fail(PQerrorMessage(database.conn));
+	while (database.problem[0] == '\0' && status != PGRES_PIPELINE_SYNC && await_result())
+	{
+		PGresult *result = PQgetResult(database.conn);
+
+		if (result == NULL)
+			continue;
+		status = PQresultStatus(result);
+		if (status == PGRES_FATAL_ERROR)
+			fail_with_result(result);
+		if (status == PGRES_TUPLES_OK)
+			rows = result;
+		else
+			PQclear(result);
+	}
+	return rows;
+}
+
+/* Was that less than `ms` ago?  Not if the clock has been set back since. */
+static bool
+is_recent(TimestampTz time, int ms)
+{
+	return time > after_ms(-ms) && time <= GetCurrentTimestamp();
+}
+
+PGresult *
+database_call(const char *sql, int count, const char *const *values)
+{
+	PGresult *rows = NULL;
+
+	if (is_recent(database.failed_at, RETRY_MS))
+		return NULL;
+	database.problem[0] = '\0';
+	if (database.conn != NULL || connect_database())
+		rows = run_transaction(sql, count, values);
+	if (database.problem[0] == '\0')
+	{
+		if (!database.announced)
+			log_line("connected to database \"%s\" as \"%s\"", PQdb(database.conn), PQuser(database.conn));
+		database.announced = true;
+		return rows;
+	}
+	PQclear(rows);
+	database_close();
+	database.failed_at = GetCurrentTimestamp();
+	if (strcmp(database.problem, database.logged) != 0 || !is_recent(database.logged_at, LOG_AGAIN_MS))
+	{
+		log_line("database: %s", database.problem);
+		strlcpy(database.logged, database.problem, sizeof(database.logged));
+		database.logged_at = database.failed_at;
+		database.announced = false;
+	}
+	return NULL;
+}
+
+const char *
+database_last_problem(TimestampTz *time)
+{
+	*time = database.failed_at;
+	return database.logged;
+}
+
+/* ---- values ---- */
+
+char *
+result_text(const PGresult *result, int row, int column)
+{
+	Size size = PQgetlength(result, row, column) + 1;
+
+	return PQgetisnull(result, row, column) ? NULL : memcpy(palloc(size), PQgetvalue(result, row, column), size);
+}
+
+int64
+result_int(const PGresult *result, int row, int column, int64 if_null)
+{
+	const uint8 *bytes = (const uint8 *) PQgetvalue(result, row, column);
+	int len = PQgetlength(result, row, column);
+	uint64 value = IS_HIGHBIT_SET(bytes[0]) ? PG_UINT64_MAX : 0;
+
+	for (int i = 0; i < len; i++)
+		value = value << 8 | bytes[i];
+	return len > 0 ? (int64) value : if_null;
+}
+
+/* The next token that is not a separator.  The server wrote the text, so it is well-formed. */
+static JsonTokenType
+next_token(JsonLexContext *lexer)
+{
+	do
+	{
+		if (json_lex(lexer) != JSON_SUCCESS)
+			elog(ERROR, "the server sent invalid JSON");
+	} while (lexer->token_type == JSON_TOKEN_COMMA || lexer->token_type == JSON_TOKEN_COLON);
+	return lexer->token_type;
+}
+
+/* False: out of range.  jsonb writes no exponents. */
+static bool
+read_number(const JsonLexContext *lexer, WireField *field)
+{
+	errno = 0;
+	field->kind =
+	    memchr(lexer->token_start, '.', lexer->token_terminator - lexer->token_start) ? WIRE_DOUBLE : WIRE_INT64;
+	if (field->kind == WIRE_INT64)
+		field->value.integer = strtoll(lexer->token_start, NULL, 10);
+	else
+		field->value.number = strtod(lexer->token_start, NULL);
+	return errno == 0 || (field->kind == WIRE_DOUBLE && fpclassify(field->value.number) == FP_SUBNORMAL);
+}
+
+static const char *read_members(JsonLexContext *lexer, WireTable *table, int depth);
+
+/* Fill a void field from the current token on. */
+static const char *
+read_value(JsonLexContext *lexer, WireField *field, int depth)
+{
+	WireTable inner = {0};
+	const char *problem;
+
+	switch (lexer->token_type)
+	{
+		case JSON_TOKEN_NULL:
+			return NULL;
+		case JSON_TOKEN_NUMBER:
+			return read_number(lexer, field) ? NULL : "a number is out of range";
+		case JSON_TOKEN_STRING:
+			field->kind = WIRE_STRING;
+			field->value.string.data = pstrdup(lexer->strval->data);
+			field->value.string.len = lexer->strval->len;
+			return NULL;
+		case JSON_TOKEN_TRUE:
+		case JSON_TOKEN_FALSE:
+			field->kind = WIRE_BOOL;
+			field->value.boolean = lexer->token_type == JSON_TOKEN_TRUE;
+			return NULL;
+		default:
+			field->kind = lexer->token_type == JSON_TOKEN_OBJECT_START ? WIRE_TABLE : WIRE_ARRAY;
+			problem = depth < ACEMQ_MAX_HEADER_DEPTH ? read_members(lexer, &inner, depth + 1) : "nested too deeply";
+			field->value.list.items = inner.fields;
+			field->value.list.count = inner.count;
+			return problem;
+	}
+}
+
+/* The object or array that the current token opens. */
+static const char *
+read_members(JsonLexContext *lexer, WireTable *table, int depth)
+{
+	bool named = lexer->token_type == JSON_TOKEN_OBJECT_START;
+	const char *problem = NULL;
+
+	while (problem == NULL && next_token(lexer) != (named ? JSON_TOKEN_OBJECT_END : JSON_TOKEN_ARRAY_END))
+	{
+		char *name = named ? pstrdup(lexer->strval->data) : NULL;
+		int len = named ? lexer->strval->len : 0;
+
+		if (named && (len == 0 || len > ACEMQ_MAX_HEADER_NAME ||
+		              (depth == 0 && strncmp(name, ACEMQ_RESERVED_PREFIX, strlen(ACEMQ_RESERVED_PREFIX)) == 0 &&
+		               strcmp(name, "x-acemq-claim") != 0)))
+			return psprintf("the name \"%s\" is empty, too long or reserved", name);
+		if (named && next_token(lexer) == JSON_TOKEN_NULL && depth == 0)
+			continue;
+		problem = read_value(lexer, wire_table_add(table, name, len, WIRE_VOID), depth);
+	}
+	return problem;
+}
+
+const char *
+result_fields(const PGresult *result, int row, int column, WireTable *table)
+{
+	JsonLexContext *lexer;
+
+	if (PQgetisnull(result, row, column))
+		return NULL;
+	/* The binary format of jsonb is a version byte and the text. */
+	lexer = compat_json_unescaping_lexer(PQgetvalue(result, row, column) + 1, PQgetlength(result, row, column) - 1);
+	return next_token(lexer) == JSON_TOKEN_OBJECT_START ? read_members(lexer, table, 0) : "not a JSON object";
+}
+
+/* envelope.c refers to it, for an Envelope with headers.  Here result_fields() adds those. */
+void
+header_json_to_table(Jsonb *headers, WireTable *table)
+{
+	elog(ERROR, "only the server can read jsonb");
+}
+
+StringInfo
+array_create(void)
+{
+	StringInfo array = makeStringInfo();
+
+	appendStringInfoString(array, "{}");
+	return array;
+}
+
+/* Take back the closing brace. */
+static void
+array_reopen(StringInfo array)
+{
+	if (--array->len > 1)
+		appendStringInfoChar(array, ',');
+}
+
+void
+array_add_int(StringInfo array, int64 value)
+{
+	array_reopen(array);
+	appendStringInfo(array, INT64_FORMAT "}", value);
+}
+
+void
+array_add_text(StringInfo array, const char *value)
+{
+	char clean[ACEMQ_ERROR_TEXT];
+
+	text_clean(clean, sizeof(clean), value, strlen(value));
+	array_reopen(array);
+	appendStringInfoChar(array, '"');
+	for (const char *c = clean; *c != '\0'; c++)
+	{
+		if (*c == '"' || *c == '\\')
+			appendStringInfoChar(array, '\\');
+		appendStringInfoChar(array, *c);
+	}
+	appendStringInfoString(array, "\"}");
+}

@@ -1,0 +1,195 @@
+/*
+ * main.c
+ *		acemq-relay: its commands, options and environment.
+ *
+ * Calls run downwards:
+ *
+ *		service.c       the event loop, the heartbeat, `check`
+ *		sender.c        leased rows -> broker -> reports
+ *		declarations.c  declarations -> broker
+ *		database.c      calls of SQL functions, and their results
+ *		runtime.c       what the extension's broker code needs outside a server
+ */
+#include "database.h"
+#include "service.h"
+
+#include <getopt.h>
+
+#include "utils/guc.h"
+
+#include "config/broker_url.h"
+#include "config/guc.h"
+
+/* Generated: see managed.mk. */
+extern const char install_sql[];
+
+static const char help[] =
+    PROGRAM_NAME " publishes the acemq outbox of a PostgreSQL database to RabbitMQ.\n\n"
+                 "Usage:\n"
+                 "  " PROGRAM_NAME " sql                print the script that installs acemq without the extension\n"
+                 "  " PROGRAM_NAME " run [OPTION]...    relay until SIGTERM or SIGINT\n"
+                 "  " PROGRAM_NAME " check [OPTION]...  test the database, the schema version and the broker\n\n"
+                 "Options:\n"
+                 "  -d, --dbname=DBNAME       database name, connection string or URL\n"
+                 "      --poll-interval=TIME  time between polls of an empty outbox (default: 100ms)\n"
+                 "      --lease=TIME          how long a relay that has died holds up others (default: 10s)\n"
+                 "  -V, --version             print the version\n"
+                 "  -h, --help                print this help\n\n"
+                 "Environment:\n"
+                 "  ACEMQ_URL                 amqp:// or amqps:// URLs, separated by commas (required)\n"
+                 "  ACEMQ_DATABASE_URL        the default of --dbname; PGHOST, PGPASSWORD and so on work too\n"
+                 "  ACEMQ_PASSWORD_FILE, ACEMQ_TLS_CA_FILE, ACEMQ_TLS_CERT_FILE, ACEMQ_TLS_KEY_FILE,\n"
+                 "  ACEMQ_TLS_VERIFY, ACEMQ_CONNECT_TIMEOUT, ACEMQ_IO_TIMEOUT, ACEMQ_CONFIRM_TIMEOUT,\n"
+                 "  ACEMQ_HEARTBEAT, ACEMQ_MAX_IN_FLIGHT, ACEMQ_MAX_IN_FLIGHT_BYTES, ACEMQ_SCHEDULER\n"
+                 "                            as the extension's settings acemq.password_file and so on\n";
+
+/* `problem` never quotes an argument, which may be a misplaced URL with a password. */
+static void
+exit_with_usage(const char *problem)
+{
+	log_line("%s; try \"" PROGRAM_NAME " --help\"", problem);
+	exit(EXIT_USAGE);
+}
+
+/* Read a number with an optional unit, as in postgresql.conf, or exit.  `unit` is a GUC_UNIT_ flag or 0. */
+static int
+parse_quantity(const char *name, const char *value, int unit, int min, int max)
+{
+	static const struct
+	{
+		int unit;
+		const char *suffix;
+		double factor;
+	} units[] = {{GUC_UNIT_MS, "ms", 1},      {GUC_UNIT_MS, "s", 1000}, {GUC_UNIT_MS, "min", 60000},
+	             {GUC_UNIT_MS, "h", 3600000}, {GUC_UNIT_S, "s", 1},     {GUC_UNIT_S, "min", 60},
+	             {GUC_UNIT_KB, "kB", 1},      {GUC_UNIT_KB, "MB", 1024}};
+	char *suffix;
+	double number = strtod(value, &suffix);
+	double factor = *suffix == '\0' ? 1 : 0;
+	const char *base = "";
+
+	for (int i = 0; i < lengthof(units); i++)
+	{
+		if (units[i].unit == unit && pg_strcasecmp(suffix + strspn(suffix, " "), units[i].suffix) == 0)
+			factor = units[i].factor;
+		if (units[i].unit == unit && units[i].factor == 1)
+			base = units[i].suffix;
+	}
+	if (factor != 0 && number * factor >= min && number * factor <= max)
+		return (int) (number * factor);
+	log_line("invalid value for %s: \"%s\"; use %d%s to %d%s", name, value, min, base, max, base);
+	exit(EXIT_USAGE);
+}
+
+/* An environment variable; empty if it is not set. */
+static char *
+env_text(const char *name)
+{
+	char *value = getenv(name);
+
+	return value != NULL ? value : "";
+}
+
+static void
+env_quantity(const char *name, int *variable, int unit, int min, int max)
+{
+	if (env_text(name)[0] != '\0')
+		*variable = parse_quantity(name, env_text(name), unit, min, max);
+}
+
+/* The position of the variable's value among `choices`, which end with NULL.  The first is the default. */
+static int
+env_choice(const char *name, const char *const *choices)
+{
+	for (int i = 0; choices[i] != NULL; i++)
+		if (env_text(name)[0] == '\0' || pg_strcasecmp(env_text(name), choices[i]) == 0)
+			return i;
+	log_line("invalid value for %s: \"%s\"; try \"%s\" or \"%s\"", name, env_text(name), choices[0], choices[1]);
+	exit(EXIT_USAGE);
+}
+
+/* Fill the variables of guc.h. */
+static void
+read_environment(void)
+{
+	BrokerEndpoint *endpoints;
+	const char *problem = NULL;
+
+	acemq_url = env_text("ACEMQ_URL");
+	if (broker_url_parse(acemq_url, &endpoints, &problem) <= 0)
+		exit_with_usage(psprintf("could not use ACEMQ_URL: %s", problem != NULL ? problem : "it is not set"));
+	acemq_password_file = env_text("ACEMQ_PASSWORD_FILE");
+	acemq_tls_ca_file = env_text("ACEMQ_TLS_CA_FILE");
+	acemq_tls_cert_file = env_text("ACEMQ_TLS_CERT_FILE");
+	acemq_tls_key_file = env_text("ACEMQ_TLS_KEY_FILE");
+	acemq_tls_verify = env_choice("ACEMQ_TLS_VERIFY", (const char *[]){"full", "ca", "none", NULL});
+	acemq_scheduler =
+	    env_choice("ACEMQ_SCHEDULER", (const char *[]){"on", "off", "true", "false", "1", "0", NULL}) % 2 == 0;
+	env_quantity("ACEMQ_CONNECT_TIMEOUT", &acemq_connect_timeout, GUC_UNIT_MS, MIN_CONNECT_TIMEOUT_MS,
+	             MAX_CONNECT_TIMEOUT_MS);
+	env_quantity("ACEMQ_IO_TIMEOUT", &acemq_io_timeout, GUC_UNIT_MS, 1000, 60000);
+	env_quantity("ACEMQ_CONFIRM_TIMEOUT", &acemq_confirm_timeout, GUC_UNIT_MS, 1000, 3600000);
+	env_quantity("ACEMQ_HEARTBEAT", &acemq_heartbeat, GUC_UNIT_S, 1, MAX_HEARTBEAT_S);
+	env_quantity("ACEMQ_MAX_IN_FLIGHT", &acemq_max_in_flight, 0, 1, ACEMQ_MAX_IN_FLIGHT);
+	env_quantity("ACEMQ_MAX_IN_FLIGHT_BYTES", &acemq_max_in_flight_bytes, GUC_UNIT_KB, 64, 1024 * 1024);
+}
+
+/* Write to stdout; returns the exit status. */
+static int
+print(const char *output)
+{
+	if (fputs(output, stdout) != EOF && fflush(stdout) == 0)
+		return EXIT_SUCCESS;
+	log_line("could not write the output: %m");
+	return EXIT_FAILURE;
+}
+
+int
+main(int argc, char **argv)
+{
+	static const struct option options[] = {
+	    {"dbname", required_argument, NULL, 'd'}, {"poll-interval", required_argument, NULL, 'p'},
+	    {"lease", required_argument, NULL, 'l'},  {"version", no_argument, NULL, 'V'},
+	    {"help", no_argument, NULL, 'h'},         {0}};
+	const char *dbname = env_text("ACEMQ_DATABASE_URL");
+	const char *command;
+	int poll_ms = 100;
+	int lease_ms = 10000;
+	int option;
+
+	runtime_init();
+	while ((option = getopt_long(argc, argv, ":d:Vh", options, NULL)) != -1)
+	{
+		switch (option)
+		{
+			case 'd':
+				/* It may hold a password, and anyone can list a process's arguments. */
+				dbname = pstrdup(optarg);
+				explicit_bzero(optarg, strlen(optarg));
+				break;
+			case 'p':
+				poll_ms = parse_quantity("--poll-interval", optarg, GUC_UNIT_MS, 1, 60000);
+				break;
+			case 'l':
+				lease_ms = parse_quantity("--lease", optarg, GUC_UNIT_MS, 1000, 3600000);
+				break;
+			case 'V':
+				return print(PROGRAM_NAME " " ACEMQ_VERSION "\n");
+			case 'h':
+				return print(help);
+			default:
+				exit_with_usage(option == ':' ? "an option lacks its value" : "unrecognized option");
+		}
+	}
+	command = optind == argc - 1 ? argv[optind] : "";
+	if (strcmp(command, "sql") == 0)
+		return print(install_sql);
+	if (strcmp(command, "run") != 0 && strcmp(command, "check") != 0)
+		exit_with_usage("expected one command: sql, run or check");
+	read_environment();
+	if (!database_init(dbname))
+		exit_with_usage("invalid database connection string (a URL begins with postgresql://, and special characters "
+		                "in its password are percent-encoded)");
+	return (strcmp(command, "run") == 0 ? service_run(poll_ms, lease_ms) : service_check()) ? EXIT_SUCCESS
+	                                                                                        : EXIT_FAILURE;
+}

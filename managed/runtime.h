@@ -1,0 +1,29 @@
+/*
+ * runtime.h
+ *		What the broker code takes from the server, for a program of its own.
+ */
+#ifndef ACEMQ_RUNTIME_H
+#define ACEMQ_RUNTIME_H
+
+#include "base/acemq.h"
+
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
+
+#define PROGRAM_NAME "acemq-relay"
+
+/* The exit status for a wrong argument or setting, which a restart cannot fix. */
+#define EXIT_USAGE 2
+
+extern void runtime_init(void);
+
+/* Write one line to stderr. */
+extern void log_line(const char *format, ...) pg_attribute_printf(1, 2);
+
+static inline TimestampTz
+after_ms(int64 ms)
+{
+	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
+}
+
+#endif /* ACEMQ_RUNTIME_H */

@@ -1,0 +1,588 @@
+/*
+ * sender.c
+ *		Lease rows of the outbox, publish them and report the outcomes
+ *		(docs/protocol.md, sections 2.3 and 2.4).
+ *
+ * A claim may bring several rows of one ordering key; each is published only
+ * after the one before it is confirmed.  Whenever a row cannot go on, the
+ * waiting rows of its lane are released with it, and all reports are committed
+ * before the next claim.  So the table alone decides what is sent next, and
+ * another relay can take over at any moment.
+ */
+#include "sender.h"
+
+#include "common/hashfn.h"
+#include "utils/hsearch.h"
+
+#include "config/guc.h"
+#include "database.h"
+#include "declarations.h"
+#include "wire/envelope.h"
+#include "wire/ladder.h"
+
+/* A lane that waits so long for a confirm leaves the window to others. */
+#define STALLED_MS 2000
+
+/* The result of acemq._relay_claim(). */
+enum
+{
+	COL_ID,
+	COL_LANE,
+	COL_STRICT,
+	COL_DOUBTED,
+	COL_LEASED_BEFORE,
+	COL_NOW,
+	COL_CREATED_AT,
+	COL_DUE_AT,
+	COL_LADDER_DUE_AT,
+	COL_MESSAGE_ID,
+	COL_EXCHANGE,
+	COL_ROUTING_KEY,
+	COL_CONTENT_TYPE,
+	COL_TYPE,
+	COL_VERSION,
+	COL_CORRELATION_ID,
+	COL_CAUSATION_ID,
+	COL_ORIGIN,
+	COL_REPLY_TO,
+	COL_PRIORITY,
+	COL_EXPIRATION,
+	COL_PERSISTENT,
+	COL_MANDATORY,
+	COL_HEADERS,
+	COL_PROPERTIES,
+	COL_BODY
+};
+
+typedef struct Lane
+{
+	uint64 key; /* hash of its name */
+	int messages;
+	int in_flight;
+	bool exclusive;     /* the message in flight must be confirmed before the next is sent */
+	uint64 passed_over; /* the round in which an earlier message had to wait */
+	uint64 broken_at;   /* messages of this and earlier claims are released, not sent */
+} Lane;
+
+typedef struct Message
+{
+	dlist_node node;
+	MemoryContext context;
+	int64 id;
+	uint64 claim;
+	Lane *lane;
+	bool strict;
+	Doubt doubt;
+	bool in_flight;
+	bool maybe_sent;
+	TimestampTz due_at;        /* by our clock */
+	TimestampTz ladder_due_at; /* by our clock; 0: not for the ladder */
+	bool on_rung;
+	Size size;
+	WireTable headers;
+	BrokerMessage wire;
+	const char *problem; /* why it cannot be encoded */
+	const char *outcome; /* as acemq._relay_report() names it; NULL: none yet */
+	const char *reason;
+} Message;
+
+static const char PUBLISHED[] = "published";
+
+static SenderOptions options;
+
+static struct
+{
+	dlist_head messages; /* in the order of publishing */
+	int count;
+	int finished; /* those with an outcome */
+	Size bytes;
+	Size finished_bytes;
+	HTAB *lanes;
+	uint64 claims;
+	uint64 rounds;
+	int alone;    /* so many go one at a time, to find the one that ends the connection */
+	int losses;   /* connections lost in a row without a confirm */
+	int pause_ms; /* after the last claim */
+	bool may_claim;
+	TimestampTz claim_at;  /* not before */
+	TimestampTz report_at; /* not after; 0: nothing to report */
+} sender;
+
+#define COUNT(counter) pg_atomic_fetch_add_u64(&options.slot->counter, 1)
+
+void
+sender_init(const SenderOptions *given)
+{
+	HASHCTL info = {.keysize = sizeof(uint64), .entrysize = sizeof(Lane), .hcxt = TopMemoryContext};
+
+	options = *given;
+	sender.lanes = hash_create("lanes", acemq_max_in_flight, &info, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+}
+
+int
+sender_count(void)
+{
+	return sender.count;
+}
+
+const char *
+sender_ids(void)
+{
+	StringInfo ids = array_create();
+	dlist_iter iter;
+
+	dlist_foreach (iter, &sender.messages)
+		array_add_int(ids, dlist_container(Message, node, iter.cur)->id);
+	return ids->data;
+}
+
+/* A batch is half the window, so that the broker has work during a claim. */
+static int
+batch_rows(void)
+{
+	return Max(acemq_max_in_flight / 2, 1);
+}
+
+static Size
+batch_bytes(void)
+{
+	return (Size) acemq_max_in_flight_bytes * 1024 / 2;
+}
+
+/* ---- claiming ---- */
+
+/* The envelope, then the headers of the application. */
+static void
+read_headers(Message *message, const PGresult *rows, int row)
+{
+	Envelope envelope = {.message_id = message->wire.message_id,
+	                     .routing_key = message->wire.routing_key,
+	                     .type = result_text(rows, row, COL_TYPE),
+	                     .version = (int32) result_int(rows, row, COL_VERSION, 1),
+	                     .correlation_id = result_text(rows, row, COL_CORRELATION_ID),
+	                     .causation_id = result_text(rows, row, COL_CAUSATION_ID),
+	                     .origin = result_text(rows, row, COL_ORIGIN),
+	                     .reply_to = message->wire.reply_to,
+	                     .first_seen = result_int(rows, row, COL_CREATED_AT, 0)};
+
+	envelope_headers(&envelope, &message->headers);
+	message->problem = result_fields(rows, row, COL_HEADERS, &message->headers);
+	/* The header takes any length, the property does not. */
+	if (PQgetlength(rows, row, COL_CORRELATION_ID) <= ACEMQ_MAX_SHORTSTR)
+		message->wire.correlation_id = envelope.correlation_id;
+}
+
+/* Target and content type move into the headers; the rung is chosen when it is sent. */
+static void
+address_to_ladder(Message *message, TimestampTz due_at)
+{
+	BrokerMessage *wire = &message->wire;
+
+	ladder_headers_add(&message->headers,
+	                   &(LadderTarget){wire->exchange, wire->routing_key, wire->content_type, due_at});
+	wire->exchange = LADDER_EXCHANGE;
+	wire->content_type = LADDER_CONTENT_TYPE;
+	wire->persistent = true;
+	wire->expiration = NULL;
+	message->on_rung = true;
+}
+
+static Lane *
+join_lane(const char *name)
+{
+	uint64 key = hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0);
+	bool found;
+	Lane *lane = hash_search(sender.lanes, &key, HASH_ENTER, &found);
+
+	if (!found)
+		*lane = (Lane){key};
+	lane->messages++;
+	return lane;
+}
+
+/* Copy a claimed row to the end of the list. */
+static void
+add_message(const PGresult *rows, int row)
+{
+	MemoryContext caller =
+	    MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "message", ALLOCSET_SMALL_SIZES));
+	Message *message = palloc(sizeof(Message));
+	TimestampTz server_now = result_int(rows, row, COL_NOW, 0);
+	TimestampTz ladder_due_at = result_int(rows, row, COL_LADDER_DUE_AT, 0);
+	int64 skew = GetCurrentTimestamp() - server_now;
+
+	*message = (Message){.context = CurrentMemoryContext,
+	                     .id = result_int(rows, row, COL_ID, 0),
+	                     .claim = sender.claims,
+	                     .lane = join_lane(PQgetvalue(rows, row, COL_LANE)),
+	                     .strict = result_int(rows, row, COL_STRICT, false),
+	                     .doubt = result_int(rows, row, COL_DOUBTED, false) ? DOUBT_DESTINATION : DOUBT_NONE,
+	                     .maybe_sent = result_int(rows, row, COL_LEASED_BEFORE, false),
+	                     .due_at = result_int(rows, row, COL_DUE_AT, 0) + skew,
+	                     .ladder_due_at = ladder_due_at != 0 ? ladder_due_at + skew : 0};
+	message->wire =
+	    (BrokerMessage){.exchange = result_text(rows, row, COL_EXCHANGE),
+	                    .routing_key = result_text(rows, row, COL_ROUTING_KEY),
+	                    .message_id = result_text(rows, row, COL_MESSAGE_ID),
+	                    .content_type = result_text(rows, row, COL_CONTENT_TYPE),
+	                    .reply_to = result_text(rows, row, COL_REPLY_TO),
+	                    .expiration = result_text(rows, row, COL_EXPIRATION),
+	                    .priority = (int) result_int(rows, row, COL_PRIORITY, -1),
+	                    .persistent = result_int(rows, row, COL_PERSISTENT, true),
+	                    .not_mandatory = !result_int(rows, row, COL_MANDATORY, true),
+	                    .headers = &message->headers,
+	                    .properties = {result_text(rows, row, COL_PROPERTIES), PQgetlength(rows, row, COL_PROPERTIES)},
+	                    .body = result_text(rows, row, COL_BODY),
+	                    .body_len = PQgetlength(rows, row, COL_BODY)};
+	message->size = message->wire.body_len + PQgetlength(rows, row, COL_HEADERS);
+	read_headers(message, rows, row);
+	if (ladder_due_at > server_now)
+		address_to_ladder(message, ladder_due_at);
+	dlist_push_tail(&sender.messages, &message->node);
+	sender.count++;
+	sender.bytes += message->size;
+	MemoryContextSwitchTo(caller);
+}
+
+/* Break the lanes that get no confirms.  Returns the ids that they wait for. */
+static StringInfo
+break_stalled_lanes(void)
+{
+	StringInfo ids = array_create();
+	dlist_iter iter;
+
+	dlist_foreach (iter, publisher_publishes(options.publisher))
+	{
+		Publish *publish = dlist_container(Publish, node, iter.cur);
+		Message *message = publish->token;
+
+		if (!publisher_is_overdue(options.publisher, publish, STALLED_MS))
+			break;
+		message->lane->broken_at = sender.claims;
+		array_add_int(ids, message->id);
+	}
+	return ids;
+}
+
+/* After a claim that found nothing the pause doubles, up to the poll interval.  True if it found rows. */
+static bool
+claim(const char *stalled)
+{
+	const char *values[] = {options.name,
+	                        options.lease,
+	                        psprintf("%d", Min(batch_rows(), acemq_max_in_flight - sender.count)),
+	                        psprintf("%zu", Min(batch_bytes(), 2 * batch_bytes() - sender.bytes)),
+	                        sender_ids(),
+	                        stalled};
+	TimestampTz began = GetCurrentTimestamp();
+	PGresult *rows =
+	    database_call("SELECT * FROM acemq._relay_claim($1, $2, $3, $4, $5, $6)", lengthof(values), values);
+	int count = PQntuples(rows);
+
+	sender.claims++;
+	for (int row = 0; row < count; row++)
+	{
+		if (PQgetisnull(rows, row, COL_ID))
+			declarations_request(false);
+		else
+			add_message(rows, row);
+	}
+	PQclear(rows);
+	sender.pause_ms = count > 0 ? 0 : Min(2 * sender.pause_ms + 1, options.poll_ms);
+	sender.claim_at = after_ms(sender.pause_ms);
+	/* A claim that reads far for nothing must not keep a core of the server busy. */
+	if (count == 0)
+		sender.claim_at += Min(GetCurrentTimestamp() - began, USECS_PER_SEC);
+	return count > 0;
+}
+
+/* ---- outcomes ---- */
+
+static void
+finish(Message *message, const char *outcome, const char *reason)
+{
+	message->outcome = outcome;
+	message->reason = reason != NULL ? MemoryContextStrdup(message->context, reason) : "";
+	sender.finished_bytes += message->size;
+	if (sender.finished++ == 0)
+		sender.report_at = after_ms(options.poll_ms);
+}
+
+/* Finish a message that has to be sent again before the rest of its lane. */
+static void
+interrupt(Message *message, const char *outcome, const char *reason)
+{
+	finish(message, outcome, reason);
+	message->lane->broken_at = sender.claims;
+}
+
+static void
+confirmed(Message *message)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	finish(message, PUBLISHED, NULL);
+	sender.losses = 0;
+	COUNT(relay.published);
+	acemq_slot_note_lag(options.slot, Max(now - message->due_at, 0), now);
+	if (message->ladder_due_at == 0)
+		return;
+	COUNT(scheduler.ladder_scheduled);
+	if (message->on_rung)
+		COUNT(scheduler.ladder_hops);
+	else
+		COUNT(scheduler.ladder_delivered);
+}
+
+static void
+failed(Message *message, const char *reason)
+{
+	interrupt(message, "failed", reason);
+	COUNT(relay.failed);
+	acemq_slot_set_error(options.slot, reason);
+	log_line("could not publish message \"%s\": %s", message->wire.message_id, reason);
+}
+
+static void
+returned(Message *message, const Outcome *outcome)
+{
+	COUNT(relay.returned);
+	if (topology_drops_unroutable(message->wire.exchange))
+	{
+		COUNT(relay.dropped);
+		finish(message, PUBLISHED, NULL);
+	}
+	else
+		failed(message, psprintf("returned by the broker: %d %s (exchange \"%s\", routing key \"%s\")", outcome->code,
+		                         outcome->text, message->wire.exchange, message->wire.routing_key));
+}
+
+/* Only what is pinned on the message itself costs an attempt. */
+static void
+take_outcome(Message *message, const Outcome *outcome)
+{
+	message->in_flight = false;
+	message->lane->in_flight--;
+	switch (outcome->kind)
+	{
+		case OUTCOME_CONFIRMED:
+			confirmed(message);
+			break;
+		case OUTCOME_RETURNED:
+			returned(message, outcome);
+			break;
+		case OUTCOME_NACKED:
+			COUNT(relay.nacked);
+			failed(message, "the broker refused the message (basic.nack)");
+			break;
+		case OUTCOME_CLOSED_CHANNEL:
+			failed(message, psprintf("channel closed by the broker: %s", outcome->text));
+			break;
+		case OUTCOME_ENDED_CONNECTION:
+			failed(message, outcome->text);
+			break;
+		case OUTCOME_SUSPECT:
+			message->doubt = DOUBT_MESSAGE;
+			break;
+		case OUTCOME_TIMED_OUT:
+			interrupt(message, "timed out", outcome->text);
+			break;
+		default:
+			if (outcome->kind == OUTCOME_UNKNOWN && broker_blames_us(outcome->code))
+				sender.alone = sender.count;
+			interrupt(message, "unknown", NULL);
+	}
+}
+
+/* True if there were any. */
+static bool
+take_outcomes(void)
+{
+	Outcome outcome;
+	bool any = false;
+
+	for (; publisher_next_outcome(options.publisher, &outcome); any = true)
+	{
+		if (outcome.kind == OUTCOME_DISCONNECTED)
+			link_back_off(options.link, ++sender.losses);
+		else if (outcome.kind != OUTCOME_EVENT)
+			take_outcome(outcome.token, &outcome);
+		else if (outcome.event.kind == BROKER_EVENT_BLOCKED)
+			log_line("the broker has blocked publishing: %s", outcome.text);
+	}
+	return any;
+}
+
+/* ---- publishing ---- */
+
+/* False: none is short enough, or the control queue is down, so that a rung would drop the message. */
+static bool
+choose_rung(Message *message)
+{
+	const LadderRung *rung = ladder_rung_for(ladder_left_ms(message->ladder_due_at, GetCurrentTimestamp()));
+
+	if (rung == NULL || pg_atomic_read_u32(&options.slot->scheduler.ladder_down) != 0)
+		return false;
+	message->wire.routing_key =
+	    ladder_usable_rung(rung, pg_atomic_read_u32(&options.slot->scheduler.rungs_differ))->queue;
+	return true;
+}
+
+/* False: it stays as it is. */
+static bool
+send_message(Message *message)
+{
+	int channel =
+	    publisher_choose_channel(options.publisher, message->wire.exchange, message->wire.routing_key, message->doubt);
+	bool exclusive = message->strict || channel != BROKER_CHANNEL_MAIN;
+	BrokerError error;
+	BrokerPublish result;
+
+	if (channel == 0 || (exclusive && message->lane->in_flight > 0))
+		return false;
+	result = publisher_send(options.publisher, channel, &message->wire, message, &error);
+	if (result == BROKER_REFUSED)
+		failed(message, error.text);
+	if (result != BROKER_SENT)
+		return false;
+	if (message->maybe_sent)
+		COUNT(relay.resent);
+	message->in_flight = message->maybe_sent = true;
+	message->lane->in_flight++;
+	message->lane->exclusive = exclusive;
+	sender.alone -= sender.alone > 0;
+	return true;
+}
+
+static bool
+must_wait(const Lane *lane)
+{
+	return lane->passed_over == sender.rounds || (lane->in_flight > 0 && lane->exclusive) ||
+	       publisher_wants_write(options.publisher) || (sender.alone > 0 && publisher_in_flight(options.publisher) > 0);
+}
+
+/* Send or release each waiting message whose turn it is. */
+static void
+send_round(bool active)
+{
+	dlist_iter iter;
+
+	sender.rounds++;
+	if (active)
+		broker_cork(link_conn(options.link));
+	dlist_foreach (iter, &sender.messages)
+	{
+		Message *message = dlist_container(Message, node, iter.cur);
+
+		if (message->in_flight || message->outcome != NULL)
+			continue;
+		if (!active || message->claim <= message->lane->broken_at)
+			finish(message, message->maybe_sent ? "unknown" : "unsent", NULL);
+		else if (message->problem != NULL && !must_wait(message->lane))
+			failed(message, psprintf("message cannot be built: invalid headers: %s", message->problem));
+		else if (message->on_rung && !choose_rung(message))
+			finish(message, "postponed", NULL);
+		else if (must_wait(message->lane) || !send_message(message))
+			message->lane->passed_over = sender.rounds;
+	}
+	if (active)
+		broker_uncork(link_conn(options.link));
+}
+
+/* ---- reporting ---- */
+
+static void
+forget_finished(void)
+{
+	dlist_mutable_iter iter;
+
+	dlist_foreach_modify (iter, &sender.messages)
+	{
+		Message *message = dlist_container(Message, node, iter.cur);
+
+		if (message->outcome == NULL)
+			continue;
+		if (--message->lane->messages == 0)
+			(void) hash_search(sender.lanes, message->lane, HASH_REMOVE, NULL);
+		dlist_delete(&message->node);
+		MemoryContextDelete(message->context);
+	}
+	sender.count -= sender.finished;
+	sender.bytes -= sender.finished_bytes;
+	sender.finished = 0;
+	sender.finished_bytes = 0;
+	sender.report_at = 0;
+}
+
+/* A report that may not have arrived is repeated; the second one finds no lease. */
+static void
+report(void)
+{
+	StringInfo published = array_create();
+	StringInfo ids = array_create();
+	StringInfo outcomes = array_create();
+	StringInfo reasons = array_create();
+	PGresult *result;
+	dlist_iter iter;
+
+	dlist_foreach (iter, &sender.messages)
+	{
+		Message *message = dlist_container(Message, node, iter.cur);
+
+		if (message->outcome == PUBLISHED)
+			array_add_int(published, message->id);
+		else if (message->outcome != NULL)
+		{
+			array_add_int(ids, message->id);
+			array_add_text(outcomes, message->outcome);
+			array_add_text(reasons, message->reason);
+		}
+	}
+	result = database_call("SELECT acemq._relay_report($1, $2, $3, $4, $5)" NO_FLUSH, 5,
+	                       (const char *[]){options.name, published->data, ids->data, outcomes->data, reasons->data});
+	if (result != NULL)
+		forget_finished();
+	else
+		sender.report_at = sender.claim_at = after_ms(options.poll_ms);
+	PQclear(result);
+}
+
+/* ---- the step ---- */
+
+/* Would a report make room for a batch?  Stalled lanes may never leave that much. */
+static bool
+has_room(bool stalled)
+{
+	int rows = acemq_max_in_flight - (sender.count - sender.finished);
+	Size used = sender.bytes - sender.finished_bytes;
+
+	return stalled ? rows > 0 && used < 2 * batch_bytes() : rows >= batch_rows() && used <= batch_bytes();
+}
+
+bool
+sender_step(bool active)
+{
+	StringInfo stalled;
+	bool claim_due;
+
+	publisher_poll(options.publisher);
+	(void) take_outcomes();
+	active = active && link_takes_messages(options.link);
+	stalled = break_stalled_lanes();
+	send_round(active);
+	/* Sending reads from the socket too.  No claim before a round has released the lanes that this breaks. */
+	if (take_outcomes())
+		return true;
+
+	sender.may_claim = active && !topology_is_pending() && has_room(strcmp(stalled->data, "{}") != 0);
+	claim_due = sender.may_claim && GetCurrentTimestamp() >= sender.claim_at;
+	if (sender.finished > 0 && (claim_due || !active || GetCurrentTimestamp() >= sender.report_at))
+		report();
+	return claim_due && sender.finished == 0 && claim(stalled->data);
+}
+
+TimestampTz
+sender_next_deadline(void)
+{
+	return earlier_deadline(sender.may_claim ? sender.claim_at : 0, sender.report_at);
+}

@@ -1,0 +1,31 @@
+/*
+ * sender.h
+ *		Lease rows of the outbox, publish them and report the outcomes.
+ */
+#ifndef ACEMQ_SENDER_H
+#define ACEMQ_SENDER_H
+
+#include "link/publisher.h"
+
+typedef struct SenderOptions
+{
+	const char *name;  /* holder of the leases */
+	const char *lease; /* an SQL interval */
+	int poll_ms;
+	AcemqSlot *slot; /* for counters */
+	Link *link;      /* the caller connects it */
+	Publisher *publisher;
+} SenderOptions;
+
+extern void sender_init(const SenderOptions *given);
+
+/* A bounded amount of work.  Unless `active`, it only settles what it holds.  True: call again at once. */
+extern bool sender_step(bool active);
+/* When it polls or reports next; 0: never. */
+extern TimestampTz sender_next_deadline(void);
+
+/* The rows that are leased and not yet reported: how many, and an array literal of their ids. */
+extern int sender_count(void);
+extern const char *sender_ids(void);
+
+#endif /* ACEMQ_SENDER_H */

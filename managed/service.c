@@ -1,0 +1,320 @@
+/*
+ * service.c
+ *		The event loop of acemq-relay, and its heartbeat.
+ *
+ * The link and the scheduler write what they see into an AcemqSlot.  Here that
+ * is private memory, and the heartbeat copies it into the database.  The
+ * heartbeat also renews the leases and learns of a pause or a fence.
+ */
+#include "service.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include "miscadmin.h"
+
+#include "base/uuid.h"
+#include "config/guc.h"
+#include "database.h"
+#include "declarations.h"
+#include "process/fence.h"
+#include "scheduler/scheduler.h"
+#include "sender.h"
+
+#define HEARTBEAT_MS   1000
+#define PURGE_EVERY_MS 10000
+/* After SIGTERM, confirms are awaited for so long. */
+#define DRAIN_MS      5000
+#define PROBES        (BROKER_MAX_CHANNEL - BROKER_CHANNEL_MAIN)
+#define LOGIN_FRESH_S 5
+
+static volatile sig_atomic_t stopping;
+static AcemqSlot slot;
+static SenderOptions relay = {.slot = &slot};
+
+static struct
+{
+	FenceState fence;
+	bool accepted; /* the last heartbeat succeeded */
+	int heartbeat_ms;
+	TimestampTz heartbeat_at;
+	TimestampTz purge_at;
+} service;
+
+FenceState
+fence_state(void)
+{
+	return service.fence;
+}
+
+/* ---- heartbeat ---- */
+
+static void
+add_pair(StringInfo pairs, const char *name, const char *value)
+{
+	if (value[0] == '\0')
+		return;
+	array_add_text(pairs, name);
+	array_add_text(pairs, value);
+}
+
+#define ADD_COUNTER(pairs, part, name)                                                                                 \
+	add_pair(pairs, #name, psprintf(UINT64_FORMAT, pg_atomic_read_u64(&slot.part.name)))
+
+/* Names and values, as jsonb_object() takes them. */
+static const char *
+counters(void)
+{
+	StringInfo pairs = array_create();
+
+	ADD_COUNTER(pairs, relay, published);
+	ADD_COUNTER(pairs, relay, failed);
+	ADD_COUNTER(pairs, relay, returned);
+	ADD_COUNTER(pairs, relay, nacked);
+	ADD_COUNTER(pairs, relay, dropped);
+	ADD_COUNTER(pairs, relay, resent);
+	ADD_COUNTER(pairs, relay, reconnects);
+	ADD_COUNTER(pairs, scheduler, ladder_scheduled);
+	ADD_COUNTER(pairs, scheduler, ladder_delivered);
+	ADD_COUNTER(pairs, scheduler, ladder_hops);
+	ADD_COUNTER(pairs, scheduler, ladder_malformed);
+	return pairs->data;
+}
+
+/* Of the connection, a message or the database. */
+static const char *
+last_error(void)
+{
+	TimestampTz at;
+	const char *database = database_last_problem(&at);
+
+	if (link_problem(relay.link)[0] != '\0' || slot.texts.connection_error_at > Max(at, slot.texts.last_error_at))
+		return slot.texts.connection_error;
+	return at > slot.texts.last_error_at ? database : slot.texts.last_error;
+}
+
+/* The same for the other columns of acemq.status. */
+static const char *
+status(const char *state)
+{
+	static const int percentiles[] = {50, 95, 99};
+	StringInfo pairs = array_create();
+
+	add_pair(pairs, "state", state);
+	add_pair(pairs, "broker", slot.texts.broker);
+	add_pair(pairs, "in_flight", psprintf("%d", publisher_in_flight(relay.publisher)));
+	add_pair(pairs, "last_error", last_error());
+	add_pair(pairs, "scheduler", acemq_scheduler_state_name(pg_atomic_read_u32(&slot.scheduler.scheduler_state)));
+	add_pair(pairs, "scheduler_problem", slot.texts.scheduler_problem);
+	add_pair(pairs, "ladder_problems", psprintf("%u", pg_atomic_read_u32(&slot.scheduler.ladder_problems)));
+	for (int i = 0; i < lengthof(percentiles); i++)
+	{
+		double lag = acemq_slot_lag_quantile(&slot, percentiles[i] / 100.0);
+
+		add_pair(pairs, psprintf("lag_p%d", percentiles[i]), lag >= 0 ? psprintf("%g", lag) : "");
+	}
+	return pairs->data;
+}
+
+static AcemqState
+current_state(void)
+{
+	if (link_conn(relay.link) == NULL)
+		return link_tried_at(relay.link) == 0 ? ACEMQ_STATE_STARTING : ACEMQ_STATE_DISCONNECTED;
+	if (!link_takes_messages(relay.link))
+		return ACEMQ_STATE_BLOCKED;
+	return sender_count() > 0 ? ACEMQ_STATE_RELAYING : ACEMQ_STATE_IDLE;
+}
+
+/* Without a state nothing is recorded. */
+static void
+heartbeat(const char *state)
+{
+	const char *values[] = {ACEMQ_VERSION, relay.name, relay.lease, sender_ids(), state ? status(state) : NULL,
+	                        counters()};
+	PGresult *result = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6)",
+	                                 lengthof(values), values);
+	FenceState before = service.fence;
+
+	service.heartbeat_at = after_ms(service.heartbeat_ms);
+	service.accepted = result != NULL;
+	if (result == NULL)
+		return;
+	service.fence = result_int(result, 0, 0, true)   ? FENCE_COPY
+	                : result_int(result, 0, 1, true) ? FENCE_PAUSED
+	                                                 : FENCE_OPEN;
+	MyDatabaseId = (Oid) result_int(result, 0, 2, 0); /* for the connections' names */
+	PQclear(result);
+	if (service.fence != before && service.fence != FENCE_OPEN)
+		log_line("%s, so nothing is sent until acemq.relay_resume() is called",
+		         service.fence == FENCE_COPY ? "this database is a copy of another one" : "relaying is paused");
+}
+
+/* ---- the loop ---- */
+
+/* One batch.  While more has expired, purging takes a fifth of the time. */
+static void
+purge(void)
+{
+	TimestampTz began = GetCurrentTimestamp();
+	PGresult *result = database_call("SELECT acemq._relay_purge()" NO_FLUSH, 0, NULL);
+	bool more = result != NULL && result_int(result, 0, 0, false);
+
+	service.purge_at = after_ms(more ? 4 * (GetCurrentTimestamp() - began) / 1000 : PURGE_EVERY_MS);
+	PQclear(result);
+}
+
+/* True: there is more to do at once. */
+static bool
+step(void)
+{
+	bool active;
+	bool more;
+
+	if (GetCurrentTimestamp() >= service.heartbeat_at)
+		heartbeat(acemq_state_name(current_state()));
+	active = service.accepted && service.fence == FENCE_OPEN && !stopping;
+	if (service.fence == FENCE_COPY)
+		publisher_hang_up(relay.publisher, NULL);
+	if (active && link_conn(relay.link) == NULL && link_ensure(relay.link, GetCurrentTimestamp()))
+	{
+		/* The broker may be another one, or have lost everything. */
+		declarations_request(true);
+		scheduler_try_now();
+		service.heartbeat_at = GetCurrentTimestamp();
+	}
+	if (active && GetCurrentTimestamp() >= service.purge_at)
+		purge();
+	more = scheduler_step();
+	more |= sender_step(active);
+	pg_atomic_write_u32(&slot.state, current_state());
+	if (active && link_conn(relay.link) != NULL)
+		return topology_step() || more;
+	topology_shutdown();
+	return more;
+}
+
+/* Retries have no deadline of their own: the heartbeat comes often enough. */
+static void
+wait_for_work(void)
+{
+	struct pollfd sockets[] = {
+	    {link_socket(relay.link), publisher_wants_write(relay.publisher) ? POLLIN | POLLOUT : POLLIN},
+	    {scheduler_socket(), scheduler_wants_write() ? POLLIN | POLLOUT : POLLIN},
+	    {topology_socket(), POLLIN}};
+	TimestampTz until = earlier_deadline(sender_next_deadline(), scheduler_next_deadline());
+
+	until = earlier_deadline(until, earlier_deadline(service.heartbeat_at, publisher_next_deadline(relay.publisher)));
+	if (!MyLatch->is_set)
+		(void) poll(sockets, lengthof(sockets),
+		            (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
+	ResetLatch(MyLatch);
+}
+
+static void
+handle_stop(int number)
+{
+	stopping = true;
+	database_hurry();
+	SetLatch(MyLatch);
+}
+
+static void
+service_init(void)
+{
+	char host[256] = "";
+	char unique[UUID_TEXT_LEN + 1];
+
+	(void) signal(SIGPIPE, SIG_IGN);
+	(void) gethostname(host, sizeof(host) - 1);
+	uuid_v4(unique);
+	relay.name = psprintf("%s/%.13s", host, unique);
+	link_process_init();
+	relay.link = link_create(TopMemoryContext, &slot, LINK_RELAY);
+	relay.publisher = publisher_create(relay.link, PROBES, LOGIN_FRESH_S);
+}
+
+static bool
+is_settled(void)
+{
+	return sender_count() == 0 && scheduler_socket() == PGINVALID_SOCKET;
+}
+
+static void
+iterate(void)
+{
+	if (!step() && !(stopping && is_settled()))
+		wait_for_work();
+	MemoryContextReset(CurrentMemoryContext);
+}
+
+/* Await the confirms, report them and release the rest, so that a successor neither waits nor repeats anything. */
+static bool
+stop(void)
+{
+	TimestampTz deadline = after_ms(DRAIN_MS);
+
+	acemq_scheduler = false;
+	while (!is_settled() && GetCurrentTimestamp() < deadline)
+		iterate();
+	publisher_hang_up(relay.publisher, NULL);
+	(void) sender_step(false);
+	scheduler_shutdown();
+	topology_shutdown();
+	if (service.accepted)
+		heartbeat("stopped");
+	database_close();
+	if (sender_count() > 0)
+		log_line("could not report %d messages; they are sent again when their lease ends", sender_count());
+	log_line("stopped");
+	return sender_count() == 0;
+}
+
+bool
+service_run(int poll_ms, int lease_ms)
+{
+	/* A second signal ends the program at once. */
+	struct sigaction action = {.sa_handler = handle_stop, .sa_flags = SA_RESTART | SA_RESETHAND};
+
+	sigaction(SIGTERM, &action, NULL);
+	sigaction(SIGINT, &action, NULL);
+	service_init();
+	service.heartbeat_ms = Min(HEARTBEAT_MS, lease_ms / 4);
+	relay.lease = psprintf("%d ms", lease_ms);
+	relay.poll_ms = poll_ms;
+	sender_init(&relay);
+	topology_init(TopMemoryContext, &slot);
+	scheduler_init(&slot);
+	log_line("version " ACEMQ_VERSION " starts as \"%s\"", relay.name);
+
+	MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "iteration", ALLOCSET_DEFAULT_SIZES));
+	while (!stopping)
+	{
+		iterate();
+		/* Every deadline would be late by as much.  The service manager starts us again. */
+		if (service.heartbeat_at > after_ms(lease_ms))
+			elog(FATAL, "the clock was set back");
+	}
+	return stop();
+}
+
+bool
+service_check(void)
+{
+	BrokerEndpoint *endpoints;
+	const char *problem;
+	bool connected = false;
+
+	service_init();
+	heartbeat(NULL);
+	database_close();
+	if (service.fence == FENCE_COPY)
+		return false;
+	for (int left = broker_url_parse(acemq_url, &endpoints, &problem); left > 0 && !connected; left--)
+		connected = link_ensure(relay.link, DT_NOEND);
+	link_drop(relay.link, NULL, true);
+	if (service.accepted && connected)
+		log_line("database, schema version and broker are fine");
+	return service.accepted && connected;
+}

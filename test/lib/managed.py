@@ -1,0 +1,87 @@
+"""The plain SQL install and acemq-relay, used by roles that are not superusers."""
+
+import contextlib
+import functools
+import os
+import signal
+import subprocess
+
+import processes
+from checks import await_until
+from cluster import Database, bin_dir
+
+OWNER = "plain_owner"
+OPERATOR = "plain_relay"
+
+
+@functools.cache
+def program():
+    """Beside the server's programs after `make install`; on the PATH from the Debian package."""
+    path = os.path.join(bin_dir(), "acemq-relay")
+    return path if os.path.exists(path) else "acemq-relay"
+
+
+@functools.cache
+def script():
+    return subprocess.check_output([program(), "sql"], text=True)
+
+
+def create_roles(cluster):
+    for role in (OWNER, OPERATOR):
+        if not cluster.sql("SELECT 1 FROM pg_roles WHERE rolname = %s", (role,)):
+            cluster.sql(f"CREATE ROLE {role} LOGIN")
+
+
+@contextlib.contextmanager
+def plain_database(cluster, name, install=True):
+    """A database of OWNER, who has run the script in it."""
+    create_roles(cluster)
+    cluster.sql(f"CREATE DATABASE {name} OWNER {OWNER}")
+    database = Database(cluster, name)
+    try:
+        if install:
+            cluster.sql(script() + f"SELECT acemq.grant_access('{OPERATOR}', 'operator')", dbname=name, user=OWNER)
+        yield database
+    finally:
+        database.drop()
+
+
+class Relay:
+    """`acemq-relay run` for a database and a virtual host, as a context manager."""
+
+    def __init__(self, database, vhost, *arguments, **environment):
+        self.argv = [program(), "run", *arguments]
+        self.environment = {"PATH": os.environ["PATH"], **database.cluster.environment(database.name),
+                            "PGUSER": OPERATOR, "ACEMQ_URL": vhost.url(password=vhost.broker.password), **environment}
+        self.log = os.path.join(processes.new_dir("relay"), "log")
+        self.process = None
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        ended_by_itself = self.process is not None and self.process.poll() is not None
+        self.stop(signal.SIGKILL)
+        assert not ended_by_itself, self.logged()
+
+    def start(self):
+        self.process = processes.spawn(self.argv, None, "/", self.log, self.environment, signal.SIGKILL)
+
+    def stop(self, number=signal.SIGTERM):
+        """Its exit status."""
+        process, self.process = self.process, None
+        if process is None:
+            return None
+        process.send_signal(number)
+        return process.wait(60)
+
+    def logged(self):
+        return processes.tail(self.log)
+
+    def await_log(self, text):
+        await_until(lambda: text in self.logged(), 60, lambda: f"{text!r} in {self.logged()}")
+
+    def call(self, *arguments):
+        """Another command in the same environment."""
+        return subprocess.run([program(), *arguments], env=self.environment, capture_output=True, text=True, timeout=60)

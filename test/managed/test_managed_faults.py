@@ -1,0 +1,125 @@
+"""Two relays behind PgBouncer, under random faults: nothing lost, no ghosts, and each key in order."""
+
+import collections
+import concurrent.futures
+import contextlib
+import itertools
+import json
+import random
+import signal
+import threading
+import time
+
+import psycopg2
+import pytest
+
+import processes
+from checks import await_until
+from cluster import fetch
+from managed import OPERATOR, Relay
+from proxy import Proxy
+
+# The row lock makes the numbers of a key follow the order of commits.
+WRITE = """
+    WITH next AS (UPDATE counters SET n = n + 3 WHERE key = %s RETURNING key, n)
+    INSERT INTO committed
+    SELECT acemq.outbox_add('', 'q', json_build_array(key, i), ordering_key => nullif(key, 0)::text)
+    FROM next, generate_series(n - 2, n) i"""
+
+
+class PgBouncer:
+    def __init__(self, cluster):
+        self.user = cluster.user
+        self.port = processes.free_ports(1)[0]
+        self.process = None
+        users = cluster.secret_file("users.txt", f'"{OPERATOR}" "secret"\n')
+        self.config = cluster.secret_file("pgbouncer.ini", "\n".join([
+            "[databases]", f"* = host={cluster.sockets} port={cluster.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
+            f"listen_port = {self.port}", "unix_socket_dir =", f"auth_file = {users}", "pool_mode = transaction",
+            "server_round_robin = 1", "server_reset_query_always = 1", "server_login_retry = 1\n"]))
+
+    def restart(self):
+        self.close()
+        self.process = processes.spawn(["/usr/sbin/pgbouncer", self.config], self.user, "/", self.config + ".log")
+
+    def close(self):
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+
+
+def write(database, seed, done):
+    """Asynchronous commits, so that a crash loses some; a few commit late or roll back."""
+    rng = random.Random(seed)
+    while not done.wait(0.1):
+        with contextlib.suppress(psycopg2.OperationalError, psycopg2.InterfaceError), \
+                contextlib.closing(database.cluster.connect(database.name, False)) as connection:
+            while not done.is_set():
+                fetch(connection, "SET synchronous_commit = off;" + WRITE, (rng.randrange(8),))
+                time.sleep(2 if rng.random() < 0.003 else rng.random() / 50)
+                (connection.rollback if rng.random() < 0.1 else connection.commit)()
+
+
+def faults(database, broker, pool, proxy, relays, rng):
+    def restart_relay(number):
+        relay = rng.choice(relays)
+        assert relay.process.poll() is None, relay.logged()
+        relay.stop(number)
+        relay.start()
+
+    def freeze_past_the_lease():
+        relay = rng.choice(relays)
+        relay.process.send_signal(signal.SIGSTOP)
+        time.sleep(1.2)
+        relay.process.send_signal(signal.SIGCONT)
+
+    def cut_database():
+        database.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s", (OPERATOR,))
+
+    quick = [lambda: restart_relay(signal.SIGKILL), lambda: restart_relay(signal.SIGTERM), freeze_past_the_lease,
+             cut_database, proxy.end_links, pool.restart, lambda: database.cluster.restart("immediate")]
+    yield from rng.sample(quick, len(quick))
+    while True:
+        yield from rng.sample(2 * quick + [broker.restart, database.cluster.restart, quick[0], proxy.end_links], 18)
+
+
+@pytest.mark.timeout(1200)
+def test_random_faults(plain, vhost, broker, long_run):
+    rng = random.Random(1)
+    done = threading.Event()
+    vhost.declare("q")
+    plain.sql("CREATE TABLE counters AS SELECT generate_series(0, 7) key, 0 n; CREATE TABLE committed (id text);"
+              "UPDATE acemq.settings SET outbox_retention = '1 day', retry_delay = '100 ms'")
+    published = "SELECT count(published_at) FROM acemq.outbox"
+    with contextlib.ExitStack() as stack:
+        pool = stack.enter_context(contextlib.closing(PgBouncer(plain.cluster)))
+        pool.restart()
+        proxy = stack.enter_context(Proxy(broker.port))
+        relays = [stack.enter_context(Relay(
+            plain, vhost, "--lease=1s", PGHOST="127.0.0.1", PGPORT=str(pool.port), PGPASSWORD="secret",
+            ACEMQ_URL=vhost.url(password=broker.password, port=proxy.port))) for _ in range(2)]
+        threads = stack.enter_context(concurrent.futures.ThreadPoolExecutor())
+        stack.callback(done.set)
+        writers = [threads.submit(write, plain, seed, done) for seed in range(3)]
+        for fault in itertools.islice(faults(plain, broker, pool, proxy, relays, rng), 100 if long_run else 7):
+            before = plain.value(published)
+            await_until(lambda: plain.value(published) > before, 90, lambda: [r.logged() for r in relays], interval=0.1)
+            time.sleep(rng.random() / 10)
+            fault()
+        done.set()
+        for writer in writers:
+            writer.result()
+        await_until(lambda: plain.status()["pending"] == 0, 120, interval=0.2)
+
+    count = vhost.count("q")
+    with vhost.collect("q") as collector:
+        first = {m.properties.message_id: json.loads(m.body) for m in collector.wait(count, 120)}
+    assert first.keys() == {id for id, in plain.sql("TABLE committed")}
+    arrived = collections.defaultdict(list)
+    for key, number in first.values():
+        arrived[key].append(number)
+    for key, last in plain.sql("SELECT key, n FROM counters WHERE key <> 0"):
+        assert arrived[key] == list(range(1, last + 1))
+    # A broker that is stopping or starting may nack or return a message.
+    assert plain.sql("SELECT last_error FROM acemq.outbox WHERE attempts > 0 AND last_error !~ 'nack|NO_ROUTE'") == []
+    print(f"{len(first)} messages, {count - len(first)} duplicates")

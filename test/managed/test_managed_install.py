@@ -1,0 +1,110 @@
+"""The script of `acemq-relay sql`, and every block of docs/managed.md."""
+
+import json
+import pathlib
+import re
+import time
+
+import psycopg2
+import pytest
+
+from checks import await_until
+from cluster import fetch
+from managed import OPERATOR, OWNER, plain_database, script
+
+PAGE = (pathlib.Path(__file__).parents[2] / "docs/managed.md").read_text()
+SEND, SETTINGS, CONSUMER, MOVE, INDEXES = re.findall(r"^```(?:sql|python).*?\n(.*?)^```", PAGE, re.S | re.M)
+
+
+def client(database, program, *arguments, user=OWNER):
+    server = database.cluster
+    return server.run(program, "-h", server.sockets, "-p", str(server.port), "-U", user, "-d", database.name,
+                      *arguments)
+
+
+def psql(database, text, user=OWNER):
+    client(database, "psql", "-Xq1", "-vON_ERROR_STOP=1", "-f", database.cluster.secret_file("in.sql", text), user=user)
+
+
+def sqlstate(connection, query):
+    with pytest.raises(psycopg2.Error) as error:
+        fetch(connection, query)
+    return error.value.pgcode
+
+
+def test_the_script_is_closed_by_default_and_can_be_repeated(bare_cluster):
+    with plain_database(bare_cluster, "fresh", install=False) as db:
+        owner = db.connect(True, user=OWNER)
+        fetch(owner, "CREATE SCHEMA acemq CREATE TABLE mine ()")
+        assert sqlstate(owner, script()) == "42P06"
+        psql(db, f"""DROP TABLE acemq.mine;
+                     ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO {OPERATOR};
+                     ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO {OPERATOR};
+                     {script()} CREATE TABLE next_migration (); TABLE public.next_migration""")
+        assert db.sql("SELECT name FROM acemq._grantable_objects() LEFT JOIN aclexplode(acl) ON true"
+                      " WHERE kind <> 'TYPE' AND grantee IS DISTINCT FROM owner") == []
+        assert db.sql("""SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND (
+            obj_description(oid) IS NULL OR probin IS NOT NULL
+            OR prosecdef AND 'search_path=pg_catalog, pg_temp' <> ALL (coalesce(proconfig, '{}')))""") == []
+        assert fetch(owner, script() + "SELECT pg_current_xact_id_if_assigned()") == [(None,)]
+        fetch(owner, "CREATE OR REPLACE VIEW acemq.installation AS SELECT text '9.0.0' AS version")
+        assert sqlstate(owner, script()) == "55000"
+
+
+def test_the_script_refuses_other_encodings_and_the_extension(bare_cluster):
+    for encoding, state in (("LATIN1", "0A000"), ("UTF8", "42710")):
+        with bare_cluster.encoded_database("other", encoding) as cursor:
+            assert sqlstate(cursor.connection, script()) == state
+
+
+def test_the_examples(db):
+    owner = db.connect(True, user=OWNER)
+    db.await_state("idle", timeout=60)
+    for statement in [*SEND.replace("sweep()", "sweep('60 s')").splitlines(), SETTINGS, INDEXES]:
+        fetch(owner, statement)
+    fetch(owner, "CREATE TABLE invoices (id int)")
+    names = {"db": db.connect(user=OWNER), "json": json, "time": time}
+    exec(CONSUMER, names)
+    with db.vhost.channel() as channel:
+        channel.confirm_delivery()
+        method, properties, body = channel.basic_get("billing")
+        channel.basic_publish("", "billing", body, properties)
+        names["handle"](channel, method, properties, body)
+        names["handle"](channel, *channel.basic_get("billing"))
+    assert db.sql("TABLE invoices") == [(1,)] and db.vhost.count("billing") == 0
+
+
+def test_a_schema_only_dump_takes_messages(plain):
+    with plain_database(plain.cluster, "for_tests", install=False) as copy:
+        psql(copy, client(plain, "pg_dump", "--schema-only"))
+        psql(copy, "SELECT acemq.outbox_add('', 'q', '1'), acemq.idempotency_claim('k')")
+        assert copy.sql("SELECT state, pending FROM acemq.status") == [("fenced", 1)]
+
+
+def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_settings):
+    psql(plain, """
+        CREATE TABLE t (id int PRIMARY KEY);
+        CREATE TRIGGER publish AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e');
+        SELECT acemq.declare_exchange('e'), acemq.declare_queue('q'), acemq.bind('q', 'e', '#'),
+               acemq.outbox_add('e', 'leased', '1'), acemq.outbox_add_raw('e', 'raw', ''),
+               acemq.schedule_in('1 day', 'e', 'later', '1'), acemq.outbox_add('e', 'retired', '1'),
+               acemq.idempotency_confirm('done'), acemq.schema_register('s', 'f', 'd'), acemq.claim_check_put('x');
+        UPDATE acemq.outbox SET retired_at = now() WHERE routing_key = 'retired';
+        SELECT acemq.outbox_claim(1, '1 ms')""")
+    kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
+        "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t",
+        "outbox t WHERE routing_key IN ('later', 'retired')")]
+    with plain_database(cluster, "moved", install=False) as moved:
+        for name, value in relay_settings(vhost).items():
+            cluster.sql(f"ALTER DATABASE moved SET {name} = %s", (value,))
+        psql(moved, client(plain, "pg_dump"))
+        assert moved.status()["state"] == "fenced"
+        moved.sql(MOVE)
+        moved.sql("DROP SCHEMA acemq_plain CASCADE")
+        psql(moved, "INSERT INTO t VALUES (1); SELECT acemq.outbox_add('e', 'new', '1')")
+        psql(moved, "TABLE acemq.status", OPERATOR)
+        assert sqlstate(moved.connect(user=OPERATOR), "SELECT acemq.outbox_add('e', 'k', '1')") == "42501"
+        assert {m.routing_key for m in vhost.drain("q", 4, 60)} == {"leased", "raw", "public.t.insert", "new"}
+        for query in kept:
+            assert moved.sql(query) == plain.sql(query) != []
+        await_until(lambda: moved.sql("SELECT pending, retired FROM acemq.status") == [(1, 1)], 60)

@@ -1,0 +1,226 @@
+"""acemq-relay: its commands, what it puts on the wire, and what it does when messages fail."""
+
+import json
+import signal
+import time
+
+import psycopg2
+import pytest
+
+from checks import await_until
+from cluster import fetch
+from managed import OPERATOR, Relay, create_roles, plain_database
+from wire import properties_set
+
+SWEEP = "SELECT acemq.outbox_sweep('60 s')"
+EVERY_KIND = r"""
+    SET acemq.origin = 'here';
+    SELECT acemq.declare_exchange('e'), acemq.declare_exchange('f', 'fanout'), acemq.bind_exchange('f', 'e', '#'),
+           acemq.declare_queue('q', 'classic', arguments => '{"x-max-length": 99}'), acemq.bind('q', 'f'),
+           acemq.declare_pipeline('p', '{one,two}'), acemq.bind('q', 'p', 'one');
+    SELECT acemq.outbox_add('e', '', '{}', message_id => 'bare');
+    SELECT acemq.outbox_add('e', 'k', '\x00ff'::bytea, 'T', '{"s": "é\n\"", "i": -9223372036854775808, "d": 1.0,
+        "n": null, "o": {"a": [1, null, true, {}]}, "acemq-reply-to": "mine", "x-acemq-claim": "c"}',
+        'full', 'c', 'b', 2, 'a/b', 7, '1 h', 'answers', false, 'key');
+    SELECT acemq.outbox_add_raw('e', 'k', '', '{"message_id": "raw", "timestamp": 5, "app_id": "a"}', '{"n": 1}');
+    SELECT acemq.pipeline_start('p', '{}', message_id => 'pipeline', headers => '{"n": 1}');
+    SELECT acemq.slip_start('[{"routing_key": "q"}, {"routing_key": "next"}]', '{}', message_id => 'slip');
+    SELECT acemq.schedule_in('50 ms', 'e', 'k', '1', message_id => 'later');
+"""
+
+
+def wait_for(db, query):
+    await_until(lambda: db.value(query), 60, lambda: f"{query}; status is {db.status()}")
+
+
+def add(db, queue, count, key="NULL"):
+    db.sql(f"SELECT count(acemq.outbox_add('', '{queue}', n::text, ordering_key => {key}))"
+           f" FROM generate_series(1, {count}) n")
+
+
+def complaints(db):
+    return {name for name, in db.sql('SELECT "check" FROM acemq.doctor() WHERE NOT ok')}
+
+
+def on_the_wire(database, vhost):
+    database.sql(EVERY_KIND)
+    wait_for(database, "SELECT count(*) = 0 FROM acemq.outbox")
+    return {m.properties.message_id: (m.exchange, m.routing_key, m.body, properties_set(m.properties), m.kinds,
+                                      {**m.headers, "x-acemq-first-seen": 0, "x-acemq-route-id": 0})
+            for m in vhost.drain("q")}
+
+
+def test_both_installs_send_what_the_built_in_relay_sends(db, cluster, bare_cluster, vhost, relay_settings):
+    from_plain = on_the_wire(db, vhost)
+    create_roles(cluster)
+    grant = f"SELECT acemq.grant_access('{OPERATOR}', 'operator')"
+    with cluster.database("built_in", relay_settings(vhost)) as built_in:
+        expected = on_the_wire(built_in, vhost)
+        built_in.sql(grant)
+        assert "the relay in the server serves this database" in Relay(built_in, vhost).call("check").stderr
+    assert len(expected) == 6 and from_plain == expected
+    with bare_cluster.database("not_preloaded") as extension:
+        extension.sql(grant)
+        with Relay(extension, vhost):
+            assert on_the_wire(extension, vhost) == expected
+        extension.sql(f"ALTER TABLE acemq.outbox OWNER TO {OPERATOR}")
+        assert "transferred" in Relay(extension, vhost).call("check").stderr
+
+
+def test_check_says_what_is_wrong_and_never_shows_a_password(plain, vhost):
+    def check(status, text, *arguments, **environment):
+        done = Relay(plain, vhost, **environment).call(*arguments or ["check"])
+        assert (done.returncode, text in done.stdout + done.stderr) == (status, True), done.stderr
+        assert "s3cret" not in done.stderr and vhost.broker.password not in done.stderr
+
+    address = f"127.0.0.1:{plain.cluster.port}/plain"
+    check(0, "are fine", ACEMQ_IO_TIMEOUT="10 s", ACEMQ_MAX_IN_FLIGHT_BYTES="1MB")
+    check(0, "Usage", "--help")
+    check(0, plain.value("TABLE acemq.installation"), "--version")
+    check(2, "ACEMQ_URL: it is not set", ACEMQ_URL="")
+    check(2, "ACEMQ_URL", ACEMQ_URL=vhost.url(password="s3cret", scheme="http"))
+    check(2, "ACEMQ_HEARTBEAT", ACEMQ_HEARTBEAT="soon")
+    check(2, "ACEMQ_TLS_VERIFY", ACEMQ_TLS_VERIFY="maybe")
+    check(2, "expected one command", "run", f"postgresql://u:s3cret@{address}")
+    for login in ("postgresql://u:s3cret%", "postgresql://u:s3cret/", "postgresql+psycopg://u:s3cret"):
+        check(2, "invalid database connection string", "check", "-d", f"{login}@{address}")
+    check(1, "password authentication failed", "check", "--dbname", f"postgresql://u:s3cret@{address}")
+    check(1, "ACCESS_REFUSED", ACEMQ_URL=vhost.url(password="s3cret"))
+    check(1, "acemq-relay sql", PGDATABASE="postgres")
+    plain.sql("UPDATE acemq.identity SET database = 1")
+    check(1, "is a copy")
+    plain.sql("CREATE OR REPLACE VIEW acemq.installation AS SELECT text '9.0.0' AS version")
+    check(1, "does not fit schema version 9.0.0")
+    plain.sql(f"SELECT acemq.revoke_access('{OPERATOR}', 'operator')")
+    check(1, "grant_access")
+    with Relay(plain, vhost, "--dbname=password=s3cret") as relay:
+        relay.await_log("starts")
+        with open(f"/proc/{relay.process.pid}/cmdline", encoding="utf-8") as arguments:
+            assert "s3cret" not in arguments.read()
+
+
+def test_a_failed_message_holds_only_its_lane(db, vhost):
+    vhost.declare("q")
+    db.sql("""
+        UPDATE acemq.settings SET retry_delay = '1 h', max_attempts = 2;
+        SELECT acemq.declare_exchange('events', unroutable => 'drop'), acemq.outbox_add('events', 'k', '0');
+        SELECT acemq.outbox_add('', 'missing', '0', message_id => 'returned', ordering_key => 'a'),
+               acemq.outbox_add('', 'q', '2', message_id => 'behind', ordering_key => 'a'),
+               acemq.outbox_add('', 'q', '3', message_id => 'unwanted', ordering_key => 'a'),
+               acemq.outbox_add('nowhere', 'k', '0', message_id => 'no exchange'),
+               acemq.outbox_add_raw('', 'x', '', '{"message_id": "closes channel", "user_id": "somebody else"}'),
+               acemq.outbox_add('', 'q', '1');
+        INSERT INTO acemq.outbox (message_id, exchange, routing_key, body, headers)
+        VALUES ('by hand', '', 'y', '', '{"x-acemq-id": 1}')""")
+    attempts = {"returned": 1, "behind": 0, "unwanted": 0, "no exchange": 1, "closes channel": 1, "by hand": 1}
+    await_until(lambda: dict(db.sql("SELECT message_id, attempts FROM acemq.outbox")) == attempts, 60)
+    assert {m.body for m in vhost.drain("q")} == {b"1"}
+    assert "held lanes" in complaints(db)
+    with pytest.raises(psycopg2.Error) as error:
+        db.sql(SWEEP)
+    assert error.value.pgcode == "AQ005"
+    assert db.value("SELECT acemq.outbox_cancel('unwanted')")
+
+    db.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE attempts > 0")
+    wait_for(db, "SELECT (retired, pending, failed) = (4, 0, 8) FROM acemq.status")
+    assert [m.body for m in vhost.drain("q")] == [b"2"]
+    db.sql("SELECT acemq.declare_queue('missing'), acemq.outbox_release('returned')")
+    db.sql(SWEEP)
+    assert vhost.get("missing").properties.message_id == "returned"
+
+
+def test_open_transactions_are_neither_skipped_nor_waited_for(plain, vhost):
+    vhost.declare("q")
+    late = plain.connect()
+    fetch(late, "SELECT acemq.outbox_add('', 'q', '\"late\"', ordering_key => 'b')")
+    add(plain, "q", 2, "'a'")
+    cancel = plain.connect()
+    assert fetch(cancel, "SELECT acemq.outbox_cancel(message_id) FROM acemq.outbox WHERE body = '1'") == [(True,)]
+    plain.sql("SELECT acemq.outbox_add('', 'q', '0')")
+    plain.sql("ALTER DATABASE plain SET default_transaction_isolation = serializable")
+    with Relay(plain, vhost, "--lease=1s"):
+        assert vhost.get("q", 60).body == b"0"
+        cancel.rollback()
+        assert [m.body for m in vhost.drain("q", 2, 60)] == [b"1", b"2"]
+        # Each count takes a heartbeat, with which the relay may move its start in the table.
+        for published in range(4, 8):
+            add(plain, "q", 1)
+            wait_for(plain, f"SELECT published = {published} FROM acemq.status")
+        fetch(late, "SELECT acemq.outbox_add('', 'q', '\"later\"', ordering_key => 'b')")
+        late.commit()
+        assert [json.loads(m.body) for m in vhost.drain("q", 6, 60)][4:] == ["late", "later"]
+
+
+def test_sigterm_settles_what_is_in_flight_and_the_doctor_misses_the_relay(db, vhost):
+    vhost.declare("q")
+    await_until(lambda: not complaints(db) and db.status()["state"] == "idle", 60, lambda: complaints(db))
+    add(db, "q", 3000, "mod(n, 3)::text")
+    await_until(lambda: vhost.count("q"), 60)
+    assert db.relay.stop() == 0
+    assert db.value("SELECT count(leased_until) FROM acemq.outbox") == 0
+    assert db.status()["pending"] + vhost.count("q") == 3000
+    assert complaints(db) == {"relay"}
+    db.relay.start()
+    wait_for(db, "SELECT sum(value) = 3000 FROM acemq.metrics WHERE name = 'acemq.outbox.total'")
+    assert vhost.count("q") == 3000
+    db.relay.stop(signal.SIGKILL)
+    wait_for(db, f"SELECT count(*) = 0 FROM pg_stat_activity WHERE usename = '{OPERATOR}'")
+    db.sql("UPDATE acemq.relays SET seen_at = seen_at - interval '2 days'")
+    assert complaints(db) == {"relay"}
+    db.relay.start()
+    wait_for(db, "SELECT count(*) = 1 FROM acemq.relays")
+    assert db.status()["published"] == 3000
+
+
+def test_pause_ladder_and_purges(plain, vhost):
+    vhost.declare("q")
+    plain.sql("""
+        SELECT acemq.relay_pause(), acemq.idempotency_claim('old', '1 ms'), acemq.idempotency_claim('new');
+        UPDATE acemq.settings SET outbox_retention = '1 h';
+        INSERT INTO acemq.outbox (exchange, routing_key, body, published_at) VALUES ('', 'q', '', '2020-01-01');
+        SELECT acemq.schedule_in('2 h', '', 'q', '2', via => 'ladder'), acemq.outbox_add('', 'q', '0')""")
+    with Relay(plain, vhost, "--lease=1s"):
+        wait_for(plain, "SELECT (state, scheduler) = ('paused', 'consuming') FROM acemq.status")
+        assert vhost.count("q") == 0
+        plain.sql("SELECT acemq.relay_resume()")
+        assert vhost.get("q", 60).body == b"0"
+        began = time.monotonic()
+        plain.sql("SELECT acemq.schedule_in('1.5 s', '', 'q', '1', via => 'ladder')")
+        message = vhost.get("q", 60)
+        assert message.at - began >= 1.5 and message.properties.content_type == "application/json"
+        assert vhost.get("acemq.schedule.1h", 60).headers["x-schedule-routing-key"] == "q"
+        wait_for(plain, "SELECT (count(*), count(published_at)) = (3, 3) FROM acemq.outbox")
+        assert plain.sql("SELECT message_id FROM acemq.idempotency") == [("new",)]
+
+
+def test_a_queue_that_does_not_confirm_costs_no_attempt_and_lets_others_pass(plain, vhost, broker):
+    vhost.declare("q")
+    vhost.declare("hung")
+    with Relay(plain, vhost, ACEMQ_CONFIRM_TIMEOUT="3s", ACEMQ_MAX_IN_FLIGHT="20"):
+        with broker.suspended_queue(vhost, "hung"):
+            add(plain, "hung", 100)
+            add(plain, "q", 100)
+            vhost.drain("q", 100, 60)
+            assert plain.value("SELECT max(attempts) FROM acemq.outbox") == 0
+        plain.sql(SWEEP)
+    assert {int(m.body) for m in vhost.drain("hung")} == set(range(1, 101))
+
+
+def test_nothing_is_sent_before_a_synchronous_standby_has_it(bare_cluster, vhost):
+    waiting = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+    vhost.declare("q")
+    with plain_database(bare_cluster, "standby") as db:
+        db.sql("ALTER DATABASE standby SET synchronous_commit = off; SET synchronous_commit = off;"
+               "ALTER DATABASE standby SET client_min_messages = error")
+        with Relay(db, vhost) as relay:
+            bare_cluster.configure(synchronous_standby_names="absent")
+            try:
+                db.await_state("idle", timeout=60)
+                add(db, "q", 1)
+                for _ in range(2):
+                    await_until(lambda: db.sql(waiting), 60)
+                    relay.await_log("canceling wait for synchronous replication")
+                assert vhost.count("q") == 0
+            finally:
+                bare_cluster.configure(synchronous_standby_names=None)
+            assert vhost.get("q", 60).body == b"1"
