@@ -27,7 +27,7 @@ REACHED, GO_ON = "acemq_kill_point.reached", "acemq_kill_point.go_on"
 
 def names():
     """Of all kill points."""
-    with open(os.path.join(_TOP, "bgworker", "managed", "process", "kill_points.h"), encoding="ascii") as header:
+    with open(os.path.join(_TOP, "bgworker", "process", "kill_points.h"), encoding="ascii") as header:
         return re.findall(r"^\tX\(\w+, \"(\w+)\"\)", header.read(), re.M)
 
 
