@@ -12,9 +12,8 @@
 #include "config/guc.h"
 #include "db/our_table.h"
 #include "db/sql_args.h"
-#include "schema_rows.h"
+#include "schema_compatibility.h"
 
-#include "commands/trigger.h"
 #include "libpq/pqformat.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
@@ -50,7 +49,8 @@ static struct
 	MemoryContext context;
 	HTAB *schemas;
 	HTAB *versions;
-	Oid table;
+	Oid registry;
+	Oid level_table;
 	bool valid;
 	int loading; /* a lookup can run a row security policy, which could call us */
 } cache;
@@ -58,16 +58,15 @@ static struct
 Datum
 acemq_schema_registry_changed(PG_FUNCTION_ARGS)
 {
-	if (!CALLED_AS_TRIGGER(fcinfo))
-		elog(ERROR, "not called as a trigger");
-	CacheInvalidateRelcache(((TriggerData *) fcinfo->context)->tg_relation);
+	/* Invalidating the registry itself would replan every statement of the next registration. */
+	CacheInvalidateRelcacheByRelid(our_table_id(SCHEMA_LEVEL_TABLE));
 	return PointerGetDatum(NULL);
 }
 
 static void
 invalidate(Datum unused, Oid table)
 {
-	if (table == cache.table || !OidIsValid(table))
+	if (table == cache.registry || table == cache.level_table || !OidIsValid(table))
 		cache.valid = false;
 }
 
@@ -94,7 +93,8 @@ refresh_cache(void)
 	MemoryContextReset(cache.context);
 	cache.schemas = create_table(sizeof(int32), sizeof(Schema), HASH_BLOBS);
 	cache.versions = create_table(KEY_SIZE, sizeof(Version), HASH_STRINGS);
-	cache.table = our_table_id("schema_registry");
+	cache.registry = our_table_id("schema_registry");
+	cache.level_table = schema_level_table();
 	cache.valid = true;
 }
 

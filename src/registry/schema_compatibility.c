@@ -19,8 +19,6 @@
 
 PG_FUNCTION_INFO_V1(acemq_schema_check);
 
-#define LEVEL_TABLE "schema_compatibility"
-
 typedef struct Level
 {
 	const char *name;
@@ -59,11 +57,17 @@ level_named(const char *name)
 	                        "full_transitive.")));
 }
 
+Oid
+schema_level_table(void)
+{
+	return get_relname_relid(SCHEMA_LEVEL_TABLE, get_namespace_oid(ACEMQ_SCHEMA, false));
+}
+
 /* Run a statement on the table of levels, as its owner and with a fresh snapshot; the level that it returns. */
 static const Level *
 query_level(SavedPlan *statement, Datum *values, LOCKMODE lock)
 {
-	Relation table = our_table_open(LEVEL_TABLE, lock);
+	Relation table = our_table_open(SCHEMA_LEVEL_TABLE, lock);
 	const char *name = NULL;
 	const Level *level;
 	AsOwner save;
@@ -83,10 +87,9 @@ query_level(SavedPlan *statement, Datum *values, LOCKMODE lock)
 static const Level *
 level_of(text *subject)
 {
-	static SavedPlan select = {"SELECT level::text FROM acemq." LEVEL_TABLE " WHERE subject = $1", 1, {TEXTOID}};
+	static SavedPlan select = {"SELECT level::text FROM acemq." SCHEMA_LEVEL_TABLE " WHERE subject = $1", 1, {TEXTOID}};
 
-	/* The table is missing until the extension has been updated. */
-	if (!OidIsValid(get_relname_relid(LEVEL_TABLE, get_namespace_oid(ACEMQ_SCHEMA, false))))
+	if (!OidIsValid(schema_level_table()))
 		return LEVEL_NONE;
 	return query_level(&select, (Datum[]){PointerGetDatum(subject)}, AccessShareLock);
 }
@@ -94,7 +97,7 @@ level_of(text *subject)
 void
 schema_store_level(text *subject, const text *name)
 {
-	static SavedPlan upsert = {"INSERT INTO acemq." LEVEL_TABLE " (subject, level) VALUES ($1, $2)"
+	static SavedPlan upsert = {"INSERT INTO acemq." SCHEMA_LEVEL_TABLE " (subject, level) VALUES ($1, $2)"
 	                           " ON CONFLICT (subject) DO UPDATE SET level = excluded.level RETURNING level::text",
 	                           2,
 	                           {TEXTOID, TEXTOID}};

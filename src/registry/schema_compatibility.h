@@ -7,7 +7,12 @@
 
 #include "schema_rows.h"
 
-/* For both, the caller holds the counter's row, so that no version or level changes meanwhile. */
+#define SCHEMA_LEVEL_TABLE "schema_compatibility"
+
+/* InvalidOid until the extension has been updated. */
+extern Oid schema_level_table(void);
+
+/* For the next two, the caller holds the counter's row, so that no version or level changes meanwhile. */
 
 /* Raise AQ009 unless the subject's level allows this new definition. */
 extern void schema_enforce_level(const SchemaEntry *entry);
