@@ -392,10 +392,18 @@ parse_enum(Parser *parser, AvroType *type, const JsonbValue *json, const AvroPat
 		invalid(path, "the default of %s is not one of its symbols", type->label);
 }
 
+static bool
+is_quoted(const JsonbValue *value)
+{
+	return value != NULL && value->type == jbvString;
+}
+
 /* False if precision or scale are invalid. */
 static bool
-parse_decimal(AvroType *type, const JsonbValue *json)
+parse_decimal(const Parser *parser, AvroType *type, const JsonbValue *json, const AvroPath *path)
 {
+	if (parser->strict && (is_quoted(attribute(json, "precision")) || is_quoted(attribute(json, "scale"))))
+		invalid(path, "\"precision\" and \"scale\" must be numbers, without quotes");
 	type->precision = int_attribute(json, "precision");
 	type->scale = has_attribute(json, "scale") ? int_attribute(json, "scale") : 0;
 	if (type->kind == AVRO_FIXED && type->precision > (8.0 * type->size - 1) * log10(2))
@@ -406,11 +414,11 @@ parse_decimal(AvroType *type, const JsonbValue *json)
 
 /* The specification has an unknown or invalid logical type ignored. */
 static void
-parse_logical(AvroType *type, const JsonbValue *json)
+parse_logical(const Parser *parser, AvroType *type, const JsonbValue *json, const AvroPath *path)
 {
 	JsonbValue *value = attribute(json, "logicalType");
 
-	if (value == NULL || value->type != jbvString)
+	if (!is_quoted(value))
 		return;
 	for (int i = 0; i < lengthof(logical_types); i++)
 	{
@@ -419,7 +427,7 @@ parse_logical(AvroType *type, const JsonbValue *json)
 
 		if (logical_types[i].kind != type->kind || avro_compare_keys(avro_string_of(value), avro_bytes(name)) != 0)
 			continue;
-		if ((logical == AVRO_DECIMAL && !parse_decimal(type, json)) ||
+		if ((logical == AVRO_DECIMAL && !parse_decimal(parser, type, json, path)) ||
 		    (logical == AVRO_DURATION && type->size != AVRO_DURATION_SIZE))
 			return;
 		if (logical == AVRO_DECIMAL)
@@ -456,7 +464,7 @@ parse_attributes(Parser *parser, AvroType *type, const JsonbValue *json, const A
 		*items = avro_every_item(type, path);
 		type->items = parse_type(parser, required(json, type->kind == AVRO_MAP ? "values" : "items", path), items);
 	}
-	parse_logical(type, json);
+	parse_logical(parser, type, json, path);
 	parser->namespace = outer_namespace;
 }
 

@@ -60,6 +60,7 @@ def test_problems_have_version_and_path(database):
     ([["int"]], "$", "contain a union"), ({"type": "fixed", "name": "F", "size": -1}, "$", "size"),
     ({"type": "enum", "name": "E", "symbols": ["A", "A"]}, "$", "twice"), ({"type": "map"}, "$", '"values" is missing'),
     ({"type": "enum", "name": "E", "symbols": ["A"], "default": "B"}, "$", "default"),
+    (logical("bytes", "decimal", precision="10"), "$", "without quotes"),
 ], ids=lambda value: str(value)[:20])
 def test_invalid_definitions(database, definition, path, problem):
     text = definition if isinstance(definition, str) else json.dumps(definition)
