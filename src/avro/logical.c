@@ -109,7 +109,7 @@ avro_decimal_to_numeric(const AvroType *type, AvroBytes bytes)
 	char *out = digits + sizeof(digits);
 
 	bytes = trim_sign(bytes);
-	if (bytes.len > MAX_DECIMAL_BYTES)
+	if ((Size) bytes.len > MAX_DECIMAL_BYTES)
 		return NULL;
 	memcpy(rest, bytes.data, bytes.len);
 	if (negative)
