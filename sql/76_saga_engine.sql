@@ -4,11 +4,10 @@
 -- remote request or its timeout.  The correlation id of that message is the token "RUN:REQUEST".  Each transition
 -- raises the request number in the transaction of its effect, so duplicates and late replies match nothing.
 --
+-- The exception is a transition "in place", from one local step to the next: it keeps the request number and sends
+-- nothing.  The handler process goes on with the same order, which stays unacknowledged and so survives a crash.
+--
 -- Entry points turn off enable_seqscan, because handler processes keep plans that were made for empty tables.
-
-CREATE FUNCTION acemq._saga_set_timeout(ms integer) RETURNS void
-LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_set_timeout';
-COMMENT ON FUNCTION acemq._saga_set_timeout IS 'internal: restarts the timer of the running handler';
 
 CREATE FUNCTION acemq._saga_count(name text, state text, started_at timestamptz) RETURNS void
 LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_count';
@@ -18,13 +17,6 @@ CREATE FUNCTION acemq._saga_target(r acemq.saga_run, steps jsonb) RETURNS jsonb 
 AS $$ SELECT steps -> r.step_index -> CASE r.state WHEN 'running' THEN 'action' ELSE 'compensation' END $$;
 COMMENT ON FUNCTION acemq._saga_target IS 'internal: the current action or compensation: a function name or a destination';
 
-CREATE FUNCTION acemq._saga_order_call(run uuid, request integer, queue text, not_before timestamptz = NULL)
-RETURNS text LANGUAGE sql AS $$
-    SELECT acemq.outbox_add('', queue, '{}'::json, 'acemq.saga.step', correlation_id => run || ':' || request,
-                            not_before => not_before)
-$$;
-COMMENT ON FUNCTION acemq._saga_order_call IS 'internal: adds the message that has the current local function called';
-
 CREATE FUNCTION acemq._saga_send(r acemq.saga_run, steps jsonb, queue text, not_before timestamptz = NULL)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -33,7 +25,7 @@ DECLARE
     timeout interval;
 BEGIN
     IF jsonb_typeof(target) = 'string' THEN
-        PERFORM acemq._saga_order_call(r.id, r.request, queue, not_before);
+        PERFORM acemq.outbox_add('', queue, '{}'::json, 'acemq.saga.step', correlation_id => token, not_before => not_before);
         RETURN;
     END IF;
     timeout := (steps -> r.step_index -> 'timeout_ms')::integer * interval '1 ms';
@@ -59,7 +51,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_withdraw IS 'internal: takes the request and timeout of a remote step out of the outbox';
 
-CREATE FUNCTION acemq._saga_advance(r acemq.saga_run, steps jsonb, queue text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION acemq._saga_advance(r acemq.saga_run, steps jsonb, queue text, INOUT in_place boolean = false)
+LANGUAGE plpgsql AS $$
 BEGIN
     IF r.state = 'running' THEN
         r.step_index := nullif(r.step_index + 1, jsonb_array_length(steps));
@@ -67,15 +60,17 @@ BEGIN
         r.step_index := r.to_compensate[1];
         r.to_compensate := r.to_compensate[2:];
     END IF;
-    r.request := r.request + 1;
-    r.attempt := 1;
-    IF r.step_index IS NOT NULL THEN
-        PERFORM acemq._saga_send(r, steps, queue);
-    ELSE
+    in_place := in_place AND (jsonb_typeof(acemq._saga_target(r, steps)) = 'string') IS TRUE;
+    IF r.step_index IS NULL THEN
+        r.request := r.request + 1;
         r.state := CASE WHEN r.state = 'running' THEN 'complete' WHEN r.unresolved = '{}' THEN 'compensated'
                         ELSE 'unresolved' END;
         r.finished_at := clock_timestamp();
         PERFORM acemq._saga_count(r.name, r.state, r.started_at);
+    ELSIF NOT in_place THEN
+        r.request := r.request + 1;
+        r.attempt := 1;
+        PERFORM acemq._saga_send(r, steps, queue);
     END IF;
     UPDATE acemq.saga_run
     SET state = r.state, step_index = r.step_index, request = r.request, attempt = 1, in_doubt = false, data = r.data,
@@ -115,23 +110,23 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_give_up IS 'internal: the current action or compensation has failed for good';
 
-CREATE FUNCTION acemq._saga_succeeded(r acemq.saga_run, steps jsonb, queue text, result jsonb)
-RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION acemq._saga_succeeded(r acemq.saga_run, steps jsonb, queue text, result jsonb, in_place boolean = false)
+RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     IF jsonb_typeof(result) = 'object' THEN
         r.data := r.data || result;
     END IF;
     IF r.state = 'running' THEN
         r.completed := r.completed || (steps -> r.step_index ->> 'name');
+        -- An action may cancel its own run.
+        IF r.failure IS NOT NULL THEN
+            PERFORM acemq._saga_give_up(r, steps, queue, r.failure);
+            RETURN false;
+        END IF;
     END IF;
-    -- An action may cancel its own run.
-    IF r.state = 'running' AND r.failure IS NOT NULL THEN
-        PERFORM acemq._saga_give_up(r, steps, queue, r.failure);
-    ELSE
-        PERFORM acemq._saga_advance(r, steps, queue);
-    END IF;
+    RETURN acemq._saga_advance(r, steps, queue, in_place);
 END $$;
-COMMENT ON FUNCTION acemq._saga_succeeded IS 'internal: the current action or compensation has succeeded';
+COMMENT ON FUNCTION acemq._saga_succeeded IS 'internal: the current action or compensation has succeeded; true to go on in place';
 
 CREATE FUNCTION acemq._saga_attempt_failed(r acemq.saga_run, steps jsonb, queue text, reason text, timed_out boolean = false)
 RETURNS void LANGUAGE plpgsql AS $$
@@ -196,31 +191,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_reply IS 'internal: acts on the reply or the timeout of a remote step';
 
-CREATE FUNCTION acemq._saga_begin_step(m acemq.message, OUT call text, OUT data jsonb)
+CREATE FUNCTION acemq._saga_begin_step(m acemq.message) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    token constant text := m.correlation_id;
-    run_id constant uuid := acemq._saga_run_id(token);
-    timeout_ms integer;
-    locked record;
+    locked record := acemq._saga_lock(m.correlation_id);
     r acemq.saga_run;
 BEGIN
-    -- The order to call a local function, unless the run was canceled.  This decides the rate of steps.
-    SELECT format('SELECT pg_catalog.to_jsonb(%s($1))', target #>> '{}'), run.data, (step -> 'timeout_ms')::integer
-    INTO call, data, timeout_ms
-    FROM acemq.saga_run run, acemq.saga s, acemq.consumer c,
-         LATERAL (SELECT s.steps -> run.step_index AS step) current_step,
-         LATERAL (SELECT step -> CASE run.state WHEN 'running' THEN 'action' ELSE 'compensation' END AS target) t
-    WHERE run.id = run_id AND run.request::text = substr(token, 38) AND (run.state <> 'running' OR run.failure IS NULL)
-      AND s.name = run.name AND s.version = run.version AND c.name = 'saga:' || run.name AND c.run_as = session_user
-      AND jsonb_typeof(target) = 'string'
-    FOR UPDATE OF run;
-    IF FOUND THEN
-        PERFORM acemq._saga_set_timeout(timeout_ms);
-        RETURN;
-    END IF;
-
-    locked := acemq._saga_lock(token);
     -- A responder may echo the property and have a correlation header of its own.
     IF locked.steps IS NULL THEN
         locked := acemq._saga_lock(m.properties ->> 'correlation_id');
@@ -234,7 +210,7 @@ BEGIN
         PERFORM acemq._saga_give_up(r, locked.steps, locked.queue, r.failure);
     END IF;
 END $$;
-COMMENT ON FUNCTION acemq._saga_begin_step IS 'internal: acts on a message, or returns the local call that it asks for';
+COMMENT ON FUNCTION acemq._saga_begin_step IS 'internal: acts on a message that leads to no local call';
 
 CREATE FUNCTION acemq._saga_end_step(token text, result jsonb)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
@@ -246,32 +222,26 @@ BEGIN
         PERFORM acemq._saga_succeeded(locked.run, locked.steps, locked.queue, result);
     END IF;
 END $$;
-COMMENT ON FUNCTION acemq._saga_end_step IS 'internal: records the result of a local call';
+COMMENT ON FUNCTION acemq._saga_end_step IS 'internal: records the result of a local call that has changed its own run';
 
 -- Neither SECURITY DEFINER nor with settings: the user's function runs as the saga's role, with its search_path.
-CREATE FUNCTION acemq._saga_handle(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-    step constant record := acemq._saga_begin_step(m);
-    result pg_catalog.jsonb;
-BEGIN
-    IF step.call IS NOT NULL THEN
-        EXECUTE step.call INTO result USING step.data;
-        PERFORM acemq._saga_end_step(m.correlation_id, result);
-    END IF;
-END $$;
+CREATE FUNCTION acemq._saga_handle(m acemq.message) RETURNS void LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_handle';
 COMMENT ON FUNCTION acemq._saga_handle IS 'internal: the handler of every saga''s consumer';
 
-CREATE FUNCTION acemq._saga_message_failed(token text, reason text, final boolean)
+CREATE FUNCTION acemq._saga_message_failed(token text, reason text, final boolean, called_step integer)
 RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     locked record;
     r acemq.saga_run;
 BEGIN
     locked := acemq._saga_lock(token);
-    IF locked.steps IS NULL THEN
+    r := locked.run;
+    -- A duplicate of the order has got past the step meanwhile, and carries the run on.
+    IF called_step IS NOT NULL AND called_step IS DISTINCT FROM r.step_index THEN
+        RETURN true;
+    ELSIF locked.steps IS NULL THEN
         RETURN false;
     END IF;
-    r := locked.run;
     -- A reply that cannot be read or acted on does not say that the action failed.
     IF jsonb_typeof(acemq._saga_target(r, locked.steps)) = 'object' THEN
         r.in_doubt := true;

@@ -23,6 +23,7 @@
 #include "outbox/payload.h"
 #include "registry/schema_rows.h"
 #include "reply.h"
+#include "saga/saga.h"
 #include "slip/slip_step.h"
 #include "wire/header_json.h"
 
@@ -484,6 +485,7 @@ run_to_verdict(Attempt *attempt)
 
 		MemoryContextSwitchTo(memory);
 		attempt->verdict = VERDICT_ACCEPT;
+		saga_begin_transaction(attempt->began);
 		error = handler_session_transact(process, &run);
 		if (error == NULL)
 			break;
@@ -509,7 +511,7 @@ attempt_run(Attempt *attempt, const Job *job)
 	const JobHeader *header = &job->header;
 	Received *message = &attempt->message;
 
-	*attempt = (Attempt){.job = job};
+	*attempt = (Attempt){.job = job, .began = GetCurrentTimestamp()};
 	if (header->kind == JOB_CHECK)
 	{
 		const ErrorData *error = handler_session_transact(prepare, &(Run){attempt});
@@ -522,5 +524,7 @@ attempt_run(Attempt *attempt, const Job *job)
 	              (WireBytes){job->body, (int) header->body_len});
 	message->attempt = (int32) Min((int64) message->attempt + header->retries, PG_INT32_MAX);
 	message->stream_offset = header->stream_offset;
-	run_to_verdict(attempt);
+	do
+		run_to_verdict(attempt);
+	while (attempt->verdict == VERDICT_ACCEPT && saga_continues());
 }

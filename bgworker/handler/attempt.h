@@ -27,6 +27,7 @@ typedef enum Verdict
 typedef struct Attempt
 {
 	const Job *job;
+	TimestampTz began;
 	Received message;
 	const Definition *consumer; /* may be NULL with the last three verdicts */
 	Verdict verdict;

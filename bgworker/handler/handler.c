@@ -44,13 +44,12 @@ log_delivery(const Attempt *attempt, const JobResult *result)
 static bool
 run_job(const Job *job)
 {
-	TimestampTz began = GetCurrentTimestamp();
 	Attempt attempt;
 	JobResult result;
 
 	attempt_run(&attempt, job);
 	verdict_apply(&attempt, &result);
-	result.duration_us = GetCurrentTimestamp() - began;
+	result.duration_us = GetCurrentTimestamp() - attempt.began;
 	if (job->header.kind != JOB_CHECK && result.status != JOB_NOT_RUN && attempt.consumer != NULL &&
 	    attempt.consumer->log)
 		log_delivery(&attempt, &result);

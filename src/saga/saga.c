@@ -2,13 +2,9 @@
  * saga.c
  *		The parts of sagas that PL/pgSQL cannot do.  The logic is in sql/76_saga_engine.sql.
  */
-#include "saga.h"
-
-#include "consumer/consumer_table.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "shared/series.h"
-#include "wire/header_json.h"
 
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
@@ -21,8 +17,6 @@ PG_FUNCTION_INFO_V1(acemq_saga_has_runs);
 PG_FUNCTION_INFO_V1(acemq_saga_is_unsent);
 PG_FUNCTION_INFO_V1(acemq_saga_redirect);
 
-static SavedPlan record_failure = {"SELECT acemq._saga_message_failed($1, $2, $3)", 3, {TEXTOID, TEXTOID, BOOLOID}};
-
 #define MESSAGE_ROW " FROM acemq.outbox WHERE caller_id AND message_id = $1"
 
 static SavedPlan find_unsent = {"SELECT" MESSAGE_ROW " AND published_at IS NULL", 1, {TEXTOID}};
@@ -31,25 +25,7 @@ static SavedPlan delete_retained = {"DELETE" MESSAGE_ROW " AND published_at IS N
 static SavedPlan redirect = {
     "UPDATE acemq.outbox SET routing_key = $2 WHERE exchange = '' AND routing_key = $1", 2, {TEXTOID, TEXTOID}};
 
-bool
-saga_step_failed(const Received *message, const char *reason, bool final)
-{
-	WireBytes token = message->correlation_id.data != NULL ? message->correlation_id : wire_bytes("");
-	Datum values[] = {CStringGetTextDatum(header_bytes_to_text(token.data, token.len)), CStringGetTextDatum(reason),
-	                  BoolGetDatum(final)};
-	AsOwner save;
-	bool recorded;
-
-	consumer_table_as_owner(&save);
-	SPI_connect();
-	saved_plan_run(&record_failure, values, NULL);
-	recorded = spi_bool(0, 1);
-	SPI_finish();
-	as_owner_end(&save);
-	return recorded;
-}
-
-/* Replace the consumer's timeout by the step's. */
+/* Named by the SQL of 0.2.0 only. */
 Datum
 acemq_saga_set_timeout(PG_FUNCTION_ARGS)
 {

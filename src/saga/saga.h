@@ -1,11 +1,17 @@
 /*
  * saga.h
- *		What a consumer in mode "saga" does with a message that has failed.
+ *		What a consumer in mode "saga" does beyond calling its handler.
  */
 #ifndef ACEMQ_SAGA_H
 #define ACEMQ_SAGA_H
 
 #include "message/received.h"
+
+/* Before each transaction of a message whose handling began at that time. */
+extern void saga_begin_transaction(TimestampTz began);
+
+/* After its commit: must the same message be handled again, for the run's next step? */
+extern bool saga_continues(void);
 
 /*
  * Record the failure in the message's run, in a transaction after the handler's.

@@ -45,6 +45,6 @@ def measure(stage):
                                         "empty": lambda: step_rate(stage, empty, count),
                                         "full": lambda: step_rate(stage, full, count)})
     yield figure("saga", "local steps, against the consumer", "steps/s", runs["empty"], runs["consumer"],
-                 "higher", 0.25)
+                 "higher", 0.4, 0.7)
     yield figure("saga", f"with {kept:,} finished runs kept, against none", "steps/s", runs["full"], runs["empty"],
                  "higher", 0.9)

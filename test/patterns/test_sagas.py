@@ -48,6 +48,27 @@ def test_every_kind_of_local_failure_is_compensated(db):
         assert journals(db)[n] == "a b c undo_c undo_a"
 
 
+def test_quick_steps_share_a_message_but_no_transaction(db):
+    names = [f"s{n}" for n in range(20)]
+    define(db, *(local(db, name) for name in names))
+    assert finished(db, start(db, s9="SELECT pg_sleep(0.2)"))["completed"] == names
+    assert db.value("SELECT count(DISTINCT xmin::text) FROM journal") == 20
+    await_until(lambda: 2 <= await_consumer(db, "saga:s", in_flight=0)["acked"] < 15, WAIT)
+
+
+def test_duplicate_orders_repeat_no_step(db):
+    define(db, *(local(db, name) for name in "abcd"))
+    call(db, "consumer_alter", "saga:s", concurrency=3, prefetch=1)
+    db.sql("""DO $$ DECLARE run uuid; BEGIN FOR n IN 0 .. 49 LOOP
+                  run := acemq.saga_start('s', jsonb_build_object('n', n, 'b', 'SELECT pg_sleep(0.005)',
+                                                                  'd', 'SELECT 1 / ' || n % 2));
+                  PERFORM acemq.saga_retry(run), acemq.saga_retry(run);
+              END LOOP; END $$""")
+    await_all_finished(db)
+    assert journals(db) == {n: "a b c d" if n % 2 else "a b c undo_c undo_b undo_a" for n in range(50)}
+    assert await_consumer(db, "saga:s", in_flight=0)["dead_lettered"] == 0
+
+
 def test_attempts_end_at_a_reject(db):
     db.sql("CREATE SEQUENCE tries MINVALUE 0")
     define(db, local(db, "a", attempts=2))

@@ -1,0 +1,300 @@
+/*
+ * saga_step.c
+ *		The handler of a saga's consumer, which calls the local steps.
+ *
+ * It only reads and locks a run.  Every transition is in sql/76_saga_engine.sql.
+ */
+#include "saga.h"
+
+#include "consumer/consumer_table.h"
+#include "db/our_table.h"
+#include "db/saved_plan.h"
+#include "db/store_table.h"
+#include "wire/header_json.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "access/xact.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "parser/parse_func.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/jsonb.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
+#include "utils/timeout.h"
+#include "utils/timestamp.h"
+#include "utils/varlena.h"
+
+PG_FUNCTION_INFO_V1(acemq_saga_handle);
+
+static const StoreTable saga_table = {
+    "saga", 3, {{TEXTOID, true}, {INT4OID, true}, {JSONBOID, true}}, .of_superuser = true};
+static const StoreTable run_table = {"saga_run", 1, {{UUIDOID, true}}, .of_superuser = true};
+
+/* After this time the next step goes through the queue, so that other runs get a turn and a pause takes effect. */
+#define TURN_MS 100
+
+static SavedPlan record_failure = {
+    "SELECT acemq._saga_message_failed($1, $2, $3, nullif($4, -1))", 4, {TEXTOID, TEXTOID, BOOLOID, INT4OID}};
+
+/* A locked run whose current action or compensation is a function. */
+typedef struct LocalStep
+{
+	Relation runs;
+	HeapTuple run;
+	Datum steps;
+	Datum queue;
+	text *function;
+	Datum timeout_ms;
+} LocalStep;
+
+/* What a handler process knows of its current transaction. */
+static struct
+{
+	TimestampTz continue_until;
+	bool continues;
+	int called_step; /* its index, or -1 */
+} current;
+
+bool
+saga_step_failed(const Received *message, const char *reason, bool final)
+{
+	WireBytes token = message->correlation_id.data != NULL ? message->correlation_id : wire_bytes("");
+	Datum values[] = {CStringGetTextDatum(header_bytes_to_text(token.data, token.len)), CStringGetTextDatum(reason),
+	                  BoolGetDatum(final), Int32GetDatum(current.called_step)};
+	AsOwner save;
+	bool recorded;
+
+	consumer_table_as_owner(&save);
+	SPI_connect();
+	saved_plan_run(&record_failure, values, NULL);
+	recorded = spi_bool(0, 1);
+	SPI_finish();
+	as_owner_end(&save);
+	return recorded;
+}
+
+void
+saga_begin_transaction(TimestampTz began)
+{
+	current.continue_until = TimestampTzPlusMilliseconds(began, TURN_MS);
+	current.continues = false;
+	current.called_step = -1;
+}
+
+bool
+saga_continues(void)
+{
+	return current.continues;
+}
+
+/* A column of a row, or 0 for null. */
+static Datum
+column(Relation table, HeapTuple row, const char *name)
+{
+	bool isnull;
+
+	return SPI_getbinval(row, RelationGetDescr(table), SPI_fnumber(RelationGetDescr(table), name), &isnull);
+}
+
+/* A copy of the row with this primary key, or NULL. */
+static HeapTuple
+fetch_row(Relation table, const char *index, int nkeys, ScanKey keys)
+{
+	SysScanDesc scan = systable_beginscan(table, our_table_id(index), true, GetActiveSnapshot(), nkeys, keys);
+	HeapTuple row = heap_copytuple(systable_getnext(scan));
+
+	systable_endscan(scan);
+	return row;
+}
+
+/* SELECT ... FOR UPDATE of the run that a token names, if it awaits that token; else NULL. */
+static HeapTuple
+lock_run(Relation runs, const char *token)
+{
+	static const char form[] = "00000000-0000-0000-0000-000000000000:";
+	ScanKeyData key;
+	HeapTuple run;
+	TupleTableSlot *slot;
+	TM_FailureData failure;
+	TM_Result locked;
+
+	for (int i = 0; form[i] != '\0'; i++)
+		if (form[i] == '0' ? !isxdigit((unsigned char) token[i]) : token[i] != form[i])
+			return NULL;
+	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_UUID_EQ,
+	            DirectFunctionCall1(uuid_in, CStringGetDatum(pnstrdup(token, strlen(form) - 1))));
+	run = fetch_row(runs, "saga_run_pkey", 1, &key);
+	if (run == NULL)
+		return NULL;
+
+	slot = table_slot_create(runs, NULL);
+	locked =
+	    table_tuple_lock(runs, &run->t_self, GetActiveSnapshot(), slot, GetCurrentCommandId(true), LockTupleExclusive,
+	                     LockWaitBlock, IsolationUsesXactSnapshot() ? 0 : TUPLE_LOCK_FLAG_FIND_LAST_VERSION, &failure);
+	if (locked != TM_Ok)
+		ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE), errmsg("the saga run was changed concurrently"),
+		                errhint("Repeat the transaction.")));
+	run = ExecCopySlotHeapTuple(slot);
+	ExecDropSingleTupleTableSlot(slot);
+	return strcmp(token + strlen(form), psprintf("%d", DatumGetInt32(column(runs, run, "request")))) == 0 ? run : NULL;
+}
+
+/* Fill in the steps and queue of the run's saga.  False unless this session is of the saga's role. */
+static bool
+read_definition(LocalStep *step)
+{
+	Relation sagas = store_table_open(&saga_table, AccessShareLock);
+	Relation consumers = consumer_table_open();
+	Datum name = column(step->runs, step->run, "name");
+	ScanKeyData keys[3];
+	HeapTuple saga;
+	HeapTuple consumer;
+	bool permitted;
+
+	ScanKeyInit(&keys[0], 1, BTEqualStrategyNumber, F_TEXTEQ, name);
+	ScanKeyInit(&keys[1], 2, BTEqualStrategyNumber, F_INT4EQ, column(step->runs, step->run, "version"));
+	ScanKeyInit(&keys[2], 1, BTEqualStrategyNumber, F_TEXTEQ,
+	            CStringGetTextDatum(psprintf("saga:%s", TextDatumGetCString(name))));
+	saga = fetch_row(sagas, "saga_pkey", 2, keys);
+	consumer = fetch_row(consumers, "consumer_pkey", 1, keys + 2);
+	permitted = saga != NULL && consumer != NULL &&
+	            get_role_oid(NameStr(*DatumGetName(column(consumers, consumer, "run_as"))), true) == GetSessionUserId();
+	if (permitted)
+	{
+		step->steps = PointerGetDatum(DatumGetJsonbP(column(sagas, saga, "steps")));
+		step->queue = column(consumers, consumer, "queue");
+	}
+	table_close(consumers, NoLock);
+	table_close(sagas, NoLock);
+	return permitted;
+}
+
+/* A field of an element of acemq.saga.steps, or NULL if it has none of this type. */
+static JsonbValue *
+step_field(const JsonbValue *step, const char *name, enum jbvType type)
+{
+	JsonbValue *field = getKeyJsonValueFromContainer(step->val.binary.data, name, (int) strlen(name), NULL);
+
+	return field != NULL && field->type == type ? field : NULL;
+}
+
+/*
+ * Is the token the order for a local call, of a run that is not canceled?  As a
+ * query, these three lookups would take a third of a step's time.
+ */
+static bool
+find_local_step(LocalStep *step, const char *token)
+{
+	bool running;
+	int index;
+	const JsonbValue *element;
+	const JsonbValue *function;
+	const JsonbValue *timeout;
+
+	step->run = lock_run(step->runs, token);
+	if (step->run == NULL || column(step->runs, step->run, "finished_at") != 0 || !read_definition(step))
+		return false;
+	running = strcmp(TextDatumGetCString(column(step->runs, step->run, "state")), "running") == 0;
+	index = DatumGetInt32(column(step->runs, step->run, "step_index"));
+	element = getIthJsonbValueFromContainer(&DatumGetJsonbP(step->steps)->root, index);
+	if (element == NULL || element->type != jbvBinary || (running && column(step->runs, step->run, "failure") != 0))
+		return false;
+	function = step_field(element, running ? "action" : "compensation", jbvString);
+	timeout = step_field(element, "timeout_ms", jbvNumeric);
+	if (function == NULL || timeout == NULL)
+		return false;
+	step->function = cstring_to_text_with_len(function->val.string.val, function->val.string.len);
+	step->timeout_ms = DirectFunctionCall1(numeric_int4, NumericGetDatum(timeout->val.numeric));
+	current.called_step = index;
+	return true;
+}
+
+/* Call a step's function with the caller's privileges.  No result is returned as JSON null. */
+static Datum
+call_step(text *name, Datum data)
+{
+	Oid function = LookupFuncName(textToQualifiedNameList(name), 1, &(Oid){JSONBOID}, false);
+	Oid type = get_func_rettype(function);
+	List *arguments = list_make1(makeConst(JSONBOID, -1, InvalidOid, -1, data, false, false));
+	FuncExpr *call = makeFuncExpr(function, type, arguments, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL);
+	Datum result;
+	bool isnull;
+
+	if ((type != JSONBOID && type != VOIDOID) || get_func_retset(function) ||
+	    get_func_prokind(function) != PROKIND_FUNCTION)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_FUNCTION_DEFINITION),
+		                errmsg("%s cannot be a saga step", text_to_cstring(name)),
+		                errhint("A step is a function that takes jsonb and returns jsonb or void.")));
+	PushActiveSnapshot(GetTransactionSnapshot());
+	result = ExecEvalExpr(ExecInitExpr((Expr *) call, NULL), CreateStandaloneExprContext(), &isnull);
+	PopActiveSnapshot();
+	CommandCounterIncrement();
+	return isnull || type == VOIDOID ? DirectFunctionCall1(jsonb_in, CStringGetDatum("null")) : result;
+}
+
+/* Has the function left its own run alone? */
+static bool
+run_is_unchanged(const LocalStep *step)
+{
+	TupleTableSlot *slot = table_slot_create(step->runs, NULL);
+	bool unchanged = table_tuple_fetch_row_version(step->runs, &step->run->t_self, SnapshotSelf, slot);
+
+	ExecDropSingleTupleTableSlot(slot);
+	return unchanged;
+}
+
+/* A function of sql/76_saga_engine.sql. */
+static Oid
+engine_function(char *name)
+{
+	return LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), -1, NULL, false);
+}
+
+/* Call the function, and record its success. */
+static void
+run_local_step(const LocalStep *step, Datum token)
+{
+	Datum result;
+	AsOwner save;
+
+	/* Replaces the consumer's timeout. */
+	enable_timeout_after(STATEMENT_TIMEOUT, DatumGetInt32(step->timeout_ms));
+	result = call_step(step->function, column(step->runs, step->run, "data"));
+
+	consumer_table_as_owner(&save);
+	(void) set_config_option("enable_seqscan", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	if (run_is_unchanged(step))
+		current.continues = DatumGetBool(OidFunctionCall5(
+		    engine_function("_saga_succeeded"), heap_copy_tuple_as_datum(step->run, RelationGetDescr(step->runs)),
+		    step->steps, step->queue, result, BoolGetDatum(GetCurrentTimestamp() < current.continue_until)));
+	else
+		OidFunctionCall2(engine_function("_saga_end_step"), token, result);
+	as_owner_end(&save);
+}
+
+/* The handler of every saga's consumer. */
+Datum
+acemq_saga_handle(PG_FUNCTION_ARGS)
+{
+	bool isnull;
+	Datum token = GetAttributeByName(PG_GETARG_HEAPTUPLEHEADER(0), "correlation_id", &isnull);
+	LocalStep step = {store_table_open(&run_table, RowExclusiveLock)};
+
+	PreventCommandIfReadOnly("a saga step");
+	if (!isnull && find_local_step(&step, TextDatumGetCString(token)))
+		run_local_step(&step, token);
+	else
+		OidFunctionCall1(engine_function("_saga_begin_step"), PG_GETARG_DATUM(0));
+	table_close(step.runs, NoLock);
+	PG_RETURN_VOID();
+}
