@@ -10,7 +10,7 @@ from cluster import Cluster, Database, fetch
 from consuming import WAIT, await_consumer, await_lock_wait, call
 from saga_steps import await_all_finished, define, finished, journals, local, remote, start
 
-DEFINE = """SELECT acemq.saga_define('s', '[{"name": "%s", "action": "jsonb_strip_nulls"}]');"""
+DEFINE = """SELECT acemq.saga_define('s', '[{"name": "%s", "action": "a"}]');"""
 START = "SELECT acemq.saga_start('s', '{}', 'key');"
 DROP = "SELECT acemq.saga_drop('s');"
 CANCEL = "SELECT acemq.saga_cancel(id) FROM acemq.sagas;"
@@ -43,6 +43,7 @@ def test_concurrent_management_strands_no_run(cluster, level):
     """The second waits for the first.  It then sees its effect, or else fails to serialize."""
     defined = DEFINE % "a"
     with cluster.database("saga_management") as db, concurrent.futures.ThreadPoolExecutor() as pool:
+        local(db, "a")
         for before, first, second, code in [
                 (defined, START, DROP, "55006"), (defined, DROP, START, "42704"), (defined, DROP, DROP, "42704"),
                 (defined, START, START, None), (defined, DROP + defined, START, None), ("", defined, defined, None),

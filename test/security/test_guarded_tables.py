@@ -1,7 +1,5 @@
 """Only superusers write the tables that decide which functions run as which role."""
 
-import json
-
 import psycopg2
 import pytest
 
@@ -12,7 +10,8 @@ from test_owner import TABLES
 
 # With a column to update.
 GUARDED = {"consumer": "handler", "consumer_position": "start", "saga": "name", "saga_run": "state"}
-SAGA = json.dumps([{"name": "a", "action": "jsonb_strip_nulls"}])
+SAGA = """CREATE FUNCTION a(jsonb) RETURNS jsonb RETURN $1;
+          SELECT acemq.saga_define('s', '[{"name": "a", "action": "a"}]'); SELECT acemq.saga_start('s', '{}');"""
 
 
 def test_every_kind_of_statement_is_refused(cluster):
@@ -40,8 +39,7 @@ def test_a_subscription_writes_them_only_for_a_superuser():
                             PUBLICATION {table} WITH (create_slot = off, copy_data = off, enabled = off
                                 {", run_as_owner, password_required = off" if recent else ""})""", user="subscriber")
         cluster.sql("ALTER ROLE subscriber NOSUPERUSER")
-        source.sql("SELECT acemq.saga_define('s', %s), acemq.saga_start('s', '{}');"
-                   "INSERT INTO acemq.consumer_position (consumer, start) VALUES (gen_random_uuid(), 'first')", (SAGA,))
+        source.sql(SAGA + "INSERT INTO acemq.consumer_position (consumer, start) VALUES (gen_random_uuid(), 'first')")
         try:
             for table in GUARDED:
                 cluster.sql(f"ALTER SUBSCRIPTION {table} ENABLE")
@@ -65,8 +63,7 @@ def test_consumers_work_after_the_other_tables_are_transferred(db):
                 consume(db, "ASSERT m.attempt = 2;", queue, max_attempts=2, retry_delay="0", **options)
                 publish_numbers(db, range(3), queue)
                 await_consumer(db, queue, acked=3)
-            call(db, "saga_define", "s", SAGA)
-            assert db.value("SELECT state FROM acemq.saga_wait(%s)", (call(db, "saga_start", "s", "{}"),)) == "complete"
+            assert db.value("SELECT state FROM acemq.saga_wait(%s)", (db.value(SAGA),)) == "complete"
             assert db.sql("TABLE acemq.metrics")
             assert db.sql("SELECT * FROM acemq.doctor() WHERE NOT ok AND detail ~ 'denied|changed'") == []
         finally:
