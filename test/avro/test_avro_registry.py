@@ -8,7 +8,7 @@ import pytest
 
 from avro_support import Schema, array, logical, raises, record
 from checks import await_until
-from cluster import fetch
+from cluster import Cluster, fetch
 from processes import new_dir
 
 REGISTER = "SELECT id FROM acemq.schema_register(%s, 'avro', %s)"
@@ -159,3 +159,19 @@ def test_levels_are_dumped_and_restored(cluster, database):
         cluster.run("pg_restore", *server, "--exit-on-error", "-d", restored.name, dump)
         with raises("AQ009", "long cannot be read as int"):
             Schema(restored, "int", subject)
+
+
+def test_a_standby_follows_new_versions(cluster, database, request):
+    def encoded():
+        return bytes(fetch(session, "SELECT acemq.avro_encode(%s, '0')", (old.subject,))[0][0])
+
+    old = Schema(database, "int")
+    standby = Cluster()
+    request.addfinalizer(standby.destroy)
+    standby.copy_of(cluster)
+    session = standby.connect(database.name)
+    assert encoded() == old.frame + b"\0"
+    with raises("55000", "standby"):
+        fetch(session, "SELECT acemq.avro_encode(%s, '0', 2)", (old.subject,))
+    new = Schema(database, "float", old.subject)
+    await_until(lambda: encoded() == new.frame + bytes(4), 60, "the standby uses the new version")
