@@ -343,11 +343,12 @@ note_connected(Link *link, const BrokerEndpoint *endpoint)
 {
 	char *where = broker_endpoint_text(endpoint);
 	char *text = psprintf("%s (%s)", where, broker_server_text(link->conn));
+	bool routine = link->role == LINK_TOPOLOGY && link->failures == 0; /* it connects every minute */
 
-	if (acemq_tls_verify == ACEMQ_TLS_VERIFY_NONE && endpoint->tls && !endpoint->tls_verify)
+	if (!routine && acemq_tls_verify == ACEMQ_TLS_VERIFY_NONE && endpoint->tls && !endpoint->tls_verify)
 		ereport(WARNING, (errmsg("acemq: the certificate of %s is not verified", where),
 		                  errhint("Set acemq.tls_verify to \"full\".")));
-	ereport(LOG, (errmsg("acemq: %sconnected to %s", log_prefix(link), text)));
+	ereport(routine ? DEBUG1 : LOG, (errmsg("acemq: %sconnected to %s", log_prefix(link), text)));
 	if (link->role == LINK_RELAY)
 	{
 		acemq_slot_set_broker(link->slot, text);
