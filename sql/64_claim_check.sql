@@ -26,6 +26,8 @@ COMMENT ON COLUMN acemq.claim_check.created_at IS 'when it was stored; claim_che
 -- a letter or a digit.  Those that are issued here are random UUIDs.
 --
 -- outbox_add() checks bodies in by itself where acemq.claim_check_threshold is set.
+-- With acemq.claim_check_directory, payloads are files there.  get and decode look in the
+-- table, then in that directory, and then call acemq.claim_check_fetch as the caller.
 --
 -- What is put is there if the transaction commits, and gone with a rollback, also to a savepoint.
 -- get, delete and decode look at what is committed when they are called, at every

@@ -101,6 +101,16 @@ def test_files_follow_the_transaction(db, directory):
     assert os.listdir(directory) == [] and call(db, "claim_check_delete", kept) is False
 
 
+def test_a_prepared_transaction_loses_no_file(db, directory):
+    old = call(db, "claim_check_put", b"old")
+    new = db.value("BEGIN; SELECT acemq.claim_check_put('new')")
+    db.sql("PREPARE TRANSACTION 'put'")
+    db.sql("BEGIN; SELECT acemq.claim_check_delete(%s); PREPARE TRANSACTION 'delete'", (old,))
+    for statement in ("BEGIN; ROLLBACK", "COMMIT PREPARED 'put'", "ROLLBACK PREPARED 'delete'"):
+        db.sql(statement)
+    assert [bytes(call(db, "claim_check_get", key)) for key in (old, new)] == [b"old", b"new"]
+
+
 def test_the_purge_keeps_what_is_pending_or_foreign(db, directory):
     foreign = directory / str(uuid.uuid4())
     foreign.write_bytes(b"theirs")
