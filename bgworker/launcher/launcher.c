@@ -53,7 +53,7 @@
 #include "utils/timestamp.h"
 
 #define SCAN_INTERVAL_MS 60000
-/* pg_database was locked, or no background worker slot was free. */
+/* pg_database was locked. */
 #define RETRY_INTERVAL_MS 5000
 /* Things nobody tells us about: a hold whose owner vanished, the end of an adopted worker. */
 #define WATCH_INTERVAL_MS 200
@@ -697,8 +697,6 @@ report_exhaustion(Database *refused)
 {
 	bool exhausted = refused != NULL;
 
-	if (exhausted)
-		wake_by(TimestampTzPlusMilliseconds(now, RETRY_INTERVAL_MS));
 	if (exhausted == acemq_shared->slots_exhausted)
 		return;
 	acemq_shared->slots_exhausted = exhausted;
@@ -707,7 +705,7 @@ report_exhaustion(Database *refused)
 		ereport(WARNING,
 		        (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 		         errmsg("no background worker is free for the acemq worker of database \"%s\"", refused->name),
-		         errdetail("Nothing is relayed there.  It is tried again every %d s.", RETRY_INTERVAL_MS / 1000),
+		         errdetail("Nothing is relayed there.  The worker starts as soon as one is free."),
 		         errhint("Increase \"max_worker_processes\" and restart the server: acemq takes one for its launcher, "
 		                 "one for each database with the extension, and one more to look into other databases.")));
 	else
@@ -763,6 +761,9 @@ start_due_workers(void)
 			break;
 	}
 
+	slot_queue_set(refused != NULL, now);
+	if (refused != NULL)
+		wake_by(TimestampTzPlusMilliseconds(now, SLOT_QUEUE_RENEW_MS));
 	if (refused != NULL || all_tried)
 		report_exhaustion(refused);
 }

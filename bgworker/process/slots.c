@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * slots.c
- *		Who a slot belongs to.
+ *		Who a slot belongs to, and who gets the next free background worker.
  *
  * May depend on: src/shared/shmem.h, src/config/guc.h.
  *
@@ -16,6 +16,9 @@
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "utils/timestamp.h"
+
+/* A waiter that is stuck, for example while it connects to the broker, must not hold up those behind it. */
+#define WAITER_TIMEOUT_MS (5 * SLOT_QUEUE_RENEW_MS)
 
 static AcemqSlot *attached = NULL;
 static volatile sig_atomic_t end_was_requested = false;
@@ -129,6 +132,7 @@ detach(int code, Datum arg)
 		LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
 		slot->worker_pid = 0;
 		slot->worker_latch = NULL;
+		acemq_shared->waiters[slot - acemq_shared->slots].ticket = 0;
 		slot->ended_on_request |= end_was_requested;
 		LWLockRelease(acemq_shared->lock);
 
@@ -206,4 +210,65 @@ slot_take_seat(AcemqSlot *slot)
 	LWLockRelease(acemq_shared->lock);
 	acemq_nudge_launcher();
 	return slot->finding == ACEMQ_FOUND_SERVED;
+}
+
+/* This process's entry, which only it writes. */
+static AcemqWaiter *
+own_waiter(void)
+{
+	return &acemq_shared->waiters[attached != NULL ? attached - acemq_shared->slots : acemq_shared->nslots];
+}
+
+/* The head of the queue, or NULL.  Call with the lock held. */
+static AcemqWaiter *
+first_waiter(TimestampTz now)
+{
+	AcemqWaiter *first = NULL;
+
+	for (int i = 0; i <= acemq_shared->nslots; i++)
+	{
+		AcemqWaiter *waiter = &acemq_shared->waiters[i];
+
+		if (waiter->ticket != 0 && (first == NULL || waiter->ticket < first->ticket) &&
+		    !TimestampDifferenceExceeds(waiter->renewed_at, now, WAITER_TIMEOUT_MS))
+			first = waiter;
+	}
+	return first;
+}
+
+void
+slot_queue_set(bool waiting, TimestampTz now)
+{
+	AcemqWaiter *own = own_waiter();
+	AcemqWaiter *before;
+	AcemqWaiter *after;
+
+	if (!waiting && own->ticket == 0)
+		return;
+
+	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
+	before = first_waiter(now);
+	if (!waiting)
+		own->ticket = 0;
+	else if (own->ticket == 0)
+		own->ticket = ++acemq_shared->last_ticket;
+	own->renewed_at = now;
+	after = first_waiter(now);
+
+	/* Wake a new head.  When a queue forms, wake all workers, so that they dismiss their idle handlers. */
+	for (int i = 0; i < acemq_shared->nslots && after != before; i++)
+		if ((before == NULL || after == &acemq_shared->waiters[i]) && acemq_shared->slots[i].worker_latch != NULL)
+			SetLatch(acemq_shared->slots[i].worker_latch);
+	LWLockRelease(acemq_shared->lock);
+}
+
+bool
+slot_queue_must_yield(TimestampTz now)
+{
+	const AcemqWaiter *first;
+
+	LWLockAcquire(acemq_shared->lock, LW_SHARED);
+	first = first_waiter(now);
+	LWLockRelease(acemq_shared->lock);
+	return first != NULL && first != own_waiter();
 }

@@ -37,4 +37,12 @@ extern void slot_report(AcemqSlot *slot, AcemqFinding finding);
 /* The extension is here: take one of the seats.  False: all are taken (and that is reported). */
 extern bool slot_take_seat(AcemqSlot *slot);
 
+/* ---- both: the queue for a background worker, when max_worker_processes is reached ---- */
+
+/* Join the queue or stay in it, or leave it.  A place counts only while it is renewed at this interval. */
+extern void slot_queue_set(bool waiting, TimestampTz now);
+#define SLOT_QUEUE_RENEW_MS 200
+/* Is another process ahead of this one?  For one that does not wait, any that waits is. */
+extern bool slot_queue_must_yield(TimestampTz now);
+
 #endif /* ACEMQ_SLOTS_H */

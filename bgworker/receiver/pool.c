@@ -6,17 +6,23 @@
  * message queues behind another consumer's handler.  Consumers without a
  * process wait in line; while any does, every loan ends after a time slice.  A
  * process is connected as one role, so it is replaced to serve another.
+ *
+ * Databases share the server's background workers in the same way: a pool
+ * without a process joins a queue, and while any waits, the processes of the
+ * other pools exit as soon as they are idle or have had their turn.
  */
 #include "pool.h"
 
 #include "config/guc.h"
-#include "shared/shmem.h"
+#include "process/slots.h"
 
 #include "storage/ipc.h"
 
 #define TIME_SLICE_MS   100
 #define IDLE_TIMEOUT_MS 10000
 #define START_AGAIN_MS  1000 /* after the server had no free slot */
+#define START_FIRST_MS  50   /* the same for an empty pool, which the others make room for */
+#define TURN_MS         250
 
 /* A process does not announce every result, and the job after one may take long. */
 #define POLL_MS 20
@@ -35,6 +41,7 @@ typedef struct Member
 	bool dismissed;
 	Borrower *borrower; /* of a dismissed process: who gets its successor */
 	TimestampTz since;  /* lent, or idle */
+	TimestampTz started_at;
 	TimestampTz answered_at;
 } Member;
 
@@ -43,12 +50,13 @@ static Member *members_end = members; /* past the last position ever used */
 static int size = 0;
 static TimestampTz start_failed_at = 0;
 static dlist_head waiting = DLIST_STATIC_INIT(waiting);
+static bool must_yield = false; /* to another database, as of this step */
 
-/* The pool shrinks while some database cannot get a worker for lack of a background worker slot. */
-static int
-max_size(void)
+/* Must the process exit, even if there is work for it? */
+static bool
+is_surplus(const Member *member, StepClock *clock)
 {
-	return acemq_shared->slots_exhausted ? 1 : acemq_max_handlers;
+	return member - members >= acemq_max_handlers || (must_yield && step_elapsed(clock, member->started_at, TURN_MS));
 }
 
 /* No handler may outlive the worker, which may be making room for DROP DATABASE. */
@@ -78,6 +86,7 @@ start(Member *member, Oid role, StepClock *clock)
 
 	member->process = process_start(role, (int) (member - members));
 	member->role = role;
+	member->started_at = clock->now;
 	member->dismissed = false;
 	start_failed_at = member->process != NULL ? 0 : clock->now;
 	size += member->process != NULL;
@@ -90,7 +99,7 @@ grow(Oid role, StepClock *clock)
 {
 	Member *member = members;
 
-	if (size >= max_size() || !step_elapsed(clock, start_failed_at, START_AGAIN_MS))
+	if (size >= acemq_max_handlers || !step_elapsed(clock, start_failed_at, size > 0 ? START_AGAIN_MS : START_FIRST_MS))
 		return NULL;
 	while (member->process != NULL)
 		member++;
@@ -151,6 +160,8 @@ lend(Borrower *borrower, StepClock *clock)
 {
 	Member *member = find_idle(borrower->role);
 
+	if (member == NULL && must_yield)
+		return NULL;
 	if (member == NULL)
 		member = grow(borrower->role, clock);
 	if (member == NULL)
@@ -216,7 +227,7 @@ collect(Member *member, PoolResultCallback callback, StepClock *clock)
 		if (member->borrower != NULL && !start(member, member->borrower->role, clock))
 			take_back(member, clock);
 	}
-	else if (is_idle(member) && member - members >= max_size())
+	else if (is_idle(member) && is_surplus(member, clock))
 		dismiss(member);
 }
 
@@ -225,6 +236,7 @@ pool_collect(PoolResultCallback callback, StepClock *clock)
 {
 	dlist_mutable_iter iter;
 
+	must_yield = slot_queue_must_yield(clock->now);
 	for (Member *member = members; member < members_end; member++)
 		if (member->process != NULL)
 			collect(member, callback, clock);
@@ -269,7 +281,7 @@ pool_choose(Borrower *borrower, StepClock *clock)
 static void
 feed(Member *member, StepClock *clock)
 {
-	bool needed = !dlist_is_empty(&waiting) || member - members >= max_size();
+	bool needed = !dlist_is_empty(&waiting) || is_surplus(member, clock);
 
 	process_send(member->process, member->borrower->wake_every);
 	if (needed && process_has_begun(member->process) && step_elapsed(clock, member->since, TIME_SLICE_MS))
@@ -288,11 +300,12 @@ pool_send(StepClock *clock)
 			feed(member, clock);
 		else if (member->borrower != NULL)
 			step_again_in(clock, 0); /* lent in vain: pool_collect() takes it back */
-		else if (step_elapsed(clock, member->since, IDLE_TIMEOUT_MS))
+		else if (must_yield || step_elapsed(clock, member->since, IDLE_TIMEOUT_MS))
 			dismiss(member);
 	}
+	slot_queue_set(size == 0 && !dlist_is_empty(&waiting), clock->now);
 	if (!dlist_is_empty(&waiting))
-		step_again_in(clock, REPLACE_WAIT_MS);
+		step_again_in(clock, SLOT_QUEUE_RENEW_MS);
 }
 
 void
@@ -313,5 +326,5 @@ pool_size(void)
 bool
 pool_lacks_slots(void)
 {
-	return (start_failed_at != 0 || acemq_shared->slots_exhausted) && size < acemq_max_handlers;
+	return (start_failed_at != 0 || must_yield) && size < acemq_max_handlers;
 }

@@ -36,6 +36,9 @@
 #define ACEMQ_MAX_IN_FLIGHT      10000
 #define ACEMQ_MAX_ROWS_IN_MEMORY (4 * ACEMQ_MAX_IN_FLIGHT)
 
+/* The upper limit of acemq.max_databases. */
+#define ACEMQ_MAX_DATABASES 64
+
 /* Upper end of acemq.max_handlers. */
 #define ACEMQ_MAX_HANDLERS 64
 

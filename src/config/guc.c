@@ -200,8 +200,8 @@ acemq_guc_init(bool preloading)
 
 	if (preloading)
 		DefineCustomIntVariable("acemq.max_databases", "Most databases of this server that are served.",
-		                        "Each takes one of max_worker_processes.", &acemq_max_databases, 16, 1, 64,
-		                        PGC_POSTMASTER, 0, NULL, NULL, NULL);
+		                        "Each takes one of max_worker_processes.", &acemq_max_databases, 16, 1,
+		                        ACEMQ_MAX_DATABASES, PGC_POSTMASTER, 0, NULL, NULL, NULL);
 }
 
 /*

@@ -304,15 +304,24 @@ typedef struct AcemqHold
 /* The status of further fenced copies reads "starting". */
 #define ACEMQ_MAX_FENCED 4096
 
+/* A place in the queue for a free background worker; see bgworker/process/slots.h. */
+typedef struct AcemqWaiter
+{
+	uint64 ticket; /* 0: not waiting */
+	TimestampTz renewed_at;
+} AcemqWaiter;
+
 typedef struct AcemqShared
 {
-	LWLock *lock; /* guards identity of slots, holds, launcher fields */
+	LWLock *lock; /* guards identity of slots, holds, waiters, launcher fields */
 	pid_t launcher_pid;
 	Latch *launcher_latch;         /* NULL: none; read without a lock, see acemq_wake_launcher() */
 	pg_atomic_uint32 rescan;       /* launcher: look at all databases again */
 	bool slots_exhausted;          /* last start of a worker failed for lack of a background worker slot */
 	ConditionVariable worker_gone; /* broadcast when a slot's `launched` goes false */
 	AcemqHold holds[ACEMQ_HOLDS];
+	uint64 last_ticket;
+	AcemqWaiter waiters[ACEMQ_MAX_DATABASES + ACEMQ_PROBES + 1]; /* by slot, then the launcher */
 	int nfenced; /* this and the next: the launcher's list for acemq_is_fenced() */
 	Oid fenced[ACEMQ_MAX_FENCED];
 	slock_t request_mutex; /* guards the two below */
