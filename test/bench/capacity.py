@@ -1,0 +1,50 @@
+"""CPU time and WAL per message on each side, from which docs/scaling.md estimates larger systems."""
+
+import collections
+import contextlib
+
+import consume
+import processes
+from checks import await_until
+from figures import figure
+from pgbench import cpu_seconds
+from stage import EXCHANGE, ROUTING_KEY, json_body
+
+
+def totals(stage, database):
+    postmaster = stage.cluster.pid
+    postgres = cpu_seconds(postmaster, children=True) + sum(map(cpu_seconds, processes.children_of(postmaster)))
+    return {("PostgreSQL's CPU", "us"): 1e6 * postgres,
+            ("RabbitMQ's CPU", "us"): 1e6 * cpu_seconds(stage.broker.process.pid),
+            ("WAL", "bytes"): database.value("SELECT (pg_current_wal_insert_lsn() - '0/0')::float8")}
+
+
+def measure(stage):
+    """The same messages are added, relayed and consumed, one phase after the other, each with its vacuum."""
+    count = 30_000
+    costs = collections.defaultdict(list)
+
+    @contextlib.contextmanager
+    def phase(name):
+        before = totals(stage, database)
+        yield
+        database.sql("VACUUM acemq.outbox, acemq.idempotency, effects")
+        for (what, unit), total in totals(stage, database).items():
+            costs[f"{name}: {what} per message", unit].append((total - before[what, unit]) / count)
+
+    with stage.database("capacity") as database:
+        database.sql(consume.SCHEMA)
+        for _ in range(stage.rounds):
+            consume.prepare(stage, database, 0)
+            stage.pause(database)
+            with phase("add"):
+                database.sql(f"DO $$ BEGIN FOR n IN 1..{count} LOOP SET LOCAL synchronous_commit = off;"
+                             f" PERFORM acemq.outbox_add('{EXCHANGE}', '{ROUTING_KEY}', '{json_body(300)}');"
+                             " COMMIT; END LOOP; END $$")
+            with phase("relay"):
+                database.sql("SELECT acemq.relay_resume()")
+                await_until(lambda: database.status()["pending"] == 0, 600, "the messages are sent", 0.5)
+            with phase("consume"), consume.consumer(database):
+                consume.rate(database, count)
+    for (name, unit), values in costs.items():
+        yield figure("capacity", name, unit, values, None, "lower")

@@ -1,0 +1,136 @@
+"""Leader changes under load, in a Patroni cluster with the manual's configuration."""
+
+import collections
+import contextlib
+import itertools
+import signal
+import threading
+import time
+
+import psycopg2
+import pytest
+
+import processes
+from checks import await_until, same_set
+from cluster import fetch
+from patroni_cluster import USER, await_member, patroni_cluster
+from recipes import recipe
+
+CHANGES = ["switchover", "Patroni killed", "host dies", "shutdown", "switchover"] * 2
+
+# Each key's messages are numbered in the transaction that adds them.  Those of key 0 also start a saga.
+APPLICATION = """
+    CREATE EXTENSION acemq;
+    CREATE TABLE counters AS SELECT generate_series(0, 9) AS k, 0 AS n;
+    CREATE TABLE sent (id text);
+    CREATE TABLE effects (position serial, source text, k int, n int);
+    CREATE FUNCTION record(source text, data jsonb) RETURNS jsonb LANGUAGE sql AS $$
+        INSERT INTO effects (source, k, n) VALUES (source, (data ->> 'k')::int, (data ->> 'n')::int) RETURNING data $$;
+    CREATE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql
+    AS 'BEGIN PERFORM record(m.queue, m.payload); END';
+    CREATE FUNCTION local_step(data jsonb) RETURNS jsonb RETURN record('local', data);
+    CREATE FUNCTION remote_step(data jsonb) RETURNS jsonb RETURN record('remote', data);
+    CREATE FUNCTION send(key int, OUT id text) LANGUAGE plpgsql AS $$
+    DECLARE
+        data jsonb;
+    BEGIN
+        UPDATE counters SET n = n + 1 WHERE k = key RETURNING to_jsonb(counters) INTO data;
+        id := acemq.outbox_add('amq.fanout', 'k', data, ordering_key => key::text);
+        INSERT INTO sent VALUES (id);
+        PERFORM acemq.saga_start('saga', data) WHERE key = 0;
+    END $$;
+    SELECT acemq.declare_queue(q), acemq.bind(q, 'amq.fanout') FROM unnest('{ordered,plain,wire}'::text[]) q;
+    SELECT acemq.declare_queue('remote'), acemq.consumer_create('remote', 'remote', 'remote_step', mode => 'serve'),
+           acemq.consumer_create('ordered', 'ordered', 'handle', concurrency => 2, ordered_by => 'payload:k'),
+           acemq.consumer_create('plain', 'plain', 'handle'),
+           acemq.saga_define('saga', '[{"name": "local", "action": "local_step"},
+                                       {"name": "remote", "action": {"routing_key": "remote"}, "timeout": "2 min"}]');
+"""
+
+
+def produce(member, committed, stop):
+    """Until that server goes away: a deposed primary keeps its client."""
+    with contextlib.suppress(psycopg2.Error), member.connect() as session:
+        for key in itertools.cycle(range(10)):
+            committed.append(fetch(session, "SELECT send(%s)", (key,))[0][0])
+            if stop.wait(0.01):
+                return
+
+
+def await_handled(leader):
+    """All that was sent so far takes effect, once, and in order where asked."""
+    counters = dict(leader.sql("TABLE counters"))
+    expected = {(source, key): counters[key] for source in ("ordered", "plain") for key in counters}
+    expected |= {(source, 0): counters[0] for source in ("local", "remote")}
+
+    def missing():
+        effects = collections.defaultdict(list)
+        rows = leader.sql("SELECT source, k, array_agg(n ORDER BY position) FROM effects GROUP BY 1, 2")
+        for source, key, numbers in rows:
+            assert len(numbers) == len(set(numbers)), f"doubled: {source}, key {key}"
+            assert source != "ordered" or numbers == list(range(1, len(numbers) + 1)), f"out of order: key {key}"
+            effects[source, key] = numbers
+        return [lane for lane, count in expected.items() if set(range(1, count + 1)).difference(effects[lane])]
+
+    await_until(lambda: not missing(), 90,
+                lambda: f"{missing()} are handled; {leader.sql('SELECT name, problem FROM acemq.consumers')}", 0.5)
+
+
+def change_leader(members, leader, how):
+    others = [member for member in members if member is not leader]
+    if how == "switchover":
+        # Patroni stops waiting for the result after a few seconds, so its answer says little.
+        leader.api("/switchover", {"leader": leader.name, "candidate": await_member(others, "sync").name})
+    elif how == "host dies":
+        leader.crash()
+    else:
+        leader.end_patroni(signal.SIGTERM if how == "shutdown" else signal.SIGKILL)
+    successor = await_member(others, "primary")
+    await_until(lambda: successor.sql("SELECT 1 WHERE NOT pg_is_in_recovery()"), 60, "it is promoted", 0.2)
+    return successor
+
+
+def configuration(vhost):
+    import yaml  # installed for --long only
+
+    result = yaml.safe_load(recipe("Patroni")) | {"ttl": 20, "loop_wait": 1, "retry_timeout": 8}
+    secret = processes.write_file(processes.new_dir("secret") + "/password", vhost.broker.password, USER, 0o600)
+    result["postgresql"]["parameters"] |= {"acemq.url": vhost.url(), "acemq.password_file": secret}
+    return result
+
+
+@pytest.mark.long_only
+def test_ten_leader_changes(broker):
+    vhost = broker.vhost()
+    committed, stop = [], threading.Event()
+    with patroni_cluster(configuration(vhost)) as members:
+        leader = await_member(members, "primary")
+        await_member(members, "sync")
+        leader.sql(APPLICATION)
+        for how in [*CHANGES, None]:
+            producer = threading.Thread(target=produce, args=(leader, committed, stop), daemon=True)
+            producer.start()
+            goal = len(committed) + 200
+            await_until(lambda: len(committed) >= goal, 120, "the leader commits")
+            await_handled(leader)  # a deposed primary still runs meanwhile
+            for member in members:
+                member.start()
+            await_member(members, "async")
+            await_member(members, "sync")
+            if how:
+                print(time.strftime("%X"), how, "after", len(committed), "messages")
+                leader = change_leader(members, leader, how)
+        stop.set()
+        producer.join(60)
+
+        unfinished = "SELECT 1 FROM acemq.outbox UNION SELECT 1 FROM acemq.sagas WHERE finished_at IS NULL"
+        await_until(lambda: not leader.sql(unfinished), 90, "all is sent, and the sagas have finished", 0.5)
+        await_handled(leader)
+        assert leader.sql("SELECT DISTINCT state FROM acemq.sagas") == [("complete",)]
+        sent = {message_id for (message_id,) in leader.sql("TABLE sent")}
+        assert sent >= set(committed)
+        with vhost.collect("wire") as collector:
+            await_until(lambda: sent <= set(collector.ids), 90, "every message is in the broker", 0.5)
+        same_set(set(collector.ids), sent)
+        print(len(sent), "messages;", len(collector.ids) - len(sent), "sent again")
+    broker.delete_vhost(vhost)
