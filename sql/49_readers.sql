@@ -23,7 +23,7 @@ COMMENT ON FUNCTION acemq._url_problem IS 'internal: why a broker URL is invalid
 -- must not run the index expressions of a transferred table as a superuser.
 --
 --   query    returns one text per finding, and nothing if the first table is empty
---   tables   all that it reads
+--   tables   all that it reads; write VARIADIC ARRAY[...], so that no overload can match the call better
 --
 -- Returns no row if one of the tables is locked or missing.
 CREATE FUNCTION acemq._find(query text, VARIADIC tables text[]) RETURNS TABLE (count bigint, example text)

@@ -142,7 +142,7 @@ AS $$
     SELECT * FROM acemq._find($q$
         SELECT format('%s %L: %s', kind, name, error)
         FROM acemq.declaration JOIN acemq.declaration_result USING (revision) WHERE error IS NOT NULL
-        $q$, 'declaration', 'declaration_result')
+        $q$, VARIADIC ARRAY['declaration', 'declaration_result'])
 $$;
 COMMENT ON FUNCTION acemq._refused_declarations IS 'internal: counts the declarations that the broker refused';
 
@@ -152,7 +152,7 @@ CREATE FUNCTION acemq._unresolved_sagas() RETURNS TABLE (count bigint, example t
 AS $$
     SELECT * FROM acemq._find($q$
         SELECT format('run %s of %L', id, name) FROM acemq.saga_run WHERE state = 'unresolved'
-        $q$, 'saga_run')
+        $q$, VARIADIC ARRAY['saga_run'])
 $$;
 COMMENT ON FUNCTION acemq._unresolved_sagas IS 'internal: counts the saga runs whose compensation failed';
 

@@ -34,5 +34,19 @@ SELECT is_empty($$SELECT l.relation::regclass FROM pg_locks l JOIN pg_class c ON
                   WHERE l.pid = pg_backend_pid() AND c.relnamespace = 'acemq'::regnamespace AND c.relkind <> 'v'$$,
                 'no table, index or sequence is opened');
 
+CREATE ROLE acemq_test_everything;
+GRANT USAGE ON SCHEMA acemq TO acemq_test_everything;
+GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA acemq TO acemq_test_everything;
+SET LOCAL ROLE acemq_test_everything;
+SELECT throws_ok($$SELECT acemq._find('SELECT current_user', 'identity')$$, '42501', 'must be owner of table identity',
+                 'EXECUTE on every function does not run a query as the owner');
+RESET ROLE;
+
+SET LOCAL DateStyle = 'SQL, DMY';
+SET LOCAL IntervalStyle = sql_standard;
+SET LOCAL TimeZone = 'Asia/Kolkata';
+SELECT is_empty('SELECT since FROM acemq.status WHERE since NOT BETWEEN pg_postmaster_start_time() AND clock_timestamp()',
+                'times do not depend on the session''s formats');
+
 SELECT * FROM finish();
 ROLLBACK;
