@@ -51,6 +51,10 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_withdraw IS 'internal: takes the request and timeout of a remote step out of the outbox';
 
+CREATE FUNCTION acemq._saga_store(r acemq.saga_run) RETURNS boolean
+LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_store';
+COMMENT ON FUNCTION acemq._saga_store IS 'internal: replaces the row of a locked run; false if an UPDATE has to do that';
+
 CREATE FUNCTION acemq._saga_advance(r acemq.saga_run, steps jsonb, queue text, INOUT in_place boolean = false)
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -60,6 +64,9 @@ BEGIN
         r.step_index := r.to_compensate[1];
         r.to_compensate := r.to_compensate[2:];
     END IF;
+    r.attempt := 1;
+    r.in_doubt := false;
+    r.sent_at := clock_timestamp();
     in_place := in_place AND (jsonb_typeof(acemq._saga_target(r, steps)) = 'string') IS TRUE;
     IF r.step_index IS NULL THEN
         r.request := r.request + 1;
@@ -69,15 +76,16 @@ BEGIN
         PERFORM acemq._saga_count(r.name, r.state, r.started_at);
     ELSIF NOT in_place THEN
         r.request := r.request + 1;
-        r.attempt := 1;
         PERFORM acemq._saga_send(r, steps, queue);
     END IF;
-    UPDATE acemq.saga_run
-    SET state = r.state, step_index = r.step_index, request = r.request, attempt = 1, in_doubt = false, data = r.data,
-        completed = r.completed, failed_at = r.failed_at, failure = r.failure, to_compensate = r.to_compensate,
-        unresolved = r.unresolved, compensation_errors = r.compensation_errors, finished_at = r.finished_at,
-        sent_at = clock_timestamp()
-    WHERE id = r.id;
+    IF NOT acemq._saga_store(r) THEN
+        UPDATE acemq.saga_run
+        SET state = r.state, step_index = r.step_index, request = r.request, attempt = r.attempt, in_doubt = r.in_doubt,
+            data = r.data, completed = r.completed, failed_at = r.failed_at, failure = r.failure,
+            to_compensate = r.to_compensate, unresolved = r.unresolved, compensation_errors = r.compensation_errors,
+            finished_at = r.finished_at, sent_at = r.sent_at
+        WHERE id = r.id;
+    END IF;
 END $$;
 COMMENT ON FUNCTION acemq._saga_advance IS 'internal: goes on to the next action or compensation, or finishes, and stores the run';
 

@@ -2,7 +2,7 @@
  * saga_step.c
  *		The handler of a saga's consumer, which calls the local steps.
  *
- * It only reads and locks a run.  Every transition is in sql/76_saga_engine.sql.
+ * It locks and stores runs.  Every transition is in sql/76_saga_engine.sql.
  */
 #include "saga.h"
 
@@ -19,6 +19,7 @@
 #include "access/xact.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "commands/trigger.h"
 #include "executor/executor.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
@@ -35,6 +36,7 @@
 #include "utils/varlena.h"
 
 PG_FUNCTION_INFO_V1(acemq_saga_handle);
+PG_FUNCTION_INFO_V1(acemq_saga_store);
 
 static const StoreTable saga_table = {
     "saga", 3, {{TEXTOID, true}, {INT4OID, true}, {JSONBOID, true}}, .of_superuser = true};
@@ -108,9 +110,9 @@ column(Relation table, HeapTuple row, const char *name)
 
 /* A copy of the row with this primary key, or NULL. */
 static HeapTuple
-fetch_row(Relation table, const char *index, int nkeys, ScanKey keys)
+fetch_row(Relation table, const char *index, Snapshot snapshot, int nkeys, ScanKey keys)
 {
-	SysScanDesc scan = systable_beginscan(table, our_table_id(index), true, GetActiveSnapshot(), nkeys, keys);
+	SysScanDesc scan = systable_beginscan(table, our_table_id(index), true, snapshot, nkeys, keys);
 	HeapTuple row = heap_copytuple(systable_getnext(scan));
 
 	systable_endscan(scan);
@@ -133,7 +135,7 @@ lock_run(Relation runs, const char *token)
 			return NULL;
 	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_UUID_EQ,
 	            DirectFunctionCall1(uuid_in, CStringGetDatum(pnstrdup(token, strlen(form) - 1))));
-	run = fetch_row(runs, "saga_run_pkey", 1, &key);
+	run = fetch_row(runs, "saga_run_pkey", GetActiveSnapshot(), 1, &key);
 	if (run == NULL)
 		return NULL;
 
@@ -165,8 +167,8 @@ read_definition(LocalStep *step)
 	ScanKeyInit(&keys[1], 2, BTEqualStrategyNumber, F_INT4EQ, column(step->runs, step->run, "version"));
 	ScanKeyInit(&keys[2], 1, BTEqualStrategyNumber, F_TEXTEQ,
 	            CStringGetTextDatum(psprintf("saga:%s", TextDatumGetCString(name))));
-	saga = fetch_row(sagas, "saga_pkey", 2, keys);
-	consumer = fetch_row(consumers, "consumer_pkey", 1, keys + 2);
+	saga = fetch_row(sagas, "saga_pkey", GetActiveSnapshot(), 2, keys);
+	consumer = fetch_row(consumers, "consumer_pkey", GetActiveSnapshot(), 1, keys + 2);
 	permitted = saga != NULL && consumer != NULL &&
 	            get_role_oid(NameStr(*DatumGetName(column(consumers, consumer, "run_as"))), true) == GetSessionUserId();
 	if (permitted)
@@ -297,4 +299,48 @@ acemq_saga_handle(PG_FUNCTION_ARGS)
 		OidFunctionCall1(engine_function("_saga_begin_step"), PG_GETARG_DATUM(0));
 	table_close(step.runs, NoLock);
 	PG_RETURN_VOID();
+}
+
+/* An UPDATE of all columns, as logical replication does it.  The statement would take a fifth of a step's time. */
+static void
+replace_run(Relation runs, Datum run)
+{
+	EState *estate = CreateExecutorState();
+	TupleTableSlot *before = ExecInitExtraTupleSlot(estate, RelationGetDescr(runs), &TTSOpsHeapTuple);
+	TupleTableSlot *after = ExecInitExtraTupleSlot(estate, RelationGetDescr(runs), &TTSOpsVirtual);
+	ResultRelInfo target;
+	ScanKeyData key;
+	HeapTuple stored;
+
+	ExecStoreHeapTupleDatum(run, after);
+	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_UUID_EQ, after->tts_values[0]);
+	stored = after->tts_isnull[0] ? NULL : fetch_row(runs, "saga_run_pkey", SnapshotSelf, 1, &key);
+	if (stored == NULL)
+		elog(ERROR, "the saga run to store does not exist");
+
+	estate->es_snapshot = GetActiveSnapshot();
+	estate->es_output_cid = GetCurrentCommandId(true);
+	InitResultRelInfo(&target, runs, 0, NULL, 0);
+	ExecOpenIndices(&target, false);
+	AfterTriggerBeginQuery();
+	ExecSimpleRelationUpdate(&target, estate, NULL, ExecStoreHeapTuple(stored, before, false), after);
+	AfterTriggerEndQuery(estate);
+	ExecCloseIndices(&target);
+	ExecCloseResultRelations(estate);
+	ExecResetTupleTable(estate->es_tupleTable, false);
+	FreeExecutorState(estate);
+	CommandCounterIncrement();
+}
+
+/* Only a statement fires all kinds of triggers, so this declines if there are more than the two guards, or they object. */
+Datum
+acemq_saga_store(PG_FUNCTION_ARGS)
+{
+	Relation runs = store_table_open(&run_table, RowExclusiveLock);
+	bool direct = superuser() && runs->trigdesc != NULL && runs->trigdesc->numtriggers == 2 && runs->rd_rules == NULL;
+
+	if (direct)
+		replace_run(runs, PointerGetDatum(PG_GETARG_HEAPTUPLEHEADER(0)));
+	table_close(runs, NoLock);
+	PG_RETURN_BOOL(direct);
 }

@@ -56,6 +56,22 @@ def test_quick_steps_share_a_message_but_no_transaction(db):
     await_until(lambda: 2 <= await_consumer(db, "saga:s", in_flight=0)["acked"] < 15, WAIT)
 
 
+def test_row_triggers_see_each_step_of_a_run_with_toasted_data(db):
+    define(db, local(db, "a"), local(db, "b"))
+    padding = db.value("SELECT string_agg(md5(n::text), '') FROM generate_series(1, 2000) n")
+    assert finished(db, start(db, padding=padding))["data"]["padding"] == padding
+    db.sql("""CREATE TABLE seen (timing text, completed text[]);
+              CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+                  AS 'BEGIN INSERT INTO public.seen VALUES (TG_WHEN, NEW.completed); RETURN NEW; END';
+              CREATE TRIGGER a BEFORE UPDATE ON acemq.saga_run FOR EACH ROW EXECUTE FUNCTION note();
+              CREATE TRIGGER b AFTER UPDATE ON acemq.saga_run FOR EACH ROW EXECUTE FUNCTION note();
+              CREATE TRIGGER c AFTER UPDATE OF state ON acemq.saga_run FOR EACH ROW
+                  WHEN (NEW.state = 'complete') EXECUTE FUNCTION note()""")
+    assert finished(db, start(db, padding=padding))["data"]["padding"] == padding
+    assert db.sql("TABLE seen") == [("BEFORE", ["a"]), ("AFTER", ["a"]), ("BEFORE", ["a", "b"]),
+                                    ("AFTER", ["a", "b"]), ("AFTER", ["a", "b"])]
+
+
 def test_duplicate_orders_repeat_no_step(db):
     define(db, *(local(db, name) for name in "abcd"))
     call(db, "consumer_alter", "saga:s", concurrency=3, prefetch=1)
