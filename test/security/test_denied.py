@@ -80,7 +80,8 @@ def test_every_relation(shop, role):
                 "consumer": {"consumers", "sagas"}, "topology": {"topology"}, "owner_of_the_database": {"outbox_id_seq"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
-                           "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run"}}.get(role, set())
+                           "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
+                           "schema_compatibility"}}.get(role, set())
     for name, kind in shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                                " AND relkind IN ('r', 'v', 'S')"):
         assert (refusal(shop, role, f"SELECT * FROM acemq.{name} LIMIT 0") is None) == (name in readable), name
