@@ -33,6 +33,7 @@ CREATE TABLE acemq.saga_run (
     unresolved          text[] NOT NULL DEFAULT '{}',
     compensation_errors jsonb,
     sent_at             timestamptz NOT NULL DEFAULT now(),
+    uncallable_since    timestamptz,
     CONSTRAINT saga_run_pkey PRIMARY KEY (id)
 ) WITH (fillfactor = 80);
 CREATE UNIQUE INDEX saga_run_key ON acemq.saga_run (name, key) WHERE key IS NOT NULL;
@@ -57,6 +58,7 @@ COMMENT ON COLUMN acemq.saga_run.to_compensate IS 'indexes of the steps to compe
 COMMENT ON COLUMN acemq.saga_run.unresolved IS 'steps whose compensation has failed';
 COMMENT ON COLUMN acemq.saga_run.compensation_errors IS 'the error of each unresolved step';
 COMMENT ON COLUMN acemq.saga_run.sent_at IS 'when the message for the current attempt was due to be sent';
+COMMENT ON COLUMN acemq.saga_run.uncallable_since IS 'when the current function was first found missing or not permitted';
 SELECT pg_catalog.pg_extension_config_dump('acemq.saga_run', '');
 
 CREATE VIEW acemq.sagas WITH (security_barrier) AS

@@ -66,6 +66,7 @@ BEGIN
     END IF;
     r.attempt := 1;
     r.in_doubt := false;
+    r.uncallable_since := NULL;
     r.sent_at := clock_timestamp();
     in_place := in_place AND (jsonb_typeof(acemq._saga_target(r, steps)) = 'string') IS TRUE;
     IF r.step_index IS NULL THEN
@@ -83,7 +84,7 @@ BEGIN
         SET state = r.state, step_index = r.step_index, request = r.request, attempt = r.attempt, in_doubt = r.in_doubt,
             data = r.data, completed = r.completed, failed_at = r.failed_at, failure = r.failure,
             to_compensate = r.to_compensate, unresolved = r.unresolved, compensation_errors = r.compensation_errors,
-            finished_at = r.finished_at, sent_at = r.sent_at
+            finished_at = r.finished_at, sent_at = r.sent_at, uncallable_since = r.uncallable_since
         WHERE id = r.id;
     END IF;
 END $$;
@@ -236,7 +237,8 @@ COMMENT ON FUNCTION acemq._saga_end_step IS 'internal: records the result of a l
 CREATE FUNCTION acemq._saga_handle(m acemq.message) RETURNS void LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_handle';
 COMMENT ON FUNCTION acemq._saga_handle IS 'internal: the handler of every saga''s consumer';
 
-CREATE FUNCTION acemq._saga_message_failed(token text, reason text, final boolean, called_step integer)
+CREATE FUNCTION acemq._saga_message_failed(token text, reason text, final boolean, called_step integer,
+                                           uncallable boolean)
 RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     locked record;
@@ -249,6 +251,16 @@ BEGIN
         RETURN true;
     ELSIF locked.steps IS NULL THEN
         RETURN false;
+    END IF;
+    -- A deploy may bring the function or its privilege back.  Only this run waits, for up to the step's timeout.
+    r.uncallable_since := coalesce(r.uncallable_since, now());
+    IF uncallable AND now() - r.uncallable_since < (locked.steps -> r.step_index -> 'timeout_ms')::integer * interval '1 ms' THEN
+        UPDATE acemq.saga_run
+        SET request = request + 1, uncallable_since = r.uncallable_since,
+            sent_at = now() + least(greatest((now() - r.uncallable_since) / 4, '1 s'), '1 min')
+        WHERE id = r.id RETURNING * INTO r;
+        PERFORM acemq._saga_send(r, locked.steps, locked.queue, r.sent_at);
+        RETURN true;
     END IF;
     -- A reply that cannot be read or acted on does not say that the action failed.
     IF jsonb_typeof(acemq._saga_target(r, locked.steps)) = 'object' THEN

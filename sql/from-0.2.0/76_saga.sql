@@ -1,1 +1,1 @@
-ALTER TABLE acemq.saga_run ADD sent_at timestamptz NOT NULL DEFAULT now();
+ALTER TABLE acemq.saga_run ADD sent_at timestamptz NOT NULL DEFAULT now(), ADD uncallable_since timestamptz;

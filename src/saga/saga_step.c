@@ -45,8 +45,9 @@ static const StoreTable run_table = {"saga_run", 1, {{UUIDOID, true}}, .of_super
 /* After this time the next step goes through the queue, so that other runs get a turn and a pause takes effect. */
 #define TURN_MS 100
 
-static SavedPlan record_failure = {
-    "SELECT acemq._saga_message_failed($1, $2, $3, nullif($4, -1))", 4, {TEXTOID, TEXTOID, BOOLOID, INT4OID}};
+static SavedPlan record_failure = {"SELECT acemq._saga_message_failed($1, $2, $3, nullif($4, -1), $5)",
+                                   5,
+                                   {TEXTOID, TEXTOID, BOOLOID, INT4OID, BOOLOID}};
 
 /* A locked run whose current action or compensation is a function. */
 typedef struct LocalStep
@@ -65,6 +66,7 @@ static struct
 	TimestampTz continue_until;
 	bool continues;
 	int called_step; /* its index, or -1 */
+	bool entered;    /* its function was found and permitted */
 } current;
 
 bool
@@ -72,7 +74,8 @@ saga_step_failed(const Received *message, const char *reason, bool final)
 {
 	WireBytes token = message->correlation_id.data != NULL ? message->correlation_id : wire_bytes("");
 	Datum values[] = {CStringGetTextDatum(header_bytes_to_text(token.data, token.len)), CStringGetTextDatum(reason),
-	                  BoolGetDatum(final), Int32GetDatum(current.called_step)};
+	                  BoolGetDatum(final), Int32GetDatum(current.called_step),
+	                  BoolGetDatum(current.called_step >= 0 && !current.entered)};
 	AsOwner save;
 	bool recorded;
 
@@ -90,6 +93,7 @@ saga_begin_transaction(TimestampTz began)
 {
 	current.continue_until = TimestampTzPlusMilliseconds(began, TURN_MS);
 	current.continues = false;
+	current.entered = false;
 	current.called_step = -1;
 }
 
@@ -229,6 +233,7 @@ call_step(text *name, Datum data)
 	Oid type = get_func_rettype(function);
 	List *arguments = list_make1(makeConst(JSONBOID, -1, InvalidOid, -1, data, false, false));
 	FuncExpr *call = makeFuncExpr(function, type, arguments, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL);
+	ExprState *prepared;
 	Datum result;
 	bool isnull;
 
@@ -237,8 +242,10 @@ call_step(text *name, Datum data)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_FUNCTION_DEFINITION),
 		                errmsg("%s cannot be a saga step", text_to_cstring(name)),
 		                errhint("A step is a function that takes jsonb and returns jsonb or void.")));
+	prepared = ExecInitExpr((Expr *) call, NULL); /* checks EXECUTE */
+	current.entered = true;
 	PushActiveSnapshot(GetTransactionSnapshot());
-	result = ExecEvalExpr(ExecInitExpr((Expr *) call, NULL), CreateStandaloneExprContext(), &isnull);
+	result = ExecEvalExpr(prepared, CreateStandaloneExprContext(), &isnull);
 	PopActiveSnapshot();
 	CommandCounterIncrement();
 	return isnull || type == VOIDOID ? DirectFunctionCall1(jsonb_in, CStringGetDatum("null")) : result;
