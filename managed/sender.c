@@ -266,17 +266,18 @@ break_stalled_lanes(void)
 
 /* After a claim that found nothing the pause doubles, up to the poll interval.  True if it found rows. */
 static bool
-claim(const char *stalled)
+claim(const char *stalled, const char *bookmark)
 {
 	const char *values[] = {options.name,
 	                        options.lease,
 	                        psprintf("%d", Min(batch_rows(), acemq_max_in_flight - sender.count)),
 	                        psprintf("%zu", Min(batch_bytes(), 2 * batch_bytes() - sender.bytes)),
 	                        sender_ids(),
-	                        stalled};
+	                        stalled,
+	                        bookmark};
 	TimestampTz began = GetCurrentTimestamp();
 	PGresult *rows =
-	    database_call("SELECT * FROM acemq._relay_claim($1, $2, $3, $4, $5, $6)", lengthof(values), values);
+	    database_call("SELECT * FROM acemq._relay_claim($1, $2, $3, $4, $5, $6, $7)", lengthof(values), values);
 	int count = PQntuples(rows);
 
 	sender.claims++;
@@ -560,7 +561,7 @@ has_room(bool stalled)
 }
 
 bool
-sender_step(bool active)
+sender_step(bool active, const char *bookmark)
 {
 	StringInfo stalled;
 	bool claim_due;
@@ -578,7 +579,7 @@ sender_step(bool active)
 	claim_due = sender.may_claim && GetCurrentTimestamp() >= sender.claim_at;
 	if (sender.finished > 0 && (claim_due || !active || GetCurrentTimestamp() >= sender.report_at))
 		report();
-	return claim_due && sender.finished == 0 && claim(stalled->data);
+	return claim_due && sender.finished == 0 && claim(stalled->data, bookmark);
 }
 
 TimestampTz

@@ -19,8 +19,11 @@ typedef struct SenderOptions
 
 extern void sender_init(const SenderOptions *given);
 
-/* A bounded amount of work.  Unless `active`, it only settles what it holds.  True: call again at once. */
-extern bool sender_step(bool active);
+/*
+ * A bounded amount of work.  Unless `active`, it only settles what it holds.
+ * `bookmark` is from the last heartbeat, or NULL.  True: call again at once.
+ */
+extern bool sender_step(bool active, const char *bookmark);
 /* When it polls or reports next; 0: never. */
 extern TimestampTz sender_next_deadline(void);
 

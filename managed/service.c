@@ -40,6 +40,8 @@ static struct
 	int heartbeat_ms;
 	TimestampTz heartbeat_at;
 	TimestampTz purge_at;
+	char *bookmark; /* where claims start; only the database reads it */
+	TimestampTz bookmark_at;
 } service;
 
 FenceState
@@ -127,13 +129,23 @@ current_state(void)
 	return sender_count() > 0 ? ACEMQ_STATE_RELAYING : ACEMQ_STATE_IDLE;
 }
 
+/* None after a failed call: a crash of the server can set ids back. */
+static const char *
+bookmark(void)
+{
+	TimestampTz failed_at;
+
+	(void) database_last_problem(&failed_at);
+	return service.bookmark_at > failed_at ? service.bookmark : NULL;
+}
+
 /* Without a state nothing is recorded. */
 static void
 heartbeat(const char *state)
 {
 	const char *values[] = {ACEMQ_VERSION, relay.name, relay.lease, sender_ids(), state ? status(state) : NULL,
-	                        counters()};
-	PGresult *result = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6)",
+	                        counters(),    bookmark()};
+	PGresult *result = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6, $7)",
 	                                 lengthof(values), values);
 	FenceState before = service.fence;
 
@@ -145,6 +157,9 @@ heartbeat(const char *state)
 	                : result_int(result, 0, 1, true) ? FENCE_PAUSED
 	                                                 : FENCE_OPEN;
 	MyDatabaseId = (Oid) result_int(result, 0, 2, 0); /* for the connections' names */
+	free(service.bookmark);
+	service.bookmark = strdup(PQgetvalue(result, 0, 3));
+	service.bookmark_at = GetCurrentTimestamp();
 	PQclear(result);
 	if (service.fence != before && service.fence != FENCE_OPEN)
 		log_line("%s, so nothing is sent until acemq.relay_resume() is called",
@@ -187,7 +202,7 @@ step(void)
 	if (active && GetCurrentTimestamp() >= service.purge_at)
 		purge();
 	more = scheduler_step();
-	more |= sender_step(active);
+	more |= sender_step(active, bookmark());
 	pg_atomic_write_u32(&slot.state, current_state());
 	if (active && link_conn(relay.link) != NULL)
 		return topology_step() || more;
@@ -259,7 +274,7 @@ stop(void)
 	while (!is_settled() && GetCurrentTimestamp() < deadline)
 		iterate();
 	publisher_hang_up(relay.publisher, NULL);
-	(void) sender_step(false);
+	(void) sender_step(false, NULL);
 	scheduler_shutdown();
 	topology_shutdown();
 	if (service.accepted)

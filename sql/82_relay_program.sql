@@ -69,8 +69,42 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 COMMENT ON FUNCTION acemq._begin_claim IS 'internal: makes this the only claiming transaction; false if there is another';
 
+-- A truncate or a failover can set ids back.
+CREATE FUNCTION acemq._outbox_epoch() RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT concat_ws(' ', pg_relation_filenode('acemq.outbox'), extract(epoch FROM pg_postmaster_start_time()))
+$$;
+COMMENT ON FUNCTION acemq._outbox_epoch IS 'internal: changes when a bookmark becomes invalid';
+
+-- Sent rows stay in the index until a vacuum.  So that claims need not read past them, the relay keeps a bookmark:
+--
+--   start     no message below this id is waiting, can be released, or can still be committed
+--   issued    the sequence's value at some time, and
+--   writers   the transactions that could then have taken an id
+--   settled   the last such value whose writers have all ended
+CREATE FUNCTION acemq._advance_bookmark(INOUT bookmark jsonb) LANGUAGE plpgsql AS $$
+DECLARE
+    issued constant bigint := pg_sequence_last_value('acemq.outbox_id_seq');
+    writers text[];
+    any_prepared boolean; -- it may be an earlier writer under a new name
+BEGIN
+    SELECT coalesce(array_agg(virtualtransaction), '{}'), bool_or(pid IS NULL) INTO writers, any_prepared
+    FROM pg_locks WHERE relation = 'acemq.outbox'::regclass AND mode = 'RowExclusiveLock';
+    IF bookmark ->> 'epoch' IS DISTINCT FROM acemq._outbox_epoch() THEN
+        bookmark := jsonb_build_object('epoch', acemq._outbox_epoch());
+    END IF;
+    IF (any_prepared OR bookmark -> 'writers' ?| writers) IS NOT TRUE THEN
+        bookmark := bookmark || jsonb_build_object('settled', bookmark -> 'issued', 'issued', issued, 'writers', writers);
+    END IF;
+    bookmark := bookmark || jsonb_build_object('start', least(
+        coalesce((bookmark ->> 'settled')::bigint, 0), issued,
+        (SELECT id FROM acemq.outbox WHERE retired_at IS NOT NULL ORDER BY id LIMIT 1),
+        (SELECT id FROM acemq.outbox
+         WHERE (not_before IS NULL OR not_before <= created_at) AND retired_at IS NULL AND published_at IS NULL ORDER BY id LIMIT 1)));
+END $$;
+COMMENT ON FUNCTION acemq._advance_bookmark IS 'internal: finds the id at which claims can start';
+
 -- The first rows in the order of publishing: by id, and a scheduled row as if it had been added when it became due.
-CREATE FUNCTION acemq._due_rows(at timestamptz, batch integer, except_ids bigint[], except_lanes jsonb)
+CREATE FUNCTION acemq._due_rows(at timestamptz, batch integer, except_ids bigint[], except_lanes jsonb, start bigint = NULL)
 RETURNS TABLE (id bigint, ordering_key text, leased_by text, leased_until timestamptz, size integer, maybe_locked boolean)
 LANGUAGE sql STABLE AS $$
     WITH pending AS NOT MATERIALIZED (
@@ -81,7 +115,8 @@ LANGUAGE sql STABLE AS $$
           AND (except_lanes IS NULL OR NOT except_lanes ? acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key)))
     SELECT id, ordering_key, leased_by, leased_until, size, maybe_locked
     FROM ((SELECT *, max(created_at) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS place FROM pending
-           WHERE not_before IS NULL OR not_before <= created_at ORDER BY id LIMIT batch)
+           WHERE (not_before IS NULL OR not_before <= created_at) AND id >= coalesce(start, -9223372036854775807)
+           ORDER BY id LIMIT batch)
           UNION ALL
           (SELECT *, not_before FROM pending
            WHERE not_before > created_at AND not_before <= at ORDER BY not_before, id LIMIT batch)) due
@@ -96,7 +131,8 @@ COMMENT ON FUNCTION acemq._due_rows IS 'internal: the next messages that are due
 --   stalled   those of them whose lanes are to be skipped
 --
 -- One row of nulls means that declarations have to be applied first.  managed/sender.c reads the columns by position.
-CREATE FUNCTION acemq._relay_claim(relay text, lease interval, batch integer, max_bytes bigint, holding bigint[], stalled bigint[])
+CREATE FUNCTION acemq._relay_claim(
+    relay text, lease interval, batch integer, max_bytes bigint, holding bigint[], stalled bigint[], bookmark jsonb)
 RETURNS TABLE (
     id bigint, lane text, is_strict boolean, doubted boolean, leased_before boolean, now timestamptz,
     created_at timestamptz, due_at timestamptz, ladder_due_at timestamptz, message_id text, exchange text,
@@ -109,6 +145,7 @@ SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
     at constant timestamptz := clock_timestamp();
+    start constant bigint := CASE WHEN bookmark ->> 'epoch' = acemq._outbox_epoch() THEN bookmark ->> 'start' END;
     held jsonb;
     locked_keys text[];
     ids bigint[];
@@ -121,11 +158,14 @@ BEGIN
     END IF;
     -- The relay has to see the warning of a commit that gave up waiting for a standby.
     SET LOCAL client_min_messages = warning;
+    -- One that vanishes before the commit must not keep the lock.
+    SET LOCAL tcp_user_timeout = '30s';
+    SET LOCAL tcp_keepalives_idle = '10s';
 
     SELECT jsonb_object_agg(acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), true) INTO held
     FROM (SELECT * FROM acemq.outbox WHERE next_attempt_at > at
           UNION ALL SELECT * FROM acemq.outbox WHERE id = ANY (stalled)) holders;
-    FOR due IN SELECT * FROM acemq._due_rows(at, batch, holding, held) LOOP
+    FOR due IN SELECT * FROM acemq._due_rows(at, batch, holding, held, start) LOOP
         EXIT WHEN due.leased_until > at AND due.leased_by IS DISTINCT FROM relay OR max_bytes <= 0;
         CONTINUE WHEN due.ordering_key = ANY (locked_keys);
         IF due.maybe_locked THEN
@@ -147,7 +187,8 @@ BEGIN
         RETURN QUERY
         WITH leased AS (
             UPDATE acemq.outbox o SET leased_by = relay, leased_until = (SELECT clock_timestamp() + lease)
-            FROM unnest(ids, old_leases) WITH ORDINALITY AS c (id, old_lease, place) WHERE o.id = c.id
+            FROM unnest(ids, old_leases) WITH ORDINALITY AS c (id, old_lease, place)
+            WHERE o.id = c.id AND coalesce(retired_at, published_at) IS NULL
             RETURNING o.*, old_lease, place)
         SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
                next_attempt_at IS NOT NULL, old_lease IS NOT NULL, at, created_at, greatest(created_at, not_before),
@@ -207,9 +248,9 @@ COMMENT ON FUNCTION acemq._relay_report IS 'internal: records what became of the
 
 CREATE FUNCTION acemq._relay_heartbeat(
     program_version text, relay text, lease interval, holding bigint[], status text[], counters text[],
-    OUT fenced boolean, OUT paused boolean, OUT database oid)
+    OUT fenced boolean, OUT paused boolean, OUT database oid, INOUT bookmark text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
-SET enable_seqscan = off AS $$
+SET enable_seqscan = off SET enable_sort = off AS $$
 DECLARE
     installed constant text := substring(acemq.version() FROM 'SQL (\S+)');
 BEGIN
@@ -218,6 +259,7 @@ BEGIN
             MESSAGE = format('acemq-relay %s does not fit schema version %s', program_version, installed);
     END IF;
     PERFORM acemq._relay_check_allowed();
+    bookmark := acemq._advance_bookmark(bookmark::jsonb);
     UPDATE acemq.outbox SET leased_until = clock_timestamp() + lease
     WHERE id = ANY (holding) AND leased_by = relay AND leased_until < clock_timestamp() + lease / 2;
     PERFORM acemq._relay_record(relay, jsonb_object(status), jsonb_object(counters)) WHERE status IS NOT NULL;

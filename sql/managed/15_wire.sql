@@ -53,7 +53,7 @@ BEGIN
             PERFORM acemq._refuse('42939', argument, format('has the reserved header "%s"', left(name, 60)),
                                   'Use the named arguments for the envelope, and another name for a header of your own.');
         ELSIF name IN ('CC', 'BCC') AND jsonb_typeof(headers -> name) NOT IN ('array', 'null') THEN
-            PERFORM acemq._refuse('22023', argument, format('must have an array in header "%s"', name),
+            PERFORM acemq._refuse('22023', argument, format('has a header "%s", which must be an array', name),
                                   'RabbitMQ reads it as further routing keys.');
         ELSIF on_ladder AND name ~ '^(x-schedule-|B?CC$)' AND headers -> name <> 'null' THEN
             PERFORM acemq._refuse('42939', argument, format('has a header "%s", which the ladder cannot carry', left(name, 60)),

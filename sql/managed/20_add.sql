@@ -140,14 +140,15 @@ BEGIN
             checked_in := true;
             o.body := acemq.claim_check_encode(o.body, 0);
         ELSIF octet_length(o.body) > s.max_body_size THEN
-            PERFORM acemq._refuse('54000', 'payload', format('has %s bytes, which is over the limit', octet_length(o.body)),
+            PERFORM acemq._refuse('54000', CASE WHEN o.mandatory THEN 'body' ELSE 'payload' END,
+                                  format('has %s bytes, which is over the limit', octet_length(o.body)),
                                   'Set claim_check_threshold, or raise max_body_size, in acemq.settings.');
         END IF;
     END IF;
     INSERT INTO acemq.outbox OVERRIDING USER VALUE VALUES (o.*) ON CONFLICT (message_id) WHERE caller_id DO NOTHING;
     IF NOT FOUND THEN
         PERFORM acemq._warn_unless_repeated(o);
-        PERFORM acemq.claim_check_delete(acemq.claim_check_key(o.body)) WHERE checked_in;
+        DELETE FROM acemq.claim_check WHERE checked_in AND key = acemq._framed_key(o.body);
     END IF;
     RETURN o.message_id;
 END $$;

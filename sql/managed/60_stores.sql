@@ -116,6 +116,8 @@ DECLARE
     next_id bigint;
     next_version bigint;
 BEGIN
+    -- A schema-only dump brings no counter.
+    INSERT INTO acemq.schema_registry_seq SELECT 1, 0 WHERE NOT EXISTS (TABLE acemq.schema_registry) ON CONFLICT DO NOTHING;
     SELECT last_id INTO counter FROM acemq.schema_registry_seq FOR UPDATE;
     IF NOT FOUND THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'table "acemq.schema_registry_seq" has no row',

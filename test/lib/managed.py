@@ -52,7 +52,8 @@ class Relay:
     def __init__(self, database, vhost, *arguments, **environment):
         self.argv = [program(), "run", *arguments]
         self.environment = {"PATH": os.environ["PATH"], **database.cluster.environment(database.name),
-                            "PGUSER": OPERATOR, "ACEMQ_URL": vhost.url(password=vhost.broker.password), **environment}
+                            "PGUSER": OPERATOR, "ACEMQ_URL": vhost and vhost.url(password=vhost.broker.password),
+                            **environment}
         self.log = os.path.join(processes.new_dir("relay"), "log")
         self.process = None
 

@@ -78,6 +78,7 @@ def test_a_schema_only_dump_takes_messages(plain):
     with plain_database(plain.cluster, "for_tests", install=False) as copy:
         psql(copy, client(plain, "pg_dump", "--schema-only"))
         psql(copy, "SELECT acemq.outbox_add('', 'q', '1'), acemq.idempotency_claim('k')")
+        psql(copy, "SELECT acemq.schema_register('s', 'f', 'd'), acemq.diagram()")
         assert copy.sql("SELECT state, pending FROM acemq.status") == [("fenced", 1)]
 
 

@@ -1,7 +1,10 @@
-"""The extension's pgTAP files, run against the plain SQL install."""
+"""The extension's own tests, run against the plain SQL install."""
 
+import os
 import pathlib
 import re
+import subprocess
+import sys
 
 import pytest
 
@@ -38,7 +41,7 @@ REWRITES = [
 
 
 @pytest.mark.parametrize("name", DIFFERENT)
-def test_file(plain, name):
+def test_pgtap(plain, name):
     server = plain.cluster
     text = (pathlib.Path(__file__).parents[1] / f"pgtap/{name}.sql").read_text()
     for pattern, replacement in REWRITES:
@@ -50,3 +53,27 @@ def test_file(plain, name):
     assert [failure for failure in failed if not any(known in failure for known in DIFFERENT[name])] == []
     assert len(failed) == len(DIFFERENT[name])
     assert f"1..{len(re.findall('^(not )?ok ', output, re.M))}" in output.splitlines()
+
+
+# For each file, words in the names of the tests that need the worker or meet a difference listed in docs/managed.md.
+LEFT_OUT = {
+    "application/test_row_changes.py": "consumer without_privileges gets_its_id",
+    "application/test_call_arguments.py": "consumer",
+    "application/test_raw_messages.py": "handler until_it_is_retired",
+    "topology/test_topology.py": "outage open_transaction restored_copy",
+    "broker/test_smoke.py": "",
+    "broker/test_transactions.py": "prepared_transactions wide_late",
+    "broker/test_schedule_table.py": "firing restart large_backlog delay_nobody lost_connections a_pause same_moment",
+    "stores/test_claim_race.py": "hundred worker standby never_two_owners ruby compares_otherwise no_text_here",
+}
+
+
+@pytest.mark.long_only
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("path", LEFT_OUT)
+def test_python(path):
+    tests = pathlib.Path(__file__).parents[1]
+    wanted = " and ".join(f"not {word}" for word in LEFT_OUT[path].split())
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "--slow", "--tb=short", "-p", "no:cacheprovider", "-p",
+                    "on_plain_install", f"--rootdir={tests}", "-k", wanted, tests / path],
+                   env={**os.environ, "PYTHONPATH": f"{tests}/managed:{tests}/lib"}, check=True)
