@@ -277,8 +277,7 @@ stop(void)
 	(void) sender_step(false, NULL);
 	scheduler_shutdown();
 	topology_shutdown();
-	if (service.accepted)
-		heartbeat("stopped");
+	heartbeat("stopped");
 	database_close();
 	if (sender_count() > 0)
 		log_line("could not report %d messages; they are sent again when their lease ends", sender_count());

@@ -17,6 +17,7 @@ ELSIF EXISTS (SELECT FROM pg_catalog.pg_views WHERE schemaname = 'acemq' AND vie
         RAISE object_not_in_prerequisite_state USING HINT = 'Use the script of that version or a later one.',
             MESSAGE = format('acemq %s is installed, and this script is of @VERSION@', (SELECT version FROM acemq.installation));
     END IF;
+    PERFORM acemq._close_to_public();
     RAISE NOTICE 'acemq @VERSION@ is already installed';
     RETURN;
 ELSIF pg_catalog.to_regnamespace('acemq') IS NULL THEN

@@ -89,6 +89,7 @@ END $$;
 
 BODY relay_resume AS $$
 BEGIN
+    PERFORM acemq._close_to_public();
     DELETE FROM acemq.identity;
     INSERT INTO acemq.identity SELECT *, false FROM acemq._own_identity();
     -- Logical replication copies rows, but not the sequence.

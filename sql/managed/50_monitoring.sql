@@ -16,7 +16,8 @@ COMMENT ON TABLE acemq.relay_totals IS 'the counters of the processes that are n
 
 BODY _relay_record INVOKER AS $$
 BEGIN
-    IF EXISTS (SELECT FROM acemq.relays r WHERE (name, r.status, r.counters) = ($1, $2, $3) AND seen_at > now() - interval '5 s') THEN
+    IF EXISTS (SELECT FROM acemq.relays r WHERE (name, r.status, r.counters) = ($1, $2, $3) AND seen_at > now() - interval '5 s'
+               AND seen_at > ALL (SELECT s.seen_at FROM acemq.relays s WHERE s.status ->> 'state' = 'stopped')) THEN
         RETURN;
     END IF;
     INSERT INTO acemq.relays AS r (name, status, counters, last_error_at)
@@ -31,8 +32,11 @@ BEGIN
     ON CONFLICT (name) DO UPDATE SET value = t.value + excluded.value;
 END $$;
 
+-- When one relay stops, the others report at once.  One that does not was killed earlier, and must not stand in for it.
 CREATE FUNCTION acemq._best_relay() RETURNS acemq.relays LANGUAGE sql AS $$
     SELECT * FROM acemq.relays WHERE seen_at > clock_timestamp() - interval '20 s' AND status ->> 'state' <> 'stopped'
+        AND seen_at > ALL (SELECT seen_at FROM acemq.relays
+                           WHERE status ->> 'state' = 'stopped' AND seen_at < clock_timestamp() - interval '2 s')
     ORDER BY array_position('{relaying, idle, blocked, disconnected}', status ->> 'state'), seen_at DESC LIMIT 1
 $$;
 COMMENT ON FUNCTION acemq._best_relay IS 'internal: of the relays that still report, the one in the best state';
@@ -106,6 +110,9 @@ BEGIN
                  coalesce(facts ->> 'relay' || ' is running', 'no relay has reported since ' || max(seen_at), 'no relay has reported yet') AS detail,
                  'Start "acemq-relay run".  If it runs, see its log and "acemq-relay check".' AS hint
           FROM acemq.relays
+          UNION ALL SELECT * FROM acemq._verdict('privileges',
+                        CASE WHEN acemq._is_open_to_public() THEN 'PUBLIC can execute every function, as after a restore with --no-acl' END,
+                        'the functions are closed to PUBLIC', 'Run the script of "acemq-relay sql" again.')
           UNION ALL SELECT * FROM acemq._check_identity(facts)
           UNION ALL SELECT * FROM acemq._check_catalogs(facts)
           UNION ALL SELECT 'broker', connected, concat_ws(': ', facts ->> 'state', facts ->> CASE WHEN connected THEN 'broker' ELSE 'last_error' END),
@@ -145,7 +152,8 @@ BEGIN
             HINT = 'Start "acemq-relay run", or call acemq.relay_resume(); acemq.doctor() says which.';
     ELSIF clock_timestamp() >= deadline THEN
         RAISE SQLSTATE 'AQ004' USING MESSAGE = when_late, HINT = 'See acemq.doctor(), or pass a longer timeout.',
-            DETAIL = concat('The relay is ', relay.status ->> 'state', '. Its last error: ' || (relay.status ->> 'last_error'), '.');
+            DETAIL = concat('Relay ', relay.name, ' was ', relay.status ->> 'state', ' at ', relay.seen_at,
+                            '. Its last error, at ' || relay.last_error_at || ': ' || (relay.status ->> 'last_error'), '.');
     END IF;
     PERFORM pg_sleep(least(0.01 + extract(epoch FROM clock_timestamp() - began) / 10, 1));
 END $$;

@@ -82,6 +82,23 @@ def test_a_schema_only_dump_takes_messages(plain):
         assert copy.sql("SELECT state, pending FROM acemq.status") == [("fenced", 1)]
 
 
+def test_a_restore_without_privileges_is_closed_again(plain):
+    public = ("SELECT count(*) > 0, (SELECT ok FROM acemq.doctor() WHERE \"check\" = 'privileges') FROM pg_proc"
+              " WHERE pronamespace = 'acemq'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE')")
+    with plain_database(plain.cluster, "restored", install=False) as copy:
+        psql(copy, client(plain, "pg_dump", "--no-owner", "--no-acl"))
+        owner = copy.connect(user=OWNER)
+        for repair in (script(), "SELECT acemq.relay_resume()", f"SELECT acemq.grant_access('{OPERATOR}', 'producer')"):
+            owner.rollback()
+            assert fetch(owner, public) == [(True, False)]
+            fetch(owner, repair)
+            assert fetch(owner, public) == [(False, True)]
+        owner.commit()
+        assert sqlstate(copy.connect(True, user=OPERATOR), "SELECT acemq.grant_access(user, 'admin')") == "42501"
+        copy.sql("GRANT EXECUTE ON FUNCTION acemq.relay_pause TO PUBLIC")
+        copy.sql(MOVE)
+
+
 def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_settings):
     psql(plain, """
         CREATE TABLE t (id int PRIMARY KEY);

@@ -172,6 +172,17 @@ def test_sigterm_settles_what_is_in_flight_and_the_doctor_misses_the_relay(db, v
     assert db.status()["published"] == 3000
 
 
+def test_a_killed_relay_does_not_stand_in_for_its_stopped_successor(db):
+    db.await_state("idle", timeout=60)
+    db.relay.stop(signal.SIGKILL)
+    db.relay.start()
+    wait_for(db, "SELECT count(*) = 2 FROM acemq.relays")
+    assert db.relay.stop() == 0
+    add(db, "q", 1)
+    with pytest.raises(psycopg2.Error, match="no relay is running"):
+        db.sql("SELECT acemq.outbox_sweep('2.1 s')")
+
+
 def test_pause_ladder_and_purges(plain, vhost):
     vhost.declare("q")
     plain.sql("""
