@@ -15,12 +15,17 @@
 #include "shared/shmem.h"
 #include "shared/wake.h"
 
+#include "access/transam.h"
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/pg_type.h"
+#include "commands/extension.h"
 #include "commands/trigger.h"
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "utils/rel.h"
+#include "utils/snapmgr.h"
 
 PG_FUNCTION_INFO_V1(acemq_relay_pause);
 PG_FUNCTION_INFO_V1(acemq_relay_resume);
@@ -55,6 +60,10 @@ static SavedPlan advance_sequence = {"SELECT setval('acemq.outbox_id_seq', max(i
                                      " FROM acemq.outbox_id_seq)",
                                      0,
                                      {0}};
+
+/* Where this session has restored the database's own row, if it has. */
+static TransactionId restored_in = InvalidTransactionId;
+static Oid restored_extension;
 
 /* The same two values as pg_control_system() and pg_database show. */
 static void
@@ -153,6 +162,34 @@ acemq_relay_resume(PG_FUNCTION_ARGS)
 }
 
 /*
+ * Handlers must not run before the tables, sequences and indexes are back, and
+ * nothing but the end of its session tells that a restore is over.  The jobs of
+ * a parallel restore all stay connected until the last has finished.
+ */
+static void
+unfence_at_exit(int code, Datum arg)
+{
+	AsOwner save;
+
+	if (code != 0)
+		return;
+	AbortOutOfAnyTransaction();
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	if (TransactionIdDidCommit(restored_in) && get_extension_oid(ACEMQ_EXTENSION, true) == restored_extension)
+	{
+		store_table_as_owner(&store_identity, RowExclusiveLock, &save);
+		SPI_connect();
+		saved_plan_run_fresh(&remove_mark, NULL, NULL, false);
+		SPI_finish();
+		as_owner_end(&save);
+		wake_launcher_at_commit();
+	}
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+}
+
+/*
  * Before a row is inserted.  A dump that is restored into the database it was
  * taken from brings the row that CREATE EXTENSION has just added: that is no
  * error, and all it can say is that relaying was paused, and that this is no copy.
@@ -187,8 +224,10 @@ acemq_identity_insert(PG_FUNCTION_ARGS)
 	there = SPI_processed;
 	if (there > 0 && is_own(values))
 	{
-		saved_plan_run_fresh(&remove_mark, NULL, NULL, false);
-		wake_launcher_at_commit();
+		if (!TransactionIdIsValid(restored_in))
+			before_shmem_exit(unfence_at_exit, (Datum) 0);
+		restored_in = GetCurrentTransactionId();
+		restored_extension = get_extension_oid(ACEMQ_EXTENSION, true);
 	}
 	SPI_finish();
 	as_owner_end(&save);

@@ -19,7 +19,7 @@ typedef struct Identity
 /* SPI is connected, and we are the owner. */
 extern Identity identity_read(void);
 
-/* Fence this database until relay_resume(), or until the row of this very database arrives with a dump. */
+/* Fence this database until relay_resume(), or until a dump of this very database has been restored. */
 extern void identity_mark_copy(void);
 
 #endif /* ACEMQ_IDENTITY_H */

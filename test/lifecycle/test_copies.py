@@ -246,13 +246,13 @@ def test_a_structure_without_data(db, cluster, relay_settings):
 
 
 def test_a_dump_restored_into_its_own_database(db, cluster):
-    """That is no copy: it goes on when its own row is there."""
+    """That is no copy: it goes on when the restore is over."""
     db.vhost.declare("events", exchange="orders", binding="#")
     db.await_state("idle")
     file = dumped(cluster, db.name, "-Fc")
     db.close()
     cluster.run("pg_restore", *options_of(cluster), "--exit-on-error", "--clean", "--if-exists", "-d", db.name, file)
-    assert db.sql("SELECT count(*) FROM acemq.identity") == [(1,)]
+    await_until(lambda: db.sql("SELECT count(*) FROM acemq.identity") == [(1,)], 30)
     db.await_state("idle", "relaying")
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
     assert db.vhost.get("events", 20).body == b"1"
