@@ -29,6 +29,9 @@ typedef struct AvroProblem
  */
 extern const AvroType *avro_parse(const char *definition, bool strict);
 
+/* A definition in a form for comparing; NULL if it is not JSON. */
+extern Jsonb *avro_definition_json(const char *definition);
+
 /* Append the value to `out`.  Raises 22023 if it does not fit the type, and 54000 past a limit. */
 extern void avro_encode(const AvroType *type, Jsonb *value, int max_size, StringInfo out);
 

@@ -93,7 +93,7 @@ first_line(const char *message)
 	return pnstrdup(message, pg_encoding_verifymbstr(GetDatabaseEncoding(), message, Min(len, 200)));
 }
 
-static JsonbValue
+static Jsonb *
 parse_json(const char *definition)
 {
 	MemoryContext context = CurrentMemoryContext;
@@ -115,7 +115,25 @@ parse_json(const char *definition)
 		invalid(NULL, "%s", error->message);
 	}
 	PG_END_TRY();
-	return avro_json_root(DatumGetJsonbP(json));
+	return DatumGetJsonbP(json);
+}
+
+Jsonb *
+avro_definition_json(const char *definition)
+{
+	MemoryContext context = CurrentMemoryContext;
+	Jsonb *volatile json = NULL;
+
+	PG_TRY();
+	{
+		json = parse_json(definition);
+	}
+	PG_CATCH();
+	{
+		(void) avro_catch(context);
+	}
+	PG_END_TRY();
+	return json;
 }
 
 /* NULL if the object has no such key. */
@@ -504,7 +522,7 @@ const AvroType *
 avro_parse(const char *definition, bool strict)
 {
 	Parser parser = {.strict = strict, .namespace = ""};
-	JsonbValue json = parse_json(definition);
+	JsonbValue json = avro_json_root(parse_json(definition));
 	const AvroType *type = parse_type(&parser, &json, NULL);
 	StringInfo encoded = makeStringInfo();
 

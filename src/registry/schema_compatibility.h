@@ -12,6 +12,9 @@
 /* InvalidOid until the extension has been updated. */
 extern Oid schema_level_table(void);
 
+/* Warn if a new Avro definition is a recent version, other than the latest, in another layout. */
+extern void schema_warn_if_reverting(const SchemaEntry *entry);
+
 /* For the next two, the caller holds the counter's row, so that no version or level changes meanwhile. */
 
 /* Raise AQ009 unless the subject's level allows this new definition. */

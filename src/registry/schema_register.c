@@ -241,6 +241,7 @@ add_row(const SchemaEntry *entry)
 	{
 		schema_check_round(round, entry);
 		schema_enforce_level(entry);
+		schema_warn_if_reverting(entry);
 		if (schema_insert(entry, schema_next_id(last_id), schema_next_version(entry->subject), GetCurrentTimestamp()))
 			break;
 	}

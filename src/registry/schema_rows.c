@@ -84,6 +84,7 @@ static SavedPlan versions = {ROWS "WHERE subject = $1 ORDER BY schema_version, i
 static SavedPlan latest = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 1", 1, {TEXTOID}};
 static SavedPlan by_version = {
     ROWS "WHERE subject = $1 AND schema_version = $2 ORDER BY id DESC LIMIT 1", 2, {TEXTOID, INT4OID}};
+static SavedPlan recent = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 20", 1, {TEXTOID}};
 static SavedPlan highest = {ROWS "ORDER BY id DESC LIMIT 1", 0, {0}};
 
 /* Run a query as the owner and copy its rows into the current memory context. */
@@ -172,6 +173,12 @@ List *
 schema_find_versions(text *subject)
 {
 	return find_rows(&versions, (Datum[]){PointerGetDatum(subject)});
+}
+
+List *
+schema_find_recent(text *subject)
+{
+	return find_rows(&recent, (Datum[]){PointerGetDatum(subject)});
 }
 
 int32

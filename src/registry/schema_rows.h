@@ -74,6 +74,9 @@ extern int32 schema_max_version(text *subject);
 /* All rows of a subject, in the order of their versions. */
 extern List *schema_find_versions(text *subject);
 
+/* Its last 20, the latest first. */
+extern List *schema_find_recent(text *subject);
+
 /* Fields of a row. */
 extern int32 schema_row_int(Datum row, AttrNumber column);
 extern char *schema_row_text(Datum row, AttrNumber column);

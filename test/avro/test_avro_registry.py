@@ -74,6 +74,15 @@ def test_a_definition_as_windows_saves_it(database):
     assert database.value("SELECT acemq.avro_decode(acemq.avro_encode('windows', '{}'))") == {"a": 1}
 
 
+def test_an_older_version_in_another_layout_gives_a_warning(database):
+    session = database.connect(autocommit=True)
+    for definition in ('"int"', '"long"', '"long"\n', '"long"\r\n', '"int"', "no JSON"):
+        fetch(session, REGISTER, ("layout", definition))
+    assert session.notices == []
+    fetch(session, REGISTER, ("layout", '\ufeff"int"\r\n'))
+    assert "differs from version 1 only in layout" in session.notices[0]
+
+
 def test_a_format_that_cannot_be_checked_never_passes(database):
     database.sql("""SELECT acemq.schema_register('proto', 'protobuf', '"int"')""")
     database.sql(SET_LEVEL, ("proto", "backward"))
