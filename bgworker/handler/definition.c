@@ -47,7 +47,7 @@ static SavedPlan select_consumer = {
 static Definition *
 read_row(void)
 {
-	Definition *consumer = palloc(sizeof(Definition));
+	Definition *consumer = palloc0(sizeof(Definition));
 	int column = 0;
 	bool isnull;
 

@@ -26,6 +26,15 @@ typedef enum OnError
 	ON_ERROR_SKIP
 } OnError;
 
+/* What the catalogs say of a handler. */
+typedef struct ResolvedHandler
+{
+	Oid function; /* InvalidOid: not looked up yet */
+	Oid argument_type;
+	Oid result_type;
+	uint64 invalidations; /* SharedInvalidMessageCounter before the lookup */
+} ResolvedHandler;
+
 /* Text is in the database encoding, and times are in microseconds. */
 typedef struct Definition
 {
@@ -54,6 +63,8 @@ typedef struct Definition
 	bool retry_in_place;
 	bool is_stream;
 	OnError on_error;
+
+	ResolvedHandler resolved; /* the cache of invoke.c */
 } Definition;
 
 /* In a transaction; valid until the next call.  Error if the consumer has been dropped. */

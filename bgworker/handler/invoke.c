@@ -2,8 +2,8 @@
  * invoke.c
  *		Finding and calling a consumer's function.
  *
- * The name is resolved for every message.  That costs a few system cache hits,
- * and follows every rename, replacement and revoked privilege.
+ * The name is resolved again after any catalog change, so a call follows every
+ * rename, replacement and revoked privilege.
  */
 #include "invoke.h"
 
@@ -18,6 +18,7 @@
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "parser/parse_func.h"
+#include "storage/sinval.h"
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 #include "utils/regproc.h"
@@ -51,32 +52,46 @@ result_fits(HandlerMode mode, Oid type)
 	return type == message_schema_type("ack");
 }
 
+/* Check the role and find the function. */
+static ResolvedHandler
+resolve(const Definition *consumer)
+{
+	ResolvedHandler found = {.invalidations = SharedInvalidMessageCounter};
+
+	check_role(consumer->run_as);
+	found.argument_type = consumer->takes_message ? message_type() : consumer->takes_body ? BYTEAOID : JSONBOID;
+	found.function = LookupFuncName(consumer->handler, 1, &found.argument_type, false);
+	found.result_type = get_func_rettype(found.function);
+	if (get_func_prokind(found.function) != PROKIND_FUNCTION || get_func_retset(found.function) ||
+	    !result_fits(consumer->mode, found.result_type))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_FUNCTION_DEFINITION),
+		                errmsg("%s cannot be a handler", format_procedure(found.function)),
+		                errhint("Give the function its former result type, or use acemq.consumer_alter().")));
+	return found;
+}
+
 void
 invoke_prepare(Invocation *invocation, const Definition *consumer)
 {
 	CaseTestExpr *argument = makeNode(CaseTestExpr); /* a placeholder that invoke() fills in */
-	Oid function;
+	ResolvedHandler *handler = &unconstify(Definition *, consumer)->resolved;
 
-	check_role(consumer->run_as);
+	if (!OidIsValid(handler->function) || handler->invalidations != SharedInvalidMessageCounter)
+		*handler = resolve(consumer);
 	if (XactReadOnly)
 		ereport(ERROR, (errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION), errmsg("the database is read-only"),
 		                errhint("Turn off default_transaction_read_only for the consumer's role.")));
 
-	argument->typeId = consumer->takes_message ? message_type() : consumer->takes_body ? BYTEAOID : JSONBOID;
+	argument->typeId = handler->argument_type;
 	argument->typeMod = -1;
-	function = LookupFuncName(consumer->handler, 1, &argument->typeId, false);
-	invocation->function = function;
-	invocation->result_type = get_func_rettype(function);
-	if (get_func_prokind(function) != PROKIND_FUNCTION || get_func_retset(function) ||
-	    !result_fits(consumer->mode, invocation->result_type))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_FUNCTION_DEFINITION),
-		                errmsg("%s cannot be a handler", format_procedure(function)),
-		                errhint("Give the function its former result type, or use acemq.consumer_alter().")));
+	invocation->function = handler->function;
+	invocation->result_type = handler->result_type;
 
 	/* The executor checks EXECUTE here, and counts the call for track_functions. */
-	invocation->call = ExecInitExpr((Expr *) makeFuncExpr(function, invocation->result_type, list_make1(argument),
-	                                                      InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL),
-	                                NULL);
+	invocation->call =
+	    ExecInitExpr((Expr *) makeFuncExpr(handler->function, invocation->result_type, list_make1(argument), InvalidOid,
+	                                       InvalidOid, COERCE_EXPLICIT_CALL),
+	                 NULL);
 }
 
 NullableDatum

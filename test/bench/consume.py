@@ -69,8 +69,8 @@ def rates(stage, database):
         "best": lambda: our_rate(stage, database, count, BEST),
         "pipelined": lambda: service_rate(stage, database, count, 100, 1000)})
     for name, ours, baseline, must, stretch in (
-            ("default options, against a commit per message", "default", "single", 4, 10),
-            ("concurrency 2 and prefetch 1,000, against a pipelined commit per 100", "best", "pipelined", 0.6, 1.2),
+            ("default options, against a commit per message", "default", "single", 8, 10),
+            ("concurrency 2 and prefetch 1,000, against a pipelined commit per 100", "best", "pipelined", 1.0, 1.2),
             ("stream reader, against the queue consumer", "stream", "default", 0.9, None)):
         yield figure("consume", name, "messages/s", runs[ours], runs[baseline], "higher", must, stretch)
 
