@@ -376,7 +376,7 @@ BEGIN
 
     RETURN QUERY SELECT 'consumers', count(*) = 0,
         acemq._findings_text(count(*), 'with a problem', min(format('"%s" is %s: %s', name, state, problem))),
-        'See column problem of acemq.consumers.  The messages stay in their queue until the cause is fixed; a stream '
+        'See column problem of acemq.consumers.  A stopped consumer leaves its messages in their queue; a stream '
         'reader that stopped at a message needs acemq.consumer_resume().'
     FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS (name text, state text, problem text)
     WHERE problem IS NOT NULL;

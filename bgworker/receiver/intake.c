@@ -31,6 +31,7 @@
 #define RETRY_MAX_MS      5000
 #define DRAIN_TIMEOUT_MS  20000  /* for a standby; a running handler is bounded by its own timeout */
 #define REPORT_AFTER_MS   5000   /* a wait this long is shown as a problem */
+#define REPORT_FAILED     10     /* and so are this many failed messages in a row */
 #define PAUSE_HOLD_MS     300000 /* see must_hold() */
 #define NO_SPILL_MS       60000
 #define RECOVERY_MS       3000
@@ -310,7 +311,10 @@ count_attempt(Intake *intake, const JobResult *result)
 	intake->typical_us += (result->duration_us - intake->typical_us) / 8;
 
 	if (result->outcome == CONSUME_ACKED)
-		intake->failing_since = 0;
+		intake->failing_since = intake->stats.failed_in_a_row = 0;
+	else if (result->outcome != CONSUME_DUPLICATE && result->outcome != CONSUME_RETRIED &&
+	         result->outcome != CONSUME_IN_PROGRESS)
+		intake->stats.failed_in_a_row++;
 	if (intake->phase == PHASE_CONSUMING && !backlog_has_stopped(intake->backlog))
 	{
 		intake->failures = 0;
@@ -673,9 +677,9 @@ why_waiting(const Intake *intake, const Conditions *conditions, StepClock *clock
 	                          : "all handler processes are busy; consider increasing acemq.max_handlers";
 }
 
-/* What slows it down while it consumes, or "". */
+/* What is wrong although it consumes, or "". */
 static const char *
-why_slow(const Intake *intake, StepClock *clock)
+why_impaired(const Intake *intake, StepClock *clock)
 {
 	if (owes_since(intake) != DT_NOEND && step_elapsed(clock, owes_since(intake), REPORT_AFTER_MS))
 		return "acknowledgements are waiting for a synchronous standby";
@@ -684,6 +688,9 @@ why_slow(const Intake *intake, StepClock *clock)
 	if (intake->failing_since != 0 && intake->stats.in_flight >= intake->prefetch && !intake->definition.is_stream &&
 	    step_elapsed(clock, intake->failing_since, REPORT_AFTER_MS))
 		return "messages behind a failing one fill the prefetch and hold up all other keys; see last_error";
+	if (intake->stats.failed_in_a_row >= REPORT_FAILED)
+		return "its last " CppAsString2(
+		    REPORT_FAILED) " messages were all dead-lettered, parked or skipped; see last_error";
 	return "";
 }
 
@@ -707,7 +714,7 @@ current_state(const Intake *intake, const Conditions *conditions, const char **p
 	*problem = why_waiting(intake, conditions, clock);
 	if (**problem != '\0' || intake->phase != PHASE_CONSUMING)
 		return CONSUMER_WAITING;
-	*problem = why_slow(intake, clock);
+	*problem = why_impaired(intake, clock);
 	return CONSUMER_CONSUMING;
 }
 

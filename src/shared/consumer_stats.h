@@ -65,7 +65,8 @@ typedef struct ConsumerStats
 	char queue[ACEMQ_MAX_SHORTSTR + 1];
 	ConsumerState state;
 	TimestampTz state_since;
-	int in_flight; /* delivered and not acknowledged */
+	int in_flight;         /* delivered and not acknowledged */
+	int64 failed_in_a_row; /* messages that have failed for good since one was accepted */
 	ConsumerCounters counters;
 	char problem[CONSUMER_TEXT]; /* why it is waiting or stopped; "" if nothing is wrong */
 	char last_error[CONSUMER_TEXT];

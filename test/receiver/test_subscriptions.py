@@ -234,3 +234,19 @@ def test_a_subscription_that_the_broker_forgets_to_cancel(broker, declared_again
         db.vhost.declare("q")
         publish_numbers(db, [1])
         assert await_numbers(db, 1) == [1]
+
+
+def test_doctor_reports_a_consumer_whose_messages_all_fail(db):
+    def reported():
+        return bool(db.sql("SELECT 1 FROM acemq.doctor() d WHERE NOT ok AND d::text ~ 'were all dead-lettered'"))
+
+    consume(db, "IF m.id <> 'm0' THEN RAISE insufficient_privilege; END IF;", max_attempts=2, retry_delay="0")
+    publish_numbers(db, range(1, 10))
+    await_consumer(db, dead_lettered=9, in_flight=0)
+    assert not reported()
+    db.restart_worker(60)
+    publish_numbers(db, [10])
+    eventually(reported)
+    publish_numbers(db, [0])
+    await_consumer(db, acked=1, problem=None)
+    assert not reported()
