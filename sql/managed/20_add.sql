@@ -130,7 +130,11 @@ DECLARE
 BEGIN
     IF o.properties IS NULL THEN
         o.origin := coalesce(o.origin, s.origin);
-        IF o.headers IS NOT NULL OR 3072 + pg_column_size(o) > s.max_headers_size THEN
+        -- Small, flat headers with ordinary names and numbers need no closer look.  They encode to under twice their text.
+        IF 3072 + 2 * octet_length(concat(o.type, o.correlation_id, o.causation_id, o.origin, o.headers)) > s.max_headers_size
+           OR o.headers IS NOT NULL AND (o.headers @? 'strict $.keyvalue() ? (
+               @.key like_regex "^(x-acemq-|x-schedule-|B?CC$|$|.{33})" flag "s" || @.value.type() == "object" || @.value.type() == "array"
+               || @.value.type() == "number" && @.value != 0 && (@.value.abs() < 1e-9 || @.value.abs() > 1e18))') IS NOT FALSE THEN
             PERFORM acemq._check_headers(o, s.max_headers_size);
         END IF;
     END IF;

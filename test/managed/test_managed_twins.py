@@ -120,6 +120,13 @@ def test_random_calls(both, functions, threshold, long_run):
         fetch(plain, table)
 
 
+@pytest.mark.parametrize("via", ["outbox", "ladder"])
+def test_every_odd_header(both, via):
+    for headers in HEADERS[1]:
+        call = "SELECT acemq.schedule_in('1 h', 'e', 'k', '1', headers => %s, via => %s)", (headers, via)
+        assert outcome(both[1], *call) == outcome(both[0], *call), headers
+
+
 def test_row_changes(both):
     changes = """
         SET timezone = 'Asia/Tokyo'; SET datestyle = 'SQL, DMY';
