@@ -21,7 +21,7 @@ BEGIN
                  AND NOT pg_has_role(relowner, current_user, 'USAGE')) THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'acemq-relay cannot serve tables that were transferred',
             HINT = 'Return the tables to the owner of the extension.';
-    ELSIF acemq._read_relay() ? 'worker_pid' AND acemq._read_setup() @> '{"relay_on": true}' THEN
+    ELSIF acemq._read_setup() @> '{"preloaded": true, "relay_on": true}' THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'the relay in the server serves this database',
             HINT = 'Stop acemq-relay, or turn acemq.relay off for this database and call acemq.worker_restart().';
     END IF;

@@ -52,7 +52,8 @@ def write(database, seed, done):
     """Asynchronous commits, so that a crash loses some; a few commit late or roll back."""
     rng = random.Random(seed)
     while not done.wait(0.1):
-        with contextlib.suppress(psycopg2.OperationalError, psycopg2.InterfaceError), \
+        # psycopg2 reports a connection that is lost during a commit as a plain DatabaseError.
+        with contextlib.suppress(psycopg2.DatabaseError, psycopg2.InterfaceError), \
                 contextlib.closing(database.cluster.connect(database.name, False)) as connection:
             while not done.is_set():
                 fetch(connection, "SET synchronous_commit = off;" + WRITE, (rng.randrange(8),))
@@ -103,7 +104,8 @@ def test_random_faults(plain, vhost, broker, long_run):
         writers = [threads.submit(write, plain, seed, done) for seed in range(3)]
         for fault in itertools.islice(faults(plain, broker, pool, proxy, relays, rng), 100 if long_run else 7):
             before = plain.value(published)
-            await_until(lambda: plain.value(published) > before, 90, lambda: [r.logged() for r in relays], interval=0.1)
+            await_until(lambda: plain.value(published) > before, 90,
+                        lambda: [plain.status(), writers, *(relay.logged() for relay in relays)], interval=0.1)
             time.sleep(rng.random() / 10)
             fault()
         done.set()
