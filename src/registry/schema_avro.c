@@ -139,11 +139,13 @@ load_version(text *subject, int32 version)
 	{
 		row = schema_get_version(subject, version);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
 		cache.loading--;
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	cache.loading--;
 	return remember(row);
 }
 
