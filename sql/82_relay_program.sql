@@ -252,9 +252,9 @@ CREATE FUNCTION acemq._relay_heartbeat(
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
 SET enable_seqscan = off SET enable_sort = off AS $$
 DECLARE
-    installed constant text := substring(acemq.version() FROM 'SQL (\S+)');
+    installed constant text := substring(acemq.version() FROM 'SQL ([^ ]+)');
 BEGIN
-    IF substring(installed FROM '^\d+\.\d+') IS DISTINCT FROM substring(program_version FROM '^\d+\.\d+') THEN
+    IF substring(installed FROM '^[0-9]+[.][0-9]+') IS DISTINCT FROM substring(program_version FROM '^[0-9]+[.][0-9]+') THEN
         RAISE object_not_in_prerequisite_state USING HINT = 'Update the older of the two.',
             MESSAGE = format('acemq-relay %s does not fit schema version %s', program_version, installed);
     END IF;
