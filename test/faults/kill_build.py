@@ -69,7 +69,8 @@ def make_server():
         shutil.copy2(os.path.join(bin_dir, program), root + bin_dir)
     _link_all(library_dir, root + library_dir)
     _link_all(share_dir, root + share_dir)
-    subprocess.run(["make", "-s", "-C", tree, "install", f"PG_CONFIG={_PG_CONFIG}", "with_llvm=no",
+    subprocess.run(["make", "-s", "-C", tree, "install", f"PG_CONFIG={_PG_CONFIG}",
+                    "--assume-old=managed/acemq-relay", "--assume-old=install-relay",  # it has no kill points
                     f"DESTDIR={root}"], check=True)
     return root + bin_dir
 

@@ -22,12 +22,12 @@ static uint64 settled;
 static bool seen[MOST_STEPS + 1];
 static bool lost;
 
-/* In place of the real one: we are in at once, and requests whose answer is not there yet fail. */
-bool
-broker_login(BrokerConn *c, const BrokerEndpoint *endpoint, const BrokerOptions *options, BrokerError *error)
+/* In place of the library's: we are in at once. */
+amqp_rpc_reply_t
+amqp_login_with_properties(amqp_connection_state_t state, const char *vhost, int channel_max, int frame_max,
+                           int heartbeat, const amqp_table_t *properties, amqp_sasl_method_enum sasl_method, ...)
 {
-	c->io_timeout_ms = 0;
-	return true;
+	return (amqp_rpc_reply_t){.reply_type = AMQP_RESPONSE_NORMAL};
 }
 
 /* ---- what comes out ---- */
@@ -374,6 +374,7 @@ fuzz_one(Input *input)
 	conn = peer_connect(&error);
 	asked_on = 0;
 	MUST(conn != NULL);
+	conn->io_timeout_ms = 0; /* requests whose answer is not there yet fail */
 	for (int i = 0; i < 3; i++)
 	{
 		static const int channels[] = {BROKER_CHANNEL_CONSUME, BROKER_CHANNEL_MAIN, BROKER_CHANNEL_PROBE};

@@ -41,7 +41,10 @@ def consume(db, code="", queue="q", returns="void", declare=True, **options):
     """A classic queue, a handler() named handle_QUEUE and a consumer named like the queue; waits until it consumes."""
     if declare:
         db.vhost.declare(queue)
-    call(db, "consumer_create", queue, queue, handler(db, code, f"handle_{queue}", returns), **options)
+    function = handler(db, code, f"handle_{queue}", returns)
+    # A process that is older than the function would repeat a failed call, and calls() would vary.  This replaces it.
+    db.sql("CREATE TYPE deploy AS ENUM (); DROP TYPE deploy")
+    call(db, "consumer_create", queue, queue, function, **options)
     await_consumer(db, queue, state="consuming")
 
 
