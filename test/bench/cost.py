@@ -217,5 +217,5 @@ PARTS = (("memory", memory), ("due time", schedule), ("WAL", wal), ("broker back
 def measure(stage):
     with stage.database("cost", acemq__origin=ORIGIN) as database:
         for name, part in PARTS:
-            if stage.wants(name) or not stage.match:
+            if stage.wants(name):
                 yield from part(stage, database)

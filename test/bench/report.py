@@ -1,38 +1,17 @@
 #!/usr/bin/python3
-"""How results look: lines on the terminal, tables and charts in docs/performance.md.
+"""How results look on the terminal.
 
-    test/bench/report.py --write docs/performance.md run.json
+    test/bench/report.py run.json
 
-updates the table under each part's heading, row by row, and the charts beside
-the page.  The text, which names the hardware and the method, is left alone.
-
-May depend on: figures.py, plot.py.
+May depend on: figures.py.
 """
 
 import argparse
 import datetime
 import json
 import os
-import re
 
-import plot
 from figures import verdict
-
-HEAD = "| Case | Unit | acemq | Baseline | Ratio | Range | Goal |\n|---|---|--:|--:|--:|---|---|\n"
-PARTS = {
-    "relay": "Relay throughput",
-    "latency": "Latency",
-    "add": "Adding",
-    "flatness": "Relay with a large or bloated table",
-    "cost": "Resources and recovery",
-    "idempotency": "Idempotency store",
-    "registry": "Schema registry",
-    "consume": "Consuming",
-    "request": "Request and replay",
-    "saga": "Sagas",
-    "trigger": "Row changes",
-}
-CHARTS = {"latency": plot.latency, "flatness": plot.backlog}
 
 
 # ---- where it was measured ----
@@ -92,67 +71,24 @@ def heading(results):
     quick = "; QUICK: rough figures" if made["quick"] else ""
     return (f"{here['cores']} cores, {here['memory_mb']} MB, {here['cpu']}; PostgreSQL {made['postgresql']}, "
             f"RabbitMQ {made['rabbitmq']}; {made['rounds']} rounds; load {here['load_average']:.1f}{quick}\n"
-            f"{'':62} {'ours':>10} {'baseline':>10} {'':10} {'ratio':>6}  {'must':8} {'stretch':8} reached")
+            f"{'':62} {'ours':>10} {'baseline':>10} {'':10} {'ratio':>6}  {'must':8} {'stretch':8} reached rounds")
 
 
 def line(result):
     must, stretch = limits(result)
     return (f"{result['part'] + ': ' + result['name']:62} {number(result['ours']):>10} "
-            f"{number(result.get('baseline')):>10} {result['unit']:10} {ratio(result):>6}  {must:8} {stretch:8} {verdict(result)}")
-
-
-# ---- page ----
-
-def row(result):
-    cells = [result["name"], result["unit"], number(result["ours"]), number(result.get("baseline")), ratio(result),
-             spread(result), limits(result)[0]]
-    return "| " + " | ".join(cells) + " |\n"
-
-
-def with_figures(text, title, figures):
-    """The page with these rows replaced in, or added to, the table under the title."""
-    if f"\n## {title}\n" not in text:
-        text += f"\n## {title}\n\n{HEAD}"
-    table = re.search(rf"\n## {re.escape(title)}\n(?:(?!## ).*\n)*?{re.escape(HEAD)}((?:\|.*\n)*)", text)
-    if not table:
-        raise SystemExit(f'the section "{title}" has no table that begins with\n{HEAD}')
-    rows = {old.split("|")[1].strip(): old for old in table[1].splitlines(keepends=True)}
-    rows.update((result["name"], row(result)) for result in figures)
-    return text[:table.start(1)] + "".join(rows.values()) + text[table.end(1):]
-
-
-def write(page, runs):
-    """Put these runs into the page.  Of what was measured more than once the last counts; charts show these runs alone."""
-    if any(results["settings"]["quick"] for results in runs):
-        raise SystemExit("the figures of a --quick run are too rough for the manual")
-    with open(page, encoding="utf-8") as existing:
-        text = existing.read()
-    parts = {}
-    for results in runs:
-        for result in results["figures"]:
-            parts.setdefault(result["part"], {})[result["name"]] = result
-    for part, figures in parts.items():
-        text = with_figures(text, PARTS.get(part, part), figures.values())
-        drawing = CHARTS[part](figures.values()) if part in CHARTS else None
-        if drawing:
-            with open(f"{os.path.splitext(page)[0]}-{part}.svg", "w", encoding="utf-8") as out:
-                out.write(drawing)
-    with open(page, "w", encoding="utf-8") as out:
-        out.write(text)
+            f"{number(result.get('baseline')):>10} {result['unit']:10} {ratio(result):>6}  {must:8} {stretch:8} {verdict(result):8}"
+            f"{spread(result)}")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("results", nargs="+", help="files that test/bench/run --json wrote, the oldest first")
-    parser.add_argument("--write", metavar="PAGE", help="put tables and charts into this page; else show the lines")
     options = parser.parse_args()
     loaded = []
     for path in options.results:
         with open(path, encoding="utf-8") as results:
             loaded.append(json.load(results))
-    if options.write:
-        write(options.write, loaded)
-        return
     for results in loaded:
         print(heading(results))
         for figure in results["figures"]:

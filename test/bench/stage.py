@@ -48,10 +48,11 @@ def json_body(size):
 class Stage:
     """Use it as a context manager; everything it started ends with it."""
 
-    def __init__(self, quick=False, rounds=5, match=""):
+    def __init__(self, quick=False, rounds=5, match="", cases=None):
         self.quick = quick
         self.rounds = rounds
         self.match = match
+        self.cases = cases
         self._servers = contextlib.ExitStack()
 
     def __enter__(self):
@@ -77,7 +78,7 @@ class Stage:
 
     def wants(self, name):
         """Whether a figure of this name was asked for."""
-        return self.match in name
+        return self.match in name and (self.cases is None or name in self.cases)
 
     # -- databases -------------------------------------------------------------
 

@@ -1,0 +1,63 @@
+"""The figures that docs/performance.md shows, and writing them into its tables."""
+
+import pathlib
+import re
+
+PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/performance.md"
+
+# The first cell of a row: the part that measures it, and the start of the figure's name.
+ROWS = {
+    "`outbox_add`, one per transaction": ("add", "one a transaction, 1 client, 300 B, commit on, text"),
+    "`outbox_add`, 1,000 in a statement": ("add", "1,000 a statement, 1 client, 300 B, commit on, text"),
+    "Business transaction, 8 clients": ("add", "business transaction, 8 clients, 300 B, commit on, text"),
+    "`outbox_trigger`, inserting a row": ("trigger", "outbox_trigger, insert 1 row"),
+    "WAL per message": ("cost", "WAL of a message"),
+    "Relay": ("relay", "quorum queue, 300 B, window 1000"),
+    "Relay, 8 kB messages": ("relay", "quorum queue, 8000 B, window 1000"),
+    "`acemq-relay`": ("managed", "acemq-relay against"),
+    "`outbox_add` of the plain SQL install": ("managed", "outbox_add in PL/pgSQL"),
+    "Commit to delivery, p50": ("latency", "quorum queue, idle, p50"),
+    "Commit to delivery, p99": ("latency", "quorum queue, idle, p99"),
+    "Due time to delivery, p99": ("cost", "due time to delivery, p99"),
+    "Worker's memory, 8 kB messages": ("cost", "private memory of the worker"),
+    "Consumer, default options": ("consume", "default options"),
+    "Consumer, best options": ("consume", "concurrency"),
+    "Stream reader": ("consume", "stream reader"),
+    "Publish to committed effect, p50": ("consume", "publish to committed effect"),
+    "`request`, round trip, p50": ("request", "round trip"),
+    "`replay`": ("request", "replay"),
+    "Local saga steps": ("saga", "local steps"),
+    "`avro_decode`, 20 fields": ("avro", "decode 20 fields"),
+    "Avro consumer": ("avro", "consumer"),
+}
+
+PARTS = {part for part, _ in ROWS.values()}
+
+# The cases that give those figures, as the parts name them to Stage.wants().
+CASES = {
+    "one a transaction, 1 client, 300 B, commit on", "1,000 a statement, 1 client, 300 B, commit on",
+    "business transaction, 8 clients, 300 B, commit on", "quorum queue, 300 B, window 1000",
+    "quorum queue, 8000 B, window 1000", "quorum queue, idle", "WAL", "due time",
+    "memory", "round_trip", "replay", "rates", "latency", "decode", "consumer",
+    "acemq-relay against the built-in relay", "outbox_add in PL/pgSQL against C, one per transaction",
+}
+
+
+def two_digits(value):
+    rounded = float(f"{value:.2g}")
+    return f"{rounded:,.0f}" if rounded >= 10 else f"{rounded:#.2g}"
+
+
+def write(figures):
+    """Replace the second and third cell of each row that was measured."""
+    text = PAGE.read_text()
+    for label, (part, name) in ROWS.items():
+        figure = next((f for f in figures if f["part"] == part and f["name"].startswith(name)), None)
+        if figure:
+            ratio = two_digits(figure["ratio"]) + " x" if "ratio" in figure else ""
+            text, found = re.subn(rf"^\| {re.escape(label)} \|[^|]*\|[^|]*\|",
+                                  f"| {label} | {two_digits(figure['ours'])} {figure['unit']} | {ratio} |",
+                                  text, flags=re.M)
+            if not found:
+                raise SystemExit(f'{PAGE.name} has no row "{label}"')
+    PAGE.write_text(text)
