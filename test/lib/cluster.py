@@ -350,4 +350,4 @@ class Database:
 def fetch(connection, query, params=None):
     with connection.cursor() as cursor:
         cursor.execute(query, params)
-        return cursor.fetchall() if cursor.description else []
+        return cursor.fetchall() if cursor.description is not None else []
