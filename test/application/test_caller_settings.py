@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cluster import fetch
-from consuming import WAIT, publish
+from consuming import WAIT, consume, publish
 
 UNUSUAL = {
     "DateStyle": "SQL, DMY", "IntervalStyle": "sql_standard", "TimeZone": "Asia/Kolkata", "extra_float_digits": "-10",
@@ -24,6 +24,10 @@ SHADOW = """
     CREATE FUNCTION shadow.lower(text) RETURNS text RETURN 'shadow';
     CREATE FUNCTION shadow.now() RETURNS timestamptz RETURN timestamptz 'epoch';
     CREATE FUNCTION shadow.clock_timestamp() RETURNS timestamptz RETURN timestamptz 'epoch'"""
+
+AVRO = json.dumps({"type": "record", "name": "r", "fields": [
+    {"name": "n", "type": "double", "default": 0.12345678901234}, {"name": "b", "type": "bytes", "default": "é"},
+    {"name": "at", "type": {"type": "long", "logicalType": "local-timestamp-micros"}}]})
 
 # In one transaction, in this order.  They select nothing that is random or depends on the clock.
 CALLS = [
@@ -48,6 +52,9 @@ CALLS = [
     "acemq.idempotency_confirmed('k'), acemq.idempotency_forget('k'), acemq.idempotency_purge()",
     """acemq.schema_register('s', 'json', '{}') IS NULL AS a, acemq.schema_import(70, 't', 'json', '[]') IS NULL""",
     "(acemq.schema_latest('s')).format, (acemq.schema_by_id(70)).subject, definition FROM acemq.schema_versions('s')",
+    f"acemq.schema_set_compatibility('v', 'full'), acemq.schema_register('v', 'avro', $${AVRO}$$) IS NULL",
+    """* FROM acemq.schema_check('v', '"int"')""",
+    """acemq.avro_decode(acemq.avro_encode('v', '{"at": "2026-03-01T08:00:00"}'))""",
     "acemq.claim_check_get(k), acemq.claim_check_delete(k) FROM acemq.claim_check_put('é') k",
     "acemq.claim_check_decode(b), length(acemq.claim_check_key(b)) FROM acemq.claim_check_encode('é', 0) b",
     "acemq.claim_check_purge('1 day'), acemq.partition('é', 7), acemq.partitioned_routing_key('b', 'é', 7)",
@@ -60,6 +67,7 @@ CALLS = [
     "broker, retired FROM acemq.status",
     "DISTINCT name FROM acemq.metrics ORDER BY 1",
     '"check" FROM acemq.doctor()',
+    "acemq.diagram(), acemq.version()",
     "acemq.relay_pause(), acemq.relay_resume()",
 ]
 
@@ -98,6 +106,37 @@ def test_functions_give_the_same_results(db):
     usual, unusual = results(db, {}), results(db, UNUSUAL)
     for query in CALLS:
         assert unusual[query] == usual[query] != [], query
+
+
+def test_functions_that_wait_for_the_broker(db):
+    db.sql(SHADOW)
+    db.sql("CREATE FUNCTION step(data jsonb) RETURNS jsonb RETURN data")
+    consume(db, "RETURN m.payload;", returns="jsonb", mode="serve")
+    session = session_with(db, UNUSUAL)
+    session.autocommit = True
+    assert fetch(session, """SELECT acemq.request('', 'q', '0.12345678901234'),
+                             (acemq.request_bytes('', 'q', '"é"')).payload""") == [(0.12345678901234, "é")]
+
+    fetch(session, "SELECT acemq.declare_queue('new'), acemq.outbox_add('', 'new', '1')")
+    fetch(session, "SELECT acemq.topology_wait('60 s'), acemq.outbox_sweep('60 s')")
+    assert db.vhost.count("new") == 1
+
+    fetch(session, """SELECT acemq.saga_define('s', '[{"name": "a", "action": "step"}]')""")
+    (run,) = fetch(session, "SELECT acemq.saga_start('s', '{}')")
+    fetch(session, "RESET default_transaction_isolation")  # saga_wait() refuses a fixed snapshot
+    assert fetch(session, "SELECT state FROM acemq.saga_wait(%s)", run) == [("complete",)]
+    fetch(session, "SELECT acemq.saga_drop('s'), acemq.consumer_drop('q')")
+    assert db.sql("SELECT name FROM acemq.consumers") == []
+    assert fetch(session, "SELECT acemq.worker_restart()") == [(True,)]
+
+
+def test_functions_for_testing(cluster):
+    with cluster.database("without_broker") as db:
+        db.sql(SHADOW)
+        session = session_with(db, UNUSUAL)
+        fetch(session, "SELECT acemq.outbox_add('', 'q', '0.12345678901234')")
+        assert fetch(session, "SELECT payload FROM acemq.test_messages()") == [(0.12345678901234,)]
+        assert fetch(session, "SELECT acemq.test_reset(); SELECT FROM acemq.outbox") == []
 
 
 def test_no_function_depends_on_standard_conforming_strings(db):
