@@ -102,16 +102,23 @@ def test_random_faults(plain, vhost, broker, long_run):
         threads = stack.enter_context(concurrent.futures.ThreadPoolExecutor())
         stack.callback(done.set)
         writers = [threads.submit(write, plain, seed, done) for seed in range(3)]
-        for fault in itertools.islice(faults(plain, broker, pool, proxy, relays, rng), 100 if long_run else 7):
-            before = plain.value(published)
+
+        def await_progress(before):
             await_until(lambda: plain.value(published) > before, 90,
                         lambda: [plain.status(), writers, *(relay.logged() for relay in relays)], interval=0.1)
+
+        for fault in itertools.islice(faults(plain, broker, pool, proxy, relays, rng), 100 if long_run else 7):
+            await_progress(plain.value(published))
             time.sleep(rng.random() / 10)
             fault()
         done.set()
         for writer in writers:
             writer.result()
-        await_until(lambda: plain.status()["pending"] == 0, 120, interval=0.2)
+        # The backlog depends on the machine, so only a stall is a failure.
+        total = plain.value("SELECT count(*) FROM acemq.outbox")
+        while (sent := plain.value(published)) < total:
+            await_progress(sent)
+        assert plain.status()["pending"] == 0
 
     count = vhost.count("q")
     with vhost.collect("q") as collector:
