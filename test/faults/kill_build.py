@@ -56,7 +56,7 @@ def _build(directory):
         else:
             shutil.copy(source, directory)
     subprocess.run(["make", "-s", "-j2", "-C", directory, f"PG_CONFIG={_PG_CONFIG}", "with_llvm=no",
-                    "COPT=-DACEMQ_KILL_POINTS -DRELAY_LANES_MAX=100 -O1 -g0", "acemq.so"], check=True)
+                    "COPT=-DACEMQ_KILL_POINTS -DRELAY_LANES_MAX=100 -O0 -g0", "acemq.so"], check=True)
 
 
 def make_server():
