@@ -12,7 +12,7 @@ import processes
 from cluster import Cluster, bin_dir
 
 # Programs and the build system find all of them relative to their own place.
-_COPIED = ("--bindir", "--pkglibdir", "--sharedir", "--includedir-server")
+_COPIED = ("--bindir", "--pkglibdir", "--sharedir", "--includedir", "--includedir-server")
 
 
 def _pg_config(what, program=None):
