@@ -88,7 +88,7 @@ def free_ports(count):
     still be faster, so first starts are tried again with other ports.  Those of
     tests that run at the same time are each one's own.
     """
-    share = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % _PORT_SHARES
+    share = int(os.environ.get("PYTEST_XDIST_WORKER", f"gw{_PORT_SHARES - 1}").removeprefix("gw")) % _PORT_SHARES
     with open("/proc/sys/net/ipv4/ip_local_port_range", encoding="ascii") as settings:
         first_outgoing = int(settings.read().split()[0])
     held = []
