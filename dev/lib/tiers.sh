@@ -124,10 +124,10 @@ sanitized_pgtap() {
 
 # What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it, messages in.
 sanitized_broker() {
-	local tests=(broker/test_smoke.py broker/test_claim_check.py
+	local tests=(broker/test_smoke.py
 		broker/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
 		broker/test_scheduler.py::test_{what_arrives,malformed_messages}
-		consumer/test_consumer_{any_bytes,messages}.py)
+		consumer/test_consumer_any_bytes.py)
 	[ "$long" = no ] || tests=(broker consumer patterns request streams topology)
 	PG_CONFIG=$sanitized_config run_pytest sanitize "${tests[@]/#/$tree/test/}"
 }
