@@ -8,19 +8,19 @@
  * while a handler still runs a message of an earlier subscription.
  *
  * Draining returns the prefetched messages to their queue, which may count that
- * toward a delivery limit.  So no cause may drain a consumer again and again.
+ * toward a delivery limit.  So no cause may drain a consumer again and again:
+ * redelivery.c decides when it must keep its messages instead.
  */
 #include "intake.h"
 
 #include "backlog.h"
 #include "base/backoff.h"
 #include "base/server_text.h"
-#include "config/guc.h"
 #include "config/link_options.h"
 #include "identify.h"
 #include "jobs/crashes.h"
-#include "process/db.h"
 #include "redelivery.h"
+#include "status.h"
 #include "stream.h"
 #include "topology/applier.h"
 
@@ -29,10 +29,7 @@
 
 #define RETRY_FIRST_MS    250
 #define RETRY_MAX_MS      5000
-#define DRAIN_TIMEOUT_MS  20000  /* for a standby; a running handler is bounded by its own timeout */
-#define REPORT_AFTER_MS   5000   /* a wait this long is shown as a problem */
-#define REPORT_FAILED     10     /* and so are this many failed messages in a row */
-#define PAUSE_HOLD_MS     300000 /* see must_hold() */
+#define DRAIN_TIMEOUT_MS  20000 /* for a standby; a running handler is bounded by its own timeout */
 #define NO_SPILL_MS       60000
 #define RECOVERY_MS       3000
 #define MIN_RIVAL_WAIT_MS 10000
@@ -64,14 +61,9 @@ struct Intake
 	char stop_reason[CONSUMER_TEXT]; /* "" unless it is stopped */
 	int failures;                    /* since it last worked */
 	TimestampTz retry_at;            /* no start before this */
-	bool requeued;                   /* it has returned its messages for a JOB_STOP */
 	TimestampTz rivals_since;        /* see must_wait_for_rivals(); 0: it is not waiting */
 	const char *rival;
-	TimestampTz paused_at;
 	TimestampTz no_spill_until; /* temporary files have failed, so it takes one message at a time; 0: they have not */
-	TimestampTz failing_since;  /* the first retry in place since a message was accepted; 0: none */
-	Replacement replacement;    /* how redelivery_replace() last ended */
-	TimestampTz replace_at;
 
 	bool refused; /* by the broker, for the first time; see intake_take_refusal() */
 
@@ -84,8 +76,8 @@ struct Intake
 	Subscription *subscriptions[ACEMQ_MAX_HANDLERS];
 	bool attaching; /* a stream reader that has not got its first message */
 
-	ConsumerStats stats;
-	bool stats_changed;
+	Redelivery redelivery;
+	ConsumerStatus status;
 };
 
 /* ---- changing phase ---- */
@@ -150,11 +142,7 @@ intake_create(const ConsumerSpec *definition, const ConsumerStats *inherited)
 	Intake *intake = MemoryContextAllocZero(TopMemoryContext, sizeof(Intake));
 
 	crashes_open();
-	if (inherited != NULL)
-		intake->stats = *inherited;
-	else
-		intake->stats.state_since = GetCurrentTimestamp();
-	intake->stats.id = definition->id;
+	status_init(&intake->status, definition, inherited);
 	intake->definition = *definition;
 	return intake;
 }
@@ -172,14 +160,11 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 	{
 		intake->retry_at = 0;
 		intake->failures = 0;
-		intake->requeued = false;
 		intake->stop_reason[0] = '\0';
 	}
-	if (!intake->definition.paused)
-		intake->paused_at = clock->now;
+	redelivery_define(&intake->redelivery, &intake->definition, definition, clock);
+	status_define(&intake->status, definition);
 	intake->definition = *definition;
-	strlcpy(intake->stats.name, definition->name, sizeof(intake->stats.name));
-	strlcpy(intake->stats.queue, definition->queue, sizeof(intake->stats.queue));
 
 	if (intake->phase == PHASE_REREADING && definition->problem[0] != '\0')
 		stop(intake, definition->problem, clock);
@@ -256,15 +241,6 @@ attach_to_stream(Intake *intake, Delivery *delivery, StepClock *clock)
 	return false;
 }
 
-/* Show an error as the consumer's last one. */
-static void
-note_error(Intake *intake, const char *error, StepClock *clock)
-{
-	copy_clipped(intake->stats.last_error, sizeof(intake->stats.last_error), error);
-	intake->stats.last_error_at = clock->now;
-	intake->stats_changed = true;
-}
-
 void
 intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, StepClock *clock)
 {
@@ -284,7 +260,7 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 		intake->no_spill_until = TimestampTzPlusMilliseconds(clock->now, NO_SPILL_MS);
 	if (error != NULL)
 	{
-		note_error(intake, error, clock);
+		status_note_error(&intake->status, error, clock);
 		drain(intake, clock);
 	}
 	else if (message->state != BROKER_DELIVERY_WHOLE)
@@ -295,26 +271,11 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 		backlog_add(intake->backlog, delivery, identify_ordering_key(&intake->definition, message));
 }
 
-/* Count an attempt, which also shows that the consumer works. */
+/* An attempt shows that the consumer works, and how long its jobs take. */
 static void
-count_attempt(Intake *intake, const JobResult *result)
+note_attempt(Intake *intake, const JobResult *result)
 {
-	ConsumerCounters *counters = &intake->stats.counters;
-
-	counters->outcomes[result->outcome]++;
-	counters->duration_us[result->outcome] += result->duration_us;
-	counters->buckets[duration_bucket(result->duration_us)]++;
-	counters->attempts += result->attempt;
-	counters->unkeyed += result->unkeyed;
-	counters->answered += result->answered;
-	counters->unanswerable += result->unanswerable;
 	intake->typical_us += (result->duration_us - intake->typical_us) / 8;
-
-	if (result->outcome == CONSUME_ACKED)
-		intake->failing_since = intake->stats.failed_in_a_row = 0;
-	else if (result->outcome != CONSUME_DUPLICATE && result->outcome != CONSUME_RETRIED &&
-	         result->outcome != CONSUME_IN_PROGRESS)
-		intake->stats.failed_in_a_row++;
 	if (intake->phase == PHASE_CONSUMING && !backlog_has_stopped(intake->backlog))
 	{
 		intake->failures = 0;
@@ -322,24 +283,18 @@ count_attempt(Intake *intake, const JobResult *result)
 	}
 }
 
-/*
- * A handler process cannot work.  Return the messages once, so that another consumer
- * can have them.  If the check passes and they come back and still fail, as on a
- * full disk, keep them.  Returns when to try this one again.
- */
+/* A handler process cannot work.  Returns when to try this delivery again. */
 static TimestampTz
 take_stop(Intake *intake, Delivery *delivery, const JobResult *result, StepClock *clock)
 {
-	intake->stats.counters.set_aside_failed += result->set_aside_failed;
 	if (intake->phase == PHASE_DRAINING)
 		return 0;
-	if (intake->phase == PHASE_CONSUMING && intake->requeued &&
-	    (delivery->returns >= 0 || intake->failures > 0 || backlog_most_returns(intake->backlog) >= 0))
+	if (intake->phase == PHASE_CONSUMING &&
+	    redelivery_holds_through_stop(&intake->redelivery, intake->backlog, intake->failures > 0))
 	{
 		copy_clipped(intake->stop_reason, sizeof(intake->stop_reason), result->error);
 		return next_try(backlog_count_stop(intake->backlog, delivery), clock);
 	}
-	intake->requeued |= intake->phase == PHASE_CONSUMING;
 	stop(intake, result->error, clock);
 	return 0;
 }
@@ -351,7 +306,7 @@ take_done(Intake *intake, Delivery *delivery, const JobResult *result, StepClock
 	backlog_remove(intake->backlog, delivery);
 	if (delivery != intake->check)
 	{
-		count_attempt(intake, result);
+		note_attempt(intake, result);
 		crashes_forget(delivery->job.fingerprint);
 		subscription_finish(delivery, clock);
 	}
@@ -365,21 +320,16 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 	Intake *intake = owner;
 	TimestampTz not_before = 0;
 
-	intake->stats_changed = true;
-	if (result->status != JOB_NOT_RUN && result->error[0] != '\0')
-		note_error(intake, result->error, clock);
-
+	status_count_result(&intake->status, &delivery->job, result, clock);
 	switch (result->status)
 	{
 		case JOB_DONE:
 			take_done(intake, delivery, result, clock);
 			return;
 		case JOB_RETRY:
-			count_attempt(intake, result);
+			note_attempt(intake, result);
 			delivery->job.retries += result->outcome == CONSUME_RETRIED;
 			not_before = GetCurrentTimestamp() + result->delay_us;
-			if (intake->failing_since == 0)
-				intake->failing_since = clock->now;
 			break;
 		case JOB_STOP:
 			not_before = take_stop(intake, delivery, result, clock);
@@ -390,7 +340,6 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			drain(intake, clock);
 			break;
 		case JOB_CRASHED:
-			intake->stats.counters.crashes++;
 			delivery->job.redelivered = true;
 			if (delivery->job.kind == JOB_HANDLE)
 				crashes_add(delivery->job.fingerprint);
@@ -411,9 +360,9 @@ intake_lose_subscription(Subscription *subscription, const char *reason, StepClo
 
 	topology_suspect(SYMPTOM_NO_QUEUE);
 	subscription_abandon(subscription);
-	note_error(intake, intake_broker_text(reason), clock);
+	status_note_error(&intake->status, intake_broker_text(reason), clock);
 	if (intake->phase != PHASE_DRAINING)
-		stop(intake, intake->stats.last_error, clock);
+		stop(intake, intake->status.stats.last_error, clock);
 }
 
 void
@@ -425,13 +374,6 @@ intake_lose_connection(Intake *intake, StepClock *clock)
 }
 
 /* ---- phases ---- */
-
-/* A stream reader's acknowledgements remove nothing, so they need no standby. */
-static bool
-lacks_standby(const Intake *intake, const Conditions *conditions)
-{
-	return conditions->standby_lost && !intake->definition.is_stream;
-}
 
 /* The prefetch that a new subscription would get. */
 static int
@@ -449,8 +391,8 @@ wanted_prefetch(const Intake *intake)
 static bool
 may_start(const Intake *intake, const Conditions *conditions, StepClock *clock)
 {
-	if (!conditions->may_run || conditions->conn == NULL || !is_enabled(intake) || lacks_standby(intake, conditions) ||
-	    !step_reached(clock, intake->retry_at))
+	if (!conditions->may_run || conditions->conn == NULL || !is_enabled(intake) ||
+	    lacks_standby(&intake->definition, conditions) || !step_reached(clock, intake->retry_at))
 		return false;
 	return intake->definition.ordered_by == NULL || step_elapsed(clock, conditions->resumed_at, RECOVERY_MS);
 }
@@ -590,11 +532,11 @@ advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
 	else if (intake->nsubscriptions < wanted && add_subscription(intake, conn))
 		return;
 	if (result == BROKER_DENIED)
-		note_error(intake, intake_broker_text(denial.text), clock);
+		status_note_error(&intake->status, intake_broker_text(denial.text), clock);
 	else if (result == BROKER_DONE && intake->nsubscriptions < wanted)
-		note_error(intake,
-		           psprintf("the broker has channels for only %d of %d subscriptions", intake->nsubscriptions, wanted),
-		           clock);
+		status_note_error(
+		    &intake->status,
+		    psprintf("the broker has channels for only %d of %d subscriptions", intake->nsubscriptions, wanted), clock);
 	if (intake->attaching &&
 	    !stream_pin_last(&intake->definition.position, new_job(intake, JOB_CHECK), intake->phase_since))
 		stop(intake, "", clock);
@@ -617,15 +559,13 @@ owes_since(const Intake *intake)
 static void
 advance_draining(Intake *intake, StepClock *clock)
 {
-	if (intake->borrower.processes > 0 || intake->replacement == REPLACED_SOME)
+	if (intake->borrower.processes > 0 || redelivery_is_busy(&intake->redelivery))
 		return;
 	if (owes_since(intake) != DT_NOEND && !step_elapsed(clock, owes_since(intake), DRAIN_TIMEOUT_MS))
 		return;
 
-	if (intake->replacement == REPLACE_FAILED && backlog_most_returns(intake->backlog) >= RETURNS_LAST_CHANCE)
+	if (!redelivery_release(&intake->redelivery, intake->backlog))
 		stop_until_resumed(intake, "messages near the queue's delivery limit could not be copied to the outbox", clock);
-	intake->replacement = REPLACED_NONE;
-	intake->replace_at = 0;
 	while (intake->nsubscriptions > 0)
 		subscription_close(intake->subscriptions[--intake->nsubscriptions]);
 	if (intake->backlog != NULL)
@@ -641,135 +581,41 @@ advance_draining(Intake *intake, StepClock *clock)
 
 /* ---- what acemq.consumers shows ---- */
 
-/* Why it is stopped, or "". */
-static const char *
-why_stopped(const Intake *intake, StepClock *clock)
-{
-	TimestampTz asked_at =
-	    intake->nsubscriptions > 0 ? subscription_asked_at(intake->subscriptions[intake->nsubscriptions - 1]) : 0;
-
-	if (intake->definition.halted)
-		return intake->definition.problem;
-	if (asked_at != 0 && intake->phase != PHASE_DRAINING && step_elapsed(clock, asked_at, acemq_io_timeout))
-		return "its queue does not answer";
-	/* For an offset past its end, a stream sends nothing. */
-	if (intake->attaching && asked_at == 0 && intake->definition.position.fingerprint != 0 &&
-	    step_elapsed(clock, intake->phase_since, REPORT_AFTER_MS))
-		return stream_lacks_position(&intake->definition.position);
-	return intake->stop_reason;
-}
-
-/* What keeps it from starting jobs, or "". */
-static const char *
-why_waiting(const Intake *intake, const Conditions *conditions, StepClock *clock)
-{
-	TimestampTz since = intake->borrower.waiting_since;
-
-	if (!conditions->may_run || conditions->conn == NULL)
-		return conditions->obstacle;
-	if (lacks_standby(intake, conditions))
-		return "no synchronous standby confirms commits, so messages are left in the queue";
-	if (intake->rivals_since != 0)
-		return intake->rival;
-	if (since == 0 || (pool_size() > 0 && !step_elapsed(clock, since, REPORT_AFTER_MS)))
-		return "";
-	return pool_lacks_slots() ? "no background worker is free for a handler process; increase max_worker_processes"
-	                          : "all handler processes are busy; consider increasing acemq.max_handlers";
-}
-
-/* What is wrong although it consumes, or "". */
-static const char *
-why_impaired(const Intake *intake, StepClock *clock)
-{
-	if (owes_since(intake) != DT_NOEND && step_elapsed(clock, owes_since(intake), REPORT_AFTER_MS))
-		return "acknowledgements are waiting for a synchronous standby";
-	if (intake->no_spill_until != 0)
-		return "temporary files could not be written, so it takes one message at a time";
-	if (intake->failing_since != 0 && intake->stats.in_flight >= intake->prefetch && !intake->definition.is_stream &&
-	    step_elapsed(clock, intake->failing_since, REPORT_AFTER_MS))
-		return "messages behind a failing one fill the prefetch and hold up all other keys; see last_error";
-	if (intake->stats.failed_in_a_row >= REPORT_FAILED)
-		return "its last " CppAsString2(
-		    REPORT_FAILED) " messages were all dead-lettered, parked or skipped; see last_error";
-	return "";
-}
-
-/* Has a pause taken effect?  It may still hold messages: see must_hold(). */
-static bool
-is_at_rest(const Intake *intake)
-{
-	return intake->phase != PHASE_DRAINING && intake->borrower.processes == 0 && owes_since(intake) == DT_NOEND;
-}
-
-/* The state, and the problem that goes with it. */
-static ConsumerState
-current_state(const Intake *intake, const Conditions *conditions, const char **problem, StepClock *clock)
-{
-	*problem = "";
-	if (intake->definition.paused)
-		return is_at_rest(intake) ? CONSUMER_PAUSED : CONSUMER_WAITING;
-	*problem = why_stopped(intake, clock);
-	if (**problem != '\0')
-		return CONSUMER_STOPPED;
-	*problem = why_waiting(intake, conditions, clock);
-	if (**problem != '\0' || intake->phase != PHASE_CONSUMING)
-		return CONSUMER_WAITING;
-	*problem = why_impaired(intake, clock);
-	return CONSUMER_CONSUMING;
-}
-
-/* Bring the stats up to date, and log a new reason for being stopped. */
+/* Tell status.c what the consumer is doing. */
 static void
 show_state(Intake *intake, const Conditions *conditions, StepClock *clock)
 {
-	ConsumerStats *stats = &intake->stats;
-	const char *problem;
-	ConsumerState state = current_state(intake, conditions, &problem, clock);
-	int in_flight = 0;
+	Activity activity = {.definition = &intake->definition,
+	                     .borrower = &intake->borrower,
+	                     .consuming = intake->phase == PHASE_CONSUMING,
+	                     .draining = intake->phase == PHASE_DRAINING,
+	                     .stop_reason = intake->stop_reason,
+	                     .rival = intake->rivals_since != 0 ? intake->rival : NULL,
+	                     .attaching_since = intake->attaching ? intake->phase_since : 0,
+	                     .owes_since = owes_since(intake),
+	                     .cannot_spill = intake->no_spill_until != 0,
+	                     .prefetch = intake->prefetch};
 
 	for (int i = 0; i < intake->nsubscriptions; i++)
-		in_flight += subscription_in_flight(intake->subscriptions[i]);
-	intake->stats_changed |= in_flight != stats->in_flight;
-	stats->in_flight = in_flight;
-	if (in_flight == 0)
-		intake->failing_since = 0;
-	if (state == stats->state && strcmp(problem, stats->problem) == 0)
-		return;
-
-	if (state == CONSUMER_STOPPED)
-		ereport(LOG, (errmsg("acemq: consumer \"%s\" is stopped: %s", stats->name, problem),
-		              errhint("Its messages stay in queue \"%s\".", stats->queue)));
-	if (state != stats->state)
-		stats->state_since = clock->now;
-	stats->state = state;
-	copy_clipped(stats->problem, sizeof(stats->problem), problem);
-	intake->stats_changed = true;
+		activity.in_flight += subscription_in_flight(intake->subscriptions[i]);
+	if (intake->nsubscriptions > 0)
+		activity.asked_at = subscription_asked_at(intake->subscriptions[intake->nsubscriptions - 1]);
+	status_update(&intake->status, &activity, conditions, clock);
 }
 
 const ConsumerStats *
 intake_stats(const Intake *intake)
 {
-	return &intake->stats;
+	return &intake->status.stats;
 }
 
 bool
 intake_stats_changed(Intake *intake)
 {
-	bool changed = intake->stats_changed;
-
-	intake->stats_changed = false;
-	return changed;
+	return status_take_changed(&intake->status);
 }
 
 /* ---- a step ---- */
-
-/* An ordered consumer cannot replace its messages by copies, so it keeps those with so many returns if it can. */
-static bool
-must_hold(Intake *intake, int returns)
-{
-	return intake->phase == PHASE_CONSUMING && intake->definition.keeps_order &&
-	       backlog_most_returns(intake->backlog) >= returns;
-}
 
 /* Should it subscribe again, with another prefetch or concurrency? */
 static bool
@@ -778,7 +624,7 @@ must_resize(Intake *intake)
 	return intake->backlog != NULL &&
 	       (intake->prefetch != wanted_prefetch(intake) ||
 	        intake->borrower.max_processes != intake->definition.concurrency) &&
-	       !must_hold(intake, RETURNS_BEFORE_REQUEUE);
+	       !(intake->phase == PHASE_CONSUMING && redelivery_holds_through_resize(intake->backlog, &intake->definition));
 }
 
 /* Give up the subscriptions if the conditions or the definition ask for that. */
@@ -789,10 +635,10 @@ interrupt_if_needed(Intake *intake, const Conditions *conditions, StepClock *clo
 		intake->no_spill_until = 0;
 
 	/* Another server may be the primary by now.  Do not wait for handlers, which may be waiting for the standby. */
-	if (lacks_standby(intake, conditions))
+	if (lacks_standby(&intake->definition, conditions))
 		intake_lose_connection(intake, clock);
-	else if (conditions->may_run && !intake->dropped && intake->definition.paused &&
-	         must_hold(intake, RETURNS_TO_HOLD) && !step_elapsed(clock, intake->paused_at, PAUSE_HOLD_MS))
+	else if (conditions->may_run && !intake->dropped && intake->definition.paused && intake->phase == PHASE_CONSUMING &&
+	         redelivery_holds_through_pause(&intake->redelivery, intake->backlog, &intake->definition, clock))
 		pool_withdraw(&intake->borrower);
 	else if (!conditions->may_run || !is_enabled(intake) || must_resize(intake))
 	{
@@ -801,40 +647,21 @@ interrupt_if_needed(Intake *intake, const Conditions *conditions, StepClock *clo
 	}
 }
 
-/* Replace deliveries that have returned to their queue too often, unless the copies might never be relayed. */
-static void
-replace_redelivered(Intake *intake, const Conditions *conditions, StepClock *clock)
-{
-	Replacement result;
-
-	if (intake->replacement == REPLACED_SOME)
-		intake->replacement = REPLACED_NONE;
-	if (intake->backlog == NULL || !conditions->may_run || intake->dropped || !step_reached(clock, intake->replace_at))
-		return;
-	result = redelivery_replace(intake->backlog, &intake->definition,
-	                            intake->phase == PHASE_DRAINING ? RETURNS_BEFORE_REQUEUE : RETURNS_ON_ARRIVAL,
-	                            &intake->stats.counters, clock);
-	if (result == REPLACED_NONE)
-		return;
-	intake->replacement = result;
-	intake->stats_changed = true;
-	if (result == REPLACE_FAILED)
-		note_error(intake, psprintf("could not copy a redelivered message: %s", db_failure()), clock);
-	if (result != REPLACED_SOME)
-		intake->replace_at =
-		    TimestampTzPlusMilliseconds(clock->now, result == REPLACE_LATER ? RETRY_FIRST_MS : RETRY_MAX_MS);
-	step_again_in(clock, 0);
-}
-
 void
 intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 {
 	Borrower *borrower = &intake->borrower;
 
 	interrupt_if_needed(intake, conditions, clock);
-	replace_redelivered(intake, conditions, clock);
+
+	/* Make no copies that might never be relayed. */
+	if (intake->backlog != NULL && conditions->may_run && !intake->dropped)
+		redelivery_replace(&intake->redelivery, intake->backlog, &intake->definition, intake->phase == PHASE_DRAINING,
+		                   &intake->status, clock);
+	else
+		redelivery_rest(&intake->redelivery);
 	if ((intake->phase != PHASE_CHECKING && intake->phase != PHASE_CONSUMING) || intake->definition.paused ||
-	    intake->replacement == REPLACED_SOME)
+	    redelivery_is_busy(&intake->redelivery))
 		return;
 
 	borrower->max_load = PG_INT32_MAX;

@@ -5,19 +5,10 @@
 #ifndef ACEMQ_INTAKE_H
 #define ACEMQ_INTAKE_H
 
+#include "conditions.h"
 #include "subscription.h"
 
 typedef struct Intake Intake;
-
-/* What all consumers depend on, in one step. */
-typedef struct Conditions
-{
-	bool may_run;           /* in this database */
-	BrokerConn *conn;       /* NULL: not connected */
-	const char *obstacle;   /* why not, for either; in the database encoding */
-	TimestampTz resumed_at; /* when consuming could last go on after a lost connection or a restart */
-	bool standby_lost;      /* nothing can be acknowledged */
-} Conditions;
 
 /* `inherited`: what an earlier worker has counted for it, or NULL. */
 extern Intake *intake_create(const ConsumerSpec *definition, const ConsumerStats *inherited);

@@ -4,12 +4,13 @@
  *
  *		definitions.c      the rows of acemq.consumer
  *		intake.c           one consumer: starting, consuming, stopping
+ *		status.c           its state, problem and counters
  *		subscription.c     declarations before subscribing, a channel and its acknowledgements
  *		stream.c           attaching to a stream
  *		identify.c         a message's fingerprint and ordering key
  *		delivery.c         its content, in memory or in a file
  *		backlog.c          order by key, retry in place
- *		redelivery.c       copies of messages that near the delivery limit
+ *		redelivery.c       the delivery limit: when to keep messages, and when to copy them
  *		pool.c             sharing the handler processes
  *		handler_process.c  the pipe to one of them
  */

@@ -7,6 +7,9 @@
  * connection or the worker ends, so a message with a high count is replaced by a
  * copy, whose count starts at zero.  The receiver writes the copy itself, because
  * a slow or broken handler is the usual reason why the message is still there.
+ *
+ * Where a return can be avoided, the consumer keeps its messages instead.  This
+ * matters most for an ordered one, whose copies would lose their place.
  */
 #include "redelivery.h"
 
@@ -15,6 +18,16 @@
 #include "process/db.h"
 #include "subscription.h"
 #include "wire/header_json.h"
+
+/* Thresholds for Delivery.returns.  AMQP does not reveal a queue's limit; the default of RabbitMQ 4 is 20. */
+#define RETURNS_BEFORE_REQUEUE 1  /* replace it instead of requeueing it again */
+#define RETURNS_TO_HOLD        3  /* an ordered consumer keeps it through a pause */
+#define RETURNS_ON_ARRIVAL     8  /* replace it at once; above JOB_MAX_CRASHES, since a copy has a new fingerprint */
+#define RETURNS_LAST_CHANCE    19 /* park it if it cannot be replaced */
+
+#define PAUSE_HOLD_MS   300000
+#define LOCKED_RETRY_MS 250
+#define FAILED_RETRY_MS 5000
 
 #define BATCH_BYTES    ((Size) 4 * 1024 * 1024)
 #define BATCH_MESSAGES 1000
@@ -27,6 +40,47 @@ typedef struct Batch
 	const ConsumerSpec *definition;
 	List *deliveries;
 } Batch;
+
+/* ---- keeping messages ---- */
+
+void
+redelivery_define(Redelivery *redelivery, const ConsumerSpec *old, const ConsumerSpec *definition, StepClock *clock)
+{
+	if (definition->generation != old->generation || definition->shape != old->shape)
+		redelivery->requeued = false;
+	if (!old->paused)
+		redelivery->paused_at = clock->now;
+}
+
+/*
+ * A handler process cannot work.  Return the messages once, so that another consumer
+ * can have them.  If the check passes and they come back and still fail, as on a
+ * full disk, keep them.
+ */
+bool
+redelivery_holds_through_stop(Redelivery *redelivery, Backlog *backlog, bool has_failed_before)
+{
+	bool holds = redelivery->requeued && (has_failed_before || backlog_most_returns(backlog) >= 0);
+
+	redelivery->requeued = true;
+	return holds;
+}
+
+bool
+redelivery_holds_through_pause(const Redelivery *redelivery, Backlog *backlog, const ConsumerSpec *definition,
+                               StepClock *clock)
+{
+	return definition->keeps_order && backlog_most_returns(backlog) >= RETURNS_TO_HOLD &&
+	       !step_elapsed(clock, redelivery->paused_at, PAUSE_HOLD_MS);
+}
+
+bool
+redelivery_holds_through_resize(Backlog *backlog, const ConsumerSpec *definition)
+{
+	return definition->keeps_order && backlog_most_returns(backlog) >= RETURNS_BEFORE_REQUEUE;
+}
+
+/* ---- replacing messages by copies ---- */
 
 /* A copy joins the end of the queue, which must cost the message neither its order nor a header. */
 static bool
@@ -92,26 +146,63 @@ choose(List *candidates, const ConsumerSpec *definition)
 	return chosen;
 }
 
-Replacement
-redelivery_replace(Backlog *backlog, const ConsumerSpec *definition, int min_returns, ConsumerCounters *counters,
-                   StepClock *clock)
+void
+redelivery_replace(Redelivery *redelivery, Backlog *backlog, const ConsumerSpec *definition, bool draining,
+                   ConsumerStatus *status, StepClock *clock)
 {
-	Batch batch = {definition, choose(backlog_returned(backlog, min_returns), definition)};
+	Batch batch = {definition, NIL};
 	DbResult result;
 	ListCell *cell;
 
+	redelivery->busy = false;
+	if (step_reached(clock, redelivery->replace_at))
+		batch.deliveries =
+		    choose(backlog_returned(backlog, draining ? RETURNS_BEFORE_REQUEUE : RETURNS_ON_ARRIVAL), definition);
 	if (batch.deliveries == NIL)
-		return REPLACED_NONE;
+		return;
+
 	result = db_run(add_copies, &batch, "replacing redelivered messages");
-	counters->set_aside_failed += result == DB_FAILED;
+	redelivery->busy = result == DB_DONE;
+	redelivery->failed = result == DB_FAILED;
+	step_again_in(clock, 0);
+	if (redelivery->failed)
+	{
+		status_counters(status)->set_aside_failed++;
+		status_note_error(status, psprintf("could not copy a redelivered message: %s", db_failure()), clock);
+	}
 	if (result != DB_DONE)
-		return result == DB_FAILED ? REPLACE_FAILED : REPLACE_LATER;
+	{
+		redelivery->replace_at =
+		    TimestampTzPlusMilliseconds(clock->now, redelivery->failed ? FAILED_RETRY_MS : LOCKED_RETRY_MS);
+		return;
+	}
 
 	foreach (cell, batch.deliveries)
 	{
-		counters->outcomes[CONSUME_PARKED] += !may_rejoin_queue(definition, lfirst(cell));
+		status_counters(status)->outcomes[CONSUME_PARKED] += !may_rejoin_queue(definition, lfirst(cell));
 		backlog_remove(backlog, lfirst(cell));
 		subscription_finish(lfirst(cell), clock);
 	}
-	return REPLACED_SOME;
+}
+
+void
+redelivery_rest(Redelivery *redelivery)
+{
+	redelivery->busy = false;
+}
+
+bool
+redelivery_is_busy(const Redelivery *redelivery)
+{
+	return redelivery->busy;
+}
+
+bool
+redelivery_release(Redelivery *redelivery, Backlog *backlog)
+{
+	bool at_risk = redelivery->failed && backlog_most_returns(backlog) >= RETURNS_LAST_CHANCE;
+
+	redelivery->failed = false;
+	redelivery->replace_at = 0;
+	return !at_risk;
 }

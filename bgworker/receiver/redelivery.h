@@ -6,27 +6,40 @@
 #define ACEMQ_REDELIVERY_H
 
 #include "backlog.h"
-#include "definitions.h"
+#include "status.h"
 
-/* Thresholds for Delivery.returns.  AMQP does not reveal a queue's limit; the default of RabbitMQ 4 is 20. */
-#define RETURNS_BEFORE_REQUEUE 1  /* replace it instead of requeueing it again */
-#define RETURNS_TO_HOLD        3  /* an ordered consumer keeps it through a pause */
-#define RETURNS_ON_ARRIVAL     8  /* replace it at once; above JOB_MAX_CRASHES, since a copy has a new fingerprint */
-#define RETURNS_LAST_CHANCE    19 /* park it if it cannot be replaced */
-
-typedef enum Replacement
+/* Of one consumer; starts as zeros.  Only redelivery.c uses the fields. */
+typedef struct Redelivery
 {
-	REPLACED_NONE, /* none is due */
-	REPLACED_SOME, /* there may be more */
-	REPLACE_LATER, /* the outbox is locked */
-	REPLACE_FAILED /* see db_failure() */
-} Replacement;
+	bool requeued; /* it has returned its messages for a JOB_STOP */
+	TimestampTz paused_at;
+	bool busy;              /* the last step made copies, and more may be due */
+	bool failed;            /* the last try to make copies raised an error */
+	TimestampTz replace_at; /* no copies before this */
+} Redelivery;
+
+/* Call after each read of the definitions. */
+extern void redelivery_define(Redelivery *redelivery, const ConsumerSpec *old, const ConsumerSpec *definition,
+                              StepClock *clock);
+
+/* Must a subscribed consumer keep its messages, where it would otherwise return them to the queue? */
+extern bool redelivery_holds_through_stop(Redelivery *redelivery, Backlog *backlog, bool has_failed_before);
+extern bool redelivery_holds_through_pause(const Redelivery *redelivery, Backlog *backlog,
+                                           const ConsumerSpec *definition, StepClock *clock);
+extern bool redelivery_holds_through_resize(Backlog *backlog, const ConsumerSpec *definition);
 
 /*
- * Copy waiting deliveries with at least so many returns to the outbox, and
- * finish them.  Call it before the step's first subscription_acknowledge().
+ * Copy waiting deliveries that have returned too often to the outbox, and finish
+ * them.  Call it in each step, before the first subscription_acknowledge(), or
+ * call redelivery_rest() if no copies may be made.
  */
-extern Replacement redelivery_replace(Backlog *backlog, const ConsumerSpec *definition, int min_returns,
-                                      ConsumerCounters *counters, StepClock *clock);
+extern void redelivery_replace(Redelivery *redelivery, Backlog *backlog, const ConsumerSpec *definition, bool draining,
+                               ConsumerStatus *status, StepClock *clock);
+extern void redelivery_rest(Redelivery *redelivery);
+/* More copies may be due, so no delivery may be dispatched or returned in this step. */
+extern bool redelivery_is_busy(const Redelivery *redelivery);
+
+/* The backlog is about to return to the queue.  False if one more subscription could make the queue drop a message. */
+extern bool redelivery_release(Redelivery *redelivery, Backlog *backlog);
 
 #endif /* ACEMQ_REDELIVERY_H */

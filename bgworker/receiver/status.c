@@ -1,0 +1,197 @@
+/*
+ * status.c
+ *		What acemq.consumers shows of one consumer: its state, problem and counters.
+ *
+ * A consumer that takes no messages must say why.  The state is derived anew in
+ * each step from what the consumer is doing, so a problem cannot outlive its
+ * cause.  Nothing here affects how messages are consumed.
+ */
+#include "status.h"
+
+#include "config/guc.h"
+#include "stream.h"
+
+#define REPORT_AFTER_MS 5000 /* a wait this long is shown as a problem */
+#define REPORT_FAILED   10   /* and so are this many failed messages in a row */
+
+void
+status_init(ConsumerStatus *status, const ConsumerSpec *definition, const ConsumerStats *inherited)
+{
+	*status = (ConsumerStatus){.stats.state_since = GetCurrentTimestamp()};
+	if (inherited != NULL)
+		status->stats = *inherited;
+	status->stats.id = definition->id;
+}
+
+void
+status_define(ConsumerStatus *status, const ConsumerSpec *definition)
+{
+	strlcpy(status->stats.name, definition->name, sizeof(status->stats.name));
+	strlcpy(status->stats.queue, definition->queue, sizeof(status->stats.queue));
+}
+
+/* ---- counting ---- */
+
+void
+status_note_error(ConsumerStatus *status, const char *error, StepClock *clock)
+{
+	copy_clipped(status->stats.last_error, sizeof(status->stats.last_error), error);
+	status->stats.last_error_at = clock->now;
+	status->changed = true;
+}
+
+ConsumerCounters *
+status_counters(ConsumerStatus *status)
+{
+	status->changed = true;
+	return &status->stats.counters;
+}
+
+/* Count an attempt at a message. */
+static void
+count_attempt(ConsumerStatus *status, const JobResult *result)
+{
+	ConsumerCounters *counters = &status->stats.counters;
+
+	counters->outcomes[result->outcome]++;
+	counters->duration_us[result->outcome] += result->duration_us;
+	counters->buckets[duration_bucket(result->duration_us)]++;
+	counters->attempts += result->attempt;
+	counters->unkeyed += result->unkeyed;
+	counters->answered += result->answered;
+	counters->unanswerable += result->unanswerable;
+
+	if (result->outcome == CONSUME_ACKED)
+		status->failing_since = status->stats.failed_in_a_row = 0;
+	else if (result->outcome != CONSUME_DUPLICATE && result->outcome != CONSUME_RETRIED &&
+	         result->outcome != CONSUME_IN_PROGRESS)
+		status->stats.failed_in_a_row++;
+}
+
+void
+status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResult *result, StepClock *clock)
+{
+	ConsumerCounters *counters = status_counters(status);
+
+	if (result->status != JOB_NOT_RUN && result->error[0] != '\0')
+		status_note_error(status, result->error, clock);
+	if (result->status == JOB_RETRY || (result->status == JOB_DONE && job->kind != JOB_CHECK))
+		count_attempt(status, result);
+	if (result->status == JOB_RETRY && status->failing_since == 0)
+		status->failing_since = clock->now;
+	counters->set_aside_failed += result->status == JOB_STOP && result->set_aside_failed;
+	counters->crashes += result->status == JOB_CRASHED;
+}
+
+/* ---- state and problem ---- */
+
+/* Why it is stopped, or "". */
+static const char *
+why_stopped(const Activity *activity, StepClock *clock)
+{
+	TimestampTz asked_at = activity->asked_at;
+
+	if (activity->definition->halted)
+		return activity->definition->problem;
+	if (asked_at != 0 && !activity->draining && step_elapsed(clock, asked_at, acemq_io_timeout))
+		return "its queue does not answer";
+	/* For an offset past its end, a stream sends nothing. */
+	if (activity->attaching_since != 0 && asked_at == 0 && activity->definition->position.fingerprint != 0 &&
+	    step_elapsed(clock, activity->attaching_since, REPORT_AFTER_MS))
+		return stream_lacks_position(&activity->definition->position);
+	return activity->stop_reason;
+}
+
+/* What keeps it from starting jobs, or "". */
+static const char *
+why_waiting(const Activity *activity, const Conditions *conditions, StepClock *clock)
+{
+	TimestampTz since = activity->borrower->waiting_since;
+
+	if (!conditions->may_run || conditions->conn == NULL)
+		return conditions->obstacle;
+	if (lacks_standby(activity->definition, conditions))
+		return "no synchronous standby confirms commits, so messages are left in the queue";
+	if (activity->rival != NULL)
+		return activity->rival;
+	if (since == 0 || (pool_size() > 0 && !step_elapsed(clock, since, REPORT_AFTER_MS)))
+		return "";
+	return pool_lacks_slots() ? "no background worker is free for a handler process; increase max_worker_processes"
+	                          : "all handler processes are busy; consider increasing acemq.max_handlers";
+}
+
+/* What is wrong although it consumes, or "". */
+static const char *
+why_impaired(const ConsumerStatus *status, const Activity *activity, StepClock *clock)
+{
+	if (activity->owes_since != DT_NOEND && step_elapsed(clock, activity->owes_since, REPORT_AFTER_MS))
+		return "acknowledgements are waiting for a synchronous standby";
+	if (activity->cannot_spill)
+		return "temporary files could not be written, so it takes one message at a time";
+	if (status->failing_since != 0 && status->stats.in_flight >= activity->prefetch &&
+	    !activity->definition->is_stream && step_elapsed(clock, status->failing_since, REPORT_AFTER_MS))
+		return "messages behind a failing one fill the prefetch and hold up all other keys; see last_error";
+	if (status->stats.failed_in_a_row >= REPORT_FAILED)
+		return "its last " CppAsString2(
+		    REPORT_FAILED) " messages were all dead-lettered, parked or skipped; see last_error";
+	return "";
+}
+
+/* Has a pause taken effect?  It may still hold messages: see redelivery_holds_through_pause(). */
+static bool
+is_at_rest(const Activity *activity)
+{
+	return !activity->draining && activity->borrower->processes == 0 && activity->owes_since == DT_NOEND;
+}
+
+/* The state, and the problem that goes with it. */
+static ConsumerState
+current_state(const ConsumerStatus *status, const Activity *activity, const Conditions *conditions,
+              const char **problem, StepClock *clock)
+{
+	*problem = "";
+	if (activity->definition->paused)
+		return is_at_rest(activity) ? CONSUMER_PAUSED : CONSUMER_WAITING;
+	*problem = why_stopped(activity, clock);
+	if (**problem != '\0')
+		return CONSUMER_STOPPED;
+	*problem = why_waiting(activity, conditions, clock);
+	if (**problem != '\0' || !activity->consuming)
+		return CONSUMER_WAITING;
+	*problem = why_impaired(status, activity, clock);
+	return CONSUMER_CONSUMING;
+}
+
+void
+status_update(ConsumerStatus *status, const Activity *activity, const Conditions *conditions, StepClock *clock)
+{
+	ConsumerStats *stats = &status->stats;
+	const char *problem;
+	ConsumerState state = current_state(status, activity, conditions, &problem, clock);
+	int in_flight = activity->in_flight;
+
+	status->changed |= in_flight != stats->in_flight;
+	stats->in_flight = in_flight;
+	if (in_flight == 0)
+		status->failing_since = 0;
+	if (state == stats->state && strcmp(problem, stats->problem) == 0)
+		return;
+
+	if (state == CONSUMER_STOPPED)
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" is stopped: %s", stats->name, problem),
+		              errhint("Its messages stay in queue \"%s\".", stats->queue)));
+	if (state != stats->state)
+		stats->state_since = clock->now;
+	stats->state = state;
+	copy_clipped(stats->problem, sizeof(stats->problem), problem);
+	status->changed = true;
+}
+
+bool
+status_take_changed(ConsumerStatus *status)
+{
+	bool changed = status->changed;
+
+	status->changed = false;
+	return changed;
+}

@@ -1,0 +1,54 @@
+/*
+ * status.h
+ *		What acemq.consumers shows of one consumer: its state, problem and counters.
+ */
+#ifndef ACEMQ_STATUS_H
+#define ACEMQ_STATUS_H
+
+#include "conditions.h"
+#include "pool.h"
+
+/* Only status.c writes these. */
+typedef struct ConsumerStatus
+{
+	ConsumerStats stats;
+	bool changed;
+	TimestampTz failing_since; /* the first retry in place since a message was accepted; 0: none */
+} ConsumerStatus;
+
+/* What a consumer is doing at the end of a step. */
+typedef struct Activity
+{
+	const ConsumerSpec *definition;
+	const Borrower *borrower;
+	bool consuming;
+	bool draining;
+	const char *stop_reason;     /* "" unless it is stopped */
+	const char *rival;           /* why it waits for other consumers of its queue, or NULL */
+	TimestampTz asked_at;        /* see subscription_asked_at() */
+	TimestampTz attaching_since; /* a stream reader that has not got its first message; otherwise 0 */
+	TimestampTz owes_since;      /* see subscription_owes_since() */
+	bool cannot_spill;           /* temporary files have failed */
+	int in_flight;
+	int prefetch;
+} Activity;
+
+/* `inherited`: what an earlier worker has counted for it, or NULL. */
+extern void status_init(ConsumerStatus *status, const ConsumerSpec *definition, const ConsumerStats *inherited);
+extern void status_define(ConsumerStatus *status, const ConsumerSpec *definition);
+
+/* Show an error as the consumer's last one. */
+extern void status_note_error(ConsumerStatus *status, const char *error, StepClock *clock);
+/* Count the result of a job, and show its error. */
+extern void status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResult *result,
+                                StepClock *clock);
+/* The counters, for a caller that changes them. */
+extern ConsumerCounters *status_counters(ConsumerStatus *status);
+
+/* Bring the state up to date, and log a new reason for being stopped. */
+extern void status_update(ConsumerStatus *status, const Activity *activity, const Conditions *conditions,
+                          StepClock *clock);
+/* Has anything changed since the last call? */
+extern bool status_take_changed(ConsumerStatus *status);
+
+#endif /* ACEMQ_STATUS_H */
