@@ -72,6 +72,8 @@ extern int broker_lost_code(BrokerConn *conn);
 extern bool broker_blames_us(int lost_code);
 extern bool broker_is_blocked(BrokerConn *conn);
 extern const char *broker_server_text(BrokerConn *conn); /* "RabbitMQ 3.10.8" */
+/* The cluster's name and the virtual host: the same through every node and address of a broker. */
+extern const char *broker_vhost_identity(BrokerConn *conn);
 
 /* The caller numbers its channels, from 1 to broker_max_channel(). */
 #define BROKER_CHANNEL_MAIN  1 /* pipelined publishes */

@@ -133,12 +133,14 @@ refused_by_broker(const BrokerEndpoint *endpoint, const amqp_method_t *method, B
 }
 
 static void
-describe_server(BrokerConn *conn)
+describe_server(BrokerConn *conn, const BrokerEndpoint *endpoint)
 {
 	const amqp_table_t *table = amqp_get_server_properties(conn->rabbit);
 	char product[64] = "unknown broker";
 	char version[32] = "";
+	char cluster[256];
 
+	snprintf(cluster, sizeof(cluster), "%s:%d", endpoint->host, endpoint->port);
 	for (int i = 0; i < table->num_entries; i++)
 	{
 		const amqp_table_entry_t *entry = &table->entries[i];
@@ -150,7 +152,10 @@ describe_server(BrokerConn *conn)
 			text_clean(product, sizeof(product), value.bytes, value.len);
 		else if (entry->key.len == 7 && memcmp(entry->key.bytes, "version", 7) == 0)
 			text_clean(version, sizeof(version), value.bytes, value.len);
+		else if (entry->key.len == 12 && memcmp(entry->key.bytes, "cluster_name", 12) == 0)
+			text_clean(cluster, sizeof(cluster), value.bytes, value.len);
 	}
+	snprintf(conn->vhost_identity, sizeof(conn->vhost_identity), "%s/%s", cluster, endpoint->vhost);
 	snprintf(conn->server_text, sizeof(conn->server_text), "%s%s%s", product, version[0] != '\0' ? " " : "", version);
 }
 
@@ -192,7 +197,7 @@ broker_login(BrokerConn *conn, const BrokerEndpoint *endpoint, const BrokerOptio
 
 	if (outcome == GUARD_QUIET && reply.reply_type == AMQP_RESPONSE_NORMAL)
 	{
-		describe_server(conn);
+		describe_server(conn, endpoint);
 		return has_channels_enough(conn, endpoint, error);
 	}
 	if (outcome == GUARD_QUIET && reply.reply_type == AMQP_RESPONSE_SERVER_EXCEPTION)
@@ -526,6 +531,12 @@ const char *
 broker_server_text(BrokerConn *conn)
 {
 	return conn->server_text;
+}
+
+const char *
+broker_vhost_identity(BrokerConn *conn)
+{
+	return conn->vhost_identity;
 }
 
 bool

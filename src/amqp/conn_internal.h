@@ -168,6 +168,7 @@ struct BrokerConn
 
 	int io_timeout_ms;
 	char server_text[128];
+	char vhost_identity[512];
 
 	bool hanging_up; /* sending failed; only what the broker said before that is still read */
 	bool lost;
