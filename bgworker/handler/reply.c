@@ -9,6 +9,7 @@
 #include "config/guc.h"
 #include "message/copy.h"
 #include "outbox/outbox_insert.h"
+#include "trace/trace_context.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"
 
@@ -62,6 +63,7 @@ set_headers(WireProperties *properties, const Received *request, const char *id,
 	echo(&headers, "tracestate", received_text(request, "tracestate"));
 	echo(&headers, "acemq-error", wire_bytes(error));
 	properties_set_headers(properties, &headers);
+	trace_context_apply(properties);
 }
 
 /* Was it sent by an AceMQ library?  Headers that were copied from another message do not count. */

@@ -8,7 +8,7 @@
  * in the configuration file; a worker reads what ALTER DATABASE says when it
  * starts (acemq.worker_restart()).  Limits on rows are PGC_SUSET as well: a
  * session must not lift them for itself.  The session's own are acemq.origin,
- * acemq.owner and the defaults of arguments (acemq.idempotency_*).
+ * acemq.owner, the trace context and the defaults of arguments (acemq.idempotency_*).
  *
  * May depend on: broker_url.h, utf8.h.
  *
@@ -54,6 +54,11 @@ char *acemq_claim_check_directory = "";
 char *acemq_claim_check_fetch = "";
 char *acemq_origin = "";
 char *acemq_owner = "";
+char *acemq_traceparent = "";
+char *acemq_tracestate = "";
+char *acemq_otlp_endpoint = "";
+char *acemq_otlp_service_name = "";
+char *acemq_otlp_headers_file = "";
 bool acemq_relay = true;
 bool acemq_scheduler = true;
 int acemq_max_databases = 16;
@@ -161,10 +166,46 @@ check_claim_directory(char **newval, void **extra, GucSource source)
 	return false;
 }
 
+/* The default error message would repeat the value, and with it a password. */
+static bool
+check_otlp_endpoint(char **newval, void **extra, GucSource source)
+{
+	const char *url = *newval;
+	const char *host = NULL;
+
+	if (pg_strncasecmp(url, "http://", 7) == 0 || pg_strncasecmp(url, "https://", 8) == 0)
+		host = strchr(url, '/') + 2;
+	if (url[0] == '\0' || (host != NULL && strcspn(host, "/:") > 0 && strpbrk(host, "@?# \t\r\n") == NULL))
+		return true;
+	GUC_check_errmsg("invalid value for parameter \"acemq.otlp_endpoint\"");
+	GUC_check_errdetail("It must be an http:// or https:// URL without a user, a query or white space.");
+	GUC_check_errhint("For example: http://collector:4318. Put credentials into \"acemq.otlp_headers_file\".");
+	return false;
+}
+
+/* One process exports for the whole server, so only the service name can differ between databases. */
+static void
+define_trace_settings(void)
+{
+	DefineCustomStringVariable("acemq.traceparent", "W3C trace context of the messages that this session adds.",
+	                           "An invalid value is ignored.", &acemq_traceparent, "", PGC_USERSET, 0, NULL, NULL,
+	                           NULL);
+	DefineCustomStringVariable("acemq.tracestate", "W3C trace state that goes with acemq.traceparent.",
+	                           "An invalid value is ignored.", &acemq_tracestate, "", PGC_USERSET, 0, NULL, NULL, NULL);
+	DefineCustomStringVariable("acemq.otlp_endpoint", "URL of the OpenTelemetry collector that spans are sent to.",
+	                           "Empty: no spans are made.", &acemq_otlp_endpoint, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY,
+	                           check_otlp_endpoint, NULL, NULL);
+	DefineCustomStringVariable("acemq.otlp_headers_file", "File with HTTP headers for the collector.", NULL,
+	                           &acemq_otlp_headers_file, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL, NULL, NULL);
+	DefineCustomStringVariable("acemq.otlp_service_name", "Service name under which spans are exported.",
+	                           "Empty: acemq.", &acemq_otlp_service_name, "", PGC_SUSET, 0, NULL, NULL, NULL);
+}
+
 void
 acemq_guc_init(bool preloading)
 {
 	define_broker_settings();
+	define_trace_settings();
 
 	for (int i = 0; i < lengthof(int_settings); i++)
 	{

@@ -93,7 +93,11 @@ put_onto_ladder(FunctionCallInfo fcinfo, TimestampTz due, OutboxMessage *message
 		message->type = cstring_to_text(LADDER_TYPE);
 	message->on_ladder = true;
 	message->ladder_due_at = due;
+
+	/* Check them again with the ladder's headers, and again without the trace context. */
+	message->headers = outbox_args_headers(fcinfo, FIRST_OUTBOX_ARG + ARG_HEADERS);
 	outbox_headers_check(message);
+	outbox_headers_add_trace(message, true);
 }
 
 /* Months and days are steps in the calendar of the session's time zone, as in `timestamptz + interval`. */

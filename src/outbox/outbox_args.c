@@ -11,6 +11,7 @@
 #include "base/utf8.h"
 #include "base/uuid.h"
 #include "config/guc.h"
+#include "trace/trace_context.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"
 #include "wire/ladder.h"
@@ -37,42 +38,47 @@ is_given(const char *value)
 	return value != NULL && value[0] != '\0';
 }
 
-/* Append a key or a value to an object under construction. */
+/* Append a member to an object under construction, unless its value is absent or empty. */
 static void
-push_string(JsonbParseState **state, JsonbIteratorToken token, const char *string)
+push_member(JsonbParseState **state, char *key, WireBytes string)
 {
-	JsonbValue value = {.type = jbvString, .val.string = {(int) strlen(string), unconstify(char *, string)}};
-
-	(void) pushJsonbValue(state, token, &value);
-}
-
-/* The current trace context as a JSON object. */
-static Jsonb *
-trace_headers(void)
-{
-	JsonbParseState *state = NULL;
-
-	(void) pushJsonbValue(&state, WJB_BEGIN_OBJECT, NULL);
-	push_string(&state, WJB_KEY, "traceparent");
-	push_string(&state, WJB_VALUE, current->traceparent);
-	if (is_given(current->tracestate))
-	{
-		push_string(&state, WJB_KEY, "tracestate");
-		push_string(&state, WJB_VALUE, current->tracestate);
-	}
-	return JsonbValueToJsonb(pushJsonbValue(&state, WJB_END_OBJECT, NULL));
+	if (string.len == 0)
+		return;
+	(void) pushJsonbValue(state, WJB_KEY, &(JsonbValue){.type = jbvString, .val.string = {(int) strlen(key), key}});
+	(void) pushJsonbValue(
+	    state, WJB_VALUE,
+	    &(JsonbValue){.type = jbvString, .val.string = {string.len, unconstify(char *, string.data)}});
 }
 
 /* A tracestate belongs to its traceparent, so a caller who gives a traceparent inherits neither. */
 static Jsonb *
-with_trace_headers(Jsonb *headers)
+with_trace_headers(Jsonb *headers, WireBytes traceparent, WireBytes tracestate)
 {
-	if (headers == NULL)
-		return trace_headers();
-	if (!JB_ROOT_IS_OBJECT(headers) ||
-	    getKeyJsonValueFromContainer(&headers->root, "traceparent", strlen("traceparent"), NULL) != NULL)
+	JsonbParseState *state = NULL;
+	Jsonb *trace;
+
+	if (headers != NULL &&
+	    getKeyJsonValueFromContainer(&headers->root, HEADER_TRACEPARENT, strlen(HEADER_TRACEPARENT), NULL) != NULL)
 		return headers;
-	return DatumGetJsonbP(DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(trace_headers()), JsonbPGetDatum(headers)));
+	(void) pushJsonbValue(&state, WJB_BEGIN_OBJECT, NULL);
+	push_member(&state, HEADER_TRACEPARENT, traceparent);
+	push_member(&state, HEADER_TRACESTATE, tracestate);
+	trace = JsonbValueToJsonb(pushJsonbValue(&state, WJB_END_OBJECT, NULL));
+	if (headers == NULL)
+		return trace;
+	return DatumGetJsonbP(DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(trace), JsonbPGetDatum(headers)));
+}
+
+void
+outbox_headers_add_trace(OutboxMessage *message, bool inherit)
+{
+	TraceContext trace;
+
+	if (trace_context_current(&trace))
+		message->headers = with_trace_headers(message->headers, wire_bytes(trace.traceparent), trace.tracestate);
+	else if (inherit && current != NULL && is_given(current->traceparent))
+		message->headers =
+		    with_trace_headers(message->headers, wire_bytes(current->traceparent), wire_bytes(current->tracestate));
 }
 
 /* Fill in what the caller has not given. */
@@ -85,8 +91,6 @@ outbox_context_inherit(OutboxMessage *message)
 		message->correlation_id = cstring_to_text(current->correlation_id);
 	if (message->causation_id == NULL && is_given(current->causation_id))
 		message->causation_id = cstring_to_text(current->causation_id);
-	if (is_given(current->traceparent))
-		message->headers = with_trace_headers(message->headers);
 }
 
 /* ---- headers ---- */
@@ -534,4 +538,5 @@ outbox_args_read(FunctionCallInfo fcinfo, int first, int nargs, PayloadKind kind
 	outbox_args_read_bare(fcinfo, first, nargs, kind, message);
 	outbox_context_inherit(message);
 	outbox_headers_check(message);
+	outbox_headers_add_trace(message, true);
 }

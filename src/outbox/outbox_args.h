@@ -92,6 +92,13 @@ extern void outbox_args_check_time(TimestampTz time, TimestampTz now, const char
  */
 extern void outbox_headers_check(const OutboxMessage *message);
 
+/*
+ * Add the current trace context, or with `inherit` that of the message being
+ * handled.  Call it after the headers are checked: tracing must not fail a call
+ * by exceeding acemq.max_headers_size, whose maximum leaves room for it.
+ */
+extern void outbox_headers_add_trace(OutboxMessage *message, bool inherit);
+
 /* Check the application's headers, apart from their size, and append them. */
 extern void outbox_headers_convert(const OutboxMessage *message, WireTable *table);
 

@@ -192,18 +192,24 @@ acemq_outbox_add_raw(PG_FUNCTION_ARGS)
 	OutboxMessage message;
 	WireProperties properties;
 	WireTable headers = {0};
+	Size given_size;
 	WireBytes encoded;
 
 	outbox_refuse_read_only("acemq.outbox_add_raw()");
 	read_message(fcinfo, given, &message);
 	read_properties(given, &message, &properties);
 	if (message.headers != NULL)
+		outbox_headers_convert(&message, &headers);
+	given_size = wire_table_size(&headers);
+	outbox_headers_add_trace(&message, false);
+	if (message.headers != NULL)
 	{
+		headers.count = 0;
 		outbox_headers_convert(&message, &headers);
 		properties_set_headers(&properties, &headers);
 	}
 	encoded = properties_write(&properties);
-	if (encoded.data == NULL || wire_table_size(&headers) > (Size) acemq_max_headers_size * 1024)
+	if (encoded.data == NULL || given_size > (Size) acemq_max_headers_size * 1024)
 		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("argument \"headers\" is too large"),
 		                errhint("Move large values into the body, or raise acemq.max_headers_size.")));
 

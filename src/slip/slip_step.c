@@ -14,6 +14,7 @@
 #include "outbox/outbox_insert.h"
 #include "shared/series.h"
 #include "topology/declaration.h"
+#include "trace/trace_context.h"
 
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
@@ -147,6 +148,7 @@ hop_properties(const Received *message, const char *id, const char *content_type
 	wire_table_add_int(&headers, HEADER_ATTEMPT, WIRE_INT32, 1);
 	wire_table_add_int(&headers, HEADER_FIRST_SEEN, WIRE_INT64, received_first_seen_ms(message));
 	properties_set_headers(&properties, &headers);
+	trace_context_apply(&properties);
 	return properties;
 }
 
@@ -193,8 +195,9 @@ slip_step_forward(SlipStep *step, WireBytes body, const char *content_type)
 	{
 		int64 duration_us = GetCurrentTimestamp() - step->message->first_seen;
 
-		series_add(SERIES_PIPELINE, step->pipeline, current->name != NULL ? current->name : current->routing_key,
-		           slip->position >= last ? "completed" : "ended_early", 1, Max(duration_us, 0));
+		if (step->pipeline != NULL)
+			series_add(SERIES_PIPELINE, step->pipeline, current->name != NULL ? current->name : current->routing_key,
+			           slip->position >= last ? "completed" : "ended_early", 1, Max(duration_us, 0));
 		return;
 	}
 	current->completed_at = time_of_completion();
