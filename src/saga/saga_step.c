@@ -266,7 +266,8 @@ run_is_unchanged(const LocalStep *step)
 static Oid
 engine_function(char *name)
 {
-	return LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), -1, NULL, false);
+	/* With -1 arguments the types are not read, but an assertion demands them. */
+	return LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), -1, &(Oid){InvalidOid}, false);
 }
 
 /* Call the function, and record its success. */

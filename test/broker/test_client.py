@@ -271,9 +271,9 @@ def test_budget(client):
         put(client.vhost, "q", b"b" * 400_000)
     assert client.consume("q", 50, 1_000_000, 900_000) == "done"
     assert [event[2] for event in client.pump(4)] == ["whole", "whole", "over_budget", "over_budget"]
+    assert client("reject", 2, 1) == "1"
     for i in range(4):
         client("free", i)
-    assert client("reject", 2, 1) == "1"
     assert client.pump(1)[0][2] == "whole"
 
     # One alone is let in, however small the budget.
