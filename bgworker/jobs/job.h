@@ -32,6 +32,9 @@ typedef struct JobHeader
 	int64 stream_offset; /* -1 unless the consumer reads a stream */
 	int64 stream_epoch;  /* see stream_position.h */
 	uint64 fingerprint;  /* recognizes the message when it is delivered again; never 0 */
+	TimestampTz received_at;
+	TimestampTz held_since; /* its first JOB_RETRY; 0: none yet */
+	TimestampTz expires_at; /* by its property expiration; 0: never */
 	uint32 properties_len;
 	uint32 body_len;
 } JobHeader;

@@ -164,6 +164,23 @@ backlog_most_returns(Backlog *backlog)
 	return most;
 }
 
+bool
+backlog_has_irreplaceable(Backlog *backlog, int min_returns)
+{
+	dlist_iter iter;
+
+	if (backlog->redelivered == 0)
+		return false;
+	dlist_foreach (iter, &backlog->deliveries)
+	{
+		Delivery *delivery = dlist_container(Delivery, backlog_node, iter.cur);
+
+		if (delivery->irreplaceable && delivery->returns >= min_returns)
+			return true;
+	}
+	return false;
+}
+
 List *
 backlog_returned(Backlog *backlog, int min_returns)
 {

@@ -36,5 +36,7 @@ extern bool backlog_has_stopped(const Backlog *backlog);
 /* The highest Delivery.returns, or -1; the deliveries with at least so many that no process has. */
 extern int backlog_most_returns(Backlog *backlog);
 extern List *backlog_returned(Backlog *backlog, int min_returns);
+/* Has any delivery so many returns and Delivery.irreplaceable? */
+extern bool backlog_has_irreplaceable(Backlog *backlog, int min_returns);
 
 #endif /* ACEMQ_BACKLOG_H */

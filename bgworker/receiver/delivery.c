@@ -9,6 +9,8 @@
  */
 #include "delivery.h"
 
+#include "message/copy.h"
+
 #include "storage/shm_mq.h"
 #include "utils/memutils.h"
 #include "utils/wait_event.h"
@@ -64,19 +66,18 @@ store_in_file(Delivery *delivery, const shm_mq_iovec *parts, int nparts, const c
 	PG_END_TRY();
 }
 
-/* See Delivery.returns.  On a first delivery, the header can only be left over from another queue. */
-static int
-count_returns(const BrokerDelivery *message)
+/* Note what redelivery.c needs to know.  On a first delivery, a count can only be left over from another queue. */
+static void
+read_redelivery(Delivery *delivery, const BrokerDelivery *message)
 {
 	WireProperties properties;
 	WireField count;
 
-	if (!message->redelivered)
-		return -1;
 	(void) properties_read(message->properties.data, message->properties.len, &properties);
-	if (!properties_find_header(&properties, "x-delivery-count", &count) || count.kind != WIRE_INT64)
-		return 0;
-	return (int) Min(Max(count.value.integer, 0), PG_INT32_MAX);
+	delivery->irreplaceable = !copy_is_complete(&properties, message->properties.len);
+	delivery->returns = 0;
+	if (properties_find_header(&properties, "x-delivery-count", &count) && count.kind == WIRE_INT64)
+		delivery->returns = (int) Min(Max(count.value.integer, 0), PG_INT32_MAX);
 }
 
 Delivery *
@@ -93,10 +94,12 @@ delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_sp
 	if (context == NULL)
 		context = AllocSetContextCreate(TopMemoryContext, "acemq deliveries", ALLOCSET_DEFAULT_SIZES);
 	delivery = MemoryContextAlloc(context, sizeof(Delivery) + (spill ? 0 : size));
-	*delivery = (Delivery){.job = *job, .returns = count_returns(message), .file = -1, .tag = message->tag};
+	*delivery = (Delivery){.job = *job, .returns = -1, .file = -1, .tag = message->tag};
 	delivery->job.redelivered = message->redelivered;
 	delivery->job.properties_len = message->properties.len;
 	delivery->job.body_len = message->body_len;
+	if (message->redelivered)
+		read_redelivery(delivery, message);
 
 	if (spill)
 		store_in_file(delivery, parts, lengthof(parts), error);

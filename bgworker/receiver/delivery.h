@@ -15,7 +15,8 @@
 typedef struct Delivery
 {
 	JobHeader job;
-	int returns; /* to its queue so far; 0: it is redelivered by a queue that does not count; -1: it is new */
+	int returns;        /* to its queue so far; 0: it is redelivered by a queue that does not count; -1: it is new */
+	bool irreplaceable; /* it is redelivered, and a copy would lack a property or header */
 
 	/* delivery.c: what follows the header in a job */
 	char *content;

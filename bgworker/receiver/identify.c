@@ -5,10 +5,12 @@
 #include "identify.h"
 
 #include "backlog.h"
+#include "expiry.h"
 #include "process/db.h"
 #include "stream.h"
 
 #include "common/hashfn.h"
+#include "utils/timestamp.h"
 
 #define STREAM_KEY UINT64CONST(1)
 
@@ -40,6 +42,7 @@ identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, 
 	WireField offset;
 
 	(void) properties_read(message->properties.data, message->properties.len, &properties);
+	job->received_at = GetCurrentTimestamp();
 	if (definition->is_stream)
 	{
 		if (properties_find_header(&properties, "x-stream-offset", &offset) && offset.kind == WIRE_INT64)
@@ -54,6 +57,8 @@ identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, 
 	job->fingerprint = mix(hash, message->body, message->body_len) | 1;
 	if (definition->is_stream)
 		job->fingerprint = stream_fingerprint(job->fingerprint, properties.message_id);
+	else /* a stream ignores the property */
+		job->expires_at = expiry_of(properties.expiration, job, message->redelivered);
 }
 
 /* For db_run(). */

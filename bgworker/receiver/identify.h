@@ -8,7 +8,7 @@
 #include "definitions.h"
 #include "delivery.h"
 
-/* Set the job's stream offset and fingerprint. */
+/* Set the job's stream offset, fingerprint and times. */
 extern void identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, JobHeader *job);
 
 /* Its key for backlog_add().  May run a transaction; leaks into the current memory context. */

@@ -330,6 +330,8 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			note_attempt(intake, result);
 			delivery->job.retries += result->outcome == CONSUME_RETRIED;
 			not_before = GetCurrentTimestamp() + result->delay_us;
+			if (delivery->job.held_since == 0)
+				delivery->job.held_since = clock->now;
 			break;
 		case JOB_STOP:
 			not_before = take_stop(intake, delivery, result, clock);

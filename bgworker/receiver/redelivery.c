@@ -8,8 +8,9 @@
  * copy, whose count starts at zero.  The receiver writes the copy itself, because
  * a slow or broken handler is the usual reason why the message is still there.
  *
- * Where a return can be avoided, the consumer keeps its messages instead.  This
- * matters most for an ordered one, whose copies would lose their place.
+ * A copy loses its place in the queue, its expiration and its user-id.  Where that
+ * matters, the consumer avoids returns by keeping its messages, and as a last resort
+ * parks them.
  */
 #include "redelivery.h"
 
@@ -21,7 +22,7 @@
 
 /* Thresholds for Delivery.returns.  AMQP does not reveal a queue's limit; the default of RabbitMQ 4 is 20. */
 #define RETURNS_BEFORE_REQUEUE 1  /* replace it instead of requeueing it again */
-#define RETURNS_TO_HOLD        3  /* an ordered consumer keeps it through a pause */
+#define RETURNS_TO_HOLD        3  /* keep it through a pause if it cannot be replaced */
 #define RETURNS_ON_ARRIVAL     8  /* replace it at once; above JOB_MAX_CRASHES, since a copy has a new fingerprint */
 #define RETURNS_LAST_CHANCE    19 /* park it if it cannot be replaced */
 
@@ -31,7 +32,6 @@
 
 #define BATCH_BYTES    ((Size) 4 * 1024 * 1024)
 #define BATCH_MESSAGES 1000
-#define ADDED_HEADERS  1024 /* bytes that copy_for_retry() may need */
 
 #define PARK_REASON "could not be handled: its consumer was interrupted so often that the queue might have dropped it"
 
@@ -66,27 +66,35 @@ redelivery_holds_through_stop(Redelivery *redelivery, Backlog *backlog, bool has
 	return holds;
 }
 
+/* Is there a delivery with so many returns that no copy can stand in for? */
+static bool
+cannot_replace(Backlog *backlog, const ConsumerSpec *definition, int returns)
+{
+	return definition->keeps_order ? backlog_most_returns(backlog) >= returns
+	                               : backlog_has_irreplaceable(backlog, returns);
+}
+
 bool
 redelivery_holds_through_pause(const Redelivery *redelivery, Backlog *backlog, const ConsumerSpec *definition,
                                StepClock *clock)
 {
-	return definition->keeps_order && backlog_most_returns(backlog) >= RETURNS_TO_HOLD &&
+	return cannot_replace(backlog, definition, RETURNS_TO_HOLD) &&
 	       !step_elapsed(clock, redelivery->paused_at, PAUSE_HOLD_MS);
 }
 
 bool
 redelivery_holds_through_resize(Backlog *backlog, const ConsumerSpec *definition)
 {
-	return definition->keeps_order && backlog_most_returns(backlog) >= RETURNS_BEFORE_REQUEUE;
+	return cannot_replace(backlog, definition, RETURNS_BEFORE_REQUEUE);
 }
 
 /* ---- replacing messages by copies ---- */
 
-/* A copy joins the end of the queue, which must cost the message neither its order nor a header. */
+/* A copy joins the end of the queue, which must cost the message neither its order nor a property. */
 static bool
 may_rejoin_queue(const ConsumerSpec *definition, const Delivery *delivery)
 {
-	return !definition->keeps_order && delivery->job.properties_len <= PROPERTIES_MAX_SIZE - ADDED_HEADERS;
+	return !definition->keeps_order && !delivery->irreplaceable;
 }
 
 /* Add the copy of one delivery to the outbox. */
@@ -125,6 +133,15 @@ add_copies(void *arg)
 		add_copy(batch->definition, lfirst(cell));
 }
 
+/* Might the queue drop it soon?  A classic queue counts nothing, so its header was forwarded from another queue. */
+static bool
+is_last_chance(Delivery *delivery)
+{
+	if (delivery->returns >= RETURNS_LAST_CHANCE && !subscription_may_count_returns(delivery->subscription))
+		delivery->returns = 0;
+	return delivery->returns >= RETURNS_LAST_CHANCE;
+}
+
 /* As many of these deliveries as one transaction should copy. */
 static List *
 choose(List *candidates, const ConsumerSpec *definition)
@@ -137,7 +154,7 @@ choose(List *candidates, const ConsumerSpec *definition)
 		Delivery *delivery = list_nth(candidates, i);
 
 		if (subscription_is_open(delivery->subscription) &&
-		    (may_rejoin_queue(definition, delivery) || delivery->returns >= RETURNS_LAST_CHANCE))
+		    (may_rejoin_queue(definition, delivery) || is_last_chance(delivery)))
 		{
 			chosen = lappend(chosen, delivery);
 			bytes += delivery->size;

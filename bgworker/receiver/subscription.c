@@ -57,6 +57,8 @@ struct Subscription
 	bool doubtful;         /* the broker may have made that number up */
 	bool proven;           /* a delivery has arrived */
 	TimestampTz verify_at; /* see subscription_is_forgotten() */
+	bool type_asked;       /* see subscription_may_count_returns() */
+	bool is_classic;
 
 	dlist_head unfinished; /* in order of their tags */
 	dlist_head finished;   /* in order of finishing, and so of commit_lsn */
@@ -84,6 +86,18 @@ free_channel(BrokerConn *conn, bool additional)
 		if (by_channel[channel] == NULL && !bms_is_member(channel, just_closed))
 			return channel;
 	return 0;
+}
+
+/* Close a channel, and keep its number out of use while its events may be queued. */
+static void
+close_channel(BrokerConn *conn, int channel)
+{
+	MemoryContext caller;
+
+	(void) broker_close_channel(conn, channel);
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	just_closed = bms_add_member(just_closed, channel);
+	MemoryContextSwitchTo(caller);
 }
 
 Subscription *
@@ -241,6 +255,37 @@ subscription_is_forgotten(Subscription *subscription, StepClock *clock)
 	return result == BROKER_DONE && subscription->consumers == 0 && !subscription->doubtful && !subscription->proven;
 }
 
+/*
+ * AMQP has no request for a queue's type.  But RabbitMQ names it when it refuses an
+ * argument that only streams take, and does so without waiting for the queue.
+ */
+static bool
+ask_if_classic(BrokerConn *conn, const char *queue)
+{
+	int channel = free_channel(conn, false);
+	WireTable arguments = {0};
+	BrokerConsumer request = {
+	    .queue = queue, .tag = "acemq-type", .prefetch = 1, .arguments = &arguments, .encoded = true};
+	BrokerDenial denial;
+	BrokerRequest result;
+
+	if (channel == 0 || !broker_open_channel(conn, channel))
+		return false;
+	wire_table_add_string(&arguments, "x-stream-offset", "next");
+	result = broker_consume(conn, channel, &request, &denial);
+	close_channel(conn, channel);
+	return result == BROKER_DENIED && strstr(denial.text, "of queue type rabbit_classic_queue") != NULL;
+}
+
+bool
+subscription_may_count_returns(Subscription *subscription)
+{
+	if (!subscription->type_asked)
+		subscription->is_classic = ask_if_classic(subscription->conn, subscription->queue);
+	subscription->type_asked = true;
+	return !subscription->is_classic;
+}
+
 /* ---- ending ---- */
 
 /* After a basic.cancel, the next single active consumer would overtake the messages that we still hold. */
@@ -255,18 +300,11 @@ subscription_cancel(Subscription *subscription)
 void
 subscription_abandon(Subscription *subscription)
 {
-	MemoryContext caller;
-
 	if (subscription->conn == NULL)
 		return;
-	if (broker_channel_is_open(subscription->conn, subscription->channel))
-		(void) broker_close_channel(subscription->conn, subscription->channel);
+	close_channel(subscription->conn, subscription->channel);
 	subscription->conn = NULL;
 	by_channel[subscription->channel] = NULL;
-
-	caller = MemoryContextSwitchTo(TopMemoryContext);
-	just_closed = bms_add_member(just_closed, subscription->channel);
-	MemoryContextSwitchTo(caller);
 }
 
 /* The delivery of a node of either list. */

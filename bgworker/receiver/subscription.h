@@ -27,6 +27,11 @@ extern TimestampTz subscription_asked_at(const Subscription *subscription);
 extern const char *subscription_rival(const Subscription *subscription);
 /* Call it in each step while consuming.  True if the queue turns out not to know this subscription. */
 extern bool subscription_is_forgotten(Subscription *subscription, StepClock *clock);
+/*
+ * False if its queue is known to have no delivery limit.  The first call waits for the
+ * broker and makes it log an error, so ask only when much depends on the answer.
+ */
+extern bool subscription_may_count_returns(Subscription *subscription);
 
 /* It is about to be closed: ask for no more messages, where that cannot break their order. */
 extern void subscription_cancel(Subscription *subscription);

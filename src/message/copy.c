@@ -9,11 +9,13 @@
 
 /* For the headers that a copy gains. */
 #define SPARE_BYTES 8192
+#define RETRY_BYTES 1024 /* those of copy_for_retry() */
 
 void
 copy_strip(WireProperties *properties)
 {
-	static const char *const headers[] = {"CC", "BCC", "x-delivery-count", "x-acquired-count", "x-stream-offset"};
+	static const char *const headers[] = {
+	    "CC", "BCC", "x-delivery-count", "x-acquired-count", "x-stream-offset", HEADER_EXPIRES_AT};
 
 	properties->user_id = WIRE_ABSENT;
 	properties->expiration = WIRE_ABSENT;
@@ -67,8 +69,17 @@ copy_for_retry(const Received *message, int32 attempt)
 	wire_table_add_int(&headers, HEADER_ATTEMPT, WIRE_INT32, attempt);
 	if (received_integer(message, HEADER_FIRST_SEEN, 0) != first_seen)
 		wire_table_add_int(&headers, HEADER_FIRST_SEEN, WIRE_INT64, first_seen);
+	if (message->expires_at != 0)
+		wire_table_add_int(&headers, HEADER_EXPIRES_AT, WIRE_INT64, message->expires_at / 1000 + MS_FROM_1970_TO_2000);
 	add_destination(&headers, message);
 	return encode(message, &headers);
+}
+
+bool
+copy_is_complete(const WireProperties *properties, int size)
+{
+	return properties->user_id.data == NULL && properties->expiration.data == NULL &&
+	       size <= PROPERTIES_MAX_SIZE - RETRY_BYTES;
 }
 
 WireBytes

@@ -18,8 +18,14 @@ extern void copy_strip(WireProperties *properties);
 /* Add a string header with received bytes, unless they are absent. */
 extern void copy_add_header(WireTable *headers, const char *name, WireBytes value);
 
-/* Encoded properties for the next attempt, or for the same one again.  Absent if they exceed a frame. */
+/*
+ * Encoded properties for the next attempt, or for the same one again.  Absent if
+ * they exceed a frame.  The copy keeps message->expires_at, in a header.
+ */
 extern WireBytes copy_for_retry(const Received *message, int32 attempt);
+
+/* Would that copy have all the properties and headers of a message whose encoded properties take `size` bytes? */
+extern bool copy_is_complete(const WireProperties *properties, int size);
 
 /* Encoded properties for the dead-letter or parked queue.  Never absent.  `error` is UTF-8. */
 extern WireBytes copy_for_set_aside(const Received *message, const char *error);

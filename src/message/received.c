@@ -14,10 +14,11 @@
 #define MAX_DIGITS            18 /* so many cannot overflow an int64 */
 #define INT64_TEXT            21
 
-/* Decimal digits, perhaps after a minus sign. */
-static bool
-parse_integer(const char *digits, int len, int64 *value)
+bool
+received_parse_integer(WireBytes text, int64 *value)
 {
+	const char *digits = text.data;
+	int len = text.len;
 	int start = len > 0 && digits[0] == '-' ? 1 : 0;
 
 	if (len == start || len - start > MAX_DIGITS)
@@ -68,7 +69,7 @@ field_integer(const WireField *field, int64 *value)
 			return whole_number(field->value.number, value);
 		case WIRE_STRING:
 		case WIRE_BYTES:
-			return parse_integer(field->value.string.data, field->value.string.len, value);
+			return received_parse_integer((WireBytes){field->value.string.data, field->value.string.len}, value);
 		default:
 			return false;
 	}
@@ -123,7 +124,7 @@ read_counter(const Received *message, const char *header)
 	return (int32) Min(Max(value, 1), INT32_MAX);
 }
 
-/* A message of unknown age counts as new. */
+/* 0 if the message does not say. */
 static TimestampTz
 read_first_seen(const Received *message)
 {
@@ -134,14 +135,29 @@ read_first_seen(const Received *message)
 	if (ms <= 0 && properties->has_timestamp && properties->timestamp < MS_FROM_1970_TO_10000)
 		ms = (int64) properties->timestamp * (properties->timestamp < MS_FROM_1970_TO_10000 / 1000 ? 1000 : 1);
 	if (ms <= 0 || ms >= MS_FROM_1970_TO_10000)
-		return GetCurrentTimestamp() / 1000 * 1000;
+		return 0;
 	return (ms - MS_FROM_1970_TO_2000) * 1000;
+}
+
+bool
+received_is_expired(const Received *message, TimestampTz time)
+{
+	return message->expires_at != 0 && time >= message->expires_at;
 }
 
 int64
 received_first_seen_ms(const Received *message)
 {
 	return message->first_seen / 1000 + MS_FROM_1970_TO_2000;
+}
+
+/* Only a copy has it, which comes through the default exchange. */
+static TimestampTz
+read_expires_at(const Received *message, const char *exchange)
+{
+	int64 ms = exchange[0] == '\0' ? received_integer(message, HEADER_EXPIRES_AT, 0) : 0;
+
+	return ms > MS_FROM_1970_TO_2000 && ms < MS_FROM_1970_TO_10000 ? (ms - MS_FROM_1970_TO_2000) * 1000 : 0;
 }
 
 /* A message that comes through a named exchange is no copy, whatever headers it has inherited. */
@@ -184,6 +200,10 @@ received_read(Received *message, const char *exchange, const char *routing_key, 
 	message->version = read_counter(message, "x-acemq-version");
 	message->attempt = read_counter(message, HEADER_ATTEMPT);
 	message->first_seen = read_first_seen(message);
+	message->has_age = message->first_seen != 0;
+	if (!message->has_age)
+		message->first_seen = GetCurrentTimestamp() / 1000 * 1000;
+	message->expires_at = read_expires_at(message, exchange);
 	offset = received_integer(message, "x-stream-offset", -1);
 	message->stream_offset = Max(offset, -1);
 }

@@ -19,6 +19,9 @@
 /* On a dead-lettered hop: the queue of the step that could not deliver it. */
 #define HEADER_UNDELIVERED_BY "x-acemq-undelivered-by"
 
+/* On a retry, in place of the property expiration: milliseconds since 1970. */
+#define HEADER_EXPIRES_AT "x-acemq-expires-at"
+
 #define HEADER_COMPRESSION "compression" /* kombu's */
 
 #define HEADER_ID         "x-acemq-id"
@@ -47,7 +50,9 @@ typedef struct Received
 	int32 version;
 	int32 attempt;
 	TimestampTz first_seen;
-	int64 stream_offset; /* -1: none */
+	bool has_age;           /* if not, first_seen is the time of reading */
+	int64 stream_offset;    /* -1: none */
+	TimestampTz expires_at; /* from HEADER_EXPIRES_AT, unless the caller knows better; 0: never */
 } Received;
 
 extern void received_read(Received *message, const char *exchange, const char *routing_key, WireBytes properties,
@@ -59,6 +64,11 @@ extern WireBytes received_field_text(const WireField *field);
 
 /* A header as an integer: one of any width, a whole float, or decimal digits.  Else `fallback`. */
 extern int64 received_integer(const Received *message, const char *header, int64 fallback);
+
+/* Decimal digits, perhaps after a minus sign. */
+extern bool received_parse_integer(WireBytes text, int64 *value);
+
+extern bool received_is_expired(const Received *message, TimestampTz time);
 
 /* first_seen as on the wire: milliseconds since 1970. */
 extern int64 received_first_seen_ms(const Received *message);

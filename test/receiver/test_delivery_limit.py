@@ -202,6 +202,27 @@ def test_an_ordered_consumer_parks_what_the_queue_would_drop_next(db):
     await_consumer(db, parked=3, acked=0, in_flight=0)
 
 
+def test_a_message_with_a_user_id_is_parked_rather_than_copied_without_it(db):
+    limited_queue(db)
+    publish(db, {}, user_id="acemq")
+    lose_connections(db, 1, 19)
+    consume(db, declare=False)
+    await_consumer(db, parked=1, acked=0, in_flight=0)
+
+
+@pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
+def test_a_classic_queue_counts_nothing(db, ordered_by):
+    """The header was forwarded from a quorum queue, which writes it as a 64-bit integer."""
+    db.vhost.declare("q")
+    publish_all(db, [({"n": n}, {"headers": {"x-delivery-count": 2 ** 40}, "user_id": "acemq"}) for n in range(3)])
+    db.sql("""SELECT acemq.outbox_add('', 'q', '{"n": 3}', headers => '{"x-delivery-count": 20}')""")
+    lose_connections(db, 4, 1)
+    consume(db, declare=False, ordered_by=ordered_by)
+    eventually(lambda: consumer(db)["acked"] + consumer(db)["parked"] == 4)
+    assert numbers(db) == [0, 1, 2, 3]
+    assert_clean(db)
+
+
 def test_it_stays_away_if_it_can_neither_handle_nor_copy(db):
     limited_queue(db, 3)
     lose_connections(db, 3, 19)
