@@ -64,9 +64,8 @@ def set_up(cluster, vhost):
     cluster.sql("CREATE DATABASE shop")
     shop = Shop(cluster)
     shop.run(f"""
-        ALTER SYSTEM SET acemq.url = '{vhost.url()}';
-        ALTER SYSTEM SET acemq.password_file = '{password_file}';
-        SELECT pg_reload_conf();
+        ALTER DATABASE shop SET acemq.url = '{vhost.url()}';
+        ALTER DATABASE shop SET acemq.password_file = '{password_file}';
         CREATE EXTENSION acemq;
         CREATE TABLE orders (id int PRIMARY KEY, customer text NOT NULL, total numeric NOT NULL);
     """)

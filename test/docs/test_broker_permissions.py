@@ -11,6 +11,7 @@ READ = "orders|billing|acemq.dlx|billing.dlq"
 def test_narrow_permissions(cluster, broker, relay_settings):
     vhost = broker.vhost()
     broker.ctl("set_permissions", "-p", vhost.name, "acemq", *(f"^({names})$" for names in (CONFIGURE, WRITE, READ)))
-    with left_as_it_was(cluster), cluster.database("docs_narrow", {"acemq.scheduler": "off"}, ()) as database:
+    with left_as_it_was(cluster), cluster.database("docs_narrow", {}, ()) as database:
+        cluster.configure(acemq__scheduler="off")
         run_page(TOP / "README.md", database, vhost, relay_settings(vhost))
-        assert database.value("SELECT moved FROM acemq.replay('billing.dlq')") == 1
+        assert cluster.sql("SELECT moved FROM acemq.replay('billing.dlq')", dbname="demo") == [(1,)]

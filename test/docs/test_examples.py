@@ -153,7 +153,7 @@ def virtual_host(broker, page):
 
 def run_page(page, database, vhost, settings):
     """Its blocks through psql."""
-    stand_ins = {"amqp://guest:guest@localhost": vhost.url(password=vhost.broker.password),
+    stand_ins = {"amqp://guest@localhost": vhost.url(),
                  "amqp://shop@broker.example/shop": vhost.url(),
                  "/etc/postgresql/acemq.password": settings["acemq.password_file"]}
     found = [block for block in blocks(page) if is_run(block)]
