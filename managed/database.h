@@ -1,6 +1,6 @@
 /*
  * database.h
- *		Calls of the SQL functions in sql/82_relay_program.sql, and their results.
+ *		Calls of the SQL functions in sql/common/relay_program.sql, and their results.
  */
 #ifndef ACEMQ_DATABASE_H
 #define ACEMQ_DATABASE_H

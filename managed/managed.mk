@@ -1,7 +1,7 @@
 # acemq-relay, and the plain SQL script that it prints.  The Makefile includes this after PGXS.
 
 RELAY = managed/acemq-relay
-RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/managed/install.o
+RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/plain_script.o
 
 # The extension's own objects.  The linker drops the functions that the program does not reach, and with them
 # their references to the server.  An undefined symbol means that reachable code needs more than runtime.c has.
@@ -10,7 +10,7 @@ RELAY_SHARED = $(filter-out src/wire/header_json.o,$(filter \
 override CFLAGS += -ffunction-sections -fdata-sections
 
 RELAY_BINDIR ?= $(bindir)
-EXTRA_CLEAN += $(RELAY) $(RELAY_OBJS) sql/acemq-managed.sql sql/managed/install.c
+EXTRA_CLEAN += $(RELAY) $(RELAY_OBJS) sql/plain_script.c
 
 all: $(RELAY)
 install: install-relay
@@ -22,10 +22,7 @@ $(RELAY_OBJS): $(wildcard managed/*.h src/*/*.h bgworker/*/*.h)
 $(RELAY): $(RELAY_OBJS) $(RELAY_SHARED)
 	$(CC) $(CFLAGS) -o $@ $^ -Wl,--gc-sections -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lm
 
-sql/acemq-managed.sql: sql/managed/generate.awk $(sort $(wildcard sql/managed/*.sql)) $(SQL_PARTS)
-	awk -v version=$(EXTVERSION) -f $^ > $@
-
-sql/managed/install.c: sql/acemq-managed.sql
+sql/plain_script.c: $(PLAIN_SQL)
 	{ echo 'extern const char install_sql[]; const char install_sql[] ='; sed 's/[\\"?]/\\&/g; s/.*/"&\\n"/' $<; echo ';'; } > $@
 
 .PHONY: install-relay uninstall-relay

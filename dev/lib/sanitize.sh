@@ -57,7 +57,7 @@ make_sanitized_server() {
 	wrap_server "$(dirname "$sanitized_config")" "$sanitized_reports"
 	copy_tree "$build"
 	make -s -C "$build" -j2 PG_CONFIG="$PG_CONFIG" \
-		COPT="-Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer" &&
+		COPT="-Werror -Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer" &&
 		make -s -C "$build" install PG_CONFIG="$sanitized_config"
 }
 

@@ -88,7 +88,7 @@ tier_layers() {
 }
 
 tier_gcc() {
-	check "gcc without a warning" build_tree "$tree"
+	check "gcc without a warning" build_tree "$tree" COPT=-Werror
 	[ "$checks_failed" != 0 ] || check "make install" install_tree "$tree"
 	close_checks
 }
@@ -98,7 +98,7 @@ tier_clang() {
 	# The server was configured for gcc: clang is told to pass over flags it does not know.
 	# Its warnings do not depend on optimization.
 	check "clang without a warning" build_tree "$run_dir/clang" CC=clang \
-		COPT="-O0 -g0 -Wno-unknown-warning-option -Wno-ignored-attributes -Wno-ignored-optimization-argument -Wno-unused-command-line-argument"
+		COPT="-Werror -O0 -g0 -Wno-unknown-warning-option -Wno-ignored-attributes -Wno-ignored-optimization-argument -Wno-unused-command-line-argument"
 	close_checks
 }
 

@@ -18,10 +18,17 @@ PG_FUNCTION_INFO_V1(acemq_doctor);
 PG_FUNCTION_INFO_V1(acemq_grant_access);
 PG_FUNCTION_INFO_V1(acemq_revoke_access);
 
-/* See sql/embed.awk. */
-extern const char sql_relay_metrics[];
-extern const char sql_event_metrics[];
-extern const char sql_check_versions[];
+/* The worker does nothing before the update, so only its state and the backlog are of interest. */
+static const char *const relay_metrics =
+    "SELECT 'acemq.relay.in.state', jsonb_build_object('state', state), (state = $1 ->> 'state')::int::float8"
+    " FROM unnest('{starting, relaying, idle, disconnected, blocked, paused, fenced, needs restart}'::text[]) state"
+    " UNION ALL SELECT name, '{}', value::float8 FROM (VALUES ('acemq.relay.connected', '0'),"
+    " ('acemq.outbox.added.total', $1 ->> 'added'), ('acemq.outbox.pending', $1 ->> 'pending'),"
+    " ('acemq.outbox.retired', $1 ->> 'retired')) AS numbers (name, value) WHERE value IS NOT NULL";
+
+static const char *const check_versions =
+    "SELECT 'versions', false, format('the extension is %s, the library %s', extversion, $1),"
+    " 'Run ALTER EXTENSION acemq UPDATE.' FROM pg_extension WHERE extname = 'acemq'";
 
 /* Append the rows of a query with one argument to the function's result. */
 static void
@@ -47,13 +54,11 @@ acemq_status(PG_FUNCTION_ARGS)
 	return CallerFInfoFunctionCall1(jsonb_to_record, fcinfo->flinfo, InvalidOid, read_relay());
 }
 
-/* No consumer runs before the update. */
 Datum
 acemq_metrics(PG_FUNCTION_ARGS)
 {
 	InitMaterializedSRF(fcinfo, 0);
-	return_query(fcinfo, sql_relay_metrics, JSONBOID, read_relay());
-	return_query(fcinfo, sql_event_metrics, JSONBOID, read_counters());
+	return_query(fcinfo, relay_metrics, JSONBOID, read_relay());
 	return (Datum) 0;
 }
 
@@ -62,7 +67,7 @@ Datum
 acemq_doctor(PG_FUNCTION_ARGS)
 {
 	InitMaterializedSRF(fcinfo, 0);
-	return_query(fcinfo, sql_check_versions, TEXTOID, CStringGetTextDatum(ACEMQ_VERSION));
+	return_query(fcinfo, check_versions, TEXTOID, CStringGetTextDatum(ACEMQ_VERSION));
 	return (Datum) 0;
 }
 

@@ -163,7 +163,7 @@ acemq_call_with_caller(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* The triggers of sql/79_guards.sql.  In C because every saga step fires one. */
+/* The triggers "guard" and "guard_rows".  In C because every saga step fires one. */
 Datum
 acemq_consumer_guard(PG_FUNCTION_ARGS)
 {

@@ -2,7 +2,7 @@
  * saga_step.c
  *		The handler of a saga's consumer, which calls the local steps.
  *
- * It locks and stores runs.  Every transition is in sql/76_saga_engine.sql.
+ * It locks and stores runs.  Every transition is in sql/extension/saga_engine.sql.
  */
 #include "saga.h"
 
@@ -262,7 +262,7 @@ run_is_unchanged(const LocalStep *step)
 	return unchanged;
 }
 
-/* A function of sql/76_saga_engine.sql. */
+/* A function of sql/extension/saga_engine.sql. */
 static Oid
 engine_function(char *name)
 {

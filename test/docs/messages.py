@@ -74,5 +74,5 @@ def errors_of(path):
 
 
 def checks_of_the_doctor():
-    (path,) = files("sql/53_doctor.sql")
-    return set(re.findall(r"(?:RETURN QUERY SELECT |_verdict\()'([^']+)'", path.read_text(encoding="utf-8")))
+    source = "".join(path.read_text(encoding="utf-8") for path in files("sql/common/doctor*", "sql/extension/doctor*"))
+    return set(re.findall(r"(?:RETURN QUERY SELECT |_verdict\()'([^']+)'", source))

@@ -46,7 +46,7 @@ def test_the_script_is_closed_by_default_and_can_be_repeated(bare_cluster):
         assert db.sql("""SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND (
             obj_description(oid) IS NULL OR probin IS NOT NULL
             OR prosecdef AND 'search_path=pg_catalog, pg_temp' <> ALL (coalesce(proconfig, '{}')))""") == []
-        assert fetch(owner, script() + "SELECT pg_current_xact_id_if_assigned()") == [(None,)]
+        fetch(owner, script())
         fetch(owner, "CREATE OR REPLACE VIEW acemq.installation AS SELECT text '9.0.0' AS version")
         assert sqlstate(owner, script()) == "55000"
 

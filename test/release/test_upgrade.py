@@ -63,7 +63,7 @@ def this_version():
 def released_versions():
     if not os.path.isdir(RELEASED):
         return []
-    return sorted(re.fullmatch(r"acemq--(.*)\.sql", name).group(1) for name in os.listdir(RELEASED))
+    return sorted(re.findall(r"acemq--(\S*)\.sql", " ".join(os.listdir(RELEASED))))
 
 
 class Installation:

@@ -1,0 +1,174 @@
+-- Privilege sets.  They are ordinary grants: nothing records who holds a set but the objects' access lists.
+
+-- Members are listed by name, so that all overloads belong to the set; a name that does not exist is skipped.
+-- A role holds a set if it was granted the marker, a member that is in no other set with that privilege.
+CREATE OR REPLACE FUNCTION acemq._privilege_sets() RETURNS TABLE (access text, privilege text, member text, is_marker boolean)
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT access, privilege, member, member IS NOT DISTINCT FROM marker AS is_marker
+    FROM (VALUES
+        ('producer', 'EXECUTE', 'outbox_add', '{
+            outbox_add, outbox_add_bytes, outbox_add_raw,
+            outbox_trigger, outbox_cancel, outbox_sweep, schedule_at, schedule_in,
+            slip_start, pipeline_start, saga_start, saga_wait, saga_cancel, partition, partitioned_routing_key,
+            accept, retry, reject, park, make_message, version}'::text[]),
+
+        ('consumer', 'EXECUTE', 'consumer_create', '{
+            consumer_create, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
+            _consumer_stats, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
+            accept, retry, reject, park, make_message, version}'),
+        ('consumer', 'SELECT', NULL, '{consumers, sagas}'),
+
+        ('topology', 'EXECUTE', 'declare_exchange', '{
+            declare_exchange, declare_queue, declare_stream, declare_pipeline,
+            bind, unbind, bind_exchange, unbind_exchange, undeclare,
+            topology_wait, version}'),
+        ('topology', 'SELECT', NULL, '{topology}'),
+
+        ('requester', 'EXECUTE', 'request', '{request, request_bytes, version}'),
+
+        ('stores', 'EXECUTE', 'idempotency_claim', '{
+            idempotency_claim, idempotency_first_time, idempotency_confirm, idempotency_forget, idempotency_confirmed,
+            schema_register, schema_latest, schema_by_id, schema_versions, schema_check, avro_encode, avro_decode,
+            claim_check_put, claim_check_get, claim_check_delete, claim_check_encode, claim_check_decode,
+            claim_check_key, partition, partitioned_routing_key, version}'),
+
+        ('operator', 'EXECUTE', 'relay_pause', '{
+            relay_pause, relay_resume, worker_restart,
+            outbox_cancel, outbox_sweep, outbox_release, outbox_release_all, outbox_discard, outbox_purge,
+            outbox_claim, outbox_mark_published, outbox_mark_failed,
+            _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
+            idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
+            consumer_pause, consumer_resume, _consumer_stats, queue_info, peek, replay, slip,
+            saga_wait, saga_cancel, saga_retry, saga_purge,
+            doctor, diagram, _status, _metrics, version}'),
+        ('operator', 'SELECT', NULL, '{outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
+
+        ('tester', 'EXECUTE', 'test_messages', '{
+            test_messages, test_reset, accept, retry, reject, park, make_message, version}'),
+
+        ('tables', 'INSERT, UPDATE, DELETE', 'idempotency', '{idempotency, schema_registry, schema_registry_seq}'),
+        ('tables', 'SELECT', NULL, '{idempotency, schema_registry, schema_registry_seq}'),
+
+        -- What pg_dump reads: the tables marked for it, or all of them where acemq is not an extension.
+        ('backup', 'SELECT', 'identity', ARRAY(
+            SELECT relname::text FROM pg_class c LEFT JOIN pg_extension ON extname = 'acemq'
+            WHERE relnamespace = 'acemq'::regnamespace AND coalesce(c.oid = ANY (extconfig), relkind IN ('r', 'S')))),
+
+        -- Granted and revoked together with all other sets.
+        ('admin', 'EXECUTE', 'grant_access', '{grant_access, revoke_access}')
+    ) AS sets (access, privilege, marker, members), unnest(members) member
+$$;
+COMMENT ON FUNCTION acemq._privilege_sets IS 'internal: the members of each privilege set';
+
+CREATE OR REPLACE FUNCTION acemq._grantable_objects()
+RETURNS TABLE (key text, kind text, name text, member text, owner oid, acl aclitem[])
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT tableoid || '/' || oid AS key, 'SCHEMA' AS kind, nspname::text AS name, NULL AS member,
+           nspowner AS owner, nspacl AS acl
+    FROM pg_namespace WHERE nspname = 'acemq'
+    UNION ALL
+    SELECT tableoid || '/' || oid, 'TABLE', oid::regclass::text, relname::text, relowner, relacl
+    FROM pg_class WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'v', 'S')
+    UNION ALL
+    SELECT tableoid || '/' || oid, 'ROUTINE', oid::regprocedure::text, proname::text, proowner, proacl
+    FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace
+    UNION ALL
+    SELECT tableoid || '/' || oid, 'TYPE', oid::regtype::text, NULL, typowner, typacl
+    FROM pg_type WHERE typnamespace = 'acemq'::regnamespace
+$$;
+COMMENT ON FUNCTION acemq._grantable_objects IS 'internal: the schema and its objects, as GRANT names them';
+
+-- A restore of the plain SQL install with --no-acl recreates the functions with PostgreSQL's default, EXECUTE for
+-- PUBLIC.  Only the missing USAGE on the schema protects them then, so they are closed before that is granted.
+CREATE OR REPLACE FUNCTION acemq._is_open_to_public() RETURNS boolean LANGUAGE sql AS $$
+    SELECT has_function_privilege('public', 'acemq._is_open_to_public()', 'EXECUTE')
+$$;
+COMMENT ON FUNCTION acemq._is_open_to_public IS 'internal: whether the functions have lost their access lists';
+
+CREATE OR REPLACE FUNCTION acemq._close_to_public() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF acemq._is_open_to_public() THEN
+        REVOKE ALL ON ALL ROUTINES IN SCHEMA acemq FROM PUBLIC;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._close_to_public IS 'internal: revokes what a restore has left to PUBLIC';
+
+CREATE OR REPLACE FUNCTION acemq._access_check_call(role name, access text, function_name text) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    valid constant text[] := ARRAY(SELECT s.access FROM acemq._privilege_sets() s WHERE is_marker);
+BEGIN
+    IF role IS NULL OR access IS NULL THEN
+        RAISE null_value_not_allowed USING HINT = 'Pass a role and a privilege set.',
+            MESSAGE = format('argument "%s" must not be null', CASE WHEN role IS NULL THEN 'role' ELSE 'access' END);
+    ELSIF lower(access COLLATE "C") <> ALL (valid) THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('unrecognized value for argument "access": "%s"', access),
+            HINT = format('Valid values: "%s".', array_to_string(valid, '", "'));
+    END IF;
+    PERFORM quote_ident(role)::regrole; -- also refuses "public"
+    IF current_setting('transaction_read_only')::boolean THEN
+        RAISE read_only_sql_transaction USING HINT = 'Call it on the primary, in a read-write transaction.',
+            MESSAGE = format('cannot execute acemq.%s() in a read-only transaction', function_name);
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._access_check_call IS 'internal: raises the errors of grant_access and revoke_access';
+
+-- SECURITY DEFINER is safe where the tables were transferred: GRANT runs no code of their owner.
+CREATE OR REPLACE FUNCTION acemq.grant_access(role name, access text) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    wanted constant text := lower(access COLLATE "C");
+    command text;
+BEGIN
+    PERFORM acemq._access_check_call(role, access, 'grant_access');
+    PERFORM acemq._close_to_public();
+    FOR command IN
+        SELECT DISTINCT format('GRANT %s ON %s %s TO %I', privilege, kind, name, role)
+        FROM acemq._privilege_sets() s JOIN acemq._grantable_objects() USING (member)
+        WHERE (privilege = 'EXECUTE') = (kind = 'ROUTINE') AND wanted IN (s.access, 'admin')
+    LOOP
+        EXECUTE command;
+    END LOOP;
+    EXECUTE format('GRANT USAGE ON SCHEMA acemq TO %I', role);
+END
+$$;
+COMMENT ON FUNCTION acemq.grant_access(name, text) IS
+    'grants a role a privilege set (producer, consumer, topology, requester, stores, operator, tester, tables, backup, admin); revoke_access() has to come before DROP ROLE';
+
+-- An owner keeps its privileges, and the outbox's owner the schema: acemq's own statements run with them.
+CREATE OR REPLACE FUNCTION acemq.revoke_access(role name, access text) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    unwanted constant text := lower(access COLLATE "C");
+    role_id constant oid := to_regrole(quote_ident(role));
+    command text;
+BEGIN
+    PERFORM acemq._access_check_call(role, access, 'revoke_access');
+    PERFORM acemq._close_to_public();
+    FOR command IN
+        WITH members AS (
+            SELECT *, unwanted IN (s.access, 'admin') AS is_revoked
+            FROM acemq._privilege_sets() s JOIN acemq._grantable_objects() USING (member)
+            WHERE (privilege = 'EXECUTE') = (kind = 'ROUTINE')),
+        kept_sets AS (
+            SELECT m.access FROM members m, aclexplode(acl)
+            WHERE is_marker AND NOT is_revoked AND grantee = role_id AND starts_with(privilege, privilege_type))
+        SELECT format('REVOKE %s ON %s %s FROM %I', privilege, kind, name, role)
+        FROM members m WHERE owner <> role_id
+        GROUP BY privilege, kind, name HAVING bool_or(is_revoked) AND NOT bool_or(m.access IN (TABLE kept_sets))
+        UNION ALL
+        SELECT format('REVOKE USAGE ON SCHEMA acemq FROM %I', role)
+        FROM pg_class WHERE oid = 'acemq.outbox'::regclass AND relowner <> role_id AND NOT EXISTS (TABLE kept_sets)
+    LOOP
+        EXECUTE command;
+    END LOOP;
+END
+$$;
+COMMENT ON FUNCTION acemq.revoke_access(name, text) IS
+    'revokes a privilege set, except what the role''s other sets need';

@@ -1,0 +1,37 @@
+-- What a handler takes and what it returns.
+
+CREATE OR REPLACE FUNCTION acemq.accept() RETURNS acemq.ack
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN ROW('accept', NULL)::acemq.ack;
+COMMENT ON FUNCTION acemq.accept() IS 'for a handler to return: commit the work and acknowledge the message';
+
+CREATE OR REPLACE FUNCTION acemq.retry(reason text DEFAULT NULL) RETURNS acemq.ack
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN ROW('retry', reason)::acemq.ack;
+COMMENT ON FUNCTION acemq.retry(text) IS 'for a handler to return: roll back and follow the retry policy';
+
+CREATE OR REPLACE FUNCTION acemq.reject(reason text DEFAULT NULL) RETURNS acemq.ack
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN ROW('reject', reason)::acemq.ack;
+COMMENT ON FUNCTION acemq.reject(text) IS 'for a handler to return: roll back and dead-letter the message now';
+
+CREATE OR REPLACE FUNCTION acemq.park(reason text DEFAULT NULL) RETURNS acemq.ack
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN ROW('park', reason)::acemq.ack;
+COMMENT ON FUNCTION acemq.park(text) IS 'for a handler to return: roll back and move the message to the parked queue';
+
+CREATE OR REPLACE FUNCTION acemq.make_message(
+    payload jsonb, id text DEFAULT gen_random_uuid()::text, type text DEFAULT NULL, version integer DEFAULT 1,
+    correlation_id text DEFAULT NULL, causation_id text DEFAULT NULL, attempt integer DEFAULT 1,
+    first_seen timestamptz DEFAULT clock_timestamp(), origin text DEFAULT NULL, exchange text DEFAULT '',
+    routing_key text DEFAULT '', queue text DEFAULT NULL, redelivered boolean DEFAULT false,
+    content_type text DEFAULT 'application/json', reply_to text DEFAULT NULL, error text DEFAULT NULL,
+    stream_offset bigint DEFAULT NULL, headers jsonb DEFAULT NULL, properties jsonb DEFAULT NULL,
+    body bytea DEFAULT NULL
+) RETURNS acemq.message
+    LANGUAGE sql STABLE PARALLEL SAFE
+    RETURN ROW(id, coalesce(type, nullif(routing_key, ''), 'message'), version, coalesce(correlation_id, id),
+               causation_id, attempt, first_seen, origin, exchange, routing_key, queue, redelivered, content_type,
+               reply_to, error, stream_offset, coalesce(headers, '{}'), coalesce(properties, '{}'),
+               coalesce(body, convert_to(payload::text, 'UTF8'), ''), payload)::acemq.message;
+COMMENT ON FUNCTION acemq.make_message IS 'builds a message, to call a handler in a test without a broker';

@@ -1,0 +1,302 @@
+-- All that the program acemq-relay calls, in the extension and in the plain SQL install.  They are the batch forms
+-- of outbox_claim() and its reports, use the same leases, and expect READ COMMITTED.
+--
+-- The outbox grows and shrinks faster than its statistics, so the functions that read it fix their plans.
+
+CREATE OR REPLACE FUNCTION acemq._own_identity(OUT system_identifier bigint, OUT database oid) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT s.system_identifier, d.oid INTO system_identifier, database
+    FROM pg_control_system() s, pg_database d WHERE d.datname = current_database();
+END $$;
+COMMENT ON FUNCTION acemq._own_identity IS 'internal: the key of this database in acemq.identity';
+
+CREATE OR REPLACE FUNCTION acemq._fence(OUT fenced boolean, OUT paused boolean) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT bool_or(own IS NULL) IS NOT FALSE, bool_or(i.paused AND own IS NOT NULL) IS TRUE INTO fenced, paused
+    FROM acemq.identity i LEFT JOIN acemq._own_identity() own USING (system_identifier, database);
+END $$;
+COMMENT ON FUNCTION acemq._fence IS 'internal: whether this database is a copy, and whether relaying is paused';
+
+CREATE OR REPLACE FUNCTION acemq._lane(ordering_key text, on_ladder boolean, exchange text, routing_key text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN ordering_key IS NOT NULL THEN 'ordering key ' || ordering_key
+                WHEN on_ladder THEN 'exchange acemq.schedule'
+                WHEN exchange <> '' THEN 'exchange ' || exchange
+                ELSE 'queue ' || routing_key END
+$$;
+COMMENT ON FUNCTION acemq._lane IS 'internal: the name of a message''s lane';
+
+-- Two claims that do not see each other's leases could not keep the order of a lane.  This lock lets readers and
+-- writers pass, and takes no transaction id, so an idle poll writes nothing.
+CREATE OR REPLACE FUNCTION acemq._begin_claim() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    LOCK acemq.identity IN SHARE UPDATE EXCLUSIVE MODE NOWAIT;
+    -- A producer's commit may not be durable yet.  This one flushes past it, and waits for synchronous standbys.
+    IF current_setting('synchronous_commit') IN ('off', 'local') THEN
+        SET LOCAL synchronous_commit = on;
+    END IF;
+    RETURN true;
+EXCEPTION WHEN lock_not_available THEN
+    RETURN false;
+END $$;
+COMMENT ON FUNCTION acemq._begin_claim IS 'internal: makes this the only claiming transaction; false if there is another';
+
+-- A truncate or a failover can set ids back.
+CREATE OR REPLACE FUNCTION acemq._outbox_epoch() RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT concat_ws(' ', pg_relation_filenode('acemq.outbox'), extract(epoch FROM pg_postmaster_start_time()))
+$$;
+COMMENT ON FUNCTION acemq._outbox_epoch IS 'internal: changes when a bookmark becomes invalid';
+
+-- Sent rows stay in the index until a vacuum.  So that claims need not read past them, the relay keeps a bookmark:
+--
+--   start     no message below this id is waiting, can be released, or can still be committed
+--   issued    the sequence's value at some time, and
+--   writers   the transactions that could then have taken an id
+--   settled   the last such value whose writers have all ended
+CREATE OR REPLACE FUNCTION acemq._advance_bookmark(INOUT bookmark jsonb) LANGUAGE plpgsql AS $$
+DECLARE
+    issued constant bigint := pg_sequence_last_value('acemq.outbox_id_seq');
+    writers text[];
+    any_prepared boolean; -- it may be an earlier writer under a new name
+BEGIN
+    SELECT coalesce(array_agg(virtualtransaction), '{}'), bool_or(pid IS NULL) INTO writers, any_prepared
+    FROM pg_locks WHERE relation = 'acemq.outbox'::regclass AND mode = 'RowExclusiveLock';
+    IF bookmark ->> 'epoch' IS DISTINCT FROM acemq._outbox_epoch() THEN
+        bookmark := jsonb_build_object('epoch', acemq._outbox_epoch());
+    END IF;
+    IF (any_prepared OR jsonb_exists_any(bookmark -> 'writers', writers)) IS NOT TRUE THEN
+        bookmark := bookmark || jsonb_build_object('settled', bookmark -> 'issued', 'issued', issued, 'writers', writers);
+    END IF;
+    bookmark := bookmark || jsonb_build_object('start', least(
+        coalesce((bookmark ->> 'settled')::bigint, 0), issued,
+        (SELECT id FROM acemq.outbox WHERE retired_at IS NOT NULL ORDER BY id LIMIT 1),
+        (SELECT id FROM acemq.outbox
+         WHERE (not_before IS NULL OR not_before <= created_at) AND retired_at IS NULL AND published_at IS NULL ORDER BY id LIMIT 1)));
+END $$;
+COMMENT ON FUNCTION acemq._advance_bookmark IS 'internal: finds the id at which claims can start';
+
+-- The first rows in the order of publishing: by id, and a scheduled row as if it had been added when it became due.
+CREATE OR REPLACE FUNCTION acemq._due_rows(at timestamptz, batch integer, except_ids bigint[], except_lanes jsonb, start bigint = NULL)
+RETURNS TABLE (id bigint, ordering_key text, leased_by text, leased_until timestamptz, size integer, maybe_locked boolean)
+LANGUAGE sql STABLE AS $$
+    WITH pending AS NOT MATERIALIZED (
+        SELECT id, ordering_key, leased_by, leased_until, created_at, not_before, xmax <> '0' AS maybe_locked,
+               octet_length(body) + coalesce(pg_column_size(headers), octet_length(properties), 0) AS size
+        FROM acemq.outbox
+        WHERE retired_at IS NULL AND published_at IS NULL AND id NOT IN (SELECT unnest(except_ids))
+          AND (except_lanes IS NULL OR NOT jsonb_exists(except_lanes, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key))))
+    SELECT id, ordering_key, leased_by, leased_until, size, maybe_locked
+    FROM ((SELECT *, max(created_at) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS place FROM pending
+           WHERE (not_before IS NULL OR not_before <= created_at) AND id >= coalesce(start, -9223372036854775807)
+           ORDER BY id LIMIT batch)
+          UNION ALL
+          (SELECT *, not_before FROM pending
+           WHERE not_before > created_at AND not_before <= at ORDER BY not_before, id LIMIT batch)) due
+    ORDER BY place, id LIMIT batch
+$$;
+COMMENT ON FUNCTION acemq._due_rows IS 'internal: the next messages that are due, in order';
+
+-- Unlike outbox_claim() it may return several rows of an ordering key, and it stops at another relay's lease.
+-- Neither a busy key nor a second relay then makes it read the whole backlog.
+--
+--   holding   the rows that the relay has already.  Others with its name are from a claim whose answer was lost
+--   stalled   those of them whose lanes are to be skipped
+--
+-- One row of nulls means that declarations have to be applied first.  managed/sender.c reads the columns by position.
+CREATE OR REPLACE FUNCTION acemq._relay_claim(
+    relay text, lease interval, batch integer, max_bytes bigint, holding bigint[], stalled bigint[], bookmark jsonb)
+RETURNS TABLE (
+    id bigint, lane text, is_strict boolean, doubted boolean, leased_before boolean, now timestamptz,
+    created_at timestamptz, due_at timestamptz, ladder_due_at timestamptz, message_id text, exchange text,
+    routing_key text, content_type text, type text, version integer, correlation_id text, causation_id text, origin text,
+    reply_to text, priority smallint, expiration text, persistent boolean, mandatory boolean, headers jsonb,
+    properties bytea, body bytea)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+#variable_conflict use_column
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    start constant bigint := CASE WHEN bookmark ->> 'epoch' = acemq._outbox_epoch() THEN bookmark ->> 'start' END;
+    held jsonb;
+    locked_keys text[];
+    ids bigint[];
+    old_leases timestamptz[];
+    due record;
+BEGIN
+    PERFORM acemq._relay_check_allowed();
+    IF (SELECT fenced OR paused FROM acemq._fence()) OR NOT acemq._begin_claim() THEN
+        RETURN;
+    END IF;
+    -- The relay has to see the warning of a commit that gave up waiting for a standby.
+    SET LOCAL client_min_messages = warning;
+    -- One that vanishes before the commit must not keep the lock.
+    SET LOCAL tcp_user_timeout = '30s';
+    SET LOCAL tcp_keepalives_idle = '10s';
+
+    SELECT jsonb_object_agg(acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), true) INTO held
+    FROM (SELECT * FROM acemq.outbox WHERE next_attempt_at > at
+          UNION ALL SELECT * FROM acemq.outbox WHERE id = ANY (stalled)) holders;
+    FOR due IN SELECT * FROM acemq._due_rows(at, batch, holding, held, start) LOOP
+        EXIT WHEN due.leased_until > at AND due.leased_by IS DISTINCT FROM relay OR max_bytes <= 0;
+        CONTINUE WHEN due.ordering_key = ANY (locked_keys);
+        IF due.maybe_locked THEN
+            PERFORM FROM acemq.outbox WHERE id = due.id FOR UPDATE SKIP LOCKED;
+            IF NOT FOUND THEN
+                locked_keys := array_append(locked_keys, due.ordering_key);
+                CONTINUE;
+            END IF;
+        END IF;
+        ids := array_append(ids, due.id);
+        old_leases := array_append(old_leases, due.leased_until);
+        max_bytes := max_bytes - due.size;
+    END LOOP;
+
+    -- After the rows, so that it sees what was committed with them.
+    IF EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)) THEN
+        RETURN NEXT;
+    ELSIF ids IS NOT NULL THEN
+        RETURN QUERY
+        WITH leased AS (
+            UPDATE acemq.outbox o SET leased_by = relay, leased_until = (SELECT clock_timestamp() + lease)
+            FROM unnest(ids, old_leases) WITH ORDINALITY AS c (id, old_lease, place)
+            WHERE o.id = c.id AND coalesce(retired_at, published_at) IS NULL
+            RETURNING o.*, old_lease, place)
+        SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
+               next_attempt_at IS NOT NULL, old_lease IS NOT NULL, at, created_at, greatest(created_at, not_before),
+               ladder_due_at, message_id, exchange, routing_key, content_type, type, version, correlation_id,
+               causation_id, origin, reply_to, priority, expiration::text, persistent, mandatory,
+               CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object' THEN headers - 'acemq-reply-to' ELSE headers END,
+               properties, body
+        FROM leased ORDER BY place;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._relay_claim IS 'internal: leases a batch of messages to acemq-relay';
+
+-- Ends leases.  The last three arguments describe the rows that were not published, with these outcomes:
+--
+--   failed      costs an attempt
+--   timed out   holds its lane for a while, at no cost
+--   unknown     keeps an expired lease, which tells outbox_cancel() that the broker may have it
+--   unsent      is as it was before the claim
+--   postponed   cannot go onto the ladder now, and waits in the table until it is due or twice as old
+CREATE OR REPLACE FUNCTION acemq._relay_report(relay text, published bigint[], ids bigint[], outcomes text[], reasons text[])
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    s record;
+BEGIN
+    PERFORM acemq._relay_check_allowed();
+    SELECT * INTO s FROM acemq._relay_settings();
+    IF s.outbox_retention > '0' THEN
+        UPDATE acemq.outbox SET published_at = at, next_attempt_at = NULL, leased_until = NULL, leased_by = NULL
+        WHERE id = ANY (published) AND leased_by = relay;
+    ELSE
+        DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay;
+    END IF;
+    IF cardinality(ids) = 0 THEN
+        RETURN;
+    END IF;
+    UPDATE acemq.outbox o
+    SET leased_by = NULL,
+        leased_until = CASE WHEN outcome IN ('timed out', 'unknown') THEN at END,
+        attempts = attempts + (outcome = 'failed')::integer,
+        last_error = coalesce(nullif(reason, ''), last_error),
+        not_before = CASE WHEN outcome <> 'postponed' THEN not_before
+                          ELSE least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min')) END,
+        (retired_at, next_attempt_at) = (
+            SELECT CASE WHEN retires THEN at END,
+                   CASE WHEN retires THEN NULL
+                        WHEN outcome NOT IN ('failed', 'timed out') THEN next_attempt_at
+                        ELSE at + make_interval(secs => least(extract(epoch FROM s.retry_delay) * 2 ^ least(attempts, 40),
+                                                              extract(epoch FROM s.retry_delay_max))) END
+            FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts) AS verdict (retires))
+    FROM unnest(ids, outcomes, reasons) AS r (id, outcome, reason)
+    WHERE o.id = r.id AND o.leased_by = relay;
+END $$;
+COMMENT ON FUNCTION acemq._relay_report IS 'internal: records what became of the messages that acemq-relay has leased';
+
+CREATE OR REPLACE FUNCTION acemq._relay_heartbeat(
+    program_version text, relay text, lease interval, holding bigint[], status text[], counters text[],
+    OUT fenced boolean, OUT paused boolean, OUT database oid, INOUT bookmark text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
+SET enable_seqscan = off SET enable_sort = off AS $$
+DECLARE
+    installed constant text := substring(acemq.version() FROM 'SQL ([^ ]+)');
+BEGIN
+    IF substring(installed FROM '^[0-9]+[.][0-9]+') IS DISTINCT FROM substring(program_version FROM '^[0-9]+[.][0-9]+') THEN
+        RAISE object_not_in_prerequisite_state USING HINT = 'Update the older of the two.',
+            MESSAGE = format('acemq-relay %s does not fit schema version %s', program_version, installed);
+    END IF;
+    PERFORM acemq._relay_check_allowed();
+    bookmark := acemq._advance_bookmark(bookmark::jsonb);
+    UPDATE acemq.outbox SET leased_until = clock_timestamp() + lease
+    WHERE id = ANY (holding) AND leased_by = relay AND leased_until < clock_timestamp() + lease / 2;
+    PERFORM acemq._relay_record(relay, jsonb_object(status), jsonb_object(counters)) WHERE status IS NOT NULL;
+    SELECT f.*, own.database INTO fenced, paused, database FROM acemq._fence() f, acemq._own_identity() own;
+END $$;
+COMMENT ON FUNCTION acemq._relay_heartbeat IS 'internal: checks the version of acemq-relay, renews its leases and records its state';
+
+CREATE OR REPLACE FUNCTION acemq._relay_purge() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' AS $$
+DECLARE
+    batch constant integer := 1000;
+    claims bigint;
+    messages bigint;
+BEGIN
+    PERFORM acemq._relay_check_allowed();
+    DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM acemq.idempotency WHERE expires_at <= now() ORDER BY expires_at LIMIT batch FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS claims = ROW_COUNT;
+    DELETE FROM acemq.outbox WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM acemq.outbox WHERE published_at < now() - (SELECT outbox_retention FROM acemq._relay_settings())
+        ORDER BY published_at LIMIT batch FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS messages = ROW_COUNT;
+    RETURN batch IN (claims, messages);
+END $$;
+COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of expired keys and published messages; true if there may be more';
+
+-- `source` is the type of an exchange, or the exchange of a binding.  Unbinds come last, so that replacing a binding
+-- leaves no gap.
+CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
+RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off AS $$
+    SELECT d.revision::text, q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL
+    FROM acemq.declaration d LEFT JOIN acemq.declaration_result r USING (revision),
+         jsonb_to_record(definition) AS f (type text, dead_letter boolean, queue text, destination text, exchange text,
+                                           routing_key text, bound boolean, arguments jsonb),
+         jsonb_extract_path_text(f.arguments, 'x-dead-letter-exchange') dlx,
+         jsonb_extract_path_text(f.arguments, 'x-dead-letter-routing-key') dlq,
+         LATERAL (VALUES (1, f.dead_letter, 'exchange', dlx, 'direct', NULL, NULL),
+                         (2, f.dead_letter, 'queue', dlq, NULL, NULL, NULL),
+                         (3, f.dead_letter, 'bind', dlq, dlx, dlq, NULL),
+                         (4, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
+                         (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
+                         (6, NOT f.bound, 'unbind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments))
+             AS q (step, needed, method, name, source, routing_key, arguments)
+    WHERE needed AND (also_applied OR r.revision IS NULL OR r.error IS NOT NULL)
+    ORDER BY step, kind, d.name
+$$;
+COMMENT ON FUNCTION acemq._relay_declarations IS 'internal: the requests to the broker that declarations stand for, in order';
+
+CREATE OR REPLACE FUNCTION acemq._relay_declared(revisions uuid[], errors text[]) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' AS $$
+    INSERT INTO acemq.declaration_result AS r (revision, error)
+    SELECT DISTINCT ON (revision) revision, nullif(error, '')
+    FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n) ORDER BY revision, error = '', n
+    ON CONFLICT (revision) DO UPDATE SET error = excluded.error WHERE r.error IS DISTINCT FROM excluded.error;
+
+    DELETE FROM acemq.declaration WHERE revision = ANY (ARRAY(
+        SELECT revision FROM acemq.declaration d JOIN acemq.declaration_result USING (revision)
+        WHERE definition @> '{"bound": false}' AND error IS NULL FOR UPDATE OF d SKIP LOCKED));
+    DELETE FROM acemq.declaration_result WHERE revision NOT IN (SELECT revision FROM acemq.declaration);
+$$;
+COMMENT ON FUNCTION acemq._relay_declared IS 'internal: records the broker''s answers to those requests; an empty error is none';
+
+CREATE OR REPLACE FUNCTION acemq._relay_drops(exchange text) RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' AS $$
+    SELECT definition ->> 'unroutable' = 'drop' FROM acemq.declaration WHERE kind = 'exchange' AND name = exchange
+$$;
+COMMENT ON FUNCTION acemq._relay_drops IS 'internal: whether an exchange was declared to drop unroutable messages';

@@ -1,0 +1,52 @@
+-- acemq.sagas: the runs of sagas.
+
+CREATE OR REPLACE VIEW acemq.sagas WITH (security_barrier) AS
+SELECT r.id, r.name, r.key, r.state, s.steps -> r.step_index ->> 'name' AS step, r.data, r.completed, r.failed_at,
+       r.failure, r.unresolved, r.started_at, r.finished_at, r.compensation_errors
+FROM acemq.saga_run r LEFT JOIN acemq.saga s ON s.name = r.name AND s.version = r.version
+WHERE (SELECT has_function_privilege('acemq.relay_pause'::regproc, 'EXECUTE'))
+   OR 'saga:' || r.name IN (SELECT c.name FROM acemq.consumer c JOIN pg_roles o ON o.rolname = c.run_as
+                            WHERE pg_has_role(o.oid, 'USAGE'));
+COMMENT ON VIEW acemq.sagas IS 'the runs of the sagas whose role''s privileges you have; for operators, of all sagas';
+COMMENT ON COLUMN acemq.sagas.id IS 'as saga_start() returned it';
+COMMENT ON COLUMN acemq.sagas.name IS 'of the saga';
+COMMENT ON COLUMN acemq.sagas.key IS 'as given to saga_start()';
+COMMENT ON COLUMN acemq.sagas.state IS 'running, compensating, complete, compensated or unresolved';
+COMMENT ON COLUMN acemq.sagas.step IS 'the step whose action or compensation the run waits for';
+COMMENT ON COLUMN acemq.sagas.data IS 'the initial data, merged with what the steps have returned';
+COMMENT ON COLUMN acemq.sagas.completed IS 'steps whose action has succeeded, in order';
+COMMENT ON COLUMN acemq.sagas.failed_at IS 'the step at which the run failed or was canceled';
+COMMENT ON COLUMN acemq.sagas.failure IS 'the error of that step';
+COMMENT ON COLUMN acemq.sagas.unresolved IS 'steps whose compensation has failed';
+COMMENT ON COLUMN acemq.sagas.started_at IS 'the start of the transaction that started the run';
+COMMENT ON COLUMN acemq.sagas.finished_at IS 'null while it is running or compensating';
+COMMENT ON COLUMN acemq.sagas.compensation_errors IS 'the error of each unresolved step, by name';
+
+-- It is here because its result is a row of the view.  In the plain SQL install, _saga_run_missing() raises 0A000.
+CREATE OR REPLACE FUNCTION acemq.saga_wait(id uuid, timeout interval = '30 s')
+RETURNS acemq.sagas LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    deadline constant timestamptz := clock_timestamp() + coalesce(timeout, '30 s');
+    pause interval := '2 ms';
+    run acemq.sagas;
+BEGIN
+    LOOP
+        SELECT * INTO run FROM acemq.sagas s WHERE s.id = saga_wait.id;
+        IF NOT FOUND THEN
+            PERFORM acemq._saga_run_missing(id);
+        ELSIF run.finished_at IS NOT NULL THEN
+            RETURN run;
+        ELSIF run.started_at = now() AND pg_current_xact_id_if_assigned() IS NOT NULL
+              OR current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+            RAISE active_sql_transaction USING MESSAGE = 'this transaction cannot see the saga run finish',
+                HINT = 'Commit acemq.saga_start() first, and wait at isolation level READ COMMITTED.';
+        ELSIF clock_timestamp() >= deadline THEN
+            RAISE SQLSTATE 'AQ007' USING MESSAGE = format('saga run "%s" did not finish in time', id),
+                DETAIL = format('It is %s step "%s".', run.state, run.step),
+                HINT = 'The run continues. If it makes no progress, see acemq.doctor().';
+        END IF;
+        PERFORM pg_sleep_for(least(pause, deadline - clock_timestamp()));
+        pause := least(pause * 1.5, '100 ms');
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq.saga_wait IS 'wait until a run has finished, in whatever state, and return it';

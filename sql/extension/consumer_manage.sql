@@ -1,0 +1,176 @@
+-- Creating, altering, pausing and dropping consumers.  Each public function calls the internal one of its name with
+-- current_user as the first argument, and the given options as a jsonb object: see
+-- src/consumer/consumer_table.c.
+
+CREATE OR REPLACE FUNCTION acemq._consumer_for_update(caller name, name text, or_operator boolean = false) RETURNS acemq.consumer
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+    c acemq.consumer;
+BEGIN
+    PERFORM acemq._consumer_require(name IS NOT NULL, 'name', name, 'Give the name of a consumer.');
+    SELECT * INTO c FROM acemq.consumer t WHERE t.name = name FOR UPDATE;
+    IF NOT FOUND THEN
+        RAISE undefined_object USING MESSAGE = format('consumer "%s" does not exist', name),
+            HINT = 'The view acemq.consumers lists the consumers.';
+    ELSIF NOT (acemq._may_become(caller, c.run_as)
+               OR or_operator AND has_function_privilege(caller, 'acemq.relay_pause'::regproc, 'EXECUTE')) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for consumer "%s"', name),
+            HINT = format('You must be able to SET ROLE to "%s", the role that it runs as.', c.run_as);
+    END IF;
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_for_update IS 'internal: locks and returns a consumer that the caller may change';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_with_options(c acemq.consumer, options jsonb) RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    c := jsonb_populate_record(c, options);
+    IF NOT options ? 'retry_delay_max' THEN
+        c.retry_delay_max := greatest(c.retry_delay_max, c.retry_delay);
+    END IF;
+    c.give_up_after := nullif(c.give_up_after, '0');
+    c.ordered_by := nullif(c.ordered_by, 'none');
+    c.mode := lower(c.mode COLLATE "C");
+    c.pipeline := nullif(c.pipeline, '');
+    c.slip_form := nullif(lower(c.slip_form COLLATE "C"), '');
+    c.on_error := lower(c.on_error COLLATE "C");
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_create(caller name, name text, queue text, handler regproc, options jsonb = '{}')
+RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+    c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, jsonb_build_object(
+        'name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false,
+        'concurrency', 1, 'prefetch', 100, 'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
+        'retry_delay_max', '5 min', 'timeout', '30 s', 'idempotency_key', 'id', 'idempotency_scope', name,
+        'run_as', caller, 'log', false, 'mode', 'handle'));
+    existing acemq.consumer;
+    stream_offset constant text := options ->> 'stream_offset';
+    is_stream constant boolean :=
+        (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
+BEGIN
+    c.retry_delay := greatest(least(c.retry_delay, (options ->> 'retry_delay_max')::interval), '0');
+    IF stream_offset IS NOT NULL THEN
+        c.stream_offset := acemq._stream_offset(stream_offset);
+        c.idempotency_key := 'none';
+        c.on_error := 'stop';
+    END IF;
+    c := acemq._consumer_checked(caller, acemq._consumer_with_options(c, options - 'stream_offset'), handler);
+
+    -- Read as a queue, a stream would keep no position and grow by every retry.
+    PERFORM acemq._consumer_require(coalesce(is_stream = (stream_offset IS NOT NULL), true), 'stream_offset', stream_offset,
+        CASE WHEN is_stream THEN 'The queue is declared as a stream: say where to start, such as ''first'' or ''next''.'
+             ELSE 'The queue is not declared as a stream.' END);
+
+    INSERT INTO acemq.consumer SELECT c.* ON CONFLICT DO NOTHING;
+    IF NOT FOUND THEN
+        -- The same definition again changes nothing, so that a migration can be rerun.
+        SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name;
+        c.id := existing.id;
+        c.paused := existing.paused;
+        IF acemq._stream_start(c.stream_offset) = acemq._stream_start(existing.stream_offset) THEN
+            c.stream_offset := existing.stream_offset;  -- it may be written in another time zone
+        END IF;
+        IF c IS DISTINCT FROM existing THEN
+            RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
+                HINT = 'Change it with acemq.consumer_alter().';
+        END IF;
+    ELSIF (SELECT count(*) FROM acemq.consumer) > 256 THEN
+        RAISE program_limit_exceeded USING MESSAGE = 'a database can have at most 256 consumers',
+            HINT = 'Bind several routing keys to one queue, and let its handler tell them apart.';
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_create IS 'internal: consumer_create() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_create(
+    name text, queue text, handler regproc,
+    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
+    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
+    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
+    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
+    stream_offset text = NULL, on_error text = NULL
+) RETURNS void
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
+COMMENT ON FUNCTION acemq.consumer_create IS
+    'has a function handle the messages of a queue, from the commit on; an option that is null gets its default';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_alter(caller name, name text, handler regproc, options jsonb) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    stored constant acemq.consumer := acemq._consumer_for_update(caller, name);
+    c acemq.consumer := acemq._consumer_with_options(stored, options);
+    assignments text;
+BEGIN
+    PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
+                                    c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
+    IF handler IS NULL THEN
+        handler := (c.handler || CASE WHEN c.takes_message THEN '(acemq.message)' WHEN c.takes_body THEN '(bytea)'
+                                      ELSE '(jsonb)' END)::regprocedure;
+    END IF;
+    c := acemq._consumer_checked(caller, c, handler);
+
+    -- Assigning "paused" would resume a stream reader that has stopped at an error.
+    SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
+    EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_alter IS 'internal: consumer_alter() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_alter(
+    name text, handler regproc = NULL,
+    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
+    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
+    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
+    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
+    stream_offset text = NULL, on_error text = NULL
+) RETURNS void
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
+COMMENT ON FUNCTION acemq.consumer_alter IS 'changes the handler or options of a consumer; what is null stays as it is';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_pause(caller name, name text) RETURNS void
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._consumer_for_update(caller, name, or_operator => true);
+    UPDATE acemq.consumer SET paused = true WHERE name = $2 COLLATE "C";
+$$;
+COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_pause(name text) RETURNS void
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
+COMMENT ON FUNCTION acemq.consumer_pause IS 'stops a consumer until it is resumed; its messages stay in the queue';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller name, name text) RETURNS void
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._consumer_for_update(caller, name, or_operator => true);
+    UPDATE acemq.consumer SET paused = false WHERE name = $2 COLLATE "C";
+$$;
+COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_resume(name text) RETURNS void
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
+COMMENT ON FUNCTION acemq.consumer_resume IS 'resumes a paused consumer, or a stream reader that has stopped at an error';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_drop(caller name, name text) RETURNS void
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._consumer_for_update(caller, name);
+    DELETE FROM acemq.consumer WHERE name = $2 COLLATE "C";
+$$;
+COMMENT ON FUNCTION acemq._consumer_drop IS 'internal: consumer_drop() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_drop(name text) RETURNS void
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
+COMMENT ON FUNCTION acemq.consumer_drop IS 'removes a consumer; its queues and their messages stay';

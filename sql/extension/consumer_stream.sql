@@ -1,0 +1,70 @@
+-- Stream readers: their positions, and consumer_seek().
+
+CREATE OR REPLACE FUNCTION acemq._stream_offset(given text) RETURNS text
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    result text := lower(btrim(given, E' \t\r\n') COLLATE "C");
+BEGIN
+    IF result ~ '^(first|last|next|[0-9]{1,18})$' THEN
+        RETURN result;
+    END IF;
+    BEGIN
+        result := CASE WHEN given::timestamptz BETWEEN 'epoch' AND '9999-01-01'
+                       THEN to_jsonb(given::timestamptz) #>> '{}' END;
+    EXCEPTION WHEN data_exception THEN
+        result := NULL;
+    END;
+    PERFORM acemq._consumer_require(result IS NOT NULL, 'stream_offset', given,
+                                    'Use first, last, next, an offset such as 4211, or a timestamp from 1970 on.');
+    RETURN result;
+END
+$$;
+COMMENT ON FUNCTION acemq._stream_offset IS 'internal: checks a stream_offset and makes it independent of the session';
+
+CREATE OR REPLACE FUNCTION acemq._stream_start(stream_offset text) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT CASE WHEN stream_offset LIKE '%:%' THEN '@' || floor(extract(epoch FROM stream_offset::timestamptz))
+                ELSE stream_offset END
+$$;
+COMMENT ON FUNCTION acemq._stream_start IS 'internal: a checked stream_offset as acemq.consumer_position.start';
+
+CREATE OR REPLACE FUNCTION acemq._stream_reader_changed() RETURNS trigger
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF TG_OP = 'DELETE' THEN
+        DELETE FROM acemq.consumer_position WHERE consumer = OLD.id;
+        RETURN OLD;
+    ELSIF TG_OP = 'INSERT' AND NEW.stream_offset IS NOT NULL THEN
+        NEW.stream_offset := acemq._stream_offset(NEW.stream_offset);
+    ELSIF TG_OP = 'UPDATE' AND NOT NEW.paused THEN
+        UPDATE acemq.consumer_position SET error = NULL WHERE consumer = NEW.id AND error IS NOT NULL;
+    END IF;
+    RETURN NEW;
+END
+$$;
+COMMENT ON FUNCTION acemq._stream_reader_changed IS 'internal: the trigger stream_reader of acemq.consumer';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_seek(caller name, name text, stream_offset text) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._consumer_for_update(caller, name);
+BEGIN
+    IF c.stream_offset IS NULL THEN
+        RAISE wrong_object_type USING MESSAGE = format('consumer "%s" is not a stream reader', name),
+            HINT = 'Only a consumer that was created with stream_offset can seek.';
+    END IF;
+    INSERT INTO acemq.consumer_position AS p (consumer, start)
+    VALUES (c.id, acemq._stream_start(acemq._stream_offset(stream_offset)))
+    ON CONFLICT (consumer) DO UPDATE
+    SET epoch = p.epoch + 1, handled = NULL, fingerprint = NULL, start = excluded.start, error = NULL;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_seek IS 'internal: consumer_seek() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_seek(name text, stream_offset text) RETURNS void
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
+COMMENT ON FUNCTION acemq.consumer_seek IS 'moves a stream reader to first, last, next, an offset or a timestamp';

@@ -1,0 +1,19 @@
+-- The rows of acemq.metrics in the extension.  See sql/common/metrics.sql.
+
+CREATE OR REPLACE FUNCTION acemq._metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
+    LANGUAGE plpgsql ROWS 50 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    relay constant jsonb := acemq._read_relay();
+    counters constant jsonb := acemq._read_counters();
+BEGIN
+    RETURN QUERY SELECT * FROM acemq._relay_metrics(relay);
+    RETURN QUERY SELECT * FROM acemq._event_metrics(counters);
+    RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters);
+    IF relay ? 'pending' THEN
+        RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
+        RETURN QUERY SELECT 'acemq.saga.unresolved', '{}'::jsonb, count::float8 FROM acemq._unresolved_sagas();
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';

@@ -1,0 +1,117 @@
+-- Starting, canceling, retrying and purging the runs of sagas.
+
+CREATE OR REPLACE FUNCTION acemq.saga_start(name text, data jsonb, key text = NULL)
+RETURNS uuid LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    -- Version 7: ids that rise with time keep inserts at one end of the index, however many runs are kept.
+    run_id constant uuid := lpad(to_hex((date_part('epoch', clock_timestamp()) * 1000)::bigint), 12, '0')
+                            || '7' || substr(gen_random_uuid()::text, 16);
+    saga record;
+    r acemq.saga_run;
+BEGIN
+    IF jsonb_typeof(data) IS DISTINCT FROM 'object' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'argument "data" must be a JSON object',
+            HINT = 'The results of the steps are merged into it. Pass ''{}'' for none.';
+    ELSIF key IS NOT NULL THEN
+        PERFORM acemq._check_broker_name('key', key);
+    END IF;
+    -- The lock keeps saga_drop() out.  A second look finds a saga that was dropped and defined while we waited.
+    FOR look IN 1 .. 2 LOOP
+        SELECT s.version, s.steps, c.queue INTO saga FROM acemq.saga s, acemq.consumer c
+        WHERE s.name = saga_start.name AND c.name = 'saga:' || saga_start.name
+        ORDER BY s.version DESC LIMIT 1 FOR KEY SHARE OF s;
+        EXIT WHEN FOUND;
+    END LOOP;
+    IF saga.version IS NULL THEN
+        RAISE undefined_object USING MESSAGE = format('saga "%s" does not exist', name),
+            HINT = 'Call acemq.saga_define() first.';
+    END IF;
+    LOOP
+        INSERT INTO acemq.saga_run (id, started_at, name, version, key, state, step_index, data)
+        VALUES (run_id, now(), name, saga.version, key, 'running', 0, data) ON CONFLICT DO NOTHING RETURNING * INTO r;
+        EXIT WHEN FOUND;
+        SELECT * INTO r FROM acemq.saga_run t WHERE t.name = saga_start.name AND t.key = saga_start.key;
+        IF FOUND THEN
+            RETURN r.id;
+        END IF;
+    END LOOP;
+    PERFORM acemq._saga_send(r, saga.steps, saga.queue);
+    RETURN r.id;
+END $$;
+COMMENT ON FUNCTION acemq.saga_start IS 'start a run when this transaction commits and return its id; the same key gives the same run';
+
+CREATE OR REPLACE FUNCTION acemq._saga_run_missing(id uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE undefined_object USING MESSAGE = format('saga run "%s" does not exist', id),
+        HINT = 'Its transaction may not have committed, or it was purged.';
+END $$;
+COMMENT ON FUNCTION acemq._saga_run_missing IS 'internal: raises the error for an unknown run';
+
+CREATE OR REPLACE FUNCTION acemq._saga_for_update(run_id uuid, OUT run acemq.saga_run, OUT steps jsonb, OUT queue text)
+LANGUAGE plpgsql AS $$
+BEGIN
+    SELECT * INTO run FROM acemq.saga_run WHERE id = run_id FOR UPDATE;
+    SELECT s.steps, c.queue INTO steps, queue FROM acemq.saga s, acemq.consumer c
+    WHERE s.name = run.name AND s.version = run.version AND c.name = 'saga:' || run.name;
+    IF NOT FOUND THEN
+        PERFORM acemq._saga_run_missing(run_id);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._saga_for_update IS 'internal: locks a run, and returns it with its definition and queue';
+
+CREATE OR REPLACE FUNCTION acemq.saga_cancel(id uuid)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    locked constant record := acemq._saga_for_update(id);
+    r acemq.saga_run := locked.run;
+BEGIN
+    IF r.state <> 'running' THEN
+        RETURN false;
+    ELSIF jsonb_typeof(acemq._saga_target(r, locked.steps)) = 'object' THEN
+        r.in_doubt := true;
+        PERFORM acemq._saga_withdraw(r);
+        PERFORM acemq._saga_give_up(r, locked.steps, locked.queue, 'canceled');
+    ELSE
+        -- Left to the handler, because the caller may be this very action, which then has to be compensated too.
+        UPDATE acemq.saga_run t SET failure = 'canceled' WHERE t.id = r.id;
+        PERFORM acemq._saga_send(r, locked.steps, locked.queue);
+    END IF;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION acemq.saga_cancel IS 'stop a run and compensate its steps; false if it was not running';
+
+CREATE OR REPLACE FUNCTION acemq.saga_retry(id uuid)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    locked constant record := acemq._saga_for_update(id);
+    r acemq.saga_run := locked.run;
+BEGIN
+    IF r.state = 'unresolved' THEN
+        r.to_compensate := ARRAY(SELECT i FROM generate_series(jsonb_array_length(locked.steps) - 1, 0, -1) i
+                                 WHERE locked.steps -> i ->> 'name' = ANY (r.unresolved));
+        r.state := 'compensating';
+        r.unresolved := '{}';
+        r.compensation_errors := NULL;
+        r.finished_at := NULL;
+        PERFORM acemq._saga_advance(r, locked.steps, locked.queue);
+    ELSIF r.finished_at IS NULL THEN
+        PERFORM acemq._saga_withdraw(r, will_repeat => true);
+        PERFORM acemq._saga_send(r, locked.steps, locked.queue);
+    END IF;
+    RETURN r.finished_at IS NULL;
+END $$;
+COMMENT ON FUNCTION acemq.saga_retry IS 'run the unresolved compensations again, or resend the current step; false if there is neither';
+
+CREATE OR REPLACE FUNCTION acemq.saga_purge(older_than interval, id uuid = NULL)
+RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    cutoff constant timestamptz := clock_timestamp() - older_than;
+    purged bigint;
+BEGIN
+    PERFORM acemq._consumer_require(older_than >= '0', 'older_than', older_than, 'Use an interval such as ''30 days''.');
+    DELETE FROM acemq.saga_run r
+    WHERE r.finished_at <= cutoff AND (r.id = saga_purge.id OR saga_purge.id IS NULL AND r.state <> 'unresolved');
+    GET DIAGNOSTICS purged = ROW_COUNT;
+    RETURN purged;
+END $$;
+COMMENT ON FUNCTION acemq.saga_purge IS 'delete complete and compensated runs that finished so long ago, or the given finished run';

@@ -1,0 +1,11 @@
+-- For an application's own tests.  Both raise 55000 in a database that relays.
+
+CREATE OR REPLACE FUNCTION acemq.test_messages() RETURNS SETOF acemq.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 10
+    AS 'MODULE_PATHNAME', 'acemq_test_messages';
+COMMENT ON FUNCTION acemq.test_messages() IS 'the messages in the outbox, oldest first, as a handler would receive them';
+
+CREATE OR REPLACE FUNCTION acemq.test_reset() RETURNS void
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'acemq_test_reset';
+COMMENT ON FUNCTION acemq.test_reset() IS 'deletes messages, idempotency keys, claim checks and saga runs; keeps definitions';

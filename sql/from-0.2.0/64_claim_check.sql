@@ -1,1 +1,0 @@
-ALTER TABLE acemq.claim_check ALTER payload DROP NOT NULL;

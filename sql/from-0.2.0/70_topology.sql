@@ -1,1 +1,0 @@
-DROP FUNCTION acemq._declare_binding(text, text, text, jsonb, boolean);

@@ -1,1 +1,0 @@
-ALTER TABLE acemq.consumer ADD takes_body boolean NOT NULL DEFAULT false;

@@ -1,1 +1,0 @@
-DROP FUNCTION acemq._consumer_create, acemq._consumer_alter;

@@ -1,2 +1,0 @@
-DROP TRIGGER guard ON acemq.consumer;
-DROP TRIGGER guard ON acemq.saga;

@@ -1,0 +1,2 @@
+-- Internal functions that earlier releases had.
+DROP FUNCTION IF EXISTS acemq._access_check_arguments;

@@ -1,0 +1,225 @@
+-- What the relays report, and the functions that show it or wait for them.  Status and metrics are the extension's,
+-- over other readers.
+
+CREATE OR REPLACE FUNCTION acemq._relay_record(relay text, status jsonb, counters jsonb) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM acemq.relays r WHERE (name, r.status, r.counters) = ($1, $2, $3) AND seen_at > now() - interval '5 s'
+               AND seen_at > ALL (SELECT s.seen_at FROM acemq.relays s WHERE s.status ->> 'state' = 'stopped')) THEN
+        RETURN;
+    END IF;
+    INSERT INTO acemq.relays AS r (name, status, counters, last_error_at)
+    VALUES ($1, $2, $3, CASE WHEN jsonb_exists($2, 'last_error') THEN now() END)
+    ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, status = $2, counters = $3,
+        since = CASE WHEN r.status -> 'state' = $2 -> 'state' THEN r.since ELSE excluded.since END,
+        last_error_at = CASE WHEN r.status -> 'last_error' = $2 -> 'last_error' AND r.counters -> 'failed' = $3 -> 'failed'
+                             THEN r.last_error_at ELSE excluded.last_error_at END;
+
+    WITH gone AS (DELETE FROM acemq.relays r WHERE seen_at < now() - interval '1 day' RETURNING r.counters)
+    INSERT INTO acemq.relay_totals AS t SELECT key, sum(value::bigint) FROM gone, jsonb_each_text(gone.counters) GROUP BY key
+    ON CONFLICT (name) DO UPDATE SET value = t.value + excluded.value;
+END $$;
+COMMENT ON FUNCTION acemq._relay_record IS 'internal: keeps a heartbeat for acemq.status, in the plain SQL install only';
+
+-- When one relay stops, the others report at once.  One that does not was killed earlier, and must not stand in for it.
+CREATE OR REPLACE FUNCTION acemq._best_relay() RETURNS acemq.relays LANGUAGE sql AS $$
+    SELECT * FROM acemq.relays WHERE seen_at > clock_timestamp() - interval '20 s' AND status ->> 'state' <> 'stopped'
+        AND seen_at > ALL (SELECT seen_at FROM acemq.relays
+                           WHERE status ->> 'state' = 'stopped' AND seen_at < clock_timestamp() - interval '2 s')
+    ORDER BY array_position('{relaying, idle, blocked, disconnected}', status ->> 'state'), seen_at DESC LIMIT 1
+$$;
+COMMENT ON FUNCTION acemq._best_relay IS 'internal: of the relays that still report, the one in the best state';
+
+CREATE OR REPLACE FUNCTION acemq._relay_counters() RETURNS jsonb LANGUAGE sql AS $$
+    SELECT coalesce(jsonb_object_agg(name, total), '{}')
+    FROM (SELECT name, sum(value) AS total
+          FROM (TABLE acemq.relay_totals UNION ALL SELECT key, value::bigint FROM acemq.relays, jsonb_each_text(counters)) c
+          GROUP BY name) totals
+$$;
+COMMENT ON FUNCTION acemq._relay_counters IS 'internal: the sums of all relays'' counters';
+
+-- Counting stops at 100,000 rows, so that polling stays cheap.  The result is empty while the outbox is locked.
+CREATE OR REPLACE FUNCTION acemq._backlog() RETURNS jsonb LANGUAGE plpgsql
+SET lock_timeout = '100ms' SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+BEGIN
+    RETURN to_jsonb(backlog) FROM (
+        WITH pending AS NOT MATERIALIZED (SELECT * FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL),
+             unscheduled AS NOT MATERIALIZED (SELECT * FROM pending WHERE not_before IS NULL OR not_before <= created_at),
+             scheduled AS NOT MATERIALIZED (SELECT * FROM pending WHERE not_before > created_at)
+        SELECT counted = 100000 AS pending_approximate, oldest, at - oldest AS oldest_age, held.*,
+               CASE WHEN counted < 100000 OR EXISTS (SELECT FROM acemq.outbox WHERE published_at IS NOT NULL) THEN counted
+                    ELSE greatest(counted, pg_stat_get_live_tuples('acemq.outbox'::regclass)) END AS pending,
+               (SELECT count(*) FROM acemq.outbox WHERE retired_at IS NOT NULL) AS retired
+        FROM (SELECT count(*) AS counted FROM (SELECT FROM unscheduled UNION ALL SELECT FROM scheduled LIMIT 100000) p) c,
+             least((SELECT created_at FROM unscheduled ORDER BY id LIMIT 1),
+                   (SELECT min(not_before) FROM scheduled WHERE not_before <= at)) oldest
+        LEFT JOIN (SELECT greatest(created_at, not_before) AS held_since,
+                          format('%s is held by message "%s" until %s: %s', acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key),
+                                 message_id, next_attempt_at, last_error) AS held_by
+                   FROM acemq.outbox WHERE next_attempt_at IS NOT NULL ORDER BY held_since LIMIT 1) held ON true) backlog;
+EXCEPTION WHEN lock_not_available THEN
+    RETURN '{}';
+END $$;
+COMMENT ON FUNCTION acemq._backlog IS 'internal: how many messages wait or are retired, and which lane is held';
+
+CREATE OR REPLACE FUNCTION acemq._read_relay() RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN (SELECT jsonb_strip_nulls(coalesce(r.status, '{}') || acemq._relay_counters() || acemq._backlog() || to_jsonb(f)
+               || jsonb_build_object('relay', r.name, 'since', r.since, 'last_error_at', r.last_error_at, 'state',
+                      CASE WHEN fenced THEN 'fenced' WHEN paused THEN 'paused' ELSE coalesce(r.status ->> 'state', 'starting') END))
+            FROM acemq._best_relay() r, acemq._fence() f);
+END $$;
+COMMENT ON FUNCTION acemq._read_relay IS 'internal: state, counters and error texts of the relay and the scheduler';
+
+CREATE OR REPLACE FUNCTION acemq._find(query text, VARIADIC tables text[]) RETURNS TABLE (count bigint, example text)
+     STRICT ROWS 1
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY EXECUTE format('SELECT count(*), min(finding) FROM (%s) AS f (finding)', query);
+END $$;
+COMMENT ON FUNCTION acemq._find IS 'internal: counts the rows of a query as the tables'' owner, without waiting for a lock';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_stats() RETURNS TABLE (
+    id uuid, state text, problem text, last_error text, last_error_at timestamptz, in_flight bigint, acked bigint,
+    duplicates bigint, unkeyed bigint, retried bigint, rejected bigint, dead_lettered bigint, parked bigint,
+    skipped bigint, answered bigint, unanswerable bigint)
+      PARALLEL RESTRICTED ROWS 10
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN END $$;
+COMMENT ON FUNCTION acemq._consumer_stats IS 'internal: the state and counters of the consumers, from shared memory';
+
+CREATE OR REPLACE FUNCTION acemq._metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
+     ROWS 50 SET jit = off
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    facts constant jsonb := acemq._read_relay();
+BEGIN
+    RETURN QUERY SELECT * FROM acemq._relay_metrics(facts);
+    RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
+    RETURN QUERY SELECT 'acemq.outbox.total', jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
+                        coalesce(facts ->> outcome, '0')::float8
+                 FROM unnest('{published, failed}'::text[]) outcome;
+END $$;
+COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';
+
+CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
+     ROWS 20 SET datestyle = ISO SET jit = off
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    facts constant jsonb := acemq._read_relay();
+BEGIN
+    RETURN QUERY SELECT c.name, c.ok, c.detail, CASE WHEN NOT c.ok THEN c.hint END
+    FROM (SELECT 'relay' AS name, jsonb_exists(facts, 'relay') AS ok,
+                 coalesce(facts ->> 'relay' || ' is running', 'no relay has reported since ' || max(seen_at), 'no relay has reported yet') AS detail,
+                 'Start "acemq-relay run".  If it runs, see its log and "acemq-relay check".' AS hint
+          FROM acemq.relays
+          UNION ALL SELECT * FROM acemq._verdict('privileges',
+                        CASE WHEN acemq._is_open_to_public() THEN 'PUBLIC can execute every function, as after a restore with --no-acl' END,
+                        'the functions are closed to PUBLIC', 'Run the script of "acemq-relay sql" again.')
+          UNION ALL SELECT * FROM acemq._check_identity(facts)
+          UNION ALL SELECT * FROM acemq._check_catalogs(facts)
+          UNION ALL SELECT 'broker', connected, concat_ws(': ', facts ->> 'state', facts ->> CASE WHEN connected THEN 'broker' ELSE 'last_error' END),
+                           'See ACEMQ_URL, the log of acemq-relay and the broker''s alarms.  The relay keeps trying.'
+                    FROM (SELECT facts ->> 'state' IN ('idle', 'relaying')) AS s (connected)
+                    WHERE facts ->> 'state' NOT IN ('starting', 'paused', 'fenced')
+          UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE jsonb_exists(facts, 'pending') AND name <> 'access to the outbox'
+          UNION ALL SELECT 'scheduler', facts ->> 'scheduler' IN ('consuming', 'off') AND facts ->> 'ladder_problems' = '0',
+                           concat_ws(': ', facts ->> 'scheduler', facts ->> 'scheduler_problem'),
+                           'See the log of acemq-relay.  Set ACEMQ_SCHEDULER=off if you do not use the ladder.'
+                    WHERE jsonb_exists(facts, 'relay')
+          UNION ALL SELECT 'topology', count = 0, acemq._findings_text(count, 'refused', example),
+                           'See acemq.topology.  Declare the object as the broker has it, or call acemq.undeclare().'
+                    FROM acemq._refused_declarations()) c;
+END $$;
+COMMENT ON FUNCTION acemq.doctor() IS 'checks of library, worker, broker, backlog and tables, with a hint for what is not ok';
+
+-- ---- waiting for a relay ----
+
+-- A visible row whose transaction is in progress is ours.  Subtransactions have ids a little above their parent's.
+CREATE OR REPLACE FUNCTION acemq._is_uncommitted(row_xmin xid) RETURNS boolean LANGUAGE sql AS $$
+    SELECT CASE WHEN ahead < 1000000 THEN pg_xact_status((own + ahead)::text::xid8) = 'in progress' ELSE false END
+    FROM CAST(pg_current_xact_id_if_assigned()::text AS bigint) own, int8and(row_xmin::text::bigint - own, 4294967295) ahead
+$$;
+COMMENT ON FUNCTION acemq._is_uncommitted IS 'internal: whether this transaction wrote a row';
+
+-- A relay that was started just before the call has 5 s to report.
+CREATE OR REPLACE FUNCTION acemq._await_relay(began timestamptz, deadline timestamptz, when_late text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    relay constant acemq.relays := acemq._best_relay();
+BEGIN
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RAISE feature_not_supported USING MESSAGE = 'cannot wait for the relay at this isolation level',
+            HINT = 'Call it at READ COMMITTED, where the relay''s commits are visible.';
+    ELSIF (SELECT fenced OR paused FROM acemq._fence())
+          OR relay.name IS NULL AND clock_timestamp() >= least(deadline, began + interval '5 s') THEN
+        RAISE SQLSTATE 'AQ003' USING MESSAGE = 'no relay is running for this database',
+            HINT = 'Start "acemq-relay run", or call acemq.relay_resume(); acemq.doctor() says which.';
+    ELSIF clock_timestamp() >= deadline THEN
+        RAISE SQLSTATE 'AQ004' USING MESSAGE = when_late, HINT = 'See acemq.doctor(), or pass a longer timeout.',
+            DETAIL = concat('Relay ', relay.name, ' was ', relay.status ->> 'state', ' at ', relay.seen_at,
+                            '. Its last error, at ' || relay.last_error_at || ': ' || (relay.status ->> 'last_error'), '.');
+    END IF;
+    PERFORM pg_sleep(least(0.01 + extract(epoch FROM clock_timestamp() - began) / 10, 1));
+END $$;
+COMMENT ON FUNCTION acemq._await_relay IS 'internal: sleeps for a moment, or raises an error if waiting is in vain';
+
+CREATE OR REPLACE FUNCTION acemq.outbox_sweep(timeout interval DEFAULT '10 s') RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    began constant timestamptz := clock_timestamp();
+    deadline constant timestamptz := began + acemq._duration('timeout', timeout, 0);
+    ids bigint[];
+    total bigint;
+    failure text;
+BEGIN
+    SELECT array_agg(id), count(*) INTO ids, total FROM acemq.outbox
+    WHERE retired_at IS NULL AND published_at IS NULL AND (not_before IS NULL OR not_before <= began)
+      AND (pg_current_xact_id_if_assigned() IS NULL OR NOT acemq._is_uncommitted(xmin));
+    LOOP
+        SELECT array_agg(id), min(format('message "%s" could not be delivered: %s', message_id, last_error))
+                              FILTER (WHERE retired_at IS NOT NULL OR attempts > 0 AND next_attempt_at > clock_timestamp())
+        INTO ids, failure FROM acemq.outbox WHERE id = ANY (ids) AND published_at IS NULL;
+        IF failure IS NOT NULL THEN
+            RAISE SQLSTATE 'AQ005' USING MESSAGE = failure,
+                HINT = 'It is tried again, or at once after acemq.outbox_release(); see acemq.outbox_pending and acemq.outbox_retired.';
+        END IF;
+        EXIT WHEN ids IS NULL;
+        PERFORM acemq._await_relay(began, deadline, format('not everything was sent in time: %s of %s messages left', cardinality(ids), total));
+    END LOOP;
+    RETURN total;
+END $$;
+COMMENT ON FUNCTION acemq.outbox_sweep(interval) IS
+    'wakes the relay and waits until everything committed and due is sent; returns how many messages that were';
+
+CREATE OR REPLACE FUNCTION acemq.topology_wait(timeout interval = '10 s') RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    began constant timestamptz := clock_timestamp();
+    deadline constant timestamptz := began + acemq._duration('timeout', timeout, 1);
+    refused acemq.topology;
+BEGIN
+    IF EXISTS (SELECT FROM acemq.declaration WHERE acemq._is_uncommitted(xmin)) THEN
+        RAISE WARNING 'the declarations of this transaction are not applied until it commits'
+            USING ERRCODE = 'active_sql_transaction', HINT = 'Call acemq.topology_wait() after the commit.';
+    END IF;
+    WHILE EXISTS (SELECT FROM acemq.declaration
+                  WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result) AND NOT acemq._is_uncommitted(xmin)) LOOP
+        PERFORM acemq._await_relay(began, deadline, 'could not apply the declarations in time');
+    END LOOP;
+    SELECT * INTO refused FROM acemq.topology WHERE state = 'refused' ORDER BY kind = 'binding', kind, name;
+    IF FOUND THEN
+        RAISE SQLSTATE 'AQ006' USING MESSAGE = format('the broker refused %s "%s": %s', refused.kind, refused.name, refused.error),
+            HINT = 'Declare it with other values, or call acemq.undeclare().  The relay tries again within a minute.';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq.topology_wait IS 'apply every committed declaration again and wait for the result';

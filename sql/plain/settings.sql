@@ -1,0 +1,40 @@
+-- The version, the settings, and the name of a session.
+
+CREATE OR REPLACE FUNCTION acemq.version() RETURNS text
+     STABLE PARALLEL SAFE
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN (SELECT 'no library, SQL ' || i.version FROM acemq.installation i);
+END $$;
+COMMENT ON FUNCTION acemq.version() IS 'version of the library and of the SQL objects';
+
+CREATE OR REPLACE FUNCTION acemq._settings_keep_row() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF TG_OP = 'TRUNCATE' THEN
+        INSERT INTO acemq.settings DEFAULT VALUES;
+    ELSE
+        DELETE FROM acemq.settings;
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION acemq._settings_keep_row IS 'internal: a restored row replaces the settings, and TRUNCATE resets them';
+
+-- A schema-only dump, as test frameworks load it, brings no row.
+CREATE OR REPLACE FUNCTION acemq._settings(OUT s acemq.settings) LANGUAGE plpgsql AS $$
+BEGIN
+    SELECT * INTO s FROM acemq.settings;
+    IF NOT FOUND THEN
+        INSERT INTO acemq.settings DEFAULT VALUES ON CONFLICT DO NOTHING;
+        SELECT * INTO STRICT s FROM acemq.settings;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._settings IS 'internal: the row of acemq.settings';
+
+-- Computed, because a rollback would undo a stored name.
+CREATE OR REPLACE FUNCTION acemq._session_name() RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT overlay(overlay(left(encode(sha256(convert_to(concat_ws(' ', pg_backend_pid(), inet_client_addr(), inet_client_port(),
+        extract(epoch FROM pg_postmaster_start_time())), 'UTF8')), 'hex'), 32) PLACING '4' FROM 13) PLACING '8' FROM 17)::uuid::text
+$$;
+COMMENT ON FUNCTION acemq._session_name IS 'internal: a UUID of this session';

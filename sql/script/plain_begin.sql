@@ -1,0 +1,64 @@
+-- acemq @VERSION@ without the extension.  Run it as the owner of the database.
+--
+-- It installs acemq, upgrades an earlier release, or repairs the functions of this one.  It is a single statement,
+-- so it is atomic under any migration tool.
+DO $acemq$
+DECLARE
+    caller_settings constant pg_catalog.text[] := ARRAY[
+        pg_catalog.current_setting('search_path'), pg_catalog.current_setting('check_function_bodies'),
+        pg_catalog.current_setting('client_min_messages')];
+    installed_release integer[] := '{0}';
+    old_objects pg_catalog.text[] := '{}';
+    command pg_catalog.text;
+BEGIN
+SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL check_function_bodies = off;
+SET LOCAL client_min_messages = warning;
+
+-- Several instances of an application may migrate at once.  The key spells "acemq".
+PERFORM pg_advisory_xact_lock(418279419249);
+
+IF current_setting('server_version_num')::integer < 150000 OR current_setting('server_encoding') <> 'UTF8' THEN
+    RAISE feature_not_supported USING MESSAGE = 'acemq needs PostgreSQL 15 or later and a UTF8 database',
+        HINT = 'Create the database with ENCODING ''UTF8''.';
+ELSIF EXISTS (SELECT FROM pg_extension WHERE extname = 'acemq') THEN
+    RAISE duplicate_object USING MESSAGE = 'this database has the acemq extension',
+        HINT = 'acemq-relay can serve it without this script.';
+END IF;
+
+CREATE SCHEMA IF NOT EXISTS acemq;
+
+-- Reading another role's view, or calling its function, would run its code with the privileges of this role.
+SELECT pg_get_userbyid(owner) INTO command
+FROM (SELECT nspowner FROM pg_namespace WHERE nspname = 'acemq'
+      UNION ALL SELECT proowner FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace
+      UNION ALL SELECT relowner FROM pg_class WHERE relnamespace = 'acemq'::regnamespace) AS objects (owner)
+WHERE pg_get_userbyid(owner) <> current_user;
+IF FOUND THEN
+    RAISE duplicate_schema USING MESSAGE = 'schema "acemq" already exists',
+        DETAIL = format('The schema, or an object in it, belongs to role "%s".', command),
+        HINT = 'If that role installed acemq, log in as that role to run this script. Otherwise drop or rename the schema.';
+END IF;
+
+IF to_regclass('acemq.installation') IS NOT NULL THEN
+    SELECT string_to_array(version, '.') INTO STRICT installed_release FROM acemq.installation;
+    old_objects := ARRAY(
+        SELECT tableoid || '/' || oid FROM pg_namespace WHERE nspname = 'acemq'
+        UNION ALL SELECT tableoid || '/' || oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
+        UNION ALL SELECT tableoid || '/' || oid FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace);
+ELSIF EXISTS (SELECT FROM pg_depend
+              WHERE refclassid = 'pg_namespace'::regclass AND refobjid = 'acemq'::regnamespace AND deptype = 'n') THEN
+    RAISE duplicate_schema USING MESSAGE = 'schema "acemq" already exists',
+        DETAIL = 'It is not empty.', HINT = 'Drop or rename the schema.';
+END IF;
+IF installed_release > string_to_array('@VERSION@', '.')::integer[] THEN
+    RAISE object_not_in_prerequisite_state USING HINT = 'Use the script of that version or a later one.',
+        MESSAGE = format('acemq %s is installed, and this script is of @VERSION@', array_to_string(installed_release, '.'));
+END IF;
+
+COMMENT ON SCHEMA acemq IS 'acemq: transactional messaging with RabbitMQ';
+
+-- A view, so that a schema-only dump has it and no TRUNCATE loses it.
+CREATE OR REPLACE VIEW acemq.installation AS SELECT text '@VERSION@' AS version;
+COMMENT ON VIEW acemq.installation IS 'the version of the plain SQL install';
+

@@ -1,0 +1,37 @@
+# The three SQL scripts.  Each is a concatenation of the files in this folder; docs/code.md describes them.
+
+INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
+UPDATE_SQL = sql/acemq--$(PREVIOUS_RELEASE)--$(EXTVERSION).sql
+PLAIN_SQL = sql/acemq-plain.sql
+
+# Each release has a folder of migrations.  The first one stands for the releases before it too.
+RELEASES := $(shell ls -v sql/migrations)
+PREVIOUS_RELEASE := $(lastword $(filter-out $(EXTVERSION),$(RELEASES)))
+
+files = $(sort $(wildcard sql/$(1)/*.sql))
+extension_migrations = $(filter-out %.plain.sql,$(call files,migrations/$(1)))
+plain_migrations = $(filter-out %.extension.sql,$(call files,migrations/$(1)))
+
+DATA = $(call files,released)
+DATA_built = $(INSTALL_SQL) $(UPDATE_SQL) $(PLAIN_SQL)
+
+$(INSTALL_SQL): sql/script/install_begin.sql $(foreach release,$(RELEASES),$(call extension_migrations,$(release))) \
+		$(call files,extension) $(call files,common) sql/script/install_end.sql
+	cat $^ > $@
+
+$(UPDATE_SQL): sql/script/update_begin.sql $(call extension_migrations,$(EXTVERSION)) \
+		$(call files,extension) $(call files,common) sql/script/update_end.sql
+	cat $^ > $@
+
+# Drivers that do not know dollar quotes take ?, :name and ${name} for placeholders, even in strings and comments.
+$(PLAIN_SQL): sql/stubs.awk $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
+	{ sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_begin.sql && \
+	  $(foreach release,$(RELEASES), \
+	      echo "IF installed_release < string_to_array('$(release)', '.')::integer[] THEN" && \
+	      cat /dev/null $(call plain_migrations,$(release)) && echo "END IF;" &&) \
+	  awk -f sql/stubs.awk $(call files,plain) $(call files,extension) && \
+	  cat $(call files,plain) $(call files,common) sql/script/plain_end.sql; } > $@
+	@! grep -nE '[?]|(^|[^:[:alnum:]_]):[[:alnum:]_]|[$$][{]' $@ || \
+	  { echo "$@: a driver would take these for placeholders; for ? use jsonb_exists() or {0,1}" >&2; exit 1; }
+
+.DELETE_ON_ERROR:
