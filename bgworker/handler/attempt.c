@@ -29,6 +29,7 @@
 
 #include "access/xact.h"
 #include "catalog/pg_type.h"
+#include "commands/trigger.h"
 #include "common/pg_prng.h"
 #include "executor/executor.h"
 #include "mb/pg_wchar.h"
@@ -375,6 +376,22 @@ repeat_later(Attempt *attempt)
 	return true;
 }
 
+/*
+ * A failure may be due to anything that this session has cached.  A success is
+ * suspect only if a migration has changed what the call used: then old code may
+ * have written to a new table, or an old snapshot have seen it as empty.
+ */
+static bool
+met_migration(const Attempt *attempt)
+{
+	if (attempt->verdict == VERDICT_ACCEPT)
+		AfterTriggerFireDeferred(); /* they are part of the call */
+	else if (schema_has_changed())
+		return true;
+	return schema_changed_under_call() ||
+	       (consumers_changed_under_call() && definition_has_other_handler(&attempt->job->header, attempt->consumer));
+}
+
 /* The message's transaction.  True to commit. */
 static bool
 process(void *argument)
@@ -396,12 +413,7 @@ process(void *argument)
 	else
 		handle(run);
 
-	/*
-	 * Even a success is suspect if old code has waited for the migration's
-	 * lock, or an old snapshot may have seen a rewritten table as empty.
-	 */
-	if (schema_has_changed() &&
-	    (attempt->verdict != VERDICT_ACCEPT || handler_session_was_blocked() || IsolationUsesXactSnapshot()))
+	if (met_migration(attempt))
 		(void) repeat_later(attempt);
 	return attempt->verdict == VERDICT_ACCEPT;
 }
@@ -486,6 +498,8 @@ run_to_verdict(Attempt *attempt)
 		MemoryContextSwitchTo(memory);
 		attempt->verdict = VERDICT_ACCEPT;
 		saga_begin_transaction(attempt->began);
+		if (schema_change_begin_call())
+			definition_forget();
 		error = handler_session_transact(process, &run);
 		if (error == NULL)
 			break;

@@ -131,6 +131,23 @@ definition_of(const JobHeader *job)
 	return entry->definition;
 }
 
+bool
+definition_has_other_handler(const JobHeader *job, const Definition *consumer)
+{
+	static SavedPlan select_handler = {"SELECT handler::text FROM acemq.consumer WHERE id = $1", 1, {UUIDOID}};
+	Datum values[] = {PointerGetDatum(&job->consumer)};
+	AsOwner save;
+	bool result;
+
+	consumer_table_as_owner(&save);
+	SPI_connect();
+	(void) saved_plan_run_fresh(&select_handler, values, NULL, true);
+	result = SPI_processed > 0 && !equal(textToQualifiedNameList(cstring_to_text(spi_text(0, 1))), consumer->handler);
+	SPI_finish();
+	as_owner_end(&save);
+	return result;
+}
+
 void
 definition_forget(void)
 {

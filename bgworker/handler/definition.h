@@ -70,6 +70,9 @@ typedef struct Definition
 /* In a transaction; valid until the next call.  Error if the consumer has been dropped. */
 extern const Definition *definition_of(const JobHeader *job);
 
+/* In a transaction: has another handler been committed for this consumer by now? */
+extern bool definition_has_other_handler(const JobHeader *job, const Definition *consumer);
+
 /* Read the row again at the next definition_of(): a job can be older than a consumer_alter(). */
 extern void definition_forget(void);
 

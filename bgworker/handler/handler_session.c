@@ -33,7 +33,7 @@
 /* Not InvalidOid if the login role has a default for the setting "role". */
 static Oid initial_role;
 
-/* An error does not say what its transaction has waited for, so a timer samples that. */
+/* A timeout does not say how much of its time was spent waiting for locks, so a timer samples that. */
 static TimeoutId sampler;
 static volatile sig_atomic_t samples;
 static volatile sig_atomic_t samples_blocked;
@@ -59,7 +59,7 @@ handler_session_connect(Oid database, Oid role)
 {
 	bool has_citus;
 
-	schema_change_watch(database);
+	schema_change_watch(database, role);
 	BackgroundWorkerInitializeConnectionByOid(database, role, 0);
 	initial_role = GetCurrentRoleId();
 	sampler = RegisterTimeout(USER_TIMEOUT, take_sample);

@@ -63,6 +63,13 @@
 #define compat_owns_database(database) pg_database_ownercheck(database, GetUserId())
 #endif
 
+/* From 17 the test for a lock can include the stronger modes. */
+#if PG_VERSION_NUM >= 170000
+#define compat_lock_held_by_me(tag, mode) LockHeldByMe(tag, mode, false)
+#else
+#define compat_lock_held_by_me(tag, mode) LockHeldByMe(tag, mode)
+#endif
+
 /* From 17 a wait event set belongs to a resource owner (none: the session) and an extension names its waits. */
 #if PG_VERSION_NUM >= 170000
 #define compat_wait_event_set(nevents) CreateWaitEventSet(NULL, nevents)

@@ -6,6 +6,7 @@
 #include "consumer_table.h"
 
 #include "db/our_table.h"
+#include "schema_change.h"
 #include "shared/consumer_stats.h"
 
 #include "access/htup_details.h"
@@ -182,6 +183,7 @@ Datum
 acemq_consumers_changed(PG_FUNCTION_ARGS)
 {
 	consumers_changed_at_commit();
+	schema_change_note_consumers();
 	return PointerGetDatum(NULL);
 }
 

@@ -1,18 +1,25 @@
 /*
  * schema_change.c
- *		Lets a handler process notice DDL that outdates what its session has cached.
+ *		Tells a handler process which migrations concern its session or its call.
  *
  * PL/pgSQL keeps the types of variables and record fields for the life of a
- * session, and other languages keep more.  Cache invalidations cannot say when
- * that is outdated: temporary tables and autovacuum send them too, and their
- * queue overflows.  So the session that runs the DDL counts its commit in shared
- * memory, before it releases its locks.  COMMIT PREPARED runs no callback; a
- * prepared transaction invalidates a view of ours instead.
+ * session, and other languages keep more.  And a call that began before a
+ * migration goes on with its old code, or its old snapshot, on the new tables.
+ *
+ * Cache invalidations cannot say when either has happened: temporary tables,
+ * autovacuum and the handler itself send them too, and their queue overflows.
+ * So the session that runs the DDL lists the changed objects in shared memory,
+ * at its commit and before it releases its locks.  COMMIT PREPARED runs no
+ * callback; a prepared transaction invalidates a view of ours instead, which
+ * stands for a change of everything.
  */
 #include "schema_change.h"
 
+#include "base/compat.h"
 #include "shared/shmem.h"
 
+#include "access/genam.h"
+#include "access/table.h"
 #include "access/xact.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
@@ -22,9 +29,13 @@
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
+#include "storage/lock.h"
+#include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/rel.h"
+#include "utils/snapmgr.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
@@ -35,18 +46,53 @@
  */
 #define MIN_SESSION_MS 1000
 
-static object_access_hook_type next_hook;
+typedef struct PendingChange
+{
+	Oid database; /* InvalidOid: all */
+	SchemaChange change;
+} PendingChange;
 
-/* In this transaction. */
-static bool changed_code; /* functions, new tables */
-static bool changed_types;
-static bool changed_defaults; /* ALTER ROLE or ALTER DATABASE ... SET, which reach other databases */
+static object_access_hook_type next_hook;
+static List *pending; /* the changes of this transaction, in its memory */
 
 /* In a handler process. */
 static ConsumerStatsTable *shared;
-static uint32 code_at_start;
-static uint32 types_at_start;
-static bool prepared_change_seen;
+static Oid session_role;
+static uint32 changes_read;
+static bool code_changed;  /* since the session began: functions, new tables */
+static bool types_changed; /* anything else that it may have cached */
+
+/* Since the present call began. */
+static struct
+{
+	List *functions_run; /* these lists are of OIDs, in TopMemoryContext */
+	List *changed_functions;
+	List *changed_relations;
+	bool consumers_changed;
+	bool unknown_change;
+} call;
+
+/* ---- in the session that runs DDL ---- */
+
+/* Announce a change if this transaction commits. */
+static void
+add_pending(Oid database, SchemaChangeKind kind, Oid object)
+{
+	PendingChange entry = {database, {kind, object}};
+	MemoryContext caller;
+
+	if (pending != NIL && memcmp(llast(pending), &entry, sizeof(entry)) == 0)
+		return;
+	caller = MemoryContextSwitchTo(TopTransactionContext);
+	pending = lappend(pending, memcpy(palloc(sizeof(entry)), &entry, sizeof(entry)));
+	MemoryContextSwitchTo(caller);
+}
+
+void
+schema_change_note_consumers(void)
+{
+	add_pending(MyDatabaseId, CHANGE_CONSUMERS, InvalidOid);
+}
 
 /* Can a function's variables depend on the columns of this relation, in another session too? */
 static bool
@@ -67,6 +113,25 @@ has_shared_row_type(Oid id, bool is_new)
 	return result;
 }
 
+/* The catalog cache does not show a function that the current command has created. */
+static bool
+is_temporary_function(Oid id)
+{
+	Relation catalog = table_open(ProcedureRelationId, AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple row;
+	bool result;
+
+	ScanKeyInit(&key, Anum_pg_proc_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
+	scan = systable_beginscan(catalog, ProcedureOidIndexId, true, SnapshotSelf, 1, &key);
+	row = systable_getnext(scan);
+	result = HeapTupleIsValid(row) && isAnyTempNamespace(((Form_pg_proc) GETSTRUCT(row))->pronamespace);
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return result;
+}
+
 /* Is this a change that a user has asked for, rather than a step of VACUUM FULL or the like? */
 static bool
 is_ddl(ObjectAccessType access, const void *detail)
@@ -78,27 +143,45 @@ is_ddl(ObjectAccessType access, const void *detail)
 	return access == OAT_DROP && (((const ObjectAccessDrop *) detail)->dropflags & PERFORM_DELETION_INTERNAL) == 0;
 }
 
+/* Note a change, unless no other session can depend on the object. */
+static void
+note_ddl(ObjectAccessType access, Oid catalog, Oid id, int column, const void *detail)
+{
+	bool is_new = access == OAT_POST_CREATE && column == 0;
+
+	if (catalog == ProcedureRelationId && !is_temporary_function(id))
+		add_pending(MyDatabaseId, CHANGE_FUNCTION, id);
+	else if (catalog == RelationRelationId && has_shared_row_type(id, is_new))
+		add_pending(MyDatabaseId, is_new ? CHANGE_NEW_RELATION : CHANGE_RELATION, id);
+	else if (catalog == TypeRelationId && !is_new &&
+	         !isAnyTempNamespace(GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace, ObjectIdGetDatum(id))))
+		add_pending(MyDatabaseId, CHANGE_TYPE, id);
+	else if (catalog == NamespaceRelationId && access == OAT_POST_ALTER)
+		add_pending(MyDatabaseId, CHANGE_TYPE, InvalidOid);
+	else if (catalog == DbRoleSettingRelationId && access == OAT_POST_ALTER)
+		add_pending(id, CHANGE_DEFAULTS, ((const ObjectAccessPostAlter *) detail)->auxiliary_id);
+}
+
+/* Add an OID to one of the lists of the call. */
+static void
+remember(List **list, Oid id)
+{
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+
+	*list = list_append_unique_oid(*list, id);
+	MemoryContextSwitchTo(caller);
+}
+
 /* The object access hook. */
 static void
-note_change(ObjectAccessType access, Oid catalog, Oid id, int column, void *detail)
+note_access(ObjectAccessType access, Oid catalog, Oid id, int column, void *detail)
 {
 	if (next_hook != NULL)
 		next_hook(access, catalog, id, column, detail);
-	if (!is_ddl(access, detail))
-		return;
-
-	if (catalog == ProcedureRelationId)
-		changed_code = true;
-	else if (catalog == RelationRelationId && access == OAT_POST_CREATE && column == 0)
-		changed_code |= has_shared_row_type(id, true);
-	else if (catalog == RelationRelationId)
-		changed_types |= has_shared_row_type(id, false);
-	else if (catalog == TypeRelationId && access != OAT_POST_CREATE)
-		changed_types |= !isAnyTempNamespace(GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace, ObjectIdGetDatum(id)));
-	else if (catalog == NamespaceRelationId && access == OAT_POST_ALTER)
-		changed_types = true;
-	else if (catalog == DbRoleSettingRelationId)
-		changed_defaults = true;
+	if (access == OAT_FUNCTION_EXECUTE && shared != NULL && id >= FirstNormalObjectId)
+		remember(&call.functions_run, id);
+	else if (is_ddl(access, detail))
+		note_ddl(access, catalog, id, column, detail);
 }
 
 /* The view whose invalidation stands for a prepared change, or InvalidOid. */
@@ -108,49 +191,65 @@ marker_view(void)
 	return get_relname_relid("consumers", get_namespace_oid(ACEMQ_SCHEMA, true));
 }
 
+/* Append this transaction's changes to the list of a database. */
+static void
+publish(AcemqSlot *slot)
+{
+	ConsumerStatsTable *table = &slot->consumers;
+	ListCell *cell;
+
+	LWLockAcquire(&table->lock, LW_EXCLUSIVE);
+	foreach (cell, pending)
+	{
+		const PendingChange *entry = lfirst(cell);
+
+		if (!OidIsValid(entry->database) || entry->database == slot->database)
+			table->changes[pg_atomic_fetch_add_u32(&table->nchanges, 1) % SCHEMA_CHANGES_KEPT] = entry->change;
+	}
+	LWLockRelease(&table->lock);
+}
+
 /* The transaction callback. */
 static void
 announce(XactEvent event, void *argument)
 {
-	if (!(changed_code || changed_types || changed_defaults) || event == XACT_EVENT_PRE_COMMIT)
+	if (pending == NIL || event == XACT_EVENT_PRE_COMMIT)
 		return;
 	if (event == XACT_EVENT_PRE_PREPARE && OidIsValid(marker_view()))
 		CacheInvalidateRelcacheByRelid(marker_view());
 	for (int i = 0; event == XACT_EVENT_COMMIT && i < acemq_shared->nslots; i++)
-	{
-		ConsumerStatsTable *table = &acemq_shared->slots[i].consumers;
-
-		if (changed_defaults || acemq_shared->slots[i].database == MyDatabaseId)
-			pg_atomic_fetch_add_u32(changed_types || changed_defaults ? &table->type_changes : &table->code_changes, 1);
-	}
-	changed_code = changed_types = changed_defaults = false;
+		publish(&acemq_shared->slots[i]);
+	pending = NIL;
 }
 
 void
 schema_change_init(void)
 {
 	next_hook = object_access_hook;
-	object_access_hook = note_change;
+	object_access_hook = note_access;
 	RegisterXactCallback(announce, NULL);
 }
 
+/* ---- in a handler process ---- */
+
 void
-schema_change_watch(Oid database)
+schema_change_watch(Oid database, Oid role)
 {
 	AcemqSlot *slot = acemq_slot_of(database);
 
 	if (slot == NULL)
 		elog(FATAL, "the database of this handler process is no longer served");
 	shared = &slot->consumers;
-	code_at_start = pg_atomic_read_u32(&shared->code_changes);
-	types_at_start = pg_atomic_read_u32(&shared->type_changes);
+	session_role = role;
+	changes_read = pg_atomic_read_u32(&shared->nchanges);
 }
 
 /* The relation cache callback. */
 static void
 note_invalidation(Datum marker, Oid relation)
 {
-	prepared_change_seen |= relation == DatumGetObjectId(marker);
+	if (relation == DatumGetObjectId(marker))
+		types_changed = call.unknown_change = true;
 }
 
 void
@@ -159,23 +258,125 @@ schema_change_watch_prepared(void)
 	CacheRegisterRelcacheCallback(note_invalidation, ObjectIdGetDatum(marker_view()));
 }
 
-/* A prepared change may be of either kind. */
-static bool
-types_have_changed(void)
+/* Note what one change means for this session and its call. */
+static void
+take_change(SchemaChange change)
 {
-	return prepared_change_seen || pg_atomic_read_u32(&shared->type_changes) != types_at_start;
+	switch (change.kind)
+	{
+		case CHANGE_FUNCTION:
+			code_changed = true;
+			remember(&call.changed_functions, change.object);
+			break;
+		case CHANGE_NEW_RELATION:
+			code_changed = true;
+			remember(&call.changed_relations, change.object);
+			break;
+		case CHANGE_RELATION:
+			types_changed = true;
+			remember(&call.changed_relations, change.object);
+			break;
+		case CHANGE_TYPE:
+			types_changed = true;
+			break;
+		case CHANGE_DEFAULTS:
+			types_changed |= !OidIsValid(change.object) || change.object == session_role;
+			break;
+		case CHANGE_CONSUMERS:
+			call.consumers_changed = true;
+			break;
+	}
+}
+
+/* Read what has been added to the shared list. */
+static void
+read_changes(void)
+{
+	SchemaChange changes[SCHEMA_CHANGES_KEPT];
+	uint32 end;
+
+	if (pg_atomic_read_u32(&shared->nchanges) == changes_read)
+		return;
+	LWLockAcquire(&shared->lock, LW_SHARED);
+	end = pg_atomic_read_u32(&shared->nchanges);
+	memcpy(changes, shared->changes, sizeof(changes));
+	LWLockRelease(&shared->lock);
+
+	if (end - changes_read > SCHEMA_CHANGES_KEPT)
+		types_changed = call.unknown_change = true;
+	else
+		for (uint32 i = changes_read; i != end; i++)
+			take_change(changes[i % SCHEMA_CHANGES_KEPT]);
+	changes_read = end;
 }
 
 bool
 schema_has_changed(void)
 {
-	return types_have_changed() || pg_atomic_read_u32(&shared->code_changes) != code_at_start;
+	read_changes();
+	return types_changed || code_changed;
 }
 
 bool
 schema_needs_new_session(void)
 {
-	return types_have_changed() ||
-	       (schema_has_changed() &&
-	        TimestampDifferenceExceeds(MyStartTimestamp, GetCurrentTimestamp(), MIN_SESSION_MS));
+	return schema_has_changed() &&
+	       (types_changed || TimestampDifferenceExceeds(MyStartTimestamp, GetCurrentTimestamp(), MIN_SESSION_MS));
+}
+
+bool
+schema_change_begin_call(void)
+{
+	bool objects_changed;
+	bool changed;
+
+	read_changes();
+	objects_changed = call.unknown_change || call.changed_functions != NIL || call.changed_relations != NIL;
+	changed = objects_changed || call.consumers_changed;
+
+	/* A transaction lists its changes just before it sends its invalidations, so those may be yet to come. */
+	if (objects_changed)
+		InvalidateSystemCaches();
+
+	list_free(call.functions_run);
+	list_free(call.changed_functions);
+	list_free(call.changed_relations);
+	memset(&call, 0, sizeof(call));
+	return changed;
+}
+
+/* Does this transaction hold a lock of any mode on the relation? */
+static bool
+is_locked(Oid relation)
+{
+	LOCKTAG tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relation);
+	for (LOCKMODE mode = AccessShareLock; mode <= MaxLockMode; mode++)
+		if (compat_lock_held_by_me(&tag, mode))
+			return true;
+	return false;
+}
+
+bool
+schema_changed_under_call(void)
+{
+	ListCell *cell;
+
+	AcceptInvalidationMessages(); /* waiting for a row lock reads none */
+	read_changes();
+	foreach (cell, call.changed_functions)
+		if (list_member_oid(call.functions_run, lfirst_oid(cell)))
+			return true;
+	foreach (cell, call.changed_relations)
+		if (is_locked(lfirst_oid(cell)))
+			return true;
+	return call.unknown_change;
+}
+
+bool
+consumers_changed_under_call(void)
+{
+	read_changes();
+	return call.consumers_changed;
 }

@@ -1,6 +1,6 @@
 /*
  * schema_change.h
- *		Lets a handler process notice DDL that outdates what its session has cached.
+ *		Tells a handler process which migrations concern its session or its call.
  */
 #ifndef ACEMQ_SCHEMA_CHANGE_H
 #define ACEMQ_SCHEMA_CHANGE_H
@@ -10,14 +10,31 @@
 /* From _PG_init() while preloading. */
 extern void schema_change_init(void);
 
+/* This transaction changes the definition of a consumer. */
+extern void schema_change_note_consumers(void);
+
+/* ---- in a handler process ---- */
+
 /* Call the first before connecting, and the second in the first transaction. */
-extern void schema_change_watch(Oid database);
+extern void schema_change_watch(Oid database, Oid role);
 extern void schema_change_watch_prepared(void);
 
-/* Has a change been committed since then?  Needs no transaction. */
+/* Has DDL been committed since then?  Needs no transaction. */
 extern bool schema_has_changed(void);
 
 /* Is it time to end this session, although no call has failed? */
 extern bool schema_needs_new_session(void);
+
+/* Before the transaction of a call.  True if something has changed since the previous one began. */
+extern bool schema_change_begin_call(void);
+
+/*
+ * At the end of that transaction: has a relation that it has locked, or a
+ * function that it has run, been changed by another one since it began?
+ */
+extern bool schema_changed_under_call(void);
+
+/* Has any consumer been altered since it began? */
+extern bool consumers_changed_under_call(void);
 
 #endif /* ACEMQ_SCHEMA_CHANGE_H */

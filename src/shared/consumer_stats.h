@@ -73,17 +73,35 @@ typedef struct ConsumerStats
 	TimestampTz last_error_at;
 } ConsumerStats;
 
+typedef enum SchemaChangeKind
+{
+	CHANGE_FUNCTION,
+	CHANGE_NEW_RELATION,
+	CHANGE_RELATION,
+	CHANGE_TYPE,     /* or the name of a schema */
+	CHANGE_DEFAULTS, /* ALTER ROLE or ALTER DATABASE ... SET; the object is the role, or InvalidOid for all */
+	CHANGE_CONSUMERS
+} SchemaChangeKind;
+
+/* What a committed transaction has changed: see schema_change.c. */
+typedef struct SchemaChange
+{
+	SchemaChangeKind kind;
+	Oid object;
+} SchemaChange;
+
+#define SCHEMA_CHANGES_KEPT 512 /* a power of two, as the count wraps around */
+
 typedef struct ConsumerStatsTable
 {
-	/* Commits of DDL: see schema_change.c. */
-	pg_atomic_uint32 code_changes;
-	pg_atomic_uint32 type_changes;
-
 	pg_atomic_uint32 changed;  /* definitions have changed since the receiver read them */
 	pg_atomic_uint32 handlers; /* handler processes */
 	LWLock lock;               /* guards the rest */
+	pg_atomic_uint32 nchanges; /* so far; may be read without the lock */
+	SchemaChange changes[SCHEMA_CHANGES_KEPT];
 	int count;
 	ConsumerStats entries[ACEMQ_MAX_CONSUMERS];
+	uint64 sources[ACEMQ_MAX_CONSUMERS]; /* the queue that each entry consumes, or 0: see competitors.c */
 } ConsumerStatsTable;
 
 extern const char *consumer_state_name(ConsumerState state);

@@ -177,8 +177,7 @@ acemq_slot_reset(AcemqSlot *slot)
 	series_reset(&slot->series);
 
 	pg_atomic_init_u32(&slot->consumers.changed, 0);
-	pg_atomic_init_u32(&slot->consumers.code_changes, 0);
-	pg_atomic_init_u32(&slot->consumers.type_changes, 0);
+	pg_atomic_init_u32(&slot->consumers.nchanges, 0);
 	pg_atomic_init_u32(&slot->consumers.handlers, 0);
 	LWLockAcquire(&slot->consumers.lock, LW_EXCLUSIVE);
 	slot->consumers.count = 0;

@@ -81,6 +81,74 @@ def test_calls_that_wait_for_a_migration_run_its_code(db, ending, migration):
     assert_undisturbed(db, 10)
 
 
+def gated(db, code, **options):
+    """A consumer whose handler runs `code` once open_gate() has been called."""
+    db.sql("CREATE SEQUENCE gate; GRANT ALL ON gate TO PUBLIC")
+    consume(db, f"WHILE NOT (SELECT is_called FROM gate) LOOP PERFORM pg_sleep(0.01); END LOOP; {code}", **options)
+
+
+def open_gate(db):
+    db.sql("SELECT nextval('gate')")
+
+
+TO_CENTS = "ALTER TABLE account ALTER amount TYPE bigint USING amount * 100;"
+ROWS_TO_CENTS = "LOCK account; UPDATE account SET amount = amount * 100;"
+PRICE = "CREATE OR REPLACE FUNCTION price() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN {}; END';"
+
+
+@pytest.mark.parametrize("migration, waits", [
+    (TO_CENTS + "{replace}", True), (TO_CENTS + "{replace}", False), (ROWS_TO_CENTS + "{replace}", False),
+    (ROWS_TO_CENTS + PRICE.format(3000), False), (ROWS_TO_CENTS + "SELECT acemq.consumer_alter('q', 'v2')", False),
+    (TO_CENTS + "{replace}; " + 300 * "CREATE VIEW v AS SELECT; DROP VIEW v;", False)],
+    ids=["short wait", "no wait", "rows only", "inner function", "other handler", "many objects"])
+def test_old_code_does_not_commit_after_a_migration(db, migration, waits):
+    db.sql(ACCOUNT + PRICE.format(30))
+    consume(db, """DECLARE v int := price(); BEGIN
+                       PERFORM pg_advisory_xact_lock(1); INSERT INTO account VALUES (2, v); END;""")
+    replace = db.value("SELECT pg_get_functiondef('handle_q'::regproc)").replace("price()", "3000")
+    db.sql(replace.replace("handle_q", "v2"))
+    db.sql("SELECT pg_advisory_lock(1)")
+    publish_numbers(db, [1])
+    await_lock_wait(db)
+    with db.connect() as session:
+        fetch(session, migration.format(replace=replace))
+        if waits:
+            db.sql("SELECT pg_sleep(1), pg_advisory_unlock(1)")
+            await_until(lambda: db.sql("SELECT 1 FROM pg_locks WHERE relation = 'account'::regclass AND NOT granted"),
+                        WAIT, interval=0.01)
+    db.sql("SELECT pg_advisory_unlock_all()")
+    assert_undisturbed(db, 1)
+    assert db.value("SELECT amount FROM account WHERE id = 2") == 3000
+
+
+def test_unrelated_ddl_repeats_no_successful_call(db):
+    db.sql(ACCOUNT + f"ALTER DATABASE {db.name} SET default_transaction_isolation = 'repeatable read'")
+    gated(db, "CREATE TEMP TABLE t (); TRUNCATE account;")
+    publish_numbers(db, [1])
+    await_until(lambda: calls(db) == 1, WAIT)
+    db.sql("""CREATE FUNCTION pg_temp.f() RETURNS int RETURN 1; CREATE FUNCTION g() RETURNS int RETURN 1;
+              CREATE TABLE other (id int); ALTER TABLE other ALTER id TYPE bigint; ANALYZE effects;
+              SELECT acemq.consumer_alter('q', max_attempts => 3)""")
+    db.sql(f"ALTER DATABASE {db.name} SET work_mem = '5MB'")
+    open_gate(db)
+    assert_undisturbed(db, 1)
+    assert calls(db) == 1
+
+
+def test_ddl_that_no_handler_can_see_repeats_no_failed_call(db):
+    gated(db, "RAISE 'always';")
+    publish_numbers(db, [1])
+    await_until(lambda: calls(db) == 1, WAIT)
+    with role(db) as name:
+        db.sql(2 * "CREATE OR REPLACE FUNCTION pg_temp.f() RETURNS int RETURN 1;" + "DROP FUNCTION pg_temp.f")
+        db.sql(f"ALTER ROLE {name} SET work_mem = '5MB'")
+        db.sql("ALTER ROLE CURRENT_USER IN DATABASE template1 SET work_mem = '5MB'")
+        db.sql("ALTER ROLE CURRENT_USER IN DATABASE template1 RESET work_mem")
+        open_gate(db)
+        await_consumer(db, dead_lettered=1)
+    assert calls(db) == 1
+
+
 def test_an_old_snapshot_does_not_miss_a_rewritten_table(db):
     db.sql(ACCOUNT + f"ALTER DATABASE {db.name} SET default_transaction_isolation = 'repeatable read'")
     consume(db, "UPDATE account SET amount = amount + 1;")
