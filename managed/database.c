@@ -17,6 +17,7 @@
 
 #include "base/compat.h"
 #include "base/text.h"
+#include "liveness.h"
 #include "wire/header_json.h"
 
 /* A connection that stays silent for so long counts as lost. */
@@ -97,13 +98,18 @@ fail_with_result(const PGresult *result)
 	fail(psprintf("%s. %s", PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY), hint != NULL ? hint : ""));
 }
 
-/* A commit whose wait for a synchronous standby was cancelled succeeds, with only a warning. */
+/*
+ * A commit whose wait for a synchronous standby was cancelled succeeds, with only a warning.  That has no SQLSTATE of
+ * its own, and its text may be translated.  Other warnings are harmless, and are in the server's log.
+ */
 static void
 receive_notice(void *arg, const PGresult *notice)
 {
 	const char *severity = PQresultErrorField(notice, PG_DIAG_SEVERITY_NONLOCALIZED);
+	const char *function = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
 
-	if (severity != NULL && strcmp(severity, "WARNING") == 0)
+	if (severity != NULL && strcmp(severity, "WARNING") == 0 && function != NULL &&
+	    strcmp(function, "SyncRepWaitForLSN") == 0)
 		fail_with_result(notice);
 }
 
@@ -111,12 +117,24 @@ receive_notice(void *arg, const PGresult *notice)
 static bool
 connect_database(void)
 {
-	const char *names[] = {
-	    "fallback_application_name", "connect_timeout", "tcp_user_timeout", "dbname", "client_encoding", NULL};
-	const char *values[] = {PROGRAM_NAME, getenv("PGCONNECT_TIMEOUT") ? NULL : "10", "30000", database.dbname, "UTF8",
+	const char *names[] = {"fallback_application_name",
+	                       "connect_timeout",
+	                       "tcp_user_timeout",
+	                       "target_session_attrs",
+	                       "dbname",
+	                       "client_encoding",
+	                       NULL};
+	const char *values[] = {PROGRAM_NAME,
+	                        getenv("PGCONNECT_TIMEOUT") ? NULL : "10",
+	                        "30000",
+	                        getenv("PGTARGETSESSIONATTRS") ? NULL : "read-write",
+	                        database.dbname,
+	                        "UTF8",
 	                        NULL};
 
+	liveness_beat();
 	database.conn = PQconnectdbParams(names, values, true);
+	liveness_beat();
 	if (PQstatus(database.conn) != CONNECTION_OK || !PQenterPipelineMode(database.conn))
 		return fail(PQerrorMessage(database.conn));
 	PQsetNoticeReceiver(database.conn, receive_notice, NULL);
@@ -140,6 +158,7 @@ await_result(void)
 		struct pollfd socket = {PQsocket(database.conn), POLLIN};
 
 		silent_s = poll(&socket, 1, 1000) > 0 ? 0 : silent_s + 1;
+		liveness_beat();
 		if (silent_s >= silence_s)
 			return fail("the server does not answer");
 		if (!PQconsumeInput(database.conn))

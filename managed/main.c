@@ -8,9 +8,11 @@
  *		sender.c        leased rows -> broker -> reports
  *		declarations.c  declarations -> broker
  *		database.c      calls of SQL functions, and their results
+ *		liveness.c      signs of life, `alive`
  *		runtime.c       what the extension's broker code needs outside a server
  */
 #include "database.h"
+#include "liveness.h"
 #include "service.h"
 
 #include <getopt.h>
@@ -23,25 +25,27 @@
 /* Generated: see managed.mk. */
 extern const char install_sql[];
 
-static const char help[] =
-    PROGRAM_NAME " publishes the acemq outbox of a PostgreSQL database to RabbitMQ.\n\n"
-                 "Usage:\n"
-                 "  " PROGRAM_NAME " sql                print the script that installs acemq without the extension\n"
-                 "  " PROGRAM_NAME " run [OPTION]...    relay until SIGTERM or SIGINT\n"
-                 "  " PROGRAM_NAME " check [OPTION]...  test the database, the schema version and the broker\n\n"
-                 "Options:\n"
-                 "  -d, --dbname=DBNAME       database name, connection string or URL\n"
-                 "      --poll-interval=TIME  time between polls of an empty outbox (default: 100ms)\n"
-                 "      --lease=TIME          how long a relay that has died holds up others (default: 10s)\n"
-                 "  -V, --version             print the version\n"
-                 "  -h, --help                print this help\n\n"
-                 "Environment:\n"
-                 "  ACEMQ_URL                 amqp:// or amqps:// URLs, separated by commas (required)\n"
-                 "  ACEMQ_DATABASE_URL        the default of --dbname; PGHOST, PGPASSWORD and so on work too\n"
-                 "  ACEMQ_PASSWORD_FILE, ACEMQ_TLS_CA_FILE, ACEMQ_TLS_CERT_FILE, ACEMQ_TLS_KEY_FILE,\n"
-                 "  ACEMQ_TLS_VERIFY, ACEMQ_CONNECT_TIMEOUT, ACEMQ_IO_TIMEOUT, ACEMQ_CONFIRM_TIMEOUT,\n"
-                 "  ACEMQ_HEARTBEAT, ACEMQ_MAX_IN_FLIGHT, ACEMQ_MAX_IN_FLIGHT_BYTES, ACEMQ_SCHEDULER\n"
-                 "                            as the extension's settings acemq.password_file and so on\n";
+static const char help[] = PROGRAM_NAME
+    " publishes the acemq outbox of a PostgreSQL database to RabbitMQ.\n\n"
+    "Usage:\n"
+    "  " PROGRAM_NAME " sql                print the script that installs acemq without the extension\n"
+    "  " PROGRAM_NAME " run [OPTION]...    relay until SIGTERM or SIGINT\n"
+    "  " PROGRAM_NAME " check [OPTION]...  test the database, the schema version and the broker\n"
+    "  " PROGRAM_NAME " alive              test whether the relay on this machine runs and is not frozen\n\n"
+    "Options:\n"
+    "  -d, --dbname=DBNAME       database name, connection string or URL\n"
+    "      --poll-interval=TIME  time between polls of an empty outbox (default: 100ms)\n"
+    "      --lease=TIME          how long a relay that has died holds up others (default: 10s)\n"
+    "  -V, --version             print the version\n"
+    "  -h, --help                print this help\n\n"
+    "Environment:\n"
+    "  ACEMQ_URL                 amqp:// or amqps:// URLs, separated by commas (required)\n"
+    "  ACEMQ_DATABASE_URL        the default of --dbname; PGHOST, PGPASSWORD and so on work too\n"
+    "  ACEMQ_ALIVE_FILE          the file through which \"alive\" sees the relay (default: in /dev/shm)\n"
+    "  ACEMQ_PASSWORD_FILE, ACEMQ_TLS_CA_FILE, ACEMQ_TLS_CERT_FILE, ACEMQ_TLS_KEY_FILE,\n"
+    "  ACEMQ_TLS_VERIFY, ACEMQ_CONNECT_TIMEOUT, ACEMQ_IO_TIMEOUT, ACEMQ_CONFIRM_TIMEOUT,\n"
+    "  ACEMQ_HEARTBEAT, ACEMQ_MAX_IN_FLIGHT, ACEMQ_MAX_IN_FLIGHT_BYTES, ACEMQ_SCHEDULER\n"
+    "                            as the extension's settings acemq.password_file and so on\n";
 
 /* `problem` never quotes an argument, which may be a misplaced URL with a password. */
 static void
@@ -184,8 +188,10 @@ main(int argc, char **argv)
 	command = optind == argc - 1 ? argv[optind] : "";
 	if (strcmp(command, "sql") == 0)
 		return print(install_sql);
+	if (strcmp(command, "alive") == 0)
+		return liveness_check() ? EXIT_SUCCESS : EXIT_FAILURE;
 	if (strcmp(command, "run") != 0 && strcmp(command, "check") != 0)
-		exit_with_usage("expected one command: sql, run or check");
+		exit_with_usage("expected one command: sql, run, check or alive");
 	read_environment();
 	if (!database_init(dbname))
 		exit_with_usage("invalid database connection string (a URL begins with postgresql://, and special characters "

@@ -18,6 +18,7 @@
 #include "config/guc.h"
 #include "database.h"
 #include "declarations.h"
+#include "liveness.h"
 #include "process/fence.h"
 #include "scheduler/scheduler.h"
 #include "sender.h"
@@ -201,7 +202,10 @@ step(void)
 	}
 	if (active && GetCurrentTimestamp() >= service.purge_at)
 		purge();
+	/* Each of the three broker connections can take its whole timeout to fail. */
+	liveness_beat();
 	more = scheduler_step();
+	liveness_beat();
 	more |= sender_step(active, bookmark());
 	pg_atomic_write_u32(&slot.state, current_state());
 	if (active && link_conn(relay.link) != NULL)
@@ -259,6 +263,7 @@ is_settled(void)
 static void
 iterate(void)
 {
+	liveness_beat();
 	if (!step() && !(stopping && is_settled()))
 		wait_for_work();
 	MemoryContextReset(CurrentMemoryContext);
@@ -293,6 +298,9 @@ service_run(int poll_ms, int lease_ms)
 
 	sigaction(SIGTERM, &action, NULL);
 	sigaction(SIGINT, &action, NULL);
+	/* There is nothing to reload: password and certificate files are read at each connect. */
+	(void) signal(SIGHUP, SIG_IGN);
+	liveness_init();
 	service_init();
 	service.heartbeat_ms = Min(HEARTBEAT_MS, lease_ms / 4);
 	relay.lease = psprintf("%d ms", lease_ms);

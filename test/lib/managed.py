@@ -49,12 +49,13 @@ def plain_database(cluster, name, install=True):
 class Relay:
     """`acemq-relay run` for a database and a virtual host, as a context manager."""
 
-    def __init__(self, database, vhost, *arguments, **environment):
-        self.argv = [program(), "run", *arguments]
+    def __init__(self, database, vhost, *arguments, executable=None, **environment):
+        self.argv = [executable or program(), "run", *arguments]
+        directory = processes.new_dir("relay")
         self.environment = {"PATH": os.environ["PATH"], **database.cluster.environment(database.name),
                             "PGUSER": OPERATOR, "ACEMQ_URL": vhost and vhost.url(password=vhost.broker.password),
-                            **environment}
-        self.log = os.path.join(processes.new_dir("relay"), "log")
+                            "ACEMQ_ALIVE_FILE": os.path.join(directory, "alive"), **environment}
+        self.log = os.path.join(directory, "log")
         self.process = None
 
     def __enter__(self):
@@ -77,6 +78,14 @@ class Relay:
         process.send_signal(number)
         return process.wait(60)
 
+    @contextlib.contextmanager
+    def frozen(self):
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
     def logged(self):
         return processes.tail(self.log)
 
@@ -85,4 +94,4 @@ class Relay:
 
     def call(self, *arguments):
         """Another command in the same environment."""
-        return subprocess.run([program(), *arguments], env=self.environment, capture_output=True, text=True, timeout=60)
+        return subprocess.run([self.argv[0], *arguments], env=self.environment, capture_output=True, text=True, timeout=60)
