@@ -2,7 +2,8 @@
 
 CREATE OR REPLACE VIEW acemq.sagas WITH (security_barrier) AS
 SELECT r.id, r.name, r.key, r.state, s.steps -> r.step_index ->> 'name' AS step, r.data, r.completed, r.failed_at,
-       r.failure, r.unresolved, r.started_at, r.finished_at, r.compensation_errors
+       r.failure, r.unresolved, r.started_at, r.finished_at, r.compensation_errors,
+       s.steps -> r.step_index ->> 'wait' AS waits_for, r.waits_until
 FROM acemq.saga_run r LEFT JOIN acemq.saga s ON s.name = r.name AND s.version = r.version
 WHERE (SELECT has_function_privilege('acemq.relay_pause'::regproc, 'EXECUTE'))
    OR 'saga:' || r.name IN (SELECT c.name FROM acemq.consumer c JOIN pg_roles o ON o.rolname = c.run_as
@@ -21,6 +22,8 @@ COMMENT ON COLUMN acemq.sagas.unresolved IS 'steps whose compensation has failed
 COMMENT ON COLUMN acemq.sagas.started_at IS 'the start of the transaction that started the run';
 COMMENT ON COLUMN acemq.sagas.finished_at IS 'null while it is running or compensating';
 COMMENT ON COLUMN acemq.sagas.compensation_errors IS 'the error of each unresolved step, by name';
+COMMENT ON COLUMN acemq.sagas.waits_for IS 'the signal that the current step waits for';
+COMMENT ON COLUMN acemq.sagas.waits_until IS 'when the current step''s sleep ends, or its wait times out';
 
 -- It is here because its result is a row of the view.  In the plain SQL install, _saga_run_missing() raises 0A000.
 CREATE OR REPLACE FUNCTION acemq.saga_wait(id uuid, timeout interval = '30 s')

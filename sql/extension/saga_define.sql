@@ -40,17 +40,20 @@ DECLARE
     field text;
     place text;
 BEGIN
-    PERFORM acemq._check_fields(label, step, 'name', 'action', 'compensation', 'timeout', 'attempts');
+    PERFORM acemq._check_fields(label, step, 'name', 'action', 'compensation', 'timeout', 'attempts', 'sleep', 'wait');
     step := jsonb_strip_nulls(step);
+    PERFORM acemq._check_step(jsonb_typeof(step -> 'name') = 'string' AND length(step ->> 'name') BETWEEN 1 AND 100, label,
+                              'field "name" must be a string of 1 to 100 characters', 'Give each step its own name.');
+    IF jsonb_exists_any(step, '{sleep,wait}') THEN
+        RETURN acemq._saga_checked_waiting_step(label, step);
+    END IF;
     BEGIN
         timeout := coalesce(step ->> 'timeout', '30 s')::interval;
     EXCEPTION WHEN data_exception THEN
         timeout := NULL;
     END;
-    PERFORM acemq._check_step(jsonb_typeof(step -> 'name') = 'string' AND length(step ->> 'name') BETWEEN 1 AND 100, label,
-                              'field "name" must be a string of 1 to 100 characters', 'Give each step its own name.'),
-            acemq._check_step(step ? 'action', label, 'field "action" is missing',
-                              'Name a function, or give {"exchange": ..., "routing_key": ...}.'),
+    PERFORM acemq._check_step(step ? 'action', label, 'field "action" is missing',
+                              'Name a function, or give {"exchange": ..., "routing_key": ...}. Or give "sleep" or "wait" instead.'),
             acemq._check_step(timeout BETWEEN '1 ms' AND '24 days', label,
                               'field "timeout" must be an interval of 1 ms to 24 days', 'For example: "30 s".'),
             acemq._check_step(attempts ~ '^([1-9][0-9]{0,2}|1000)$', label,
@@ -106,7 +109,9 @@ BEGIN
     FOR label, step IN SELECT * FROM acemq._numbered_steps(steps) LOOP
         step := acemq._saga_checked_step(label, step, run_as, schemas);
         PERFORM acemq._check_step(NOT checked @> jsonb_build_array(jsonb_build_object('name', step -> 'name')), label,
-                                  'field "name" is used twice', 'Give each step its own name.');
+                                  'field "name" is used twice', 'Give each step its own name.'),
+                acemq._check_step(NOT checked @> jsonb_build_array(jsonb_build_object('wait', step -> 'wait')), label,
+                                  'field "wait" is used twice', 'Only the first signal of a name counts, so use another name.');
         checked := checked || step;
     END LOOP;
     IF checked IS DISTINCT FROM latest.steps THEN

@@ -1,8 +1,9 @@
 -- The state machine of a saga run.
 --
--- A run awaits one message at a time in its saga's queue: the order to call a local function, or the reply to a
--- remote request or its timeout.  The correlation id of that message is the token "RUN:REQUEST".  Each transition
--- raises the request number in the transaction of its effect, so duplicates and late replies match nothing.
+-- A run awaits one message at a time in its saga's queue: the order to call a local function, the reply to a
+-- remote request or its timeout, or the end of a sleep or wait (saga_waiting.sql).  The correlation id of that
+-- message is the token "RUN:REQUEST".  Each transition raises the request number in the transaction of its effect,
+-- so duplicates and late replies match nothing.
 --
 -- The exception is a transition "in place", from one local step to the next: it keeps the request number and sends
 -- nothing.  The handler process goes on with the same order, which stays unacknowledged and so survives a crash.
@@ -27,6 +28,10 @@ BEGIN
     IF jsonb_typeof(target) = 'string' THEN
         PERFORM acemq.outbox_add('', queue, '{}'::json, 'acemq.saga.step', correlation_id => token, not_before => not_before);
         RETURN;
+    ELSIF r.waits_until IS NOT NULL THEN
+        PERFORM acemq.outbox_add('', queue, to_jsonb(r.attempt), 'acemq.saga.timeout', message_id => token || ':' || r.attempt,
+                                 correlation_id => token, not_before => r.waits_until);
+        RETURN;
     END IF;
     timeout := (steps -> r.step_index -> 'timeout_ms')::integer * interval '1 ms';
     -- The request expires, so that a responder that was down does not act after the compensation.
@@ -49,7 +54,7 @@ BEGIN
     PERFORM acemq.outbox_cancel(id) FROM unnest(ARRAY[token, token || ':' || r.attempt]) id
     WHERE acemq._saga_is_unsent(id, will_repeat);
 END $$;
-COMMENT ON FUNCTION acemq._saga_withdraw IS 'internal: takes the request and timeout of a remote step out of the outbox';
+COMMENT ON FUNCTION acemq._saga_withdraw IS 'internal: takes the request and the timeout of the current step out of the outbox';
 
 CREATE OR REPLACE FUNCTION acemq._saga_store(r acemq.saga_run) RETURNS boolean
 LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_store';
@@ -60,6 +65,9 @@ LANGUAGE plpgsql AS $$
 BEGIN
     IF r.state = 'running' THEN
         r.step_index := nullif(r.step_index + 1, jsonb_array_length(steps));
+        IF r.signals IS NOT NULL THEN
+            r := acemq._saga_take_signals(r, steps);
+        END IF;
     ELSE
         r.step_index := r.to_compensate[1];
         r.to_compensate := r.to_compensate[2:];
@@ -68,6 +76,7 @@ BEGIN
     r.in_doubt := false;
     r.uncallable_since := NULL;
     r.sent_at := clock_timestamp();
+    r.waits_until := acemq._saga_deadline(steps -> r.step_index);
     in_place := in_place AND (jsonb_typeof(acemq._saga_target(r, steps)) = 'string') IS TRUE;
     IF r.step_index IS NULL THEN
         r.request := r.request + 1;
@@ -84,7 +93,8 @@ BEGIN
         SET state = r.state, step_index = r.step_index, request = r.request, attempt = r.attempt, in_doubt = r.in_doubt,
             data = r.data, completed = r.completed, failed_at = r.failed_at, failure = r.failure,
             to_compensate = r.to_compensate, unresolved = r.unresolved, compensation_errors = r.compensation_errors,
-            finished_at = r.finished_at, sent_at = r.sent_at, uncallable_since = r.uncallable_since
+            finished_at = r.finished_at, sent_at = r.sent_at, uncallable_since = r.uncallable_since,
+            waits_until = r.waits_until, signals = r.signals
         WHERE id = r.id;
     END IF;
 END $$;
@@ -141,7 +151,7 @@ CREATE OR REPLACE FUNCTION acemq._saga_attempt_failed(r acemq.saga_run, steps js
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     r.in_doubt := r.in_doubt OR timed_out;
-    IF r.attempt >= (steps -> r.step_index -> 'attempts')::integer THEN
+    IF r.attempt >= coalesce((steps -> r.step_index -> 'attempts')::integer, 1) THEN
         PERFORM acemq._saga_give_up(r, steps, queue, reason);
         RETURN;
     END IF;
@@ -215,6 +225,8 @@ BEGIN
         RETURN;
     ELSIF jsonb_typeof(acemq._saga_target(r, locked.steps)) = 'object' THEN
         PERFORM acemq._saga_reply(r, locked.steps, locked.queue, m);
+    ELSIF r.waits_until IS NOT NULL THEN
+        PERFORM acemq._saga_wake(r, locked.steps, locked.queue);
     ELSIF r.state = 'running' AND r.failure IS NOT NULL THEN
         PERFORM acemq._saga_give_up(r, locked.steps, locked.queue, r.failure);
     END IF;
@@ -254,7 +266,7 @@ BEGIN
     END IF;
     -- A deploy may bring the function or its privilege back.  Only this run waits, for up to the step's timeout.
     r.uncallable_since := coalesce(r.uncallable_since, now());
-    IF uncallable AND now() - r.uncallable_since < (locked.steps -> r.step_index -> 'timeout_ms')::integer * interval '1 ms' THEN
+    IF uncallable AND now() - r.uncallable_since < (locked.steps -> r.step_index -> 'timeout_ms')::bigint * interval '1 ms' THEN
         UPDATE acemq.saga_run
         SET request = request + 1, uncallable_since = r.uncallable_since,
             sent_at = now() + least(greatest((now() - r.uncallable_since) / 4, '1 s'), '1 min')
@@ -280,7 +292,8 @@ COMMENT ON FUNCTION acemq._saga_message_failed IS 'internal: records that the ha
 
 -- A run's message is lost if its queue is purged, or if it was consumed after the point to which the database is
 -- recovered.  Sending it twice does no harm.  A consumer with a backlog may just not have reached it.
-CREATE OR REPLACE FUNCTION acemq._saga_resend_overdue() RETURNS void LANGUAGE plpgsql SET jit = off AS $$
+CREATE OR REPLACE FUNCTION acemq._saga_resend_overdue()
+RETURNS void LANGUAGE plpgsql SET jit = off SET enable_seqscan = off AS $$
 DECLARE
     cutoff constant timestamptz := now() - interval '20 s';
     late record;
@@ -291,12 +304,13 @@ BEGIN
         JOIN acemq.consumer c ON c.name = 'saga:' || s.name JOIN acemq._consumer_stats() stats ON stats.id = c.id,
              LATERAL (SELECT jsonb_typeof(acemq._saga_target(r, s.steps)) = 'string', r.id || ':' || r.request)
                  AS step (is_local, token)
-        WHERE r.state IN ('running', 'compensating') AND r.sent_at < cutoff
-          AND (is_local OR r.sent_at + (s.steps -> r.step_index -> 'timeout_ms')::integer * interval '1 ms' < cutoff)
+        WHERE r.state IN ('running', 'compensating') AND coalesce(r.waits_until, '-infinity') < cutoff AND r.sent_at < cutoff
+          AND (is_local OR r.waits_until IS NOT NULL
+               OR r.sent_at + (s.steps -> r.step_index -> 'timeout_ms')::bigint * interval '1 ms' < cutoff)
           AND stats.state = 'consuming' AND stats.in_flight <= c.prefetch / 2
         LIMIT 500 FOR UPDATE OF r SKIP LOCKED
     LOOP
-        -- A remote step is past its deadline, so what it lacks is its timeout.
+        -- A step that is not local is past its deadline, so what it lacks is its timeout.
         PERFORM acemq.outbox_add('', late.queue, to_jsonb(late.attempt),
                                  CASE WHEN late.is_local THEN 'acemq.saga.step' ELSE 'acemq.saga.timeout' END,
                                  message_id => late.message_id, correlation_id => late.token)

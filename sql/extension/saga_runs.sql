@@ -27,8 +27,9 @@ BEGIN
             HINT = 'Call acemq.saga_define() first.';
     END IF;
     LOOP
-        INSERT INTO acemq.saga_run (id, started_at, name, version, key, state, step_index, data)
-        VALUES (run_id, now(), name, saga.version, key, 'running', 0, data) ON CONFLICT DO NOTHING RETURNING * INTO r;
+        INSERT INTO acemq.saga_run (id, started_at, name, version, key, state, step_index, data, waits_until)
+        VALUES (run_id, now(), name, saga.version, key, 'running', 0, data, acemq._saga_deadline(saga.steps -> 0))
+        ON CONFLICT DO NOTHING RETURNING * INTO r;
         EXIT WHEN FOUND;
         SELECT * INTO r FROM acemq.saga_run t WHERE t.name = saga_start.name AND t.key = saga_start.key;
         IF FOUND THEN
@@ -67,8 +68,8 @@ DECLARE
 BEGIN
     IF r.state <> 'running' THEN
         RETURN false;
-    ELSIF jsonb_typeof(acemq._saga_target(r, locked.steps)) = 'object' THEN
-        r.in_doubt := true;
+    ELSIF jsonb_typeof(acemq._saga_target(r, locked.steps)) = 'object' OR r.waits_until IS NOT NULL THEN
+        r.in_doubt := r.waits_until IS NULL;
         PERFORM acemq._saga_withdraw(r);
         PERFORM acemq._saga_give_up(r, locked.steps, locked.queue, 'canceled');
     ELSE

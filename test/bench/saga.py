@@ -32,19 +32,30 @@ def step_rate(stage, database, count):
     return rate(database, count)
 
 
+def put_to_sleep(database, count):
+    """Runs of an earlier version of the measured saga, so that they share its queue and consumer."""
+    database.sql("SELECT acemq.saga_define('bench', %s)", (json.dumps([{"name": "nap", "sleep": "2 days"}]),))
+    database.sql("SELECT count(acemq.saga_start('bench', %s)) FROM generate_series(1, %s)", (DATA, count))
+    database.sql("VACUUM ANALYZE acemq.saga_run, acemq.outbox")
+
+
 def measure(stage):
     """Figures, one at a time."""
-    count, kept = (10_000, 100_000) if stage.quick else (20_000, 1_000_000)
-    with stage.database("saga") as empty, stage.database("saga_kept") as full:
-        for database in (empty, full):
+    count, kept, asleep = (10_000, 100_000, 10_000) if stage.quick else (20_000, 1_000_000, 100_000)
+    with stage.database("saga") as empty, stage.database("saga_kept") as full, stage.database("saga_asleep") as sleeping:
+        put_to_sleep(sleeping, asleep)
+        for database in (empty, full, sleeping):
             database.sql(SCHEMA + STEP)
             database.sql("SELECT acemq.saga_define('bench', %s)", (json.dumps(STEPS),))
         full.sql(KEEP, (DATA, kept))
         full.sql("VACUUM ANALYZE acemq.saga_run")
         runs = alternate(stage.rounds, {"consumer": lambda: our_rate(stage, empty, count),
                                         "empty": lambda: step_rate(stage, empty, count),
-                                        "full": lambda: step_rate(stage, full, count)})
+                                        "full": lambda: step_rate(stage, full, count),
+                                        "sleeping": lambda: step_rate(stage, sleeping, count)})
     yield figure("saga", "local steps, against the consumer", "steps/s", runs["empty"], runs["consumer"],
                  "higher", 0.4, 0.7)
     yield figure("saga", f"with {kept:,} finished runs kept, against none", "steps/s", runs["full"], runs["empty"],
+                 "higher", 0.9)
+    yield figure("saga", f"beside {asleep:,} sleeping runs, against none", "steps/s", runs["sleeping"], runs["empty"],
                  "higher", 0.9)

@@ -50,3 +50,12 @@ def await_all_finished(db, wait=WAIT):
 def journals(db):
     """What has taken effect for each n, in order."""
     return dict(db.sql("SELECT n, string_agg(what, ' ' ORDER BY id) FROM journal GROUP BY n"))
+
+
+def crash(db, kind):
+    if kind == "server":
+        db.close()
+        db.cluster.restart("immediate")
+    else:
+        await_until(lambda: db.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+                                   " WHERE backend_type = %s AND datname = current_database()", (kind,)), WAIT)

@@ -6,7 +6,7 @@ import random
 from checks import await_until
 from cluster import Cluster
 from consuming import WAIT, call
-from saga_steps import FAIL, await_all_finished, define, journals, local, remote
+from saga_steps import FAIL, await_all_finished, crash, define, journals, local, remote
 
 # Makes steps slow enough for crashes to fall into them.
 SLOW = dict.fromkeys(["a", "c", "d", "undo_a", "undo_b", "undo_c"], "SELECT pg_sleep(0.003)")
@@ -17,15 +17,6 @@ KINDS = 8 * [("s", {}, "complete", "a b c d")] + [
     ("s", {"d": FAIL}, "compensated", "a b c undo_c undo_b undo_a"),
     ("s", {"d": FAIL, "undo_b": FAIL}, "unresolved", "a b c undo_c undo_a"),
     ("unanswered", {}, "compensated", "a undo_silent undo_a")]
-
-
-def crash(db, kind):
-    if kind == "server":
-        db.close()
-        db.cluster.restart("immediate")
-    else:
-        await_until(lambda: db.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-                                   " WHERE backend_type = %s AND datname = current_database()", (kind,)), WAIT)
 
 
 def test_each_step_takes_effect_once(broker, long_run):
