@@ -21,6 +21,7 @@
 #include "config/guc.h"
 #include "consumer/schema_change.h"
 #include "shared/shmem.h"
+#include "trace/span_buffer.h"
 
 #include "fmgr.h"
 #include "miscadmin.h"
@@ -45,6 +46,7 @@ _PG_init(void)
 
 	MarkGUCPrefixReserved("acemq");
 	acemq_shmem_init();
+	span_buffer_init();
 	ddl_watch_init();
 	schema_change_init();
 	register_launcher();

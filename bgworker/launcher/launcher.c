@@ -17,13 +17,14 @@
  * and nothing harder, which the server would take for a crash.  When the launcher itself ends its workers go on, and the next
  * launcher adopts them.
  *
- * May depend on: db.h, slots.h, wait.h, src/shared/shmem.h, src/config/guc.h.
+ * May depend on: exporter.h, db.h, slots.h, wait.h, src/shared/shmem.h, src/config/guc.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "base/acemq.h"
 
 #include "config/guc.h"
+#include "exporter/exporter.h"
 #include "process/db.h"
 #include "process/slots.h"
 #include "process/wait.h"
@@ -785,6 +786,10 @@ launcher_turn(void)
 	attend_all();
 	publish_fenced();
 	start_due_workers();
+
+	/* If background workers are scarce, messages come before spans. */
+	if (!acemq_shared->slots_exhausted)
+		wake_by(exporter_launch(now));
 }
 
 void

@@ -21,6 +21,7 @@
 #include "relay_keys.h"
 #include "relay_memory.h"
 #include "relay_settle.h"
+#include "relay_trace.h"
 #include "relay_trust.h"
 #include "topology/applier.h"
 
@@ -63,7 +64,25 @@ confirmed(OutboxRow *row, const Outcome *outcome)
 	count_scheduled(row);
 	acemq_slot_note_lag(relay.slot, Max(lag, 0), relay.now);
 	acemq_slot_note_published(relay.slot, row->exchange, row->routing_key, lag);
+	publish_span_end(row, "confirmed", NULL);
 	settle_confirmed(row);
+}
+
+/* Charge the row an attempt. */
+static void
+fail(OutboxRow *row, PublishFailure failure, const char *error)
+{
+	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, failure);
+	publish_span_end(row, publish_failure_names[failure], error);
+	settle_failed(row, error);
+}
+
+/* The publish got no answer.  It is repeated as the same attempt, and in the same span. */
+static void
+send_again(OutboxRow *row)
+{
+	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, PUBLISH_FAILED);
+	memory_enqueue(row);
 }
 
 /* To be said behind the broker's words; nothing of a row that was not for a rung. */
@@ -80,6 +99,8 @@ static void
 drop(OutboxRow *row, const Outcome *outcome)
 {
 	pg_atomic_fetch_add_u64(&relay.slot->relay.dropped, 1);
+	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, PUBLISH_UNROUTABLE);
+	publish_span_end(row, publish_failure_names[PUBLISH_UNROUTABLE], NULL);
 	pace_confirmed(row->lane, outcome->sent_at);
 	(void) lane_confirmed(row->lane, row);
 	settle_confirmed(row);
@@ -113,7 +134,7 @@ returned(OutboxRow *row, const Outcome *outcome)
 	}
 	snprintf(failure, sizeof(failure), "returned by the broker: %d %s (exchange \"%s\", routing key \"%s\")%s",
 	         outcome->code, outcome->text, row_wire_exchange(row), row_wire_routing_key(row), rung_missing(row));
-	settle_failed(row, failure);
+	fail(row, PUBLISH_UNROUTABLE, failure);
 }
 
 /* The outcome of one row. */
@@ -140,30 +161,31 @@ take_outcome(OutboxRow *row, const Outcome *outcome)
 			break;
 		case OUTCOME_NACKED:
 			pg_atomic_fetch_add_u64(&relay.slot->relay.nacked, 1);
-			settle_failed(row, "the broker refused the message (basic.nack)");
+			fail(row, PUBLISH_FAILED, "the broker refused the message (basic.nack)");
 			break;
 		case OUTCOME_CLOSED_CHANNEL:
 			trust_note_closed(row);
 			if (row->address_split && (outcome->code == BROKER_REPLY_NOT_FOUND || row->attempts >= acemq_max_attempts))
 				drop(row, outcome); /* it may as well have been a queue whose requester has gone */
 			else
-				settle_failed(row, psprintf("channel closed by the broker: %s%s", outcome->text,
-				                            outcome->code == BROKER_REPLY_NOT_FOUND ? rung_missing(row) : ""));
+				fail(row, PUBLISH_FAILED,
+				     psprintf("channel closed by the broker: %s%s", outcome->text,
+				              outcome->code == BROKER_REPLY_NOT_FOUND ? rung_missing(row) : ""));
 			break;
 		case OUTCOME_ENDED_CONNECTION:
-			settle_failed(row, outcome->text);
+			fail(row, PUBLISH_FAILED, outcome->text);
 			break;
 		case OUTCOME_SUSPECT:
 			lane_suspect(row->lane);
-			memory_enqueue(row);
+			send_again(row);
 			break;
 		case OUTCOME_TIMED_OUT:
 			trust_note_silent(row);
 			lane_timed_out(row->lane, row);
-			memory_enqueue(row);
+			send_again(row);
 			break;
 		default:
-			memory_enqueue(row);
+			send_again(row);
 			break;
 	}
 }
@@ -314,6 +336,7 @@ try_build_message(const OutboxRow *row, WireTable *headers, BrokerMessage *messa
 	PG_TRY();
 	{
 		build_message(row, headers, message);
+		publish_span_inject(row, headers, &message->properties);
 	}
 	PG_CATCH();
 	{
@@ -339,7 +362,7 @@ send_row(OutboxRow *row, int channel)
 	if (result == BROKER_REFUSED)
 	{
 		memory_dequeue(row);
-		settle_failed(row, error.text);
+		fail(row, PUBLISH_REFUSED, error.text);
 		return SEND_LANE_WAITS;
 	}
 	if (result != BROKER_SENT)

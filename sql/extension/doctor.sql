@@ -1,4 +1,26 @@
--- The extension's doctor().  Its checks are in sql/common/doctor.sql.
+-- The extension's doctor().  Most of its checks are in sql/common/doctor.sql.
+
+CREATE OR REPLACE FUNCTION acemq._check_spans(facts jsonb) RETURNS SETOF acemq._check
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    f record;
+BEGIN
+    SELECT * INTO f FROM jsonb_to_record(facts) AS (
+        exporter_pid int, export_error text, spans_exported bigint, spans_dropped bigint, spans_dropped_at timestamptz);
+
+    RETURN QUERY SELECT * FROM acemq._verdict('span export',
+        nullif(concat_ws('; ', CASE WHEN f.exporter_pid = 0 THEN 'the exporter is not running' END, f.export_error,
+                         CASE WHEN f.spans_dropped_at > clock_timestamp() - interval '1 minute'
+                              THEN format('spans dropped: %s, the last at %s', f.spans_dropped, f.spans_dropped_at) END), ''),
+        format('spans exported: %s, dropped: %s', f.spans_exported, f.spans_dropped),
+        CASE WHEN f.exporter_pid = 0 THEN 'It should start within seconds; if it does not, raise max_worker_processes.'
+             WHEN f.export_error IS NULL THEN 'Messages are not affected.  If the collector cannot keep up, sample fewer traces.'
+             ELSE 'Messages are not affected.  Check the collector, acemq.otlp_headers_file, and that acemq.otlp_endpoint '
+                  'names the port for OTLP/HTTP, usually 4318.' END);
+END
+$$;
+COMMENT ON FUNCTION acemq._check_spans IS 'internal: checks the export of spans';
 
 CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
     LANGUAGE plpgsql ROWS 20 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET datestyle = ISO SET jit = off
@@ -16,6 +38,7 @@ BEGIN
           UNION ALL SELECT * FROM acemq._check_broker(facts) WHERE has_slot
           UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE has_slot
           UNION ALL SELECT * FROM acemq._check_scheduler(facts) WHERE facts ? 'worker_pid'
+          UNION ALL SELECT * FROM acemq._check_spans(facts) WHERE facts ? 'exporter_pid'
           UNION ALL SELECT * FROM acemq._check_receiving()) c;
 END
 $$;

@@ -103,9 +103,14 @@ DECLARE
 BEGIN
     RETURN QUERY SELECT * FROM acemq._relay_metrics(facts);
     RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
-    RETURN QUERY SELECT 'acemq.outbox.total', jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
-                        coalesce(facts ->> outcome, '0')::float8
-                 FROM unnest('{published, failed}'::text[]) outcome;
+    RETURN QUERY SELECT m.name, jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
+                        greatest(m.value, 0)
+                 FROM jsonb_to_record(facts) AS f (published float8, failed float8, returned float8, dropped float8),
+                      LATERAL (VALUES ('acemq.outbox.total', 'published', published),
+                                      ('acemq.outbox.total', 'failed', failed),
+                                      ('acemq.publish.total', 'confirmed', published),
+                                      ('acemq.publish.total', 'unroutable', returned),
+                                      ('acemq.publish.total', 'failed', failed - (returned - dropped))) AS m (name, outcome, value);
 END $$;
 COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';
 

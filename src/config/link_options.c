@@ -6,8 +6,6 @@
  */
 #include "link_options.h"
 
-#include <sys/stat.h>
-
 #include "storage/fd.h"
 
 #include "guc.h"
@@ -53,8 +51,7 @@ fill_options(BrokerOptions *options, const BrokerEndpoint *url, const char *conn
 	options->connection_name = connection_name;
 }
 
-/* PostgreSQL's rule for key files: a file of root's may be readable by its group. */
-static bool
+bool
 is_private_file(const struct stat *st)
 {
 	mode_t forbidden = st->st_uid == 0 ? S_IWGRP | S_IXGRP | S_IRWXO : S_IRWXG | S_IRWXO;

@@ -9,6 +9,8 @@
 
 #include "broker_url.h"
 
+#include <sys/stat.h>
+
 typedef struct BrokerOptions
 {
 	int io_timeout_ms;
@@ -37,6 +39,9 @@ typedef struct BrokerError
 
 /* Everything a new connection would be made differently for, as one string; a password may be in it. */
 extern char *link_settings(void);
+
+/* PostgreSQL's rule for key files: a file of root's may be readable by its group. */
+extern bool is_private_file(const struct stat *st);
 
 /* A token of OAuth 2 has a few thousand. */
 #define LINK_MAX_PASSWORD 16384

@@ -13,6 +13,7 @@
 #include "message/content.h"
 #include "outbox/outbox_args.h"
 #include "shared/series.h"
+#include "trace/span.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"
 
@@ -28,7 +29,11 @@ typedef struct Request
 	uint64 token;   /* tells its confirm from that of an earlier request */
 	int64 timeout_ms;
 	TimestampTz deadline;
-	const char *outcome; /* for the metrics */
+	const char *outcome; /* for the metrics and the span */
+
+	Span span; /* its context is NULL if the request has none */
+	TraceContext trace;
+	TraceContext trace_parent;
 
 	const char *reply_queue;
 	const char *refusal; /* if no queue took it; raised later, so that the connection is kept */
@@ -75,6 +80,41 @@ to_utf8(const text *value, const char *argument)
 	return value != NULL ? utf8_cstring(text_to_cstring(value), argument) : NULL;
 }
 
+/* Text is converted now, because the span may be written while an error is being handled. */
+static void
+begin_span(Request *request)
+{
+	const OutboxMessage *message = &request->message;
+	Envelope envelope = {0};
+
+	if (!spans_are_exported() || !trace_context_from_json(message->headers, &request->trace_parent) ||
+	    !trace_context_is_sampled(&request->trace_parent))
+		return;
+	envelope.routing_key = to_utf8(message->routing_key, "routing_key");
+	envelope.type = to_utf8(message->type, "type");
+	request->trace = trace_context_child(&request->trace_parent, trace_random_id());
+	request->span =
+	    (Span){.kind = SPAN_REQUEST,
+	           .context = &request->trace,
+	           .parent = &request->trace_parent,
+	           .start = message->created_at,
+	           .destination = VARSIZE_ANY_EXHDR(message->exchange) > 0 ? to_utf8(message->exchange, "exchange")
+	                                                                   : envelope.routing_key,
+	           .message_id = wire_bytes(request->id),
+	           .correlation_id = wire_bytes(request->id),
+	           .type = wire_bytes(envelope_type(&envelope))};
+}
+
+static void
+end_span(Request *request)
+{
+	if (request->span.context == NULL)
+		return;
+	request->span.outcome = request->outcome;
+	span_open(&request->span);
+	span_close(&request->span, strcmp(request->outcome, "answered") != 0);
+}
+
 pg_noreturn static void
 report_refusal(const Request *request, int code, const char *reason)
 {
@@ -117,8 +157,11 @@ send_request(BackendLink *link, const Request *request)
 	};
 	BrokerError error;
 
-	/* A closed channel or a missed deadline shows while waiting for the reply. */
 	envelope_headers(&envelope, &headers);
+	if (request->span.context != NULL)
+		trace_context_replace(&headers, request->span.context);
+
+	/* A closed channel or a missed deadline shows while waiting for the reply. */
 	if (backend_link_publish(link, CHANNEL_REQUEST, &message, request->token, request->deadline, &error) ==
 	    BROKER_REFUSED)
 		report_refusal(request, 0, error.text);
@@ -252,6 +295,7 @@ run_request(FunctionCallInfo fcinfo, PayloadKind kind)
 	Request *volatile request = read_arguments(fcinfo, kind);
 	volatile Datum result = 0;
 
+	begin_span(request);
 	PG_TRY();
 	{
 		await_unblocked(request);
@@ -262,6 +306,7 @@ run_request(FunctionCallInfo fcinfo, PayloadKind kind)
 	PG_FINALLY();
 	{
 		count_request(request);
+		end_span(request);
 	}
 	PG_END_TRY();
 	return result;

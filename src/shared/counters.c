@@ -285,6 +285,15 @@ acemq_slot_note_failed(AcemqSlot *slot, const char *exchange, const char *routin
 	pg_atomic_write_u64(&target->failed, pg_atomic_read_u64(&target->failed) + 1);
 }
 
+const char *const publish_failure_names[] = {
+    [PUBLISH_UNROUTABLE] = "unroutable", [PUBLISH_REFUSED] = "refused", [PUBLISH_FAILED] = "failed"};
+
+void
+acemq_slot_note_unconfirmed(AcemqSlot *slot, const char *exchange, const char *routing_key, PublishFailure failure)
+{
+	pg_atomic_fetch_add_u64(&target_of(slot, exchange, routing_key)->unconfirmed[failure], 1);
+}
+
 void
 acemq_slot_forget_targets(AcemqSlot *slot)
 {
@@ -295,5 +304,7 @@ acemq_slot_forget_targets(AcemqSlot *slot)
 		pg_atomic_init_u64(&slot->by_target.targets[i].published, 0);
 		pg_atomic_init_u64(&slot->by_target.targets[i].failed, 0);
 		pg_atomic_init_u64(&slot->by_target.targets[i].lag_us, 0);
+		for (int failure = 0; failure < PUBLISH_FAILURES; failure++)
+			pg_atomic_init_u64(&slot->by_target.targets[i].unconfirmed[failure], 0);
 	}
 }

@@ -106,6 +106,17 @@ typedef struct AcemqRange
 #define ACEMQ_TARGET_INDEX 1024 /* a power of two, several times ACEMQ_TARGETS */
 #define ACEMQ_TARGET_NAME  256  /* bytes of a name, its zero included */
 
+/* What the AceMQ libraries call a publish that was not confirmed. */
+typedef enum PublishFailure
+{
+	PUBLISH_UNROUTABLE,
+	PUBLISH_REFUSED, /* never written */
+	PUBLISH_FAILED,  /* nacked, or left without an answer */
+	PUBLISH_FAILURES
+} PublishFailure;
+
+extern const char *const publish_failure_names[PUBLISH_FAILURES];
+
 typedef struct AcemqTarget
 {
 	/* written once, before AcemqTargets.ntargets says that the entry is there; valid UTF-8, cut to fit */
@@ -116,6 +127,7 @@ typedef struct AcemqTarget
 	pg_atomic_uint64 published;
 	pg_atomic_uint64 failed;
 	pg_atomic_uint64 lag_us; /* sum over the published ones */
+	pg_atomic_uint64 unconfirmed[PUBLISH_FAILURES];
 } AcemqTarget;
 
 /* In AcemqFetch.fetched beside an id: given back to the table, but it may be in the broker. */
@@ -408,6 +420,8 @@ extern int64 acemq_slot_blocked_us(AcemqSlot *slot);
 /* Count an outcome for an exchange and a routing key.  Called by the worker only. */
 extern void acemq_slot_note_published(AcemqSlot *slot, const char *exchange, const char *routing_key, int64 lag_us);
 extern void acemq_slot_note_failed(AcemqSlot *slot, const char *exchange, const char *routing_key);
+extern void acemq_slot_note_unconfirmed(AcemqSlot *slot, const char *exchange, const char *routing_key,
+                                        PublishFailure failure);
 extern void acemq_slot_forget_targets(AcemqSlot *slot);
 
 typedef struct SlotTexts

@@ -25,8 +25,8 @@ epoch_ms(TimestampTz time)
 	return ms + MS_FROM_1970_TO_2000;
 }
 
-static const char *
-type_or_default(const Envelope *envelope)
+const char *
+envelope_type(const Envelope *envelope)
 {
 	if (envelope->type != NULL && envelope->type[0] != '\0')
 		return envelope->type;
@@ -49,7 +49,7 @@ add_reserved(const Envelope *envelope, WireTable *table)
 	bool correlated = envelope->correlation_id != NULL && envelope->correlation_id[0] != '\0';
 
 	wire_table_add_string(table, "x-acemq-id", envelope->message_id);
-	wire_table_add_string(table, "x-acemq-type", type_or_default(envelope));
+	wire_table_add_string(table, "x-acemq-type", envelope_type(envelope));
 	wire_table_add_int(table, "x-acemq-version", WIRE_INT32, envelope->version);
 	wire_table_add_string(table, "x-acemq-correlation", correlated ? envelope->correlation_id : envelope->message_id);
 	wire_table_add_int(table, "x-acemq-attempt", WIRE_INT32, FIRST_ATTEMPT);

@@ -31,6 +31,9 @@ typedef struct Envelope
 	Jsonb *headers; /* NULL: none */
 } Envelope;
 
+/* The type, or its default. */
+extern const char *envelope_type(const Envelope *envelope);
+
 /* Reserved headers first, then the application's.  Raises what header_json_to_table raises. */
 extern void envelope_headers(const Envelope *envelope, WireTable *table);
 

@@ -1,0 +1,19 @@
+-- The settings acemq.traceparent and acemq.tracestate, as src/trace/trace_context.c reads them.  Without the library
+-- they are placeholders, which any role may set.
+
+CREATE OR REPLACE FUNCTION acemq._with_trace_context(headers jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    parent constant text COLLATE "C" := btrim(current_setting('acemq.traceparent', true), E' \t\r\n');
+    state constant text COLLATE "C" := btrim(current_setting('acemq.tracestate', true), E' \t\r\n');
+BEGIN
+    -- A version after 00 may append fields.
+    IF parent IS NULL OR parent !~ '^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}($|-)'
+       OR parent ~ '^(ff|00.{54}|..-0{32}|.{36}0{16})' OR jsonb_exists(headers, 'traceparent') THEN
+        RETURN headers;
+    END IF;
+    RETURN jsonb_strip_nulls(jsonb_build_object(
+               'traceparent', '00' || substr(parent, 3, 53),
+               'tracestate', CASE WHEN state LIKE '%=%' AND octet_length(state) <= 1024 AND state !~ E'[^\t -~]' THEN state END))
+           || coalesce(headers, '{}');
+END $$;
+COMMENT ON FUNCTION acemq._with_trace_context IS 'internal: checked headers, with the session''s trace context unless they have one';
