@@ -199,8 +199,43 @@ bytea_body(Datum payload)
 	return body;
 }
 
-bytea *
-payload_body(Datum payload, PayloadKind kind, const text *content_type)
+/* The value of the parameter charset in lower case, or "". */
+static char *
+declared_charset(const text *content_type)
+{
+	char *rest = strchr(asc_tolower(VARDATA_ANY(content_type), VARSIZE_ANY_EXHDR(content_type)), ';');
+
+	if (rest == NULL || (rest = strstr(rest, "charset")) == NULL)
+		return "";
+	rest += strlen("charset");
+	rest += strspn(rest, MEDIA_TYPE_BLANKS "=\"");
+	return pnstrdup(rest, strcspn(rest, MEDIA_TYPE_BLANKS ";,\""));
+}
+
+/* Text is sent as UTF-8, so a receiver that believes another label would read other characters. */
+static void
+check_charset(const bytea *body, const text *content_type)
+{
+	const char *charset = declared_charset(content_type);
+	const char *data = VARDATA_ANY(body);
+	int len = VARSIZE_ANY_EXHDR(body);
+	bool differs = strncmp(charset, "utf", strlen("utf")) == 0; /* UTF-16 and UTF-32 differ even for ASCII */
+
+	if (charset[0] == '\0' || fnmatch("utf*8", charset, 0) == 0)
+		return;
+	for (int i = 0; i < len && !differs; i++)
+		differs = IS_HIGHBIT_SET(data[i]);
+	if (differs)
+		ereport(ERROR,
+		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		         errmsg("argument \"content_type\" declares charset \"%s\", but the payload is sent as UTF-8", charset),
+		         errhint("Leave out the charset, or pass the payload as bytea in that charset, for example with "
+		                 "convert_to().")));
+}
+
+/* The body, whatever charset the content type declares. */
+static bytea *
+encode(Datum payload, PayloadKind kind, const text *content_type)
 {
 	switch (kind)
 	{
@@ -217,4 +252,14 @@ payload_body(Datum payload, PayloadKind kind, const text *content_type)
 			return bytea_body(payload);
 	}
 	elog(ERROR, "unexpected kind of payload: %d", (int) kind);
+}
+
+bytea *
+payload_body(Datum payload, PayloadKind kind, const text *content_type)
+{
+	bytea *body = encode(payload, kind, content_type);
+
+	if (kind != PAYLOAD_BYTEA && content_type != NULL)
+		check_charset(body, content_type);
+	return body;
 }
