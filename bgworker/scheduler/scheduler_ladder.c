@@ -27,6 +27,7 @@
 #define HUNG_MS           INT64CONST(300000)
 #define HUNG_CONTROL_MS   INT64CONST(20000) /* nothing is delivered meanwhile */
 #define REFUSED_MS        INT64CONST(60000)
+#define OVERFLOW_MS       INT64CONST(600000) /* long enough for an alert, since messages may have been lost */
 #define FOUND_TOLD        2
 #define ALL_RUNGS         ((1u << LADDER_RUNGS) - 1)
 #define SCHEDULER_TAG     "acemq-scheduler"
@@ -46,15 +47,16 @@ static struct
 	int next_step;        /* of the pass under way; LADDER_STEPS: none is */
 	TimestampTz asked_at; /* the request of that step; 0: not yet */
 	TimestampTz declare_at;
-	bool declare_again;                           /* once more when this pass has ended */
-	bool seen;                                    /* a pass has ended since the connection or the consumer was lost */
-	bool could_declare;                           /* the exchange, in the last pass on this connection */
-	bool up;                                      /* see scheduler_ladder_is_up() */
-	uint32 rungs_differ;                          /* what they do with a message is not known */
-	uint32 rungs_unusable;                        /* these, and those that cannot be had; for the relay too */
-	uint32 rungs_differ_found;                    /* by this pass so far */
-	uint32 rungs_missing_found;                   /* by this pass so far */
-	TimestampTz rung_refused_until[LADDER_RUNGS]; /* it nacked, or returned again and again */
+	bool declare_again;                             /* once more when this pass has ended */
+	bool seen;                                      /* a pass has ended since the connection or the consumer was lost */
+	bool could_declare;                             /* the exchange, in the last pass on this connection */
+	bool up;                                        /* see scheduler_ladder_is_up() */
+	uint32 rungs_differ;                            /* what they do with a message is not known */
+	uint32 rungs_unusable;                          /* these, and those that cannot be had; for the relay too */
+	uint32 rungs_differ_found;                      /* by this pass so far */
+	uint32 rungs_missing_found;                     /* by this pass so far */
+	TimestampTz rung_refused_until[LADDER_RUNGS];   /* it nacked, or returned again and again */
+	TimestampTz rung_overflows_until[LADDER_RUNGS]; /* see scheduler_rung_overflows() */
 	/* By queue, see queue_of_step(): did not answer a request, and is not asked until then; 0: it has answered since. */
 	TimestampTz hung_until[1 + LADDER_RUNGS];
 	StringInfoData found; /* problems of this pass */
@@ -158,6 +160,17 @@ void
 scheduler_rung_refuses(const LadderRung *rung)
 {
 	ladder.rung_refused_until[rung - ladder_rungs] = scheduler.now + REFUSED_MS * 1000;
+}
+
+/* AMQP does not show a policy, so only its effect can be reported.  A pass does that. */
+void
+scheduler_rung_overflows(const LadderRung *rung)
+{
+	TimestampTz *until = &ladder.rung_overflows_until[rung - ladder_rungs];
+
+	if (*until <= scheduler.now)
+		scheduler_declare_again();
+	*until = scheduler.now + OVERFLOW_MS * 1000;
 }
 
 /* ---- one request ---- */
@@ -324,6 +337,11 @@ begin_pass(void)
 static void
 end_pass(void)
 {
+	for (int i = 0; i < LADDER_RUNGS; i++)
+		if (ladder.rung_overflows_until[i] > scheduler.now)
+			note_found(
+			    psprintf("messages leave queue %s early and may be lost: exempt the ladder from max-length policies",
+			             ladder_rungs[i].queue));
 	ladder.seen = true;
 	ladder.rungs_differ = ladder.rungs_differ_found;
 	ladder.rungs_unusable = rather_missing(ladder.rungs_differ | ladder.rungs_missing_found);

@@ -26,6 +26,8 @@ extern bool scheduler_rung_is_left(void);
 /* Some queue has not answered, and is left out. */
 extern bool scheduler_ladder_hangs(void);
 extern void scheduler_rung_refuses(const LadderRung *rung);
+/* It has pushed a message out early.  That counts as a problem of the ladder for some minutes. */
+extern void scheduler_rung_overflows(const LadderRung *rung);
 /* As soon as possible: something of it is missing. */
 extern void scheduler_declare_again(void);
 /* The control queue was there at the last look, and nothing has spoken against it since. */

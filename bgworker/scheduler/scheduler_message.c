@@ -134,6 +134,34 @@ waiting_message_read(const BrokerDelivery *delivery, WaitingMessage *waiting)
 	return problem;
 }
 
+/* Has the table a field of this name with this text? */
+static bool
+has_text(const WireField *table, const char *name, const char *text)
+{
+	const WireField *field = wire_table_find(&(WireTable){table->value.list.items, table->value.list.count}, name);
+
+	return is_text(field) && field->value.string.len == (int) strlen(text) &&
+	       memcmp(field->value.string.data, text, strlen(text)) == 0;
+}
+
+/* The broker records why it has moved a message in the header x-death, the latest move first. */
+const LadderRung *
+waiting_message_overflowed(const BrokerDelivery *delivery)
+{
+	const WireField *deaths = wire_table_find(&delivery->headers, "x-death");
+	const WireField *latest;
+
+	if (deaths == NULL || deaths->kind != WIRE_ARRAY || deaths->value.list.count == 0)
+		return NULL;
+	latest = &deaths->value.list.items[0];
+	if (latest->kind != WIRE_TABLE || !has_text(latest, "reason", "maxlen"))
+		return NULL;
+	for (int i = 0; i < LADDER_RUNGS; i++)
+		if (has_text(latest, "queue", ladder_rungs[i].queue))
+			return &ladder_rungs[i];
+	return NULL;
+}
+
 int64
 waiting_message_left_ms(const WaitingMessage *waiting, int64 now_ms)
 {

@@ -28,6 +28,9 @@ typedef struct WaitingMessage
  */
 extern const char *waiting_message_read(const BrokerDelivery *delivery, WaitingMessage *waiting);
 
+/* The rung that has pushed it out because of a length limit, or NULL. */
+extern const LadderRung *waiting_message_overflowed(const BrokerDelivery *delivery);
+
 /* May be far below zero.  `now_ms` is since 1970 too. */
 extern int64 waiting_message_left_ms(const WaitingMessage *waiting, int64 now_ms);
 

@@ -171,6 +171,7 @@ take_delivery(BrokerDelivery *delivery)
 {
 	Move *move = MemoryContextAllocZero(delivery->context, sizeof(Move));
 	const char *problem = NULL;
+	const LadderRung *full;
 	const char *why;
 	TimestampTz until;
 
@@ -200,6 +201,8 @@ take_delivery(BrokerDelivery *delivery)
 		drop_malformed(move, problem);
 		return;
 	}
+	if ((full = waiting_message_overflowed(delivery)) != NULL)
+		scheduler_rung_overflows(full);
 	move->suspect = message_goes_alone(move->key);
 	if ((until = message_is_away(move->key, &why)) != 0)
 		put_aside(move, until, why);

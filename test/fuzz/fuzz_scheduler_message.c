@@ -49,6 +49,7 @@ check_delivery(const BrokerDelivery *delivery, int64 now)
 	if (waiting_message_read(delivery, &waiting) != NULL)
 		return;
 	MUST(waiting.due_at_ms >= 0 && waiting.content_type != NULL);
+	(void) waiting_message_overflowed(delivery);
 	rung = ladder_rung_for(waiting_message_left_ms(&waiting, now));
 	for (int i = 0; i < 2; i++)
 	{
