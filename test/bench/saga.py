@@ -42,7 +42,7 @@ def put_to_sleep(database, count):
 def measure(stage):
     """Figures, one at a time."""
     count, kept, asleep = (10_000, 100_000, 10_000) if stage.quick else (20_000, 1_000_000, 100_000)
-    with stage.database("saga") as empty, stage.database("saga_kept") as full, stage.database("saga_asleep") as sleeping:
+    with stage.database("saga") as empty, stage.database("saga_kept") as full, stage.database("asleep") as sleeping:
         put_to_sleep(sleeping, asleep)
         for database in (empty, full, sleeping):
             database.sql(SCHEMA + STEP)

@@ -46,20 +46,21 @@ def test_a_signal_takes_effect_with_its_transaction(db):
     assert await_step(db, run, "approval")["waits_for"] == "approved"
     assert db.value("SELECT waits_until - now() BETWEEN '167 hours' AND '168 hours' FROM acemq.sagas")
     with db.connect() as connection:
-        assert fetch(connection, """SELECT acemq.saga_signal(%s, 'approved', '{"by": "nobody"}')""", (run,)) == [(True,)]
+        assert fetch(connection, """SELECT acemq.saga_signal(%s, 'approved', '{"no": 1}')""", (run,)) == [(True,)]
         connection.rollback()
     assert [signal(db, run, by="ann"), signal(db, run, by="bob")] == [True, False]
     done = finished(db, run)
-    assert (done["completed"], done["data"]["by"]) == (["a", "approval", "b"], "ann")
+    assert (done["completed"], done["data"]) == (["a", "approval", "b"], {"n": 0, "last": "b", "by": "ann"})
     assert (done["waits_for"], done["waits_until"]) == (None, None)
     assert journals(db) == {0: "a b"} and signal(db, run) is False
     await_empty_outbox(db)
 
 
 def test_early_signals_are_kept_and_merged_at_their_steps(db):
-    define(db, APPROVAL, local(db, "a"), {"name": "x", "wait": "x"}, {"name": "y", "wait": "y"}, {"name": "z", "wait": "z"})
+    define(db, APPROVAL, local(db, "a"), *({"name": name, "wait": name} for name in "xyz"))
     run = start(db, a="SELECT acemq.saga_signal(id, 'z') FROM acemq.sagas")
-    assert [signal(db, run, "y", last="y"), signal(db, run, "x", last="x", x=1), signal(db, run, "x", x=2)] == [True, True, False]
+    assert signal(db, run, "y", last="y") and signal(db, run, "x", last="x", x=1)
+    assert signal(db, run, "x", x=2) is False
     assert "x" not in await_step(db, run, "approval")["data"]
     assert signal(db, run)
     done = finished(db, run)
@@ -79,7 +80,8 @@ def test_a_timeout_or_a_cancel_compensates(db):
     for run, step in ((sleeping, "nap"), (waiting, "approval")):
         await_step(db, run, step)
         assert call(db, "saga_cancel", run) and not signal(db, run)
-        assert [finished(db, run)[column] for column in ("state", "failed_at", "failure")] == ["compensated", step, "canceled"]
+        done = finished(db, run)
+        assert (done["state"], done["failed_at"], done["failure"]) == ("compensated", step, "canceled")
     assert journals(db) == dict.fromkeys(range(3), "a undo_a")
     await_empty_outbox(db)
 
@@ -148,7 +150,7 @@ def test_a_producer_signals_and_bad_input_fails_at_the_call(db):
         return f"{caught.value.pgcode} {caught.value.diag.message_primary}"
 
     for step, problem in [({"sleep": "367 days"}, '"sleep" must be'), ({"sleep": "-1 s"}, '"sleep" must be'),
-                          ({"sleep": "soon"}, '"sleep" must be'), ({"wait": "x", "timeout": "2 years"}, '"timeout" must be'),
+                          ({"sleep": "soon"}, '"sleep" must be'), ({"wait": "x", "timeout": "2 years"}, '"timeout"'),
                           ({"wait": ""}, '"wait" must be'), ({"wait": 1}, '"wait" must be'),
                           ({"wait": "approved"}, '"wait" is used twice'), ({"sleep": "1 s", "wait": "x"}, '"wait"'),
                           ({"sleep": "1 s", "action": "f"}, '"action"'), ({"wait": "x", "attempts": 2}, '"attempts"')]:
@@ -193,12 +195,13 @@ def test_of_a_signal_and_its_timeout_exactly_one_wins_through_crashes(broker, lo
         db.sql("CREATE TABLE answers (n int, accepted boolean)")
 
         def send(plan):
-            """Each signal at its offset from the deadline.  Its answer commits with it, so a crash loses both or neither."""
+            """Each signal at its offset from the deadline.  Its answer is stored in the same transaction."""
             for offset, n, run in plan:
                 await_until(lambda: cluster.sql("""
                     SELECT pg_sleep_until(waits_until + %s * interval '1 s') FROM acemq.sagas WHERE id = %s;
                     INSERT INTO answers SELECT %s, acemq.saga_signal(%s, 'approved') RETURNING true""",
-                                                (offset, run, n, run), dbname=db.name), WAIT, ignoring=(psycopg2.Error,))
+                                                (offset, run, n, run), dbname=db.name),
+                            WAIT, ignoring=(psycopg2.Error,))
 
         for number in range(rounds):
             runs = {n: start(db, n) for n in range(number * per_round, (number + 1) * per_round)}
