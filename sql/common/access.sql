@@ -14,7 +14,7 @@ AS $$
             accept, retry, reject, park, make_message, version}'::text[]),
 
         ('consumer', 'EXECUTE', 'consumer_create', '{
-            consumer_create, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
+            consumer_create, consumer_define, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
             _consumer_stats, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
             accept, retry, reject, park, make_message, version}'),
         ('consumer', 'SELECT', NULL, '{consumers, sagas}'),
@@ -41,7 +41,7 @@ AS $$
             idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
             consumer_pause, consumer_resume, _consumer_stats, queue_info, peek, replay, slip,
             saga_wait, saga_cancel, saga_retry, saga_purge,
-            doctor, diagram, _status, _metrics, version}'),
+            doctor, diagram, definitions, _status, _metrics, version}'),
         ('operator', 'SELECT', NULL, '{outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{

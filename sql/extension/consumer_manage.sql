@@ -43,27 +43,35 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_create(caller name, name text, queue text, handler regproc, options jsonb = '{}')
-RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+-- This is the list of options: consumer_define() accepts these keys, and definitions() prints them.  Each is a column
+-- of acemq.consumer.  The default of run_as is the caller.
+CREATE OR REPLACE FUNCTION acemq._consumer_defaults(name text, is_stream boolean) RETURNS jsonb
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT jsonb_build_object(
+        'concurrency', 1, 'prefetch', 100, 'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
+        'retry_delay_max', '5 min', 'give_up_after', NULL, 'timeout', '30 s',
+        'idempotency_key', CASE WHEN is_stream THEN 'none' ELSE 'id' END, 'idempotency_scope', name, 'ordered_by', NULL,
+        'run_as', NULL, 'log', false, 'mode', 'handle', 'pipeline', NULL, 'slip_form', NULL,
+        'stream_offset', NULL, 'on_error', CASE WHEN is_stream THEN 'stop' END)
+$$;
+COMMENT ON FUNCTION acemq._consumer_defaults IS 'internal: all options of a consumer, with their defaults';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_new(caller name, name text, queue text, handler regproc, options jsonb)
+RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_variable
 DECLARE
-    c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, jsonb_build_object(
-        'name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false,
-        'concurrency', 1, 'prefetch', 100, 'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
-        'retry_delay_max', '5 min', 'timeout', '30 s', 'idempotency_key', 'id', 'idempotency_scope', name,
-        'run_as', caller, 'log', false, 'mode', 'handle'));
-    existing acemq.consumer;
     stream_offset constant text := options ->> 'stream_offset';
+    c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, acemq._consumer_defaults(name, stream_offset IS NOT NULL)
+        || jsonb_build_object('name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false, 'run_as', caller));
     is_stream constant boolean :=
         (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
 BEGIN
     c.retry_delay := greatest(least(c.retry_delay, (options ->> 'retry_delay_max')::interval), '0');
     IF stream_offset IS NOT NULL THEN
         c.stream_offset := acemq._stream_offset(stream_offset);
-        c.idempotency_key := 'none';
-        c.on_error := 'stop';
     END IF;
     c := acemq._consumer_checked(caller, acemq._consumer_with_options(c, options - 'stream_offset'), handler);
 
@@ -71,23 +79,76 @@ BEGIN
     PERFORM acemq._consumer_require(coalesce(is_stream = (stream_offset IS NOT NULL), true), 'stream_offset', stream_offset,
         CASE WHEN is_stream THEN 'The queue is declared as a stream: say where to start, such as ''first'' or ''next''.'
              ELSE 'The queue is not declared as a stream.' END);
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_new IS 'internal: the checked row of a new consumer, with defaults for the omitted options';
 
+CREATE OR REPLACE FUNCTION acemq._consumer_insert(c acemq.consumer) RETURNS boolean
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
     INSERT INTO acemq.consumer SELECT c.* ON CONFLICT DO NOTHING;
-    IF NOT FOUND THEN
-        -- The same definition again changes nothing, so that a migration can be rerun.
-        SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name;
-        c.id := existing.id;
-        c.paused := existing.paused;
-        IF acemq._stream_start(c.stream_offset) = acemq._stream_start(existing.stream_offset) THEN
-            c.stream_offset := existing.stream_offset;  -- it may be written in another time zone
-        END IF;
-        IF c IS DISTINCT FROM existing THEN
-            RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
-                HINT = 'Change it with acemq.consumer_alter().';
-        END IF;
-    ELSIF (SELECT count(*) FROM acemq.consumer) > 256 THEN
+    IF FOUND AND (SELECT count(*) FROM acemq.consumer) > 256 THEN
         RAISE program_limit_exceeded USING MESSAGE = 'a database can have at most 256 consumers',
             HINT = 'Bind several routing keys to one queue, and let its handler tell them apart.';
+    END IF;
+    RETURN FOUND;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_insert IS 'internal: adds a consumer; false if one of that name exists';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_update(c acemq.consumer) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    assignments text;
+BEGIN
+    -- Assigning "paused" would resume a stream reader that has stopped at an error.
+    SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
+    EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_update IS 'internal: stores the changed definition of a consumer';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_in_place_of(c acemq.consumer, existing acemq.consumer) RETURNS acemq.consumer
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    c.id := existing.id;
+    c.paused := existing.paused;
+    IF acemq._stream_start(c.stream_offset) = acemq._stream_start(existing.stream_offset) THEN
+        c.stream_offset := existing.stream_offset;  -- it may be written in another time zone
+    END IF;
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_in_place_of IS 'internal: a new definition with the id and state of an existing consumer';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_signature(c acemq.consumer) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT c.handler || CASE WHEN c.takes_message THEN '(acemq.message)' WHEN c.takes_body THEN '(bytea)' ELSE '(jsonb)' END
+$$;
+COMMENT ON FUNCTION acemq._consumer_signature IS 'internal: the name and argument type of a consumer''s handler';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_create(caller name, name text, queue text, handler regproc, options jsonb = '{}')
+RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+    c constant acemq.consumer := acemq._consumer_new(caller, name, queue, handler, options);
+    existing acemq.consumer;
+BEGIN
+    IF acemq._consumer_insert(c) THEN
+        RETURN;
+    END IF;
+    -- The same definition again changes nothing, so that a migration can be rerun.
+    SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name;
+    IF acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM existing THEN
+        RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
+            HINT = 'Change it with acemq.consumer_alter(), or replace it with acemq.consumer_define().';
     END IF;
 END
 $$;
@@ -111,19 +172,13 @@ AS $$
 DECLARE
     stored constant acemq.consumer := acemq._consumer_for_update(caller, name);
     c acemq.consumer := acemq._consumer_with_options(stored, options);
-    assignments text;
 BEGIN
     PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
                                     c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
     IF handler IS NULL THEN
-        handler := (c.handler || CASE WHEN c.takes_message THEN '(acemq.message)' WHEN c.takes_body THEN '(bytea)'
-                                      ELSE '(jsonb)' END)::regprocedure;
+        handler := acemq._consumer_signature(c)::regprocedure;
     END IF;
-    c := acemq._consumer_checked(caller, c, handler);
-
-    -- Assigning "paused" would resume a stream reader that has stopped at an error.
-    SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
-    EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
+    PERFORM acemq._consumer_update(acemq._consumer_checked(caller, c, handler));
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_alter IS 'internal: consumer_alter() on behalf of the caller';

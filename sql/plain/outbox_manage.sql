@@ -110,6 +110,7 @@ CREATE OR REPLACE FUNCTION acemq.relay_resume() RETURNS void
 AS $$
 BEGIN
     PERFORM acemq._close_to_public();
+    PERFORM acemq._warn_without_definitions() FROM acemq._fence() WHERE fenced;
     DELETE FROM acemq.identity;
     INSERT INTO acemq.identity SELECT *, false FROM acemq._own_identity();
     -- Logical replication copies rows, but not the sequence.

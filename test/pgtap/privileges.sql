@@ -42,7 +42,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_produc
                     'accept', 'retry', 'reject', 'park', 'make_message', 'version'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
-                    'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'reject', 'park', 'make_message', 'version',
+                    'consumer_define', 'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'reject', 'park', 'make_message', 'version',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
               ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',
@@ -60,7 +60,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores
 SELECT is_empty($$SELECT function FROM may WHERE yes AND role IN ('acemq_test_library', 'acemq_test_dumper')$$,
                 'a library calls nothing, nor does who dumps');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operator'$$,
-              ARRAY['_status', '_metrics', 'doctor', 'diagram', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
+              ARRAY['_status', '_metrics', 'doctor', 'diagram', 'definitions', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
                     '_relay_claim', '_relay_report', '_relay_heartbeat', '_relay_purge', '_relay_declarations', '_relay_declared', '_relay_drops',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
                     'schema_set_compatibility',

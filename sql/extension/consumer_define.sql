@@ -1,0 +1,67 @@
+-- consumer_define(): create a consumer or replace its definition, with the options as a JSON object.
+
+CREATE OR REPLACE FUNCTION acemq._consumer_given_options(options jsonb) RETURNS jsonb
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    known constant text[] := ARRAY(SELECT jsonb_object_keys(acemq._consumer_defaults('', false)) COLLATE "C" ORDER BY 1);
+    option text;
+    value jsonb;
+BEGIN
+    -- PHP encodes an empty map as [], and many drivers a missing one as JSON null.
+    options := coalesce(nullif(nullif(options, 'null'), '[]'), '{}');
+    PERFORM acemq._consumer_require(jsonb_typeof(options) = 'object', 'options', options,
+                                    'Pass a JSON object, such as {"max_attempts": 3, "timeout": "10 s"}.');
+    FOR option, value IN SELECT * FROM jsonb_each(options) LOOP
+        IF option <> ALL (known) THEN
+            RAISE invalid_parameter_value USING MESSAGE = format('unrecognized key in argument "options": "%s"', left(option, 100)),
+                HINT = format('Valid keys: %s.', array_to_string(known, ', '));
+        END IF;
+        PERFORM acemq._consumer_require(jsonb_typeof(value) NOT IN ('object', 'array'), option, value,
+                                        'Use a string, a number or a boolean.');
+        BEGIN
+            PERFORM jsonb_populate_record(NULL::acemq.consumer, jsonb_build_object(option, value));
+        EXCEPTION WHEN data_exception THEN
+            PERFORM acemq._consumer_require(false, option, value #>> '{}', format('Use a value of type %s.', atttypid::regtype))
+            FROM pg_attribute WHERE attrelid = 'acemq.consumer'::regclass AND attname = option;
+        END;
+    END LOOP;
+    RETURN jsonb_strip_nulls(options);
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_given_options IS 'internal: checks the keys and types of options, and drops those that are null';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_define(caller name, name text, queue text, handler regproc, options jsonb)
+RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c acemq.consumer := acemq._consumer_new(caller, name, queue, handler, acemq._consumer_given_options(options));
+    existing acemq.consumer;
+BEGIN
+    -- Another queue would strand a saga's runs.  The trigger keep_for_saga refuses the other modes for its consumer.
+    PERFORM acemq._consumer_require(c.mode <> 'saga', 'mode', c.mode, 'Define a saga with acemq.saga_define().');
+    IF acemq._consumer_insert(c) THEN
+        RETURN;
+    END IF;
+    existing := acemq._consumer_for_update(caller, name);
+    c := acemq._consumer_in_place_of(c, existing);
+    IF c IS NOT DISTINCT FROM existing THEN
+        RETURN;
+    END IF;
+    PERFORM acemq._consumer_update(c);
+
+    -- A position is only valid in the stream that it was reached in.
+    IF c.stream_offset IS NULL THEN
+        DELETE FROM acemq.consumer_position WHERE consumer = c.id;
+    ELSIF c.queue <> existing.queue THEN
+        PERFORM acemq._consumer_seek(caller, name, c.stream_offset);
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_define IS 'internal: consumer_define() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_define(name text, queue text, handler regproc, options jsonb = NULL) RETURNS void
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
+COMMENT ON FUNCTION acemq.consumer_define IS
+    'creates a consumer or replaces its definition; an omitted option returns to its default';
