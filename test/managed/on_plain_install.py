@@ -5,17 +5,10 @@ import contextlib
 from cluster import Cluster
 from managed import Relay, plain_database
 
-# The tests of outbox_trigger read the outbox through it.
-TEST_MESSAGES = """
-    CREATE OR REPLACE FUNCTION acemq.test_messages() RETURNS SETOF acemq.message LANGUAGE sql AS $$
-        SELECT acemq.make_message(convert_from(body, 'UTF8')::jsonb, routing_key => routing_key, headers => headers)
-        FROM acemq.outbox ORDER BY id $$"""
-
 
 @contextlib.contextmanager
 def database(cluster, name, settings=None):
     with plain_database(cluster, name) as made, contextlib.ExitStack() as stack:
-        made.sql(TEST_MESSAGES)
         if settings and "acemq.url" in settings:
             stack.enter_context(Relay(made, None, "--poll-interval=10ms", "--lease=1s", ACEMQ_URL=settings["acemq.url"],
                                       ACEMQ_PASSWORD_FILE=settings["acemq.password_file"]))
