@@ -11,6 +11,7 @@
  *		delivery.c         its content, in memory or in a file
  *		backlog.c          order by key, retry in place
  *		redelivery.c       the delivery limit: when to keep messages, and when to copy them
+ *		queue_watch.c      other databases that consume the same queue
  *		pool.c             sharing the handler processes
  *		handler_process.c  the pipe to one of them
  */
@@ -23,6 +24,7 @@
 #include "process/durability.h"
 #include "process/fence.h"
 #include "process/wait.h"
+#include "queue_watch.h"
 #include "topology/applier.h"
 
 #include "utils/memutils.h"
@@ -115,6 +117,7 @@ apply_definitions(List *definitions)
 	receiver.intakes = intakes;
 	receiver.ndefined = list_length(definitions);
 	receiver.list_changed = true;
+	queue_watch_define(definitions);
 	receiver.interrupted &= definitions != NIL;
 	for (int i = 0; i < list_length(intakes); i++)
 		intake_define(list_nth(intakes, i), i < receiver.ndefined ? list_nth(definitions, i) : NULL, &receiver.clock);
@@ -149,6 +152,7 @@ static void
 publish_stats(void)
 {
 	ConsumerStatsTable *table = &receiver.slot->consumers;
+	bool queues_changed;
 
 	pg_atomic_write_u32(&table->handlers, pool_size());
 	LWLockAcquire(&table->lock, LW_EXCLUSIVE);
@@ -161,8 +165,11 @@ publish_stats(void)
 		if (intake_stats_changed(intake) || receiver.list_changed)
 			table->entries[i] = *intake_stats(intake);
 	}
+	queues_changed = queue_watch_publish(table, link_conn(receiver.link));
 	LWLockRelease(&table->lock);
 	receiver.list_changed = false;
+	if (queues_changed)
+		queue_watch_warn();
 }
 
 /* ---- the connection ---- */

@@ -117,8 +117,7 @@ BEGIN
              WHEN unwanted THEN 'acemq.url is empty, and acemq.relay is off'
              ELSE 'acemq.url is empty ' || f.place END,
         CASE WHEN f.url_differs THEN restart_hint
-             ELSE 'Set acemq.url with ALTER SYSTEM and reload the configuration, or with ALTER DATABASE and call '
-                  'acemq.worker_restart().' END;
+             ELSE 'Set acemq.url with ALTER DATABASE, and call acemq.worker_restart().' END;
 
     RETURN QUERY SELECT 'relay on', NOT f.relay_differs AND (f.relay_on OR unwanted),
         CASE WHEN f.relay_differs AND f.relay_on THEN 'acemq.relay is on in the worker, but off in this session'
@@ -377,6 +376,13 @@ BEGIN
         'reader that stopped at a message needs acemq.consumer_resume().'
     FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS (name text, state text, problem text)
     WHERE problem IS NOT NULL;
+
+    RETURN QUERY SELECT * FROM acemq._verdict('shared queues',
+        (SELECT string_agg(format('database "%s" also consumes queue "%s"', database, queue), '; ' ORDER BY database)
+         FROM jsonb_to_recordset(acemq._read_setup() -> 'competitors') AS (database text, queue text)),
+        'no other database of this server consumes the same queues',
+        'Each message goes to only one of the databases.  Set acemq.url with ALTER DATABASE for the one that should get '
+        'them, not for the whole server.  If both need every message, give each its own queue.');
 
     RETURN QUERY SELECT 'sagas', count = 0, acemq._findings_text(count, 'unresolved', example),
         'A compensation failed: see acemq.sagas, fix the cause, and call acemq.saga_retry().'

@@ -13,6 +13,7 @@
 #include "db/saved_plan.h"
 #include "db/store_table.h"
 #include "outbox/identity.h"
+#include "shared/competitors.h"
 #include "shared/shmem.h"
 
 #include "access/table.h"
@@ -367,6 +368,25 @@ put_settings(StringInfo json, AcemqSlot *slot)
 	put_bool(json, "relay_differs", relay_on != acemq_relay);
 }
 
+static void
+put_competitors(StringInfo json)
+{
+	List *competitors = competitors_find();
+	ListCell *cell;
+
+	put(json, "competitors", "[");
+	foreach (cell, competitors)
+	{
+		const Competitor *competitor = lfirst(cell);
+
+		put(json, NULL, "{");
+		put_text(json, "database", server_text(competitor->database));
+		put_text(json, "queue", competitor->queue);
+		appendStringInfoChar(json, '}');
+	}
+	appendStringInfoChar(json, ']');
+}
+
 Datum
 acemq_read_setup(PG_FUNCTION_ARGS)
 {
@@ -388,6 +408,7 @@ acemq_read_setup(PG_FUNCTION_ARGS)
 	if (acemq_shared != NULL)
 		put_launcher(json);
 	put_settings(json, acemq_my_slot());
+	put_competitors(json);
 	return end_document(json);
 }
 

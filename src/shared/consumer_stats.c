@@ -28,6 +28,7 @@ consumer_stats_worker_ended(ConsumerStatsTable *table)
 {
 	pg_atomic_write_u32(&table->handlers, 0);
 	LWLockAcquire(&table->lock, LW_EXCLUSIVE);
+	memset(table->sources, 0, sizeof(table->sources));
 	for (int i = 0; i < table->count; i++)
 	{
 		ConsumerStats *stats = &table->entries[i];
