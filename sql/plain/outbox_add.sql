@@ -143,6 +143,10 @@ BEGIN
                || $.*.type() == "object" || $.*.type() == "array"') IS NOT FALSE THEN
             PERFORM acemq._check_headers(o, s.max_headers_size);
         END IF;
+        -- After the check, so that tracing fails no call.
+        IF current_setting('acemq.traceparent', true) <> '' THEN
+            o.headers := acemq._with_trace_context(o.headers);
+        END IF;
     END IF;
     IF s.claim_check_threshold >= 0 OR octet_length(o.body) > s.max_body_size THEN
         IF s.claim_check_threshold BETWEEN 0 AND octet_length(o.body) AND o.mandatory IS NULL
@@ -420,7 +424,8 @@ COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, bytea, text, jsonb, 
 
 CREATE OR REPLACE FUNCTION acemq._add_encoded(o acemq.outbox, properties jsonb, headers jsonb) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
-    o.properties := acemq._amqp_properties(jsonb_build_object('delivery_mode', 2, 'message_id', o.message_id) || properties, headers);
+    o.properties := acemq._amqp_properties(jsonb_build_object('delivery_mode', 2, 'message_id', o.message_id) || properties,
+                                           acemq._with_trace_context(headers));
     SELECT '', 1, NULL, NULL, NULL, NULL, NULL, NULL
     INTO o.content_type, o.version, o.headers, o.type, o.origin, o.correlation_id, o.causation_id, o.reply_to;
     RETURN acemq._add(o);

@@ -21,7 +21,7 @@ def bare_cluster():
         yield server
 
 
-@pytest.fixture(params=["extension"])
+@pytest.fixture(params=["extension", "plain"])
 def either(request, broker):
     """A database of each install that relays to its own virtual host, which has the queue q."""
     if request.param == "extension":
@@ -119,3 +119,12 @@ def test_a_handler_can_set_a_context_for_one_message(db):
     for payload, expected in ((1, (PARENT, "k=v")), (2, (OTHER, "own=1"))):
         publish(db, payload, reply_to="out", headers={"traceparent": OTHER, "tracestate": "own=1"})
         assert [context_of(message) for message in db.vhost.drain("out", 2, WAIT)] == [expected] * 2
+
+
+def test_a_slip_keeps_its_context_and_counts_for_no_pipeline(db):
+    db.vhost.declare("out")
+    consume(db, "RETURN m.payload;", returns="jsonb", mode="step")
+    for stops in (["q"], ["q", "out"]):
+        db.sql(f"{SET} SELECT acemq.slip_start(%s, '1')", (json.dumps([{"routing_key": stop} for stop in stops]),))
+    assert context_of(db.vhost.get("out", WAIT)) == (PARENT, "k=v")
+    assert db.sql("SELECT labels FROM acemq.metrics WHERE name LIKE 'acemq.pipeline.%'") == []
