@@ -101,4 +101,13 @@
 #define compat_primary_key(rel)                             RelationGetPrimaryKeyIndex(rel)
 #endif
 
+/* For a definition of the function that a failed Assert() calls.  16 removed a parameter. */
+#if PG_VERSION_NUM >= 160000
+#define compat_exceptional_condition(condition, file, line)                                                            \
+	ExceptionalCondition(const char *condition, const char *file, int line)
+#else
+#define compat_exceptional_condition(condition, file, line)                                                            \
+	ExceptionalCondition(const char *condition, const char *errorType, const char *file, int line)
+#endif
+
 #endif /* ACEMQ_COMPAT_H */
