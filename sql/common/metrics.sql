@@ -39,6 +39,8 @@ AS $$
                  ('acemq.schedule.malformed.total', 'ladder_malformed'),
                  ('acemq.schedule.ladder.problems', 'ladder_problems'),
                  ('acemq.idempotency.purged.total', 'claims_purged'),
+                 ('acemq.spans.exported.total', 'spans_exported'),
+                 ('acemq.spans.dropped.total', 'spans_dropped'),
                  ('acemq.handler.processes', 'handlers')) AS numbers (name, key)
     WHERE $1 ->> key IS NOT NULL
     UNION ALL
@@ -69,9 +71,14 @@ AS $$
     SELECT name, jsonb_build_object('exchange', coalesce(exchange, ''), 'routing.key', coalesce(routing_key, ''),
                                     'outcome', outcome), value
     FROM jsonb_to_recordset($1 -> 'targets')
-         AS t (exchange text, routing_key text, published float8, failed float8, lag_us float8),
+         AS t (exchange text, routing_key text, published float8, failed float8, lag_us float8,
+               publish_unroutable float8, publish_refused float8, publish_failed float8),
          LATERAL (VALUES ('acemq.outbox.total', 'published', published),
                          ('acemq.outbox.total', 'failed', failed),
+                         ('acemq.publish.total', 'confirmed', published),
+                         ('acemq.publish.total', 'unroutable', publish_unroutable),
+                         ('acemq.publish.total', 'refused', publish_refused),
+                         ('acemq.publish.total', 'failed', publish_failed),
                          ('acemq.outbox.lag.count', 'published', published),
                          ('acemq.outbox.lag.sum', 'published', lag_us / 1e6)) AS m (name, outcome, value)
     UNION ALL

@@ -15,6 +15,7 @@
 #include "outbox/identity.h"
 #include "shared/competitors.h"
 #include "shared/shmem.h"
+#include "trace/span_buffer.h"
 
 #include "access/table.h"
 #include "catalog/namespace.h"
@@ -180,6 +181,16 @@ put_texts(StringInfo json, SlotTexts texts)
 	put_text(json, "scheduler_problem", texts.scheduler_problem);
 }
 
+static void
+put_spans(StringInfo json, SpanStats stats)
+{
+	put_int(json, "exporter_pid", stats.exporter_pid);
+	put_text(json, "export_error", server_text(stats.error));
+	put_int(json, "spans_exported", stats.exported);
+	put_int(json, "spans_dropped", stats.dropped);
+	put_time(json, "spans_dropped_at", stats.dropped_at);
+}
+
 Datum
 read_relay(void)
 {
@@ -190,6 +201,8 @@ read_relay(void)
 	put_text(json, "state", acemq_state_name(acemq_my_state()));
 	if (acemq_shared == NULL)
 		put_text(json, "last_error", "the library is not in shared_preload_libraries");
+	if (spans_are_exported())
+		put_spans(json, span_buffer_stats());
 	if (slot == NULL)
 		return end_document(json);
 
@@ -229,6 +242,8 @@ put_targets(StringInfo json, AcemqTargets *table)
 		put_int(json, "published", load(&target->published));
 		put_int(json, "failed", load(&target->failed));
 		put_int(json, "lag_us", load(&target->lag_us));
+		for (int failure = 0; failure < PUBLISH_FAILURES; failure++)
+			put_int(json, psprintf("publish_%s", publish_failure_names[failure]), load(&target->unconfirmed[failure]));
 		appendStringInfoChar(json, '}');
 	}
 	appendStringInfoChar(json, ']');

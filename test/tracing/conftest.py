@@ -1,5 +1,7 @@
 import pytest
 
+from cluster import Cluster
+from managed import Relay, plain_database
 from otlp import Collector, exporting
 
 
@@ -9,3 +11,26 @@ def collector(cluster):
     cluster.ensure_running()
     with Collector() as running, exporting(cluster, running.url):
         yield running
+
+
+@pytest.fixture(scope="session")
+def bare_cluster():
+    with Cluster(preload=None) as server:
+        yield server
+
+
+@pytest.fixture(params=["extension", "plain"])
+def either(request, broker):
+    """A database of each install that relays to its own virtual host, which has the queue q."""
+    if request.param == "extension":
+        database = request.getfixturevalue("db")
+        database.vhost.declare("q")
+        yield database
+        return
+    broker.ensure_running()
+    with plain_database(request.getfixturevalue("bare_cluster"), "plain") as database:
+        database.vhost = broker.vhost()
+        database.vhost.declare("q")
+        with Relay(database, database.vhost, "--poll-interval=20ms"):
+            yield database
+    broker.delete_vhost(database.vhost)

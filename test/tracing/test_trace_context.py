@@ -4,38 +4,12 @@ import json
 import random
 import re
 
-import pytest
-
-from cluster import Cluster, fetch
+from cluster import fetch
 from consuming import WAIT, call, consume, publish, role
-from managed import Relay, plain_database
 
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 OTHER = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"
 SET = f"SET LOCAL acemq.traceparent = '{PARENT}'; SET LOCAL acemq.tracestate = 'k=v';"
-
-
-@pytest.fixture(scope="module")
-def bare_cluster():
-    with Cluster(preload=None) as server:
-        yield server
-
-
-@pytest.fixture(params=["extension", "plain"])
-def either(request, broker):
-    """A database of each install that relays to its own virtual host, which has the queue q."""
-    if request.param == "extension":
-        database = request.getfixturevalue("db")
-        database.vhost.declare("q")
-        yield database
-        return
-    broker.ensure_running()
-    with plain_database(request.getfixturevalue("bare_cluster"), "plain") as database:
-        database.vhost = broker.vhost()
-        database.vhost.declare("q")
-        with Relay(database, database.vhost, "--poll-interval=20ms"):
-            yield database
-    broker.delete_vhost(database.vhost)
 
 
 def context_of(message):
