@@ -24,7 +24,8 @@ def complaints(db):
     return db.sql("""SELECT detail FROM acemq.doctor() WHERE NOT ok AND "check" IN ('ladder', 'scheduler')""")
 
 
-@pytest.mark.parametrize("limit", ['<<"max-length">>, 20', pytest.param('<<"max-length-bytes">>, 20', marks=pytest.mark.long_only)])
+@pytest.mark.parametrize("limit", ['<<"max-length">>, 20',
+                                   pytest.param('<<"max-length-bytes">>, 20', marks=pytest.mark.long_only)])
 def test_a_length_limit(install, limit):
     db = install
     db.vhost.declare("q")
