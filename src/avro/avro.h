@@ -1,6 +1,6 @@
 /*
  * avro.h
- *		Avro 1.11's binary encoding, to and from jsonb.
+ *		Avro's binary encoding, to and from jsonb.
  *
  * The codec reads no table and holds nothing but memory, so its errors can be
  * caught without a subtransaction: see avro_catch().
@@ -32,13 +32,22 @@ extern const AvroType *avro_parse(const char *definition, bool strict);
 /* A definition in a form for comparing; NULL if it is not JSON. */
 extern Jsonb *avro_definition_json(const char *definition);
 
-/* Append the value to `out`.  Raises 22023 if it does not fit the type, and 54000 past a limit. */
-extern void avro_encode(const AvroType *type, Jsonb *value, int max_size, StringInfo out);
+/*
+ * The definition with the named types that it takes from `others`, a list of definitions,
+ * written into it.  Raises AQ009 if a type is missing, or is defined in two different ways.
+ */
+extern char *avro_bundle(const char *definition, List *others);
+
+/*
+ * Append the value to `out`.  Raises 22023 if it does not fit the type, and 54000 past a limit.
+ * Returns a `max_size` with which avro_decode() is sure to read it; far less usually suffices.
+ */
+extern int64 avro_encode(const AvroType *type, Jsonb *value, int max_size, StringInfo out);
 
 /* Raises 22P03 for damaged data, AQ009 if `reader` cannot hold the value, and 54000 past a limit. */
 extern Jsonb *avro_decode(const AvroType *writer, const AvroType *reader, const char *data, int len, int max_size);
 
-/* Why `reader` cannot read everything that `writer` can write: a list of AvroProblem. */
+/* Why `reader` would not get every value that `writer` can write: a list of AvroProblem. */
 extern List *avro_problems(const AvroType *writer, const AvroType *reader);
 
 /*

@@ -12,7 +12,12 @@
 #define AVRO_MAX_DEPTH       1000
 #define AVRO_MAX_EMPTY_ITEMS 100000 /* array items that take no bytes, in one value */
 #define AVRO_MAX_PRECISION   1000
+#define AVRO_MAX_NAME_LEN    1000
+#define AVRO_MAX_DEFAULT     (1024 * 1024) /* bytes, when a default is checked */
 #define AVRO_DURATION_SIZE   12
+
+/* The key by which an object names its record among the branches of a union. */
+#define AVRO_TYPE_KEY "@type"
 
 /* Primitive types first, and numbers in the order of promotion. */
 typedef enum AvroKind
@@ -33,10 +38,12 @@ typedef enum AvroKind
 	AVRO_UNION
 } AvroKind;
 
+/* Dates and times last. */
 typedef enum AvroLogical
 {
 	AVRO_PLAIN,
 	AVRO_DECIMAL,
+	AVRO_BIG_DECIMAL,
 	AVRO_UUID,
 	AVRO_DURATION,
 	AVRO_DATE,
@@ -44,6 +51,22 @@ typedef enum AvroLogical
 	AVRO_TIMESTAMP,
 	AVRO_LOCAL_TIMESTAMP
 } AvroLogical;
+
+/*
+ * Ways in which a value can differ after it is encoded and decoded, from the least to the most
+ * serious.  They are bits, so that sets of them can be compared as numbers.
+ */
+typedef enum AvroLoss
+{
+	AVRO_LOSS_NONE = 0,
+	AVRO_LOSS_NEAR_DOUBLE = 1 << 0, /* 1e30 prints as it was sent, but is another whole number */
+	AVRO_LOSS_NEAR_FLOAT = 1 << 1,  /* 19.99 prints as it was sent, but not once it is widened to a double */
+	AVRO_LOSS_SPELLING = 1 << 2,    /* such as upper case in a UUID */
+	AVRO_LOSS_DEFAULTS = 1 << 3,    /* fields are added */
+	AVRO_LOSS_ROUNDED = 1 << 4,
+	AVRO_LOSS_ROUNDED_FLOAT = 1 << 5,
+	AVRO_LOSS_MEANING = 1 << 6 /* text becomes bytes, or a number becomes a time */
+} AvroLoss;
 
 /* Bytes or text, not always terminated. */
 typedef struct AvroBytes
@@ -59,14 +82,15 @@ typedef struct AvroMember
 	int rank;       /* its index in AvroType.sorted */
 	const AvroType *type;
 	List *aliases;
-	JsonbValue *default_value; /* strings are escaped: see protect_escapes() */
+	JsonbValue *default_value; /* strings have protected escapes: see definition.c */
 } AvroMember;
 
 struct AvroType
 {
 	AvroKind kind;
-	AvroLogical logical;
-	const char *label; /* for messages */
+	AvroLogical meaning; /* the logical type */
+	AvroLogical logical; /* the same, or AVRO_PLAIN if its JSON is that of the underlying type */
+	const char *label;   /* for messages */
 
 	const char *full_name; /* NULL unless it is a named type */
 	const char *name;
@@ -81,7 +105,7 @@ struct AvroType
 
 	int precision; /* of a decimal */
 	int scale;
-	int unit; /* of a time or timestamp, in microseconds */
+	int unit; /* of a time or timestamp, in microseconds; 0 for nanoseconds */
 };
 
 /* A position in a value or schema.  NULL is the top. */
@@ -159,6 +183,39 @@ avro_json_root(Jsonb *json)
 	return value;
 }
 
+/* NULL if the object has no such key. */
+static inline JsonbValue *
+avro_attribute(const JsonbValue *object, const char *key)
+{
+	return getKeyJsonValueFromContainer(object->val.binary.data, key, strlen(key), NULL);
+}
+
+static inline bool
+avro_is_named(AvroKind kind)
+{
+	return kind == AVRO_RECORD || kind == AVRO_ENUM || kind == AVRO_FIXED;
+}
+
+/* Is its JSON a date, time or timestamp? */
+static inline bool
+avro_is_time(const AvroType *type)
+{
+	return type->logical >= AVRO_DATE;
+}
+
+static inline bool
+avro_is_decimal(const AvroType *type)
+{
+	return type->meaning == AVRO_DECIMAL || type->meaning == AVRO_BIG_DECIMAL;
+}
+
+/* The value of two hex digits. */
+static inline int
+avro_hex_byte(const char *digits)
+{
+	return (int) strtol((char[]){digits[0], digits[1], '\0'}, NULL, 16);
+}
+
 /* [A-Za-z_][A-Za-z0-9_]* */
 static inline bool
 avro_is_identifier(AvroBytes name)
@@ -190,7 +247,9 @@ avro_compare_keys(AvroBytes a, AvroBytes b)
 typedef enum AvroError
 {
 	AVRO_BAD_SCHEMA,
+	AVRO_UNDEFINED,
 	AVRO_BAD_DEFAULT,
+	AVRO_BAD_DECIMAL,
 	AVRO_BAD_VALUE,
 	AVRO_BAD_DATA,
 	AVRO_BAD_TEXT,
@@ -202,15 +261,29 @@ pg_noreturn extern void avro_error(AvroError error, const AvroPath *path, const 
 extern char *avro_path_text(const AvroPath *path);
 extern void avro_check_depth(int depth, const AvroPath *path);
 
+/* definition.c */
+extern Jsonb *avro_read_definition(const char *definition, const char *what);
+extern char *avro_name_of(const JsonbValue *string, const AvroPath *path);
+extern void avro_append_json(StringInfo out, JsonbValue *value);
+
+/* schema.c */
+extern AvroKind avro_kind_of(const char *name);
+extern const char *avro_qualify(const char *name, const char *namespace);
+
 /* resolve.c */
 extern const AvroMember *avro_member(const AvroType *type, AvroBytes name);
-extern const AvroType *avro_resolve_type(const AvroType *writer, const AvroType *reader);
+extern const AvroType *avro_resolve_type(const AvroType *source, const AvroType *writer, const AvroType *reader);
 extern const AvroMember *avro_resolve_symbol(const AvroMember *symbol, const AvroType *reader);
 extern const AvroMember **avro_resolve_fields(const AvroType *writer, const AvroType *reader, List **missing);
 
 /* encode.c */
 extern void avro_encode_default(const AvroMember *field, const AvroPath *path, bool strict, int max_size,
                                 StringInfo out);
+extern bool avro_takes_type_key(const AvroType *type);
+extern const AvroType *avro_chosen_branch(const AvroType *type, Jsonb *value);
+
+/* loss.c */
+extern AvroLoss avro_loss(const AvroType *type, const JsonbValue *value, AvroBytes bytes);
 
 /* logical.c */
 extern bool avro_try_input(PGFunction input, AvroBytes string, Datum *result);

@@ -15,14 +15,20 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/formatting.h"
+#include "utils/memutils.h"
 
 #include <math.h>
 
 #define UUID_TEXT_LEN 36
 
+/* How many times the size limit may be spent on finding out which records need AVRO_TYPE_KEY. */
+#define TRIAL_FACTOR 4
+
 typedef struct Decoder
 {
 	AvroBytes rest;
+	int max_size;
+	int64 tried;     /* bytes of jsonb that needs_type_key() has looked at */
 	int64 room;      /* bytes by which the jsonb may still grow */
 	int empty_items; /* that may still follow */
 	int depth;
@@ -38,7 +44,8 @@ use_room(Decoder *decoder, int64 bytes, const AvroPath *path)
 {
 	decoder->room -= bytes;
 	if (decoder->room < 0)
-		avro_error(AVRO_TOO_LARGE, path, "the decoded value is larger than acemq.max_body_size");
+		avro_error(AVRO_TOO_LARGE, path,
+		           psprintf("the value takes more than %d kB as jsonb", decoder->max_size / 1024));
 }
 
 static AvroBytes
@@ -151,9 +158,10 @@ decode_float(Decoder *decoder, const AvroType *writer, const AvroType *reader, c
 	AvroBytes bytes = read_bytes(decoder, writer->kind == AVRO_FLOAT ? 4 : 8, path);
 	uint64 bits = avro_get_little_endian(bytes.data, bytes.len);
 
+	/* A float keeps its own digits when it is read as a double: 19.99, not 19.989999771118164. */
 	if (reader != NULL)
 		set_float(out, bytes.len == 4 ? (AvroFloat){.bits4 = bits}.value4 : (AvroFloat){.bits8 = bits}.value8,
-		          reader->kind);
+		          writer->kind);
 }
 
 /* Bytes, a fixed or a string. */
@@ -397,6 +405,65 @@ decode_container(Decoder *decoder, const AvroType *writer, const AvroType *reade
 	decoder->depth--;
 }
 
+/* Does another branch of the union have a place for each field of the record? */
+static bool
+has_rival(const AvroType *type, const AvroType *record)
+{
+	for (int i = 0; i < type->count; i++)
+	{
+		const AvroType *other = type->members[i].type;
+		int shared = 0;
+
+		if (other->kind == AVRO_MAP)
+			return true;
+		if (other->kind != AVRO_RECORD || other == record || other->count < record->count)
+			continue;
+		while (shared < record->count && avro_member(other, record->members[shared].name) != NULL)
+			shared++;
+		if (shared == record->count)
+			return true;
+	}
+	return false;
+}
+
+/* Would the encoder take this decoded record for another branch of the union? */
+static bool
+needs_type_key(Decoder *decoder, const AvroType *type, const AvroType *record, JsonbValue *object)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	const AvroType *chosen;
+	Jsonb *json;
+
+	if (!has_rival(type, record) || !avro_takes_type_key(type))
+		return false;
+
+	/* Each level of nested unions looks at all that is below it.  A needless key is better than hours of work. */
+	if (decoder->tried > TRIAL_FACTOR * (int64) decoder->max_size)
+		return true;
+	MemoryContextSwitchTo(AllocSetContextCreate(caller, "Avro trial", ALLOCSET_DEFAULT_SIZES));
+	json = JsonbValueToJsonb(object);
+	decoder->tried += VARSIZE(json);
+	chosen = avro_chosen_branch(type, json);
+	MemoryContextDelete(MemoryContextSwitchTo(caller));
+	return chosen != NULL && chosen != record;
+}
+
+/* The pairs must stay sorted. */
+static void
+add_type_key(Decoder *decoder, const AvroType *record, const AvroPath *path, JsonbValue *object)
+{
+	int count = object->val.object.nPairs;
+	JsonbPair *pairs = palloc((count + 1) * sizeof(JsonbPair));
+
+	use_room(decoder, (int64) (2 * sizeof(JEntry) + strlen(AVRO_TYPE_KEY) + strlen(record->full_name)), path);
+	memcpy(pairs, object->val.object.pairs, count * sizeof(JsonbPair));
+	set_string(&pairs[count].key, avro_bytes(AVRO_TYPE_KEY));
+	set_string(&pairs[count].value, avro_bytes(record->full_name));
+	qsort(pairs, count + 1, sizeof(JsonbPair), compare_pair_keys);
+	object->val.object.nPairs = count + 1;
+	object->val.object.pairs = pairs;
+}
+
 static void
 decode(Decoder *decoder, const AvroType *writer, const AvroType *reader, const AvroPath *path, JsonbValue *out)
 {
@@ -405,7 +472,7 @@ decode(Decoder *decoder, const AvroType *writer, const AvroType *reader, const A
 	uint8 byte;
 
 	CHECK_FOR_INTERRUPTS();
-	if (reader != writer && reader != NULL && (target = avro_resolve_type(source, reader)) == NULL)
+	if (reader != writer && reader != NULL && (target = avro_resolve_type(source, writer, reader)) == NULL)
 		avro_error(AVRO_UNRESOLVED, path, psprintf(AVRO_NO_TYPE, source->label, reader->label));
 	out->type = jbvNull;
 	switch (source->kind)
@@ -436,6 +503,8 @@ decode(Decoder *decoder, const AvroType *writer, const AvroType *reader, const A
 			break;
 		default:
 			decode_container(decoder, source, target, path, out);
+			if (target != reader && source->kind == AVRO_RECORD && needs_type_key(decoder, reader, target, out))
+				add_type_key(decoder, target, path, out);
 	}
 	if (out->type == jbvString)
 		use_room(decoder, out->val.string.len, path);
@@ -446,7 +515,8 @@ decode(Decoder *decoder, const AvroType *writer, const AvroType *reader, const A
 Jsonb *
 avro_decode(const AvroType *writer, const AvroType *reader, const char *data, int len, int max_size)
 {
-	Decoder decoder = {.rest = {data, len}, .room = max_size, .empty_items = AVRO_MAX_EMPTY_ITEMS};
+	Decoder decoder = {
+	    .rest = {data, len}, .max_size = max_size, .room = max_size, .empty_items = AVRO_MAX_EMPTY_ITEMS};
 	JsonbValue value;
 
 	decode(&decoder, writer, reader, NULL, &value);

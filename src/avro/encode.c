@@ -2,8 +2,9 @@
  * encode.c
  *		jsonb to Avro's binary encoding.
  *
- * JSON does not say which branch of a union a value belongs to, so the branches are tried in
- * turn.  During a trial a value that does not fit returns false; otherwise it raises an error.
+ * JSON does not say which branch of a union a value belongs to.  Unless the key "@type" names
+ * it, each branch gets a trial, and the one that changes the value least is then encoded.  A
+ * trial keeps no output, and returns false for a value that does not fit instead of raising an error.
  */
 #include "codec.h"
 
@@ -12,26 +13,48 @@
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #include <math.h>
 
+/* More than a value adds to jsonb besides its own bytes: its key, and a symbol, type name or number. */
+#define MAX_JSONB_PER_VALUE (4 * AVRO_MAX_NAME_LEN)
+
 typedef struct EncodeMode
 {
 	bool trial;
-	bool exact;        /* the value must decode unchanged: no rounding, no defaults */
-	bool is_default;   /* it is in the schema's notation: no logical types, bytes as code points */
-	bool first_branch; /* Avro 1.11 wants a default to have the first type of its union */
+	bool is_default; /* it is in the schema's notation: no logical types, bytes as code points */
+	bool strict;     /* refuse a default that is valid, but probably a mistake */
 } EncodeMode;
+
+/* The outcome of a trial. */
+typedef struct Trial
+{
+	int branch;
+	bool fits;
+	int loss;       /* bits of AvroLoss */
+	int64 progress; /* values looked at */
+} Trial;
+
+/* The best branch of a union for an object or array. */
+typedef struct Choice
+{
+	const void *key[2]; /* the union and the container */
+	Trial best;
+} Choice;
 
 typedef struct Encoder
 {
 	StringInfo out;
 	int max_size;
-	int64 steps; /* bounded, because trials and defaults can multiply at each level */
+	int64 values; /* written so far; bounded, because defaults can multiply at each level */
 	int empty_items;
 	int depth;
 	EncodeMode mode;
+	bool has_type_key;     /* the record that is encoded next was chosen by AVRO_TYPE_KEY */
+	Trial trial;           /* the innermost one */
+	HTAB *choices;         /* made during trials; repeating them would take exponential time */
 	MemoryContext scratch; /* reset after each scalar */
 } Encoder;
 
@@ -63,6 +86,9 @@ refuse_type(const Encoder *encoder, const AvroType *type, JsonbValue *value, con
 		return false;
 	if (form != NULL && encoder->mode.is_default)
 		form = "its underlying type";
+	if (encoder->mode.is_default && type->logical == AVRO_DECIMAL)
+		avro_error(AVRO_BAD_DECIMAL, path,
+		           psprintf("this %s is not the bytes of %s", JsonbTypeName(value), type->label));
 	return refuse(encoder, path,
 	              psprintf("this %s is not valid for %s%s%s", JsonbTypeName(value), type->label,
 	                       form != NULL ? ", which takes " : "", form != NULL ? form : ""));
@@ -90,8 +116,7 @@ encode_integer(Encoder *encoder, const AvroType *type, const JsonbValue *value)
 		if (!is_time || !avro_time_from_text(type, avro_string_of(value), &number))
 			return false;
 	}
-	else if (!avro_integer(value->val.numeric, type->kind, &number) ||
-	         (is_time && encoder->mode.exact && avro_time_to_text(type, number) != NULL))
+	else if (!avro_integer(value->val.numeric, type->kind, &number))
 		return false;
 	write_long(encoder, number);
 	return true;
@@ -112,8 +137,7 @@ encode_float(Encoder *encoder, const AvroType *type, const JsonbValue *value)
 		if (strcmp(digits, "NaN") != 0 && strcmp(digits, "Infinity") != 0 && strcmp(digits, "-Infinity") != 0)
 			return false;
 	}
-	else if (isinf(number) ||
-	         (encoder->mode.exact && strcmp(digits, numeric_normalize(avro_float_to_numeric(number, type->kind))) != 0))
+	else if (isinf(number))
 		return false;
 	avro_put_little_endian(
 	    bytes, len, len == 4 ? (AvroFloat){.value4 = (float) number}.bits4 : (AvroFloat){.value8 = number}.bits8);
@@ -128,7 +152,7 @@ utf8_of(AvroBytes string)
 	return string;
 }
 
-/* Undo protect_escapes(): UTF-8 for a string, else one byte for each code point. */
+/* A string with protected escapes: UTF-8 for a string, else one byte for each code point. */
 static bool
 bytes_of_default(const AvroType *type, AvroBytes utf8, AvroBytes *bytes)
 {
@@ -142,7 +166,7 @@ bytes_of_default(const AvroType *type, AvroBytes utf8, AvroBytes *bytes)
 		at += pg_utf_mblen((const unsigned char *) at);
 		if (code == '\\')
 		{
-			code = strtol((char[]){at[0], at[1], '\0'}, NULL, 16);
+			code = avro_hex_byte(at);
 			at += 2;
 		}
 		if (type->kind == AVRO_STRING)
@@ -161,7 +185,6 @@ static bool
 bytes_of(EncodeMode mode, const AvroType *type, const JsonbValue *value, AvroBytes *bytes)
 {
 	AvroBytes string;
-	bool is_hex;
 	Datum datum;
 
 	if (value->type == jbvNumeric)
@@ -181,23 +204,54 @@ bytes_of(EncodeMode mode, const AvroType *type, const JsonbValue *value, AvroByt
 		*bytes = utf8_of(string);
 		return true;
 	}
-	is_hex = string.len >= 2 && memcmp(string.data, "\\x", 2) == 0;
-	if (type->logical == AVRO_DURATION && !is_hex)
-		return avro_duration_from_text(string, bytes) &&
-		       (!mode.exact || avro_compare_keys(string, avro_bytes(avro_duration_to_text(*bytes))) == 0);
+	if (type->logical == AVRO_DURATION && (string.len < 2 || memcmp(string.data, "\\x", 2) != 0))
+		return avro_duration_from_text(string, bytes);
 
 	/* to_jsonb() follows bytea_output, so the escape format is valid too. */
-	if ((mode.exact && (!is_hex || type->logical == AVRO_DURATION)) || !avro_try_input(byteain, string, &datum))
+	if (!avro_try_input(byteain, string, &datum))
 		return false;
 	*bytes = (AvroBytes){VARDATA(DatumGetPointer(datum)), (int) VARSIZE(DatumGetPointer(datum)) - VARHDRSZ};
 	return true;
 }
 
+/* Was a number or base64 written where Avro wants bytes?  Real bytes are rarely all printable. */
 static bool
-encode_scalar(Encoder *encoder, const AvroType *type, const JsonbValue *value)
+resembles_text(AvroBytes bytes)
 {
+	int numeric = 0;
+
+	for (int i = 0; i < bytes.len; i++)
+	{
+		unsigned char c = bytes.data[i];
+
+		if (c < ' ' || c > '~')
+			return false;
+		numeric += strchr("0123456789+-.,", c) != NULL;
+	}
+	return bytes.len >= 4 || (bytes.len > 0 && numeric == bytes.len);
+}
+
+static void
+check_decimal_default(const Encoder *encoder, const AvroType *type, AvroBytes bytes, const AvroPath *path)
+{
+	Numeric number;
+
+	if (encoder->mode.strict && resembles_text(bytes))
+		avro_error(AVRO_BAD_DECIMAL, path,
+		           psprintf("it looks like text, but its characters would be read as the bytes of %s", type->label));
+	if (type->logical != AVRO_DECIMAL)
+		return;
+	number = avro_decimal_to_numeric(type, bytes);
+	if (number == NULL || !avro_decimal_from_numeric(type, number, &bytes))
+		avro_error(AVRO_BAD_DECIMAL, path, psprintf("its bytes are a number beyond the precision of %s", type->label));
+}
+
+/* Sets *bytes to the content of bytes, a fixed or a string. */
+static bool
+encode_scalar(Encoder *encoder, const AvroType *type, const JsonbValue *value, const AvroPath *path, AvroBytes *bytes)
+{
+	EncodeMode mode = encoder->mode;
 	const AvroMember *symbol;
-	AvroBytes bytes;
 
 	switch (type->kind)
 	{
@@ -213,16 +267,18 @@ encode_scalar(Encoder *encoder, const AvroType *type, const JsonbValue *value)
 		case AVRO_DOUBLE:
 			return encode_float(encoder, type, value);
 		case AVRO_ENUM:
-			symbol = avro_member(type, avro_string_of(value));
+			symbol = avro_member(type, mode.is_default ? avro_bytes(avro_name_of(value, path)) : avro_string_of(value));
 			if (symbol != NULL)
 				write_long(encoder, symbol - type->members);
 			return symbol != NULL;
 		default:
-			if (!bytes_of(encoder->mode, type, value, &bytes) || (type->kind == AVRO_FIXED && bytes.len != type->size))
+			if (!bytes_of(mode, type, value, bytes) || (type->kind == AVRO_FIXED && bytes->len != type->size))
 				return false;
+			if (mode.is_default && !mode.trial && avro_is_decimal(type))
+				check_decimal_default(encoder, type, *bytes, path);
 			if (type->kind != AVRO_FIXED)
-				write_long(encoder, bytes.len);
-			appendBinaryStringInfo(encoder->out, bytes.data, bytes.len);
+				write_long(encoder, bytes->len);
+			appendBinaryStringInfo(encoder->out, bytes->data, bytes->len);
 			return true;
 	}
 }
@@ -259,14 +315,33 @@ check_keys(Encoder *encoder, const AvroType *type, JsonbContainer *object, const
 	JsonbIterator *iterator = JsonbIteratorInit(object);
 	JsonbIteratorToken token;
 	JsonbValue key;
+	bool has_type_key = encoder->has_type_key;
 
+	encoder->has_type_key = false;
 	while ((token = JsonbIteratorNext(&iterator, &key, true)) != WJB_DONE)
-		if (token == WJB_KEY && avro_member(type, avro_string_of(&key)) == NULL)
+		if (token == WJB_KEY && avro_member(type, avro_string_of(&key)) == NULL &&
+		    !(has_type_key && avro_compare_keys(avro_string_of(&key), avro_bytes(AVRO_TYPE_KEY)) == 0))
 		{
 			pfree(iterator);
 			return refuse(encoder, &(AvroPath){path, avro_string_of(&key)}, "the record has no such field");
 		}
 	return true;
+}
+
+/* Look for a field in an object.  In a default, a key may be spelled with protected escapes. */
+static bool
+find_field(EncodeMode mode, JsonbContainer *object, AvroBytes name, JsonbValue *value)
+{
+	JsonbIterator *iterator;
+	JsonbIteratorToken token;
+	bool found = false;
+
+	if (!mode.is_default || avro_is_identifier(name))
+		return getKeyJsonValueFromContainer(object, name.data, name.len, value) != NULL;
+	iterator = JsonbIteratorInit(object);
+	while ((token = JsonbIteratorNext(&iterator, value, true)) != WJB_DONE && !found)
+		found = token == WJB_KEY && strcmp(avro_name_of(value, NULL), name.data) == 0;
+	return found;
 }
 
 static bool
@@ -281,10 +356,15 @@ encode_record(Encoder *encoder, const AvroType *type, JsonbContainer *object, co
 		AvroPath field_path = {path, field->name};
 		JsonbValue value;
 
-		if (getKeyJsonValueFromContainer(object, field->name.data, field->name.len, &value) == NULL)
+		if (!find_field(mode, object, field->name, &value))
 		{
-			if (field->default_value == NULL || mode.exact)
+			if (field->default_value == NULL)
 				return refuse(encoder, &field_path, AVRO_NO_FIELD);
+			if (mode.trial)
+			{
+				encoder->trial.loss |= AVRO_LOSS_DEFAULTS;
+				continue;
+			}
 			value = *field->default_value;
 			encoder->mode.is_default = true;
 		}
@@ -318,7 +398,7 @@ encode_items(Encoder *encoder, const AvroType *type, JsonbContainer *container, 
 			(void) JsonbIteratorNext(&iterator, &value, true);
 		}
 		fits = encode(encoder, type->items, &value, &item);
-		if (encoder->out->len == before && ++encoder->empty_items > AVRO_MAX_EMPTY_ITEMS)
+		if (!encoder->mode.trial && encoder->out->len == before && ++encoder->empty_items > AVRO_MAX_EMPTY_ITEMS)
 			avro_error(AVRO_TOO_LARGE, path, AVRO_TOO_MANY_EMPTY);
 	}
 	write_long(encoder, 0);
@@ -333,85 +413,143 @@ encode_branch(Encoder *encoder, const AvroType *type, int branch, JsonbValue *va
 	return encode(encoder, type->members[branch].type, value, path);
 }
 
-/* Encode the first branch that fits.  If none does, *closest is the one that got furthest. */
-static bool
-try_branches(Encoder *encoder, const AvroType *type, JsonbValue *value, const AvroPath *path, bool exact, int *closest)
+/*
+ * The first of the branches that change the value least, or for a default the first that fits.
+ * If none fits, the one that got furthest.
+ */
+static Trial
+try_branches(Encoder *encoder, const AvroType *type, JsonbValue *value, const AvroPath *path)
 {
-	Encoder before = *encoder;
-	int len = encoder->out->len;
-	int64 furthest = 0;
-	bool fits = false;
+	EncodeMode mode = encoder->mode;
+	Trial outer = encoder->trial;
+	Trial best = {0};
 
 	encoder->mode.trial = true;
-	encoder->mode.exact = exact;
-	for (int i = 0; !fits && i < type->count; i++)
+	for (int i = 0; i < type->count && !(best.fits && (best.loss == AVRO_LOSS_NONE || mode.is_default)); i++)
 	{
-		int64 steps = encoder->steps;
+		bool fits;
 
-		if (!accepts(encoder->mode, type->members[i].type, value))
+		if (!accepts(mode, type->members[i].type, value))
 			continue;
-		/* If a number must be rounded, then as little as possible. */
-		if (!exact && !encoder->mode.is_default && type->members[i].type->kind == AVRO_FLOAT &&
-		    avro_member(type, avro_bytes("double")) != NULL)
-			continue;
-		fits = encode_branch(encoder, type, i, value, path);
-		if (!fits)
-		{
-			encoder->out->len = len;
-			encoder->empty_items = before.empty_items;
-		}
-		if (encoder->steps - steps > furthest)
-		{
-			furthest = encoder->steps - steps;
-			*closest = i;
-		}
+		encoder->trial = (Trial){i};
+		fits = encode(encoder, type->members[i].type, value, path);
+		encoder->trial.fits = fits;
+		if (best.fits ? fits && encoder->trial.loss < best.loss : fits || encoder->trial.progress > best.progress)
+			best = encoder->trial;
 	}
-	encoder->mode = before.mode;
-	return fits;
+	encoder->mode = mode;
+	encoder->trial = outer;
+	return best;
 }
 
-/* The first branch that holds the value exactly, else the first that fits. */
+/* try_branches(), but only once for each union and container. */
+static Trial
+best_branch(Encoder *encoder, const AvroType *type, JsonbValue *value, const AvroPath *path)
+{
+	Choice choice = {{type, value->type == jbvBinary ? value->val.binary.data : NULL}};
+	HASHCTL options = {.keysize = sizeof(choice.key), .entrysize = sizeof(choice), .hcxt = CurrentMemoryContext};
+	const Choice *known;
+
+	if (encoder->choices != NULL && (known = hash_search(encoder->choices, choice.key, HASH_FIND, NULL)) != NULL)
+		return known->best;
+	choice.best = try_branches(encoder, type, value, path);
+	if (value->type == jbvBinary && encoder->mode.trial)
+	{
+		if (encoder->choices == NULL)
+			encoder->choices = hash_create("Avro union branches", 16, &options, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		*(Choice *) hash_search(encoder->choices, choice.key, HASH_ENTER, NULL) = choice;
+	}
+	return choice.best;
+}
+
+/* False for a union in which AVRO_TYPE_KEY is an ordinary field.  Only a schema that was never checked has one. */
+bool
+avro_takes_type_key(const AvroType *type)
+{
+	for (int i = 0; i < type->count; i++)
+		if (type->members[i].type->kind == AVRO_RECORD &&
+		    avro_member(type->members[i].type, avro_bytes(AVRO_TYPE_KEY)) != NULL)
+			return false;
+	return true;
+}
+
+/* The record of a union that has this full name, or is the only one with this name; else -1. */
+static int
+branch_named(const AvroType *type, const JsonbValue *name)
+{
+	int branch = -1;
+	int namesakes = 0;
+
+	for (int i = 0; name->type == jbvString && i < type->count; i++)
+	{
+		const AvroType *record = type->members[i].type;
+
+		if (record->kind != AVRO_RECORD)
+			continue;
+		if (avro_compare_keys(avro_string_of(name), avro_bytes(record->full_name)) == 0)
+			return i;
+		if (avro_compare_keys(avro_string_of(name), avro_bytes(record->name)) == 0 && namesakes++ == 0)
+			branch = i;
+	}
+	return namesakes == 1 ? branch : -1;
+}
+
 static bool
 encode_union(Encoder *encoder, const AvroType *type, JsonbValue *value, const AvroPath *path)
 {
 	EncodeMode mode = encoder->mode;
+	AvroBytes key = avro_bytes(AVRO_TYPE_KEY);
+	JsonbValue name;
 	int candidates = 0;
 	int branch = 0;
+	Trial best;
 
-	if (mode.first_branch && type->count > 0)
-	{
-		if (!accepts(mode, type->members[0].type, value))
-			return refuse(encoder, path, "it must have the first type of the union");
-		return encode_branch(encoder, type, 0, value, path);
-	}
 	for (int i = 0; i < type->count; i++)
 		if (accepts(mode, type->members[i].type, value) && candidates++ == 0)
 			branch = i;
 	if (candidates == 0)
 		return refuse_type(encoder, type, value, path);
-	if (candidates > 1)
+	if (!mode.is_default && avro_is_object(value) && find_field(mode, value->val.binary.data, key, &name) &&
+	    avro_takes_type_key(type))
 	{
-		if ((!mode.is_default && try_branches(encoder, type, value, path, true, &branch)) ||
-		    (!mode.exact && try_branches(encoder, type, value, path, false, &branch)))
-			return true;
-		if (mode.trial)
-			return false;
-		/* Repeat the closest, for its error. */
+		int named = branch_named(type, &name);
+
+		encoder->has_type_key = named >= 0;
+		if (named >= 0)
+			return encode_branch(encoder, type, named, value, path);
+
+		/* A map can have any key. */
+		if (avro_member(type, avro_bytes("map")) == NULL)
+			return refuse(encoder, &(AvroPath){path, key},
+			              mode.trial ? "" : psprintf("it must name exactly one record of %s", type->label));
 	}
-	return encode_branch(encoder, type, branch, value, path);
+	if (candidates == 1)
+		return encode_branch(encoder, type, branch, value, path);
+	best = best_branch(encoder, type, value, path);
+
+	/* If no branch fits, the closest raises the error. */
+	if (!mode.trial)
+		return encode_branch(encoder, type, best.branch, value, path);
+	encoder->trial.loss |= best.loss;
+	encoder->trial.progress += best.progress;
+	return best.fits;
 }
 
 static bool
 encode(Encoder *encoder, const AvroType *type, JsonbValue *value, const AvroPath *path)
 {
+	EncodeMode mode = encoder->mode;
+	int start = encoder->out->len;
 	bool fits;
 
 	CHECK_FOR_INTERRUPTS();
 	if (type->kind == AVRO_UNION)
 		return encode_union(encoder, type, value, path);
-	if (++encoder->steps > encoder->max_size)
-		avro_error(AVRO_TOO_LARGE, path, "the value has too many items, defaults or possible union branches");
-	if (!accepts(encoder->mode, type, value))
+	if (mode.trial)
+		encoder->trial.progress++;
+	else if (++encoder->values > encoder->max_size)
+		avro_error(AVRO_TOO_LARGE, path, "the value has too many items or defaults");
+	if (!accepts(mode, type, value))
 		return refuse_type(encoder, type, value, path);
 	if (value->type == jbvBinary)
 	{
@@ -423,35 +561,68 @@ encode(Encoder *encoder, const AvroType *type, JsonbValue *value, const AvroPath
 	else
 	{
 		MemoryContext caller = MemoryContextSwitchTo(encoder->scratch);
+		AvroBytes bytes = {0};
 
-		fits = encode_scalar(encoder, type, value) || refuse_type(encoder, type, value, path);
+		fits = encode_scalar(encoder, type, value, path, &bytes) || refuse_type(encoder, type, value, path);
+		if (fits && mode.trial && !mode.is_default)
+			encoder->trial.loss |= avro_loss(type, value, bytes);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(encoder->scratch);
 	}
-	if (encoder->out->len > encoder->max_size)
-		avro_error(AVRO_TOO_LARGE, path, "the encoded value is larger than acemq.max_body_size");
+	if (mode.trial)
+		encoder->out->len = start;
+	else if (encoder->out->len > encoder->max_size)
+		avro_error(AVRO_TOO_LARGE, path,
+		           "the encoded value is larger than acemq.max_body_size or acemq.max_payload_size");
 	return fits;
 }
 
-static void
-run(Encoder encoder, const AvroType *type, JsonbValue value, const AvroPath *path)
+static Encoder
+begin(StringInfo out, int max_size, EncodeMode mode)
 {
-	encoder.scratch = AllocSetContextCreate(CurrentMemoryContext, "Avro encoder", ALLOCSET_SMALL_SIZES);
-	(void) encode(&encoder, type, &value, path);
-	MemoryContextDelete(encoder.scratch);
+	return (Encoder){out, max_size, .mode = mode,
+	                 .scratch = AllocSetContextCreate(CurrentMemoryContext, "Avro encoder", ALLOCSET_SMALL_SIZES)};
 }
 
-void
+static void
+finish(Encoder *encoder)
+{
+	hash_destroy(encoder->choices);
+	MemoryContextDelete(encoder->scratch);
+}
+
+int64
 avro_encode(const AvroType *type, Jsonb *value, int max_size, StringInfo out)
 {
-	run((Encoder){out, max_size}, type, avro_json_root(value), NULL);
+	Encoder encoder = begin(out, max_size, (EncodeMode){0});
+	JsonbValue root = avro_json_root(value);
+
+	(void) encode(&encoder, type, &root, NULL);
+	finish(&encoder);
+
+	/* Bytes double as hex, and text can double in another encoding. */
+	return encoder.values * (int64) MAX_JSONB_PER_VALUE + 2 * (int64) out->len;
 }
 
 /* Replace `out` by the field's default, or raise AQ009. */
 void
 avro_encode_default(const AvroMember *field, const AvroPath *path, bool strict, int max_size, StringInfo out)
 {
+	Encoder encoder = begin(out, max_size, (EncodeMode){.is_default = true, .strict = strict});
+
 	resetStringInfo(out);
-	run((Encoder){out, max_size, .mode = {.is_default = true, .first_branch = strict}}, field->type,
-	    *field->default_value, path);
+	(void) encode(&encoder, field->type, field->default_value, path);
+	finish(&encoder);
+}
+
+/* The branch of a union that a value without AVRO_TYPE_KEY would be encoded as, or NULL if none fits. */
+const AvroType *
+avro_chosen_branch(const AvroType *type, Jsonb *value)
+{
+	Encoder encoder = begin(makeStringInfo(), 0, (EncodeMode){0});
+	JsonbValue root = avro_json_root(value);
+	Trial best = try_branches(&encoder, type, &root, NULL);
+
+	finish(&encoder);
+	return best.fits ? type->members[best.branch].type : NULL;
 }

@@ -20,8 +20,13 @@ static const struct
 	const char *hint;
 } errors[] = {
     [AVRO_BAD_SCHEMA] = {ERRCODE_ACEMQ_SCHEMA_REFUSED, "invalid Avro schema", "Register a corrected definition."},
+    [AVRO_UNDEFINED] = {ERRCODE_ACEMQ_SCHEMA_REFUSED, "invalid Avro schema",
+                        "If another file defines the type, pass that file to acemq.avro_bundle()."},
     [AVRO_BAD_DEFAULT] = {ERRCODE_ACEMQ_SCHEMA_REFUSED, "invalid default in Avro schema",
-                          "A default has the field's underlying type, or the first type of its union."},
+                          "A default has the field's underlying type, or one of the types of its union."},
+    [AVRO_BAD_DECIMAL] = {ERRCODE_ACEMQ_SCHEMA_REFUSED, "invalid default in Avro schema",
+                          "Write a decimal's default as the bytes of its unscaled value: \"\\u0000\" is zero, and "
+                          "\"\\u0007\\u00c6\" (1990) is 19.90 at scale 2."},
     [AVRO_BAD_VALUE] = {ERRCODE_INVALID_PARAMETER_VALUE, "argument \"value\" does not fit the Avro schema",
                         "Correct the value, or register a version of the schema that allows it."},
     [AVRO_BAD_DATA] = {ERRCODE_INVALID_BINARY_REPRESENTATION, "invalid Avro data",

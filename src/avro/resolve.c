@@ -7,24 +7,17 @@
 #include "codec.h"
 
 #include "miscadmin.h"
-#include "utils/hsearch.h"
-
-#define MAX_PROBLEMS 1000
 
 /* From worst to best. */
 typedef enum Match
 {
 	MATCH_NONE,
 	MATCH_PROMOTED,
-	MATCH_RENAMED,
-	MATCH_EXACT
+	MATCH_NAMESAKE,  /* the same name in another namespace */
+	MATCH_OLD_ALIAS, /* an alias of a type that the writer has too */
+	MATCH_EXACT,
+	MATCH_ALIAS
 } Match;
-
-typedef struct Checker
-{
-	HTAB *seen; /* pairs of records; types can be recursive */
-	List *problems;
-} Checker;
 
 static int
 compare_name(const void *name, const void *member)
@@ -48,50 +41,89 @@ is_promotion(AvroKind from, AvroKind to)
 	       (from == AVRO_BYTES && to == AVRO_STRING);
 }
 
-/* Compare two types without descending into them. */
-static Match
-match(const AvroType *writer, const AvroType *reader)
+static bool
+has_alias(List *aliases, const char *name)
 {
 	ListCell *alias;
 
-	if (writer->kind != reader->kind)
-		return is_promotion(writer->kind, reader->kind) ? MATCH_PROMOTED : MATCH_NONE;
-	if (writer->size != reader->size)
+	foreach (alias, aliases)
+		if (strcmp(lfirst(alias), name) == 0)
+			return true;
+	return false;
+}
+
+/* How many branches of a type, or the type itself, have the full name of `named`, or only its name. */
+static int
+count_named(const AvroType *type, const AvroType *named, bool full)
+{
+	int count = 0;
+
+	if (type->kind != AVRO_UNION)
+		return type->kind == named->kind &&
+		       (full ? strcmp(type->full_name, named->full_name) : strcmp(type->name, named->name)) == 0;
+	for (int i = 0; i < type->count; i++)
+		count += count_named(type->members[i].type, named, full);
+	return count;
+}
+
+/* Compare two types without descending into them.  `writer` is `source` or its union. */
+static Match
+match(const AvroType *source, const AvroType *writer, const AvroType *target)
+{
+	if (source->kind != target->kind)
+		return is_promotion(source->kind, target->kind) ? MATCH_PROMOTED : MATCH_NONE;
+	if (source->size != target->size)
 		return MATCH_NONE;
-	if (writer->logical == AVRO_DECIMAL && reader->logical == AVRO_DECIMAL &&
-	    (writer->precision != reader->precision || writer->scale != reader->scale))
-		return MATCH_NONE;
-	if (writer->full_name == NULL || strcmp(writer->full_name, reader->full_name) == 0)
+	if (source->full_name == NULL || strcmp(source->full_name, target->full_name) == 0)
 		return MATCH_EXACT;
-	foreach (alias, reader->aliases)
-		if (strcmp(lfirst(alias), writer->full_name) == 0)
-			return MATCH_RENAMED;
-	return strcmp(writer->name, reader->name) == 0 ? MATCH_RENAMED : MATCH_NONE;
+	if (has_alias(target->aliases, source->full_name))
+		return count_named(writer, target, true) > 0 ? MATCH_OLD_ALIAS : MATCH_ALIAS;
+	return strcmp(source->name, target->name) == 0 ? MATCH_NAMESAKE : MATCH_NONE;
+}
+
+/* Would the target take the source's bytes for a quite different value? */
+static bool
+misreads(const AvroType *source, const AvroType *target)
+{
+	if (source->meaning == AVRO_PLAIN || target->meaning == AVRO_PLAIN)
+		return source->kind != target->kind && (avro_is_decimal(source) || avro_is_decimal(target));
+
+	/* The decoder follows the writer's unit. */
+	if (avro_is_time(source) && avro_is_time(target))
+		return false;
+	return source->meaning != target->meaning || source->unit != target->unit ||
+	       (source->meaning == AVRO_DECIMAL &&
+	        (source->scale != target->scale || source->precision > target->precision));
 }
 
 /*
- * The reader's type, or its branch, for a writer's type that is no union; NULL if there is none.
- * The closest branch wins, as in Java: the first to match would round a long in ["float", "long"].
+ * The reader's type, or its branch, for `source`, which is the writer's type or its branch; NULL
+ * if there is none.  The closest branch wins, as in Java: the first to match would round a long
+ * in ["float", "long"].
  */
 const AvroType *
-avro_resolve_type(const AvroType *writer, const AvroType *reader)
+avro_resolve_type(const AvroType *source, const AvroType *writer, const AvroType *reader)
 {
-	const AvroType *branch = NULL;
+	int branches = reader->kind == AVRO_UNION ? reader->count : 1;
+	const AvroType *target = NULL;
 	Match best = MATCH_NONE;
 
-	if (reader->kind != AVRO_UNION)
-		return match(writer, reader) != MATCH_NONE ? reader : NULL;
-	for (int i = 0; i < reader->count && best != MATCH_EXACT; i++)
+	for (int i = 0; i < branches; i++)
 	{
-		Match quality = match(writer, reader->members[i].type);
+		const AvroType *branch = reader->kind == AVRO_UNION ? reader->members[i].type : reader;
+		Match quality = match(source, writer, branch);
 
 		if (quality > best)
 		{
 			best = quality;
-			branch = reader->members[i].type;
+			target = branch;
 		}
 	}
-	return branch;
+
+	/* Where a union has both user.Created and order.Created, the name alone identifies neither. */
+	if (best == MATCH_NAMESAKE && (count_named(writer, source, false) > 1 || count_named(reader, source, false) > 1))
+		return NULL;
+	return target != NULL && !misreads(source, target) ? target : NULL;
 }
 
 /* The reader's symbol for a writer's, or NULL. */
@@ -103,118 +135,66 @@ avro_resolve_symbol(const AvroMember *symbol, const AvroType *reader)
 	return same != NULL ? same : reader->default_symbol;
 }
 
+/* The writer's field that one of this field's aliases names, unless it is taken. */
+static const AvroMember *
+renamed_from(const AvroType *writer, const AvroMember *field, const AvroMember **targets)
+{
+	ListCell *alias;
+
+	foreach (alias, field->aliases)
+	{
+		const AvroMember *source = avro_member(writer, avro_bytes(lfirst(alias)));
+		const AvroMember *same = avro_member(writer, field->name);
+
+		CHECK_FOR_INTERRUPTS();
+
+		/* If the writer has the alias too, the field was renamed before that version. */
+		if (source != NULL && targets[source - writer->members] == NULL &&
+		    (same == NULL || !has_alias(same->aliases, source->name.data)))
+			return source;
+	}
+	return NULL;
+}
+
 /*
  * For each of the writer's fields the reader's, or NULL.  The reader's other fields are
- * appended to *missing.  A name takes precedence over an alias.
+ * appended to *missing.
+ *
+ * Aliases come first, so that a renamed field keeps its data when a new field takes its old
+ * name.  But a field whose own name is still free in the writer reads that, and drops its alias.
  */
 const AvroMember **
 avro_resolve_fields(const AvroType *writer, const AvroType *reader, List **missing)
 {
-	const AvroMember **targets = palloc0(writer->count * sizeof(AvroMember *));
+	const AvroMember **targets = palloc0((writer->count + reader->count) * sizeof(AvroMember *));
+	const AvroMember **sources = targets + writer->count;
 
 	for (int i = 0; i < reader->count; i++)
+		if (reader->members[i].aliases != NIL &&
+		    (sources[i] = renamed_from(writer, &reader->members[i], targets)) != NULL)
+			targets[sources[i] - writer->members] = &reader->members[i];
+	for (int i = 0; i < reader->count; i++)
 	{
-		AvroMember *field = &reader->members[i];
-		const AvroMember *source = avro_member(writer, field->name);
+		const AvroMember *field = &reader->members[i];
+		const AvroMember *same;
 
-		for (int j = 0; source == NULL && j < list_length(field->aliases); j++)
+		while (field != NULL && (same = avro_member(writer, field->name)) != NULL &&
+		       targets[same - writer->members] == NULL)
 		{
-			source = avro_member(writer, avro_bytes(list_nth(field->aliases, j)));
-			if (source != NULL && (targets[source - writer->members] != NULL || avro_member(reader, source->name)))
-				source = NULL;
+			const AvroMember *dropped = sources[field - reader->members];
+
+			sources[field - reader->members] = same;
+			targets[same - writer->members] = field;
+			if (dropped == NULL)
+				break;
+
+			/* That frees a name for the field that has it. */
+			targets[dropped - writer->members] = NULL;
+			field = avro_member(reader, dropped->name);
 		}
-		if (source != NULL)
-			targets[source - writer->members] = field;
-		else
-			*missing = lappend(*missing, field);
 	}
+	for (int i = 0; i < reader->count; i++)
+		if (sources[i] == NULL)
+			*missing = lappend(*missing, &reader->members[i]);
 	return targets;
-}
-
-static void
-report(Checker *checker, const AvroPath *path, const char *text)
-{
-	AvroProblem *problem;
-
-	if (list_length(checker->problems) == MAX_PROBLEMS)
-		return;
-	problem = palloc(sizeof(AvroProblem));
-	*problem = (AvroProblem){avro_path_text(path), text};
-	checker->problems = lappend(checker->problems, problem);
-}
-
-static void check(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path);
-
-static void
-check_record(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path)
-{
-	const AvroType *pair[] = {writer, reader};
-	const AvroMember **targets;
-	List *missing = NIL;
-	ListCell *cell;
-	bool seen;
-
-	(void) hash_search(checker->seen, pair, HASH_ENTER, &seen);
-	if (seen)
-		return;
-	targets = avro_resolve_fields(writer, reader, &missing);
-	for (int i = 0; i < writer->count; i++)
-		if (targets[i] != NULL)
-			check(checker, writer->members[i].type, targets[i]->type, &(AvroPath){path, targets[i]->name});
-	foreach (cell, missing)
-	{
-		const AvroMember *field = lfirst(cell);
-
-		if (field->default_value == NULL)
-			report(checker, &(AvroPath){path, field->name}, AVRO_NO_FIELD);
-	}
-}
-
-static void
-check(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path)
-{
-	const AvroType *target;
-
-	check_stack_depth();
-	CHECK_FOR_INTERRUPTS();
-	if (list_length(checker->problems) == MAX_PROBLEMS)
-		return;
-	if (writer->kind == AVRO_UNION)
-	{
-		for (int i = 0; i < writer->count; i++)
-			check(checker, writer->members[i].type, reader, path);
-		return;
-	}
-	target = avro_resolve_type(writer, reader);
-	if (target == NULL)
-		report(checker, path, psprintf(AVRO_NO_TYPE, writer->label, reader->label));
-	else if (writer->kind == AVRO_RECORD)
-		check_record(checker, writer, target, path);
-	else if (writer->items != NULL)
-	{
-		AvroPath items = avro_every_item(writer, path);
-
-		check(checker, writer->items, target->items, &items);
-	}
-	else if (writer->kind == AVRO_ENUM)
-	{
-		for (int i = 0; i < writer->count; i++)
-			if (avro_resolve_symbol(&writer->members[i], target) == NULL)
-				report(checker, path, psprintf(AVRO_NO_SYMBOL, writer->members[i].name.data));
-	}
-	/* The specification is silent here, and Apache's readers take milliseconds for microseconds. */
-	else if (writer->logical != AVRO_PLAIN && target->logical != AVRO_PLAIN &&
-	         (writer->logical != target->logical || writer->unit != target->unit))
-		report(checker, path, psprintf(AVRO_NO_TYPE, writer->label, target->label));
-}
-
-List *
-avro_problems(const AvroType *writer, const AvroType *reader)
-{
-	HASHCTL pairs = {.keysize = 2 * sizeof(writer), .entrysize = 2 * sizeof(writer), .hcxt = CurrentMemoryContext};
-	Checker checker = {hash_create("Avro record pairs", 16, &pairs, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT)};
-
-	check(&checker, writer, reader, NULL);
-	hash_destroy(checker.seen);
-	return checker.problems;
 }

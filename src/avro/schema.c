@@ -4,9 +4,7 @@
  */
 #include "codec.h"
 
-#include "mb/pg_wchar.h"
 #include "miscadmin.h"
-#include "utils/builtins.h"
 
 #include <math.h>
 
@@ -14,8 +12,7 @@
 #define MAX_NAMED_TYPES 10000
 
 #define MAX_LABEL_BRANCHES 4
-#define MAX_NAME_LEN       1000
-#define MAX_DEFAULT_SIZE   (1024 * 1024)
+#define UUID_SIZE          16
 
 typedef struct Parser
 {
@@ -36,6 +33,7 @@ static const struct
 	AvroKind kind;
 	AvroLogical logical;
 	int unit;
+	bool unconverted; /* its JSON is that of the underlying type */
 } logical_types[] = {
     {"decimal", AVRO_BYTES, AVRO_DECIMAL},
     {"decimal", AVRO_FIXED, AVRO_DECIMAL},
@@ -48,106 +46,21 @@ static const struct
     {"timestamp-micros", AVRO_LONG, AVRO_TIMESTAMP, 1},
     {"local-timestamp-millis", AVRO_LONG, AVRO_LOCAL_TIMESTAMP, 1000},
     {"local-timestamp-micros", AVRO_LONG, AVRO_LOCAL_TIMESTAMP, 1},
+    {"timestamp-nanos", AVRO_LONG, AVRO_TIMESTAMP, .unconverted = true},
+    {"local-timestamp-nanos", AVRO_LONG, AVRO_LOCAL_TIMESTAMP, .unconverted = true},
+    {"big-decimal", AVRO_BYTES, AVRO_BIG_DECIMAL, .unconverted = true},
+    {"uuid", AVRO_FIXED, AVRO_UUID, .unconverted = true},
 };
 
 static const AvroType *parse_type(Parser *parser, const JsonbValue *json, const AvroPath *path);
 
 #define invalid(path, ...) avro_error(AVRO_BAD_SCHEMA, path, psprintf(__VA_ARGS__))
 
-/*
- * A default of type bytes is a string of \u0000 to \u00ff.  jsonb refuses the first, and the
- * database's encoding may lack the upper half.  Rewrite these escapes, and the backslash,
- * so that the parsed string has a backslash and two hex digits for each.
- */
-static char *
-protect_escapes(const char *json)
-{
-	StringInfoData out;
-
-	initStringInfo(&out);
-	while (*json != '\0')
-	{
-		long code = -1;
-
-		if (strncmp(json, "\\u00", 4) == 0 && isxdigit((unsigned char) json[4]) && isxdigit((unsigned char) json[5]))
-			code = strtol((char[]){json[4], json[5], '\0'}, NULL, 16);
-		else if (json[0] == '\\' && json[1] == '\\')
-			code = '\\';
-		if (code == 0 || code == '\\' || code >= 0x80)
-		{
-			appendStringInfo(&out, "\\\\%02lx", code);
-			json += json[1] == 'u' ? 6 : 2;
-		}
-		else
-			appendStringInfoChar(&out, *json++);
-	}
-	return out.data;
-}
-
-/* Shortened, and valid: the JSON parser can quote half a character. */
-static char *
-first_line(const char *message)
-{
-	int len = strcspn(message, "\r\n");
-
-	return pnstrdup(message, pg_encoding_verifymbstr(GetDatabaseEncoding(), message, Min(len, 200)));
-}
-
-static Jsonb *
-parse_json(const char *definition)
-{
-	MemoryContext context = CurrentMemoryContext;
-	volatile Datum json = 0;
-	int skip = strncmp(definition, UTF8_BOM, UTF8_BOM_LEN) == 0 ? UTF8_BOM_LEN : 0;
-	char *volatile protected = protect_escapes(definition + skip);
-
-	PG_TRY();
-	{
-		json = DirectFunctionCall1(jsonb_in, CStringGetDatum(protected));
-	}
-	PG_CATCH();
-	{
-		ErrorData *error = avro_catch(context);
-
-		/* The context begins with the line number and an excerpt. */
-		if (error->detail != NULL && error->context != NULL)
-			invalid(NULL, "it is not JSON: %s (%s)", first_line(error->detail), first_line(error->context));
-		invalid(NULL, "%s", error->message);
-	}
-	PG_END_TRY();
-	return DatumGetJsonbP(json);
-}
-
-Jsonb *
-avro_definition_json(const char *definition)
-{
-	MemoryContext context = CurrentMemoryContext;
-	Jsonb *volatile json = NULL;
-
-	PG_TRY();
-	{
-		json = parse_json(definition);
-	}
-	PG_CATCH();
-	{
-		(void) avro_catch(context);
-	}
-	PG_END_TRY();
-	return json;
-}
-
-/* NULL if the object has no such key. */
-static JsonbValue *
-attribute(const JsonbValue *object, const char *key)
-{
-	return getKeyJsonValueFromContainer(object->val.binary.data, key, strlen(key), NULL);
-}
-
 /* Some generators write null for an attribute that they leave out. */
 static bool
 has_attribute(const JsonbValue *object, const char *key)
 {
-	JsonbValue *value = attribute(object, key);
+	JsonbValue *value = avro_attribute(object, key);
 
 	return value != NULL && value->type != jbvNull;
 }
@@ -155,7 +68,7 @@ has_attribute(const JsonbValue *object, const char *key)
 static JsonbValue *
 required(const JsonbValue *object, const char *key, const AvroPath *path)
 {
-	JsonbValue *value = attribute(object, key);
+	JsonbValue *value = avro_attribute(object, key);
 
 	if (value == NULL)
 		invalid(path, "\"%s\" is missing", key);
@@ -168,9 +81,9 @@ as_name(const JsonbValue *value, const char *key, const AvroPath *path)
 {
 	if (value->type != jbvString)
 		invalid(path, "expected a string in \"%s\"", key);
-	if (value->val.string.len > MAX_NAME_LEN)
-		invalid(path, "a name in \"%s\" is longer than %d bytes", key, MAX_NAME_LEN);
-	return pnstrdup(value->val.string.val, value->val.string.len);
+	if (value->val.string.len > AVRO_MAX_NAME_LEN)
+		invalid(path, "a name in \"%s\" is longer than %d bytes", key, AVRO_MAX_NAME_LEN);
+	return avro_name_of(value, path);
 }
 
 static char *
@@ -193,7 +106,7 @@ array_attribute(const JsonbValue *object, const char *key, const AvroPath *path)
 static int
 int_attribute(const JsonbValue *object, const char *key)
 {
-	JsonbValue *value = attribute(object, key);
+	JsonbValue *value = avro_attribute(object, key);
 	int64 number;
 
 	if (value == NULL || value->type != jbvNumeric || !avro_integer(value->val.numeric, AVRO_INT, &number))
@@ -219,8 +132,9 @@ check_spelling(const Parser *parser, const char *name, const char *separators, c
 	} while (*part++ != '\0');
 }
 
-static const char *
-qualify(const char *name, const char *namespace)
+/* The full name that a name stands for in a namespace. */
+const char *
+avro_qualify(const char *name, const char *namespace)
 {
 	if (name[0] == '.')
 		return name + 1;
@@ -228,11 +142,13 @@ qualify(const char *name, const char *namespace)
 }
 
 /* AVRO_UNION, which cannot be named, if there is no such kind. */
-static AvroKind
-kind_of(const char *name)
+AvroKind
+avro_kind_of(const char *name)
 {
 	AvroKind kind = AVRO_NULL;
 
+	if (strcmp(name, "error") == 0)
+		return AVRO_RECORD;
 	while (kind < AVRO_UNION && strcmp(name, kind_names[kind]) != 0)
 		kind++;
 	return kind;
@@ -256,14 +172,14 @@ find_named(const Parser *parser, const char *full_name)
 static const AvroType *
 parse_reference(const Parser *parser, const char *name, const AvroPath *path)
 {
-	const AvroType *type = find_named(parser, qualify(name, parser->namespace));
+	const AvroType *type = find_named(parser, avro_qualify(name, parser->namespace));
 
 	if (type == NULL)
 		type = find_named(parser, name);
-	if (type == NULL && kind_of(name) != AVRO_UNION)
+	if (type == NULL && avro_kind_of(name) != AVRO_UNION)
 		invalid(path, "type \"%s\" needs an object of its own: {\"type\": \"%s\", ...}", name, name);
 	if (type == NULL)
-		invalid(path, "type \"%s\" is not defined", name);
+		avro_error(AVRO_UNDEFINED, path, psprintf("type \"%s\" is not defined", name));
 	return type;
 }
 
@@ -280,7 +196,7 @@ parse_aliases(const JsonbValue *json, const char *namespace, const AvroPath *pat
 		invalid(path, "more than %d aliases", MAX_NAMED_TYPES);
 	for (int i = 0; i < JsonContainerSize(array); i++)
 	{
-		const char *alias = qualify(as_name(getIthJsonbValueFromContainer(array, i), "aliases", path), namespace);
+		const char *alias = avro_qualify(as_name(getIthJsonbValueFromContainer(array, i), "aliases", path), namespace);
 
 		aliases = lappend(aliases, unconstify(char *, alias));
 	}
@@ -295,7 +211,7 @@ parse_name(Parser *parser, AvroType *type, const JsonbValue *json, const AvroPat
 
 	if (has_attribute(json, "namespace"))
 		parser->namespace = name_attribute(json, "namespace", path);
-	type->full_name = qualify(name_attribute(json, "name", path), parser->namespace);
+	type->full_name = avro_qualify(name_attribute(json, "name", path), parser->namespace);
 	dot = strrchr(type->full_name, '.');
 	type->name = dot != NULL ? dot + 1 : type->full_name;
 	parser->namespace = dot != NULL ? pnstrdup(type->full_name, dot - type->full_name) : "";
@@ -303,7 +219,8 @@ parse_name(Parser *parser, AvroType *type, const JsonbValue *json, const AvroPat
 	type->label = psprintf("%s %s", type->label, type->full_name);
 
 	check_spelling(parser, type->full_name, ".", path);
-	if (kind_of(parser->strict ? type->name : type->full_name) <= AVRO_STRING || find_named(parser, type->full_name))
+	if (avro_kind_of(parser->strict ? type->name : type->full_name) <= AVRO_STRING ||
+	    find_named(parser, type->full_name))
 		invalid(path, "type \"%s\" is already defined", type->full_name);
 	if (list_length(parser->named) == MAX_NAMED_TYPES)
 		invalid(path, "more than %d named types", MAX_NAMED_TYPES);
@@ -322,7 +239,7 @@ parse_field(Parser *parser, AvroMember *field, const JsonbValue *json, const Avr
 	*path = (AvroPath){record_path, field->name};
 	field->type = parse_type(parser, required(json, "type", path), path);
 	field->aliases = parse_aliases(json, "", path);
-	field->default_value = attribute(json, "default");
+	field->default_value = avro_attribute(json, "default");
 	if (parser->strict && field->default_value != NULL)
 	{
 		parser->fields = lappend(parser->fields, field);
@@ -420,21 +337,20 @@ is_quoted(const JsonbValue *value)
 static bool
 parse_decimal(const Parser *parser, AvroType *type, const JsonbValue *json, const AvroPath *path)
 {
-	if (parser->strict && (is_quoted(attribute(json, "precision")) || is_quoted(attribute(json, "scale"))))
+	if (parser->strict && (is_quoted(avro_attribute(json, "precision")) || is_quoted(avro_attribute(json, "scale"))))
 		invalid(path, "\"precision\" and \"scale\" must be numbers, without quotes");
 	type->precision = int_attribute(json, "precision");
 	type->scale = has_attribute(json, "scale") ? int_attribute(json, "scale") : 0;
 	if (type->kind == AVRO_FIXED && type->precision > (8.0 * type->size - 1) * log10(2))
 		return false;
-	return type->precision > 0 && type->precision <= AVRO_MAX_PRECISION && type->scale >= 0 &&
-	       type->scale <= type->precision;
+	return type->precision > 0 && type->scale >= 0 && type->scale <= type->precision;
 }
 
 /* The specification has an unknown or invalid logical type ignored. */
 static void
 parse_logical(const Parser *parser, AvroType *type, const JsonbValue *json, const AvroPath *path)
 {
-	JsonbValue *value = attribute(json, "logicalType");
+	JsonbValue *value = avro_attribute(json, "logicalType");
 
 	if (!is_quoted(value))
 		return;
@@ -446,11 +362,14 @@ parse_logical(const Parser *parser, AvroType *type, const JsonbValue *json, cons
 		if (logical_types[i].kind != type->kind || avro_compare_keys(avro_string_of(value), avro_bytes(name)) != 0)
 			continue;
 		if ((logical == AVRO_DECIMAL && !parse_decimal(parser, type, json, path)) ||
-		    (logical == AVRO_DURATION && type->size != AVRO_DURATION_SIZE))
+		    (logical == AVRO_DURATION && type->size != AVRO_DURATION_SIZE) ||
+		    (logical == AVRO_UUID && type->kind == AVRO_FIXED && type->size != UUID_SIZE))
 			return;
 		if (logical == AVRO_DECIMAL)
 			name = psprintf("decimal(%d,%d)", type->precision, type->scale);
-		type->logical = logical;
+		type->meaning = logical;
+		if (!logical_types[i].unconverted && type->precision <= AVRO_MAX_PRECISION)
+			type->logical = logical;
 		type->unit = logical_types[i].unit;
 		type->label = type->kind == AVRO_FIXED ? psprintf("%s in %s", name, type->label) : name;
 	}
@@ -462,7 +381,7 @@ parse_attributes(Parser *parser, AvroType *type, const JsonbValue *json, const A
 {
 	const char *outer_namespace = parser->namespace;
 
-	if (type->kind == AVRO_RECORD || type->kind == AVRO_ENUM || type->kind == AVRO_FIXED)
+	if (avro_is_named(type->kind))
 		parse_name(parser, type, json, path);
 	if (type->kind == AVRO_RECORD)
 		parse_members(parser, type, array_attribute(json, "fields", path), path);
@@ -497,7 +416,7 @@ parse_type(Parser *parser, const JsonbValue *json, const AvroPath *path)
 	{
 		const char *name = as_name(is_object ? required(json, "type", path) : json, "type", path);
 
-		kind = strcmp(name, "error") == 0 ? AVRO_RECORD : kind_of(name);
+		kind = avro_kind_of(name);
 		if (kind == AVRO_UNION || (kind > AVRO_STRING && !is_object))
 			return parse_reference(parser, name, path);
 	}
@@ -522,12 +441,12 @@ const AvroType *
 avro_parse(const char *definition, bool strict)
 {
 	Parser parser = {.strict = strict, .namespace = ""};
-	JsonbValue json = avro_json_root(parse_json(definition));
+	JsonbValue json = avro_json_root(avro_read_definition(definition, "it"));
 	const AvroType *type = parse_type(&parser, &json, NULL);
 	StringInfo encoded = makeStringInfo();
 
 	for (int i = 0; i < list_length(parser.fields); i++)
-		avro_encode_default(list_nth(parser.fields, i), list_nth(parser.field_paths, i), true, MAX_DEFAULT_SIZE,
+		avro_encode_default(list_nth(parser.fields, i), list_nth(parser.field_paths, i), true, AVRO_MAX_DEFAULT,
 		                    encoded);
 	return type;
 }

@@ -1,6 +1,6 @@
 /*
  * schema_avro.c
- *		acemq.avro_encode() and avro_decode(): the frame, and a cache of parsed schemas.
+ *		acemq.avro_encode(), avro_decode() and avro_bundle(): the frame, and a cache of parsed schemas.
  *
  * A trigger turns every change of the registry into a relcache invalidation, which drops the
  * cache.  PostgreSQL delivers it to other sessions and standbys at commit, and to the changing
@@ -14,7 +14,9 @@
 #include "db/sql_args.h"
 #include "schema_compatibility.h"
 
+#include "catalog/pg_type.h"
 #include "libpq/pqformat.h"
+#include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
 #include "utils/inval.h"
@@ -22,11 +24,15 @@
 
 PG_FUNCTION_INFO_V1(acemq_avro_encode);
 PG_FUNCTION_INFO_V1(acemq_avro_decode);
+PG_FUNCTION_INFO_V1(acemq_avro_bundle);
 PG_FUNCTION_INFO_V1(acemq_schema_registry_changed);
 
 /* A zero byte and the id, big-endian. */
 #define FRAME_LEN 5
 #define NO_FRAME  "the body does not begin with a zero byte and a schema id"
+
+/* Beyond acemq.max_body_size, jsonb may be at most this many times larger than its Avro. */
+#define MAX_EXPANSION 1000
 
 #define KEY_SIZE (16 + 4 * SCHEMA_MAX_SUBJECT)
 
@@ -202,17 +208,40 @@ read_frame(const char *body, int len, int32 *id)
 	return true;
 }
 
+/* The most jsonb that a body may become.  A few bytes must not be able to claim all of acemq.max_payload_size. */
+static int
+max_decoded_size(int len)
+{
+	int64 limit = Min(acemq_max_payload_size * (int64) 1024, ACEMQ_BODY_SIZE_LIMIT);
+
+	limit = Min(limit, len * (int64) MAX_EXPANSION);
+	return (int) Max(limit, acemq_max_body_size * (int64) 1024);
+}
+
 static Jsonb *
 decode(Schema *writer, Schema *reader, const char *body, int len)
 {
-	return avro_decode(type_of(writer), type_of(reader), body + FRAME_LEN, len - FRAME_LEN, acemq_max_body_size * 1024);
+	return avro_decode(type_of(writer), type_of(reader), body + FRAME_LEN, len - FRAME_LEN, max_decoded_size(len));
+}
+
+/* Raise the error now that a receiver with our settings would get. */
+static void
+check_readable(Schema *schema, const char *body, int len)
+{
+	MemoryContext caller = CurrentMemoryContext;
+
+	MemoryContextSwitchTo(AllocSetContextCreate(caller, "Avro check", ALLOCSET_DEFAULT_SIZES));
+	(void) decode(schema, schema, body, len);
+	MemoryContextDelete(MemoryContextSwitchTo(caller));
 }
 
 Datum
 acemq_avro_encode(PG_FUNCTION_ARGS)
 {
+	int max_size = Min(acemq_max_body_size, acemq_max_payload_size) * 1024;
 	StringInfoData body;
 	Schema *schema;
+	int64 decoded_size;
 
 	arg_not_null(fcinfo, 1, "value");
 	refresh_cache();
@@ -220,7 +249,9 @@ acemq_avro_encode(PG_FUNCTION_ARGS)
 	pq_begintypsend(&body);
 	pq_sendint8(&body, 0);
 	pq_sendint32(&body, schema->id);
-	avro_encode(type_of(schema), PG_GETARG_JSONB_P(1), VARHDRSZ + acemq_max_body_size * 1024, &body);
+	decoded_size = avro_encode(type_of(schema), PG_GETARG_JSONB_P(1), VARHDRSZ + max_size, &body);
+	if (decoded_size > max_decoded_size(body.len - VARHDRSZ))
+		check_readable(schema, body.data + VARHDRSZ, body.len - VARHDRSZ);
 	PG_RETURN_BYTEA_P(pq_endtypsend(&body));
 }
 
@@ -243,6 +274,28 @@ acemq_avro_decode(PG_FUNCTION_ARGS)
 	writer = schema_of_id(id, false);
 	reader = PG_ARGISNULL(1) ? writer : schema_of_arguments(fcinfo, 1, 2);
 	PG_RETURN_JSONB_P(decode(writer, reader, VARDATA_ANY(body), VARSIZE_ANY_EXHDR(body)));
+}
+
+Datum
+acemq_avro_bundle(PG_FUNCTION_ARGS)
+{
+	char *definition = text_to_cstring(schema_definition_arg(fcinfo, 0));
+	List *others = NIL;
+	Datum *elements;
+	bool *nulls;
+	int count;
+
+	arg_not_null(fcinfo, 1, "others");
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(1), TEXTOID, -1, false, TYPALIGN_INT, &elements, &nulls, &count);
+	for (int i = 0; i < count; i++)
+	{
+		if (nulls[i])
+			ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+			                errmsg("element %d of argument \"others\" must not be null", i + 1),
+			                errhint("Pass the text of one schema file in each element.")));
+		others = lappend(others, TextDatumGetCString(elements[i]));
+	}
+	PG_RETURN_TEXT_P(cstring_to_text(avro_bundle(definition, others)));
 }
 
 Jsonb *

@@ -16,6 +16,7 @@
 #include "funcapi.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 
 PG_FUNCTION_INFO_V1(acemq_schema_check);
 
@@ -44,7 +45,16 @@ typedef struct Problem
 	int32 version; /* 0: the definition itself is at fault */
 	const char *path;
 	const char *text;
+	const char *hint; /* or NULL */
 } Problem;
+
+/* One comparison of a definition with a subject's versions.  Problems are passed on at once, and not collected. */
+typedef struct Check
+{
+	text *subject;
+	const Level *level;
+	ReturnSetInfo *result; /* receives the problems; if NULL, the first is raised as an error */
+} Check;
 
 static const Level *
 level_named(const char *name)
@@ -107,24 +117,35 @@ schema_store_level(text *subject, const text *name)
 }
 
 static void
-add_problem(List **problems, int32 version, const char *path, const char *text)
+report(const Check *check, Problem problem)
 {
-	Problem *problem = palloc(sizeof(Problem));
+	const char *path = problem.path != NULL ? problem.path : "$";
+	Datum values[] = {Int32GetDatum(problem.version), CStringGetTextDatum(path), CStringGetTextDatum(problem.text)};
+	bool nulls[] = {problem.version == 0, false, false};
 
-	*problem = (Problem){version, path != NULL ? path : "$", text};
-	*problems = lappend(*problems, problem);
+	if (check->result == NULL)
+		ereport(
+		    ERROR,
+		    (errcode(ERRCODE_ACEMQ_SCHEMA_REFUSED),
+		     errmsg("could not register a schema for subject \"%s\" at compatibility level %s: %s%s",
+		            text_to_cstring(check->subject), check->level->name,
+		            problem.version != 0 ? psprintf("version %d, %s: ", problem.version, path) : "", problem.text),
+		     problem.hint != NULL
+		         ? errhint("%s", problem.hint)
+		         : errhint("List all problems with acemq.schema_check(). For a breaking change, use a new subject.")));
+	tuplestore_putvalues(check->result->setResult, check->result->setDesc, values, nulls);
 }
 
-/* Parse a registered version, or strictly the new definition (version 0).  NULL after adding a problem. */
+/* Parse a registered version, or strictly the new definition (version 0).  NULL after reporting a problem. */
 static const AvroType *
-parse(const char *format, const char *definition, int32 version, List **problems)
+parse(const Check *check, const char *format, const char *definition, int32 version)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	const AvroType *volatile type = NULL;
 
 	if (!schema_format_is_avro(format))
 	{
-		add_problem(problems, version, NULL, psprintf("format \"%s\" cannot be checked, only \"avro\"", format));
+		report(check, (Problem){version, NULL, psprintf("format \"%s\" cannot be checked, only \"avro\"", format)});
 		return NULL;
 	}
 	PG_TRY();
@@ -135,14 +156,14 @@ parse(const char *format, const char *definition, int32 version, List **problems
 	{
 		ErrorData *error = avro_catch(caller);
 
-		add_problem(problems, version, error->column_name, error->message);
+		report(check, (Problem){version, error->column_name, error->message, version == 0 ? error->hint : NULL});
 	}
 	PG_END_TRY();
 	return type;
 }
 
 static void
-check_reading(const AvroType *writer, const AvroType *reader, int32 version, const char *direction, List **problems)
+check_reading(const Check *check, const AvroType *writer, const AvroType *reader, int32 version, const char *direction)
 {
 	ListCell *cell;
 
@@ -150,64 +171,65 @@ check_reading(const AvroType *writer, const AvroType *reader, int32 version, con
 	{
 		const AvroProblem *problem = lfirst(cell);
 
-		add_problem(problems, version, problem->path, psprintf("%s: %s", direction, problem->text));
+		report(check, (Problem){version, problem->path, psprintf("%s: %s", direction, problem->text)});
 	}
 }
 
-/* The rows that a definition is compared with. */
-static List *
-versions_to_check(text *subject, const Level *level)
+static void
+check_version(const Check *check, const AvroType *new, Datum row)
 {
+	int32 version = schema_row_int(row, SCHEMA_VERSION);
+	const AvroType *old =
+	    parse(check, schema_row_text(row, SCHEMA_FORMAT), schema_row_text(row, SCHEMA_DEFINITION), version);
+
+	if (old != NULL && check->level->backward)
+		check_reading(check, old, new, version, "new reader, old data");
+	if (old != NULL && check->level->forward)
+		check_reading(check, new, old, version, "old reader, new data");
+}
+
+/* A subject can have thousands of versions, so only one at a time is in memory. */
+static void
+check_all_versions(const Check *check, const AvroType *new)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq schema version", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	int32 version = PG_INT32_MIN;
+	int32 id = PG_INT32_MIN;
 	Datum row;
 
-	if (level->transitive)
-		return schema_find_versions(subject);
-	return level != LEVEL_NONE && schema_find_latest(subject, &row) ? list_make1(DatumGetPointer(row)) : NIL;
+	while (schema_find_next(check->subject, version, id, &row))
+	{
+		version = schema_row_int(row, SCHEMA_VERSION);
+		id = schema_row_int(row, SCHEMA_ID);
+		check_version(check, new, row);
+		MemoryContextReset(scratch);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
 }
 
-static List *
-find_problems(text *subject, const char *format, const text *definition, const Level *level)
+static void
+check_definition(const Check *check, const char *format, const text *definition)
 {
-	List *problems = NIL;
-	const AvroType *new = parse(format, text_to_cstring(definition), 0, &problems);
-	ListCell *cell;
+	const AvroType *new = parse(check, format, text_to_cstring(definition), 0);
+	Datum row;
 
-	if (new == NULL)
-		return problems;
-	foreach (cell, versions_to_check(subject, level))
-	{
-		Datum row = PointerGetDatum(lfirst(cell));
-		int32 version = schema_row_int(row, SCHEMA_VERSION);
-		const AvroType *old =
-		    parse(schema_row_text(row, SCHEMA_FORMAT), schema_row_text(row, SCHEMA_DEFINITION), version, &problems);
-
-		if (old != NULL && level->backward)
-			check_reading(old, new, version, "new reader, old data", &problems);
-		if (old != NULL && level->forward)
-			check_reading(new, old, version, "old reader, new data", &problems);
-	}
-	return problems;
+	if (new == NULL || check->level == LEVEL_NONE)
+		return;
+	if (check->level->transitive)
+		check_all_versions(check, new);
+	else if (schema_find_latest(check->subject, &row))
+		check_version(check, new, row);
 }
 
 void
 schema_enforce_level(const SchemaEntry *entry)
 {
-	const Level *level = level_of(entry->subject);
-	const Problem *first;
-	List *problems;
+	Check check = {entry->subject, level_of(entry->subject)};
 
-	if (level == LEVEL_NONE)
-		return;
-	problems = find_problems(entry->subject, text_to_cstring(entry->format), entry->definition, level);
-	if (problems == NIL)
-		return;
-	first = linitial(problems);
-	ereport(ERROR,
-	        (errcode(ERRCODE_ACEMQ_SCHEMA_REFUSED),
-	         errmsg("could not register a schema for subject \"%s\" at compatibility level %s: %s%s",
-	                text_to_cstring(entry->subject), level->name,
-	                first->version != 0 ? psprintf("version %d, %s: ", first->version, first->path) : "", first->text),
-	         errhint("List all problems with acemq.schema_check(). For a breaking change, use a new subject.")));
+	if (check.level != LEVEL_NONE)
+		check_definition(&check, text_to_cstring(entry->format), entry->definition);
 }
 
 void
@@ -241,21 +263,11 @@ schema_warn_if_reverting(const SchemaEntry *entry)
 Datum
 acemq_schema_check(PG_FUNCTION_ARGS)
 {
-	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	text *subject = schema_subject_arg(fcinfo, 0);
 	text *definition = schema_definition_arg(fcinfo, 1);
 	const Level *level = PG_ARGISNULL(2) ? level_of(subject) : level_named(text_to_cstring(PG_GETARG_TEXT_PP(2)));
-	ListCell *cell;
 
 	InitMaterializedSRF(fcinfo, 0);
-	foreach (cell, find_problems(subject, "avro", definition, level))
-	{
-		const Problem *problem = lfirst(cell);
-		Datum values[] = {Int32GetDatum(problem->version), CStringGetTextDatum(problem->path),
-		                  CStringGetTextDatum(problem->text)};
-		bool nulls[] = {problem->version == 0, false, false};
-
-		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
-	}
+	check_definition(&(Check){subject, level, (ReturnSetInfo *) fcinfo->resultinfo}, "avro", definition);
 	return (Datum) 0;
 }

@@ -343,6 +343,15 @@ check_same_row(const Import *import, Datum row)
 {
 	int32 version = schema_row_int(row, SCHEMA_VERSION);
 
+	/* Confluent's registry gives equal definitions one id, whatever their subjects. */
+	if (!same_definition(&import->entry, row) &&
+	    strcmp(schema_row_text(row, SCHEMA_FINGERPRINT), text_to_cstring(import->entry.fingerprint)) == 0)
+		ereport(ERROR,
+		        (errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("the schema id %d is taken", import->id),
+		         errdetail("The same definition is version %d of subject \"%s\".", version,
+		                   schema_row_text(row, SCHEMA_SUBJECT)),
+		         errhint("An id can belong to only one subject. Skip this import, since the id already stands for "
+		                 "this definition. To write messages with the id, use the subject and version that have it.")));
 	if (!same_definition(&import->entry, row))
 		ereport(ERROR,
 		        (errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("the schema id %d is taken", import->id),

@@ -84,6 +84,10 @@ static SavedPlan versions = {ROWS "WHERE subject = $1 ORDER BY schema_version, i
 static SavedPlan latest = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 1", 1, {TEXTOID}};
 static SavedPlan by_version = {
     ROWS "WHERE subject = $1 AND schema_version = $2 ORDER BY id DESC LIMIT 1", 2, {TEXTOID, INT4OID}};
+static SavedPlan next = {ROWS
+                         "WHERE subject = $1 AND (schema_version, id) > ($2, $3) ORDER BY schema_version, id LIMIT 1",
+                         3,
+                         {TEXTOID, INT4OID, INT4OID}};
 static SavedPlan recent = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 20", 1, {TEXTOID}};
 static SavedPlan highest = {ROWS "ORDER BY id DESC LIMIT 1", 0, {0}};
 
@@ -169,10 +173,10 @@ schema_find_entry(const SchemaEntry *entry, Datum *row)
 	                row);
 }
 
-List *
-schema_find_versions(text *subject)
+bool
+schema_find_next(text *subject, int32 version, int32 id, Datum *row)
 {
-	return find_rows(&versions, (Datum[]){PointerGetDatum(subject)});
+	return find_row(&next, (Datum[]){PointerGetDatum(subject), Int32GetDatum(version), Int32GetDatum(id)}, row);
 }
 
 List *
@@ -287,7 +291,7 @@ acemq_schema_versions(PG_FUNCTION_ARGS)
 	/* First, for its lock keeps the columns what they are. */
 	table_close(our_table_open("schema_registry", AccessShareLock), NoLock);
 	InitMaterializedSRF(fcinfo, 0);
-	rows = schema_find_versions(subject);
+	rows = find_rows(&versions, (Datum[]){PointerGetDatum(subject)});
 	foreach (cell, rows)
 		result_add_row(fcinfo, PointerGetDatum(lfirst(cell)));
 	return (Datum) 0;

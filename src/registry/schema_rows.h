@@ -71,10 +71,10 @@ extern Datum schema_get_version(text *subject, int32 version);
 extern int32 schema_max_id(void);
 extern int32 schema_max_version(text *subject);
 
-/* All rows of a subject, in the order of their versions. */
-extern List *schema_find_versions(text *subject);
+/* The subject's row that follows this version and id, in the order of versions. */
+extern bool schema_find_next(text *subject, int32 version, int32 id, Datum *row);
 
-/* Its last 20, the latest first. */
+/* The last 20 rows of a subject, the latest first. */
 extern List *schema_find_recent(text *subject);
 
 /* Fields of a row. */

@@ -42,7 +42,7 @@ def dumps(value):
 @contextlib.contextmanager
 def raises(sqlstate, text=""):
     with pytest.raises(psycopg2.Error) as caught:
-        yield
+        yield caught
     assert caught.value.pgcode == sqlstate and text in caught.value.diag.message_primary, caught.value
 
 
@@ -50,7 +50,7 @@ class Schema:
     """A schema that is registered, by default under a subject of its own.  Data has no frame."""
 
     def __init__(self, database, schema, subject=None):
-        self.database, self.subject = database, subject or uuid.uuid4().hex
+        self.database, self.definition, self.subject = database, schema, subject or uuid.uuid4().hex
         self.id = database.value("SELECT id FROM acemq.schema_register(%s, 'avro', %s)",
                                  (self.subject, json.dumps(schema)))
         self.frame = b"\0" + self.id.to_bytes(4, "big")

@@ -91,7 +91,8 @@ exercise(const char *at, const char *end)
 {
 	const char *definition = next_text(&at, end);
 	const AvroType *writer = avro_parse(definition, false);
-	const AvroType *reader = avro_parse(next_text(&at, end), !only_data);
+	char *other = next_text(&at, end);
+	const AvroType *reader = avro_parse(other, !only_data);
 	Datum json = CStringGetDatum(next_text(&at, end));
 	StringInfo encoded = makeStringInfo();
 	Jsonb *value;
@@ -106,9 +107,10 @@ exercise(const char *at, const char *end)
 		if (avro_problems(writer, avro_parse(definition, false)) != NIL)
 			abort();
 		(void) avro_problems(writer, reader);
+		(void) avro_bundle(definition, list_make1(other));
 		value = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, json));
 	}
-	avro_encode(writer, value, MAX_SIZE, encoded);
+	(void) avro_encode(writer, value, MAX_SIZE, encoded);
 	own_data = true;
 	(void) decode(writer, writer, encoded->data, encoded->len, MAX_SIZE);
 	own_data = false;

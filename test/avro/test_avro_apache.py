@@ -4,6 +4,7 @@ import collections
 import io
 import json
 import random
+import re
 
 import avro.compatibility
 import avro.errors
@@ -42,6 +43,11 @@ def compatible(writer, reader):
     return result.compatibility is avro.compatibility.SchemaCompatibilityType.compatible
 
 
+def accepted(problems):
+    """Apache's checker accepts the changes that can lose a value."""
+    return all(re.search("rounding large values|unless they are UTF-8", problem) for _, _, problem in problems)
+
+
 def test_values_agree_in_both_directions(database, long_run):
     for seed in range(3000 if long_run else 200):
         generator = Generator(random.Random(seed))
@@ -64,8 +70,8 @@ def test_verdicts_and_resolved_values_agree(database, long_run):
             assert ours.check(changed, "none"), seed
             seen["invalid"] += 1
             continue
-        assert (not ours.check(changed, "forward")) == compatible(new, old), seed
-        assert (not ours.check(changed, "backward")) == compatible(old, new), seed
+        assert accepted(ours.check(changed, "forward")) == compatible(new, old), seed
+        assert accepted(ours.check(changed, "backward")) == compatible(old, new), seed
         if not compatible(old, new):
             seen["incompatible"] += 1
             continue

@@ -4,6 +4,7 @@ import json
 import random
 from decimal import Decimal
 
+import psycopg2.errors
 import pytest
 
 from avro_support import Schema, array, logical, raises, record, varint
@@ -93,6 +94,19 @@ def test_other_forms(database, schema, value, decoded):
     ([DATE, "long"], 5, 1), ([DATE, MICROS], "2024-01-01T10:00:00Z", 1), ([DURATION, "string"], "5", 1),
     ([record("A", x="int", y=("int", 0)), record("B", x="int")], {"x": 1}, 1),
     ([record("A", x="int"), MAP], {"x": 1, "y": 2}, 1),
+    (["null", "float", "double"], 19.99, 2), (["float", "double"], 10 ** 30, 1), (["float", "long"], 3 * 10 ** 10, 1),
+    (["double", "long"], 1234567890123456800, 1), (["double", "long"], 2 ** 60, 1), (["double", "long"], 10 ** 18, 0),
+    (["float", MONEY], 19.99, 1), (["double", MONEY], 19.99, 0), ([MONEY, "double"], 0.001, 1),
+    ([logical("int", "time-millis"), logical("long", "time-micros")], "09:30:00.000001", 1),
+    ([MILLIS, "string"], "2024-01-01T00:00:00.0001+00:00", 1), ([MILLIS, "string"], "2024-01-01T00:00:00.1000-05", 0),
+    ([MICROS, "string"], "2024-01-01T00:00:00.0000001Z", 1), ([MICROS, "string"], "2024-01-01T00:00:00", 1),
+    (["bytes", MILLIS], "2024-01-01T00:00:00.0001Z", 1), (["bytes", "string"], "\\xAB", 1),
+    (["bytes", UUID], "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11", 1),
+    ([record("A", x=UUID), record("B", x="string")], {"x": "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11"}, 1),
+    ([record("A", x=MICROS), record("B", x=LOCAL)], {"x": "2024-01-01T00:00:00"}, 1),
+    ([record("A", x=array("float")), record("B", x=array("double"))], {"x": [0.5, 19.99]}, 1),
+    ([record("A", x="float"), record("B", x="double", y=("int", 0))], {"x": 0.123456789012}, 1),
+    ([record("A", x="float", y=("int", 0)), record("B", x="float")], {"x": 19.99}, 1),
 ])
 def test_the_branch_that_keeps_the_value_is_chosen(database, union, value, branch):
     assert Schema(database, union).encode(value)[:1] == varint(branch)
@@ -194,12 +208,40 @@ def test_size_and_work_are_bounded(database, request):
     database.sql("SET acemq.max_body_size = '64kB'")
     huge, text = Schema(database, doubling(60)), Schema(database, "string")
     assert len(text.decode(text.encode("x" * 65_000))) == 65_000
-    alike = Schema(database, record("A", x=["A", record("B", x=["A", "B"])]))
     for call in (lambda: huge.decode(b""), lambda: huge.decode(b"", Schema(database, record("T60"))),
-                 lambda: huge.encode({}), lambda: alike.encode(json.loads('{"x":' * 60 + "1" + "}" * 60)),
-                 lambda: text.encode("x" * 66_000), lambda: text.decode(varint(66_000) + b"x" * 66_000)):
+                 lambda: huge.encode({}), lambda: text.encode("x" * 66_000)):
         with raises("54000"):
             call()
+
+
+@pytest.mark.parametrize("max_payload_size", ["128MB", "256kB", "1kB"])
+@pytest.mark.parametrize("name", ["quantity", "x" * 1000], ids=["short", "long"])
+def test_what_can_be_encoded_can_be_decoded(database, request, max_payload_size, name):
+    request.addfinalizer(database.close)
+    database.sql("SET acemq.max_body_size = '64kB'; SET acemq.max_payload_size = %s", (max_payload_size,))
+    schema = Schema(database, array(record(**{name: ("int", 1)})))
+    sent = []
+    for count in (2 ** power for power in range(18)):
+        try:
+            data = schema.encode([{}] * count)
+        except psycopg2.errors.ProgramLimitExceeded:
+            continue
+        assert len(data) < database.value("SELECT pg_size_bytes(%s)", (max_payload_size,))
+        assert len(schema.decode(data)) == count
+        sent.append(count)
+    assert sent[-1] == {"128MB": (32768, 256), "256kB": (4096, 128), "1kB": (512, 32)}[max_payload_size][len(name) > 8]
+
+
+def test_nested_unions_take_no_exponential_time(database):
+    """Each level fits A until its last field.  Work of 2 ** 200 steps would hit the test's timeout."""
+    schema = Schema(database, record("A", x=["null", "A", record("B", x=["null", "A", "B"], y="string")], y="int"))
+    value, wrong = None, 1
+    for _ in range(200):
+        value, wrong = {"x": value, "y": "b"}, {"x": wrong, "y": "b"}
+    assert schema.decode(schema.encode({"x": value, "y": 1})) == {"x": value, "y": 1}
+    with raises("22023", ".x.x: this number"):
+        schema.encode({"x": wrong, "y": 1})
+    assert schema.check(record("Top", a=(schema.definition, {"x": value, "y": 1})), "none") == []
 
 
 def test_cancel(database, request):
@@ -209,6 +251,16 @@ def test_cancel(database, request):
     for call, argument in (("avro_decode(%s)", huge.frame), ("avro_encode(%s, '{}')", huge.subject)):
         with raises("57014"):
             database.sql(f"SET LOCAL statement_timeout = 20; SELECT acemq.{call}", (argument,))
+
+
+@pytest.mark.parametrize("encoding", ["UTF8", "LATIN1", "SQL_ASCII"])
+def test_names_with_escapes(cluster, encoding):
+    size = {"type": "enum", "name": "E", "symbols": ["klein", "groß", "a\\b"]}
+    schema = record(größe=size, maß=("E", "groß"), r=(record("S", ü="E"), {"ü": "a\\b"}))
+    with cluster.encoded_database("avro_names", encoding) as cursor:
+        cursor.execute("SELECT acemq.schema_register('s', 'avro', %s)", (json.dumps(schema),))
+        cursor.execute("""SELECT acemq.avro_decode(acemq.avro_encode('s', '{"größe": "groß"}'))""")
+        assert cursor.fetchall() == [({"größe": "groß", "maß": "groß", "r": {"ü": "a\\b"}},)]
 
 
 @pytest.mark.parametrize("encoding", ["LATIN1", "SQL_ASCII"])

@@ -1,8 +1,9 @@
 """Avro bodies as the payload of handlers, selectors and peek()."""
 
 import gzip
+import json
 
-from avro_support import Schema, record, varint
+from avro_support import Schema, array, record, varint
 from checks import await_until
 from consuming import await_effects, call, consume, publish, publish_all, role
 
@@ -41,6 +42,19 @@ def test_a_jsonb_handlers_message_is_parked_until_its_schema_is_imported(db):
     call(db, "schema_import", 99, "late", "AVRO", '"long"')
     publish(db, UNKNOWN_ID, **AVRO)
     await_until(lambda: (1,) in db.sql("TABLE got"), 60, "the running handler finds the schema")
+
+
+def test_a_message_whose_jsonb_exceeds_the_body_limit_arrives(db):
+    line = {"order_line_number": 1, "quantity_ordered": 2, "warehouse_location": "A-1", "unit_price_in_cents": 1990}
+    schema = Schema(db, array(record(**{key: "string" if value == "A-1" else "int" for key, value in line.items()})))
+    db.sql("CREATE TABLE got (size int, lines int, last jsonb); CREATE FUNCTION take(jsonb) RETURNS void LANGUAGE sql"
+           " AS 'INSERT INTO got VALUES (pg_column_size($1), jsonb_array_length($1), $1 -> -1)'")
+    db.vhost.declare("q")
+    call(db, "consumer_create", "q", "q", "take")
+    db.sql("SELECT acemq.outbox_add('', 'q', acemq.avro_encode(%s, jsonb_agg(%s::jsonb)), content_type => %s)"
+           " FROM generate_series(1, 160000)", (schema.subject, json.dumps(line), AVRO["content_type"]))
+    await_until(lambda: db.sql("TABLE got"), 60, "the message is handled")
+    assert db.sql("SELECT size > 15 * 2 ^ 20, lines, last FROM got") == [(True, 160_000, line)]
 
 
 def test_selectors_read_avro_fields(db):

@@ -1,8 +1,10 @@
 """Compatibility levels, the validation of definitions, and the cache of parsed schemas."""
 
 import concurrent.futures
+import contextlib
 import json
 import os
+import re
 
 import pytest
 
@@ -51,11 +53,12 @@ def test_problems_have_version_and_path(database):
 
 
 @pytest.mark.parametrize("definition, path, problem", [
-    ('{"type": "int",\r\n}', "$", "line 2"), ('// licence\n"int"', "$", 'Token "/"'), ("{“type”: 1}", "$", "“type”"),
+    ('{"type": "int",\r\n}', "$", "line 2"), ('/* licence\n"int"', "$", "not closed"), ("{“type”: 1}", "$", "“type”"),
+    ('/* 1\n2 */ // 2\n{,}', "$", "line 3"), ('{"type": "enum", "name": "\\u0000"}', "$", "U+0000"),
     ('"\\é"', "$", "not JSON"), ("[" * 100_000, "$", "stack depth"), ("[null]", "$", "in quotes"),
     (record(a="integer"), "$.a", '"integer" is not defined'), (record(a="array"), "$.a", "object of its own"),
     (record(a=record()), "$.a", "already defined"), (record("a-b"), "$", "must match"), (record("int"), "$", "defined"),
-    (record(a=("int", "1")), "$.a", "default"), (record(a=(["int", "null"], None)), "$.a", "first type"),
+    (record(a=("int", "1")), "$.a", "default"), (record(a=(["int", "null"], True)), "$.a", "[int, null]"),
     (record(a=("bytes", "€")), "$.a", "default"), (["int", logical("int", "date")], "$", "twice"),
     ([["int"]], "$", "contain a union"), ({"type": "fixed", "name": "F", "size": -1}, "$", "size"),
     ({"type": "enum", "name": "E", "symbols": ["A", "A"]}, "$", "twice"), ({"type": "map"}, "$", '"values" is missing'),
@@ -72,6 +75,36 @@ def test_a_definition_as_windows_saves_it(database):
     database.sql(SET_LEVEL, ("windows", "full"))
     database.sql(REGISTER, ("windows", "\ufeff" + json.dumps(record(a=("int", 1)), indent="\t").replace("\n", "\r\n")))
     assert database.value("SELECT acemq.avro_decode(acemq.avro_encode('windows', '{}'))") == {"a": 1}
+
+
+def test_comments(database):
+    database.sql(SET_LEVEL, ("comments", "full"))
+    database.sql(REGISTER, ("comments", r"""/* The "licence", é */ {"type": "record", // it's "one
+        "name": "R", "fields": [{"name": "a", "type": "string", "default": "\"http://x/*y*/\\"}]} // end"""))
+    assert database.value("SELECT acemq.avro_decode(acemq.avro_encode('comments', '{}'))") == {"a": '"http://x/*y*/\\'}
+
+
+@pytest.mark.parametrize("field_type, accepted", [("int", True), ("boolean", False)])
+def test_memory_does_not_grow_with_the_versions(database, long_run, field_type, accepted):
+    def peak_megabytes():
+        with open(f"/proc/{session.get_backend_pid()}/status") as status:
+            return int(re.search(r"VmPeak:\s*(\d+)", status.read())[1]) / 1024
+
+    def wide(kind):
+        return json.dumps(record(**{f"field_{i}": kind for i in range(200)}))
+
+    subject, versions = f"wide {field_type}", 1000 if long_run else 300
+    database.sql("SELECT count(acemq.schema_import(last_id + n, %s, 'avro', %s || repeat(' ', n)))"
+                 " FROM generate_series(1, %s) n, acemq.schema_registry_seq", (subject, wide("int"), versions))
+    database.sql(SET_LEVEL, (subject, "full_transitive"))
+    session = database.connect(autocommit=True)
+    problems = "SELECT count(*) FROM acemq.schema_check(%s, %s, %s)"
+    fetch(session, problems, (subject, wide(field_type), "full"))
+    before = peak_megabytes()
+    assert fetch(session, problems, (subject, wide(field_type), None)) == [(0 if accepted else 400 * versions,)]
+    with contextlib.nullcontext() if accepted else raises("AQ009", "version 1, $.field_0"):
+        fetch(session, REGISTER, (subject, wide(field_type)))
+    assert peak_megabytes() - before < 15
 
 
 def test_an_older_version_in_another_layout_gives_a_warning(database):
@@ -184,3 +217,10 @@ def test_a_standby_follows_new_versions(cluster, database, request):
         fetch(session, "SELECT acemq.avro_encode(%s, '0', 2)", (old.subject,))
     new = Schema(database, "float", old.subject)
     await_until(lambda: encoded() == new.frame + bytes(4), 60, "the standby uses the new version")
+
+
+def test_importing_one_id_under_two_subjects(database):
+    first = Schema(database, "int")
+    with raises("23505", "is taken") as caught:
+        database.sql("SELECT acemq.schema_import(%s, 'second', 'avro', %s)", (first.id, '"int"'))
+    assert first.subject in caught.value.diag.message_detail and "Skip this import" in caught.value.diag.message_hint

@@ -1,0 +1,172 @@
+/*
+ * compatibility.c
+ *		Whether a reader's schema gets every value that a writer's schema can hold.
+ *
+ * This is stricter than schema resolution, which also allows changes that round a number or
+ * give the same bytes another meaning.
+ */
+#include "codec.h"
+
+#include "miscadmin.h"
+#include "utils/hsearch.h"
+
+#define MAX_PROBLEMS 1000
+
+typedef struct Checker
+{
+	HTAB *seen; /* pairs of records; types can be recursive */
+	List *problems;
+	StringInfo encoded_default; /* reused */
+} Checker;
+
+static void
+report(Checker *checker, const AvroPath *path, const char *text)
+{
+	AvroProblem *problem;
+
+	if (list_length(checker->problems) == MAX_PROBLEMS)
+		return;
+	problem = palloc(sizeof(AvroProblem));
+	*problem = (AvroProblem){avro_path_text(path), text};
+	checker->problems = lappend(checker->problems, problem);
+}
+
+/* The reader fills this field with its default.  A schema that was registered without a level may have a bad one. */
+static void
+check_default(Checker *checker, const AvroMember *field, const AvroPath *path)
+{
+	MemoryContext context = CurrentMemoryContext;
+
+	if (field->default_value == NULL)
+	{
+		report(checker, path, AVRO_NO_FIELD);
+		return;
+	}
+	PG_TRY();
+	{
+		avro_encode_default(field, path, true, AVRO_MAX_DEFAULT, checker->encoded_default);
+	}
+	PG_CATCH();
+	{
+		report(checker, path, avro_catch(context)->message);
+	}
+	PG_END_TRY();
+}
+
+/* The reader skips this field of the writer.  Readers ignore a writer's aliases, so they can miss a renamed field. */
+static void
+check_skipped(Checker *checker, const AvroMember *skipped, const AvroType *reader, const AvroPath *path)
+{
+	ListCell *alias;
+
+	foreach (alias, skipped->aliases)
+	{
+		const AvroMember *field = avro_member(reader, avro_bytes(lfirst(alias)));
+
+		if (field != NULL)
+			report(checker, &(AvroPath){path, field->name},
+			       psprintf("the field is written as \"%s\", which the reader does not know", skipped->name.data));
+	}
+}
+
+/* Two scalar types that resolve. */
+static void
+check_scalar(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path)
+{
+	bool uuid_as_text = writer->logical == AVRO_UUID && reader->meaning == AVRO_PLAIN;
+	const char *reason = NULL;
+
+	if (!uuid_as_text &&
+	    (writer->meaning != reader->meaning || writer->logical != reader->logical || writer->unit != reader->unit))
+		reason = "";
+	else if ((writer->kind == AVRO_INT && reader->kind == AVRO_FLOAT) ||
+	         (writer->kind == AVRO_LONG && reader->kind != AVRO_LONG))
+		reason = " without rounding large values";
+	else if (writer->kind == AVRO_BYTES && reader->kind == AVRO_STRING)
+		reason = " unless they are UTF-8";
+	if (reason != NULL)
+		report(checker, path, psprintf(AVRO_NO_TYPE "%s", writer->label, reader->label, reason));
+}
+
+static void check(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path);
+
+static void
+check_record(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path)
+{
+	const AvroType *pair[] = {writer, reader};
+	const AvroMember **targets;
+	List *missing = NIL;
+	ListCell *cell;
+	bool seen;
+
+	(void) hash_search(checker->seen, pair, HASH_ENTER, &seen);
+	if (seen)
+		return;
+	targets = avro_resolve_fields(writer, reader, &missing);
+	for (int i = 0; i < writer->count; i++)
+	{
+		if (targets[i] != NULL)
+			check(checker, writer->members[i].type, targets[i]->type, &(AvroPath){path, targets[i]->name});
+		else
+			check_skipped(checker, &writer->members[i], reader, path);
+	}
+	foreach (cell, missing)
+	{
+		const AvroMember *field = lfirst(cell);
+
+		check_default(checker, field, &(AvroPath){path, field->name});
+	}
+}
+
+/* Two types that resolve, neither of them a union. */
+static void
+check_resolved(Checker *checker, const AvroType *source, const AvroType *target, const AvroPath *path)
+{
+	if (source->kind == AVRO_RECORD)
+		check_record(checker, source, target, path);
+	else if (source->items != NULL)
+	{
+		AvroPath items = avro_every_item(source, path);
+
+		check(checker, source->items, target->items, &items);
+	}
+	else if (source->kind == AVRO_ENUM)
+	{
+		for (int i = 0; i < source->count; i++)
+			if (avro_resolve_symbol(&source->members[i], target) == NULL)
+				report(checker, path, psprintf(AVRO_NO_SYMBOL, source->members[i].name.data));
+	}
+	else
+		check_scalar(checker, source, target, path);
+}
+
+static void
+check(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path)
+{
+	int branches = writer->kind == AVRO_UNION ? writer->count : 1;
+
+	check_stack_depth();
+	for (int i = 0; i < branches && list_length(checker->problems) < MAX_PROBLEMS; i++)
+	{
+		const AvroType *source = writer->kind == AVRO_UNION ? writer->members[i].type : writer;
+		const AvroType *target = avro_resolve_type(source, writer, reader);
+
+		CHECK_FOR_INTERRUPTS();
+		if (target == NULL)
+			report(checker, path, psprintf(AVRO_NO_TYPE, source->label, reader->label));
+		else
+			check_resolved(checker, source, target, path);
+	}
+}
+
+List *
+avro_problems(const AvroType *writer, const AvroType *reader)
+{
+	HASHCTL pairs = {.keysize = 2 * sizeof(writer), .entrysize = 2 * sizeof(writer), .hcxt = CurrentMemoryContext};
+	Checker checker = {hash_create("Avro record pairs", 16, &pairs, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT), NIL,
+	                   makeStringInfo()};
+
+	check(&checker, writer, reader, NULL);
+	hash_destroy(checker.seen);
+	return checker.problems;
+}
