@@ -17,6 +17,12 @@ CREATE OR REPLACE FUNCTION acemq.avro_decode(body bytea, subject text DEFAULT NU
 COMMENT ON FUNCTION acemq.avro_decode(bytea, text, integer) IS
     'the value of a framed Avro body; with a subject, resolved to that version of it, by default the latest';
 
+CREATE OR REPLACE FUNCTION acemq.avro_bundle(definition text, others text[]) RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'acemq_avro_bundle';
+COMMENT ON FUNCTION acemq.avro_bundle(text, text[]) IS
+    'a self-contained Avro definition, with the named types that it takes from other definitions written into it';
+
 CREATE OR REPLACE FUNCTION acemq.schema_check(subject text, definition text, level text DEFAULT NULL)
     RETURNS TABLE (version integer, path text, problem text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1

@@ -203,7 +203,11 @@ BEGIN
                     WHEN (stored.subject, stored.fingerprint) <> (subject, entry.fingerprint) THEN format('the schema id %s is taken', id)
                     WHEN stored.schema_version <> version THEN format('the schema with id %s has another version', id) END;
     IF problem IS NOT NULL THEN
-        RAISE unique_violation USING MESSAGE = problem, HINT = 'Ids and versions never change: import before anything is registered.',
+        RAISE unique_violation USING MESSAGE = problem,
+            HINT = CASE WHEN stored.subject <> subject AND stored.fingerprint = entry.fingerprint
+                        THEN 'An id can belong to only one subject. Skip this import, since the id already stands for '
+                             'this definition. To write messages with the id, use the subject and version that have it.'
+                        ELSE 'Ids and versions never change: import before anything is registered.' END,
             DETAIL = format('Id %s is version %s of subject "%s".', stored.id, stored.schema_version, stored.subject);
     END IF;
     RETURN stored;
