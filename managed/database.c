@@ -33,6 +33,7 @@ static struct
 	const char *dbname;
 	PGconn *conn;
 	TimestampTz failed_at;
+	bool try_now;
 	char problem[ACEMQ_ERROR_TEXT]; /* of the current call */
 	char logged[ACEMQ_ERROR_TEXT];
 	TimestampTz logged_at;
@@ -84,18 +85,21 @@ static void
 fail_with_result(const PGresult *result)
 {
 	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
 	const char *hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
 
-	if (state == NULL)
+	if (state == NULL || message == NULL)
 	{
 		fail(PQresultErrorMessage(result));
 		return;
 	}
-	if (strcmp(state, "3F000") == 0 || strcmp(state, "42883") == 0)
-		hint = "Install acemq " ACEMQ_VERSION " with \"" PROGRAM_NAME " sql | psql\", or update the extension.";
+	/* The last is the error of _relay_heartbeat(), whose hint in 0.3.0 names no command. */
+	if (strcmp(state, "3F000") == 0 || strcmp(state, "42883") == 0 || strstr(message, "does not fit schema version"))
+		hint = "Run \"" PROGRAM_NAME " sql | psql\" as the database's owner, or with the extension run "
+		       "\"ALTER EXTENSION acemq UPDATE\".  A running relay then continues by itself.";
 	else if (strcmp(state, "42501") == 0)
 		hint = "Call acemq.grant_access(role, 'operator') for the relay's role.";
-	fail(psprintf("%s. %s", PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY), hint != NULL ? hint : ""));
+	fail(psprintf("%s. %s", message, hint != NULL ? hint : ""));
 }
 
 /*
@@ -174,7 +178,8 @@ run_transaction(const char *sql, int count, const char *const *values)
 	PGresult *rows = NULL;
 	ExecStatusType status = PGRES_COMMAND_OK;
 
-	if (!send_statement("BEGIN ISOLATION LEVEL READ COMMITTED", 0, NULL) || !send_statement(sql, count, values) ||
+	if (!send_statement("BEGIN ISOLATION LEVEL READ COMMITTED", 0, NULL) ||
+	    !send_statement("SET LOCAL lock_timeout = '800ms'", 0, NULL) || !send_statement(sql, count, values) ||
 	    !send_statement("COMMIT", 0, NULL) || !PQpipelineSync(database.conn))
 		fail(PQerrorMessage(database.conn));
 	while (database.problem[0] == '\0' && status != PGRES_PIPELINE_SYNC && await_result())
@@ -201,13 +206,20 @@ is_recent(TimestampTz time, int ms)
 	return time > after_ms(-ms) && time <= GetCurrentTimestamp();
 }
 
+void
+database_try_now(void)
+{
+	database.try_now = true;
+}
+
 PGresult *
 database_call(const char *sql, int count, const char *const *values)
 {
 	PGresult *rows = NULL;
 
-	if (is_recent(database.failed_at, RETRY_MS))
+	if (!database.try_now && is_recent(database.failed_at, RETRY_MS))
 		return NULL;
+	database.try_now = false;
 	database.problem[0] = '\0';
 	if (database.conn != NULL || connect_database())
 		rows = run_transaction(sql, count, values);

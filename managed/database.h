@@ -24,6 +24,8 @@ extern void database_hurry(void);
  * or may not have committed, and the reason has been logged.
  */
 extern PGresult *database_call(const char *sql, int count, const char *const *values);
+/* After a failure, calls fail at once for a moment.  This exempts the next one. */
+extern void database_try_now(void);
 
 /* Ends a SELECT list whose commit may be lost.  The next claim flushes it before more is sent. */
 #define NO_FLUSH ", pg_catalog.set_config('synchronous_commit', 'off', true)"

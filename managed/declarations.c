@@ -4,7 +4,8 @@
  *
  * The database turns declarations into requests.  A pass sends them one at a
  * time, on a connection of its own because some bad ones close it, and then
- * records the answers.
+ * records the answers.  The database also repairs what a slow pass has undone
+ * of another relay's work: see acemq.binding_request.
  */
 #include "declarations.h"
 
@@ -17,6 +18,8 @@
 #define RETRY_MAX_MS   60000
 /* A request that stays unanswered so often counts as refused, or it would hold the relay for ever. */
 #define MAX_LOSSES 2
+/* An older pass starts again, because the database remembers its requests for only an hour. */
+#define PASS_MAX_MS (30 * 60 * 1000)
 
 /* The result of acemq._relay_declarations(). */
 enum
@@ -39,8 +42,10 @@ static struct
 	bool holds_claims;    /* the pass was requested, not just a retry */
 	TimestampTz retry_at; /* of all declarations, which also brings back what somebody has deleted */
 	int refused_passes;
+	PGresult *drops; /* the exchanges that drop unroutable messages; NULL: not read yet */
 
 	PGresult *requests; /* NULL: no pass is under way */
+	TimestampTz expires_at;
 	int next;
 	int losses;
 	bool refused;
@@ -69,15 +74,31 @@ topology_is_pending(void)
 	return applier.requested || applier.holds_claims;
 }
 
-/* Asked each time, since another relay may have applied a change.  In doubt the message is kept. */
+const char *
+declarations_problem(void)
+{
+	return link_problem(applier.link);
+}
+
+void
+declarations_forget_drops(void)
+{
+	PQclear(applier.drops);
+	applier.drops = NULL;
+}
+
+/* One round trip serves all the returns of a batch.  In doubt the message is kept. */
 bool
 topology_drops_unroutable(const char *exchange)
 {
-	PGresult *result = database_call("SELECT acemq._relay_drops($1)", 1, &exchange);
-	bool drops = result != NULL && result_int(result, 0, 0, false);
-
-	PQclear(result);
-	return drops;
+	if (applier.drops == NULL)
+		applier.drops = database_call("SELECT name FROM acemq.topology"
+		                              " WHERE kind = 'exchange' AND definition ->> 'unroutable' = 'drop'",
+		                              0, NULL);
+	for (int row = 0; row < PQntuples(applier.drops); row++)
+		if (strcmp(PQgetvalue(applier.drops, row, 0), exchange) == 0)
+			return true;
+	return false;
 }
 
 static bool
@@ -85,7 +106,8 @@ begin_pass(void)
 {
 	MemoryContext caller;
 
-	applier.requests = database_call("SELECT * FROM acemq._relay_declarations($1)", 1,
+	applier.expires_at = after_ms(PASS_MAX_MS);
+	applier.requests = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_declarations($1)", 1,
 	                                 (const char *[]){applier.all || !applier.requested ? "t" : "f"});
 	if (applier.requests == NULL)
 		return false;
@@ -183,7 +205,7 @@ topology_shutdown(void)
 static void
 finish_pass(void)
 {
-	PQclear(database_call("SELECT acemq._relay_declared($1, $2)", 2,
+	PQclear(database_call("SELECT acemq._relay_declared($1, $2)" NO_FLUSH, 2,
 	                      (const char *[]){applier.revisions->data, applier.errors->data}));
 	applier.refused_passes = applier.holds_claims ? 1 : applier.refused_passes + 1;
 	applier.retry_at = after_ms(applier.refused ? backoff_delay_ms(applier.refused_passes, RETRY_FIRST_MS, RETRY_MAX_MS)
@@ -196,6 +218,11 @@ topology_step(void)
 {
 	TimestampTz now = GetCurrentTimestamp();
 
+	if (applier.requests != NULL && now >= applier.expires_at)
+	{
+		topology_shutdown();
+		declarations_request(true);
+	}
 	if (applier.requests == NULL)
 		return (applier.requested || now >= applier.retry_at) && begin_pass();
 	if (applier.next < PQntuples(applier.requests))

@@ -8,6 +8,10 @@
  * waiting rows of its lane are released with it, and all reports are committed
  * before the next claim.  So the table alone decides what is sent next, and
  * another relay can take over at any moment.
+ *
+ * A row is published only while its lease is known to last.  The database says
+ * how long that is, and we count it from before the call, so that a relay that
+ * was frozen at any point errs on the safe side.
  */
 #include "sender.h"
 
@@ -75,6 +79,7 @@ typedef struct Message
 	Doubt doubt;
 	bool in_flight;
 	bool maybe_sent;
+	TimestampTz leased_until;  /* by our clock, at least */
 	TimestampTz due_at;        /* by our clock */
 	TimestampTz ladder_due_at; /* by our clock; 0: not for the ladder */
 	bool on_rung;
@@ -106,6 +111,7 @@ static struct
 	bool may_claim;
 	TimestampTz claim_at;  /* not before */
 	TimestampTz report_at; /* not after; 0: nothing to report */
+	TimestampTz stuck_since;
 } sender;
 
 #define COUNT(counter) pg_atomic_fetch_add_u64(&options.slot->counter, 1)
@@ -134,6 +140,42 @@ sender_ids(void)
 	dlist_foreach (iter, &sender.messages)
 		array_add_int(ids, dlist_container(Message, node, iter.cur)->id);
 	return ids->data;
+}
+
+void
+sender_renewed(TimestampTz until)
+{
+	dlist_iter iter;
+
+	dlist_foreach (iter, &sender.messages)
+	{
+		Message *message = dlist_container(Message, node, iter.cur);
+
+		message->leased_until = until == 0 ? 0 : Max(message->leased_until, until);
+	}
+}
+
+TimestampTz
+sender_stuck_since(void)
+{
+	return sender.stuck_since;
+}
+
+static void
+note_stuck(bool stuck)
+{
+	sender.stuck_since = stuck ? earlier_deadline(sender.stuck_since, GetCurrentTimestamp()) : 0;
+}
+
+const char *
+sender_unconfirmed(int ms)
+{
+	Publish *oldest;
+
+	if (publisher_in_flight(options.publisher) == 0)
+		return NULL;
+	oldest = dlist_head_element(Publish, node, publisher_publishes(options.publisher));
+	return publisher_is_overdue(options.publisher, oldest, ms) ? ((Message *) oldest->token)->wire.message_id : NULL;
 }
 
 /* A batch is half the window, so that the broker has work during a claim. */
@@ -202,7 +244,7 @@ join_lane(const char *name)
 
 /* Copy a claimed row to the end of the list. */
 static void
-add_message(const PGresult *rows, int row)
+add_message(const PGresult *rows, int row, TimestampTz leased_until)
 {
 	MemoryContext caller =
 	    MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "message", ALLOCSET_SMALL_SIZES));
@@ -218,6 +260,7 @@ add_message(const PGresult *rows, int row)
 	                     .strict = result_int(rows, row, COL_STRICT, false),
 	                     .doubt = result_int(rows, row, COL_DOUBTED, false) ? DOUBT_DESTINATION : DOUBT_NONE,
 	                     .maybe_sent = result_int(rows, row, COL_LEASED_BEFORE, false),
+	                     .leased_until = leased_until,
 	                     .due_at = result_int(rows, row, COL_DUE_AT, 0) + skew,
 	                     .ladder_due_at = ladder_due_at != 0 ? ladder_due_at + skew : 0};
 	message->wire =
@@ -281,13 +324,15 @@ claim(const char *stalled, const char *bookmark)
 	int count = PQntuples(rows);
 
 	sender.claims++;
+	declarations_forget_drops();
 	for (int row = 0; row < count; row++)
 	{
 		if (PQgetisnull(rows, row, COL_ID))
 			declarations_request(false);
 		else
-			add_message(rows, row);
+			add_message(rows, row, TimestampTzPlusMilliseconds(began, options.lease_ms));
 	}
+	note_stuck(rows == NULL || topology_is_pending());
 	PQclear(rows);
 	sender.pause_ms = count > 0 ? 0 : Min(2 * sender.pause_ms + 1, options.poll_ms);
 	sender.claim_at = after_ms(sender.pause_ms);
@@ -462,6 +507,14 @@ must_wait(const Lane *lane)
 	       publisher_wants_write(options.publisher) || (sender.alone > 0 && publisher_in_flight(options.publisher) > 0);
 }
 
+/* Another relay may have sent the message and later ones.  The next claim tells. */
+static void
+give_up_lease(Message *message)
+{
+	interrupt(message, message->maybe_sent ? "unknown" : "unsent", NULL);
+	acemq_slot_set_error(options.slot, "a lease ended before its message was sent; if this recurs, raise --lease");
+}
+
 /* Send or release each waiting message whose turn it is. */
 static void
 send_round(bool active)
@@ -479,6 +532,8 @@ send_round(bool active)
 			continue;
 		if (!active || message->claim <= message->lane->broken_at)
 			finish(message, message->maybe_sent ? "unknown" : "unsent", NULL);
+		else if (GetCurrentTimestamp() >= message->leased_until)
+			give_up_lease(message);
 		else if (message->problem != NULL && !must_wait(message->lane))
 			failed(message, psprintf("message cannot be built: invalid headers: %s", message->problem));
 		else if (message->on_rung && !choose_rung(message))
@@ -541,6 +596,7 @@ report(void)
 	}
 	result = database_call("SELECT acemq._relay_report($1, $2, $3, $4, $5)" NO_FLUSH, 5,
 	                       (const char *[]){options.name, published->data, ids->data, outcomes->data, reasons->data});
+	note_stuck(result == NULL);
 	if (result != NULL)
 		forget_finished();
 	else
@@ -575,6 +631,8 @@ sender_step(bool active, const char *bookmark)
 	if (take_outcomes())
 		return true;
 
+	if (sender.finished == 0 && (!active || topology_is_pending()))
+		note_stuck(active);
 	sender.may_claim = active && !topology_is_pending() && has_room(strcmp(stalled->data, "{}") != 0);
 	claim_due = sender.may_claim && GetCurrentTimestamp() >= sender.claim_at;
 	if (sender.finished > 0 && (claim_due || !active || GetCurrentTimestamp() >= sender.report_at))

@@ -11,6 +11,7 @@ typedef struct SenderOptions
 {
 	const char *name;  /* holder of the leases */
 	const char *lease; /* an SQL interval */
+	int lease_ms;
 	int poll_ms;
 	AcemqSlot *slot; /* for counters */
 	Link *link;      /* the caller connects it */
@@ -30,5 +31,12 @@ extern TimestampTz sender_next_deadline(void);
 /* The rows that are leased and not yet reported: how many, and an array literal of their ids. */
 extern int sender_count(void);
 extern const char *sender_ids(void);
+/* The answer to a renewal of those leases: all of them last until then.  0: one is lost. */
+extern void sender_renewed(TimestampTz until);
+
+/* Since when claims or reports fail, or wait for declarations; 0: they do not. */
+extern TimestampTz sender_stuck_since(void);
+/* The id of the oldest message in flight if it has waited so long for its confirm, else NULL. */
+extern const char *sender_unconfirmed(int ms);
 
 #endif /* ACEMQ_SENDER_H */

@@ -25,6 +25,8 @@
 
 #define HEARTBEAT_MS   1000
 #define PURGE_EVERY_MS 10000
+/* What holds up sending for so long is reported. */
+#define STUCK_MS 3000
 /* After SIGTERM, confirms are awaited for so long. */
 #define DRAIN_MS      5000
 #define PROBES        (BROKER_MAX_CHANNEL - BROKER_CHANNEL_MAIN)
@@ -97,17 +99,35 @@ last_error(void)
 	return at > slot.texts.last_error_at ? database : slot.texts.last_error;
 }
 
-/* The same for the other columns of acemq.status. */
+/* What keeps a connected relay from sending, or "". */
+static const char *
+obstacle(void)
+{
+	TimestampTz since = sender_stuck_since();
+	TimestampTz failed_at;
+	const char *database = database_last_problem(&failed_at);
+
+	if (since == 0 || since > after_ms(-STUCK_MS))
+		return "";
+	if (topology_is_pending() && declarations_problem()[0] != '\0')
+		return psprintf("could not apply declarations: %s", declarations_problem());
+	return failed_at > since ? psprintf("database: %s", database) : "messages wait for declarations to be applied";
+}
+
+/* The other columns of acemq.status, and facts for the doctor. */
 static const char *
 status(const char *state)
 {
 	static const int percentiles[] = {50, 95, 99};
+	const char *unconfirmed = sender_unconfirmed(STUCK_MS);
 	StringInfo pairs = array_create();
 
 	add_pair(pairs, "state", state);
 	add_pair(pairs, "broker", slot.texts.broker);
 	add_pair(pairs, "in_flight", psprintf("%d", publisher_in_flight(relay.publisher)));
 	add_pair(pairs, "last_error", last_error());
+	add_pair(pairs, "obstacle", obstacle());
+	add_pair(pairs, "unconfirmed", unconfirmed != NULL ? unconfirmed : "");
 	add_pair(pairs, "scheduler", acemq_scheduler_state_name(pg_atomic_read_u32(&slot.scheduler.scheduler_state)));
 	add_pair(pairs, "scheduler_problem", slot.texts.scheduler_problem);
 	add_pair(pairs, "ladder_problems", psprintf("%u", pg_atomic_read_u32(&slot.scheduler.ladder_problems)));
@@ -146,10 +166,16 @@ heartbeat(const char *state)
 {
 	const char *values[] = {ACEMQ_VERSION, relay.name, relay.lease, sender_ids(), state ? status(state) : NULL,
 	                        counters(),    bookmark()};
-	PGresult *result = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6, $7)",
-	                                 lengthof(values), values);
+	TimestampTz renewed_until = after_ms(relay.lease_ms / 2);
 	FenceState before = service.fence;
+	PGresult *result;
 
+	/* It has to get through while other calls keep failing, to report just that. */
+	database_try_now();
+	result = database_call("SELECT *, bookmark::jsonb -> 'renewed' = 'true'" NO_FLUSH
+	                       " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6, $7)",
+	                       lengthof(values), values);
+	declarations_forget_drops();
 	service.heartbeat_at = after_ms(service.heartbeat_ms);
 	service.accepted = result != NULL;
 	if (result == NULL)
@@ -158,6 +184,7 @@ heartbeat(const char *state)
 	                : result_int(result, 0, 1, true) ? FENCE_PAUSED
 	                                                 : FENCE_OPEN;
 	MyDatabaseId = (Oid) result_int(result, 0, 2, 0); /* for the connections' names */
+	sender_renewed(result_int(result, 0, 4, false) ? renewed_until : 0);
 	free(service.bookmark);
 	service.bookmark = strdup(PQgetvalue(result, 0, 3));
 	service.bookmark_at = GetCurrentTimestamp();
@@ -304,6 +331,7 @@ service_run(int poll_ms, int lease_ms)
 	service_init();
 	service.heartbeat_ms = Min(HEARTBEAT_MS, lease_ms / 4);
 	relay.lease = psprintf("%d ms", lease_ms);
+	relay.lease_ms = lease_ms;
 	relay.poll_ms = poll_ms;
 	sender_init(&relay);
 	topology_init(TopMemoryContext, &slot);

@@ -2,6 +2,7 @@
 -- of outbox_claim() and its reports, use the same leases, and expect READ COMMITTED.
 --
 -- The outbox grows and shrinks faster than its statistics, so the functions that read it fix their plans.
+-- Their lock timeout is below the default deadlock_timeout, so that in a deadlock with a migration the relay gives way.
 
 CREATE OR REPLACE FUNCTION acemq._own_identity(OUT system_identifier bigint, OUT database oid) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -26,11 +27,15 @@ LANGUAGE sql IMMUTABLE AS $$
 $$;
 COMMENT ON FUNCTION acemq._lane IS 'internal: the name of a message''s lane';
 
--- Two claims that do not see each other's leases could not keep the order of a lane.  This lock lets readers and
--- writers pass, and takes no transaction id, so an idle poll writes nothing.
+-- Two claims that do not see each other's leases could not keep the order of a lane, so a claim locks this view.
+-- ANALYZE and VACUUM would take the same lock on a table, and any role can take an advisory lock.  The mode needs no
+-- transaction id, so an idle poll writes nothing.
+CREATE OR REPLACE VIEW acemq._claim_lock AS SELECT;
+COMMENT ON VIEW acemq._claim_lock IS 'internal: locked by the one transaction that claims messages or declarations';
+
 CREATE OR REPLACE FUNCTION acemq._begin_claim() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    LOCK acemq.identity IN SHARE UPDATE EXCLUSIVE MODE NOWAIT;
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE NOWAIT;
     -- A producer's commit may not be durable yet.  This one flushes past it, and waits for synchronous standbys.
     IF current_setting('synchronous_commit') IN ('off', 'local') THEN
         SET LOCAL synchronous_commit = on;
@@ -111,7 +116,7 @@ RETURNS TABLE (
     routing_key text, content_type text, type text, version integer, correlation_id text, causation_id text, origin text,
     reply_to text, priority smallint, expiration text, persistent boolean, mandatory boolean, headers jsonb,
     properties bytea, body bytea)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
 SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
@@ -125,9 +130,12 @@ DECLARE
     due record;
 BEGIN
     PERFORM acemq._relay_check_allowed();
-    IF (SELECT fenced OR paused FROM acemq._fence()) OR NOT acemq._begin_claim() THEN
+    IF (SELECT fenced OR paused FROM acemq._fence()) THEN
         RETURN;
     END IF;
+    -- It waits, so that a claim that stays open is an error, which the relay reports, and not an empty outbox.
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+    PERFORM acemq._begin_claim();
     -- The relay has to see the warning of a commit that gave up waiting for a standby.
     SET LOCAL client_min_messages = warning;
     -- One that vanishes before the commit must not keep the lock.
@@ -181,20 +189,24 @@ COMMENT ON FUNCTION acemq._relay_claim IS 'internal: leases a batch of messages 
 --   unsent      is as it was before the claim
 --   postponed   cannot go onto the ladder now, and waits in the table until it is due or twice as old
 CREATE OR REPLACE FUNCTION acemq._relay_report(relay text, published bigint[], ids bigint[], outcomes text[], reasons text[])
-RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
     s record;
+    locked bigint[];
 BEGIN
     PERFORM acemq._relay_check_allowed();
+    -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
+    locked := ARRAY(SELECT id FROM acemq.outbox o WHERE id = ANY (published || ids) AND CASE WHEN xmax <> '0' THEN
+                        NOT EXISTS (SELECT FROM acemq.outbox WHERE id = o.id FOR UPDATE SKIP LOCKED) END);
     SELECT * INTO s FROM acemq._relay_settings();
     IF s.outbox_retention > '0' THEN
         UPDATE acemq.outbox SET published_at = at, next_attempt_at = NULL, leased_until = NULL, leased_by = NULL
-        WHERE id = ANY (published) AND leased_by = relay;
+        WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     ELSE
-        DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay;
+        DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     END IF;
     IF cardinality(ids) = 0 THEN
         RETURN;
@@ -214,33 +226,58 @@ BEGIN
                                                               extract(epoch FROM s.retry_delay_max))) END
             FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts) AS verdict (retires))
     FROM unnest(ids, outcomes, reasons) AS r (id, outcome, reason)
-    WHERE o.id = r.id AND o.leased_by = relay;
+    WHERE o.id = r.id AND o.leased_by = relay AND o.id <> ALL (locked);
 END $$;
 COMMENT ON FUNCTION acemq._relay_report IS 'internal: records what became of the messages that acemq-relay has leased';
 
+CREATE OR REPLACE FUNCTION acemq._renew_leases(relay text, lease interval, ids bigint[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+BEGIN
+    -- Another relay may be claiming the rows of an expired lease right now.
+    IF EXISTS (SELECT FROM acemq.outbox WHERE id = ANY (ids) AND leased_by = relay AND leased_until <= at) THEN
+        LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE NOWAIT;
+    END IF;
+    UPDATE acemq.outbox SET leased_until = clock_timestamp() + lease WHERE id = ANY (ARRAY(
+        SELECT id FROM acemq.outbox WHERE id = ANY (ids) AND leased_by = relay AND leased_until < at + lease / 2
+        FOR NO KEY UPDATE SKIP LOCKED));
+    RETURN count(*) = cardinality(ids) FROM acemq.outbox WHERE id = ANY (ids) AND leased_by = relay AND leased_until >= at + lease / 2;
+END $$;
+COMMENT ON FUNCTION acemq._renew_leases IS 'internal: true if the relay holds all these rows for at least half a lease from now';
+
+-- A schema serves the programs of its own and all earlier releases, so the result cannot gain columns.  The answer of
+-- _renew_leases() is therefore the bookmark's key `renewed`.
 CREATE OR REPLACE FUNCTION acemq._relay_heartbeat(
     program_version text, relay text, lease interval, holding bigint[], status text[], counters text[],
     OUT fenced boolean, OUT paused boolean, OUT database oid, INOUT bookmark text)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
 SET enable_seqscan = off SET enable_sort = off AS $$
 DECLARE
     installed constant text := substring(acemq.version() FROM 'SQL ([^ ]+)');
 BEGIN
-    IF substring(installed FROM '^[0-9]+[.][0-9]+') IS DISTINCT FROM substring(program_version FROM '^[0-9]+[.][0-9]+') THEN
-        RAISE object_not_in_prerequisite_state USING HINT = 'Update the older of the two.',
+    IF (string_to_array(installed, '.'))[1 : 2]::integer[] < (string_to_array(program_version, '.'))[1 : 2]::integer[] THEN
+        RAISE object_not_in_prerequisite_state USING HINT = 'Upgrade the schema.',
             MESSAGE = format('acemq-relay %s does not fit schema version %s', program_version, installed);
     END IF;
     PERFORM acemq._relay_check_allowed();
-    bookmark := acemq._advance_bookmark(bookmark::jsonb);
-    UPDATE acemq.outbox SET leased_until = clock_timestamp() + lease
-    WHERE id = ANY (holding) AND leased_by = relay AND leased_until < clock_timestamp() + lease / 2;
-    PERFORM acemq._relay_record(relay, jsonb_object(status), jsonb_object(counters)) WHERE status IS NOT NULL;
+    -- What fails here fails in claims or reports too.  The relay says so in its status, which has to be recorded.
+    BEGIN
+        bookmark := acemq._advance_bookmark(bookmark::jsonb) || jsonb_build_object('renewed',
+            CASE WHEN cardinality(holding) > 0 THEN acemq._renew_leases(relay, lease, holding) END);
+    EXCEPTION WHEN OTHERS THEN
+        bookmark := coalesce(bookmark::jsonb, '{}') - 'renewed';
+    END;
+    BEGIN
+        PERFORM acemq._relay_record(relay, jsonb_object(status), jsonb_object(counters)) WHERE status IS NOT NULL;
+    EXCEPTION WHEN lock_not_available THEN
+        NULL; -- sending matters more
+    END;
     SELECT f.*, own.database INTO fenced, paused, database FROM acemq._fence() f, acemq._own_identity() own;
 END $$;
 COMMENT ON FUNCTION acemq._relay_heartbeat IS 'internal: checks the version of acemq-relay, renews its leases and records its state';
 
 CREATE OR REPLACE FUNCTION acemq._relay_purge() RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
 DECLARE
     batch constant integer := 1000;
     claims bigint;
@@ -262,9 +299,18 @@ COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of expired 
 -- leaves no gap.
 CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off AS $$
+    SELECT acemq._relay_check_allowed();
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+
+    WITH wanted AS (
+        SELECT d.* FROM acemq.declaration d LEFT JOIN acemq.declaration_result r USING (revision)
+        WHERE also_applied OR r.revision IS NULL OR r.error IS NOT NULL),
+    noted AS (
+        INSERT INTO acemq.binding_request (revision, name, bound)
+        SELECT revision, name, definition @> '{"bound": true}' FROM wanted WHERE kind = 'binding')
     SELECT d.revision::text, q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL
-    FROM acemq.declaration d LEFT JOIN acemq.declaration_result r USING (revision),
+    FROM wanted d,
          jsonb_to_record(definition) AS f (type text, dead_letter boolean, queue text, destination text, exchange text,
                                            routing_key text, bound boolean, arguments jsonb),
          jsonb_extract_path_text(f.arguments, 'x-dead-letter-exchange') dlx,
@@ -276,27 +322,44 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_tim
                          (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
                          (6, NOT f.bound, 'unbind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments))
              AS q (step, needed, method, name, source, routing_key, arguments)
-    WHERE needed AND (also_applied OR r.revision IS NULL OR r.error IS NOT NULL)
+    WHERE needed
     ORDER BY step, kind, d.name
 $$;
 COMMENT ON FUNCTION acemq._relay_declarations IS 'internal: the requests to the broker that declarations stand for, in order';
 
 CREATE OR REPLACE FUNCTION acemq._relay_declared(revisions uuid[], errors text[]) RETURNS void
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
+    SELECT acemq._relay_check_allowed();
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+
+    -- If the relay has sent the opposite of what is declared by now, a new revision makes that pending again.
+    WITH answered AS (
+        DELETE FROM acemq.binding_request
+        WHERE (revision, requested_at) IN (
+                  SELECT revision, max(requested_at) FROM acemq.binding_request WHERE revision = ANY (revisions) GROUP BY revision)
+           OR requested_at < now() - interval '1 hour'
+        RETURNING name, bound)
+    UPDATE acemq.declaration SET revision = DEFAULT WHERE revision = ANY (ARRAY(
+        SELECT revision FROM acemq.declaration d JOIN answered USING (name)
+        WHERE kind = 'binding' AND definition -> 'bound' <> to_jsonb(bound) FOR UPDATE OF d SKIP LOCKED));
+
     INSERT INTO acemq.declaration_result AS r (revision, error)
     SELECT DISTINCT ON (revision) revision, nullif(error, '')
     FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n) ORDER BY revision, error = '', n
     ON CONFLICT (revision) DO UPDATE SET error = excluded.error WHERE r.error IS DISTINCT FROM excluded.error;
 
+    -- An unbind stays, and is repeated every minute, while a relay may still send the bind or has died over it.
     DELETE FROM acemq.declaration WHERE revision = ANY (ARRAY(
         SELECT revision FROM acemq.declaration d JOIN acemq.declaration_result USING (revision)
-        WHERE definition @> '{"bound": false}' AND error IS NULL FOR UPDATE OF d SKIP LOCKED));
+        WHERE definition @> '{"bound": false}' AND error IS NULL
+          AND name NOT IN (SELECT name FROM acemq.binding_request WHERE bound) FOR UPDATE OF d SKIP LOCKED));
     DELETE FROM acemq.declaration_result WHERE revision NOT IN (SELECT revision FROM acemq.declaration);
 $$;
 COMMENT ON FUNCTION acemq._relay_declared IS 'internal: records the broker''s answers to those requests; an empty error is none';
 
+-- Only acemq-relay 0.3.0 calls this.
 CREATE OR REPLACE FUNCTION acemq._relay_drops(exchange text) RETURNS boolean
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' AS $$
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
     SELECT definition ->> 'unroutable' = 'drop' FROM acemq.declaration WHERE kind = 'exchange' AND name = exchange
 $$;
 COMMENT ON FUNCTION acemq._relay_drops IS 'internal: whether an exchange was declared to drop unroutable messages';

@@ -202,7 +202,8 @@ class Pipe:
             item = self._pending[0]
             if callable(item):
                 self._pending.popleft()
-                item()
+                if item() == "hold":
+                    return
                 continue
             if self._swallowing:
                 self._drop(len(item))
@@ -267,7 +268,7 @@ class Link:
             self._end()
         elif rule.action == "reset":
             self._reset()
-        elif rule.action == "stall":
+        elif rule.action in ("stall", "hold"):  # a stall still passes on what has been read
             pipe._stalled = True
         elif rule.action == "swallow":
             pipe._swallowing = True
@@ -277,6 +278,7 @@ class Link:
         else:
             rule.action(self)
         rule.fired.set()
+        return rule.action
 
     def _end(self):
         """Our halves are closed; a socket with unread bytes would send a RST, so these are read still."""

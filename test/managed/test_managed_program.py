@@ -89,8 +89,8 @@ def test_check_says_what_is_wrong_and_never_shows_a_password(plain, vhost):
     check(1, "acemq-relay sql", PGDATABASE="postgres")
     plain.sql("UPDATE acemq.identity SET database = 1")
     check(1, "is a copy")
-    plain.sql("CREATE OR REPLACE VIEW acemq.installation AS SELECT text '9.0.0' AS version")
-    check(1, "does not fit schema version 9.0.0")
+    plain.sql("CREATE OR REPLACE VIEW acemq.installation AS SELECT text '0.1.0' AS version")
+    check(1, "does not fit schema version 0.1.0")
     plain.sql(f"SELECT acemq.revoke_access('{OPERATOR}', 'operator')")
     check(1, "grant_access")
     with Relay(plain, vhost, "--dbname=password=s3cret") as relay:

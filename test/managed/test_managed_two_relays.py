@@ -1,0 +1,102 @@
+"""Two relays, of which one is slow or frozen."""
+
+import collections
+import signal
+
+import pytest
+
+from checks import await_until
+from managed import Relay
+from proxy import Proxy
+from slow_link import SlowLink
+
+SWEEP = "SELECT acemq.outbox_sweep('60 s')"
+WAIT = "SELECT acemq.topology_wait('60 s')"
+
+
+@pytest.fixture
+def proxy(broker):
+    with Proxy(broker.port) as made:
+        yield made
+
+
+def relay_through(proxy, plain, vhost, *arguments):
+    return Relay(plain, vhost, *arguments, ACEMQ_URL=vhost.url(password=vhost.broker.password, port=proxy.port),
+                 ACEMQ_IO_TIMEOUT="60s", ACEMQ_HEARTBEAT="60s", ACEMQ_SCHEDULER="off")
+
+
+def test_dropped_events_cost_no_round_trip_each(plain, vhost):
+    plain.sql("""
+        SELECT acemq.declare_exchange('e', unroutable => 'drop'), acemq.declare_queue('q', 'classic'),
+               acemq.bind('q', 'e', 'wanted');
+        SELECT acemq.outbox_add('e', CASE mod(n, 10) WHEN 0 THEN 'wanted' ELSE 'other' END, n::text)
+        FROM generate_series(1, 500) n""")
+    with SlowLink(plain.cluster, 0.03) as link, \
+            Relay(plain, vhost, PGHOST=link.sockets), Relay(plain, vhost, PGHOST=link.sockets):
+        plain.sql(SWEEP)
+    assert [int(m.body) for m in vhost.drain("q")] == list(range(10, 501, 10))
+
+
+def test_a_relay_that_was_frozen_sends_nothing_that_it_has_lost(plain, vhost, proxy):
+    vhost.declare("q")
+    plain.sql("SELECT acemq.outbox_add('', 'q', n::text, ordering_key => 'a') FROM generate_series(1, 300) n")
+    confirm = proxy.rule("to_worker", "basic.ack", nth=5, part=0, action="hold")
+    with relay_through(proxy, plain, vhost, "--lease=2s") as first:
+        confirm.wait(60)
+        with first.frozen(), Relay(plain, vhost):
+            plain.sql(SWEEP)
+            proxy.link("relay").to_worker.resume()
+        plain.sql("SELECT acemq.outbox_add('', 'q', '301', ordering_key => 'a')")
+        plain.sql(SWEEP)
+    numbers = [int(m.body) for m in vhost.drain("q")]
+    assert numbers[-2:] == [300, 301]
+    assert collections.Counter(numbers[:5]) + collections.Counter(range(1, 302)) >= collections.Counter(numbers)
+
+
+def test_a_relay_that_was_frozen_alone_repeats_nothing(plain, vhost):
+    vhost.declare("q")
+    plain.sql("SELECT acemq.outbox_add('', 'q', n::text, ordering_key => 'a') FROM generate_series(1, 500) n")
+    with Relay(plain, vhost, "--lease=1s") as relay:
+        await_until(lambda: plain.value("SELECT count(leased_by) > 0 OR count(*) = 0 FROM acemq.outbox"), 60)
+        with relay.frozen():
+            await_until(lambda: not plain.sql("SELECT FROM acemq.outbox WHERE leased_until > now()"), 60)
+        plain.sql(SWEEP)
+    assert [int(m.body) for m in vhost.drain("q")] == list(range(1, 501))
+
+
+def is_bound(vhost):
+    with vhost.channel() as channel:
+        channel.confirm_delivery()
+        channel.basic_publish("e", "k", b"")
+    return bool(vhost.drain("q"))
+
+
+@pytest.mark.parametrize("stale, newer, killed", [
+    ("bind", "unbind", False), ("unbind", "bind", False), ("bind", "unbind", True)])
+def test_a_late_request_does_not_undo_a_newer_declaration(plain, vhost, proxy, stale, newer, killed):
+    vhost.declare("q", "e", "k" if stale == "unbind" else "other")
+    plain.sql(f"SELECT acemq.{stale}('q', 'e', 'k')")
+    request = proxy.rule("to_broker", f"queue.{stale}", part=0, action="hold")
+    with relay_through(proxy, plain, vhost) as slow:
+        request.wait(60)
+        plain.sql(f"SELECT acemq.{newer}('q', 'e', 'k')")
+        with Relay(plain, vhost) as other:
+            plain.sql(WAIT)
+            assert is_bound(vhost) == (newer == "bind")
+            with slow.frozen():
+                for link in proxy.links:
+                    link.to_broker.resume()
+                await_until(lambda: is_bound(vhost) == (stale == "bind"), 60)
+                if killed:
+                    slow.process.kill()
+                    # It would repeat all declarations within a minute anyway.
+                    other.stop()
+                    other.start()
+            if killed:
+                slow.stop(signal.SIGKILL)
+            await_until(lambda: is_bound(vhost) == (newer == "bind"), 30)
+            if killed:
+                plain.sql("UPDATE acemq.binding_request SET requested_at = requested_at - interval '1 hour';"
+                          "SELECT acemq.declare_exchange('e')")
+            await_until(lambda: plain.sql("SELECT state FROM acemq.topology WHERE kind = 'binding'")
+                        == [("applied",)] * (newer == "bind"), 60)
