@@ -486,7 +486,10 @@ DECLARE
     column_name constant text := E'"(([^"]|"")*)"|([^\\s,"]+)';
     fired pg_trigger;
     source record;
-    key_columns text[];
+    key_columns text;
+    sent_columns text;
+    row_keys jsonb[]; -- of the old and the new row
+    row_images text[];
     omitted text[] := '{}';
     word text;
     event record;
@@ -501,7 +504,7 @@ BEGIN
     -- A misspelt or renamed secret must not be published.
     FOR word IN SELECT coalesce(replace(m[1], '""', '"'), m[3]) FROM regexp_matches(TG_ARGV[2], column_name, 'g') m LOOP
         SELECT omitted || attname::text INTO omitted FROM pg_attribute
-        WHERE attrelid = TG_RELID AND attnum > 0 AND attname IN (word, lower(word COLLATE "C")) ORDER BY attname <> word;
+        WHERE attrelid = TG_RELID AND attnum > 0 AND attname IN (word, lower(word COLLATE "C")) ORDER BY attname <> word LIMIT 1;
         IF NOT FOUND THEN
             RAISE undefined_column USING MESSAGE = format('column "%s", which trigger "%s" omits, does not exist', word, TG_NAME),
                 HINT = 'Correct the third argument with CREATE OR REPLACE TRIGGER.';
@@ -515,17 +518,25 @@ BEGIN
     END LOOP;
     SELECT current_database() AS db, nspname AS schema, relname AS table INTO STRICT source
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = coalesce(fired.tgrelid, TG_RELID);
-    SELECT array_agg(attname) FILTER (WHERE attnum = ANY (conkey)), omitted || array_agg(attname::text) FILTER (WHERE attgenerated = 'v')
-    INTO key_columns, omitted
-    FROM pg_attribute LEFT JOIN pg_constraint ON conrelid = TG_RELID AND contype = 'p' AND NOT condeferrable WHERE attrelid = TG_RELID;
+    SELECT string_agg(format('(r.whole).%I', attname), ', ') FILTER (WHERE attnum = ANY (conkey)),
+           string_agg(format('(r.whole).%I', attname), ', ' ORDER BY attnum) FILTER (WHERE attname <> ALL (omitted) AND attgenerated <> 'v')
+    INTO key_columns, sent_columns
+    FROM pg_attribute LEFT JOIN pg_constraint ON conrelid = TG_RELID AND contype = 'p' AND NOT condeferrable
+    WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped;
+
+    -- The columns are selected, because the functions that take JSON apart refuse some that a json column can hold.
+    IF TG_OP <> 'TRUNCATE' THEN
+        EXECUTE format('SELECT array_agg(nullif(to_jsonb(k.*), ''{}'') ORDER BY r.n), array_agg(row_to_json(s.*)::text ORDER BY r.n)
+                        FROM (VALUES (1, $1), (2, $2)) AS r (n, whole), LATERAL (SELECT %s) k, LATERAL (SELECT %s) s',
+                       key_columns, sent_columns)
+        INTO row_keys, row_images USING OLD, NEW;
+    END IF;
 
     -- A changed key is a delete and an insert.  A table that publishes TRUNCATE (bit 32) has one lane.
     FOR event IN
         WITH images AS (
-            SELECT side, jsonb_object_agg(key, value) FILTER (WHERE key = ANY (key_columns)) AS row_key,
-                   concat('{', string_agg(to_json(key) || ':' || value, ',') FILTER (WHERE key <> ALL (omitted)), '}') AS image
-            FROM (VALUES ('delete', row_to_json(OLD)), ('insert', row_to_json(NEW))) AS r (side, whole), json_each(whole)
-            GROUP BY side
+            SELECT 'delete' AS side, row_keys[1] AS row_key, row_images[1] AS image WHERE TG_OP IN ('UPDATE', 'DELETE')
+            UNION ALL SELECT 'insert', row_keys[2], row_images[2] WHERE TG_OP IN ('INSERT', 'UPDATE')
             UNION ALL SELECT 'truncate', NULL, NULL WHERE TG_OP = 'TRUNCATE')
         SELECT CASE count(*) WHEN 2 THEN 'update' ELSE min(side) END AS operation,
                min(image) FILTER (WHERE side = 'delete') AS before, min(image) FILTER (WHERE side = 'insert') AS after,

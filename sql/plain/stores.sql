@@ -149,7 +149,7 @@ BEGIN
     END IF;
     FOR round IN 1 .. 6 LOOP
         SELECT * INTO stored FROM acemq.schema_registry
-        WHERE id = entry.id OR (subject, fingerprint) = (entry.subject, entry.fingerprint) ORDER BY id <> entry.id;
+        WHERE id = entry.id OR (subject, fingerprint) = (entry.subject, entry.fingerprint) ORDER BY id <> entry.id LIMIT 1;
         IF FOUND THEN
             UPDATE acemq.schema_registry_seq SET last_id = stored.id WHERE last_id < stored.id;
             RETURN;

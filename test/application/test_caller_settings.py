@@ -6,24 +6,7 @@ import pytest
 
 from cluster import fetch
 from consuming import WAIT, consume, publish
-
-UNUSUAL = {
-    "DateStyle": "SQL, DMY", "IntervalStyle": "sql_standard", "TimeZone": "Asia/Kolkata", "extra_float_digits": "-10",
-    "bytea_output": "escape", "standard_conforming_strings": "off", "backslash_quote": "off", "array_nulls": "off",
-    "transform_null_equals": "on", "quote_all_identifiers": "on", "row_security": "off",
-    "search_path": "shadow, pg_catalog, public", "plpgsql.variable_conflict": "use_column",
-    "plpgsql.extra_errors": "all", "plpgsql.check_asserts": "off", "plan_cache_mode": "force_generic_plan",
-    "enable_indexscan": "off", "default_transaction_isolation": "serializable",
-}
-
-# What an application's schema might define ahead of pg_catalog.
-SHADOW = """
-    CREATE SCHEMA shadow;
-    CREATE FUNCTION shadow.never(text, text) RETURNS boolean RETURN false;
-    CREATE OPERATOR shadow.= (LEFTARG = text, RIGHTARG = text, FUNCTION = shadow.never);
-    CREATE FUNCTION shadow.lower(text) RETURNS text RETURN 'shadow';
-    CREATE FUNCTION shadow.now() RETURNS timestamptz RETURN timestamptz 'epoch';
-    CREATE FUNCTION shadow.clock_timestamp() RETURNS timestamptz RETURN timestamptz 'epoch'"""
+from unusual import SHADOW, UNUSUAL
 
 AVRO = json.dumps({"type": "record", "name": "r", "fields": [
     {"name": "n", "type": "double", "default": 0.12345678901234}, {"name": "b", "type": "bytes", "default": "é"},
