@@ -168,10 +168,11 @@ DECLARE
 BEGIN
     RETURN QUERY SELECT * FROM acemq._verdict('old snapshots',
         (SELECT string_agg(held, '; ') FROM (
-            SELECT format('process %s (%s) has been in a transaction since %s', pid, backend_type, xact_start)
-            FROM pg_stat_activity
+            -- The owner of a plain install cannot see xact_start or backend_type of other roles.
+            SELECT format('process %s (%s) has been in a transaction since %s', pid, coalesce(backend_type, usename), began)
+            FROM pg_stat_activity, coalesce(xact_start, (facts -> 'transactions' ->> pid::text)::timestamptz) AS began
             WHERE (backend_xmin IS NOT NULL OR backend_xid IS NOT NULL) AND pid <> pg_backend_pid()
-              AND datname = current_database() AND NOT pg_is_in_recovery() AND xact_start < long_ago
+              AND datname = current_database() AND NOT pg_is_in_recovery() AND began < long_ago
               AND coalesce(leader_pid, pid) NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
             UNION ALL
             SELECT format('replication slot %I is %s transactions behind', slot_name, age(xmin))
