@@ -1,12 +1,17 @@
 /*
  * attempt.h
- *		One attempt at a message: its key, the handler's work and what the
- *		handler sends, in one transaction.
+ *		One attempt at one message: what it is, and what has become of it.
  */
 #ifndef ACEMQ_ATTEMPT_H
 #define ACEMQ_ATTEMPT_H
 
 #include "definition.h"
+
+/* The AceMQ libraries begin x-acemq-error with the same words, and replay filters match them. */
+#define CAUSE_UNDECODABLE "could not be decoded"
+#define CAUSE_REJECTED    "the handler rejected it"
+#define CAUSE_PARKED      "the handler parked it"
+#define CAUSE_UNUSABLE    "could not be handled"
 
 typedef enum Verdict
 {
@@ -27,7 +32,6 @@ typedef enum Verdict
 typedef struct Attempt
 {
 	const Job *job;
-	TimestampTz began;
 	Received message;
 	const Definition *consumer; /* may be NULL with the last three verdicts */
 	Verdict verdict;
@@ -36,11 +40,11 @@ typedef struct Attempt
 	bool unkeyed;
 } Attempt;
 
-/* Outside a transaction; raises no error.  A JOB_CHECK gives VERDICT_ACCEPT or one of the last three. */
-extern void attempt_run(Attempt *attempt, const Job *job);
+/* Read the envelope of a job's message.  Needs no transaction. */
+extern Attempt *attempt_create(const Job *job);
 
-/* Is this error a conflict with another transaction, so that a repetition may succeed? */
-extern bool is_conflict(const ErrorData *error);
+/* Record a verdict other than accept.  Returns false, for "do not go on". */
+extern bool attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason);
 
 /* A copy of text of this database with at most so many bytes, and only whole, valid characters. */
 extern char *log_text_clip(const char *text, int limit);

@@ -38,8 +38,9 @@ static SavedPlan select_consumer = {
     MICROSECONDS("timeout") ", log::boolean, idempotency_key::text, idempotency_scope::text, max_attempts::bigint,"
     MICROSECONDS("retry_delay") ", retry_backoff::float8," MICROSECONDS("retry_delay_max") ","
     MICROSECONDS("give_up_after") ", coalesce(ordered_by, stream_offset) IS NOT NULL, stream_offset IS NOT NULL,"
-    " coalesce(array_position('{stop,skip}', on_error), 0)::bigint"
-    " FROM acemq.consumer WHERE id = $1",
+    " coalesce(array_position('{stop,skip}', on_error), 0)::bigint,"
+    " coalesce(" CONSUMER_BATCH_SIZE ", 0)"
+    " FROM acemq.consumer c WHERE id = $1",
     1, {UUIDOID}};
 /* clang-format on */
 
@@ -72,6 +73,9 @@ read_row(void)
 	consumer->retry_in_place = spi_bool(0, ++column);
 	consumer->is_stream = spi_bool(0, ++column);
 	consumer->on_error = (OnError) spi_int64(0, ++column);
+	consumer->batch_size = (int) spi_int64(0, ++column);
+	consumer->takes_array = consumer->batch_size > 0;
+	consumer->batch_size = Max(consumer->batch_size, 1);
 	consumer->key = selector_parse(consumer->key_text);
 	consumer->activity = psprintf("acemq consumer \"%s\"", consumer->name);
 	return consumer;

@@ -31,6 +31,7 @@ typedef struct ResolvedHandler
 {
 	Oid function; /* InvalidOid: not looked up yet */
 	Oid argument_type;
+	Oid element_type; /* the same, unless that is an array */
 	Oid result_type;
 	uint64 invalidations; /* SharedInvalidMessageCounter before the lookup */
 } ResolvedHandler;
@@ -45,6 +46,8 @@ typedef struct Definition
 	List *handler;  /* its qualified name */
 	bool takes_message;
 	bool takes_body;
+	bool takes_array; /* of either acemq.message or jsonb */
+	int batch_size;   /* 1 unless it takes an array */
 	HandlerMode mode;
 	char *pipeline;  /* or NULL */
 	char *slip_form; /* or NULL */

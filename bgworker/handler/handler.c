@@ -5,7 +5,7 @@
  * It takes jobs from the receiver and answers each.  It runs the users' code and
  * has no connection to the broker.
  */
-#include "attempt.h"
+#include "batch.h"
 #include "consumer/schema_change.h"
 #include "handler_session.h"
 #include "verdict.h"
@@ -40,21 +40,45 @@ log_delivery(const Attempt *attempt, const JobResult *result)
 	              errhidestmt(true)));
 }
 
-/* Do a job and answer it.  False if DDL has outdated this session: the receiver sends our other jobs to a new one. */
+/* Carry out the verdicts of a batch and answer its jobs.  True if they are to be repeated. */
 static bool
-run_job(const Job *job)
+answer(const Batch *batch)
 {
-	Attempt attempt;
+	int64 duration_us = 0;
 	JobResult result;
+	ListCell *cell;
 
-	attempt_run(&attempt, job);
-	verdict_apply(&attempt, &result);
-	result.duration_us = GetCurrentTimestamp() - attempt.began;
-	if (job->header.kind != JOB_CHECK && result.status != JOB_NOT_RUN && attempt.consumer != NULL &&
-	    attempt.consumer->log)
-		log_delivery(&attempt, &result);
-	job_finish(&result);
-	return !(result.repeated ? schema_has_changed() : schema_needs_new_session());
+	foreach (cell, batch->attempts)
+	{
+		const Attempt *attempt = lfirst(cell);
+		bool is_first = foreach_current_index(cell) == 0;
+
+		verdict_apply(attempt, &result);
+		if (is_first)
+			duration_us = (GetCurrentTimestamp() - batch->began) / list_length(batch->attempts);
+		result.duration_us = duration_us;
+		result.batch_passed = is_first ? batch->passed : 0;
+		if (attempt->job->header.kind != JOB_CHECK && result.status != JOB_NOT_RUN && attempt->consumer != NULL &&
+		    attempt->consumer->log)
+			log_delivery(attempt, &result);
+		job_answer(&result);
+	}
+	job_publish();
+	return ((const Attempt *) linitial(batch->attempts))->verdict == VERDICT_REPEAT;
+}
+
+/* Run a batch.  False if DDL has outdated this session: the receiver sends our other jobs to a new one. */
+static bool
+run_jobs(const Job *jobs, int njobs)
+{
+	Batch batch;
+
+	batch_run(&batch, jobs, njobs);
+	if (batch.failed)
+		job_split(list_length(batch.attempts));
+	else if (answer(&batch))
+		return !schema_has_changed();
+	return !schema_needs_new_session();
 }
 
 void
@@ -63,7 +87,8 @@ acemq_handler_main(Datum main_arg)
 	MemoryContext job_memory = AllocSetContextCreate(TopMemoryContext, "acemq job", ALLOCSET_DEFAULT_SIZES);
 	Oid database;
 	Oid role;
-	Job job;
+	const Job *jobs;
+	int njobs;
 
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
@@ -71,7 +96,7 @@ acemq_handler_main(Datum main_arg)
 	job_attach(main_arg, &database, &role);
 	handler_session_connect(database, role);
 
-	while (job_next(&job))
+	while ((njobs = job_next(&jobs)) > 0)
 	{
 		MemoryContextSwitchTo(job_memory);
 		if (ConfigReloadPending)
@@ -79,7 +104,7 @@ acemq_handler_main(Datum main_arg)
 			ConfigReloadPending = false;
 			ProcessConfigFile(PGC_SIGHUP);
 		}
-		if (!run_job(&job))
+		if (!run_jobs(jobs, njobs))
 			break;
 		MemoryContextSwitchTo(TopMemoryContext);
 		MemoryContextReset(job_memory);
@@ -88,5 +113,6 @@ acemq_handler_main(Datum main_arg)
 		if (!job_is_waiting())
 			pgstat_report_activity(STATE_IDLE, NULL);
 	}
+	job_return_held();
 	proc_exit(0);
 }

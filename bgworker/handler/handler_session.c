@@ -178,3 +178,10 @@ handler_session_transact(bool (*work)(void *), void *argument)
 	MemoryContextSwitchTo(caller);
 	return error;
 }
+
+bool
+is_conflict(const ErrorData *error)
+{
+	return error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED ||
+	       error->sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE || error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
+}

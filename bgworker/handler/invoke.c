@@ -43,8 +43,12 @@ check_role(const char *name)
 
 /* The rule of acemq._consumer_checked(), again: the function may have been replaced since. */
 static bool
-result_fits(HandlerMode mode, Oid type)
+result_fits(const Definition *consumer, Oid type)
 {
+	HandlerMode mode = consumer->mode;
+
+	if (consumer->takes_array)
+		return type == VOIDOID && mode == MODE_HANDLE;
 	if (type == VOIDOID)
 		return mode != MODE_SERVE;
 	if (mode == MODE_SERVE || mode == MODE_STEP)
@@ -59,11 +63,12 @@ resolve(const Definition *consumer)
 	ResolvedHandler found = {.invalidations = SharedInvalidMessageCounter};
 
 	check_role(consumer->run_as);
-	found.argument_type = consumer->takes_message ? message_type() : consumer->takes_body ? BYTEAOID : JSONBOID;
+	found.element_type = consumer->takes_message ? message_type() : consumer->takes_body ? BYTEAOID : JSONBOID;
+	found.argument_type = consumer->takes_array ? get_array_type(found.element_type) : found.element_type;
 	found.function = LookupFuncName(consumer->handler, 1, &found.argument_type, false);
 	found.result_type = get_func_rettype(found.function);
 	if (get_func_prokind(found.function) != PROKIND_FUNCTION || get_func_retset(found.function) ||
-	    !result_fits(consumer->mode, found.result_type))
+	    !result_fits(consumer, found.result_type))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_FUNCTION_DEFINITION),
 		                errmsg("%s cannot be a handler", format_procedure(found.function)),
 		                errhint("Give the function its former result type, or use acemq.consumer_alter().")));
@@ -85,6 +90,7 @@ invoke_prepare(Invocation *invocation, const Definition *consumer)
 	argument->typeId = handler->argument_type;
 	argument->typeMod = -1;
 	invocation->function = handler->function;
+	invocation->element_type = handler->element_type;
 	invocation->result_type = handler->result_type;
 
 	/* The executor checks EXECUTE here, and counts the call for track_functions. */

@@ -12,6 +12,7 @@
 typedef struct Invocation
 {
 	Oid function;
+	Oid element_type; /* of an argument that is an array */
 	Oid result_type;
 	ExprState *call;
 } Invocation;

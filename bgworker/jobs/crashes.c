@@ -19,6 +19,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/interrupt.h"
@@ -50,6 +51,12 @@ typedef struct CrashFile
 static char path[MAXPGPATH];
 static CrashFile *file = NULL;
 static volatile Mark *own_mark = NULL;
+
+uint64
+crashes_batch_fingerprint(const pg_uuid_t *consumer)
+{
+	return hash_bytes_extended(consumer->data, UUID_LEN, 0) | 1;
+}
 
 /* Write a new file in full: a store into a hole would raise SIGBUS on a full disk. */
 static bool

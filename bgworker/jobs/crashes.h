@@ -9,6 +9,11 @@
 
 #include "base/acemq.h"
 
+#include "utils/uuid.h"
+
+/* What stands for any batch of several messages of this consumer. */
+extern uint64 crashes_batch_fingerprint(const pg_uuid_t *consumer);
+
 /* ---- in the receiver ---- */
 
 /* Before the first handler process starts: count what a crash of the server has left.  Later calls do nothing. */

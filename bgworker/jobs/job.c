@@ -1,6 +1,6 @@
 /*
  * job.c
- *		The handler process's end of the pipe to the receiver.
+ *		The handler process's end of the pipe to the receiver, where batches are formed.
  */
 #include "job.h"
 
@@ -13,6 +13,17 @@
 #include "storage/proc.h"
 #include "utils/memutils.h"
 
+/* The jobs that have been read from the queue.  Those before `next` are answered. */
+typedef struct Held
+{
+	MemoryContext memory;
+	Job *jobs;
+	int count;
+	int next;
+	Size bytes;
+} Held;
+
+static Held held;
 static JobPipe *shared = NULL;
 static shm_mq_handle *queue = NULL;
 static uint32 answered = 0;
@@ -44,6 +55,8 @@ job_attach(Datum main_arg, Oid *database, Oid *role)
 	shm_mq_set_receiver(JOB_PIPE_QUEUE(shared), MyProc);
 	queue = shm_mq_attach(JOB_PIPE_QUEUE(shared), segment, NULL);
 
+	held.memory = AllocSetContextCreate(TopMemoryContext, "acemq held jobs", ALLOCSET_DEFAULT_SIZES);
+
 	next_log_hook = emit_log_hook;
 	emit_log_hook = record_fatal;
 	crashes_attach(shared->database, shared->position);
@@ -58,9 +71,9 @@ job_is_waiting(void)
 	return pg_atomic_read_u32(&shared->assigned) != answered;
 }
 
-/* Wait for the bytes of a job; NULL if the receiver has detached. */
-static const char *
-receive(void)
+/* Wait for a job, which points into the queue.  False if the receiver has detached. */
+static bool
+receive(Job *job)
 {
 	shm_mq_result result;
 	Size size;
@@ -71,7 +84,9 @@ receive(void)
 	CHECK_FOR_INTERRUPTS();
 	QueryCancelPending = false;
 	RESUME_CANCEL_INTERRUPTS();
-	return result == SHM_MQ_SUCCESS ? data : NULL;
+	if (result == SHM_MQ_SUCCESS)
+		job_unpack(job, data, (const char *) data + sizeof(JobHeader));
+	return result == SHM_MQ_SUCCESS;
 }
 
 void
@@ -84,45 +99,149 @@ job_unpack(Job *job, const JobHeader *header, const char *content)
 	job->body = job->properties + header->properties_len;
 }
 
-/* Announce the next job, then check for a recall.  process_reclaim() does the reverse, so one side sees the other. */
-static bool
-may_start(void)
+/* ---- forming batches ---- */
+
+/* The bytes that follow a job's header. */
+static Size
+content_size(const Job *job)
 {
-	(void) pg_atomic_exchange_u32(&shared->started, answered + 1); /* a full barrier */
-	return pg_atomic_read_u32(&shared->recalled) == 0;
+	return (Size) (job->body - job->exchange) + job->header.body_len;
 }
 
-bool
-job_next(Job *job)
+/* Append a copy of a job, because the next read from the queue may overwrite the original. */
+static void
+hold_copy(const Job *job)
 {
-	static const JobResult not_run = {.status = JOB_NOT_RUN};
-	const char *data;
+	Size size = content_size(job);
 
-	shared->connected = true;
-	while ((data = receive()) != NULL && !may_start())
-		job_finish(&not_run);
-	if (data == NULL)
+	job_unpack(&held.jobs[held.count++], &job->header,
+	           memcpy(MemoryContextAlloc(held.memory, size), job->exchange, size));
+	held.bytes += size;
+}
+
+/* Wait for a job, and read as many of those behind it as can form a batch.  False if the receiver has detached. */
+static bool
+hold_jobs(void)
+{
+	static Job job;
+	int count;
+
+	MemoryContextReset(held.memory);
+	held = (Held){.memory = held.memory, .jobs = &job};
+	if (!receive(&job))
 		return false;
+	count = Min(job.header.batch_limit, (int) (pg_atomic_read_u32(&shared->assigned) - answered));
+	if (count <= 1)
+	{
+		held.count = 1;
+		return true;
+	}
 
-	job_unpack(job, (const JobHeader *) data, data + sizeof(JobHeader));
-	crashes_set_running(job->header.fingerprint);
+	held.jobs = MemoryContextAlloc(held.memory, count * sizeof(Job));
+	hold_copy(&job);
+	while (held.count < count && held.bytes < JOB_BATCH_BYTES)
+	{
+		if (!receive(&job))
+			return false;
+		hold_copy(&job);
+	}
 	return true;
 }
 
-void
-job_finish(const JobResult *result)
+/* How many of the held jobs may run together, from the next one on. */
+static int
+batch_length(void)
 {
-	crashes_set_running(0);
-	memcpy(&shared->results[answered % JOB_PIPE_DEPTH], result, offsetof(JobResult, error) + strlen(result->error) + 1);
+	const Job *jobs = &held.jobs[held.next];
+	int limit = held.count - held.next;
+	int count = 0;
+
+	for (; count < limit && count < jobs[count].header.batch_limit; count++)
+		limit = Min(limit, jobs[count].header.batch_limit);
+	return count;
+}
+
+/* Announce a batch, then check for a recall.  process_reclaim() does the reverse, so one side sees the other. */
+static bool
+may_start(int count)
+{
+	(void) pg_atomic_exchange_u32(&shared->started, answered + count); /* a full barrier */
+	return pg_atomic_read_u32(&shared->recalled) == 0;
+}
+
+int
+job_next(const Job **jobs)
+{
+	int count;
+
+	shared->connected = true;
+	for (;;)
+	{
+		if (held.next == held.count && !hold_jobs())
+			return 0;
+		count = batch_length();
+		if (may_start(count))
+			break;
+		job_return_held();
+	}
+	*jobs = &held.jobs[held.next];
+	crashes_set_running(count == 1 ? (*jobs)->header.fingerprint
+	                               : crashes_batch_fingerprint(&(*jobs)->header.consumer));
+	return count;
+}
+
+void
+job_split(int count)
+{
+	for (int i = 0; i < count; i++)
+		held.jobs[held.next + i].header.batch_limit = JOB_SPLIT_LIMIT(count);
+}
+
+/* ---- answering ---- */
+
+void
+job_answer(const JobResult *result)
+{
+	PipeResult *place = &shared->results[answered++ % JOB_PIPE_DEPTH];
+
+	held.next++;
+	memcpy(place->fields, result, sizeof(place->fields));
+	place->has_error = result->error[0] != '\0';
+	if (place->has_error)
+	{
+		SpinLockAcquire(&shared->error_mutex);
+		memcpy(shared->error, result->error, sizeof(shared->error));
+		SpinLockRelease(&shared->error_mutex);
+	}
 
 	/* The jobs behind one that is not done must not overtake it. */
 	if (result->status != JOB_DONE)
 		pg_atomic_write_u32(&shared->recalled, 1);
-	answered = pg_atomic_add_fetch_u32(&shared->answered, 1); /* a full barrier */
+}
+
+void
+job_publish(void)
+{
+	crashes_set_running(0);
+	pg_atomic_write_u32(&shared->started, answered);
+	(void) pg_atomic_exchange_u32(&shared->answered, answered); /* a full barrier */
 
 	if (!job_is_waiting() || answered - announced >= pg_atomic_read_u32(&shared->wake_every))
 	{
 		announced = answered;
 		SetLatch(shared->receiver_latch);
 	}
+}
+
+void
+job_return_held(void)
+{
+	JobResult not_run = {.status = JOB_NOT_RUN};
+
+	while (held.next < held.count)
+	{
+		not_run.batch_limit = held.jobs[held.next].header.batch_limit;
+		job_answer(&not_run);
+	}
+	job_publish();
 }

@@ -5,6 +5,11 @@
  * A process answers each job with one result, in order.  It is sent several
  * jobs ahead, all of one consumer; it changes consumers only when it has
  * answered them all.
+ *
+ * The process forms a batch from the jobs that are waiting for it.  Each job
+ * says how large a batch it may be part of, and keeps that limit when it goes
+ * back to the receiver.  So a batch that has failed stays split, whichever
+ * process gets its messages next.
  */
 #ifndef ACEMQ_JOB_H
 #define ACEMQ_JOB_H
@@ -13,6 +18,18 @@
 
 /* A message that has ended its process this many times is parked. */
 #define JOB_MAX_CRASHES 5
+
+/* A batch ends with the job that brings it to this size. */
+#define JOB_BATCH_BYTES ((Size) 4 * 1024 * 1024)
+
+/*
+ * The limit for the jobs of a failed batch.  With four parts, one bad message
+ * wastes a third less work than with two, in about as many transactions.
+ */
+#define JOB_SPLIT_LIMIT(count) (((count) + 3) / 4)
+
+/* A consumer's batch_size in a query on "acemq.consumer c", which lacks that column until the extension is updated. */
+#define CONSUMER_BATCH_SIZE "(to_jsonb(c) ->> 'batch_size')::int8"
 
 typedef enum JobKind
 {
@@ -28,6 +45,7 @@ typedef struct JobHeader
 	uint32 generation; /* changes with the consumer's row: a definition cached under another one is stale */
 	int32 retries;     /* attempts that have failed in place; add them to the message's attempt */
 	int32 repeats;     /* results with `repeated` so far */
+	int32 batch_limit; /* the most jobs in a batch with this one; at least 1 */
 	bool redelivered;
 	int64 stream_offset; /* -1 unless the consumer reads a stream */
 	int64 stream_epoch;  /* see stream_position.h */
@@ -67,6 +85,8 @@ typedef struct JobResult
 	JobStatus status;
 	ConsumeOutcome outcome; /* of JOB_DONE; of JOB_RETRY, CONSUME_RETRIED or CONSUME_IN_PROGRESS (no attempt spent) */
 	int32 attempt;
+	int32 batch_limit;  /* the job's new limit, or 0.  With JOB_CRASHED: it was not alone, so it is not to blame */
+	int32 batch_passed; /* in the first result of a call that was given an array: its length */
 	bool unkeyed;
 	bool answered;
 	bool unanswerable;
@@ -74,7 +94,7 @@ typedef struct JobResult
 	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
 	int64 duration_us;
 	int64 delay_us;
-	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Sent only up to its terminator */
+	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Of several unread ones, only the latest arrives */
 } JobResult;
 
 /* ---- in a handler process, whose entry point is acemq_handler_main(Datum) ---- */
@@ -90,12 +110,21 @@ extern void job_attach(Datum main_arg, Oid *database, Oid *role);
 extern bool job_is_waiting(void);
 
 /*
- * Wait for the next job, which is valid until the next call.  False: the
- * process is to exit.  Serves interrupts, but ignores a query cancel.
+ * Wait for a job, and return it with those that may join it in a batch.  They
+ * are valid until the next call, which returns again any that were not answered.
+ * Returns their number; 0: the process is to exit.  Serves interrupts, but
+ * ignores a query cancel.
  */
-extern bool job_next(Job *job);
+extern int job_next(const Job **jobs);
 
-/* Answer it, after its transaction has ended. */
-extern void job_finish(const JobResult *result);
+/* Answer the next of them, after its transaction has ended.  Then show the answers to the receiver. */
+extern void job_answer(const JobResult *result);
+extern void job_publish(void);
+
+/* Instead of answering: the first `count` have failed together, and are to come in smaller batches. */
+extern void job_split(int count);
+
+/* Before an orderly exit: answer JOB_NOT_RUN for the jobs that this process has read. */
+extern void job_return_held(void);
 
 #endif /* ACEMQ_JOB_H */

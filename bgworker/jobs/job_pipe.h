@@ -15,10 +15,18 @@
 
 #include "storage/latch.h"
 #include "storage/shm_mq.h"
+#include "storage/spin.h"
 
 #define JOB_PIPE_MAGIC 0x61636a31
-#define JOB_PIPE_DEPTH 256 /* most jobs whose results are unread; a power of two, as the counters wrap around */
+#define JOB_PIPE_DEPTH 16384 /* most jobs whose results are unread; a power of two, as the counters wrap around */
 #define JOB_PIPE_BYTES ((Size) 512 * 1024)
+
+/* A JobResult without its error text, for which the pipe has only one place. */
+typedef struct PipeResult
+{
+	char fields[offsetof(JobResult, error)];
+	bool has_error;
+} PipeResult;
 
 typedef struct JobPipe
 {
@@ -37,11 +45,13 @@ typedef struct JobPipe
 	pg_atomic_uint32 recalled;
 
 	/* Written by the handler process. */
-	pg_atomic_uint32 started; /* one more than `answered` while a job runs */
+	pg_atomic_uint32 started; /* ahead of `answered` by the size of the running batch */
 	pg_atomic_uint32 answered;
 	bool connected;            /* this and the next are read only after the process has ended */
 	char fatal[CONSUMER_TEXT]; /* the error that ended it */
-	JobResult results[JOB_PIPE_DEPTH];
+	slock_t error_mutex;
+	char error[CONSUMER_TEXT]; /* of the latest result that has one */
+	PipeResult results[JOB_PIPE_DEPTH];
 } JobPipe;
 
 #define JOB_PIPE_SIZE        (MAXALIGN(sizeof(JobPipe)) + JOB_PIPE_BYTES)

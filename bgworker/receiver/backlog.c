@@ -95,7 +95,7 @@ try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, uint32 g
 	bool follows = delivery->key != NULL && delivery->key->pass == backlog->pass;
 	HandlerProcess *process = follows ? delivery->key->process : pool_choose(borrower, clock);
 
-	if (process == NULL || !process_has_room(process, borrower->max_load))
+	if (process == NULL || !process_has_room(process, borrower->max_load, borrower->max_bytes))
 		return follows && (process == NULL || borrower->max_processes > 1);
 
 	if (delivery->job.kind == JOB_HANDLE && crashes_of(delivery->job.fingerprint) >= JOB_MAX_CRASHES)

@@ -31,6 +31,7 @@ typedef struct ConsumerSpec
 	bool paused;
 	int concurrency;
 	int prefetch;
+	int batch_size;       /* 1 unless its handler takes an array */
 	bool keeps_order;     /* by key, or of a stream */
 	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
 	bool is_stream;

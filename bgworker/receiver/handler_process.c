@@ -19,11 +19,12 @@ struct HandlerProcess
 	shm_mq_handle *queue; /* NULL once dismissed */
 	bool ended;
 
-	/* Counts of jobs, which wrap around: taken <= sent <= assigned. */
+	/* Counts of jobs, which wrap around: taken <= reclaimed, and taken <= sent <= assigned. */
 	uint32 taken;
 	uint32 sent;
 	uint32 assigned;
 	uint32 idle_at;                 /* `taken` when the load was last 0 */
+	uint32 reclaimed;               /* no job before this one can be reclaimed */
 	Size bytes;                     /* of the load */
 	Delivery *jobs[JOB_PIPE_DEPTH]; /* NULL: reclaimed */
 };
@@ -46,6 +47,7 @@ create_pipe(HandlerProcess *process, Oid role, int position)
 	pg_atomic_init_u32(&pipe->recalled, 0);
 	pg_atomic_init_u32(&pipe->started, 0);
 	pg_atomic_init_u32(&pipe->answered, 0);
+	SpinLockInit(&pipe->error_mutex);
 
 	shm_mq_set_sender(queue, MyProc);
 	process->pipe = pipe;
@@ -138,10 +140,16 @@ process_has_begun(const HandlerProcess *process)
 	return pg_atomic_read_u32(&process->pipe->started) != process->idle_at;
 }
 
-bool
-process_has_room(const HandlerProcess *process, int max_load)
+int
+process_unsent(const HandlerProcess *process)
 {
-	return process_load(process) < Min(max_load, JOB_PIPE_DEPTH) && process->bytes < JOB_PIPE_BYTES &&
+	return (int) (process->assigned - process->sent);
+}
+
+bool
+process_has_room(const HandlerProcess *process, int max_load, Size max_bytes)
+{
+	return process_load(process) < Min(max_load, JOB_PIPE_DEPTH) && process->bytes < max_bytes &&
 	       pg_atomic_read_u32(&process->pipe->recalled) == 0;
 }
 
@@ -181,50 +189,76 @@ process_recall(HandlerProcess *process)
 Delivery *
 process_reclaim(HandlerProcess *process)
 {
+	Delivery **place;
+	Delivery *delivery;
+	uint32 started;
+
 	process_recall(process);
 	pg_memory_barrier();
-	for (uint32 i = pg_atomic_read_u32(&process->pipe->started); (int32) (process->sent - i) > 0; i++)
-	{
-		Delivery *delivery = process->jobs[i % JOB_PIPE_DEPTH];
+	started = pg_atomic_read_u32(&process->pipe->started);
+	if ((int32) (started - process->reclaimed) > 0)
+		process->reclaimed = started;
+	if ((int32) (process->sent - process->reclaimed) <= 0)
+		return NULL;
 
-		if (delivery == NULL)
-			continue;
-		process->jobs[i % JOB_PIPE_DEPTH] = NULL;
-		process->bytes -= delivery->size;
-		return delivery;
-	}
-	return NULL;
+	place = &process->jobs[process->reclaimed++ % JOB_PIPE_DEPTH];
+	delivery = *place;
+	*place = NULL;
+	process->bytes -= delivery->size;
+	return delivery;
 }
 
-/* The result of the next job of a process that has ended without answering it. */
-static const JobResult *
-result_after_end(HandlerProcess *process)
+/* The result that the process has written for its next job. */
+static void
+read_result(HandlerProcess *process, JobResult *result)
 {
-	static JobResult result;
 	JobPipe *pipe = process->pipe;
+	const PipeResult *place = &pipe->results[process->taken % JOB_PIPE_DEPTH];
 
+	memcpy(result, place->fields, sizeof(place->fields));
+	result->error[0] = '\0';
+	if (!place->has_error)
+		return;
+	SpinLockAcquire(&pipe->error_mutex);
+	memcpy(result->error, pipe->error, sizeof(result->error));
+	SpinLockRelease(&pipe->error_mutex);
+}
+
+/* The result of the next job of a process that has ended without answering it.  A batch counts as one crash. */
+static void
+result_after_end(HandlerProcess *process, JobResult *result)
+{
+	JobPipe *pipe = process->pipe;
+	uint32 answered = pg_atomic_read_u32(&pipe->answered);
+	int running = (int) (pg_atomic_read_u32(&pipe->started) - answered);
+	int position = (int) (process->taken - answered);
+
+	*result = (JobResult){.status = JOB_NOT_RUN};
 	if (!pipe->connected)
-		result.status = JOB_STOP;
-	else if (pg_atomic_read_u32(&pipe->started) == process->taken + 1)
-		result.status = JOB_CRASHED;
-	else
-		result.status = JOB_NOT_RUN;
-	strlcpy(result.error, pipe->fatal[0] != '\0' ? pipe->fatal : "the handler process ended unexpectedly",
-	        sizeof(result.error));
-	return &result;
+		result->status = JOB_STOP;
+	else if (position == 0 && running > 0)
+		result->status = JOB_CRASHED;
+	if (position < running && running > 1)
+		result->batch_limit = JOB_SPLIT_LIMIT(running);
+	strlcpy(result->error, pipe->fatal[0] != '\0' ? pipe->fatal : "the handler process ended unexpectedly",
+	        sizeof(result->error));
 }
 
 const JobResult *
 process_take_result(HandlerProcess *process, Delivery **delivery)
 {
 	bool answered = (int32) (pg_atomic_read_u32(&process->pipe->answered) - process->taken) > 0;
-	const JobResult *result;
+	static JobResult result;
 
 	if (process_load(process) == 0 || !(answered || process->ended))
 		return NULL;
-	pg_memory_barrier(); /* pairs with job_finish() */
-	result = answered ? &process->pipe->results[process->taken % JOB_PIPE_DEPTH] : result_after_end(process);
+	pg_memory_barrier(); /* pairs with job_publish() */
+	if (answered)
+		read_result(process, &result);
+	else
+		result_after_end(process, &result);
 
+	process->reclaimed += process->reclaimed == process->taken;
 	*delivery = process->jobs[process->taken++ % JOB_PIPE_DEPTH];
 	if (*delivery != NULL)
 		process->bytes -= (*delivery)->size;
@@ -233,5 +267,5 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 		process->idle_at = process->taken;
 		pg_atomic_write_u32(&process->pipe->recalled, 0);
 	}
-	return result;
+	return &result;
 }

@@ -22,7 +22,10 @@ extern int process_load(const HandlerProcess *process);
 /* Has it started a job since its load was last 0? */
 extern bool process_has_begun(const HandlerProcess *process);
 
-extern bool process_has_room(const HandlerProcess *process, int max_load);
+/* Jobs that were assigned to it and not yet sent. */
+extern int process_unsent(const HandlerProcess *process);
+
+extern bool process_has_room(const HandlerProcess *process, int max_load, Size max_bytes);
 extern void process_assign(HandlerProcess *process, Delivery *delivery);
 /* Send what was assigned, as far as it fits.  The process will wake us after `wake_every` results, or its last. */
 extern void process_send(HandlerProcess *process, int wake_every);

@@ -19,6 +19,7 @@
 #include "config/link_options.h"
 #include "identify.h"
 #include "jobs/crashes.h"
+#include "pacing.h"
 #include "redelivery.h"
 #include "status.h"
 #include "stream.h"
@@ -33,9 +34,6 @@
 #define NO_SPILL_MS       60000
 #define RECOVERY_MS       3000
 #define MIN_RIVAL_WAIT_MS 10000
-
-/* With several processes, each is sent about this much work ahead, so that slow jobs are spread evenly. */
-#define WORK_AHEAD_US 10000
 
 /* This much of a consumer's backlog stays in memory even if others have used up the budget. */
 #define RESERVED_BYTES ((Size) 64 * 1024)
@@ -70,8 +68,8 @@ struct Intake
 	Delivery *check;
 	Backlog *backlog;
 	Borrower borrower;
-	int64 typical_us; /* moving average of the duration of a job */
-	int prefetch;     /* of the present subscriptions */
+	Pacing pacing;
+	int prefetch; /* of the present subscriptions */
 	int nsubscriptions;
 	Subscription *subscriptions[ACEMQ_MAX_HANDLERS];
 	bool attaching; /* a stream reader that has not got its first message */
@@ -215,6 +213,7 @@ new_job(const Intake *intake, JobKind kind)
 {
 	return (JobHeader){.kind = kind,
 	                   .consumer = intake->definition.id,
+	                   .batch_limit = 1,
 	                   .stream_offset = -1,
 	                   .stream_epoch = intake->definition.position.epoch};
 }
@@ -253,6 +252,7 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 
 	identify_message(&intake->definition, message, &job);
 	delivery = delivery_create(&job, message, may_spill, &error);
+	pacing_limit(&intake->pacing, &intake->definition, &delivery->job);
 	subscription_add(subscription, delivery);
 
 	/* Files are tried again only after the messages that their failure has returned. */
@@ -271,11 +271,10 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 		backlog_add(intake->backlog, delivery, identify_ordering_key(&intake->definition, message));
 }
 
-/* An attempt shows that the consumer works, and how long its jobs take. */
+/* An attempt shows that the consumer works. */
 static void
-note_attempt(Intake *intake, const JobResult *result)
+note_attempt(Intake *intake)
 {
-	intake->typical_us += (result->duration_us - intake->typical_us) / 8;
 	if (intake->phase == PHASE_CONSUMING && !backlog_has_stopped(intake->backlog))
 	{
 		intake->failures = 0;
@@ -306,7 +305,7 @@ take_done(Intake *intake, Delivery *delivery, const JobResult *result, StepClock
 	backlog_remove(intake->backlog, delivery);
 	if (delivery != intake->check)
 	{
-		note_attempt(intake, result);
+		note_attempt(intake);
 		crashes_forget(delivery->job.fingerprint);
 		subscription_finish(delivery, clock);
 	}
@@ -321,13 +320,14 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 	TimestampTz not_before = 0;
 
 	status_count_result(&intake->status, &delivery->job, result, clock);
+	pacing_take_result(&intake->pacing, &delivery->job, result);
 	switch (result->status)
 	{
 		case JOB_DONE:
 			take_done(intake, delivery, result, clock);
 			return;
 		case JOB_RETRY:
-			note_attempt(intake, result);
+			note_attempt(intake);
 			delivery->job.retries += result->outcome == CONSUME_RETRIED;
 			not_before = GetCurrentTimestamp() + result->delay_us;
 			if (delivery->job.held_since == 0)
@@ -343,10 +343,10 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			break;
 		case JOB_CRASHED:
 			delivery->job.redelivered = true;
-			if (delivery->job.kind == JOB_HANDLE)
-				crashes_add(delivery->job.fingerprint);
-			else
+			if (delivery->job.kind != JOB_HANDLE)
 				not_before = take_stop(intake, delivery, result, clock);
+			else if (result->batch_limit == 0)
+				crashes_add(delivery->job.fingerprint);
 			break;
 		case JOB_NOT_RUN:
 			delivery->job.repeats += result->repeated;
@@ -451,7 +451,7 @@ begin_check(Intake *intake, StepClock *clock)
 	intake->borrower =
 	    (Borrower){.owner = intake, .role = intake->definition.role, .max_processes = intake->definition.concurrency};
 	intake->prefetch = wanted_prefetch(intake);
-	intake->typical_us = WORK_AHEAD_US;
+	pacing_begin(&intake->pacing);
 	intake->backlog = backlog_create();
 	intake->check = delivery_create(&job, &nothing, false, NULL);
 	backlog_add(intake->backlog, intake->check, BACKLOG_NO_KEY);
@@ -666,10 +666,7 @@ intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 	    redelivery_is_busy(&intake->redelivery))
 		return;
 
-	borrower->max_load = PG_INT32_MAX;
-	if (borrower->max_processes > 1)
-		borrower->max_load = (int) Max(WORK_AHEAD_US / Max(intake->typical_us, 1), 1);
-	borrower->wake_every = Min(subscription_batch_size(intake->prefetch), borrower->max_load / 2);
+	pacing_apply(&intake->pacing, &intake->definition, intake->prefetch, borrower);
 	backlog_dispatch(intake->backlog, borrower, intake->definition.generation, clock);
 }
 

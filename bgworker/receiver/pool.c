@@ -252,17 +252,34 @@ least_loaded(const Borrower *borrower)
 
 	for (Member *member = members; member < members_end; member++)
 		if (member->borrower == borrower && !member->dismissed &&
-		    process_has_room(member->process, best != NULL ? process_load(best) : borrower->max_load))
+		    process_has_room(member->process, best != NULL ? process_load(best) : borrower->max_load,
+		                     borrower->max_bytes))
 			best = member->process;
 	return best;
+}
+
+/* A process that is about to be sent less than a full batch, or NULL. */
+static HandlerProcess *
+partly_filled(const Borrower *borrower)
+{
+	for (Member *member = members; member < members_end; member++)
+		if (member->borrower == borrower && !member->dismissed &&
+		    process_unsent(member->process) % borrower->batch_size != 0 &&
+		    process_has_room(member->process, borrower->max_load, borrower->max_bytes))
+			return member->process;
+	return NULL;
 }
 
 HandlerProcess *
 pool_choose(Borrower *borrower, StepClock *clock)
 {
-	HandlerProcess *best = least_loaded(borrower);
+	HandlerProcess *best = partly_filled(borrower);
 	HandlerProcess *another = NULL;
 
+	/* Consecutive messages stay together, so that one acknowledgement covers them. */
+	if (best != NULL)
+		return best;
+	best = least_loaded(borrower);
 	if (best != NULL && process_load(best) == 0)
 		return best;
 

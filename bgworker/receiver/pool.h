@@ -18,7 +18,9 @@ typedef struct Borrower
 	void *owner;
 	Oid role;
 	int max_processes;
+	int batch_size; /* 1 unless its handler takes an array */
 	int max_load;   /* jobs per process */
+	Size max_bytes; /* of those */
 	int wake_every; /* results */
 
 	/* Set by the pool. */

@@ -111,7 +111,8 @@ CREATE OR REPLACE FUNCTION acemq._changed_options(c acemq.consumer) RETURNS json
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT jsonb_object_agg(option, to_jsonb(c) -> option)
-    FROM acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL) defaults, jsonb_object_keys(defaults) option
+    FROM acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL, c.batch_size) defaults,
+         jsonb_object_keys(defaults) option
     WHERE to_jsonb(c) -> option <> to_jsonb(jsonb_populate_record(c, defaults)) -> option
 $$;
 COMMENT ON FUNCTION acemq._changed_options IS 'internal: the options of a consumer that differ from their defaults, and run_as';

@@ -39,6 +39,7 @@ DECLARE
     -- A stored selector may have a comma inside a name.
     stored constant acemq.consumer := (SELECT t FROM acemq.consumer t WHERE t.name = c.name);
     is_stream constant boolean := c.stream_offset IS NOT NULL;
+    most_prefetched constant integer := CASE WHEN c.batch_size IS NULL THEN 10000 ELSE 30000 END;
     broken record;
 BEGIN
     SELECT * INTO broken
@@ -47,7 +48,9 @@ BEGIN
         ('queue', c.queue, octet_length(convert_to(c.queue, 'UTF8')) BETWEEN 1 AND 248,
          'Use a name of 1 to 248 bytes, which leaves room for ".parked".'),
         ('concurrency', c.concurrency::text, c.concurrency BETWEEN 1 AND 64, 'Use a number from 1 to 64.'),
-        ('prefetch', c.prefetch::text, c.prefetch BETWEEN 1 AND 10000, 'Use a number from 1 to 10000.'),
+        ('batch_size', c.batch_size::text, coalesce(c.batch_size, 1) BETWEEN 1 AND 10000, 'Use a number from 1 to 10000.'),
+        ('prefetch', c.prefetch::text, c.prefetch BETWEEN 1 AND most_prefetched,
+         format('Use a number from 1 to %s.', most_prefetched)),
         ('max_attempts', c.max_attempts::text, c.max_attempts >= 1, 'Use 1 or more; the first attempt counts.'),
         ('retry_delay', c.retry_delay::text, c.retry_delay BETWEEN '0' AND '1 year', 'Use 0 to 1 year.'),
         ('retry_backoff', c.retry_backoff::text, c.retry_backoff BETWEEN 1 AND 1000,
@@ -74,7 +77,7 @@ BEGIN
         ('on_error', c.on_error, NOT is_stream OR c.on_error IN ('stop', 'skip', 'dead_letter'),
          'Use stop, skip or dead_letter.'),
         ('concurrency', c.concurrency::text, NOT is_stream OR c.concurrency = 1,
-         'A stream reader handles one message at a time.'),
+         'A stream reader has only one process.'),
         ('ordered_by', c.ordered_by, NOT is_stream OR c.ordered_by IS NULL, 'A stream is always read in order.')
     ) AS rule (argument, value, valid, hint)
     WHERE valid IS NOT TRUE LIMIT 1;
@@ -132,11 +135,20 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_check_role IS 'internal: checks that the caller may run a consumer as the role';
 
+CREATE OR REPLACE FUNCTION acemq._takes_array(handler regproc) RETURNS boolean
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT EXISTS (SELECT FROM pg_proc
+                   WHERE oid = handler AND proargtypes[0] IN ('acemq.message[]'::regtype, 'jsonb[]'::regtype))
+$$;
+COMMENT ON FUNCTION acemq._takes_array IS 'internal: whether a function takes a batch of messages or payloads';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_checked(caller name, c acemq.consumer, handler regproc) RETURNS acemq.consumer
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     f record;
+    takes_array constant boolean := acemq._takes_array(handler);
     results constant regtype[] := CASE c.mode WHEN 'serve' THEN '{jsonb,json,bytea}'
                                               WHEN 'step' THEN '{jsonb,json,bytea,void}' ELSE '{void,acemq.ack}' END;
 BEGIN
@@ -144,18 +156,27 @@ BEGIN
     FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE p.oid = handler;
     PERFORM acemq._consumer_require(f.nspname !~ '^pg_temp_', 'handler', handler, 'Name a function that is not temporary.');
     c.handler := format('%I.%I', f.nspname, f.proname);
-    c.takes_message := f.argument = 'acemq.message'::regtype;
+    c.takes_message := f.argument IN ('acemq.message'::regtype, 'acemq.message[]'::regtype);
     c.takes_body := f.argument = 'bytea'::regtype;
+    PERFORM acemq._consumer_require(takes_array OR c.batch_size IS NULL, 'batch_size', c.batch_size,
+                                    'Omit it, or name a handler that takes acemq.message[] or jsonb[].');
+    c.batch_size := CASE WHEN takes_array THEN coalesce(c.batch_size, 100) END;
+    c.prefetch := coalesce(c.prefetch, (acemq._consumer_defaults(c.name, false, c.batch_size) ->> 'prefetch')::int);
 
     PERFORM acemq._consumer_check_options(c);
     PERFORM acemq._consumer_check_waits(c);
     PERFORM acemq._consumer_check_role(caller, c.run_as);
 
-    IF f.prokind <> 'f' OR f.pronargs <> 1 OR NOT (c.takes_message OR c.takes_body OR f.argument = 'jsonb'::regtype)
+    IF takes_array AND (c.mode <> 'handle' OR f.prorettype <> 'void'::regtype) THEN
+        RAISE invalid_function_definition USING MESSAGE = format('%s cannot be a handler', f.oid::regprocedure),
+            HINT = 'A handler that takes an array must return void, and works only in mode handle.';
+    ELSIF f.prokind <> 'f' OR f.pronargs <> 1
+       OR NOT (c.takes_message OR c.takes_body OR takes_array OR f.argument = 'jsonb'::regtype)
        OR f.proretset OR f.prorettype <> ALL (results::oid[]) THEN
         RAISE invalid_function_definition USING MESSAGE = format('%s cannot be a handler', f.oid::regprocedure),
             HINT = format('In mode %s, a handler is a function that takes acemq.message, jsonb or bytea and returns %s.',
-                          c.mode, array_to_string(results, ' or '));
+                          c.mode, array_to_string(results, ' or '))
+                   || CASE c.mode WHEN 'handle' THEN ' It may also take acemq.message[] or jsonb[].' ELSE '' END;
     ELSIF NOT (has_function_privilege(c.run_as, f.oid, 'EXECUTE') AND has_schema_privilege(c.run_as, f.nspname, 'USAGE')) THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('role "%s" may not execute function %s', c.run_as, f.oid::regprocedure),

@@ -44,12 +44,14 @@ $$;
 COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
 
 -- This is the list of options: consumer_define() accepts these keys, and definitions() prints them.  Each is a column
--- of acemq.consumer.  The default of run_as is the caller.
-CREATE OR REPLACE FUNCTION acemq._consumer_defaults(name text, is_stream boolean) RETURNS jsonb
+-- of acemq.consumer.  The default of run_as is the caller.  _consumer_checked() sets those that depend on the handler.
+CREATE OR REPLACE FUNCTION acemq._consumer_defaults(name text, is_stream boolean, batch_size integer = NULL) RETURNS jsonb
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT jsonb_build_object(
-        'concurrency', 1, 'prefetch', 100, 'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
+        'concurrency', 1, 'batch_size', NULL,
+        'prefetch', CASE WHEN batch_size IS NULL THEN 100 ELSE least(greatest(4::bigint * batch_size, 1000), 30000) END,
+        'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
         'retry_delay_max', '5 min', 'give_up_after', NULL, 'timeout', '30 s',
         'idempotency_key', CASE WHEN is_stream THEN 'none' ELSE 'id' END, 'idempotency_scope', name, 'ordered_by', NULL,
         'run_as', NULL, 'log', false, 'mode', 'handle', 'pipeline', NULL, 'slip_form', NULL,
@@ -65,7 +67,8 @@ AS $$
 DECLARE
     stream_offset constant text := options ->> 'stream_offset';
     c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, acemq._consumer_defaults(name, stream_offset IS NOT NULL)
-        || jsonb_build_object('name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false, 'run_as', caller));
+        || jsonb_build_object('name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false, 'run_as', caller,
+                              'prefetch', NULL));
     is_stream constant boolean :=
         (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
 BEGIN
@@ -128,7 +131,8 @@ COMMENT ON FUNCTION acemq._consumer_in_place_of IS 'internal: a new definition w
 CREATE OR REPLACE FUNCTION acemq._consumer_signature(c acemq.consumer) RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT c.handler || CASE WHEN c.takes_message THEN '(acemq.message)' WHEN c.takes_body THEN '(bytea)' ELSE '(jsonb)' END
+    SELECT format('%s(%s%s)', c.handler, CASE WHEN c.takes_message THEN 'acemq.message' WHEN c.takes_body THEN 'bytea' ELSE 'jsonb' END,
+                  CASE WHEN c.batch_size IS NOT NULL THEN '[]' END)
 $$;
 COMMENT ON FUNCTION acemq._consumer_signature IS 'internal: the name and argument type of a consumer''s handler';
 
@@ -177,6 +181,13 @@ BEGIN
                                     c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
     IF handler IS NULL THEN
         handler := acemq._consumer_signature(c)::regprocedure;
+    END IF;
+    -- The batch size, and a prefetch that was left at its default, follow a handler of the other kind.
+    IF NOT acemq._takes_array(handler) THEN
+        c.batch_size := NULL;
+    END IF;
+    IF NOT options ? 'prefetch' THEN
+        c.prefetch := nullif(c.prefetch, (acemq._consumer_defaults(name, false, stored.batch_size) ->> 'prefetch')::int);
     END IF;
     PERFORM acemq._consumer_update(acemq._consumer_checked(caller, c, handler));
 END

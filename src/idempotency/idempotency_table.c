@@ -43,6 +43,7 @@ idempotency_open(IdempotencyTable *table, LOCKMODE lockmode)
 {
 	table->rel = store_table_open(&store_idempotency, lockmode);
 	table->lockmode = lockmode;
+	table->inserter = NULL;
 	table->primary_key = compat_primary_key(table->rel);
 	if (!OidIsValid(table->primary_key))
 		store_table_refuse(&store_idempotency);

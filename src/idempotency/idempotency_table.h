@@ -33,7 +33,8 @@ typedef struct IdempotencyTable
 	Relation rel;
 	Oid primary_key;
 	LOCKMODE lockmode;
-	TupleTableSlot *row; /* what was found last; as long as it is there, its place is not used for another row */
+	TupleTableSlot *row;        /* what was found last; as long as it is there, its place is not used for another row */
+	struct RowWriter *inserter; /* see idempotency_expect_inserts(); NULL: none */
 } IdempotencyTable;
 
 /*
@@ -90,6 +91,14 @@ typedef enum IdempotencyWrite
 	WRITE_LOST,      /* somebody else was there first; nothing was changed */
 	WRITE_SUPPRESSED /* a trigger of the owner's did not let it happen */
 } IdempotencyWrite;
+
+/*
+ * Let the following inserts share the executor's state, if the table allows it.
+ * They are visible to idempotency_look() at once, but to statements only after
+ * idempotency_end_inserts(), which must come before idempotency_close().
+ */
+extern void idempotency_expect_inserts(IdempotencyTable *table);
+extern void idempotency_end_inserts(IdempotencyTable *table);
 
 /* For a key that has no row.  Waits for nobody, unless the owner has put rules or forced policies on the table. */
 extern IdempotencyWrite idempotency_insert(IdempotencyTable *table, const text *key, const IdempotencyRow *row);

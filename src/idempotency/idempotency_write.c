@@ -133,13 +133,14 @@ has_expressions(Relation rel)
 	       (constraints != NULL && constraints->num_check > 0) || indexes_have_expressions(rel);
 }
 
+/* `as_owner` is what has_expressions() has just said. */
 static void
-begin_write(RowWriter *writer, Relation rel)
+begin_write(RowWriter *writer, Relation rel, bool as_owner)
 {
 	writer->rel = rel;
 	writer->estate = CreateExecutorState();
 	writer->caller = MemoryContextSwitchTo(writer->estate->es_query_cxt);
-	writer->as_owner = has_expressions(rel);
+	writer->as_owner = as_owner;
 	if (writer->as_owner)
 		as_owner_begin_of(&writer->save, rel);
 	writer->target = makeNode(ResultRelInfo);
@@ -307,11 +308,40 @@ run_statement(IdempotencyTable *table, SavedPlan *plan, const text *key, const I
 	return changed;
 }
 
+void
+idempotency_expect_inserts(IdempotencyTable *table)
+{
+	RowWriter *writer;
+
+	if (is_odd(table->rel) || has_expressions(table->rel))
+		return;
+	writer = palloc(sizeof(RowWriter));
+	begin_write(writer, table->rel, false);
+	MemoryContextSwitchTo(writer->caller);
+	table->inserter = writer;
+}
+
+void
+idempotency_end_inserts(IdempotencyTable *table)
+{
+	if (table->inserter == NULL)
+		return;
+	table->inserter->caller = CurrentMemoryContext;
+	end_write(table->inserter);
+	table->inserter = NULL;
+}
+
 IdempotencyWrite
 idempotency_insert(IdempotencyTable *table, const text *key, const IdempotencyRow *row)
 {
 	RowWriter writer;
 	IdempotencyWrite result;
+
+	if (table->inserter != NULL)
+	{
+		fill_new_row(table->inserter, key, row);
+		return insert_row(table->inserter);
+	}
 
 	/* That no row came of it may be the rule's or the trigger's doing, too. */
 	if (is_odd(table->rel) && run_statement(table, &insert_plan, key, row))
@@ -321,7 +351,7 @@ idempotency_insert(IdempotencyTable *table, const text *key, const IdempotencyRo
 		           ? WRITE_SUPPRESSED
 		           : WRITE_LOST;
 
-	begin_write(&writer, table->rel);
+	begin_write(&writer, table->rel, has_expressions(table->rel));
 	if (table->rel->trigdesc != NULL)
 		ExecBSInsertTriggers(writer.estate, writer.target);
 	fill_new_row(&writer, key, row);
@@ -374,7 +404,7 @@ replace_directly(IdempotencyTable *table, const IdempotencyRow *row)
 	int natts = RelationGetDescr(table->rel)->natts;
 	bool done;
 
-	begin_write(&writer, table->rel);
+	begin_write(&writer, table->rel, has_expressions(table->rel));
 	slot_getallattrs(table->row);
 	ExecClearTuple(writer.slot);
 	memcpy(writer.slot->tts_values, table->row->tts_values, natts * sizeof(Datum));
@@ -396,6 +426,9 @@ idempotency_replace(IdempotencyTable *table, const text *key, const IdempotencyR
 {
 	bool direct = !is_odd_to_update(table->rel);
 
+	/* The row may be one of those inserts. */
+	if (table->inserter != NULL)
+		CommandCounterIncrement();
 	if ((!wait || !direct) && !lock_row(table, wait))
 		return WRITE_LOST;
 	if (direct)

@@ -34,6 +34,8 @@ FUNCTIONS = """
     CREATE FUNCTION "My App"."it's"(jsonb) RETURNS jsonb RETURN $1;
     CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS '';
     CREATE FUNCTION handle(bytea) RETURNS void LANGUAGE sql AS '';
+    CREATE FUNCTION handle(jsonb[]) RETURNS void LANGUAGE sql AS '';
+    CREATE FUNCTION handle(acemq.message[]) RETURNS void LANGUAGE sql AS '';
     CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS ''"""
 
 # For each consumer: its queue, its handler and its options.
@@ -43,6 +45,8 @@ CONSUMERS = {
         "retry_delay_max": "1 min", "give_up_after": "1 year 2 days", "timeout": "5 s", "idempotency_key": "header:it's",
         "idempotency_scope": "", "ordered_by": "payload:a.b", "log": True}),
     "slow": ("short", "handle(bytea)", {"retry_delay": "1 h", "idempotency_key": "none"}),
+    "batches": ("short", "handle(acemq.message[])", {"batch_size": 500}),
+    "payloads": ("short", "handle(jsonb[])", {"prefetch": 100}),
     "quick": ("short", "handle(bytea)", {"retry_delay_max": "1 ms"}),
     "reader": ("log", "handle(acemq.message)", {"stream_offset": "2020-01-02 03:04+09", "on_error": "skip", "idempotency_key": "id"}),
     "step": ("line.first", '"My App"."it\'s"(jsonb)', {"mode": "step", "pipeline": "line", "slip_form": "route"}),

@@ -1,0 +1,224 @@
+/*
+ * admit.c
+ *		Which messages the handler gets: those that are new and readable.
+ *
+ * The idempotency keys and a stream reader's position are written here, in the
+ * handler's transaction.  An error stops the consumer, so no content of a
+ * message may raise one.
+ *
+ * A message that is to be parked, rejected or put back needs a rollback and a
+ * transaction of its own.  It therefore gets its verdict only as the first of a
+ * batch, and stays alone in it.
+ */
+#include "admit.h"
+
+#include "config/guc.h"
+#include "handler_session.h"
+#include "jobs/stream_position.h"
+#include "registry/schema_rows.h"
+#include "reply.h"
+
+#include "access/xact.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/timestamp.h"
+
+/* An open transaction on the same key is usually another handler, about to commit. */
+#define BUSY_WAIT_US USECS_PER_SEC
+#define BUSY_POLL_US 1000
+
+/* scope:key, or the key alone for an empty scope. */
+static char *
+scoped(const char *scope, const char *key)
+{
+	StringInfoData result;
+
+	initStringInfo(&result);
+	appendStringInfoString(&result, scope);
+	if (result.len > 0)
+		appendStringInfoChar(&result, ':');
+	appendStringInfoString(&result, key);
+	return result.data;
+}
+
+/* The key as the table holds it: hashed, if it is too long. */
+static text *
+stored_key(const char *scope, const char *key)
+{
+	const char *whole = scoped(scope, key);
+
+	if (strlen(whole) > ACEMQ_MAX_IDEMPOTENCY_KEY && pg_mbstrlen(whole) > ACEMQ_MAX_IDEMPOTENCY_KEY)
+		whole = scoped(scope, text_to_cstring(fingerprint_of(cstring_to_text(key), "key")));
+	return cstring_to_text(whole);
+}
+
+/* Nearly every key is new, so the insert comes first and the lookup only after a conflict. */
+static Verdict
+write_key(IdempotencyTable *table, text *key, bool may_wait)
+{
+	TimestampTz began = GetCurrentTimestamp();
+	IdempotencyRow row = {IDEMPOTENCY_CONFIRMED, NULL, began, began + acemq_idempotency_retention * USECS_PER_SEC};
+	IdempotencyLook found = LOOK_NOTHING;
+
+	for (;;)
+	{
+		TimestampTz now;
+
+		if ((found == LOOK_NOTHING && idempotency_insert(table, key, &row) != WRITE_LOST) ||
+		    (found == LOOK_EXPIRED && idempotency_replace(table, key, &row, false) != WRITE_LOST))
+			return VERDICT_ACCEPT;
+		if (found != LOOK_NOTHING && !may_wait)
+			return VERDICT_IN_PROGRESS;
+		if (found != LOOK_NOTHING)
+			pg_usleep(BUSY_POLL_US);
+		CHECK_FOR_INTERRUPTS();
+
+		now = GetCurrentTimestamp();
+		found = idempotency_look(table, key, now, NULL);
+		if (found == LOOK_CONFIRMED)
+			return VERDICT_DUPLICATE;
+		if (found == LOOK_CLAIMED || now - began > BUSY_WAIT_US)
+			return VERDICT_IN_PROGRESS;
+	}
+}
+
+/*
+ * Record the message's key.  False if it is not new.  The key commits or rolls
+ * back with the handler's work, so it is written once, as confirmed.
+ */
+static bool
+record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wait)
+{
+	Verdict verdict;
+
+	if (admission->keys.rel == NULL)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(admission->memory);
+
+		idempotency_open(&admission->keys, RowExclusiveLock);
+		idempotency_expect_inserts(&admission->keys);
+		MemoryContextSwitchTo(caller);
+	}
+	verdict = write_key(&admission->keys, stored_key(attempt->consumer->scope, key), may_wait);
+	attempt->verdict = verdict;
+	if (verdict == VERDICT_IN_PROGRESS)
+		attempt->reason = "its idempotency key is claimed";
+	return verdict == VERDICT_ACCEPT;
+}
+
+/* Redeem a claim check, and parse the body if the consumer needs a payload. */
+static void
+read_content(Admission *admission, const Attempt *attempt, Content *content)
+{
+	const Definition *consumer = attempt->consumer;
+
+	content_open(&attempt->message, content);
+	if (content->claim != NULL)
+	{
+		admission->ran_user_code = true;
+		handler_session_limit(consumer->timeout);
+		content_fetch(content);
+	}
+	if (!consumer->takes_body || selector_reads_payload(consumer->key))
+		content_parse(&attempt->message, content);
+}
+
+/* NULL if the message has none, or the consumer wants none. */
+static const char *
+key_of(const Attempt *attempt, const Content *content)
+{
+	const Selector *selector = attempt->consumer->key;
+
+	return selector != NULL ? selector_key(selector, &attempt->message, content->payload) : NULL;
+}
+
+/* The checks that come before the key and the body are read.  False with a verdict. */
+static bool
+check_envelope(Attempt *attempt)
+{
+	if (attempt->job->header.kind == JOB_PARK)
+		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNUSABLE,
+		                      "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
+	if (attempt->message.unreadable)
+		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE,
+		                      "the headers are malformed or nested too deeply");
+	return true;
+}
+
+/* The checks that come after.  False with a verdict. */
+static bool
+check_content(Attempt *attempt, const Content *content, const char *key)
+{
+	const Definition *consumer = attempt->consumer;
+	const char *obstacle;
+
+	if (content->undecodable || (content->payload == NULL && !consumer->takes_message && !consumer->takes_body))
+		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
+
+	attempt->unkeyed = consumer->key != NULL && key == NULL;
+	if (attempt->unkeyed && selector_names_field(consumer->key))
+		return attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE,
+		                      psprintf("its idempotency key %s is missing", consumer->key_text));
+	obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
+	return obstacle == NULL || attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, obstacle);
+}
+
+void
+admit_first(Admission *admission, Attempt *attempt, Content *content)
+{
+	bool key_in_payload = selector_reads_payload(attempt->consumer->key);
+	const char *key;
+
+	admission->position_refused = attempt->consumer->is_stream && !stream_position_advance(&attempt->job->header);
+	if (admission->position_refused)
+	{
+		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+		return;
+	}
+	if (!check_envelope(attempt))
+		return;
+
+	/* A duplicate is not parked for its content: the first copy's handler may have deleted the claim check. */
+	if (key_in_payload)
+		read_content(admission, attempt, content);
+	key = key_of(attempt, content);
+	if (key != NULL && !record_key(admission, attempt, key, true))
+		return;
+	if (!key_in_payload)
+		read_content(admission, attempt, content);
+	(void) check_content(attempt, content, key);
+}
+
+/* The key comes last here, because it cannot be taken back.  To wait for it could block two batches on each other. */
+bool
+admit_next(Admission *admission, Attempt *attempt, Content *content)
+{
+	const char *key;
+
+	if (admission->position_refused || !check_envelope(attempt))
+		return false;
+	read_content(admission, attempt, content);
+	key = key_of(attempt, content);
+	if (!check_content(attempt, content, key))
+		return false;
+	if (key != NULL && !record_key(admission, attempt, key, false) && attempt->verdict != VERDICT_DUPLICATE)
+		return false;
+	if (attempt->consumer->is_stream)
+		admission->last = &attempt->job->header;
+	return true;
+}
+
+void
+admit_end(Admission *admission)
+{
+	if (admission->keys.rel != NULL)
+	{
+		idempotency_end_inserts(&admission->keys);
+		idempotency_close(&admission->keys);
+	}
+
+	/* The first message has locked the position, so nobody else can have moved it. */
+	if (admission->last != NULL && !stream_position_advance(admission->last))
+		elog(ERROR, "could not advance the position of a stream reader");
+}

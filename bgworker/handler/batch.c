@@ -1,0 +1,468 @@
+/*
+ * batch.c
+ *		One transaction for one or more messages, and whose fault it is if it fails.
+ *
+ * A handler that takes an array gets what has arrived; for any other, a batch is
+ * one message.  If a batch of several fails, nobody is blamed: it is split, and
+ * the rules below apply once a message is alone.
+ *
+ * An error before the handler is called stops the consumer.  From the call on,
+ * commit included, an error costs the message an attempt, unless it is a
+ * conflict with another transaction, the call has overlapped a migration, or the
+ * consumer turns out to be broken.
+ */
+#include "batch.h"
+
+#include "admit.h"
+#include "base/compat.h"
+#include "config/guc.h"
+#include "consumer/schema_change.h"
+#include "handler_session.h"
+#include "invoke.h"
+#include "outbox/outbox_args.h"
+#include "outbox/payload.h"
+#include "reply.h"
+#include "saga/saga.h"
+#include "slip/slip_step.h"
+#include "wire/header_json.h"
+
+#include "access/xact.h"
+#include "catalog/pg_type.h"
+#include "commands/trigger.h"
+#include "common/pg_prng.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "tcop/tcopprot.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/timestamp.h"
+
+/* After a conflict.  The random pause grows by this step. */
+#define MAX_REPEATS   100
+#define PAUSE_STEP_US 4000
+
+/* Of VERDICT_REPEAT.  With the default timeout a message waits for a lock for about 10 minutes. */
+#define MAX_OVERLAPS 20
+
+/* A longer value could make the handler's outbox_add() fail on the size of its headers. */
+#define MAX_INHERITED 1024
+
+/* A claim check or a compressed body is much larger as a value than as a job. */
+#define MAX_ARRAY_BYTES (2 * JOB_BATCH_BYTES)
+
+/* An ordinary message fits into the block that a context keeps when it is reset. */
+#define KEPT_MEMORY ((Size) 64 * 1024)
+
+/* What lasts for one transaction. */
+typedef struct Run
+{
+	Batch *batch;
+	Attempt *attempt; /* the first */
+	MemoryContext batch_memory;
+	Invocation invocation;
+	Admission admission;
+	Content content; /* of the message that was admitted last */
+	OutboxContext inherited;
+	bool in_handler;
+} Run;
+
+static bool session_used;
+
+/* ---- calling the handler ---- */
+
+/* A value that the messages added by the handler inherit, or NULL. */
+static const char *
+inheritable(WireBytes value)
+{
+	return value.len > 0 && value.len <= MAX_INHERITED ? header_bytes_to_text(value.data, value.len) : NULL;
+}
+
+/* The message that was just admitted, as the type that the handler takes or takes an array of. */
+static Datum
+value_of(const Attempt *attempt, const Content *content)
+{
+	if (attempt->consumer->takes_message)
+		return message_value(&attempt->message, content, attempt->consumer->queue, attempt->job->header.redelivered);
+	if (attempt->consumer->takes_body)
+		return PointerGetDatum(cstring_to_text_with_len(content->body.data, content->body.len));
+	return PointerGetDatum(content->payload);
+}
+
+/* Call the consumer's function with one message. */
+static NullableDatum
+call_handler(Run *run)
+{
+	const Received *message = &run->attempt->message;
+	Datum argument = value_of(run->attempt, &run->content);
+
+	run->inherited = (OutboxContext){inheritable(message->correlation_id), inheritable(message->id),
+	                                 inheritable(received_text(message, "traceparent")),
+	                                 inheritable(received_text(message, "tracestate"))};
+	outbox_context_set(&run->inherited);
+	handler_session_limit(run->attempt->consumer->timeout);
+	return invoke(&run->invocation, argument);
+}
+
+/* Call a function that returns a body.  Absent for NULL. */
+static WireBytes
+call_for_body(Run *run, const char **content_type)
+{
+	NullableDatum result = call_handler(run);
+	Oid type = run->invocation.result_type;
+	PayloadKind kind = type == BYTEAOID ? PAYLOAD_BYTEA : type == JSONOID ? PAYLOAD_JSON : PAYLOAD_JSONB;
+	bytea *body;
+
+	*content_type = payload_default_content_type(kind);
+	if (result.isnull)
+		return WIRE_ABSENT;
+
+	/* payload_body() lets a body pass that outbox_add() would check in; this one goes on the wire. */
+	body = payload_body(result.value, kind, NULL);
+	if (VARSIZE_ANY_EXHDR(body) > (Size) acemq_max_body_size * 1024)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("the handler's result is too large"),
+		                errhint("Return less, or raise acemq.max_body_size.")));
+	return (WireBytes){VARDATA_ANY(body), (int) VARSIZE_ANY_EXHDR(body)};
+}
+
+/* A text attribute of an acemq.ack, or NULL. */
+static char *
+ack_attribute(Datum ack, AttrNumber number)
+{
+	bool isnull;
+	Datum value = GetAttributeByNum(DatumGetHeapTupleHeader(ack), number, &isnull);
+
+	return isnull ? NULL : TextDatumGetCString(value);
+}
+
+/* Mode handle: the function returns nothing, or its verdict. */
+static void
+handle(Run *run)
+{
+	NullableDatum ack = call_handler(run);
+	const char *kind = ack.isnull ? NULL : ack_attribute(ack.value, 1);
+
+	if (kind == NULL || strcmp(kind, "accept") == 0)
+		return;
+	if (strcmp(kind, "retry") == 0)
+		attempt_decide(run->attempt, VERDICT_RETRY, NULL, ack_attribute(ack.value, 2));
+	else if (strcmp(kind, "reject") == 0)
+		attempt_decide(run->attempt, VERDICT_REJECT, CAUSE_REJECTED, ack_attribute(ack.value, 2));
+	else if (strcmp(kind, "park") == 0)
+		attempt_decide(run->attempt, VERDICT_PARK, CAUSE_PARKED, ack_attribute(ack.value, 2));
+	else
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized kind of ack: \"%s\"", kind),
+		                errhint("Return acemq.accept(), acemq.retry(), acemq.reject() or acemq.park().")));
+}
+
+/* Mode serve: the function returns the answer. */
+static void
+serve(Run *run)
+{
+	const char *content_type;
+	WireBytes answer = call_for_body(run, &content_type);
+
+	reply_add(&run->attempt->message, answer, content_type, NULL);
+}
+
+/* Mode step: the function returns the payload for the next step. */
+static void
+step(Run *run)
+{
+	const Definition *consumer = run->attempt->consumer;
+	const char *problem;
+	const char *content_type;
+	SlipStep *slip =
+	    slip_step_read(&run->attempt->message, consumer->queue, consumer->pipeline, consumer->slip_form, &problem);
+	WireBytes output;
+
+	if (slip == NULL)
+	{
+		attempt_decide(run->attempt, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
+		return;
+	}
+	if (slip_step_resend(slip))
+		return;
+	output = call_for_body(run, &content_type);
+	slip_step_forward(slip, output, content_type);
+}
+
+/* Handle a single message.  False if it was not admitted. */
+static bool
+handle_one(Run *run)
+{
+	HandlerMode mode = run->attempt->consumer->mode;
+
+	admit_first(&run->admission, run->attempt, &run->content);
+	admit_end(&run->admission);
+	if (run->attempt->verdict != VERDICT_ACCEPT)
+		return false;
+	run->in_handler = true;
+	if (mode == MODE_SERVE)
+		serve(run);
+	else if (mode == MODE_STEP)
+		step(run);
+	else
+		handle(run);
+	return true;
+}
+
+/* Does a transaction that ends with this verdict commit? */
+static bool
+commits(Verdict verdict)
+{
+	return verdict == VERDICT_ACCEPT || verdict == VERDICT_DUPLICATE;
+}
+
+/* Add the next job to the batch.  NULL if the batch ends before it. */
+static const Attempt *
+extend(Run *run)
+{
+	Batch *batch = run->batch;
+	const Definition *consumer = run->attempt->consumer;
+	int count = list_length(batch->attempts);
+	MemoryContext caller;
+	Attempt *attempt;
+
+	if (count >= Min(batch->njobs, consumer->batch_size) || !commits(run->attempt->verdict))
+		return NULL;
+	caller = MemoryContextSwitchTo(run->batch_memory);
+	attempt = attempt_create(&batch->jobs[count]);
+	attempt->consumer = consumer;
+	batch->attempts = lappend(batch->attempts, attempt);
+	MemoryContextSwitchTo(caller);
+
+	if (admit_next(&run->admission, attempt, &run->content))
+		return attempt;
+	batch->attempts = list_truncate(batch->attempts, count);
+	return NULL;
+}
+
+/* Admit as many messages as possible, and return the array of those that are no duplicates. */
+static Datum
+gather(Run *run)
+{
+	Oid type = run->invocation.element_type;
+	MemoryContext memory = CurrentMemoryContext;
+	MemoryContext scratch = AllocSetContextCreate(memory, "acemq message", KEPT_MEMORY, KEPT_MEMORY, KEPT_MEMORY);
+	ArrayBuildState *array = initArrayResult(type, memory, true);
+	const Attempt *attempt = run->attempt;
+	Size bytes = 0;
+
+	admit_first(&run->admission, run->attempt, &run->content);
+	MemoryContextSwitchTo(scratch);
+	while (attempt != NULL)
+	{
+		if (attempt->verdict == VERDICT_ACCEPT)
+		{
+			Datum value = value_of(attempt, &run->content);
+
+			bytes += VARSIZE(DatumGetPointer(value));
+			(void) accumArrayResult(array, value, false, type, memory);
+		}
+		MemoryContextReset(scratch);
+		attempt = bytes < MAX_ARRAY_BYTES ? extend(run) : NULL;
+	}
+	MemoryContextSwitchTo(memory);
+	admit_end(&run->admission);
+	run->batch->passed = array->nelems;
+	return makeArrayResult(array, memory);
+}
+
+/* Call a handler that takes an array, if there is anything to put into it.  What it sends has no single cause. */
+static bool
+handle_many(Run *run)
+{
+	Datum array = gather(run);
+
+	if (run->batch->passed == 0)
+		return false;
+	run->in_handler = true;
+	handler_session_limit(run->attempt->consumer->timeout);
+	(void) invoke(&run->invocation, array);
+	return true;
+}
+
+/* ---- the transaction ---- */
+
+/* Raises an error unless the consumer can work. */
+static bool
+prepare(void *argument)
+{
+	Run *run = argument;
+	Attempt *attempt = run->attempt;
+
+	session_used = true;
+	debug_query_string = NULL; /* the lookup may free the former definition */
+	attempt->consumer = NULL;
+	attempt->consumer = definition_of(&attempt->job->header);
+	debug_query_string = attempt->consumer->activity;
+	pgstat_report_activity(STATE_RUNNING, debug_query_string);
+	invoke_prepare(&run->invocation, attempt->consumer);
+	return true;
+}
+
+/* Have the receiver send the messages again without spending an attempt.  False if it has done that too often. */
+static bool
+repeat_later(Batch *batch)
+{
+	ListCell *cell;
+
+	if (batch->jobs[0].header.repeats >= MAX_OVERLAPS)
+		return false;
+	foreach (cell, batch->attempts)
+		((Attempt *) lfirst(cell))->verdict = VERDICT_REPEAT;
+	return true;
+}
+
+/*
+ * A failure may be due to anything that this session has cached.  A success is
+ * suspect only if a migration has changed what the call used: then old code may
+ * have written to a new table, or an old snapshot have seen it as empty.
+ */
+static bool
+met_migration(const Attempt *attempt)
+{
+	if (commits(attempt->verdict))
+		AfterTriggerFireDeferred(); /* they are part of the call */
+	else if (schema_has_changed())
+		return true;
+	return schema_changed_under_call() ||
+	       (consumers_changed_under_call() && definition_has_other_handler(&attempt->job->header, attempt->consumer));
+}
+
+/* The batch's transaction.  True to commit. */
+static bool
+process(void *argument)
+{
+	Run *run = argument;
+	Attempt *attempt = run->attempt;
+	bool called;
+
+	/* A session's first job always runs, so that constant DDL stops no consumer. */
+	if (session_used && schema_needs_new_session())
+		return attempt_decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
+	prepare(run);
+	called = attempt->consumer->takes_array ? handle_many(run) : handle_one(run);
+	if (called && met_migration(attempt))
+		(void) repeat_later(run->batch);
+	return commits(attempt->verdict);
+}
+
+/* ---- after an error ---- */
+
+/* Stop the consumer because of an error that is not the message's. */
+static void
+stop(Attempt *attempt, const ErrorData *error)
+{
+	attempt_decide(attempt, VERDICT_STOP, NULL, error->message);
+}
+
+/* The server log gets the detail and context, which may hold row data and stay out of the message's headers. */
+static void
+log_error(const Attempt *attempt, const ErrorData *error)
+{
+	ereport(WARNING, (errcode(error->sqlerrcode),
+	                  errmsg("acemq consumer \"%s\" failed on message %s, attempt %d: %s", attempt->consumer->name,
+	                         log_text_quote(attempt->message.id), attempt->message.attempt, attempt->reason),
+	                  error->detail != NULL ? errdetail_internal("%s", error->detail) : 0,
+	                  error->hint != NULL ? errhint("%s", error->hint) : 0,
+	                  error->context != NULL ? errcontext("%s", error->context) : 0));
+}
+
+/* Decide whose fault the error of a single message is.  False: nobody's, so repeat the transaction. */
+static bool
+blame(const Run *run, const ErrorData *error, bool may_repeat)
+{
+	Attempt *attempt = run->attempt;
+	int code = error->sqlerrcode;
+	Run again = {run->batch, attempt};
+	const ErrorData *broken = error;
+
+	if (schema_has_changed() && repeat_later(run->batch))
+		return true;
+	if (may_repeat && is_conflict(error) && !schema_has_changed())
+		return false;
+	if ((is_conflict(error) || code == ERRCODE_QUERY_CANCELED) && handler_session_was_blocked() &&
+	    repeat_later(run->batch))
+		return true;
+
+	/* The function or role may have been dropped, or the consumer altered, while the handler ran. */
+	if ((run->in_handler || run->admission.ran_user_code) && code != ERRCODE_DISK_FULL)
+	{
+		definition_forget();
+		broken = handler_session_transact(prepare, &again);
+	}
+	if (broken != NULL)
+		stop(attempt, broken);
+	else if (may_repeat && again.invocation.function != run->invocation.function)
+		return false;
+	else
+	{
+		attempt_decide(attempt, code == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
+		               error->message);
+		log_error(attempt, error);
+	}
+	return true;
+}
+
+/* Run the transaction until there is a verdict, or a batch of several has failed. */
+static void
+run_to_verdict(Batch *batch)
+{
+	static MemoryContext memory;
+	MemoryContext caller = CurrentMemoryContext;
+	Attempt *attempt = linitial(batch->attempts);
+	TimestampTz first_error = 0;
+
+	if (memory == NULL)
+		memory = AllocSetContextCreate(TopMemoryContext, "acemq attempt", KEPT_MEMORY, KEPT_MEMORY,
+		                               ALLOCSET_DEFAULT_MAXSIZE);
+	for (int repeats = 0;; repeats++)
+	{
+		Run run = {batch, attempt, caller, .admission.memory = memory};
+		const ErrorData *error;
+
+		MemoryContextSwitchTo(memory);
+		attempt->verdict = VERDICT_ACCEPT;
+		saga_begin_transaction(batch->began);
+		if (schema_change_begin_call())
+			definition_forget();
+		error = handler_session_transact(process, &run);
+		batch->failed = error != NULL && list_length(batch->attempts) > 1;
+		if (error == NULL || batch->failed)
+			break;
+		if (repeats == 0)
+			first_error = GetCurrentTimestamp();
+		if (blame(&run, error,
+		          repeats < MAX_REPEATS && attempt->consumer != NULL &&
+		              GetCurrentTimestamp() - first_error < attempt->consumer->timeout))
+			break;
+		attempt->reason = NULL;
+		MemoryContextReset(memory);
+		pg_usleep((long) pg_prng_uint64_range(&pg_global_prng_state, 0, (uint64) repeats * PAUSE_STEP_US));
+	}
+	MemoryContextSwitchTo(caller);
+	if (attempt->reason != NULL)
+		attempt->reason = pstrdup(attempt->reason);
+	MemoryContextReset(memory);
+}
+
+void
+batch_run(Batch *batch, const Job *jobs, int njobs)
+{
+	Attempt *first = attempt_create(jobs);
+
+	*batch = (Batch){jobs, njobs, GetCurrentTimestamp(), list_make1(first)};
+	if (jobs->header.kind == JOB_CHECK)
+	{
+		const ErrorData *error = handler_session_transact(prepare, &(Run){batch, first});
+
+		if (error != NULL && !(schema_has_changed() && repeat_later(batch)))
+			stop(first, error);
+		return;
+	}
+	do
+		run_to_verdict(batch);
+	while (first->verdict == VERDICT_ACCEPT && saga_continues());
+}

@@ -1,0 +1,28 @@
+/*
+ * batch.h
+ *		One transaction for one or more messages: their keys, the handler's work
+ *		and what the handler sends.
+ */
+#ifndef ACEMQ_BATCH_H
+#define ACEMQ_BATCH_H
+
+#include "attempt.h"
+
+typedef struct Batch
+{
+	const Job *jobs;
+	int njobs;
+	TimestampTz began;
+	List *attempts; /* of the jobs that it has dealt with: the first, and perhaps some that follow it */
+	int passed;     /* how many of them the handler was given in an array */
+	bool failed;    /* it has several and was rolled back; their verdicts mean nothing */
+} Batch;
+
+/*
+ * Outside a transaction; raises no error.  Several attempts either have all
+ * committed, or all have VERDICT_REPEAT, or have `failed`.  A JOB_CHECK gives
+ * VERDICT_ACCEPT or one of the last three verdicts.
+ */
+extern void batch_run(Batch *batch, const Job *jobs, int njobs);
+
+#endif /* ACEMQ_BATCH_H */
