@@ -10,7 +10,8 @@ from avro_support import Schema, array, logical, raises, record
 
 MONEY = record("common.Money", amount=(logical("bytes", "decimal", precision=9, scale=2), "\0\xc8"),
                currency={"type": "enum", "name": "Currency", "symbols": ["EUR", "CHF"]})
-LINE = record("Line", price="common.Money", parts=array("Line"), order=(["null", "Order"], None)) | {"namespace": "shop"}
+LINE = {"namespace": "shop",
+        **record("Line", price="common.Money", parts=array("Line"), order=(["null", "Order"], None))}
 NOTE = record("Note", text=("string", 'a "\\ é €')) | {"doc": "Has no namespace.", "x-owner": {"type": "Line"}}
 ORDER = record("shop.Order", currency="common.Currency", lines={"type": "map", "values": "Line"},
                total={"type": "common.Money"}, note=["null", "Note"])
@@ -29,7 +30,8 @@ def bundle(database, definition, *others):
 
 def test_files_in_any_order_give_one_definition_that_apache_reads(database):
     unrelated = [record("Unused", a="Missing"), {"version": 1}]
-    text, = {bundle(database, ORDER, *files, *unrelated) for files in itertools.permutations([MONEY, LINE, NOTE, ORDER])}
+    orders = itertools.permutations([MONEY, LINE, NOTE, ORDER])
+    text, = {bundle(database, ORDER, *files, *unrelated) for files in orders}
     parsed = avro.schema.parse(text)
     assert parsed.fields_dict["total"].type.fullname == "common.Money"
     assert json.loads(text)["fields"][3]["type"][1] == NOTE | {"namespace": ""}

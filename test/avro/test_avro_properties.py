@@ -166,7 +166,8 @@ class Model:
         for field in list(record.fields):
             if chance() < 0.15:
                 field.name, field.aliases = field.name + "2", (field.name,)
-                record.fields += [self.field(self.random.choice([*field.aliases, field.name + "x"]), 0)] * (chance() < 0.5)
+                if chance() < 0.5:
+                    record.fields.append(self.field(self.random.choice([*field.aliases, field.name + "x"]), 0))
         return record
 
 
