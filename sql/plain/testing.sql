@@ -118,7 +118,7 @@ BEGIN
     ELSE
         SELECT * INTO p, h FROM acemq._amqp_read_properties(o.properties);
     END IF;
-    RETURN acemq.make_message(acemq._json_payload(body, p ->> 'content_type'), body => body, id => o.message_id,
+    RETURN acemq.make_message(acemq._json_payload(body, p ->> 'content_type'), body => body, id => p ->> 'message_id',
         exchange => o.exchange, routing_key => o.routing_key, content_type => p ->> 'content_type',
         type => coalesce(h ->> 'x-acemq-type', nullif(p ->> 'type', '')),
         version => coalesce((h -> 'x-acemq-version')::integer, 1),
