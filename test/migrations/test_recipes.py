@@ -1,0 +1,117 @@
+"""The recipes of docs/migration-tools.md, as printed, with the real tools and on both installs."""
+
+import contextlib
+import os
+import re
+import subprocess
+import textwrap
+from pathlib import Path
+
+import pytest
+
+import managed
+from checks import await_until
+from cluster import Database
+from consuming import WAIT, await_consumer, call
+from projects import PROJECTS
+
+pytestmark = pytest.mark.long_only
+
+PAGE = Path(__file__).parents[2] / "docs/migration-tools.md"
+
+
+def blocks(heading, languages):
+    section = PAGE.read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(rf"^```(?:{languages})\n(.*?)^```", section, re.M | re.S)
+
+
+@pytest.fixture(scope="module")
+def node_modules(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("npm")
+    subprocess.run(["npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund",
+                    "dbmate@2", "knex@3", "pg@8"], check=True, timeout=600)
+    return directory / "node_modules"
+
+
+class Project:
+    """A directory with a tool's recipe in it, whose commands log in over TCP as the role shop."""
+
+    def __init__(self, tool, is_plain, directory, cluster, node_modules):
+        handler, definitions = blocks("Keep definitions in a file", "sql")[:2]
+        files = {name: textwrap.dedent(text).lstrip().replace("@HANDLER@", handler) for name, text in PROJECTS[tool].items()}
+        files |= {block.split()[1]: block for block in blocks(tool, "python|ruby|js")}
+        files["db/handler.sql"] = handler
+        files["db/acemq_install.sql"] = managed.script() if is_plain else "CREATE EXTENSION IF NOT EXISTS acemq;\n"
+        files["db/acemq_definitions.sql"] = re.sub(".*consumer_define.*\n", "", definitions) if is_plain else definitions
+        for name, text in files.items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            (directory / name).write_text(text, encoding="utf-8")
+            (directory / name).chmod(0o755)
+        (directory / "node_modules").symlink_to(node_modules)
+
+        url = f"postgresql://shop:secret@127.0.0.1:{cluster.port}/%s?sslmode=disable"
+        self.directory = directory
+        self.environment = dict(os.environ, PATH=f"{cluster.bin}:{node_modules}/.bin:/usr/bin:{os.environ['PATH']}",
+                                PGHOST="127.0.0.1", PGPORT=str(cluster.port), PGUSER="shop", PGPASSWORD="secret",
+                                DATABASE_URL=url % "shop", TEST_DATABASE_URL=url % "shop_test")
+
+    def run(self, commands):
+        done = subprocess.run(["bash", "-ec", commands], cwd=self.directory, env=self.environment, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300)
+        assert done.returncode == 0, done.stdout[-4000:]
+
+
+@pytest.fixture(params=["extension", "plain"])
+def is_plain(request):
+    return request.param == "plain"
+
+
+@pytest.fixture
+def shop(cluster, broker, relay_settings, is_plain):
+    """An empty development database, connected as the manual says."""
+    cluster.sql(f"CREATE ROLE shop LOGIN PASSWORD 'secret' {'CREATEDB' if is_plain else 'SUPERUSER'}")
+    vhost = broker.vhost()
+    with cluster.database("shop", {} if is_plain else relay_settings(vhost), ()) as database:
+        database.sql("ALTER DATABASE shop OWNER TO shop")
+        database.vhost = vhost
+        yield database
+    Database(cluster, "shop_test").drop()
+    cluster.sql("DROP ROLE shop")
+    broker.delete_vhost(vhost)
+
+
+def assert_receives_all(shop, is_plain):
+    """Twenty messages that the development database sends reach its consumer, or its queue."""
+    with managed.Relay(shop, shop.vhost, PGUSER="shop") if is_plain else contextlib.nullcontext():
+        shop.sql("SELECT acemq.outbox_add('orders', 'order.placed', jsonb_build_object('id', n)) FROM generate_series(1, 20) n")
+        if is_plain:
+            await_until(lambda: shop.value("SELECT count(*) FROM acemq.outbox") == 0, WAIT, "all are sent")
+            assert len(shop.vhost.drain("billing")) == 20
+        else:
+            await_consumer(shop, "billing", acked=20, max_attempts=3)
+            assert shop.value("SELECT count(DISTINCT order_id) FROM invoices") == 20
+
+
+@pytest.mark.parametrize("tool", PROJECTS)
+def test_recipe(tool, is_plain, shop, cluster, node_modules, tmp_path):
+    project = Project(tool, is_plain, tmp_path, cluster, node_modules)
+    *preparation, deploy, create_test_database = blocks(tool, "sh")
+    project.run("".join(preparation) + deploy)
+    definitions = call(shop, "definitions")
+    assert "acemq.bind('billing'" in definitions
+    project.run(deploy)
+    assert call(shop, "definitions") == definitions
+
+    # Django would drop the database before we can look at it.
+    project.run(create_test_database.replace("manage.py test", "manage.py test --keepdb"))
+    test = Database(cluster, "shop_test")
+    assert call(test, "definitions") == definitions
+    call(test, "outbox_add", "orders", "order.placed", '{"id": 99}')
+    assert_receives_all(shop, is_plain)
+
+    assert test.sql("SELECT payload FROM acemq.test_messages()") == [({"id": 99},)]
+    assert test.value("SELECT id FROM acemq.schema_register('order', 'text', 'one')") == 1
+    call(test, "test_reset")
+    assert test.sql("SELECT * FROM acemq.test_messages()") == []
+    assert test.sql("SELECT * FROM invoices") == []
+    test.close()
