@@ -1,0 +1,87 @@
+"""acemq-relay and the schema can be upgraded in either order, while messages flow."""
+
+import contextlib
+import os
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+
+import processes
+from checks import await_until
+from cluster import bin_dir
+from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
+
+HERE = pathlib.Path(__file__).parent
+OLD_VERSION, OLD_COMMIT = "0.3.0", "a4bef08"
+ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
+
+
+@pytest.fixture(scope="module")
+def old_program():
+    source = subprocess.run(["git", "-C", HERE.parents[1], "archive", OLD_COMMIT], capture_output=True)
+    if source.returncode != 0:
+        pytest.skip(f"the source of {OLD_VERSION} is only in the project's git history")
+    tree = processes.new_dir("old-relay")
+    subprocess.run(["tar", "-xC", tree], input=source.stdout, check=True)
+    subprocess.run(["make", "-s", "-j2", "-C", tree, f"PG_CONFIG={os.path.join(bin_dir(), 'pg_config')}",
+                    "COPT=-O0 -g0 -w", "managed/acemq-relay"], check=True)
+    return os.path.join(tree, "managed/acemq-relay")
+
+
+@pytest.fixture(scope="module")
+def bare_cluster(server):
+    shutil.copy(HERE / f"released/acemq--{OLD_VERSION}.sql", server.extensions)
+    with server.cluster(preload=None) as cluster:
+        create_roles(cluster)
+        yield cluster
+
+
+@pytest.fixture(params=["plain", "extension"])
+def db(request, bare_cluster, broker):
+    """The old release, with a function `upgrade` and the words of the command that does it."""
+    with contextlib.ExitStack() as stack:
+        db = stack.enter_context(plain_database(bare_cluster, "old", install=False))
+        db.vhost = broker.vhost()
+        stack.callback(broker.delete_vhost, db.vhost)
+        db.vhost.declare("q")
+        if request.param == "plain":
+            bare_cluster.sql((HERE / f"released/acemq-plain--{OLD_VERSION}.sql").read_text(), dbname="old", user=OWNER)
+            db.command = "acemq-relay sql | psql"
+            db.upgrade = lambda: bare_cluster.sql(script(), dbname="old", user=OWNER)
+        else:
+            db.sql(f"CREATE EXTENSION acemq VERSION '{OLD_VERSION}'")
+            db.command = "ALTER EXTENSION acemq UPDATE"
+            db.upgrade = lambda: db.sql(db.command)
+        db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'operator')")
+        yield db
+
+
+def await_empty_outbox(db, relay):
+    await_until(lambda: db.value("SELECT count(*) = 0 FROM acemq.outbox"), 120, relay.logged, interval=0.1)
+
+
+@pytest.mark.timeout(600)
+def test_a_running_old_relay_keeps_sending(db, old_program):
+    with Relay(db, db.vhost, executable=old_program) as relay:
+        assert OLD_VERSION in relay.call("--version").stdout
+        db.sql(ADD, (1, 1000))
+        await_until(lambda: db.vhost.count("q"), 60)
+        db.upgrade()
+        db.sql("SELECT acemq.declare_exchange('e', unroutable => 'drop'), acemq.bind('q', 'e', 'k'),"
+               " acemq.outbox_add('e', 'dropped', '0'), acemq.outbox_add('e', 'k', '1001', ordering_key => 'a')")
+        await_empty_outbox(db, relay)
+        assert relay.call("check").returncode == 0 and relay.stop() == 0
+    assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 1002))
+
+
+def test_a_new_relay_waits_for_the_upgrade(db):
+    db.sql(ADD, (1, 3))
+    with Relay(db, db.vhost) as relay:
+        relay.await_log(db.command)
+        assert f"schema version {OLD_VERSION}" in relay.logged()
+        assert (relay.call("check").returncode, relay.call("alive").returncode, db.vhost.count("q")) == (1, 0, 0)
+        db.upgrade()
+        await_empty_outbox(db, relay)
+    assert [m.body for m in db.vhost.drain("q")] == [b"1", b"2", b"3"]
