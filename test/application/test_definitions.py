@@ -19,7 +19,8 @@ TOPOLOGY_AND_SCHEMAS = """
            acemq.declare_queue(%(odd)s), acemq.declare_queue('short', 'classic', arguments => '{"x-max-length": 5}'),
            acemq.declare_queue('own', dead_letter => false, arguments => '{"x-dead-letter-exchange": "orders"}'),
            acemq.declare_stream('log'), acemq.declare_stream('kept', '2 days', 5000000000, 1000),
-           acemq.declare_stream('hours', '3 h'), acemq.declare_stream('minutes', '90 min'), acemq.declare_stream('s', '61 s'),
+           acemq.declare_stream('hours', '3 h'), acemq.declare_stream('minutes', '90 min'),
+           acemq.declare_stream('seconds', '61 s'),
            acemq.bind(%(odd)s, %(odd)s, %(odd)s, '{"x-match": "all"}'), acemq.bind('short', 'orders'),
            acemq.bind('short', 'orders', 'gone'), acemq.unbind('short', 'orders', 'gone'),
            acemq.bind_exchange('hash', 'orders', '#'),
@@ -42,18 +43,23 @@ FUNCTIONS = """
 CONSUMERS = {
     ODD: (ODD, "handle(jsonb)", {
         "concurrency": 2, "prefetch": 7, "max_attempts": 3, "retry_delay": "0.25 s", "retry_backoff": 1.1,
-        "retry_delay_max": "1 min", "give_up_after": "1 year 2 days", "timeout": "5 s", "idempotency_key": "header:it's",
-        "idempotency_scope": "", "ordered_by": "payload:a.b", "log": True}),
+        "retry_delay_max": "1 min", "give_up_after": "1 year 2 days", "timeout": "5 s",
+        "idempotency_key": "header:it's", "idempotency_scope": "", "ordered_by": "payload:a.b", "log": True}),
     "slow": ("short", "handle(bytea)", {"retry_delay": "1 h", "idempotency_key": "none"}),
     "batches": ("short", "handle(acemq.message[])", {"batch_size": 500}),
+    "few ahead": ("short", "handle(acemq.message[])", {"batch_size": 10, "prefetch": 100}),
     "payloads": ("short", "handle(jsonb[])", {"prefetch": 100}),
     "quick": ("short", "handle(bytea)", {"retry_delay_max": "1 ms"}),
-    "reader": ("log", "handle(acemq.message)", {"stream_offset": "2020-01-02 03:04+09", "on_error": "skip", "idempotency_key": "id"}),
+    "reader": ("log", "handle(acemq.message)", {
+        "stream_offset": "2020-01-02 03:04+09", "on_error": "skip", "idempotency_key": "id"}),
     "step": ("line.first", '"My App"."it\'s"(jsonb)', {"mode": "step", "pipeline": "line", "slip_form": "route"}),
 }
 
 STEPS = [{"name": ODD, "action": '"My App"."it\'s"', "compensation": "handle", "timeout": "24 days", "attempts": 3},
-         {"name": "remote", "action": {"exchange": "orders", "routing_key": "k"}, "timeout": "1.5 s"}]
+         {"name": "remote", "action": {"exchange": "orders", "routing_key": "k"}, "timeout": "1.5 s"},
+         {"name": "nap", "sleep": "1 mon 0.5 s"},
+         {"name": "approval", "wait": ODD, "timeout": "7 days"},
+         {"name": "for long", "wait": "go"}]
 
 # A saga's queue is named after its database, and its versions are history.
 STORED = [
@@ -98,7 +104,8 @@ def assert_recreated(db, user):
         assert "WARNING:  this restored database has no definitions" in warning and "acemq.definitions()" in warning
         assert warnings_of_resume(copy) == []
 
-        copy.sql("ALTER DATABASE loaded SET standard_conforming_strings = off; ALTER DATABASE loaded SET search_path = ''")
+        copy.sql("ALTER DATABASE loaded SET standard_conforming_strings = off;"
+                 "ALTER DATABASE loaded SET search_path = ''")
         for _ in range(2):
             psql(copy, definitions, user)
             assert [copy.sql(query) for query in STORED] == [db.sql(query) for query in STORED]
@@ -114,13 +121,15 @@ def test_the_extension(offline):
     offline.sql(FUNCTIONS)
     call(offline, "schema_set_compatibility", "order", "full")
     for name, (queue, handler, options) in CONSUMERS.items():
-        offline.sql("SELECT acemq.consumer_define(%s, %s, %s::regprocedure, %s)", (name, queue, handler, json.dumps(options)))
+        offline.sql("SELECT acemq.consumer_define(%s, %s, %s::regprocedure, %s)",
+                    (name, queue, handler, json.dumps(options)))
     call(offline, "saga_define", ODD, json.dumps(STEPS[1:]))
     call(offline, "saga_define", ODD, json.dumps(STEPS))
     call(offline, "consumer_alter", f"saga:{ODD}", concurrency=4, timeout="1 min")
     with role(offline, "consumer") as name:
         call(offline, "saga_define", "other", json.dumps(STEPS[1:]), run_as=name)
-        offline.sql("SELECT acemq.consumer_define('other', 'own', 'handle(jsonb)'::regprocedure, %s)", (json.dumps({"run_as": name}),))
+        offline.sql("SELECT acemq.consumer_define('other', 'own', 'handle(jsonb)'::regprocedure, %s)",
+                    (json.dumps({"run_as": name}),))
         assert_recreated(offline, "postgres")
 
 
@@ -142,7 +151,8 @@ def test_a_transferred_table_is_read_as_its_owner(offline, table):
     definitions = call(offline, "definitions")
     with role(offline, "operator") as name:
         offline.sql(f"""
-            CREATE FUNCTION who() RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING '%', current_user; RETURN 1; END $$;
+            CREATE FUNCTION who() RETURNS int IMMUTABLE LANGUAGE plpgsql
+            AS $$ BEGIN RAISE WARNING '%', current_user; RETURN 1; END $$;
             CREATE INDEX ON acemq.{table} ((length(subject) + who()));
             ALTER TABLE acemq.{table} OWNER TO {name}""")
         connection = offline.connect(True, user=name)

@@ -32,7 +32,8 @@ def test_the_log_and_both_doctors_name_the_other_database(db, cluster, relay_set
         await_finding(second, f'database "{db.name}" also consumes queue "q"')
         await_until(lambda: f'WARNING:  database "{db.name}" also consumes queue "q"' in cluster.log_since(mark), WAIT)
 
-        for pause, resume, arguments in (("consumer_pause", "consumer_resume", ["q"]), ("relay_pause", "relay_resume", [])):
+        for pause, resume, arguments in (("consumer_pause", "consumer_resume", ["q"]),
+                                         ("relay_pause", "relay_resume", [])):
             call(second, pause, *arguments)
             await_finding(db, None)
             call(second, resume, *arguments)

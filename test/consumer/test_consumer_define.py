@@ -62,10 +62,11 @@ def test_bad_options_name_their_cause_and_change_nothing(db):
     handler(db)
     define(db)
     before = stored(db)
-    for options, cause in (({"max_atempts": 3}, "max_atempts"), ({"paused": True}, "paused"), ({"name": None}, '"name"'),
+    for options, cause in (({"max_atempts": 3}, "max_atempts"), ({"paused": True}, "paused"),
+                           ({"name": None}, '"name"'), (3, '"options"'),
                            ({"concurrency": "many"}, "concurrency"), ({"concurrency": 65}, "concurrency"),
                            ({"prefetch": 1.5}, "prefetch"), ({"timeout": "soon"}, "timeout"),
-                           ({"ordered_by": ["id"]}, "ordered_by"), ({"mode": "saga"}, "mode"), (3, '"options"')):
+                           ({"ordered_by": ["id"]}, "ordered_by"), ({"mode": "saga"}, "mode")):
         with pytest.raises(psycopg2.errors.InvalidParameterValue, match=cause):
             call(db, "consumer_define", "q", "q", "handle", json.dumps(options))
     for arguments in ((None, "q", "handle"), ("q", None, "handle"), ("q", "q", None)):

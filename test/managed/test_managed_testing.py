@@ -12,8 +12,9 @@ from test_managed_twins import SIGNATURES, VALUES, both, outcome, random_call, r
 
 
 def test_a_tester_reads_and_resets(plain):
-    plain.sql("""SELECT acemq.outbox_add('e', 'k', '{"a": 1}'), acemq.idempotency_confirm('k'), acemq.claim_check_put('x'),
-                        acemq.schema_register('s', 'f', 'x'), acemq.declare_exchange('e')""")
+    plain.sql("""SELECT acemq.outbox_add('e', 'k', '{"a": 1}'), acemq.idempotency_confirm('k'),
+                        acemq.claim_check_put('x'), acemq.schema_register('s', 'f', 'x'),
+                        acemq.declare_exchange('e')""")
     with role(plain, "tester") as name:
         plain.sql(f"SET ROLE {name}")
         assert plain.sql("SELECT exchange, routing_key, payload FROM acemq.test_messages()") == [("e", "k", {"a": 1})]
@@ -51,8 +52,8 @@ def test_the_messages_are_those_of_the_extension(both):  # noqa: F811
     calls = [random_call(rng, *rng.choice(signatures)) for _ in range(300)]
     calls += [("SELECT acemq.outbox_add_raw('e', 'k', '[2]', %s, %s)", (properties, json.dumps(random_json(rng))))
               for properties in VALUES["properties"][0] * 20]
-    calls += [("SELECT acemq.declare_pipeline('p', '{a, b}'), acemq.pipeline_start('p', '[1]', 't', %s, 'id', 'c', 'd', 2)",
-               ('{"h": 1}',))]
+    calls += [("SELECT acemq.declare_pipeline('p', '{a, b}'),"
+               " acemq.pipeline_start('p', '[1]', 't', %s, 'id', 'c', 'd', 2)", ('{"h": 1}',))]
     for statement in calls:
         assert outcome(plain, *statement)[0] == outcome(extension, *statement)[0], statement
 

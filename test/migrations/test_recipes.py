@@ -38,11 +38,14 @@ class Project:
 
     def __init__(self, tool, is_plain, directory, cluster, node_modules):
         handler, definitions = blocks("Keep definitions in a file", "sql")[:2]
-        files = {name: textwrap.dedent(text).lstrip().replace("@HANDLER@", handler) for name, text in PROJECTS[tool].items()}
+        files = {name: textwrap.dedent(text).lstrip().replace("@HANDLER@", handler)
+                 for name, text in PROJECTS[tool].items()}
         files |= {block.split()[1]: block for block in blocks(tool, "python|ruby|js")}
         files["db/handler.sql"] = handler
         files["db/acemq_install.sql"] = managed.script() if is_plain else "CREATE EXTENSION IF NOT EXISTS acemq;\n"
-        files["db/acemq_definitions.sql"] = re.sub(".*consumer_define.*\n", "", definitions) if is_plain else definitions
+        if is_plain:
+            definitions = re.sub(".*consumer_define.*\n", "", definitions)
+        files["db/acemq_definitions.sql"] = definitions
         for name, text in files.items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             (directory / name).write_text(text, encoding="utf-8")
@@ -83,7 +86,8 @@ def shop(cluster, broker, relay_settings, is_plain):
 def assert_receives_all(shop, is_plain):
     """Twenty messages that the development database sends reach its consumer, or its queue."""
     with managed.Relay(shop, shop.vhost, PGUSER="shop") if is_plain else contextlib.nullcontext():
-        shop.sql("SELECT acemq.outbox_add('orders', 'order.placed', jsonb_build_object('id', n)) FROM generate_series(1, 20) n")
+        shop.sql("SELECT acemq.outbox_add('orders', 'order.placed', jsonb_build_object('id', n))"
+                 " FROM generate_series(1, 20) n")
         if is_plain:
             await_until(lambda: shop.value("SELECT count(*) FROM acemq.outbox") == 0, WAIT, "all are sent")
             assert len(shop.vhost.drain("billing")) == 20
