@@ -261,7 +261,7 @@ extern BrokerRequest broker_unbind(BrokerConn *conn, int channel, const BrokerBi
 extern BrokerRequest broker_inspect_queue(BrokerConn *conn, int channel, const char *name, uint32 *consumers,
                                           BrokerDenial *denial);
 /* After that: how many messages were ready in it. */
-extern uint32 broker_inspected_messages(BrokerConn *conn);
+extern uint32 broker_inspected_messages(BrokerConn *conn, int channel);
 
 /* A transient queue that ends with this connection. */
 extern BrokerRequest broker_declare_exclusive_queue(BrokerConn *conn, int channel, const char *name,

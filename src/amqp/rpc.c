@@ -348,9 +348,9 @@ broker_inspect_queue(BrokerConn *conn, int channel, const char *name, uint32 *co
 }
 
 uint32
-broker_inspected_messages(BrokerConn *conn)
+broker_inspected_messages(BrokerConn *conn, int channel)
 {
-	return conn->question.messages;
+	return question_of(conn, channel)->messages;
 }
 
 BrokerRequest

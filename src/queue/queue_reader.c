@@ -88,7 +88,7 @@ queue_inspect(BackendLink *link, const char *queue)
 	while (backend_link_pending(link, result));
 	if (result == BROKER_DENIED)
 		report_denial(queue, denial.code, denial.text);
-	info.messages = broker_inspected_messages(conn);
+	info.messages = broker_inspected_messages(conn, CHANNEL_DECLARE);
 	return info;
 }
 

@@ -1,6 +1,7 @@
 /*
  * replay.c
  *		acemq.replay(): move messages from one queue to another destination.
+ *		acemq.resend() is a replay of one message, whose payload it may replace.
  *
  * It works in batches: read and choose, publish the copies, wait for their
  * confirms, acknowledge the originals.  Whatever ends it loses nothing and leaves
@@ -8,31 +9,29 @@
  * runs, so an error in the filter duplicates nothing.
  */
 #include "queue_reader.h"
+#include "selection.h"
 
-#include "catalog/pg_collation.h"
-#include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
 #include "miscadmin.h"
-#include "pgtime.h"
-#include "utils/acl.h"
 #include "utils/builtins.h"
-#include "utils/lsyscache.h"
+#include "utils/json.h"
 #include "utils/memutils.h"
-#include "utils/regproc.h"
 #include "utils/timestamp.h"
 
 #include "base/server_text.h"
 #include "config/guc.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
-#include "message/content.h"
 #include "message/copy.h"
+#include "message/decode.h"
+#include "message/failure.h"
+#include "outbox/payload.h"
 #include "shared/series.h"
 #include "topology/declaration.h"
-#include "wire/header_json.h"
 
 PG_FUNCTION_INFO_V1(acemq_replay);
+PG_FUNCTION_INFO_V1(acemq_resend);
 
 #define BATCH_MESSAGES 500
 #define BATCH_BYTES    ((Size) 16 * 1024 * 1024)
@@ -59,8 +58,8 @@ typedef struct Replay
 	const char *queue;
 	const char *exchange;
 	const char *routing_key; /* NULL: each message's own */
-	text *error_like;
-	FmgrInfo *filter;
+	Selection selection;
+	bytea *new_body; /* NULL: each message's own */
 	int64 max_messages;
 	TimestampTz deadline;
 	bool restart;
@@ -74,8 +73,9 @@ typedef struct Replay
 	int64 skipped;
 	const char *reason;
 	TimestampTz next_notice;
-	char replayed_at
-	    [40]; /* one time for a batch, so that equal messages have equal copies and need not wait for each other */
+
+	/* One time for a batch, so that equal messages have equal copies and need not wait for each other. */
+	char replayed_at[HEADER_TIME_SIZE];
 
 	/* Why the first copy was refused; NULL if none was. */
 	const char *refusal;
@@ -107,29 +107,23 @@ refuse_stream(const char *queue)
 	declaration_as_owner(&save);
 	SPI_connect();
 	if (saved_plan_run(&find_stream, &name, NULL) > 0)
-		ereport(
-		    ERROR,
-		    (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("replay would append to stream \"%s\"", queue),
-		     errdetail("All its readers would handle the messages again."),
-		     errhint(
-		         "Create a consumer of another queue with the same handler, and pass that queue as \"routing_key\".")));
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("replay would append to stream \"%s\"", queue),
+		                errdetail("All its readers would handle the messages again."),
+		                errhint("Create a consumer of another queue with the same handler, and pass that queue to "
+		                        "acemq.replay() as \"routing_key\".")));
 	SPI_finish();
 	as_owner_end(&save);
 }
 
-/* The queue that a dead-letter or parked queue belongs to. */
+/* The queue that a dead-letter or parked queue belongs to; NULL for any other queue. */
 static const char *
-source_queue(const Replay *replay)
+source_queue(const char *queue)
 {
-	const char *suffix = strrchr(replay->queue, '.');
+	const char *suffix = strrchr(queue, '.');
 
 	if (suffix == NULL || (strcmp(suffix, ".dlq") != 0 && strcmp(suffix, ".parked") != 0))
-		ereport(
-		    ERROR,
-		    (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-		     errmsg("replay of queue \"%s\" needs a destination", replay->shown_queue),
-		     errhint("Name a queue that ends in \".dlq\" or \".parked\", or pass \"exchange\" or \"routing_key\".")));
-	return pnstrdup(replay->queue, suffix - replay->queue);
+		return NULL;
+	return pnstrdup(queue, suffix - queue);
 }
 
 /* Refuses the loops that names reveal.  One through other bindings ends with the pass. */
@@ -140,7 +134,14 @@ read_destination(FunctionCallInfo fcinfo, Replay *replay)
 	replay->routing_key = arg_broker_name(fcinfo, ARG_ROUTING_KEY, "routing_key");
 	if (replay->exchange[0] == '\0' && replay->routing_key == NULL)
 	{
-		replay->routing_key = source_queue(replay);
+		replay->routing_key = source_queue(replay->queue);
+		if (replay->routing_key == NULL)
+			ereport(
+			    ERROR,
+			    (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			     errmsg("replay of queue \"%s\" needs a destination", replay->shown_queue),
+			     errhint(
+			         "Name a queue that ends in \".dlq\" or \".parked\", or pass \"exchange\" or \"routing_key\".")));
 		refuse_stream(server_text(replay->routing_key));
 	}
 
@@ -151,41 +152,14 @@ read_destination(FunctionCallInfo fcinfo, Replay *replay)
 		                errhint("Pass another \"exchange\" or \"routing_key\".")));
 }
 
-/* The filter runs as the caller, who must be allowed to execute it. */
-static FmgrInfo *
-read_filter(Oid function)
-{
-	FmgrInfo *filter = palloc(sizeof(FmgrInfo));
-	const char *name = get_func_name(function);
-	Oid *types;
-	int count;
-
-	if (name == NULL || get_func_signature(function, &types, &count) != BOOLOID || count != 1 ||
-	    types[0] != message_type() || get_func_prokind(function) != PROKIND_FUNCTION || get_func_retset(function))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-		                errmsg("function %s cannot be a replay filter", format_procedure(function)),
-		                errhint("A filter takes one argument of type acemq.message and returns boolean.")));
-	if (!DatumGetBool(
-	        DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function), CStringGetTextDatum("EXECUTE"))))
-		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, name);
-	fmgr_info(function, filter);
-	return filter;
-}
-
 static void
 read_arguments(FunctionCallInfo fcinfo, Replay *replay)
 {
 	replay->queue = arg_queue(fcinfo);
 	replay->shown_queue = server_text(replay->queue);
 	read_destination(fcinfo, replay);
-	replay->error_like = PG_ARGISNULL(ARG_ERROR_LIKE) ? NULL : PG_GETARG_TEXT_PP(ARG_ERROR_LIKE);
-	replay->filter = PG_ARGISNULL(ARG_FILTER) ? NULL : read_filter(PG_GETARG_OID(ARG_FILTER));
-
-	replay->max_messages = PG_ARGISNULL(ARG_MAX_MESSAGES) ? PG_INT64_MAX : PG_GETARG_INT64(ARG_MAX_MESSAGES);
-	if (replay->max_messages < 1)
-		ereport(ERROR,
-		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"max_messages\" must be at least 1"),
-		         errhint("Leave it out to move all messages.")));
+	selection_read_tests(&replay->selection, fcinfo, ARG_ERROR_LIKE, ARG_FILTER);
+	replay->max_messages = arg_max_messages(fcinfo, ARG_MAX_MESSAGES);
 	replay->deadline =
 	    PG_ARGISNULL(ARG_DEADLINE) ? DT_NOEND : deadline_after_ms(arg_interval_ms(fcinfo, ARG_DEADLINE, "deadline", 1));
 
@@ -196,32 +170,6 @@ read_arguments(FunctionCallInfo fcinfo, Replay *replay)
 }
 
 /* ---- choosing ---- */
-
-static bool
-error_matches(WireBytes error, text *pattern)
-{
-	return error.data != NULL &&
-	       DatumGetBool(DirectFunctionCall2Coll(textlike, DEFAULT_COLLATION_OID,
-	                                            CStringGetTextDatum(header_bytes_to_text(error.data, error.len)),
-	                                            PointerGetDatum(pattern)));
-}
-
-/* As in a WHERE clause, null declines. */
-static bool
-is_chosen(const Replay *replay, const Received *message, bool redelivered)
-{
-	LOCAL_FCINFO(call, 1);
-	Datum result;
-
-	if (replay->error_like != NULL && !error_matches(message->error, replay->error_like))
-		return false;
-	if (replay->filter == NULL)
-		return true;
-	InitFunctionCallInfoData(*call, replay->filter, 1, InvalidOid, NULL, NULL);
-	call->args[0] = (NullableDatum){.value = message_value(message, NULL, replay->shown_queue, redelivered)};
-	result = FunctionCallInvoke(call);
-	return !call->isnull && DatumGetBool(result);
-}
 
 static void
 report_progress(Replay *replay)
@@ -248,13 +196,16 @@ choose_batch(Replay *replay, Batch *batch)
 	BrokerDelivery *delivery;
 	Received message;
 	Size bytes = 0;
+	int64 wanted = replay->max_messages - replay->moved;
 
-	queue_reader_allow(replay->reader, Min(BATCH_MESSAGES, replay->max_messages - replay->moved));
+	/* The search for an id reads ahead, or each message before it would cost a round trip. */
+	queue_reader_allow(replay->reader, replay->selection.ids != NULL ? BATCH_MESSAGES : Min(BATCH_MESSAGES, wanted));
 	while ((delivery = queue_reader_next(replay->reader, &message)) != NULL)
 	{
 		bool late;
 
-		if (is_chosen(replay, &message, delivery->redelivered))
+		if (batch->count < wanted &&
+		    selection_matches(&replay->selection, &message, replay->shown_queue, delivery->redelivered))
 		{
 			batch->deliveries[batch->count++] = delivery;
 			bytes += delivery->wanted;
@@ -262,35 +213,38 @@ choose_batch(Replay *replay, Batch *batch)
 		else
 		{
 			broker_delivery_free(backend_link_conn(replay->link), delivery);
-			count_messages(replay, &replay->skipped, "skipped", 1);
+			if (batch->count < wanted)
+				count_messages(replay, &replay->skipped, "skipped", 1);
 		}
 		MemoryContextReset(replay->per_message);
 		report_progress(replay);
 
 		/* A filter may be slow.  Without one, take what was read ahead: a quorum queue would count its requeue. */
 		late = GetCurrentTimestamp() >= replay->deadline;
-		if (late && replay->filter != NULL)
+		if (late && replay->selection.filter != NULL)
 		{
 			replay->deadline = DT_NOBEGIN; /* final, even if the clock is set back */
 			return;
 		}
-		if (late || bytes >= BATCH_BYTES)
+		if (late || bytes >= BATCH_BYTES || batch->count == wanted)
 			queue_reader_allow(replay->reader, 0);
 	}
 }
 
 /* ---- moving ---- */
 
-/* RFC 3339, in UTC with milliseconds. */
+/* Make the properties describe the corrected payload, which is plain JSON in UTF-8. */
 static void
-set_replayed_at(Replay *replay)
+describe_new_body(WireProperties *properties)
 {
-	TimestampTz now = GetCurrentTimestamp();
-	pg_time_t seconds = timestamptz_to_time_t(now);
-	char text[32];
+	WireBytes type = properties->content_type;
 
-	pg_strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", pg_gmtime(&seconds));
-	snprintf(replay->replayed_at, sizeof(replay->replayed_at), "%s.%03dZ", text, (int) (now % USECS_PER_SEC / 1000));
+	/* A type such as application/cloudevents+json stays, unless it has parameters: they may name a charset. */
+	if (!content_type_is_json(type) || memchr(type.data, ';', type.len) != NULL)
+		properties->content_type = wire_bytes(payload_default_content_type(PAYLOAD_JSONB));
+	properties->content_encoding = WIRE_ABSENT;
+	properties_remove_header(properties, HEADER_COMPRESSION);
+	properties_remove_header(properties, "x-acemq-claim");
 }
 
 /* The encoded properties of the copy; without the replay headers if a frame has no room for them. */
@@ -303,6 +257,8 @@ copy_properties(const Replay *replay, const Received *message)
 	WireBytes encoded;
 	int64 count = received_integer(message, HEADER_REPLAY_COUNT, 0);
 
+	if (replay->new_body != NULL)
+		describe_new_body(&properties);
 	copy_strip(&properties);
 	if (replay->exchange[0] != '\0')
 	{
@@ -312,6 +268,7 @@ copy_properties(const Replay *replay, const Received *message)
 	}
 	if (replay->restart)
 	{
+		failure_remove_headers(&properties);
 		properties_remove_header(&properties, HEADER_ERROR);
 		properties_remove_header(&properties, HEADER_ATTEMPT);
 		wire_table_add_int(&stamps, HEADER_ATTEMPT, WIRE_INT32, 1);
@@ -336,6 +293,21 @@ note_refusal(Replay *replay, int code, const char *reason)
 	replay->refusal_code = code;
 }
 
+/* Nothing in the copy shows that its payload is not the publisher's, so the log does. */
+static void
+log_correction(const Replay *replay)
+{
+	StringInfoData id;
+
+	initStringInfo(&id);
+	escape_json(&id, replay->selection.ids[0]);
+	ereport(LOG_SERVER_ONLY,
+	        (errmsg("acemq: role \"%s\" (session user \"%s\") resends message %s of queue \"%s\" with a new payload",
+	                GetUserNameFromId(GetUserId(), false), GetUserNameFromId(GetSessionUserId(), false), id.data,
+	                replay->shown_queue),
+	         errhidecontext(true)));
+}
+
 /* False if it was refused. */
 static bool
 publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
@@ -352,7 +324,17 @@ publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
 	if (copy.routing_key == NULL)
 		copy.routing_key = pnstrdup(message.routing_key.data, message.routing_key.len);
 	copy.properties = copy_properties(replay, &message);
-	if (copy.properties.data == NULL)
+	if (replay->new_body != NULL)
+	{
+		if (copy.properties.data == NULL)
+			ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+			                errmsg("the headers of the message leave no room to describe a new payload"),
+			                errhint("Send a new message, and remove this one with acemq.discard().")));
+		copy.body = VARDATA_ANY(replay->new_body);
+		copy.body_len = VARSIZE_ANY_EXHDR(replay->new_body);
+		log_correction(replay);
+	}
+	else if (copy.properties.data == NULL)
 		copy.properties = delivery->properties;
 
 	result = backend_link_publish(replay->link, CHANNEL_REPLAY, &copy, token, deadline_after_ms(acemq_confirm_timeout),
@@ -396,7 +378,7 @@ move_batch(Replay *replay, Batch *batch)
 	uint64 tags[BATCH_MESSAGES];
 	int moved = 0;
 
-	set_replayed_at(replay);
+	header_time_now(replay->replayed_at);
 	broker_cork(backend_link_conn(replay->link));
 	for (int i = 0; i < batch->count && publish_copy(replay, batch->deliveries[i], i); i++)
 		continue;
@@ -444,8 +426,8 @@ run_pass(BackendLink *link, void *arg)
 	MemoryContext caller;
 
 	replay->link = link;
-	replay->reader = queue_reader_begin(link, replay->queue,
-	                                    replay->dry_run || replay->error_like != NULL || replay->filter != NULL);
+	replay->reader =
+	    queue_reader_begin(link, replay->queue, replay->dry_run || selection_has_condition(&replay->selection));
 	backend_link_open_channel(link, CHANNEL_REPLAY);
 
 	error_context_stack = &context;
@@ -467,10 +449,31 @@ run_pass(BackendLink *link, void *arg)
 	error_context_stack = context.previous;
 }
 
+/* Raises an error if a copy was refused. */
+static void
+run_replay(Replay *replay)
+{
+	replay->next_notice = deadline_after_ms(PROGRESS_MS);
+	replay->per_message = AllocSetContextCreate(CurrentMemoryContext, "acemq replay", ALLOCSET_DEFAULT_SIZES);
+	if (!replay->dry_run && !backend_link_await_unblocked(deadline_after_ms(acemq_io_timeout)))
+		ereport(ERROR, (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE),
+		                errmsg("could not replay while the broker blocks publishers"),
+		                errhint("The broker is short of memory or disk space.")));
+	backend_link_run(run_pass, replay, DT_NOEND);
+	MemoryContextDelete(replay->per_message);
+	if (replay->refusal != NULL)
+		ereport(ERROR,
+		        (errcode(ERRCODE_ACEMQ_MESSAGE_REFUSED),
+		         errmsg("could not replay a message of queue \"%s\", after moving %lld", replay->shown_queue,
+		                (long long) replay->moved),
+		         errdetail_broker(replay->refusal_code, replay->refusal),
+		         errhint("The rest are still in the queue. Check that the destination exists and is not full.")));
+}
+
 Datum
 acemq_replay(PG_FUNCTION_ARGS)
 {
-	Replay replay = {.next_notice = deadline_after_ms(PROGRESS_MS)};
+	Replay replay = {0};
 	TupleDesc row;
 	Datum values[3];
 	bool nulls[3] = {0};
@@ -478,23 +481,48 @@ acemq_replay(PG_FUNCTION_ARGS)
 	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
 		elog(ERROR, "return type must be a row type");
 	read_arguments(fcinfo, &replay);
-	replay.per_message = AllocSetContextCreate(CurrentMemoryContext, "acemq replay", ALLOCSET_DEFAULT_SIZES);
-	if (!replay.dry_run && !backend_link_await_unblocked(deadline_after_ms(acemq_io_timeout)))
-		ereport(ERROR, (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE),
-		                errmsg("could not replay while the broker blocks publishers"),
-		                errhint("The broker is short of memory or disk space.")));
-	backend_link_run(run_pass, &replay, DT_NOEND);
-	MemoryContextDelete(replay.per_message);
-	if (replay.refusal != NULL)
-		ereport(ERROR,
-		        (errcode(ERRCODE_ACEMQ_MESSAGE_REFUSED),
-		         errmsg("could not replay a message of queue \"%s\", after moving %lld", replay.shown_queue,
-		                (long long) replay.moved),
-		         errdetail_broker(replay.refusal_code, replay.refusal),
-		         errhint("The rest are still in the queue. Check that the destination exists and is not full.")));
+	run_replay(&replay);
 
 	values[0] = Int64GetDatum(replay.moved);
 	values[1] = Int64GetDatum(replay.skipped);
 	values[2] = CStringGetTextDatum(replay.reason);
 	return HeapTupleGetDatum(heap_form_tuple(row, values, nulls));
+}
+
+/* ---- resending ---- */
+
+/* The payload of a corrected message.  It goes on the wire as it is, never into the claim-check store. */
+static bytea *
+read_new_body(Datum payload)
+{
+	bytea *body = payload_body(payload, PAYLOAD_JSONB, NULL);
+
+	if (VARSIZE_ANY_EXHDR(body) > (Size) acemq_max_body_size * 1024)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("argument \"payload\" is too large"),
+		                errhint("Pass a smaller payload, or raise acemq.max_body_size.")));
+	return body;
+}
+
+Datum
+acemq_resend(PG_FUNCTION_ARGS)
+{
+	const char *queue = arg_queue(fcinfo);
+	const char *id = text_to_cstring(arg_filled_text(fcinfo, 1, "id"));
+	Replay replay = {.queue = queue,
+	                 .shown_queue = server_text(queue),
+	                 .exchange = "",
+	                 .routing_key = source_queue(queue),
+	                 .selection = {.ids = &id, .id_count = 1},
+	                 .new_body = PG_ARGISNULL(2) ? NULL : read_new_body(PG_GETARG_DATUM(2)),
+	                 .max_messages = 1,
+	                 .deadline = DT_NOEND,
+	                 .restart = true};
+
+	if (replay.routing_key == NULL)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		                errmsg("queue \"%s\" is not a dead-letter or parked queue", replay.shown_queue),
+		                errhint("Name the queue that holds the message. It ends in \".dlq\" or \".parked\".")));
+	refuse_stream(server_text(replay.routing_key));
+	run_replay(&replay);
+	PG_RETURN_BOOL(replay.moved > 0);
 }
