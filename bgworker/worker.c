@@ -4,9 +4,9 @@
  *		The process that serves one database: from its start to the loop.
  *
  * It first finds out whether there is anything to serve, and tells the
- * launcher.  Then it lets relay, topology, receiver, scheduler and housekeeping
- * work in bounded steps and sleeps at the bottom of the loop.  An ERROR anywhere ends
- * the process; the launcher starts another one.
+ * launcher.  Then it lets relay, topology, receiver, scheduler, queue
+ * depths and housekeeping work in bounded steps and sleeps at the bottom of the
+ * loop.  An ERROR anywhere ends the process; the launcher starts another one.
  *
  * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, wait.h, link.h, src/shared/shmem.h.
  *
@@ -14,6 +14,7 @@
  */
 #include "worker.h"
 
+#include "depths/depths.h"
 #include "housekeeping/housekeeping.h"
 #include "link/link.h"
 #include "process/db.h"
@@ -176,6 +177,7 @@ serve(AcemqSlot *slot)
 
 	topology_init(TopMemoryContext, slot);
 	receiver_init(slot);
+	depths_init(slot);
 	while (!told_to_leave(slot) && !clock_was_set_back())
 	{
 		uint64 connections = pg_atomic_read_u64(&slot->relay.reconnects);
@@ -188,6 +190,7 @@ serve(AcemqSlot *slot)
 			relay_config_changed();
 			scheduler_config_changed();
 			topology_config_changed();
+			depths_config_changed();
 		}
 		if (pg_atomic_exchange_u32(&slot->retry_now, 0) != 0)
 		{
@@ -206,6 +209,7 @@ serve(AcemqSlot *slot)
 		}
 		more |= receiver_step();
 		more |= scheduler_step();
+		depths_step();
 		if (more)
 			continue;
 		/* A copy has nothing to do once it has counted its messages; relay_resume() starts another worker. */
@@ -221,6 +225,7 @@ serve(AcemqSlot *slot)
 	relay_shutdown();
 	scheduler_shutdown();
 	topology_shutdown();
+	depths_shutdown();
 }
 
 /*
@@ -254,6 +259,7 @@ sleep_until_needed(void)
 	TimestampTz scheduled = scheduler_next_deadline();
 	TimestampTz declaring = topology_next_deadline();
 
+	until = Min(until, depths_next_deadline());
 	if (declaring != 0)
 		until = Min(until, declaring);
 	if (scheduled != 0)

@@ -6,7 +6,8 @@ RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/plain_script.o
 # The extension's own objects.  The linker drops the functions that the program does not reach, and with them
 # their references to the server.  An undefined symbol means that reachable code needs more than runtime.c has.
 RELAY_SHARED = $(filter-out src/wire/header_json.o,$(filter \
-	src/amqp/% src/base/% src/config/% src/shared/% src/wire/% bgworker/link/% bgworker/scheduler/%,$(OBJS)))
+	src/amqp/% src/base/% src/config/% src/shared/% src/wire/% bgworker/link/% bgworker/scheduler/% \
+	bgworker/depths/poller.o,$(OBJS)))
 override CFLAGS += -ffunction-sections -fdata-sections
 
 RELAY_BINDIR ?= $(bindir)

@@ -46,6 +46,7 @@ static const struct
     [LINK_SCHEDULER] = {"scheduler", "scheduler: "},
     [LINK_RECEIVER] = {"receiver", "receiver: "},
     [LINK_TOPOLOGY] = {"topology", "topology: "},
+    [LINK_DEPTHS] = {"queue depths", "queue depths: "},
 };
 
 struct Link

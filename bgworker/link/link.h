@@ -32,7 +32,8 @@ typedef enum LinkRole
 	LINK_RELAY,     /* broker, last_error, reconnects of acemq.status */
 	LINK_SCHEDULER, /* scheduler_problem */
 	LINK_RECEIVER,  /* link_problem() only */
-	LINK_TOPOLOGY   /* link_problem() only */
+	LINK_TOPOLOGY,  /* link_problem() only */
+	LINK_DEPTHS     /* link_problem() only */
 } LinkRole;
 
 extern Link *link_create(MemoryContext parent, AcemqSlot *slot, LinkRole role);

@@ -1,0 +1,368 @@
+/*
+ * poller.c
+ *		Ask the broker how many messages wait in a list of queues.
+ *
+ * Every ten seconds a pass declares each queue passively.  The broker answers
+ * for a missing queue by closing the channel, and for one that hangs not at all.
+ * So the poller has a connection of its own, and each request has a channel to
+ * itself.  A request that is late keeps its channel, and the pass goes on
+ * without it.
+ *
+ * Answers are collected on a timer, not when the socket is readable, so that
+ * hundreds of them wake the process only a few times.
+ */
+#include "poller.h"
+
+#include "lib/stringinfo.h"
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
+
+#include "base/backoff.h"
+#include "config/guc.h"
+#include "link/link.h"
+
+#define PASS_EVERY_MS 10000
+#define COLLECT_MS    10
+
+/* So many requests are under way at once, not counting those that are late. */
+#define WINDOW  32
+#define LATE_MS 250
+
+/* How long the report waits for the last answers.  Later ones go into the next report. */
+#define REPORT_WAIT_MS 2000
+
+/* After so long without an answer the connection is replaced: it may have been lost silently. */
+#define GIVE_UP_MS 60000
+
+/* The broker logs an error for each request about a missing queue, so an optional one is asked for less often. */
+#define MISSING_MAX_MS 300000
+
+/* A backlog is compared with what it was so long before.  The samples, one for each pass, reach back further. */
+#define TREND_MS 300000
+#define SAMPLES  (TREND_MS / PASS_EVERY_MS + 3)
+
+typedef struct Sample
+{
+	TimestampTz at;
+	uint32 messages;
+} Sample;
+
+typedef struct Queue
+{
+	QueueName key;
+	int channel; /* of the unanswered request; 0: there is none */
+	TimestampTz asked_at;
+	int misses; /* refusals in a row */
+	uint32 consumers;
+
+	/* Newest first, back to the last time that the queue was empty.  None if its depth is unknown. */
+	int sample_count;
+	Sample samples[SAMPLES];
+} Queue;
+
+static struct
+{
+	Link *link;
+	Queue *queues; /* sorted by name */
+	int count;
+	bool in_pass;
+	int next; /* the queue that the pass asks for next */
+	bool channel_is_busy[PG_UINT16_MAX + 1];
+	TimestampTz pass_at;
+	TimestampTz step_at;
+} poller;
+
+static TimestampTz
+ms_from_now(int64 ms)
+{
+	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
+}
+
+static bool
+has_passed(TimestampTz since, int64 ms)
+{
+	return GetCurrentTimestamp() >= TimestampTzPlusMilliseconds(since, ms);
+}
+
+void
+poller_init(AcemqSlot *slot)
+{
+	poller.link = link_create(TopMemoryContext, slot, LINK_DEPTHS);
+}
+
+/* Give up the connection, its unanswered requests and the pass. */
+static void
+disconnect(bool politely)
+{
+	for (int i = 0; i < poller.count; i++)
+	{
+		politely &= poller.queues[i].channel == 0; /* the broker would wait for that channel */
+		poller.channel_is_busy[poller.queues[i].channel] = false;
+		poller.queues[i].channel = 0;
+	}
+	link_drop(poller.link, NULL, politely);
+	poller.next = poller.count;
+}
+
+/* ---- the list ---- */
+
+static int
+compare_names(const void *a, const void *b)
+{
+	return strcmp(((const Queue *) a)->key.name, ((const Queue *) b)->key.name);
+}
+
+/* A queue that stays on the list keeps what is known of it. */
+void
+poller_set_queues(const QueueName *names, int count)
+{
+	Queue *queues = MemoryContextAllocZero(TopMemoryContext, count * sizeof(Queue));
+	bool orphaned = false; /* an unanswered request is about a queue that leaves the list */
+
+	for (int i = 0; i < count; i++)
+		queues[i].key = names[i];
+	qsort(queues, count, sizeof(Queue), compare_names);
+	for (int i = 0; i < poller.count; i++)
+		orphaned |=
+		    poller.queues[i].channel != 0 && !bsearch(&poller.queues[i], queues, count, sizeof(Queue), compare_names);
+	if (orphaned || count == 0)
+		disconnect(true);
+
+	for (int i = 0; i < poller.count; i++)
+	{
+		Queue *kept = bsearch(&poller.queues[i], queues, count, sizeof(Queue), compare_names);
+
+		if (kept == NULL)
+			continue;
+		poller.queues[i].key.optional = kept->key.optional;
+		*kept = poller.queues[i];
+	}
+	if (poller.queues != NULL)
+		pfree(poller.queues);
+	poller.queues = queues;
+	poller.count = poller.next = count;
+}
+
+/* ---- requests ---- */
+
+static void
+add_sample(Queue *queue, uint32 messages)
+{
+	if (messages == 0 || queue->samples[0].messages == 0)
+		queue->sample_count = 0;
+	queue->sample_count = Min(queue->sample_count + 1, SAMPLES);
+	memmove(&queue->samples[1], &queue->samples[0], (queue->sample_count - 1) * sizeof(Sample));
+	queue->samples[0] = (Sample){queue->asked_at, messages};
+}
+
+/* Send the queue's request, or look for its answer if it was sent. */
+static void
+poll_queue(BrokerConn *conn, Queue *queue)
+{
+	BrokerDenial denial;
+	uint32 consumers;
+	BrokerRequest result = broker_inspect_queue(conn, queue->channel, queue->key.name, &consumers, &denial);
+
+	if (result == BROKER_PENDING)
+		return;
+	if (result == BROKER_DONE)
+	{
+		add_sample(queue, broker_inspected_messages(conn, queue->channel));
+		queue->consumers = consumers;
+		queue->misses = 0;
+	}
+	else if (result == BROKER_DENIED)
+	{
+		queue->sample_count = 0;
+		queue->misses++;
+	}
+	poller.channel_is_busy[queue->channel] = false;
+	queue->channel = 0;
+}
+
+/* Take the answers that have arrived.  Returns how many requests are still worth waiting for. */
+static int
+collect_answers(BrokerConn *conn)
+{
+	BrokerEvent event;
+	int awaited = 0;
+	bool given_up = false;
+
+	link_pump(poller.link);
+	while (broker_next_event(conn, &event))
+		continue;
+	for (int i = 0; i < poller.count; i++)
+	{
+		Queue *queue = &poller.queues[i];
+
+		if (queue->channel != 0)
+			poll_queue(conn, queue);
+		if (queue->channel == 0)
+			continue;
+		awaited += !has_passed(queue->asked_at, poller.next < poller.count ? LATE_MS : REPORT_WAIT_MS);
+		given_up |= has_passed(queue->asked_at, GIVE_UP_MS);
+	}
+	if (!given_up && !broker_is_lost(conn))
+		return awaited;
+	disconnect(false);
+	return 0;
+}
+
+/* An open channel without a request; 0 if there is none. */
+static int
+free_channel(BrokerConn *conn)
+{
+	/* The link has opened the main channel, whose requests have a timeout. */
+	for (int channel = BROKER_CHANNEL_MAIN + 1; channel <= broker_max_channel(conn); channel++)
+	{
+		if (!poller.channel_is_busy[channel])
+			return broker_channel_is_open(conn, channel) || broker_open_independent_channel(conn, channel) ? channel
+			                                                                                               : 0;
+	}
+	return 0;
+}
+
+static bool
+is_to_be_asked(const Queue *queue)
+{
+	if (queue->channel != 0)
+		return false;
+	return !queue->key.optional || queue->misses == 0 ||
+	       has_passed(queue->asked_at, backoff_delay_ms(queue->misses, PASS_EVERY_MS / 2, MISSING_MAX_MS));
+}
+
+/* Fill the window.  Returns how many requests are awaited then. */
+static int
+send_requests(BrokerConn *conn, int awaited)
+{
+	for (; poller.next < poller.count && awaited < WINDOW; poller.next++)
+	{
+		Queue *queue = &poller.queues[poller.next];
+
+		if (!is_to_be_asked(queue))
+			continue;
+		queue->channel = free_channel(conn);
+		if (queue->channel == 0)
+			break;
+		poller.channel_is_busy[queue->channel] = true;
+		queue->asked_at = GetCurrentTimestamp();
+		poll_queue(conn, queue);
+		awaited++;
+	}
+	return awaited;
+}
+
+/* ---- the report ---- */
+
+/* Has the queue had messages throughout the last TREND_MS, and has it as many now as at their start? */
+static bool
+is_stalled(const Queue *queue)
+{
+	const Sample *now = &queue->samples[0];
+
+	for (int i = 1; i < queue->sample_count; i++)
+	{
+		if (now->at >= TimestampTzPlusMilliseconds(queue->samples[i].at, TREND_MS))
+			return now->messages >= queue->samples[i].messages;
+	}
+	return false;
+}
+
+/* A JSON array.  Names are in hexadecimal, so that it is ASCII whatever the database's encoding. */
+static char *
+build_report(void)
+{
+	StringInfoData report;
+
+	initStringInfo(&report);
+	appendStringInfoChar(&report, '[');
+	for (int i = 0; i < poller.count; i++)
+	{
+		const Queue *queue = &poller.queues[i];
+
+		if (queue->sample_count == 0)
+			continue;
+		appendStringInfo(&report, "%s{\"name\":\"", report.len > 1 ? "," : "");
+		for (const char *c = queue->key.name; *c != '\0'; c++)
+			appendStringInfo(&report, "%02x", (unsigned char) *c);
+		appendStringInfo(&report, "\",\"messages\":%u,\"consumers\":%u,\"unix_us\":%lld,\"stalled\":%s}",
+		                 queue->samples[0].messages, queue->consumers,
+		                 (long long) (queue->samples[0].at - SetEpochTimestamp()),
+		                 is_stalled(queue) ? "true" : "false");
+	}
+	appendStringInfoChar(&report, ']');
+	return report.data;
+}
+
+/* ---- the pass ---- */
+
+bool
+poller_is_due(void)
+{
+	return !poller.in_pass && GetCurrentTimestamp() >= poller.pass_at;
+}
+
+void
+poller_begin_pass(void)
+{
+	poller.pass_at = ms_from_now(PASS_EVERY_MS);
+	if (link_conn(poller.link) != NULL)
+		(void) collect_answers(link_conn(poller.link)); /* notices a lost connection */
+	if (poller.count > 0 && link_conn(poller.link) == NULL)
+	{
+		(void) link_follow_relay(poller.link);
+		(void) link_ensure(poller.link, GetCurrentTimestamp());
+	}
+	poller.in_pass = true;
+	poller.next = 0;
+	poller.step_at = 0;
+}
+
+char *
+poller_step(void)
+{
+	int awaited = 0;
+
+	if (GetCurrentTimestamp() < poller.step_at)
+		return NULL;
+	if (link_conn(poller.link) != NULL)
+		awaited = collect_answers(link_conn(poller.link));
+	if (link_conn(poller.link) != NULL && poller.in_pass)
+		awaited = send_requests(link_conn(poller.link), awaited);
+	if (poller.in_pass && awaited > 0)
+	{
+		poller.step_at = ms_from_now(COLLECT_MS);
+		return NULL;
+	}
+
+	/* Between passes a step only keeps the heartbeat going. */
+	poller.step_at =
+	    link_conn(poller.link) != NULL && acemq_heartbeat > 0 ? ms_from_now(acemq_heartbeat * 500) : DT_NOEND;
+	if (!poller.in_pass)
+		return NULL;
+	poller.in_pass = false;
+	return build_report();
+}
+
+TimestampTz
+poller_next_deadline(void)
+{
+	return Max(poller.in_pass ? poller.step_at : Min(poller.step_at, poller.pass_at), 1);
+}
+
+void
+poller_stop(void)
+{
+	if (link_conn(poller.link) != NULL)
+		disconnect(true);
+	poller.in_pass = false;
+	poller.pass_at = 0;
+}
+
+void
+poller_config_changed(void)
+{
+	if (link_settings_changed(poller.link))
+		poller_stop();
+	link_reread_settings(poller.link);
+}
