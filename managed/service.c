@@ -20,6 +20,7 @@
 #include "declarations.h"
 #include "liveness.h"
 #include "process/fence.h"
+#include "queues.h"
 #include "scheduler/scheduler.h"
 #include "sender.h"
 
@@ -229,12 +230,14 @@ step(void)
 	}
 	if (active && GetCurrentTimestamp() >= service.purge_at)
 		purge();
-	/* Each of the three broker connections can take its whole timeout to fail. */
+	/* Each of the broker connections can take its whole timeout to fail. */
 	liveness_beat();
 	more = scheduler_step();
 	liveness_beat();
 	more |= sender_step(active, bookmark());
 	pg_atomic_write_u32(&slot.state, current_state());
+	queues_step(active && link_conn(relay.link) != NULL);
+	liveness_beat();
 	if (active && link_conn(relay.link) != NULL)
 		return topology_step() || more;
 	topology_shutdown();
@@ -252,6 +255,7 @@ wait_for_work(void)
 	TimestampTz until = earlier_deadline(sender_next_deadline(), scheduler_next_deadline());
 
 	until = earlier_deadline(until, earlier_deadline(service.heartbeat_at, publisher_next_deadline(relay.publisher)));
+	until = earlier_deadline(until, queues_next_deadline());
 	if (!MyLatch->is_set)
 		(void) poll(sockets, lengthof(sockets),
 		            (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
@@ -309,6 +313,7 @@ stop(void)
 	(void) sender_step(false, NULL);
 	scheduler_shutdown();
 	topology_shutdown();
+	poller_stop();
 	heartbeat("stopped");
 	database_close();
 	if (sender_count() > 0)
@@ -336,6 +341,7 @@ service_run(int poll_ms, int lease_ms)
 	sender_init(&relay);
 	topology_init(TopMemoryContext, &slot);
 	scheduler_init(&slot);
+	poller_init(&slot);
 	log_line("version " ACEMQ_VERSION " starts as \"%s\"", relay.name);
 
 	MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "iteration", ALLOCSET_DEFAULT_SIZES));

@@ -336,8 +336,7 @@ poller_step(void)
 	}
 
 	/* Between passes a step only keeps the heartbeat going. */
-	poller.step_at =
-	    link_conn(poller.link) != NULL && acemq_heartbeat > 0 ? ms_from_now(acemq_heartbeat * 500) : DT_NOEND;
+	poller.step_at = link_conn(poller.link) != NULL ? ms_from_now(acemq_heartbeat * INT64CONST(500)) : DT_NOEND;
 	if (!poller.in_pass)
 		return NULL;
 	poller.in_pass = false;
