@@ -41,9 +41,12 @@ AS $$
             _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
             idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
             consumer_pause, consumer_resume, _consumer_stats, queue_info, peek, replay, slip,
+            discard, resend, find_message, _queue_depths, _relay_queues, _relay_queues_checked,
             saga_wait, saga_cancel, saga_retry, saga_purge,
             doctor, diagram, definitions, _status, _metrics, version}'),
-        ('operator', 'SELECT', NULL, '{outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
+        ('operator', 'SELECT', NULL, '{
+            queues, outbox_sent, _outbox_states, _handled_keys,
+            outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{
             test_messages, test_reset, accept, retry, reject, park, make_message, version}'),

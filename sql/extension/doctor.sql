@@ -39,6 +39,7 @@ BEGIN
           UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE has_slot
           UNION ALL SELECT * FROM acemq._check_scheduler(facts) WHERE facts ? 'worker_pid'
           UNION ALL SELECT * FROM acemq._check_spans(facts) WHERE facts ? 'exporter_pid'
+          UNION ALL SELECT * FROM acemq._check_queues()
           UNION ALL SELECT * FROM acemq._check_receiving()) c;
 END
 $$;

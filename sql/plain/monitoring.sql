@@ -102,6 +102,7 @@ DECLARE
     facts constant jsonb := acemq._read_relay();
 BEGIN
     RETURN QUERY SELECT * FROM acemq._relay_metrics(facts);
+    RETURN QUERY SELECT * FROM acemq._queue_metrics();
     RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
     RETURN QUERY SELECT m.name, jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
                         greatest(m.value, 0)

@@ -65,6 +65,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operat
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
                     'schema_set_compatibility',
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
+                    'discard', 'resend', 'find_message', '_queue_depths', '_relay_queues', '_relay_queues_checked',
                     'queue_info', 'peek', 'replay', 'slip', 'saga_wait', 'saga_cancel', 'saga_retry', 'saga_purge',
                     '_consumer_stats'], 'an operator');
 SELECT is_empty($$SELECT function FROM may WHERE yes AND role = 'acemq_test_usage'$$, 'a role with USAGE only');
@@ -73,7 +74,8 @@ SELECT set_eq($$SELECT function FROM may WHERE function !~ '^_' GROUP BY functio
               'every other public function belongs to a duty');
 SELECT set_eq($$SELECT c.relname::text FROM pg_class c WHERE c.relnamespace = 'acemq'::regnamespace
                 AND has_table_privilege('acemq_test_operator', c.oid, 'SELECT') AND c.relkind <> 'S'$$,
-              ARRAY['outbox_pending', 'outbox_retired', 'status', 'metrics', 'consumers', 'topology', 'sagas'],
+              ARRAY['queues', 'outbox_sent', '_outbox_states', '_handled_keys',
+                    'outbox_pending', 'outbox_retired', 'status', 'metrics', 'consumers', 'topology', 'sagas'],
               'an operator reads the views and no table');
 SELECT is_empty($$SELECT c.relname FROM pg_class c, unnest(ARRAY['acemq_test_operator', 'acemq_test_producer', 'acemq_test_stores', 'acemq_test_usage']) r
                 WHERE c.relnamespace = 'acemq'::regnamespace AND c.relkind IN ('r', 'v')

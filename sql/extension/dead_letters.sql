@@ -1,0 +1,15 @@
+-- Removing and correcting dead letters.  Like acemq.replay(), these wait for the broker, and a rollback does not undo them.
+
+CREATE OR REPLACE FUNCTION acemq.discard(
+    queue text, ids text[] DEFAULT NULL, error_like text DEFAULT NULL, filter regproc DEFAULT NULL,
+    max_messages bigint DEFAULT NULL, dry_run boolean DEFAULT false)
+RETURNS SETOF acemq.message
+LANGUAGE c VOLATILE AS 'MODULE_PATHNAME', 'acemq_discard';
+COMMENT ON FUNCTION acemq.discard IS
+    'removes the selected messages from a classic queue and returns them; a rollback does not undo it';
+
+CREATE OR REPLACE FUNCTION acemq.resend(queue text, id text, payload jsonb DEFAULT NULL)
+RETURNS boolean
+LANGUAGE c VOLATILE AS 'MODULE_PATHNAME', 'acemq_resend';
+COMMENT ON FUNCTION acemq.resend IS
+    'moves one dead letter back to its queue, with a corrected payload if one is given; a rollback does not undo it';

@@ -1,0 +1,35 @@
+-- The extension's side of acemq.queues.  See sql/common/queues.sql.
+
+-- bgworker/depths/depths.c writes the file.  There is none without a worker, and a power failure may leave a damaged one.
+CREATE OR REPLACE FUNCTION acemq._queue_report() RETURNS jsonb
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN pg_read_file(format('pg_stat_tmp/acemq_%s.queues', oid))::jsonb FROM pg_database WHERE datname = current_database();
+EXCEPTION WHEN undefined_file OR insufficient_privilege OR data_exception THEN
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._queue_report IS 'internal: the last report on the depths of the queues';
+
+-- Only the worker counts here, so acemq-relay gets no queues and has nothing to report.
+CREATE OR REPLACE FUNCTION acemq._relay_queues() RETURNS TABLE (name text, optional boolean)
+    LANGUAGE sql AS $$ SELECT NULL::text, NULL::boolean WHERE false $$;
+COMMENT ON FUNCTION acemq._relay_queues IS 'internal: the queues whose depth acemq-relay reports, in the plain SQL install only';
+
+CREATE OR REPLACE FUNCTION acemq._relay_queues_checked(report jsonb) RETURNS void LANGUAGE sql AS $$ SELECT $$;
+COMMENT ON FUNCTION acemq._relay_queues_checked IS 'internal: keeps the report of acemq-relay, in the plain SQL install only';
+
+CREATE OR REPLACE FUNCTION acemq._check_queues() RETURNS SETOF acemq._check
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY SELECT 'queue backlog', count(*) = 0,
+        acemq._findings_text(count(*), 'with a backlog that has not shrunk for five minutes',
+            min(format('consumer "%s" is %s, and queue "%s" holds %s', c.name, c.state, c.queue, d.messages))),
+        'See acemq.queues and acemq.consumers.  Resume a paused consumer with acemq.consumer_resume().  For a slow one, '
+        'look for "acemq handler" in pg_stat_activity, or raise its concurrency.'
+    FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS c (name text, queue text, state text)
+    JOIN acemq._recent_queue_depths() d ON d.name = c.queue
+    WHERE d.stalled;
+END $$;
+COMMENT ON FUNCTION acemq._check_queues IS 'internal: checks that the consumers keep up with their queues';
