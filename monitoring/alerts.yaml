@@ -88,8 +88,35 @@ groups:
           description: >-
             Its messages wait in queue {{ $labels.queue }}. acemq.doctor() and column problem of acemq.consumers say why.
 
+      - alert: AcemqBacklogNotShrinking
+        expr: >-
+          acemq_queue_messages{queue!~".+[.](dlq|parked)"} >= acemq_queue_messages offset 5m
+          and min_over_time(acemq_queue_messages[5m]) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} messages wait in queue {{ $labels.queue }} of {{ $labels.datname }}, no fewer than five minutes ago"
+          description: >-
+            Its consumers are paused, absent or too slow. acemq.queues shows whether it has any. If the consumer
+            belongs to this database, acemq.doctor() names it and acemq.consumers shows its state.
+
+      - alert: AcemqDeadLettersWaiting
+        expr: acemq_queue_messages{queue=~".+[.](dlq|parked)"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} messages have been left in queue {{ $labels.queue }} of {{ $labels.datname }}"
+          description: >-
+            acemq.peek() shows them with their errors. Fix the cause and check acemq.doctor(). Then send them back with
+            acemq.replay() or acemq.resend(), or remove them with acemq.discard().
+
+      # increase() misses what a counter had counted before its first scrape; the second line covers that.
       - alert: AcemqMessagesSetAside
-        expr: increase(acemq_messages_dead_lettered_total[15m]) > 0
+        expr: >-
+          increase(acemq_messages_dead_lettered_total[15m]) > 0
+          or (acemq_messages_dead_lettered_total > 0 unless last_over_time(acemq_messages_dead_lettered_total[1d] offset 15m))
         labels:
           severity: warning
         annotations:

@@ -18,6 +18,18 @@ acemq_outbox:
     - outcome: {usage: LABEL, description: "published or failed"}
     - total: {usage: COUNTER, description: "Messages that the broker confirmed, and failed attempts"}
 
+acemq_publish:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'exchange' AS exchange,
+    labels->>'routing.key' AS routing_key, labels->>'outcome' AS outcome, value AS total
+    FROM acemq.metrics WHERE name = 'acemq.publish.total'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - exchange: {usage: LABEL, description: "Exchange, empty for the default exchange"}
+    - routing_key: {usage: LABEL, description: "Routing key"}
+    - outcome: {usage: LABEL, description: "confirmed, unroutable, refused or failed"}
+    - total: {usage: COUNTER, description: "Publishes"}
+
 acemq_outbox_lag:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'exchange' AS exchange,
@@ -309,6 +321,26 @@ acemq_request_duration:
     - outcome: {usage: LABEL, description: "Outcome"}
     - le: {usage: LABEL, description: "Upper bound in seconds"}
     - bucket: {usage: COUNTER, description: "Requests that took at most that long"}
+
+acemq_spans:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    sum(value) FILTER (WHERE name = 'acemq.spans.exported.total') AS exported_total,
+    sum(value) FILTER (WHERE name = 'acemq.spans.dropped.total') AS dropped_total
+    FROM acemq.metrics HAVING bool_or(name = 'acemq.spans.exported.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - exported_total: {usage: COUNTER, description: "Spans that were exported"}
+    - dropped_total: {usage: COUNTER, description: "Spans that were dropped"}
+
+acemq_queue:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'queue' AS queue, value AS messages
+    FROM acemq.metrics WHERE name = 'acemq.queue.messages'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - messages: {usage: GAUGE, description: "Messages that are ready in the queue"}
 
 acemq_replay:
   query: >-

@@ -1,6 +1,7 @@
 """One use of each pattern, so that every metric has a row."""
 
 import consuming
+from checks import await_until
 
 # The saga's second step always fails; its compensation fails while table broken has a row.
 SCHEMA = """
@@ -27,3 +28,4 @@ def use_every_pattern(db):
     consuming.await_consumer(db, "only", acked=1)
     consuming.await_consumer(db, "echo", unanswerable=1)
     db.sql("SELECT acemq.outbox_sweep('60 s')")
+    await_until(lambda: db.value("SELECT bool_and(messages IS NOT DISTINCT FROM 0) FROM acemq.queues"), 60, "queues are counted")

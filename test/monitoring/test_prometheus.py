@@ -57,6 +57,13 @@ def test_files_are_sound():
             assert "acemq.doctor()" in text or rule["alert"] == "AcemqNotWatched", f"{rule['alert']} does not say what to do"
 
 
+def test_alerts_on_queues_fire_and_clear():
+    """The rules as shipped, with their real durations."""
+    checked = subprocess.run(["promtool", "test", "rules", os.path.join(HERE, "queue_alerts.yaml")], check=False,
+                             capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
 def test_every_metric_is_exported(shop, prometheus):
     """Each row of acemq.metrics is a series with that value; names and labels are the view's."""
     before = shop.status()["published"]
@@ -188,6 +195,8 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     await_until(lambda: prometheus.query("acemq_messages_dead_lettered_total"), 30, "the counter is scraped")
     consuming.publish(shop, b"not JSON", "echo", content_type="application/json")
     assert prometheus.await_firing("AcemqMessagesSetAside")["labels"]["outcome"] == "parked"
+    assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["queue"] == "echo.parked"
+    shop.sql("SELECT acemq.discard('echo.parked', error_like => '%')")
     shop.sql("""SELECT acemq.consumer_create('lost', 'no such queue', 'work'), acemq.declare_exchange('orders', 'fanout');
                 INSERT INTO broken VALUES (true)""")
     run = shop.value("SELECT acemq.saga_start('trip', '{}')")
@@ -196,7 +205,7 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
         prometheus.await_firing(alert, 60)
     shop.sql("DELETE FROM broken")
     shop.sql("SELECT acemq.consumer_drop('lost'), acemq.undeclare('exchange', 'orders'), acemq.saga_retry(%s)", (run,))
-    prometheus.await_quiet("AcemqMessagesSetAside", *alerts)
+    prometheus.await_quiet("AcemqMessagesSetAside", "AcemqDeadLettersWaiting", *alerts)
 
 
 def test_not_relaying(shop, prometheus):

@@ -129,7 +129,8 @@ def impatient(rules):
     for group in groups["groups"]:
         for rule in group["rules"]:
             rule["for"] = "0s"
-            rule["expr"] = re.sub(r"> \d{2,}$", "> 1", rule["expr"]).replace("[15m]", "[5s]")
+            rule["expr"] = re.sub(r"> \d{2,}$", "> 1", rule["expr"])
+            rule["expr"] = re.sub(r"(\[|offset )1?5m", r"\g<1>5s", rule["expr"])
     return yaml.safe_dump(groups)
 
 
