@@ -1,42 +1,19 @@
 """The clock is set while deadlines lie ahead: nobody waits until it has come round again, or believes that they have passed."""
 
 import contextlib
-import os
-import struct
-import subprocess
 import time
 
 import psycopg2
 import pytest
 
 import ladder
-import processes
 from checks import await_until
 from cluster import Cluster
 from fake_broker import FakeBroker
 from proxy import Proxy
+from wall_clock import WallClock
 
 HOUR = 3600
-
-
-class WallClock:
-    """The server's; see wall_clock.c."""
-
-    def __init__(self):
-        directory = processes.new_dir("clock")
-        os.chmod(directory, 0o755)
-        self.library = os.path.join(directory, "wall_clock.so")
-        self.path = os.path.join(directory, "offset")
-        source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "wall_clock.c")
-        subprocess.run(["cc", "-Wall", "-Wextra", "-Werror", "-O1", "-shared", "-fPIC", "-o", self.library, source], check=True)
-        with open(self.path, "wb") as file:
-            file.write(bytes(8))
-        os.chmod(self.path, 0o644)
-
-    def set(self, seconds):
-        """So far from the real one."""
-        with open(self.path, "r+b") as file:
-            file.write(struct.pack("q", seconds * 10 ** 6))
 
 
 @pytest.fixture
