@@ -64,16 +64,23 @@ LEFT_OUT = {
     "broker/test_smoke.py": "",
     "broker/test_transactions.py": "prepared_transactions wide_late",
     "broker/test_schedule_table.py": "firing restart large_backlog delay_nobody lost_connections a_pause same_moment",
-    "stores/test_claim_race.py": "hundred worker standby never_two_owners ruby compares_otherwise no_text_here",
+    "stores/test_claim_race.py": "hundred worker standby ruby compares_otherwise no_text_here",
 }
+
+
+def run_on_plain_install(path, wanted):
+    tests = pathlib.Path(__file__).parents[1]
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "--slow", "--tb=short", "-p", "no:cacheprovider", "-p",
+                    "on_plain_install", f"--rootdir={tests}", "-k", wanted, tests / path],
+                   env={**os.environ, "PYTHONPATH": f"{tests}/managed:{tests}/lib"}, check=True)
 
 
 @pytest.mark.long_only
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("path", LEFT_OUT)
 def test_python(path):
-    tests = pathlib.Path(__file__).parents[1]
-    wanted = " and ".join(f"not {word}" for word in LEFT_OUT[path].split())
-    subprocess.run([sys.executable, "-m", "pytest", "-q", "--slow", "--tb=short", "-p", "no:cacheprovider", "-p",
-                    "on_plain_install", f"--rootdir={tests}", "-k", wanted, tests / path],
-                   env={**os.environ, "PYTHONPATH": f"{tests}/managed:{tests}/lib"}, check=True)
+    run_on_plain_install(path, " and ".join(f"not {word}" for word in LEFT_OUT[path].split()))
+
+
+def test_never_two_owners():
+    run_on_plain_install("stores/test_claim_race.py", "never_two_owners and COMMITTED")

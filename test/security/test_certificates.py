@@ -12,6 +12,7 @@ import pytest
 import ladder
 import processes
 from checks import await_until
+from managed import Relay, plain_database
 from rabbit import Broker
 
 LONG_AGO, PAST, NOW, FUTURE, FAR = "20200101000000Z", "20200201000000Z", "20240101000000Z", "20990101000000Z", "20991231000000Z"
@@ -235,6 +236,20 @@ def test_right_client_certificate(shop, strict, authority):
     found = strict.vhost.drain(queue, 2, 20)
     assert [message.properties.message_id for message in found] == ids and found[0].body == body
     assert shop.status()["broker"].startswith("amqps://localhost:")
+
+
+def test_acemq_relay_sends_with_a_client_certificate(cluster, strict_broker, authority):
+    vhost = strict_broker.vhost()
+    vhost.declare("q")
+    certificate, key = authority.sign("program", "shop", usage="clientAuth")
+    os.chmod(key, 0o600)
+    password = processes.write_file(authority.path("password"), strict_broker.password + "\n", mode=0o600)
+    with plain_database(cluster, "plain_tls") as db, Relay(
+            db, None, ACEMQ_URL=vhost.url(scheme="amqps", host="localhost", port=strict_broker.tls_port),
+            ACEMQ_PASSWORD_FILE=password, ACEMQ_TLS_CA_FILE=authority.certificate, ACEMQ_TLS_CERT_FILE=certificate,
+            ACEMQ_TLS_KEY_FILE=key):
+        db.sql("SELECT acemq.outbox_add('', 'q', convert_to(repeat('x', 300000), 'UTF8'))")
+        assert vhost.get("q", 60).body == b"x" * 300_000
 
 
 def test_a_client_key_that_others_can_read(shop, strict, authority):
