@@ -13,7 +13,7 @@ class SlowLink:
 
     def __init__(self, cluster, delay=0.0):
         self.delay = delay
-        self.sockets = processes.new_dir("link", mode=0o700)
+        self.sockets = processes.new_dir("link", cluster.user, 0o700)
         self._name = f".s.PGSQL.{cluster.port}"
         self._target = os.path.join(cluster.sockets, self._name)
         self._ready = threading.Event()
@@ -31,6 +31,7 @@ class SlowLink:
     async def _serve(self):
         self._loop, self._stop = asyncio.get_running_loop(), asyncio.Event()
         server = await asyncio.start_unix_server(self._connect, os.path.join(self.sockets, self._name))
+        os.chmod(os.path.join(self.sockets, self._name), 0o777)  # the directory keeps other users out
         self._ready.set()
         await self._stop.wait()
         server.close()

@@ -1,4 +1,4 @@
-"""Two relays behind PgBouncer, under random faults: nothing lost, no ghosts, and each key in order."""
+"""Two relays behind PgBouncer, under random faults: nothing lost, no ghosts, few duplicates, each key in order."""
 
 import collections
 import concurrent.futures
@@ -18,6 +18,9 @@ from checks import await_until
 from cluster import fetch
 from managed import OPERATOR, Relay
 from proxy import Proxy
+from slow_link import SlowLink
+
+MAX_IN_FLIGHT = 20
 
 # The row lock makes the numbers of a key follow the order of commits.
 WRITE = """
@@ -26,15 +29,24 @@ WRITE = """
     SELECT acemq.outbox_add('', 'q', json_build_array(key, i), ordering_key => nullif(key, 0)::text)
     FROM next, generate_series(n - 2, n) i"""
 
+WARN = """
+    CREATE TABLE warnings AS SELECT false AS wanted;
+    CREATE FUNCTION warn() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+    BEGIN
+        IF (TABLE public.warnings) THEN RAISE WARNING 'somebody has something to say'; END IF;
+        RETURN NULL;
+    END $$;
+    CREATE TRIGGER warn AFTER UPDATE ON acemq.outbox EXECUTE FUNCTION warn()"""
+
 
 class PgBouncer:
-    def __init__(self, cluster):
+    def __init__(self, cluster, sockets):
         self.user = cluster.user
         self.port = processes.free_ports(1)[0]
         self.process = None
         users = cluster.secret_file("users.txt", f'"{OPERATOR}" "secret"\n')
         self.config = cluster.secret_file("pgbouncer.ini", "\n".join([
-            "[databases]", f"* = host={cluster.sockets} port={cluster.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
+            "[databases]", f"* = host={sockets} port={cluster.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
             f"listen_port = {self.port}", "unix_socket_dir =", f"auth_file = {users}", "pool_mode = transaction",
             "server_round_robin = 1", "server_reset_query_always = 1", "server_login_retry = 1\n"]))
 
@@ -61,7 +73,9 @@ def write(database, seed, done):
                 (connection.rollback if rng.random() < 0.1 else connection.commit)()
 
 
-def faults(database, broker, pool, proxy, relays, rng):
+def faults(database, broker, link, pool, proxy, relays, rng):
+    sessions = []
+
     def restart_relay(number):
         relay = rng.choice(relays)
         assert relay.process.poll() is None, relay.logged()
@@ -69,19 +83,34 @@ def faults(database, broker, pool, proxy, relays, rng):
         relay.start()
 
     def freeze_past_the_lease():
-        relay = rng.choice(relays)
-        relay.process.send_signal(signal.SIGSTOP)
-        time.sleep(1.2)
-        relay.process.send_signal(signal.SIGCONT)
+        with rng.choice(relays).frozen():
+            time.sleep(rng.uniform(1.2, 2.5))
+
+    def change_latency():
+        link.delay = 0 if link.delay else rng.uniform(0.01, 0.06)
+
+    def toggle_warnings():
+        database.sql("UPDATE warnings SET wanted = NOT wanted")
+
+    def leave_a_transaction_open():
+        """Until the next one, or a restart.  Row locks hold their keys, so they do not last."""
+        while sessions:
+            sessions.pop().close()
+        sessions.append(database.connect())
+        fetch(sessions[0], "SAVEPOINT s; SELECT FROM acemq.outbox WHERE published_at IS NULL FOR SHARE SKIP LOCKED")
+        time.sleep(rng.uniform(0, 1.5))
+        fetch(sessions[0], "ROLLBACK TO s;" + rng.choice(["ANALYZE acemq.identity, acemq.outbox, acemq.relays"] * 2
+                                                         + ["SELECT acemq.relay_pause()", "LOCK acemq.idempotency"]))
 
     def cut_database():
         database.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s", (OPERATOR,))
 
     quick = [lambda: restart_relay(signal.SIGKILL), lambda: restart_relay(signal.SIGTERM), freeze_past_the_lease,
-             cut_database, proxy.end_links, pool.restart, lambda: database.cluster.restart("immediate")]
+             cut_database, proxy.end_links, pool.restart, lambda: database.cluster.restart("immediate"),
+             change_latency, toggle_warnings, leave_a_transaction_open]
     yield from rng.sample(quick, len(quick))
     while True:
-        yield from rng.sample(2 * quick + [broker.restart, database.cluster.restart, quick[0], proxy.end_links], 18)
+        yield from rng.sample(2 * quick + [broker.restart, database.cluster.restart, quick[0], proxy.end_links], 24)
 
 
 @pytest.mark.timeout(1200)
@@ -90,14 +119,17 @@ def test_random_faults(plain, vhost, broker, long_run):
     done = threading.Event()
     vhost.declare("q")
     plain.sql("CREATE TABLE counters AS SELECT generate_series(0, 7) key, 0 n; CREATE TABLE committed (id text);"
-              "UPDATE acemq.settings SET outbox_retention = '1 day', retry_delay = '100 ms'")
+              "UPDATE acemq.settings SET outbox_retention = '1 day', retry_delay = '100 ms';" + WARN)
+    rounds = 100 if long_run else 10
     published = "SELECT count(published_at) FROM acemq.outbox"
     with contextlib.ExitStack() as stack:
-        pool = stack.enter_context(contextlib.closing(PgBouncer(plain.cluster)))
+        link = stack.enter_context(SlowLink(plain.cluster))
+        pool = stack.enter_context(contextlib.closing(PgBouncer(plain.cluster, link.sockets)))
         pool.restart()
         proxy = stack.enter_context(Proxy(broker.port))
         relays = [stack.enter_context(Relay(
             plain, vhost, "--lease=1s", PGHOST="127.0.0.1", PGPORT=str(pool.port), PGPASSWORD="secret",
+            ACEMQ_MAX_IN_FLIGHT=str(MAX_IN_FLIGHT),
             ACEMQ_URL=vhost.url(password=broker.password, port=proxy.port))) for _ in range(2)]
         threads = stack.enter_context(concurrent.futures.ThreadPoolExecutor())
         stack.callback(done.set)
@@ -107,11 +139,12 @@ def test_random_faults(plain, vhost, broker, long_run):
             await_until(lambda: plain.value(published) > before, 90,
                         lambda: [plain.status(), writers, *(relay.logged() for relay in relays)], interval=0.1)
 
-        for fault in itertools.islice(faults(plain, broker, pool, proxy, relays, rng), 100 if long_run else 7):
+        for fault in itertools.islice(faults(plain, broker, link, pool, proxy, relays, rng), rounds):
             await_progress(plain.value(published))
             time.sleep(rng.random() / 10)
             fault()
         done.set()
+        link.delay = 0
         for writer in writers:
             writer.result()
         # The backlog depends on the machine, so only a stall is a failure.
@@ -131,4 +164,6 @@ def test_random_faults(plain, vhost, broker, long_run):
         assert arrived[key] == list(range(1, last + 1))
     # A broker that is stopping or starting may nack or return a message.
     assert plain.sql("SELECT last_error FROM acemq.outbox WHERE attempts > 0 AND last_error !~ 'nack|NO_ROUTE'") == []
+    # A fault repeats at most what the relays hold.
+    assert count - len(first) <= rounds * len(relays) * MAX_IN_FLIGHT
     print(f"{len(first)} messages, {count - len(first)} duplicates")
