@@ -1,6 +1,6 @@
 /*
  * admit.c
- *		Which messages the handler gets: those that are new and readable.
+ *		Which messages the handler gets: those that are new, readable and not expired.
  *
  * The idempotency keys and a stream reader's position are written here, in the
  * handler's transaction.  An error stops the consumer, so no content of a
@@ -153,6 +153,10 @@ check_content(Attempt *attempt, const Content *content, const char *key)
 	const Definition *consumer = attempt->consumer;
 	const char *obstacle;
 
+	/* A saga judges for itself whether a reply is late. */
+	if (attempt->message.expires_at != 0 && consumer->mode != MODE_SAGA &&
+	    received_is_expired(&attempt->message, GetCurrentTimestamp()))
+		return attempt_decide(attempt, VERDICT_EXPIRED, CAUSE_UNUSABLE, "it has expired");
 	if (content->undecodable || (content->payload == NULL && !consumer->takes_message && !consumer->takes_body))
 		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
 

@@ -25,6 +25,10 @@ attempt_create(const Job *job)
 	              (WireBytes){job->body, (int) header->body_len});
 	message->attempt = (int32) Min((int64) message->attempt + header->retries, PG_INT32_MAX);
 	message->stream_offset = header->stream_offset;
+	if (header->expires_at != 0)
+		message->expires_at = header->expires_at;
+	if (!message->has_age)
+		message->first_seen = header->received_at / 1000 * 1000;
 	return attempt;
 }
 

@@ -21,9 +21,11 @@ typedef enum Verdict
 
 	/* rolled back */
 	VERDICT_IN_PROGRESS,
+	VERDICT_POSTPONE,
 	VERDICT_RETRY,
 	VERDICT_REJECT,
 	VERDICT_PARK,
+	VERDICT_EXPIRED,
 	VERDICT_NOT_RUN, /* this session is outdated */
 	VERDICT_REPEAT,  /* it overlapped a migration: the receiver is to send it again */
 	VERDICT_STOP     /* not the message's fault: the consumer cannot work */
@@ -37,6 +39,7 @@ typedef struct Attempt
 	Verdict verdict;
 	const char *cause;  /* of a reject or park: the fixed start of x-acemq-error */
 	const char *reason; /* unless committed; database encoding */
+	int64 delay_us;     /* of VERDICT_POSTPONE */
 	bool unkeyed;
 } Attempt;
 

@@ -135,6 +135,21 @@ ack_attribute(Datum ack, AttrNumber number)
 	return isnull ? NULL : TextDatumGetCString(value);
 }
 
+/* acemq.postpone() has put the delay into the ack's reason, as in "1.5 s". */
+static void
+postpone(Attempt *attempt, const char *delay)
+{
+	char *unit = NULL;
+	double seconds = delay != NULL ? strtod(delay, &unit) : -1;
+
+	if (!(seconds >= 0 && seconds <= 100.0 * SECS_PER_YEAR) || strcmp(unit, " s") != 0)
+		ereport(ERROR,
+		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid delay in an ack of kind \"postpone\""),
+		         errhint("Return acemq.postpone(delay).")));
+	attempt->delay_us = (int64) (seconds * USECS_PER_SEC);
+	attempt_decide(attempt, VERDICT_POSTPONE, NULL, "the handler postponed it");
+}
+
 /* Mode handle: the function returns nothing, or its verdict. */
 static void
 handle(Run *run)
@@ -150,9 +165,12 @@ handle(Run *run)
 		attempt_decide(run->attempt, VERDICT_REJECT, CAUSE_REJECTED, ack_attribute(ack.value, 2));
 	else if (strcmp(kind, "park") == 0)
 		attempt_decide(run->attempt, VERDICT_PARK, CAUSE_PARKED, ack_attribute(ack.value, 2));
+	else if (strcmp(kind, "postpone") == 0)
+		postpone(run->attempt, ack_attribute(ack.value, 2));
 	else
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized kind of ack: \"%s\"", kind),
-		                errhint("Return acemq.accept(), acemq.retry(), acemq.reject() or acemq.park().")));
+		ereport(ERROR,
+		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized kind of ack: \"%s\"", kind),
+		         errhint("Return acemq.accept(), acemq.retry(), acemq.postpone(), acemq.reject() or acemq.park().")));
 }
 
 /* Mode serve: the function returns the answer. */

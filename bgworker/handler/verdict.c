@@ -27,6 +27,9 @@
 #define JITTER               0.2
 #define IN_PROGRESS_DELAY_US (5 * USECS_PER_SEC)
 
+/* Of a message that waits in place.  RabbitMQ takes back one that is unacknowledged for 30 minutes. */
+#define MAX_HOLD_MINUTES 10
+
 /* How often the transaction that records a failure is repeated. */
 #define MAX_CONFLICTS 20
 
@@ -114,7 +117,9 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 		result->outcome = CONSUME_ACKED;
 		return;
 	}
-	if (consumer->mode == MODE_SERVE)
+
+	/* The sender of an expired request may have sent it again, and would take an error for the answer to that. */
+	if (consumer->mode == MODE_SERVE && attempt->verdict != VERDICT_EXPIRED)
 		answer_with_error(attempt, result);
 	if (consumer->on_error == ON_ERROR_DEAD_LETTER)
 		add_copy(attempt, outcome == CONSUME_PARKED ? ".parked" : ".dlq",
@@ -154,24 +159,48 @@ retry_delay(const Definition *consumer, int32 failed)
 	return (int64) (delay * (1 - JITTER + 2 * JITTER * pg_prng_double(&pg_global_prng_state)));
 }
 
-/* Retry, unless the message has used up its attempts or its time. */
+/* Have the message come again, unless it has used up its time. */
+static void
+try_in_time(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, int64 delay)
+{
+	int64 max_age = attempt->consumer->give_up_after;
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (max_age > 0 && now - attempt->message.first_seen >= max_age)
+		give_up(attempt, result, CONSUME_DEAD_LETTERED,
+		        psprintf("exceeded the maximum message age of %.10g s", (double) max_age / USECS_PER_SEC));
+	else if (attempt->consumer->mode != MODE_SAGA && received_is_expired(&attempt->message, now + delay))
+		give_up(attempt, result, CONSUME_DEAD_LETTERED, "it would expire before its next attempt");
+	else
+		try_later(attempt, result, outcome, delay);
+}
+
+/* Retry, unless the message has used up its attempts. */
 static void
 follow_policy(const Attempt *attempt, JobResult *result)
 {
-	const Definition *consumer = attempt->consumer;
 	int32 failed = attempt->message.attempt;
 
 	set_error(result, attempt->reason);
-	if (failed >= consumer->max_attempts)
+	if (failed >= attempt->consumer->max_attempts)
 		give_up(attempt, result, CONSUME_DEAD_LETTERED,
 		        psprintf("exhausted %d %s", failed, failed == 1 ? "attempt" : "attempts"));
-	else if (consumer->give_up_after > 0 &&
-	         GetCurrentTimestamp() - attempt->message.first_seen >= consumer->give_up_after)
-		give_up(
-		    attempt, result, CONSUME_DEAD_LETTERED,
-		    psprintf("exceeded the maximum message age of %.10g s", (double) consumer->give_up_after / USECS_PER_SEC));
 	else
-		try_later(attempt, result, CONSUME_RETRIED, retry_delay(consumer, failed));
+		try_in_time(attempt, result, CONSUME_RETRIED, retry_delay(attempt->consumer, failed));
+}
+
+/* Retry delays are checked when a consumer is defined.  These are known only now. */
+static void
+follow_postponement(const Attempt *attempt, JobResult *result)
+{
+	TimestampTz held_since = attempt->job->header.held_since;
+	int64 held = held_since != 0 ? GetCurrentTimestamp() - held_since : 0;
+
+	if (attempt->consumer->retry_in_place && held + attempt->delay_us > MAX_HOLD_MINUTES * USECS_PER_MINUTE)
+		give_up(attempt, result, CONSUME_DEAD_LETTERED,
+		        "it would be held for more than " CppAsString2(MAX_HOLD_MINUTES) " minutes");
+	else
+		try_in_time(attempt, result, CONSUME_IN_PROGRESS, attempt->delay_us);
 }
 
 /* The transaction that follows a rollback. */
@@ -185,6 +214,10 @@ record_failure(void *argument)
 		follow_policy(attempt, result);
 	else if (attempt->verdict == VERDICT_IN_PROGRESS)
 		try_later(attempt, result, CONSUME_IN_PROGRESS, IN_PROGRESS_DELAY_US);
+	else if (attempt->verdict == VERDICT_POSTPONE)
+		follow_postponement(attempt, result);
+	else if (attempt->verdict == VERDICT_EXPIRED)
+		give_up(attempt, result, CONSUME_DEAD_LETTERED, attempt->cause);
 	else
 		give_up(attempt, result, attempt->verdict == VERDICT_PARK ? CONSUME_PARKED : CONSUME_REJECTED, attempt->cause);
 	return true;

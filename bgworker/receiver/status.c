@@ -79,6 +79,8 @@ status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResul
 		count_attempt(status, result);
 	if (result->status == JOB_RETRY && status->failing_since == 0)
 		status->failing_since = clock->now;
+	if (result->status == JOB_RETRY)
+		status->postponed = result->outcome == CONSUME_IN_PROGRESS;
 	counters->set_aside_failed += result->status == JOB_STOP && result->set_aside_failed;
 	counters->crashes += result->status == JOB_CRASHED;
 }
@@ -128,9 +130,14 @@ why_impaired(const ConsumerStatus *status, const Activity *activity, StepClock *
 		return "acknowledgements are waiting for a synchronous standby";
 	if (activity->cannot_spill)
 		return "temporary files could not be written, so it takes one message at a time";
+	if (status->failing_since != 0 && status->postponed && activity->definition->is_stream &&
+	    step_elapsed(clock, status->failing_since, REPORT_AFTER_MS))
+		return "the handler has postponed a message, and the rest of the stream waits behind it";
 	if (status->failing_since != 0 && status->stats.in_flight >= activity->prefetch &&
 	    !activity->definition->is_stream && step_elapsed(clock, status->failing_since, REPORT_AFTER_MS))
-		return "messages behind a failing one fill the prefetch and hold up all other keys; see last_error";
+		return status->postponed
+		           ? "messages behind a postponed one fill the prefetch and hold up all other keys"
+		           : "messages behind a failing one fill the prefetch and hold up all other keys; see last_error";
 	if (status->stats.failed_in_a_row >= REPORT_FAILED)
 		return "its last " CppAsString2(
 		    REPORT_FAILED) " messages were all dead-lettered, parked or skipped; see last_error";

@@ -13,6 +13,7 @@ typedef struct ConsumerStatus
 {
 	ConsumerStats stats;
 	bool changed;
+	bool postponed;            /* the last message that was held in place had not failed */
 	TimestampTz failing_since; /* the first retry in place since a message was accepted; 0: none */
 } ConsumerStatus;
 

@@ -11,12 +11,12 @@ AS $$
             outbox_add, outbox_add_bytes, outbox_add_raw,
             outbox_trigger, outbox_cancel, outbox_sweep, schedule_at, schedule_in,
             slip_start, pipeline_start, saga_start, saga_signal, saga_wait, saga_cancel, partition, partitioned_routing_key,
-            accept, retry, reject, park, make_message, version}'::text[]),
+            accept, retry, postpone, reject, park, make_message, version}'::text[]),
 
         ('consumer', 'EXECUTE', 'consumer_create', '{
             consumer_create, consumer_define, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
             _consumer_stats, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
-            accept, retry, reject, park, make_message, version}'),
+            accept, retry, postpone, reject, park, make_message, version}'),
         ('consumer', 'SELECT', NULL, '{consumers, sagas}'),
 
         ('topology', 'EXECUTE', 'declare_exchange', '{
@@ -49,7 +49,7 @@ AS $$
             outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{
-            test_messages, test_reset, accept, retry, reject, park, make_message, version}'),
+            test_messages, test_reset, accept, retry, postpone, reject, park, make_message, version}'),
 
         ('tables', 'INSERT, UPDATE, DELETE', 'idempotency', '{idempotency, schema_registry, schema_registry_seq}'),
         ('tables', 'SELECT', NULL, '{idempotency, schema_registry, schema_registry_seq}'),

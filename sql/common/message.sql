@@ -1,5 +1,9 @@
 -- What a handler takes and what it returns.
 
+COMMENT ON TYPE acemq.ack IS 'a handler''s decision; made by accept(), retry(), postpone(), reject() and park()';
+COMMENT ON COLUMN acemq.ack.kind IS 'accept, retry, postpone, reject or park';
+COMMENT ON COLUMN acemq.ack.reason IS 'why it is not accepted; for postpone, the delay in seconds';
+
 CREATE OR REPLACE FUNCTION acemq.accept() RETURNS acemq.ack
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN ROW('accept', NULL)::acemq.ack;
@@ -9,6 +13,24 @@ CREATE OR REPLACE FUNCTION acemq.retry(reason text DEFAULT NULL) RETURNS acemq.a
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN ROW('retry', reason)::acemq.ack;
 COMMENT ON FUNCTION acemq.retry(text) IS 'for a handler to return: roll back and follow the retry policy';
+
+-- The delay travels in the attribute reason: a third attribute would break handlers that build an ack with ROW().
+CREATE OR REPLACE FUNCTION acemq.postpone(delay interval) RETURNS acemq.ack
+    LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    seconds constant numeric := extract(epoch FROM delay);
+BEGIN
+    IF delay IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'argument "delay" must not be null', HINT = 'Pass an interval.';
+    ELSIF seconds NOT BETWEEN 0 AND 36525 * 86400.0 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'argument "delay" is out of range',
+            HINT = 'Pass an interval between 0 and 100 years.';
+    END IF;
+    RETURN ROW('postpone'::text, trim_scale(seconds) || ' s');
+END $$;
+COMMENT ON FUNCTION acemq.postpone(interval) IS
+    'for a handler to return: roll back and get the message again after the delay, without spending an attempt';
 
 CREATE OR REPLACE FUNCTION acemq.reject(reason text DEFAULT NULL) RETURNS acemq.ack
     LANGUAGE sql IMMUTABLE PARALLEL SAFE

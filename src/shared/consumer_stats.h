@@ -35,7 +35,7 @@ typedef enum ConsumeOutcome
 	CONSUME_ACKED, /* the handler accepted it */
 	CONSUME_DUPLICATE,
 	CONSUME_RETRIED,
-	CONSUME_IN_PROGRESS, /* put back, because somebody else holds a claim on its key */
+	CONSUME_IN_PROGRESS, /* postponed, or put back because somebody else holds a claim on its key */
 	CONSUME_REJECTED,
 	CONSUME_DEAD_LETTERED,
 	CONSUME_PARKED,

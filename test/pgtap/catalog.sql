@@ -25,7 +25,7 @@ SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace =
                 'every SECURITY DEFINER function sets a safe search_path');
 CREATE TEMP VIEW impure AS
 SELECT * FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'
-AND proname NOT IN ('version', 'partition', 'partitioned_routing_key', 'claim_check_key', 'accept', 'retry', 'reject', 'park',
+AND proname NOT IN ('version', 'partition', 'partitioned_routing_key', 'claim_check_key', 'accept', 'retry', 'postpone', 'reject', 'park',
                     'make_message', 'slip');
 SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE provolatile <> 'v'$$, 'what changes or looks is VOLATILE');
 SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE proparallel <> 'u' AND proname <> 'worker_restart'$$,

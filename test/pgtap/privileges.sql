@@ -39,10 +39,10 @@ GROUP BY 1, 2;
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_producer'$$,
               ARRAY['outbox_add', 'schedule_at', 'schedule_in', 'outbox_cancel', 'outbox_sweep', 'partition', 'partitioned_routing_key',
                     'outbox_add_bytes', 'outbox_add_raw', 'outbox_trigger', 'slip_start', 'pipeline_start', 'saga_start', 'saga_signal', 'saga_wait', 'saga_cancel',
-                    'accept', 'retry', 'reject', 'park', 'make_message', 'version'], 'a producer');
+                    'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
-                    'consumer_define', 'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'reject', 'park', 'make_message', 'version',
+                    'consumer_define', 'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
               ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',
@@ -50,7 +50,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topolo
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_requester'$$,
               ARRAY['request', 'request_bytes', 'version'], 'the set requester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester'$$,
-              ARRAY['test_messages', 'test_reset', 'accept', 'retry', 'reject', 'park', 'make_message', 'version'], 'the set tester');
+              ARRAY['test_messages', 'test_reset', 'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version'], 'the set tester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores'$$,
               ARRAY['idempotency_claim', 'idempotency_first_time', 'idempotency_confirm', 'idempotency_forget', 'idempotency_confirmed',
                     'schema_check', 'avro_encode', 'avro_decode', 'avro_bundle',
