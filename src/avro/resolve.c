@@ -135,6 +135,17 @@ avro_resolve_symbol(const AvroMember *symbol, const AvroType *reader)
 	return same != NULL ? same : reader->default_symbol;
 }
 
+/* The writer's field with the name of this one of the reader.  Most fields keep their position. */
+static const AvroMember *
+same_field(const AvroType *writer, const AvroType *reader, const AvroMember *field)
+{
+	ptrdiff_t position = field - reader->members;
+
+	if (position < writer->count && avro_compare_keys(writer->members[position].name, field->name) == 0)
+		return &writer->members[position];
+	return avro_member(writer, field->name);
+}
+
 /* The writer's field that one of this field's aliases names, unless it is taken. */
 static const AvroMember *
 renamed_from(const AvroType *writer, const AvroMember *field, const AvroMember **targets)
@@ -178,7 +189,7 @@ avro_resolve_fields(const AvroType *writer, const AvroType *reader, List **missi
 		const AvroMember *field = &reader->members[i];
 		const AvroMember *same;
 
-		while (field != NULL && (same = avro_member(writer, field->name)) != NULL &&
+		while (field != NULL && (same = same_field(writer, reader, field)) != NULL &&
 		       targets[same - writer->members] == NULL)
 		{
 			const AvroMember *dropped = sources[field - reader->members];
