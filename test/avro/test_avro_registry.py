@@ -217,10 +217,3 @@ def test_a_standby_follows_new_versions(cluster, database, request):
         fetch(session, "SELECT acemq.avro_encode(%s, '0', 2)", (old.subject,))
     new = Schema(database, "float", old.subject)
     await_until(lambda: encoded() == new.frame + bytes(4), 60, "the standby uses the new version")
-
-
-def test_importing_one_id_under_two_subjects(database):
-    first = Schema(database, "int")
-    with raises("23505", "is taken") as caught:
-        database.sql("SELECT acemq.schema_import(%s, 'second', 'avro', %s)", (first.id, '"int"'))
-    assert first.subject in caught.value.diag.message_detail and "Skip this import" in caught.value.diag.message_hint

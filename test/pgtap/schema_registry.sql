@@ -1,6 +1,6 @@
 -- The schema registry: one id for one definition of a subject, for ever.
 BEGIN;
-SELECT plan(106);
+SELECT plan(107);
 
 PREPARE counter AS SELECT last_id FROM acemq.schema_registry_seq;
 SELECT last_id AS base FROM acemq.schema_registry_seq \gset
@@ -138,6 +138,16 @@ SELECT throws_ok(format($$SELECT acemq.schema_import(%s, 'import', 'avro', 'z')$
                  format('the schema id %s is taken', :imported), 'the id of another definition');
 SELECT throws_ok(format($$SELECT acemq.schema_import(%s, 'other', 'avro', 'x')$$, :imported), '23505',
                  format('the schema id %s is taken', :imported), 'or of another subject');
+CREATE FUNCTION pg_temp.import_hint(id integer) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    hint text;
+BEGIN
+    PERFORM acemq.schema_import(id, 'other', 'avro', 'x');
+EXCEPTION WHEN unique_violation THEN
+    GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+    RETURN hint;
+END $$;
+SELECT alike(pg_temp.import_hint(:imported), '%only one subject. Skip this import%', 'with a hint for ids from Confluent');
 SELECT throws_ok(format($$SELECT acemq.schema_import(%s, 'import', 'avro', 'x')$$, :imported + 1), '23505',
                  'this definition is registered for subject "import" under another id', 'a definition that has an id');
 SELECT throws_ok(format($$SELECT acemq.schema_import(%s, 'import', 'avro', 'x', 4)$$, :imported), '23505',
