@@ -1,17 +1,29 @@
 -- What the relays report, and the functions that show it or wait for them.  Status and metrics are the extension's,
 -- over other readers.
 
+-- Without pg_read_all_stats a role cannot see when another role's transaction began, so the relays note when they
+-- first saw it.  A virtual transaction id names a transaction until the server restarts.
+CREATE OR REPLACE FUNCTION acemq._open_transactions() RETURNS TABLE (pid integer, key text, since timestamptz)
+LANGUAGE sql AS $$
+    SELECT pid, key, coalesce((SELECT min((transactions ->> key)::timestamptz) FROM acemq.relays), now())
+    FROM pg_locks l JOIN pg_stat_activity a USING (pid), concat(pid, ' ', virtualxid) AS key
+    WHERE virtualxid = virtualtransaction AND datname = current_database() AND pid <> pg_backend_pid()
+      AND (backend_xmin IS NOT NULL OR backend_xid IS NOT NULL)
+$$;
+COMMENT ON FUNCTION acemq._open_transactions IS 'internal: the transactions that hold vacuum back, and when a relay first saw each';
+
 CREATE OR REPLACE FUNCTION acemq._relay_record(relay text, status jsonb, counters jsonb) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF EXISTS (SELECT FROM acemq.relays r WHERE (name, r.status, r.counters) = ($1, $2, $3) AND seen_at > now() - interval '5 s'
+    IF EXISTS (SELECT FROM acemq.relays r WHERE (name, r.status, r.counters) = ($1, $2, $3) AND seen_at > now() - interval '3 s'
                AND seen_at > ALL (SELECT s.seen_at FROM acemq.relays s WHERE s.status ->> 'state' = 'stopped')) THEN
         RETURN;
     END IF;
-    INSERT INTO acemq.relays AS r (name, status, counters, last_error_at)
-    VALUES ($1, $2, $3, CASE WHEN jsonb_exists($2, 'last_error') THEN now() END)
-    ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, status = $2, counters = $3,
+    INSERT INTO acemq.relays AS r (name, status, counters, last_error_at, transactions)
+    VALUES ($1, $2, $3, CASE WHEN jsonb_exists($2, 'last_error') THEN now() END,
+            (SELECT jsonb_object_agg(key, since) FROM acemq._open_transactions()))
+    ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, status = $2, counters = $3, transactions = excluded.transactions,
         since = CASE WHEN r.status -> 'state' = $2 -> 'state' THEN r.since ELSE excluded.since END,
         last_error_at = CASE WHEN r.status -> 'last_error' = $2 -> 'last_error' AND r.counters -> 'failed' = $3 -> 'failed'
                              THEN r.last_error_at ELSE excluded.last_error_at END;
@@ -27,7 +39,8 @@ CREATE OR REPLACE FUNCTION acemq._best_relay() RETURNS acemq.relays LANGUAGE sql
     SELECT * FROM acemq.relays WHERE seen_at > clock_timestamp() - interval '20 s' AND status ->> 'state' <> 'stopped'
         AND seen_at > ALL (SELECT seen_at FROM acemq.relays
                            WHERE status ->> 'state' = 'stopped' AND seen_at < clock_timestamp() - interval '2 s')
-    ORDER BY array_position('{relaying, idle, blocked, disconnected}', status ->> 'state'), seen_at DESC LIMIT 1
+    ORDER BY seen_at < clock_timestamp() - interval '9 s',
+             array_position('{relaying, idle, blocked, disconnected}', status ->> 'state'), seen_at DESC LIMIT 1
 $$;
 COMMENT ON FUNCTION acemq._best_relay IS 'internal: of the relays that still report, the one in the best state';
 
@@ -65,14 +78,42 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 COMMENT ON FUNCTION acemq._backlog IS 'internal: how many messages wait or are retired, and which lane is held';
 
+-- Any relay's obstacle counts, since the others wait for the messages that it holds.
+CREATE OR REPLACE FUNCTION acemq._relay_problems(OUT silent text, OUT obstacle text, OUT unconfirmed text)
+LANGUAGE plpgsql SET lock_timeout = '100ms' SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    lately constant timestamptz := at - interval '9 s';
+BEGIN
+    SELECT CASE WHEN max(seen_at) < lately THEN 'no relay has reported since ' || max(seen_at) END INTO silent FROM acemq.relays;
+    SELECT min(status ->> 'obstacle'), min('the broker has not confirmed message "' || (status ->> 'unconfirmed') || '"')
+    INTO obstacle, unconfirmed FROM acemq.relays WHERE seen_at >= lately AND status ->> 'state' <> 'stopped';
+    IF obstacle IS NOT NULL THEN
+        SELECT concat_ws('; ', obstacle, string_agg(
+                   format('%s holds %s on %s', coalesce('process ' || pid, 'a prepared transaction'), mode, relation::regclass), '; '))
+        INTO obstacle FROM pg_locks JOIN pg_class c ON c.oid = relation
+        WHERE granted AND database = (acemq._own_identity()).database AND relnamespace = 'acemq'::regnamespace AND relkind <> 'i'
+          AND (mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') OR relname = '_claim_lock');
+    ELSIF silent IS NULL THEN
+        SELECT format('relay %s has not reported since %s, and its lease lasts until %s', name, seen_at, leased_until) INTO obstacle
+        FROM acemq._due_rows(at, 1, '{}', NULL) JOIN acemq.relays ON name = leased_by WHERE seen_at < lately AND leased_until > at;
+    END IF;
+EXCEPTION WHEN lock_not_available THEN
+    NULL;
+END $$;
+COMMENT ON FUNCTION acemq._relay_problems IS 'internal: why messages are not being sent although a relay seems to be connected';
+
 CREATE OR REPLACE FUNCTION acemq._read_relay() RETURNS jsonb
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RETURN (SELECT jsonb_strip_nulls(coalesce(r.status, '{}') || acemq._relay_counters() || acemq._backlog() || to_jsonb(f)
-               || jsonb_build_object('relay', r.name, 'since', r.since, 'last_error_at', r.last_error_at, 'state',
-                      CASE WHEN fenced THEN 'fenced' WHEN paused THEN 'paused' ELSE coalesce(r.status ->> 'state', 'starting') END))
-            FROM acemq._best_relay() r, acemq._fence() f);
+               || to_jsonb(p) || jsonb_build_object('relay', r.name, 'since', r.since, 'relay_state', r.status -> 'state',
+                      'last_error', coalesce(problem, r.status ->> 'last_error'),
+                      'last_error_at', CASE WHEN problem IS NULL THEN r.last_error_at ELSE clock_timestamp() END,
+                      'state', CASE WHEN fenced THEN 'fenced' WHEN paused THEN 'paused' WHEN r.name IS NULL THEN 'starting'
+                                    WHEN obstacle IS NOT NULL THEN 'blocked' ELSE r.status ->> 'state' END))
+            FROM acemq._best_relay() r, acemq._fence() f, acemq._relay_problems() p, coalesce(silent, obstacle, unconfirmed) problem);
 END $$;
 COMMENT ON FUNCTION acemq._read_relay IS 'internal: state, counters and error texts of the relay and the scheduler';
 
@@ -120,22 +161,29 @@ CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolea
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    facts constant jsonb := acemq._read_relay();
+    facts constant jsonb := acemq._read_relay()
+        || jsonb_build_object('transactions', (SELECT jsonb_object_agg(pid, since) FROM acemq._open_transactions()));
 BEGIN
     RETURN QUERY SELECT c.name, c.ok, c.detail, CASE WHEN NOT c.ok THEN c.hint END
-    FROM (SELECT 'relay' AS name, jsonb_exists(facts, 'relay') AS ok,
-                 coalesce(facts ->> 'relay' || ' is running', 'no relay has reported since ' || max(seen_at), 'no relay has reported yet') AS detail,
-                 'Start "acemq-relay run".  If it runs, see its log and "acemq-relay check".' AS hint
+    FROM (SELECT 'relay' AS name, jsonb_exists(facts, 'relay') AND NOT jsonb_exists(facts, 'silent') AS ok,
+                 coalesce(facts ->> 'silent', facts ->> 'relay' || ' is running', 'no relay has reported since ' || max(seen_at), 'no relay has reported yet') AS detail,
+                 'Start "acemq-relay run".  If it runs, see its log and "acemq-relay check": it may be unable to write, '
+                 'or wait for a synchronous standby.' AS hint
           FROM acemq.relays
           UNION ALL SELECT * FROM acemq._verdict('privileges',
                         CASE WHEN acemq._is_open_to_public() THEN 'PUBLIC can execute every function, as after a restore with --no-acl' END,
                         'the functions are closed to PUBLIC', 'Run the script of "acemq-relay sql" again.')
           UNION ALL SELECT * FROM acemq._check_identity(facts)
           UNION ALL SELECT * FROM acemq._check_catalogs(facts)
-          UNION ALL SELECT 'broker', connected, concat_ws(': ', facts ->> 'state', facts ->> CASE WHEN connected THEN 'broker' ELSE 'last_error' END),
+          UNION ALL SELECT 'broker', connected, concat_ws(': ', facts ->> 'relay_state', facts ->> CASE WHEN connected THEN 'broker' ELSE 'last_error' END),
                            'See ACEMQ_URL, the log of acemq-relay and the broker''s alarms.  The relay keeps trying.'
-                    FROM (SELECT facts ->> 'state' IN ('idle', 'relaying')) AS s (connected)
+                    FROM (SELECT facts ->> 'relay_state' IN ('idle', 'relaying')) AS s (connected)
                     WHERE facts ->> 'state' NOT IN ('starting', 'paused', 'fenced')
+          UNION ALL SELECT * FROM acemq._verdict('confirms', facts ->> 'unconfirmed', 'none is overdue',
+                        'Check the broker for a network partition, or a queue that is full or has lost its quorum.')
+          UNION ALL SELECT * FROM acemq._verdict('access to the outbox', facts ->> 'obstacle', 'no relay is held up',
+                        'End the transaction or fix the error that it names.  A claim also stays open while it waits for a '
+                        'synchronous standby.  The relay continues by itself.')
           UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE jsonb_exists(facts, 'pending') AND name <> 'access to the outbox'
           UNION ALL SELECT 'scheduler', facts ->> 'scheduler' IN ('consuming', 'off') AND facts ->> 'ladder_problems' = '0',
                            concat_ws(': ', facts ->> 'scheduler', facts ->> 'scheduler_problem'),
@@ -222,7 +270,7 @@ BEGIN
                   WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result) AND NOT acemq._is_uncommitted(xmin)) LOOP
         PERFORM acemq._await_relay(began, deadline, 'could not apply the declarations in time');
     END LOOP;
-    SELECT * INTO refused FROM acemq.topology WHERE state = 'refused' ORDER BY kind = 'binding', kind, name;
+    SELECT * INTO refused FROM acemq.topology WHERE state = 'refused' ORDER BY kind = 'binding', kind, name LIMIT 1;
     IF FOUND THEN
         RAISE SQLSTATE 'AQ006' USING MESSAGE = format('the broker refused %s "%s": %s', refused.kind, refused.name, refused.error),
             HINT = 'Declare it with other values, or call acemq.undeclare().  The relay tries again within a minute.';
