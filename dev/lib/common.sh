@@ -48,7 +48,8 @@ as_root() {
 restart_as_root() {
 	! is_root || return 0
 	announce_sudo "$1"
-	exec sudo env PG_CONFIG="${PG_CONFIG:-}" ACEMQ_CHROOTS="${ACEMQ_CHROOTS:-}" "$BASH" "$0" "${@:2}"
+	exec sudo env PG_CONFIG="${PG_CONFIG:-}" ACEMQ_CHROOTS="${ACEMQ_CHROOTS:-}" ACEMQ_CASSERT="${ACEMQ_CASSERT:-}" \
+		"$BASH" "$0" "${@:2}"
 }
 
 # Things to undo, last one first.

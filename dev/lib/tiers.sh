@@ -8,7 +8,11 @@
 mapfile -t pytest_tiers < <(find "$top/test" -mindepth 2 -maxdepth 2 -name 'test_*.py' -printf '%P\n' | cut -d/ -f1 | sort -u)
 # What another release of Debian may change.
 platform_tiers=(gcc clang unit regress pgtap "${pytest_tiers[@]}")
-all_tiers=(lint layers fuzz sanitize "${platform_tiers[@]}")
+gate_tiers=(lint layers fuzz sanitize "${platform_tiers[@]}")
+# shellcheck disable=SC2034
+all_tiers=("${gate_tiers[@]}" cassert)
+# The folders of test/ that run on the server with assertions.
+cassert_folders=(avro consumer patterns receiver request streams)
 
 # chosen TIER...: prints those that this run includes.
 chosen() {
@@ -26,7 +30,8 @@ packages_of_tiers() {
 	[ -z "${pg_packages[*]}" ] || say "postgresql-$pg_version-pgtap"
 	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy flake8 libpq-dev mypy shellcheck
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
-	for tier in "${tiers[@]}"; do
+	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
+	for tier in "${tiers[@]}" $([ -z "$(chosen cassert)" ] || say "${cassert_folders[*]}"); do
 		lists=("$top/test/$tier/packages.txt")
 		[ "$long" = no ] || lists+=("$top/test/$tier/packages-long.txt")
 		grep -hso '^[^# ]\+' "${lists[@]}" || :
@@ -113,12 +118,14 @@ tier_fuzz() {
 	"$tree/test/fuzz/run" --seconds "$seconds"
 }
 
-sanitized_regress() {
-	PG_CONFIG=$sanitized_config "$python" "$tree/test/lib/serve.py" make -C "$run_dir/sanitize-build" installcheck PG_CONFIG="$sanitized_config"
+# regress_on PG_CONFIG BUILD-DIRECTORY
+regress_on() {
+	PG_CONFIG=$1 "$python" "$tree/test/lib/serve.py" make -C "$2" installcheck PG_CONFIG="$1"
 }
 
-sanitized_pgtap() {
-	PG_CONFIG=$sanitized_config "$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap \
+# pgtap_on PG_CONFIG
+pgtap_on() {
+	PG_CONFIG=$1 "$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap \
 		pg_prove "$tree"/test/pgtap/*.sql
 }
 
@@ -136,10 +143,26 @@ sanitized_broker() {
 tier_sanitize() {
 	check "build for the sanitizers" make_sanitized_server
 	if [ "$checks_failed" = 0 ]; then
-		check "regression and isolation tests" sanitized_regress
-		check "pgTAP" sanitized_pgtap
+		check "regression and isolation tests" regress_on "$sanitized_config" "$run_dir/sanitize-build"
+		check "pgTAP" pgtap_on "$sanitized_config"
 		check "broker" sanitized_broker
 		check "nothing reported" nothing_reported
+	fi
+	close_checks
+}
+
+# The tests that the gate runs, because this server is several times slower.
+cassert_pytest() {
+	PG_CONFIG=$cassert_config run_pytest cassert -n 2 --dist loadfile \
+		"${cassert_folders[@]/#/$tree/test/}" "$tree"/test/broker/test_{client,smoke}.py
+}
+
+tier_cassert() {
+	check "build PostgreSQL with assertions, and acemq for it" make_cassert_server
+	if [ "$checks_failed" = 0 ]; then
+		check "regression and isolation tests" regress_on "$cassert_config" "$run_dir/cassert-build"
+		check "pgTAP" pgtap_on "$cassert_config"
+		check "consumers, sagas and Avro" cassert_pytest
 	fi
 	close_checks
 }

@@ -9,6 +9,7 @@ May depend on: processes.py, checks.py.
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import time
@@ -64,6 +65,9 @@ class Cluster:
 
     def __exit__(self, *_):
         self.destroy()
+        # Only a server with assertions logs these.  It restarts after one, which a test may not notice.
+        found = re.findall(r"^TRAP: .*|(?:detected write past chunk end|problem in alloc set).*", self.log_since(), re.M)
+        assert not found, found
 
     def create(self):
         """initdb and first start, with another port if somebody took ours."""
