@@ -35,6 +35,21 @@ def test_it_expires_behind_a_slow_handler(db, ordered_by):
     assert [effect["id"] for effect in effects(db)] == ["m0", "at once", "in time"] and calls(db) == 3
 
 
+def test_it_is_left_out_of_a_batch(db):
+    db.sql(f"""CREATE TABLE seen (id text);
+               CREATE FUNCTION many(messages acemq.message[]) RETURNS void LANGUAGE plpgsql
+               AS $$ BEGIN {AT_GATE} INSERT INTO seen SELECT id FROM unnest(messages); END $$""")
+    with closed_gate(db):
+        call(db, "consumer_create", "q", db.vhost.declare("q"), "many", timeout="10 min")
+        publish_numbers(db, [0])
+        await_at_gate(db)
+        publish_all(db, [({}, {"message_id": f"m{n}", "expiration": "1000" if n == 2 else None}) for n in (1, 2, 3)])
+        await_consumer(db, in_flight=4)
+        outlast(1, time.monotonic())
+    await_consumer(db, acked=3, dead_lettered=1)
+    assert db.sql("SELECT id FROM seen ORDER BY id") == [("m0",), ("m1",), ("m3",)]
+
+
 def test_an_expired_request_gets_no_answer(db):
     """A saga would take an error for the answer to its next try, which has the same correlation."""
     db.vhost.declare("answers")
@@ -96,6 +111,7 @@ def test_pauses_cost_no_property_and_keep_within_the_delivery_limit(db, name, va
     assert_clean(db)
 
 
+@pytest.mark.long_only
 def test_a_redelivery_does_not_renew_the_expiration(db):
     db.vhost.declare("q")
     publish(db, {}, message_id="first")
