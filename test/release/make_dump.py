@@ -1,5 +1,8 @@
 #!/usr/bin/python3
-"""Write dumps/VERSION.sql: billing.sql and shop.sql as the installed release stores them.  Run once per release."""
+"""Keep what the installed release stores, for the upgrade tests of later ones.  Run once per release.
+
+dumps/VERSION.sql is a database with billing.sql and shop.sql, and dumps/plain-VERSION.sql one with managed_shop.sql.
+"""
 
 import os
 import pathlib
@@ -10,6 +13,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 
 from cluster import Cluster  # noqa: E402
+from managed import OWNER, plain_database, script  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
 DUMPS = HERE / "dumps"
@@ -34,6 +38,13 @@ def create_roles(cluster):
         cluster.sql(f"CREATE ROLE had_{access} LOGIN")
 
 
+def write_dump(db, name):
+    # Older minor releases of psql do not know \restrict.
+    lines = [line for line in client(db, "pg_dump").splitlines(keepends=True)
+             if not line.startswith(("\\restrict", "\\unrestrict", "--", "\n"))]
+    (DUMPS / name).write_text("".join(lines))
+
+
 def main():
     with Broker() as broker, Cluster({"acemq.max_attempts": 1, "acemq.origin": "shop"}) as cluster:
         create_roles(cluster)
@@ -42,10 +53,11 @@ def main():
             run_script(db, DUMPS / "billing.sql")
             run_script(db, DUMPS / "shop.sql")
             version = db.value("SELECT extversion FROM pg_extension WHERE extname = 'acemq'")
-            # Older minor releases of psql do not know \restrict.
-            lines = [line for line in client(db, "pg_dump").splitlines(keepends=True)
-                     if not line.startswith(("\\restrict", "\\unrestrict", "--", "\n"))]
-            (DUMPS / f"{version}.sql").write_text("".join(lines))
+            write_dump(db, f"{version}.sql")
+        with plain_database(cluster, "shop", install=False) as db:
+            cluster.sql(script(), dbname=db.name, user=OWNER)
+            client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / "managed_shop.sql")
+            write_dump(db, f"plain-{version}.sql")
 
 
 if __name__ == "__main__":

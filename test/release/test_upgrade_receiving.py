@@ -1,6 +1,6 @@
-"""What 0.2.0 stored works under this version, updated in place or restored from its dump.
+"""What 0.2.0 and later releases stored works under this version, updated in place or restored from its dump.
 
-dumps/0.2.0.sql was written by that release's library and pg_dump (make_dump.py).
+dumps/VERSION.sql was written by that release's library and pg_dump (make_dump.py).
 """
 
 import io
@@ -14,24 +14,30 @@ from checks import await_until
 from make_dump import DUMPS, HERE, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
 from test_upgrade_data import DUE, GRANTS, as_role, check_stores, connect_to, received
 
-DUMP = DUMPS / "0.2.0.sql"
+RELEASES = sorted(path.stem for path in DUMPS.glob("[0-9]*.sql") if path.stem != "0.1.0")
 
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(HERE / "released/acemq--0.2.0.sql", server.extensions)
+    for release in RELEASES:
+        shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
     with server.cluster(settings={"timezone": "UTC"}) as cluster:
         create_roles(cluster)
         yield cluster
 
 
+@pytest.fixture(params=RELEASES)
+def release(request):
+    return request.param
+
+
 @pytest.fixture
-def shop(own_cluster, how):
+def shop(own_cluster, release, how):
     """Fenced in every case, since the rows come from the dump."""
     with own_cluster.database("shop", extensions=()) as db:
         if how != "restored":
-            db.sql("CREATE EXTENSION acemq VERSION '0.2.0'")
-        run_script(db, DUMP)
+            db.sql("CREATE EXTENSION acemq VERSION %s", (release,))
+        run_script(db, DUMPS / f"{release}.sql")
         if how == "updated":
             db.sql("ALTER EXTENSION acemq UPDATE")
         yield db
@@ -41,9 +47,10 @@ both_ways = pytest.mark.parametrize("how", ["updated", "restored"])
 
 
 @both_ways
-def test_rows_are_unchanged(shop):
-    tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", DUMP.read_text(), re.S | re.M)
-    assert len(tables) == 10
+def test_rows_are_unchanged(shop, release):
+    dump = (DUMPS / f"{release}.sql").read_text()
+    tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
+    assert len(tables) == (10 if release == "0.2.0" else 11)
     for table, rows in tables:
         stored = io.StringIO()
         shop.connect().cursor().copy_expert(f"COPY {table} TO STDOUT", stored)
@@ -93,6 +100,6 @@ def test_roles_and_views_work_as_before(shop):
 @pytest.mark.parametrize("how", ["updated"])
 def test_roles_get_the_new_functions_of_their_sets(shop):
     for access in PRIVILEGE_SETS + SETS_SINCE_0_2_0:
-        shop.sql(f"CREATE ROLE gets_{access}")
+        shop.sql(f"DROP ROLE IF EXISTS gets_{access}; CREATE ROLE gets_{access}")
         as_role(shop, "had_admin", f"SELECT acemq.grant_access('gets_{access}', '{access}')")
         assert set(shop.sql(GRANTS, (f"had_{access}",))) == set(shop.sql(GRANTS, (f"gets_{access}",))), access

@@ -54,5 +54,9 @@ SELECT acemq.saga_start('checkout', '{"order": 2}', 'at-reserve');
 SELECT acemq.outbox_sweep();
 DELETE FROM outage;
 
+SELECT acemq.schema_set_compatibility('invoice', 'backward');
+SELECT acemq.declare_exchange('archive'), acemq.bind_exchange('archive', 'invoices', '#');
+SELECT acemq.outbox_add_raw('archive', 'raw', '\x00ff', '{"content_type": "image/png"}', not_before => '2100-01-01');
+
 -- So that the dump means the same in any year.
 UPDATE acemq.idempotency SET expires_at = expires_at + '70 years';

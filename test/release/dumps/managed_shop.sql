@@ -1,0 +1,31 @@
+-- A database in use, with the plain SQL install.  make_dump.py runs this as its owner and keeps the dump.
+
+CREATE TABLE orders (id integer PRIMARY KEY);
+CREATE TRIGGER publish AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('orders', 'order');
+CREATE VIEW relay_health AS SELECT * FROM acemq.status;
+CREATE VIEW numbers AS SELECT * FROM acemq.metrics;
+CREATE VIEW findings AS SELECT * FROM acemq.doctor();
+CREATE VIEW waiting AS SELECT * FROM acemq.outbox_pending;
+CREATE FUNCTION remind(id integer) RETURNS text LANGUAGE sql
+    RETURN acemq.outbox_add('orders', 'order.reminded', jsonb_build_object('id', id));
+
+SELECT acemq.grant_access('had_' || access, access)
+FROM unnest('{producer,stores,operator,tables,backup,consumer,topology,requester,tester,admin}'::text[]) access;
+GRANT INSERT ON orders TO had_producer;
+UPDATE acemq.settings SET max_attempts = 1, origin = 'shop';
+
+SELECT acemq.declare_exchange('orders'), acemq.declare_queue('events'), acemq.bind('events', 'orders', '#');
+
+SELECT acemq.outbox_add('orders', 'order.retired', '"retired"', message_id => 'retired');
+SELECT acemq.outbox_mark_failed(id, 'no queue') FROM acemq.outbox_claim();
+SELECT acemq.outbox_add('orders', 'order.leased', '"leased"');
+SELECT acemq.outbox_claim(1, '1 ms');
+INSERT INTO orders VALUES (1);
+SELECT acemq.outbox_add_raw('orders', 'order.raw', '\x00ff', '{"content_type": "image/png"}', '{"tenant": "Zürich"}');
+SELECT acemq.outbox_add('orders', 'order.large', acemq.claim_check_encode('\x01020304', 0));
+SELECT acemq.schedule_at('2100-01-01 00:00+00', 'orders', 'order.later', '"later"', message_id => 'later');
+
+SELECT acemq.idempotency_claim(key, lease => '24 days', owner => 'me') FROM unnest('{claimed,confirmed}'::text[]) key;
+SELECT acemq.idempotency_confirm('confirmed', owner => 'me');
+UPDATE acemq.idempotency SET expires_at = expires_at + '70 years';
+SELECT acemq.schema_register('order', 'avro', definition) FROM unnest(ARRAY['"int"', '"long"']) definition;

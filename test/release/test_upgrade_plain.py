@@ -1,0 +1,156 @@
+"""The plain SQL script upgrades what earlier releases of it have stored, and repairs its own release.
+
+dumps/plain-VERSION.sql was written by that release's script and pg_dump (make_dump.py).
+"""
+
+import concurrent.futures
+import io
+import re
+import subprocess
+
+import psycopg2
+import pytest
+
+from checks import await_until
+from cluster import Cluster, fetch
+from make_dump import DUMPS, HERE, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles
+from managed import OWNER, Relay, plain_database, script
+from test_upgrade_data import GRANTS, as_role, check_stores
+
+RELEASES = sorted(path.stem.removeprefix("plain-") for path in DUMPS.glob("plain-*.sql"))
+
+
+@pytest.fixture(scope="module")
+def own_cluster():
+    with Cluster({"timezone": "UTC"}, preload=None) as cluster:
+        create_roles(cluster)
+        yield cluster
+
+
+@pytest.fixture
+def empty(own_cluster):
+    with plain_database(own_cluster, "shop", install=False) as db:
+        yield db
+
+
+@pytest.fixture(params=RELEASES)
+def release(request):
+    return request.param
+
+
+@pytest.fixture
+def shop(empty, release):
+    """A dump holds the whole schema, so a restore gives the objects of that release."""
+    client(empty, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / f"plain-{release}.sql")
+    return empty
+
+
+def released_script(release):
+    return (HERE / f"released/acemq-plain--{release}.sql").read_text()
+
+
+def catalog(db, *options):
+    dump = client(db, "pg_dump", "--schema-only", "--schema=acemq", *options)
+    return [line for line in dump.splitlines() if "restrict " not in line]
+
+
+def test_the_catalog_is_that_of_a_fresh_install(shop, release):
+    with plain_database(shop.cluster, "fresh", install=False) as fresh, \
+            plain_database(shop.cluster, "in_place", install=False) as in_place:
+        as_role(fresh, OWNER, script())
+        as_role(in_place, OWNER, released_script(release))
+        as_role(in_place, OWNER, f"ALTER DEFAULT PRIVILEGES GRANT ALL ON ROUTINES TO had_tester; {script()}")
+        as_role(shop, OWNER, script())
+        assert catalog(in_place) == catalog(fresh)
+        assert catalog(shop, "--no-acl") == catalog(fresh, "--no-acl")
+
+
+def test_rows_views_and_privileges_are_kept(shop, release):
+    sets = PRIVILEGE_SETS + SETS_SINCE_0_2_0
+    as_role(shop, OWNER, script())
+    dump = (DUMPS / f"plain-{release}.sql").read_text()
+    tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
+    assert len([rows for _, rows in tables if rows]) >= 7
+    for table, rows in tables:
+        stored = io.StringIO()
+        shop.connect().cursor().copy_expert(f"COPY {table} TO STDOUT", stored)
+        assert sorted(stored.getvalue().splitlines()) == sorted(rows.splitlines()), table
+    for view in ("relay_health", "numbers", "findings", "waiting"):
+        assert as_role(shop, OWNER, f"TABLE {view}"), view
+    check_stores(shop)
+    for access in sets:
+        shop.sql(f"DROP ROLE IF EXISTS gets_{access}; CREATE ROLE gets_{access}")
+        as_role(shop, "had_admin", f"SELECT acemq.grant_access('gets_{access}', '{access}')")
+        assert set(shop.sql(GRANTS, (f"had_{access}",))) == set(shop.sql(GRANTS, (f"gets_{access}",))), access
+    assert "order.later" in client(shop, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
+
+
+def test_waiting_messages_are_sent(shop, broker):
+    as_role(shop, OWNER, script())
+    as_role(shop, "had_operator", "SELECT acemq.relay_resume(), acemq.outbox_release('retired')")
+    as_role(shop, "had_producer", "INSERT INTO orders VALUES (2); SELECT remind(2)")
+    broker.ensure_running()
+    vhost = broker.vhost()
+    with Relay(shop, vhost, PGUSER="had_operator"):
+        await_until(lambda: shop.sql("SELECT message_id FROM waiting") == [("later",)], 60)
+    assert [message.routing_key.removeprefix("order.") for message in vhost.drain("events", 7, 60)] == [
+        "retired", "leased", "insert", "raw", "large", "insert", "reminded"]
+
+
+def test_a_failed_upgrade_changes_nothing(shop):
+    before = catalog(shop)
+    with pytest.raises(psycopg2.errors.DivisionByZero):
+        as_role(shop, OWNER, script().replace("END\n$acemq$", "PERFORM 1 / 0; END\n$acemq$"))
+    assert catalog(shop) == before
+
+
+def test_instances_migrate_at_once(shop):
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(lambda _: as_role(shop, OWNER, script()), range(3)))
+    check_stores(shop)
+
+
+def test_an_older_script_refuses(empty, release):
+    as_role(empty, OWNER, script())
+    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="is installed"):
+        as_role(empty, OWNER, released_script(release))
+
+
+def test_running_it_again_repairs_functions(empty):
+    as_role(empty, OWNER, script() + "SELECT acemq.grant_access('had_producer', 'producer')")
+    before = catalog(empty)
+    as_role(empty, OWNER, """
+        CREATE OR REPLACE FUNCTION acemq._add(o acemq.outbox) RETURNS text LANGUAGE sql AS $$ SELECT 'lost' $$;
+        ALTER FUNCTION acemq.outbox_add_raw SECURITY INVOKER;
+        DROP FUNCTION acemq.outbox_cancel, acemq._privilege_sets""")
+    as_role(empty, OWNER, script())
+    assert catalog(empty) == before
+
+
+def test_running_it_again_does_not_wait_for_the_application(empty):
+    as_role(empty, OWNER, script())
+    fetch(empty.connect(user=OWNER), "SELECT acemq.outbox_add('e', 'k', '1'), acemq.idempotency_claim('k')")
+    as_role(empty, OWNER, "SET lock_timeout = '1 ms';" + script())
+
+
+def test_a_driver_finds_no_placeholder(empty):
+    """What knex.raw() and SQLAlchemy's text() look for."""
+    assert re.findall(r"\?|(?<![:\w]):\w+|\$\{", script()) == []
+
+
+def test_it_is_installed_as_a_file(own_cluster):
+    share = subprocess.check_output([f"{own_cluster.bin}/pg_config", "--sharedir"], text=True).strip()
+    with open(f"{share}/extension/acemq-plain.sql", encoding="utf-8") as file:
+        assert file.read() == script()
+
+
+@pytest.mark.parametrize("runner", [OWNER, "postgres"])
+@pytest.mark.parametrize("schema_owner", ["had_tester", OWNER])
+def test_it_runs_no_code_of_another_role(empty, runner, schema_owner):
+    empty.sql(f"CREATE SCHEMA acemq AUTHORIZATION {schema_owner}; GRANT ALL ON SCHEMA acemq TO PUBLIC")
+    as_role(empty, "had_tester", """
+        CREATE FUNCTION acemq._close_to_public() RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'it ran'; END $$;
+        CREATE VIEW acemq.installation AS SELECT acemq._close_to_public() AS version;
+        GRANT SELECT ON acemq.installation TO PUBLIC""")
+    with pytest.raises(psycopg2.errors.DuplicateSchema, match="belongs to role"):
+        as_role(empty, runner, script())
