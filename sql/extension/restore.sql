@@ -9,9 +9,9 @@ AS $$
 DECLARE
     role name;
 BEGIN
-    -- Every script of pg_dump and every session of pg_restore sets row_security off.
-    IF current_setting('row_security')::boolean
-       OR NOT EXISTS (SELECT FROM pg_roles WHERE rolname = current_user AND rolsuper) THEN
+    -- Every script of pg_dump and every session of pg_restore sets row_security off.  Only a superuser may update a
+    -- catalog; this asks without reading pg_roles, which may be hidden from the role.
+    IF current_setting('row_security')::boolean OR NOT has_table_privilege('pg_authid', 'UPDATE') THEN
         RETURN;
     ELSIF TG_EVENT = 'ddl_command_start' THEN
         -- The jobs of a parallel restore take turns, so that the last grant sees all the others.
@@ -21,17 +21,20 @@ BEGIN
         RETURN;
     END IF;
 
-    -- Exactly the tables of a release: a role that was denied one of them gains nothing.
+    -- Exactly the tables of a release: a role that was denied one of them gains nothing.  The former owner of
+    -- transferred tables has those of the first release, and is told by its TRIGGER privilege on the outbox.
     FOR role IN
         WITH added (release, tables) AS (VALUES
             (1, '{identity, outbox, outbox_id_seq, idempotency, schema_registry, schema_registry_seq, claim_check}'::name[]),
-            (2, '{consumer, consumer_position, declaration, saga, saga_run}'))
+            (2, '{consumer, consumer_position, declaration, saga, saga_run}'),
+            (3, '{schema_compatibility}'))
         SELECT pg_get_userbyid(grantee)
         FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig), aclexplode(relacl)
         WHERE extname = 'acemq' AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)
         GROUP BY grantee, extconfig
         HAVING count(DISTINCT relname) < cardinality(extconfig) AND array_agg(DISTINCT relname ORDER BY relname) IN (
-            SELECT ARRAY(SELECT unnest(tables) FROM added WHERE release <= last.release ORDER BY 1) FROM added last)
+            SELECT ARRAY(SELECT unnest(tables) FROM added WHERE release <= last.release ORDER BY 1) FROM added last
+            WHERE last.release > 1 OR NOT has_table_privilege(grantee, 'acemq.outbox', 'TRIGGER'))
     LOOP
         EXECUTE format('GRANT SELECT ON %s TO %I', array_to_string(extconfig::regclass[], ', '), role)
         FROM pg_extension WHERE extname = 'acemq';

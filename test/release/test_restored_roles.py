@@ -57,7 +57,7 @@ def test_an_archive(old, empty, tmp_path, option):
 def test_before_the_update(old):
     check_roles(old)
     with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="ALTER EXTENSION acemq UPDATE"):
-        old.sql("SELECT acemq.grant_access('had_tester', 'producer')")
+        old.sql("SELECT acemq.grant_access('had_tester', 'producer'), acemq.outbox_purge('0')")
 
 
 def test_a_table_that_was_denied_stays_denied(empty, tmp_path):
@@ -73,3 +73,25 @@ def test_only_a_restore_completes_the_set(empty):
     empty.sql("".join(line for line in lines if line.endswith("TO had_backup;")))
     as_role(empty, "had_backup", "SET row_security = off; GRANT SELECT ON own TO PUBLIC")
     assert len(empty.sql(GRANTS, ("had_backup",))) == 7
+
+
+@pytest.mark.parametrize("row_security", ["on", "off"])
+def test_an_ordinary_grant_needs_no_catalog(empty, row_security):
+    empty.sql("CREATE EXTENSION acemq; CREATE TABLE own (); ALTER TABLE own OWNER TO had_backup;"
+              " REVOKE SELECT ON pg_roles, pg_extension, pg_class, pg_namespace FROM PUBLIC")
+    as_role(empty, "had_backup", f"SET row_security = {row_security}; GRANT SELECT ON own TO had_tester")
+    assert as_role(empty, "had_tester", "TABLE own") == []
+
+
+def test_the_owner_of_transferred_tables_gains_nothing(old, empty, tmp_path):
+    """Its tables are exactly those that a backup role of 0.1.0 could read."""
+    tables = "outbox identity idempotency schema_registry schema_registry_seq claim_check".split()
+    old.sql("DROP ROLE IF EXISTS keeper; CREATE ROLE keeper")
+    try:
+        old.sql("".join(f"ALTER TABLE acemq.{table} OWNER TO keeper;" for table in tables))
+        client(old, "pg_dump", "--file", tmp_path / "dump.sql")
+    finally:
+        old.sql("REASSIGN OWNED BY keeper TO postgres")
+    run_script(empty, tmp_path / "dump.sql")
+    assert {name for name, _ in empty.sql(GRANTS, ("keeper",))} == {f"acemq.{t}" for t in (*tables, "outbox_id_seq")}
+    assert empty.value("SELECT has_table_privilege('had_backup', 'acemq.saga_run', 'SELECT')")
