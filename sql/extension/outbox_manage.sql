@@ -1,11 +1,6 @@
--- Working with the outbox: taking a message back, waiting until it is sent, and
--- what an operator does with retired, published and paused ones.
+-- Taking a message back, waiting until the outbox is sent, and pausing the relay.
 --
--- All of these run with the rights of the extension's owner where they touch a
--- table, so EXECUTE and USAGE on the schema are all a caller needs; which duty
--- has which EXECUTE is in sql/common/access.sql.  None is SECURITY DEFINER: the C
--- functions switch for the table access only, with a search_path of their own.
---
+-- These functions switch to the privileges of the table's owner only while they access it, so none is SECURITY DEFINER.
 -- A NULL where a value is needed is an error, 22004, that names the argument.
 
 -- acemq.outbox_cancel: take a message back.
@@ -47,59 +42,6 @@ CREATE OR REPLACE FUNCTION acemq.outbox_sweep(timeout interval DEFAULT '10 s') R
     AS 'MODULE_PATHNAME', 'acemq_outbox_sweep';
 COMMENT ON FUNCTION acemq.outbox_sweep(interval) IS
     'wakes the relay and waits until everything committed and due is sent; returns how many messages that were';
-
--- acemq.outbox_release: a message that failed, now that its cause is mended.
---
--- A retired one goes back into its lane, in the order of its old id, that is before
--- everything of the lane that was added later.  One that waits for its next attempt is
--- tried now.  Either starts again with no attempts.  True if there was one.
---
--- One that waits is found by an index if it has an id of the caller's or
--- not_before; for any other the waiting ones are read.
-CREATE OR REPLACE FUNCTION acemq.outbox_release(message_id text) RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'acemq_outbox_release';
-COMMENT ON FUNCTION acemq.outbox_release(text) IS
-    'puts a retired message back into its lane, or tries one that backs off now, with no attempts; false if it is neither';
-
--- acemq.outbox_release_all: the same for all messages that are retired or back off.
---
---   exchange   only those for this exchange; NULL: all
---
--- Returns how many there were.
-CREATE OR REPLACE FUNCTION acemq.outbox_release_all(exchange text DEFAULT NULL) RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'acemq_outbox_release_all';
-COMMENT ON FUNCTION acemq.outbox_release_all(text) IS
-    'puts all retired messages, or those of one exchange, back into their lanes and ends the back-off of the others; returns how many';
-
--- acemq.outbox_discard: drop a retired message for good.
---
---   reason   why, for the server's log, where the message is recorded at level LOG
---
--- A consumer's copy is never retired, and can be dropped once the broker has refused it.
--- Any other waiting message is cancelled instead.
---
---   22023   reason is empty
-CREATE OR REPLACE FUNCTION acemq.outbox_discard(message_id text, reason text) RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'acemq_outbox_discard';
-COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
-    'drops a retired message or a stuck copy and logs it with the reason; false if there is none';
-
--- acemq.outbox_purge: remove published messages that acemq.outbox_retention keeps.
---
---   older_than   published at least so long ago; '0' removes all published ones
---
--- Never touches one that waits or is retired.  Passes over rows that somebody
--- has locked.  Returns how many it removed.
---
---   22023   older_than is negative, infinite or over 100 years
-CREATE OR REPLACE FUNCTION acemq.outbox_purge(older_than interval) RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'acemq_outbox_purge';
-COMMENT ON FUNCTION acemq.outbox_purge(interval) IS
-    'removes published messages older than that, never waiting or retired ones; returns how many';
 
 -- acemq.relay_pause, acemq.relay_resume: stop and start relaying here.
 --

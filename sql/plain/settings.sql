@@ -1,4 +1,4 @@
--- The version, the settings, and the name of a session.
+-- The version and the settings.
 
 CREATE OR REPLACE FUNCTION acemq.version() RETURNS text
      STABLE PARALLEL SAFE
@@ -31,10 +31,3 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._settings IS 'internal: the row of acemq.settings';
-
--- Computed, because a rollback would undo a stored name.
-CREATE OR REPLACE FUNCTION acemq._session_name() RETURNS text LANGUAGE sql STABLE AS $$
-    SELECT overlay(overlay(left(encode(sha256(convert_to(concat_ws(' ', pg_backend_pid(), inet_client_addr(), inet_client_port(),
-        extract(epoch FROM pg_postmaster_start_time())), 'UTF8')), 'hex'), 32) PLACING '4' FROM 13) PLACING '8' FROM 17)::uuid::text
-$$;
-COMMENT ON FUNCTION acemq._session_name IS 'internal: a UUID of this session';

@@ -76,15 +76,8 @@ END $$;
 COMMENT ON FUNCTION acemq._check_arguments IS 'internal: raises an error unless the value can be sent as AMQP arguments';
 
 CREATE OR REPLACE FUNCTION acemq._wire_headers(o acemq.outbox) RETURNS jsonb LANGUAGE sql STABLE AS $$
-    SELECT coalesce((SELECT jsonb_object_agg(key, value) FROM jsonb_each(o.headers) WHERE value <> 'null'), '{}')
-        || jsonb_strip_nulls(jsonb_build_object(
-               'x-acemq-id', o.message_id, 'x-acemq-type', coalesce(nullif(o.type, ''), nullif(o.routing_key, ''), 'message'),
-               'x-acemq-version', o.version, 'x-acemq-correlation', coalesce(o.correlation_id, o.message_id),
-               'x-acemq-attempt', 1, 'x-acemq-first-seen', floor(extract(epoch FROM o.created_at) * 1000),
-               'x-acemq-causation', o.causation_id, 'x-acemq-origin', o.origin, 'acemq-reply-to', o.reply_to))
-        || CASE WHEN o.ladder_due_at IS NULL THEN '{}' ELSE jsonb_build_object(
-               'x-schedule-exchange', o.exchange, 'x-schedule-routing-key', o.routing_key, 'x-schedule-content-type',
-               o.content_type, 'x-schedule-due-at', trunc(extract(epoch FROM o.ladder_due_at) * 1000)) END
+    SELECT acemq._envelope(o.headers, o.message_id, o.type, o.version, o.correlation_id, o.causation_id, o.origin,
+                           o.reply_to, o.created_at, o.exchange, o.routing_key, o.content_type, o.ladder_due_at)
 $$;
 COMMENT ON FUNCTION acemq._wire_headers IS 'internal: all headers of a message, with the envelope';
 
@@ -102,8 +95,8 @@ COMMENT ON FUNCTION acemq._property_text IS 'internal: one property as text';
 CREATE OR REPLACE FUNCTION acemq._amqp_properties(properties jsonb, headers jsonb) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     -- In the order of the wire; the headers come third.
-    names constant text[] := '{content_type, content_encoding, NULL, delivery_mode, priority, correlation_id, reply_to,
-                               expiration, message_id, timestamp, type, user_id, app_id, cluster_id}';
+    names constant text[] := ARRAY['content_type', 'content_encoding', NULL, 'delivery_mode', 'priority', 'correlation_id', 'reply_to',
+                               'expiration', 'message_id', 'timestamp', 'type', 'user_id', 'app_id', 'cluster_id'];
     name text;
     value text;
     bounds numrange;

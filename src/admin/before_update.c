@@ -1,6 +1,6 @@
 /*
  * before_update.c
- *		C symbols that the SQL objects of 0.1.0 and 0.2.0 name.
+ *		C symbols that the SQL objects of earlier releases name.
  *
  * These functions are written in SQL now.  The symbols are called only between
  * the server's restart and ALTER EXTENSION acemq UPDATE.
@@ -11,12 +11,11 @@
 #include "funcapi.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
 
 PG_FUNCTION_INFO_V1(acemq_status);
 PG_FUNCTION_INFO_V1(acemq_metrics);
 PG_FUNCTION_INFO_V1(acemq_doctor);
-PG_FUNCTION_INFO_V1(acemq_grant_access);
-PG_FUNCTION_INFO_V1(acemq_revoke_access);
 
 /* The worker does nothing before the update, so only its state and the backlog are of interest. */
 static const char *const relay_metrics =
@@ -71,16 +70,29 @@ acemq_doctor(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-Datum
-acemq_grant_access(PG_FUNCTION_ARGS)
+static Datum
+refuse(FunctionCallInfo fcinfo)
 {
-	ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-	                errmsg("cannot grant or revoke a privilege set before the extension is updated"),
-	                errhint("Run ALTER EXTENSION acemq UPDATE.")));
+	ereport(ERROR,
+	        (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+	         errmsg("cannot call acemq.%s() before the extension is updated", get_func_name(fcinfo->flinfo->fn_oid)),
+	         errhint("Run ALTER EXTENSION acemq UPDATE.")));
 }
 
-Datum
-acemq_revoke_access(PG_FUNCTION_ARGS)
-{
-	return acemq_grant_access(fcinfo);
-}
+#define NEEDS_UPDATE(symbol)                                                                                           \
+	PG_FUNCTION_INFO_V1(symbol);                                                                                       \
+	Datum symbol(PG_FUNCTION_ARGS)                                                                                     \
+	{                                                                                                                  \
+		return refuse(fcinfo);                                                                                         \
+	}                                                                                                                  \
+	extern int no_such_variable
+
+NEEDS_UPDATE(acemq_grant_access);
+NEEDS_UPDATE(acemq_revoke_access);
+NEEDS_UPDATE(acemq_outbox_claim);
+NEEDS_UPDATE(acemq_outbox_mark_published);
+NEEDS_UPDATE(acemq_outbox_mark_failed);
+NEEDS_UPDATE(acemq_outbox_release);
+NEEDS_UPDATE(acemq_outbox_release_all);
+NEEDS_UPDATE(acemq_outbox_discard);
+NEEDS_UPDATE(acemq_outbox_purge);

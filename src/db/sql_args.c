@@ -56,17 +56,6 @@ arg_short_text(FunctionCallInfo fcinfo, int n, const char *name, int max_chars, 
 	return value;
 }
 
-char *
-arg_words(FunctionCallInfo fcinfo, int n, const char *name)
-{
-	char *words = text_to_cstring(arg_text(fcinfo, n, name));
-
-	if (words[strspn(words, " \t\r\n")] == '\0')
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"%s\" must not be empty", name),
-		                errhint("Pass more than blanks.")));
-	return words;
-}
-
 int64
 arg_interval_ms(FunctionCallInfo fcinfo, int n, const char *name, int64 min_ms)
 {

@@ -20,9 +20,6 @@ extern text *arg_text(FunctionCallInfo fcinfo, int n, const char *name);
 extern text *arg_filled_text(FunctionCallInfo fcinfo, int n, const char *name);
 /* The same with at most so many characters; `hint` says what to do about more. */
 extern text *arg_short_text(FunctionCallInfo fcinfo, int n, const char *name, int max_chars, const char *hint);
-/* palloc'd, in the database's encoding; error if it is empty or only blanks. */
-extern char *arg_words(FunctionCallInfo fcinfo, int n, const char *name);
-
 /*
  * An interval in milliseconds (a month counts 30 days, a day 24 hours, since
  * these are spans to wait for and not calendar steps).  Error if it is

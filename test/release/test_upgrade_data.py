@@ -7,6 +7,7 @@ import io
 import re
 import shutil
 
+import psycopg2
 import pytest
 
 from checks import await_until
@@ -154,13 +155,16 @@ def test_adding_before_the_update(old, broker):
     application.execute("SELECT place_order(2)")
     application.execute("SELECT acemq.schedule_in('1 ms', 'orders', 'k', '1', message_id => 'soon')")
     application.execute("SELECT acemq.outbox_add('orders', 'order.placed', '{\"id\": 1}', message_id => 'order-1')")
-    assert old.value("SELECT acemq.outbox_cancel('later') AND acemq.outbox_release('retired')")
+    assert old.value("SELECT acemq.outbox_cancel('later')")
+    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="ALTER EXTENSION acemq UPDATE"):
+        old.sql("SELECT acemq.outbox_release('retired')")
     check_stores(old)
     assert old.sql("""SELECT ok FROM acemq.doctor() WHERE "check" = 'versions'""") == [(False,)]
     assert old.value("SELECT count(*) FROM acemq.metrics") > 0
     assert vhost.count("events") == 0
 
     old.sql("ALTER EXTENSION acemq UPDATE")
+    assert old.value("SELECT acemq.outbox_release('retired')")
     application.execute("SELECT place_order(3)")
     expected = DUE | {"order-2", "soon", "retired", "order-3"}
     assert received(vhost, len(expected)).keys() == expected
