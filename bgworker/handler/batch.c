@@ -21,6 +21,7 @@
 #include "invoke.h"
 #include "outbox/outbox_args.h"
 #include "outbox/payload.h"
+#include "process_span.h"
 #include "reply.h"
 #include "saga/saga.h"
 #include "slip/slip_step.h"
@@ -211,6 +212,7 @@ handle_one(Run *run)
 {
 	HandlerMode mode = run->attempt->consumer->mode;
 
+	process_span_begin(run->batch);
 	admit_first(&run->admission, run->attempt, &run->content);
 	admit_end(&run->admission);
 	if (run->attempt->verdict != VERDICT_ACCEPT)
@@ -293,6 +295,7 @@ handle_many(Run *run)
 {
 	Datum array = gather(run);
 
+	process_span_begin(run->batch);
 	if (run->batch->passed == 0)
 		return false;
 	run->in_handler = true;
@@ -420,6 +423,7 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 		attempt_decide(attempt, code == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
 		               error->message);
 		log_error(attempt, error);
+		process_span_note_error(error);
 	}
 	return true;
 }
@@ -480,7 +484,11 @@ batch_run(Batch *batch, const Job *jobs, int njobs)
 			stop(first, error);
 		return;
 	}
-	do
+	run_to_verdict(batch);
+	while (first->verdict == VERDICT_ACCEPT && saga_continues())
+	{
+		/* Each step has its own span. */
+		process_span_end(batch, &(JobResult){.status = JOB_DONE, .outcome = CONSUME_ACKED});
 		run_to_verdict(batch);
-	while (first->verdict == VERDICT_ACCEPT && saga_continues());
+	}
 }

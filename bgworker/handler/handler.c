@@ -8,6 +8,7 @@
 #include "batch.h"
 #include "consumer/schema_change.h"
 #include "handler_session.h"
+#include "process_span.h"
 #include "verdict.h"
 
 #include "miscadmin.h"
@@ -63,6 +64,7 @@ answer(const Batch *batch)
 			log_delivery(attempt, &result);
 		job_answer(&result);
 	}
+	process_span_end(batch, &result);
 	job_publish();
 	return ((const Attempt *) linitial(batch->attempts))->verdict == VERDICT_REPEAT;
 }
@@ -75,7 +77,10 @@ run_jobs(const Job *jobs, int njobs)
 
 	batch_run(&batch, jobs, njobs);
 	if (batch.failed)
+	{
+		process_span_end(&batch, NULL);
 		job_split(list_length(batch.attempts));
+	}
 	else if (answer(&batch))
 		return !schema_has_changed();
 	return !schema_needs_new_session();

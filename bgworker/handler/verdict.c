@@ -15,6 +15,7 @@
 #include "jobs/stream_position.h"
 #include "message/copy.h"
 #include "outbox/outbox_insert.h"
+#include "process_span.h"
 #include "reply.h"
 #include "saga/saga.h"
 #include "wire/header_json.h"
@@ -38,21 +39,6 @@ typedef struct Failure
 	const Attempt *attempt;
 	JobResult *result;
 } Failure;
-
-/* Clipped text as UTF-8, with question marks if it does not convert. */
-static char *
-log_text_utf8(const char *text)
-{
-	int encoding = server_text_encoding();
-	char *utf8 = encoding == PG_UTF8 ? pstrdup(text) : server_text_convert(text, encoding, PG_UTF8);
-
-	if (utf8 == NULL)
-	{
-		utf8 = pstrdup(text);
-		server_text_mask(utf8);
-	}
-	return utf8;
-}
 
 /* What the view acemq.consumers shows as last_error or problem. */
 static void
@@ -86,7 +72,7 @@ answer_with_error(const Attempt *attempt, JobResult *result)
 	result->unanswerable = reply_obstacle(&attempt->message) != NULL;
 	result->answered = !result->unanswerable;
 	if (result->answered)
-		reply_add(&attempt->message, WIRE_ABSENT, NULL, log_text_utf8(attempt->reason));
+		reply_add(&attempt->message, WIRE_ABSENT, NULL, server_text_to_utf8(attempt->reason));
 	if (result->outcome == CONSUME_DEAD_LETTERED)
 		result->outcome = CONSUME_REJECTED;
 }
@@ -99,6 +85,7 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	const char *error = psprintf("%s: %s", cause, attempt->reason);
 
 	set_error(result, error);
+	process_span_note_cause(attempt, cause);
 	result->outcome = consumer->on_error == ON_ERROR_SKIP ? CONSUME_SKIPPED : outcome;
 	if (consumer->on_error == ON_ERROR_STOP)
 	{
@@ -123,7 +110,7 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 		answer_with_error(attempt, result);
 	if (consumer->on_error == ON_ERROR_DEAD_LETTER)
 		add_copy(attempt, outcome == CONSUME_PARKED ? ".parked" : ".dlq",
-		         copy_for_set_aside(&attempt->message, log_text_utf8(error)), 0);
+		         copy_for_set_aside(&attempt->message, server_text_to_utf8(error)), 0);
 }
 
 /* Have the message come again: held by the receiver if its place matters, else as a copy. */

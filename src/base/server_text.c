@@ -67,3 +67,17 @@ server_text(const char *utf8)
 	}
 	return text;
 }
+
+char *
+server_text_to_utf8(const char *text)
+{
+	int encoding = server_text_encoding();
+	char *utf8 = encoding == PG_UTF8 ? pstrdup(text) : server_text_convert(text, encoding, PG_UTF8);
+
+	if (utf8 == NULL)
+	{
+		utf8 = pstrdup(text);
+		server_text_mask(utf8);
+	}
+	return utf8;
+}

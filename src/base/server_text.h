@@ -16,6 +16,9 @@
  */
 extern char *server_text(const char *utf8);
 
+/* The other way, for text that is valid in this database. */
+extern char *server_text_to_utf8(const char *text);
+
 /*
  * The encoding by whose characters text of this database is cut.  Where the
  * server knows none (SQL_ASCII) that is UTF-8: half a character would make the

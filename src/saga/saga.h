@@ -13,6 +13,9 @@ extern void saga_begin_transaction(TimestampTz began);
 /* After its commit: must the same message be handled again, for the run's next step? */
 extern bool saga_continues(void);
 
+/* The name of the step whose function that transaction has called, in UTF-8; NULL if it called none. */
+extern const char *saga_called_step(void);
+
 /*
  * Record the failure in the message's run, in a transaction after the handler's.
  * False if it belongs to none: set the message aside then.  `reason` is in the

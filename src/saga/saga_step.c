@@ -6,6 +6,7 @@
  */
 #include "saga.h"
 
+#include "base/server_text.h"
 #include "consumer/consumer_table.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
@@ -67,6 +68,7 @@ static struct
 	bool continues;
 	int called_step; /* its index, or -1 */
 	bool entered;    /* its function was found and permitted */
+	char step_name[ACEMQ_MAX_SHORTSTR + 1];
 } current;
 
 bool
@@ -101,6 +103,12 @@ bool
 saga_continues(void)
 {
 	return current.continues;
+}
+
+const char *
+saga_called_step(void)
+{
+	return current.called_step >= 0 ? current.step_name : NULL;
 }
 
 /* A column of a row, or 0 for null. */
@@ -204,6 +212,7 @@ find_local_step(LocalStep *step, const char *token)
 	bool running;
 	int index;
 	const JsonbValue *element;
+	const JsonbValue *name;
 	const JsonbValue *function;
 	const JsonbValue *timeout;
 
@@ -215,13 +224,16 @@ find_local_step(LocalStep *step, const char *token)
 	element = getIthJsonbValueFromContainer(&DatumGetJsonbP(step->steps)->root, index);
 	if (element == NULL || element->type != jbvBinary || (running && column(step->runs, step->run, "failure") != 0))
 		return false;
+	name = step_field(element, "name", jbvString);
 	function = step_field(element, running ? "action" : "compensation", jbvString);
 	timeout = step_field(element, "timeout_ms", jbvNumeric);
-	if (function == NULL || timeout == NULL)
+	if (name == NULL || function == NULL || timeout == NULL)
 		return false;
 	step->function = cstring_to_text_with_len(function->val.string.val, function->val.string.len);
 	step->timeout_ms = DirectFunctionCall1(numeric_int4, NumericGetDatum(timeout->val.numeric));
 	current.called_step = index;
+	strlcpy(current.step_name, server_text_to_utf8(pnstrdup(name->val.string.val, name->val.string.len)),
+	        sizeof(current.step_name));
 	return true;
 }
 

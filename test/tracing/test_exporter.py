@@ -113,7 +113,7 @@ def test_spans_wait_for_a_corrected_endpoint_and_a_new_exporter(db):
 
 def test_the_headers_file(db):
     mark = db.cluster.log_mark()
-    path = db.cluster.secret_file("otlp-headers", "\ufeff# the vendor's\r\nAuthorization: Bearer s3cret\r\n\r\nX-Team: a")
+    path = db.cluster.secret_file("otlp-headers", "\ufeff# a note\r\nAuthorization: Bearer s3cret\r\n\r\nX-Team: a")
     with Collector() as collector, exporting(db.cluster, collector.url, acemq__otlp_headers_file=path):
         send(db)
         collector.await_spans(1)
@@ -132,8 +132,9 @@ def test_the_headers_file(db):
 
 
 def test_an_untrusted_certificate_is_refused(db, tmp_path):
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-                    "/CN=127.0.0.1", "-keyout", "key", "-out", "cert"], cwd=tmp_path, check=True, capture_output=True)
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=127.0.0.1", "-keyout", "key", "-out", "cert"],
+                   cwd=tmp_path, check=True, capture_output=True)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(tmp_path / "cert", tmp_path / "key")
     with Collector(tls=tls) as collector, exporting(db.cluster, collector.url):

@@ -14,7 +14,7 @@ def test_the_outcomes_of_the_libraries(either):
         return dict(db.sql("SELECT labels ->> 'outcome', sum(value) FROM acemq.metrics"
                            " WHERE name = 'acemq.publish.total' GROUP BY 1 HAVING sum(value) > 0"))
 
-    db.sql("SELECT acemq.outbox_add('', 'q', '1'), acemq.outbox_add('', 'q', '2'), acemq.outbox_add('events', 'e', '3')")
+    db.sql("SELECT acemq.outbox_add(exchange, 'q', '1') FROM unnest(ARRAY['', '', 'events']) exchange")
     await_until(lambda: totals() == {"confirmed": 2, "unroutable": 1}, WAIT, totals)
     db.sql("SELECT acemq.outbox_add('', 'full', '1')")
     await_until(lambda: "failed" in totals(), WAIT, totals)

@@ -4,7 +4,8 @@ import psycopg2
 import pytest
 
 from checks import await_until
-from consuming import WAIT, consume
+from consuming import WAIT, call, consume, publish, publish_all
+from traced_saga import start_saga
 
 TRACE, ROOT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 PARENT = f"00-{TRACE}-{ROOT}-01"
@@ -28,7 +29,7 @@ def test_a_publish_span(db, collector):
     db.sql(f"SET LOCAL acemq.traceparent = '{UNSAMPLED}'; SELECT acemq.outbox_add('orders', 'unsampled', '1')")
     assert db.vhost.get("q", WAIT).headers["traceparent"] == UNSAMPLED
     before = db.value("SELECT extract(epoch FROM now()) * 1e9")
-    db.sql(f"""{SET} SELECT acemq.outbox_add('orders', 'placed', '"secret"', 'Placed', '{{"x": "secret"}}', 'm"1', 'c1');
+    db.sql(f"""{SET} SELECT acemq.outbox_add('orders', 'placed', '"secret"', 'Placed', '{{"x": "secret"}}', 'm"1', 'c');
                SELECT acemq.outbox_add_raw('', 'q', 'secret'); SELECT pg_sleep(0.2)""")
     messages = {message.routing_key: message for message in db.vhost.drain("q", 2, WAIT)}
 
@@ -40,8 +41,9 @@ def test_a_publish_span(db, collector):
         TRACE, ROOT, "k=v", 4, 'shop "é"', "org.acemq.amqp"]
     assert span["attributes"] == {
         "messaging.system": "rabbitmq", "messaging.operation": "publish", "messaging.destination.name": "orders",
-        "messaging.message.id": 'm"1', "messaging.message.conversation_id": "c1", "messaging.acemq.message_type": "Placed",
-        "messaging.acemq.outcome": "confirmed", "messaging.rabbitmq.destination.routing_key": "placed",
+        "messaging.message.id": 'm"1', "messaging.message.conversation_id": "c",
+        "messaging.acemq.message_type": "Placed", "messaging.acemq.outcome": "confirmed",
+        "messaging.rabbitmq.destination.routing_key": "placed",
         "messaging.acemq.outbox_lag_ms": (end - start) // 10**6}
     assert [messages[key].headers["traceparent"] for key in ("placed", "q")] == [header_of(span), header_of(raw)]
     assert messages["q"].headers["tracestate"] == "k=v" and b"secret" not in b"".join(collector.bodies)
@@ -71,3 +73,99 @@ def test_request_spans(db, collector):
         ("q request", ROOT, "answered", None), ("silent request", ROOT, "timed_out", ERROR),
         ("nowhere request", ROOT, "failed", ERROR)]
     assert db.vhost.get("silent", WAIT).headers["traceparent"] == header_of(spans[1])
+
+
+def test_what_a_handler_adds_is_a_child_of_its_span(db, collector):
+    db.vhost.declare("out")
+    consume(db, "PERFORM acemq.outbox_add('', 'out', '1'), acemq.outbox_add_raw('', 'out', '1'); RETURN '1';",
+            returns="jsonb", mode="serve")
+    publish(db, 0, reply_to="out", headers={"traceparent": UNSAMPLED})
+    assert [message.headers.get("traceparent") for message in db.vhost.drain("out", 3, WAIT)] == [
+        UNSAMPLED, None, UNSAMPLED]
+    publish(db, 1, reply_to="out", message_id="m", correlation_id="c",
+            headers={"traceparent": PARENT, "tracestate": "k=v", "x-acemq-type": b"a\xff\n"})
+    messages = db.vhost.drain("out", 3, WAIT)
+
+    assert len(collector.await_spans(4)) == 4
+    (span,), published = collector.spans(name="q process"), collector.spans(name="out publish")
+    assert (span["traceId"], span["parentSpanId"], span["kind"], span["events"]) == (TRACE, ROOT, 5, {})
+    assert span["attributes"] == {
+        "messaging.system": "rabbitmq", "messaging.operation": "process", "messaging.destination.name": "q",
+        "messaging.message.id": "m", "messaging.message.conversation_id": "c", "messaging.acemq.message_type": "a? ",
+        "messaging.acemq.outcome": "acked", "messaging.acemq.attempt": 1}
+    assert [child["parentSpanId"] for child in published] == [span["spanId"]] * 3
+    assert {(message.headers["traceparent"], message.headers["tracestate"]) for message in messages} == {
+        (header_of(child), "k=v") for child in published}
+
+
+def test_the_hop_of_a_routing_slip_is_a_child(db, collector):
+    db.vhost.declare("out")
+    consume(db, "RETURN m.payload;", returns="jsonb", mode="step")
+    db.sql(f"""{SET} SELECT acemq.slip_start('[{{"routing_key": "q"}}, {{"routing_key": "out"}}]', '1')""")
+    children = {span["parentSpanId"]: span for span in collector.await_spans(3)}
+    step = children[children[ROOT]["spanId"]]
+    assert step["name"] == "q process"
+    assert db.vhost.get("out", WAIT).headers["traceparent"] == header_of(children[step["spanId"]])
+
+
+def test_retries_and_dead_letters(db, collector):
+    consume(db, """CASE m.id WHEN 'cast' THEN PERFORM (m.payload #>> '{}')::int;
+                             WHEN 'raise' THEN RAISE 'our words';
+                             WHEN 'reject' THEN RETURN acemq.reject('no');
+                             WHEN 'park' THEN RETURN acemq.park('later');
+                             ELSE END CASE;
+                   RETURN NULL;""", returns="acemq.ack", max_attempts=2, retry_delay="20 ms", retry_backoff=1)
+    for name in ("cast", "raise", "reject", "park", "twice", "twice"):
+        publish(db, "secret", message_id=name, headers={"traceparent": PARENT})
+    publish(db, b"{secret", message_id="garbled", content_type="application/json", headers={"traceparent": PARENT},
+            content_encoding="gzip")
+    spans = collector.await_spans(9)
+
+    def story(name):
+        return [(*outcome_of(span), span["events"]) for span in spans
+                if span["attributes"]["messaging.message.id"] == name]
+
+    def event(name, attempt, **more):
+        return {f"message.{name}": {"messaging.destination.name": "q", "messaging.acemq.attempt": attempt,
+                                    **{f"messaging.acemq.{key}": value for key, value in more.items()}}}
+
+    for name, state, reason in (("cast", "22P02", "SQLSTATE 22P02"), ("raise", "P0001", "our words")):
+        exception = {"exception": {"exception.type": state}}
+        assert story(name) == [
+            ("retried", ERROR, exception | event("retried", 1, retry_delay_ms=20)),
+            ("dead_lettered", ERROR, exception | event("dead_lettered", 2, reason=f"exhausted 2 attempts: {reason}"))]
+    assert story("reject") == [("rejected", None, event("dead_lettered", 1, reason="the handler rejected it: no"))]
+    assert story("park") == [("parked", None, event("parked", 1, reason="the handler parked it: later"))]
+    assert story("garbled") == [("parked", None, event("parked", 1, reason="could not be decoded"))]
+    assert story("twice") == [("acked", None, {}),
+                              ("acked", None, {"message.duplicate": {"messaging.destination.name": "q"}})]
+    assert {span["parentSpanId"] for span in spans} == {ROOT} and b"secret" not in b"".join(collector.bodies)
+    assert {message.headers["traceparent"] for message in db.vhost.drain("q.dlq", 3, WAIT)} == {PARENT}
+
+
+def test_a_batch_links_to_its_messages(db, collector):
+    db.vhost.declare("q")
+    db.vhost.declare("out")
+    db.sql("CREATE FUNCTION handle(jsonb[]) RETURNS void LANGUAGE sql AS $$ SELECT acemq.outbox_add('', 'out', '1') $$")
+    traces = [f"{n:032x}" for n in range(1, 201)]
+    publish_all(db, [(1, {"headers": {"traceparent": f"00-{trace}-{ROOT}-01"}}) for trace in traces])
+    call(db, "consumer_create", "q", "q", "handle")
+    await_until(lambda: sum(len(span["links"]) for span in collector.spans(kind=5)) == len(traces), WAIT)
+
+    spans = collector.spans(kind=5)
+    assert [link for span in spans for link in span["links"]] == [
+        {"traceId": trace, "spanId": ROOT} for trace in traces]
+    assert all(span["attributes"]["messaging.batch.message_count"] == len(span["links"]) for span in spans)
+    several = [span for span in spans if len(span["links"]) > 1]
+    assert several and not any("parentSpanId" in span or span["traceId"] in traces for span in several)
+    assert {(child["traceId"], child["parentSpanId"]) for child in collector.await_spans(len(spans), kind=4)} == {
+        (span["traceId"], span["spanId"]) for span in spans}
+
+
+def test_each_saga_step_has_a_span(db, collector):
+    start_saga(db, SET, '"work"')
+    await_until(lambda: db.value("SELECT state FROM acemq.sagas") == "compensated", WAIT)
+    spans = collector.await_spans(4, kind=5)
+    assert [(span["attributes"]["messaging.acemq.saga_step"], outcome_of(span)[1]) for span in spans] == [
+        ("a", None), ("b", None), ("c", ERROR), ("a", None)]
+    assert {span["traceId"] for span in spans} == {TRACE} and len({span["spanId"] for span in spans}) == 4

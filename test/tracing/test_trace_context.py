@@ -6,6 +6,7 @@ import re
 
 from cluster import fetch
 from consuming import WAIT, call, consume, publish, role
+from traced_saga import start_saga
 
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 OTHER = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"
@@ -49,7 +50,8 @@ def expected_context(parent, state):
     """The W3C's rules for traceparent, and the manual's for tracestate."""
     version, *fields = parent.strip(" \t\r\n").split("-")
     if (len(fields) < 3 or version == "ff" or (version == "00" and len(fields) > 3)
-            or not all(re.fullmatch("[0-9a-f]{%d}" % size, text) for text, size in zip([version, *fields], (2, 32, 16, 2)))
+            or not all(re.fullmatch("[0-9a-f]{%d}" % size, text)
+                       for text, size in zip([version, *fields], (2, 32, 16, 2)))
             or int(fields[0], 16) == 0 or int(fields[1], 16) == 0):
         return None
     state = state.strip(" \t\r\n")
@@ -102,3 +104,9 @@ def test_a_slip_keeps_its_context_and_counts_for_no_pipeline(db):
         db.sql(f"{SET} SELECT acemq.slip_start(%s, '1')", (json.dumps([{"routing_key": stop} for stop in stops]),))
     assert context_of(db.vhost.get("out", WAIT)) == (PARENT, "k=v")
     assert db.sql("SELECT labels FROM acemq.metrics WHERE name LIKE 'acemq.pipeline.%'") == []
+
+
+def test_a_saga_keeps_its_context_when_it_compensates(db):
+    db.vhost.declare("undo")
+    start_saga(db, SET, '{"routing_key": "undo"}')
+    assert context_of(db.vhost.get("undo", WAIT)) == (PARENT, "k=v")

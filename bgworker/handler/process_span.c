@@ -1,0 +1,183 @@
+/*
+ * process_span.c
+ *		The span of the batch that this process is handling.
+ *
+ * The span of one message is a child of that message's context.  Several messages
+ * have no common parent, so their span begins a trace and links to theirs.
+ */
+#include "process_span.h"
+
+#include "base/server_text.h"
+#include "saga/saga.h"
+#include "trace/span.h"
+
+#include "access/xact.h"
+
+static struct
+{
+	bool is_open;
+	TraceContext context;
+	TraceContext parent;
+	TimestampTz start;
+	int sqlerrcode; /* 0: the handler has raised no error */
+
+	/* UTF-8, converted while there is a transaction */
+	char queue[ACEMQ_MAX_SHORTSTR + 1];
+	char reason[ACEMQ_ERROR_TEXT];
+} current;
+
+static bool
+context_of(const Attempt *attempt, TraceContext *context)
+{
+	return trace_context_from_properties(&attempt->message.properties, context);
+}
+
+/* The context of the first message that is sampled. */
+static bool
+find_sampled(const Batch *batch, TraceContext *context)
+{
+	ListCell *cell;
+
+	foreach (cell, batch->attempts)
+		if (context_of(lfirst(cell), context) && trace_context_is_sampled(context))
+			return true;
+	return false;
+}
+
+void
+process_span_begin(const Batch *batch)
+{
+	const Attempt *first = linitial(batch->attempts);
+	bool is_single = list_length(batch->attempts) == 1;
+
+	/* A transaction that is repeated after a conflict stays in its span. */
+	if (current.is_open && is_single)
+		return;
+	if (!spans_are_exported() || !find_sampled(batch, &current.parent))
+	{
+		/* A saga adds its compensation after the handler's transaction, where nothing would be inherited. */
+		if (first->consumer->mode == MODE_SAGA && context_of(first, &current.parent))
+			trace_context_activate(&current.parent);
+		return;
+	}
+	current.is_open = true;
+	current.context = trace_context_child(is_single ? &current.parent : NULL, trace_random_id());
+	current.start = GetCurrentTransactionStartTimestamp();
+	current.sqlerrcode = 0;
+	strlcpy(current.queue, server_text_to_utf8(first->consumer->queue), sizeof(current.queue));
+	trace_context_activate(&current.context);
+}
+
+void
+process_span_note_error(const ErrorData *error)
+{
+	current.sqlerrcode = error->sqlerrcode;
+}
+
+/* PostgreSQL's error messages and those of a decoder can quote the payload, so they are left out. */
+void
+process_span_note_cause(const Attempt *attempt, const char *cause)
+{
+	int code = current.sqlerrcode;
+
+	if (!current.is_open)
+		return;
+	if (code != 0 && code != ERRCODE_RAISE_EXCEPTION && code != ERRCODE_ACEMQ_REJECT)
+		snprintf(current.reason, sizeof(current.reason), "%s: SQLSTATE %s", cause, unpack_sql_state(code));
+	else if (strcmp(cause, CAUSE_UNDECODABLE) == 0)
+		strlcpy(current.reason, cause, sizeof(current.reason));
+	else
+		snprintf(current.reason, sizeof(current.reason), "%s: %s", cause, server_text_to_utf8(attempt->reason));
+}
+
+static void
+add_links(Span *span, const Batch *batch)
+{
+	TraceContext *links = palloc(sizeof(TraceContext) * list_length(batch->attempts));
+	ListCell *cell;
+
+	foreach (cell, batch->attempts)
+		if (context_of(lfirst(cell), &links[span->nlinks]))
+			span->nlinks++;
+	span->links = links;
+}
+
+/* What has become of a single message. */
+static void
+add_outcome_event(Span *span, const JobResult *result)
+{
+	switch (result->outcome)
+	{
+		case CONSUME_DUPLICATE:
+			span_add_message_event(span, "message.duplicate", NULL);
+			return;
+		case CONSUME_RETRIED:
+			span_add_message_event(span, "message.retried", NULL);
+			span_add_int(span, "messaging.acemq.retry_delay_ms", result->delay_us / 1000);
+			break;
+		case CONSUME_REJECTED:
+		case CONSUME_DEAD_LETTERED:
+			span_add_message_event(span, "message.dead_lettered", current.reason);
+			break;
+		case CONSUME_PARKED:
+			span_add_message_event(span, "message.parked", current.reason);
+			break;
+		default:
+			return;
+	}
+	span_add_int(span, "messaging.acemq.attempt", result->attempt);
+}
+
+static void
+write_span(const Batch *batch, const JobResult *result)
+{
+	/* The libraries know six outcomes. */
+	static const char *const outcomes[CONSUME_OUTCOMES] = {
+	    [CONSUME_ACKED] = "acked",       [CONSUME_DUPLICATE] = "acked",
+	    [CONSUME_RETRIED] = "retried",   [CONSUME_IN_PROGRESS] = "in_progress",
+	    [CONSUME_REJECTED] = "rejected", [CONSUME_DEAD_LETTERED] = "dead_lettered",
+	    [CONSUME_PARKED] = "parked",     [CONSUME_SKIPPED] = "rejected"};
+	const Attempt *first = linitial(batch->attempts);
+	bool is_single = list_length(batch->attempts) == 1;
+	bool takes_array = !is_single || (first->consumer != NULL && first->consumer->takes_array);
+	bool failed = result == NULL || result->status == JOB_STOP || result->status == JOB_HALT;
+	Span span = {.kind = SPAN_PROCESS,
+	             .context = &current.context,
+	             .start = current.start,
+	             .destination = current.queue,
+	             .outcome = failed ? "failed" : outcomes[result->outcome]};
+
+	if (is_single)
+	{
+		span.parent = &current.parent;
+		span.message_id = first->message.id;
+		span.correlation_id = first->message.correlation_id;
+		span.type = first->message.type;
+	}
+	if (takes_array)
+		add_links(&span, batch);
+	span_open(&span);
+	if (takes_array)
+		span_add_int(&span, "messaging.batch.message_count", list_length(batch->attempts));
+	if (is_single)
+		span_add_int(&span, "messaging.acemq.attempt", first->message.attempt);
+	span_add_text(&span, "messaging.acemq.saga_step", saga_called_step());
+	if (current.sqlerrcode != 0)
+	{
+		span_add_event(&span, "exception");
+		span_add_text(&span, "exception.type", unpack_sql_state(current.sqlerrcode));
+	}
+	if (is_single && !failed)
+		add_outcome_event(&span, result);
+	span_close(&span, failed || current.sqlerrcode != 0 || result->outcome == CONSUME_DEAD_LETTERED);
+}
+
+void
+process_span_end(const Batch *batch, const JobResult *result)
+{
+	/* A call that met a migration is no attempt. */
+	if (current.is_open && (result == NULL || result->status != JOB_NOT_RUN))
+		write_span(batch, result);
+	current.is_open = false;
+	trace_context_activate(NULL);
+}
