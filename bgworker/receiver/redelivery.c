@@ -15,6 +15,7 @@
 #include "redelivery.h"
 
 #include "message/copy.h"
+#include "message/failure.h"
 #include "outbox/outbox_insert.h"
 #include "process/db.h"
 #include "subscription.h"
@@ -109,7 +110,8 @@ add_copy(const ConsumerSpec *definition, Delivery *delivery)
 	job_unpack(&job, &delivery->job, delivery_load(delivery));
 	received_read(&message, job.exchange, job.routing_key, (WireBytes){job.properties, (int) job.header.properties_len},
 	              (WireBytes){job.body, (int) job.header.body_len});
-	properties = rejoins ? copy_for_retry(&message, message.attempt) : copy_for_set_aside(&message, PARK_REASON);
+	properties = rejoins ? copy_for_retry(&message, message.attempt)
+	                     : failure_set_headers(copy_for_set_aside(&message, PARK_REASON), 0, NULL);
 	outbox_record_encoded(&(EncodedMessage){
 	    .exchange = "",
 	    .routing_key = rejoins ? definition->queue : psprintf("%s.parked", definition->queue),

@@ -10,6 +10,7 @@
 #include "claim_check/claim_check_store.h"
 #include "db/saved_plan.h"
 #include "message/copy.h"
+#include "message/failure.h"
 #include "outbox/outbox_args.h"
 #include "outbox/outbox_insert.h"
 #include "shared/series.h"
@@ -138,6 +139,7 @@ hop_properties(const Received *message, const char *id, const char *content_type
 	WireTable headers = {0};
 
 	copy_strip(&properties);
+	failure_remove_headers(&properties);
 	properties.content_type = wire_bytes(content_type);
 	properties.content_encoding = WIRE_ABSENT;
 	for (int i = 0; i < (int) lengthof(dropped); i++)
