@@ -37,9 +37,11 @@ typedef struct Attempt
 	Received message;
 	const Definition *consumer; /* may be NULL with the last three verdicts */
 	Verdict verdict;
-	const char *cause;  /* of a reject or park: the fixed start of x-acemq-error */
-	const char *reason; /* unless committed; database encoding */
-	int64 delay_us;     /* of VERDICT_POSTPONE */
+	const char *cause;   /* of a reject or park: the fixed start of x-acemq-error */
+	const char *reason;  /* unless committed; database encoding */
+	int64 delay_us;      /* of VERDICT_POSTPONE */
+	int sqlerrcode;      /* of the error that failed it; 0 if there was none */
+	const char *context; /* of that error, or NULL; it may hold row values */
 	bool unkeyed;
 } Attempt;
 
