@@ -14,7 +14,7 @@ from stage import MB, MEMORY_MUST_MB, QUEUE, MemoryWatch
 
 SCHEMA = """
 CREATE TABLE inbox (LIKE acemq.idempotency INCLUDING ALL);
-CREATE TABLE effects (id bigserial, payload jsonb, at timestamptz DEFAULT clock_timestamp());
+CREATE TABLE effects (id bigserial PRIMARY KEY, payload jsonb, at timestamptz DEFAULT clock_timestamp());
 CREATE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN INSERT INTO effects (payload) VALUES (m.payload); END $$;
 CREATE FUNCTION announce() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NOTIFY effects; RETURN NULL; END $$;

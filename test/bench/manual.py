@@ -22,6 +22,12 @@ ROWS = {
     "Worker's memory, 8 kB messages": ("cost", "private memory of the worker"),
     "Consumer, default options": ("consume", "default options"),
     "Consumer, best options": ("consume", "concurrency"),
+    "Batch handler, default options": ("batches", "default options"),
+    "Batch handler, best options": ("batches", "best options"),
+    "Batch handler of `jsonb[]`, best options": ("batches", "payloads only"),
+    "Batch handler, 1 message in 1,000 fails": ("batches", "1 in 1,000 fails"),
+    "Batch handler, every message fails": ("batches", "every message fails"),
+    "Handler's memory, batches of 1 MB messages": ("batches", "private memory"),
     "Stream reader": ("consume", "stream reader"),
     "Publish to committed effect, p50": ("consume", "publish to committed effect"),
     "`request`, round trip, p50": ("request", "round trip"),
@@ -38,7 +44,7 @@ CASES = {
     "one a transaction, 1 client, 300 B, commit on", "1,000 a statement, 1 client, 300 B, commit on",
     "business transaction, 8 clients, 300 B, commit on", "quorum queue, 300 B, window 1000",
     "quorum queue, 8000 B, window 1000", "quorum queue, idle", "WAL", "due time",
-    "memory", "round_trip", "replay", "rates", "latency", "decode", "consumer",
+    "memory", "round_trip", "replay", "rates", "failures", "latency", "decode", "consumer",
     "acemq-relay against the built-in relay", "outbox_add in PL/pgSQL against C, one per transaction",
 }
 

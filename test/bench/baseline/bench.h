@@ -94,6 +94,7 @@ extern void run_watch(void);
 extern void run_latency(void);
 extern void run_schedule(void);
 extern void run_service(void);
+extern void run_array_service(void);
 extern void run_trickle(void);
 extern void run_respond(void);
 extern void run_request(void);

@@ -8,6 +8,7 @@
  *		latency    from commit to delivery, and from publish
  *		schedule   from the due time to the delivery
  *		service    a consumer that deduplicates, inserts, commits and acknowledges
+ *		arrays     the same with one statement on arrays of ids and bodies
  *		trickle    from publish to the committed effect
  *		respond    a responder that commits before it replies
  *		request    round trips of a plain requester
@@ -59,9 +60,9 @@ static const struct
 	const char *name;
 	void (*run)(void);
 } programs[] = {
-    {"publish", run_publish}, {"watch", run_watch},     {"latency", run_latency}, {"schedule", run_schedule},
-    {"service", run_service}, {"trickle", run_trickle}, {"respond", run_respond}, {"request", run_request},
-    {"ask", run_ask},         {"replay", run_replay},
+    {"publish", run_publish},      {"watch", run_watch},     {"latency", run_latency}, {"schedule", run_schedule},
+    {"service", run_service},      {"trickle", run_trickle}, {"respond", run_respond}, {"request", run_request},
+    {"arrays", run_array_service}, {"ask", run_ask},         {"replay", run_replay},
 };
 
 #define LENGTH(array) (sizeof(array) / sizeof((array)[0]))

@@ -6,11 +6,13 @@
  */
 #include "bench.h"
 
+#include <arpa/inet.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
-#define CHANNEL 1
+#define CHANNEL  1
+#define TEXT_OID 25
 
 /* One statement, so that a message costs one round trip; `inbox` has the shape of acemq.idempotency. */
 static const char *const HANDLE =
@@ -18,6 +20,44 @@ static const char *const HANDLE =
     "INSERT INTO inbox (message_id, state, recorded_at, expires_at)"
     " VALUES ('bench:' || $1, 'CONFIRMED', now(), now() + interval '1 day')"
     " ON CONFLICT DO NOTHING RETURNING 1) INSERT INTO effects (payload) SELECT $2 FROM first";
+
+/* The same for many messages.  A nested loop would compare every id with every other. */
+static const char *const HANDLE_ARRAYS =
+    "SET enable_nestloop = off; PREPARE handle (text[], text[]) AS WITH first AS ("
+    "INSERT INTO inbox (message_id, state, recorded_at, expires_at)"
+    " SELECT 'bench:' || id, 'CONFIRMED', now(), now() + interval '1 day' FROM unnest($1) id"
+    " ON CONFLICT DO NOTHING RETURNING message_id)"
+    " INSERT INTO effects (payload)"
+    " SELECT body::jsonb FROM unnest($1, $2) m (id, body) JOIN first ON message_id = 'bench:' || id";
+
+/* A text[] in binary format. */
+typedef struct TextArray
+{
+	FILE *stream;
+	char *data;
+	size_t size;
+} TextArray;
+
+/* Connect and subscribe, with a prefetch of `window`. */
+static amqp_connection_state_t
+subscribe(void)
+{
+	amqp_connection_state_t broker = broker_connect();
+
+	amqp_basic_qos(broker, CHANNEL, 0, (uint16_t) options.window, 0);
+	if (!amqp_basic_consume(broker, CHANNEL, amqp_cstring_bytes(options.queue), amqp_empty_bytes, 0, 0, 0,
+	                        amqp_empty_table))
+		die("could not consume queue %s", options.queue);
+	return broker;
+}
+
+static void
+receive(amqp_connection_state_t broker, amqp_envelope_t *envelope)
+{
+	amqp_maybe_release_buffers(broker);
+	if (amqp_consume_message(broker, envelope, NULL, 0).reply_type != AMQP_RESPONSE_NORMAL)
+		die("could not read a delivery");
+}
 
 /* Wait for a delivery and send its statement; returns the delivery tag. */
 static uint64_t
@@ -28,9 +68,7 @@ send_next(amqp_connection_state_t broker, PGconn *database)
 	char *values[2];
 	uint64_t tag;
 
-	amqp_maybe_release_buffers(broker);
-	if (amqp_consume_message(broker, &envelope, NULL, 0).reply_type != AMQP_RESPONSE_NORMAL)
-		die("could not read a delivery");
+	receive(broker, &envelope);
 	values[0] = strndup(message->properties.message_id.bytes, message->properties.message_id.len);
 	values[1] = strndup(message->body.bytes, message->body.len);
 	if (!PQsendQueryPrepared(database, "handle", 2, (const char *const *) values, NULL, NULL, 0))
@@ -65,15 +103,11 @@ commit(PGconn *database)
 void
 run_service(void)
 {
-	amqp_connection_state_t broker = broker_connect();
 	PGconn *database = database_connect();
+	amqp_connection_state_t broker = subscribe();
 
 	database_run(database, HANDLE);
 	PQenterPipelineMode(database);
-	amqp_basic_qos(broker, CHANNEL, 0, (uint16_t) options.window, 0);
-	if (!amqp_basic_consume(broker, CHANNEL, amqp_cstring_bytes(options.queue), amqp_empty_bytes, 0, 0, 0,
-	                        amqp_empty_table))
-		die("could not consume queue %s", options.queue);
 	for (int done = 1; done <= options.count; done++)
 	{
 		uint64_t tag = send_next(broker, database);
@@ -82,6 +116,78 @@ run_service(void)
 			continue;
 		commit(database);
 		amqp_basic_ack(broker, CHANNEL, tag, options.burst > 1);
+	}
+	amqp_connection_close(broker, AMQP_REPLY_SUCCESS);
+}
+
+/* The header is the number of dimensions, a flag for nulls, the element type, the length and the lower bound. */
+static void
+array_begin(TextArray *array, int length)
+{
+	const uint32_t header[] = {htonl(1), 0, htonl(TEXT_OID), htonl(length), htonl(1)};
+
+	array->stream = open_memstream(&array->data, &array->size);
+	if (array->stream == NULL)
+		die("out of memory");
+	fwrite(header, sizeof(header), 1, array->stream);
+}
+
+static void
+array_add(TextArray *array, amqp_bytes_t text)
+{
+	uint32_t length = htonl((uint32_t) text.len);
+
+	fwrite(&length, sizeof(length), 1, array->stream);
+	fwrite(text.bytes, text.len, 1, array->stream);
+}
+
+/* Run the statement on both arrays, and free them. */
+static void
+send_arrays(PGconn *database, TextArray *ids, TextArray *bodies)
+{
+	static const int binary[] = {1, 1};
+	PGresult *result;
+
+	fclose(ids->stream);
+	fclose(bodies->stream);
+	result = PQexecPrepared(database, "handle", 2, (const char *[]){ids->data, bodies->data},
+	                        (int[]){(int) ids->size, (int) bodies->size}, binary, 0);
+	if (PQresultStatus(result) != PGRES_COMMAND_OK)
+		die("%s", PQerrorMessage(database));
+	PQclear(result);
+	free(ids->data);
+	free(bodies->data);
+}
+
+/* Handle `count` messages, `burst` in a statement, with a prefetch of `window`. */
+void
+run_array_service(void)
+{
+	PGconn *database = database_connect();
+	amqp_connection_state_t broker = subscribe();
+
+	database_run(database, HANDLE_ARRAYS);
+	for (int left = options.count; left > 0; left -= options.burst)
+	{
+		int length = left < options.burst ? left : options.burst;
+		TextArray ids;
+		TextArray bodies;
+		uint64_t tag = 0;
+
+		array_begin(&ids, length);
+		array_begin(&bodies, length);
+		for (int i = 0; i < length; i++)
+		{
+			amqp_envelope_t envelope;
+
+			receive(broker, &envelope);
+			array_add(&ids, envelope.message.properties.message_id);
+			array_add(&bodies, envelope.message.body);
+			tag = envelope.delivery_tag;
+			amqp_destroy_envelope(&envelope);
+		}
+		send_arrays(database, &ids, &bodies);
+		amqp_basic_ack(broker, CHANNEL, tag, 1);
 	}
 	amqp_connection_close(broker, AMQP_REPLY_SUCCESS);
 }
