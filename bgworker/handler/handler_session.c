@@ -28,7 +28,14 @@
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
+
 #define SAMPLE_MS 20
+
+/* Freed memory that the process keeps for the next transaction. */
+#define KEPT_HEAP (16 * 1024 * 1024)
 
 /* Not InvalidOid if the login role has a default for the setting "role". */
 static Oid initial_role;
@@ -59,6 +66,11 @@ handler_session_connect(Oid database, Oid role)
 {
 	bool has_citus;
 
+#ifdef __GLIBC__
+	/* By default each batch returns its memory to the kernel, and the next one faults it in again. */
+	mallopt(M_MMAP_THRESHOLD, KEPT_HEAP / 2);
+	mallopt(M_TRIM_THRESHOLD, KEPT_HEAP);
+#endif
 	schema_change_watch(database, role);
 	BackgroundWorkerInitializeConnectionByOid(database, role, 0);
 	initial_role = GetCurrentRoleId();

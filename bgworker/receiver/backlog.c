@@ -24,6 +24,7 @@ typedef struct OrderingKey
 struct Backlog
 {
 	dlist_head deliveries; /* in order of arrival */
+	dlist_node *resume;    /* all deliveries before this one have a process; NULL: unknown */
 	int unassigned;
 	int redelivered;
 	int stopped; /* deliveries with stops */
@@ -71,6 +72,8 @@ backlog_add(Backlog *backlog, Delivery *delivery, uint64 key)
 void
 backlog_remove(Backlog *backlog, Delivery *delivery)
 {
+	if (backlog->resume == &delivery->backlog_node)
+		backlog->resume = NULL;
 	dlist_delete(&delivery->backlog_node);
 	backlog->unassigned -= delivery->process == NULL;
 	backlog->redelivered -= delivery->returns >= 0;
@@ -85,6 +88,7 @@ backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before)
 {
 	delivery->process = NULL;
 	delivery->not_before = not_before;
+	backlog->resume = NULL;
 	backlog->unassigned++;
 }
 
@@ -110,21 +114,29 @@ try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, uint32 g
 void
 backlog_dispatch(Backlog *backlog, Borrower *borrower, uint32 generation, StepClock *clock)
 {
-	dlist_iter iter;
+	const dlist_node *end = &backlog->deliveries.head;
+	dlist_node *node = end->next;
+	bool all_assigned = true;
 
+	/* Without keys, the thousands of jobs that a batch handler may have are of no interest here. */
+	if (backlog->resume != NULL && hash_get_num_entries(backlog->keys) == 0)
+		node = backlog->resume;
 	backlog->pass++;
-	dlist_foreach (iter, &backlog->deliveries)
+	for (; node != end; node = node->next)
 	{
-		Delivery *delivery = dlist_container(Delivery, backlog_node, iter.cur);
+		Delivery *delivery = dlist_container(Delivery, backlog_node, node);
 		bool runs_alone = delivery->key != NULL && delivery->key->hash == BACKLOG_UNKNOWN_KEY;
 
-		if (backlog->unassigned == 0 || (runs_alone && dlist_has_prev(&backlog->deliveries, iter.cur)))
+		if (all_assigned)
+			backlog->resume = node;
+		if (backlog->unassigned == 0 || (runs_alone && dlist_has_prev(&backlog->deliveries, node)))
 			return;
 		if (delivery->process == NULL && step_reached(clock, delivery->not_before) &&
 		    !try_to_assign(backlog, delivery, borrower, generation, clock))
 			return;
 		if (runs_alone)
 			return;
+		all_assigned &= delivery->process != NULL;
 		if (delivery->key != NULL)
 		{
 			delivery->key->pass = backlog->pass;
