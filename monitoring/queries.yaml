@@ -167,6 +167,20 @@ acemq_consume_attempts:
     - count: {usage: COUNTER, description: "Attempts"}
     - sum: {usage: COUNTER, description: "Sum of their attempt numbers"}
 
+acemq_consume_batch_size:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.batch.size.count') AS count,
+    sum(value) FILTER (WHERE name = 'acemq.consume.batch.size.sum') AS sum
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.batch.size.count')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - count: {usage: COUNTER, description: "Calls of a batch handler, without those that were split"}
+    - sum: {usage: COUNTER, description: "Messages in those calls"}
+
 acemq_consume_in:
   query: >-
     SELECT pg_catalog.current_database() AS datname,

@@ -57,6 +57,8 @@ count_attempt(ConsumerStatus *status, const JobResult *result)
 	counters->duration_us[result->outcome] += result->duration_us;
 	counters->buckets[duration_bucket(result->duration_us)]++;
 	counters->attempts += result->attempt;
+	counters->batches += result->batch_passed > 0;
+	counters->batched += result->batch_passed;
 	counters->unkeyed += result->unkeyed;
 	counters->answered += result->answered;
 	counters->unanswerable += result->unanswerable;

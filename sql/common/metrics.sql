@@ -125,6 +125,8 @@ AS $$
     UNION ALL
     SELECT name, labels, (c -> key)::float8
     FROM consumers, (VALUES ('acemq.consume.attempts.sum', 'attempts'),
+                            ('acemq.consume.batch.size.count', 'batches'),
+                            ('acemq.consume.batch.size.sum', 'batched'),
                             ('acemq.consume.in.flight', 'in_flight'),
                             ('acemq.consume.duplicates.total', 'duplicate'),
                             ('acemq.consume.unkeyed.total', 'unkeyed'),

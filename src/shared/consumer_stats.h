@@ -55,6 +55,8 @@ typedef struct ConsumerCounters
 	int64 unanswerable;
 	int64 set_aside_failed; /* a retry, dead letter or parked copy could not be written */
 	int64 crashes;          /* handler processes that ended in the middle of a message */
+	int64 batches;          /* calls of a handler that takes an array, without those that were split */
+	int64 batched;          /* the messages in them */
 } ConsumerCounters;
 
 /* All texts are in the database encoding. */

@@ -1,6 +1,8 @@
 """A handler that takes an array: what is in it, and that a bad message costs no other one anything."""
 
 import json
+import os
+import signal
 
 import psycopg2
 import pytest
@@ -8,6 +10,7 @@ import pytest
 from checks import await_until
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, await_lock_wait, call, calls, effects, handler,
                        publish, publish_all, publish_numbers)
+from receiving import eventually, own_server
 
 BAD = "EXISTS (SELECT FROM unnest(messages) WHERE (payload ->> 'n')::int IN ({}))"
 
@@ -74,6 +77,7 @@ def test_what_has_arrived_comes_in_order_and_in_batches(db):
     await_consumer(db, acked=101, in_flight=0)
     assert batches(db) == [list(range(0, 40)), list(range(40, 80)), list(range(80, 100))]
     assert db.value("SELECT count(DISTINCT xmin::text) FROM acemq.idempotency") == 4
+    assert db.sql("SELECT value FROM acemq.metrics WHERE name ~ 'batch.size' ORDER BY name") == [(4,), (101,)]
     await_until(lambda: db.vhost.count("out") == 4, WAIT)
     assert db.sql("SELECT DISTINCT correlation_id = id, causation_id FROM acemq.peek('out')") == [(True, None)]
 
@@ -201,3 +205,20 @@ def test_a_wrong_definition_is_refused(db, function, options, sqlstate):
     with pytest.raises(psycopg2.Error) as raised:
         define(db, function, **options)
     assert raised.value.pgcode == sqlstate and raised.value.diag.message_hint
+
+
+@pytest.mark.long_only
+def test_a_batch_that_ends_the_server_comes_back_one_by_one(broker):
+    with own_server(broker, fsync="off") as db:
+        consume_at_once(db, numbered(range(20)),
+                        f"IF {BAD.format(7)} THEN PERFORM set_config('application_name', 'x' || cardinality(messages), true),"
+                        " pg_sleep(99); END IF;", timeout="2 min")
+        pid, sizes = None, []
+        for _ in range(6):
+            pid, size = eventually(lambda: db.sql("SELECT pid, application_name FROM pg_stat_activity"
+                                                  " WHERE wait_event = 'PgSleep' AND pid IS DISTINCT FROM %s", (pid,)))[0]
+            sizes.append(size)
+            os.kill(pid, signal.SIGKILL)
+        assert sizes == ["x20"] + 5 * ["x1"]
+        assert db.vhost.get("q.parked", WAIT).properties.message_id == "m7"
+        assert sorted(e["payload"]["n"] for e in await_effects(db, 20)) == [n for n in range(-1, 20) if n != 7]
