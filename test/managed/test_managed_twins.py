@@ -8,6 +8,8 @@ import psycopg2
 import pytest
 
 from cluster import fetch
+from managed import OWNER, plain_database, script
+from unusual import SHADOW, UNUSUAL
 
 # For each argument: valid values, then others.  A call has at most one of the others, since the order of checks
 # is not promised.
@@ -45,6 +47,7 @@ VALUES = {
 }
 
 SIGNATURES = """
+    SET LOCAL quote_all_identifiers = off;
     SELECT proname, proargnames, proargtypes::regtype[]::text[], pronargs - pronargdefaults FROM pg_proc
     WHERE pronamespace = 'acemq'::regnamespace AND proname ~ %s AND proargtypes[0] IS DISTINCT FROM 'uuid'::regtype
     ORDER BY oid"""
@@ -85,16 +88,27 @@ def outcome(connection, query, values=None):
         rows = fetch(connection, query, values)
     except psycopg2.Error as error:
         return error.pgcode, 0
-    masked = [re.sub(r"\w{8}(-\w{4}){3}-\w{12}|[\d-]{10} [\d:]{8}\.\d+", "?", str(row)) for row in rows]
+    masked = [re.sub(r"\w{8}(-\w{4}){3}-\w{12}|[\d/-]{10} [\d:]{8}\.\d+", "?", str(row)) for row in rows]
     return masked, sum("shared_preload_libraries" not in notice for notice in connection.notices)
 
 
-@pytest.fixture
-def both(plain, bare_cluster):
-    with bare_cluster.database("extension", {"acemq.max_body_size": "4kB"}) as extension:
+@pytest.fixture(params=[{}, UNUSUAL], ids=["usual", "unusual"])
+def both(request, bare_cluster):
+    """The settings are the database's, so they also apply to installing."""
+    settings = request.param
+    with bare_cluster.database("extension", {"acemq.max_body_size": "4kB"}, ()) as extension, \
+            plain_database(bare_cluster, "plain", install=False) as plain:
+        sessions = []
+        for db, install, user in (extension, "CREATE EXTENSION acemq", "postgres"), (plain, script(), OWNER):
+            db.sql(SHADOW + "; GRANT ALL ON SCHEMA shadow TO PUBLIC")
+            for name, value in settings.items():
+                db.sql(f"SELECT pg_catalog.set_config(%s, %s, true); ALTER DATABASE {db.name} SET {name} FROM CURRENT",
+                       (name, value))
+            fetch(db.connect(True, user=user), install)
+            sessions.append(db.connect(True, options="-c acemq.origin=here -c bytea_output=escape"))
+            fetch(sessions[-1], "SET DateStyle = %s", (settings.get("DateStyle", "ISO"),))  # the driver has reset it
         plain.sql("UPDATE acemq.settings SET max_body_size = 4096")
-        options = "-c acemq.origin=here -c bytea_output=escape"
-        yield extension.connect(True, options=options), plain.connect(True, options=options)
+        yield sessions
 
 
 @pytest.mark.parametrize("functions, threshold", [
@@ -131,9 +145,9 @@ def test_every_odd_header(both, via):
 def test_row_changes(both):
     changes = """
         SET timezone = 'Asia/Tokyo'; SET datestyle = 'SQL, DMY';
-        CREATE TABLE t (id int, at timestamptz, "a, b" text, secret text, j json, PRIMARY KEY (id, at))
+        CREATE TABLE public.t (id int, at timestamptz, "a, b" text, secret text, j json, PRIMARY KEY (id, at))
             PARTITION BY LIST (id);
-        CREATE TABLE part PARTITION OF t DEFAULT;
+        CREATE TABLE public.part PARTITION OF t DEFAULT;
         CREATE TRIGGER a AFTER INSERT OR UPDATE OR DELETE ON t
             FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e', '', ' Secret, "a, b"');
         INSERT INTO t SELECT n, '2030-01-02', 'x', 'y', '{"b": 1,  "a": null}' FROM generate_series(1, 2) n;
@@ -141,10 +155,31 @@ def test_row_changes(both):
         CREATE TRIGGER b AFTER TRUNCATE ON t EXECUTE FUNCTION acemq.outbox_trigger('e', 'prefix');
         UPDATE t SET id = 4; TRUNCATE t;
         SELECT routing_key, regexp_replace(convert_from(body, 'UTF8'), '[0-9]{13}|extension|plain', '', 'g'),
-               min(id) OVER (PARTITION BY ordering_key), headers ->> 'ordering-key' = ordering_key
+               min(id) OVER (PARTITION BY ordering_key), headers -> 'ordering-key' = to_jsonb(ordering_key)
         FROM acemq.outbox ORDER BY id"""
     expected = fetch(both[0], changes)
     assert len(expected) == 10 and fetch(both[1], changes) == expected
+
+
+def test_row_changes_of_odd_tables(both):
+    changes = r"""
+        CREATE TABLE public.t (whole json, gone int, "k%s" int, n text, s int GENERATED ALWAYS AS (7) STORED);
+        ALTER TABLE t DROP gone;
+        CREATE TRIGGER a AFTER INSERT OR UPDATE OR DELETE ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e');
+        CREATE TRIGGER b AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e', '', 'n, k%s');
+        CREATE TRIGGER c AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e', '', 'whole,n,k%s,s');
+        INSERT INTO t VALUES ($$"\u0000"$$, 1), ($${"\u0000": ["\ud800", 1e999999]}$$, 2), (NULL, NULL);
+        UPDATE t SET n = $$\u0000$$; DELETE FROM t;
+        SELECT routing_key, regexp_replace(convert_from(body, 'UTF8'), '[0-9]{13}|extension|plain', '', 'g'), ordering_key
+        FROM acemq.outbox ORDER BY id"""
+    expected = fetch(both[0], changes)
+    assert len(expected) == 15 and fetch(both[1], changes) == expected
+
+
+def test_no_function_depends_on_standard_conforming_strings(plain):
+    assert plain.sql(r"""
+        SELECT proname, token[1] FROM pg_proc, regexp_matches(prosrc, $$--[^\n]*|E?'(?:[^']|'\s*')*'$$, 'g') token
+        WHERE pronamespace = 'acemq'::regnamespace AND token[1] ~ $$^'.*\\$$""") == []
 
 
 @pytest.mark.parametrize("call", [
@@ -170,8 +205,8 @@ def test_every_function_and_column_of_the_extension_exists(both):
         FROM information_schema.columns WHERE table_schema = 'acemq'"""
     assert set(fetch(both[0], objects)) - set(fetch(both[1], objects)) == set()
     refusing = fetch(both[1], "SELECT proname FROM pg_proc WHERE prosrc ~ 'needs the acemq extension'"
-                              " AND proname !~ '^(_|consumer_|saga_|avro_|request|test_)'")
+                              " AND proname !~ '^(_|consumer_|saga_|avro_|request)'")
     assert {name for name, in refusing} == {
-        "peek", "replay", "queue_info", "worker_restart", "schema_check", "schema_set_compatibility"}
+        "peek", "replay", "resend", "discard", "queue_info", "worker_restart", "schema_check", "schema_set_compatibility"}
     for call in ("consumer_create('a', 'a', 'now')", "saga_start('a', '{}')", "peek('a')", "avro_decode('')"):
         assert outcome(both[1], "SELECT acemq." + call)[0] == "0A000"
