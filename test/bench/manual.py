@@ -35,12 +35,15 @@ ROWS = {
     "Local saga steps": ("saga", "local steps"),
     "`avro_decode`, 20 fields": ("avro", "decode 20 fields"),
     "Avro consumer": ("avro", "consumer"),
+    "Consumer with spans, 1 % sampled": ("tracing", "1 %"),
+    "Consumer with spans, all sampled": ("tracing", "all"),
 }
 
 PARTS = {part for part, _ in ROWS.values()}
 
 # The cases that give those figures, as the parts name them to Stage.wants().
 CASES = {
+    "spans",
     "one a transaction, 1 client, 300 B, commit on", "1,000 a statement, 1 client, 300 B, commit on",
     "business transaction, 8 clients, 300 B, commit on", "quorum queue, 300 B, window 1000",
     "quorum queue, 8000 B, window 1000", "quorum queue, idle", "WAL", "due time",
