@@ -142,7 +142,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq.grant_access(name, text) IS
-    'grants a role a privilege set (producer, consumer, topology, requester, stores, operator, tester, tables, backup, admin); revoke_access() has to come before DROP ROLE';
+    'grants a role one of the privilege sets producer, consumer, topology, requester, stores, operator, tester, tables, backup and admin. Call revoke_access() before you drop the role';
 
 -- An owner keeps its privileges, and the outbox's owner the schema: acemq's own statements run with them.
 CREATE OR REPLACE FUNCTION acemq.revoke_access(role name, access text) RETURNS void
@@ -175,4 +175,4 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq.revoke_access(name, text) IS
-    'revokes a privilege set, except what the role''s other sets need';
+    'revokes a privilege set from a role, except for the privileges that its other sets include';

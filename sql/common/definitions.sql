@@ -167,7 +167,8 @@ AS $$
           UNION ALL SELECT 3, * FROM acemq._consumer_definitions() WITH ORDINALITY
           UNION ALL SELECT 4, * FROM acemq._saga_definitions() WITH ORDINALITY) AS statements (part, statement, n)
 $$;
-COMMENT ON FUNCTION acemq.definitions IS 'SQL that recreates the topology, schemas, compatibility levels, consumers and sagas';
+COMMENT ON FUNCTION acemq.definitions IS
+    'returns SQL that recreates the topology, schemas, compatibility levels, consumers and sagas';
 
 CREATE OR REPLACE FUNCTION acemq._warn_without_definitions() RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -89,4 +89,5 @@ AS $$
           UNION ALL SELECT 4, id, format('linkStyle %s stroke:#c00', id) FROM links WHERE problem IS NOT NULL
          ) AS lines (part, id, line)
 $$;
-COMMENT ON FUNCTION acemq.diagram IS 'exchanges, bindings, queues, consumers, handlers and sagas as a Mermaid flowchart, problems in red';
+COMMENT ON FUNCTION acemq.diagram IS
+    'returns a Mermaid flowchart of the exchanges, bindings, queues, consumers, handlers and sagas, with problems in red';

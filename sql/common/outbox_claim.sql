@@ -248,7 +248,7 @@ BEGIN
         $q$, jsonb_build_object('ids', leased::text, 'at', at, 'until', until, 'relay', relay)) AS r (done boolean);
 END $$;
 COMMENT ON FUNCTION acemq.outbox_claim(integer, interval, text) IS
-    'leases messages that may go out now to a relay outside the server';
+    'leases messages that are ready to be sent to a relay outside the server, and returns them';
 
 -- acemq.outbox_mark_published: the broker has confirmed it, and did not return it.
 --
@@ -271,7 +271,7 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_mark_published(bigint, text) IS
-    'reports that a claimed message is confirmed; false if the lease is not held';
+    'reports that the broker has confirmed a leased message. Returns false if the message is gone or another relay has it';
 
 -- acemq.outbox_mark_failed: the broker returned it, refused it, or closed the channel because of it.
 --
@@ -293,4 +293,4 @@ BEGIN
     RETURN attempts IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_mark_failed(bigint, text, text) IS
-    'reports a failed attempt of a claimed message; false if the lease is not held';
+    'reports a failed attempt to publish a leased message. Returns false if the message is gone or another relay has it';

@@ -42,7 +42,7 @@ BEGIN
                 ELSE acemq._release($q$ message_id = $1 #>> '{}' AND NOT caller_id AND not_before IS NULL $q$, message_id) > 0 END;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_release(text) IS
-    'puts a retired message back into its lane, or tries one that backs off now, with no attempts; false if it is neither';
+    'resets the attempts of a message that is retired or waits for its next attempt, and tries it now. Returns false if there is no such message';
 
 -- acemq.outbox_release_all: the same for all messages that are retired or back off.
 --
@@ -56,7 +56,7 @@ BEGIN
     RETURN acemq._release(CASE WHEN exchange IS NULL THEN 'true' ELSE $q$ exchange = $1 #>> '{}' $q$ END, coalesce(exchange, ''));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_release_all(text) IS
-    'puts all retired messages, or those of one exchange, back into their lanes and ends the back-off of the others; returns how many';
+    'does what outbox_release() does for all messages, or for those of one exchange, and returns how many there were';
 
 -- acemq.outbox_discard: drop a retired message for good.
 --
@@ -92,7 +92,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
-    'drops a retired message or a stuck copy and logs it with the reason; false if there is none';
+    'deletes a retired message or a stuck follow-up message, and logs the reason. Returns false if there is none';
 
 -- acemq.outbox_purge: remove published messages that acemq.outbox_retention keeps.
 --
@@ -115,4 +115,4 @@ BEGIN
         $q$, to_jsonb(clock_timestamp() - acemq._duration('older_than', older_than, 0))) AS r (purged bigint);
 END $$;
 COMMENT ON FUNCTION acemq.outbox_purge(interval) IS
-    'removes published messages older than that, never waiting or retired ones; returns how many';
+    'deletes sent messages that have been kept for longer than older_than, and returns how many';

@@ -52,4 +52,4 @@ BEGIN
         pause := least(pause * 1.5, '100 ms');
     END LOOP;
 END $$;
-COMMENT ON FUNCTION acemq.saga_wait IS 'wait until a run has finished, in whatever state, and return it';
+COMMENT ON FUNCTION acemq.saga_wait IS 'waits until a run has finished, in whatever state, and returns it';

@@ -60,7 +60,7 @@ BEGIN
     RETURN acemq.outbox_add(stops[1] ->> 'exchange', stops[1] ->> 'routingKey', payload, type, headers, message_id,
                             correlation_id, causation_id, version);
 END $$;
-COMMENT ON FUNCTION acemq.slip_start IS 'add a message with a routing slip to the outbox and return its id';
+COMMENT ON FUNCTION acemq.slip_start IS 'adds a message with a routing slip to the outbox, and returns its id';
 
 CREATE OR REPLACE FUNCTION acemq.declare_pipeline(name text, steps text[])
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -83,7 +83,8 @@ BEGIN
     PERFORM acemq._declare('exchange', name, jsonb_build_object(
         'type', 'direct', 'unroutable', 'retry', 'arguments', '{}'::jsonb, 'route', array_to_string(seen, ',')));
 END $$;
-COMMENT ON FUNCTION acemq.declare_pipeline IS 'declare a direct exchange and a queue for each step when this transaction commits';
+COMMENT ON FUNCTION acemq.declare_pipeline IS
+    'declares a direct exchange and a queue for each step when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.pipeline_start(
     name text, payload jsonb, type text = NULL, headers jsonb = NULL, message_id text = NULL,
@@ -100,7 +101,8 @@ BEGIN
     RETURN acemq._pipeline_add(route, name, split_part(route, ',', 1), payload, type, headers, message_id,
                                correlation_id, causation_id, version);
 END $$;
-COMMENT ON FUNCTION acemq.pipeline_start IS 'add a message for the first step of a pipeline to the outbox and return the run id';
+COMMENT ON FUNCTION acemq.pipeline_start IS
+    'adds a message for the first step of a pipeline to the outbox, and returns the id of the run';
 
 CREATE OR REPLACE FUNCTION acemq.slip(m acemq.message)
 RETURNS TABLE ("position" integer, name text, exchange text, routing_key text, done boolean, completed_at timestamptz)
@@ -127,4 +129,4 @@ EXCEPTION WHEN data_exception OR statement_too_complex THEN
     -- A malformed slip must not fail a query over a dead-letter queue; m.error has the reason.
     RETURN;
 END $$;
-COMMENT ON FUNCTION acemq.slip IS 'the steps of a message''s routing slip, and which of them are done';
+COMMENT ON FUNCTION acemq.slip IS 'returns the steps of the routing slip of a message, and which of them are done';

@@ -70,7 +70,7 @@ BEGIN
     PERFORM acemq._declare('exchange', name,
         jsonb_build_object('type', type, 'unroutable', unroutable, 'arguments', coalesce(arguments, '{}')));
 END $$;
-COMMENT ON FUNCTION acemq.declare_exchange IS 'declare a durable exchange when this transaction commits';
+COMMENT ON FUNCTION acemq.declare_exchange IS 'declares a durable exchange when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.declare_queue(name text, type text = 'quorum', dead_letter boolean = true, arguments jsonb = NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -95,7 +95,8 @@ BEGIN
     PERFORM acemq._declare('queue', name,
         jsonb_build_object('type', type, 'dead_letter', dead_letter, 'arguments', arguments));
 END $$;
-COMMENT ON FUNCTION acemq.declare_queue IS 'declare a durable queue and its dead-letter queue when this transaction commits';
+COMMENT ON FUNCTION acemq.declare_queue IS
+    'declares a durable queue, by default with a dead-letter queue, when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.declare_stream(name text, max_age interval = NULL, max_bytes bigint = NULL, segment_bytes bigint = NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -120,7 +121,7 @@ BEGIN
                               WHEN seconds % 60 = 0 THEN seconds / 60 || 'm'
                               ELSE seconds || 's' END))));
 END $$;
-COMMENT ON FUNCTION acemq.declare_stream IS 'declare a stream when this transaction commits';
+COMMENT ON FUNCTION acemq.declare_stream IS 'declares a stream when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq._declare_binding(
     target text, source text, routing_key text, arguments jsonb, bound boolean, to_exchange boolean = false
@@ -147,22 +148,23 @@ COMMENT ON FUNCTION acemq._declare_binding IS 'internal: records that a binding 
 CREATE OR REPLACE FUNCTION acemq.bind(queue text, exchange text, routing_key text = '', arguments jsonb = NULL)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, true)';
-COMMENT ON FUNCTION acemq.bind IS 'bind a queue to an exchange when this transaction commits';
+COMMENT ON FUNCTION acemq.bind IS 'binds a queue to an exchange when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.unbind(queue text, exchange text, routing_key text = '', arguments jsonb = NULL)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, false)';
-COMMENT ON FUNCTION acemq.unbind IS 'remove a binding, in the broker too, when this transaction commits';
+COMMENT ON FUNCTION acemq.unbind IS 'removes a binding, in the broker too, when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.bind_exchange(destination text, source text, routing_key text = '', arguments jsonb = NULL)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS 'SELECT acemq._declare_binding(destination, source, routing_key, arguments, true, to_exchange => true)';
-COMMENT ON FUNCTION acemq.bind_exchange IS 'bind an exchange to another when this transaction commits';
+COMMENT ON FUNCTION acemq.bind_exchange IS 'binds an exchange to another when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.unbind_exchange(destination text, source text, routing_key text = '', arguments jsonb = NULL)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS 'SELECT acemq._declare_binding(destination, source, routing_key, arguments, false, to_exchange => true)';
-COMMENT ON FUNCTION acemq.unbind_exchange IS 'remove a binding between exchanges, in the broker too, when this transaction commits';
+COMMENT ON FUNCTION acemq.unbind_exchange IS
+    'removes a binding between exchanges, in the broker too, when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.undeclare(kind text, name text)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -178,4 +180,4 @@ BEGIN
        OR undeclare.kind = 'exchange' AND d.definition @> jsonb_build_object('destination', undeclare.name, 'bound', true);
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION acemq.undeclare IS 'forget a declaration and its bindings; nothing is deleted in the broker';
+COMMENT ON FUNCTION acemq.undeclare IS 'forgets a declaration and its bindings, without deleting anything in the broker';

@@ -9,29 +9,29 @@ CREATE OR REPLACE FUNCTION acemq.avro_encode(subject text, value jsonb, version 
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_avro_encode';
 COMMENT ON FUNCTION acemq.avro_encode(text, jsonb, integer) IS
-    'the value as Avro, framed with the id of that version of the subject, by default the latest';
+    'encodes a value as an Avro body that begins with the id of its schema. The default version is the latest of the subject';
 
 CREATE OR REPLACE FUNCTION acemq.avro_decode(body bytea, subject text DEFAULT NULL, version integer DEFAULT NULL) RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_avro_decode';
 COMMENT ON FUNCTION acemq.avro_decode(bytea, text, integer) IS
-    'the value of a framed Avro body; with a subject, resolved to that version of it, by default the latest';
+    'decodes an Avro body. Given a subject, it converts the value to a version of that subject, by default the latest';
 
 CREATE OR REPLACE FUNCTION acemq.avro_bundle(definition text, others text[]) RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_avro_bundle';
 COMMENT ON FUNCTION acemq.avro_bundle(text, text[]) IS
-    'a self-contained Avro definition, with the named types that it takes from other definitions written into it';
+    'returns one self-contained Avro definition, by copying in the named types that it uses from the other definitions';
 
 CREATE OR REPLACE FUNCTION acemq.schema_check(subject text, definition text, level text DEFAULT NULL)
     RETURNS TABLE (version integer, path text, problem text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
     AS 'MODULE_PATHNAME', 'acemq_schema_check';
 COMMENT ON FUNCTION acemq.schema_check(text, text, text) IS
-    'why an Avro definition is invalid or incompatible at that level, by default the subject''s; no rows if it is neither';
+    'lists the reasons why an Avro definition is invalid, or incompatible with the subject at the given level. The default level is that of the subject';
 
 CREATE OR REPLACE FUNCTION acemq.schema_set_compatibility(subject text, level text) RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_schema_set_compatibility';
 COMMENT ON FUNCTION acemq.schema_set_compatibility(text, text) IS
-    'sets what schema_register() requires of new definitions of the subject';
+    'sets the compatibility level that schema_register() requires of new definitions of the subject';

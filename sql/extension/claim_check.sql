@@ -43,7 +43,7 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_get(key text) RETURNS bytea
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_claim_check_get';
 COMMENT ON FUNCTION acemq.claim_check_get(text) IS
-    'the payload under a key; null if it is not held';
+    'returns the payload that is stored under a key, or null if there is none';
 
 -- acemq.claim_check_delete: drop the payload under a key.
 --
@@ -56,7 +56,7 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_delete(key text) RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_claim_check_delete';
 COMMENT ON FUNCTION acemq.claim_check_delete(text) IS
-    'drops the payload under a key, whether or not a message refers to it; false if there is none';
+    'deletes the payload under a key, even if a message still refers to it. Returns false if there is none';
 
 -- acemq.claim_check_encode: a payload as a framed body.
 --
@@ -72,7 +72,7 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_encode(payload bytea, threshold int
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_claim_check_encode';
 COMMENT ON FUNCTION acemq.claim_check_encode(bytea, integer) IS
-    'a payload as a framed body; one of that many bytes or more is stored in this transaction and only its key travels';
+    'returns a message body for the payload. A payload of threshold bytes or more is stored, and the body holds only its key';
 
 -- acemq.claim_check_decode: the payload of a body, framed or not.
 --
@@ -84,7 +84,7 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_decode(body bytea) RETURNS bytea
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_claim_check_decode';
 COMMENT ON FUNCTION acemq.claim_check_decode(bytea) IS
-    'the payload of a body that claim_check_encode() or an AceMQ library has made, or of one without a frame';
+    'returns the payload of a body that claim_check_encode() or an AceMQ library has made. Any other body is returned unchanged';
 
 -- acemq.claim_check_key: the key that a body carries.
 --
@@ -95,7 +95,7 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_key(body bytea) RETURNS text
     LANGUAGE c IMMUTABLE STRICT PARALLEL SAFE
     AS 'MODULE_PATHNAME', 'acemq_claim_check_key';
 COMMENT ON FUNCTION acemq.claim_check_key(bytea) IS
-    'the key that a checked body carries; null for any other';
+    'returns the key in a body that is a claim check, and null for any other body';
 
 -- acemq.claim_check_purge: remove old payloads.
 --
@@ -118,4 +118,4 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_purge(older_than interval) RETURNS 
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_claim_check_purge';
 COMMENT ON FUNCTION acemq.claim_check_purge(interval) IS
-    'removes payloads older than that, but none that a waiting or retired message refers to; returns how many';
+    'deletes payloads older than older_than, except those that an unsent message in the outbox refers to, and returns how many';

@@ -168,7 +168,7 @@ CREATE OR REPLACE FUNCTION acemq.consumer_create(
 ) RETURNS void
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
 COMMENT ON FUNCTION acemq.consumer_create IS
-    'has a function handle the messages of a queue, from the commit on; an option that is null gets its default';
+    'creates a consumer, which calls the handler for the messages of the queue once this transaction commits. An option that is null gets its default';
 
 CREATE OR REPLACE FUNCTION acemq._consumer_alter(caller name, name text, handler regproc, options jsonb) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -203,7 +203,8 @@ CREATE OR REPLACE FUNCTION acemq.consumer_alter(
     stream_offset text = NULL, on_error text = NULL
 ) RETURNS void
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_alter IS 'changes the handler or options of a consumer; what is null stays as it is';
+COMMENT ON FUNCTION acemq.consumer_alter IS
+    'changes the handler or options of a consumer. An option that is null keeps its value';
 
 CREATE OR REPLACE FUNCTION acemq._consumer_pause(caller name, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -215,7 +216,7 @@ COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on beha
 
 CREATE OR REPLACE FUNCTION acemq.consumer_pause(name text) RETURNS void
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_pause IS 'stops a consumer until it is resumed; its messages stay in the queue';
+COMMENT ON FUNCTION acemq.consumer_pause IS 'stops a consumer until it is resumed. Its messages stay in the queue';
 
 CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller name, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -239,4 +240,4 @@ COMMENT ON FUNCTION acemq._consumer_drop IS 'internal: consumer_drop() on behalf
 
 CREATE OR REPLACE FUNCTION acemq.consumer_drop(name text) RETURNS void
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_drop IS 'removes a consumer; its queues and their messages stay';
+COMMENT ON FUNCTION acemq.consumer_drop IS 'removes a consumer. Its queues and their messages stay';

@@ -67,4 +67,5 @@ COMMENT ON FUNCTION acemq._consumer_seek IS 'internal: consumer_seek() on behalf
 
 CREATE OR REPLACE FUNCTION acemq.consumer_seek(name text, stream_offset text) RETURNS void
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_seek IS 'moves a stream reader to first, last, next, an offset or a timestamp';
+COMMENT ON FUNCTION acemq.consumer_seek IS
+    'moves a stream reader to another position, which is first, last, next, an offset or a timestamp';

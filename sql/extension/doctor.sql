@@ -43,4 +43,5 @@ BEGIN
           UNION ALL SELECT * FROM acemq._check_receiving()) c;
 END
 $$;
-COMMENT ON FUNCTION acemq.doctor() IS 'checks of library, worker, broker, backlog and tables, with a hint for what is not ok';
+COMMENT ON FUNCTION acemq.doctor() IS
+    'checks the installation, the relay, the broker and the tables, and gives a hint for each problem';

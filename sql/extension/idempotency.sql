@@ -43,14 +43,14 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_claim(key text, lease interval DEFA
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_claim';
 COMMENT ON FUNCTION acemq.idempotency_claim(text, interval, text) IS
-    'claims a key: claimed (do the work), duplicate (it is done) or in_progress (somebody is at it); never waits';
+    'claims a key, and returns claimed (do the work), duplicate (the work is done) or in_progress (somebody else is doing it)';
 
 -- acemq.idempotency_first_time: the same as a yes or no; true for claimed.
 CREATE OR REPLACE FUNCTION acemq.idempotency_first_time(key text, lease interval DEFAULT NULL, owner text DEFAULT NULL) RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_first_time';
 COMMENT ON FUNCTION acemq.idempotency_first_time(text, interval, text) IS
-    'claims a key; true if it was claimed, false if its work is done or somebody is at it';
+    'claims a key. Returns true if you should do the work, and false if it is done or somebody else is doing it';
 
 -- acemq.idempotency_confirm: the work of this key is done.
 --
@@ -69,7 +69,7 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_confirm(key text, retention interva
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_confirm';
 COMMENT ON FUNCTION acemq.idempotency_confirm(text, interval, text) IS
-    'records that the work of a key is done; true if this owner still held the claim';
+    'records that the work for a key is done. Returns true if this owner still held the claim';
 
 -- acemq.idempotency_forget: give a claim back, so that somebody else can do the work.
 --
@@ -81,7 +81,7 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_forget(key text, owner text DEFAULT
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_forget';
 COMMENT ON FUNCTION acemq.idempotency_forget(text, text) IS
-    'gives a claim of this owner back; false if there is none; never removes a confirmation';
+    'gives up the claim of this owner on a key, unless it is confirmed. Returns false if there is no such claim';
 
 -- acemq.idempotency_confirmed: is the work of this key done?
 --
@@ -92,7 +92,7 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_confirmed(key text) RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_confirmed';
 COMMENT ON FUNCTION acemq.idempotency_confirmed(text) IS
-    'whether the work of a key is confirmed and its retention has not run out';
+    'returns whether a key is confirmed and has not yet expired';
 
 -- acemq.idempotency_purge: remove expired claims and confirmations.
 --
@@ -104,4 +104,4 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_purge() RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_purge';
 COMMENT ON FUNCTION acemq.idempotency_purge() IS
-    'removes claims whose lease and confirmations whose retention has run out; returns how many';
+    'deletes expired claims and confirmations, and returns how many';

@@ -65,7 +65,7 @@ AS 'MODULE_PATHNAME', 'acemq_outbox_add_text'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.outbox_add(text, text, text, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (text payload, well-formed JSON unless content_type says otherwise)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (text payload, well-formed JSON unless content_type says otherwise)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add(
     exchange text, routing_key text, payload json,
@@ -79,7 +79,7 @@ AS 'MODULE_PATHNAME', 'acemq_outbox_add_json'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.outbox_add(text, text, json, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (json payload, its bytes kept)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (json payload, its bytes kept)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add(
     exchange text, routing_key text, payload jsonb,
@@ -93,7 +93,7 @@ AS 'MODULE_PATHNAME', 'acemq_outbox_add_jsonb'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.outbox_add(text, text, jsonb, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (jsonb payload, as PostgreSQL renders it)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (jsonb payload, as PostgreSQL renders it)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add(
     exchange text, routing_key text, payload bytea,
@@ -107,7 +107,7 @@ AS 'MODULE_PATHNAME', 'acemq_outbox_add_bytea'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.outbox_add(text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (bytea payload, as it is)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (bytea payload, as it is)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add_raw(
     exchange text, routing_key text, body bytea, properties jsonb DEFAULT NULL, headers jsonb DEFAULT NULL,
@@ -116,7 +116,8 @@ RETURNS text
 AS 'MODULE_PATHNAME', 'acemq_outbox_add_raw'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
-COMMENT ON FUNCTION acemq.outbox_add_raw IS 'record a message with these AMQP properties and no envelope, and return its id';
+COMMENT ON FUNCTION acemq.outbox_add_raw IS
+    'adds a message with exactly these AMQP properties and headers, without the envelope, and returns its id';
 
 -- Binary payloads and uuid keys without a cast.
 
@@ -131,4 +132,5 @@ CREATE OR REPLACE FUNCTION acemq.outbox_add_bytes(
 RETURNS text
 AS 'MODULE_PATHNAME', 'acemq_outbox_add_bytea'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION acemq.outbox_add_bytes IS 'outbox_add for a bytea payload, also where the driver declares no type';
+COMMENT ON FUNCTION acemq.outbox_add_bytes IS
+    'adds a message with a bytea payload. Use it instead of outbox_add() if your driver sends no parameter types';

@@ -19,7 +19,7 @@ CREATE OR REPLACE FUNCTION acemq.outbox_cancel(message_id text) RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_outbox_cancel';
 COMMENT ON FUNCTION acemq.outbox_cancel(text) IS
-    'takes a message back; false if it is unknown or the relay has fetched it';
+    'removes an unsent message from the outbox. Returns false if it is unknown or may already have been sent';
 
 -- acemq.outbox_sweep: wake the relay and wait until everything is sent.
 --
@@ -41,7 +41,7 @@ CREATE OR REPLACE FUNCTION acemq.outbox_sweep(timeout interval DEFAULT '10 s') R
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_outbox_sweep';
 COMMENT ON FUNCTION acemq.outbox_sweep(interval) IS
-    'wakes the relay and waits until everything committed and due is sent; returns how many messages that were';
+    'waits until all messages that are committed and due have been sent, and returns how many it waited for';
 
 -- acemq.relay_pause, acemq.relay_resume: stop and start relaying here.
 --
@@ -53,13 +53,13 @@ CREATE OR REPLACE FUNCTION acemq.relay_pause() RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_relay_pause';
 COMMENT ON FUNCTION acemq.relay_pause() IS
-    'stops relaying in this database, also over a restart, until relay_resume()';
+    'stops relaying in this database until relay_resume() is called, even across a restart';
 
 CREATE OR REPLACE FUNCTION acemq.relay_resume() RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_relay_resume';
 COMMENT ON FUNCTION acemq.relay_resume() IS
-    'starts relaying in this database again; for a restored copy: allows it to send';
+    'starts relaying in this database again, or allows a fenced copy to use the broker';
 
 -- A dump restored into its own database brings a row that is there already.
 CREATE OR REPLACE FUNCTION acemq._identity_insert() RETURNS trigger

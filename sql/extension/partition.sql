@@ -20,7 +20,7 @@ CREATE OR REPLACE FUNCTION acemq.partition(key text, partitions integer) RETURNS
     LANGUAGE c IMMUTABLE STRICT PARALLEL SAFE
     AS 'MODULE_PATHNAME', 'acemq_partition';
 COMMENT ON FUNCTION acemq.partition(text, integer) IS
-    'which of so many partitions, counted from 0, a key belongs to; all AceMQ libraries agree where the number is a power of two';
+    'returns the partition that a key belongs to, counted from 0. All AceMQ libraries agree on it if partitions is a power of two';
 
 -- acemq.partitioned_routing_key: base, a dot, and the partition of the key.
 --
@@ -33,4 +33,4 @@ CREATE OR REPLACE FUNCTION acemq.partitioned_routing_key(base text, key text, pa
     LANGUAGE c IMMUTABLE STRICT PARALLEL SAFE
     AS 'MODULE_PATHNAME', 'acemq_partitioned_routing_key';
 COMMENT ON FUNCTION acemq.partitioned_routing_key(text, text, integer) IS
-    'the base, a dot and the partition of the key: where to send what belongs to the key';
+    'returns the routing key for a key, made of the base, a dot and the number of its partition';

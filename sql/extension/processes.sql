@@ -4,12 +4,12 @@ CREATE OR REPLACE FUNCTION acemq.worker_restart() RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL RESTRICTED
     AS 'MODULE_PATHNAME', 'acemq_worker_restart';
 COMMENT ON FUNCTION acemq.worker_restart() IS
-    'ends the worker of this database, a new one starts at once and reads settings made with ALTER DATABASE; true if one was running';
+    'restarts the worker of this database, which then sees settings made with ALTER DATABASE. Returns true if a worker was running';
 
 CREATE OR REPLACE FUNCTION acemq.version() RETURNS text
     LANGUAGE c STABLE PARALLEL SAFE
     AS 'MODULE_PATHNAME', 'acemq_version';
-COMMENT ON FUNCTION acemq.version() IS 'version of the library and of the SQL objects';
+COMMENT ON FUNCTION acemq.version() IS 'returns the installed version of acemq';
 
 CREATE OR REPLACE FUNCTION acemq._extension_created() RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE

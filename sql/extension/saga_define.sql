@@ -125,7 +125,7 @@ COMMENT ON FUNCTION acemq._saga_define IS 'internal: saga_define() for this call
 -- The default of "schemas" is evaluated with the caller's search_path, which _saga_define() does not have.
 CREATE OR REPLACE FUNCTION acemq.saga_define(name text, steps jsonb, run_as name = NULL, schemas name[] = current_schemas(true))
 RETURNS void LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.saga_define IS 'define a saga, or replace its steps for the runs that start from now on';
+COMMENT ON FUNCTION acemq.saga_define IS 'defines a saga, or replaces its steps for the runs that start from now on';
 
 CREATE OR REPLACE FUNCTION acemq._saga_has_runs(name text) RETURNS boolean
 LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_has_runs';
@@ -158,7 +158,7 @@ END $$;
 COMMENT ON FUNCTION acemq._saga_drop IS 'internal: saga_drop() for this caller';
 
 CREATE OR REPLACE FUNCTION acemq.saga_drop(name text) RETURNS void LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.saga_drop IS 'remove a saga, its consumer and its finished runs';
+COMMENT ON FUNCTION acemq.saga_drop IS 'removes a saga, its consumer and its finished runs';
 
 CREATE OR REPLACE FUNCTION acemq._saga_keep_consumer() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$

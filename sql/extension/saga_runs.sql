@@ -39,7 +39,8 @@ BEGIN
     PERFORM acemq._saga_send(r, saga.steps, saga.queue);
     RETURN r.id;
 END $$;
-COMMENT ON FUNCTION acemq.saga_start IS 'start a run when this transaction commits and return its id; the same key gives the same run';
+COMMENT ON FUNCTION acemq.saga_start IS
+    'starts a run when this transaction commits, and returns its id. A second call with the same key returns the same run';
 
 CREATE OR REPLACE FUNCTION acemq._saga_run_missing(id uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -79,7 +80,7 @@ BEGIN
     END IF;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION acemq.saga_cancel IS 'stop a run and compensate its steps; false if it was not running';
+COMMENT ON FUNCTION acemq.saga_cancel IS 'stops a run and compensates its steps. Returns false if it was not running';
 
 CREATE OR REPLACE FUNCTION acemq.saga_retry(id uuid)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -101,7 +102,8 @@ BEGIN
     END IF;
     RETURN r.finished_at IS NULL;
 END $$;
-COMMENT ON FUNCTION acemq.saga_retry IS 'run the unresolved compensations again, or resend the current step; false if there is neither';
+COMMENT ON FUNCTION acemq.saga_retry IS
+    'repeats the compensations of a run that have failed, or sends its current step again. Returns false if there is nothing to repeat';
 
 CREATE OR REPLACE FUNCTION acemq.saga_purge(older_than interval, id uuid = NULL)
 RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -115,4 +117,5 @@ BEGIN
     GET DIAGNOSTICS purged = ROW_COUNT;
     RETURN purged;
 END $$;
-COMMENT ON FUNCTION acemq.saga_purge IS 'delete complete and compensated runs that finished so long ago, or the given finished run';
+COMMENT ON FUNCTION acemq.saga_purge IS
+    'deletes complete and compensated runs that finished longer ago than older_than, or the given finished run';

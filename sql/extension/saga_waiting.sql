@@ -101,4 +101,5 @@ BEGIN
     END IF;
     RETURN false;
 END $$;
-COMMENT ON FUNCTION acemq.saga_signal IS 'send a run the signal that one of its steps waits for; false if it has no effect';
+COMMENT ON FUNCTION acemq.saga_signal IS
+    'sends a run the signal that one of its steps waits for. Returns false if the signal has no effect';

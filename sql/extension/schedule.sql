@@ -38,7 +38,7 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_at_text'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, text, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (text payload, well-formed JSON unless content_type says otherwise)';
+    IS 'adds a message that is sent at the given time, and returns its id (text payload, well-formed JSON unless content_type says otherwise)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_at(
     due timestamptz, exchange text, routing_key text, payload json,
@@ -52,7 +52,7 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_at_json'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, json, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (json payload, its bytes kept)';
+    IS 'adds a message that is sent at the given time, and returns its id (json payload, its bytes kept)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_at(
     due timestamptz, exchange text, routing_key text, payload jsonb,
@@ -66,7 +66,7 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_at_jsonb'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, jsonb, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (jsonb payload, as PostgreSQL renders it)';
+    IS 'adds a message that is sent at the given time, and returns its id (jsonb payload, as PostgreSQL renders it)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_at(
     due timestamptz, exchange text, routing_key text, payload bytea,
@@ -80,7 +80,7 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_at_bytea'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (bytea payload, as it is)';
+    IS 'adds a message that is sent at the given time, and returns its id (bytea payload, as it is)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload text,
@@ -94,7 +94,7 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_in_text'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, text, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (text payload, well-formed JSON unless content_type says otherwise)';
+    IS 'adds a message that is sent after the given delay, and returns its id (text payload, well-formed JSON unless content_type says otherwise)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload json,
@@ -108,7 +108,7 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_in_json'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, json, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (json payload, its bytes kept)';
+    IS 'adds a message that is sent after the given delay, and returns its id (json payload, its bytes kept)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload jsonb,
@@ -122,7 +122,7 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_in_jsonb'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, jsonb, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (jsonb payload, as PostgreSQL renders it)';
+    IS 'adds a message that is sent after the given delay, and returns its id (jsonb payload, as PostgreSQL renders it)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload bytea,
@@ -136,4 +136,4 @@ AS 'MODULE_PATHNAME', 'acemq_schedule_in_bytea'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (bytea payload, as it is)';
+    IS 'adds a message that is sent after the given delay, and returns its id (bytea payload, as it is)';

@@ -40,7 +40,7 @@ CREATE OR REPLACE FUNCTION acemq.schema_register(subject text, format text, defi
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_schema_register';
 COMMENT ON FUNCTION acemq.schema_register(text, text, text) IS
-    'the row of this definition of the subject; made, with the next id, if there is none';
+    'registers a definition under a subject, unless it is there already, and returns its row';
 
 -- acemq.schema_latest: the definition with the subject's highest version, and of several the one with the highest id.
 --
@@ -49,7 +49,7 @@ COMMENT ON FUNCTION acemq.schema_register(text, text, text) IS
 CREATE OR REPLACE FUNCTION acemq.schema_latest(subject text) RETURNS acemq.schema_registry
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_schema_latest';
-COMMENT ON FUNCTION acemq.schema_latest(text) IS 'the highest version of the subject; AQ001 if there is none';
+COMMENT ON FUNCTION acemq.schema_latest(text) IS 'returns the highest version of the subject, or raises AQ001';
 
 -- acemq.schema_by_id: the definition with that id.
 --
@@ -58,14 +58,14 @@ COMMENT ON FUNCTION acemq.schema_latest(text) IS 'the highest version of the sub
 CREATE OR REPLACE FUNCTION acemq.schema_by_id(id integer) RETURNS acemq.schema_registry
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_schema_by_id';
-COMMENT ON FUNCTION acemq.schema_by_id(integer) IS 'the schema with that id; AQ001 if there is none';
+COMMENT ON FUNCTION acemq.schema_by_id(integer) IS 'returns the schema with this id, or raises AQ001';
 
 -- acemq.schema_versions: all definitions of a subject, in the order of their
 -- versions; no rows if it has none.
 CREATE OR REPLACE FUNCTION acemq.schema_versions(subject text) RETURNS SETOF acemq.schema_registry
     LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 10
     AS 'MODULE_PATHNAME', 'acemq_schema_versions';
-COMMENT ON FUNCTION acemq.schema_versions(text) IS 'all versions of the subject, in ascending order';
+COMMENT ON FUNCTION acemq.schema_versions(text) IS 'returns all versions of the subject, in ascending order';
 
 -- acemq.schema_import: a schema with the id it has elsewhere, for recovery.
 --
@@ -86,4 +86,4 @@ CREATE OR REPLACE FUNCTION acemq.schema_import(id integer, subject text, format 
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_schema_import';
 COMMENT ON FUNCTION acemq.schema_import(integer, text, text, text, integer, timestamptz) IS
-    'adds a schema under a given id, or returns it if it is there; 23505 if something else is in its place';
+    'adds a schema under a given id, unless it is there already, and returns its row. Raises 23505 if it conflicts with another schema';

@@ -3,9 +3,11 @@
 CREATE OR REPLACE FUNCTION acemq.test_messages() RETURNS SETOF acemq.message
     LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 10
     AS 'MODULE_PATHNAME', 'acemq_test_messages';
-COMMENT ON FUNCTION acemq.test_messages() IS 'the messages in the outbox, oldest first, as a handler would receive them';
+COMMENT ON FUNCTION acemq.test_messages() IS
+    'returns the messages in the outbox, oldest first, as a handler would receive them';
 
 CREATE OR REPLACE FUNCTION acemq.test_reset() RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_test_reset';
-COMMENT ON FUNCTION acemq.test_reset() IS 'deletes messages, idempotency keys, claim checks and saga runs; keeps definitions';
+COMMENT ON FUNCTION acemq.test_reset() IS
+    'deletes messages, idempotency keys, claim checks and saga runs, but keeps definitions';

@@ -14,4 +14,5 @@ COMMENT ON FUNCTION acemq._check_arguments IS 'internal: raises an error unless 
 
 CREATE OR REPLACE FUNCTION acemq.topology_wait(timeout interval = '10 s') RETURNS void
 LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_topology_wait';
-COMMENT ON FUNCTION acemq.topology_wait IS 'apply every committed declaration again and wait for the result';
+COMMENT ON FUNCTION acemq.topology_wait IS
+    'waits until the broker has applied all committed declarations, and raises an error if it refuses one';

@@ -193,7 +193,8 @@ BEGIN
                            'See acemq.topology.  Declare the object as the broker has it, or call acemq.undeclare().'
                     FROM acemq._refused_declarations()) c;
 END $$;
-COMMENT ON FUNCTION acemq.doctor() IS 'checks of library, worker, broker, backlog and tables, with a hint for what is not ok';
+COMMENT ON FUNCTION acemq.doctor() IS
+    'checks the installation, the relay, the broker and the tables, and gives a hint for each problem';
 
 -- ---- waiting for a relay ----
 
@@ -252,7 +253,7 @@ BEGIN
     RETURN total;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_sweep(interval) IS
-    'wakes the relay and waits until everything committed and due is sent; returns how many messages that were';
+    'waits until all messages that are committed and due have been sent, and returns how many it waited for';
 
 CREATE OR REPLACE FUNCTION acemq.topology_wait(timeout interval = '10 s') RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -276,4 +277,5 @@ BEGIN
             HINT = 'Declare it with other values, or call acemq.undeclare().  The relay tries again within a minute.';
     END IF;
 END $$;
-COMMENT ON FUNCTION acemq.topology_wait IS 'apply every committed declaration again and wait for the result';
+COMMENT ON FUNCTION acemq.topology_wait IS
+    'waits until the broker has applied all committed declarations, and raises an error if it refuses one';

@@ -183,7 +183,7 @@ BEGIN
                                      version, content_type, priority, expiration, reply_to, persistent, ordering_key, not_before));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_add(text, text, text, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (text payload, well-formed JSON unless content_type says otherwise)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (text payload, well-formed JSON unless content_type says otherwise)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add(
     exchange text, routing_key text, payload json,
@@ -200,7 +200,7 @@ BEGIN
                                      version, content_type, priority, expiration, reply_to, persistent, ordering_key, not_before));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_add(text, text, json, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (json payload, its bytes kept)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (json payload, its bytes kept)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add(
     exchange text, routing_key text, payload jsonb,
@@ -217,7 +217,7 @@ BEGIN
                                      version, content_type, priority, expiration, reply_to, persistent, ordering_key, not_before));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_add(text, text, jsonb, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (jsonb payload, as PostgreSQL renders it)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (jsonb payload, as PostgreSQL renders it)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add(
     exchange text, routing_key text, payload bytea,
@@ -234,7 +234,7 @@ BEGIN
                                      version, content_type, priority, expiration, reply_to, persistent, ordering_key, not_before));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_add(text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, timestamptz)
-    IS 'record a message in this transaction and return its id (bytea payload, as it is)';
+    IS 'adds a message that is sent if this transaction commits, and returns its id (bytea payload, as it is)';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_add_bytes(
     exchange text, routing_key text, payload bytea,
@@ -250,7 +250,8 @@ BEGIN
     RETURN acemq._add(acemq._message(exchange, routing_key, payload, type, headers, message_id, correlation_id, causation_id,
                                      version, content_type, priority, expiration, reply_to, persistent, ordering_key, not_before));
 END $$;
-COMMENT ON FUNCTION acemq.outbox_add_bytes IS 'outbox_add for a bytea payload, also where the driver declares no type';
+COMMENT ON FUNCTION acemq.outbox_add_bytes IS
+    'adds a message with a bytea payload. Use it instead of outbox_add() if your driver sends no parameter types';
 
 CREATE OR REPLACE FUNCTION acemq._schedule(due timestamptz, via text, given_type text, o acemq.outbox) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
@@ -286,7 +287,7 @@ BEGIN
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, text, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (text payload, well-formed JSON unless content_type says otherwise)';
+    IS 'adds a message that is sent at the given time, and returns its id (text payload, well-formed JSON unless content_type says otherwise)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_at(
     due timestamptz, exchange text, routing_key text, payload json,
@@ -304,7 +305,7 @@ BEGIN
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, json, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (json payload, its bytes kept)';
+    IS 'adds a message that is sent at the given time, and returns its id (json payload, its bytes kept)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_at(
     due timestamptz, exchange text, routing_key text, payload jsonb,
@@ -322,7 +323,7 @@ BEGIN
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, jsonb, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (jsonb payload, as PostgreSQL renders it)';
+    IS 'adds a message that is sent at the given time, and returns its id (jsonb payload, as PostgreSQL renders it)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_at(
     due timestamptz, exchange text, routing_key text, payload bytea,
@@ -340,7 +341,7 @@ BEGIN
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered at that time and return its id (bytea payload, as it is)';
+    IS 'adds a message that is sent at the given time, and returns its id (bytea payload, as it is)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload text,
@@ -360,7 +361,7 @@ BEGIN
                              version, content_type, priority, expiration, reply_to, persistent, ordering_key, via);
 END $$;
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, text, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (text payload, well-formed JSON unless content_type says otherwise)';
+    IS 'adds a message that is sent after the given delay, and returns its id (text payload, well-formed JSON unless content_type says otherwise)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload json,
@@ -380,7 +381,7 @@ BEGIN
                              version, content_type, priority, expiration, reply_to, persistent, ordering_key, via);
 END $$;
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, json, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (json payload, its bytes kept)';
+    IS 'adds a message that is sent after the given delay, and returns its id (json payload, its bytes kept)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload jsonb,
@@ -400,7 +401,7 @@ BEGIN
                              version, content_type, priority, expiration, reply_to, persistent, ordering_key, via);
 END $$;
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, jsonb, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (jsonb payload, as PostgreSQL renders it)';
+    IS 'adds a message that is sent after the given delay, and returns its id (jsonb payload, as PostgreSQL renders it)';
 
 CREATE OR REPLACE FUNCTION acemq.schedule_in(
     delay interval, exchange text, routing_key text, payload bytea,
@@ -420,7 +421,7 @@ BEGIN
                              version, content_type, priority, expiration, reply_to, persistent, ordering_key, via);
 END $$;
 COMMENT ON FUNCTION acemq.schedule_in(interval, text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
-    IS 'record a message to be delivered after that time and return its id (bytea payload, as it is)';
+    IS 'adds a message that is sent after the given delay, and returns its id (bytea payload, as it is)';
 
 CREATE OR REPLACE FUNCTION acemq._add_encoded(o acemq.outbox, properties jsonb, headers jsonb) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
@@ -452,7 +453,8 @@ BEGIN
     PERFORM acemq._check_headers(o, (acemq._settings()).max_headers_size);
     RETURN acemq._add_encoded(o, properties, o.headers);
 END $$;
-COMMENT ON FUNCTION acemq.outbox_add_raw IS 'record a message with these AMQP properties and no envelope, and return its id';
+COMMENT ON FUNCTION acemq.outbox_add_raw IS
+    'adds a message with exactly these AMQP properties and headers, without the envelope, and returns its id';
 
 CREATE OR REPLACE FUNCTION acemq._pipeline_add(
     route text, exchange text, routing_key text, payload jsonb, type text, headers jsonb, message_id text,
@@ -555,7 +557,7 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_trigger() IS
-    'AFTER trigger that adds a message for each change; arguments: exchange [, routing key prefix [, columns to omit]]';
+    'adds a message for each change, as an AFTER trigger. The trigger takes the exchange, and optionally a routing key prefix and the columns to omit';
 
 -- FNV-1a with 32 bits.
 CREATE OR REPLACE FUNCTION acemq.partition(key text, partitions integer) RETURNS integer
@@ -576,7 +578,7 @@ BEGIN
     RETURN hash % partitions;
 END $$;
 COMMENT ON FUNCTION acemq.partition(text, integer) IS
-    'which of so many partitions, counted from 0, a key belongs to; all AceMQ libraries agree where the number is a power of two';
+    'returns the partition that a key belongs to, counted from 0. All AceMQ libraries agree on it if partitions is a power of two';
 
 CREATE OR REPLACE FUNCTION acemq.partitioned_routing_key(base text, key text, partitions integer) RETURNS text
      IMMUTABLE STRICT PARALLEL SAFE
@@ -586,4 +588,4 @@ BEGIN
     RETURN base || '.' || acemq.partition(key, partitions);
 END $$;
 COMMENT ON FUNCTION acemq.partitioned_routing_key(text, text, integer) IS
-    'the base, a dot and the partition of the key: where to send what belongs to the key';
+    'returns the routing key for a key, made of the base, a dot and the number of its partition';

@@ -30,7 +30,7 @@ EXCEPTION WHEN object_in_use THEN
     RETURN false;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_cancel(text) IS
-    'takes a message back; false if it is unknown or the relay has fetched it';
+    'removes an unsent message from the outbox. Returns false if it is unknown or may already have been sent';
 
 -- ---- the fence ----
 
@@ -41,7 +41,7 @@ BEGIN
     INSERT INTO acemq.identity SELECT *, true FROM acemq._own_identity();
 END $$;
 COMMENT ON FUNCTION acemq.relay_pause() IS
-    'stops relaying in this database, also over a restart, until relay_resume()';
+    'stops relaying in this database until relay_resume() is called, even across a restart';
 
 CREATE OR REPLACE FUNCTION acemq.relay_resume() RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -56,7 +56,7 @@ BEGIN
     HAVING max(id) > coalesce(pg_sequence_last_value('acemq.outbox_id_seq'), 0);
 END $$;
 COMMENT ON FUNCTION acemq.relay_resume() IS
-    'starts relaying in this database again; for a restored copy: allows it to send';
+    'starts relaying in this database again, or allows a fenced copy to use the broker';
 
 CREATE OR REPLACE FUNCTION acemq._identity_insert() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

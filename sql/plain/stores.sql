@@ -38,7 +38,7 @@ BEGIN
     RETURN CASE WHEN FOUND THEN 'claimed' WHEN acemq.idempotency_confirmed(key) THEN 'duplicate' ELSE 'in_progress' END;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_claim(text, interval, text) IS
-    'claims a key: claimed (do the work), duplicate (it is done) or in_progress (somebody is at it); never waits';
+    'claims a key, and returns claimed (do the work), duplicate (the work is done) or in_progress (somebody else is doing it)';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_first_time(key text, lease interval DEFAULT NULL, owner text DEFAULT NULL) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -47,7 +47,7 @@ BEGIN
     RETURN acemq.idempotency_claim(key, lease, owner) = 'claimed';
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_first_time(text, interval, text) IS
-    'claims a key; true if it was claimed, false if its work is done or somebody is at it';
+    'claims a key. Returns true if you should do the work, and false if it is done or somebody else is doing it';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_confirm(key text, retention interval DEFAULT NULL, owner text DEFAULT NULL) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -70,7 +70,7 @@ BEGIN
     RETURN held IS TRUE;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_confirm(text, interval, text) IS
-    'records that the work of a key is done; true if this owner still held the claim';
+    'records that the work for a key is done. Returns true if this owner still held the claim';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_forget(key text, owner text DEFAULT NULL) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -81,7 +81,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_forget(text, text) IS
-    'gives a claim of this owner back; false if there is none; never removes a confirmation';
+    'gives up the claim of this owner on a key, unless it is confirmed. Returns false if there is no such claim';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_confirmed(key text) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -91,7 +91,7 @@ BEGIN
     RETURN EXISTS (SELECT FROM acemq.idempotency WHERE message_id = key AND state = 'CONFIRMED' AND expires_at > clock_timestamp());
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_confirmed(text) IS
-    'whether the work of a key is confirmed and its retention has not run out';
+    'returns whether a key is confirmed and has not yet expired';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_purge() RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -106,7 +106,7 @@ BEGIN
     RETURN purged;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_purge() IS
-    'removes claims whose lease and confirmations whose retention has run out; returns how many';
+    'deletes expired claims and confirmations, and returns how many';
 
 -- ---- schema registry ----
 
@@ -183,7 +183,7 @@ BEGIN
                     acemq._schema_add(entry));
 END $$;
 COMMENT ON FUNCTION acemq.schema_register(text, text, text) IS
-    'the row of this definition of the subject; made, with the next id, if there is none';
+    'registers a definition under a subject, unless it is there already, and returns its row';
 
 CREATE OR REPLACE FUNCTION acemq.schema_import(id integer, subject text, format text, definition text,
                                     version integer DEFAULT NULL, registered_at timestamptz DEFAULT NULL)
@@ -213,7 +213,7 @@ BEGIN
     RETURN stored;
 END $$;
 COMMENT ON FUNCTION acemq.schema_import(integer, text, text, text, integer, timestamptz) IS
-    'adds a schema under a given id, or returns it if it is there; 23505 if something else is in its place';
+    'adds a schema under a given id, unless it is there already, and returns its row. Raises 23505 if it conflicts with another schema';
 
 CREATE OR REPLACE FUNCTION acemq.schema_latest(subject text) RETURNS acemq.schema_registry
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -228,7 +228,7 @@ BEGIN
     END IF;
     RETURN stored;
 END $$;
-COMMENT ON FUNCTION acemq.schema_latest(text) IS 'the highest version of the subject; AQ001 if there is none';
+COMMENT ON FUNCTION acemq.schema_latest(text) IS 'returns the highest version of the subject, or raises AQ001';
 
 CREATE OR REPLACE FUNCTION acemq.schema_by_id(id integer) RETURNS acemq.schema_registry
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -243,7 +243,7 @@ BEGIN
     END IF;
     RETURN stored;
 END $$;
-COMMENT ON FUNCTION acemq.schema_by_id(integer) IS 'the schema with that id; AQ001 if there is none';
+COMMENT ON FUNCTION acemq.schema_by_id(integer) IS 'returns the schema with this id, or raises AQ001';
 
 CREATE OR REPLACE FUNCTION acemq.schema_versions(subject text) RETURNS SETOF acemq.schema_registry
        ROWS 10
@@ -253,7 +253,7 @@ BEGIN
     PERFORM acemq._require('subject', subject);
     RETURN QUERY SELECT * FROM acemq.schema_registry r WHERE r.subject = $1 ORDER BY schema_version, id;
 END $$;
-COMMENT ON FUNCTION acemq.schema_versions(text) IS 'all versions of the subject, in ascending order';
+COMMENT ON FUNCTION acemq.schema_versions(text) IS 'returns all versions of the subject, in ascending order';
 
 CREATE OR REPLACE FUNCTION acemq._schema_registry_seq_insert() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -306,7 +306,7 @@ BEGIN
                 THEN acemq._require_key(acemq._framed_key(body), 'AQ002', 'body', 'refers to a payload by what ') END;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_key(bytea) IS
-    'the key that a checked body carries; null for any other';
+    'returns the key in a body that is a claim check, and null for any other body';
 
 CREATE OR REPLACE FUNCTION acemq.claim_check_put(payload bytea) RETURNS text
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -336,7 +336,7 @@ BEGIN
     RETURN (SELECT payload FROM acemq.claim_check c WHERE c.key = $1);
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_get(text) IS
-    'the payload under a key; null if it is not held';
+    'returns the payload that is stored under a key, or null if there is none';
 
 CREATE OR REPLACE FUNCTION acemq.claim_check_delete(key text) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -347,7 +347,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_delete(text) IS
-    'drops the payload under a key, whether or not a message refers to it; false if there is none';
+    'deletes the payload under a key, even if a message still refers to it. Returns false if there is none';
 
 CREATE OR REPLACE FUNCTION acemq.claim_check_encode(payload bytea, threshold integer DEFAULT 65536) RETURNS bytea
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -358,7 +358,7 @@ BEGIN
                 ELSE decode('ac0101', 'hex') || convert_to(acemq.claim_check_put(payload), 'UTF8') END;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_encode(bytea, integer) IS
-    'a payload as a framed body; one of that many bytes or more is stored in this transaction and only its key travels';
+    'returns a message body for the payload. A payload of threshold bytes or more is stored, and the body holds only its key';
 
 CREATE OR REPLACE FUNCTION acemq.claim_check_decode(body bytea) RETURNS bytea
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -376,7 +376,7 @@ BEGIN
     RETURN payload;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_decode(bytea) IS
-    'the payload of a body that claim_check_encode() or an AceMQ library has made, or of one without a frame';
+    'returns the payload of a body that claim_check_encode() or an AceMQ library has made. Any other body is returned unchanged';
 
 -- The time that a message waits in the outbox does not count towards its payload's age.
 CREATE OR REPLACE FUNCTION acemq.claim_check_purge(older_than interval) RETURNS bigint
@@ -397,4 +397,4 @@ BEGIN
     RETURN purged;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_purge(interval) IS
-    'removes payloads older than that, but none that a waiting or retired message refers to; returns how many';
+    'deletes payloads older than older_than, except those that an unsent message in the outbox refers to, and returns how many';

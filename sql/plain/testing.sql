@@ -144,7 +144,8 @@ BEGIN
     PERFORM acemq._refuse_if_relaying('test_messages');
     RETURN QUERY SELECT m.* FROM acemq.outbox o, acemq._as_received(o) m ORDER BY o.id;
 END $$;
-COMMENT ON FUNCTION acemq.test_messages() IS 'the messages in the outbox, oldest first, as a handler would receive them';
+COMMENT ON FUNCTION acemq.test_messages() IS
+    'returns the messages in the outbox, oldest first, as a handler would receive them';
 
 CREATE OR REPLACE FUNCTION acemq.test_reset() RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -154,4 +155,5 @@ AS $$
     DELETE FROM acemq.idempotency;
     DELETE FROM acemq.claim_check;
 $$;
-COMMENT ON FUNCTION acemq.test_reset() IS 'deletes messages, idempotency keys, claim checks and saga runs; keeps definitions';
+COMMENT ON FUNCTION acemq.test_reset() IS
+    'deletes messages, idempotency keys, claim checks and saga runs, but keeps definitions';
