@@ -152,11 +152,12 @@ def test_a_read_only_database_stops_the_consumer_until_it_is_writable(db):
 
 
 def test_the_handler_is_replaced_under_load(db):
+    """A call that overlaps a replacement is repeated in a new process, which needs some time before the next one."""
     consume(db, "PERFORM pg_sleep(0.001);", concurrency=2)
     source = db.value("SELECT pg_get_functiondef('handle_q'::regproc)")
     publish_numbers(db, range(1000))
     await_until(lambda: db.value(f"DROP FUNCTION handle_q; {source}; SELECT count(*) FROM effects") == 1000, WAIT,
-                lambda: str(db.sql("TABLE acemq.consumers")), interval=0.005)
+                lambda: str(db.sql("TABLE acemq.consumers")), interval=0.05)
     assert_clean(db)
     handler(db, "RAISE 'new code';", "handle_q")
     publish(db, {})
