@@ -203,7 +203,8 @@ def test_python_compiles(page):
 def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []
-    run_elsewhere = ("docs/managed.md", "docs/frameworks.md")  # by the tiers of those names
+    # by the tiers of those names, and by test_recipe_page.py
+    run_elsewhere = ("docs/managed.md", "docs/frameworks.md", "docs/scaling.md", "docs/recipes.md")
     for page in (page for page in PAGES if name_of(page) not in run_elsewhere):
         for block in blocks(page):
             if not is_run(block) and re.match(r"\s*(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|BEGIN|WITH)\b", "\n".join(block.lines)):

@@ -1,0 +1,104 @@
+"""The recipes of docs/recipes.md do what the page says."""
+
+import datetime
+import json
+import pathlib
+import re
+import shlex
+import subprocess
+
+import pytest
+
+from checks import await_until
+from cluster import Cluster, bin_dir
+from pages import TOP, blocks
+from rabbit import Broker
+
+
+def block_with(text):
+    (found,) = [block for block in blocks(TOP / "docs/recipes.md") if text in "\n".join(block.lines)]
+    return "\n".join(found.lines)
+
+
+def replaced(text, written, real):
+    assert written in text
+    return text.replace(written, real)
+
+
+def connected(server, vhost):
+    """The settings of a database that relays to it."""
+    secret = server.secret_file("recipe-password", vhost.broker.password)
+    return {"acemq.url": vhost.url(), "acemq.password_file": secret}
+
+
+def test_debouncing_misses_no_change(db):
+    db.sql(block_with("CREATE TRIGGER index_later"))
+
+    def waiting():
+        return [name for (name,) in db.sql("SELECT message_id FROM acemq.outbox_pending")]
+
+    first = waiting()
+    db.sql("BEGIN; UPDATE documents SET body = 'undone'; ROLLBACK")
+    assert waiting() == first
+
+    definition = db.value("SELECT pg_get_functiondef('index_later'::regproc)")
+    db.sql(replaced(definition, "'30 s'", "'100 ms'"))
+    db.sql("SELECT acemq.topology_wait('1 min')")
+    sent = []
+    for body in ("replaces the first message", "comes too late to cancel"):
+        sent.append(db.value("UPDATE documents SET body = %s RETURNING index_message", (body,)))
+        await_until(lambda: not waiting(), 30)
+    assert [message.properties.message_id for message in db.vhost.drain("search", 2)] == sent
+    assert len({*first, *sent}) == 3
+
+
+@pytest.mark.long_only
+def test_pg_cron_sends_the_message(broker):
+    share = subprocess.check_output([f"{bin_dir()}/pg_config", "--sharedir"], text=True).strip()
+    if not pathlib.Path(share, "extension", "pg_cron.control").exists():
+        pytest.skip("pg_cron is not installed")
+    settings = dict(re.findall(r"^(\S+) = '?([^'\n]*)", block_with("cron.database_name"), re.M))
+    preload = settings.pop("shared_preload_libraries")
+    vhost = broker.vhost()
+    with Cluster(settings, preload) as server:
+        with server.database("shop", connected(server, vhost)) as shop:
+            shop.sql(replaced(block_with("cron.schedule"), "0 2 * * *", "* * * * *"))
+            shop.sql("SELECT acemq.topology_wait('1 min')")
+            message = vhost.get("reports", timeout=150)
+    added = datetime.datetime.fromtimestamp(message.headers["x-acemq-first-seen"] / 1000, datetime.timezone.utc)
+    yesterday = str(added.date() - datetime.timedelta(days=1))
+    assert json.loads(message.body) == {"day": yesterday}
+    assert message.properties.message_id == f"report-{yesterday}"
+
+
+@pytest.mark.long_only
+def test_a_shovel_reaches_a_broker_that_was_down(cluster, broker):
+    enable, command = block_with("set_parameter").split("\n", 1)
+    partner = broker.vhost()
+    partner.declare("shipments", "orders", "order.shipped")
+    with Broker(plugins=enable.split()[2:]) as own:
+        vhost = own.vhost()
+        command = replaced(command, "amqp://shop:password@partner.example/inbound",
+                           partner.url(password=broker.password))
+        command = replaced(replaced(command, "-p shop", f"-p {vhost.name}"), "amqp:///shop", f"amqp:///{vhost.name}")
+        with cluster.database("shovelled", connected(cluster, vhost)) as db:
+            def ship(name):
+                db.sql("""SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 1}', message_id => %s,
+                                                  headers => '{"tenant": "acme"}')""", (name,))
+                db.sql("SELECT acemq.outbox_sweep('1 min')")
+
+            db.sql(block_with("'to-partner'"))
+            db.sql("SELECT acemq.topology_wait('1 min')")
+            own.ctl(*shlex.split(command)[1:])
+            ship("first")
+            message = partner.get("shipments", timeout=60)
+            assert (message.routing_key, message.properties.message_id) == ("order.shipped", "first")
+            assert (message.headers["x-acemq-id"], message.headers["tenant"]) == ("first", "acme")
+            assert message.body == b'{"id": 1}'
+
+            broker.stop_app()
+            try:
+                ship("second")
+            finally:
+                broker.start_app()
+            await_until(lambda: "second" in [m.properties.message_id for m in partner.drain("shipments")], 90)
