@@ -10,10 +10,11 @@ import pytest
 from cluster import Cluster
 
 PAGE = pathlib.Path(__file__).parents[2] / "docs/settings.md"
-# What tells where the broker is and whom we trust.
+# What tells where the broker and the collector are, and whom we trust.
 HIDDEN = {"acemq.url", "acemq.password_file", "acemq.tls_ca_file", "acemq.tls_cert_file", "acemq.tls_key_file",
-          "acemq.tls_verify"}
-WHO = {"superuser": "superuser", "user": "any session", "postmaster": "configuration file"}
+          "acemq.tls_verify", "acemq.otlp_endpoint", "acemq.otlp_headers_file"}
+WHO = {"superuser": "superuser", "user": "any session", "postmaster": "configuration file",
+       "sighup": "configuration file, `ALTER SYSTEM`"}
 
 
 @pytest.fixture(scope="module")
