@@ -45,7 +45,7 @@ AS $$
             saga_wait, saga_cancel, saga_retry, saga_purge,
             doctor, diagram, definitions, _status, _metrics, version}'),
         ('operator', 'SELECT', NULL, '{
-            queues, outbox_sent, _outbox_states, _handled_keys,
+            queues, outbox_sent,
             outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{

@@ -62,5 +62,5 @@ def check_find_message(db, operator):
     assert rows[-1][0] == "later" and "NO_ROUTE" in found(db, "retired")[0][3]
     assert db.sql("SELECT f.at = s.published_at, s.correlation_id FROM acemq.find_message('sent') f, acemq.outbox_sent s "
                   "WHERE state = 'sent'") == [(True, "order-42")]
-    assert found(db, "order-4%") == found(db, "claimed") == []
+    assert found(db, "order-4%") == found(db, "claimed") == found(db, "'\\{\"") == []
     db.sql("ROLLBACK")
