@@ -422,6 +422,8 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 	{
 		attempt_decide(attempt, code == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
 		               error->message);
+		attempt->sqlerrcode = code;
+		attempt->context = error->context;
 		log_error(attempt, error);
 		process_span_note_error(error);
 	}
@@ -467,6 +469,8 @@ run_to_verdict(Batch *batch)
 	MemoryContextSwitchTo(caller);
 	if (attempt->reason != NULL)
 		attempt->reason = pstrdup(attempt->reason);
+	if (attempt->context != NULL)
+		attempt->context = pstrdup(attempt->context);
 	MemoryContextReset(memory);
 }
 

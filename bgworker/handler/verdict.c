@@ -11,9 +11,11 @@
 #include <math.h>
 
 #include "base/server_text.h"
+#include "error_site.h"
 #include "handler_session.h"
 #include "jobs/stream_position.h"
 #include "message/copy.h"
+#include "message/failure.h"
 #include "outbox/outbox_insert.h"
 #include "process_span.h"
 #include "reply.h"
@@ -77,6 +79,15 @@ answer_with_error(const Attempt *attempt, JobResult *result)
 		result->outcome = CONSUME_REJECTED;
 }
 
+static WireBytes
+dead_letter_properties(const Attempt *attempt, const char *error)
+{
+	const char *site = error_site(attempt->context);
+
+	return failure_set_headers(copy_for_set_aside(&attempt->message, server_text_to_utf8(error)), attempt->sqlerrcode,
+	                           site != NULL ? server_text_to_utf8(site) : NULL);
+}
+
 /* There will be no further attempt. */
 static void
 give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause)
@@ -109,8 +120,7 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	if (consumer->mode == MODE_SERVE && attempt->verdict != VERDICT_EXPIRED)
 		answer_with_error(attempt, result);
 	if (consumer->on_error == ON_ERROR_DEAD_LETTER)
-		add_copy(attempt, outcome == CONSUME_PARKED ? ".parked" : ".dlq",
-		         copy_for_set_aside(&attempt->message, server_text_to_utf8(error)), 0);
+		add_copy(attempt, outcome == CONSUME_PARKED ? ".parked" : ".dlq", dead_letter_properties(attempt, error), 0);
 }
 
 /* Have the message come again: held by the receiver if its place matters, else as a copy. */

@@ -39,6 +39,8 @@ def test_the_last_failure_is_dead_lettered(db, attempts, error):
     attempts, began = attempts or 1, time.monotonic()
     publish(db, {}, message_id="m1", headers=ENVELOPE)
     dead = db.vhost.get("q.dlq", WAIT)
+    assert dead.headers.pop("acemq-failed-at") and dead.headers.pop("acemq-error-code") == "P0001"
+    assert dead.headers.pop("acemq-error-context") == "handle_q line 4"
     assert dead.headers == {**ENVELOPE, **FROM_Q, "x-acemq-attempt": attempts, "x-acemq-error": error}
     assert dead.at - began >= 0.3 * (attempts - 1)
     await_consumer(db, retried=attempts - 1, dead_lettered=1, last_error=error)
@@ -93,6 +95,7 @@ def test_an_undecodable_body_is_parked(db):
         await_refused_copy(db)
     parked = db.vhost.get("q.parked", WAIT)
     assert parked.headers.pop("x-acemq-error").startswith("could not be decoded: ")
+    assert parked.headers.pop("acemq-failed-at")
     assert (parked.body, parked.headers) == (b"not json{", {**headers, **FROM_Q})
     assert (parked.properties.content_type, parked.properties.message_id) == ("application/json", "m1")
     await_consumer(db, state="consuming", parked=1)
@@ -123,7 +126,7 @@ def test_a_copy_has_nothing_that_the_broker_would_act_on_again(db):
             headers={"CC": ["cc"], "x-delivery-count": 19, "raw": b"\xff"})
     dead = db.vhost.get("q.dlq", WAIT)
     assert wire.properties_set(dead.properties) == {**kept, "delivery_mode": 2}
-    assert {name: kind for name, kind in dead.kinds.items() if not name.startswith("x-acemq-")} == {"raw": "x"}
+    assert {name: kind for name, kind in dead.kinds.items() if "acemq-" not in name} == {"raw": "x"}
     assert db.vhost.count("cc") == 1
 
 
