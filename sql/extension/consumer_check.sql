@@ -39,7 +39,7 @@ DECLARE
     -- A stored selector may have a comma inside a name.
     stored constant acemq.consumer := (SELECT t FROM acemq.consumer t WHERE t.name = c.name);
     is_stream constant boolean := c.stream_offset IS NOT NULL;
-    most_prefetched constant integer := CASE WHEN c.batch_size IS NULL THEN 10000 ELSE 30000 END;
+    most_prefetched constant integer := CASE WHEN c.batch_size IS NULL THEN 10000 ELSE 20000 END;
     broken record;
 BEGIN
     SELECT * INTO broken

@@ -50,7 +50,7 @@ CREATE OR REPLACE FUNCTION acemq._consumer_defaults(name text, is_stream boolean
 AS $$
     SELECT jsonb_build_object(
         'concurrency', 1, 'batch_size', NULL,
-        'prefetch', CASE WHEN batch_size IS NULL THEN 100 ELSE least(greatest(4::bigint * batch_size, 1000), 30000) END,
+        'prefetch', CASE WHEN batch_size IS NULL THEN 100 ELSE least(greatest(4::bigint * batch_size, 1000), 20000) END,
         'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
         'retry_delay_max', '5 min', 'give_up_after', NULL, 'timeout', '30 s',
         'idempotency_key', CASE WHEN is_stream THEN 'none' ELSE 'id' END, 'idempotency_scope', name, 'ordered_by', NULL,

@@ -176,6 +176,13 @@ def test_a_batch_is_bounded_in_bytes(db):
     assert handled(db) == list(range(12)) and 1 < max(map(len, batches(db))) <= 5
 
 
+@pytest.mark.long_only
+def test_the_largest_batch_with_a_bad_message(db):
+    consume_at_once(db, numbered(range(19_000)), f"IF {BAD.format(15_000)} THEN RAISE 'bad'; END IF;", batch_size=10_000)
+    await_consumer(db, acked=19_000, dead_lettered=1, in_flight=0)
+    assert len(batches(db)[0]) == 10_000 and handled(db) == [n for n in range(19_000) if n != 15_000]
+
+
 def test_payloads_and_changing_between_one_and_many(db):
     db.vhost.declare("q")
     one = handler(db)
@@ -221,4 +228,5 @@ def test_a_batch_that_ends_the_server_comes_back_one_by_one(broker):
             os.kill(pid, signal.SIGKILL)
         assert sizes == ["x20"] + 5 * ["x1"]
         assert db.vhost.get("q.parked", WAIT).properties.message_id == "m7"
-        assert sorted(e["payload"]["n"] for e in await_effects(db, 20)) == [n for n in range(-1, 20) if n != 7]
+        eventually(lambda: len(effects(db)) == 20)
+        assert sorted(e["payload"]["n"] for e in effects(db)) == [n for n in range(-1, 20) if n != 7]
