@@ -94,4 +94,5 @@ class Relay:
 
     def call(self, *arguments):
         """Another command in the same environment."""
-        return subprocess.run([self.argv[0], *arguments], env=self.environment, capture_output=True, text=True, timeout=60)
+        return subprocess.run([self.argv[0], *arguments], env=self.environment, capture_output=True, text=True,
+                              timeout=60)

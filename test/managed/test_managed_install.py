@@ -87,7 +87,8 @@ def test_the_consumer_loses_nothing_and_requeues_nothing(db):
 
     with db.vhost.channel() as channel:
         for message_id, number in messages:
-            channel.basic_publish("", "billing", json.dumps({"id": number}), pika.BasicProperties(message_id=message_id))
+            properties = pika.BasicProperties(message_id=message_id)
+            channel.basic_publish("", "billing", json.dumps({"id": number}), properties)
         channel.basic_consume("billing", lambda *delivery: deliveries.append(delivery) or names["handle"](*delivery))
         await_invoices([1, 3, 4, 5])
         rival.rollback()

@@ -10,7 +10,8 @@ from proxy import Proxy
 
 SEND = "SELECT acemq.outbox_add('', 'q', '1')"
 TRIGGER = """
-    CREATE FUNCTION public.meddle() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE {} 'meddling'; RETURN NULL; END $$;
+    CREATE FUNCTION public.meddle() RETURNS trigger LANGUAGE plpgsql
+    AS $$ BEGIN RAISE {} 'meddling'; RETURN NULL; END $$;
     CREATE TRIGGER meddle AFTER {} ON acemq.outbox FOR EACH ROW EXECUTE FUNCTION public.meddle()"""
 
 
@@ -113,7 +114,8 @@ def test_the_doctor_sees_an_old_transaction_of_another_role(db):
     session = db.connect()
     ((pid,),) = fetch(session, "SELECT pg_backend_pid() FROM pg_current_xact_id()")
     age = f"""UPDATE acemq.relays SET transactions = jsonb_build_object(key, now() - interval '6 min')
-              FROM jsonb_object_keys((SELECT transactions FROM acemq.relays)) key WHERE key LIKE '{pid} %' RETURNING seen_at"""
+              FROM jsonb_object_keys((SELECT transactions FROM acemq.relays)) key
+              WHERE key LIKE '{pid} %' RETURNING seen_at"""
     assert "old snapshots" not in complaints(db)
     ((aged_at,),) = await_until(lambda: db.sql(age), 60)
     await_until(lambda: db.value("SELECT seen_at FROM acemq.relays") > aged_at, 60)

@@ -170,7 +170,8 @@ def test_row_changes_of_odd_tables(both):
         CREATE TRIGGER c AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e', '', 'whole,n,k%s,s');
         INSERT INTO t VALUES ($$"\u0000"$$, 1), ($${"\u0000": ["\ud800", 1e999999]}$$, 2), (NULL, NULL);
         UPDATE t SET n = $$\u0000$$; DELETE FROM t;
-        SELECT routing_key, regexp_replace(convert_from(body, 'UTF8'), '[0-9]{13}|extension|plain', '', 'g'), ordering_key
+        SELECT routing_key, regexp_replace(convert_from(body, 'UTF8'), '[0-9]{13}|extension|plain', '', 'g'),
+               ordering_key
         FROM acemq.outbox ORDER BY id"""
     expected = fetch(both[0], changes)
     assert len(expected) == 15 and fetch(both[1], changes) == expected
@@ -207,6 +208,7 @@ def test_every_function_and_column_of_the_extension_exists(both):
     refusing = fetch(both[1], "SELECT proname FROM pg_proc WHERE prosrc ~ 'needs the acemq extension'"
                               " AND proname !~ '^(_|consumer_|saga_|avro_|request)'")
     assert {name for name, in refusing} == {
-        "peek", "replay", "resend", "discard", "queue_info", "worker_restart", "schema_check", "schema_set_compatibility"}
+        "peek", "replay", "resend", "discard", "queue_info", "worker_restart",
+        "schema_check", "schema_set_compatibility"}
     for call in ("consumer_create('a', 'a', 'now')", "saga_start('a', '{}')", "peek('a')", "avro_decode('')"):
         assert outcome(both[1], "SELECT acemq." + call)[0] == "0A000"
