@@ -4,6 +4,7 @@ import psycopg2
 import pytest
 
 from checks import await_until
+from cluster import Database
 from consuming import WAIT, call, consume, publish, publish_all
 from traced_saga import start_saga
 
@@ -169,3 +170,33 @@ def test_each_saga_step_has_a_span(db, collector):
     assert [(span["attributes"]["messaging.acemq.saga_step"], outcome_of(span)[1]) for span in spans] == [
         ("a", None), ("b", None), ("c", ERROR), ("a", None)]
     assert {span["traceId"] for span in spans} == {TRACE} and len({span["spanId"] for span in spans}) == 4
+
+
+@pytest.mark.long_only
+def test_a_message_that_is_sent_again_names_the_same_span(db, broker, collector):
+    db.vhost.declare("q")
+    with broker.suspended_queue(db.vhost, "q"):
+        db.sql(f"{SET} SELECT acemq.outbox_add('', 'q', '1')")
+        await_until(lambda: db.status()["in_flight"] == 1, WAIT)
+        db.restart_worker(WAIT)
+    messages = db.vhost.drain("q", 2, WAIT)
+    (span,) = collector.await_spans(1)
+    assert [message.headers["traceparent"] for message in messages] == [header_of(span)] * 2
+
+
+@pytest.mark.long_only
+def test_text_of_a_latin1_database_is_converted(db, relay_settings, collector):
+    db.cluster.sql("CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+    latin = Database(db.cluster, "latin")
+    try:
+        for name, value in relay_settings(db.vhost).items():
+            latin.sql(f"ALTER DATABASE latin SET {name} = %s", (value,))
+        latin.sql("CREATE EXTENSION acemq")
+        latin.vhost = db.vhost
+        consume(latin, "RAISE 'déjà vu';", "é", max_attempts=1)
+        latin.sql(f"{SET} SELECT acemq.outbox_add('', 'é', '1')")
+        collector.await_spans(1, name="é publish")
+        (span,) = collector.await_spans(1, name="é process")
+        assert span["events"]["message.dead_lettered"]["messaging.acemq.reason"] == "exhausted 1 attempt: déjà vu"
+    finally:
+        latin.drop()
