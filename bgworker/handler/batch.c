@@ -366,7 +366,10 @@ process(void *argument)
 	prepare(run);
 	called = attempt->consumer->takes_array ? handle_many(run) : handle_one(run);
 	if (called && met_migration(attempt))
+	{
+		run->batch->overtaken = commits(attempt->verdict);
 		(void) repeat_later(run->batch);
+	}
 	return commits(attempt->verdict);
 }
 

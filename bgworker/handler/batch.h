@@ -16,6 +16,7 @@ typedef struct Batch
 	List *attempts; /* of the jobs that it has dealt with: the first, and perhaps some that follow it */
 	int passed;     /* how many of them the handler was given in an array */
 	bool failed;    /* it has several and was rolled back; their verdicts mean nothing */
+	bool overtaken; /* the call succeeded but met a migration, which casts no doubt on the session */
 } Batch;
 
 /*

@@ -81,7 +81,7 @@ run_jobs(const Job *jobs, int njobs)
 		process_span_end(&batch, NULL);
 		job_split(list_length(batch.attempts));
 	}
-	else if (answer(&batch))
+	else if (answer(&batch) && !batch.overtaken)
 		return !schema_has_changed();
 	return !schema_needs_new_session();
 }
