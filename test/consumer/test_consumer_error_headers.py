@@ -9,7 +9,8 @@ HEADERS = ("acemq-error-code", "acemq-error-context")
 def failure(db, queue="q.dlq"):
     """Code and context of the only message in the queue, which has just failed."""
     ((headers, recent),) = await_until(lambda: db.sql(
-        "SELECT headers, (headers ->> 'acemq-failed-at')::timestamptz BETWEEN now() - interval '2 min' AND clock_timestamp() "
+        "SELECT headers, (headers ->> 'acemq-failed-at')::timestamptz "
+        "BETWEEN now() - interval '2 min' AND clock_timestamp() "
         "FROM acemq.peek(%s)", (queue,)), WAIT)
     assert recent
     return tuple(map(headers.get, HEADERS))
@@ -21,9 +22,11 @@ def test_the_context_has_functions_and_lines_but_no_values(db):
               BEGIN
                   EXECUTE format('SELECT %L, 1 / 0', value);
               END $$;
-              CREATE FUNCTION wrap(value text) RETURNS void LANGUAGE sql AS 'SELECT 1; SELECT "Other"."Run it"(value)'""")
+              CREATE FUNCTION wrap(value text) RETURNS void LANGUAGE sql
+              AS 'SELECT 1; SELECT "Other"."Run it"(value)'""")
     consume(db, "PERFORM public.wrap(m.payload #>> '{}');")
-    publish(db, 'secret\nPL/pgSQL function secret(text) line 4711 at RAISE\nSQL function "secret" statement 1\nSQL function "')
+    publish(db, 'secret\nPL/pgSQL function secret(text) line 4711 at RAISE\n'
+                'SQL function "secret" statement 1\nSQL function "')
     assert failure(db) == ("22012", '"Run it" line 3, wrap, handle_q line 4')
 
 

@@ -44,7 +44,8 @@ def found(db, id):
 def check_find_message(db, operator):
     """The database keeps sent rows, and retires a message after one attempt."""
     db.vhost.declare("q", exchange="orders", binding="placed")
-    for id, key, options in (("sent", "placed", {}), ("retired", "nobody", {}), ("later", "placed", {"not_before": "2090-01-01"})):
+    for id, key, options in (("sent", "placed", {}), ("retired", "nobody", {}),
+                             ("later", "placed", {"not_before": "2090-01-01"})):
         call(db, "outbox_add", "orders", key, "{}", message_id=id, correlation_id="order-42", **options)
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_pending") == 1, WAIT)
     call(db, "idempotency_claim", "sent")
@@ -60,7 +61,7 @@ def check_find_message(db, operator):
         ("retired", "retired", "exchange orders, routing key nobody"), ("sent", "handled", None),
         ("sent", "sent", "exchange orders, routing key placed")], rows
     assert rows[-1][0] == "later" and "NO_ROUTE" in found(db, "retired")[0][3]
-    assert db.sql("SELECT f.at = s.published_at, s.correlation_id FROM acemq.find_message('sent') f, acemq.outbox_sent s "
-                  "WHERE state = 'sent'") == [(True, "order-42")]
+    assert db.sql("SELECT f.at = s.published_at, s.correlation_id FROM acemq.find_message('sent') f, "
+                  "acemq.outbox_sent s WHERE state = 'sent'") == [(True, "order-42")]
     assert found(db, "order-4%") == found(db, "claimed") == found(db, "'\\{\"") == []
     db.sql("ROLLBACK")

@@ -16,7 +16,8 @@ class WallClock:
         self.library = os.path.join(directory, "wall_clock.so")
         self.path = os.path.join(directory, "offset")
         source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "wall_clock.c")
-        subprocess.run(["cc", "-Wall", "-Wextra", "-Werror", "-O1", "-shared", "-fPIC", "-o", self.library, source], check=True)
+        subprocess.run(["cc", "-Wall", "-Wextra", "-Werror", "-O1", "-shared", "-fPIC", "-o", self.library, source],
+                       check=True)
         with open(self.path, "wb") as file:
             file.write(bytes(8))
         os.chmod(self.path, 0o644)

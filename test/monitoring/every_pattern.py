@@ -29,4 +29,5 @@ def use_every_pattern(db):
     consuming.await_consumer(db, "echo", unanswerable=1)
     db.sql("SELECT acemq.outbox_sweep('60 s')")
     assert len(db.sql("SELECT acemq.discard('echo.dlq', error_like => '%')")) == 1
-    await_until(lambda: db.value("SELECT bool_and(messages IS NOT DISTINCT FROM 0) FROM acemq.queues"), 60, "queues are counted")
+    await_until(lambda: db.value("SELECT bool_and(messages IS NOT DISTINCT FROM 0) FROM acemq.queues"),
+                60, "queues are counted")

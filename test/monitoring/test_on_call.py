@@ -58,7 +58,8 @@ def test_the_queues_of_256_consumers(db):
     function = handler(db)
     db.sql("SELECT acemq.declare_queue('q' || n, 'classic'), acemq.consumer_create('q' || n, 'q' || n, %s) "
            "FROM generate_series(1, 256) n", (function,))
-    await_queues(db, {f"q{n}{suffix}": (0, int(not suffix)) for n in range(1, 257) for suffix in ("", ".dlq", ".parked")})
+    await_queues(db, {f"q{n}{suffix}": (0, int(not suffix))
+                      for n in range(1, 257) for suffix in ("", ".dlq", ".parked")})
     assert len(queue_metric(db)) == 768
 
 
@@ -76,14 +77,17 @@ def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
 
         def counted():
             db.sql("SELECT acemq.outbox_add('', 'other', '1')")  # wakes the worker
-            return db.sql("SELECT 1 FROM acemq.queues WHERE name = 'q' AND messages = %s AND checked_at > %s", (count, since))
+            return db.sql("SELECT 1 FROM acemq.queues WHERE name = 'q' AND messages = %s AND checked_at > %s",
+                          (count, since))
 
         await_until(counted, WAIT, lambda: str(queues(db)), 0.2)
-        return db.value("""SELECT CASE WHEN NOT ok THEN detail END FROM acemq.doctor() WHERE "check" = 'queue backlog'""")
+        return db.value("""SELECT CASE WHEN NOT ok THEN detail END FROM acemq.doctor()
+                           WHERE "check" = 'queue backlog'""")
 
     with cluster:
         secret = cluster.secret_file("broker-password", broker.password + "\n")
-        with cluster.database("clocked", {"acemq.url": vhost.url(), "acemq.password_file": secret, "acemq.heartbeat": 600}) as db:
+        settings = {"acemq.url": vhost.url(), "acemq.password_file": secret, "acemq.heartbeat": 600}
+        with cluster.database("clocked", settings) as db:
             db.vhost = vhost
             vhost.declare("other")
             consume(db)
@@ -103,14 +107,16 @@ def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
 
 
 def test_find_message_in_the_outbox(db):
-    db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1h'; ALTER DATABASE {db.name} SET acemq.max_attempts = 1")
+    db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1h'; "
+           f"ALTER DATABASE {db.name} SET acemq.max_attempts = 1")
     db.restart_worker()
     with role(db, "operator") as operator:
         on_call.check_find_message(db, operator)
 
 
 def test_find_message_among_the_consumers_keys(db):
-    consume(db, "IF m.id = 'failing' THEN RAISE 'no'; END IF;", max_attempts=2, retry_delay="1 h", retry_delay_max="1 h")
+    consume(db, "IF m.id = 'failing' THEN RAISE 'no'; END IF;", max_attempts=2,
+            retry_delay="1 h", retry_delay_max="1 h")
     consume(db, queue="r", idempotency_scope="")
     long_id = "ü" * 127 + "x"
     consume(db, queue="s", idempotency_scope="s" * 127)

@@ -71,7 +71,8 @@ def test_bad_calls_remove_nothing(db):
     ]:
         assert text in fails(sqlstate, discard, db, **options)
     for sqlstate, arguments in [("22023", ("q", "m1")), ("22004", ("q.dlq", None)), ("22023", ("q.dlq", "")),
-                                ("42809", ("quorum.dlq", "m1")), ("54000", ("q.dlq", "m1", json.dumps("x" * 20_000_000)))]:
+                                ("42809", ("quorum.dlq", "m1")),
+                                ("54000", ("q.dlq", "m1", json.dumps("x" * 20_000_000)))]:
         fails(sqlstate, call, db, "resend", *arguments)
     db.vhost.delete("q")
     fails("AQ005", call, db, "resend", "q.dlq", "m2", "{}")
@@ -82,13 +83,15 @@ def test_resend_moves_one_message(db):
     dead_letters(db, 700)
     publish_numbers(db, [2], "q.dlq")
     assert [call(db, "resend", "q.dlq", id) for id in ("m2", "m650", "m650")] == [True, True, False]
-    assert [(m.properties.message_id, m.body) for m in db.vhost.drain("q")] == [("m2", b'{"n": 2}'), ("m650", b'{"n": 650}')]
+    assert [(m.properties.message_id, m.body) for m in db.vhost.drain("q")] == [
+        ("m2", b'{"n": 2}'), ("m650", b'{"n": 650}')]
     assert numbers(db, "q.dlq") == [n for n in range(1, 701) if n not in (2, 650)] + [2]
 
 
 def test_a_corrected_payload_is_labelled_as_what_it_is(db):
     consume(db)
-    labels = {"application/json; charset=utf-16": "application/json", "application/vnd.a+json": "application/vnd.a+json"}
+    labels = {"application/json; charset=utf-16": "application/json",
+              "application/vnd.a+json": "application/vnd.a+json"}
     mark = db.cluster.log_mark()
     for count, (label, new_label) in enumerate(labels.items(), 1):
         publish(db, gzip.compress(b"{broken"), message_id=label, content_type=label, content_encoding="gzip",
@@ -100,7 +103,8 @@ def test_a_corrected_payload_is_labelled_as_what_it_is(db):
         assert (handled["attempt"], handled["error"], handled["headers"]["tenant"]) == (1, None, "a")
         assert "content_encoding" not in handled["properties"] and "compression" not in handled["headers"]
         assert db.vhost.count("q.parked") == 0
-    assert 'resends message "application/vnd.a+json" of queue "q.parked" with a new payload' in db.cluster.log_since(mark)
+    log = db.cluster.log_since(mark)
+    assert 'resends message "application/vnd.a+json" of queue "q.parked" with a new payload' in log
 
 
 @pytest.mark.parametrize("end", ["pg_cancel_backend", "pg_terminate_backend"])
@@ -145,7 +149,8 @@ def end_while_waiting(db, direction, frame, nth, statement, end):
     pid = session.get_backend_pid()
     with Proxy(db.vhost.broker.port) as proxy, ThreadPoolExecutor() as pool:
         rule = proxy.rule(direction, frame, nth, action="swallow")
-        running = pool.submit(fetch, session, f"SET LOCAL acemq.url = %s; {statement}", (db.vhost.url(port=proxy.port),))
+        running = pool.submit(fetch, session, f"SET LOCAL acemq.url = %s; {statement}",
+                              (db.vhost.url(port=proxy.port),))
         rule.wait(WAIT)
         end(pid)
         assert isinstance(running.exception(WAIT), psycopg2.Error)
