@@ -8,8 +8,8 @@ import psycopg2
 import pytest
 
 from checks import await_until
-from consuming import (WAIT, assert_clean, await_consumer, await_effects, await_lock_wait, call, calls, effects, handler,
-                       publish, publish_all, publish_numbers)
+from consuming import (WAIT, assert_clean, await_consumer, await_effects, await_lock_wait, call, calls, effects,
+                       handler, publish, publish_all, publish_numbers)
 from receiving import eventually, own_server
 
 BAD = "EXISTS (SELECT FROM unnest(messages) WHERE (payload ->> 'n')::int IN ({}))"
@@ -127,8 +127,8 @@ def test_when_every_message_fails_few_calls_are_wasted(db):
 
 def test_order_by_key_holds_through_retries(db):
     db.vhost.declare("q")
-    define(db, batch_handler(db, """IF EXISTS (SELECT FROM unnest(messages)
-                                               WHERE attempt = 1 AND (payload ->> 'n')::int % 97 = 5) THEN RAISE 'not yet'; END IF;"""),
+    code = "ASSERT NOT EXISTS (SELECT FROM unnest(messages) WHERE attempt = 1 AND (payload ->> 'n')::int % 97 = 5);"
+    define(db, batch_handler(db, code),
            ordered_by="payload:key", concurrency=3, max_attempts=2, retry_delay="10 ms", batch_size=30)
     publish_all(db, [({"n": n, "key": n * n % 31}, {"message_id": str(n)}) for n in range(1000)])
     await_consumer(db, acked=1000, retried=11)
@@ -160,7 +160,9 @@ def test_only_the_message_that_ends_the_process_is_parked(db):
 
 def test_a_migration_repeats_the_whole_batch(db):
     db.sql("CREATE TABLE account (amount int)")
-    code = "IF cardinality(messages) > 1 THEN PERFORM pg_advisory_xact_lock(2); INSERT INTO account VALUES ({}); END IF;"
+    code = """IF cardinality(messages) > 1 THEN
+                  PERFORM pg_advisory_xact_lock(2); INSERT INTO account VALUES ({});
+              END IF;"""
     db.sql("SELECT pg_advisory_lock(2)")
     consume_at_once(db, numbered(range(10)), code.format(30))
     await_until(lambda: db.sql("SELECT 1 FROM pg_locks WHERE objid = 2 AND NOT granted"), WAIT)
@@ -178,7 +180,8 @@ def test_a_batch_is_bounded_in_bytes(db):
 
 @pytest.mark.long_only
 def test_the_largest_batch_with_a_bad_message(db):
-    consume_at_once(db, numbered(range(19_000)), f"IF {BAD.format(15_000)} THEN RAISE 'bad'; END IF;", batch_size=10_000)
+    consume_at_once(db, numbered(range(19_000)), f"IF {BAD.format(15_000)} THEN RAISE 'bad'; END IF;",
+                    batch_size=10_000)
     await_consumer(db, acked=19_000, dead_lettered=1, in_flight=0)
     assert len(batches(db)[0]) == 10_000 and handled(db) == [n for n in range(19_000) if n != 15_000]
 
@@ -201,9 +204,9 @@ def test_payloads_and_changing_between_one_and_many(db):
 
 
 @pytest.mark.parametrize("function, options, sqlstate", [
-    ("many", {"batch_size": 0}, "22023"), ("many", {"batch_size": 10_001}, "22023"), ("one", {"batch_size": 5}, "22023"),
-    ("many", {"mode": "serve"}, "42P13"), ("many", {"mode": "step"}, "42P13"), ("acks", {}, "42P13"),
-    ("bodies", {}, "42P13")])
+    ("many", {"batch_size": 0}, "22023"), ("many", {"batch_size": 10_001}, "22023"),
+    ("one", {"batch_size": 5}, "22023"), ("many", {"mode": "serve"}, "42P13"), ("many", {"mode": "step"}, "42P13"),
+    ("acks", {}, "42P13"), ("bodies", {}, "42P13")])
 def test_a_wrong_definition_is_refused(db, function, options, sqlstate):
     db.sql("""CREATE FUNCTION many(jsonb[]) RETURNS void LANGUAGE sql AS '';
                    CREATE FUNCTION one(jsonb) RETURNS void LANGUAGE sql AS '';
@@ -218,12 +221,14 @@ def test_a_wrong_definition_is_refused(db, function, options, sqlstate):
 def test_a_batch_that_ends_the_server_comes_back_one_by_one(broker):
     with own_server(broker, fsync="off") as db:
         consume_at_once(db, numbered(range(20)),
-                        f"IF {BAD.format(7)} THEN PERFORM set_config('application_name', 'x' || cardinality(messages), true),"
-                        " pg_sleep(99); END IF;", timeout="2 min")
+                        f"IF {BAD.format(7)} THEN PERFORM"
+                        " set_config('application_name', 'x' || cardinality(messages), true), pg_sleep(99); END IF;",
+                        timeout="2 min")
         pid, sizes = None, []
         for _ in range(6):
-            pid, size = eventually(lambda: db.sql("SELECT pid, application_name FROM pg_stat_activity"
-                                                  " WHERE wait_event = 'PgSleep' AND pid IS DISTINCT FROM %s", (pid,)))[0]
+            pid, size = eventually(lambda: db.sql(
+                "SELECT pid, application_name FROM pg_stat_activity"
+                " WHERE wait_event = 'PgSleep' AND pid IS DISTINCT FROM %s", (pid,)))[0]
             sizes.append(size)
             os.kill(pid, signal.SIGKILL)
         assert sizes == ["x20"] + 5 * ["x1"]
