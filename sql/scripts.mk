@@ -19,18 +19,19 @@ $(INSTALL_SQL): sql/script/install_begin.sql $(foreach release,$(RELEASES),$(cal
 		$(call files,extension) $(call files,common) sql/script/install_end.sql
 	cat $^ > $@
 
-$(UPDATE_SQL): sql/script/update_begin.sql $(call extension_migrations,$(EXTVERSION)) \
-		$(call files,extension) $(call files,common) sql/script/update_end.sql
-	cat $^ > $@
+$(UPDATE_SQL): $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
+	{ cat sql/script/update_begin.sql && \
+	  echo 'DO $$$$ DECLARE is_upgrade constant boolean := true; BEGIN' && cat sql/script/lock.sql && echo 'END $$$$;' && \
+	  cat $(call extension_migrations,$(EXTVERSION)) $(call files,extension) $(call files,common) sql/script/update_end.sql; } > $@
 
 # Drivers that do not know dollar quotes take ?, :name and ${name} for placeholders, even in strings and comments.
 $(PLAIN_SQL): sql/stubs.awk $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
-	{ sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_begin.sql && \
+	{ sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_begin.sql && cat sql/script/lock.sql && \
 	  $(foreach release,$(RELEASES), \
 	      echo "IF installed_release < string_to_array('$(release)', '.')::integer[] THEN" && \
 	      cat /dev/null $(call plain_migrations,$(release)) && echo "END IF;" &&) \
 	  awk -f sql/stubs.awk $(call files,plain) $(call files,extension) && \
-	  cat $(call files,plain) $(call files,common) sql/script/plain_end.sql; } > $@
+	  cat $(call files,plain) $(call files,common) && sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_end.sql; } > $@
 	@! grep -nE '[?]|(^|[^:[:alnum:]_]):[[:alnum:]_]|[$$][{]' $@ || \
 	  { echo "$@: a driver would take these for placeholders; for ? use jsonb_exists() or {0,1}" >&2; exit 1; }
 

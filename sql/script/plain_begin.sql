@@ -8,6 +8,7 @@ DECLARE
         pg_catalog.current_setting('search_path'), pg_catalog.current_setting('check_function_bodies'),
         pg_catalog.current_setting('client_min_messages')];
     installed_release integer[] := '{0}';
+    is_upgrade boolean;
     old_objects pg_catalog.text[] := '{}';
     command pg_catalog.text;
 BEGIN
@@ -55,10 +56,5 @@ IF installed_release > string_to_array('@VERSION@', '.')::integer[] THEN
     RAISE object_not_in_prerequisite_state USING HINT = 'Use the script of that version or a later one.',
         MESSAGE = format('acemq %s is installed, and this script is of @VERSION@', array_to_string(installed_release, '.'));
 END IF;
-
-COMMENT ON SCHEMA acemq IS 'acemq: transactional messaging with RabbitMQ';
-
--- A view, so that a schema-only dump has it and no TRUNCATE loses it.
-CREATE OR REPLACE VIEW acemq.installation AS SELECT text '@VERSION@' AS version;
-COMMENT ON VIEW acemq.installation IS 'the version of the plain SQL install';
+is_upgrade := installed_release < string_to_array('@VERSION@', '.')::integer[];
 

@@ -1,3 +1,9 @@
+COMMENT ON SCHEMA acemq IS 'acemq: transactional messaging with RabbitMQ';
+
+-- A view, so that a schema-only dump has it and no TRUNCATE loses it.
+CREATE OR REPLACE VIEW acemq.installation AS SELECT text '@VERSION@' AS version;
+COMMENT ON VIEW acemq.installation IS 'the version of the plain SQL install';
+
 -- New objects are closed by default: this revokes what PUBLIC has and what ALTER DEFAULT PRIVILEGES has granted.
 FOR command IN
     SELECT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, name, grantee)
