@@ -276,6 +276,9 @@ extern const AvroType *avro_resolve_type(const AvroType *source, const AvroType 
 extern const AvroMember *avro_resolve_symbol(const AvroMember *symbol, const AvroType *reader);
 extern const AvroMember **avro_resolve_fields(const AvroType *writer, const AvroType *reader, List **missing);
 
+/* ambiguity.c */
+extern char *avro_ambiguity(const AvroType *writer, const AvroType *reader);
+
 /* encode.c */
 extern void avro_encode_default(const AvroMember *field, const AvroPath *path, bool strict, int max_size,
                                 StringInfo out);

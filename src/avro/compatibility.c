@@ -144,8 +144,11 @@ static void
 check(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path)
 {
 	int branches = writer->kind == AVRO_UNION ? writer->count : 1;
+	const char *ambiguity = reader->kind == AVRO_UNION ? avro_ambiguity(writer, reader) : NULL;
 
 	check_stack_depth();
+	if (ambiguity != NULL)
+		report(checker, path, ambiguity);
 	for (int i = 0; i < branches && list_length(checker->problems) < MAX_PROBLEMS; i++)
 	{
 		const AvroType *source = writer->kind == AVRO_UNION ? writer->members[i].type : writer;

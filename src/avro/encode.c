@@ -239,6 +239,8 @@ check_decimal_default(const Encoder *encoder, const AvroType *type, AvroBytes by
 	if (encoder->mode.strict && resembles_text(bytes))
 		avro_error(AVRO_BAD_DECIMAL, path,
 		           psprintf("it looks like text, but its characters would be read as the bytes of %s", type->label));
+	if (encoder->mode.strict && bytes.len == 0)
+		avro_error(AVRO_BAD_DECIMAL, path, psprintf("it is empty, which other readers refuse for %s", type->label));
 	if (type->logical != AVRO_DECIMAL)
 		return;
 	number = avro_decimal_to_numeric(type, bytes);
@@ -276,6 +278,10 @@ encode_scalar(Encoder *encoder, const AvroType *type, const JsonbValue *value, c
 				return false;
 			if (mode.is_default && !mode.trial && avro_is_decimal(type))
 				check_decimal_default(encoder, type, *bytes, path);
+
+			/* The default "" means zero, but other readers need at least one byte. */
+			if (type->logical == AVRO_DECIMAL && type->kind == AVRO_BYTES && bytes->len == 0)
+				*bytes = (AvroBytes){"\0", 1};
 			if (type->kind != AVRO_FIXED)
 				write_long(encoder, bytes->len);
 			appendBinaryStringInfo(encoder->out, bytes->data, bytes->len);

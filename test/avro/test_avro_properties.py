@@ -256,3 +256,39 @@ def test_a_reader_that_a_level_accepts_gets_the_value(database, long_run):
             except (AssertionError, ValueError) as error:
                 raise AssertionError(f"seed {seed}: {definition(writer)} read as {definition(reader)}") from error
     assert min(seen[outcome] for outcome in ("refused", "backward", "forward")) >= 20, seen
+
+
+def test_a_change_that_a_level_accepts_keeps_the_record_of_a_value(database, long_run):
+    """A payload of one version, or a producer's value without "@type", is the same record in the other, or fails."""
+    seen = collections.Counter()
+    for seed in range(5000 if long_run else 400):
+        model = Model(seed)
+        types = model.random.choice([NUMBERS[:1], NUMBERS, SCALARS])
+        model.scalar = lambda: model.random.choice(types)
+        old = [model.record(0) for _ in range(model.random.randint(2, 3))]
+        new = model.changed(old)
+        for record in new:
+            if isinstance(record, Record) and model.random.random() < 0.3:
+                record.fields.append(model.field("added", 0))
+        if model.random.random() < 0.2:
+            new.insert(model.random.randint(0, len(new)), model.record(0))
+        first = Schema(database, definition(old))
+        if first.check(definition(new), model.random.choice(["backward", "forward"])):
+            seen["refused"] += 1
+            continue
+        versions = [(old, first), (new, Schema(database, definition(new)))]
+        for (source, writing), (target, other) in (versions, versions[::-1]):
+            for sent in (model.value(source) for _ in range(3)):
+                if not isinstance(sent.type, Record):
+                    continue
+                payload = writing.decode(writing.encode(as_json(sent, named=True)))
+                optional = {field.name for field in sent.type.fields if default_of_field(field)} | {"@type"}
+                for value in (payload, {key: item for key, item in payload.items() if key not in optional}):
+                    record = source[writing.encode(value)[0] // 2]
+                    try:
+                        again = target[other.encode(value)[0] // 2]
+                    except psycopg2.errors.InvalidParameterValue:
+                        continue
+                    assert again.identity == record.identity, (seed, value, definition(old), definition(new))
+                    seen["kept"] += 1
+    assert min(seen["refused"], seen["kept"]) >= 50, seen

@@ -72,6 +72,42 @@ def test_the_key_that_names_a_record(database):
     assert Schema(database, CANCELLED).decode(b"\x0e", events) == {"@type": "shop.Cancelled", "id": 7}
 
 
+def event(name, **more):
+    return record(f"shop.{name}", **{"id": "long"} | more)
+
+
+def kind(symbol):
+    return {"type": "enum", "name": symbol, "symbols": [symbol]}
+
+
+EUR = ("string", "EUR")
+
+
+@pytest.mark.parametrize("old, new", [
+    ([PLACED, CANCELLED], [event("Placed", cur=EUR), CANCELLED]), ([PLACED, CANCELLED], [CANCELLED, PLACED]),
+    ([PLACED, event("Cancelled", cur=EUR)], [event("Placed", cur=EUR), event("Cancelled", cur=EUR)]),
+    ([event("Placed", id="int"), CANCELLED], [PLACED, CANCELLED]), (CANCELLED, [PLACED, CANCELLED]),
+    ([event("Placed", cur=EUR)], [event("Placed", cur=EUR), CANCELLED])])
+def test_a_value_cannot_become_another_record(database, old, new):
+    with raises("AQ009", "could be taken for"):
+        Schema(database, new, at_level(database, old, "backward").subject)
+    with raises("AQ009", "could be taken for"):
+        Schema(database, old, at_level(database, new, "forward").subject)
+
+
+@pytest.mark.parametrize("old, new", [
+    ([PLACED, CANCELLED], [PLACED, CANCELLED, event("Shipped")]),
+    ([PLACED, CANCELLED], [PLACED, event("Cancelled", cur=EUR)]),
+    ([PLACED, CANCELLED], [event("Placed", cur=EUR), event("Cancelled", cur=EUR)]),
+    ([event("Placed", cur=EUR), CANCELLED], [event("Placed", cur=EUR, tax=EUR), CANCELLED]),
+    ([event("Placed", total="int"), CANCELLED], [CANCELLED, event("Placed", total="int", cur=EUR)]),
+    ([event("A", k=kind("X")), event("B", k=kind("Y"))], [event("B", k=kind("Y"), cur=EUR), event("A", k=kind("X"))]),
+    ([event("A", o=PLACED), event("B", o="Placed")], [event("A", o=event("Placed", cur=EUR)), event("B", o="Placed")]),
+    ([event("A", o=["null", "A"]), event("B", o="null")], [event("A", o=["null", "A"]), event("B", o="null"), "int"])])
+def test_changes_that_keep_the_record(database, old, new):
+    assert Schema(database, old).check(new, "backward") == []
+
+
 @pytest.mark.parametrize("old, new", [
     ("string", DECIMAL), ("bytes", DECIMAL), (UUID, DECIMAL), (DECIMAL, BIG_DECIMAL), ("string", BIG_DECIMAL),
     (DECIMAL, DECIMAL | {"scale": 3}), (DECIMAL, DECIMAL | {"precision": 1001}),
@@ -120,13 +156,17 @@ def test_without_a_level_the_body_stays_readable_but_is_not_misread(database, ol
     (DECIMAL, "0.00", "looks like text"), (DECIMAL, "AA==", "looks like text"), (DECIMAL, "0", "looks like text"),
     (DECIMAL, "\\u0000", "looks like text"), (["null", DECIMAL], "0.00", "looks like text"),
     ([DECIMAL, "string"], "0.00", "looks like text"), (array(DECIMAL), ["-1"], "looks like text"),
-    (DECIMAL, 0, "not the bytes"), (FIXED_DECIMAL, "0.00", "not the bytes"),
+    (DECIMAL, "", "it is empty"), (DECIMAL, 0, "not the bytes"), (FIXED_DECIMAL, "0.00", "not the bytes"),
     (DECIMAL, "\x02\x54\x0b\xe4\x00", "beyond the precision")], ids=str)
 def test_a_decimals_default_must_be_bytes(database, kind, default, problem):
     subject = at_level(database, record(), "full").subject
     with raises("AQ009", problem) as caught:
         Schema(database, record(price=(kind, default)), subject)
     assert r'"\u0000" is zero' in caught.value.diag.message_hint
+
+
+def test_an_empty_default_without_a_level_is_sent_as_one_zero_byte(database):
+    assert Schema(database, record(price=(DECIMAL, ""))).encode({}) == b"\x02\x00"
 
 
 def test_a_bad_default_that_was_registered_without_a_level(database):
