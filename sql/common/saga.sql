@@ -31,18 +31,27 @@ RETURNS acemq.sagas LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catal
 DECLARE
     deadline constant timestamptz := clock_timestamp() + coalesce(timeout, '30 s');
     pause interval := '2 ms';
+    own_xid constant xid8 := pg_current_xact_id_if_assigned();
+    held boolean;
     run acemq.sagas;
 BEGIN
+    -- The run cannot go on while this transaction has locked or written its row.  A visible row whose writer is still
+    -- in progress is ours; the id of a subtransaction follows own_xid closely, but that of a frozen row can be anything.
+    SELECT r.xmax = own_xid::xid
+           OR CASE WHEN later < 1000000 THEN pg_xact_status((own_xid::text::bigint + later)::text::xid8) = 'in progress' END
+    INTO held
+    FROM acemq.saga_run r, LATERAL (SELECT (r.xmin::text::bigint - own_xid::text::bigint) & 4294967295) x (later)
+    WHERE r.id = saga_wait.id;
     LOOP
         SELECT * INTO run FROM acemq.sagas s WHERE s.id = saga_wait.id;
         IF NOT FOUND THEN
             PERFORM acemq._saga_run_missing(id);
         ELSIF run.finished_at IS NOT NULL THEN
             RETURN run;
-        ELSIF run.started_at = now() AND pg_current_xact_id_if_assigned() IS NOT NULL
-              OR current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        ELSIF held OR current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
             RAISE active_sql_transaction USING MESSAGE = 'this transaction cannot see the saga run finish',
-                HINT = 'Commit acemq.saga_start() first, and wait at isolation level READ COMMITTED.';
+                HINT = 'Commit acemq.saga_start(), saga_signal(), saga_cancel() or saga_retry() first, '
+                       'and wait at isolation level READ COMMITTED.';
         ELSIF clock_timestamp() >= deadline THEN
             RAISE SQLSTATE 'AQ007' USING MESSAGE = format('saga run "%s" did not finish in time', id),
                 DETAIL = format('It is %s step "%s".', run.state, run.step),

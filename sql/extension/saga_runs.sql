@@ -97,6 +97,8 @@ BEGIN
         r.finished_at := NULL;
         PERFORM acemq._saga_advance(r, locked.steps, locked.queue);
     ELSIF r.finished_at IS NULL THEN
+        -- Written, so that saga_wait() can tell that this transaction holds the run, even from a subtransaction.
+        UPDATE acemq.saga_run t SET state = t.state WHERE t.id = r.id;
         PERFORM acemq._saga_withdraw(r, will_repeat => true);
         PERFORM acemq._saga_send(r, locked.steps, locked.queue);
     END IF;

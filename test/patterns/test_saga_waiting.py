@@ -56,6 +56,28 @@ def test_a_signal_takes_effect_with_its_transaction(db):
     await_empty_outbox(db)
 
 
+def test_waiting_in_the_transaction_that_changed_the_run_fails_at_once(db):
+    define(db, local(db, "a"), APPROVAL, {"name": "later", "wait": "later"}, local(db, "b"))
+    run = start(db)
+    await_step(db, run, "approval")
+    changes = ["saga_signal(%(run)s, 'approved')", "saga_signal(%(run)s, 'later')", "saga_cancel(%(run)s)",
+               "saga_retry(%(run)s)"]
+    cases = [(form.format(change), "25001") for change in changes
+             for form in ("SELECT acemq.{}", "SAVEPOINT s; SELECT acemq.{}; RELEASE s")]
+    cases += [("SAVEPOINT s; SELECT acemq.saga_cancel(%(run)s); ROLLBACK TO s", "AQ007"),
+              ("SELECT acemq.saga_start('s', '{}')", "AQ007")]
+    for before, code in cases:
+        with pytest.raises(psycopg2.Error) as caught, db.connect() as connection:
+            fetch(connection, before + "; SELECT acemq.saga_wait(%(run)s, '50 ms')", {"run": run})
+        assert caught.value.pgcode == code, before
+
+
+def test_a_time_without_a_unit_is_in_seconds(db):
+    define(db, {"name": "nap", "sleep": 5}, APPROVAL | {"timeout": 60000})
+    steps = db.value("SELECT steps FROM acemq.saga")
+    assert (steps[0]["sleep_ms"], steps[1]["timeout_ms"]) == (5000, 60_000_000)
+
+
 def test_early_signals_are_kept_and_merged_at_their_steps(db):
     define(db, APPROVAL, local(db, "a"), *({"name": name, "wait": name} for name in "xyz"))
     run = start(db, a="SELECT acemq.saga_signal(id, 'z') FROM acemq.sagas")
