@@ -15,7 +15,8 @@ BEGIN
                               THEN format('spans dropped: %s, the last at %s', f.spans_dropped, f.spans_dropped_at) END), ''),
         format('spans exported: %s, dropped: %s', f.spans_exported, f.spans_dropped),
         CASE WHEN f.exporter_pid = 0 THEN 'It should start within seconds; if it does not, raise max_worker_processes.'
-             WHEN f.export_error IS NULL THEN 'Messages are not affected.  If the collector cannot keep up, sample fewer traces.'
+             WHEN f.export_error IS NULL THEN 'Messages are not affected.  If the collector was down or refused spans, this '
+                  'clears a minute after the last drop.  If drops continue, see the server log, or sample fewer traces.'
              ELSE 'Messages are not affected.  Check the collector, acemq.otlp_headers_file, and that acemq.otlp_endpoint '
                   'names the port for OTLP/HTTP, usually 4318.' END);
 END

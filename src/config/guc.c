@@ -166,6 +166,23 @@ check_claim_directory(char **newval, void **extra, GucSource source)
 	return false;
 }
 
+/* Is the host at the start of this text followed by a port from 1 to 65535, or by none? */
+static bool
+has_valid_port(const char *host)
+{
+	const char *rest = host[0] == '[' ? strchr(host, ']') : host;
+	char *end;
+	long port;
+
+	if (rest == NULL)
+		return false;
+	rest += strcspn(rest, ":/");
+	if (rest[0] != ':')
+		return true;
+	port = strtol(rest + 1, &end, 10);
+	return rest[1] != '+' && port >= 1 && port <= PG_UINT16_MAX && (*end == '\0' || *end == '/');
+}
+
 /* The default error message would repeat the value, and with it a password. */
 static bool
 check_otlp_endpoint(char **newval, void **extra, GucSource source)
@@ -175,10 +192,12 @@ check_otlp_endpoint(char **newval, void **extra, GucSource source)
 
 	if (pg_strncasecmp(url, "http://", 7) == 0 || pg_strncasecmp(url, "https://", 8) == 0)
 		host = strchr(url, '/') + 2;
-	if (url[0] == '\0' || (host != NULL && strcspn(host, "/:") > 0 && strpbrk(host, "@?# \t\r\n") == NULL))
+	if (url[0] == '\0' ||
+	    (host != NULL && strcspn(host, "/:") > 0 && strpbrk(host, "@?# \t\r\n") == NULL && has_valid_port(host)))
 		return true;
 	GUC_check_errmsg("invalid value for parameter \"acemq.otlp_endpoint\"");
-	GUC_check_errdetail("It must be an http:// or https:// URL without a user, a query or white space.");
+	GUC_check_errdetail("It must be an http:// or https:// URL without a user, a query or white space. "
+	                    "A port must be a number from 1 to 65535.");
 	GUC_check_errhint("For example: http://collector:4318. Put credentials into \"acemq.otlp_headers_file\".");
 	return false;
 }

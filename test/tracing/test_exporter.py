@@ -92,6 +92,11 @@ def test_answers_of_the_collector(db, collector):
     await_counted(db, before, 1, 2)
     assert len(collector.requests) == 5
 
+    send(db)
+    await_counted(db, before, 2, 2)
+    hint = "SELECT hint FROM acemq.doctor() WHERE \"check\" = 'span export'"
+    await_until(lambda: "was down or refused spans" in db.value(hint), WAIT)
+
 
 def test_spans_wait_for_a_corrected_endpoint_and_a_new_exporter(db):
     with socket.socket() as unused, Collector() as collector:
@@ -144,7 +149,8 @@ def test_an_untrusted_certificate_is_refused(db, tmp_path):
 
 
 def test_the_settings_are_checked(db):
-    for url in ("127.0.0.1:4318", "http://", "grpc://127.0.0.1", "http://me:s3cret@127.0.0.1", "http://127.0.0.1 "):
+    for url in ("127.0.0.1:4318", "http://", "grpc://127.0.0.1", "http://me:s3cret@127.0.0.1", "http://127.0.0.1 ",
+                "http://127.0.0.1:37719x", "http://127.0.0.1:99999", "http://127.0.0.1:0/", "http://[::1]:x"):
         with pytest.raises(psycopg2.errors.InvalidParameterValue) as refused:
             db.cluster.configure(acemq__otlp_endpoint=url)
         assert "s3cret" not in str(refused.value)
