@@ -236,7 +236,7 @@ class Link:
         self.proxy = proxy
         self.worker = worker
         self.broker = broker
-        self.who = None  # "relay" or "scheduler", once it has said so
+        self.who = None  # "relay", "scheduler" or "queue depths", once it has said so
         self.alive = True
         self.frames = collections.Counter()  # by direction and name
         self.to_broker = Pipe(self, "to_broker", worker, broker)
@@ -261,7 +261,8 @@ class Link:
     def note(self, pipe, frame):
         self.frames[pipe.direction, frame.name] += 1
         if frame.name == "connection.start-ok":
-            self.who = next((who for who in ("relay", "scheduler") if b"acemq " + who.encode() in frame.data), None)
+            self.who = next((who for who in ("relay", "scheduler", "queue depths")
+                             if b"acemq " + who.encode() in frame.data), None)
 
     def act(self, pipe, rule):
         if rule.action == "cut":
@@ -356,6 +357,8 @@ class Proxy:
         """The port is closed; connections go on."""
         with self.command():
             if self._listener is not None:
+                # After close() alone it would listen until the thread's select() returns.
+                self._listener.shutdown(socket.SHUT_RDWR)
                 self._listener.close()
                 self._listener = None
 

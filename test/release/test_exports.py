@@ -2,7 +2,8 @@
 
 import subprocess
 
-ENTRY_POINTS = {"_PG_init", "Pg_magic_func", "acemq_launcher_main", "acemq_worker_main", "acemq_handler_main"}
+ENTRY_POINTS = {"_PG_init", "Pg_magic_func", "acemq_launcher_main", "acemq_worker_main", "acemq_handler_main",
+                "acemq_exporter_main"}
 
 
 def test_only_what_the_server_looks_up_is_exported(server):

@@ -20,7 +20,9 @@ ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FRO
 
 @pytest.fixture(scope="module")
 def old_program():
-    source = subprocess.run(["git", "-C", HERE.parents[1], "archive", OLD_COMMIT], capture_output=True)
+    checkout = os.environ.get("ACEMQ_CHECKOUT", HERE.parents[1])  # dev/test runs from a copy without the history
+    source = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "archive", OLD_COMMIT],
+                            capture_output=True)
     if source.returncode != 0:
         pytest.skip(f"the source of {OLD_VERSION} is only in the project's git history")
     tree = processes.new_dir("old-relay")

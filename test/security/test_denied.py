@@ -76,7 +76,8 @@ def test_every_function(shop, role):
 @pytest.mark.parametrize("role", ROLES)
 def test_every_relation(shop, role):
     """Read, written, emptied, locked, commented, given an index, a trigger, a rule: only what the duty says."""
-    readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas"},
+    readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas",
+                             "outbox_sent", "queues"},
                 "consumer": {"consumers", "sagas"}, "topology": {"topology"}, "owner_of_the_database": {"outbox_id_seq"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",

@@ -154,8 +154,8 @@ def test_everything_is_declared_again_after_an_outage(db, broker):
         db.restart_worker(60)
         db.sql(SHOP)
         db.sql(WAIT)
-        # The applier's connection closes; those of relay and scheduler stay.
-        await_until(lambda: sorted(str(link.who) for link in proxy.links) == ["relay", "scheduler"], 30)
+        # The applier's connection closes; the others stay.
+        await_until(lambda: sorted(str(link.who) for link in proxy.links) == ["queue depths", "relay", "scheduler"], 30)
         proxy.shut()
         proxy.end_links()
         db.await_state("disconnected", timeout=60)
