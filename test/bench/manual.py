@@ -33,6 +33,7 @@ ROWS = {
     "`request`, round trip, p50": ("request", "round trip"),
     "`replay`": ("request", "replay"),
     "Local saga steps": ("saga", "local steps"),
+    "Local saga steps, beside 100,000 sleeping runs": ("saga", "beside"),
     "`avro_decode`, 20 fields": ("avro", "decode 20 fields"),
     "Avro consumer": ("avro", "consumer"),
     "Consumer with spans, 1 % sampled": ("tracing", "1 %"),
