@@ -12,6 +12,8 @@
 #include "utils/memutils.h"
 
 #include <malloc.h>
+#include <sanitizer/allocator_interface.h>
+#include <sanitizer/asan_interface.h>
 #include <signal.h>
 
 PG_MODULE_MAGIC;
@@ -52,6 +54,18 @@ void *
 __wrap_repalloc_huge(void *old, Size size)
 {
 	return memcpy(__wrap_palloc(size), old, malloc_usable_size(old));
+}
+
+extern void __real_pfree(void *pointer);
+
+/* The codec also frees what the server allocated.  Its own memory is only poisoned, and freed after the input. */
+void
+__wrap_pfree(void *pointer)
+{
+	if (__sanitizer_get_ownership(pointer))
+		ASAN_POISON_MEMORY_REGION(pointer, malloc_usable_size(pointer));
+	else
+		__real_pfree(pointer);
 }
 
 size_t
