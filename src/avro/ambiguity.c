@@ -23,18 +23,6 @@ typedef struct Rivals
 	const AvroType *rival;
 } Rivals;
 
-static int
-branch_count(const AvroType *type)
-{
-	return type->kind == AVRO_UNION ? type->count : 1;
-}
-
-static const AvroType *
-branch_at(const AvroType *type, int index)
-{
-	return type->kind == AVRO_UNION ? type->members[index].type : type;
-}
-
 /* The JSON types that a type takes, as bits of the AvroKind that stands for each. */
 static uint32
 json_types(const AvroType *type)
@@ -183,47 +171,47 @@ is_unchanged(const AvroType *record, const AvroType *model, Rivals rivals)
 static bool
 can_become(const AvroType *writer, int own, int source, const AvroType *reader, int target, int other)
 {
-	Rivals rivals = {branch_at(writer, own), branch_at(reader, other)};
+	Rivals rivals = {avro_branch(writer, own), avro_branch(reader, other)};
 
 	if (other == target || rivals.rival->kind != AVRO_RECORD || !may_overlap(rivals.record, rivals.rival, 0))
 		return false;
-	if (target < other && always_wins(branch_at(reader, target), rivals.rival, rivals))
+	if (target < other && always_wins(avro_branch(reader, target), rivals.rival, rivals))
 		return false;
 	if (source < 0)
 		return true;
-	if (source < own && always_wins(branch_at(writer, source), rivals.record, rivals))
+	if (source < own && always_wins(avro_branch(writer, source), rivals.record, rivals))
 		return false;
-	return (own < source) != (target < other) || !is_unchanged(branch_at(reader, target), rivals.record, rivals) ||
-	       !is_unchanged(branch_at(writer, source), rivals.rival, rivals);
+	return (own < source) != (target < other) || !is_unchanged(avro_branch(reader, target), rivals.record, rivals) ||
+	       !is_unchanged(avro_branch(writer, source), rivals.rival, rivals);
 }
 
 /* How the reader, a union, could take an object without AVRO_TYPE_KEY for another record than the writer; or NULL. */
 char *
 avro_ambiguity(const AvroType *writer, const AvroType *reader)
 {
-	int *targets = palloc((branch_count(writer) + reader->count) * sizeof(int));
-	int *sources = targets + branch_count(writer);
+	int *targets = palloc((avro_branch_count(writer) + reader->count) * sizeof(int));
+	int *sources = targets + avro_branch_count(writer);
 	char *problem = NULL;
 
-	memset(targets, -1, (branch_count(writer) + reader->count) * sizeof(int));
-	for (int i = 0; i < branch_count(writer); i++)
+	memset(targets, -1, (avro_branch_count(writer) + reader->count) * sizeof(int));
+	for (int i = 0; i < avro_branch_count(writer); i++)
 	{
-		const AvroType *record = branch_at(writer, i);
+		const AvroType *record = avro_branch(writer, i);
 		const AvroType *target = record->kind == AVRO_RECORD ? avro_resolve_type(record, writer, reader) : NULL;
 
 		CHECK_FOR_INTERRUPTS();
 		for (int j = 0; target != NULL && j < reader->count; j++)
-			if (branch_at(reader, j) == target)
+			if (avro_branch(reader, j) == target)
 			{
 				targets[i] = j;
 				sources[j] = i;
 			}
 	}
-	for (int i = 0; i < branch_count(writer); i++)
+	for (int i = 0; i < avro_branch_count(writer); i++)
 		for (int j = 0; problem == NULL && targets[i] >= 0 && j < reader->count; j++)
 			if (can_become(writer, i, sources[j], reader, targets[i], j))
 				problem = psprintf("without \"" AVRO_TYPE_KEY "\", a value of %s could be taken for %s",
-				                   branch_at(writer, i)->full_name, branch_at(reader, j)->full_name);
+				                   avro_branch(writer, i)->full_name, avro_branch(reader, j)->full_name);
 	pfree(targets);
 	return problem;
 }

@@ -125,6 +125,19 @@ typedef union AvroFloat
 	uint64 bits8;
 } AvroFloat;
 
+/* A type that is no union counts as its own only branch. */
+static inline int
+avro_branch_count(const AvroType *type)
+{
+	return type->kind == AVRO_UNION ? type->count : 1;
+}
+
+static inline const AvroType *
+avro_branch(const AvroType *type, int index)
+{
+	return type->kind == AVRO_UNION ? type->members[index].type : type;
+}
+
 static inline uint64
 avro_get_little_endian(const char *bytes, int len)
 {

@@ -143,7 +143,7 @@ check_resolved(Checker *checker, const AvroType *source, const AvroType *target,
 static void
 check(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path)
 {
-	int branches = writer->kind == AVRO_UNION ? writer->count : 1;
+	int branches = avro_branch_count(writer);
 	const char *ambiguity = reader->kind == AVRO_UNION ? avro_ambiguity(writer, reader) : NULL;
 
 	check_stack_depth();
@@ -151,7 +151,7 @@ check(Checker *checker, const AvroType *writer, const AvroType *reader, const Av
 		report(checker, path, ambiguity);
 	for (int i = 0; i < branches && list_length(checker->problems) < MAX_PROBLEMS; i++)
 	{
-		const AvroType *source = writer->kind == AVRO_UNION ? writer->members[i].type : writer;
+		const AvroType *source = avro_branch(writer, i);
 		const AvroType *target = avro_resolve_type(source, writer, reader);
 
 		CHECK_FOR_INTERRUPTS();

@@ -104,13 +104,13 @@ misreads(const AvroType *source, const AvroType *target)
 const AvroType *
 avro_resolve_type(const AvroType *source, const AvroType *writer, const AvroType *reader)
 {
-	int branches = reader->kind == AVRO_UNION ? reader->count : 1;
+	int branches = avro_branch_count(reader);
 	const AvroType *target = NULL;
 	Match best = MATCH_NONE;
 
 	for (int i = 0; i < branches; i++)
 	{
-		const AvroType *branch = reader->kind == AVRO_UNION ? reader->members[i].type : reader;
+		const AvroType *branch = avro_branch(reader, i);
 		Match quality = match(source, writer, branch);
 
 		if (quality > best)
