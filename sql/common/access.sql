@@ -15,9 +15,10 @@ AS $$
 
         ('consumer', 'EXECUTE', 'consumer_create', '{
             consumer_create, consumer_define, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
-            _consumer_stats, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
+            _consumer_stats, _consume_report, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
             accept, retry, postpone, reject, park, make_message, version}'),
         ('consumer', 'SELECT', NULL, '{consumers, sagas}'),
+        ('consumer', 'INSERT', NULL, '{_consumer_call}'),
 
         ('topology', 'EXECUTE', 'declare_exchange', '{
             declare_exchange, declare_queue, declare_stream, declare_pipeline,
@@ -40,13 +41,14 @@ AS $$
             outbox_claim, outbox_mark_published, outbox_mark_failed,
             _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
             idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
-            consumer_pause, consumer_resume, _consumer_stats, queue_info, peek, replay, slip,
+            consumer_pause, consumer_resume, _consumer_stats, _consume_report, queue_info, peek, replay, slip,
             discard, resend, find_message, _queue_depths, _relay_queues, _relay_queues_checked,
             saga_wait, saga_cancel, saga_retry, saga_purge,
             doctor, diagram, definitions, _status, _metrics, version}'),
         ('operator', 'SELECT', NULL, '{
             queues, outbox_sent,
             outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
+        ('operator', 'INSERT', NULL, '{_consumer_call}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{
             test_messages, test_reset, accept, retry, postpone, reject, park, make_message, version}'),

@@ -1,35 +1,5 @@
 -- Stream readers: their positions, and consumer_seek().
 
-CREATE OR REPLACE FUNCTION acemq._stream_offset(given text) RETURNS text
-    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    result text := lower(btrim(given, E' \t\r\n') COLLATE "C");
-BEGIN
-    IF result ~ '^(first|last|next|[0-9]{1,18})$' THEN
-        RETURN result;
-    END IF;
-    BEGIN
-        result := CASE WHEN given::timestamptz BETWEEN 'epoch' AND '9999-01-01'
-                       THEN to_jsonb(given::timestamptz) #>> '{}' END;
-    EXCEPTION WHEN data_exception THEN
-        result := NULL;
-    END;
-    PERFORM acemq._consumer_require(result IS NOT NULL, 'stream_offset', given,
-                                    'Use first, last, next, an offset such as 4211, or a timestamp from 1970 on.');
-    RETURN result;
-END
-$$;
-COMMENT ON FUNCTION acemq._stream_offset IS 'internal: checks a stream_offset and makes it independent of the session';
-
-CREATE OR REPLACE FUNCTION acemq._stream_start(stream_offset text) RETURNS text
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-    SELECT CASE WHEN stream_offset LIKE '%:%' THEN '@' || floor(extract(epoch FROM stream_offset::timestamptz))
-                ELSE stream_offset END
-$$;
-COMMENT ON FUNCTION acemq._stream_start IS 'internal: a checked stream_offset as acemq.consumer_position.start';
-
 CREATE OR REPLACE FUNCTION acemq._stream_reader_changed() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

@@ -126,23 +126,16 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._find IS 'internal: counts the rows of a query as the tables'' owner, without waiting for a lock';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_stats() RETURNS TABLE (
-    id uuid, state text, problem text, last_error text, last_error_at timestamptz, in_flight bigint, acked bigint,
-    duplicates bigint, unkeyed bigint, retried bigint, rejected bigint, dead_lettered bigint, parked bigint,
-    skipped bigint, answered bigint, unanswerable bigint)
-      PARALLEL RESTRICTED ROWS 10
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN END $$;
-COMMENT ON FUNCTION acemq._consumer_stats IS 'internal: the state and counters of the consumers, from shared memory';
-
 CREATE OR REPLACE FUNCTION acemq._metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
      ROWS 50 SET jit = off
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     facts constant jsonb := acemq._read_relay();
+    counters constant jsonb := acemq._read_counters();
 BEGIN
-    RETURN QUERY SELECT * FROM acemq._relay_metrics(facts);
+    RETURN QUERY SELECT * FROM acemq._relay_metrics(facts || (counters - 'consumers'));
+    RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters);
     RETURN QUERY SELECT * FROM acemq._queue_metrics();
     RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
     RETURN QUERY SELECT m.name, jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
@@ -189,9 +182,7 @@ BEGIN
                            concat_ws(': ', facts ->> 'scheduler', facts ->> 'scheduler_problem'),
                            'See the log of acemq-relay.  Set ACEMQ_SCHEDULER=off if you do not use the ladder.'
                     WHERE jsonb_exists(facts, 'relay')
-          UNION ALL SELECT 'topology', count = 0, acemq._findings_text(count, 'refused', example),
-                           'See acemq.topology.  Declare the object as the broker has it, or call acemq.undeclare().'
-                    FROM acemq._refused_declarations()) c;
+          UNION ALL SELECT * FROM acemq._check_receiving() WHERE name NOT IN ('shared queues', 'sagas')) c;
 END $$;
 COMMENT ON FUNCTION acemq.doctor() IS
     'checks the installation, the relay, the broker and the tables, and gives a hint for each problem';

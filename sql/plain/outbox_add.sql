@@ -132,9 +132,13 @@ COMMENT ON FUNCTION acemq._warn_unless_repeated IS 'internal: warns if another m
 CREATE OR REPLACE FUNCTION acemq._add(o acemq.outbox) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     s constant acemq.settings := acemq._settings();
+    handling constant boolean := current_setting('acemq.handling', true) <> '';
     checked_in boolean;
 BEGIN
     IF o.properties IS NULL THEN
+        IF handling THEN
+            o := acemq._with_inherited_ids(o);
+        END IF;
         o.origin := coalesce(o.origin, s.origin);
         -- Small, flat headers with ordinary names and numbers need no closer look.  They encode to under twice their text.
         IF 3072 + 2 * octet_length(concat(o.type, o.correlation_id, o.causation_id, o.origin, o.headers)) > s.max_headers_size
@@ -146,6 +150,9 @@ BEGIN
         -- After the check, so that tracing fails no call.
         IF current_setting('acemq.traceparent', true) <> '' THEN
             o.headers := acemq._with_trace_context(o.headers);
+        END IF;
+        IF handling THEN
+            o.headers := acemq._with_inherited_trace(o.headers);
         END IF;
     END IF;
     IF s.claim_check_threshold >= 0 OR octet_length(o.body) > s.max_body_size THEN
@@ -471,7 +478,9 @@ DECLARE
 BEGIN
     o.origin := coalesce(o.origin, s.origin);
     o.caller_id := false;
+    o := acemq._with_inherited_ids(o);
     PERFORM acemq._check_headers(o, s.max_headers_size);
+    o.headers := acemq._with_inherited_trace(acemq._with_trace_context(o.headers));
     PERFORM acemq._add_encoded(o, jsonb_build_object('content_type', o.content_type), acemq._wire_headers(o) - 'acemq-routing-slip'
         || jsonb_build_object('x-acemq-route', route, 'x-acemq-route-position', 0, 'x-acemq-route-id', run_id));
     RETURN run_id;

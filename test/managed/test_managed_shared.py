@@ -16,7 +16,8 @@ DIFFERENT = {
     "idempotency": ["a column of another type", "for confirmed too"],
     "identity": [],
     "partition": [],
-    "privileges": ["who dumps reads what is dumped", "nor redirects the relay", "nor reads the URL"],
+    "privileges": ["who dumps reads what is dumped", "nor redirects the relay", "nor reads the URL",
+                   "nobody writes"],
     "retired": [],
     "schedule": ["x-schedule-due-at", "not in a read-only transaction"],
     "schema_registry": [],
@@ -31,6 +32,7 @@ CONFIGURE = """
             quote_literal(value), 'DEFAULT'));
     END $$"""
 REWRITES = [
+    ("^(WHERE p.pronamespace = 'acemq'::regnamespace) AND r.rolname", r"\1 AND proname !~ '^_consume_' AND r.rolname"),
     (rf"set_config\('{SETTING}'", r"configure('\1'"),
     (rf"current_setting\('{SETTING}'\)", r"(SELECT \1::text FROM acemq.settings)"),
     (rf"^SET (?:LOCAL )?{SETTING} = '?([\w -]+)'?", r"SELECT configure('\1', '\2')"),

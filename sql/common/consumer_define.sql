@@ -60,8 +60,3 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_define IS 'internal: consumer_define() on behalf of the caller';
-
-CREATE OR REPLACE FUNCTION acemq.consumer_define(name text, queue text, handler regproc, options jsonb = NULL) RETURNS void
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_define IS
-    'creates a consumer or replaces its definition. An option that is omitted returns to its default';

@@ -1,6 +1,5 @@
 -- Creating, altering, pausing and dropping consumers.  Each public function calls the internal one of its name with
--- current_user as the first argument, and the given options as a jsonb object: see
--- src/consumer/consumer_table.c.
+-- current_user as the first argument, and the given options as a jsonb object: see consumer_calls.sql of each install.
 
 CREATE OR REPLACE FUNCTION acemq._consumer_for_update(caller name, name text, or_operator boolean = false) RETURNS acemq.consumer
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -29,7 +28,7 @@ CREATE OR REPLACE FUNCTION acemq._consumer_with_options(c acemq.consumer, option
 AS $$
 BEGIN
     c := jsonb_populate_record(c, options);
-    IF NOT options ? 'retry_delay_max' THEN
+    IF NOT jsonb_exists(options, 'retry_delay_max') THEN
         c.retry_delay_max := greatest(c.retry_delay_max, c.retry_delay);
     END IF;
     c.give_up_after := nullif(c.give_up_after, '0');
@@ -38,6 +37,7 @@ BEGIN
     c.pipeline := nullif(c.pipeline, '');
     c.slip_form := nullif(lower(c.slip_form COLLATE "C"), '');
     c.on_error := lower(c.on_error COLLATE "C");
+    PERFORM acemq._consumer_check_supported(c);
     RETURN c;
 END
 $$;
@@ -158,18 +158,6 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_create IS 'internal: consumer_create() on behalf of the caller';
 
-CREATE OR REPLACE FUNCTION acemq.consumer_create(
-    name text, queue text, handler regproc,
-    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
-    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
-    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
-    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
-    stream_offset text = NULL, on_error text = NULL
-) RETURNS void
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_create IS
-    'creates a consumer, which calls the handler for the messages of the queue once this transaction commits. An option that is null gets its default';
-
 CREATE OR REPLACE FUNCTION acemq._consumer_alter(caller name, name text, handler regproc, options jsonb) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -186,25 +174,13 @@ BEGIN
     IF NOT acemq._takes_array(handler) THEN
         c.batch_size := NULL;
     END IF;
-    IF NOT options ? 'prefetch' THEN
+    IF NOT jsonb_exists(options, 'prefetch') THEN
         c.prefetch := nullif(c.prefetch, (acemq._consumer_defaults(name, false, stored.batch_size) ->> 'prefetch')::int);
     END IF;
     PERFORM acemq._consumer_update(acemq._consumer_checked(caller, c, handler));
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_alter IS 'internal: consumer_alter() on behalf of the caller';
-
-CREATE OR REPLACE FUNCTION acemq.consumer_alter(
-    name text, handler regproc = NULL,
-    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
-    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
-    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
-    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
-    stream_offset text = NULL, on_error text = NULL
-) RETURNS void
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_alter IS
-    'changes the handler or options of a consumer. An option that is null keeps its value';
 
 CREATE OR REPLACE FUNCTION acemq._consumer_pause(caller name, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -214,10 +190,6 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on behalf of the caller';
 
-CREATE OR REPLACE FUNCTION acemq.consumer_pause(name text) RETURNS void
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_pause IS 'stops a consumer until it is resumed. Its messages stay in the queue';
-
 CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller name, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -226,10 +198,6 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
 
-CREATE OR REPLACE FUNCTION acemq.consumer_resume(name text) RETURNS void
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_resume IS 'resumes a paused consumer, or a stream reader that has stopped at an error';
-
 CREATE OR REPLACE FUNCTION acemq._consumer_drop(caller name, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -237,7 +205,3 @@ AS $$
     DELETE FROM acemq.consumer WHERE name = $2 COLLATE "C";
 $$;
 COMMENT ON FUNCTION acemq._consumer_drop IS 'internal: consumer_drop() on behalf of the caller';
-
-CREATE OR REPLACE FUNCTION acemq.consumer_drop(name text) RETURNS void
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
-COMMENT ON FUNCTION acemq.consumer_drop IS 'removes a consumer. Its queues and their messages stay';

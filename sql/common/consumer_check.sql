@@ -25,14 +25,44 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_require IS 'internal: raises the error for an invalid argument';
 
+CREATE OR REPLACE FUNCTION acemq._stream_offset(given text) RETURNS text
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    result text := lower(btrim(given, E' \t\r\n') COLLATE "C");
+BEGIN
+    IF result ~ '^(first|last|next|[0-9]{1,18})$' THEN
+        RETURN result;
+    END IF;
+    BEGIN
+        result := CASE WHEN given::timestamptz BETWEEN 'epoch' AND '9999-01-01'
+                       THEN to_jsonb(given::timestamptz) #>> '{}' END;
+    EXCEPTION WHEN data_exception THEN
+        result := NULL;
+    END;
+    PERFORM acemq._consumer_require(result IS NOT NULL, 'stream_offset', given,
+                                    'Use first, last, next, an offset such as 4211, or a timestamp from 1970 on.');
+    RETURN result;
+END
+$$;
+COMMENT ON FUNCTION acemq._stream_offset IS 'internal: checks a stream_offset and makes it independent of the session';
+
+CREATE OR REPLACE FUNCTION acemq._stream_start(stream_offset text) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT CASE WHEN stream_offset LIKE '%:%' THEN '@' || floor(extract(epoch FROM stream_offset::timestamptz))
+                ELSE stream_offset END
+$$;
+COMMENT ON FUNCTION acemq._stream_start IS 'internal: a checked stream_offset as acemq.consumer_position.start';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_check_options(c acemq.consumer) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    -- A blank around a name, or a JSONPath, would silently select nothing.
-    part constant text := E'(id|correlation_id|routing_key|header:[^\\s,][^,]*|payload:(?!\\s|\\$\\.)[^.,]+(\\.[^.,]+)*'
+    -- A blank around a name, or a JSONPath, would silently select nothing.  Octal 77 is the question mark.
+    part constant text := E'(id|correlation_id|routing_key|header:[^\\s,][^,]*|payload:(\077!\\s|\\$\\.)[^.,]+(\\.[^.,]+)*'
         '|property:(content_type|content_encoding|delivery_mode|priority|correlation_id|reply_to|expiration|message_id'
-        '|timestamp|type|user_id|app_id|cluster_id|route|route_position|route_id))(?<!\\s)';
+        '|timestamp|type|user_id|app_id|cluster_id|route|route_position|route_id))(\077<!\\s)';
     selector constant text := format('^%1$s(, *%1$s)*$', part);
     selectors constant text := 'Use id, correlation_id, routing_key, header:NAME, payload:a.b, property:NAME (as in '
         'acemq.message.properties), several of them separated by commas, or none.';
@@ -125,8 +155,8 @@ BEGIN
     ELSIF NOT can_login THEN
         RAISE invalid_parameter_value USING MESSAGE = format('role "%s" cannot log in', run_as),
             DETAIL = 'A handler process connects as the consumer''s role.',
-            HINT = format('Give another role in argument "run_as", or run ALTER ROLE %I LOGIN; it needs no password.',
-                          run_as);
+            HINT = format('Give another role in argument "run_as", or run ALTER ROLE %I LOGIN; '
+                          'with the extension it needs no password.', run_as);
     ELSIF NOT has_database_privilege(run_as, current_database(), 'CONNECT') THEN
         RAISE insufficient_privilege USING MESSAGE = format('role "%s" may not connect to this database', run_as),
             HINT = format('Run GRANT CONNECT ON DATABASE %I TO %I.', current_database(), run_as);

@@ -1,0 +1,150 @@
+-- The public functions of sql/common/consumer_manage.sql, and who may use them.
+--
+-- A SECURITY DEFINER function cannot tell who has called it, and must not believe an argument.  So a public function
+-- inserts its arguments into acemq._consumer_call, which has two triggers.  The first runs as the caller and writes
+-- current_user into the row.  The second runs as the owner, does the work for that role, and discards the row.
+
+CREATE OR REPLACE FUNCTION acemq._consumer_call_identify() RETURNS trigger
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    NEW.caller := current_user;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION acemq._consumer_call_identify IS 'internal: the first trigger of acemq._consumer_call';
+
+-- The caller's values of the last three settings would change what is stored.
+CREATE OR REPLACE FUNCTION acemq._consumer_call_run() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET quote_all_identifiers = off SET extra_float_digits = 1 SET intervalstyle = postgres
+AS $$
+BEGIN
+    -- Operators may insert too, in order to pause and resume, and so may the members of pg_write_all_data.
+    IF has_function_privilege(NEW.caller, to_regproc('acemq.consumer_' || NEW.action), 'EXECUTE') IS NOT TRUE THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for function consumer_%s', NEW.action),
+            HINT = 'The role needs the privilege set consumer.';
+    END IF;
+    CASE NEW.action
+        WHEN 'define' THEN PERFORM acemq._consumer_define(NEW.caller, NEW.name, NEW.queue, NEW.handler, NEW.options);
+        WHEN 'create' THEN PERFORM acemq._consumer_create(NEW.caller, NEW.name, NEW.queue, NEW.handler, acemq._consumer_given_options(NEW.options));
+        WHEN 'alter' THEN PERFORM acemq._consumer_alter(NEW.caller, NEW.name, NEW.handler, acemq._consumer_given_options(NEW.options));
+        WHEN 'pause' THEN PERFORM acemq._consumer_pause(NEW.caller, NEW.name);
+        WHEN 'resume' THEN PERFORM acemq._consumer_resume(NEW.caller, NEW.name);
+        WHEN 'drop' THEN PERFORM acemq._consumer_drop(NEW.caller, NEW.name);
+    END CASE;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._consumer_call_run IS 'internal: the second trigger of acemq._consumer_call';
+
+-- Members of pg_write_all_data may write every table, and the rows of these decide which functions run as which role.
+CREATE OR REPLACE FUNCTION acemq._consumer_guard() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = TG_RELID), 'USAGE') THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied to write table acemq.%s', TG_TABLE_NAME),
+            HINT = 'Use the functions of acemq.';
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._consumer_guard IS 'internal: lets only its owner write a table directly';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_check_supported(c acemq.consumer) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    feature constant text := CASE
+        WHEN c.mode IN ('step', 'saga') THEN format('mode "%s"', c.mode)
+        WHEN c.stream_offset IS NOT NULL THEN 'option "stream_offset"'
+        WHEN c.on_error IS NOT NULL THEN 'option "on_error"'
+        WHEN c.pipeline IS NOT NULL THEN 'option "pipeline"'
+        WHEN c.slip_form IS NOT NULL THEN 'option "slip_form"'
+        WHEN EXISTS (SELECT FROM acemq.declaration WHERE kind = 'queue' AND name = c.queue AND definition ->> 'type' = 'stream')
+        THEN format('reading stream "%s"', c.queue) END;
+BEGIN
+    IF feature IS NOT NULL THEN
+        RAISE feature_not_supported USING MESSAGE = feature || ' needs the acemq extension',
+            HINT = 'This database has the plain SQL install, which has no stream readers, routing slips or sagas: see docs/managed.md.';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consumer_check_supported IS 'internal: refuses a consumer that acemq-relay cannot serve';
+
+-- acemq-relay never switches roles, so the login says whose consumers it serves.
+CREATE OR REPLACE FUNCTION acemq._consumer_own(id uuid, OUT c acemq.consumer) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT * INTO c FROM acemq.consumer t WHERE t.id = _consumer_own.id;
+    IF NOT FOUND THEN
+        RAISE undefined_object USING MESSAGE = 'the consumer has been dropped', HINT = 'The view acemq.consumers lists the consumers.';
+    ELSIF c.run_as <> session_user THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for consumer "%s"', c.name),
+            HINT = format('Log in as "%s", the role that it runs as.', c.run_as);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consumer_own IS 'internal: a consumer that runs as the role of this login';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_define(name text, queue text, handler regproc, options jsonb = NULL) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    INSERT INTO acemq._consumer_call (action, name, queue, handler, options) VALUES ('define', name, queue, handler, options)
+$$;
+COMMENT ON FUNCTION acemq.consumer_define IS
+    'creates a consumer or replaces its definition. An option that is omitted returns to its default';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_create(
+    name text, queue text, handler regproc,
+    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
+    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
+    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
+    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
+    stream_offset text = NULL, on_error text = NULL
+) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1
+AS $$
+    INSERT INTO acemq._consumer_call (action, name, queue, handler, options)
+    VALUES ('create', name, queue, handler, jsonb_strip_nulls(jsonb_build_object(
+        'concurrency', concurrency, 'prefetch', prefetch, 'max_attempts', max_attempts, 'retry_delay', retry_delay,
+        'retry_backoff', retry_backoff, 'retry_delay_max', retry_delay_max, 'give_up_after', give_up_after,
+        'timeout', timeout, 'idempotency_key', idempotency_key, 'idempotency_scope', idempotency_scope,
+        'ordered_by', ordered_by, 'run_as', run_as, 'log', log, 'mode', mode, 'pipeline', pipeline,
+        'slip_form', slip_form, 'stream_offset', stream_offset, 'on_error', on_error)))
+$$;
+COMMENT ON FUNCTION acemq.consumer_create IS
+    'creates a consumer, which calls the handler for the messages of the queue once this transaction commits. An option that is null gets its default';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_alter(
+    name text, handler regproc = NULL,
+    concurrency integer = NULL, prefetch integer = NULL, max_attempts integer = NULL, retry_delay interval = NULL,
+    retry_backoff float8 = NULL, retry_delay_max interval = NULL, give_up_after interval = NULL,
+    timeout interval = NULL, idempotency_key text = NULL, idempotency_scope text = NULL, ordered_by text = NULL,
+    run_as name = NULL, log boolean = NULL, mode text = NULL, pipeline text = NULL, slip_form text = NULL,
+    stream_offset text = NULL, on_error text = NULL
+) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1
+AS $$
+    INSERT INTO acemq._consumer_call (action, name, handler, options)
+    VALUES ('alter', name, handler, jsonb_strip_nulls(jsonb_build_object(
+        'concurrency', concurrency, 'prefetch', prefetch, 'max_attempts', max_attempts, 'retry_delay', retry_delay,
+        'retry_backoff', retry_backoff, 'retry_delay_max', retry_delay_max, 'give_up_after', give_up_after,
+        'timeout', timeout, 'idempotency_key', idempotency_key, 'idempotency_scope', idempotency_scope,
+        'ordered_by', ordered_by, 'run_as', run_as, 'log', log, 'mode', mode, 'pipeline', pipeline,
+        'slip_form', slip_form, 'stream_offset', stream_offset, 'on_error', on_error)))
+$$;
+COMMENT ON FUNCTION acemq.consumer_alter IS
+    'changes the handler or options of a consumer. An option that is null keeps its value';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_pause(name text) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    INSERT INTO acemq._consumer_call (action, name) VALUES ('pause', name)
+$$;
+COMMENT ON FUNCTION acemq.consumer_pause IS 'stops a consumer until it is resumed. Its messages stay in the queue';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_resume(name text) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    INSERT INTO acemq._consumer_call (action, name) VALUES ('resume', name)
+$$;
+COMMENT ON FUNCTION acemq.consumer_resume IS 'resumes a paused consumer';
+
+CREATE OR REPLACE FUNCTION acemq.consumer_drop(name text) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    INSERT INTO acemq._consumer_call (action, name) VALUES ('drop', name)
+$$;
+COMMENT ON FUNCTION acemq.consumer_drop IS 'removes a consumer. Its queues and their messages stay';

@@ -1,0 +1,112 @@
+"""Defining and watching consumers in the plain SQL install, without a process that serves them."""
+
+import json
+
+import psycopg2
+import pytest
+
+from cluster import fetch
+from consuming import call, consumer, handler, role
+from managed import OPERATOR, OWNER
+
+
+def refused(session, query, parameters=None):
+    with pytest.raises(psycopg2.Error) as error:
+        fetch(session, query, parameters)
+    return error.value.pgcode
+
+
+def report(session, process, consumer_id, handlers=1, **fields):
+    fetch(session, "SELECT acemq._consume_report(%s, %s, %s)",
+          (process, handlers, json.dumps([{"id": consumer_id, "state": "consuming", "in_flight": 0, **fields}])))
+
+
+def test_a_role_manages_only_its_own_consumers(plain):
+    handler(plain)
+    with role(plain, "consumer") as alice, role(plain, "consumer") as bob:
+        hers, his, operator = (plain.connect(True, user=name) for name in (alice, bob, OPERATOR))
+        fetch(hers, "SELECT acemq.consumer_create('q', 'q', 'handle', max_attempts => 3, timeout => '1 min')")
+        fetch(hers, "SELECT acemq.consumer_alter('q', retry_backoff => 1.5)")
+        assert plain.sql("SELECT run_as, max_attempts, timeout::text, retry_backoff FROM acemq.consumers") == [
+            (alice, 3, "00:01:00", 1.5)]
+        for statement in ("consumer_define('q', 'q', 'handle')", "consumer_alter('q', log => true)",
+                          "consumer_pause('q')", "consumer_resume('q')", "consumer_drop('q')",
+                          f"consumer_create('r', 'r', 'handle', run_as => '{alice}')",
+                          f"_consumer_drop('{alice}', 'q')"):
+            assert refused(his, f"SELECT acemq.{statement}") == "42501"
+
+        # The row cannot name another caller, or a function that its writer may not call.
+        insert = "INSERT INTO acemq._consumer_call VALUES (%s, %s, 'q', 'q', 'handle'::regproc)"
+        assert refused(his, insert, (alice, "drop")) == refused(operator, insert, (OPERATOR, "define")) == "42501"
+        fetch(operator, "SELECT acemq.consumer_pause('q')")
+        assert consumer(plain)["state"] == "paused"
+
+        plain.sql(f"GRANT pg_write_all_data TO {bob}")
+        assert refused(his, "UPDATE acemq.consumer SET handler = 'other'") == "42501"
+        fetch(hers, "SELECT acemq.consumer_drop('q')")
+        assert plain.sql("SELECT FROM acemq.consumer UNION ALL SELECT FROM acemq._consumer_call") == []
+
+
+def test_the_caller_is_the_current_user_and_not_the_login(plain):
+    handler(plain)
+    with role(plain, "consumer") as alice:
+        plain.sql(f"""CREATE FUNCTION define(options jsonb) RETURNS void SECURITY DEFINER
+                      RETURN acemq.consumer_define('q', 'q', 'handle', options);
+                      ALTER FUNCTION define OWNER TO {alice}""")
+        superuser = plain.connect(True)
+        assert refused(superuser, """SELECT define('{"run_as": "postgres"}')""") == "42501"
+        fetch(superuser, "SET session_replication_role = replica; SELECT define(NULL)")
+        assert consumer(plain)["run_as"] == alice
+
+
+def test_what_needs_the_extension_is_refused(plain):
+    handler(plain)
+    owner = plain.connect(True, user=OWNER)
+    fetch(owner, "SELECT acemq.declare_stream('log'), acemq.consumer_define('q', 'q', 'handle')")
+    for option, value in (("stream_offset", "first"), ("on_error", "skip"), ("mode", "Step"), ("mode", "saga"),
+                          ("pipeline", "p"), ("slip_form", "slip")):
+        for statement in (f"""consumer_define('r', 'r', 'handle', '{{"{option}": "{value}"}}')""",
+                          f"consumer_create('r', 'r', 'handle', {option} => '{value}')",
+                          f"consumer_alter('q', {option} => '{value}')"):
+            assert refused(owner, f"SELECT acemq.{statement}") == "0A000"
+    assert refused(owner, "SELECT acemq.consumer_define('r', 'log', 'handle')") == "0A000"
+    assert refused(owner, "SELECT acemq.consumer_seek('q', 'first')") == "0A000"
+
+
+def test_a_consumer_that_no_process_serves_says_so(plain):
+    handler(plain)
+    call(plain, "consumer_create", "q", "q", "handle", run_as=OWNER, max_attempts=2)
+    command = f'run "acemq-relay consume" as role {OWNER}'
+    assert command in consumer(plain)["problem"]
+    assert command in plain.value("SELECT detail FROM acemq.doctor() WHERE \"check\" = 'consumers' AND NOT ok")
+    assert plain.sql("SELECT name FROM acemq.metrics WHERE value IS NULL") == []
+    assert "consumer_define('q', 'q', 'public.handle(acemq.message)'" in plain.value("SELECT acemq.definitions()")
+    assert "consumer q<br>waiting" in plain.value("SELECT acemq.diagram()")
+
+
+def test_the_reports_of_processes_are_combined(plain):
+    handler(plain)
+    call(plain, "consumer_create", "q", "q", "handle", run_as=OWNER)
+    consumer_id = plain.value("SELECT id::text FROM acemq.consumer")
+    owner = plain.connect(True, user=OWNER)
+    shown = "SELECT state, problem, in_flight, acked, last_error FROM acemq.consumers"
+
+    report(plain.connect(True, user=OPERATOR), "of another role", consumer_id, acked=100)
+    report(owner, "a", consumer_id, acked=1, in_flight=2, buckets={"0.1": 1}, last_error="new",
+           last_error_at="2020-02-01")
+    report(owner, "b", consumer_id, acked=2, in_flight=3, buckets={"0.1": 2}, last_error="old",
+           last_error_at="2020-01-01", state="waiting", problem="no broker")
+    assert plain.sql(shown) == [("consuming", "b: no broker", 5, 3, "new")]
+    assert plain.sql("SELECT value FROM acemq.metrics WHERE name IN ('acemq.consume.duration.bucket',"
+                     " 'acemq.handler.processes') ORDER BY name") == [(3,), (2,)]
+
+    for counter in ("many", 1.5, -1, 1e30, {}):
+        with pytest.raises(psycopg2.errors.InvalidParameterValue):
+            report(owner, "a", consumer_id, acked=counter)
+
+    for round_number in range(2):
+        plain.sql("UPDATE acemq.consumer_reports SET seen_at = seen_at - interval '2 days'")
+        assert consumer(plain)["problem"].startswith("no process serves it")
+        report(owner, f"c{round_number}", consumer_id, acked=10)
+    assert plain.sql(shown) == [("consuming", None, 0, 23, "new")]
+    assert plain.value("SELECT count(*) FROM acemq.consumer_reports") == 2
