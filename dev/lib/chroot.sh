@@ -59,14 +59,18 @@ bootstrap() {
 	touch "$dir/acemq-is-whole"
 }
 
-# make_chroot PLATFORM: sets chroot_dir, which nobody else uses until we end.
-make_chroot() {
-	local platform=$1
-	chroot_dir=$(chroots_dir)/$platform
+# reserve_dir NAME: sets chroot_dir, which nobody else uses until we end.
+reserve_dir() {
+	chroot_dir=$(chroots_dir)/$1
 	mkdir -p "$(chroots_dir)"
-	exec {chroot_lock}>"$(chroots_dir)/$platform.lock"
+	exec {chroot_lock}>"$chroot_dir.lock"
 	flock -n "$chroot_lock" || die "another run uses $chroot_dir"
-	[ -e "$chroot_dir/acemq-is-whole" ] || bootstrap "$platform" "$chroot_dir"
+}
+
+# make_chroot PLATFORM [NAME]: sets chroot_dir.
+make_chroot() {
+	reserve_dir "${2:-$1}"
+	[ -e "$chroot_dir/acemq-is-whole" ] || bootstrap "$1" "$chroot_dir"
 	carry_settings "$chroot_dir"
 	# A run that was killed left its own here.
 	rm -rf --one-file-system "$chroot_dir"/tmp/acemq.* "$chroot_dir/root/acemq"

@@ -1,10 +1,46 @@
-# dev/test --on: the tiers once per platform, each run by a dev/test of its own.
+# dev/test --on: the tiers once per PostgreSQL version, each run by a dev/test of its own.
 #
 # Needs common.sh, packages.sh, build.sh, chroot.sh, results.sh.
 # shellcheck shell=bash
 
+# Where each version comes from: a release of Debian, or conda-forge for one that no release has.
+source_of=([15]=bookworm [16]=conda [17]=trixie [18]=forky [19]=forky)
+
+# Sets chroot_dir.  Until a new version has reached a release of Debian, it is in the suite experimental.
+prepare_chroot() {
+	make_chroot "${source_of[$1]}" "$1"
+	if [ "$1" = 19 ]; then
+		sed -n '1s/ [^ ]* main$/ experimental main/p' "$chroot_dir/etc/apt/sources.list" \
+			>"$chroot_dir/etc/apt/sources.list.d/experimental.list"
+		printf 'Package: src:postgresql-%s\nPin: release a=experimental\nPin-Priority: 500\n' "$1" \
+			>"$chroot_dir/etc/apt/preferences.d/acemq"
+	fi
+	copy_tree "$chroot_dir/root/acemq"
+	# The tests of upgrades take earlier releases from the history.
+	[ ! -d "$top/.git" ] || cp -a "$top/.git" "$chroot_dir/root/acemq"
+	run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages "postgresql-$1"
+}
+
+# Sets chroot_dir to an environment that has only the server.  RabbitMQ and the compiler are this machine's.
+prepare_conda() {
+	local conda
+	reserve_dir "$1"
+	[ ! -e "$chroot_dir/acemq-is-whole" ] || return 0
+	conda=$(command -v micromamba mamba conda | head -n 1 || :)
+	[ -n "$conda" ] || die "--on $1 takes PostgreSQL from conda-forge: install micromamba, or set PG_CONFIG and leave out --on"
+	say "Installing PostgreSQL $1 from conda-forge"
+	rm -rf --one-file-system "$chroot_dir"
+	run_child "$conda" create -q -y --copy -p "$chroot_dir" --override-channels -c conda-forge "postgresql=$1"
+	sed -i 's/^CC = .*/CC = gcc/' "$chroot_dir/lib/pgxs/src/Makefile.global"
+	touch "$chroot_dir/acemq-is-whole"
+}
+
 platform_here() {
 	"$top/dev/test" "$@"
+}
+
+platform_conda() {
+	PG_CONFIG=$chroot_dir/bin/pg_config "$top/dev/test" "$@"
 }
 
 platform_chroot() {
@@ -17,9 +53,13 @@ run_on() {
 	shift
 	say "=== $platform"
 	if [ "$platform" != here ]; then
-		make_chroot "$platform"
-		copy_tree "$chroot_dir/root/acemq"
 		runner=platform_chroot
+		if [ "${source_of[$platform]}" = conda ]; then
+			runner=platform_conda
+			prepare_conda "$platform"
+		else
+			prepare_chroot "$platform"
+		fi
 	fi
 	run_child logged "$log" "$runner" "$@" || code=$?
 	count_closing_line "$log"
@@ -29,7 +69,7 @@ run_on() {
 	record "$platform" "$passed" "$failed" "$((SECONDS - begun))" "$(grep -m 1 -oE '^PostgreSQL [0-9]+, RabbitMQ [0-9.]+' "$log" || :)"
 	say
 	# Several of them take room, and what is left of this one is of no use.
-	if [ "$runner" = platform_chroot ] && [ -z "${ACEMQ_CHROOTS:-}" ]; then
+	if [ "$platform" != here ] && [ -z "${ACEMQ_CHROOTS:-}" ]; then
 		rm -rf --one-file-system "$chroot_dir"
 	fi
 }

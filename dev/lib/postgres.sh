@@ -43,3 +43,23 @@ choose_postgres() {
 		die "PostgreSQL $pg_version is too old: acemq needs $oldest_supported or later (set PG_CONFIG to choose one)"
 	export PG_CONFIG
 }
+
+# extension_package NAME: prints Debian's package of this extension for the chosen server, if there is one.
+extension_package() {
+	[ -z "${pg_packages[*]}" ] || apt-cache pkgnames "postgresql-$pg_version-$1" | grep -Fx "postgresql-$pg_version-$1" || :
+}
+
+# pgTAP is plain SQL, so a server for which Debian has no package gets the files of another version's.
+install_pgtap() {
+	local extensions
+	extensions=$("$PG_CONFIG" --sharedir)/extension
+	[ ! -e "$extensions/pgtap.control" ] || return 0
+	refresh_apt_lists
+	if [ -n "$(extension_package pgtap)" ]; then
+		install_missing "$(extension_package pgtap)"
+		return
+	fi
+	(cd "$run_dir" && apt-get -qq -o APT::Sandbox::User=root download "postgresql-$(offered_version)-pgtap")
+	dpkg-deb -x "$run_dir"/postgresql-*-pgtap_*.deb "$run_dir/pgtap-files"
+	cp "$run_dir"/pgtap-files/usr/share/postgresql/*/extension/pgtap* "$extensions"
+}

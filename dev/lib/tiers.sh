@@ -26,9 +26,7 @@ chosen() {
 packages_of_tiers() {
 	local tier lists
 	printf '%s\n' python3-pytest python3-pytest-timeout python3-pytest-xdist libtap-parser-sourcehandler-pgtap-perl
-	# A server from elsewhere (PG_CONFIG) may bring its own pgTAP.
-	[ -z "${pg_packages[*]}" ] || say "postgresql-$pg_version-pgtap"
-	[ -z "${pg_packages[*]}" ] || [ "$long" = no ] || [ -z "$(chosen docs)" ] || say "postgresql-$pg_version-cron"
+	[ "$long" = no ] || [ -z "$(chosen docs)" ] || extension_package cron
 	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy flake8 libpq-dev mypy shellcheck
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
