@@ -14,6 +14,7 @@
  */
 #include "worker.h"
 
+#include "base/compat.h"
 #include "depths/depths.h"
 #include "housekeeping/housekeeping.h"
 #include "link/link.h"
@@ -109,7 +110,7 @@ handle_sigterm(SIGNAL_ARGS)
 	link_kick();
 	errno = saved_errno;
 	if (!leaving)
-		die(postgres_signal_arg);
+		die(COMPAT_SIGNAL_ARGS);
 }
 
 /*

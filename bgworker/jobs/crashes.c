@@ -12,6 +12,7 @@
  */
 #include "crashes.h"
 
+#include "base/compat.h"
 #include "shared/consumer_stats.h"
 
 #include <fcntl.h>
@@ -170,7 +171,7 @@ static void
 handle_sigquit(SIGNAL_ARGS)
 {
 	crashes_set_running(0);
-	SignalHandlerForCrashExit(postgres_signal_arg);
+	SignalHandlerForCrashExit(COMPAT_SIGNAL_ARGS);
 }
 
 void

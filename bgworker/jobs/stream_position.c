@@ -9,6 +9,7 @@
  */
 #include "stream_position.h"
 
+#include "base/compat.h"
 #include "db/saved_plan.h"
 
 #include "access/heapam.h"
@@ -69,7 +70,7 @@ fetch_last_written(Relation table, TupleTableSlot *row)
 	    ItemPointerGetBlockNumber(&last_written) >= RelationGetNumberOfBlocks(table))
 		return false;
 	buffer = ReadBuffer(table, ItemPointerGetBlockNumber(&last_written));
-	heap_page_prune_opt(table, buffer);
+	compat_prune_page(table, buffer);
 	ReleaseBuffer(buffer);
 	return table_tuple_fetch_row_version(table, &last_written, GetActiveSnapshot(), row);
 }
@@ -97,7 +98,7 @@ update_indexes(Relation table, TupleTableSlot *row, CompatUpdateIndexes which)
 	as_owner_begin_of(&save, table);
 	InitResultRelInfo(&target, table, 0, NULL, 0);
 	ExecOpenIndices(&target, false);
-	(void) compat_insert_index_tuples(&target, row, estate, false, false, NULL, NIL, which);
+	(void) compat_insert_index_tuples(&target, row, estate, false, NULL, NIL, which);
 	ExecCloseIndices(&target);
 	as_owner_end(&save);
 	FreeExecutorState(estate);
@@ -117,8 +118,7 @@ advance_row(Relation table, TupleTableSlot *row, const JobHeader *job)
 	LockTupleMode mode;
 
 	ExecForceStoreHeapTuple(tuple, row, true);
-	if (table_tuple_update(table, &last_written, row, GetCurrentCommandId(true), GetActiveSnapshot(), InvalidSnapshot,
-	                       true, &failure, &mode, &indexes) != TM_Ok)
+	if (compat_tuple_update(table, &last_written, row, GetCurrentCommandId(true), &failure, &mode, &indexes) != TM_Ok)
 		return false;
 	if (indexes != COMPAT_UPDATE_NO_INDEXES)
 		update_indexes(table, row, indexes);

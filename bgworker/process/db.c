@@ -18,6 +18,8 @@
  */
 #include "db.h"
 
+#include "base/compat.h"
+
 #ifdef __GLIBC__
 #include <malloc.h>
 #endif
@@ -311,7 +313,7 @@ static void
 handle_sigint(SIGNAL_ARGS)
 {
 	if (IsTransactionState())
-		StatementCancelHandler(postgres_signal_arg);
+		StatementCancelHandler(COMPAT_SIGNAL_ARGS);
 }
 
 void

@@ -12,6 +12,7 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
+#include "base/compat.h"
 #include "config/guc.h"
 #include "db/store_table.h"
 
@@ -41,7 +42,7 @@ fence_read(void)
 	Relation rel = open_identity();
 	/* After the lock: to a snapshot from before a TRUNCATE the table would look empty. */
 	Snapshot snapshot = RegisterSnapshot(GetLatestSnapshot());
-	TableScanDesc scan = table_beginscan(rel, snapshot, 0, NULL);
+	TableScanDesc scan = compat_table_beginscan(rel, snapshot);
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	FenceState fence = FENCE_OPEN;
 	bool own_row = false;

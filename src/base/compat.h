@@ -1,6 +1,6 @@
 /*
  * compat.h
- *		Every difference between the PostgreSQL versions we support (15 to 18).
+ *		Every difference between the PostgreSQL versions we support (15 to 19).
  *		PG_VERSION_NUM appears nowhere else.
  *
  * May depend on: nothing of ours.
@@ -79,26 +79,79 @@
 #define compat_wait_event(name)        PG_WAIT_EXTENSION
 #endif
 
-/* 16 can leave out indexes that an update need not touch; 18 counts index searches, and knows deferrable primary keys. */
+/* 16 can leave out indexes that an update need not touch. */
 #if PG_VERSION_NUM >= 160000
-#define CompatUpdateIndexes TU_UpdateIndexes
-#define compat_insert_index_tuples(rel, slot, estate, update, no_dup_err, conflict, arbiters, which)                   \
-	ExecInsertIndexTuples(rel, slot, estate, update, no_dup_err, conflict, arbiters, (which) == TU_Summarizing)
+#define CompatUpdateIndexes       TU_UpdateIndexes
 #define COMPAT_UPDATE_ALL_INDEXES TU_All
 #define COMPAT_UPDATE_NO_INDEXES  TU_None
 #else
-#define CompatUpdateIndexes bool
-#define compat_insert_index_tuples(rel, slot, estate, update, no_dup_err, conflict, arbiters, which)                   \
-	ExecInsertIndexTuples(rel, slot, estate, update, no_dup_err, conflict, arbiters)
+#define CompatUpdateIndexes       bool
 #define COMPAT_UPDATE_ALL_INDEXES true
 #define COMPAT_UPDATE_NO_INDEXES  false
 #endif
+#if PG_VERSION_NUM >= 190000
+#define compat_insert_index_tuples(rel, slot, estate, no_dup_err, conflict, arbiters, which)                           \
+	ExecInsertIndexTuples(rel, estate,                                                                                 \
+	                      ((no_dup_err) ? EIIT_NO_DUPE_ERROR : 0) |                                                    \
+	                          ((which) == TU_Summarizing ? EIIT_ONLY_SUMMARIZING : 0),                                 \
+	                      slot, arbiters, conflict)
+#elif PG_VERSION_NUM >= 160000
+#define compat_insert_index_tuples(rel, slot, estate, no_dup_err, conflict, arbiters, which)                           \
+	ExecInsertIndexTuples(rel, slot, estate, false, no_dup_err, conflict, arbiters, (which) == TU_Summarizing)
+#else
+#define compat_insert_index_tuples(rel, slot, estate, no_dup_err, conflict, arbiters, which)                           \
+	ExecInsertIndexTuples(rel, slot, estate, false, no_dup_err, conflict, arbiters)
+#endif
+
+/* 18 knows deferrable primary keys. */
 #if PG_VERSION_NUM >= 180000
+#define compat_primary_key(rel) RelationGetPrimaryKeyIndex(rel, false)
+#else
+#define compat_primary_key(rel) RelationGetPrimaryKeyIndex(rel)
+#endif
+
+/* 18 counts index searches, and 19 takes flags. */
+#if PG_VERSION_NUM >= 190000
+#define compat_index_beginscan(rel, index, snapshot, nkeys) index_beginscan(rel, index, snapshot, NULL, nkeys, 0, 0)
+#elif PG_VERSION_NUM >= 180000
 #define compat_index_beginscan(rel, index, snapshot, nkeys) index_beginscan(rel, index, snapshot, NULL, nkeys, 0)
-#define compat_primary_key(rel)                             RelationGetPrimaryKeyIndex(rel, false)
 #else
 #define compat_index_beginscan(rel, index, snapshot, nkeys) index_beginscan(rel, index, snapshot, nkeys, 0)
-#define compat_primary_key(rel)                             RelationGetPrimaryKeyIndex(rel)
+#endif
+
+/* In 19 scans and updates of a table take flags, and pruning pins a page of the visibility map. */
+#if PG_VERSION_NUM >= 190000
+#define compat_table_beginscan(rel, snapshot) table_beginscan(rel, snapshot, 0, NULL, 0)
+#define compat_tuple_update(rel, tid, slot, cid, failure, mode, indexes)                                               \
+	table_tuple_update(rel, tid, slot, cid, 0, GetActiveSnapshot(), InvalidSnapshot, true, failure, mode, indexes)
+#define compat_prune_page(rel, buffer)                                                                                 \
+	do                                                                                                                 \
+	{                                                                                                                  \
+		Buffer map_page = InvalidBuffer;                                                                               \
+		heap_page_prune_opt(rel, buffer, &map_page, false);                                                            \
+		if (BufferIsValid(map_page))                                                                                   \
+			ReleaseBuffer(map_page);                                                                                   \
+	} while (0)
+#else
+#define compat_table_beginscan(rel, snapshot) table_beginscan(rel, snapshot, 0, NULL)
+#define compat_tuple_update(rel, tid, slot, cid, failure, mode, indexes)                                               \
+	table_tuple_update(rel, tid, slot, cid, GetActiveSnapshot(), InvalidSnapshot, true, failure, mode, indexes)
+#define compat_prune_page(rel, buffer) heap_page_prune_opt(rel, buffer)
+#endif
+
+/*
+ * In 19 a signal handler has a second argument to pass on, a jsonb is built in another struct (initialize it with {0}),
+ * and a tuple descriptor that was filled by hand must be finalized.  Forgetting that compiles, and reads wrong values.
+ */
+#if PG_VERSION_NUM >= 190000
+#define COMPAT_SIGNAL_ARGS            postgres_signal_arg, pg_siginfo
+#define CompatJsonbState              JsonbInState
+#define compat_jsonb_push(state, ...) (pushJsonbValue(state, __VA_ARGS__), (state)->result)
+#else
+#define COMPAT_SIGNAL_ARGS            postgres_signal_arg
+#define CompatJsonbState              JsonbParseState *
+#define compat_jsonb_push(state, ...) pushJsonbValue(state, __VA_ARGS__)
+#define TupleDescFinalize(desc)       ((void) (desc))
 #endif
 
 /* For a definition of the function that a failed Assert() calls.  16 removed a parameter. */

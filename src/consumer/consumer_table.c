@@ -22,6 +22,7 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
+#include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(acemq_call_with_caller);
 PG_FUNCTION_INFO_V1(acemq_consumer_guard);

@@ -14,6 +14,7 @@
 #include "nodes/execnodes.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
+#include "utils/tuplestore.h"
 
 #define HUNDRED_YEARS_MS (INT64CONST(36525) * 24 * 60 * 60 * 1000)
 

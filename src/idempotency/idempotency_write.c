@@ -251,7 +251,7 @@ insert_speculatively(RowWriter *writer, List **recheck)
 	bool conflict = false;
 
 	table_tuple_insert_speculative(writer->rel, writer->slot, writer->estate->es_output_cid, 0, NULL, token);
-	*recheck = compat_insert_index_tuples(writer->target, writer->slot, writer->estate, false, true, &conflict,
+	*recheck = compat_insert_index_tuples(writer->target, writer->slot, writer->estate, true, &conflict,
 	                                      arbiter_indexes(writer), COMPAT_UPDATE_ALL_INDEXES);
 	table_tuple_complete_speculative(writer->rel, writer->slot, token, !conflict);
 	SpeculativeInsertionLockRelease(xid);
@@ -386,14 +386,13 @@ update_row(RowWriter *writer, TupleTableSlot *old)
 	if (RelationGetDescr(writer->rel)->constr != NULL)
 		ExecConstraints(writer->target, writer->slot, writer->estate);
 	CheckCmdReplicaIdentity(writer->rel, CMD_UPDATE);
-	if (table_tuple_update(writer->rel, &tid, writer->slot, writer->estate->es_output_cid, GetActiveSnapshot(),
-	                       InvalidSnapshot, true, &failure, &lockmode, &indexes) != TM_Ok)
+	if (compat_tuple_update(writer->rel, &tid, writer->slot, writer->estate->es_output_cid, &failure, &lockmode,
+	                        &indexes) != TM_Ok)
 		return false;
 
 	/* Not as an update: that would only tell the indexes that their columns are the same, which is not true of all. */
 	if (indexes != COMPAT_UPDATE_NO_INDEXES)
-		(void) compat_insert_index_tuples(writer->target, writer->slot, writer->estate, false, false, NULL, NIL,
-		                                  indexes);
+		(void) compat_insert_index_tuples(writer->target, writer->slot, writer->estate, false, NULL, NIL, indexes);
 	return true;
 }
 

@@ -40,12 +40,12 @@ is_given(const char *value)
 
 /* Append a member to an object under construction, unless its value is absent or empty. */
 static void
-push_member(JsonbParseState **state, char *key, WireBytes string)
+push_member(CompatJsonbState *state, char *key, WireBytes string)
 {
 	if (string.len == 0)
 		return;
-	(void) pushJsonbValue(state, WJB_KEY, &(JsonbValue){.type = jbvString, .val.string = {(int) strlen(key), key}});
-	(void) pushJsonbValue(
+	(void) compat_jsonb_push(state, WJB_KEY, &(JsonbValue){.type = jbvString, .val.string = {(int) strlen(key), key}});
+	(void) compat_jsonb_push(
 	    state, WJB_VALUE,
 	    &(JsonbValue){.type = jbvString, .val.string = {string.len, unconstify(char *, string.data)}});
 }
@@ -54,16 +54,16 @@ push_member(JsonbParseState **state, char *key, WireBytes string)
 static Jsonb *
 with_trace_headers(Jsonb *headers, WireBytes traceparent, WireBytes tracestate)
 {
-	JsonbParseState *state = NULL;
+	CompatJsonbState state = {0};
 	Jsonb *trace;
 
 	if (headers != NULL &&
 	    getKeyJsonValueFromContainer(&headers->root, HEADER_TRACEPARENT, strlen(HEADER_TRACEPARENT), NULL) != NULL)
 		return headers;
-	(void) pushJsonbValue(&state, WJB_BEGIN_OBJECT, NULL);
+	(void) compat_jsonb_push(&state, WJB_BEGIN_OBJECT, NULL);
 	push_member(&state, HEADER_TRACEPARENT, traceparent);
 	push_member(&state, HEADER_TRACESTATE, tracestate);
-	trace = JsonbValueToJsonb(pushJsonbValue(&state, WJB_END_OBJECT, NULL));
+	trace = JsonbValueToJsonb(compat_jsonb_push(&state, WJB_END_OBJECT, NULL));
 	if (headers == NULL)
 		return trace;
 	return DatumGetJsonbP(DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(trace), JsonbPGetDatum(headers)));

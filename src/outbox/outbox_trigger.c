@@ -238,6 +238,7 @@ read_columns(Source *source, TupleDesc desc, const Bitmapset *omitted)
 		TupleDescCopyEntry(source->sent, (AttrNumber) (i + 1), desc, (AttrNumber) (source->sent_columns[i] + 1));
 		note_type(source, TupleDescAttr(source->sent, i)->atttypid);
 	}
+	TupleDescFinalize(source->sent);
 	BlessTupleDesc(source->sent);
 }
 

@@ -7,9 +7,11 @@
 #include "funcapi.h"
 #include "utils/memutils.h"
 
+#include "access/htup_details.h"
 #include "base/server_text.h"
 #include "db/sql_args.h"
 #include "message/content.h"
+#include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(acemq_queue_info);
 PG_FUNCTION_INFO_V1(acemq_peek);

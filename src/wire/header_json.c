@@ -9,6 +9,7 @@
  * May depend on: wire_fields.h, utf8.h.
  */
 #include "header_json.h"
+#include "base/compat.h"
 #include "base/server_text.h"
 #include "base/utf8.h"
 
@@ -26,7 +27,7 @@
 #define NAME_IN_MESSAGE 60
 
 static void read_members(JsonbIterator **it, WireTable *table, int depth);
-static JsonbValue *push_list(JsonbParseState **state, const WireField *items, int count, bool is_array);
+static JsonbValue *push_list(CompatJsonbState *state, const WireField *items, int count, bool is_array);
 
 /*
  * What an error says is in the encoding of the database.  Only the relay builds
@@ -324,14 +325,14 @@ scalar_to_jsonb(const WireField *field, JsonbValue *value)
 }
 
 static void
-push_field(JsonbParseState **state, const WireField *field, bool in_array)
+push_field(CompatJsonbState *state, const WireField *field, bool in_array)
 {
 	JsonbValue value;
 
 	if (!in_array)
 	{
 		string_to_jsonb(field->name, field->name_len, &value);
-		(void) pushJsonbValue(state, WJB_KEY, &value);
+		(void) compat_jsonb_push(state, WJB_KEY, &value);
 	}
 	if (field->kind == WIRE_TABLE || field->kind == WIRE_ARRAY)
 	{
@@ -339,25 +340,25 @@ push_field(JsonbParseState **state, const WireField *field, bool in_array)
 		return;
 	}
 	scalar_to_jsonb(field, &value);
-	(void) pushJsonbValue(state, in_array ? WJB_ELEM : WJB_VALUE, &value);
+	(void) compat_jsonb_push(state, in_array ? WJB_ELEM : WJB_VALUE, &value);
 }
 
 static JsonbValue *
-push_list(JsonbParseState **state, const WireField *items, int count, bool is_array)
+push_list(CompatJsonbState *state, const WireField *items, int count, bool is_array)
 {
 	int i;
 
 	check_stack_depth();
-	(void) pushJsonbValue(state, is_array ? WJB_BEGIN_ARRAY : WJB_BEGIN_OBJECT, NULL);
+	(void) compat_jsonb_push(state, is_array ? WJB_BEGIN_ARRAY : WJB_BEGIN_OBJECT, NULL);
 	for (i = 0; i < count; i++)
 		push_field(state, &items[i], is_array);
-	return pushJsonbValue(state, is_array ? WJB_END_ARRAY : WJB_END_OBJECT, NULL);
+	return compat_jsonb_push(state, is_array ? WJB_END_ARRAY : WJB_END_OBJECT, NULL);
 }
 
 Jsonb *
 header_table_to_json(const WireTable *table)
 {
-	JsonbParseState *state = NULL;
+	CompatJsonbState state = {0};
 
 	return JsonbValueToJsonb(push_list(&state, table->fields, table->count, false));
 }
