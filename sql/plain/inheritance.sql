@@ -1,10 +1,10 @@
 -- What a message inherits from the one being handled, as in src/outbox/outbox_args.c.  Around the call of a handler,
--- the transaction's setting acemq.handling is a JSON object with correlation_id, causation_id, traceparent and tracestate.
+-- the transaction's setting acemq_handler.message is a JSON object with correlation_id, causation_id, traceparent and tracestate.
 
 -- A longer value could push the headers over their limit, and so let a sender make the handler fail.
 CREATE OR REPLACE FUNCTION acemq._inherited(key text) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    value constant text := nullif(current_setting('acemq.handling', true), '')::jsonb ->> key;
+    value constant text := nullif(current_setting('acemq_handler.message', true), '')::jsonb ->> key;
 BEGIN
     RETURN CASE WHEN octet_length(value) BETWEEN 1 AND 1024 THEN value END;
 END $$;

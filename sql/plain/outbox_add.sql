@@ -132,7 +132,7 @@ COMMENT ON FUNCTION acemq._warn_unless_repeated IS 'internal: warns if another m
 CREATE OR REPLACE FUNCTION acemq._add(o acemq.outbox) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     s constant acemq.settings := acemq._settings();
-    handling constant boolean := current_setting('acemq.handling', true) <> '';
+    handling constant boolean := current_setting('acemq_handler.message', true) <> '';
     checked_in boolean;
 BEGIN
     IF o.properties IS NULL THEN
