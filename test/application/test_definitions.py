@@ -9,6 +9,7 @@ import pytest
 from cluster import Database, fetch
 from consuming import call, role
 from managed import OWNER, plain_database
+from unusual import CONFORMING
 
 # Quotes, backslashes, line breaks, and what drivers, psql and migration tools look for.
 ODD = "it's \\n \"é\" ? $1 %s :name $$\r\n-- migrate:down\n\\q"
@@ -104,7 +105,7 @@ def assert_recreated(db, user):
         assert "WARNING:  this restored database has no definitions" in warning and "acemq.definitions()" in warning
         assert warnings_of_resume(copy) == []
 
-        copy.sql("ALTER DATABASE loaded SET standard_conforming_strings = off;"
+        copy.sql(f"ALTER DATABASE loaded SET standard_conforming_strings = {CONFORMING};"
                  "ALTER DATABASE loaded SET search_path = ''")
         for _ in range(2):
             psql(copy, definitions, user)

@@ -7,6 +7,7 @@ import pytest
 
 from cluster import fetch
 from consuming import call, role
+from unusual import CONFORMING
 
 FUNCTIONS = """
 CREATE FUNCTION f(acemq.message) RETURNS void LANGUAGE sql AS '';
@@ -177,7 +178,7 @@ def test_a_refusal_has_only_the_callers_context(db):
 
 
 @pytest.mark.parametrize("setting", [
-    "standard_conforming_strings = off", "quote_all_identifiers = on", "TimeZone = 'Asia/Kathmandu'",
+    f"standard_conforming_strings = {CONFORMING}", "quote_all_identifiers = on", "TimeZone = 'Asia/Kathmandu'",
     "DateStyle = 'SQL, DMY'", "IntervalStyle = sql_standard", "extra_float_digits = -15", "array_nulls = off",
     "search_path = ''", "transform_null_equals = on", "plpgsql.extra_errors = 'all'", "row_security = off",
     "bytea_output = escape", "plan_cache_mode = force_generic_plan"])

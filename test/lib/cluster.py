@@ -37,6 +37,11 @@ def bin_dir():
     return subprocess.run([pg_config, "--bindir"], check=True, capture_output=True, text=True).stdout.strip()
 
 
+def major_version():
+    version = subprocess.check_output([os.environ.get("PG_CONFIG", "pg_config"), "--version"], text=True)
+    return int(re.search(r"\d+", version).group())
+
+
 class Cluster:
     """One cluster; use it as a context manager, or call start() and destroy()."""
 

@@ -75,8 +75,8 @@ SELECT is(pg_temp.after('CREATE RULE swallow AS ON INSERT TO acemq.idempotency D
                         'DO $x$BEGIN ASSERT acemq.idempotency_claim(''swallowed'') = ''in_progress''; END$x$'), 'no error', 'or a claim');
 
 -- The caller's settings do not change what our statements say.
-SET LOCAL standard_conforming_strings = off;
-SET LOCAL escape_string_warning = off;
+SELECT set_config(name, 'off', true) FROM unnest('{standard_conforming_strings, escape_string_warning}'::text[]) name
+WHERE current_setting('server_version_num')::integer < 190000;
 SET LOCAL acemq.claim_check_threshold = 4;
 SELECT acemq.outbox_add('e', 'k', '{"long": "enough"}', message_id => 'checked');
 SELECT is(acemq.claim_check_purge('0'), 1::bigint, 'a purge removes the payload that nobody refers to');
