@@ -11,6 +11,7 @@
 #include <math.h>
 
 #include "base/server_text.h"
+#include "dead_letter/dead_letter.h"
 #include "error_site.h"
 #include "handler_session.h"
 #include "jobs/stream_position.h"
@@ -79,13 +80,24 @@ answer_with_error(const Attempt *attempt, JobResult *result)
 		result->outcome = CONSUME_REJECTED;
 }
 
-static WireBytes
-dead_letter_properties(const Attempt *attempt, const char *error)
+/* Keep the message as a row, or else as a copy for the dead-letter or parked queue. */
+static void
+set_aside(const Attempt *attempt, bool parked, const char *error)
 {
 	const char *site = error_site(attempt->context);
+	DeadLetter letter = {.consumer = &attempt->job->header.consumer,
+	                     .queue = attempt->consumer->queue,
+	                     .message = &attempt->message,
+	                     .parked = parked,
+	                     .suspect = attempt->job->header.kind == JOB_PARK,
+	                     .error = error,
+	                     .sqlerrcode = attempt->sqlerrcode,
+	                     .context = site};
 
-	return failure_set_headers(copy_for_set_aside(&attempt->message, server_text_to_utf8(error)), attempt->sqlerrcode,
-	                           site != NULL ? server_text_to_utf8(site) : NULL);
+	letter.properties = failure_set_headers(copy_for_set_aside(&attempt->message, server_text_to_utf8(error)),
+	                                        attempt->sqlerrcode, site != NULL ? server_text_to_utf8(site) : NULL);
+	if (!dead_letter_add(&letter))
+		add_copy(attempt, parked ? ".parked" : ".dlq", letter.properties, 0);
 }
 
 /* There will be no further attempt. */
@@ -120,7 +132,7 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	if (consumer->mode == MODE_SERVE && attempt->verdict != VERDICT_EXPIRED)
 		answer_with_error(attempt, result);
 	if (consumer->on_error == ON_ERROR_DEAD_LETTER)
-		add_copy(attempt, outcome == CONSUME_PARKED ? ".parked" : ".dlq", dead_letter_properties(attempt, error), 0);
+		set_aside(attempt, outcome == CONSUME_PARKED, error);
 }
 
 /* Have the message come again: held by the receiver if its place matters, else as a copy. */

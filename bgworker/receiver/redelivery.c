@@ -14,6 +14,7 @@
  */
 #include "redelivery.h"
 
+#include "dead_letter/dead_letter.h"
 #include "message/copy.h"
 #include "message/failure.h"
 #include "outbox/outbox_insert.h"
@@ -112,15 +113,22 @@ add_copy(const ConsumerSpec *definition, Delivery *delivery)
 	              (WireBytes){job.body, (int) job.header.body_len});
 	properties = rejoins ? copy_for_retry(&message, message.attempt)
 	                     : failure_set_headers(copy_for_set_aside(&message, PARK_REASON), 0, NULL);
-	outbox_record_encoded(&(EncodedMessage){
-	    .exchange = "",
-	    .routing_key = rejoins ? definition->queue : psprintf("%s.parked", definition->queue),
-	    .message_id = message.id.data != NULL ? header_bytes_to_text(message.id.data, message.id.len) : NULL,
-	    .properties = properties.data,
-	    .properties_len = properties.len,
-	    .body = message.body.data,
-	    .body_len = message.body.len,
-	});
+	if (rejoins || !dead_letter_add(&(DeadLetter){.consumer = &definition->id,
+	                                              .queue = definition->queue,
+	                                              .message = &message,
+	                                              .properties = properties,
+	                                              .parked = true,
+	                                              .suspect = true,
+	                                              .error = PARK_REASON}))
+		outbox_record_encoded(&(EncodedMessage){
+		    .exchange = "",
+		    .routing_key = rejoins ? definition->queue : psprintf("%s.parked", definition->queue),
+		    .message_id = message.id.data != NULL ? header_bytes_to_text(message.id.data, message.id.len) : NULL,
+		    .properties = properties.data,
+		    .properties_len = properties.len,
+		    .body = message.body.data,
+		    .body_len = message.body.len,
+		});
 	delivery_unload(delivery);
 }
 

@@ -16,8 +16,9 @@ AS $$
         ('consumer', 'EXECUTE', 'consumer_create', '{
             consumer_create, consumer_define, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
             _consumer_stats, _consume_report, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
+            dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             accept, retry, postpone, reject, park, make_message, version}'),
-        ('consumer', 'SELECT', NULL, '{consumers, sagas}'),
+        ('consumer', 'SELECT', NULL, '{consumers, sagas, dead_letters}'),
         ('consumer', 'INSERT', NULL, '{_consumer_call}'),
 
         ('topology', 'EXECUTE', 'declare_exchange', '{
@@ -42,11 +43,12 @@ AS $$
             _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
             idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
             consumer_pause, consumer_resume, _consumer_stats, _consume_report, queue_info, peek, replay, slip,
+            dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             discard, resend, find_message, _queue_depths, _relay_queues, _relay_queues_checked,
             saga_wait, saga_cancel, saga_retry, saga_purge,
             doctor, diagram, definitions, _status, _metrics, version}'),
         ('operator', 'SELECT', NULL, '{
-            queues, outbox_sent,
+            queues, outbox_sent, dead_letters,
             outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
         ('operator', 'INSERT', NULL, '{_consumer_call}'),
 

@@ -103,6 +103,7 @@ BEGIN
         ('slip_form', c.slip_form, c.slip_form IS NULL OR c.mode = 'step'
              AND (c.slip_form = 'slip' OR c.slip_form = 'route' AND c.pipeline IS NOT NULL),
          'With mode => ''step'', use slip, or route together with a pipeline.'),
+        ('dead_letters', c.dead_letters, c.dead_letters IN ('queue', 'table'), 'Use queue or table.'),
         ('on_error', c.on_error, is_stream OR c.on_error IS NULL, 'Only a stream reader has it: give stream_offset.'),
         ('on_error', c.on_error, NOT is_stream OR c.on_error IN ('stop', 'skip', 'dead_letter'),
          'Use stop, skip or dead_letter.'),

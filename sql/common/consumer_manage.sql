@@ -37,6 +37,7 @@ BEGIN
     c.pipeline := nullif(c.pipeline, '');
     c.slip_form := nullif(lower(c.slip_form COLLATE "C"), '');
     c.on_error := lower(c.on_error COLLATE "C");
+    c.dead_letters := lower(c.dead_letters COLLATE "C");
     PERFORM acemq._consumer_check_supported(c);
     RETURN c;
 END
@@ -55,7 +56,7 @@ AS $$
         'retry_delay_max', '5 min', 'give_up_after', NULL, 'timeout', '30 s',
         'idempotency_key', CASE WHEN is_stream THEN 'none' ELSE 'id' END, 'idempotency_scope', name, 'ordered_by', NULL,
         'run_as', NULL, 'log', false, 'mode', 'handle', 'pipeline', NULL, 'slip_form', NULL,
-        'stream_offset', NULL, 'on_error', CASE WHEN is_stream THEN 'stop' END)
+        'stream_offset', NULL, 'on_error', CASE WHEN is_stream THEN 'stop' END, 'dead_letters', 'queue')
 $$;
 COMMENT ON FUNCTION acemq._consumer_defaults IS 'internal: all options of a consumer, with their defaults';
 
@@ -150,6 +151,7 @@ BEGIN
     END IF;
     -- The same definition again changes nothing, so that a migration can be rerun.
     SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name;
+    existing.dead_letters := c.dead_letters;  -- only consumer_define() has this option
     IF acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM existing THEN
         RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
             HINT = 'Change it with acemq.consumer_alter(), or replace it with acemq.consumer_define().';

@@ -64,7 +64,7 @@ static const char *const extend_sets =
     " FROM members JOIN holders USING (access) WHERE NOT is_old AND grantee <> owner"
     /* As in sql/script/install_end.sql. */
     " UNION ALL VALUES ('GRANT USAGE ON SCHEMA acemq TO pg_database_owner'),"
-    " ('GRANT SELECT ON SEQUENCE acemq.outbox_id_seq TO pg_database_owner')";
+    " ('GRANT SELECT ON ALL SEQUENCES IN SCHEMA acemq TO pg_database_owner')";
 
 /* Run the statements that a query returns.  Its $1 lists the keys of the objects that predate the script. */
 static void

@@ -34,7 +34,7 @@ SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE proisstrict$$,
                 'none but the pure ones turns a NULL argument into a silent NULL');
 SELECT set_eq($$SELECT unnest(extconfig)::regclass::text FROM pg_extension WHERE extname = 'acemq'$$,
               ARRAY['acemq.outbox', 'acemq.outbox_id_seq', 'acemq.identity', 'acemq.idempotency', 'acemq.schema_registry',
-                    'acemq.schema_compatibility',
+                    'acemq.schema_compatibility', 'acemq.dead_letter', 'acemq.dead_letter_id_seq',
                     'acemq.schema_registry_seq', 'acemq.claim_check', 'acemq.consumer', 'acemq.consumer_position',
                     'acemq.declaration', 'acemq.saga', 'acemq.saga_run'], 'pg_dump takes the data along');
 SELECT is_empty($$SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'r'

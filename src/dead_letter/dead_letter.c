@@ -1,0 +1,118 @@
+/*
+ * dead_letter.c
+ *		The extension's way into and out of acemq.dead_letter.
+ *
+ * The logic is in sql/common/dead_letter.sql, which the plain install shares.
+ */
+#include "dead_letter.h"
+
+#include "db/saved_plan.h"
+#include "db/store_table.h"
+#include "message/content.h"
+#include "outbox/outbox_insert.h"
+
+#include "catalog/pg_type.h"
+#include "utils/builtins.h"
+
+PG_FUNCTION_INFO_V1(acemq_outbox_add_copy);
+
+/* The largest body of a suspect message that is parsed. */
+#define SUSPECT_BYTES (64 * 1024)
+
+static const StoreTable consumer_table = {"consumer", .of_superuser = true};
+static const StoreTable dead_letter_table = {"dead_letter", .of_superuser = true};
+
+/* The column is missing until the extension is updated. */
+static bool
+uses_table(const pg_uuid_t *consumer)
+{
+	static SavedPlan statement = {
+	    "SELECT FROM acemq.consumer c WHERE id = $1 AND to_jsonb(c) ->> 'dead_letters' = 'table'", 1, {UUIDOID}};
+	Datum id = UUIDPGetDatum(consumer);
+	AsOwner save;
+	bool result;
+
+	store_table_as_owner(&consumer_table, AccessShareLock, &save);
+	result = saved_plan_run(&statement, &id, NULL) > 0;
+	as_owner_end(&save);
+	return result;
+}
+
+/* The message as acemq.message.  No store outside the database is asked, because that may be what has failed. */
+static Datum
+read_message(const DeadLetter *letter)
+{
+	Content content;
+
+	content_open(letter->message, &content);
+	if (!letter->suspect || content.body.len <= SUSPECT_BYTES)
+		content_parse(letter->message, &content);
+	content.body = wire_bytes("");
+	return message_value(letter->message, &content, letter->queue, false);
+}
+
+static Datum
+bytes_datum(WireBytes bytes)
+{
+	return PointerGetDatum(cstring_to_text_with_len(bytes.data, bytes.len));
+}
+
+/* The statement is not saved, because the OID of acemq.message changes if the extension is created again. */
+static bool
+insert_row(const DeadLetter *letter)
+{
+	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID};
+	Datum values[] = {UUIDPGetDatum(letter->consumer),
+	                  CStringGetTextDatum(letter->parked ? "parked" : "dead_lettered"),
+	                  read_message(letter),
+	                  CStringGetTextDatum(letter->error),
+	                  CStringGetTextDatum(letter->sqlerrcode != 0 ? unpack_sql_state(letter->sqlerrcode) : ""),
+	                  CStringGetTextDatum(letter->context != NULL ? letter->context : ""),
+	                  bytes_datum(letter->properties),
+	                  bytes_datum(letter->message->body)};
+	AsOwner save;
+	bool added;
+
+	store_table_as_owner(&dead_letter_table, RowExclusiveLock, &save);
+	if (SPI_execute_with_args("SELECT acemq._dead_letter_add($1, $2, $3, $4, nullif($5, ''), nullif($6, ''), $7, $8)",
+	                          lengthof(types), types, values, NULL, false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not store a dead letter");
+	added = spi_bool(0, 1);
+	as_owner_end(&save);
+	return added;
+}
+
+bool
+dead_letter_add(const DeadLetter *letter)
+{
+	bool added;
+
+	SPI_connect();
+	added = uses_table(letter->consumer) && insert_row(letter);
+	SPI_finish();
+	return added;
+}
+
+/* acemq._outbox_add_copy(queue, message_id, properties, body), of which only the id may be null. */
+Datum
+acemq_outbox_add_copy(PG_FUNCTION_ARGS)
+{
+	bytea *properties;
+	bytea *body;
+
+	if (PG_ARGISNULL(0) || PG_ARGISNULL(2) || PG_ARGISNULL(3))
+		elog(ERROR, "a copy needs a queue, properties and a body");
+	outbox_refuse_read_only("acemq._outbox_add_copy()");
+	properties = PG_GETARG_BYTEA_PP(2);
+	body = PG_GETARG_BYTEA_PP(3);
+	outbox_record_encoded(&(EncodedMessage){
+	    .exchange = "",
+	    .routing_key = text_to_cstring(PG_GETARG_TEXT_PP(0)),
+	    .message_id = PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1)),
+	    .properties = VARDATA_ANY(properties),
+	    .properties_len = VARSIZE_ANY_EXHDR(properties),
+	    .body = VARDATA_ANY(body),
+	    .body_len = VARSIZE_ANY_EXHDR(body),
+	});
+	PG_RETURN_VOID();
+}
