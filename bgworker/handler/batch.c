@@ -17,8 +17,10 @@
 #include "base/compat.h"
 #include "config/guc.h"
 #include "consumer/schema_change.h"
+#include "encryption/encryption.h"
 #include "handler_session.h"
 #include "invoke.h"
+#include "message/decode.h"
 #include "outbox/outbox_args.h"
 #include "outbox/payload.h"
 #include "process_span.h"
@@ -123,6 +125,11 @@ call_for_body(Run *run, const char **content_type)
 	if (VARSIZE_ANY_EXHDR(body) > (Size) acemq_max_body_size * 1024)
 		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("the handler's result is too large"),
 		                errhint("Return less, or raise acemq.max_body_size.")));
+
+	/* A library that also takes plaintext decrypts only what is labelled. */
+	if (is_encrypted_frame(body) &&
+	    content_type_is(run->attempt->message.properties.content_type, ENCRYPTED_CONTENT_TYPE))
+		*content_type = ENCRYPTED_CONTENT_TYPE;
 	return (WireBytes){VARDATA_ANY(body), (int) VARSIZE_ANY_EXHDR(body)};
 }
 
@@ -412,7 +419,7 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 		return true;
 
 	/* The function or role may have been dropped, or the consumer altered, while the handler ran. */
-	if ((run->in_handler || run->admission.ran_user_code) && code != ERRCODE_DISK_FULL)
+	if ((run->in_handler || run->admission.ran_user_code) && code != ERRCODE_DISK_FULL && code != ERRCODE_ACEMQ_KEY_FILE)
 	{
 		definition_forget();
 		broken = handler_session_transact(prepare, &again);
@@ -423,8 +430,11 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 		return false;
 	else
 	{
-		attempt_decide(attempt, code == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
-		               error->message);
+		if (code == ERRCODE_ACEMQ_UNDECRYPTABLE)
+			attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, error->message);
+		else
+			attempt_decide(attempt, code == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
+			               error->message);
 		attempt->sqlerrcode = code;
 		attempt->context = error->context;
 		log_error(attempt, error);

@@ -29,6 +29,7 @@
 
 char *acemq_url = "";
 char *acemq_password_file = "";
+char *acemq_key_file = "";
 char *acemq_tls_ca_file = "";
 char *acemq_tls_cert_file = "";
 char *acemq_tls_key_file = "";
@@ -131,6 +132,7 @@ typedef struct FileSetting
 
 static const FileSetting file_settings[] = {
     {"acemq.password_file", "File with the password for the broker, read at every connect.", &acemq_password_file},
+    {"acemq.key_file", "File with the keys of encrypt() and decrypt(), read at every call.", &acemq_key_file},
     {"acemq.tls_ca_file", "File with the certificates of trusted authorities; empty: the system's.",
      &acemq_tls_ca_file},
     {"acemq.tls_cert_file", "File with the certificate shown to the broker.", &acemq_tls_cert_file},

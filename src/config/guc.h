@@ -19,6 +19,7 @@ typedef enum AcemqTlsVerify
 
 extern char *acemq_url;
 extern char *acemq_password_file;
+extern char *acemq_key_file;
 extern char *acemq_tls_ca_file;
 extern char *acemq_tls_cert_file;
 extern char *acemq_tls_key_file;

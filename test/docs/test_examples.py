@@ -151,11 +151,16 @@ def virtual_host(broker, page):
     return vhost
 
 
+def key_file_of(page):
+    return "".join(f"{line}\n" for block in blocks(page) if block.info == "text" for line in block.lines)
+
+
 def run_page(page, database, vhost, settings):
     """Its blocks through psql."""
     stand_ins = {"amqp://guest@localhost": vhost.url(),
                  "amqp://shop@broker.example/shop": vhost.url(),
-                 "/etc/postgresql/acemq.password": settings["acemq.password_file"]}
+                 "/etc/postgresql/acemq.password": settings["acemq.password_file"],
+                 "/etc/postgresql/acemq.keys": database.cluster.secret_file("keys", key_file_of(page))}
     found = [block for block in blocks(page) if is_run(block)]
     with contextlib.closing(Psql(database)) as session:
         for block in sorted(found, key=lambda block: block is not next(filter(creates_extension, found), None)):

@@ -26,7 +26,7 @@ SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace =
 CREATE TEMP VIEW impure AS
 SELECT * FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'
 AND proname NOT IN ('version', 'partition', 'partitioned_routing_key', 'claim_check_key', 'accept', 'retry', 'postpone', 'reject', 'park',
-                    'make_message', 'slip');
+                    'make_message', 'slip', 'key_id');
 SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE provolatile <> 'v'$$, 'what changes or looks is VOLATILE');
 SELECT is_empty($$SELECT oid::regprocedure FROM impure WHERE proparallel <> 'u' AND proname <> 'worker_restart'$$,
                 'and parallel unsafe');
