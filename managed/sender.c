@@ -363,13 +363,14 @@ interrupt(Message *message, const char *outcome, const char *reason)
 }
 
 static void
-confirmed(Message *message)
+confirmed(Message *message, const Outcome *outcome)
 {
 	TimestampTz now = GetCurrentTimestamp();
 
 	finish(message, PUBLISHED, NULL);
 	sender.losses = 0;
 	COUNT(relay.published);
+	pg_atomic_fetch_add_u64(&options.slot->relay.publish_us, Max(now - outcome->sent_at, 0));
 	acemq_slot_note_lag(options.slot, Max(now - message->due_at, 0), now);
 	if (message->ladder_due_at == 0)
 		return;
@@ -412,7 +413,7 @@ take_outcome(Message *message, const Outcome *outcome)
 	switch (outcome->kind)
 	{
 		case OUTCOME_CONFIRMED:
-			confirmed(message);
+			confirmed(message, outcome);
 			break;
 		case OUTCOME_RETURNED:
 			returned(message, outcome);

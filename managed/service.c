@@ -75,6 +75,7 @@ counters(void)
 	StringInfo pairs = array_create();
 
 	ADD_COUNTER(pairs, relay, published);
+	ADD_COUNTER(pairs, relay, publish_us);
 	ADD_COUNTER(pairs, relay, failed);
 	ADD_COUNTER(pairs, relay, returned);
 	ADD_COUNTER(pairs, relay, nacked);

@@ -30,6 +30,21 @@ acemq_publish:
     - outcome: {usage: LABEL, description: "confirmed, unroutable, refused or failed"}
     - total: {usage: COUNTER, description: "Publishes"}
 
+acemq_publish_duration:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'exchange' AS exchange,
+    labels->>'routing.key' AS routing_key, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.publish.duration.count') AS count,
+    sum(value) FILTER (WHERE name = 'acemq.publish.duration.sum') AS sum
+    FROM acemq.metrics WHERE name IN ('acemq.publish.duration.count', 'acemq.publish.duration.sum') GROUP BY labels
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - exchange: {usage: LABEL, description: "Exchange, empty for the default exchange"}
+    - routing_key: {usage: LABEL, description: "Routing key"}
+    - outcome: {usage: LABEL, description: "confirmed, unroutable, refused or failed"}
+    - count: {usage: COUNTER, description: "Publishes whose duration is in the sum"}
+    - sum: {usage: COUNTER, description: "Seconds from the publish to the broker's answer"}
+
 acemq_outbox_lag:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'exchange' AS exchange,

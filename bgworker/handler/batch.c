@@ -201,6 +201,7 @@ step(Run *run)
 	SlipStep *slip =
 	    slip_step_read(&run->attempt->message, consumer->queue, consumer->pipeline, consumer->slip_form, &problem);
 	WireBytes output;
+	RunEnd end;
 
 	if (slip == NULL)
 	{
@@ -210,7 +211,8 @@ step(Run *run)
 	if (slip_step_resend(slip))
 		return;
 	output = call_for_body(run, &content_type);
-	slip_step_forward(slip, output, content_type);
+	end = slip_step_forward(slip, output, content_type);
+	process_span_note_run_end(&end);
 }
 
 /* Handle a single message.  False if it was not admitted. */
@@ -419,7 +421,8 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 		return true;
 
 	/* The function or role may have been dropped, or the consumer altered, while the handler ran. */
-	if ((run->in_handler || run->admission.ran_user_code) && code != ERRCODE_DISK_FULL && code != ERRCODE_ACEMQ_KEY_FILE)
+	if ((run->in_handler || run->admission.ran_user_code) && code != ERRCODE_DISK_FULL &&
+	    code != ERRCODE_ACEMQ_KEY_FILE)
 	{
 		definition_forget();
 		broken = handler_session_transact(prepare, &again);

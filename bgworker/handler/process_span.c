@@ -3,7 +3,8 @@
  *		The span of the batch that this process is handling.
  *
  * The span of one message is a child of that message's context.  Several messages
- * have no common parent, so their span begins a trace and links to theirs.
+ * have no common parent, so their span begins a trace and links to theirs.  What
+ * their handler adds is sampled only if they all are, or one would sample hundreds.
  */
 #include "process_span.h"
 
@@ -18,12 +19,18 @@ static struct
 	bool is_open;
 	TraceContext context;
 	TraceContext parent;
+	TraceContext passed_on; /* to the messages that are added */
 	TimestampTz start;
 	int sqlerrcode; /* 0: the handler has raised no error */
 
 	/* UTF-8, converted while there is a transaction */
 	char queue[ACEMQ_MAX_SHORTSTR + 1];
 	char reason[ACEMQ_ERROR_TEXT];
+	char pipeline[ACEMQ_MAX_SHORTSTR + 1];
+	char step[ACEMQ_MAX_SHORTSTR + 1];
+
+	const char *run_outcome; /* NULL unless the message has ended a pipeline's run */
+	int64 run_age_us;
 } current;
 
 static bool
@@ -44,11 +51,25 @@ find_sampled(const Batch *batch, TraceContext *context)
 	return false;
 }
 
+static bool
+all_are_sampled(const Batch *batch)
+{
+	TraceContext context;
+	ListCell *cell;
+
+	foreach (cell, batch->attempts)
+		if (!context_of(lfirst(cell), &context) || !trace_context_is_sampled(&context))
+			return false;
+	return true;
+}
+
 void
 process_span_begin(const Batch *batch)
 {
 	const Attempt *first = linitial(batch->attempts);
 	bool is_single = list_length(batch->attempts) == 1;
+
+	current.run_outcome = NULL;
 
 	/* A transaction that is repeated after a conflict stays in its span. */
 	if (current.is_open && is_single)
@@ -65,7 +86,19 @@ process_span_begin(const Batch *batch)
 	current.start = GetCurrentTransactionStartTimestamp();
 	current.sqlerrcode = 0;
 	strlcpy(current.queue, server_text_to_utf8(first->consumer->queue), sizeof(current.queue));
-	trace_context_activate(&current.context);
+	current.passed_on = all_are_sampled(batch) ? current.context : trace_context_unsampled(current.context);
+	trace_context_activate(&current.passed_on);
+}
+
+void
+process_span_note_run_end(const RunEnd *end)
+{
+	if (!current.is_open || end->outcome == NULL)
+		return;
+	current.run_outcome = end->outcome;
+	current.run_age_us = end->age_us;
+	strlcpy(current.pipeline, server_text_to_utf8(end->pipeline), sizeof(current.pipeline));
+	strlcpy(current.step, server_text_to_utf8(end->step), sizeof(current.step));
 }
 
 void
@@ -74,7 +107,7 @@ process_span_note_error(const ErrorData *error)
 	current.sqlerrcode = error->sqlerrcode;
 }
 
-/* PostgreSQL's error messages and those of a decoder can quote the payload, so they are left out. */
+/* Only the text that a handler has chosen is repeated.  Any other can quote the payload or a header. */
 void
 process_span_note_cause(const Attempt *attempt, const char *cause)
 {
@@ -84,8 +117,8 @@ process_span_note_cause(const Attempt *attempt, const char *cause)
 		return;
 	if (code != 0 && code != ERRCODE_RAISE_EXCEPTION && code != ERRCODE_ACEMQ_REJECT)
 		snprintf(current.reason, sizeof(current.reason), "%s: SQLSTATE %s", cause, unpack_sql_state(code));
-	else if (strcmp(cause, CAUSE_UNDECODABLE) == 0)
-		strlcpy(current.reason, cause, sizeof(current.reason));
+	else if (strcmp(cause, CAUSE_UNDECODABLE) == 0 || strcmp(cause, CAUSE_UNUSABLE) == 0)
+		strlcpy(current.reason, attempt->verdict == VERDICT_EXPIRED ? "it has expired" : cause, sizeof(current.reason));
 	else
 		snprintf(current.reason, sizeof(current.reason), "%s: %s", cause, server_text_to_utf8(attempt->reason));
 }
@@ -102,12 +135,27 @@ add_links(Span *span, const Batch *batch)
 	span->links = links;
 }
 
+static void
+add_run_event(Span *span)
+{
+	if (current.run_outcome == NULL)
+		return;
+	span_add_event(span, "pipeline.run_finished");
+	span_add_text(span, "pipeline", current.pipeline);
+	span_add_text(span, "step", current.step);
+	span_add_text(span, "outcome", current.run_outcome);
+	span_add_int(span, "messaging.acemq.run_age_ms", current.run_age_us / 1000);
+}
+
 /* What has become of a single message. */
 static void
 add_outcome_event(Span *span, const JobResult *result)
 {
 	switch (result->outcome)
 	{
+		case CONSUME_ACKED:
+			add_run_event(span);
+			return;
 		case CONSUME_DUPLICATE:
 			span_add_message_event(span, "message.duplicate", NULL);
 			return;

@@ -6,12 +6,16 @@
 #define ACEMQ_PROCESS_SPAN_H
 
 #include "batch.h"
+#include "slip/slip_step.h"
 
 /*
  * In the batch's transaction, once its messages are known.  If it gets a span,
  * messages that are added until process_span_end() are the span's children.
  */
 extern void process_span_begin(const Batch *batch);
+
+/* The message may have ended a pipeline's run.  In its transaction. */
+extern void process_span_note_run_end(const RunEnd *end);
 
 /* The handler has raised this error. */
 extern void process_span_note_error(const ErrorData *error);

@@ -63,7 +63,7 @@ confirmed(OutboxRow *row, const Outcome *outcome)
 	pg_atomic_fetch_add_u64(&relay.slot->relay.published, 1);
 	count_scheduled(row);
 	acemq_slot_note_lag(relay.slot, Max(lag, 0), relay.now);
-	acemq_slot_note_published(relay.slot, row->exchange, row->routing_key, lag);
+	acemq_slot_note_published(relay.slot, row->exchange, row->routing_key, lag, row->publish_us);
 	publish_span_end(row, "confirmed", NULL);
 	settle_confirmed(row);
 }
@@ -72,7 +72,8 @@ confirmed(OutboxRow *row, const Outcome *outcome)
 static void
 fail(OutboxRow *row, PublishFailure failure, const char *error)
 {
-	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, failure);
+	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, failure,
+	                            failure == PUBLISH_REFUSED ? 0 : row->publish_us);
 	publish_span_end(row, publish_failure_names[failure], error);
 	settle_failed(row, error);
 }
@@ -81,7 +82,7 @@ fail(OutboxRow *row, PublishFailure failure, const char *error)
 static void
 send_again(OutboxRow *row)
 {
-	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, PUBLISH_FAILED);
+	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, PUBLISH_FAILED, row->publish_us);
 	memory_enqueue(row);
 }
 
@@ -99,7 +100,7 @@ static void
 drop(OutboxRow *row, const Outcome *outcome)
 {
 	pg_atomic_fetch_add_u64(&relay.slot->relay.dropped, 1);
-	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, PUBLISH_UNROUTABLE);
+	acemq_slot_note_unconfirmed(relay.slot, row->exchange, row->routing_key, PUBLISH_UNROUTABLE, row->publish_us);
 	publish_span_end(row, publish_failure_names[PUBLISH_UNROUTABLE], NULL);
 	pace_confirmed(row->lane, outcome->sent_at);
 	(void) lane_confirmed(row->lane, row);
@@ -142,6 +143,7 @@ static void
 take_outcome(OutboxRow *row, const Outcome *outcome)
 {
 	last_outcome_at = relay.now;
+	row->publish_us = Max(relay.now - outcome->sent_at, 0);
 	memory_note_outcome(row, outcome);
 	if (outcome->kind < OUTCOME_ENDED_CONNECTION)
 		losses = 0;

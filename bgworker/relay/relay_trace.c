@@ -2,9 +2,10 @@
  * relay_trace.c
  *		The publish spans of the relay.
  *
- * A span's id is derived from the row and its attempt, not drawn at random.  So a
- * message that is sent again after a lost connection or a crash names the same
- * span, and the consumer of either copy finds its parent.
+ * The span id that a message carries is derived from its row, not drawn at random.
+ * So a message that is sent again after a lost connection or a crash names the same
+ * span, and the consumer of either copy finds its parent.  That is the span of the
+ * last attempt.  A failed one has a random id, since outbox_release() resets the count.
  */
 #include "relay_trace.h"
 
@@ -18,6 +19,18 @@ static bool
 is_redelivery(const OutboxRow *row)
 {
 	return row->is_copy && row->mandatory && row->exchange[0] == '\0' && row->envelope.reply_to == NULL;
+}
+
+/* A responder's reply, or any message to a reply address that the broker or an AceMQ requester has made up. */
+static bool
+is_reply(const OutboxRow *row)
+{
+	static const char *const prefixes[] = {"amq.gen-", "amq.rabbitmq.reply-to", "acemq-reply-"};
+
+	for (int i = 0; i < (int) lengthof(prefixes) && row->exchange[0] == '\0'; i++)
+		if (strncmp(row->routing_key, prefixes[i], strlen(prefixes[i])) == 0)
+			return true;
+	return row->is_copy && !row->mandatory;
 }
 
 static bool
@@ -35,11 +48,11 @@ read_parent(const OutboxRow *row, TraceContext *parent)
 static bool
 find_span(const OutboxRow *row, TraceContext *parent, TraceContext *span)
 {
-	int64 attempt[] = {row->id, row->created_at, row->attempts};
+	int64 identity[] = {row->id, row->created_at};
 
 	if (!spans_are_exported() || !read_parent(row, parent) || !trace_context_is_sampled(parent))
 		return false;
-	*span = trace_context_child(parent, hash_bytes_extended((const unsigned char *) attempt, sizeof(attempt), 0));
+	*span = trace_context_child(parent, hash_bytes_extended((const unsigned char *) identity, sizeof(identity), 0));
 	return true;
 }
 
@@ -87,6 +100,20 @@ describe_message(const OutboxRow *row, Span *span)
 	span->type = wire_bytes(envelope_type(envelope));
 }
 
+/* The broker explains after " - ", and our own texts quote.  Either can repeat a header. */
+static const char *
+without_quotations(const char *error)
+{
+	const char *explanation = strstr(error, " - ");
+	Size len = strcspn(error, "\"'(");
+
+	if (explanation != NULL)
+		len = Min(len, explanation - error);
+	while (len > 0 && error[len - 1] == ' ')
+		len--;
+	return pnstrdup(error, len);
+}
+
 void
 publish_span_end(const OutboxRow *row, const char *outcome, const char *error)
 {
@@ -96,17 +123,20 @@ publish_span_end(const OutboxRow *row, const char *outcome, const char *error)
 
 	if (!find_span(row, &parent, &context))
 		return;
+	if (error != NULL)
+		context = trace_context_child(&parent, trace_random_id());
 	span = (Span){.kind = SPAN_PUBLISH,
 	              .context = &context,
 	              .parent = &parent,
 	              .start = row_since(row),
 	              .destination = row->exchange[0] != '\0' ? row->exchange : row->routing_key,
+	              .is_reply = is_reply(row),
 	              .outcome = outcome};
 	describe_message(row, &span);
 	span_open(&span);
 	span_add_text(&span, "messaging.rabbitmq.destination.routing_key", row->routing_key);
 	span_add_int(&span, "messaging.acemq.outbox_lag_ms", (span.end - span.start) / 1000);
 	if (error != NULL)
-		span_add_message_event(&span, "outbox.publish_failed", error);
+		span_add_message_event(&span, "outbox.publish_failed", without_quotations(error));
 	span_close(&span, error != NULL);
 }

@@ -72,15 +72,22 @@ AS $$
                                     'outcome', outcome), value
     FROM jsonb_to_recordset($1 -> 'targets')
          AS t (exchange text, routing_key text, published float8, failed float8, lag_us float8,
-               publish_unroutable float8, publish_refused float8, publish_failed float8),
+               publish_unroutable float8, publish_refused float8, publish_failed float8,
+               publish_us float8, publish_unroutable_us float8, publish_failed_us float8),
          LATERAL (VALUES ('acemq.outbox.total', 'published', published),
                          ('acemq.outbox.total', 'failed', failed),
-                         ('acemq.publish.total', 'confirmed', published),
-                         ('acemq.publish.total', 'unroutable', publish_unroutable),
-                         ('acemq.publish.total', 'refused', publish_refused),
-                         ('acemq.publish.total', 'failed', publish_failed),
                          ('acemq.outbox.lag.count', 'published', published),
-                         ('acemq.outbox.lag.sum', 'published', lag_us / 1e6)) AS m (name, outcome, value)
+                         ('acemq.outbox.lag.sum', 'published', lag_us / 1e6)
+                  UNION ALL
+                  SELECT name, outcome, value
+                  FROM (VALUES ('confirmed', published, publish_us),
+                               ('unroutable', publish_unroutable, publish_unroutable_us),
+                               ('refused', publish_refused, 0),
+                               ('failed', publish_failed, publish_failed_us)) AS o (outcome, events, duration_us),
+                       LATERAL (VALUES ('acemq.publish.total', events),
+                                       ('acemq.publish.duration.count', events),
+                                       ('acemq.publish.duration.sum', duration_us / 1e6)) AS p (name, value)
+         ) AS m (name, outcome, value)
     UNION ALL
     SELECT name, labels, value
     FROM series JOIN LATERAL (VALUES

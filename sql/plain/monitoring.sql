@@ -140,10 +140,12 @@ BEGIN
     RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
     RETURN QUERY SELECT m.name, jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
                         greatest(m.value, 0)
-                 FROM jsonb_to_record(facts) AS f (published float8, failed float8, returned float8, dropped float8),
+                 FROM jsonb_to_record(facts) AS f (published float8, failed float8, returned float8, dropped float8, publish_us float8),
                       LATERAL (VALUES ('acemq.outbox.total', 'published', published),
                                       ('acemq.outbox.total', 'failed', failed),
                                       ('acemq.publish.total', 'confirmed', published),
+                                      ('acemq.publish.duration.count', 'confirmed', published),
+                                      ('acemq.publish.duration.sum', 'confirmed', publish_us / 1e6),
                                       ('acemq.publish.total', 'unroutable', returned),
                                       ('acemq.publish.total', 'failed', failed - (returned - dropped))) AS m (name, outcome, value);
 END $$;

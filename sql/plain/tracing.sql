@@ -11,8 +11,10 @@ BEGIN
        OR parent ~ '^(ff|00.{54}|..-0{32}|.{36}0{16})' OR jsonb_exists(headers, 'traceparent') THEN
         RETURN headers;
     END IF;
+    -- Flags without a known meaning must leave as zero.
     RETURN jsonb_strip_nulls(jsonb_build_object(
-               'traceparent', '00' || substr(parent, 3, 53),
+               'traceparent', '00' || substr(parent, 3, 51) || '0'
+                   || (('x' || substr(parent, 55, 1))::bit(4)::integer & CASE WHEN parent LIKE '00%' THEN 3 ELSE 1 END),
                'tracestate', CASE WHEN state LIKE '%=%' AND octet_length(state) <= 1024 AND state !~ E'[^\t -~]' THEN state END))
            || coalesce(headers, '{}');
 END $$;

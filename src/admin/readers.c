@@ -243,8 +243,14 @@ put_targets(StringInfo json, AcemqTargets *table)
 		put_int(json, "published", load(&target->published));
 		put_int(json, "failed", load(&target->failed));
 		put_int(json, "lag_us", load(&target->lag_us));
+		put_int(json, "publish_us", load(&target->publish_us));
 		for (int failure = 0; failure < PUBLISH_FAILURES; failure++)
-			put_int(json, psprintf("publish_%s", publish_failure_names[failure]), load(&target->unconfirmed[failure]));
+		{
+			const char *name = publish_failure_names[failure];
+
+			put_int(json, psprintf("publish_%s", name), load(&target->unconfirmed[failure]));
+			put_int(json, psprintf("publish_%s_us", name), load(&target->unconfirmed_us[failure]));
+		}
 		appendStringInfoChar(json, '}');
 	}
 	appendStringInfoChar(json, ']');

@@ -93,16 +93,15 @@ begin_span(Request *request)
 	envelope.routing_key = to_utf8(message->routing_key, "routing_key");
 	envelope.type = to_utf8(message->type, "type");
 	request->trace = trace_context_child(&request->trace_parent, trace_random_id());
-	request->span =
-	    (Span){.kind = SPAN_REQUEST,
-	           .context = &request->trace,
-	           .parent = &request->trace_parent,
-	           .start = message->created_at,
-	           .destination = VARSIZE_ANY_EXHDR(message->exchange) > 0 ? to_utf8(message->exchange, "exchange")
-	                                                                   : envelope.routing_key,
-	           .message_id = wire_bytes(request->id),
-	           .correlation_id = wire_bytes(request->id),
-	           .type = wire_bytes(envelope_type(&envelope))};
+	request->span = (Span){.kind = SPAN_REQUEST,
+	                       .context = &request->trace,
+	                       .parent = &request->trace_parent,
+	                       .start = message->created_at,
+	                       .destination = envelope.routing_key[0] != '\0' ? envelope.routing_key
+	                                                                      : to_utf8(message->exchange, "exchange"),
+	                       .message_id = wire_bytes(request->id),
+	                       .correlation_id = wire_bytes(request->id),
+	                       .type = wire_bytes(envelope_type(&envelope))};
 }
 
 static void

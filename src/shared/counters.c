@@ -269,12 +269,14 @@ target_of(AcemqSlot *slot, const char *exchange, const char *routing_key)
 }
 
 void
-acemq_slot_note_published(AcemqSlot *slot, const char *exchange, const char *routing_key, int64 lag_us)
+acemq_slot_note_published(AcemqSlot *slot, const char *exchange, const char *routing_key, int64 lag_us,
+                          int64 publish_us)
 {
 	AcemqTarget *target = target_of(slot, exchange, routing_key);
 
 	pg_atomic_write_u64(&target->published, pg_atomic_read_u64(&target->published) + 1);
 	pg_atomic_write_u64(&target->lag_us, pg_atomic_read_u64(&target->lag_us) + Max(lag_us, 0));
+	pg_atomic_write_u64(&target->publish_us, pg_atomic_read_u64(&target->publish_us) + publish_us);
 }
 
 void
@@ -289,9 +291,13 @@ const char *const publish_failure_names[] = {
     [PUBLISH_UNROUTABLE] = "unroutable", [PUBLISH_REFUSED] = "refused", [PUBLISH_FAILED] = "failed"};
 
 void
-acemq_slot_note_unconfirmed(AcemqSlot *slot, const char *exchange, const char *routing_key, PublishFailure failure)
+acemq_slot_note_unconfirmed(AcemqSlot *slot, const char *exchange, const char *routing_key, PublishFailure failure,
+                            int64 publish_us)
 {
-	pg_atomic_fetch_add_u64(&target_of(slot, exchange, routing_key)->unconfirmed[failure], 1);
+	AcemqTarget *target = target_of(slot, exchange, routing_key);
+
+	pg_atomic_fetch_add_u64(&target->unconfirmed[failure], 1);
+	pg_atomic_fetch_add_u64(&target->unconfirmed_us[failure], publish_us);
 }
 
 void
@@ -304,7 +310,11 @@ acemq_slot_forget_targets(AcemqSlot *slot)
 		pg_atomic_init_u64(&slot->by_target.targets[i].published, 0);
 		pg_atomic_init_u64(&slot->by_target.targets[i].failed, 0);
 		pg_atomic_init_u64(&slot->by_target.targets[i].lag_us, 0);
+		pg_atomic_init_u64(&slot->by_target.targets[i].publish_us, 0);
 		for (int failure = 0; failure < PUBLISH_FAILURES; failure++)
+		{
 			pg_atomic_init_u64(&slot->by_target.targets[i].unconfirmed[failure], 0);
+			pg_atomic_init_u64(&slot->by_target.targets[i].unconfirmed_us[failure], 0);
+		}
 	}
 }

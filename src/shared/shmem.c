@@ -123,6 +123,7 @@ acemq_slot_reset(AcemqSlot *slot)
 	                                &slot->relay.in_flight,
 	                                &slot->backlog.added,
 	                                &slot->relay.published,
+	                                &slot->relay.publish_us,
 	                                &slot->relay.failed,
 	                                &slot->relay.returned,
 	                                &slot->relay.nacked,

@@ -126,8 +126,10 @@ typedef struct AcemqTarget
 
 	pg_atomic_uint64 published;
 	pg_atomic_uint64 failed;
-	pg_atomic_uint64 lag_us; /* sum over the published ones */
+	pg_atomic_uint64 lag_us;     /* sum over the published ones */
+	pg_atomic_uint64 publish_us; /* the same, from the publish on */
 	pg_atomic_uint64 unconfirmed[PUBLISH_FAILURES];
+	pg_atomic_uint64 unconfirmed_us[PUBLISH_FAILURES];
 } AcemqTarget;
 
 /* In AcemqFetch.fetched beside an id: given back to the table, but it may be in the broker. */
@@ -190,6 +192,7 @@ typedef struct AcemqRelayStats
 {
 	pg_atomic_uint64 in_flight;
 	pg_atomic_uint64 published;
+	pg_atomic_uint64 publish_us;       /* from publish to confirm, in acemq-relay */
 	pg_atomic_uint64 failed;           /* failed attempts = returned + nacked + refused */
 	pg_atomic_uint64 failures_written; /* those that the table shows */
 	pg_atomic_uint64 returned;
@@ -418,10 +421,11 @@ extern double acemq_slot_lag_quantile(AcemqSlot *slot, double q);
 extern int64 acemq_slot_blocked_us(AcemqSlot *slot);
 
 /* Count an outcome for an exchange and a routing key.  Called by the worker only. */
-extern void acemq_slot_note_published(AcemqSlot *slot, const char *exchange, const char *routing_key, int64 lag_us);
+extern void acemq_slot_note_published(AcemqSlot *slot, const char *exchange, const char *routing_key, int64 lag_us,
+                                      int64 publish_us);
 extern void acemq_slot_note_failed(AcemqSlot *slot, const char *exchange, const char *routing_key);
 extern void acemq_slot_note_unconfirmed(AcemqSlot *slot, const char *exchange, const char *routing_key,
-                                        PublishFailure failure);
+                                        PublishFailure failure, int64 publish_us);
 extern void acemq_slot_forget_targets(AcemqSlot *slot);
 
 typedef struct SlotTexts

@@ -184,7 +184,7 @@ time_of_completion(void)
 	return pstrdup(formatted);
 }
 
-void
+RunEnd
 slip_step_forward(SlipStep *step, WireBytes body, const char *content_type)
 {
 	Slip *slip = &step->slip;
@@ -195,12 +195,14 @@ slip_step_forward(SlipStep *step, WireBytes body, const char *content_type)
 
 	if (slip->position >= last || body.data == NULL)
 	{
-		int64 duration_us = GetCurrentTimestamp() - step->message->first_seen;
+		int64 age_us = GetCurrentTimestamp() - step->message->first_seen;
+		RunEnd end = {slip->position >= last ? "completed" : "ended_early", step->pipeline,
+		              current->name != NULL ? current->name : current->routing_key, Max(age_us, 0)};
 
-		if (step->pipeline != NULL)
-			series_add(SERIES_PIPELINE, step->pipeline, current->name != NULL ? current->name : current->routing_key,
-			           slip->position >= last ? "completed" : "ended_early", 1, Max(duration_us, 0));
-		return;
+		if (step->pipeline == NULL)
+			return (RunEnd){0};
+		series_add(SERIES_PIPELINE, end.pipeline, end.step, end.outcome, 1, end.age_us);
+		return end;
 	}
 	current->completed_at = time_of_completion();
 	slip->position++;
@@ -208,6 +210,7 @@ slip_step_forward(SlipStep *step, WireBytes body, const char *content_type)
 	properties = hop_properties(step->message, id, content_type);
 	add_to_outbox(slip, step->queue, &properties, id,
 	              payload_body(PointerGetDatum(cstring_to_text_with_len(body.data, body.len)), PAYLOAD_BYTEA, NULL));
+	return (RunEnd){0};
 }
 
 /*

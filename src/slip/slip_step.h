@@ -22,7 +22,16 @@ extern SlipStep *slip_step_read(const Received *message, const char *queue, cons
  */
 extern bool slip_step_resend(SlipStep *step);
 
+/* How the run of a pipeline has ended. */
+typedef struct RunEnd
+{
+	const char *outcome; /* NULL if it goes on, or the consumer has no pipeline */
+	const char *pipeline;
+	const char *step;
+	int64 age_us;
+} RunEnd;
+
 /* After the handler: add the next hop to the outbox.  An absent body ends the run. */
-extern void slip_step_forward(SlipStep *step, WireBytes body, const char *content_type);
+extern RunEnd slip_step_forward(SlipStep *step, WireBytes body, const char *content_type);
 
 #endif /* ACEMQ_SLIP_STEP_H */

@@ -143,7 +143,8 @@ span_open(Span *span)
 	put_context(json, span->context);
 	put_relatives(json, span);
 	put(json, ",\"name\":");
-	put_text(json, wire_bytes(psprintf("%s %s", span->destination, operations[span->kind])));
+	put_text(json,
+	         wire_bytes(psprintf("%s %s", span->is_reply ? "(reply)" : span->destination, operations[span->kind])));
 	put(json, ",\"kind\":");
 	put_int(json, span->kind);
 	put(json, ",\"startTimeUnixNano\":");

@@ -29,6 +29,7 @@ typedef struct Span
 	int nlinks;
 	TimestampTz start;
 	const char *destination;
+	bool is_reply; /* its destination is usually random, so the span is not named after it */
 	const char *outcome;
 
 	/* Of its message; what is absent is left out. */

@@ -8,11 +8,14 @@
  */
 #include "span_buffer.h"
 
+#include "base/server_text.h"
 #include "base/text.h"
 #include "config/guc.h"
 #include "shared/shmem.h"
 
+#include "access/xact.h"
 #include "access/xlog.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "storage/shmem.h"
@@ -124,10 +127,34 @@ append(const char *data, int len)
 	buffer->used += len;
 }
 
+/* A configuration file is usually in UTF-8, but ALTER DATABASE stores the database's encoding. */
+static const char *
+service_name(void)
+{
+	static char given[sizeof(buffer->service)];
+	static char converted[sizeof(buffer->service)];
+	const char *name = acemq_otlp_service_name[0] != '\0' ? acemq_otlp_service_name : ACEMQ_EXTENSION;
+	MemoryContext caller = CurrentMemoryContext;
+	bool needs_transaction = !IsTransactionOrTransactionBlock();
+
+	if (pg_verify_mbstr(PG_UTF8, name, (int) strlen(name), true))
+		return name;
+	if (strncmp(name, given, sizeof(given) - 1) == 0)
+		return converted;
+	if (needs_transaction)
+		StartTransactionCommand();
+	strlcpy(converted, server_text_to_utf8(name), sizeof(converted));
+	strlcpy(given, name, sizeof(given));
+	if (needs_transaction)
+		CommitTransactionCommand();
+	MemoryContextSwitchTo(caller);
+	return converted;
+}
+
 void
 span_buffer_add(const char *span, int len)
 {
-	const char *name = acemq_otlp_service_name[0] != '\0' ? acemq_otlp_service_name : ACEMQ_EXTENSION;
+	const char *name = service_name();
 	char service[sizeof(buffer->service)];
 	const char *before;
 	int before_len;

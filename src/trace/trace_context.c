@@ -12,7 +12,9 @@
 
 #include "common/pg_prng.h"
 
-#define FLAGS_AT 53
+#define FLAGS_AT     53
+#define FLAG_SAMPLED 1
+#define FLAG_RANDOM  2
 
 #define MAX_TRACESTATE 1024
 
@@ -66,6 +68,22 @@ is_valid_tracestate(WireBytes text)
 	return true;
 }
 
+static int
+flags_of(const char *traceparent)
+{
+	return (int) (strchr(hex_digits, traceparent[FLAGS_AT + 1]) - hex_digits);
+}
+
+/* Of a later version, only the sampled flag has a known meaning. */
+static void
+clear_unknown_flags(char *traceparent)
+{
+	int known = memcmp(traceparent, "00", 2) == 0 ? FLAG_SAMPLED | FLAG_RANDOM : FLAG_SAMPLED;
+
+	traceparent[FLAGS_AT] = '0';
+	traceparent[FLAGS_AT + 1] = hex_digits[flags_of(traceparent) & known];
+}
+
 bool
 trace_context_parse(WireBytes traceparent, WireBytes tracestate, TraceContext *context)
 {
@@ -73,6 +91,7 @@ trace_context_parse(WireBytes traceparent, WireBytes tracestate, TraceContext *c
 	if (!is_valid_traceparent(traceparent))
 		return false;
 	memcpy(context->traceparent, traceparent.data, TRACEPARENT_LEN);
+	clear_unknown_flags(context->traceparent);
 	context->traceparent[0] = context->traceparent[1] = '0';
 	context->traceparent[TRACEPARENT_LEN] = '\0';
 	tracestate = trimmed(tracestate);
@@ -122,7 +141,14 @@ trace_context_from_properties(const WireProperties *properties, TraceContext *co
 bool
 trace_context_is_sampled(const TraceContext *context)
 {
-	return is_one_of(context->traceparent[FLAGS_AT + 1], "13579bdf");
+	return (flags_of(context->traceparent) & FLAG_SAMPLED) != 0;
+}
+
+TraceContext
+trace_context_unsampled(TraceContext context)
+{
+	context.traceparent[FLAGS_AT + 1] = hex_digits[flags_of(context.traceparent) & ~FLAG_SAMPLED];
+	return context;
 }
 
 /* Write 16 hexadecimal digits.  An id of zero is invalid. */

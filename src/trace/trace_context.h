@@ -35,6 +35,7 @@ extern bool trace_context_from_json(Jsonb *headers, TraceContext *context);
 extern bool trace_context_from_properties(const WireProperties *properties, TraceContext *context);
 
 extern bool trace_context_is_sampled(const TraceContext *context);
+extern TraceContext trace_context_unsampled(TraceContext context);
 
 /* The context of a span with this id.  Without a parent, the span begins a new, sampled trace. */
 extern TraceContext trace_context_child(const TraceContext *parent, uint64 span_id);

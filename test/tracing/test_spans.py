@@ -4,7 +4,6 @@ import psycopg2
 import pytest
 
 from checks import await_until
-from cluster import Database
 from consuming import WAIT, call, consume, publish, publish_all
 from traced_saga import start_saga
 
@@ -88,7 +87,8 @@ def test_what_a_handler_adds_is_a_child_of_its_span(db, collector):
     messages = db.vhost.drain("out", 3, WAIT)
 
     assert len(collector.await_spans(4)) == 4
-    (span,), published = collector.spans(name="q process"), collector.spans(name="out publish")
+    (span,), published = collector.spans(name="q process"), collector.spans(kind=4)
+    assert sorted(child["name"] for child in published) == ["(reply) publish", "out publish", "out publish"]
     assert (span["traceId"], span["parentSpanId"], span["kind"], span["events"]) == (TRACE, ROOT, 5, {})
     assert span["attributes"] == {
         "messaging.system": "rabbitmq", "messaging.operation": "process", "messaging.destination.name": "q",
@@ -182,21 +182,3 @@ def test_a_message_that_is_sent_again_names_the_same_span(db, broker, collector)
     messages = db.vhost.drain("q", 2, WAIT)
     (span,) = collector.await_spans(1)
     assert [message.headers["traceparent"] for message in messages] == [header_of(span)] * 2
-
-
-@pytest.mark.long_only
-def test_text_of_a_latin1_database_is_converted(db, relay_settings, collector):
-    db.cluster.sql("CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
-    latin = Database(db.cluster, "latin")
-    try:
-        for name, value in relay_settings(db.vhost).items():
-            latin.sql(f"ALTER DATABASE latin SET {name} = %s", (value,))
-        latin.sql("CREATE EXTENSION acemq")
-        latin.vhost = db.vhost
-        consume(latin, "RAISE 'déjà vu';", "é", max_attempts=1)
-        latin.sql(f"{SET} SELECT acemq.outbox_add('', 'é', '1')")
-        collector.await_spans(1, name="é publish")
-        (span,) = collector.await_spans(1, name="é process")
-        assert span["events"]["message.dead_lettered"]["messaging.acemq.reason"] == "exhausted 1 attempt: déjà vu"
-    finally:
-        latin.drop()

@@ -56,7 +56,8 @@ def expected_context(parent, state):
         return None
     state = state.strip(" \t\r\n")
     is_valid = "=" in state and len(state) <= 1024 and re.fullmatch("[\t -~]+", state)
-    return {"traceparent": "-".join(["00", *fields[:3]]), **({"tracestate": state} if is_valid else {})}
+    flags = int(fields[2], 16) & (3 if version == "00" else 1)
+    return {"traceparent": f"00-{fields[0]}-{fields[1]}-{flags:02x}", **({"tracestate": state} if is_valid else {})}
 
 
 def test_invalid_values_are_ignored(either):
@@ -72,6 +73,7 @@ def test_invalid_values_are_ignored(either):
     states = ["", "a=1, b@c=2 ", "no pair", "a=é", "a=1\r\nb=2", "a=" + "x" * 1022, "a=" + "x" * 1023]
     cases = [(parent, state) for parent in parents for state in states]
     cases += [(damaged(chance.choice(parents)), damaged(chance.choice(states))) for _ in range(400)]
+    cases += [(f"{version}{PARENT[2:-2]}{flags:02x}", "") for version in ("00", "cc") for flags in range(256)]
     connection = either.connect()
     for parent, state in cases:
         fetch(connection, "SELECT set_config('acemq.traceparent', %s, true), set_config('acemq.tracestate', %s, true),"

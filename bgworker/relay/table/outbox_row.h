@@ -59,6 +59,7 @@ typedef struct OutboxRow
 	Size size; /* of headers, texts and body: what the row costs in memory, and about what it costs on the wire */
 	const LadderRung *rung; /* the one it takes if it is sent now; NULL: it goes to its target */
 	bool locked;            /* somebody has, or had, the row locked, probably to cancel it */
+	int64 publish_us;       /* from its last publish to that one's outcome */
 
 	RowProbe probe;
 
