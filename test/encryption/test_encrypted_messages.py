@@ -20,15 +20,16 @@ def send(db, bodies, **properties):
     publish_all(db, [(body, {"content_type": ENCRYPTED, **properties}) for body in bodies])
 
 
-@pytest.mark.parametrize("argument, bodies", [("bytea", "ARRAY[$1]"), ("bytea[]", "$1")])
+@pytest.mark.parametrize("argument, bodies", [("bytea", "(VALUES ($1)) m (body)"), ("acemq.message[]", "unnest($1)")])
 def test_what_cannot_be_decrypted_is_parked_at_once(db, argument, bodies):
     db.vhost.declare("q")
     db.sql(f"""CREATE TABLE effects (n bytea); CREATE FUNCTION handle({argument}) RETURNS void LANGUAGE sql
-               AS $$ INSERT INTO effects SELECT acemq.decrypt(body) FROM unnest({bodies}) body $$""")
+               AS $$ INSERT INTO effects SELECT acemq.decrypt(body) FROM {bodies} $$""")
     bad = [seal("new", b"secret"), seal("k", b"secret", bytes(32)), b"plain"]
     send(db, [seal("k", b"secret"), *bad, seal("k", b"secret")])
     mark = db.cluster.log_mark()
     call(db, "consumer_create", "q", "q", "handle", max_attempts=5, retry_delay="1 min")
+    await_consumer(db, parked=3)
     parked = db.vhost.drain("q.parked", 3, WAIT)
     assert [(m.body, m.properties.content_type) for m in parked] == [(body, ENCRYPTED) for body in bad]
     assert all(m.headers["x-acemq-error"].startswith("could not be decoded: could not decrypt") for m in parked)
