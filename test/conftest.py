@@ -5,6 +5,8 @@
     db        a fresh database with the extension, relaying to a virtual host
               of its own (db.vhost); both servers are healthy when it is handed out
 
+lib/installs.py runs a test on the plain SQL install too.
+
 A test that needs servers with other settings makes its own with the context
 managers Cluster(...) and Broker(...).
 """
@@ -23,7 +25,7 @@ import long_list  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
-pytest_plugins = ["repeats"]
+pytest_plugins = ["repeats", "installs"]
 
 _numbers = itertools.count(1)
 _sessions_servers = []
@@ -84,7 +86,10 @@ def relay_settings(cluster, broker):
 
 
 @pytest.fixture
-def db(cluster, broker, relay_settings):
+def db(request, install, cluster, broker, relay_settings):
+    if install == "plain":
+        yield request.getfixturevalue("plain_db")
+        return
     cluster.ensure_running()
     broker.ensure_running()
     vhost = broker.vhost()

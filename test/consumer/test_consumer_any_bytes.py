@@ -64,7 +64,10 @@ def undecoded(monkeypatch):
 
 
 @pytest.fixture
-def encoded_db(request, cluster, broker, relay_settings):
+def encoded_db(request, install, cluster, broker, relay_settings):
+    if install == "plain":
+        yield request.getfixturevalue("plain_db")
+        return
     database = Database(cluster, f"any_bytes_{request.param.lower()}")
     database.vhost = broker.vhost()
     cluster.sql(f"CREATE DATABASE {database.name} ENCODING '{request.param}' LOCALE 'C' TEMPLATE template0")
@@ -101,7 +104,7 @@ def set_aside(db, queue, messages):
 
 @pytest.mark.parametrize("encoded_db", ["UTF8", "LATIN1", "SQL_ASCII", "EUC_JP"], indirect=True)
 def test_random_deliveries(encoded_db, undecoded, long_run):
-    db, rng = encoded_db, random.Random(encoded_db.name)
+    db, rng = encoded_db, random.Random("plain" if encoded_db.is_plain else encoded_db.name)
     mark = db.cluster.log_mark()
     for queue in ("accepts", "fails", "serves"):
         db.vhost.declare(queue, "all", kind="fanout")

@@ -66,7 +66,8 @@ def test_bad_options_name_their_cause_and_change_nothing(db):
                            ({"name": None}, '"name"'), (3, '"options"'),
                            ({"concurrency": "many"}, "concurrency"), ({"concurrency": 65}, "concurrency"),
                            ({"prefetch": 1.5}, "prefetch"), ({"timeout": "soon"}, "timeout"),
-                           ({"ordered_by": ["id"]}, "ordered_by"), ({"mode": "saga"}, "mode")):
+                           ({"ordered_by": ["id"]}, "ordered_by"),
+                           ({"mode": "other" if db.is_plain else "saga"}, "mode")):
         with pytest.raises(psycopg2.errors.InvalidParameterValue, match=cause):
             call(db, "consumer_define", "q", "q", "handle", json.dumps(options))
     for arguments in ((None, "q", "handle"), ("q", None, "handle"), ("q", "q", None)):

@@ -291,6 +291,8 @@ class Cluster:
 class Database:
     """A database of a cluster, with a connection that follows restarts of the server."""
 
+    is_plain = False
+
     def __init__(self, cluster, name):
         self.cluster = cluster
         self.name = name

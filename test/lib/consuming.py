@@ -34,7 +34,11 @@ def handler(db, code="", name="handle", returns="void"):
 def call(db, function, *arguments, **options):
     """acemq.function(arguments, option => value, ...); its result."""
     placeholders = ["%s"] * len(arguments) + [f"{option} => %s" for option in options]
-    return db.value(f"SELECT acemq.{function}({', '.join(placeholders)})", [*arguments, *options.values()])
+    result = db.value(f"SELECT acemq.{function}({', '.join(placeholders)})", [*arguments, *options.values()])
+    if db.is_plain and function.startswith("consumer_"):
+        for (run_as,) in db.cluster.sql("SELECT run_as FROM acemq.consumer", dbname=db.name):
+            db.serve(run_as)
+    return result
 
 
 def consume(db, code="", queue="q", returns="void", declare=True, **options):
@@ -101,8 +105,9 @@ def calls(db):
 
 
 def await_lock_wait(db, backend_type="acemq handler"):
-    await_until(lambda: db.sql("SELECT 1 FROM pg_stat_activity WHERE backend_type = %s AND wait_event_type = 'Lock'"
-                               " AND datname = current_database()", (backend_type,)), WAIT, "it waits for a lock")
+    await_until(lambda: db.sql("SELECT 1 FROM pg_stat_activity WHERE %s IN (backend_type, application_name)"
+                               " AND wait_event_type = 'Lock' AND datname = current_database()", (backend_type,)),
+                WAIT, "it waits for a lock")
 
 
 def assert_clean(db, queue="q"):

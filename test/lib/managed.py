@@ -13,6 +13,8 @@ from cluster import Database, bin_dir
 OWNER = "plain_owner"
 OPERATOR = "plain_relay"
 
+install = "extension"  # of the running test: see installs.py
+
 
 @functools.cache
 def program():
@@ -33,11 +35,11 @@ def create_roles(cluster):
 
 
 @contextlib.contextmanager
-def plain_database(cluster, name, install=True):
+def plain_database(cluster, name, install=True, kind=Database):
     """A database of OWNER, who has run the script in it."""
     create_roles(cluster)
     cluster.sql(f"CREATE DATABASE {name} OWNER {OWNER}")
-    database = Database(cluster, name)
+    database = kind(cluster, name)
     try:
         if install:
             cluster.sql(script() + f"SELECT acemq.grant_access('{OPERATOR}', 'operator')", dbname=name, user=OWNER)
@@ -47,10 +49,10 @@ def plain_database(cluster, name, install=True):
 
 
 class Relay:
-    """`acemq-relay run` for a database and a virtual host, as a context manager."""
+    """`acemq-relay run` or `consume` for a database and a virtual host, as a context manager."""
 
-    def __init__(self, database, vhost, *arguments, executable=None, **environment):
-        self.argv = [executable or program(), "run", *arguments]
+    def __init__(self, database, vhost, *arguments, executable=None, command="run", **environment):
+        self.argv = [executable or program(), command, *arguments]
         directory = processes.new_dir("relay")
         self.environment = {"PATH": os.environ["PATH"], **database.cluster.environment(database.name),
                             "PGUSER": OPERATOR, "ACEMQ_URL": vhost and vhost.url(password=vhost.broker.password),
@@ -96,3 +98,54 @@ class Relay:
         """Another command in the same environment."""
         return subprocess.run([self.argv[0], *arguments], env=self.environment, capture_output=True, text=True,
                               timeout=60)
+
+
+class ServedDatabase(Database):
+    """A plain SQL install with the processes that take the worker's place.  They write to the server's log."""
+
+    is_plain = True
+
+    def __init__(self, cluster, name):
+        super().__init__(cluster, name)
+        self.vhost = None
+        self.relays = {}  # by role
+        self.environment = {}
+
+    def serve(self, role):
+        """Have a process for this role's consumers.  The first one also sends."""
+        if role in self.relays:
+            return
+        if self.relays:
+            self.cluster.sql("SELECT acemq.grant_access(%s, 'consumer')", (role,), self.name)
+        arguments, command = ([], "consume") if self.relays else (["--poll-interval=20ms", "--lease=1s"], "run")
+        relay = self.relays[role] = Relay(self, self.vhost, *arguments, command=command, PGUSER=role,
+                                          **self.environment)
+        relay.log = self.cluster.log
+        relay.start()
+
+    def restart_worker(self, timeout=15):
+        """Kill and start the processes.  As in the extension, that cancels the running handlers."""
+        for relay in self.relays.values():
+            relay.stop(signal.SIGKILL)
+        self.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity"
+                 " WHERE datname = current_database() AND starts_with(application_name, 'acemq');"
+                 "UPDATE acemq.consumer_reports SET handlers = -1; DELETE FROM acemq.relays")
+        for relay in self.relays.values():
+            relay.environment.update(self.environment)
+            relay.start()
+        await_until(lambda: self.status()["state"] != "starting", timeout, "another relay has begun")
+
+    def drop(self):
+        with contextlib.ExitStack() as stack:
+            stack.callback(super().drop)
+            while self.relays:
+                stack.push(self.relays.popitem()[1])
+
+
+@contextlib.contextmanager
+def served_database(cluster, name, vhost):
+    """Consumers run as the superuser unless they name a role, as with the extension's `db`."""
+    with plain_database(cluster, name, kind=ServedDatabase) as database:
+        database.vhost = vhost
+        database.serve("postgres")
+        yield database

@@ -5,6 +5,7 @@ import re
 
 import psycopg2
 
+import managed
 from checks import await_until
 from cluster import Cluster, fetch
 from consuming import WAIT
@@ -32,7 +33,15 @@ def await_at_gate(db, count=1):
 
 
 def handlers(db):
-    return db.cluster.backends("acemq handler", db.name)
+    return [pid for (pid,) in db.cluster.sql("SELECT pid FROM pg_stat_activity WHERE datname = %s"
+                                             " AND 'acemq handler' IN (backend_type, application_name)", (db.name,))]
+
+
+def kill_worker(db):
+    if db.is_plain:
+        db.restart_worker(WAIT)
+    else:
+        db.sql("SELECT pg_terminate_backend(worker_pid) FROM acemq.status")
 
 
 def numbers(db):
@@ -64,7 +73,10 @@ def close_connections(db):
 
 
 def set_for_database(db, name, value):
-    db.sql(f'ALTER DATABASE "{db.name}" SET {name} = %s', (value,))
+    if db.is_plain:
+        db.environment[name.upper().replace(".", "_")] = str(value)
+    else:
+        db.sql(f'ALTER DATABASE "{db.name}" SET {name} = %s', (value,))
     db.restart_worker(WAIT)
 
 
@@ -74,6 +86,10 @@ def own_server(broker, **settings):
     broker.ensure_running()
     vhost = broker.vhost()
     try:
+        if managed.install == "plain":
+            with Cluster(settings, preload=None) as cluster, managed.served_database(cluster, "shop", vhost) as db:
+                yield db
+            return
         with Cluster({"acemq.url": vhost.url(password=broker.password), **settings}) as cluster:
             with cluster.database("shop") as db:
                 db.vhost = vhost

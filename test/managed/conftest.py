@@ -2,14 +2,7 @@
 
 import pytest
 
-from cluster import Cluster
 from managed import Relay, plain_database
-
-
-@pytest.fixture(scope="session")
-def bare_cluster():
-    with Cluster(preload=None) as server:
-        yield server
 
 
 @pytest.fixture

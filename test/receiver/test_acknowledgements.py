@@ -8,7 +8,7 @@ import pytest
 
 from cluster import Cluster, Database
 from consuming import assert_clean, await_consumer, consume, consumer, publish_numbers
-from receiving import await_numbers, eventually, numbers, own_server
+from receiving import await_numbers, eventually, kill_worker, numbers, own_server
 
 
 def test_an_immediate_stop_loses_nothing(broker):
@@ -36,7 +36,7 @@ def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
             ordered_by="id", idempotency_key="none", max_attempts=2, retry_delay="4 min")
     publish_numbers(db, range(1, 51))
     await_consumer(db, acked=49, in_flight=1)
-    db.sql("SELECT pg_terminate_backend(worker_pid) FROM acemq.status")
+    kill_worker(db)
     assert await_numbers(db, 50) == [1, 2, 3, 4, *range(6, 51), 5]
     assert_clean(db)
 

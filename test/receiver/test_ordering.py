@@ -6,8 +6,8 @@ import pytest
 
 from cluster import fetch
 from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers, role
-from receiving import (AT_GATE, await_numbers, close_connections, closed_gate, eventually, handlers, numbers,
-                       set_for_database)
+from receiving import (AT_GATE, await_numbers, close_connections, closed_gate, eventually, handlers, kill_worker,
+                       numbers, set_for_database)
 
 
 def publish_keyed(db, count, keys):
@@ -36,7 +36,7 @@ def test_order_across_faults(db):
     consume(db, "PERFORM pg_sleep(0.005);", declare=False, ordered_by="payload:key", concurrency=3)
     publish_keyed(db, 1500, 7)
     faults = [lambda: db.sql("SELECT pg_terminate_backend(unnest(%s::int[]))", (handlers(db),)),
-              lambda: db.sql("SELECT pg_terminate_backend(worker_pid) FROM acemq.status"),
+              lambda: kill_worker(db),
               lambda: close_connections(db),
               lambda: call(db, "consumer_alter", "q", prefetch=consumer(db)["prefetch"] + 1)]
     for step, fault in enumerate(faults, 1):
