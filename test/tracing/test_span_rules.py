@@ -103,7 +103,7 @@ def test_the_end_of_a_pipeline_and_all_names_in_any_encoding(db, relay_settings,
         other.drop()
 
     assert {(span["service"], span["name"]) for span in [*spans, request]} == {
-        (name, f"{name}{rest}") for rest in (" publish", f".s1 process", f".s2 process", " request")}
+        (name, f"{name}{rest}") for rest in (" publish", ".s1 process", ".s2 process", " request")}
     assert request["attributes"]["messaging.acemq.message_type"] == name
     (reason,) = [span["events"]["message.dead_lettered"]["messaging.acemq.reason"] for span in spans
                  if "message.dead_lettered" in span["events"]]
@@ -111,5 +111,5 @@ def test_the_end_of_a_pipeline_and_all_names_in_any_encoding(db, relay_settings,
     ends = [span["events"]["pipeline.run_finished"] for span in spans if "pipeline.run_finished" in span["events"]]
     assert all(0 <= end.pop("messaging.acemq.run_age_ms") < WAIT * 1000 for end in ends)
     assert sorted(ends, key=lambda end: end["step"]) == [
-        {"pipeline": name, "step": f"s1", "outcome": "ended_early"},
-        {"pipeline": name, "step": f"s2", "outcome": "completed"}]
+        {"pipeline": name, "step": "s1", "outcome": "ended_early"},
+        {"pipeline": name, "step": "s2", "outcome": "completed"}]
