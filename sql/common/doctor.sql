@@ -219,7 +219,8 @@ BEGIN
     RETURN QUERY SELECT * FROM acemq._verdict('subscription',
         (SELECT string_agg(format('the outbox is filled by subscription %I', s.subname), '; ')
          FROM pg_subscription_rel r JOIN pg_subscription s ON s.oid = r.srsubid
-         WHERE r.srrelid = outbox AND current_setting('acemq.relay', true) IS DISTINCT FROM 'off'),
+         WHERE r.srrelid = outbox
+           AND (current_setting('acemq.relay', true) IS DISTINCT FROM 'off' OR to_regclass('acemq.installation') IS NOT NULL)),
         'the outbox is filled by no subscription',
         'These messages are sent by the publisher too: take acemq.outbox out of its publication, or set '
         'acemq.relay = off here.');

@@ -63,7 +63,8 @@ BEGIN
                   WHEN pg_typeof(payload) = 'bytea'::regtype THEN 'application/octet-stream' ELSE 'application/json' END,
              acemq._body(payload, content_type), nullif(nullif(headers, 'null'), '[]'),
              nullif(nullif(type, ''), coalesce(nullif(routing_key, ''), 'message')),
-             nullif(current_setting('acemq.origin', true), ''), nullif(correlation_id, ''), nullif(causation_id, ''),
+             CASE WHEN current_setting('acemq.origin', true) <> '' THEN acemq._session_setting('acemq.origin') END,
+             nullif(correlation_id, ''), nullif(causation_id, ''),
              nullif(reply_to, ''), ordering_key, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)::acemq.outbox;
     IF (routing_key <> '' AND NOT starts_with(exchange, 'amq.') AND payload IS NOT NULL AND o.message_id <> '' AND version >= 1
         AND reply_to IS NULL AND strpos(o.content_type, ';') = 0 AND octet_length(concat(exchange, routing_key, content_type, message_id, ordering_key)) <= 255) IS NOT TRUE THEN

@@ -71,10 +71,11 @@ CREATE OR REPLACE FUNCTION acemq._identity_truncate() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    -- A server that preloads the library refuses unknown settings with the prefix acemq.
     IF TG_WHEN = 'BEFORE' THEN
-        PERFORM set_config('acemq.truncated_identity', ARRAY(SELECT i FROM acemq.identity i)::text, true);
+        PERFORM set_config('acemq_plain.truncated_identity', ARRAY(SELECT i FROM acemq.identity i)::text, true);
     ELSE
-        INSERT INTO acemq.identity SELECT * FROM unnest(current_setting('acemq.truncated_identity')::acemq.identity[]);
+        INSERT INTO acemq.identity SELECT * FROM unnest(current_setting('acemq_plain.truncated_identity')::acemq.identity[]);
     END IF;
     RETURN NULL;
 END $$;

@@ -31,3 +31,17 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._settings IS 'internal: the row of acemq.settings';
+
+-- A server that preloads the library for another database defines these settings here too.  Their defaults, and the
+-- values of its configuration file, are meant for the extension and must not override acemq.settings.
+CREATE OR REPLACE FUNCTION acemq._session_setting(name text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    value constant text := nullif(current_setting(name, true), '');
+BEGIN
+    -- Without the library a setting is a hidden placeholder, which spares the slow view.
+    IF value IS NULL OR 'NO_SHOW_ALL' = ANY (pg_settings_get_flags(name)) THEN
+        RETURN value;
+    END IF;
+    RETURN (SELECT value FROM pg_settings s WHERE s.name = $1 AND source NOT IN ('default', 'configuration file', 'command line'));
+END $$;
+COMMENT ON FUNCTION acemq._session_setting IS 'internal: a setting that was made for this session, role or database, or NULL';

@@ -13,7 +13,7 @@ END $$;
 COMMENT ON FUNCTION acemq._idempotency_owner IS 'internal: checks a call, and returns the owner or its default';
 
 CREATE OR REPLACE FUNCTION acemq._session_interval(name text, default_unit text) RETURNS interval LANGUAGE sql STABLE AS $$
-    SELECT regexp_replace(nullif(current_setting(name, true), ''), '^[0-9]+$', E'\\& ' || default_unit)::interval
+    SELECT regexp_replace(acemq._session_setting(name), '^[0-9]+$', E'\\& ' || default_unit)::interval
 $$;
 COMMENT ON FUNCTION acemq._session_interval IS 'internal: a time that the session has SET, or NULL';
 
