@@ -134,6 +134,15 @@ groups:
           summary: "The broker refused {{ $value }} declarations of {{ $labels.datname }}"
           description: acemq.doctor() and acemq.topology give the broker's reason.
 
+      - alert: AcemqSagaStalled
+        expr: acemq_saga_stalled > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} saga runs of {{ $labels.datname }} are stalled by a fault in the code"
+          description: acemq.doctor() and column problem of acemq.sagas give the error. Fix it, and the runs go on by themselves.
+
       - alert: AcemqSagaUnresolved
         expr: acemq_saga_unresolved > 0
         labels:

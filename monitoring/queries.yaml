@@ -114,6 +114,7 @@ acemq:
     sum(value) FILTER (WHERE name = 'acemq.handler.processes') AS handler_processes,
     sum(value) FILTER (WHERE name = 'acemq.topology.refused') AS topology_refused,
     sum(value) FILTER (WHERE name = 'acemq.saga.unresolved') AS saga_unresolved,
+    sum(value) FILTER (WHERE name = 'acemq.saga.stalled') AS saga_stalled,
     sum(value) FILTER (WHERE name = 'acemq.idempotency.purged.total') AS idempotency_purged_total
     FROM acemq.metrics HAVING count(*) FILTER (WHERE name = 'acemq.outbox.pending') > 0
   metrics:
@@ -148,6 +149,7 @@ acemq:
     - handler_processes: {usage: GAUGE, description: "Handler processes"}
     - topology_refused: {usage: GAUGE, description: "Declarations that the broker refused"}
     - saga_unresolved: {usage: GAUGE, description: "Saga runs with a failed compensation"}
+    - saga_stalled: {usage: GAUGE, description: "Saga runs that a fault in the code or the installation has stalled"}
 
 # ---- consumers and patterns: one query for each set of labels ----
 

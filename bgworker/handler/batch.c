@@ -411,6 +411,7 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 	int code = error->sqlerrcode;
 	Run again = {run->batch, attempt};
 	const ErrorData *broken = error;
+	bool stalls_run = saga_note_error(error);
 
 	if (schema_has_changed() && repeat_later(run->batch))
 		return true;
@@ -422,7 +423,7 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 
 	/* The function or role may have been dropped, or the consumer altered, while the handler ran. */
 	if ((run->in_handler || run->admission.ran_user_code) && code != ERRCODE_DISK_FULL &&
-	    code != ERRCODE_ACEMQ_KEY_FILE)
+	    (code != ERRCODE_ACEMQ_KEY_FILE || stalls_run))
 	{
 		definition_forget();
 		broken = handler_session_transact(prepare, &again);

@@ -21,7 +21,8 @@ static SavedPlan select_consumers = {
     "SELECT c.id::uuid, c.xmin,"
     " hashtextextended(ROW(c.queue, r.oid, c.ordered_by, p.epoch)::text, 0),"
     " c.name::text, c.queue::text, r.oid, c.paused IS TRUE,"
-    " GREATEST(c.concurrency, 1)::int8, GREATEST(c.prefetch, 1)::int8, c.ordered_by::text,"
+    " GREATEST(c.concurrency, 1)::int8, GREATEST(c.prefetch, 1)::int8,"
+    " CASE c.mode WHEN 'saga' THEN 'saga_token' ELSE c.ordered_by::text END," /* no timeout overtakes its reply */
     " c.stream_offset IS NOT NULL, COALESCE(p.epoch, 0), COALESCE(p.handled, -1), COALESCE(p.fingerprint, 0),"
     " p.start, p.error IS NOT NULL,"
     " CASE WHEN p.error IS NOT NULL THEN p.error"

@@ -389,6 +389,7 @@ BEGIN
     RETURN QUERY SELECT 'sagas', count = 0, acemq._findings_text(count, 'unresolved', example),
         'A compensation failed: see acemq.sagas, fix the cause, and call acemq.saga_retry().'
     FROM acemq._unresolved_sagas();
+    RETURN QUERY SELECT * FROM acemq._check_sagas();
 END
 $$;
 COMMENT ON FUNCTION acemq._check_receiving IS 'internal: checks of topology, consumers and sagas';

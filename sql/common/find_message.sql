@@ -90,6 +90,8 @@ BEGIN
     WITH in_outbox AS (SELECT * FROM acemq._find_in_outbox(id))
     TABLE in_outbox
     UNION ALL SELECT * FROM acemq._find_handled(ARRAY(SELECT id UNION SELECT o.message_id FROM in_outbox o))
+    UNION ALL SELECT * FROM acemq._find_application_keys(ARRAY(SELECT id UNION SELECT o.message_id FROM in_outbox o))
+    UNION ALL SELECT * FROM acemq._find_runs(id)
     ORDER BY 3, 1;
 END $$;
 COMMENT ON FUNCTION acemq.find_message IS 'looks for a message id or correlation id in the outbox and among the consumers'' keys';

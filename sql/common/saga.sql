@@ -3,7 +3,7 @@
 CREATE OR REPLACE VIEW acemq.sagas WITH (security_barrier) AS
 SELECT r.id, r.name, r.key, r.state, s.steps -> r.step_index ->> 'name' AS step, r.data, r.completed, r.failed_at,
        r.failure, r.unresolved, r.started_at, r.finished_at, r.compensation_errors,
-       s.steps -> r.step_index ->> 'wait' AS waits_for, r.waits_until
+       s.steps -> r.step_index ->> 'wait' AS waits_for, r.waits_until, r.problem, r.version
 FROM acemq.saga_run r LEFT JOIN acemq.saga s ON s.name = r.name AND s.version = r.version
 WHERE (SELECT has_function_privilege('acemq.relay_pause'::regproc, 'EXECUTE'))
    OR 'saga:' || r.name IN (SELECT c.name FROM acemq.consumer c JOIN pg_roles o ON o.rolname = c.run_as
@@ -24,6 +24,8 @@ COMMENT ON COLUMN acemq.sagas.finished_at IS 'null while it is running or compen
 COMMENT ON COLUMN acemq.sagas.compensation_errors IS 'the error of each unresolved step, by name';
 COMMENT ON COLUMN acemq.sagas.waits_for IS 'the signal that the current step waits for';
 COMMENT ON COLUMN acemq.sagas.waits_until IS 'when the current step''s sleep ends, or its wait times out';
+COMMENT ON COLUMN acemq.sagas.problem IS 'the error that has stalled the run at its step; null unless it is stalled';
+COMMENT ON COLUMN acemq.sagas.version IS 'of the definition that the run began with, from 1';
 
 -- It is here because its result is a row of the view.  In the plain SQL install, _saga_run_missing() raises 0A000.
 CREATE OR REPLACE FUNCTION acemq.saga_wait(id uuid, timeout interval = '30 s')
@@ -54,7 +56,7 @@ BEGIN
                        'and wait at isolation level READ COMMITTED.';
         ELSIF clock_timestamp() >= deadline THEN
             RAISE SQLSTATE 'AQ007' USING MESSAGE = format('saga run "%s" did not finish in time', id),
-                DETAIL = format('It is %s step "%s".', run.state, run.step),
+                DETAIL = format('It is %s step "%s"%s.', run.state, run.step, ', and stalled: ' || run.problem),
                 HINT = 'The run continues. If it makes no progress, see acemq.doctor().';
         END IF;
         PERFORM pg_sleep_for(least(pause, deadline - clock_timestamp()));

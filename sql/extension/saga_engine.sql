@@ -75,6 +75,8 @@ BEGIN
     r.attempt := 1;
     r.in_doubt := false;
     r.uncallable_since := NULL;
+    r.problem := NULL;
+    r.retry_at := NULL;
     r.sent_at := clock_timestamp();
     r.waits_until := acemq._saga_deadline(steps -> r.step_index);
     in_place := in_place AND (jsonb_typeof(acemq._saga_target(r, steps)) = 'string') IS TRUE;
@@ -94,7 +96,7 @@ BEGIN
             data = r.data, completed = r.completed, failed_at = r.failed_at, failure = r.failure,
             to_compensate = r.to_compensate, unresolved = r.unresolved, compensation_errors = r.compensation_errors,
             finished_at = r.finished_at, sent_at = r.sent_at, uncallable_since = r.uncallable_since,
-            waits_until = r.waits_until, signals = r.signals
+            waits_until = r.waits_until, signals = r.signals, problem = r.problem, retry_at = r.retry_at
         WHERE id = r.id;
     END IF;
 END $$;
@@ -132,6 +134,9 @@ COMMENT ON FUNCTION acemq._saga_give_up IS 'internal: the current action or comp
 CREATE OR REPLACE FUNCTION acemq._saga_succeeded(r acemq.saga_run, steps jsonb, queue text, result jsonb, in_place boolean = false)
 RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
+    IF r.problem IS NOT NULL THEN
+        PERFORM acemq._saga_try_stalled(r.name, r.step_index, queue, 'infinity', 4);
+    END IF;
     IF jsonb_typeof(result) = 'object' THEN
         r.data := r.data || result;
     END IF;
@@ -157,6 +162,7 @@ BEGIN
     END IF;
     -- After a timeout the request keeps its id: the responder can recognize it, and a late reply still counts.
     UPDATE acemq.saga_run SET attempt = attempt + 1, request = request + (NOT timed_out)::integer, in_doubt = r.in_doubt,
+        problem = NULL, retry_at = NULL, uncallable_since = NULL,
         sent_at = clock_timestamp() + least(2 ^ (attempt - 1), 60) * interval '1 s'
     WHERE id = r.id RETURNING * INTO r;
     PERFORM acemq._saga_send(r, steps, queue, r.sent_at);
@@ -250,7 +256,7 @@ CREATE OR REPLACE FUNCTION acemq._saga_handle(m acemq.message) RETURNS void LANG
 COMMENT ON FUNCTION acemq._saga_handle IS 'internal: the handler of every saga''s consumer';
 
 CREATE OR REPLACE FUNCTION acemq._saga_message_failed(token text, reason text, final boolean, called_step integer,
-                                           uncallable boolean)
+                                           is_fault boolean)
 RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     locked record;
@@ -264,14 +270,12 @@ BEGIN
     ELSIF locked.steps IS NULL THEN
         RETURN false;
     END IF;
-    -- A deploy may bring the function or its privilege back.  Only this run waits, for up to the step's timeout.
-    r.uncallable_since := coalesce(r.uncallable_since, now());
-    IF uncallable AND now() - r.uncallable_since < (locked.steps -> r.step_index -> 'timeout_ms')::bigint * interval '1 ms' THEN
-        UPDATE acemq.saga_run
-        SET request = request + 1, uncallable_since = r.uncallable_since,
-            sent_at = now() + least(greatest((now() - r.uncallable_since) / 4, '1 s'), '1 min')
-        WHERE id = r.id RETURNING * INTO r;
-        PERFORM acemq._saga_send(r, locked.steps, locked.queue, r.sent_at);
+    -- A run that was canceled since the call does not need the broken action any more.
+    IF is_fault AND r.state = 'running' AND r.failure IS NOT NULL THEN
+        PERFORM acemq._saga_give_up(r, locked.steps, locked.queue, r.failure);
+        RETURN true;
+    ELSIF is_fault THEN
+        PERFORM acemq._saga_stall(r, reason);
         RETURN true;
     END IF;
     -- A reply that cannot be read or acted on does not say that the action failed.
@@ -298,13 +302,18 @@ DECLARE
     cutoff constant timestamptz := now() - interval '20 s';
     late record;
 BEGIN
+    PERFORM acemq._saga_try_due(substr(c.name, 6), c.queue, 100)
+    FROM acemq.consumer c JOIN acemq._consumer_stats() stats ON stats.id = c.id
+    WHERE c.mode = 'saga' AND stats.state = 'consuming' AND stats.in_flight <= c.prefetch / 2;
+
     FOR late IN
         SELECT r.id, r.attempt, c.queue, is_local, token, token || ':' || r.attempt AS message_id
         FROM acemq.saga_run r JOIN acemq.saga s USING (name, version)
         JOIN acemq.consumer c ON c.name = 'saga:' || s.name JOIN acemq._consumer_stats() stats ON stats.id = c.id,
              LATERAL (SELECT jsonb_typeof(acemq._saga_target(r, s.steps)) = 'string', r.id || ':' || r.request)
                  AS step (is_local, token)
-        WHERE r.state IN ('running', 'compensating') AND coalesce(r.waits_until, '-infinity') < cutoff AND r.sent_at < cutoff
+        WHERE r.state IN ('running', 'compensating') AND r.sent_at < cutoff
+          AND CASE WHEN r.retry_at IS NULL THEN coalesce(r.waits_until, '-infinity') END < cutoff
           AND (is_local OR r.waits_until IS NOT NULL
                OR r.sent_at + (s.steps -> r.step_index -> 'timeout_ms')::bigint * interval '1 ms' < cutoff)
           AND stats.state = 'consuming' AND stats.in_flight <= c.prefetch / 2
@@ -318,4 +327,4 @@ BEGIN
         UPDATE acemq.saga_run SET sent_at = now() WHERE id = late.id;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION acemq._saga_resend_overdue IS 'internal: sends again the messages that runs have awaited for too long';
+COMMENT ON FUNCTION acemq._saga_resend_overdue IS 'internal: tries stalled runs, and sends again the messages that runs have awaited for too long';

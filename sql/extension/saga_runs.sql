@@ -1,5 +1,9 @@
 -- Starting, canceling, retrying and purging the runs of sagas.
 
+CREATE OR REPLACE FUNCTION acemq._saga_inherited_correlation() RETURNS text
+LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_saga_inherited_correlation';
+COMMENT ON FUNCTION acemq._saga_inherited_correlation IS 'internal: the correlation id that a message added now would inherit';
+
 CREATE OR REPLACE FUNCTION acemq.saga_start(name text, data jsonb, key text = NULL)
 RETURNS uuid LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -27,8 +31,9 @@ BEGIN
             HINT = 'Call acemq.saga_define() first.';
     END IF;
     LOOP
-        INSERT INTO acemq.saga_run (id, started_at, name, version, key, state, step_index, data, waits_until)
-        VALUES (run_id, now(), name, saga.version, key, 'running', 0, data, acemq._saga_deadline(saga.steps -> 0))
+        INSERT INTO acemq.saga_run (id, started_at, name, version, key, state, step_index, data, waits_until, correlation_id)
+        VALUES (run_id, now(), name, saga.version, key, 'running', 0, data, acemq._saga_deadline(saga.steps -> 0),
+                acemq._saga_inherited_correlation())
         ON CONFLICT DO NOTHING RETURNING * INTO r;
         EXIT WHEN FOUND;
         SELECT * INTO r FROM acemq.saga_run t WHERE t.name = saga_start.name AND t.key = saga_start.key;
@@ -41,6 +46,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq.saga_start IS
     'starts a run when this transaction commits, and returns its id. A second call with the same key returns the same run';
+
+CREATE OR REPLACE FUNCTION acemq.saga_id(name text, key text)
+RETURNS uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+    SELECT id FROM acemq.saga_run r WHERE r.name = $1 COLLATE "C" AND r.key = $2 COLLATE "C"
+$$;
+COMMENT ON FUNCTION acemq.saga_id IS 'returns the id of the run that was started with this key, or null if there is none';
 
 CREATE OR REPLACE FUNCTION acemq._saga_run_missing(id uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -75,7 +86,7 @@ BEGIN
         PERFORM acemq._saga_give_up(r, locked.steps, locked.queue, 'canceled');
     ELSE
         -- Left to the handler, because the caller may be this very action, which then has to be compensated too.
-        UPDATE acemq.saga_run t SET failure = 'canceled' WHERE t.id = r.id;
+        UPDATE acemq.saga_run t SET failure = 'canceled', retry_at = NULL, sent_at = now() WHERE t.id = r.id;
         PERFORM acemq._saga_send(r, locked.steps, locked.queue);
     END IF;
     RETURN true;
@@ -98,7 +109,7 @@ BEGIN
         PERFORM acemq._saga_advance(r, locked.steps, locked.queue);
     ELSIF r.finished_at IS NULL THEN
         -- Written, so that saga_wait() can tell that this transaction holds the run, even from a subtransaction.
-        UPDATE acemq.saga_run t SET state = t.state WHERE t.id = r.id;
+        UPDATE acemq.saga_run t SET retry_at = NULL WHERE t.id = r.id;
         PERFORM acemq._saga_withdraw(r, will_repeat => true);
         PERFORM acemq._saga_send(r, locked.steps, locked.queue);
     END IF;

@@ -22,7 +22,8 @@ typedef enum SelectorKind
 	SELECT_ROUTING_KEY,
 	SELECT_HEADER,
 	SELECT_PROPERTY,
-	SELECT_PAYLOAD
+	SELECT_PAYLOAD,
+	SELECT_SAGA_TOKEN /* orders the consumer of a saga; users cannot choose it */
 } SelectorKind;
 
 struct Selector
@@ -63,6 +64,8 @@ parse_part(const char *text)
 		selector->kind = SELECT_CORRELATION_ID;
 	else if (strcmp(text, "routing_key") == 0)
 		selector->kind = SELECT_ROUTING_KEY;
+	else if (strcmp(text, "saga_token") == 0)
+		selector->kind = SELECT_SAGA_TOKEN;
 	else if (strncmp(text, HEADER_PREFIX, strlen(HEADER_PREFIX)) == 0)
 		*selector = (Selector){SELECT_HEADER, pstrdup(utf8_cstring(text + strlen(HEADER_PREFIX), "selector"))};
 	else if (strncmp(text, PROPERTY_PREFIX, strlen(PROPERTY_PREFIX)) == 0)
@@ -141,6 +144,15 @@ payload_key(const Selector *selector, Jsonb *payload)
 	return hex;
 }
 
+/* A reply has its token, UUID:NUMBER, in the property or in the header.  The other may be the responder's own. */
+static WireBytes
+saga_token(const Received *message)
+{
+	WireBytes property = message->properties.correlation_id;
+
+	return property.len > 37 && ((const char *) property.data)[36] == ':' ? property : message->correlation_id;
+}
+
 /* The key of any selector but a payload field. */
 static WireBytes
 envelope_key(const Selector *selector, const Received *message)
@@ -155,6 +167,8 @@ envelope_key(const Selector *selector, const Received *message)
 			return message->correlation_id;
 		case SELECT_ROUTING_KEY:
 			return message->routing_key;
+		case SELECT_SAGA_TOKEN:
+			return saga_token(message);
 		case SELECT_PROPERTY:
 			properties = message_property_table(message);
 			return received_field_text(wire_table_find(&properties, selector->name));

@@ -32,6 +32,12 @@ outbox_context_set(const OutboxContext *context)
 	current = context;
 }
 
+const OutboxContext *
+outbox_context(void)
+{
+	return current;
+}
+
 static bool
 is_given(const char *value)
 {

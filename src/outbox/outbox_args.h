@@ -119,5 +119,6 @@ typedef struct OutboxContext
  * Pass NULL once the transaction has ended (deferred triggers inherit too).
  */
 extern void outbox_context_set(const OutboxContext *context);
+extern const OutboxContext *outbox_context(void);
 
 #endif /* ACEMQ_OUTBOX_ARGS_H */

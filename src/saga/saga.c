@@ -4,6 +4,7 @@
  */
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
+#include "outbox/outbox_args.h"
 #include "shared/series.h"
 
 #include "catalog/pg_type.h"
@@ -14,6 +15,7 @@
 PG_FUNCTION_INFO_V1(acemq_saga_set_timeout);
 PG_FUNCTION_INFO_V1(acemq_saga_count);
 PG_FUNCTION_INFO_V1(acemq_saga_has_runs);
+PG_FUNCTION_INFO_V1(acemq_saga_inherited_correlation);
 PG_FUNCTION_INFO_V1(acemq_saga_is_unsent);
 PG_FUNCTION_INFO_V1(acemq_saga_redirect);
 
@@ -42,6 +44,17 @@ acemq_saga_count(PG_FUNCTION_ARGS)
 	series_add(SERIES_SAGA, text_to_cstring(PG_GETARG_TEXT_PP(0)), NULL, text_to_cstring(PG_GETARG_TEXT_PP(1)), 1,
 	           duration_ms * INT64CONST(1000));
 	PG_RETURN_VOID();
+}
+
+/* NULL outside a handler. */
+Datum
+acemq_saga_inherited_correlation(PG_FUNCTION_ARGS)
+{
+	const OutboxContext *context = outbox_context();
+
+	if (context == NULL || context->correlation_id == NULL)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(context->correlation_id));
 }
 
 /* With a new snapshot, as a foreign key would check it. */

@@ -16,6 +16,9 @@ extern bool saga_continues(void);
 /* The name of the step whose function that transaction has called, in UTF-8; NULL if it called none. */
 extern const char *saga_called_step(void);
 
+/* That transaction has ended in this error.  True if it stalls the run, because a step's code is broken. */
+extern bool saga_note_error(const ErrorData *error);
+
 /*
  * Record the failure in the message's run, in a transaction after the handler's.
  * False if it belongs to none: set the message aside then.  `reason` is in the

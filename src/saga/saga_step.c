@@ -11,6 +11,7 @@
 #include "db/our_table.h"
 #include "db/saved_plan.h"
 #include "db/store_table.h"
+#include "outbox/outbox_args.h"
 #include "wire/header_json.h"
 
 #include "access/genam.h"
@@ -31,6 +32,7 @@
 #include "utils/guc.h"
 #include "utils/jsonb.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
@@ -67,17 +69,45 @@ static struct
 	TimestampTz continue_until;
 	bool continues;
 	int called_step; /* its index, or -1 */
-	bool entered;    /* its function was found and permitted */
+	bool is_fault;   /* its error says that the code or the installation is broken */
 	char step_name[ACEMQ_MAX_SHORTSTR + 1];
 } current;
+
+static bool
+was_raised_in(const ErrorData *error, const char *c_function)
+{
+	return error->funcname != NULL && strcmp(error->funcname, c_function) == 0;
+}
+
+/* SET ROLE reports that as a data error. */
+static bool
+is_missing_role(const ErrorData *error)
+{
+	return was_raised_in(error, "call_string_check_hook") && error->message != NULL &&
+	       strncmp(error->message, "role \"", 6) == 0;
+}
+
+bool
+saga_note_error(const ErrorData *error)
+{
+	int class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+	bool is_broken = class == ERRCODE_FEATURE_NOT_SUPPORTED || class == ERRCODE_INVALID_SCHEMA_NAME ||
+	                 class == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION ||
+	                 class == ERRCODE_INSUFFICIENT_RESOURCES || class == ERRCODE_SYSTEM_ERROR ||
+	                 class == ERRCODE_INTERNAL_ERROR || error->sqlerrcode == ERRCODE_ACEMQ_KEY_FILE ||
+	                 is_missing_role(error);
+
+	/* What the function raises itself is its decision, whatever the SQLSTATE. */
+	current.is_fault = current.called_step >= 0 && is_broken && !was_raised_in(error, "exec_stmt_raise");
+	return current.is_fault;
+}
 
 bool
 saga_step_failed(const Received *message, const char *reason, bool final)
 {
 	WireBytes token = message->correlation_id.data != NULL ? message->correlation_id : wire_bytes("");
 	Datum values[] = {CStringGetTextDatum(header_bytes_to_text(token.data, token.len)), CStringGetTextDatum(reason),
-	                  BoolGetDatum(final), Int32GetDatum(current.called_step),
-	                  BoolGetDatum(current.called_step >= 0 && !current.entered)};
+	                  BoolGetDatum(final), Int32GetDatum(current.called_step), BoolGetDatum(current.is_fault)};
 	AsOwner save;
 	bool recorded;
 
@@ -95,7 +125,7 @@ saga_begin_transaction(TimestampTz began)
 {
 	current.continue_until = TimestampTzPlusMilliseconds(began, TURN_MS);
 	current.continues = false;
-	current.entered = false;
+	current.is_fault = false;
 	current.called_step = -1;
 }
 
@@ -255,7 +285,6 @@ call_step(text *name, Datum data)
 		                errmsg("%s cannot be a saga step", text_to_cstring(name)),
 		                errhint("A step is a function that takes jsonb and returns jsonb or void.")));
 	prepared = ExecInitExpr((Expr *) call, NULL); /* checks EXECUTE */
-	current.entered = true;
 	PushActiveSnapshot(GetTransactionSnapshot());
 	result = ExecEvalExpr(prepared, CreateStandaloneExprContext(), &isnull);
 	PopActiveSnapshot();
@@ -282,6 +311,24 @@ engine_function(char *name)
 	return LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), -1, &(Oid){InvalidOid}, false);
 }
 
+/* What the step adds inherits the run's correlation id, and not the token of the order. */
+static void
+inherit_from_run(const LocalStep *step)
+{
+	static OutboxContext context;
+	Datum given = column(step->runs, step->run, "correlation_id");
+	Datum id = column(step->runs, step->run, "id");
+
+	if (outbox_context() == NULL)
+		return;
+	context = *outbox_context();
+
+	/* Deferred triggers inherit too, so it must last until the commit. */
+	context.correlation_id = MemoryContextStrdup(
+	    TopTransactionContext, given ? TextDatumGetCString(given) : DatumGetCString(DirectFunctionCall1(uuid_out, id)));
+	outbox_context_set(&context);
+}
+
 /* Call the function, and record its success. */
 static void
 run_local_step(const LocalStep *step, Datum token)
@@ -291,6 +338,7 @@ run_local_step(const LocalStep *step, Datum token)
 
 	/* Replaces the consumer's timeout. */
 	enable_timeout_after(STATEMENT_TIMEOUT, DatumGetInt32(step->timeout_ms));
+	inherit_from_run(step);
 	result = call_step(step->function, column(step->runs, step->run, "data"));
 
 	consumer_table_as_owner(&save);

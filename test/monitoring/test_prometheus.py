@@ -200,10 +200,12 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     shop.sql("""SELECT acemq.consumer_create('lost', 'no such queue', 'work'), acemq.declare_exchange('orders', 'fanout');
                 INSERT INTO broken VALUES (true)""")
     run = shop.value("SELECT acemq.saga_start('trip', '{}')")
-    alerts = ("AcemqConsumerNotConsuming", "AcemqDeclarationRefused", "AcemqSagaUnresolved")
+    shop.sql("""CREATE FUNCTION stall(jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM FROM fixed; END';
+                SELECT acemq.saga_define('bug', '[{"name": "a", "action": "stall"}]'), acemq.saga_start('bug', '{}')""")
+    alerts = ("AcemqConsumerNotConsuming", "AcemqDeclarationRefused", "AcemqSagaUnresolved", "AcemqSagaStalled")
     for alert in alerts:
         prometheus.await_firing(alert, 60)
-    shop.sql("DELETE FROM broken")
+    shop.sql("DELETE FROM broken; CREATE TABLE fixed ()")
     shop.sql("SELECT acemq.consumer_drop('lost'), acemq.undeclare('exchange', 'orders'), acemq.saga_retry(%s)", (run,))
     prometheus.await_quiet("AcemqMessagesSetAside", "AcemqDeadLettersWaiting", *alerts)
 

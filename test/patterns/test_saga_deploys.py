@@ -7,7 +7,7 @@ import pytest
 
 from checks import await_until
 from cluster import Cluster, Database, fetch
-from consuming import WAIT, await_consumer, await_lock_wait, call, consumer, role
+from consuming import WAIT, await_consumer, await_lock_wait, call
 from saga_steps import await_all_finished, define, finished, journals, local, remote, start
 
 DEFINE = """SELECT acemq.saga_define('s', '[{"name": "%s", "action": "a"}]');"""
@@ -27,25 +27,6 @@ def test_a_step_that_waits_for_a_migration_is_not_compensated(db):
         run = start(db)
         await_lock_wait(db)
     assert finished(db, run)["state"] == "complete" and journals(db) == {0: "a c"}
-
-
-@pytest.mark.parametrize("damage, repair", [
-    ("REVOKE ALL ON FUNCTION b FROM PUBLIC", "GRANT ALL ON FUNCTION b TO PUBLIC"),
-    ("ALTER FUNCTION b RENAME TO away", "ALTER FUNCTION away RENAME TO b")], ids=["revoked", "missing"])
-def test_a_run_waits_for_its_function_until_the_steps_timeout(db, damage, repair):
-    with role(db, "consumer") as name:
-        steps = [local(db, "a"), local(db, "b")]
-        db.sql("BEGIN")
-        runs = []
-        for n, timeout in enumerate(("10 min", "500 ms")):
-            define(db, steps[0], {**steps[1], "timeout": timeout}, run_as=name)
-            runs.append(start(db, n))
-        db.sql(f"{damage}; COMMIT")
-        failure = finished(db, runs[1])["failure"]
-        assert "function" in failure and failure in consumer(db, "saga:s")["last_error"]
-        db.sql(repair)
-        assert finished(db, runs[0])["state"] == "complete"
-        assert journals(db) == {0: "a b", 1: "a undo_a"}
 
 
 def test_an_uncommitted_drop_holds_up_no_other_saga(db):

@@ -96,7 +96,8 @@ def test_attempts_end_at_a_reject(db):
 
 def test_a_failed_compensation_stops_no_other_and_can_be_retried(db):
     define(db, *(local(db, name) for name in "abcd"))
-    run_id = start(db, d=FAIL, undo_c="TABLE repaired", undo_a="TABLE repaired")
+    until_repaired = "DO $$ BEGIN ASSERT to_regclass('repaired') IS NOT NULL, 'not repaired'; END $$"
+    run_id = start(db, d=FAIL, undo_c=until_repaired, undo_a=until_repaired)
     run = finished(db, run_id)
     assert (run["state"], run["unresolved"]) == ("unresolved", ["c", "a"])
     assert "repaired" in run["compensation_errors"]["c"]
@@ -270,7 +271,10 @@ def test_steps_run_as_the_defining_role_and_no_other_may_interfere(db):
         db.sql("RESET ROLE")
         define(db, *steps)
         db.sql(f"GRANT pg_write_all_data TO {other}; SET ROLE {other}")
-        assert "permission denied" in finished(db, start(db, b="RESET ROLE; TABLE pg_authid"))["failure"]
+        run = start(db, b="RESET ROLE; TABLE pg_authid")
+        problem = "SELECT problem FROM acemq.sagas"
+        assert "permission denied" in await_until(lambda: db.cluster.sql(problem, None, db.name)[0][0], WAIT)
+        assert call(db, "saga_cancel", run) and finished(db, run)["state"] == "compensated"
         assert db.sql("SELECT what, who FROM journal ORDER BY id") == [("a", owner), ("undo_a", owner)]
         assert sqlstate(db, "SELECT acemq.saga_define('s', %s)", (json.dumps(steps),)) == "42501"
         assert sqlstate(db, "SELECT acemq.saga_define('t', %s, %s)", (json.dumps(steps), owner)) == "42501"
