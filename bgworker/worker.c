@@ -173,6 +173,8 @@ report_other_version(AcemqSlot *slot)
 static void
 serve(AcemqSlot *slot)
 {
+	TimestampTz deadline;
+
 	relay_init(slot);
 	scheduler_init(slot);
 
@@ -222,6 +224,11 @@ serve(AcemqSlot *slot)
 		sleep_until_needed();
 	}
 	leaving = true;
+	/* Give running handlers a moment. */
+	deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ACEMQ_LEAVE_MS / 2);
+	while (receiver_leave() && GetCurrentTimestamp() < deadline)
+		if (!receiver_step())
+			wait_for_work(NULL, 0, Min(receiver_next_deadline(), deadline));
 	receiver_shutdown();
 	relay_shutdown();
 	scheduler_shutdown();

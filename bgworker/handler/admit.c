@@ -16,7 +16,6 @@
 #include "handler_session.h"
 #include "jobs/stream_position.h"
 #include "registry/schema_rows.h"
-#include "reply.h"
 
 #include "access/xact.h"
 #include "mb/pg_wchar.h"
@@ -124,50 +123,6 @@ read_content(Admission *admission, const Attempt *attempt, Content *content)
 		content_parse(&attempt->message, content);
 }
 
-/* NULL if the message has none, or the consumer wants none. */
-static const char *
-key_of(const Attempt *attempt, const Content *content)
-{
-	const Selector *selector = attempt->consumer->key;
-
-	return selector != NULL ? selector_key(selector, &attempt->message, content->payload) : NULL;
-}
-
-/* The checks that come before the key and the body are read.  False with a verdict. */
-static bool
-check_envelope(Attempt *attempt)
-{
-	if (attempt->job->header.kind == JOB_PARK)
-		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNUSABLE,
-		                      "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
-	if (attempt->message.unreadable)
-		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE,
-		                      "the headers are malformed or nested too deeply");
-	return true;
-}
-
-/* The checks that come after.  False with a verdict. */
-static bool
-check_content(Attempt *attempt, const Content *content, const char *key)
-{
-	const Definition *consumer = attempt->consumer;
-	const char *obstacle;
-
-	/* A saga judges for itself whether a reply is late. */
-	if (attempt->message.expires_at != 0 && consumer->mode != MODE_SAGA &&
-	    received_is_expired(&attempt->message, GetCurrentTimestamp()))
-		return attempt_decide(attempt, VERDICT_EXPIRED, CAUSE_UNUSABLE, "it has expired");
-	if (content->undecodable || (content->payload == NULL && !consumer->takes_message && !consumer->takes_body))
-		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
-
-	attempt->unkeyed = consumer->key != NULL && key == NULL;
-	if (attempt->unkeyed && selector_names_field(consumer->key))
-		return attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE,
-		                      psprintf("its idempotency key %s is missing", consumer->key_text));
-	obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
-	return obstacle == NULL || attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, obstacle);
-}
-
 void
 admit_first(Admission *admission, Attempt *attempt, Content *content)
 {
@@ -180,18 +135,18 @@ admit_first(Admission *admission, Attempt *attempt, Content *content)
 		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
 		return;
 	}
-	if (!check_envelope(attempt))
+	if (!attempt_check_envelope(attempt))
 		return;
 
 	/* A duplicate is not parked for its content: the first copy's handler may have deleted the claim check. */
 	if (key_in_payload)
 		read_content(admission, attempt, content);
-	key = key_of(attempt, content);
+	key = attempt_key(attempt, content);
 	if (key != NULL && !record_key(admission, attempt, key, true))
 		return;
 	if (!key_in_payload)
 		read_content(admission, attempt, content);
-	(void) check_content(attempt, content, key);
+	(void) attempt_check_content(attempt, content, key);
 }
 
 /* The key comes last here, because it cannot be taken back.  To wait for it could block two batches on each other. */
@@ -200,11 +155,11 @@ admit_next(Admission *admission, Attempt *attempt, Content *content)
 {
 	const char *key;
 
-	if (admission->position_refused || !check_envelope(attempt))
+	if (admission->position_refused || !attempt_check_envelope(attempt))
 		return false;
 	read_content(admission, attempt, content);
-	key = key_of(attempt, content);
-	if (!check_content(attempt, content, key))
+	key = attempt_key(attempt, content);
+	if (!attempt_check_content(attempt, content, key))
 		return false;
 	if (key != NULL && !record_key(admission, attempt, key, false) && attempt->verdict != VERDICT_DUPLICATE)
 		return false;

@@ -5,9 +5,11 @@
 #include "attempt.h"
 
 #include "base/server_text.h"
+#include "wire/header_json.h"
 
 #include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"
+#include "utils/timestamp.h"
 
 #define MAX_REASON 900 /* bytes */
 
@@ -41,6 +43,92 @@ attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char 
 	if (attempt->reason[0] == '\0')
 		attempt->reason = "no reason given";
 	return false;
+}
+
+const char *
+reply_obstacle(const Received *request)
+{
+	WireBytes address = request->reply_to;
+
+	if (address.data == NULL)
+		return "the request has no reply address";
+	if (address.len > ACEMQ_MAX_SHORTSTR ||
+	    !wire_bytes_equal(address, server_text_to_utf8(header_bytes_to_text(address.data, address.len))))
+		return "the reply address is not a queue name that this database can hold";
+	return NULL;
+}
+
+const char *
+attempt_key(const Attempt *attempt, const Content *content)
+{
+	const Selector *selector = attempt->consumer->key;
+
+	return selector != NULL ? selector_key(selector, &attempt->message, content) : NULL;
+}
+
+bool
+attempt_check_envelope(Attempt *attempt)
+{
+	if (attempt->job->header.kind == JOB_PARK)
+		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNUSABLE,
+		                      "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
+	if (attempt->message.unreadable)
+		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE,
+		                      "the headers are malformed or nested too deeply");
+	return true;
+}
+
+bool
+attempt_check_content(Attempt *attempt, const Content *content, const char *key)
+{
+	const Definition *consumer = attempt->consumer;
+	const char *obstacle;
+
+	/* A saga judges for itself whether a reply is late. */
+	if (attempt->message.expires_at != 0 && consumer->mode != MODE_SAGA &&
+	    received_is_expired(&attempt->message, GetCurrentTimestamp()))
+		return attempt_decide(attempt, VERDICT_EXPIRED, CAUSE_UNUSABLE, "it has expired");
+	if (content->undecodable || (content->problem != NULL && !consumer->takes_message && !consumer->takes_body))
+		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
+
+	attempt->unkeyed = consumer->key != NULL && key == NULL;
+	if (attempt->unkeyed && selector_names_field(consumer->key))
+		return attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE,
+		                      psprintf("its idempotency key %s is missing", consumer->key_text));
+	obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
+	return obstacle == NULL || attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, obstacle);
+}
+
+/* acemq.postpone() has put the delay into the ack's reason, as in "1.5 s". */
+static const char *
+postpone(Attempt *attempt, const char *delay)
+{
+	char *unit = NULL;
+	double seconds = delay != NULL ? strtod(delay, &unit) : -1;
+
+	if (!(seconds >= 0 && seconds <= 100.0 * SECS_PER_YEAR) || strcmp(unit, " s") != 0)
+		return "invalid delay in an ack of kind \"postpone\"";
+	attempt->delay_us = (int64) (seconds * USECS_PER_SEC);
+	attempt_decide(attempt, VERDICT_POSTPONE, NULL, "the handler postponed it");
+	return NULL;
+}
+
+const char *
+attempt_take_ack(Attempt *attempt, const char *kind, const char *reason)
+{
+	if (kind == NULL || strcmp(kind, "accept") == 0)
+		return NULL;
+	if (strcmp(kind, "retry") == 0)
+		attempt_decide(attempt, VERDICT_RETRY, NULL, reason);
+	else if (strcmp(kind, "reject") == 0)
+		attempt_decide(attempt, VERDICT_REJECT, CAUSE_REJECTED, reason);
+	else if (strcmp(kind, "park") == 0)
+		attempt_decide(attempt, VERDICT_PARK, CAUSE_PARKED, reason);
+	else if (strcmp(kind, "postpone") == 0)
+		return postpone(attempt, reason);
+	else
+		return psprintf("unrecognized kind of ack: \"%s\"", kind);
+	return NULL;
 }
 
 char *

@@ -51,6 +51,19 @@ extern Attempt *attempt_create(const Job *job);
 /* Record a verdict other than accept.  Returns false, for "do not go on". */
 extern bool attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason);
 
+/* The checks that come before the key and the body are read, and those that come after.  False with a verdict. */
+extern bool attempt_check_envelope(Attempt *attempt);
+extern bool attempt_check_content(Attempt *attempt, const Content *content, const char *key);
+
+/* The idempotency key; NULL if the message has none, or the consumer wants none. */
+extern const char *attempt_key(const Attempt *attempt, const Content *content);
+
+/* Take the attributes of the acemq.ack that a handler has returned.  Returns NULL, or what is wrong with them. */
+extern const char *attempt_take_ack(Attempt *attempt, const char *kind, const char *reason);
+
+/* Why this request cannot be answered, or NULL if it can. */
+extern const char *reply_obstacle(const Received *request);
+
 /* A copy of text of this database with at most so many bytes, and only whole, valid characters. */
 extern char *log_text_clip(const char *text, int limit);
 

@@ -143,41 +143,17 @@ ack_attribute(Datum ack, AttrNumber number)
 	return isnull ? NULL : TextDatumGetCString(value);
 }
 
-/* acemq.postpone() has put the delay into the ack's reason, as in "1.5 s". */
-static void
-postpone(Attempt *attempt, const char *delay)
-{
-	char *unit = NULL;
-	double seconds = delay != NULL ? strtod(delay, &unit) : -1;
-
-	if (!(seconds >= 0 && seconds <= 100.0 * SECS_PER_YEAR) || strcmp(unit, " s") != 0)
-		ereport(ERROR,
-		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid delay in an ack of kind \"postpone\""),
-		         errhint("Return acemq.postpone(delay).")));
-	attempt->delay_us = (int64) (seconds * USECS_PER_SEC);
-	attempt_decide(attempt, VERDICT_POSTPONE, NULL, "the handler postponed it");
-}
-
 /* Mode handle: the function returns nothing, or its verdict. */
 static void
 handle(Run *run)
 {
 	NullableDatum ack = call_handler(run);
-	const char *kind = ack.isnull ? NULL : ack_attribute(ack.value, 1);
+	const char *problem =
+	    ack.isnull ? NULL : attempt_take_ack(run->attempt, ack_attribute(ack.value, 1), ack_attribute(ack.value, 2));
 
-	if (kind == NULL || strcmp(kind, "accept") == 0)
-		return;
-	if (strcmp(kind, "retry") == 0)
-		attempt_decide(run->attempt, VERDICT_RETRY, NULL, ack_attribute(ack.value, 2));
-	else if (strcmp(kind, "reject") == 0)
-		attempt_decide(run->attempt, VERDICT_REJECT, CAUSE_REJECTED, ack_attribute(ack.value, 2));
-	else if (strcmp(kind, "park") == 0)
-		attempt_decide(run->attempt, VERDICT_PARK, CAUSE_PARKED, ack_attribute(ack.value, 2));
-	else if (strcmp(kind, "postpone") == 0)
-		postpone(run->attempt, ack_attribute(ack.value, 2));
-	else
+	if (problem != NULL)
 		ereport(ERROR,
-		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized kind of ack: \"%s\"", kind),
+		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", problem),
 		         errhint("Return acemq.accept(), acemq.retry(), acemq.postpone(), acemq.reject() or acemq.park().")));
 }
 
@@ -188,7 +164,7 @@ serve(Run *run)
 	const char *content_type;
 	WireBytes answer = call_for_body(run, &content_type);
 
-	reply_add(&run->attempt->message, answer, content_type, NULL);
+	reply_add(run->attempt, answer, content_type, NULL);
 }
 
 /* Mode step: the function returns the payload for the next step. */

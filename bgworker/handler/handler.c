@@ -23,24 +23,6 @@
 
 extern PGDLLEXPORT void acemq_handler_main(Datum main_arg);
 
-/* The line of option "log". */
-static void
-log_delivery(const Attempt *attempt, const JobResult *result)
-{
-	static const char *const outcomes[CONSUME_OUTCOMES] = {
-	    [CONSUME_ACKED] = "acked",       [CONSUME_DUPLICATE] = "duplicate",
-	    [CONSUME_RETRIED] = "retried",   [CONSUME_IN_PROGRESS] = "in_progress",
-	    [CONSUME_REJECTED] = "rejected", [CONSUME_DEAD_LETTERED] = "dead_lettered",
-	    [CONSUME_PARKED] = "parked",     [CONSUME_SKIPPED] = "skipped"};
-	bool stopped = result->status == JOB_STOP || result->status == JOB_HALT;
-
-	ereport(LOG, (errmsg("acemq consumer \"%s\": id=%s type=%s attempt=%d outcome=%s duration=%.3f ms",
-	                     attempt->consumer->name, log_text_quote(attempt->message.id),
-	                     log_text_quote(attempt->message.type), attempt->message.attempt,
-	                     stopped ? "stopped" : outcomes[result->outcome], result->duration_us / 1000.0),
-	              errhidestmt(true)));
-}
-
 /* Carry out the verdicts of a batch and answer its jobs.  True if they are to be repeated. */
 static bool
 answer(const Batch *batch)
@@ -59,9 +41,8 @@ answer(const Batch *batch)
 			duration_us = (GetCurrentTimestamp() - batch->began) / list_length(batch->attempts);
 		result.duration_us = duration_us;
 		result.batch_passed = is_first ? batch->passed : 0;
-		if (attempt->job->header.kind != JOB_CHECK && result.status != JOB_NOT_RUN && attempt->consumer != NULL &&
-		    attempt->consumer->log)
-			log_delivery(attempt, &result);
+		if (verdict_is_logged(attempt, &result))
+			ereport(LOG, (errmsg("%s", verdict_log_line(attempt, &result)), errhidestmt(true)));
 		job_answer(&result);
 	}
 	process_span_end(batch, &result);

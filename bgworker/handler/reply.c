@@ -4,34 +4,17 @@
  */
 #include "reply.h"
 
-#include "base/utf8.h"
+#include "base/json_text.h"
 #include "base/uuid.h"
-#include "config/guc.h"
 #include "message/copy.h"
-#include "outbox/outbox_insert.h"
 #include "trace/trace_context.h"
 #include "wire/envelope.h"
-#include "wire/header_json.h"
 
 #include "mb/pg_wchar.h"
-#include "utils/json.h"
 #include "utils/timestamp.h"
 
 /* Longer headers of a request are not repeated, so that the reply's always fit into a frame. */
 #define MAX_ECHO 8192
-
-const char *
-reply_obstacle(const Received *request)
-{
-	WireBytes address = request->reply_to;
-
-	if (address.data == NULL)
-		return "the request has no reply address";
-	if (address.len > ACEMQ_MAX_SHORTSTR ||
-	    !wire_bytes_equal(address, utf8_cstring(header_bytes_to_text(address.data, address.len), "reply_to")))
-		return "the reply address is not a queue name that this database can hold";
-	return NULL;
-}
 
 /* Repeat a value of the request.  Some clients cannot read a string header that is not UTF-8. */
 static void
@@ -40,7 +23,7 @@ echo(WireTable *headers, const char *name, WireBytes value)
 	if (value.data == NULL || value.len > MAX_ECHO)
 		return;
 	copy_add_header(headers, name, value);
-	if (!pg_verify_mbstr(PG_UTF8, value.data, value.len, true))
+	if (pg_encoding_verifymbstr(PG_UTF8, value.data, value.len) != value.len)
 		headers->fields[headers->count - 1].kind = WIRE_BYTES;
 }
 
@@ -49,7 +32,7 @@ static void
 set_headers(WireProperties *properties, const Received *request, const char *id, const char *error)
 {
 	Envelope envelope = {
-	    .message_id = id, .version = 1, .origin = acemq_origin_text(), .first_seen = GetCurrentTimestamp()};
+	    .message_id = id, .version = 1, .origin = copy_store_origin(), .first_seen = GetCurrentTimestamp()};
 	WireTable headers = {0};
 
 	envelope_headers(&envelope, &headers);
@@ -81,16 +64,16 @@ error_body(const char *error)
 {
 	StringInfo quoted = makeStringInfo();
 
-	escape_json(quoted, error);
+	json_text_quote(quoted, error);
 	return psprintf("{\"error\": %s, \"err\": %s}", quoted->data, quoted->data);
 }
 
-void
-reply_add(const Received *request, WireBytes body, const char *content_type, const char *error)
+Copy
+reply_make(const Attempt *attempt, WireBytes body, const char *content_type, const char *error)
 {
-	char id[UUID_TEXT_LEN + 1];
+	const Received *request = &attempt->message;
+	char *id = palloc(UUID_TEXT_LEN + 1);
 	WireProperties properties;
-	WireBytes encoded;
 
 	if (body.data == NULL)
 	{
@@ -106,17 +89,19 @@ reply_add(const Received *request, WireBytes body, const char *content_type, con
 	if (properties.correlation_id.data == NULL && request->correlation_id.len <= ACEMQ_MAX_SHORTSTR)
 		properties.correlation_id = request->correlation_id;
 	set_headers(&properties, request, id, error);
-	encoded = properties_write(&properties);
+	return (Copy){COPY_REPLY,
+	              &attempt->job->header.consumer,
+	              attempt->consumer->queue,
+	              request,
+	              wire_bytes(id),
+	              properties_write(&properties),
+	              body};
+}
 
-	/* Not mandatory: the requester may be gone, and some brokers return a direct reply that they have delivered. */
-	outbox_record_encoded(&(EncodedMessage){
-	    .exchange = "",
-	    .routing_key = header_bytes_to_text(request->reply_to.data, request->reply_to.len),
-	    .message_id = id,
-	    .properties = encoded.data,
-	    .properties_len = encoded.len,
-	    .body = body.data,
-	    .body_len = body.len,
-	    .not_mandatory = true,
-	});
+void
+reply_add(const Attempt *attempt, WireBytes body, const char *content_type, const char *error)
+{
+	Copy reply = reply_make(attempt, body, content_type, error);
+
+	copy_store_add(&reply);
 }

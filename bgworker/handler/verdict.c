@@ -11,20 +11,13 @@
 #include <math.h>
 
 #include "base/server_text.h"
-#include "dead_letter/dead_letter.h"
-#include "error_site.h"
-#include "handler_session.h"
-#include "jobs/stream_position.h"
 #include "message/copy.h"
 #include "message/failure.h"
-#include "outbox/outbox_insert.h"
-#include "process_span.h"
 #include "reply.h"
-#include "saga/saga.h"
-#include "wire/header_json.h"
+#include "shared/consumer_json.h"
+#include "verdict_store.h"
 
 #include "common/pg_prng.h"
-#include "mb/pg_wchar.h"
 #include "utils/timestamp.h"
 
 /* As in the AceMQ libraries. */
@@ -33,9 +26,6 @@
 
 /* Of a message that waits in place.  RabbitMQ takes back one that is unacknowledged for 30 minutes. */
 #define MAX_HOLD_MINUTES 10
-
-/* How often the transaction that records a failure is repeated. */
-#define MAX_CONFLICTS 20
 
 typedef struct Failure
 {
@@ -50,22 +40,16 @@ set_error(JobResult *result, const char *error)
 	strlcpy(result->error, log_text_clip(error, sizeof(result->error) - 1), sizeof(result->error));
 }
 
-/* Add a copy of the message for the consumer's queue with this suffix. */
-static void
-add_copy(const Attempt *attempt, const char *suffix, WireBytes properties, int64 delay)
+/* A copy of the message, without its properties. */
+static Copy
+copy_of(const Attempt *attempt, CopyKind kind)
 {
-	const Received *message = &attempt->message;
-
-	outbox_record_encoded(&(EncodedMessage){
-	    .exchange = "",
-	    .routing_key = psprintf("%s%s", attempt->consumer->queue, suffix),
-	    .message_id = message->id.data != NULL ? header_bytes_to_text(message->id.data, message->id.len) : NULL,
-	    .properties = properties.data,
-	    .properties_len = properties.len,
-	    .body = message->body.data,
-	    .body_len = message->body.len,
-	    .not_before = delay > 0 ? GetCurrentTimestamp() + delay : 0,
-	});
+	return (Copy){kind,
+	              &attempt->job->header.consumer,
+	              attempt->consumer->queue,
+	              &attempt->message,
+	              attempt->message.id,
+	              .body = attempt->message.body};
 }
 
 /* Tell the requester, so that it need not wait for its timeout. */
@@ -75,29 +59,24 @@ answer_with_error(const Attempt *attempt, JobResult *result)
 	result->unanswerable = reply_obstacle(&attempt->message) != NULL;
 	result->answered = !result->unanswerable;
 	if (result->answered)
-		reply_add(&attempt->message, WIRE_ABSENT, NULL, server_text_to_utf8(attempt->reason));
+		reply_add(attempt, WIRE_ABSENT, NULL, server_text_to_utf8(attempt->reason));
 	if (result->outcome == CONSUME_DEAD_LETTERED)
 		result->outcome = CONSUME_REJECTED;
 }
 
-/* Keep the message as a row, or else as a copy for the dead-letter or parked queue. */
+/* Keep the message as a dead letter, or park it. */
 static void
-set_aside(const Attempt *attempt, bool parked, const char *error)
+set_aside(const Attempt *attempt, CopyKind kind, const char *error)
 {
-	const char *site = error_site(attempt->context);
-	DeadLetter letter = {.consumer = &attempt->job->header.consumer,
-	                     .queue = attempt->consumer->queue,
-	                     .message = &attempt->message,
-	                     .parked = parked,
-	                     .suspect = attempt->job->header.kind == JOB_PARK,
-	                     .error = error,
-	                     .sqlerrcode = attempt->sqlerrcode,
-	                     .context = site};
+	Copy copy = copy_of(attempt, kind);
 
-	letter.properties = failure_set_headers(copy_for_set_aside(&attempt->message, server_text_to_utf8(error)),
-	                                        attempt->sqlerrcode, site != NULL ? server_text_to_utf8(site) : NULL);
-	if (!dead_letter_add(&letter))
-		add_copy(attempt, parked ? ".parked" : ".dlq", letter.properties, 0);
+	copy.error = error;
+	copy.sqlerrcode = attempt->sqlerrcode;
+	copy.context = verdict_store_error_site(attempt);
+	copy.suspect = attempt->job->header.kind == JOB_PARK;
+	copy.properties = failure_set_headers(copy_for_set_aside(copy.message, server_text_to_utf8(error)), copy.sqlerrcode,
+	                                      copy.context != NULL ? server_text_to_utf8(copy.context) : NULL);
+	copy_store_add(&copy);
 }
 
 /* There will be no further attempt. */
@@ -108,38 +87,22 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	const char *error = psprintf("%s: %s", cause, attempt->reason);
 
 	set_error(result, error);
-	process_span_note_cause(attempt, cause);
 	result->outcome = consumer->on_error == ON_ERROR_SKIP ? CONSUME_SKIPPED : outcome;
-	if (consumer->on_error == ON_ERROR_STOP)
-	{
-		stream_position_halt(&attempt->job->header, error);
-		result->status = JOB_HALT;
+	if (verdict_store_give_up(attempt, result, outcome, cause, error))
 		return;
-	}
-	if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
-	{
-		result->outcome = CONSUME_DUPLICATE;
-		return;
-	}
-	if (consumer->mode == MODE_SAGA &&
-	    saga_step_failed(&attempt->message, attempt->reason, outcome != CONSUME_DEAD_LETTERED))
-	{
-		result->outcome = CONSUME_ACKED;
-		return;
-	}
 
 	/* The sender of an expired request may have sent it again, and would take an error for the answer to that. */
 	if (consumer->mode == MODE_SERVE && attempt->verdict != VERDICT_EXPIRED)
 		answer_with_error(attempt, result);
 	if (consumer->on_error == ON_ERROR_DEAD_LETTER)
-		set_aside(attempt, outcome == CONSUME_PARKED, error);
+		set_aside(attempt, outcome == CONSUME_PARKED ? COPY_PARKED : COPY_DEAD_LETTER, error);
 }
 
 /* Have the message come again: held by the receiver if its place matters, else as a copy. */
 static void
 try_later(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, int64 delay)
 {
-	WireBytes properties;
+	Copy copy = copy_of(attempt, COPY_RETRY);
 
 	result->outcome = outcome;
 	result->delay_us = delay;
@@ -148,9 +111,10 @@ try_later(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, int
 		result->status = JOB_RETRY;
 		return;
 	}
-	properties = copy_for_retry(&attempt->message, attempt->message.attempt + (outcome == CONSUME_RETRIED ? 1 : 0));
-	if (properties.data != NULL)
-		add_copy(attempt, "", properties, delay);
+	copy.delay_us = delay;
+	copy.properties = copy_for_retry(copy.message, attempt->message.attempt + (outcome == CONSUME_RETRIED ? 1 : 0));
+	if (copy.properties.data != NULL)
+		copy_store_add(&copy);
 	else
 		give_up(attempt, result, CONSUME_PARKED, "its headers leave no room to count attempts");
 }
@@ -213,7 +177,7 @@ follow_postponement(const Attempt *attempt, JobResult *result)
 }
 
 /* The transaction that follows a rollback. */
-static bool
+static void
 record_failure(void *argument)
 {
 	const Attempt *attempt = ((Failure *) argument)->attempt;
@@ -229,13 +193,13 @@ record_failure(void *argument)
 		give_up(attempt, result, CONSUME_DEAD_LETTERED, attempt->cause);
 	else
 		give_up(attempt, result, attempt->verdict == VERDICT_PARK ? CONSUME_PARKED : CONSUME_REJECTED, attempt->cause);
-	return true;
 }
 
 void
 verdict_apply(const Attempt *attempt, JobResult *result)
 {
-	const ErrorData *error;
+	const char *error;
+	StoreResult stored;
 
 	*result = (JobResult){.status = JOB_DONE, .attempt = attempt->message.attempt};
 	switch (attempt->verdict)
@@ -258,12 +222,31 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 			set_error(result, attempt->reason);
 			break;
 		default:
-			error = handler_session_transact(record_failure, &(Failure){attempt, result});
-			for (int i = 0; i < MAX_CONFLICTS && error != NULL && is_conflict(error); i++)
-				error = handler_session_transact(record_failure, &(Failure){attempt, result});
-			if (error == NULL)
-				break;
-			*result = (JobResult){.status = JOB_STOP, .set_aside_failed = true};
-			set_error(result, psprintf("could not keep a copy of a failed message: %s", error->message));
+			stored = verdict_store_transact(record_failure, &(Failure){attempt, result}, &error);
+			if (stored == STORE_LATER)
+				*result = (JobResult){.status = JOB_NOT_RUN};
+			else if (stored == STORE_FAILED)
+			{
+				*result = (JobResult){.status = JOB_STOP, .set_aside_failed = true};
+				set_error(result, psprintf("could not keep a copy of a failed message: %s", error));
+			}
 	}
+}
+
+bool
+verdict_is_logged(const Attempt *attempt, const JobResult *result)
+{
+	return attempt->job->header.kind != JOB_CHECK && result->status != JOB_NOT_RUN && attempt->consumer != NULL &&
+	       attempt->consumer->log;
+}
+
+char *
+verdict_log_line(const Attempt *attempt, const JobResult *result)
+{
+	bool stopped = result->status == JOB_STOP || result->status == JOB_HALT;
+
+	return psprintf("acemq consumer \"%s\": id=%s type=%s attempt=%d outcome=%s duration=%.3f ms",
+	                attempt->consumer->name, log_text_quote(attempt->message.id), log_text_quote(attempt->message.type),
+	                attempt->message.attempt, stopped ? "stopped" : consume_outcome_name(result->outcome),
+	                result->duration_us / 1000.0);
 }

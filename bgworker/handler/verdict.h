@@ -11,4 +11,8 @@
 /* Outside a transaction; raises no error.  Fills in all of the result but its duration. */
 extern void verdict_apply(const Attempt *attempt, JobResult *result);
 
+/* Does the option "log" ask for a line about this result?  And that line. */
+extern bool verdict_is_logged(const Attempt *attempt, const JobResult *result);
+extern char *verdict_log_line(const Attempt *attempt, const JobResult *result);
+
 #endif /* ACEMQ_VERDICT_H */

@@ -89,16 +89,6 @@ receive(Job *job)
 	return result == SHM_MQ_SUCCESS;
 }
 
-void
-job_unpack(Job *job, const JobHeader *header, const char *content)
-{
-	job->header = *header;
-	job->exchange = content;
-	job->routing_key = job->exchange + strlen(job->exchange) + 1;
-	job->properties = job->routing_key + strlen(job->routing_key) + 1;
-	job->body = job->properties + header->properties_len;
-}
-
 /* ---- forming batches ---- */
 
 /* The bytes that follow a job's header. */

@@ -68,7 +68,15 @@ typedef struct Job
 } Job;
 
 /* Point into the content that follows a header: see job_pipe.h. */
-extern void job_unpack(Job *job, const JobHeader *header, const char *content);
+static inline void
+job_unpack(Job *job, const JobHeader *header, const char *content)
+{
+	job->header = *header;
+	job->exchange = content;
+	job->routing_key = job->exchange + strlen(job->exchange) + 1;
+	job->properties = job->routing_key + strlen(job->routing_key) + 1;
+	job->body = job->properties + header->properties_len;
+}
 
 typedef enum JobStatus
 {

@@ -37,10 +37,10 @@ Backlog *
 backlog_create(void)
 {
 	Backlog *backlog = MemoryContextAllocZero(TopMemoryContext, sizeof(Backlog));
-	HASHCTL control = {.keysize = sizeof(uint64), .entrysize = sizeof(OrderingKey)};
+	HASHCTL control = {.keysize = sizeof(uint64), .entrysize = sizeof(OrderingKey), .hcxt = TopMemoryContext};
 
 	dlist_init(&backlog->deliveries);
-	backlog->keys = hash_create("acemq ordering keys", 16, &control, HASH_ELEM | HASH_BLOBS);
+	backlog->keys = hash_create("acemq ordering keys", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	return backlog;
 }
 
@@ -193,20 +193,22 @@ backlog_has_irreplaceable(Backlog *backlog, int min_returns)
 	return false;
 }
 
-List *
-backlog_returned(Backlog *backlog, int min_returns)
+Delivery **
+backlog_returned(Backlog *backlog, int min_returns, int *count)
 {
-	List *found = NIL;
+	Delivery **found;
 	dlist_iter iter;
 
+	*count = 0;
 	if (backlog->redelivered == 0)
-		return NIL;
+		return NULL;
+	found = palloc(backlog->redelivered * sizeof(Delivery *));
 	dlist_foreach (iter, &backlog->deliveries)
 	{
 		Delivery *delivery = dlist_container(Delivery, backlog_node, iter.cur);
 
 		if (delivery->process == NULL && delivery->returns >= min_returns)
-			found = lappend(found, delivery);
+			found[(*count)++] = delivery;
 	}
 	return found;
 }

@@ -7,8 +7,6 @@
 
 #include "pool.h"
 
-#include "nodes/pg_list.h"
-
 #define BACKLOG_NO_KEY      UINT64CONST(0)
 #define BACKLOG_UNKNOWN_KEY PG_UINT64_MAX /* runs after all before it, and before all after it */
 
@@ -35,7 +33,7 @@ extern bool backlog_has_stopped(const Backlog *backlog);
 
 /* The highest Delivery.returns, or -1; the deliveries with at least so many that no process has. */
 extern int backlog_most_returns(Backlog *backlog);
-extern List *backlog_returned(Backlog *backlog, int min_returns);
+extern Delivery **backlog_returned(Backlog *backlog, int min_returns, int *count);
 /* Has any delivery so many returns and Delivery.irreplaceable? */
 extern bool backlog_has_irreplaceable(Backlog *backlog, int min_returns);
 

@@ -4,15 +4,14 @@
  */
 #include "definitions.h"
 
-#include "base/server_text.h"
 #include "base/utf8.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
 #include "jobs/stream_position.h"
 #include "process/db.h"
+#include "queue_watch.h"
 #include "topology/applier.h"
 
-#include "mb/pg_wchar.h"
 #include "storage/lmgr.h"
 #include "utils/memutils.h"
 
@@ -67,12 +66,6 @@ static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 static MemoryContext current = NULL; /* of the last successful read */
 static MemoryContext reading = NULL;
 
-void
-copy_clipped(char *target, Size size, const char *text)
-{
-	strlcpy(target, text, pg_encoding_mbcliplen(server_text_encoding(), text, (int) strlen(text), (int) size - 1) + 1);
-}
-
 /* Copy a text column; NULL becomes "". */
 static void
 read_text(uint64 row, int column, char *target, Size size)
@@ -83,10 +76,9 @@ read_text(uint64 row, int column, char *target, Size size)
 }
 
 /* One row of select_consumers. */
-static ConsumerSpec *
-read_row(uint64 row)
+static void
+read_row(uint64 row, ConsumerSpec *definition)
 {
-	ConsumerSpec *definition = palloc0(sizeof(ConsumerSpec));
 	const char *ordered_by = spi_text(row, COL_ORDERED_BY);
 	bool isnull;
 
@@ -110,7 +102,6 @@ read_row(uint64 row)
 	read_text(row, COL_START, definition->position.start, sizeof(definition->position.start));
 	definition->halted = spi_bool(row, COL_HALTED);
 	read_text(row, COL_PROBLEM, definition->problem, sizeof(definition->problem));
-	return definition;
 }
 
 /* Is there a new stream reader among the selected rows? */
@@ -151,14 +142,15 @@ read_rows(void *arg)
 			elog(ERROR, "could not add the position of a stream reader");
 
 	caller = MemoryContextSwitchTo(reading);
-	definitions->rows = NIL;
+	definitions->count = (int) SPI_processed;
+	definitions->rows = palloc0(definitions->count * sizeof(ConsumerSpec));
 	for (uint64 row = 0; row < SPI_processed; row++)
-		definitions->rows = lappend(definitions->rows, read_row(row));
+		read_row(row, &definitions->rows[row]);
 	MemoryContextSwitchTo(caller);
 	as_owner_end(&save);
 
 	/* Makes topology_is_pending() true if a queue was declared together with its consumer. */
-	if (definitions->rows != NIL)
+	if (definitions->count > 0)
 		(void) topology_is_applied();
 }
 
@@ -183,5 +175,6 @@ definitions_read(Definitions *definitions)
 	if (current != NULL)
 		MemoryContextDelete(current);
 	current = reading;
+	queue_watch_define(definitions);
 	return true;
 }

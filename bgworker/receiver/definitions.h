@@ -1,14 +1,17 @@
 /*
  * definitions.h
  *		What the receiver needs to know of the rows of acemq.consumer.
+ *
+ * definitions.c reads them with SPI, and managed/consumer_store.c with libpq.
  */
 #ifndef ACEMQ_DEFINITIONS_H
 #define ACEMQ_DEFINITIONS_H
 
+#include "base/server_text.h"
 #include "message/selector.h"
 #include "shared/consumer_stats.h"
 
-#include "nodes/pg_list.h"
+#include "mb/pg_wchar.h"
 
 /* A row of acemq.consumer_position. */
 typedef struct StreamPosition
@@ -29,6 +32,7 @@ typedef struct ConsumerSpec
 	char wire_queue[ACEMQ_MAX_SHORTSTR + 1]; /* UTF-8 */
 	Oid role;
 	bool paused;
+	bool standby; /* it is ordered, and another process serves it */
 	int concurrency;
 	int prefetch;
 	int batch_size;       /* 1 unless its handler takes an array */
@@ -42,7 +46,8 @@ typedef struct ConsumerSpec
 
 typedef struct Definitions
 {
-	List *rows;        /* of ConsumerSpec */
+	ConsumerSpec *rows;
+	int count;
 	bool being_edited; /* by an open transaction; a prepared one will not announce its commit */
 } Definitions;
 
@@ -50,6 +55,10 @@ typedef struct Definitions
 extern bool definitions_read(Definitions *definitions);
 
 /* Copy text of the database encoding, cut to fit. */
-extern void copy_clipped(char *target, Size size, const char *text);
+static inline void
+copy_clipped(char *target, Size size, const char *text)
+{
+	strlcpy(target, text, pg_encoding_verifymbstr(server_text_encoding(), text, (int) strnlen(text, size - 1)) + 1);
+}
 
 #endif /* ACEMQ_DEFINITIONS_H */

@@ -9,62 +9,15 @@
  */
 #include "delivery.h"
 
+#include "consumer_store.h"
 #include "message/copy.h"
 
-#include "storage/shm_mq.h"
 #include "utils/memutils.h"
-#include "utils/wait_event.h"
 
 #define MEMORY_BUDGET ((Size) 16 * 1024 * 1024)
 
 static MemoryContext context = NULL;
 static Size memory_used = 0;
-
-/* Put a part of the content in its place, in memory or in the file. */
-static void
-store_part(Delivery *delivery, Size offset, const shm_mq_iovec *part)
-{
-	if (part->len == 0)
-		return;
-	if (delivery->content != NULL)
-		memcpy(delivery->content + offset, part->data, part->len);
-	else if (FileWrite(delivery->file, unconstify(char *, part->data), (int) part->len, (off_t) offset,
-	                   WAIT_EVENT_BUFFILE_WRITE) != (int) part->len)
-		ereport(ERROR,
-		        (errcode_for_file_access(), errmsg("could not write to file \"%s\": %m", FilePathName(delivery->file)),
-		         errhint("Free disk space, or lower the prefetch of consumers that get large messages.")));
-}
-
-/* The same for all parts. */
-static void
-store(Delivery *delivery, const shm_mq_iovec *parts, int nparts)
-{
-	for (int i = 0; i < nparts; i++)
-	{
-		store_part(delivery, delivery->size, &parts[i]);
-		delivery->size += parts[i].len;
-	}
-}
-
-/* Store them in a new file.  An error leaves nothing to clean up but that file, and must not end the worker. */
-static void
-store_in_file(Delivery *delivery, const shm_mq_iovec *parts, int nparts, const char **error)
-{
-	MemoryContext caller = CurrentMemoryContext;
-
-	PG_TRY();
-	{
-		delivery->file = OpenTemporaryFile(true);
-		store(delivery, parts, nparts);
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(caller);
-		*error = CopyErrorData()->message;
-		FlushErrorState();
-	}
-	PG_END_TRY();
-}
 
 /* Note what redelivery.c needs to know.  On a first delivery, a count can only be left over from another queue. */
 static void
@@ -83,18 +36,19 @@ read_redelivery(Delivery *delivery, const BrokerDelivery *message)
 Delivery *
 delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill, const char **error)
 {
-	const shm_mq_iovec parts[] = {{message->exchange, strlen(message->exchange) + 1},
-	                              {message->routing_key, strlen(message->routing_key) + 1},
-	                              {message->properties.data, message->properties.len},
-	                              {message->body, message->body_len}};
-	Size size = parts[0].len + parts[1].len + parts[2].len + parts[3].len;
+	const WireBytes parts[] = {{message->exchange, (int) strlen(message->exchange) + 1},
+	                           {message->routing_key, (int) strlen(message->routing_key) + 1},
+	                           message->properties,
+	                           {message->body, (int) message->body_len}};
+	Size size = (Size) parts[0].len + parts[1].len + parts[2].len + parts[3].len;
 	bool spill = may_spill && memory_used + size > MEMORY_BUDGET;
 	Delivery *delivery;
+	char *end;
 
 	if (context == NULL)
 		context = AllocSetContextCreate(TopMemoryContext, "acemq deliveries", ALLOCSET_DEFAULT_SIZES);
 	delivery = MemoryContextAlloc(context, sizeof(Delivery) + (spill ? 0 : size));
-	*delivery = (Delivery){.job = *job, .returns = -1, .file = -1, .tag = message->tag};
+	*delivery = (Delivery){.job = *job, .returns = -1, .size = size, .file = -1, .tag = message->tag};
 	delivery->job.redelivered = message->redelivered;
 	delivery->job.properties_len = message->properties.len;
 	delivery->job.body_len = message->body_len;
@@ -102,13 +56,15 @@ delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_sp
 		read_redelivery(delivery, message);
 
 	if (spill)
-		store_in_file(delivery, parts, lengthof(parts), error);
-	else
 	{
-		delivery->content = (char *) (delivery + 1);
-		memory_used += size;
-		store(delivery, parts, lengthof(parts));
+		delivery->file = consumer_store_spill(parts, lengthof(parts), error);
+		return delivery;
 	}
+	delivery->content = end = (char *) (delivery + 1);
+	for (int i = 0; i < lengthof(parts); end += parts[i++].len)
+		if (parts[i].len > 0)
+			memcpy(end, parts[i].data, parts[i].len);
+	memory_used += size;
 	return delivery;
 }
 
@@ -117,8 +73,8 @@ delivery_free(Delivery *delivery)
 {
 	delivery_unload(delivery);
 	if (delivery->file >= 0)
-		FileClose(delivery->file);
-	else
+		consumer_store_drop_spilled(delivery->file);
+	else if (delivery->content != NULL)
 		memory_used -= delivery->size;
 	pfree(delivery);
 }
@@ -126,18 +82,12 @@ delivery_free(Delivery *delivery)
 const char *
 delivery_load(Delivery *delivery)
 {
-	int size = (int) delivery->size;
-	char *content = delivery->content;
-
-	if (content != NULL)
-		return content;
-	content = MemoryContextAlloc(context, size);
-	if (FileRead(delivery->file, content, size, 0, WAIT_EVENT_BUFFILE_READ) != size)
-		ereport(ERROR,
-		        (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", FilePathName(delivery->file)),
-		         errhint("The broker will deliver the message again.")));
-	delivery->content = content;
-	return content;
+	if (delivery->content == NULL)
+	{
+		delivery->content = MemoryContextAlloc(context, delivery->size);
+		consumer_store_read_spilled(delivery->file, delivery->content, (int) delivery->size);
+	}
+	return delivery->content;
 }
 
 void

@@ -10,7 +10,6 @@
 
 #include "access/xlogdefs.h"
 #include "lib/ilist.h"
-#include "storage/fd.h"
 
 typedef struct Delivery
 {
@@ -21,7 +20,7 @@ typedef struct Delivery
 	/* delivery.c: what follows the header in a job */
 	char *content;
 	Size size;
-	File file; /* -1 unless it is spilled */
+	int file; /* -1 unless it is spilled */
 
 	/* subscription.c */
 	struct Subscription *subscription;

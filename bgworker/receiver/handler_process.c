@@ -5,9 +5,11 @@
 #include "handler_process.h"
 
 #include "jobs/job_pipe.h"
+#include "process/slots.h"
 
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
+#include "storage/ipc.h"
 #include "storage/proc.h"
 #include "utils/memutils.h"
 
@@ -28,6 +30,37 @@ struct HandlerProcess
 	Size bytes;                     /* of the load */
 	Delivery *jobs[JOB_PIPE_DEPTH]; /* NULL: reclaimed */
 };
+
+StaticAssertDecl(PROCESS_WAIT_RENEW_MS <= SLOT_QUEUE_RENEW_MS, "a waiting pool would lose its place");
+
+static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
+
+void
+processes_set_waiting(bool waiting, TimestampTz now)
+{
+	slot_queue_set(waiting, now);
+}
+
+bool
+processes_must_yield(TimestampTz now)
+{
+	return slot_queue_must_yield(now);
+}
+
+const char *
+processes_obstacle(void)
+{
+	return "no background worker is free for a handler process; increase max_worker_processes";
+}
+
+/* No handler may outlive the worker, which may be making room for DROP DATABASE. */
+static void
+dismiss_all(int code, Datum arg)
+{
+	for (int i = 0; i < ACEMQ_MAX_HANDLERS; i++)
+		if (by_position[i] != NULL)
+			process_dismiss(by_position[i]);
+}
 
 /* Lay out a new segment. */
 static void
@@ -74,6 +107,7 @@ register_process(HandlerProcess *process)
 HandlerProcess *
 process_start(Oid role, int position)
 {
+	static bool has_exit_hook = false;
 	dsm_segment *segment = dsm_create(JOB_PIPE_SIZE, DSM_CREATE_NULL_IF_MAXSEGMENTS);
 	HandlerProcess *process;
 	MemoryContext caller;
@@ -81,9 +115,12 @@ process_start(Oid role, int position)
 	if (segment == NULL)
 		return NULL;
 	dsm_pin_mapping(segment);
+	if (!has_exit_hook)
+		before_shmem_exit(dismiss_all, (Datum) 0);
+	has_exit_hook = true;
 
 	caller = MemoryContextSwitchTo(TopMemoryContext);
-	process = palloc0(sizeof(HandlerProcess));
+	process = by_position[position] = palloc0(sizeof(HandlerProcess));
 	process->segment = segment;
 	create_pipe(process, role, position);
 	if (!register_process(process))
@@ -122,6 +159,7 @@ void
 process_free(HandlerProcess *process)
 {
 	process_dismiss(process);
+	by_position[process->pipe->position] = NULL;
 	dsm_detach(process->segment);
 	if (process->handle != NULL)
 		pfree(process->handle);

@@ -1,6 +1,9 @@
 /*
  * handler_process.h
- *		One handler process, as the receiver sees it.  Nothing here waits.
+ *		One handler process, as the receiver sees it.  Nothing here waits for a handler.
+ *
+ * An interface of the shared layer.  A process is a background worker in
+ * handler_process.c, and a libpq connection in managed/handler_process.c.
  */
 #ifndef ACEMQ_HANDLER_PROCESS_H
 #define ACEMQ_HANDLER_PROCESS_H
@@ -9,7 +12,15 @@
 
 typedef struct HandlerProcess HandlerProcess;
 
-/* NULL if the server has no free background worker slot.  It takes jobs at once. */
+/* Say whether this database waits for its first process.  It keeps its place only if it says so at this interval. */
+extern void processes_set_waiting(bool waiting, TimestampTz now);
+#define PROCESS_WAIT_RENEW_MS 200
+/* Does another database wait for the room that our processes take? */
+extern bool processes_must_yield(TimestampTz now);
+/* Why process_start() has failed, or must not be tried. */
+extern const char *processes_obstacle(void);
+
+/* NULL if there is no room for it.  It takes jobs at once. */
 extern HandlerProcess *process_start(Oid role, int position);
 /* Make it exit, cancelling the job that it is running.  Its results are lost. */
 extern void process_dismiss(HandlerProcess *process);

@@ -5,8 +5,8 @@
 #include "identify.h"
 
 #include "backlog.h"
+#include "consumer_store.h"
 #include "expiry.h"
-#include "process/db.h"
 #include "stream.h"
 
 #include "common/hashfn.h"
@@ -61,7 +61,7 @@ identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, 
 		job->expires_at = expiry_of(properties.expiration, job, message->redelivered);
 }
 
-/* For db_run(). */
+/* For consumer_store_transact(). */
 static void
 look_up_key(void *arg)
 {
@@ -74,6 +74,7 @@ uint64
 identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *message)
 {
 	KeyLookup lookup;
+	const char *error;
 
 	if (definition->is_stream)
 		return STREAM_KEY;
@@ -85,5 +86,7 @@ identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *mess
 	              (WireBytes){message->body, (int) message->body_len});
 	if (!selector_needs_transaction(lookup.selector, &lookup.message))
 		return selector_hash(lookup.selector, &lookup.message);
-	return db_run(look_up_key, &lookup, "reading an ordering key") == DB_DONE ? lookup.key : BACKLOG_UNKNOWN_KEY;
+	if (consumer_store_transact(look_up_key, &lookup, "reading an ordering key", &error) != STORE_DONE)
+		return BACKLOG_UNKNOWN_KEY;
+	return lookup.key;
 }

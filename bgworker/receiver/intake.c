@@ -129,7 +129,7 @@ stop_until_resumed(Intake *intake, const char *reason, StepClock *clock)
 static bool
 is_enabled(const Intake *intake)
 {
-	return !intake->dropped && !intake->definition.paused && !intake->definition.halted;
+	return !intake->dropped && !intake->definition.paused && !intake->definition.halted && !intake->definition.standby;
 }
 
 /* ---- definition ---- */

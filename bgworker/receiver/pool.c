@@ -14,9 +14,6 @@
 #include "pool.h"
 
 #include "config/guc.h"
-#include "process/slots.h"
-
-#include "storage/ipc.h"
 
 #define TIME_SLICE_MS   100
 #define IDLE_TIMEOUT_MS 10000
@@ -59,15 +56,6 @@ is_surplus(const Member *member, StepClock *clock)
 	return member - members >= acemq_max_handlers || (must_yield && step_elapsed(clock, member->started_at, TURN_MS));
 }
 
-/* No handler may outlive the worker, which may be making room for DROP DATABASE. */
-static void
-dismiss_all(int code, Datum arg)
-{
-	for (Member *member = members; member < members_end; member++)
-		if (member->process != NULL)
-			process_dismiss(member->process);
-}
-
 /* Tell an idle process to exit.  It keeps its position until it has. */
 static void
 dismiss(Member *member)
@@ -80,8 +68,6 @@ dismiss(Member *member)
 static bool
 start(Member *member, Oid role, StepClock *clock)
 {
-	if (members_end == members)
-		before_shmem_exit(dismiss_all, (Datum) 0);
 	members_end = Max(members_end, member + 1);
 
 	member->process = process_start(role, (int) (member - members));
@@ -236,7 +222,7 @@ pool_collect(PoolResultCallback callback, StepClock *clock)
 {
 	dlist_mutable_iter iter;
 
-	must_yield = slot_queue_must_yield(clock->now);
+	must_yield = processes_must_yield(clock->now);
 	for (Member *member = members; member < members_end; member++)
 		if (member->process != NULL)
 			collect(member, callback, clock);
@@ -320,9 +306,9 @@ pool_send(StepClock *clock)
 		else if (must_yield || step_elapsed(clock, member->since, IDLE_TIMEOUT_MS))
 			dismiss(member);
 	}
-	slot_queue_set(size == 0 && !dlist_is_empty(&waiting), clock->now);
+	processes_set_waiting(size == 0 && !dlist_is_empty(&waiting), clock->now);
 	if (!dlist_is_empty(&waiting))
-		step_again_in(clock, SLOT_QUEUE_RENEW_MS);
+		step_again_in(clock, PROCESS_WAIT_RENEW_MS);
 }
 
 void

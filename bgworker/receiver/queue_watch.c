@@ -23,17 +23,14 @@ hash_text(const char *text)
 }
 
 void
-queue_watch_define(List *definitions)
+queue_watch_define(const Definitions *definitions)
 {
-	ListCell *cell;
-
-	foreach (cell, definitions)
+	for (int i = 0; i < definitions->count; i++)
 	{
-		const ConsumerSpec *definition = lfirst(cell);
+		const ConsumerSpec *definition = &definitions->rows[i];
 
 		/* Every reader of a stream gets all its messages. */
-		queues[foreach_current_index(cell)] =
-		    definition->paused || definition->is_stream ? 0 : hash_text(definition->wire_queue);
+		queues[i] = definition->paused || definition->is_stream ? 0 : hash_text(definition->wire_queue);
 	}
 }
 

@@ -8,8 +8,8 @@
 #include "amqp/broker.h"
 #include "definitions.h"
 
-/* Call after each read of the definitions, with the list of ConsumerSpec. */
-extern void queue_watch_define(List *definitions);
+/* Call after each read of the definitions. */
+extern void queue_watch_define(const Definitions *definitions);
 
 /* Bring the table's sources up to date; the caller holds its lock.  `conn` may be NULL.  True if they have changed. */
 extern bool queue_watch_publish(ConsumerStatsTable *table, BrokerConn *conn);

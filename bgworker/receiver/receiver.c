@@ -2,7 +2,6 @@
  * receiver.c
  *		The set of consumers, their connection, and the order of a step.
  *
- *		definitions.c      the rows of acemq.consumer
  *		intake.c           one consumer: starting, consuming, stopping
  *		status.c           its state, problem and counters
  *		subscription.c     declarations before subscribing, a channel and its acknowledgements
@@ -11,20 +10,23 @@
  *		delivery.c         its content, in memory or in a file
  *		backlog.c          order by key, retry in place
  *		redelivery.c       the delivery limit: when to keep messages, and when to copy them
- *		queue_watch.c      other databases that consume the same queue
  *		pool.c             sharing the handler processes
- *		handler_process.c  the pipe to one of them
+ *
+ * Those are shared with acemq-relay, which has its own version of these:
+ *
+ *		definitions.c      the rows of acemq.consumer
+ *		consumer_store.c   transactions, durability, statistics, temporary files
+ *		queue_watch.c      other databases that consume the same queue (the worker only)
+ *		handler_process.c  the pipe to a handler process
  */
 #include "receiver.h"
 
 #include "config/guc.h"
+#include "consumer_store.h"
 #include "intake.h"
 #include "link/link.h"
 #include "pool.h"
-#include "process/durability.h"
 #include "process/fence.h"
-#include "process/wait.h"
-#include "queue_watch.h"
 #include "topology/applier.h"
 
 #include "utils/memutils.h"
@@ -41,8 +43,10 @@ static struct
 	StepClock clock;
 	bool leaving;
 
-	List *intakes;       /* first those that are defined, then those that were dropped and still drain */
+	Intake **intakes; /* first those that are defined, then those that were dropped and still drain */
+	int nintakes;
 	int ndefined;        /* the first ones, which have the same index in shared memory */
+	bool has_read;       /* until then, the statistics of an earlier worker stay */
 	bool list_changed;   /* since the stats were published */
 	TimestampTz read_at; /* when to read the definitions; DT_NOEND: when they change */
 	uint64 topology_seen;
@@ -58,6 +62,7 @@ receiver_init(AcemqSlot *slot)
 {
 	receiver.slot = slot;
 	receiver.interrupted = true;
+	receiver.intakes = MemoryContextAlloc(TopMemoryContext, sizeof(Intake *));
 	receiver.scratch = AllocSetContextCreate(TopMemoryContext, "acemq receiver step", ALLOCSET_DEFAULT_SIZES);
 	receiver.link = link_create(TopMemoryContext, slot, LINK_RECEIVER);
 }
@@ -66,30 +71,33 @@ receiver_init(AcemqSlot *slot)
 static bool
 any_intake(bool (*test)(const Intake *))
 {
-	ListCell *cell;
-
-	foreach (cell, receiver.intakes)
-		if (test(lfirst(cell)))
+	for (int i = 0; i < receiver.nintakes; i++)
+		if (test(receiver.intakes[i]))
 			return true;
 	return false;
 }
 
 /* ---- the set of consumers ---- */
 
+static void
+remove_intake(int index)
+{
+	memmove(&receiver.intakes[index], &receiver.intakes[index + 1], (--receiver.nintakes - index) * sizeof(Intake *));
+}
+
 /* Remove the intake of a definition from the list, or create one. */
 static Intake *
 extract_intake(const ConsumerSpec *definition)
 {
 	ConsumerStatsTable *table = &receiver.slot->consumers;
-	ListCell *cell;
 
-	foreach (cell, receiver.intakes)
+	for (int i = 0; i < receiver.nintakes; i++)
 	{
-		Intake *intake = lfirst(cell);
+		Intake *intake = receiver.intakes[i];
 
 		if (memcmp(&intake_stats(intake)->id, &definition->id, UUID_LEN) == 0)
 		{
-			receiver.intakes = list_delete_cell(receiver.intakes, cell);
+			remove_intake(i);
 			return intake;
 		}
 	}
@@ -102,25 +110,23 @@ extract_intake(const ConsumerSpec *definition)
 
 /* Make the list of intakes follow the definitions. */
 static void
-apply_definitions(List *definitions)
+apply_definitions(const Definitions *definitions)
 {
-	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
-	List *intakes = NIL;
-	ListCell *cell;
+	int count = definitions->count;
+	Intake **intakes = MemoryContextAlloc(TopMemoryContext, (count + receiver.nintakes) * sizeof(Intake *));
 
-	foreach (cell, definitions)
-		intakes = lappend(intakes, extract_intake(lfirst(cell)));
-	intakes = list_concat(intakes, receiver.intakes);
-	list_free(receiver.intakes);
-	MemoryContextSwitchTo(caller);
+	for (int i = 0; i < count; i++)
+		intakes[i] = extract_intake(&definitions->rows[i]);
+	memcpy(intakes + count, receiver.intakes, receiver.nintakes * sizeof(Intake *));
+	pfree(receiver.intakes);
 
 	receiver.intakes = intakes;
-	receiver.ndefined = list_length(definitions);
-	receiver.list_changed = true;
-	queue_watch_define(definitions);
-	receiver.interrupted &= definitions != NIL;
-	for (int i = 0; i < list_length(intakes); i++)
-		intake_define(list_nth(intakes, i), i < receiver.ndefined ? list_nth(definitions, i) : NULL, &receiver.clock);
+	receiver.nintakes += count;
+	receiver.ndefined = count;
+	receiver.has_read = receiver.list_changed = true;
+	receiver.interrupted &= count > 0;
+	for (int i = 0; i < receiver.nintakes; i++)
+		intake_define(intakes[i], i < count ? &definitions->rows[i] : NULL, &receiver.clock);
 }
 
 /* Read the definitions if they have changed, or a consumer is about to start. */
@@ -138,7 +144,7 @@ refresh_definitions(void)
 
 	done = definitions_read(&definitions);
 	if (done)
-		apply_definitions(definitions.rows);
+		apply_definitions(&definitions);
 	receiver.read_at = DT_NOEND;
 	if (!done || definitions.being_edited)
 	{
@@ -147,29 +153,23 @@ refresh_definitions(void)
 	}
 }
 
-/* Copy what has changed to shared memory. */
+/* Show what has changed. */
 static void
 publish_stats(void)
 {
 	ConsumerStatsTable *table = &receiver.slot->consumers;
-	bool queues_changed;
+	const ConsumerStats *entries[ACEMQ_MAX_CONSUMERS];
 
 	pg_atomic_write_u32(&table->handlers, pool_size());
-	LWLockAcquire(&table->lock, LW_EXCLUSIVE);
-	if (receiver.list_changed)
-		table->count = receiver.ndefined;
 	for (int i = 0; i < receiver.ndefined; i++)
 	{
-		Intake *intake = list_nth(receiver.intakes, i);
+		Intake *intake = receiver.intakes[i];
 
-		if (intake_stats_changed(intake) || receiver.list_changed)
-			table->entries[i] = *intake_stats(intake);
+		entries[i] = intake_stats_changed(intake) || receiver.list_changed ? intake_stats(intake) : NULL;
 	}
-	queues_changed = queue_watch_publish(table, link_conn(receiver.link));
-	LWLockRelease(&table->lock);
+	if (receiver.has_read)
+		consumer_store_publish(table, entries, receiver.ndefined, link_conn(receiver.link));
 	receiver.list_changed = false;
-	if (queues_changed)
-		queue_watch_warn();
 }
 
 /* ---- the connection ---- */
@@ -185,12 +185,10 @@ connection_is_old(void)
 static void
 disconnect(const char *reason)
 {
-	ListCell *cell;
-
 	if (link_conn(receiver.link) == NULL)
 		return;
-	foreach (cell, receiver.intakes)
-		intake_lose_connection(lfirst(cell), &receiver.clock);
+	for (int i = 0; i < receiver.nintakes; i++)
+		intake_lose_connection(receiver.intakes[i], &receiver.clock);
 	link_drop(receiver.link, reason, reason == NULL);
 	receiver.interrupted = reason != NULL;
 	if (reason == NULL)
@@ -327,28 +325,27 @@ obstacle(void)
 static void
 run_consumers(void)
 {
-	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.intakes != NIL ? obstacle() : "",
-	                         receiver.resumed_at, durability_standby_is_lost(receiver.clock.now)};
+	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.nintakes > 0 ? obstacle() : "",
+	                         receiver.resumed_at, consumer_store_lacks_standby(receiver.clock.now)};
 	bool declared = topology_generation() != receiver.topology_seen;
 	bool refused = false;
-	ListCell *cell;
 
 	pool_collect(intake_take_result, &receiver.clock);
-	foreach (cell, receiver.intakes)
-		intake_dispatch(lfirst(cell), &conditions, &receiver.clock);
+	for (int i = 0; i < receiver.nintakes; i++)
+		intake_dispatch(receiver.intakes[i], &conditions, &receiver.clock);
 	pool_send(&receiver.clock);
 
-	foreach (cell, receiver.intakes)
+	for (int i = 0; i < receiver.nintakes; i++)
 	{
-		Intake *intake = lfirst(cell);
+		Intake *intake = receiver.intakes[i];
 
 		if (declared)
 			intake_try_now(intake);
 		intake_advance(intake, &conditions, &receiver.clock);
 		refused |= intake_take_refusal(intake);
-		if (foreach_current_index(cell) >= receiver.ndefined && intake_is_idle(intake))
+		if (i >= receiver.ndefined && intake_is_idle(intake))
 		{
-			receiver.intakes = foreach_delete_current(receiver.intakes, cell);
+			remove_intake(i--);
 			pfree(intake);
 		}
 	}
@@ -397,15 +394,16 @@ receiver_try_now(void)
 	link_try_now(receiver.link);
 }
 
+bool
+receiver_leave(void)
+{
+	receiver.leaving = true;
+	return any_intake(is_busy);
+}
+
 void
 receiver_shutdown(void)
 {
-	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ACEMQ_LEAVE_MS / 2);
-
-	receiver.leaving = true;
-	while (any_intake(is_busy) && GetCurrentTimestamp() < deadline)
-		if (!receiver_step())
-			(void) wait_for_work(NULL, 0, Min(receiver.clock.next, deadline));
 	disconnect(NULL);
 }
 

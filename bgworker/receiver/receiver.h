@@ -1,7 +1,7 @@
 /*
  * receiver.h
- *		The worker's step that consumes queues.  It runs no user code: it
- *		subscribes, dispatches to handler processes and acknowledges.
+ *		The step of the worker and of acemq-relay that consumes queues.  It runs no
+ *		user code: it subscribes, dispatches to handler processes and acknowledges.
  */
 #ifndef ACEMQ_RECEIVER_H
 #define ACEMQ_RECEIVER_H
@@ -14,7 +14,9 @@ extern bool receiver_step(void);
 extern void receiver_config_changed(void);
 /* Somebody may have fixed what keeps it from connecting. */
 extern void receiver_try_now(void);
-/* Give running handlers a moment, acknowledge what has finished, and disconnect. */
+/* Start no more jobs.  True while running ones, or their acknowledgements, need further steps. */
+extern bool receiver_leave(void);
+/* Disconnect.  What is not acknowledged returns to its queue. */
 extern void receiver_shutdown(void);
 
 /* What to wait for: PGINVALID_SOCKET for no socket, DT_NOEND for no deadline. */

@@ -14,13 +14,10 @@
  */
 #include "redelivery.h"
 
-#include "dead_letter/dead_letter.h"
+#include "consumer_store.h"
 #include "message/copy.h"
 #include "message/failure.h"
-#include "outbox/outbox_insert.h"
-#include "process/db.h"
 #include "subscription.h"
-#include "wire/header_json.h"
 
 /* Thresholds for Delivery.returns.  AMQP does not reveal a queue's limit; the default of RabbitMQ 4 is 20. */
 #define RETURNS_BEFORE_REQUEUE 1  /* replace it instead of requeueing it again */
@@ -40,7 +37,8 @@
 typedef struct Batch
 {
 	const ConsumerSpec *definition;
-	List *deliveries;
+	Delivery **deliveries;
+	int count;
 } Batch;
 
 /* ---- keeping messages ---- */
@@ -113,34 +111,19 @@ add_copy(const ConsumerSpec *definition, Delivery *delivery)
 	              (WireBytes){job.body, (int) job.header.body_len});
 	properties = rejoins ? copy_for_retry(&message, message.attempt)
 	                     : failure_set_headers(copy_for_set_aside(&message, PARK_REASON), 0, NULL);
-	if (rejoins || !dead_letter_add(&(DeadLetter){.consumer = &definition->id,
-	                                              .queue = definition->queue,
-	                                              .message = &message,
-	                                              .properties = properties,
-	                                              .parked = true,
-	                                              .suspect = true,
-	                                              .error = PARK_REASON}))
-		outbox_record_encoded(&(EncodedMessage){
-		    .exchange = "",
-		    .routing_key = rejoins ? definition->queue : psprintf("%s.parked", definition->queue),
-		    .message_id = message.id.data != NULL ? header_bytes_to_text(message.id.data, message.id.len) : NULL,
-		    .properties = properties.data,
-		    .properties_len = properties.len,
-		    .body = message.body.data,
-		    .body_len = message.body.len,
-		});
+	copy_store_add(&(Copy){rejoins ? COPY_RETRY : COPY_PARKED, &definition->id, definition->queue, &message, message.id,
+	                       properties, message.body, .error = rejoins ? NULL : PARK_REASON, .suspect = true});
 	delivery_unload(delivery);
 }
 
-/* For db_run(). */
+/* For consumer_store_transact(). */
 static void
 add_copies(void *arg)
 {
 	const Batch *batch = arg;
-	ListCell *cell;
 
-	foreach (cell, batch->deliveries)
-		add_copy(batch->definition, lfirst(cell));
+	for (int i = 0; i < batch->count; i++)
+		add_copy(batch->definition, batch->deliveries[i]);
 }
 
 /* Might the queue drop it soon?  A classic queue counts nothing, so its header was forwarded from another queue. */
@@ -152,63 +135,63 @@ is_last_chance(Delivery *delivery)
 	return delivery->returns >= RETURNS_LAST_CHANCE;
 }
 
-/* As many of these deliveries as one transaction should copy. */
-static List *
-choose(List *candidates, const ConsumerSpec *definition)
+/* As many deliveries with so many returns as one transaction should copy. */
+static Batch
+choose(Backlog *backlog, const ConsumerSpec *definition, int min_returns)
 {
-	List *chosen = NIL;
+	int candidates;
+	Batch batch = {definition, backlog_returned(backlog, min_returns, &candidates)};
 	Size bytes = 0;
 
-	for (int i = 0; i < list_length(candidates) && list_length(chosen) < BATCH_MESSAGES && bytes < BATCH_BYTES; i++)
+	for (int i = 0; i < candidates && batch.count < BATCH_MESSAGES && bytes < BATCH_BYTES; i++)
 	{
-		Delivery *delivery = list_nth(candidates, i);
+		Delivery *delivery = batch.deliveries[i];
 
 		if (subscription_is_open(delivery->subscription) &&
 		    (may_rejoin_queue(definition, delivery) || is_last_chance(delivery)))
 		{
-			chosen = lappend(chosen, delivery);
+			batch.deliveries[batch.count++] = delivery;
 			bytes += delivery->size;
 		}
 	}
-	return chosen;
+	return batch;
 }
 
 void
 redelivery_replace(Redelivery *redelivery, Backlog *backlog, const ConsumerSpec *definition, bool draining,
                    ConsumerStatus *status, StepClock *clock)
 {
-	Batch batch = {definition, NIL};
-	DbResult result;
-	ListCell *cell;
+	Batch batch = {0};
+	StoreResult result;
+	const char *error;
 
 	redelivery->busy = false;
 	if (step_reached(clock, redelivery->replace_at))
-		batch.deliveries =
-		    choose(backlog_returned(backlog, draining ? RETURNS_BEFORE_REQUEUE : RETURNS_ON_ARRIVAL), definition);
-	if (batch.deliveries == NIL)
+		batch = choose(backlog, definition, draining ? RETURNS_BEFORE_REQUEUE : RETURNS_ON_ARRIVAL);
+	if (batch.count == 0)
 		return;
 
-	result = db_run(add_copies, &batch, "replacing redelivered messages");
-	redelivery->busy = result == DB_DONE;
-	redelivery->failed = result == DB_FAILED;
+	result = consumer_store_transact(add_copies, &batch, "replacing redelivered messages", &error);
+	redelivery->busy = result == STORE_DONE;
+	redelivery->failed = result == STORE_FAILED;
 	step_again_in(clock, 0);
 	if (redelivery->failed)
 	{
 		status_counters(status)->set_aside_failed++;
-		status_note_error(status, psprintf("could not copy a redelivered message: %s", db_failure()), clock);
+		status_note_error(status, psprintf("could not copy a redelivered message: %s", error), clock);
 	}
-	if (result != DB_DONE)
+	if (result != STORE_DONE)
 	{
 		redelivery->replace_at =
 		    TimestampTzPlusMilliseconds(clock->now, redelivery->failed ? FAILED_RETRY_MS : LOCKED_RETRY_MS);
 		return;
 	}
 
-	foreach (cell, batch.deliveries)
+	for (int i = 0; i < batch.count; i++)
 	{
-		status_counters(status)->outcomes[CONSUME_PARKED] += !may_rejoin_queue(definition, lfirst(cell));
-		backlog_remove(backlog, lfirst(cell));
-		subscription_finish(lfirst(cell), clock);
+		status_counters(status)->outcomes[CONSUME_PARKED] += !may_rejoin_queue(definition, batch.deliveries[i]);
+		backlog_remove(backlog, batch.deliveries[i]);
+		subscription_finish(batch.deliveries[i], clock);
 	}
 }
 

@@ -120,7 +120,7 @@ why_waiting(const Activity *activity, const Conditions *conditions, StepClock *c
 		return activity->rival;
 	if (since == 0 || (pool_size() > 0 && !step_elapsed(clock, since, REPORT_AFTER_MS)))
 		return "";
-	return pool_lacks_slots() ? "no background worker is free for a handler process; increase max_worker_processes"
+	return pool_lacks_slots() ? processes_obstacle()
 	                          : "all handler processes are busy; consider increasing acemq.max_handlers";
 }
 

@@ -8,8 +8,7 @@
  */
 #include "stream.h"
 
-#include "jobs/stream_position.h"
-#include "process/db.h"
+#include "consumer_store.h"
 
 #include "common/hashfn.h"
 #include "utils/timestamp.h"
@@ -22,12 +21,6 @@
  * its upper half in an even number lets such a position be checked too.
  */
 #define CONTENT_BITS UINT64CONST(0xFFFFFFFF00000000)
-
-typedef struct Start
-{
-	const JobHeader *job;
-	const char *start;
-} Start;
 
 uint64
 stream_fingerprint(uint64 content_hash, WireBytes message_id)
@@ -66,26 +59,22 @@ stream_add_offset(const StreamPosition *position, WireTable *arguments)
 		wire_table_add_string(arguments, OFFSET_ARGUMENT, start);
 }
 
-/* For db_run(). */
-static void
-write_start(void *arg)
+static int64
+epoch_seconds(TimestampTz time)
 {
-	const Start *start = arg;
-
-	stream_position_set_start(start->job, start->start);
+	return time / USECS_PER_SEC + MS_FROM_1970_TO_2000 / 1000;
 }
 
 static bool
 pin(const JobHeader *job, const char *prefix, int64 value)
 {
-	return db_run(write_start, &(Start){job, psprintf("%s" INT64_FORMAT, prefix, value)}, "starting a stream reader") ==
-	       DB_DONE;
+	return consumer_store_pin(job, psprintf("%s" INT64_FORMAT, prefix, value));
 }
 
 bool
 stream_pin_start(const StreamPosition *position, const JobHeader *job)
 {
-	int64 now = timestamptz_to_time_t(GetCurrentTimestamp());
+	int64 now = epoch_seconds(GetCurrentTimestamp());
 
 	if (position->handled >= 0)
 		return true;
@@ -100,8 +89,7 @@ stream_pin_start(const StreamPosition *position, const JobHeader *job)
 bool
 stream_pin_last(const StreamPosition *position, JobHeader job, TimestampTz asked_at)
 {
-	return position->handled >= 0 || strcmp(position->start, "last") != 0 ||
-	       pin(&job, "@", timestamptz_to_time_t(asked_at));
+	return position->handled >= 0 || strcmp(position->start, "last") != 0 || pin(&job, "@", epoch_seconds(asked_at));
 }
 
 const char *

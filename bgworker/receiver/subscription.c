@@ -3,21 +3,19 @@
  *		One basic.consume on a channel of its own, and its acknowledgements.
  *
  * Handlers commit without waiting for the disk.  Before it acknowledges a batch,
- * the receiver flushes the WAL up to the current insert position and waits for
- * synchronous standbys to confirm it.  That position also covers a duplicate,
- * which writes nothing but relies on the commit of its first copy.
+ * the receiver has those commits flushed, and waits until they are durable.
  */
 #include "subscription.h"
 
 #include "base/server_text.h"
-#include "process/durability.h"
+#include "consumer_store.h"
 
-#include "nodes/bitmapset.h"
 #include "utils/memutils.h"
 
 #define MAX_CHANNEL      2047
 #define CHANNEL_LIMIT_MS 600000 /* how long a limit holds that the broker did not announce */
 #define BATCH_WAIT_MS    10
+#define STANDBY_POLL_MS  10
 #define ANSWER_POLL_MS   50 /* the socket does not announce an answer that was read during another connection's wait */
 #define VERIFY_FIRST_MS  2000
 #define VERIFY_AGAIN_MS  60000
@@ -68,7 +66,7 @@ struct Subscription
 };
 
 static Subscription *by_channel[MAX_CHANNEL + 1];
-static Bitmapset *just_closed = NULL; /* channels whose events may still be queued */
+static bool just_closed[MAX_CHANNEL + 1]; /* channels whose events may still be queued */
 static int channel_limit;
 static TimestampTz channel_limit_until = 0;
 
@@ -83,7 +81,7 @@ free_channel(BrokerConn *conn, bool additional)
 
 	while ((channel = broker_unused_channel(conn, channel + 1)) != 0 &&
 	       channel <= Min(additional ? limit / 2 : limit, MAX_CHANNEL))
-		if (by_channel[channel] == NULL && !bms_is_member(channel, just_closed))
+		if (by_channel[channel] == NULL && !just_closed[channel])
 			return channel;
 	return 0;
 }
@@ -92,12 +90,8 @@ free_channel(BrokerConn *conn, bool additional)
 static void
 close_channel(BrokerConn *conn, int channel)
 {
-	MemoryContext caller;
-
 	(void) broker_close_channel(conn, channel);
-	caller = MemoryContextSwitchTo(TopMemoryContext);
-	just_closed = bms_add_member(just_closed, channel);
-	MemoryContextSwitchTo(caller);
+	just_closed[channel] = true;
 }
 
 Subscription *
@@ -354,8 +348,7 @@ subscription_owner(const Subscription *subscription)
 void
 subscriptions_reuse_channels(void)
 {
-	bms_free(just_closed);
-	just_closed = NULL;
+	memset(just_closed, 0, sizeof(just_closed));
 }
 
 void
@@ -401,10 +394,7 @@ flush_finished(Subscription *subscription, StepClock *clock)
 	dlist_node *node = dlist_tail_node(&subscription->finished);
 
 	if (XLogRecPtrIsInvalid(clock->flushed))
-	{
-		clock->flushed = durability_horizon();
-		durability_flush(clock->flushed);
-	}
+		clock->flushed = consumer_store_flush();
 	for (; subscription->unflushed > 0; subscription->unflushed--, node = node->prev)
 		delivery_at(node)->commit_lsn = clock->flushed;
 }
@@ -475,7 +465,7 @@ subscription_acknowledge(Subscription *subscription, bool more_to_come, StepCloc
 	{
 		if (subscription->unflushed > 0)
 			flush_finished(subscription, clock);
-		durable = durability_confirmed();
+		durable = consumer_store_durable();
 	}
 	if (delivery_at(dlist_head_node(&subscription->finished))->commit_lsn <= durable)
 	{
@@ -485,8 +475,7 @@ subscription_acknowledge(Subscription *subscription, bool more_to_come, StepCloc
 
 	/* Nothing wakes us when a standby confirms, which a healthy one does very soon. */
 	if (!dlist_is_empty(&subscription->finished))
-		step_again_in(clock,
-		              step_elapsed(clock, subscription->owes_since, DURABILITY_POLL_MS) ? DURABILITY_POLL_MS : 1);
+		step_again_in(clock, step_elapsed(clock, subscription->owes_since, STANDBY_POLL_MS) ? STANDBY_POLL_MS : 1);
 }
 
 /* The rest of the prefetch keeps the handler busy while the broker refills. */

@@ -7,6 +7,7 @@
  */
 #include "readers.h"
 
+#include "base/json_text.h"
 #include "base/server_text.h"
 #include "config/broker_url.h"
 #include "config/guc.h"
@@ -14,6 +15,7 @@
 #include "db/store_table.h"
 #include "outbox/identity.h"
 #include "shared/competitors.h"
+#include "shared/consumer_json.h"
 #include "shared/shmem.h"
 #include "trace/span_buffer.h"
 
@@ -26,7 +28,6 @@
 #include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
-#include "utils/json.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
@@ -37,46 +38,6 @@ PG_FUNCTION_INFO_V1(acemq_read_counters);
 PG_FUNCTION_INFO_V1(acemq_read_setup);
 PG_FUNCTION_INFO_V1(acemq_url_problem);
 PG_FUNCTION_INFO_V1(acemq_find);
-
-/* Append a value or an opening bracket: to an object if there is a key, else to an array. */
-static void
-put(StringInfo json, const char *key, const char *value)
-{
-	if (json->len > 0 && strchr("{[", json->data[json->len - 1]) == NULL)
-		appendStringInfoChar(json, ',');
-	if (key != NULL)
-		appendStringInfo(json, "\"%s\":", key);
-	appendStringInfoString(json, value);
-}
-
-static void
-put_text(StringInfo json, const char *key, const char *value)
-{
-	if (value[0] == '\0')
-		return;
-	put(json, key, "");
-	escape_json(json, value);
-}
-
-static void
-put_bool(StringInfo json, const char *key, bool value)
-{
-	put(json, key, value ? "true" : "false");
-}
-
-static void
-put_int(StringInfo json, const char *key, int64 value)
-{
-	put(json, key, "");
-	appendStringInfo(json, INT64_FORMAT, value);
-}
-
-static void
-put_time(StringInfo json, const char *key, TimestampTz value)
-{
-	if (value != 0)
-		put_text(json, key, timestamptz_to_str(value));
-}
 
 /* Commit and settle may be counted in either order, so a gauge can be below zero for a moment. */
 static int64
@@ -256,23 +217,6 @@ put_targets(StringInfo json, AcemqTargets *table)
 	appendStringInfoChar(json, ']');
 }
 
-/* Cumulative counts by upper bound in seconds, as Prometheus has them. */
-static void
-put_histogram(StringInfo json, const int64 *buckets)
-{
-	int64 count = 0;
-
-	put(json, "buckets", "{");
-	for (int i = 0; i < DURATION_BUCKETS; i++)
-	{
-		count += buckets[i];
-		put_int(json,
-		        i < DURATION_BUCKETS - 1 ? psprintf("%g", (double) duration_bounds_us[i] / USECS_PER_SEC) : "+Inf",
-		        count);
-	}
-	appendStringInfoChar(json, '}');
-}
-
 static void
 put_series(StringInfo json, SeriesTable *table)
 {
@@ -301,39 +245,6 @@ put_series(StringInfo json, SeriesTable *table)
 		appendStringInfoChar(json, '}');
 	}
 	appendStringInfoChar(json, ']');
-}
-
-static void
-put_consumer(StringInfo json, const ConsumerStats *consumer)
-{
-	static const char *const outcomes[CONSUME_OUTCOMES] = {
-	    [CONSUME_ACKED] = "acked",       [CONSUME_DUPLICATE] = "duplicate",
-	    [CONSUME_RETRIED] = "retried",   [CONSUME_IN_PROGRESS] = "in_progress",
-	    [CONSUME_REJECTED] = "rejected", [CONSUME_DEAD_LETTERED] = "dead_lettered",
-	    [CONSUME_PARKED] = "parked",     [CONSUME_SKIPPED] = "skipped"};
-	const ConsumerCounters *counters = &consumer->counters;
-
-	put(json, NULL, "{");
-	put_text(json, "name", consumer->name);
-	put_text(json, "queue", consumer->queue);
-	put_text(json, "state", consumer_state_name(consumer->state));
-	put_text(json, "problem", consumer->problem);
-	put_int(json, "in_flight", consumer->in_flight);
-	put_int(json, "attempts", counters->attempts);
-	put_int(json, "unkeyed", counters->unkeyed);
-	put_int(json, "answered", counters->answered);
-	put_int(json, "unanswerable", counters->unanswerable);
-	put_int(json, "set_aside_failed", counters->set_aside_failed);
-	put_int(json, "crashes", counters->crashes);
-	put_int(json, "batches", counters->batches);
-	put_int(json, "batched", counters->batched);
-	put_histogram(json, counters->buckets);
-	for (int i = 0; i < CONSUME_OUTCOMES; i++)
-	{
-		put_int(json, outcomes[i], counters->outcomes[i]);
-		put_int(json, psprintf("%s_us", outcomes[i]), counters->duration_us[i]);
-	}
-	appendStringInfoChar(json, '}');
 }
 
 Datum

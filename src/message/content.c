@@ -1,6 +1,6 @@
 /*
  * content.c
- *		A received message as SQL values: its body and payload, and acemq.message.
+ *		A received message as SQL values, inside the server: its payload as jsonb, and acemq.message.
  */
 #include "content.h"
 
@@ -8,8 +8,6 @@
 #include "base/server_text.h"
 #include "claim_check/claim_check_shared.h"
 #include "claim_check/claim_check_store.h"
-#include "config/guc.h"
-#include "copy.h"
 #include "decode.h"
 #include "registry/schema_avro.h"
 #include "wire/claim_check_frame.h"
@@ -27,10 +25,6 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 #include "utils/typcache.h"
-
-/* Some .NET publishers begin with it, and RFC 8259 lets a parser ignore it. */
-#define BYTE_ORDER_MARK     "\xef\xbb\xbf"
-#define BYTE_ORDER_MARK_LEN 3
 
 /* The parser's detail quotes a token, which can be the whole body. */
 #define MAX_DETAIL 200
@@ -55,60 +49,20 @@ parse_utf8(Parse *parse)
 	WireBytes json = parse->bytes;
 	char *string;
 
-	if (json.len >= BYTE_ORDER_MARK_LEN && memcmp(json.data, BYTE_ORDER_MARK, BYTE_ORDER_MARK_LEN) == 0)
-		json = (WireBytes){json.data + BYTE_ORDER_MARK_LEN, json.len - BYTE_ORDER_MARK_LEN};
+	/* Some .NET publishers begin with a byte order mark, and RFC 8259 lets a parser ignore it. */
+	if (json.len >= UTF8_BOM_LEN && memcmp(json.data, UTF8_BOM, UTF8_BOM_LEN) == 0)
+		json = (WireBytes){json.data + UTF8_BOM_LEN, json.len - UTF8_BOM_LEN};
 	string = pg_any_to_server(json.data, json.len, PG_UTF8);
 	if (string == json.data)
 		string = pnstrdup(json.data, json.len);
 	return DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(string)));
 }
 
-/* Decompress the body and apply the limits.  False if that gives a problem. */
-static bool
-unpack(Parse *parse)
-{
-	Expansion expansion = decode_compression(parse->message, &parse->bytes, acemq_max_body_size * 1024);
-
-	if (expansion == EXPANSION_DAMAGED)
-		parse->problem = "the compressed body is damaged or incomplete";
-	else if (expansion == EXPANSION_TOO_LARGE)
-		parse->problem =
-		    psprintf("the compressed body expands beyond acemq.max_body_size (%d kB)", acemq_max_body_size);
-	else if (parse->bytes.len > acemq_max_payload_size * 1024)
-		parse->problem = psprintf("the body has %d bytes, more than acemq.max_payload_size (%d kB)", parse->bytes.len,
-		                          acemq_max_payload_size);
-	else
-		return true;
-	parse->too_large = expansion != EXPANSION_DAMAGED;
-	return false;
-}
-
 static Jsonb *
 parse_json_body(Parse *parse)
 {
-	const char *charset;
-
-	if (!unpack(parse))
-		return NULL;
-	charset = decode_charset(parse->message, &parse->bytes);
-	if (charset == NULL)
-		return parse_utf8(parse);
-	parse->problem = psprintf("the body could not be converted from %s", charset);
-	return NULL;
-}
-
-/* Does it begin like a JSON object, array or string?  Skips byte order marks and the zeros of UTF-16. */
-static bool
-resembles_json(WireBytes bytes)
-{
-	for (int i = 0; i < bytes.len; i++)
-	{
-		char c = bytes.data[i];
-
-		if (c == '\0' ? i > 2 : strchr(" \t\r\n\xfe\xff" BYTE_ORDER_MARK, c) == NULL)
-			return c == '{' || c == '[' || c == '"';
-	}
-	return true;
+	parse->problem = content_decode_json(parse->message, &parse->bytes, &parse->too_large);
+	return parse->problem == NULL ? parse_utf8(parse) : NULL;
 }
 
 /* In PG_CATCH: a cancel or a recovery conflict says nothing about the message. */
@@ -152,7 +106,7 @@ run_parser(Parser parser, Parse *parse, Content *content)
 		MemoryContextSwitchTo(caller);
 		content->payload = payload != NULL ? DatumGetJsonbPCopy(JsonbPGetDatum(payload)) : NULL;
 		content->problem = payload != NULL ? NULL : pstrdup(parse->problem);
-		content->too_large = parse->too_large && resembles_json(parse->bytes);
+		content->too_large = parse->too_large && content_resembles_json(parse->bytes);
 	}
 	PG_CATCH();
 	{
@@ -164,7 +118,7 @@ run_parser(Parser parser, Parse *parse, Content *content)
 		if (was_interrupted())
 			PG_RE_THROW();
 		content->too_large = ERRCODE_TO_CATEGORY(geterrcode()) != ERRCODE_DATA_EXCEPTION &&
-		                     geterrcode() != ERRCODE_STATEMENT_TOO_COMPLEX && resembles_json(parse->bytes);
+		                     geterrcode() != ERRCODE_STATEMENT_TOO_COMPLEX && content_resembles_json(parse->bytes);
 		MemoryContextReset(scratch);
 		content->problem = take_error();
 		if (out_of_memory)
@@ -193,52 +147,59 @@ content_parse_as_json(const Received *message, Content *content)
 }
 
 /* Not a Parser, because it reads the registry.  A handler of acemq.message is called even if this fails. */
-static void
-parse_avro_body(Parse *parse, Content *content)
+void
+content_parse_as_avro(const Received *message, Content *content)
 {
 	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq payload", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	Jsonb *payload = unpack(parse) ? schema_avro_payload(parse->bytes.data, parse->bytes.len, &parse->problem) : NULL;
+	WireBytes bytes = content->body;
+	bool too_large;
+	const char *problem = content_unpack(message, &bytes, &too_large);
+	Jsonb *payload = problem == NULL ? schema_avro_payload(bytes.data, bytes.len, &problem) : NULL;
 
 	MemoryContextSwitchTo(caller);
 	content->payload = payload != NULL ? DatumGetJsonbPCopy(JsonbPGetDatum(payload)) : NULL;
-	content->problem = payload != NULL ? NULL : pstrdup(parse->problem);
+	content->problem = payload != NULL ? NULL : pstrdup(problem);
 	content->failed_avro = payload == NULL;
 	MemoryContextDelete(scratch);
 }
 
-void
-content_parse(const Received *message, Content *content)
+char *
+content_field(const Content *content, char *const *path, int depth)
 {
-	WireBytes label = message->properties.content_type;
-	bool labelled_json = content_type_is_json(label);
+	bool missing = true;
+	Datum *steps = palloc(depth * sizeof(Datum));
+	Datum found;
+	Jsonb *field;
+	JsonbValue scalar;
+	char *hex;
 
-	if (content->undecodable)
-		return;
-	if (labelled_json || content_type_is_generic(label))
-		content_parse_as_json(message, content);
-	else if (content_type_is(label, AVRO_CONTENT_TYPE))
-		parse_avro_body(&(Parse){message, content->body}, content);
-	else
-		content->problem = "the content type is not JSON";
+	for (int i = 0; i < depth; i++)
+		steps[i] = CStringGetTextDatum(path[i]);
+	found = content->payload != NULL ? jsonb_get_element(content->payload, steps, depth, &missing, false) : 0;
+	if (missing)
+		return NULL;
+	field = DatumGetJsonbP(found);
+	if (JsonbExtractScalar(&field->root, &scalar))
+	{
+		if (scalar.type == jbvString)
+			return scalar.val.string.len > 0 ? pnstrdup(scalar.val.string.val, scalar.val.string.len) : NULL;
+		return scalar.type != jbvNull ? JsonbToCString(NULL, &field->root, 0) : NULL;
+	}
 
-	/* A handler that gets small JSON as a payload must not silently get NULL for large JSON. */
-	content->undecodable = content->payload == NULL && (labelled_json || content->too_large);
+	/* An object or array in its binary form: as text, a few thousand numbers like 1e131071 would exceed 1 GB. */
+	hex = palloc0((Size) VARSIZE(field) * 2 + 1);
+	(void) hex_encode(VARDATA(field), VARSIZE(field) - VARHDRSZ, hex);
+	return hex;
 }
 
 /* ---- the body ---- */
 
-/* The claim-check frame around a body, judged by its first bytes. */
-static ClaimCheckFrame
-frame_of(WireBytes body)
-{
-	return claim_check_frame_of(cstring_to_text_with_len(body.data, Min(body.len, CLAIM_CHECK_HEADER)));
-}
-
 bool
 content_needs_transaction(const Received *message)
 {
-	return GetDatabaseEncoding() != PG_UTF8 || frame_of(message->body) == CLAIM_CHECK_CHECKED ||
+	return GetDatabaseEncoding() != PG_UTF8 ||
+	       claim_check_frame_of_bytes(message->body.data, message->body.len) == CLAIM_CHECK_CHECKED ||
 	       content_type_is(message->properties.content_type, AVRO_CONTENT_TYPE);
 }
 
@@ -251,25 +212,9 @@ redeem(Content *content, bytea *stored)
 }
 
 void
-content_open(const Received *message, Content *content)
+content_redeem(Content *content)
 {
-	ClaimCheckFrame frame = frame_of(message->body);
-	WireBytes inner;
-
-	*content = (Content){.body = message->body, .undecodable = frame == CLAIM_CHECK_CHECKED};
-	if (frame == CLAIM_CHECK_UNFRAMED)
-		return;
-	inner = (WireBytes){message->body.data + CLAIM_CHECK_HEADER, message->body.len - CLAIM_CHECK_HEADER};
-	if (frame == CLAIM_CHECK_INLINE)
-		content->body = inner;
-	else if (!claim_check_is_key(inner.data, inner.len))
-		content->problem = "the claim check has a malformed key";
-	else
-	{
-		content->claim = pnstrdup(inner.data, inner.len);
-		content->problem = psprintf("claim check \"%s\" is not in the store of this database", content->claim);
-		redeem(content, claim_check_store_get(cstring_to_text(content->claim)));
-	}
+	redeem(content, claim_check_store_get(cstring_to_text(content->claim)));
 }
 
 void
@@ -372,59 +317,10 @@ add_text(Row *row, WireBytes bytes)
 	add_pointer(row, TEXTOID, bytes.data != NULL ? cstring_to_text(header_bytes_to_text(bytes.data, bytes.len)) : NULL);
 }
 
-/* The headers that are not reserved. */
-static Jsonb *
-application_headers(const Received *message)
-{
-	WireTable table = {0};
-
-	for (int i = 0; i < message->headers.count; i++)
-	{
-		const WireField *field = &message->headers.fields[i];
-
-		if (!header_is_reserved(field->name, field->name_len))
-			*wire_table_add(&table, field->name, field->name_len, field->kind) = *field;
-	}
-	return header_table_to_json(&table);
-}
-
-/* Add a number unless it is negative, which means absent. */
-static void
-add_number(WireTable *table, const char *name, int64 value)
-{
-	if (value >= 0)
-		wire_table_add_int(table, name, WIRE_INT64, value);
-}
-
-WireTable
-message_property_table(const Received *message)
-{
-	const WireProperties *basic = &message->properties;
-	WireTable table = {0};
-
-	copy_add_header(&table, "content_type", basic->content_type);
-	copy_add_header(&table, "content_encoding", basic->content_encoding);
-	add_number(&table, "delivery_mode", basic->delivery_mode);
-	add_number(&table, "priority", basic->priority);
-	copy_add_header(&table, "correlation_id", basic->correlation_id);
-	copy_add_header(&table, "reply_to", basic->reply_to);
-	copy_add_header(&table, "expiration", basic->expiration);
-	copy_add_header(&table, "message_id", basic->message_id);
-	if (basic->has_timestamp)
-		wire_table_add_int(&table, "timestamp", WIRE_INT64, (int64) basic->timestamp);
-	copy_add_header(&table, "type", basic->type);
-	copy_add_header(&table, "user_id", basic->user_id);
-	copy_add_header(&table, "app_id", basic->app_id);
-	copy_add_header(&table, "cluster_id", basic->cluster_id);
-	copy_add_header(&table, "route", received_text(message, "x-acemq-route"));
-	add_number(&table, "route_position", received_integer(message, "x-acemq-route-position", -1));
-	copy_add_header(&table, "route_id", received_text(message, "x-acemq-route-id"));
-	return table;
-}
-
 Datum
 message_value(const Received *message, const Content *content, const char *queue, bool redelivered)
 {
+	WireTable headers = message_header_table(message);
 	WireTable properties = message_property_table(message);
 	Content read_here;
 	Row row = {0};
@@ -455,7 +351,7 @@ message_value(const Received *message, const Content *content, const char *queue
 	add_text(&row, message->reply_to);
 	add_text(&row, message->error);
 	add(&row, INT8OID, Int64GetDatum(message->stream_offset), message->stream_offset < 0);
-	add_pointer(&row, JSONBOID, application_headers(message));
+	add_pointer(&row, JSONBOID, header_table_to_json(&headers));
 	add_pointer(&row, JSONBOID, header_table_to_json(&properties));
 	add_pointer(&row, BYTEAOID, cstring_to_text_with_len(content->body.data, content->body.len));
 	add_pointer(&row, JSONBOID, content->payload);

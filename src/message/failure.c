@@ -6,7 +6,8 @@
  */
 #include "failure.h"
 
-#include "pgtime.h"
+#include <time.h>
+
 #include "utils/timestamp.h"
 
 #define HEADER_ERROR_CODE    "acemq-error-code"
@@ -17,10 +18,20 @@ void
 header_time_now(char text[HEADER_TIME_SIZE])
 {
 	TimestampTz now = GetCurrentTimestamp();
-	pg_time_t seconds = timestamptz_to_time_t(now);
-	size_t len = pg_strftime(text, HEADER_TIME_SIZE, "%Y-%m-%dT%H:%M:%S", pg_gmtime(&seconds));
+	time_t seconds = now / USECS_PER_SEC + MS_FROM_1970_TO_2000 / 1000;
+	size_t len = strftime(text, HEADER_TIME_SIZE, "%Y-%m-%dT%H:%M:%S", gmtime(&seconds));
 
 	snprintf(text + len, HEADER_TIME_SIZE - len, ".%03dZ", (int) (now % USECS_PER_SEC / 1000));
+}
+
+char *
+failure_sqlstate(int sqlerrcode)
+{
+	char *text = palloc0(6);
+
+	for (int i = 0; i < 5; i++, sqlerrcode >>= 6)
+		text[i] = PGUNSIXBIT(sqlerrcode);
+	return text;
 }
 
 void
@@ -44,7 +55,7 @@ failure_set_headers(WireBytes encoded, int sqlerrcode, const char *context)
 	header_time_now(now);
 	wire_table_add_string(&headers, HEADER_FAILED_AT, now);
 	if (sqlerrcode != 0)
-		wire_table_add_string(&headers, HEADER_ERROR_CODE, unpack_sql_state(sqlerrcode));
+		wire_table_add_string(&headers, HEADER_ERROR_CODE, failure_sqlstate(sqlerrcode));
 	if (context != NULL)
 		wire_table_add_string(&headers, HEADER_ERROR_CONTEXT, context);
 

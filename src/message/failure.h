@@ -7,6 +7,9 @@
 
 #include "received.h"
 
+/* The five characters of an error code. */
+extern char *failure_sqlstate(int sqlerrcode);
+
 /* Remove those headers. */
 extern void failure_remove_headers(WireProperties *properties);
 

@@ -4,12 +4,11 @@
  */
 #include "selector.h"
 
-#include "base/compat.h"
-#include "base/utf8.h"
+#include "base/server_text.h"
 #include "wire/header_json.h"
 
 #include "common/hashfn.h"
-#include "utils/builtins.h"
+#include "lib/stringinfo.h"
 
 #define HEADER_PREFIX   "header:"
 #define PAYLOAD_PREFIX  "payload:"
@@ -29,8 +28,8 @@ typedef enum SelectorKind
 struct Selector
 {
 	SelectorKind kind;
-	char *name;  /* of the header or property, in UTF-8 */
-	Datum *path; /* of text */
+	char *name; /* of the header or property, in UTF-8 */
+	char **path;
 	int depth;
 	Selector *next; /* the next part of a compound key */
 };
@@ -40,12 +39,12 @@ static void
 parse_path(Selector *selector, const char *path)
 {
 	selector->kind = SELECT_PAYLOAD;
-	selector->path = palloc(sizeof(Datum) * (strlen(path) + 1));
+	selector->path = palloc(sizeof(char *) * (strlen(path) + 1));
 	for (;;)
 	{
 		int len = (int) strcspn(path, ".");
 
-		selector->path[selector->depth++] = PointerGetDatum(cstring_to_text_with_len(path, len));
+		selector->path[selector->depth++] = pnstrdup(path, len);
 		if (path[len] == '\0')
 			return;
 		path += len + 1;
@@ -67,7 +66,7 @@ parse_part(const char *text)
 	else if (strcmp(text, "saga_token") == 0)
 		selector->kind = SELECT_SAGA_TOKEN;
 	else if (strncmp(text, HEADER_PREFIX, strlen(HEADER_PREFIX)) == 0)
-		*selector = (Selector){SELECT_HEADER, pstrdup(utf8_cstring(text + strlen(HEADER_PREFIX), "selector"))};
+		*selector = (Selector){SELECT_HEADER, server_text_to_utf8(text + strlen(HEADER_PREFIX))};
 	else if (strncmp(text, PROPERTY_PREFIX, strlen(PROPERTY_PREFIX)) == 0)
 		*selector = (Selector){SELECT_PROPERTY, pstrdup(text + strlen(PROPERTY_PREFIX))};
 	else if (strncmp(text, PAYLOAD_PREFIX, strlen(PAYLOAD_PREFIX)) == 0)
@@ -118,32 +117,6 @@ selector_names_field(const Selector *selector)
 	return has_part(selector, SELECT_HEADER) || has_part(selector, SELECT_PROPERTY) || selector_reads_payload(selector);
 }
 
-/* A payload field as text, like #>>; NULL if it is missing, null or empty. */
-static char *
-payload_key(const Selector *selector, Jsonb *payload)
-{
-	bool missing = true;
-	Datum found = payload != NULL ? jsonb_get_element(payload, selector->path, selector->depth, &missing, false) : 0;
-	Jsonb *field;
-	JsonbValue scalar;
-	char *hex;
-
-	if (missing)
-		return NULL;
-	field = DatumGetJsonbP(found);
-	if (JsonbExtractScalar(&field->root, &scalar))
-	{
-		if (scalar.type == jbvString)
-			return scalar.val.string.len > 0 ? pnstrdup(scalar.val.string.val, scalar.val.string.len) : NULL;
-		return scalar.type != jbvNull ? JsonbToCString(NULL, &field->root, 0) : NULL;
-	}
-
-	/* An object or array in its binary form: as text, a few thousand numbers like 1e131071 would exceed 1 GB. */
-	hex = palloc0((Size) VARSIZE(field) * 2 + 1);
-	(void) hex_encode(VARDATA(field), VARSIZE(field) - VARHDRSZ, hex);
-	return hex;
-}
-
 /* A reply has its token, UUID:NUMBER, in the property or in the header.  The other may be the responder's own. */
 static WireBytes
 saga_token(const Received *message)
@@ -178,29 +151,29 @@ envelope_key(const Selector *selector, const Received *message)
 }
 
 static char *
-part_key(const Selector *selector, const Received *message, Jsonb *payload)
+part_key(const Selector *selector, const Received *message, const Content *content)
 {
 	WireBytes key;
 
 	if (selector->kind == SELECT_PAYLOAD)
-		return payload_key(selector, payload);
+		return content_field(content, selector->path, selector->depth);
 	key = envelope_key(selector, message);
 	return key.len > 0 ? header_bytes_to_text(key.data, key.len) : NULL;
 }
 
 char *
-selector_key(const Selector *selector, const Received *message, Jsonb *payload)
+selector_key(const Selector *selector, const Received *message, const Content *content)
 {
 	StringInfoData joined;
 
 	if (selector->next == NULL)
-		return part_key(selector, message, payload);
+		return part_key(selector, message, content);
 
 	/* Each part follows its length, so that no two lists of values give the same key. */
 	initStringInfo(&joined);
 	for (const Selector *part = selector; part != NULL; part = part->next)
 	{
-		const char *key = part_key(part, message, payload);
+		const char *key = part_key(part, message, content);
 
 		if (key == NULL)
 			return NULL;
@@ -230,8 +203,8 @@ selector_hash(const Selector *selector, const Received *message)
 	}
 	for (const Selector *part = selector; part != NULL; part = part->next)
 	{
-		WireBytes key =
-		    part->kind == SELECT_PAYLOAD ? wire_bytes(payload_key(part, content.payload)) : envelope_key(part, message);
+		WireBytes key = part->kind == SELECT_PAYLOAD ? wire_bytes(content_field(&content, part->path, part->depth))
+		                                             : envelope_key(part, message);
 
 		if (key.len == 0)
 			return 0;

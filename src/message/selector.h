@@ -21,7 +21,7 @@ extern bool selector_names_field(const Selector *selector);
 extern bool selector_reads_payload(const Selector *selector);
 
 /* The key in the database encoding; NULL if a part is missing or empty.  In a transaction. */
-extern char *selector_key(const Selector *selector, const Received *message, Jsonb *payload);
+extern char *selector_key(const Selector *selector, const Received *message, const Content *content);
 
 /*
  * Only a handler process may be able to read the payload: the worker neither

@@ -11,18 +11,6 @@
 
 static bool changed_in_transaction = false;
 
-/* As acemq.consumers shows it. */
-const char *
-consumer_state_name(ConsumerState state)
-{
-	static const char *const names[] = {[CONSUMER_WAITING] = "waiting",
-	                                    [CONSUMER_CONSUMING] = "consuming",
-	                                    [CONSUMER_PAUSED] = "paused",
-	                                    [CONSUMER_STOPPED] = "stopped"};
-
-	return names[state];
-}
-
 void
 consumer_stats_worker_ended(ConsumerStatsTable *table)
 {

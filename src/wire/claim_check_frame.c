@@ -16,9 +16,13 @@
 ClaimCheckFrame
 claim_check_frame_of(const bytea *body)
 {
-	const char *bytes = VARDATA_ANY(body);
+	return claim_check_frame_of_bytes(VARDATA_ANY(body), VARSIZE_ANY_EXHDR(body));
+}
 
-	if (VARSIZE_ANY_EXHDR(body) < CLAIM_CHECK_HEADER || memcmp(bytes, MAGIC, MAGIC_LEN) != 0)
+ClaimCheckFrame
+claim_check_frame_of_bytes(const char *bytes, Size len)
+{
+	if (len < CLAIM_CHECK_HEADER || memcmp(bytes, MAGIC, MAGIC_LEN) != 0)
 		return CLAIM_CHECK_UNFRAMED;
 	switch (bytes[MAGIC_LEN])
 	{

@@ -22,6 +22,7 @@ typedef enum ClaimCheckFrame
 
 /* Any bytes are a body. */
 extern ClaimCheckFrame claim_check_frame_of(const bytea *body);
+extern ClaimCheckFrame claim_check_frame_of_bytes(const char *bytes, Size len);
 
 /* The key of a checked body, which may be malformed; not terminated. */
 extern const char *claim_check_frame_key(const bytea *body, int *len);

@@ -44,17 +44,6 @@ quoted_name(const char *name, int len)
 	return IsTransactionState() ? pg_any_to_server(shown, strlen(shown), PG_UTF8) : shown;
 }
 
-bool
-header_is_reserved(const char *name, int len)
-{
-	static const char claim[] = ACEMQ_RESERVED_PREFIX "claim";
-
-	if (len == strlen(claim) && memcmp(name, claim, len) == 0)
-		return false;
-	return len >= strlen(ACEMQ_RESERVED_PREFIX) &&
-	       memcmp(name, ACEMQ_RESERVED_PREFIX, strlen(ACEMQ_RESERVED_PREFIX)) == 0;
-}
-
 static void
 check_name(const char *name, int len, int depth)
 {

@@ -11,9 +11,6 @@
 
 #include "utils/jsonb.h"
 
-/* Does the name belong to the envelope?  x-acemq-claim does not: it is the application's note. */
-extern bool header_is_reserved(const char *name, int len);
-
 /*
  * Append the members of a jsonb object to `table`: string S, whole number
  * (numeric scale 0) l, other number d, boolean t, object F, array A, null

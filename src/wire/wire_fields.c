@@ -130,3 +130,14 @@ wire_table_size(const WireTable *table)
 {
 	return list_size(table->fields, table->count, true);
 }
+
+bool
+header_is_reserved(const char *name, int len)
+{
+	static const char claim[] = ACEMQ_RESERVED_PREFIX "claim";
+
+	if (len == strlen(claim) && memcmp(name, claim, len) == 0)
+		return false;
+	return len >= strlen(ACEMQ_RESERVED_PREFIX) &&
+	       memcmp(name, ACEMQ_RESERVED_PREFIX, strlen(ACEMQ_RESERVED_PREFIX)) == 0;
+}

@@ -85,6 +85,9 @@ extern void wire_table_add_int(WireTable *table, const char *name, WireKind kind
 /* The first field of this name, or NULL. */
 extern const WireField *wire_table_find(const WireTable *table, const char *name);
 
+/* Does the name belong to the envelope?  x-acemq-claim does not: it is the application's note. */
+extern bool header_is_reserved(const char *name, int len);
+
 /* Bytes of a value of this kind; -1 if its length varies or the kind is unknown. */
 extern int wire_kind_width(WireKind kind);
 

@@ -1,0 +1,69 @@
+/*
+ * verdict_store.c
+ *		The transaction that records a failure, in a handler process.
+ */
+#include "verdict_store.h"
+
+#include "error_site.h"
+#include "handler_session.h"
+#include "jobs/stream_position.h"
+#include "process_span.h"
+#include "saga/saga.h"
+
+/* How often the transaction is repeated. */
+#define MAX_CONFLICTS 20
+
+typedef struct Work
+{
+	void (*function)(void *);
+	void *argument;
+} Work;
+
+/* For handler_session_transact(). */
+static bool
+work_and_commit(void *argument)
+{
+	const Work *work = argument;
+
+	work->function(work->argument);
+	return true;
+}
+
+StoreResult
+verdict_store_transact(void (*work)(void *), void *argument, const char **error)
+{
+	const ErrorData *failure = handler_session_transact(work_and_commit, &(Work){work, argument});
+
+	for (int i = 0; i < MAX_CONFLICTS && failure != NULL && is_conflict(failure); i++)
+		failure = handler_session_transact(work_and_commit, &(Work){work, argument});
+	*error = failure != NULL ? failure->message : NULL;
+	return failure != NULL ? STORE_FAILED : STORE_DONE;
+}
+
+bool
+verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause,
+                      const char *error)
+{
+	const Definition *consumer = attempt->consumer;
+
+	process_span_note_cause(attempt, cause);
+	if (consumer->on_error == ON_ERROR_STOP)
+	{
+		stream_position_halt(&attempt->job->header, error);
+		result->status = JOB_HALT;
+	}
+	else if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
+		result->outcome = CONSUME_DUPLICATE;
+	else if (consumer->mode == MODE_SAGA &&
+	         saga_step_failed(&attempt->message, attempt->reason, outcome != CONSUME_DEAD_LETTERED))
+		result->outcome = CONSUME_ACKED;
+	else
+		return false;
+	return true;
+}
+
+const char *
+verdict_store_error_site(const Attempt *attempt)
+{
+	return error_site(attempt->context);
+}

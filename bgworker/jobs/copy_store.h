@@ -1,0 +1,56 @@
+/*
+ * copy_store.h
+ *		Where consumers put what they send: copies of deliveries, and replies.
+ *
+ * An interface of the shared layer.  copy_store.c implements it with SPI, and
+ * managed/copy_store.c with libpq.
+ */
+#ifndef ACEMQ_COPY_STORE_H
+#define ACEMQ_COPY_STORE_H
+
+#include "message/received.h"
+
+#include "utils/uuid.h"
+
+/* How a transaction of a store has ended. */
+typedef enum StoreResult
+{
+	STORE_DONE,
+	STORE_LATER, /* a lock or an outage was in the way */
+	STORE_FAILED
+} StoreResult;
+
+typedef enum CopyKind
+{
+	COPY_RETRY,
+	COPY_DEAD_LETTER,
+	COPY_PARKED,
+	COPY_REPLY
+} CopyKind;
+
+/* Text is in the database encoding. */
+typedef struct Copy
+{
+	CopyKind kind;
+	const pg_uuid_t *consumer;
+	const char *queue;       /* the consumer's */
+	const Received *message; /* the original, or the request */
+	WireBytes id;
+	WireBytes properties; /* encoded */
+	WireBytes body;
+	int64 delay_us;
+
+	/* Of a dead letter or parked message. */
+	const char *error;
+	int sqlerrcode;      /* 0: none */
+	const char *context; /* or NULL */
+	bool suspect;        /* reading its body may end the process */
+} Copy;
+
+/* Inside consumer_store_transact() or verdict_store_transact().  The transaction fails if this does. */
+extern void copy_store_add(const Copy *copy);
+
+/* The header x-acemq-origin of a reply, in UTF-8. */
+extern const char *copy_store_origin(void);
+
+#endif /* ACEMQ_COPY_STORE_H */

@@ -1,0 +1,135 @@
+/*
+ * consumer_store.c
+ *		The receiver's access to the database, inside the server.
+ *
+ * Handlers commit without waiting for the disk, so the WAL is flushed up to the
+ * current insert position.  That position also covers a duplicate, which writes
+ * nothing but relies on the commit of its first copy.
+ */
+#include "consumer_store.h"
+
+#include "jobs/stream_position.h"
+#include "process/db.h"
+#include "process/durability.h"
+#include "queue_watch.h"
+
+#include "storage/fd.h"
+#include "utils/wait_event.h"
+
+typedef struct Start
+{
+	const JobHeader *job;
+	const char *start;
+} Start;
+
+StoreResult
+consumer_store_transact(void (*work)(void *), void *argument, const char *activity, const char **error)
+{
+	DbResult result = db_run(work, argument, activity);
+
+	*error = db_failure();
+	return result == DB_DONE ? STORE_DONE : result == DB_FAILED ? STORE_FAILED : STORE_LATER;
+}
+
+/* For db_run(). */
+static void
+write_start(void *arg)
+{
+	const Start *start = arg;
+
+	stream_position_set_start(start->job, start->start);
+}
+
+bool
+consumer_store_pin(const JobHeader *job, const char *start)
+{
+	return db_run(write_start, &(Start){job, start}, "starting a stream reader") == DB_DONE;
+}
+
+XLogRecPtr
+consumer_store_flush(void)
+{
+	XLogRecPtr horizon = durability_horizon();
+
+	durability_flush(horizon);
+	return horizon;
+}
+
+XLogRecPtr
+consumer_store_durable(void)
+{
+	return durability_confirmed();
+}
+
+bool
+consumer_store_lacks_standby(TimestampTz now)
+{
+	return durability_standby_is_lost(now);
+}
+
+void
+consumer_store_publish(ConsumerStatsTable *table, const ConsumerStats *const *entries, int count, BrokerConn *conn)
+{
+	bool queues_changed;
+
+	LWLockAcquire(&table->lock, LW_EXCLUSIVE);
+	table->count = count;
+	for (int i = 0; i < count; i++)
+		if (entries[i] != NULL)
+			table->entries[i] = *entries[i];
+	queues_changed = queue_watch_publish(table, conn);
+	LWLockRelease(&table->lock);
+	if (queues_changed)
+		queue_watch_warn();
+}
+
+static void
+write_parts(File file, const WireBytes *parts, int count)
+{
+	off_t offset = 0;
+
+	for (int i = 0; i < count; offset += parts[i++].len)
+		if (parts[i].len > 0 && FileWrite(file, unconstify(char *, parts[i].data), parts[i].len, offset,
+		                                  WAIT_EVENT_BUFFILE_WRITE) != parts[i].len)
+			ereport(ERROR, (errcode_for_file_access(), errmsg("could not write to file \"%s\": %m", FilePathName(file)),
+			                errhint("Free disk space, or lower the prefetch of consumers that get large messages.")));
+}
+
+/* An error leaves nothing to clean up but the file, and must not end the worker. */
+int
+consumer_store_spill(const WireBytes *parts, int count, const char **error)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	volatile File file = -1;
+
+	PG_TRY();
+	{
+		file = OpenTemporaryFile(true);
+		write_parts(file, parts, count);
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(caller);
+		*error = CopyErrorData()->message;
+		FlushErrorState();
+		if (file >= 0)
+			FileClose(file);
+		file = -1;
+	}
+	PG_END_TRY();
+	return file;
+}
+
+void
+consumer_store_read_spilled(int file, char *content, int size)
+{
+	if (FileRead(file, content, size, 0, WAIT_EVENT_BUFFILE_READ) != size)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", FilePathName(file)),
+		                errhint("The broker will deliver the message again.")));
+}
+
+void
+consumer_store_drop_spilled(int file)
+{
+	FileClose(file);
+}

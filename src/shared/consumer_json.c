@@ -1,0 +1,89 @@
+/*
+ * consumer_json.c
+ *		A consumer's state and counters as JSON, for the metrics and for acemq-relay's report.
+ */
+#include "consumer_json.h"
+
+#include "base/json_text.h"
+
+/* As acemq.consumers shows it. */
+const char *
+consumer_state_name(ConsumerState state)
+{
+	static const char *const names[] = {[CONSUMER_WAITING] = "waiting",
+	                                    [CONSUMER_CONSUMING] = "consuming",
+	                                    [CONSUMER_PAUSED] = "paused",
+	                                    [CONSUMER_STOPPED] = "stopped"};
+
+	return names[state];
+}
+
+const char *
+consume_outcome_name(ConsumeOutcome outcome)
+{
+	static const char *const outcomes[CONSUME_OUTCOMES] = {
+	    [CONSUME_ACKED] = "acked",       [CONSUME_DUPLICATE] = "duplicate",
+	    [CONSUME_RETRIED] = "retried",   [CONSUME_IN_PROGRESS] = "in_progress",
+	    [CONSUME_REJECTED] = "rejected", [CONSUME_DEAD_LETTERED] = "dead_lettered",
+	    [CONSUME_PARKED] = "parked",     [CONSUME_SKIPPED] = "skipped"};
+
+	return outcomes[outcome];
+}
+
+char *
+uuid_text(const pg_uuid_t *id)
+{
+	StringInfo text = makeStringInfo();
+
+	for (int i = 0; i < UUID_LEN; i++)
+		appendStringInfo(text, i >= 4 && i <= 10 && i % 2 == 0 ? "-%02x" : "%02x", id->data[i]);
+	return text->data;
+}
+
+/* Cumulative counts by upper bound in seconds, as Prometheus has them. */
+void
+put_histogram(StringInfo json, const int64 *buckets)
+{
+	int64 count = 0;
+
+	put(json, "buckets", "{");
+	for (int i = 0; i < DURATION_BUCKETS; i++)
+	{
+		count += buckets[i];
+		put_int(json,
+		        i < DURATION_BUCKETS - 1 ? psprintf("%g", (double) duration_bounds_us[i] / USECS_PER_SEC) : "+Inf",
+		        count);
+	}
+	appendStringInfoChar(json, '}');
+}
+
+void
+put_consumer(StringInfo json, const ConsumerStats *consumer)
+{
+	const ConsumerCounters *counters = &consumer->counters;
+
+	put(json, NULL, "{");
+	put_text(json, "id", uuid_text(&consumer->id));
+	put_text(json, "name", consumer->name);
+	put_text(json, "queue", consumer->queue);
+	put_text(json, "state", consumer_state_name(consumer->state));
+	put_text(json, "problem", consumer->problem);
+	put_text(json, "last_error", consumer->last_error);
+	put_time(json, "last_error_at", consumer->last_error_at);
+	put_int(json, "in_flight", consumer->in_flight);
+	put_int(json, "attempts", counters->attempts);
+	put_int(json, "unkeyed", counters->unkeyed);
+	put_int(json, "answered", counters->answered);
+	put_int(json, "unanswerable", counters->unanswerable);
+	put_int(json, "set_aside_failed", counters->set_aside_failed);
+	put_int(json, "crashes", counters->crashes);
+	put_int(json, "batches", counters->batches);
+	put_int(json, "batched", counters->batched);
+	put_histogram(json, counters->buckets);
+	for (int i = 0; i < CONSUME_OUTCOMES; i++)
+	{
+		put_int(json, consume_outcome_name(i), counters->outcomes[i]);
+		put_int(json, psprintf("%s_us", consume_outcome_name(i)), counters->duration_us[i]);
+	}
+	appendStringInfoChar(json, '}');
+}
