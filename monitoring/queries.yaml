@@ -282,6 +282,18 @@ acemq_consume_crashes:
     - queue: {usage: LABEL, description: "Queue"}
     - total: {usage: COUNTER, description: "Handler processes that ended during a message"}
 
+acemq_consume_absorbed_errors:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.absorbed.errors.total') AS total
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.absorbed.errors.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Errors that led to a repeat or a split, and cost no attempt"}
+
 acemq_messages:
   query: >-
     SELECT pg_catalog.current_database() AS datname,

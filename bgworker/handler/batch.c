@@ -9,7 +9,8 @@
  * An error before the handler is called stops the consumer.  From the call on,
  * commit included, an error costs the message an attempt, unless it is a
  * conflict with another transaction, the call has overlapped a migration, or the
- * consumer turns out to be broken.
+ * consumer turns out to be broken.  An error that is absorbed by a split or a
+ * repeat is reported to the receiver.
  */
 #include "batch.h"
 
@@ -45,8 +46,15 @@
 #define MAX_REPEATS   100
 #define PAUSE_STEP_US 4000
 
-/* Of VERDICT_REPEAT.  With the default timeout a message waits for a lock for about 10 minutes. */
+/*
+ * Of VERDICT_REPEAT.  With the default timeout a message waits for a lock for about
+ * 10 minutes.  Calls that have succeeded are counted apart, so that the one which
+ * finally gets a migration's lock is still repeated.
+ */
 #define MAX_OVERLAPS 20
+
+/* After a call has waited for a lock in vain, the messages behind it have this long to pass. */
+#define YIELD_US USECS_PER_SEC
 
 /* A longer value could make the handler's outbox_add() fail on the size of its headers. */
 #define MAX_INHERITED 1024
@@ -308,13 +316,22 @@ prepare(void *argument)
 	return true;
 }
 
+/* Tell the receiver of an error that costs no attempt, with what else `report` says. */
+static void
+absorb(const char *error, JobResult report)
+{
+	report.absorbed = 1;
+	strlcpy(report.error, log_text_clip(error, sizeof(report.error) - 1), sizeof(report.error));
+	job_absorb(&report);
+}
+
 /* Have the receiver send the messages again without spending an attempt.  False if it has done that too often. */
 static bool
 repeat_later(Batch *batch)
 {
 	ListCell *cell;
 
-	if (batch->jobs[0].header.repeats >= MAX_OVERLAPS)
+	if ((batch->overtaken ? batch->jobs[0].header.overtakes : batch->jobs[0].header.repeats) >= MAX_OVERLAPS)
 		return false;
 	foreach (cell, batch->attempts)
 		((Attempt *) lfirst(cell))->verdict = VERDICT_REPEAT;
@@ -323,7 +340,7 @@ repeat_later(Batch *batch)
 
 /*
  * A failure may be due to anything that this session has cached.  A success is
- * suspect only if a migration has changed what the call used: then old code may
+ * suspect if a migration may have changed what the call used: then old code may
  * have written to a new table, or an old snapshot have seen it as empty.
  */
 static bool
@@ -353,7 +370,9 @@ process(void *argument)
 	if (called && met_migration(attempt))
 	{
 		run->batch->overtaken = commits(attempt->verdict);
-		(void) repeat_later(run->batch);
+		if (!repeat_later(run->batch) && run->batch->overtaken)
+			absorb("DDL has overlapped so many calls for one message that the last is committed nevertheless",
+			       (JobResult){0});
 	}
 	return commits(attempt->verdict);
 }
@@ -379,6 +398,32 @@ log_error(const Attempt *attempt, const ErrorData *error)
 	                  error->context != NULL ? errcontext("%s", error->context) : 0));
 }
 
+/* Did the call fail because it waited for somebody else's lock? */
+static bool
+was_blocked(const ErrorData *error)
+{
+	return (is_conflict(error) || error->sqlerrcode == ERRCODE_QUERY_CANCELED) && handler_session_was_blocked();
+}
+
+/* Split a batch that has failed.  After a deadlock, only single messages are sure to avoid the next one. */
+static void
+split(Batch *batch, const ErrorData *error)
+{
+	int count = list_length(batch->attempts);
+	JobResult report = {0};
+
+	report.deadlock = error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED;
+	report.batch_limit = report.deadlock ? 1 : JOB_SPLIT_LIMIT(count);
+	report.duration_us = GetCurrentTimestamp() - batch->began;
+
+	/* A long lock says nothing about the right size of batches. */
+	if (report.deadlock || !was_blocked(error))
+		report.split = count;
+	absorb(error->message, report);
+	job_split(count, report.batch_limit);
+	batch->failed = true;
+}
+
 /* Decide whose fault the error of a single message is.  False: nobody's, so repeat the transaction. */
 static bool
 blame(const Run *run, const ErrorData *error, bool may_repeat)
@@ -393,8 +438,12 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 		return true;
 	if (may_repeat && is_conflict(error) && !schema_has_changed())
 		return false;
-	if ((is_conflict(error) || code == ERRCODE_QUERY_CANCELED) && handler_session_was_blocked() &&
-	    repeat_later(run->batch))
+	if (was_blocked(error) && repeat_later(run->batch))
+	{
+		run->batch->yield_us = YIELD_US;
+		return true;
+	}
+	if (schema_may_explain_failure() && repeat_later(run->batch))
 		return true;
 
 	/* The function or role may have been dropped, or the consumer altered, while the handler ran. */
@@ -439,21 +488,27 @@ run_to_verdict(Batch *batch)
 	{
 		Run run = {batch, attempt, caller, .admission.memory = memory};
 		const ErrorData *error;
+		bool decided;
 
 		MemoryContextSwitchTo(memory);
 		attempt->verdict = VERDICT_ACCEPT;
+		batch->overtaken = false;
 		saga_begin_transaction(batch->began);
 		if (schema_change_begin_call())
 			definition_forget();
 		error = handler_session_transact(process, &run);
-		batch->failed = error != NULL && list_length(batch->attempts) > 1;
+		if (error != NULL && list_length(batch->attempts) > 1)
+			split(batch, error);
 		if (error == NULL || batch->failed)
 			break;
 		if (repeats == 0)
 			first_error = GetCurrentTimestamp();
-		if (blame(&run, error,
-		          repeats < MAX_REPEATS && attempt->consumer != NULL &&
-		              GetCurrentTimestamp() - first_error < attempt->consumer->timeout))
+		decided = blame(&run, error,
+		                repeats < MAX_REPEATS && attempt->consumer != NULL &&
+		                    GetCurrentTimestamp() - first_error < attempt->consumer->timeout);
+		if (!decided || attempt->verdict == VERDICT_REPEAT)
+			absorb(error->message, (JobResult){0});
+		if (decided)
 			break;
 		attempt->reason = NULL;
 		MemoryContextReset(memory);

@@ -40,6 +40,9 @@ answer(const Batch *batch)
 		if (is_first)
 			duration_us = (GetCurrentTimestamp() - batch->began) / list_length(batch->attempts);
 		result.duration_us = duration_us;
+		result.overtaken = batch->overtaken;
+		if (result.repeated)
+			result.delay_us = batch->yield_us;
 		result.batch_passed = is_first ? batch->passed : 0;
 		if (verdict_is_logged(attempt, &result))
 			ereport(LOG, (errmsg("%s", verdict_log_line(attempt, &result)), errhidestmt(true)));
@@ -58,10 +61,7 @@ run_jobs(const Job *jobs, int njobs)
 
 	batch_run(&batch, jobs, njobs);
 	if (batch.failed)
-	{
 		process_span_end(&batch, NULL);
-		job_split(list_length(batch.attempts));
-	}
 	else if (answer(&batch) && !batch.overtaken)
 		return !schema_has_changed();
 	return !schema_needs_new_session();

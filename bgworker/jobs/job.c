@@ -181,13 +181,26 @@ job_next(const Job **jobs)
 }
 
 void
-job_split(int count)
+job_split(int count, int limit)
 {
 	for (int i = 0; i < count; i++)
-		held.jobs[held.next + i].header.batch_limit = JOB_SPLIT_LIMIT(count);
+		held.jobs[held.next + i].header.batch_limit = limit;
 }
 
 /* ---- answering ---- */
+
+/* An unread report is replaced, but its count is kept. */
+void
+job_absorb(const JobResult *report)
+{
+	int unread;
+
+	SpinLockAcquire(&shared->error_mutex);
+	unread = shared->report.absorbed;
+	shared->report = *report;
+	shared->report.absorbed += unread;
+	SpinLockRelease(&shared->error_mutex);
+}
 
 void
 job_answer(const JobResult *result)

@@ -44,7 +44,8 @@ typedef struct JobHeader
 	pg_uuid_t consumer;
 	uint32 generation; /* changes with the consumer's row: a definition cached under another one is stale */
 	int32 retries;     /* attempts that have failed in place; add them to the message's attempt */
-	int32 repeats;     /* results with `repeated` so far */
+	int16 repeats;     /* results with `repeated` so far, without those that were `overtaken` */
+	int16 overtakes;   /* and the number of those */
 	int32 batch_limit; /* the most jobs in a batch with this one; at least 1 */
 	bool redelivered;
 	int64 stream_offset; /* -1 unless the consumer reads a stream */
@@ -100,6 +101,13 @@ typedef struct JobResult
 	bool unanswerable;
 	bool set_aside_failed; /* with JOB_STOP */
 	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
+	bool overtaken;        /* with `repeated`: the call had succeeded */
+
+	/* A result with `absorbed` answers no job.  It reports errors that have cost no message an attempt. */
+	int32 absorbed; /* how many; `error` is the latest */
+	int32 split;    /* the size of a batch that has failed after duration_us, with parts of batch_limit; or 0 */
+	bool deadlock;  /* it has failed by a deadlock */
+
 	int64 duration_us;
 	int64 delay_us;
 	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Of several unread ones, only the latest arrives */
@@ -129,8 +137,11 @@ extern int job_next(const Job **jobs);
 extern void job_answer(const JobResult *result);
 extern void job_publish(void);
 
-/* Instead of answering: the first `count` have failed together, and are to come in smaller batches. */
-extern void job_split(int count);
+/* Instead of answering: the first `count` have failed together, and are to come in batches of `limit`. */
+extern void job_split(int count, int limit);
+
+/* Show the receiver an absorbed error at once, since the next answer may be a long time coming. */
+extern void job_absorb(const JobResult *report);
 
 /* Before an orderly exit: answer JOB_NOT_RUN for the jobs that this process has read. */
 extern void job_return_held(void);

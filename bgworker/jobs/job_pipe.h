@@ -51,6 +51,7 @@ typedef struct JobPipe
 	char fatal[CONSUMER_TEXT]; /* the error that ended it */
 	slock_t error_mutex;
 	char error[CONSUMER_TEXT]; /* of the latest result that has one */
+	JobResult report;          /* see job_absorb(); the receiver resets `absorbed` */
 	PipeResult results[JOB_PIPE_DEPTH];
 } JobPipe;
 

@@ -105,6 +105,7 @@ try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, uint32 g
 	if (delivery->job.kind == JOB_HANDLE && crashes_of(delivery->job.fingerprint) >= JOB_MAX_CRASHES)
 		delivery->job.kind = JOB_PARK;
 	delivery->job.generation = generation;
+	delivery->job.batch_limit = Min(delivery->job.batch_limit, borrower->batch_size);
 	delivery->process = process;
 	backlog->unassigned--;
 	process_assign(process, delivery);

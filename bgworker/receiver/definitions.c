@@ -27,7 +27,7 @@ static SavedPlan select_consumers = {
     " CASE WHEN p.error IS NOT NULL THEN p.error"
     "  WHEN r.oid IS NULL THEN format('role \"%s\" does not exist', c.run_as)"
     "  WHEN NOT r.rolcanlogin THEN format('role \"%s\" is not permitted to log in', c.run_as) END,"
-    " GREATEST(" CONSUMER_BATCH_SIZE ", 1)"
+    " GREATEST(" CONSUMER_BATCH_SIZE ", 1), COALESCE(extract(epoch FROM c.timeout) * 1000, 0)::int8"
     " FROM acemq.consumer c"
     " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
     " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
@@ -52,7 +52,8 @@ enum
 	COL_START,
 	COL_HALTED,
 	COL_PROBLEM,
-	COL_BATCH_SIZE
+	COL_BATCH_SIZE,
+	COL_TIMEOUT
 };
 
 /* Not added with the consumer's row, because a restored dump brings its own. */
@@ -93,6 +94,7 @@ read_row(uint64 row, ConsumerSpec *definition)
 	definition->concurrency = (int) Min(spi_int64(row, COL_CONCURRENCY), ACEMQ_MAX_HANDLERS);
 	definition->prefetch = (int) Min(spi_int64(row, COL_PREFETCH), PG_UINT16_MAX);
 	definition->batch_size = (int) spi_int64(row, COL_BATCH_SIZE);
+	definition->timeout_ms = spi_int64(row, COL_TIMEOUT);
 	definition->ordered_by = ordered_by != NULL ? selector_parse(ordered_by) : NULL;
 	definition->is_stream = spi_bool(row, COL_IS_STREAM);
 	definition->keeps_order = definition->is_stream || definition->ordered_by != NULL;

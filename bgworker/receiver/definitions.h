@@ -35,6 +35,7 @@ typedef struct ConsumerSpec
 	bool standby; /* it is ordered, and another process serves it */
 	int concurrency;
 	int prefetch;
+	int64 timeout_ms;
 	int batch_size;       /* 1 unless its handler takes an array */
 	bool keeps_order;     /* by key, or of a stream */
 	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */

@@ -6,6 +6,9 @@
  * can wait much longer for its handler.  A delivery does not say how long it was
  * queued, so its expiration counts from the first time that we saw it.  That is
  * never too early, and needs no clock but ours.
+ *
+ * It would be too early if we took a message for an earlier one.  So only messages
+ * with an id are remembered, and only until they are finished.
  */
 #include "expiry.h"
 
@@ -22,21 +25,33 @@
 typedef struct Expiry
 {
 	uint64 fingerprint;
+	int64 ms;
 	TimestampTz at;
 } Expiry;
 
 static Expiry remembered[REMEMBERED];
 
 TimestampTz
-expiry_of(WireBytes expiration, const JobHeader *job, bool redelivered)
+expiry_of(const WireProperties *properties, const JobHeader *job, bool redelivered)
 {
 	Expiry *expiry = &remembered[job->fingerprint % REMEMBERED];
 	int64 ms;
 
 	/* Zero means "only if a consumer takes it at once", which has happened. */
-	if (!received_parse_integer(expiration, &ms) || ms <= 0 || ms > MAX_EXPIRATION_MS)
+	if (!received_parse_integer(properties->expiration, &ms) || ms <= 0 || ms > MAX_EXPIRATION_MS)
 		return 0;
-	if (!redelivered || expiry->fingerprint != job->fingerprint)
-		*expiry = (Expiry){job->fingerprint, TimestampTzPlusMilliseconds(job->received_at, ms)};
+	if (properties->message_id.len == 0)
+		return TimestampTzPlusMilliseconds(job->received_at, ms);
+	if (!redelivered || expiry->fingerprint != job->fingerprint || expiry->ms != ms)
+		*expiry = (Expiry){job->fingerprint, ms, TimestampTzPlusMilliseconds(job->received_at, ms)};
 	return expiry->at;
+}
+
+void
+expiry_forget(const JobHeader *job)
+{
+	Expiry *expiry = &remembered[job->fingerprint % REMEMBERED];
+
+	if (job->expires_at != 0 && expiry->fingerprint == job->fingerprint)
+		expiry->fingerprint = 0;
 }

@@ -8,7 +8,10 @@
 #include "jobs/job.h"
 #include "wire/properties.h"
 
-/* The time by which a message with this property `expiration` has certainly expired; 0: never. */
-extern TimestampTz expiry_of(WireBytes expiration, const JobHeader *job, bool redelivered);
+/* The time by which a message with these properties has certainly expired; 0: never. */
+extern TimestampTz expiry_of(const WireProperties *properties, const JobHeader *job, bool redelivered);
+
+/* The message is finished. */
+extern void expiry_forget(const JobHeader *job);
 
 #endif /* ACEMQ_EXPIRY_H */

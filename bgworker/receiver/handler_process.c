@@ -11,7 +11,12 @@
 #include "postmaster/bgworker.h"
 #include "storage/ipc.h"
 #include "storage/proc.h"
+#include "utils/array.h"
+#include "utils/fmgrprotos.h"
 #include "utils/memutils.h"
+
+/* In a deadlock, the chain of processes that wait for each other has no end. */
+#define MAX_LOCK_CHAIN 16
 
 struct HandlerProcess
 {
@@ -179,6 +184,25 @@ process_has_begun(const HandlerProcess *process)
 }
 
 int
+process_blocker(HandlerProcess *process)
+{
+	int blocker = -1;
+	pid_t pid;
+
+	if (GetBackgroundWorkerPid(process->handle, &pid) != BGWH_STARTED)
+		return -1;
+	for (int i = 0; i < MAX_LOCK_CHAIN && pid != 0; i++)
+	{
+		ArrayType *pids = DatumGetArrayTypeP(DirectFunctionCall1(pg_blocking_pids, Int32GetDatum(pid)));
+
+		if (ARR_NDIM(pids) == 0)
+			break;
+		blocker = pid = *(int32 *) ARR_DATA_PTR(pids);
+	}
+	return blocker;
+}
+
+int
 process_unsent(const HandlerProcess *process)
 {
 	return (int) (process->assigned - process->sent);
@@ -282,15 +306,31 @@ result_after_end(HandlerProcess *process, JobResult *result)
 	        sizeof(result->error));
 }
 
+/* The unread report of absorbed errors, if there is one. */
+static bool
+take_report(JobPipe *pipe, JobResult *result)
+{
+	if (pipe->report.absorbed == 0)
+		return false;
+	SpinLockAcquire(&pipe->error_mutex);
+	*result = pipe->report;
+	pipe->report.absorbed = 0;
+	SpinLockRelease(&pipe->error_mutex);
+	return true;
+}
+
 const JobResult *
 process_take_result(HandlerProcess *process, Delivery **delivery)
 {
 	bool answered = (int32) (pg_atomic_read_u32(&process->pipe->answered) - process->taken) > 0;
 	static JobResult result;
 
+	pg_memory_barrier(); /* pairs with job_publish() */
+	*delivery = NULL;
+	if (take_report(process->pipe, &result))
+		return &result;
 	if (process_load(process) == 0 || !(answered || process->ended))
 		return NULL;
-	pg_memory_barrier(); /* pairs with job_publish() */
 	if (answered)
 		read_result(process, &result);
 	else

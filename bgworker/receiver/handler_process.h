@@ -32,6 +32,8 @@ extern void process_free(HandlerProcess *process);
 extern int process_load(const HandlerProcess *process);
 /* Has it started a job since its load was last 0? */
 extern bool process_has_begun(const HandlerProcess *process);
+/* The process at the head of the chain of locks that it waits for; 0: a prepared transaction; -1: none. */
+extern int process_blocker(HandlerProcess *process);
 
 /* Jobs that were assigned to it and not yet sent. */
 extern int process_unsent(const HandlerProcess *process);
@@ -47,7 +49,8 @@ extern Delivery *process_reclaim(HandlerProcess *process);
 
 /*
  * The next result, valid until the next call, or NULL.  Once process_has_ended()
- * was true, every job has one.  *delivery is NULL for a job that was reclaimed.
+ * was true, every job has one.  *delivery is NULL for a job that was reclaimed,
+ * and for a report of absorbed errors.
  */
 extern const JobResult *process_take_result(HandlerProcess *process, Delivery **delivery);
 

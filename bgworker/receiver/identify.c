@@ -58,7 +58,7 @@ identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, 
 	if (definition->is_stream)
 		job->fingerprint = stream_fingerprint(job->fingerprint, properties.message_id);
 	else /* a stream ignores the property */
-		job->expires_at = expiry_of(properties.expiration, job, message->redelivered);
+		job->expires_at = expiry_of(&properties, job, message->redelivered);
 }
 
 /* For consumer_store_transact(). */

@@ -17,10 +17,12 @@
 #include "base/backoff.h"
 #include "base/server_text.h"
 #include "config/link_options.h"
+#include "expiry.h"
 #include "identify.h"
 #include "jobs/crashes.h"
 #include "pacing.h"
 #include "redelivery.h"
+#include "repeats.h"
 #include "status.h"
 #include "stream.h"
 #include "topology/applier.h"
@@ -63,7 +65,8 @@ struct Intake
 	const char *rival;
 	TimestampTz no_spill_until; /* temporary files have failed, so it takes one message at a time; 0: they have not */
 
-	bool refused; /* by the broker, for the first time; see intake_take_refusal() */
+	bool refused;    /* by the broker, for the first time; see intake_take_refusal() */
+	bool taken_back; /* the latest interruption was that the broker ended a subscription */
 
 	Delivery *check;
 	Backlog *backlog;
@@ -95,6 +98,7 @@ drain(Intake *intake, StepClock *clock)
 {
 	if (intake->phase == PHASE_IDLE || intake->phase == PHASE_DRAINING)
 		return;
+	intake->taken_back = false;
 	pool_withdraw(&intake->borrower);
 	for (int i = 0; i < intake->nsubscriptions; i++)
 		subscription_cancel(intake->subscriptions[i]);
@@ -251,6 +255,7 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 	Delivery *delivery;
 
 	identify_message(&intake->definition, message, &job);
+	repeats_recall(&job, intake->taken_back && message->redelivered);
 	delivery = delivery_create(&job, message, may_spill, &error);
 	pacing_limit(&intake->pacing, &intake->definition, &delivery->job);
 	subscription_add(subscription, delivery);
@@ -307,6 +312,9 @@ take_done(Intake *intake, Delivery *delivery, const JobResult *result, StepClock
 	{
 		note_attempt(intake);
 		crashes_forget(delivery->job.fingerprint);
+		expiry_forget(&delivery->job);
+		if (subscription_is_open(delivery->subscription))
+			repeats_forget(&delivery->job);
 		subscription_finish(delivery, clock);
 	}
 	else if (intake->phase == PHASE_CHECKING)
@@ -319,6 +327,12 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 	Intake *intake = owner;
 	TimestampTz not_before = 0;
 
+	if (result->absorbed > 0)
+	{
+		status_count_absorbed(&intake->status, result, clock);
+		pacing_take_absorbed(&intake->pacing, result);
+		return;
+	}
 	status_count_result(&intake->status, &delivery->job, result, clock);
 	pacing_take_result(&intake->pacing, &delivery->job, result);
 	switch (result->status)
@@ -328,7 +342,7 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			return;
 		case JOB_RETRY:
 			note_attempt(intake);
-			delivery->job.retries += result->outcome == CONSUME_RETRIED;
+			repeats_count(&delivery->job, result);
 			not_before = GetCurrentTimestamp() + result->delay_us;
 			if (delivery->job.held_since == 0)
 				delivery->job.held_since = clock->now;
@@ -349,7 +363,11 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 				crashes_add(delivery->job.fingerprint);
 			break;
 		case JOB_NOT_RUN:
-			delivery->job.repeats += result->repeated;
+			if (result->repeated)
+			{
+				repeats_count(&delivery->job, result);
+				not_before = clock->now + result->delay_us;
+			}
 			break;
 	}
 	backlog_put_back(intake->backlog, delivery, not_before);
@@ -365,6 +383,7 @@ intake_lose_subscription(Subscription *subscription, const char *reason, StepClo
 	status_note_error(&intake->status, intake_broker_text(reason), clock);
 	if (intake->phase != PHASE_DRAINING)
 		stop(intake, intake->status.stats.last_error, clock);
+	intake->taken_back = true;
 }
 
 void

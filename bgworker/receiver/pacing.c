@@ -6,6 +6,11 @@
  * frequent, batches are kept to half the number of messages between two of them,
  * and a consumer whose messages all fail handles them one by one.
  *
+ * A batch can also fail although no message is bad: it deadlocks with another
+ * one, or takes too long.  Its parts then succeed, and batches are kept to their
+ * size for ten times as long as the failure has taken.  So such failures cost
+ * about a tenth of the time.
+ *
  * When a batch crashes the server, only the consumer is known afterwards.  The
  * messages that come back are then handled one by one, which finds the culprit.
  */
@@ -20,6 +25,11 @@
 
 /* Jobs that a process is sent ahead at most, unless that is less than two batches. */
 #define JOBS_AHEAD 256
+
+/* How long a ceiling stays, and how fast it doubles afterwards. */
+#define HOLD_FACTOR 10
+#define MAX_HOLD_US (5 * USECS_PER_MINUTE)
+#define DOUBLING_US 250000
 
 void
 pacing_begin(Pacing *pacing)
@@ -46,6 +56,32 @@ pacing_limit(Pacing *pacing, const ConsumerSpec *definition, JobHeader *job)
 	pacing->suspects = Max(pacing->suspects - 1, 0);
 }
 
+/* Keep batches to the size of the parts of one that has failed. */
+static void
+shrink(Pacing *pacing, const JobResult *split)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	bool is_held = pacing->ceiling > 0 && now < pacing->grow_from;
+
+	pacing->grow_from = Min((is_held ? pacing->grow_from : now) + HOLD_FACTOR * split->duration_us, now + MAX_HOLD_US);
+	pacing->ceiling = is_held ? Min(pacing->ceiling, split->batch_limit) : split->batch_limit;
+	pacing->deadlocked = split->deadlock || (is_held && pacing->deadlocked);
+}
+
+/* Each deadlock takes a second, so do not wait for proof that no message is to blame. */
+void
+pacing_take_absorbed(Pacing *pacing, const JobResult *report)
+{
+	if (report->deadlock)
+		shrink(pacing, report);
+	else if (report->split > 0)
+	{
+		pacing->split = *report;
+		if (pacing->unproven == 0)
+			pacing->unproven = report->split;
+	}
+}
+
 void
 pacing_take_result(Pacing *pacing, JobHeader *job, const JobResult *result)
 {
@@ -58,20 +94,45 @@ pacing_take_result(Pacing *pacing, JobHeader *job, const JobResult *result)
 
 	pacing->typical_us += (result->duration_us - pacing->typical_us) / 8;
 	if (result->outcome == CONSUME_ACKED || result->outcome == CONSUME_DUPLICATE)
+	{
 		pacing->successes++;
+		if (pacing->unproven > 0 && --pacing->unproven == 0)
+			shrink(pacing, &pacing->split);
+	}
 	else
 	{
+		/* This message explains the recent splits. */
 		pacing->previous_run = pacing->successes;
-		pacing->successes = 0;
+		pacing->successes = pacing->unproven = 0;
+		if (!pacing->deadlocked)
+			pacing->ceiling = 0;
 	}
 }
 
-void
-pacing_apply(const Pacing *pacing, const ConsumerSpec *definition, int prefetch, Borrower *borrower)
+/* The largest batch that may be formed now. */
+static int
+allowed_size(Pacing *pacing, int batch_size)
 {
-	int batch_size = definition->batch_size;
+	int64 doublings;
+
+	if (pacing->ceiling == 0)
+		return batch_size;
+	doublings = Min(Max(GetCurrentTimestamp() - pacing->grow_from, 0) / DOUBLING_US, 16);
+	if (pacing->ceiling << doublings < batch_size)
+		return pacing->ceiling << doublings;
+	pacing->ceiling = 0;
+	return batch_size;
+}
+
+void
+pacing_apply(Pacing *pacing, const ConsumerSpec *definition, int prefetch, Borrower *borrower)
+{
+	int batch_size = allowed_size(pacing, definition->batch_size);
 	int64 load = JOBS_AHEAD;
 
+	/* The jobs that were sent ahead would still form large batches. */
+	if (batch_size < borrower->batch_size)
+		pool_withdraw(borrower);
 	if (borrower->max_processes > 1)
 		load = Min(Max(WORK_AHEAD_US / Max(pacing->typical_us, 1), 1), load);
 	borrower->batch_size = batch_size;

@@ -197,7 +197,7 @@ collect(Member *member, PoolResultCallback callback, StepClock *clock)
 	while ((result = process_take_result(member->process, &delivery)) != NULL)
 	{
 		member->answered_at = clock->now;
-		if (delivery != NULL)
+		if (delivery != NULL || result->absorbed > 0)
 			callback(member->borrower->owner, delivery, result, clock);
 	}
 	if (process_load(member->process) > 0)
@@ -318,6 +318,17 @@ pool_withdraw(Borrower *borrower)
 	for (Member *member = members; member < members_end; member++)
 		if (member->borrower == borrower)
 			process_recall(member->process);
+}
+
+int
+pool_blocker(const Borrower *borrower)
+{
+	int blocker = -1;
+
+	for (Member *member = members; member < members_end && blocker < 0; member++)
+		if (member->borrower == borrower && !member->dismissed)
+			blocker = process_blocker(member->process);
+	return blocker;
 }
 
 int

@@ -43,6 +43,9 @@ extern void pool_send(StepClock *clock);
 /* Stop waiting and recall all jobs.  The borrower may be freed once it has no processes. */
 extern void pool_withdraw(Borrower *borrower);
 
+/* See process_blocker(): of any process that is lent to this borrower. */
+extern int pool_blocker(const Borrower *borrower);
+
 extern int pool_size(void);
 
 /* Is the pool smaller than it may be, because the server has no free background worker slot? */

@@ -5,6 +5,9 @@
  * A consumer that takes no messages must say why.  The state is derived anew in
  * each step from what the consumer is doing, so a problem cannot outlive its
  * cause.  Nothing here affects how messages are consumed.
+ *
+ * No list of causes is complete.  So a consumer that makes no progress for longer
+ * than a call may take has a problem even if no cause is known.
  */
 #include "status.h"
 
@@ -14,10 +17,16 @@
 #define REPORT_AFTER_MS 5000 /* a wait this long is shown as a problem */
 #define REPORT_FAILED   10   /* and so are this many failed messages in a row */
 
+#define STALL_GRACE_MS 10000 /* beyond the consumer's timeout */
+#define LOOK_EVERY_MS  1000  /* for the process that blocks a stalled consumer */
+#define LOG_EVERY_MS   60000 /* absorbed errors */
+
 void
 status_init(ConsumerStatus *status, const ConsumerSpec *definition, const ConsumerStats *inherited)
 {
-	*status = (ConsumerStatus){.stats.state_since = GetCurrentTimestamp()};
+	TimestampTz now = GetCurrentTimestamp();
+
+	*status = (ConsumerStatus){.stats.state_since = now, .stuck_since = now};
 	if (inherited != NULL)
 		status->stats = *inherited;
 	status->stats.id = definition->id;
@@ -37,7 +46,29 @@ status_note_error(ConsumerStatus *status, const char *error, StepClock *clock)
 {
 	copy_clipped(status->stats.last_error, sizeof(status->stats.last_error), error);
 	status->stats.last_error_at = clock->now;
-	status->changed = true;
+	status->changed = status->has_new_error = true;
+}
+
+void
+status_count_absorbed(ConsumerStatus *status, const JobResult *report, StepClock *clock)
+{
+	status->stats.counters.absorbed += report->absorbed;
+	status_note_error(status, report->error, clock);
+	if (clock->now < status->log_at)
+		return;
+	status->log_at = TimestampTzPlusMilliseconds(clock->now, LOG_EVERY_MS);
+	ereport(LOG, (errmsg("acemq: consumer \"%s\" absorbed an error: %s", status->stats.name, report->error),
+	              errdetail("It has cost no message an attempt.  Such errors so far: %lld.",
+	                        (long long) status->stats.counters.absorbed),
+	              errhint("They are logged once a minute at most.")));
+}
+
+/* Start to measure the time without progress anew. */
+static void
+note_progress(ConsumerStatus *status, StepClock *clock)
+{
+	status->stuck_since = clock->now;
+	status->stalled = status->has_new_error = false;
 }
 
 ConsumerCounters *
@@ -82,9 +113,94 @@ status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResul
 	if (result->status == JOB_RETRY && status->failing_since == 0)
 		status->failing_since = clock->now;
 	if (result->status == JOB_RETRY)
+	{
 		status->postponed = result->outcome == CONSUME_IN_PROGRESS;
+		status->retry_at = Max(status->retry_at, clock->now + result->delay_us);
+	}
+	if (result->status == JOB_DONE && job->kind != JOB_CHECK)
+		note_progress(status, clock);
 	counters->set_aside_failed += result->status == JOB_STOP && result->set_aside_failed;
 	counters->crashes += result->status == JOB_CRASHED;
+}
+
+/* ---- lack of progress ---- */
+
+/* Has a pause taken effect?  It may still hold messages: see redelivery_holds_through_pause(). */
+static bool
+is_at_rest(const Activity *activity)
+{
+	return !activity->draining && activity->borrower->processes == 0 && activity->owes_since == DT_NOEND;
+}
+
+/* Is no progress to be expected?  `has_reason`: a known cause keeps it from consuming. */
+static bool
+is_excused(const ConsumerStatus *status, const Activity *activity, bool has_reason, StepClock *clock)
+{
+	if (activity->definition->paused)
+		return is_at_rest(activity);
+	if (activity->in_flight == 0)
+		return activity->consuming || has_reason;
+	return is_at_rest(activity) && activity->borrower->waiting_since == 0 && !step_reached(clock, status->retry_at);
+}
+
+/*
+ * Stop the clock while the consumer is excused.  Being without messages resets it
+ * only after a while, because a requeue is no progress if they come back at once.
+ */
+static void
+measure_progress(ConsumerStatus *status, bool excused, StepClock *clock)
+{
+	int64 excused_for = clock->now - status->excused_since;
+
+	if (excused == (status->excused_since != 0))
+		return;
+	if (!excused && status->stats.in_flight == 0 && excused_for > STALL_GRACE_MS * INT64CONST(1000))
+		note_progress(status, clock);
+	else if (!excused)
+		status->stuck_since = Min(status->stuck_since + excused_for, clock->now);
+	status->excused_since = excused ? clock->now : 0;
+}
+
+/* Who blocks its handler, as a clause, or "".  A handler with a short lock_timeout does not wait all the time. */
+static const char *
+blocked_by(ConsumerStatus *status, const Borrower *borrower, StepClock *clock)
+{
+	if (step_elapsed(clock, status->looked_at, LOOK_EVERY_MS))
+	{
+		int blocker = pool_blocker(borrower);
+
+		status->looked_at = clock->now;
+		step_again_in(clock, LOOK_EVERY_MS);
+		if (blocker >= 0)
+		{
+			status->blocker = blocker;
+			status->blocked_at = clock->now;
+		}
+	}
+	if (step_elapsed(clock, status->blocked_at, REPORT_AFTER_MS))
+		return "";
+	if (status->blocker == 0)
+		return "; its handler is blocked by a prepared transaction";
+	return psprintf("; its handler is blocked by process %d", status->blocker);
+}
+
+/* That it has made no progress for too long, with what is known of the cause; or "". */
+static const char *
+why_stalled(ConsumerStatus *status, const Activity *activity, StepClock *clock)
+{
+	int64 limit_ms = activity->definition->timeout_ms + STALL_GRACE_MS;
+	const char *problem;
+
+	if (status->excused_since != 0 || !step_elapsed(clock, status->stuck_since, limit_ms))
+		return "";
+	problem = psprintf("no progress for more than %lld s%s%s%s", (long long) (limit_ms / 1000),
+	                   blocked_by(status, activity->borrower, clock), status->has_new_error ? "; last error: " : "",
+	                   status->has_new_error ? status->stats.last_error : "");
+	if (!status->stalled)
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" has made %s", status->stats.name, problem),
+		              errhint("See acemq.consumers, and its handler in pg_stat_activity.")));
+	status->stalled = true;
+	return problem;
 }
 
 /* ---- state and problem ---- */
@@ -126,10 +242,15 @@ why_waiting(const Activity *activity, const Conditions *conditions, StepClock *c
 
 /* What is wrong although it consumes, or "". */
 static const char *
-why_impaired(const ConsumerStatus *status, const Activity *activity, StepClock *clock)
+why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 {
+	const char *stall;
+
 	if (activity->owes_since != DT_NOEND && step_elapsed(clock, activity->owes_since, REPORT_AFTER_MS))
 		return "acknowledgements are waiting for a synchronous standby";
+	stall = why_stalled(status, activity, clock);
+	if (stall[0] != '\0')
+		return stall;
 	if (activity->cannot_spill)
 		return "temporary files could not be written, so it takes one message at a time";
 	if (status->failing_since != 0 && status->postponed && activity->definition->is_stream &&
@@ -146,29 +267,25 @@ why_impaired(const ConsumerStatus *status, const Activity *activity, StepClock *
 	return "";
 }
 
-/* Has a pause taken effect?  It may still hold messages: see redelivery_holds_through_pause(). */
-static bool
-is_at_rest(const Activity *activity)
-{
-	return !activity->draining && activity->borrower->processes == 0 && activity->owes_since == DT_NOEND;
-}
-
 /* The state, and the problem that goes with it. */
 static ConsumerState
-current_state(const ConsumerStatus *status, const Activity *activity, const Conditions *conditions,
-              const char **problem, StepClock *clock)
+current_state(ConsumerStatus *status, const Activity *activity, const Conditions *conditions, const char **problem,
+              StepClock *clock)
 {
-	*problem = "";
-	if (activity->definition->paused)
-		return is_at_rest(activity) ? CONSUMER_PAUSED : CONSUMER_WAITING;
-	*problem = why_stopped(activity, clock);
+	bool paused = activity->definition->paused;
+	const char *stopped = paused ? "" : why_stopped(activity, clock);
+
+	*problem = paused || stopped[0] != '\0' ? stopped : why_waiting(activity, conditions, clock);
+	measure_progress(status, is_excused(status, activity, **problem != '\0', clock), clock);
 	if (**problem != '\0')
-		return CONSUMER_STOPPED;
-	*problem = why_waiting(activity, conditions, clock);
-	if (**problem != '\0' || !activity->consuming)
-		return CONSUMER_WAITING;
-	*problem = why_impaired(status, activity, clock);
-	return CONSUMER_CONSUMING;
+		return stopped[0] != '\0' ? CONSUMER_STOPPED : CONSUMER_WAITING;
+	if (activity->consuming && !paused)
+	{
+		*problem = why_impaired(status, activity, clock);
+		return CONSUMER_CONSUMING;
+	}
+	*problem = why_stalled(status, activity, clock);
+	return paused && is_at_rest(activity) ? CONSUMER_PAUSED : CONSUMER_WAITING;
 }
 
 void

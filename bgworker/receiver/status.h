@@ -15,6 +15,17 @@ typedef struct ConsumerStatus
 	bool changed;
 	bool postponed;            /* the last message that was held in place had not failed */
 	TimestampTz failing_since; /* the first retry in place since a message was accepted; 0: none */
+	TimestampTz retry_at;      /* when the longest wait for a retry in place ends */
+	TimestampTz log_at;        /* no absorbed error is logged before this */
+
+	/* The time without progress, and what is known about it. */
+	TimestampTz stuck_since;   /* moved forward by the time for which it was excused */
+	TimestampTz excused_since; /* 0: progress is due now */
+	bool stalled;              /* that has been logged */
+	bool has_new_error;        /* last_error is from that time */
+	int blocker;               /* see process_blocker() */
+	TimestampTz blocked_at;    /* when it was last seen */
+	TimestampTz looked_at;
 } ConsumerStatus;
 
 /* What a consumer is doing at the end of a step. */
@@ -43,6 +54,8 @@ extern void status_note_error(ConsumerStatus *status, const char *error, StepClo
 /* Count the result of a job, and show its error. */
 extern void status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResult *result,
                                 StepClock *clock);
+/* Count, show and log the errors in a report with JobResult.absorbed. */
+extern void status_count_absorbed(ConsumerStatus *status, const JobResult *report, StepClock *clock);
 /* The counters, for a caller that changes them. */
 extern ConsumerCounters *status_counters(ConsumerStatus *status);
 

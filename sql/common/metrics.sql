@@ -140,6 +140,7 @@ AS $$
                             ('acemq.consume.answered.total', 'answered'),
                             ('acemq.consume.unanswerable.total', 'unanswerable'),
                             ('acemq.consume.crashes.total', 'crashes'),
+                            ('acemq.consume.absorbed.errors.total', 'absorbed'),
                             ('acemq.messages.retried.total', 'retried'),
                             ('acemq.messages.set.aside.failed', 'set_aside_failed')) AS m (name, key)
     UNION ALL

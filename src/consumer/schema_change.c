@@ -12,6 +12,10 @@
  * at its commit and before it releases its locks.  COMMIT PREPARED runs no
  * callback; a prepared transaction invalidates a view of ours instead, which
  * stands for a change of everything.
+ *
+ * A call's locks say which relations it has used.  Nothing says which functions it
+ * has used: they may be inlined, folded into constants or fired by triggers.  So
+ * a change of any function concerns every call that is running.
  */
 #include "schema_change.h"
 
@@ -21,16 +25,22 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "access/twophase.h"
 #include "access/xact.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
+#include "catalog/pg_cast.h"
 #include "catalog/pg_db_role_setting.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "executor/spi.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
+#include "utils/catcache.h"
 #include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
@@ -62,15 +72,16 @@ static Oid session_role;
 static uint32 changes_read;
 static bool code_changed;  /* since the session began: functions, new tables */
 static bool types_changed; /* anything else that it may have cached */
+static bool has_prepared;  /* a prepared transaction may hold changes */
 
 /* Since the present call began. */
 static struct
 {
-	List *functions_run; /* these lists are of OIDs, in TopMemoryContext */
-	List *changed_functions;
-	List *changed_relations;
+	List *changed_relations; /* these lists are of OIDs, in TopMemoryContext */
+	List *changed_storage;
 	bool consumers_changed;
-	bool unknown_change;
+	bool overflowed;     /* the queue of invalidations */
+	bool unknown_change; /* of something that any call may have used */
 } call;
 
 /* ---- in the session that runs DDL ---- */
@@ -114,23 +125,46 @@ has_shared_row_type(Oid id, bool is_new)
 	return result;
 }
 
-/* The catalog cache does not show a function that the current command has created. */
-static bool
-is_temporary_function(Oid id)
+/*
+ * Note the change of a function.  One with a new name cannot have been called, but
+ * an overload may take over the calls of another.  The catalog cache does not
+ * show what the current command has written.
+ */
+static void
+note_function(Oid id)
 {
 	Relation catalog = table_open(ProcedureRelationId, AccessShareLock);
 	ScanKeyData key;
 	SysScanDesc scan;
 	HeapTuple row;
-	bool result;
+	Form_pg_proc function;
 
 	ScanKeyInit(&key, Anum_pg_proc_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
 	scan = systable_beginscan(catalog, ProcedureOidIndexId, true, SnapshotSelf, 1, &key);
 	row = systable_getnext(scan);
-	result = HeapTupleIsValid(row) && isAnyTempNamespace(((Form_pg_proc) GETSTRUCT(row))->pronamespace);
+	function = HeapTupleIsValid(row) ? (Form_pg_proc) GETSTRUCT(row) : NULL;
+	if (function != NULL && !isAnyTempNamespace(function->pronamespace))
+	{
+		CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, NameGetDatum(&function->proname));
+		bool is_known = namesakes->n_members > 0 || SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(id));
+
+		ReleaseSysCacheList(namesakes);
+		add_pending(MyDatabaseId, is_known ? CHANGE_CODE : CHANGE_NEW_FUNCTION, InvalidOid);
+	}
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
-	return result;
+}
+
+/* Note that a type is altered or dropped.  The row type of a table goes with that table's lock. */
+static void
+note_type(Oid id, bool is_dropped)
+{
+	char kind = get_typtype(id);
+
+	if (!isAnyTempNamespace(GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace, ObjectIdGetDatum(id))))
+		add_pending(MyDatabaseId,
+		            kind == TYPTYPE_DOMAIN || (kind == TYPTYPE_ENUM && !is_dropped) ? CHANGE_UNKNOWN : CHANGE_TYPE,
+		            InvalidOid);
 }
 
 /* Is this a change that a user has asked for, rather than a step of VACUUM FULL or the like? */
@@ -150,15 +184,22 @@ note_ddl(ObjectAccessType access, Oid catalog, Oid id, int column, const void *d
 {
 	bool is_new = access == OAT_POST_CREATE && column == 0;
 
-	if (catalog == ProcedureRelationId && !is_temporary_function(id))
-		add_pending(MyDatabaseId, CHANGE_FUNCTION, id);
+	if (catalog == ProcedureRelationId)
+		note_function(id);
 	else if (catalog == RelationRelationId && has_shared_row_type(id, is_new))
-		add_pending(MyDatabaseId, is_new ? CHANGE_NEW_RELATION : CHANGE_RELATION, id);
-	else if (catalog == TypeRelationId && !is_new &&
-	         !isAnyTempNamespace(GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace, ObjectIdGetDatum(id))))
-		add_pending(MyDatabaseId, CHANGE_TYPE, id);
+		add_pending(MyDatabaseId,
+		            is_new                                          ? CHANGE_NEW_RELATION
+		            : get_rel_relkind(id) == RELKIND_COMPOSITE_TYPE ? CHANGE_UNKNOWN
+		                                                            : CHANGE_RELATION,
+		            id);
+	else if (catalog == TypeRelationId && !is_new)
+		note_type(id, access == OAT_DROP);
+	else if ((catalog == CastRelationId || catalog == OperatorRelationId) && !is_new &&
+	         (catalog == CastRelationId ||
+	          !isAnyTempNamespace(GetSysCacheOid1(OPEROID, Anum_pg_operator_oprnamespace, ObjectIdGetDatum(id)))))
+		add_pending(MyDatabaseId, CHANGE_CODE, InvalidOid);
 	else if (catalog == NamespaceRelationId && access == OAT_POST_ALTER)
-		add_pending(MyDatabaseId, CHANGE_TYPE, InvalidOid);
+		add_pending(MyDatabaseId, CHANGE_UNKNOWN, InvalidOid);
 	else if (catalog == DbRoleSettingRelationId && access == OAT_POST_ALTER)
 		add_pending(id, CHANGE_DEFAULTS, ((const ObjectAccessPostAlter *) detail)->auxiliary_id);
 }
@@ -173,14 +214,23 @@ remember(List **list, Oid id)
 	MemoryContextSwitchTo(caller);
 }
 
+/* Does this give a relation rows that an older snapshot cannot see, in place of those that it can? */
+static bool
+replaces_storage(ObjectAccessType access, Oid catalog, const void *detail)
+{
+	return access == OAT_TRUNCATE ||
+	       (access == OAT_POST_ALTER &&
+	        (catalog == InheritsRelationId || (catalog == RelationRelationId && !is_ddl(access, detail))));
+}
+
 /* The object access hook. */
 static void
 note_access(ObjectAccessType access, Oid catalog, Oid id, int column, void *detail)
 {
 	if (next_hook != NULL)
 		next_hook(access, catalog, id, column, detail);
-	if (access == OAT_FUNCTION_EXECUTE && shared != NULL && id >= FirstNormalObjectId)
-		remember(&call.functions_run, id);
+	if (replaces_storage(access, catalog, detail) && has_shared_row_type(id, false))
+		add_pending(MyDatabaseId, CHANGE_STORAGE, id);
 	else if (is_ddl(access, detail))
 		note_ddl(access, catalog, id, column, detail);
 }
@@ -216,9 +266,15 @@ announce(XactEvent event, void *argument)
 {
 	if (pending == NIL || event == XACT_EVENT_PRE_COMMIT)
 		return;
-	if (event == XACT_EVENT_PRE_PREPARE && OidIsValid(marker_view()))
-		CacheInvalidateRelcacheByRelid(marker_view());
-	for (int i = 0; event == XACT_EVENT_COMMIT && i < acemq_shared->nslots; i++)
+	if (event == XACT_EVENT_PRE_PREPARE)
+	{
+		if (OidIsValid(marker_view()))
+			CacheInvalidateRelcacheByRelid(marker_view());
+		pending = NIL;
+		add_pending(MyDatabaseId, CHANGE_PREPARED, InvalidOid);
+		return;
+	}
+	for (int i = 0; (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE) && i < acemq_shared->nslots; i++)
 		publish(&acemq_shared->slots[i]);
 	pending = NIL;
 }
@@ -245,18 +301,34 @@ schema_change_watch(Oid database, Oid role)
 	changes_read = pg_atomic_read_u32(&shared->nchanges);
 }
 
-/* The relation cache callback. */
+/*
+ * The relation cache callback.  When the queue of invalidations has overflowed, it
+ * gets InvalidOid, which may stand for the marker.
+ */
 static void
 note_invalidation(Datum marker, Oid relation)
 {
 	if (relation == DatumGetObjectId(marker))
 		types_changed = call.unknown_change = true;
+	else if (!OidIsValid(relation))
+		call.overflowed = true;
 }
 
+/* A transaction that is prepared later is in the shared list. */
 void
 schema_change_watch_prepared(void)
 {
 	CacheRegisterRelcacheCallback(note_invalidation, ObjectIdGetDatum(marker_view()));
+	if (max_prepared_xacts == 0)
+		return;
+	PushActiveSnapshot(GetTransactionSnapshot());
+	SPI_connect();
+	SPI_execute(
+	    psprintf("SELECT FROM pg_catalog.pg_prepared_xact() WHERE dbid OPERATOR(pg_catalog.=) '%u'", MyDatabaseId),
+	    true, 1);
+	has_prepared = SPI_processed > 0;
+	SPI_finish();
+	PopActiveSnapshot();
 }
 
 /* Note what one change means for this session and its call. */
@@ -265,9 +337,11 @@ take_change(SchemaChange change)
 {
 	switch (change.kind)
 	{
-		case CHANGE_FUNCTION:
+		case CHANGE_NEW_FUNCTION:
 			code_changed = true;
-			remember(&call.changed_functions, change.object);
+			break;
+		case CHANGE_CODE:
+			code_changed = call.unknown_change = true;
 			break;
 		case CHANGE_NEW_RELATION:
 			code_changed = true;
@@ -277,8 +351,17 @@ take_change(SchemaChange change)
 			types_changed = true;
 			remember(&call.changed_relations, change.object);
 			break;
+		case CHANGE_STORAGE:
+			remember(&call.changed_storage, change.object);
+			break;
 		case CHANGE_TYPE:
 			types_changed = true;
+			break;
+		case CHANGE_UNKNOWN:
+			types_changed = call.unknown_change = true;
+			break;
+		case CHANGE_PREPARED:
+			has_prepared = true;
 			break;
 		case CHANGE_DEFAULTS:
 			types_changed |= !OidIsValid(change.object) || change.object == session_role;
@@ -289,15 +372,13 @@ take_change(SchemaChange change)
 	}
 }
 
-/* Read what has been added to the shared list. */
+/* Take what has been added to the shared list. */
 static void
-read_changes(void)
+read_list(void)
 {
 	SchemaChange changes[SCHEMA_CHANGES_KEPT];
 	uint32 end;
 
-	if (pg_atomic_read_u32(&shared->nchanges) == changes_read)
-		return;
 	LWLockAcquire(&shared->lock, LW_SHARED);
 	end = pg_atomic_read_u32(&shared->nchanges);
 	memcpy(changes, shared->changes, sizeof(changes));
@@ -311,11 +392,27 @@ read_changes(void)
 	changes_read = end;
 }
 
+/* Bring the state of the session and its call up to date. */
+static void
+read_changes(void)
+{
+	if (pg_atomic_read_u32(&shared->nchanges) != changes_read)
+		read_list();
+	if (call.overflowed && has_prepared)
+		types_changed = call.unknown_change = true;
+}
+
 bool
 schema_has_changed(void)
 {
 	read_changes();
 	return types_changed || code_changed;
+}
+
+bool
+schema_may_explain_failure(void)
+{
+	return schema_has_changed() || call.changed_storage != NIL;
 }
 
 bool
@@ -332,15 +429,14 @@ schema_change_begin_call(void)
 	bool changed;
 
 	read_changes();
-	objects_changed = call.unknown_change || call.changed_functions != NIL || call.changed_relations != NIL;
+	objects_changed = call.unknown_change || call.changed_relations != NIL;
 	changed = objects_changed || call.consumers_changed;
 
 	/* A transaction lists its changes just before it sends its invalidations, so those may be yet to come. */
 	if (objects_changed)
 		InvalidateSystemCaches();
 
-	list_free(call.functions_run);
-	list_free(call.changed_functions);
+	list_free(call.changed_storage);
 	list_free(call.changed_relations);
 	memset(&call, 0, sizeof(call));
 	return changed;
@@ -359,6 +455,19 @@ is_locked(Oid relation)
 	return false;
 }
 
+/* Handlers that each truncate the same work table must not repeat each other's calls. */
+static bool
+has_replaced_storage(Oid relation)
+{
+	PendingChange own = {MyDatabaseId, {CHANGE_STORAGE, relation}};
+	ListCell *cell;
+
+	foreach (cell, pending)
+		if (memcmp(lfirst(cell), &own, sizeof(own)) == 0)
+			return true;
+	return false;
+}
+
 bool
 schema_changed_under_call(void)
 {
@@ -366,8 +475,8 @@ schema_changed_under_call(void)
 
 	AcceptInvalidationMessages(); /* waiting for a row lock reads none */
 	read_changes();
-	foreach (cell, call.changed_functions)
-		if (list_member_oid(call.functions_run, lfirst_oid(cell)))
+	foreach (cell, call.changed_storage)
+		if (is_locked(lfirst_oid(cell)) && !has_replaced_storage(lfirst_oid(cell)))
 			return true;
 	foreach (cell, call.changed_relations)
 		if (is_locked(lfirst_oid(cell)))

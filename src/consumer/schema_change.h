@@ -22,6 +22,9 @@ extern void schema_change_watch_prepared(void);
 /* Has DDL been committed since then?  Needs no transaction. */
 extern bool schema_has_changed(void);
 
+/* The same, or has any table been truncated or rewritten during the call?  A failed call has no locks left to tell. */
+extern bool schema_may_explain_failure(void);
+
 /* Is it time to end this session, although no call has failed? */
 extern bool schema_needs_new_session(void);
 
@@ -29,8 +32,8 @@ extern bool schema_needs_new_session(void);
 extern bool schema_change_begin_call(void);
 
 /*
- * At the end of that transaction: has a relation that it has locked, or a
- * function that it has run, been changed by another one since it began?
+ * At the end of that transaction: has another one changed a relation that it has
+ * locked, or anything that is used without a lock, such as a function?
  */
 extern bool schema_changed_under_call(void);
 

@@ -77,6 +77,7 @@ put_consumer(StringInfo json, const ConsumerStats *consumer)
 	put_int(json, "unanswerable", counters->unanswerable);
 	put_int(json, "set_aside_failed", counters->set_aside_failed);
 	put_int(json, "crashes", counters->crashes);
+	put_int(json, "absorbed", counters->absorbed);
 	put_int(json, "batches", counters->batches);
 	put_int(json, "batched", counters->batched);
 	put_histogram(json, counters->buckets);

@@ -55,6 +55,7 @@ typedef struct ConsumerCounters
 	int64 unanswerable;
 	int64 set_aside_failed; /* a retry, dead letter or parked copy could not be written */
 	int64 crashes;          /* handler processes that ended in the middle of a message */
+	int64 absorbed;         /* errors that led to a split or a repeat, and cost no attempt */
 	int64 batches;          /* calls of a handler that takes an array, without those that were split */
 	int64 batched;          /* the messages in them */
 } ConsumerCounters;
@@ -77,10 +78,14 @@ typedef struct ConsumerStats
 
 typedef enum SchemaChangeKind
 {
-	CHANGE_FUNCTION,
+	CHANGE_NEW_FUNCTION,
+	CHANGE_CODE, /* a function, operator or cast */
 	CHANGE_NEW_RELATION,
 	CHANGE_RELATION,
-	CHANGE_TYPE,     /* or the name of a schema */
+	CHANGE_STORAGE,  /* a relation was truncated, rewritten, attached or detached */
+	CHANGE_TYPE,     /* a row type or array type, or a type that was dropped */
+	CHANGE_UNKNOWN,  /* anything else that a call may have used without a lock: a domain, the name of a schema */
+	CHANGE_PREPARED, /* a transaction with changes has been prepared */
 	CHANGE_DEFAULTS, /* ALTER ROLE or ALTER DATABASE ... SET; the object is the role, or InvalidOid for all */
 	CHANGE_CONSUMERS
 } SchemaChangeKind;

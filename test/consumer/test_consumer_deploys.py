@@ -11,11 +11,15 @@ ACCOUNT = """CREATE TABLE account (id int, amount numeric(10, 2)); INSERT INTO a
              GRANT ALL ON account TO PUBLIC;"""
 
 
+def absorbed(db):
+    return db.value("SELECT value FROM acemq.metrics WHERE name = 'acemq.consume.absorbed.errors.total'")
+
+
 def assert_undisturbed(db, count):
-    """All have taken effect at their first attempt and delivery."""
+    """All have taken effect at their first attempt and delivery.  An error on the way has been counted as absorbed."""
     await_until(lambda: db.value("SELECT acked + dead_lettered + rejected FROM acemq.consumers") >= count, WAIT)
     assert [(e["attempt"], e["redelivered"]) for e in effects(db)] == count * [(1, False)]
-    assert await_consumer(db, in_flight=0)["last_error"] is None
+    assert (await_consumer(db, in_flight=0)["last_error"] is not None) == (absorbed(db) > 0)
     assert_clean(db)
 
 
