@@ -15,9 +15,13 @@ class SlowLink:
         self.delay = delay
         self.sockets = processes.new_dir("link", cluster.user, 0o700)
         self._name = f".s.PGSQL.{cluster.port}"
-        self._target = os.path.join(cluster.sockets, self._name)
+        self.lead_to(cluster)
         self._ready = threading.Event()
         self._thread = threading.Thread(target=lambda: asyncio.run(self._serve()), daemon=True)
+
+    def lead_to(self, cluster):
+        """New connections go to this server."""
+        self._target = os.path.join(cluster.sockets, f".s.PGSQL.{cluster.port}")
 
     def __enter__(self):
         self._thread.start()

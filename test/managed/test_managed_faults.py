@@ -13,10 +13,10 @@ import time
 import psycopg2
 import pytest
 
-import processes
 from checks import await_until
 from cluster import fetch
 from managed import OPERATOR, Relay
+from pooler import PgBouncer
 from proxy import Proxy
 from slow_link import SlowLink
 
@@ -37,27 +37,6 @@ WARN = """
         RETURN NULL;
     END $$;
     CREATE TRIGGER warn AFTER UPDATE ON acemq.outbox EXECUTE FUNCTION warn()"""
-
-
-class PgBouncer:
-    def __init__(self, cluster, sockets):
-        self.user = cluster.user
-        self.port = processes.free_ports(1)[0]
-        self.process = None
-        users = cluster.secret_file("users.txt", f'"{OPERATOR}" "secret"\n')
-        self.config = cluster.secret_file("pgbouncer.ini", "\n".join([
-            "[databases]", f"* = host={sockets} port={cluster.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
-            f"listen_port = {self.port}", "unix_socket_dir =", f"auth_file = {users}", "pool_mode = transaction",
-            "server_round_robin = 1", "server_reset_query_always = 1", "server_login_retry = 1\n"]))
-
-    def restart(self):
-        self.close()
-        self.process = processes.spawn(["/usr/sbin/pgbouncer", self.config], self.user, "/", self.config + ".log")
-
-    def close(self):
-        if self.process is not None:
-            self.process.kill()
-            self.process.wait()
 
 
 def write(database, seed, done):
@@ -124,7 +103,7 @@ def test_random_faults(plain, vhost, broker, long_run):
     published = "SELECT count(published_at) FROM acemq.outbox"
     with contextlib.ExitStack() as stack:
         link = stack.enter_context(SlowLink(plain.cluster))
-        pool = stack.enter_context(contextlib.closing(PgBouncer(plain.cluster, link.sockets)))
+        pool = stack.enter_context(contextlib.closing(PgBouncer(plain.cluster, link.sockets, OPERATOR)))
         pool.restart()
         proxy = stack.enter_context(Proxy(broker.port))
         relays = [stack.enter_context(Relay(

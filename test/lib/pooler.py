@@ -1,0 +1,27 @@
+"""PgBouncer in transaction mode, set so that a client can rely on nothing in its session."""
+
+import processes
+
+
+class PgBouncer:
+    def __init__(self, cluster, sockets, role):
+        self.user = cluster.user
+        self.port = processes.free_ports(1)[0]
+        self.process = None
+        users = cluster.secret_file("users.txt", f'"{role}" "secret"\n')
+        self.config = cluster.secret_file("pgbouncer.ini", "\n".join([
+            "[databases]", f"* = host={sockets} port={cluster.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
+            f"listen_port = {self.port}", "unix_socket_dir =", f"auth_file = {users}", "pool_mode = transaction",
+            "server_round_robin = 1", "server_reset_query_always = 1", "server_login_retry = 1\n"]))
+
+    def restart(self):
+        self.close()
+        self.process = processes.spawn(["/usr/sbin/pgbouncer", self.config], self.user, "/", self.config + ".log")
+
+    def close(self):
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+
+    def environment(self):
+        return {"PGHOST": "127.0.0.1", "PGPORT": str(self.port), "PGPASSWORD": "secret"}
