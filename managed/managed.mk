@@ -7,7 +7,7 @@ RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/plain_script.o
 # their references to the server.  An undefined symbol means that reachable code needs more than runtime.c has.
 RELAY_SHARED = $(filter-out src/wire/header_json.o,$(filter \
 	src/amqp/% src/base/% src/config/% src/shared/% src/wire/% bgworker/link/% bgworker/scheduler/% \
-	bgworker/depths/poller.o,$(OBJS)))
+	bgworker/depths/poller.o bgworker/topology/applier.o bgworker/topology/requester.o,$(OBJS)))
 override CFLAGS += -ffunction-sections -fdata-sections
 
 RELAY_BINDIR ?= $(bindir)

@@ -108,6 +108,7 @@ static struct
 	int alone;    /* so many go one at a time, to find the one that ends the connection */
 	int losses;   /* connections lost in a row without a confirm */
 	int pause_ms; /* after the last claim */
+	bool active;
 	bool may_claim;
 	TimestampTz claim_at;  /* not before */
 	TimestampTz report_at; /* not after; 0: nothing to report */
@@ -328,7 +329,7 @@ claim(const char *stalled, const char *bookmark)
 	for (int row = 0; row < count; row++)
 	{
 		if (PQgetisnull(rows, row, COL_ID))
-			declarations_request(false);
+			declarations_note_pending();
 		else
 			add_message(rows, row, TimestampTzPlusMilliseconds(began, options.lease_ms));
 	}
@@ -397,6 +398,7 @@ returned(Message *message, const Outcome *outcome)
 	if (topology_drops_unroutable(message->wire.exchange))
 	{
 		COUNT(relay.dropped);
+		topology_suspect(SYMPTOM_DROPPED);
 		finish(message, PUBLISHED, NULL);
 	}
 	else
@@ -598,6 +600,9 @@ report(void)
 	result = database_call("SELECT acemq._relay_report($1, $2, $3, $4, $5)" NO_FLUSH, 5,
 	                       (const char *[]){options.name, published->data, ids->data, outcomes->data, reasons->data});
 	note_stuck(result == NULL);
+	/* After the report, because the refresh looks for dead letters whose queue was missing. */
+	if (result != NULL && strstr(outcomes->data, "failed") != NULL)
+		topology_suspect(SYMPTOM_FAILED);
 	if (result != NULL)
 		forget_finished();
 	else
@@ -625,7 +630,7 @@ sender_step(bool active, const char *bookmark)
 
 	publisher_poll(options.publisher);
 	(void) take_outcomes();
-	active = active && link_takes_messages(options.link);
+	sender.active = active = active && link_takes_messages(options.link);
 	stalled = break_stalled_lanes();
 	send_round(active);
 	/* Sending reads from the socket too.  No claim before a round has released the lanes that this breaks. */
@@ -644,5 +649,7 @@ sender_step(bool active, const char *bookmark)
 TimestampTz
 sender_next_deadline(void)
 {
-	return earlier_deadline(sender.may_claim ? sender.claim_at : 0, sender.report_at);
+	TimestampTz at = earlier_deadline(sender.may_claim ? sender.claim_at : 0, sender.report_at);
+
+	return earlier_deadline(at, sender.active ? topology_next_deadline() : 0);
 }

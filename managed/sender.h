@@ -25,7 +25,7 @@ extern void sender_init(const SenderOptions *given);
  * `bookmark` is from the last heartbeat, or NULL.  True: call again at once.
  */
 extern bool sender_step(bool active, const char *bookmark);
-/* When it polls or reports next; 0: never. */
+/* When it polls or reports next, or the applier that it may wait for goes on; 0: never. */
 extern TimestampTz sender_next_deadline(void);
 
 /* The rows that are leased and not yet reported: how many, and an array literal of their ids. */

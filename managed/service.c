@@ -111,9 +111,7 @@ obstacle(void)
 
 	if (since == 0 || since > after_ms(-STUCK_MS))
 		return "";
-	if (topology_is_pending() && declarations_problem()[0] != '\0')
-		return psprintf("could not apply declarations: %s", declarations_problem());
-	return failed_at > since ? psprintf("database: %s", database) : "messages wait for declarations to be applied";
+	return failed_at > since ? psprintf("database: %s", database) : topology_obstacle();
 }
 
 /* The other columns of acemq.status, and facts for the doctor. */
@@ -224,8 +222,6 @@ step(void)
 		publisher_hang_up(relay.publisher, NULL);
 	if (active && link_conn(relay.link) == NULL && link_ensure(relay.link, GetCurrentTimestamp()))
 	{
-		/* The broker may be another one, or have lost everything. */
-		declarations_request(true);
 		scheduler_try_now();
 		service.heartbeat_at = GetCurrentTimestamp();
 	}

@@ -25,7 +25,7 @@ import long_list  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
-pytest_plugins = ["repeats", "installs"]
+pytest_plugins = ["repeats", "installs", "either_relay"]
 
 _numbers = itertools.count(1)
 _sessions_servers = []

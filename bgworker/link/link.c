@@ -10,12 +10,17 @@
  * makes the broker suspicious.  A connection that is lost is made anew at once,
  * unless several in a row were of no use.
  *
+ * A broker may limit connections and channels.  Then the links of a process get
+ * them in the order of their roles, so that sending comes first.
+ *
  * May depend on: link_options.h, src/amqp/broker.h, src/config/guc.h, src/shared/shmem.h, src/base/backoff.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "link.h"
 #include "config/link_options.h"
+
+#include <sys/socket.h>
 
 #include "access/xact.h"
 #include "miscadmin.h"
@@ -31,6 +36,8 @@
 #define RETRY_BESIDE_RELAY_TIMES    20
 #define RETRY_BESIDE_RELAY_MAX_MS   INT64CONST(300000)
 #define RETRY_AFTER_REFUSAL_MS      30000
+#define RETRY_AT_LIMIT_MS           1000
+#define RETRY_AT_LIMIT_MAX_MS       5000
 #define RETRY_AFTER_LOSSES_MAX_MS   5000
 #define LOSSES_FOR_NOTHING          3
 #define SLOW_ATTEMPT_MS             1000
@@ -65,9 +72,12 @@ struct Link
 	TimestampTz logged_at;
 	char *configured; /* what the connection depends on, as one string */
 	char problem[ACEMQ_ERROR_TEXT];
+	LinkLimit limit;
+	TimestampTz reserved_until; /* less important links do not connect */
+	bool evicted;               /* its connection is ended, and its owner has yet to notice */
 };
 
-static Link *relay_link = NULL;
+static Link *links[lengthof(roles)];
 
 static void read_endpoints(Link *link);
 static void show_problem(Link *link, AcemqConnectProblem problem, const char *text);
@@ -95,10 +105,15 @@ link_create(MemoryContext parent, AcemqSlot *slot, LinkRole role)
 	link->config_context = AllocSetContextCreate(link->context, "acemq endpoints", ALLOCSET_SMALL_SIZES);
 	link->slot = slot;
 	link->role = role;
-	if (role == LINK_RELAY)
-		relay_link = link;
+	links[role] = link;
 	read_endpoints(link);
 	return link;
+}
+
+Link *
+link_of_relay(void)
+{
+	return links[LINK_RELAY];
 }
 
 static const char *
@@ -238,6 +253,65 @@ link_next_try_at(Link *link)
 	return Max(link->next_try_at, 1);
 }
 
+LinkLimit
+link_limit(Link *link)
+{
+	return link->limit;
+}
+
+/* The owner of the other link finds its connection lost, as after a network failure. */
+void
+link_make_room(Link *link)
+{
+	link->reserved_until = Max(link->next_try_at, GetCurrentTimestamp()) + 2 * RETRY_AT_LIMIT_MS * INT64CONST(1000);
+	for (int role = LINK_DEPTHS; role > (int) link->role; role--)
+	{
+		Link *other = links[role];
+
+		if (other == NULL || other->conn == NULL || other->evicted)
+			continue;
+		ereport(LOG, (errmsg("acemq: %sdisconnecting, because the broker's limit leaves no room for the %s",
+		                     log_prefix(other), roles[link->role].name)));
+		(void) shutdown(broker_socket(other->conn), SHUT_RDWR);
+		other->evicted = true;
+		return;
+	}
+}
+
+/* A limit has the reply code of a refused login, so only the text tells them apart. */
+static LinkLimit
+limit_in(const char *text)
+{
+	if (strstr(text, "connection limit (") != NULL)
+		return LINK_LIMIT_CONNECTIONS;
+	return strstr(text, "number of channels opened for user") != NULL ? LINK_LIMIT_CHANNELS : LINK_LIMIT_NONE;
+}
+
+static void
+react_to_limit(Link *link)
+{
+	if (link->limit != LINK_LIMIT_NONE && link->role != LINK_TOPOLOGY)
+		link_make_room(link);
+}
+
+/* Does a more important link wait for a connection or a channel? */
+static bool
+gives_way(Link *link)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	for (int role = LINK_RELAY; role < (int) link->role; role++)
+	{
+		if (links[role] == NULL || now >= links[role]->reserved_until)
+			continue;
+		link->limit = links[role]->limit;
+		link->next_try_at = links[role]->reserved_until;
+		show_problem_text(link, "the broker's limit of connections or channels is reached");
+		return true;
+	}
+	return false;
+}
+
 bool
 link_ensure(Link *link, TimestampTz now)
 {
@@ -249,7 +323,7 @@ link_ensure(Link *link, TimestampTz now)
 
 	if (link->conn)
 		return true;
-	if (link->nendpoints == 0 || now < link->next_try_at)
+	if (link->nendpoints == 0 || now < link->next_try_at || gives_way(link))
 		return false;
 
 	link_require_no_transaction("connecting to the broker");
@@ -315,7 +389,10 @@ note_failure(Link *link, const BrokerError *error, int64 took_ms)
 	int64 delay_ms;
 
 	link->failures++;
-	if (error->kind != BROKER_UNREACHABLE)
+	link->limit = limit_in(error->text);
+	if (link->limit != LINK_LIMIT_NONE)
+		delay_ms = backoff_delay_ms(Min(link->failures, 10), RETRY_AT_LIMIT_MS, RETRY_AT_LIMIT_MAX_MS);
+	else if (error->kind != BROKER_UNREACHABLE)
 		delay_ms = RETRY_AFTER_REFUSAL_MS;
 	else if (took_ms >= SLOW_ATTEMPT_MS)
 		delay_ms = delay_after_slow_attempt(link, took_ms);
@@ -323,13 +400,15 @@ note_failure(Link *link, const BrokerError *error, int64 took_ms)
 		delay_ms = backoff_jitter_ms(backoff_delay_ms(Min(link->failures, 10), RETRY_FIRST_MS, RETRY_MAX_MS));
 
 	/* The other endpoints of the list get their turn before anybody waits long. */
-	if (link->failures < link->nendpoints)
+	if (link->failures < link->nendpoints && link->limit == LINK_LIMIT_NONE)
 		delay_ms = Min(delay_ms, RETRY_FIRST_MS);
 	link->next_try_at = now + delay_ms * 1000;
+	react_to_limit(link);
 
 	/* Text first: whoever sees the counter grow shows it. */
 	show_problem(link, connect_problem(error), error->text);
-	if (error->kind == BROKER_LOGIN_REFUSED && link->failures >= link->nendpoints && link->role == LINK_RELAY)
+	if (error->kind == BROKER_LOGIN_REFUSED && link->failures >= link->nendpoints && link->role == LINK_RELAY &&
+	    link->limit == LINK_LIMIT_NONE)
 		pg_atomic_fetch_add_u64(&link->slot->relay.login_refused, 1);
 	ConditionVariableBroadcast(&link->slot->progress);
 	if (link->logged_at == 0 || now - link->logged_at >= LOG_AGAIN_MS * INT64CONST(1000))
@@ -367,7 +446,9 @@ note_connected(Link *link, const BrokerEndpoint *endpoint)
 bool
 link_follow_relay(Link *link)
 {
-	if (relay_link->conn == NULL || relay_link->tried_at <= link->tried_at ||
+	const Link *relay_link = links[LINK_RELAY];
+
+	if (relay_link == NULL || relay_link->conn == NULL || relay_link->tried_at <= link->tried_at ||
 	    relay_link->next_endpoint == link->next_endpoint || relay_link->nendpoints != link->nendpoints)
 		return false;
 	link->next_endpoint = relay_link->next_endpoint;
@@ -385,10 +466,13 @@ link_drop(Link *link, const char *reason, bool politely)
 		ereport(LOG, (errmsg("acemq: %sconnection to the broker given up: %s", log_prefix(link), reason)));
 		show_problem_text(link, reason);
 	}
+	link->limit = limit_in(broker_lost_reason(link->conn));
 	broker_disconnect(link->conn, politely);
 	link->conn = NULL;
+	link->evicted = false;
 	link->next_try_at = 0;
 	link->failures = 0;
+	react_to_limit(link);
 }
 
 bool

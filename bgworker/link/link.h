@@ -26,17 +26,30 @@ extern void link_kick(void);
 
 typedef struct Link Link;
 
-/* Whose connection it is: its name at the broker, and where its troubles are shown. */
+/* Whose connection it is: its name at the broker, and where its troubles are shown.  The most important comes first. */
 typedef enum LinkRole
 {
 	LINK_RELAY,     /* broker, last_error, reconnects of acemq.status */
-	LINK_SCHEDULER, /* scheduler_problem */
-	LINK_RECEIVER,  /* link_problem() only */
 	LINK_TOPOLOGY,  /* link_problem() only */
+	LINK_RECEIVER,  /* link_problem() only */
+	LINK_SCHEDULER, /* scheduler_problem */
 	LINK_DEPTHS     /* link_problem() only */
 } LinkRole;
 
 extern Link *link_create(MemoryContext parent, AcemqSlot *slot, LinkRole role);
+extern Link *link_of_relay(void);
+
+typedef enum LinkLimit
+{
+	LINK_LIMIT_NONE,
+	LINK_LIMIT_CONNECTIONS,
+	LINK_LIMIT_CHANNELS
+} LinkLimit;
+
+/* Which limit of the broker refused or ended the last connection. */
+extern LinkLimit link_limit(Link *link);
+/* End a less important connection of this process.  At a limit, every link but the topology's does so by itself. */
+extern void link_make_room(Link *link);
 
 /* Is there anything to connect to? */
 extern bool link_has_endpoint(Link *link);

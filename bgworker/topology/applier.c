@@ -1,41 +1,60 @@
 /*
  * applier.c
- *		The worker's step that applies the rows of acemq.declaration to the broker.
+ *		Apply the rows of acemq.declaration to the broker, in the worker and in acemq-relay.
  *
- * A pass loads the pending and refused declarations, sends them one at a time
- * and records the answers.  The relay waits while a pass has pending ones.  The
- * applier has a connection of its own, because the broker answers some bad
- * declarations by closing it, and keeps it only while there is work.
+ * A pass loads requests, sends them one at a time and records the answers.  The
+ * database decides what is sent and in which order: see sql/common/applier.sql.
+ * There are at most two passes:
  *
- * AMQP tells nobody when a binding, an exchange or an unconsumed queue is deleted.
- * So a pass that sends every declaration, a refresh, follows each symptom of that,
- * and also runs once a minute.
+ * The urgent one has the new and changed declarations, or all of them after the
+ * relay has connected, because the broker may have lost everything.  Messages
+ * wait for it.
+ *
+ * The background pass repeats declarations, and goes on only while there is no
+ * urgent one.  It retries those that were refused.  And since AMQP tells nobody
+ * when a binding, an exchange or an unconsumed queue is deleted, it sends all of
+ * them, a refresh, after each symptom of that and once a minute.
  */
 #include "applier.h"
-#include "declaration_store.h"
+#include "requester.h"
 
 #include "base/backoff.h"
-#include "db/our_table.h"
+#include "config/guc.h"
 #include "link/publisher.h"
-#include "process/db.h"
 #include "process/fence.h"
-#include "topology/declaration.h"
 
-#include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-#define CHANNEL BROKER_CHANNEL_MAIN
-
 /* A migration's next statement can use the same connection. */
 #define LINGER_MS 500
-/* After a transaction was skipped for a lock. */
-#define LOCKED_RETRY_MS 50
-#define RETRY_FIRST_MS  1000
-#define RETRY_MAX_MS    60000
-#define REFRESH_MS      60000
+/* While the store is busy.  The background pass backs off. */
+#define BUSY_FIRST_MS  50
+#define BUSY_MAX_MS    5000
+#define RETRY_FIRST_MS 1000
+#define RETRY_MAX_MS   60000
+#define REFRESH_MS     60000
 /* A request that stays unanswered so often counts as refused, or it would hold the relay for ever. */
 #define MAX_LOSSES 2
+/* The urgent pass waits so long for the answer to a background request. */
+#define PREEMPT_MS 250
+/* The database relies on these two ages: see acemq._held_unbinds() and acemq._record_answers(). */
+#define UNBIND_MAX_AGE_MS 15000
+#define PASS_MAX_AGE_MS   (30 * 60 * 1000)
+/* A refresh of so few requests is over in a moment. */
+#define SHORT_REFRESH 100
+
+typedef struct Pass
+{
+	TopologyRequests requests; /* without a context, the pass is not under way */
+	DeclarationScope scope;
+	bool holds_messages;
+	TimestampTz began_at;
+	int next;   /* index of the request to send */
+	int losses; /* of that request */
+	int busy;   /* calls of the store in a row that have to be repeated */
+	TimestampTz busy_until;
+} Pass;
 
 /* Each symptom backs off by itself, so that one which is normal here does not delay the others. */
 typedef struct Suspicion
@@ -50,48 +69,56 @@ static struct
 	Link *link;
 	MemoryContext context;
 
-	Oid table;
-	bool changed;    /* the table may differ from what was loaded */
-	uint64 connects; /* of the relay, at the last load */
-	uint64 ticket;   /* topology_requested at the last load */
+	bool changed;         /* declarations may be pending that the urgent pass does not have */
+	bool unknown_broker;  /* the next urgent pass has all declarations */
+	bool refresh_awaited; /* by messages, if it is short */
+	bool damaged;         /* the store has said so */
+	uint64 connects;      /* of the relay */
+	uint64 ticket;        /* topology_requested when the last refresh began */
 
-	TopologyPass pass; /* its requests are NIL once they are recorded */
-	int next;          /* index of the request to send */
-	int losses;        /* connections lost during that request */
+	Pass urgent;
+	Pass background;
+	Pass *asking; /* whose request was polled last */
 	int refused_passes;
 	uint64 generation;
-
 	Suspicion suspicions[TOPOLOGY_SYMPTOMS];
-	bool hold_relay; /* during the next pass */
 
 	/* 0: not set */
 	TimestampTz refresh_at;
 	TimestampTz retry_at;
-	TimestampTz locked_until;
 	TimestampTz close_at;
 } applier;
 
 static TimestampTz
-after_ms(int64 ms)
+ms_from_now(int64 ms)
 {
 	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
 }
 
-/* True once, when the timer has expired. */
 static bool
-expired(TimestampTz *timer)
+is_due(TimestampTz timer)
 {
-	if (*timer == 0 || GetCurrentTimestamp() < *timer)
-		return false;
-	*timer = 0;
-	return true;
+	return timer != 0 && GetCurrentTimestamp() >= timer;
 }
 
-static void
-table_invalidated(Datum arg, Oid relation)
+static bool
+is_under_way(const Pass *pass)
 {
-	if (relation == applier.table || !OidIsValid(relation))
-		applier.changed = true;
+	return pass->requests.context != NULL;
+}
+
+static Pass *
+current_pass(void)
+{
+	return is_under_way(&applier.urgent) ? &applier.urgent : &applier.background;
+}
+
+/* ---- what asks for a pass ---- */
+
+static void
+note_change(void)
+{
+	applier.changed = true;
 }
 
 void
@@ -99,12 +126,11 @@ topology_init(MemoryContext parent, AcemqSlot *slot)
 {
 	applier.slot = slot;
 	applier.context = parent;
-	applier.link = link_create(parent, slot, LINK_TOPOLOGY);
-	applier.connects = PG_UINT64_MAX;
-	CacheRegisterRelcacheCallback(table_invalidated, (Datum) 0);
+	applier.link = requester_init(parent, slot);
+	applier.unknown_broker = true;
+	declarations_init(note_change);
 }
 
-/* The broker may then be another one, or have lost everything. */
 static bool
 relay_reconnected(void)
 {
@@ -117,7 +143,7 @@ topology_suspect(TopologySymptom symptom)
 	Suspicion *suspicion = &applier.suspicions[symptom];
 	TimestampTz now = GetCurrentTimestamp();
 
-	if (TimestampDifferenceExceeds(suspicion->due_at, now, REFRESH_MS))
+	if (now >= TimestampTzPlusMilliseconds(suspicion->due_at, REFRESH_MS))
 		*suspicion = (Suspicion){now};
 	else if (now >= suspicion->due_at)
 	{
@@ -128,36 +154,47 @@ topology_suspect(TopologySymptom symptom)
 	applier.refresh_at = earlier_deadline(applier.refresh_at, suspicion->due_at);
 }
 
-static bool
-refresh_is_due(void)
-{
-	return applier.refresh_at != 0 && GetCurrentTimestamp() >= applier.refresh_at;
-}
-
-/* The messages of a migration that is run again wait for its declarations, as they did the first time. */
+/* A migration that is run again may be meant to restore the queue for its own messages. */
 static void
 notice_repeats(void)
 {
-	if (pg_atomic_exchange_u32(&applier.slot->topology_repeated, 0) == 0)
-		return;
-	topology_suspect(SYMPTOM_REPEATED);
-	if (refresh_is_due())
-		applier.changed = applier.hold_relay = true;
+	uint32 repeated = pg_atomic_exchange_u32(&applier.slot->topology_repeated, 0);
+
+	if (repeated != 0)
+		topology_suspect(SYMPTOM_REPEATED);
+	if ((repeated & ACEMQ_REPEATED_WITH_MESSAGES) && is_due(applier.refresh_at) && !is_under_way(&applier.background))
+		applier.refresh_awaited = true;
 }
+
+/* ---- what the relay asks ---- */
 
 bool
 topology_is_pending(void)
 {
-	return applier.changed || applier.pass.has_pending || relay_reconnected();
+	return applier.changed || applier.unknown_broker || applier.refresh_awaited || current_pass()->holds_messages ||
+	       relay_reconnected();
 }
 
 bool
 topology_is_applied(void)
 {
 	notice_repeats();
-	if (!topology_is_pending() && declaration_is_changing(applier.table) && declarations_any_pending())
-		applier.changed = true;
+	if (!topology_is_pending())
+		declarations_check();
 	return !topology_is_pending();
+}
+
+char *
+topology_obstacle(void)
+{
+	const Pass *pass = current_pass();
+
+	if (pass->next == pass->requests.count)
+		return pstrdup("messages wait for declarations, whose tables cannot be read or written");
+	if (requester_sent_at() == 0 && link_problem(applier.link)[0] != '\0')
+		return psprintf("could not apply declarations: %s", link_problem(applier.link));
+	return psprintf("messages wait for declarations: request %d of %d is about \"%s\"", pass->next + 1,
+	                pass->requests.count, pass->requests.items[pass->next].name);
 }
 
 uint64
@@ -166,194 +203,217 @@ topology_generation(void)
 	return applier.generation;
 }
 
-bool
-topology_drops_unroutable(const char *exchange)
-{
-	ListCell *cell;
+/* ---- beginning and ending a pass ---- */
 
-	foreach (cell, applier.pass.dropping)
-		if (strcmp(lfirst(cell), exchange) == 0)
-			return true;
-	return false;
+static void
+discard_pass(Pass *pass)
+{
+	if (applier.asking == pass)
+		requester_give_up();
+	if (is_under_way(pass))
+		MemoryContextDelete(pass->requests.context);
+	*pass = (Pass){.busy = pass->busy, .busy_until = pass->busy_until};
 }
 
-/* Run a transaction.  A damaged table is reported and does not hold the relay. */
-static DbResult
-run_transaction(void (*work)(void *pass), TopologyPass *pass)
+/* Discard both passes, so that they begin again with what the database says then. */
+static void
+restart_passes(void)
 {
-	DbResult result = db_run(work, pass, "acemq: declarations");
+	applier.changed |= is_under_way(&applier.urgent);
+	applier.unknown_broker |= applier.urgent.scope == SCOPE_ALL;
+	if (is_under_way(&applier.background))
+		applier.refresh_at = GetCurrentTimestamp();
+	discard_pass(&applier.urgent);
+	discard_pass(&applier.background);
+}
 
-	if (result == DB_FAILED)
+/* False: the call has to be repeated.  Damaged tables do not hold the relay. */
+static bool
+take_result(Pass *pass, DeclarationsResult result)
+{
+	if (result == DECLARATIONS_BUSY)
 	{
-		ereport(WARNING, (errmsg("acemq: could not apply declarations: %s", db_failure()),
-		                  errhint("Undo changes to the tables acemq.declaration and acemq.declaration_result.")));
-		applier.retry_at = after_ms(RETRY_MAX_MS);
-		applier.table = InvalidOid;
+		pass->busy = pass == &applier.urgent ? 1 : Min(pass->busy + 1, 30);
+		pass->busy_until = ms_from_now(backoff_delay_ms(pass->busy, BUSY_FIRST_MS, BUSY_MAX_MS));
+		return false;
 	}
-	else if (result != DB_DONE)
-		applier.locked_until = after_ms(LOCKED_RETRY_MS);
-	return result;
+	pass->busy = 0;
+	applier.damaged = result == DECLARATIONS_DAMAGED;
+	return true;
 }
 
-static void
-load_work(void *pass)
+/* False: the store is busy. */
+static bool
+begin_pass(Pass *pass, DeclarationScope scope)
 {
-	applier.table = our_table_id("declaration");
-	declarations_load(pass, relay_reconnected());
-	/* A pause may have been committed with them, after the relay's last transaction. */
-	if (fence_may_run() && ((TopologyPass *) pass)->requests != NIL)
-		fence_read();
-}
-
-static void
-record_work(void *pass)
-{
-	declarations_record(pass);
-}
-
-/* Replace the pass by what the table says now. */
-static void
-begin_pass(void)
-{
-	TopologyPass pass = {AllocSetContextCreate(applier.context, "acemq topology", ALLOCSET_SMALL_SIZES)};
 	uint64 ticket = pg_atomic_read_u64(&applier.slot->topology_requested);
+	DeclarationsResult result;
 
-	pass.refresh =
-	    refresh_is_due() || ticket != applier.ticket || (applier.pass.refresh && applier.pass.requests != NIL);
+	pass->requests.context = AllocSetContextCreate(applier.context, "acemq topology", ALLOCSET_SMALL_SIZES);
+	pass->scope = scope;
+	pass->began_at = GetCurrentTimestamp();
+	result = declarations_load(&pass->requests, scope);
+	if (result != DECLARATIONS_DONE)
+		discard_pass(pass);
+	if (!take_result(pass, result))
+		return false;
+	if (scope != SCOPE_PENDING)
+		applier.retry_at = 0;
+	if (scope == SCOPE_ALL)
+	{
+		applier.refresh_at = 0;
+		applier.ticket = ticket;
+	}
+	applier.refresh_at = earlier_deadline(applier.refresh_at, ms_from_now(REFRESH_MS));
+	if (pass->requests.count == 0)
+		discard_pass(pass);
+	return true;
+}
+
+static bool
+is_binding(const TopologyRequest *request)
+{
+	return strcmp(request->method, "bind") == 0 || strcmp(request->method, "unbind") == 0;
+}
+
+/* The background pass is older, and must not undo a bind or an unbind of the urgent one. */
+static void
+supersede(const TopologyRequest *newer)
+{
+	for (int i = applier.background.next; i < applier.background.requests.count; i++)
+	{
+		TopologyRequest *older = &applier.background.requests.items[i];
+
+		if (strcmp(older->name, newer->name) == 0 && is_binding(older) && strcmp(older->method, newer->method) != 0 &&
+		    strcmp(older->source, newer->source) == 0 && strcmp(older->routing_key, newer->routing_key) == 0)
+			older->answer = "";
+	}
+}
+
+static void
+begin_urgent_pass(void)
+{
+	Pass *pass = &applier.urgent;
+
 	/* Before the snapshot: a later commit sets it again. */
 	applier.changed = false;
-	if (run_transaction(load_work, &pass) != DB_DONE)
-		pass = (TopologyPass){pass.context, pass.refresh};
-	if (applier.locked_until != 0)
+	if (!begin_pass(pass, applier.unknown_broker ? SCOPE_ALL : SCOPE_PENDING))
 	{
 		applier.changed = true;
-		MemoryContextDelete(pass.context);
 		return;
 	}
-	if (applier.pass.context != NULL)
-		MemoryContextDelete(applier.pass.context);
-	if (pass.has_pending)
-		applier.refused_passes = 0;
-	if (ticket != applier.ticket || relay_reconnected())
+	applier.unknown_broker = false;
+	if (!is_under_way(pass))
+		return;
+	pass->holds_messages = true;
+	applier.refused_passes = 0;
+	link_try_now(applier.link);
+	for (int i = 0; i < pass->requests.count; i++)
+		if (is_binding(&pass->requests.items[i]))
+			supersede(&pass->requests.items[i]);
+}
+
+static void
+begin_background_pass(void)
+{
+	Pass *pass = &applier.background;
+	bool requested = applier.ticket != pg_atomic_read_u64(&applier.slot->topology_requested);
+
+	if (requested)
 		link_try_now(applier.link);
-	if (pass.refresh)
-		applier.refresh_at = 0;
-	pass.has_pending |= applier.hold_relay && pass.requests != NIL;
-	applier.hold_relay = false;
-	applier.pass = pass;
-	applier.next = applier.losses = 0;
-	applier.ticket = ticket;
-	applier.connects = pg_atomic_read_u64(&applier.slot->relay.reconnects);
+	if (requested || is_due(applier.refresh_at))
+		(void) begin_pass(pass, SCOPE_ALL);
+	else if (is_due(applier.retry_at))
+		(void) begin_pass(pass, SCOPE_REFUSED);
+	pass->holds_messages = applier.refresh_awaited && is_under_way(pass) && pass->requests.count <= SHORT_REFRESH;
+	applier.refresh_awaited = false;
 }
 
 /* Record the answers, and plan another pass if something was refused. */
 static void
-finish_pass(void)
+finish_pass(Pass *pass)
 {
-	bool refused = false;
+	const char *refusal = NULL;
 	bool applied = false;
-	ListCell *cell;
 
-	(void) run_transaction(record_work, &applier.pass);
-	if (applier.locked_until != 0)
+	if (!take_result(pass, declarations_record(&pass->requests)))
 		return;
-	foreach (cell, applier.pass.requests)
+	for (int i = pass->requests.count - 1; i >= 0; i--)
 	{
-		const TopologyRequest *request = lfirst(cell);
+		const char *answer = pass->requests.items[i].answer;
 
-		refused |= request->error != NULL && request->revision != NULL;
-		applied |= request->error == NULL && !request->was_applied;
+		applied |= answer != NULL && answer[0] == '\0';
+		if (answer != NULL && answer[0] != '\0')
+			refusal = answer;
 	}
-	if (refused)
-		applier.retry_at = after_ms(backoff_delay_ms(++applier.refused_passes, RETRY_FIRST_MS, RETRY_MAX_MS));
-	applier.refresh_at = earlier_deadline(applier.refresh_at, after_ms(REFRESH_MS));
-	applier.generation += applied;
-	applier.pass.requests = NIL;
-	applier.pass.has_pending = false;
-	applier.close_at = after_ms(LINGER_MS);
+	if (refusal != NULL && applier.refused_passes++ == 0)
+		ereport(LOG, (errmsg("acemq: the broker refused a declaration: %s", refusal), errhint("See acemq.topology.")));
+	if (refusal != NULL)
+		applier.retry_at = ms_from_now(backoff_delay_ms(applier.refused_passes, RETRY_FIRST_MS, RETRY_MAX_MS));
+	else if (pass->scope != SCOPE_PENDING && applier.retry_at == 0)
+		applier.refused_passes = 0;
+	applier.generation += applied && (pass->holds_messages || pass->scope == SCOPE_REFUSED);
+	applier.close_at = ms_from_now(LINGER_MS);
+	discard_pass(pass);
 }
 
-/* While the relay cannot connect, a second attempt would only block the worker. */
+/* ---- the step ---- */
+
+/* While the relay cannot connect, a second attempt would only block the process. */
 static bool
-may_connect(void)
+may_send(void)
 {
-	uint32 state = pg_atomic_read_u32(&applier.slot->state);
-
-	return fence_may_run() &&
-	       (state == ACEMQ_STATE_RELAYING || state == ACEMQ_STATE_IDLE || state == ACEMQ_STATE_BLOCKED);
+	return acemq_relay && fence_state() == FENCE_OPEN && link_conn(link_of_relay()) != NULL;
 }
 
-/* Connect if it is time to.  A failure holds the relay, so acemq.status shows it. */
+/* Is the next request answered already, or an unbind that has waited for too long?  That one is loaded again. */
 static bool
-ensure_connection(void)
+is_to_be_skipped(const Pass *pass, const TopologyRequest *request)
 {
-	TimestampTz tried_at = link_tried_at(applier.link);
-	char problem[ACEMQ_ERROR_TEXT];
-
-	if (link_conn(applier.link) != NULL || (may_connect() && link_ensure(applier.link, GetCurrentTimestamp())))
-		return true;
-	if (link_tried_at(applier.link) != tried_at)
-	{
-		snprintf(problem, sizeof(problem), "could not apply declarations: %s", link_problem(applier.link));
-		acemq_slot_set_connection_error(applier.slot, problem);
-	}
-	return false;
+	return requester_sent_at() == 0 && (request->answer != NULL || (strcmp(request->method, "unbind") == 0 &&
+	                                                                pass->began_at < ms_from_now(-UNBIND_MAX_AGE_MS)));
 }
 
-/* Send the request, or look for its answer if it was sent. */
-static BrokerRequest
-poll_request(BrokerConn *conn, const TopologyRequest *request, BrokerDenial *denial)
-{
-	BrokerBinding binding = {request->queue, request->exchange, request->routing_key, &request->arguments,
-	                         request->to_exchange};
-
-	if (broker_request_deadline(conn) == 0 && !broker_channel_is_open(conn, CHANNEL) &&
-	    !broker_open_channel(conn, CHANNEL))
-		return BROKER_REQUEST_LOST;
-	switch (request->method)
-	{
-		case TOPOLOGY_EXCHANGE:
-			return broker_declare_exchange_with(conn, CHANNEL, request->exchange, request->exchange_type,
-			                                    &request->arguments, denial);
-		case TOPOLOGY_QUEUE:
-			return broker_ensure_queue(conn, CHANNEL, request->queue, &request->arguments, denial);
-		case TOPOLOGY_BIND:
-			return broker_bind(conn, CHANNEL, &binding, denial);
-		case TOPOLOGY_UNBIND:
-			break;
-	}
-	return broker_unbind(conn, CHANNEL, &binding, denial);
-}
-
-/* Note the answer to the current request and go on to the next. */
-static void
-answered(TopologyRequest *request, const char *error)
-{
-	if (error != NULL)
-		request->error = MemoryContextStrdup(applier.pass.context, error);
-	applier.next++;
-	applier.losses = 0;
-}
-
-/* Advance the current request.  False: it waits for the broker. */
+/* Advance the pass's current request.  False: it waits for the broker. */
 static bool
-apply_next(void)
+apply_next(Pass *pass)
 {
-	TopologyRequest *request = list_nth(applier.pass.requests, applier.next);
-	BrokerConn *conn = link_conn(applier.link);
-	BrokerDenial denial;
-	BrokerRequest result = poll_request(conn, request, &denial);
+	TopologyRequest *request = &pass->requests.items[pass->next];
+	const char *reason = NULL;
+	RequestState state = REQUEST_UNSAFE;
 
-	if (result == BROKER_PENDING || result == BROKER_REQUEST_BLOCKED)
+	applier.asking = pass;
+	if (!is_to_be_skipped(pass, request))
+		state = requester_poll(request, pass->holds_messages, &reason);
+	if (state == REQUEST_WAITS)
 		return false;
-	if (result != BROKER_REQUEST_LOST)
+	if (state == REQUEST_LOST && ++pass->losses < MAX_LOSSES)
+		return true;
+	if (state != REQUEST_UNSAFE)
+		request->answer = state == REQUEST_DONE ? "" : MemoryContextStrdup(pass->requests.context, reason);
+	pass->next++;
+	pass->losses = 0;
+	return true;
+}
+
+/* False: it waits. */
+static bool
+advance(Pass *pass)
+{
+	if (pass->next == pass->requests.count)
 	{
-		answered(request, result == BROKER_DENIED ? denial.text : NULL);
+		if (GetCurrentTimestamp() < pass->busy_until)
+			return false;
+		finish_pass(pass);
 		return true;
 	}
-	if (broker_blames_us(broker_lost_code(conn)) || ++applier.losses >= MAX_LOSSES)
-		answered(request, broker_lost_reason(conn));
-	link_drop(applier.link, NULL, false);
+	if (!may_send())
+		return false;
+	if (requester_sent_at() == 0 || applier.asking == pass)
+		return apply_next(pass);
+	if (requester_sent_at() > ms_from_now(-PREEMPT_MS))
+		return apply_next(&applier.background);
+	requester_give_up();
 	return true;
 }
 
@@ -362,8 +422,6 @@ static void
 maintain_connection(void)
 {
 	BrokerConn *conn = link_conn(applier.link);
-	bool lingers = applier.close_at != 0 && !expired(&applier.close_at);
-	bool unused = applier.next >= list_length(applier.pass.requests);
 	BrokerEvent event;
 
 	if (conn == NULL)
@@ -371,58 +429,59 @@ maintain_connection(void)
 	link_pump(applier.link);
 	while (broker_next_event(conn, &event))
 		continue;
-	if (!fence_may_run() || relay_reconnected() || (unused && (!lingers || broker_is_lost(conn))))
-		link_drop(applier.link, NULL, true);
+	if (!may_send() ||
+	    (!is_under_way(current_pass()) && (GetCurrentTimestamp() >= applier.close_at || broker_is_lost(conn))))
+		link_drop(applier.link, NULL, requester_sent_at() == 0);
+}
+
+/* If our own request has ended the relay's connection, starting again would end the next one too. */
+static void
+notice_reconnect(void)
+{
+	if (!relay_reconnected())
+		return;
+	applier.connects = pg_atomic_read_u64(&applier.slot->relay.reconnects);
+	if (requester_lost_borrowed())
+		return;
+	topology_shutdown();
+	applier.unknown_broker = true;
 }
 
 /* Let the callers of topology_wait() go on. */
 static void
 release_waiters(void)
 {
-	if (!fence_may_run() || !OidIsValid(applier.table) ||
-	    pg_atomic_read_u64(&applier.slot->topology_served) == applier.ticket)
+	if (!may_send() || applier.damaged || pg_atomic_read_u64(&applier.slot->topology_served) == applier.ticket)
 		return;
 	pg_atomic_write_u64(&applier.slot->topology_served, applier.ticket);
 	ConditionVariableBroadcast(&applier.slot->progress);
 }
 
-/* A pass that is under way runs to its end first, so that constant changes cannot starve it. */
 static bool
-needs_new_pass(void)
+wants_urgent_pass(void)
 {
-	if (applier.pass.requests != NIL && link_conn(applier.link) != NULL)
-		return false;
-	return applier.changed || relay_reconnected() ||
-	       applier.ticket != pg_atomic_read_u64(&applier.slot->topology_requested) ||
-	       (applier.pass.requests == NIL && (expired(&applier.retry_at) || refresh_is_due()));
+	return !is_under_way(&applier.urgent) && (applier.changed || applier.unknown_broker);
 }
 
 bool
 topology_step(void)
 {
-	bool progress = false;
+	bool was_pending = topology_is_pending();
+	bool progress;
 
-	maintain_connection();
+	notice_reconnect();
 	notice_repeats();
-	if (applier.locked_until != 0 && !expired(&applier.locked_until))
-		return false;
-	if (needs_new_pass())
-	{
-		begin_pass();
-		progress = true;
-	}
-	if (applier.locked_until != 0)
-		return false;
-	if (applier.next < list_length(applier.pass.requests) && fence_may_run() && ensure_connection())
-		progress |= apply_next();
-	if (applier.pass.requests != NIL && applier.next == list_length(applier.pass.requests))
-	{
-		finish_pass();
-		progress = true;
-	}
-	if (applier.pass.requests == NIL)
+	maintain_connection();
+	if (is_under_way(current_pass()) && current_pass()->began_at < ms_from_now(-PASS_MAX_AGE_MS))
+		restart_passes();
+	if (wants_urgent_pass() && GetCurrentTimestamp() >= applier.urgent.busy_until)
+		begin_urgent_pass();
+	if (!is_under_way(current_pass()) && !wants_urgent_pass() && GetCurrentTimestamp() >= applier.background.busy_until)
+		begin_background_pass();
+	progress = is_under_way(current_pass()) && advance(current_pass());
+	if (!is_under_way(current_pass()) && !topology_is_pending())
 		release_waiters();
-	return progress;
+	return progress || was_pending != topology_is_pending();
 }
 
 pgsocket
@@ -434,31 +493,33 @@ topology_socket(void)
 TimestampTz
 topology_next_deadline(void)
 {
-	bool connected = link_conn(applier.link) != NULL;
+	const Pass *pass = current_pass();
+	TimestampTz at = earlier_deadline(applier.retry_at, applier.refresh_at);
 
-	if (applier.locked_until != 0)
-		return applier.locked_until;
-	/* A later step's transaction may have received the invalidation. */
-	if (applier.changed && applier.pass.requests == NIL)
-		return GetCurrentTimestamp();
-	if (applier.pass.requests == NIL)
-		return earlier_deadline(connected ? applier.close_at : applier.retry_at, applier.refresh_at);
-	/* Often enough for heartbeats and for the request's timeout. */
-	if (connected)
-		return after_ms(LINGER_MS);
-	return may_connect() ? link_next_try_at(applier.link) : 0;
+	/* A later step's transaction may have noticed a change. */
+	if (wants_urgent_pass())
+		return Max(applier.urgent.busy_until, 1);
+	if (is_under_way(pass) && pass->next == pass->requests.count)
+		return Max(pass->busy_until, 1);
+	/* Often enough for heartbeats, timeouts and attempts to connect. */
+	if (is_under_way(pass))
+		return may_send() ? ms_from_now(PREEMPT_MS) : 0;
+	if (applier.ticket != pg_atomic_read_u64(&applier.slot->topology_requested))
+		at = 1;
+	return earlier_deadline(at != 0 ? Max(at, pass->busy_until) : 0, link_conn(applier.link) ? applier.close_at : 0);
 }
 
 void
 topology_config_changed(void)
 {
 	if (link_settings_changed(applier.link))
-		link_drop(applier.link, NULL, true);
+		topology_shutdown();
 	link_reread_settings(applier.link);
 }
 
 void
 topology_shutdown(void)
 {
+	restart_passes();
 	link_drop(applier.link, NULL, true);
 }

@@ -1,16 +1,18 @@
 /*
  * applier.h
- *		The worker's step that applies the rows of acemq.declaration to the broker.
+ *		Apply the rows of acemq.declaration to the broker, in the worker and in acemq-relay.
  */
 #ifndef ACEMQ_TOPOLOGY_APPLIER_H
 #define ACEMQ_TOPOLOGY_APPLIER_H
 
+#include "declaration_store.h"
 #include "shared/shmem.h"
 
 extern void topology_init(MemoryContext parent, AcemqSlot *slot);
-/* A bounded amount of work, after the relay's step.  True: run the worker's loop again at once. */
+/* A bounded amount of work, after the relay's step.  True: run the loop again at once. */
 extern bool topology_step(void);
 extern void topology_config_changed(void);
+/* Disconnect.  A later step takes up what was left. */
 extern void topology_shutdown(void);
 
 /* What to wait for: PGINVALID_SOCKET for no socket, 0 for no deadline. */
@@ -22,8 +24,10 @@ extern TimestampTz topology_next_deadline(void);
  * can see applied or refused?  Runs no query unless somebody is declaring.
  */
 extern bool topology_is_applied(void);
-/* True from a false topology_is_applied(), or a connect of the relay, until the applier is done.  No I/O. */
+/* Do messages have to wait?  True from a change, or a connect of the relay, until the applier is done.  No I/O. */
 extern bool topology_is_pending(void);
+/* What they wait for, palloc'd. */
+extern char *topology_obstacle(void);
 /* Grows whenever declarations were applied. */
 extern uint64 topology_generation(void);
 
@@ -39,8 +43,5 @@ typedef enum TopologySymptom
 
 /* Have everything declared again: at once, but less and less often while the symptom recurs.  No I/O. */
 extern void topology_suspect(TopologySymptom symptom);
-
-/* Was this exchange (UTF-8) declared with unroutable => 'drop'?  No I/O. */
-extern bool topology_drops_unroutable(const char *exchange);
 
 #endif /* ACEMQ_TOPOLOGY_APPLIER_H */

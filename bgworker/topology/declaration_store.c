@@ -1,227 +1,224 @@
 /*
  * declaration_store.c
- *		Declarations as requests to the broker, and the answers back into the table.
+ *		The worker's side of declaration_store.h.
+ *
+ * A transaction that changes declarations invalidates their table: see
+ * src/topology/declaration.c.  So the worker runs no query to learn of a change.
  */
 #include "declaration_store.h"
 
 #include "base/server_text.h"
 #include "base/utf8.h"
-#include "db/saved_plan.h"
+#include "db/our_table.h"
 #include "outbox/outbox_table.h"
+#include "process/db.h"
+#include "process/fence.h"
 #include "topology/declaration.h"
 #include "wire/header_json.h"
 
 #include "catalog/pg_type.h"
+#include "utils/array.h"
 #include "utils/builtins.h"
+#include "utils/inval.h"
+#include "utils/memutils.h"
 
-#define WITH_RESULTS " FROM acemq.declaration d LEFT JOIN acemq.declaration_result r USING (revision)"
-
+/* The result of acemq._declaration_requests(). */
 enum
 {
 	COLUMN_REVISION = 1,
-	COLUMN_KIND,
+	COLUMN_METHOD,
 	COLUMN_NAME,
-	COLUMN_DEFINITION,
-	COLUMN_PENDING,
-	COLUMN_APPLIED
+	COLUMN_SOURCE,
+	COLUMN_ROUTING_KEY,
+	COLUMN_ARGUMENTS,
+	COLUMN_TO_EXCHANGE
 };
 
-/* Unbinds come last, so that replacing a binding leaves no gap. */
-static SavedPlan select_declarations = {
-    "SELECT d.revision::text, concat(d.kind), concat(d.name), coalesce(d.definition::jsonb, '{}'),"
-    " r.revision IS NULL, r.revision IS NOT NULL AND r.error IS NULL" WITH_RESULTS
-    " WHERE $1 OR r.revision IS NULL OR r.error IS NOT NULL"
-    " ORDER BY d.kind = 'binding', d.definition @> '{\"bound\": false}', d.kind, d.name",
-    1,
-    {BOOLOID}};
-/* A consumer declares these when it subscribes, and they are no rows of the table. */
+static SavedPlan update_held = {"SELECT acemq._update_held_unbinds()"};
+static SavedPlan select_requests = {"SELECT * FROM acemq._declaration_requests($1, $2::text[])", 2, {BOOLOID, TEXTOID}};
+static SavedPlan record_answers = {"SELECT acemq._record_answers($1::uuid[], $2)", 2, {TEXTARRAYOID, TEXTARRAYOID}};
+/* It runs as the owner of the outbox, who may be another role than that of the declarations. */
 static SavedPlan select_missing_queues = {
-    "SELECT DISTINCT concat(routing_key) FROM acemq.outbox WHERE " OUTBOX_IS_STUCK
-    " AND exchange = '' AND routing_key ~ '[.](dlq|parked)$' AND last_error LIKE '%NO_ROUTE%'"};
-static SavedPlan select_pending = {"SELECT" WITH_RESULTS " WHERE r.revision IS NULL LIMIT 1"};
+    "SELECT ARRAY(SELECT DISTINCT concat(routing_key) FROM acemq.outbox WHERE " OUTBOX_IS_STUCK
+    " AND exchange = '' AND routing_key ~ '[.](dlq|parked)$' AND last_error LIKE '%NO_ROUTE%')::text"};
+static SavedPlan select_pending = {
+    "SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result) LIMIT 1"};
 static SavedPlan select_dropping = {
     "SELECT concat(name) FROM acemq.declaration WHERE kind = 'exchange' AND definition ->> 'unroutable' = 'drop'"};
-static SavedPlan delete_results = {"DELETE FROM acemq.declaration_result"
-                                   " WHERE $1 OR revision NOT IN (SELECT revision FROM acemq.declaration)",
-                                   1,
-                                   {BOOLOID}};
-static SavedPlan write_result = {"INSERT INTO acemq.declaration_result AS r (revision, error) VALUES ($1::uuid, $2)"
-                                 " ON CONFLICT (revision) DO UPDATE SET error = $2 WHERE r.error IS DISTINCT FROM $2",
-                                 2,
-                                 {TEXTOID, TEXTOID}};
-static SavedPlan delete_unbound = {
-    "DELETE FROM acemq.declaration WHERE revision = ANY (ARRAY(SELECT d.revision" WITH_RESULTS
-    " WHERE d.definition @> '{\"bound\": false}' AND r.revision IS NOT NULL AND r.error IS NULL"
-    " FOR UPDATE OF d SKIP LOCKED))"};
 
-/* A member of a JSON object if it has this type, else NULL. */
-static JsonbValue *
-member(Jsonb *object, const char *name, enum jbvType type)
+static struct
 {
-	JsonbValue *value = NULL;
+	void (*changed)(void);
+	Oid table;
+	MemoryContext context;
+	List *dropping; /* names of exchanges, as of the last load */
+} store;
 
-	if (JB_ROOT_IS_OBJECT(object))
-		value = getKeyJsonValueFromContainer(&object->root, name, (int) strlen(name), NULL);
-	return value != NULL && value->type == type ? value : NULL;
-}
-
-/* A string member in UTF-8; empty if there is none. */
-static const char *
-text_member(Jsonb *object, const char *name)
+typedef struct Load
 {
-	JsonbValue *value = member(object, name, jbvString);
-
-	return value == NULL ? "" : utf8_cstring(pnstrdup(value->val.string.val, value->val.string.len), name);
-}
-
-static bool
-is_true(Jsonb *object, const char *name)
-{
-	JsonbValue *value = member(object, name, jbvBool);
-
-	return value != NULL && value->val.boolean;
-}
+	TopologyRequests *requests;
+	DeclarationScope scope;
+} Load;
 
 static void
-append(TopologyPass *pass, TopologyMethod method, const TopologyRequest *request)
+table_invalidated(Datum arg, Oid relation)
 {
-	TopologyRequest *copy = palloc(sizeof(TopologyRequest));
-
-	*copy = *request;
-	copy->method = method;
-	pass->requests = lappend(pass->requests, copy);
-}
-
-/* Add a dead-letter queue, with its exchange and binding, as part of the declaration of `whole`. */
-static void
-append_dead_letter_queue(TopologyPass *pass, const TopologyRequest *whole, const char *name)
-{
-	TopologyRequest request = {.revision = whole->revision,
-	                           .was_applied = whole->was_applied,
-	                           .exchange = "acemq.dlx",
-	                           .exchange_type = "direct",
-	                           .queue = name,
-	                           .routing_key = name};
-
-	append(pass, TOPOLOGY_EXCHANGE, &request);
-	append(pass, TOPOLOGY_QUEUE, &request);
-	append(pass, TOPOLOGY_BIND, &request);
-}
-
-/* Add the requests for one row of select_declarations. */
-static void
-append_declaration(TopologyPass *pass, uint64 row)
-{
-	bool isnull;
-	const char *kind = spi_text(row, COLUMN_KIND);
-	const char *name = utf8_cstring(spi_text(row, COLUMN_NAME), "name");
-	Jsonb *definition = DatumGetJsonbP(spi_value(row, COLUMN_DEFINITION, &isnull));
-	JsonbValue *arguments = member(definition, "arguments", jbvBinary);
-	TopologyRequest request = {.revision = spi_text(row, COLUMN_REVISION), .exchange = name, .queue = name};
-
-	if (arguments == NULL || request.revision == NULL)
-		elog(ERROR, "invalid row in acemq.declaration");
-	header_json_to_table(JsonbValueToJsonb(arguments), &request.arguments);
-	request.was_applied = spi_bool(row, COLUMN_APPLIED);
-	pass->has_pending |= spi_bool(row, COLUMN_PENDING);
-	if (strcmp(kind, "exchange") == 0)
-	{
-		request.exchange_type = text_member(definition, "type");
-		append(pass, TOPOLOGY_EXCHANGE, &request);
-	}
-	else if (strcmp(kind, "queue") == 0)
-	{
-		if (is_true(definition, "dead_letter"))
-			append_dead_letter_queue(pass, &request, psprintf("%s.dlq", name));
-		append(pass, TOPOLOGY_QUEUE, &request);
-	}
-	else
-	{
-		request.to_exchange = member(definition, "destination", jbvString) != NULL;
-		request.queue = text_member(definition, request.to_exchange ? "destination" : "queue");
-		request.exchange = text_member(definition, "exchange");
-		request.routing_key = text_member(definition, "routing_key");
-		append(pass, is_true(definition, "bound") ? TOPOLOGY_BIND : TOPOLOGY_UNBIND, &request);
-	}
+	if (relation == store.table || !OidIsValid(relation))
+		store.changed();
 }
 
 void
-declarations_load(TopologyPass *pass, bool all)
+declarations_init(void (*changed)(void))
 {
-	MemoryContext caller = CurrentMemoryContext;
-	Datum refresh = BoolGetDatum(pass->refresh);
-	Datum delete_all = BoolGetDatum(all);
-	AsOwner save;
-	uint64 rows;
-
-	declaration_as_owner(&save);
-	saved_plan_run(&delete_results, &delete_all, NULL);
-
-	rows = saved_plan_run(&select_declarations, &refresh, NULL);
-	MemoryContextSwitchTo(pass->context);
-	for (uint64 row = 0; row < rows; row++)
-		append_declaration(pass, row);
-	MemoryContextSwitchTo(caller);
-
-	/* Second, so that it includes every exchange that this pass applies. */
-	rows = saved_plan_run(&select_dropping, NULL, NULL);
-	MemoryContextSwitchTo(pass->context);
-	for (uint64 row = 0; row < rows; row++)
-		pass->dropping = lappend(pass->dropping, pstrdup(utf8_cstring(spi_text(row, 1), "name")));
-	MemoryContextSwitchTo(caller);
-	as_owner_end(&save);
-
-	rows = pass->refresh ? saved_plan_run(&select_missing_queues, NULL, NULL) : 0;
-	MemoryContextSwitchTo(pass->context);
-	for (uint64 row = 0; row < rows; row++)
-		append_dead_letter_queue(pass, &(TopologyRequest){.was_applied = true}, utf8_cstring(spi_text(row, 1), "name"));
-	MemoryContextSwitchTo(caller);
+	store.changed = changed;
+	store.context = AllocSetContextCreate(TopMemoryContext, "acemq dropping exchanges", ALLOCSET_SMALL_SIZES);
+	CacheRegisterRelcacheCallback(table_invalidated, (Datum) 0);
 }
 
-/* Store one result, and log a refusal that is new. */
 static void
-record_result(const char *revision, const char *error)
+look_for_pending(void)
 {
-	char *reason = server_text(error != NULL ? error : "");
-	Datum values[] = {CStringGetTextDatum(revision), CStringGetTextDatum(reason)};
+	AsOwner save;
 
-	if (saved_plan_run(&write_result, values, error != NULL ? "  " : " n") > 0 && error != NULL)
-		ereport(LOG, (errmsg("acemq: the broker refused a declaration: %s", reason), errhint("See acemq.topology.")));
+	declaration_as_owner(&save);
+	if (saved_plan_run(&select_pending, NULL, NULL) > 0)
+		store.changed();
+	as_owner_end(&save);
 }
 
 void
-declarations_record(const TopologyPass *pass)
+declarations_check(void)
 {
-	const char *error = NULL;
-	ListCell *cell;
-	AsOwner save;
-
-	declaration_as_owner(&save);
-	foreach (cell, pass->requests)
-	{
-		const TopologyRequest *request = lfirst(cell);
-		ListCell *next = lnext(pass->requests, cell);
-
-		if (error == NULL)
-			error = request->error;
-		if (next != NULL && ((TopologyRequest *) lfirst(next))->revision == request->revision)
-			continue;
-		if (request->revision != NULL && (error != NULL || !request->was_applied))
-			record_result(request->revision, error);
-		error = NULL;
-	}
-	saved_plan_run(&delete_unbound, NULL, NULL);
-	as_owner_end(&save);
+	if (declaration_is_changing(store.table))
+		look_for_pending();
 }
 
 bool
-declarations_any_pending(void)
+topology_drops_unroutable(const char *exchange)
 {
-	AsOwner save;
-	bool found;
+	ListCell *cell;
 
+	foreach (cell, store.dropping)
+		if (strcmp(lfirst(cell), exchange) == 0)
+			return true;
+	return false;
+}
+
+/* A copy in UTF-8; empty if it is NULL. */
+static char *
+column_text(uint64 row, int column)
+{
+	const char *text = spi_text(row, column);
+
+	return pstrdup(text != NULL ? utf8_cstring(text, "name") : "");
+}
+
+/* From the result of select_requests. */
+static void
+copy_requests(TopologyRequests *requests)
+{
+	MemoryContext caller = MemoryContextSwitchTo(requests->context);
+
+	requests->count = (int) SPI_processed;
+	requests->items = palloc(requests->count * sizeof(TopologyRequest));
+	for (int row = 0; row < requests->count; row++)
+	{
+		bool isnull;
+		Datum arguments = spi_value(row, COLUMN_ARGUMENTS, &isnull);
+
+		requests->items[row] = (TopologyRequest){.revision = column_text(row, COLUMN_REVISION),
+		                                         .method = column_text(row, COLUMN_METHOD),
+		                                         .name = column_text(row, COLUMN_NAME),
+		                                         .source = column_text(row, COLUMN_SOURCE),
+		                                         .routing_key = column_text(row, COLUMN_ROUTING_KEY),
+		                                         .to_exchange = spi_bool(row, COLUMN_TO_EXCHANGE)};
+		if (!isnull)
+			header_json_to_table(DatumGetJsonbPCopy(arguments), &requests->items[row].arguments);
+	}
+	MemoryContextSwitchTo(caller);
+}
+
+static void
+read_dropping(void)
+{
+	uint64 rows = saved_plan_run(&select_dropping, NULL, NULL);
+	MemoryContext caller = MemoryContextSwitchTo(store.context);
+
+	store.dropping = NIL;
+	MemoryContextReset(store.context);
+	for (uint64 row = 0; row < rows; row++)
+		store.dropping = lappend(store.dropping, column_text(row, 1));
+	MemoryContextSwitchTo(caller);
+}
+
+static void
+load_work(void *arg)
+{
+	const Load *load = arg;
+	Datum values[] = {BoolGetDatum(load->scope == SCOPE_ALL), CStringGetTextDatum("{}")};
+	AsOwner save;
+
+	store.table = our_table_id("declaration");
+	if (load->scope == SCOPE_ALL && saved_plan_run(&select_missing_queues, NULL, NULL) > 0)
+		values[1] = CStringGetTextDatum(spi_text(0, 1));
 	declaration_as_owner(&save);
-	found = saved_plan_run(&select_pending, NULL, NULL) > 0;
+	saved_plan_run(&update_held, NULL, NULL);
+	saved_plan_run(&select_requests, values, load->scope == SCOPE_PENDING ? "n " : "  ");
+	copy_requests(load->requests);
+	/* Second, so that it includes every exchange of the requests. */
+	read_dropping();
 	as_owner_end(&save);
-	return found;
+	/* A pause may have been committed with them, after the relay's last transaction. */
+	if (fence_may_run() && load->requests->count > 0)
+		fence_read();
+}
+
+static void
+record_work(void *arg)
+{
+	const TopologyRequests *requests = arg;
+	Datum *revisions = palloc(requests->count * sizeof(Datum));
+	Datum *errors = palloc(requests->count * sizeof(Datum));
+	Datum values[2];
+	int count = 0;
+	AsOwner save;
+
+	for (const TopologyRequest *request = requests->items; request < requests->items + requests->count; request++)
+	{
+		if (request->answer == NULL)
+			continue;
+		revisions[count] = CStringGetTextDatum(request->revision);
+		errors[count++] = CStringGetTextDatum(server_text(request->answer));
+	}
+	values[0] = PointerGetDatum(construct_array(revisions, count, TEXTOID, -1, false, TYPALIGN_INT));
+	values[1] = PointerGetDatum(construct_array(errors, count, TEXTOID, -1, false, TYPALIGN_INT));
+	declaration_as_owner(&save);
+	saved_plan_run(&record_answers, values, NULL);
+	as_owner_end(&save);
+	look_for_pending(); /* the unbinds that have waited for these answers */
+}
+
+static DeclarationsResult
+run_transaction(void (*work)(void *arg), void *arg)
+{
+	DbResult result = db_run(work, arg, "acemq: declarations");
+
+	if (result != DB_FAILED)
+		return result == DB_DONE ? DECLARATIONS_DONE : DECLARATIONS_BUSY;
+	ereport(WARNING, (errmsg("acemq: could not apply declarations: %s", db_failure()),
+	                  errhint("Undo changes to the tables acemq.declaration and acemq.declaration_result.")));
+	store.table = InvalidOid;
+	return DECLARATIONS_DAMAGED;
+}
+
+DeclarationsResult
+declarations_load(TopologyRequests *requests, DeclarationScope scope)
+{
+	return run_transaction(load_work, &(Load){requests, scope});
+}
+
+DeclarationsResult
+declarations_record(const TopologyRequests *requests)
+{
+	return run_transaction(record_work, unconstify(TopologyRequests *, requests));
 }

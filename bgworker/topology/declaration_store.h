@@ -1,51 +1,60 @@
 /*
  * declaration_store.h
- *		Declarations as requests to the broker, and the answers back into the
- *		table.  Every function runs inside db_run().
+ *		How the applier reaches the database.
+ *
+ * declaration_store.c implements this with SPI, and managed/declaration_store.c
+ * with libpq.  Both call the functions of sql/common/applier.sql.
  */
 #ifndef ACEMQ_DECLARATION_STORE_H
 #define ACEMQ_DECLARATION_STORE_H
 
 #include "wire/wire_fields.h"
 
-#include "nodes/pg_list.h"
-
-typedef enum TopologyMethod
-{
-	TOPOLOGY_EXCHANGE,
-	TOPOLOGY_QUEUE,
-	TOPOLOGY_BIND,
-	TOPOLOGY_UNBIND
-} TopologyMethod;
-
-/* All text is UTF-8.  A declaration may take several requests, which follow each other. */
+/* All text is UTF-8.  A declaration may take several requests. */
 typedef struct TopologyRequest
 {
-	TopologyMethod method;
-	const char *revision; /* NULL: of no declaration */
-	bool was_applied;
-	const char *exchange;
-	const char *exchange_type;
-	const char *queue;
-	bool to_exchange; /* of a binding: `queue` names an exchange */
+	const char *revision;
+	const char *method; /* "exchange", "queue", "bind" or "unbind" */
+	const char *name;   /* of a binding: its queue */
+	const char *source; /* the type of an exchange, or the exchange of a binding */
 	const char *routing_key;
 	WireTable arguments;
-	const char *error; /* why the broker refused it */
+	bool to_exchange;   /* of a binding: `name` is an exchange */
+	const char *answer; /* NULL: none; "": done; else why it was refused */
 } TopologyRequest;
 
-typedef struct TopologyPass
+typedef struct TopologyRequests
 {
 	MemoryContext context;
-	bool refresh;     /* it includes the declarations that are applied */
-	List *requests;   /* in the order to send them */
-	bool has_pending; /* the relay waits for it */
-	List *dropping;   /* names of all exchanges that drop unroutable messages */
-} TopologyPass;
+	TopologyRequest *items; /* in the order to send them */
+	int count;
+} TopologyRequests;
 
-/* Fill an empty pass.  With `all`, every declaration becomes pending first. */
-extern void declarations_load(TopologyPass *pass, bool all);
-/* Store the answers of a finished pass. */
-extern void declarations_record(const TopologyPass *pass);
-extern bool declarations_any_pending(void);
+/* Each includes the ones before it. */
+typedef enum DeclarationScope
+{
+	SCOPE_PENDING,
+	SCOPE_REFUSED,
+	SCOPE_ALL
+} DeclarationScope;
+
+typedef enum DeclarationsResult
+{
+	DECLARATIONS_DONE,
+	DECLARATIONS_BUSY,   /* try again */
+	DECLARATIONS_DAMAGED /* the tables were altered, and a warning has said so */
+} DeclarationsResult;
+
+/* The store calls `changed` when it learns that declarations may be pending. */
+extern void declarations_init(void (*changed)(void));
+/* Inside the caller's transaction: learn of every pending declaration that its snapshot can see. */
+extern void declarations_check(void);
+
+/* Each is a transaction of its own.  The requests are allocated in their context. */
+extern DeclarationsResult declarations_load(TopologyRequests *requests, DeclarationScope scope);
+extern DeclarationsResult declarations_record(const TopologyRequests *requests);
+
+/* Was this exchange (UTF-8) declared with unroutable => 'drop'?  In doubt it was not. */
+extern bool topology_drops_unroutable(const char *exchange);
 
 #endif /* ACEMQ_DECLARATION_STORE_H */

@@ -291,69 +291,40 @@ BEGIN
         SELECT ctid FROM acemq.outbox WHERE published_at < now() - (SELECT outbox_retention FROM acemq._relay_settings())
         ORDER BY published_at LIMIT batch FOR UPDATE SKIP LOCKED));
     GET DIAGNOSTICS messages = ROW_COUNT;
+    -- Nothing tells a relay that the binding for which an unbind waits was undeclared.
+    IF EXISTS (SELECT FROM acemq.declaration_result WHERE error IS NOT NULL) THEN
+        PERFORM acemq._update_held_unbinds() WHERE acemq._begin_claim();
+    END IF;
     RETURN batch IN (claims, messages);
 END $$;
 COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of expired keys and published messages; true if there may be more';
 
--- `source` is the type of an exchange, or the exchange of a binding.  Unbinds come last, so that replacing a binding
--- leaves no gap.
+-- See sql/common/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
 CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off AS $$
     SELECT acemq._relay_check_allowed();
     LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+    SELECT acemq._update_held_unbinds();
 
-    WITH wanted AS (
-        SELECT d.* FROM acemq.declaration d LEFT JOIN acemq.declaration_result r USING (revision)
-        WHERE also_applied OR r.revision IS NULL OR r.error IS NOT NULL),
+    WITH request AS (
+        SELECT * FROM acemq._declaration_requests(also_applied, ARRAY(
+            SELECT DISTINCT routing_key FROM acemq.outbox
+            WHERE also_applied AND properties IS NOT NULL AND mandatory IS NOT TRUE AND retired_at IS NULL AND published_at IS NULL
+              AND exchange = '' AND routing_key ~ '[.](dlq|parked)$' AND last_error LIKE '%NO_ROUTE%'))),
     noted AS (
         INSERT INTO acemq.binding_request (revision, name, bound)
-        SELECT revision, name, definition @> '{"bound": true}' FROM wanted WHERE kind = 'binding')
-    SELECT d.revision::text, q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL
-    FROM wanted d,
-         jsonb_to_record(definition) AS f (type text, dead_letter boolean, queue text, destination text, exchange text,
-                                           routing_key text, bound boolean, arguments jsonb),
-         jsonb_extract_path_text(f.arguments, 'x-dead-letter-exchange') dlx,
-         jsonb_extract_path_text(f.arguments, 'x-dead-letter-routing-key') dlq,
-         LATERAL (VALUES (1, f.dead_letter, 'exchange', dlx, 'direct', NULL, NULL),
-                         (2, f.dead_letter, 'queue', dlq, NULL, NULL, NULL),
-                         (3, f.dead_letter, 'bind', dlq, dlx, dlq, NULL),
-                         (4, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
-                         (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
-                         (6, NOT f.bound, 'unbind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments))
-             AS q (step, needed, method, name, source, routing_key, arguments)
-    WHERE needed
-    ORDER BY step, kind, d.name
+        SELECT revision, name, definition @> '{"bound": true}' FROM acemq.declaration
+        WHERE kind = 'binding' AND (revision::text IN (SELECT revision FROM request)) IS TRUE)
+    SELECT * FROM request
 $$;
 COMMENT ON FUNCTION acemq._relay_declarations IS 'internal: the requests to the broker that declarations stand for, in order';
 
 CREATE OR REPLACE FUNCTION acemq._relay_declared(revisions uuid[], errors text[]) RETURNS void
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off AS $$
     SELECT acemq._relay_check_allowed();
     LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
-
-    -- If the relay has sent the opposite of what is declared by now, a new revision makes that pending again.
-    WITH answered AS (
-        DELETE FROM acemq.binding_request
-        WHERE (revision, requested_at) IN (
-                  SELECT revision, max(requested_at) FROM acemq.binding_request WHERE revision = ANY (revisions) GROUP BY revision)
-           OR requested_at < now() - interval '1 hour'
-        RETURNING name, bound)
-    UPDATE acemq.declaration SET revision = DEFAULT WHERE revision = ANY (ARRAY(
-        SELECT revision FROM acemq.declaration d JOIN answered USING (name)
-        WHERE kind = 'binding' AND definition -> 'bound' <> to_jsonb(bound) FOR UPDATE OF d SKIP LOCKED));
-
-    INSERT INTO acemq.declaration_result AS r (revision, error)
-    SELECT DISTINCT ON (revision) revision, nullif(error, '')
-    FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n) ORDER BY revision, error = '', n
-    ON CONFLICT (revision) DO UPDATE SET error = excluded.error WHERE r.error IS DISTINCT FROM excluded.error;
-
-    -- An unbind stays, and is repeated every minute, while a relay may still send the bind or has died over it.
-    DELETE FROM acemq.declaration WHERE revision = ANY (ARRAY(
-        SELECT revision FROM acemq.declaration d JOIN acemq.declaration_result USING (revision)
-        WHERE definition @> '{"bound": false}' AND error IS NULL
-          AND name NOT IN (SELECT name FROM acemq.binding_request WHERE bound) FOR UPDATE OF d SKIP LOCKED));
-    DELETE FROM acemq.declaration_result WHERE revision NOT IN (SELECT revision FROM acemq.declaration);
+    SELECT acemq._record_answers(revisions, errors);
 $$;
 COMMENT ON FUNCTION acemq._relay_declared IS 'internal: records the broker''s answers to those requests; an empty error is none';
 

@@ -50,7 +50,7 @@ BEGIN
     ELSE
         INSERT INTO acemq.declaration (kind, name, definition) VALUES (kind, name, definition)
         ON CONFLICT ON CONSTRAINT declaration_pkey
-        DO UPDATE SET definition = excluded.definition, revision = excluded.revision;
+        DO UPDATE SET definition = excluded.definition, revision = excluded.revision, changed_in = excluded.changed_in;
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._declare IS 'internal: adds or replaces a declaration';

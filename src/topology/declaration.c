@@ -36,6 +36,7 @@ PG_FUNCTION_INFO_V1(acemq_check_arguments);
 #define MAX_ARGUMENTS_SIZE 4096
 
 static TransactionId last_writer = InvalidTransactionId;
+static bool has_repeated = false; /* a declaration, in this transaction */
 
 void
 declaration_as_owner(AsOwner *save)
@@ -71,14 +72,28 @@ acemq_declaration_changed(PG_FUNCTION_ARGS)
 	return PointerGetDatum(NULL);
 }
 
-/* At the call, so that the worker knows before it can see a message of this transaction. */
+/* Before the commit, so that the worker knows before it can see a message of this transaction. */
+static void
+report_repeat(XactEvent event, void *arg)
+{
+	bool commits = event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE;
+	AcemqSlot *slot = has_repeated && commits ? acemq_my_slot() : NULL;
+
+	has_repeated = false;
+	if (slot == NULL)
+		return;
+	pg_atomic_fetch_or_u32(&slot->topology_repeated, wake_has_added() ? ACEMQ_REPEATED_WITH_MESSAGES : ACEMQ_REPEATED);
+	acemq_ask_worker(slot);
+}
+
 Datum
 acemq_declaration_repeated(PG_FUNCTION_ARGS)
 {
-	AcemqSlot *slot = acemq_my_slot();
+	static bool registered = false;
 
-	if (slot != NULL && pg_atomic_exchange_u32(&slot->topology_repeated, 1) == 0)
-		acemq_ask_worker(slot);
+	if (!registered)
+		RegisterXactCallback(report_repeat, NULL);
+	registered = has_repeated = true;
 	PG_RETURN_VOID();
 }
 

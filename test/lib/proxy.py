@@ -236,7 +236,7 @@ class Link:
         self.proxy = proxy
         self.worker = worker
         self.broker = broker
-        self.who = None  # "relay", "scheduler" or "queue depths", once it has said so
+        self.who = None  # "relay", "scheduler", "queue depths" or "topology", once it has said so
         self.alive = True
         self.frames = collections.Counter()  # by direction and name
         self.to_broker = Pipe(self, "to_broker", worker, broker)
@@ -261,7 +261,7 @@ class Link:
     def note(self, pipe, frame):
         self.frames[pipe.direction, frame.name] += 1
         if frame.name == "connection.start-ok":
-            self.who = next((who for who in ("relay", "scheduler", "queue depths")
+            self.who = next((who for who in ("relay", "scheduler", "queue depths", "topology")
                              if b"acemq " + who.encode() in frame.data), None)
 
     def act(self, pipe, rule):

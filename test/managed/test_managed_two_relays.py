@@ -100,3 +100,23 @@ def test_a_late_request_does_not_undo_a_newer_declaration(plain, vhost, proxy, s
                           "SELECT acemq.declare_exchange('e')")
             await_until(lambda: plain.sql("SELECT state FROM acemq.topology WHERE kind = 'binding'")
                         == [("applied",)] * (newer == "bind"), 60)
+
+
+def test_a_rollback_keeps_its_binding_while_a_slow_relay_may_remove_the_other(plain, vhost, proxy):
+    vhost.declare("q", "e", "k")
+    vhost.declare("new")
+    request = proxy.rule("to_broker", "queue.unbind", part=0, action="hold")
+    plain.sql("SELECT acemq.unbind('q', 'e', 'k'), acemq.bind('new', 'e', 'k')")
+    states = "SELECT name, state FROM acemq.topology ORDER BY name"
+    with relay_through(proxy, plain, vhost) as slow:
+        request.wait(60)
+        with slow.frozen(), Relay(plain, vhost):
+            plain.sql("SELECT acemq.bind('q', 'e', 'k'), acemq.unbind('new', 'e', 'k')")
+            await_until(lambda: plain.sql(states) == [("e -> new (k)", "refused"), ("e -> q (k)", "applied")], 60)
+            for link in proxy.links:
+                link.to_broker.resume()
+            await_until(lambda: not is_bound(vhost), 60)
+            vhost.drain("new")
+            plain.sql("SELECT acemq.outbox_add('e', 'k', '1')")
+            assert vhost.get("new", 30).body == b"1"
+        await_until(lambda: ("e -> new (k)", "refused") not in plain.sql(states) and is_bound(vhost), 60)

@@ -1,0 +1,158 @@
+/*
+ * requester.c
+ *		Send the applier's requests to the broker, one at a time.
+ *
+ * The broker answers some bad declarations by closing the connection, so they get
+ * one of their own.  If the broker's connection limit refuses that, they borrow a
+ * channel of the relay's connection, because messages wait for them.
+ */
+#include "requester.h"
+
+#include "config/guc.h"
+
+#include "utils/timestamp.h"
+
+static struct
+{
+	AcemqSlot *slot;
+	Link *own;
+	int borrowed_channel;
+	BrokerDenial denial;
+
+	/* Of the unanswered request. */
+	Link *link; /* NULL: there is none */
+	TimestampTz connected_at;
+	TimestampTz sent_at;
+} requester;
+
+Link *
+requester_init(MemoryContext parent, AcemqSlot *slot)
+{
+	requester.slot = slot;
+	requester.own = link_create(parent, slot, LINK_TOPOLOGY);
+	return requester.own;
+}
+
+TimestampTz
+requester_sent_at(void)
+{
+	return requester.link != NULL ? requester.sent_at : 0;
+}
+
+static bool
+connection_has_ended(void)
+{
+	return link_conn(requester.link) == NULL || link_tried_at(requester.link) != requester.connected_at;
+}
+
+bool
+requester_lost_borrowed(void)
+{
+	return requester.link != NULL && requester.link != requester.own && connection_has_ended();
+}
+
+void
+requester_give_up(void)
+{
+	if (requester.link == requester.own)
+		link_drop(requester.own, NULL, false);
+	else if (requester.link != NULL && !connection_has_ended())
+		(void) broker_close_channel(link_conn(requester.link), requester.borrowed_channel);
+	requester.link = NULL;
+}
+
+/* Above the publisher's channels.  A request that hangs on an independent channel does not end the connection. */
+static bool
+borrow_channel(BrokerConn *conn)
+{
+	if (conn == NULL || broker_is_blocked(conn))
+		return false;
+	if (broker_channel_is_open(conn, requester.borrowed_channel))
+		return true;
+	requester.borrowed_channel = broker_unused_channel(conn, BROKER_MAX_CHANNEL + 1);
+	return broker_open_independent_channel(conn, requester.borrowed_channel);
+}
+
+/* Connect if it is time to.  NULL: no request can be sent now. */
+static Link *
+choose_link(bool urgent)
+{
+	TimestampTz tried_at = link_tried_at(requester.own);
+	char problem[ACEMQ_ERROR_TEXT];
+
+	if (link_ensure(requester.own, GetCurrentTimestamp()))
+	{
+		/* A refusal closes the channel.  If it cannot be opened, the request finds the connection lost. */
+		(void) broker_open_channel(link_conn(requester.own), BROKER_CHANNEL_MAIN);
+		return requester.own;
+	}
+	if (link_limit(requester.own) == LINK_LIMIT_CONNECTIONS && borrow_channel(link_conn(link_of_relay())))
+		return link_of_relay();
+	if (link_tried_at(requester.own) == tried_at)
+		return NULL;
+	if (urgent && link_limit(requester.own) == LINK_LIMIT_CHANNELS)
+		link_make_room(requester.own);
+	snprintf(problem, sizeof(problem), "could not apply declarations: %s", link_problem(requester.own));
+	acemq_slot_set_connection_error(requester.slot, problem);
+	return NULL;
+}
+
+/* Send the request, or look for its answer if it was sent. */
+static BrokerRequest
+ask(BrokerConn *conn, const TopologyRequest *request)
+{
+	int channel = requester.link == requester.own ? BROKER_CHANNEL_MAIN : requester.borrowed_channel;
+	BrokerBinding binding = {request->name, request->source, request->routing_key, &request->arguments,
+	                         request->to_exchange};
+	BrokerDenial *denial = &requester.denial;
+
+	if (strcmp(request->method, "exchange") == 0)
+		return broker_declare_exchange_with(conn, channel, request->name, request->source, &request->arguments, denial);
+	if (strcmp(request->method, "queue") == 0)
+		return broker_ensure_queue(conn, channel, request->name, &request->arguments, denial);
+	return (strcmp(request->method, "bind") == 0 ? broker_bind : broker_unbind)(conn, channel, &binding, denial);
+}
+
+static RequestState
+end_unanswered(RequestState state, const char *reason)
+{
+	strlcpy(requester.denial.text, reason, sizeof(requester.denial.text));
+	requester_give_up();
+	return state;
+}
+
+RequestState
+requester_poll(const TopologyRequest *request, bool urgent, const char **reason)
+{
+	BrokerConn *conn;
+	BrokerRequest result;
+
+	*reason = requester.denial.text;
+	if (requester.link == NULL)
+	{
+		Link *link = choose_link(urgent);
+
+		if (link == NULL)
+			return REQUEST_WAITS;
+		/* RabbitMQ 3 closes the connection if it lacks the plugin for an exchange's type. */
+		if (link != requester.own && !urgent && strcmp(request->method, "exchange") == 0 &&
+		    strncmp(request->source, "x-", 2) == 0)
+			return REQUEST_UNSAFE;
+		requester.link = link;
+		requester.connected_at = link_tried_at(link);
+		requester.sent_at = GetCurrentTimestamp();
+	}
+	if (connection_has_ended())
+		return end_unanswered(REQUEST_LOST, "the connection ended before the broker answered");
+	conn = link_conn(requester.link);
+	result = ask(conn, request);
+	if (result == BROKER_REQUEST_LOST)
+		return end_unanswered(broker_blames_us(broker_lost_code(conn)) ? REQUEST_REFUSED : REQUEST_LOST,
+		                      broker_lost_reason(conn));
+	if (result == BROKER_PENDING && !broker_is_blocked(conn) &&
+	    GetCurrentTimestamp() > TimestampTzPlusMilliseconds(requester.sent_at, acemq_io_timeout))
+		return end_unanswered(REQUEST_LOST, "the broker did not answer within acemq.io_timeout");
+	if (result != BROKER_PENDING)
+		requester.link = NULL;
+	return result == BROKER_DONE ? REQUEST_DONE : result == BROKER_DENIED ? REQUEST_REFUSED : REQUEST_WAITS;
+}

@@ -1,0 +1,98 @@
+-- The database's side of bgworker/topology/applier.c: which requests to send to the broker, and what the answers mean.
+-- The worker calls these functions directly, and acemq-relay through _relay_declarations() and _relay_declared().
+
+-- Replacing a binding must leave no gap.  So an unbind is held back until the broker has confirmed each binding that
+-- may be its replacement: one of the same transaction, or of the same exchange with a key that may overlap.
+--
+-- A confirmed binding does not count while another relay may still send an older unbind of it.  A relay sends an unbind
+-- within 15 s of reading it, or not at all.
+CREATE OR REPLACE FUNCTION acemq._held_unbinds() RETURNS TABLE (revision uuid, reason text) LANGUAGE sql STABLE AS $$
+    WITH binding AS MATERIALIZED (
+        SELECT revision, name, changed_in, error, r.revision IS NULL AS is_pending, definition @> '{"bound": true}' AS bound,
+               definition ->> 'exchange' AS exchange, definition ->> 'routing_key' AS key
+        FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
+        WHERE kind = 'binding' AND (r.revision IS NULL OR error IS NOT NULL OR definition @> '{"bound": true}' AND name IN (
+            SELECT name FROM acemq.binding_request WHERE NOT bound AND requested_at > now() - interval '30 s'))),
+    unconfirmed AS MATERIALIZED (SELECT * FROM binding WHERE bound ORDER BY is_pending, name)
+    SELECT u.revision, CASE WHEN NOT b.is_pending THEN format('held back until binding "%s" is applied: %s', b.name,
+                                                              coalesce(b.error, 'another relay may still remove it')) END
+    FROM binding u,
+         LATERAL (SELECT * FROM unconfirmed b
+                  WHERE b.changed_in = u.changed_in OR b.exchange = u.exchange AND (b.key = u.key OR b.key || u.key ~ '[*#]')
+                  LIMIT 1) b
+    WHERE NOT u.bound
+$$;
+COMMENT ON FUNCTION acemq._held_unbinds IS 'internal: the unbinds that wait for a binding, with a reason if that may take long';
+
+-- Messages wait for a declaration that has no result.  An unbind that is held for long therefore counts as refused.
+CREATE OR REPLACE FUNCTION acemq._update_held_unbinds() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF EXISTS (SELECT FROM acemq.declaration WHERE definition @> '{"bound": false}') THEN
+        WITH held AS (SELECT * FROM acemq._held_unbinds()),
+        freed AS (DELETE FROM acemq.declaration_result
+                  WHERE starts_with(error, 'held back until') AND revision NOT IN (SELECT revision FROM held))
+        INSERT INTO acemq.declaration_result (revision, error)
+        SELECT * FROM held WHERE reason IS NOT NULL EXCEPT SELECT revision, error FROM acemq.declaration_result
+        ON CONFLICT (revision) DO UPDATE SET error = excluded.error;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._update_held_unbinds IS 'internal: records why unbinds are held back, and makes the others pending again';
+
+--   also_applied     true: all declarations; false: the pending and refused ones; NULL: the pending ones
+--   missing_queues   .dlq and .parked queues of consumers, which are no declarations and get the nil revision
+--
+-- `source` is the type of an exchange, or the exchange of a binding.
+CREATE OR REPLACE FUNCTION acemq._declaration_requests(also_applied boolean, missing_queues text[])
+RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
+LANGUAGE sql STABLE AS $$
+    SELECT d.revision::text, q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL
+    FROM (SELECT revision, kind, name, definition, CASE WHEN definition @> '{"dead_letter": true}' THEN name || '.dlq' END AS dlq
+          FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
+          WHERE (r.revision IS NULL OR also_applied OR NOT also_applied AND error IS NOT NULL)
+            AND (NOT definition @> '{"bound": false}' OR revision NOT IN (SELECT revision FROM acemq._held_unbinds()))
+          UNION ALL
+          SELECT '00000000-0000-0000-0000-000000000000', NULL, name, '{}', name FROM unnest(missing_queues) name) d,
+         jsonb_to_record(definition) AS f (type text, queue text, destination text, exchange text, routing_key text,
+                                           bound boolean, arguments jsonb),
+         LATERAL (VALUES (1, dlq IS NOT NULL, 'exchange', 'acemq.dlx', 'direct', NULL, NULL),
+                         (2, dlq IS NOT NULL, 'queue', dlq, NULL, NULL, NULL),
+                         (3, dlq IS NOT NULL, 'bind', dlq, 'acemq.dlx', dlq, NULL),
+                         (4, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
+                         (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
+                         (6, NOT f.bound, 'unbind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments))
+             AS q (step, needed, method, name, source, routing_key, arguments)
+    WHERE needed
+    ORDER BY step, kind, d.name
+$$;
+COMMENT ON FUNCTION acemq._declaration_requests IS 'internal: the requests to the broker that declarations stand for, in order';
+
+-- A declaration gets the first error of its requests.  Answers that change nothing write no WAL.
+CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]) RETURNS void LANGUAGE sql AS $$
+    -- If a relay has sent the opposite of what is declared by now, a new revision makes that pending again.
+    WITH answered AS (
+        DELETE FROM acemq.binding_request
+        WHERE (revision, requested_at) IN (
+                  SELECT revision, max(requested_at) FROM acemq.binding_request
+                  WHERE revision IN (SELECT unnest(revisions)) GROUP BY revision)
+           OR requested_at < now() - interval '1 hour'
+        RETURNING name, bound)
+    UPDATE acemq.declaration SET revision = DEFAULT WHERE revision = ANY (ARRAY(
+        SELECT revision FROM acemq.declaration d JOIN answered USING (name)
+        WHERE kind = 'binding' AND definition -> 'bound' <> to_jsonb(bound) FOR UPDATE OF d SKIP LOCKED));
+
+    INSERT INTO acemq.declaration_result (revision, error)
+    (SELECT DISTINCT ON (revision) revision, nullif(error, '')
+     FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n)
+     WHERE (revision IN (SELECT revision FROM acemq.declaration)) IS TRUE ORDER BY revision, error = '', n)
+    EXCEPT SELECT revision, error FROM acemq.declaration_result
+    ON CONFLICT (revision) DO UPDATE SET error = excluded.error;
+
+    -- An unbind stays, and is repeated every minute, while a relay may still send the bind or has died over it.
+    DELETE FROM acemq.declaration WHERE revision = ANY (ARRAY(
+        SELECT revision FROM acemq.declaration d JOIN acemq.declaration_result USING (revision)
+        WHERE definition @> '{"bound": false}' AND error IS NULL
+          AND name NOT IN (SELECT name FROM acemq.binding_request WHERE bound) FOR UPDATE OF d SKIP LOCKED));
+    DELETE FROM acemq.declaration_result WHERE revision NOT IN (SELECT revision FROM acemq.declaration);
+    SELECT acemq._update_held_unbinds();
+$$;
+COMMENT ON FUNCTION acemq._record_answers IS 'internal: records the broker''s answers to those requests; an empty error is none';

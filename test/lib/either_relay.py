@@ -1,0 +1,53 @@
+"""A fixture for the tests that run against the built-in relay and against acemq-relay."""
+
+import contextlib
+import itertools
+
+import pytest
+
+from checks import await_until
+from managed import Relay, plain_database
+from proxy import Proxy
+
+SWEEP = "SELECT acemq.outbox_sweep('60 s')"
+WAIT = "SELECT acemq.topology_wait('60 s')"
+
+_numbers = itertools.count(1)
+
+
+@pytest.fixture(params=["worker", "program"])
+def site(request, cluster, broker):
+    """A database that relays through site.proxy to site.vhost after site.start(), which takes settings."""
+    cluster.ensure_running()
+    broker.ensure_running()
+    name = f"site{next(_numbers)}"
+    with contextlib.ExitStack() as stack:
+        vhost = broker.vhost()
+        stack.callback(broker.delete_vhost, vhost)
+        proxy = stack.enter_context(Proxy(broker.port))
+        built_in = request.param == "worker"
+        db = stack.enter_context(cluster.database(name) if built_in else plain_database(cluster, name))
+
+        def start(**settings):
+            settings["url"] = vhost.url(password=None if built_in else broker.password, port=proxy.port)
+            if built_in:
+                settings["password_file"] = cluster.secret_file("broker-password", broker.password)
+                for setting, value in settings.items():
+                    db.sql(f"ALTER DATABASE {name} SET acemq.{setting} = %s", (value,))
+                db.restart_worker(60)
+                db.logged = lambda mark=cluster.log_mark(): cluster.log_since(mark)
+            else:
+                environment = {"ACEMQ_" + setting.upper(): value for setting, value in settings.items()}
+                db.relay = stack.enter_context(Relay(db, vhost, "--poll-interval=20ms", **environment))
+                db.logged = db.relay.logged
+
+        db.vhost, db.proxy, db.built_in, db.start = vhost, proxy, built_in, start
+        yield db
+
+
+def complaints(db):
+    return dict(db.sql('SELECT "check", detail FROM acemq.doctor() WHERE NOT ok'))
+
+
+def await_complaint(db, check, text):
+    await_until(lambda: text in complaints(db).get(check, ""), 60, lambda: [complaints(db), db.status()], interval=0.2)
