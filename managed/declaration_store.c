@@ -1,0 +1,115 @@
+/*
+ * declaration_store.c
+ *		acemq-relay's side of topology/declaration_store.h.
+ */
+#include "declarations.h"
+
+#include "database.h"
+
+/* The result of acemq._relay_declarations(). */
+enum
+{
+	COL_REVISION,
+	COL_METHOD,
+	COL_NAME,
+	COL_SOURCE,
+	COL_ROUTING_KEY,
+	COL_ARGUMENTS,
+	COL_TO_EXCHANGE
+};
+
+static void (*tell_applier)(void);
+static PGresult *drops; /* the exchanges that drop unroutable messages; NULL: not read yet */
+
+void
+declarations_init(void (*changed)(void))
+{
+	tell_applier = changed;
+}
+
+/* Each claim makes this check in the database. */
+void
+declarations_check(void)
+{
+}
+
+void
+declarations_note_pending(void)
+{
+	tell_applier();
+}
+
+void
+declarations_forget_drops(void)
+{
+	PQclear(drops);
+	drops = NULL;
+}
+
+/* One round trip serves all the returns of a batch. */
+bool
+topology_drops_unroutable(const char *exchange)
+{
+	if (drops == NULL)
+		drops = database_call("SELECT name FROM acemq.topology"
+		                      " WHERE kind = 'exchange' AND definition ->> 'unroutable' = 'drop'",
+		                      0, NULL);
+	for (int row = 0; row < PQntuples(drops); row++)
+		if (strcmp(PQgetvalue(drops, row, 0), exchange) == 0)
+			return true;
+	return false;
+}
+
+DeclarationsResult
+declarations_load(TopologyRequests *requests, DeclarationScope scope)
+{
+	static const char *const also_applied[] = {[SCOPE_REFUSED] = "f", [SCOPE_ALL] = "t"};
+	PGresult *rows = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_declarations($1)", 1, &also_applied[scope]);
+	MemoryContext caller;
+
+	if (rows == NULL)
+		return DECLARATIONS_BUSY;
+	caller = MemoryContextSwitchTo(requests->context);
+	requests->count = PQntuples(rows);
+	requests->items = palloc(requests->count * sizeof(TopologyRequest));
+	for (int row = 0; row < requests->count; row++)
+	{
+		TopologyRequest *request = &requests->items[row];
+		const char *problem;
+
+		*request = (TopologyRequest){.revision = pstrdup(PQgetvalue(rows, row, COL_REVISION)),
+		                             .method = pstrdup(PQgetvalue(rows, row, COL_METHOD)),
+		                             .name = pstrdup(PQgetvalue(rows, row, COL_NAME)),
+		                             .source = pstrdup(PQgetvalue(rows, row, COL_SOURCE)),
+		                             .routing_key = pstrdup(PQgetvalue(rows, row, COL_ROUTING_KEY)),
+		                             .to_exchange = result_int(rows, row, COL_TO_EXCHANGE, false)};
+		problem = result_fields(rows, row, COL_ARGUMENTS, &request->arguments);
+		if (problem != NULL)
+			request->answer = psprintf("invalid arguments: %s", problem);
+	}
+	MemoryContextSwitchTo(caller);
+	PQclear(rows);
+	return DECLARATIONS_DONE;
+}
+
+DeclarationsResult
+declarations_record(const TopologyRequests *requests)
+{
+	StringInfo revisions = array_create();
+	StringInfo errors = array_create();
+	PGresult *result;
+
+	for (int i = 0; i < requests->count; i++)
+	{
+		if (requests->items[i].answer == NULL)
+			continue;
+		array_add_text(revisions, requests->items[i].revision);
+		array_add_text(errors, requests->items[i].answer);
+	}
+	result = database_call("SELECT acemq._relay_declared($1, $2)" NO_FLUSH, 2,
+	                       (const char *[]){revisions->data, errors->data});
+	if (result == NULL)
+		return DECLARATIONS_BUSY;
+	PQclear(result);
+	return DECLARATIONS_DONE;
+}
