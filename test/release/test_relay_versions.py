@@ -8,25 +8,18 @@ import subprocess
 
 import pytest
 
-import processes
 from checks import await_until
 from cluster import bin_dir
+from history import PREVIOUS, source_of
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
 
 HERE = pathlib.Path(__file__).parent
-OLD_VERSION, OLD_COMMIT = "0.3.0", "a4bef08"
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
 
 
 @pytest.fixture(scope="module")
 def old_program():
-    checkout = os.environ.get("ACEMQ_CHECKOUT", HERE.parents[1])  # dev/test runs from a copy without the history
-    source = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "archive", OLD_COMMIT],
-                            capture_output=True)
-    if source.returncode != 0:
-        pytest.skip(f"the source of {OLD_VERSION} is only in the project's git history")
-    tree = processes.new_dir("old-relay")
-    subprocess.run(["tar", "-xC", tree], input=source.stdout, check=True)
+    tree = source_of(PREVIOUS)
     subprocess.run(["make", "-s", "-j2", "-C", tree, f"PG_CONFIG={os.path.join(bin_dir(), 'pg_config')}",
                     "COPT=-O0 -g0 -w", "managed/acemq-relay"], check=True)
     return os.path.join(tree, "managed/acemq-relay")
@@ -34,7 +27,7 @@ def old_program():
 
 @pytest.fixture(scope="module")
 def bare_cluster(server):
-    shutil.copy(HERE / f"released/acemq--{OLD_VERSION}.sql", server.extensions)
+    shutil.copy(HERE / f"released/acemq--{PREVIOUS}.sql", server.extensions)
     with server.cluster(preload=None) as cluster:
         create_roles(cluster)
         yield cluster
@@ -49,11 +42,11 @@ def db(request, bare_cluster, broker):
         stack.callback(broker.delete_vhost, db.vhost)
         db.vhost.declare("q")
         if request.param == "plain":
-            bare_cluster.sql((HERE / f"released/acemq-plain--{OLD_VERSION}.sql").read_text(), dbname="old", user=OWNER)
+            bare_cluster.sql((HERE / f"released/acemq-plain--{PREVIOUS}.sql").read_text(), dbname="old", user=OWNER)
             db.command = "acemq-relay sql | psql"
             db.upgrade = lambda: bare_cluster.sql(script(), dbname="old", user=OWNER)
         else:
-            db.sql(f"CREATE EXTENSION acemq VERSION '{OLD_VERSION}'")
+            db.sql(f"CREATE EXTENSION acemq VERSION '{PREVIOUS}'")
             db.command = "ALTER EXTENSION acemq UPDATE"
             db.upgrade = lambda: db.sql(db.command)
         db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'operator')")
@@ -67,7 +60,7 @@ def await_empty_outbox(db, relay):
 @pytest.mark.timeout(600)
 def test_a_running_old_relay_keeps_sending(db, old_program):
     with Relay(db, db.vhost, executable=old_program) as relay:
-        assert OLD_VERSION in relay.call("--version").stdout
+        assert PREVIOUS in relay.call("--version").stdout
         db.sql(ADD, (1, 1000))
         await_until(lambda: db.vhost.count("q"), 60)
         db.upgrade()
@@ -82,7 +75,7 @@ def test_a_new_relay_waits_for_the_upgrade(db):
     db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:
         relay.await_log(db.command)
-        assert f"schema version {OLD_VERSION}" in relay.logged()
+        assert f"schema version {PREVIOUS}" in relay.logged()
         assert (relay.call("check").returncode, relay.call("alive").returncode, db.vhost.count("q")) == (1, 0, 0)
         db.upgrade()
         await_empty_outbox(db, relay)

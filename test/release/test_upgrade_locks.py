@@ -1,6 +1,7 @@
 """An upgrade does not deadlock with those who read acemq's views."""
 
 import concurrent.futures
+import itertools
 import shutil
 
 import psycopg2
@@ -8,28 +9,32 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
+from history import PREVIOUS
 from make_dump import HERE
 from managed import OWNER, plain_database, script
+
+RELEASES = ["0.3.0", PREVIOUS]
 
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(HERE / "released/acemq--0.3.0.sql", server.extensions)
+    for release in RELEASES:
+        shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
     with server.cluster(preload=None) as cluster:
         yield cluster
 
 
-@pytest.fixture(params=["extension", "plain", "plain again"])
+@pytest.fixture(params=[*itertools.product(["extension", "plain"], RELEASES), ("plain", None)], ids=str)
 def upgrade(request, own_cluster):
     """A database, a connection to it, and the statement that upgrades it."""
+    install, release = request.param
     with plain_database(own_cluster, "shop", install=False) as db:
-        if request.param == "extension":
-            db.sql("CREATE EXTENSION acemq VERSION '0.3.0'")
+        if install == "extension":
+            db.sql("CREATE EXTENSION acemq VERSION %s", (release,))
             yield db, db.connect(True), "ALTER EXTENSION acemq UPDATE"
         else:
             owner = db.connect(True, user=OWNER)
-            released = (HERE / "released/acemq-plain--0.3.0.sql").read_text()
-            fetch(owner, released if request.param == "plain" else script())
+            fetch(owner, (HERE / f"released/acemq-plain--{release}.sql").read_text() if release else script())
             yield db, owner, script()
 
 

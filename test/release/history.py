@@ -1,0 +1,27 @@
+"""The earlier releases: their versions, and their source from the project's git history."""
+
+import functools
+import os
+import pathlib
+import subprocess
+
+import pytest
+
+import processes
+
+TOP = pathlib.Path(__file__).resolve().parents[2]
+COMMITS = {"0.1.0": "527b016", "0.2.0": "814d83a", "0.3.0": "a4bef08", "0.4.0": "4b7eb17"}
+PREVIOUS = list(COMMITS)[-1]
+
+
+@functools.cache
+def source_of(release):
+    """A directory with that release's files.  Skips the test where there is no history, as in the source archive."""
+    checkout = os.environ.get("ACEMQ_CHECKOUT", TOP)  # dev/test runs from a copy without the history
+    archive = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "archive", COMMITS[release]],
+                             capture_output=True)
+    if archive.returncode != 0:
+        pytest.skip(f"the source of {release} is only in the project's git history")
+    tree = processes.new_dir(f"release-{release}")
+    subprocess.run(["tar", "-xC", tree], input=archive.stdout, check=True)
+    return pathlib.Path(tree)

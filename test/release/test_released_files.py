@@ -1,0 +1,41 @@
+"""What a release has shipped stays: its migrations, and the C symbols that its scripts name."""
+
+import re
+import subprocess
+
+import pytest
+
+from history import COMMITS, PREVIOUS, TOP
+from test_upgrade import released_versions
+
+RELEASED = TOP / "test/release/released"
+FOLDERS = [release for release in COMMITS if (TOP / "sql/migrations" / release).is_dir()]
+
+
+def migrations(release, left_out):
+    files = sorted((TOP / "sql/migrations" / release).glob("*.sql"))
+    return "".join(file.read_text() for file in files if not file.name.endswith(left_out))
+
+
+def test_every_release_has_its_commit():
+    assert list(COMMITS) == released_versions()
+
+
+def test_released_migrations_are_unchanged():
+    """A database that has run them would never get the change.  The released scripts hold them as they were."""
+    plain = (RELEASED / f"acemq-plain--{PREVIOUS}.sql").read_text()
+    assert re.findall(r"^IF installed_release < string_to_array\('(.*?)'", plain, re.M) == FOLDERS
+    for release in FOLDERS:
+        block = f"'{release}', '.')::integer[] THEN\n{migrations(release, '.extension.sql')}END IF;\n"
+        unchanged = block in plain
+        assert unchanged, f"sql/migrations/{release} has changed; put the change into the newest folder"
+    script = (RELEASED / f"acemq--{PREVIOUS}.sql").read_text()
+    unchanged = "".join(migrations(release, ".plain.sql") for release in FOLDERS) in script
+    assert unchanged, "a released *.extension.sql has changed; put the change into the newest folder"
+
+
+@pytest.mark.parametrize("release", COMMITS)
+def test_the_library_has_the_symbols_of_a_release(server, release):
+    named = set(re.findall(r"'MODULE_PATHNAME',\s*'(\w+)'", (RELEASED / f"acemq--{release}.sql").read_text()))
+    exported = subprocess.check_output(["nm", "--dynamic", "--defined-only", server.library], text=True).split()
+    assert len(named) > 30 and named - set(exported) == set()

@@ -1,0 +1,184 @@
+"""Every public function and view of the previous release gives the same results at each stage of an upgrade.
+
+The calls are made by a role with that release's grants, in the database of its dump.  One stage is the time between
+the server's restart and the update, when the old SQL objects meet the new library.
+"""
+
+import re
+import shutil
+
+import pika
+import psycopg2
+import pytest
+
+from cluster import fetch
+from history import PREVIOUS
+from make_dump import DUMPS, HERE, client, create_roles, run_script
+from managed import OWNER, plain_database, script
+from test_upgrade_data import connect_to
+
+# Each line is a query without its SELECT, and its one value as text, or its SQLSTATE.  Later lines build on earlier ones.
+BOTH_INSTALLS = r"""
+acemq.relay_resume() IS NOT NULL -> true
+acemq.version() LIKE '%SQL%' -> true
+acemq.test_reset() ->
+acemq.outbox_add('e', 'k', '{"a": 1}', message_id => 'text', priority => 1, ordering_key => 'k') -> text
+acemq.outbox_add('e', 'k', '{"a": 1}'::json, message_id => 'json', headers => '{"h": 1}') -> json
+acemq.outbox_add('e', 'k', '{"a": 1}'::jsonb, message_id => 'jsonb', expiration => '1 h') -> jsonb
+acemq.outbox_add('e', 'k', '\x00'::bytea, message_id => 'bytea') -> bytea
+acemq.outbox_add_bytes('e', 'k', '\x00', message_id => 'bytes') -> bytes
+acemq.outbox_add_raw('e', 'k', '\x00', '{"message_id": "raw"}') IS NOT NULL -> true
+acemq.schedule_in('1 h', 'e', 'k', '1', message_id => 'in') -> in
+acemq.schedule_at('2100-01-01', 'e', 'k', '1', message_id => 'at') -> at
+acemq.outbox_add('e', 'k', '{') -> 22P02
+count(*) FROM acemq.outbox_pending -> 8
+payload FROM acemq.test_messages() WHERE id = 'json' -> {"a": 1}
+count(*) FROM acemq.find_message('jsonb') -> 1
+acemq.outbox_cancel('at') -> true
+acemq.outbox_mark_published(id, 'me') FROM acemq.outbox_claim(1, '1 min', 'me') WHERE message_id = 'text' -> true
+acemq.outbox_mark_failed(id, 'no', 'me') FROM acemq.outbox_claim(1, '1 min', 'me') WHERE message_id = 'json' -> true
+message_id FROM acemq.outbox_retired -> json
+acemq.outbox_release('json') -> true
+acemq.outbox_mark_failed(id, 'no') FROM acemq.outbox_claim(1) WHERE message_id = 'json' -> true
+acemq.outbox_release_all('other') -> 0
+acemq.outbox_discard('json', 'not wanted') -> true
+acemq.outbox_purge('1 day') -> 0
+count(*) <= 1 FROM acemq.outbox_sent -> true
+acemq.partition('k', 1) -> 0
+acemq.partitioned_routing_key('base', 'k', 1) -> base.0
+acemq.idempotency_claim('k', '1 min', 'me') -> claimed
+acemq.idempotency_confirm('k', '1 h', 'me') -> true
+acemq.idempotency_confirmed('k') -> true
+acemq.idempotency_first_time(gen_random_uuid()) -> true
+acemq.idempotency_forget('unknown') -> false
+acemq.idempotency_purge() -> 0
+(acemq.schema_register('s', 'avro', '"int"')).schema_version -> 1
+(acemq.schema_import(100, 's', 'avro', '"long"')).schema_version -> 2
+(acemq.schema_by_id(100)).definition -> "long"
+(acemq.schema_latest('s')).id -> 100
+count(*) FROM acemq.schema_versions('s') -> 2
+acemq.claim_check_get(acemq.claim_check_put('\x01')) -> \x01
+acemq.claim_check_decode(acemq.claim_check_encode('\x02', 0)) -> \x02
+acemq.claim_check_delete(acemq.claim_check_key(acemq.claim_check_encode('\x03', 0))) -> true
+acemq.claim_check_purge('0') -> 2
+acemq.declare_exchange('x', unroutable => 'drop') ->
+acemq.declare_exchange('y') ->
+acemq.declare_queue('q', 'classic') ->
+acemq.declare_stream('s', max_age => '1 day') ->
+acemq.declare_pipeline('p', '{one, two}') ->
+acemq.bind('q', 'x', 'k') ->
+acemq.bind_exchange('y', 'x', 'k') ->
+acemq.unbind('q', 'x', 'k') ->
+acemq.unbind_exchange('y', 'x', 'k') ->
+acemq.undeclare('exchange', 'y') -> true
+kind FROM acemq.topology WHERE name = 'x' -> exchange
+acemq.pipeline_start('p', '{}') IS NOT NULL -> true
+acemq.slip_start('[{"name": "a", "routing_key": "q"}]', '{}', message_id => 'slip') -> slip
+(acemq.slip(m)).name FROM acemq.test_messages() m WHERE id = 'slip' -> a
+(acemq.make_message('{"a": 1}')).body -> \x7b2261223a20317d
+num_nonnulls(acemq.accept(), acemq.retry('r'), acemq.postpone('1 s'), acemq.reject('r'), acemq.park('r')) -> 5
+acemq.definitions() LIKE '%declare_exchange%' -> true
+acemq.diagram() LIKE '%flowchart%' -> true
+count(*) FROM acemq.status -> 1
+count(*) > 5 FROM acemq.metrics -> true
+count(*) > 0 FROM acemq.doctor() -> true
+count(*) >= 0 FROM acemq.queues -> true
+acemq.grant_access('had_tester', 'producer') ->
+acemq.revoke_access('had_tester', 'producer') ->
+acemq.test_reset() ->
+"""
+
+EXTENSION_ONLY = r"""
+acemq.schema_set_compatibility('s', 'backward') ->
+count(*) FROM acemq.schema_check('s', '"string"') -> 1
+acemq.avro_decode(acemq.avro_encode('s', '7')) -> 7
+acemq.avro_bundle('"int"', '{}') -> "int"
+acemq.consumer_create('c', 'q', 'note', max_attempts => 2) ->
+acemq.consumer_define('d', 's', 'note', '{"stream_offset": "first"}') ->
+acemq.consumer_alter('c', prefetch => 7) ->
+acemq.consumer_pause('c') ->
+acemq.consumer_resume('c') ->
+acemq.consumer_seek('d', 'next') ->
+prefetch FROM acemq.consumers WHERE name = 'c' -> 7
+acemq.consumer_drop('c') ->
+acemq.consumer_drop('d') ->
+acemq.saga_define('g', '[{"name": "w", "wait": "go"}, {"name": "a", "action": "ship"}]') ->
+acemq.saga_start('g', '{}', 'key') IS NOT NULL -> true
+acemq.saga_signal(id, 'go') IS NOT NULL FROM acemq.sagas WHERE key = 'key' -> true
+acemq.saga_retry(id) FROM acemq.sagas WHERE key = 'key' -> true
+acemq.saga_cancel(id) FROM acemq.sagas WHERE key = 'key' -> true
+acemq.saga_wait(gen_random_uuid(), '0') -> 42704
+acemq.saga_purge('1 day') -> 0
+acemq.test_reset() ->
+acemq.saga_drop('g') ->
+acemq.queue_info('work.dlq') -> (3,0)
+string_agg(id, ' ') FROM acemq.peek('work.dlq') -> 1 2 3
+id FROM acemq.discard('work.dlq', '{1}') -> 1
+acemq.resend('work.dlq', '2', '{}') -> true
+(acemq.replay('work.dlq')).moved -> 1
+acemq.request('', 'nowhere', '1') -> AQ005
+acemq.request_bytes('', 'work', '\x00', timeout => '100 ms') -> AQ007
+acemq.relay_pause() IS NOT NULL -> true
+acemq.worker_restart() IS NOT NULL -> true
+"""
+
+# The first is a trigger of the dumps.  The others wait for the worker, which itself waits for the update.
+NOT_CALLED = {"outbox_trigger", "outbox_sweep", "topology_wait"}
+
+
+def check(db, calls):
+    session = db.connect(autocommit=True, user="had_admin")
+    found = []
+    for line in filter(None, calls.splitlines()):
+        query, _, expected = line.rpartition(" ->")
+        try:
+            result = fetch(session, f"SELECT array_agg(coalesce(v::text, '')) FROM (SELECT {query}) q (v)")[0][0]
+        except psycopg2.Error as error:
+            result = [error.pgcode] if error.pgcode == expected.strip() else error.pgerror
+        if result != [expected.strip()]:
+            found.append(f"{line}, but got {result}")
+    assert not found, "\n".join(found)
+
+
+@pytest.fixture(scope="module")
+def own_cluster(server):
+    shutil.copy(HERE / f"released/acemq--{PREVIOUS}.sql", server.extensions)
+    with server.cluster(settings={"acemq.relay": "off", "acemq.max_attempts": 1}) as cluster:
+        create_roles(cluster)
+        yield cluster
+
+
+def test_everything_public_is_called(own_cluster):
+    with own_cluster.database("shop", extensions=()) as db:
+        db.sql("CREATE EXTENSION acemq VERSION %s", (PREVIOUS,))
+        names = db.sql("SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace UNION"
+                       " SELECT viewname FROM pg_views WHERE schemaname = 'acemq'")
+    called = set(re.findall(r"acemq\.(\w+)", BOTH_INSTALLS + EXTENSION_ONLY))
+    assert {name for (name,) in names if not name.startswith("_")} - called == NOT_CALLED
+
+
+@pytest.mark.parametrize("stage", ["not updated yet", "updated", "restored"])
+def test_the_extension(own_cluster, broker, stage):
+    with own_cluster.database("shop", extensions=()) as db:
+        if stage != "restored":
+            db.sql("CREATE EXTENSION acemq VERSION %s", (PREVIOUS,))
+        run_script(db, DUMPS / f"{PREVIOUS}.sql")
+        if stage == "updated":
+            db.sql("ALTER EXTENSION acemq UPDATE")
+        vhost = connect_to(broker, db)
+        vhost.declare("work")
+        vhost.declare("work.dlq")
+        with vhost.channel() as channel:
+            channel.confirm_delivery()
+            for n in "123":
+                channel.basic_publish("", "work.dlq", n, pika.BasicProperties("application/json", message_id=n))
+        check(db, BOTH_INSTALLS + EXTENSION_ONLY)
+
+
+@pytest.mark.parametrize("stage", ["not updated yet", "updated"])
+def test_the_plain_install(own_cluster, stage):
+    with plain_database(own_cluster, "shop", install=False) as db:
+        client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / f"plain-{PREVIOUS}.sql")
+        if stage == "updated":
+            own_cluster.sql(script(), dbname=db.name, user=OWNER)
+        check(db, BOTH_INSTALLS)
