@@ -1,0 +1,36 @@
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04]
+        # `here` is the container's own PostgreSQL 15, and includes the linters, sanitizers and fuzzers.
+        postgres: [here, "16", "17", "18", "19"]
+        include:
+          - {runner: ubuntu-24.04-arm, postgres: here}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    container:
+      image: debian:bookworm
+      # The other versions run in chroots, which mount /proc.
+      options: --init --privileged
+    steps:
+      - run: apt-get update && apt-get install -y ca-certificates git
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade tests build the previous release
+      - if: matrix.postgres == '16'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: dev/test --on ${{ matrix.postgres }}
