@@ -17,10 +17,22 @@
 
 typedef struct AvroType AvroType;
 
+/* What happens to a value of a scalar or a branch. */
+typedef enum AvroHarm
+{
+	AVRO_HARM_OTHER, /* only the problem's text says */
+	AVRO_ROUNDED_TO_DOUBLE,
+	AVRO_ROUNDED_TO_FLOAT,
+	AVRO_UNREADABLE
+} AvroHarm;
+
 typedef struct AvroProblem
 {
 	const char *path;
 	const char *text;
+	AvroHarm harm;
+	const AvroType *writer; /* these two may be NULL */
+	const AvroType *reader;
 } AvroProblem;
 
 /*
@@ -49,6 +61,12 @@ extern Jsonb *avro_decode(const AvroType *writer, const AvroType *reader, const 
 
 /* Why `reader` would not get every value that `writer` can write: a list of AvroProblem. */
 extern List *avro_problems(const AvroType *writer, const AvroType *reader);
+
+/*
+ * The problems that add a risk to the `accepted` ones.  Both lists must come from comparisons with the
+ * same parsed schema, as the writer of both or as the reader of both.
+ */
+extern List *avro_added_problems(List *problems, List *accepted);
 
 /*
  * For PG_CATCH(): switch to `context` and return the error if the input caused it, else

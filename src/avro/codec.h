@@ -7,6 +7,8 @@
 
 #include "avro.h"
 
+#include "mb/pg_wchar.h"
+
 #include <ctype.h>
 
 #define AVRO_MAX_DEPTH       1000
@@ -276,6 +278,7 @@ extern void avro_check_depth(int depth, const AvroPath *path);
 
 /* definition.c */
 extern Jsonb *avro_read_definition(const char *definition, const char *what);
+extern pg_wchar avro_unprotect(const char **at, const char *end);
 extern char *avro_name_of(const JsonbValue *string, const AvroPath *path);
 extern void avro_append_json(StringInfo out, JsonbValue *value);
 

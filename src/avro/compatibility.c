@@ -20,15 +20,18 @@ typedef struct Checker
 } Checker;
 
 static void
-report(Checker *checker, const AvroPath *path, const char *text)
+report_problem(Checker *checker, const AvroPath *path, AvroProblem problem)
 {
-	AvroProblem *problem;
-
 	if (list_length(checker->problems) == MAX_PROBLEMS)
 		return;
-	problem = palloc(sizeof(AvroProblem));
-	*problem = (AvroProblem){avro_path_text(path), text};
-	checker->problems = lappend(checker->problems, problem);
+	problem.path = avro_path_text(path);
+	checker->problems = lappend(checker->problems, memcpy(palloc(sizeof(problem)), &problem, sizeof(problem)));
+}
+
+static void
+report(Checker *checker, const AvroPath *path, const char *text)
+{
+	report_problem(checker, path, (AvroProblem){.text = text});
 }
 
 /* The reader fills this field with its default.  A schema that was registered without a level may have a bad one. */
@@ -75,17 +78,23 @@ check_scalar(Checker *checker, const AvroType *writer, const AvroType *reader, c
 {
 	bool uuid_as_text = writer->logical == AVRO_UUID && reader->meaning == AVRO_PLAIN;
 	const char *reason = NULL;
+	AvroHarm harm = AVRO_HARM_OTHER;
 
 	if (!uuid_as_text &&
 	    (writer->meaning != reader->meaning || writer->logical != reader->logical || writer->unit != reader->unit))
 		reason = "";
 	else if ((writer->kind == AVRO_INT && reader->kind == AVRO_FLOAT) ||
 	         (writer->kind == AVRO_LONG && reader->kind != AVRO_LONG))
+	{
 		reason = " without rounding large values";
+		harm = reader->kind == AVRO_FLOAT ? AVRO_ROUNDED_TO_FLOAT : AVRO_ROUNDED_TO_DOUBLE;
+	}
 	else if (writer->kind == AVRO_BYTES && reader->kind == AVRO_STRING)
 		reason = " unless they are UTF-8";
 	if (reason != NULL)
-		report(checker, path, psprintf(AVRO_NO_TYPE "%s", writer->label, reader->label, reason));
+		report_problem(checker, path,
+		               (AvroProblem){NULL, psprintf(AVRO_NO_TYPE "%s", writer->label, reader->label, reason), harm,
+		                             writer, reader});
 }
 
 static void check(Checker *checker, const AvroType *writer, const AvroType *reader, const AvroPath *path);
@@ -156,7 +165,9 @@ check(Checker *checker, const AvroType *writer, const AvroType *reader, const Av
 
 		CHECK_FOR_INTERRUPTS();
 		if (target == NULL)
-			report(checker, path, psprintf(AVRO_NO_TYPE, source->label, reader->label));
+			report_problem(checker, path,
+			               (AvroProblem){NULL, psprintf(AVRO_NO_TYPE, source->label, reader->label), AVRO_UNREADABLE,
+			                             source, reader});
 		else
 			check_resolved(checker, source, target, path);
 	}
@@ -172,4 +183,38 @@ avro_problems(const AvroType *writer, const AvroType *reader)
 	check(&checker, writer, reader, NULL);
 	hash_destroy(checker.seen);
 	return checker.problems;
+}
+
+/* A type without a name stands at only one place of its schema, whatever the other schema calls that field. */
+static bool
+is_same_place(const AvroType *a, const AvroType *b)
+{
+	return a != NULL && a == b && a->full_name == NULL;
+}
+
+static bool
+covers(const AvroProblem *accepted, const AvroProblem *problem)
+{
+	bool same_text = strcmp(accepted->text, problem->text) == 0;
+
+	if (!is_same_place(accepted->writer, problem->writer) && !is_same_place(accepted->reader, problem->reader))
+		return same_text && strcmp(accepted->path, problem->path) == 0;
+	return same_text || (problem->harm != AVRO_HARM_OTHER && problem->harm == accepted->harm) ||
+	       (problem->harm == AVRO_ROUNDED_TO_DOUBLE && accepted->harm == AVRO_ROUNDED_TO_FLOAT);
+}
+
+List *
+avro_added_problems(List *problems, List *accepted)
+{
+	ListCell *cell;
+	ListCell *known;
+
+	/* A list that was cut short may lack just the new ones. */
+	if (list_length(problems) == MAX_PROBLEMS)
+		return problems;
+	foreach (known, accepted)
+		foreach (cell, problems)
+			if (covers(lfirst(known), lfirst(cell)))
+				problems = foreach_delete_current(problems, cell);
+	return problems;
 }

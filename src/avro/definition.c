@@ -4,13 +4,53 @@
  *
  * A default of type bytes is a string of \u0000 to \u00ff.  jsonb refuses the first, and the
  * database's encoding may lack the upper half.  These escapes, and the backslash, are therefore
- * "protected": the parsed string has a backslash and two hex digits for each of them.
+ * "protected": the parsed string has a backslash and two hex digits for each of them.  Any
+ * other escape that the encoding may lack, as in a "doc", stays in the parsed string as written.
  */
 #include "codec.h"
+
+#include "base/server_text.h"
 
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
+
+/* The value of the escape \uXXXX at `at`, or 0 if there is none. */
+static pg_wchar
+unit_at(const char *at)
+{
+	if (at[0] != '\\' || at[1] != 'u')
+		return 0;
+	for (int i = 2; i < 6; i++)
+		if (!isxdigit((unsigned char) at[i]))
+			return 0;
+	return avro_hex_byte(at + 2) << 8 | avro_hex_byte(at + 4);
+}
+
+/* Would jsonb refuse this UTF-16 unit because of the database's encoding? */
+static bool
+encoding_lacks(pg_wchar unit)
+{
+	unsigned char utf8[MAX_MULTIBYTE_CHAR_LEN + 1] = {0};
+
+	return unit > 0xFF && GetDatabaseEncoding() != PG_UTF8 &&
+	       server_text_convert((char *) unicode_to_utf8(unit, utf8), PG_UTF8, GetDatabaseEncoding()) == NULL;
+}
+
+/* Take the protected escape at *at.  Half a surrogate pair becomes U+FFFD. */
+pg_wchar
+avro_unprotect(const char **at, const char *end)
+{
+	pg_wchar code = (*at)[1] == 'u' ? unit_at(*at) : avro_hex_byte(*at + 1);
+
+	*at += code > 0xFF ? 6 : 3;
+	if (is_utf16_surrogate_first(code) && *at < end && is_utf16_surrogate_second(unit_at(*at)))
+	{
+		code = surrogate_pair_to_codepoint(code, unit_at(*at));
+		*at += 6;
+	}
+	return is_utf16_surrogate_first(code) || is_utf16_surrogate_second(code) ? 0xFFFD : code;
+}
 
 /* Copy the string that begins at `json`, with its escapes protected, and return what follows it. */
 static const char *
@@ -31,7 +71,9 @@ copy_string(StringInfo out, const char *json)
 			json += json[1] == 'u' ? 6 : 2;
 			continue;
 		}
-		if (json[0] == '\\' && json[1] == '"')
+		if (encoding_lacks(unit_at(json)))
+			appendStringInfoChar(out, '\\');
+		else if (json[0] == '\\' && json[1] == '"')
 			appendStringInfoChar(out, *json++);
 		appendStringInfoChar(out, *json++);
 	}
@@ -142,13 +184,13 @@ avro_name_of(const JsonbValue *string, const AvroPath *path)
 	if (strchr(name, '\\') == NULL)
 		return name;
 	initStringInfo(&out);
-	for (const char *at = name; *at != '\0'; at += *at == '\\' ? 3 : 1)
+	for (const char *at = name; *at != '\0';)
 	{
 		unsigned char utf8[MAX_MULTIBYTE_CHAR_LEN + 1] = {0};
 
 		if (*at != '\\')
-			appendStringInfoChar(&out, *at);
-		else if (*unicode_to_utf8(avro_hex_byte(at + 1), utf8) == '\0')
+			appendStringInfoChar(&out, *at++);
+		else if (*unicode_to_utf8(avro_unprotect(&at, name + string->val.string.len), utf8) == '\0')
 			avro_error(AVRO_BAD_SCHEMA, path, "a name cannot contain the character U+0000");
 		else
 			appendStringInfoString(&out, pg_any_to_server((char *) utf8, pg_utf_mblen(utf8), PG_UTF8));
@@ -166,7 +208,7 @@ avro_append_json(StringInfo out, JsonbValue *value)
 	{
 		if (at[0] == '\\' && at[1] == '\\')
 		{
-			appendStringInfoString(out, "\\u00");
+			appendStringInfoString(out, at[2] == 'u' ? "\\" : "\\u00");
 			at++;
 		}
 		else

@@ -163,12 +163,10 @@ bytes_of_default(const AvroType *type, AvroBytes utf8, AvroBytes *bytes)
 	{
 		pg_wchar code = utf8_to_unicode((const unsigned char *) at);
 
-		at += pg_utf_mblen((const unsigned char *) at);
 		if (code == '\\')
-		{
-			code = avro_hex_byte(at);
-			at += 2;
-		}
+			code = avro_unprotect(&at, utf8.data + utf8.len);
+		else
+			at += pg_utf_mblen((const unsigned char *) at);
 		if (type->kind == AVRO_STRING)
 			len += pg_utf_mblen(unicode_to_utf8(code, out + len));
 		else if (code <= 0xFF)

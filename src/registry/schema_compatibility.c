@@ -17,6 +17,7 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(acemq_schema_check);
 
@@ -53,7 +54,8 @@ typedef struct Check
 {
 	text *subject;
 	const Level *level;
-	ReturnSetInfo *result; /* receives the problems; if NULL, the first is raised as an error */
+	ReturnSetInfo *result;  /* receives the problems; if NULL, the first is raised as an error */
+	const AvroType *latest; /* while older versions are compared, if the latest is a valid schema */
 } Check;
 
 static const Level *
@@ -162,12 +164,23 @@ parse(const Check *check, const char *format, const char *definition, int32 vers
 	return type;
 }
 
-static void
-check_reading(const Check *check, const AvroType *writer, const AvroType *reader, int32 version, const char *direction)
+static List *
+problems_between(const AvroType *old, const AvroType *new, bool backward)
 {
+	return backward ? avro_problems(old, new) : avro_problems(new, old);
+}
+
+/* What the latest version already does to an older one has been accepted, and must not block every later change. */
+static void
+check_reading(const Check *check, const AvroType *old, const AvroType *new, int32 version, bool backward)
+{
+	const char *direction = backward ? "new reader, old data" : "old reader, new data";
+	List *problems = problems_between(old, new, backward);
 	ListCell *cell;
 
-	foreach (cell, avro_problems(writer, reader))
+	if (problems != NIL && check->latest != NULL)
+		problems = avro_added_problems(problems, problems_between(old, check->latest, backward));
+	foreach (cell, problems)
 	{
 		const AvroProblem *problem = lfirst(cell);
 
@@ -175,22 +188,25 @@ check_reading(const Check *check, const AvroType *writer, const AvroType *reader
 	}
 }
 
-static void
-check_version(const Check *check, const AvroType *new, Datum row)
+static const AvroType *
+parse_row(const Check *check, Datum row)
 {
-	int32 version = schema_row_int(row, SCHEMA_VERSION);
-	const AvroType *old =
-	    parse(check, schema_row_text(row, SCHEMA_FORMAT), schema_row_text(row, SCHEMA_DEFINITION), version);
+	return parse(check, schema_row_text(row, SCHEMA_FORMAT), schema_row_text(row, SCHEMA_DEFINITION),
+	             schema_row_int(row, SCHEMA_VERSION));
+}
 
+static void
+check_version(const Check *check, const AvroType *old, const AvroType *new, int32 version)
+{
 	if (old != NULL && check->level->backward)
-		check_reading(check, old, new, version, "new reader, old data");
+		check_reading(check, old, new, version, true);
 	if (old != NULL && check->level->forward)
-		check_reading(check, new, old, version, "old reader, new data");
+		check_reading(check, old, new, version, false);
 }
 
 /* A subject can have thousands of versions, so only one at a time is in memory. */
 static void
-check_all_versions(const Check *check, const AvroType *new)
+check_older_versions(const Check *check, const AvroType *new, int32 latest_id)
 {
 	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq schema version", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
@@ -202,7 +218,8 @@ check_all_versions(const Check *check, const AvroType *new)
 	{
 		version = schema_row_int(row, SCHEMA_VERSION);
 		id = schema_row_int(row, SCHEMA_ID);
-		check_version(check, new, row);
+		if (id != latest_id)
+			check_version(check, parse_row(check, row), new, version);
 		MemoryContextReset(scratch);
 	}
 	MemoryContextSwitchTo(caller);
@@ -213,14 +230,15 @@ static void
 check_definition(const Check *check, const char *format, const text *definition)
 {
 	const AvroType *new = parse(check, format, text_to_cstring(definition), 0);
+	Check older = *check;
 	Datum row;
 
-	if (new == NULL || check->level == LEVEL_NONE)
+	if (new == NULL || check->level == LEVEL_NONE || !schema_find_latest(check->subject, &row))
 		return;
+	older.latest = parse_row(check, row);
 	if (check->level->transitive)
-		check_all_versions(check, new);
-	else if (schema_find_latest(check->subject, &row))
-		check_version(check, new, row);
+		check_older_versions(&older, new, schema_row_int(row, SCHEMA_ID));
+	check_version(check, older.latest, new, schema_row_int(row, SCHEMA_VERSION));
 }
 
 void

@@ -271,3 +271,17 @@ def test_the_wire_has_utf8_in_any_database(cluster, encoding):
         cursor.execute("""SELECT encode(b, 'hex'), acemq.avro_decode(b)
                           FROM acemq.avro_encode('s', '{"m": {"é": 1}}') b""")
         assert cursor.fetchall() == [("0000000001" "0204c3a90200" "02ff", {"m": {"é": 1}, "b": "\\xff"})]
+
+
+@pytest.mark.parametrize("encoding", ["UTF8", "LATIN1", "WIN1252", "EUC_JP", "SQL_ASCII"])
+def test_escapes_that_the_encoding_lacks(cluster, encoding):
+    text = "it\u2019s \u65e5\U0001f600 \\u2019 \xe9"
+    inner = {**record("S", a=("string", text)), "doc": text, text: [text]}
+    with cluster.encoded_database("avro_escapes", encoding) as cursor:
+        cursor.execute("SELECT acemq.schema_set_compatibility('s', 'full'), acemq.avro_bundle(%s, %s)",
+                       (json.dumps(record(s="S")), [json.dumps(inner)]))
+        bundle = cursor.fetchone()[1]
+        assert json.loads(bundle) == record(s=inner)
+        cursor.execute("SELECT acemq.schema_register('s', 'avro', %s)", (bundle,))
+        cursor.execute("""SELECT acemq.avro_encode('s', '{"s": {}}')""")
+        assert bytes(cursor.fetchone()[0])[5:] == varint(len(text.encode())) + text.encode()

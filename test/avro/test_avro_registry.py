@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import json
 import os
+import random
 import re
 
 import pytest
@@ -43,6 +44,48 @@ def test_levels(database, level, new, refused_at):
     else:
         assert Schema(database, new, first.subject).id == first.id + 2
     assert Schema(database, record(a="int"), first.subject).id == first.id
+
+
+def renamed(kind):
+    return {**record(), "fields": [{"name": "b", "aliases": ["a"], "type": kind}]}
+
+
+@pytest.mark.parametrize("level, first, accepted, later, is_taken", [
+    ("backward", record(a="long"), record(a="double"), record(a="double", b=("int", 0)), True),
+    ("backward", record(a="long"), record(a="double"), record(a=["null", "double"]), True),
+    ("backward", record(a="long"), record(a="double"), renamed("double"), True),
+    ("backward", record(a="long"), record(a="float"), record(a="double"), True),
+    ("backward", record(a="string"), record(a="int"), renamed("long"), True),
+    ("backward", record(), record(a="int"), record(a="long"), True),
+    ("forward", record(a="double"), record(a="long"), record(a="long", b="int"), True),
+    ("full", record(a="bytes"), record(a="string"), record(a="string", b=("int", 0)), True),
+    ("backward", record(a="long"), record(a="double"), record(a=["float", "double"]), False),
+    ("backward", record(a="long", b="long"), record(a="double"), record(a="double", b=("double", 0)), False),
+    ("backward", record(), record(a="int", b=("int", 0)), record(a="int", b="int"), False),
+    ("forward", record(a="int", b=("int", 0)), record(a="long"), record(a="long", b="string"), False)])
+def test_an_accepted_change_blocks_only_new_risks(database, level, first, accepted, later, is_taken):
+    """The second version was registered under the rules of 0.3.0, or without a level."""
+    old = Schema(database, first)
+    assert old.check(accepted, level)
+    Schema(database, accepted, old.subject)
+    database.sql(SET_LEVEL, (old.subject, f"{level}_transitive"))
+    assert old.check(later, level) == []
+    assert bool(old.check(later, None)) != is_taken
+    with contextlib.nullcontext() if is_taken else raises("AQ009", "version 1"):
+        Schema(database, later, old.subject)
+
+
+def test_any_history_can_gain_a_field_with_a_default(database):
+    chance = random.Random(1)
+    kinds = ["int", "long", "float", "double", "bytes", "string", ["null", "long"], ["long", "string"], array("long"),
+             array("float"), logical("long", "timestamp-millis"), logical("long", "timestamp-micros")]
+    for _ in range(40):
+        subject = None
+        for version in range(4):
+            fields = {name: chance.choice(kinds) for name in chance.sample("abc", 2)} | {f"v{version}": ("int", 0)}
+            subject = Schema(database, record(**fields), subject).subject
+        database.sql(SET_LEVEL, (subject, "full_transitive"))
+        Schema(database, record(**fields, added=("int", 0)), subject)
 
 
 def test_problems_have_version_and_path(database):
