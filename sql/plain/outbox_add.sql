@@ -67,14 +67,9 @@ BEGIN
              nullif(correlation_id, ''), nullif(causation_id, ''),
              nullif(reply_to, ''), ordering_key, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)::acemq.outbox;
     IF (routing_key <> '' AND NOT starts_with(exchange, 'amq.') AND payload IS NOT NULL AND o.message_id <> '' AND version >= 1
-        AND reply_to IS NULL AND strpos(o.content_type, ';') = 0 AND octet_length(concat(exchange, routing_key, content_type, message_id, ordering_key)) <= 255) IS NOT TRUE THEN
+        AND reply_to IS NULL AND o.content_type COLLATE "C" NOT ILIKE '%charset%' AND octet_length(concat(exchange, routing_key, content_type, message_id, ordering_key)) <= 255) IS NOT TRUE THEN
         PERFORM acemq._check_names(o);
-        -- Text is sent as UTF-8, so a receiver that believes another label would read other characters.
-        PERFORM acemq._refuse('22023', 'content_type', format('declares charset "%s", but the payload is sent as UTF-8', charset),
-                              'Leave out the charset, or pass the payload as bytea in that charset, for example with convert_to().')
-        FROM substring(substring(lower(content_type COLLATE "C"), '^[^;]*(;.*)'), E'charset[ \t="]*([^ \t;,"]*)') charset
-        WHERE pg_typeof(payload) <> 'bytea'::regtype AND charset <> '' AND charset NOT LIKE 'utf%8'
-          AND (charset LIKE 'utf%' OR payload::text ~ E'[^\\x01-\\x7f]');
+        PERFORM acemq._check_charset(content_type, payload::text) WHERE content_type <> '' AND pg_typeof(payload) <> 'bytea'::regtype;
     END IF;
     IF priority IS NULL AND expiration IS NULL AND not_before IS NULL THEN
         RETURN;

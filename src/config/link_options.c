@@ -6,6 +6,9 @@
  */
 #include "link_options.h"
 
+#include <limits.h>
+#include <unistd.h>
+
 #include "storage/fd.h"
 
 #include "guc.h"
@@ -59,6 +62,19 @@ is_private_file(const struct stat *st)
 	return S_ISREG(st->st_mode) && (st->st_mode & forbidden) == 0;
 }
 
+/* Kubernetes's fsGroup opens every file of a volume to a group, which is harmless in a closed data directory. */
+static bool
+is_in_private_directory(const char *path)
+{
+	char directory[PATH_MAX];
+	struct stat st;
+
+	if (realpath(path, directory) == NULL)
+		return false;
+	get_parent_directory(directory);
+	return stat(directory, &st) == 0 && st.st_uid == geteuid() && (st.st_mode & (S_IRWXG | S_IRWXO)) == 0;
+}
+
 /* What the file is comes first: to open a FIFO would wait for its other end. */
 static bool
 read_password(LinkLogin *login, BrokerError *error)
@@ -70,6 +86,8 @@ read_password(LinkLogin *login, BrokerError *error)
 	bool found = stat(path, &st) == 0;
 	bool got;
 
+	if (found && is_in_private_directory(path))
+		st.st_mode &= ~S_IRWXG;
 	if (found && !is_private_file(&st))
 		return misconfigured(error,
 		                     "acemq.password_file must be a regular file that others cannot read (mode 0600, or 0640 "

@@ -74,6 +74,21 @@ content_resembles_json(WireBytes bytes)
 	return true;
 }
 
+/* An operator who reads a problem must see what the publisher has declared.  That may be any bytes. */
+static void
+name_label(Content *content, const char *what, WireBytes label)
+{
+	char *text;
+
+	if (content->problem == NULL || label.len == 0)
+		return;
+	text = psprintf("%.*s", label.len, label.data);
+	for (char *c = text; *c != '\0'; c++)
+		if ((unsigned char) *c < ' ' || (unsigned char) *c > '~')
+			*c = '?';
+	content->problem = psprintf("%s (%s \"%s\")", content->problem, what, text);
+}
+
 void
 content_parse(const Received *message, Content *content)
 {
@@ -88,6 +103,9 @@ content_parse(const Received *message, Content *content)
 		content_parse_as_avro(message, content);
 	else
 		content->problem = "the content type is not JSON";
+	if (!labelled_json && !content->failed_avro)
+		name_label(content, "content type", label);
+	name_label(content, "content encoding", message->properties.content_encoding);
 
 	/* A handler that gets small JSON as a payload must not silently get NULL for large JSON. */
 	content->undecodable = content->problem != NULL && (labelled_json || content->too_large);

@@ -21,94 +21,6 @@
 
 #define MAX_UTF8_GROWTH 3 /* the euro sign of a single-byte charset */
 
-typedef struct Charset
-{
-	const char *name; /* for iconv */
-	const char *spellings;
-} Charset;
-
-/* A fixed list, so that a publisher cannot choose which of iconv's modules the server loads. */
-static const Charset charsets[] = {
-    {"ISO-8859-1", "iso-8859-1 iso8859-1 iso_8859-1 iso8859_1 latin1 latin-1 latin_1"},
-    {"ISO-8859-15", "iso-8859-15 iso8859-15 latin9 latin-9"},
-    {"WINDOWS-1252", "windows-1252 cp1252"},
-    {"UTF-16", "utf-16 utf16 utf_16"},
-    {"UTF-16LE", "utf-16le utf-16-le utf16le"},
-    {"UTF-16BE", "utf-16be utf-16-be utf16be"},
-};
-
-/* ---- labels ---- */
-
-static bool
-is_separator(char c)
-{
-	return c == ' ' || c == '\t' || c == ',' || c == ';' || c == ':' || c == '=' || c == '"';
-}
-
-/* Take the next word off a label; empty at its end. */
-static WireBytes
-next_word(WireBytes *label)
-{
-	WireBytes word;
-
-	for (; label->len > 0 && is_separator(*label->data); label->len--)
-		label->data++;
-	word = (WireBytes){label->data, 0};
-	for (; label->len > 0 && !is_separator(*label->data); label->len--, label->data++)
-		word.len++;
-	return word;
-}
-
-/* Is the word in this list, in any case? */
-static bool
-is_one_of(WireBytes word, const char *words)
-{
-	WireBytes list = wire_bytes(words);
-
-	while (list.len > 0)
-	{
-		WireBytes entry = next_word(&list);
-
-		if (entry.len == word.len && pg_strncasecmp(entry.data, word.data, word.len) == 0)
-			return true;
-	}
-	return false;
-}
-
-static bool
-mentions(WireBytes label, const char *words)
-{
-	while (label.len > 0)
-	{
-		if (is_one_of(next_word(&label), words))
-			return true;
-	}
-	return false;
-}
-
-bool
-content_type_is(WireBytes content_type, const char *media_type)
-{
-	return is_one_of(next_word(&content_type), media_type);
-}
-
-bool
-content_type_is_json(WireBytes content_type)
-{
-	const int len = sizeof("/json") - 1;
-	WireBytes type = next_word(&content_type);
-
-	return type.len >= len && is_one_of((WireBytes){type.data + type.len - len, len}, "/json +json");
-}
-
-bool
-content_type_is_generic(WireBytes content_type)
-{
-	WireBytes type = next_word(&content_type);
-
-	return type.len == 0 || is_one_of(type, "text/plain application/octet-stream text/x-json application/x-json");
-}
-
 /* ---- compression ---- */
 
 static bool
@@ -179,8 +91,8 @@ decode_compression(const Received *message, WireBytes *body, int limit)
 {
 	static const char spellings[] = "gzip x-gzip deflate zlib application/x-gzip application/gzip application/zlib";
 
-	if (!mentions(message->properties.content_encoding, spellings) &&
-	    !mentions(received_text(message, HEADER_COMPRESSION), spellings))
+	if (!label_mentions(message->properties.content_encoding, spellings) &&
+	    !label_mentions(received_text(message, HEADER_COMPRESSION), spellings))
 		return EXPANSION_DONE;
 	if (has_compression_header(*body))
 		return expand(body, GZIP_OR_ZLIB, limit);
@@ -191,32 +103,10 @@ decode_compression(const Received *message, WireBytes *body, int limit)
 
 /* ---- charsets ---- */
 
-/* The parameter of the content type outranks content-encoding.  NULL: UTF-8. */
-static const char *
-declared_charset(const WireProperties *properties)
-{
-	WireBytes type = properties->content_type;
-	WireBytes label = properties->content_encoding;
-
-	while (type.len > 0)
-	{
-		if (is_one_of(next_word(&type), "charset"))
-			label = next_word(&type);
-	}
-	if (label.len == 0 || mentions(label, "utf-8"))
-		return NULL;
-	for (int i = 0; i < (int) lengthof(charsets); i++)
-	{
-		if (mentions(label, charsets[i].spellings))
-			return charsets[i].name;
-	}
-	return NULL;
-}
-
 const char *
 decode_charset(const Received *message, WireBytes *body)
 {
-	const char *charset = declared_charset(&message->properties);
+	const char *charset = label_charset(message->properties.content_type, message->properties.content_encoding);
 	char *in = unconstify(char *, body->data);
 	size_t in_left = body->len;
 	size_t out_left = in_left * MAX_UTF8_GROWTH;
@@ -251,9 +141,9 @@ decode_diagnose(const Received *message, WireBytes body)
 		return "the body is compressed, but its content encoding does not say so";
 	if (begins_with(body, "\xfe\xff") || begins_with(body, "\xff\xfe"))
 		return "the body is UTF-16, but its content type does not say so";
-	if (mentions(message->properties.content_encoding, "br bzip2 compress lz4 lzma snappy xz zip zstd") ||
-	    mentions(received_text(message, HEADER_COMPRESSION),
-	             "application/x-brotli application/x-bz2 application/x-lzma application/zstd"))
+	if (label_mentions(message->properties.content_encoding, "br bzip2 compress lz4 lzma snappy xz zip zstd") ||
+	    label_mentions(received_text(message, HEADER_COMPRESSION),
+	                   "application/x-brotli application/x-bz2 application/x-lzma application/zstd"))
 		return "the body is compressed with a method other than gzip and deflate";
 	if (received_text(message, "springBatchFormat").data != NULL)
 		return "the body is a Spring batch, which needs a handler that takes bytea";

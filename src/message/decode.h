@@ -8,6 +8,7 @@
 #define ACEMQ_DECODE_H
 
 #include "received.h"
+#include "wire/label.h"
 
 typedef enum Expansion
 {
@@ -24,12 +25,5 @@ extern const char *decode_charset(const Received *message, WireBytes *body);
 
 /* For a decoded body that is not JSON: a likely cause that a parser would not name, or NULL. */
 extern const char *decode_diagnose(const Received *message, WireBytes body);
-
-/* Does the content type say JSON?  If not, is it missing, or a default that clients also put on JSON? */
-extern bool content_type_is_json(WireBytes content_type);
-extern bool content_type_is_generic(WireBytes content_type);
-
-/* Is it this media type, whatever its case and parameters? */
-extern bool content_type_is(WireBytes content_type, const char *media_type);
 
 #endif /* ACEMQ_DECODE_H */

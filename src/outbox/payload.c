@@ -5,7 +5,7 @@
  * The parser of the server judges what is JSON: a message that this accepts is
  * one that a consumer can store in a json column.
  *
- * May depend on: claim_check_store.h, guc.h, server_text.h, utf8.h, compat.h.
+ * May depend on: claim_check_store.h, guc.h, label.h, server_text.h, utf8.h, compat.h.
  */
 #include "payload.h"
 
@@ -14,6 +14,7 @@
 #include "base/utf8.h"
 #include "claim_check/claim_check_store.h"
 #include "config/guc.h"
+#include "wire/label.h"
 
 #include <fnmatch.h>
 
@@ -199,38 +200,25 @@ bytea_body(Datum payload)
 	return body;
 }
 
-/* The value of the parameter charset in lower case, or "". */
-static char *
-declared_charset(const text *content_type)
-{
-	char *rest = strchr(asc_tolower(VARDATA_ANY(content_type), VARSIZE_ANY_EXHDR(content_type)), ';');
-
-	if (rest == NULL || (rest = strstr(rest, "charset")) == NULL)
-		return "";
-	rest += strlen("charset");
-	rest += strspn(rest, MEDIA_TYPE_BLANKS "=\"");
-	return pnstrdup(rest, strcspn(rest, MEDIA_TYPE_BLANKS ";,\""));
-}
-
-/* Text is sent as UTF-8, so a receiver that believes another label would read other characters. */
+/* Text is sent as UTF-8.  Refuse a label by which a consumer would read other characters. */
 static void
 check_charset(const bytea *body, const text *content_type)
 {
-	const char *charset = declared_charset(content_type);
+	const char *charset =
+	    label_charset((WireBytes){VARDATA_ANY(content_type), VARSIZE_ANY_EXHDR(content_type)}, WIRE_ABSENT);
 	const char *data = VARDATA_ANY(body);
 	int len = VARSIZE_ANY_EXHDR(body);
-	bool differs = strncmp(charset, "utf", strlen("utf")) == 0; /* UTF-16 and UTF-32 differ even for ASCII */
+	bool differs = false;
 
-	if (charset[0] == '\0' || fnmatch("utf*8", charset, 0) == 0)
-		return;
-	for (int i = 0; i < len && !differs; i++)
-		differs = IS_HIGHBIT_SET(data[i]);
+	/* UTF-16 differs even for ASCII. */
+	for (int i = 0; charset != NULL && i < len && !differs; i++)
+		differs = IS_HIGHBIT_SET(data[i]) || charset[0] == 'U';
 	if (differs)
-		ereport(ERROR,
-		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-		         errmsg("argument \"content_type\" declares charset \"%s\", but the payload is sent as UTF-8", charset),
-		         errhint("Leave out the charset, or pass the payload as bytea in that charset, for example with "
-		                 "convert_to().")));
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		                errmsg("argument \"content_type\" declares charset \"%s\", but the payload is sent as UTF-8",
+		                       asc_tolower(charset, strlen(charset))),
+		                errhint("Leave out the charset, or pass the payload as bytea in that charset, for example with "
+		                        "convert_to().")));
 }
 
 /* The body, whatever charset the content type declares. */

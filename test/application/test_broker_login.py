@@ -7,6 +7,7 @@ import socket
 import psycopg2
 import pytest
 
+import processes
 from checks import await_until
 from consuming import WAIT
 from rabbit import Vhost
@@ -83,6 +84,19 @@ def test_a_password_file_of_root_may_be_readable_by_its_group(db, broker):
     for mode in (0o440, 0o640):
         use_password_file(db, broker.password.encode(), mode, owner=0)
         assert_relays(db, db.vhost)
+
+
+def test_fsgroup_may_open_the_password_file_in_the_data_directory(db, broker):
+    """The image keeps it there.  Kubernetes adds the group's bits at each start, and the image closes the directory."""
+    path = processes.write_file(f"{db.cluster.data}/acemq.password", broker.password, db.cluster.user, 0o660)
+    use(db, "password_file", path)
+    assert_relays(db, db.vhost)
+    os.chmod(db.cluster.data, 0o750)
+    try:
+        db.restart_worker(WAIT)
+        await_error(db, "mode 0600")
+    finally:
+        os.chmod(db.cluster.data, 0o700)
 
 
 @pytest.mark.parametrize("mode, owner", [(0o644, 0), (0o660, 0), (0o640, -1)])

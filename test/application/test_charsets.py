@@ -1,9 +1,12 @@
-"""Text is sent as UTF-8, so a content type that says otherwise is refused, on both installs."""
+"""Text is sent as UTF-8, so a content type by which a consumer would misread it is refused, on both installs."""
+
+import json
+import random
 
 import psycopg2
 import pytest
 
-from consuming import await_effects, consume
+from consuming import WAIT, await_consumer, await_effects, consume, publish
 from managed import plain_database
 
 CALLS = ["outbox_add('', 'q', {})", "schedule_in('1 h', '', 'q', {})", "schedule_at(now(), '', 'q', {})"]
@@ -25,8 +28,8 @@ def test_a_label_that_would_change_the_text_is_refused(install):
             with pytest.raises(psycopg2.errors.InvalidParameterValue, match='declares charset "iso-8859-1"'):
                 install.sql("SELECT acemq." + call.format(
                     f"""'"é"'::{kind}, content_type => 'application/json; charset=ISO-8859-1'"""))
-    for text, label in [("é", 'text/plain;Charset="windows-1252"; a=b'), ("é", "text/plain; a=b; charset = us-ascii"),
-                        ("é", "text/xml; charset=Shift_JIS"), ("a", "text/plain; charset=UTF-16")]:
+    for text, label in [("é", 'text/plain;Charset="windows-1252"; a=b'), ("é", "text/plain; a=b; charset = latin9"),
+                        ("é", "text/plain, charset=cp1252"), ("a", "text/plain; charset=UTF-16")]:
         with pytest.raises(psycopg2.errors.InvalidParameterValue, match="is sent as UTF-8"):
             install.sql(ADD.format("%s::text"), (text, label))
     assert install.value("SELECT count(*) FROM acemq.outbox") == 0
@@ -40,6 +43,53 @@ def test_a_label_that_fits_is_taken(install):
     stored = install.sql("SELECT convert_from(body, 'UTF8'), content_type FROM acemq.outbox ORDER BY id")
     assert stored == cases
     install.sql(ADD.format(r"'\xe9'::bytea"), ("text/plain; charset=latin1",))
+
+
+@pytest.mark.parametrize("parameter", [
+    "charset=utf8mb4", "charset=utf-8-sig", "charset='utf-8'", "charset=us-ascii", "profile=charset-free"])
+def test_a_label_that_consumers_read_as_utf8_is_taken(install, parameter):
+    for text in ('"Miller"', '"Müller"'):
+        install.sql(ADD.format("%s::text"), (text, f"application/json; {parameter}"))
+    assert install.value("SELECT count(*) FROM acemq.outbox") == 2
+
+
+def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(install, cluster):
+    """test_messages() of the extension reads the same bytes as a consumer does."""
+    chance = random.Random(1)
+    names = ["charset"] * 4 + ["CHARSET", "x-charset", "profile"]
+    values = ("utf-8 UTF8 utf8mb4 utf-32 us-ascii 'latin1' charset Shift_JIS ISO-8859-1 iso8859-1 iso_8859-1 iso8859_1"
+              " latin1 latin-1 latin_1 iso-8859-15 iso8859-15 latin9 latin-9 Windows-1252 cp1252 UTF-16 utf16 utf_16"
+              " utf-16le utf-16-le utf16le UTF-16BE utf-16-be utf16be").split(" ") + [""]
+    outcomes = []
+    with cluster.database("reader") as reader:
+        for value in values * 8:
+            label = "application/json" + "".join(
+                chance.choice(["; ", ";", ",", " ", "\t"]) + chance.choice(names)
+                + chance.choice(["={}", '="{}"', " = {}", ":{}"]).format(word)
+                for word in chance.sample([value, chance.choice(values)], 2)[:chance.choice([1, 2])])
+            text = chance.choice(["Miller", "Müller"])
+            body = json.dumps(text, ensure_ascii=False)
+            reader.sql("SELECT acemq.test_reset();" + ADD.format("%s::bytea"), (body.encode(), label))
+            is_misread = reader.value("SELECT payload FROM acemq.test_messages()") != text
+            try:
+                install.sql(ADD.format("%s::text"), (body, label))
+                outcomes.append(False)
+            except psycopg2.errors.InvalidParameterValue:
+                outcomes.append(True)
+            assert outcomes[-1] == is_misread, (label, text)
+    assert 40 < sum(outcomes) < len(outcomes) - 40
+
+
+def test_the_reason_for_parking_names_the_labels(db):
+    db.sql("CREATE FUNCTION take(payload jsonb) RETURNS void LANGUAGE sql AS ''")
+    db.sql("SELECT acemq.declare_queue('q', 'classic'), acemq.consumer_create('q', 'q', 'take')")
+    await_consumer(db, state="consuming")
+    for labels, expected in [
+            ({"content_type": "application/xml"}, 'the content type is not JSON (content type "application/xml")'),
+            ({"content_type": "text/plain"}, '(content type "text/plain")'),
+            ({"content_type": "application/json", "content_encoding": "zstd"}, '(content encoding "zstd")')]:
+        publish(db, b"<a/>", **labels)
+        assert db.vhost.get("q.parked", WAIT).headers["x-acemq-error"].endswith(expected)
 
 
 def test_the_way_that_the_hint_gives(db):

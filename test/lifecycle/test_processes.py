@@ -416,7 +416,7 @@ def test_a_worker_names_its_database(cluster, shop):
         await_worker(cluster, "store", other_than={pid})
     finally:
         cluster.sql("ALTER DATABASE store RENAME TO shop")
-    said = re.search(rf"\[{pid}\] acemq worker  FATAL: .*\n.*CONTEXT:  (.*)", cluster.log_since(mark))
+    said = re.search(rf"\[{pid}\] acemq worker  FATAL: .*\n(?:.*DETAIL: .*\n)?.*CONTEXT:  (.*)", cluster.log_since(mark))
     assert said.group(1) == 'acemq worker of database "store"'
 
 

@@ -56,8 +56,9 @@ def test_an_archive(old, empty, tmp_path, option):
 
 def test_before_the_update(old):
     check_roles(old)
-    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="ALTER EXTENSION acemq UPDATE"):
-        old.sql("SELECT acemq.grant_access('had_tester', 'producer'), acemq.outbox_purge('0')")
+    if old.value("SELECT extversion < '0.4' FROM pg_extension WHERE extname = 'acemq'"):
+        with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="ALTER EXTENSION acemq UPDATE"):
+            old.sql("SELECT acemq.grant_access('had_tester', 'producer'), acemq.outbox_purge('0')")
 
 
 def test_a_table_that_was_denied_stays_denied(empty, tmp_path):

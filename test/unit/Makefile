@@ -13,7 +13,7 @@ FLAGS = -std=gnu11 -D_GNU_SOURCE -g -O1 -Wall -Wextra -Werror -Wno-unused-parame
 STANDIN = $(OUT)/test/unit/standin
 ARCHIVED = \
 	$(addprefix src/amqp/,channel conn consume message publish pump rpc transport window) \
-	$(addprefix src/wire/,claim_check_frame header_json inequivalent ladder properties wire_fields) \
+	$(addprefix src/wire/,claim_check_frame header_json inequivalent label ladder properties wire_fields) \
 	src/base/text src/base/utf8 src/config/broker_url src/message/copy src/message/received \
 	bgworker/scheduler/scheduler_message $(addprefix test/unit/standin/,contexts encodings errors jsonb)
 

@@ -1,0 +1,23 @@
+/*
+ * label.h
+ *		Reading a content type or a content encoding.  Pure.
+ */
+#ifndef ACEMQ_LABEL_H
+#define ACEMQ_LABEL_H
+
+#include "properties.h"
+
+/* Does the label have one of these words, which are separated by spaces? */
+extern bool label_mentions(WireBytes label, const char *words);
+
+/* The charset of the content type, else of the content encoding, by iconv's name.  NULL: the body is read as UTF-8. */
+extern const char *label_charset(WireBytes content_type, WireBytes content_encoding);
+
+/* Does the content type say JSON?  If not, is it missing, or a default that clients also put on JSON? */
+extern bool content_type_is_json(WireBytes content_type);
+extern bool content_type_is_generic(WireBytes content_type);
+
+/* Is it this media type, whatever its case and parameters? */
+extern bool content_type_is(WireBytes content_type, const char *media_type);
+
+#endif /* ACEMQ_LABEL_H */
