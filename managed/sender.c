@@ -206,7 +206,9 @@ read_headers(Message *message, const PGresult *rows, int row)
 	                     .causation_id = result_text(rows, row, COL_CAUSATION_ID),
 	                     .origin = result_text(rows, row, COL_ORIGIN),
 	                     .reply_to = message->wire.reply_to,
-	                     .first_seen = result_int(rows, row, COL_CREATED_AT, 0)};
+	                     .first_seen = result_int(rows, row, COL_CREATED_AT, 0),
+	                     .due_at =
+	                         Max(result_int(rows, row, COL_DUE_AT, 0), result_int(rows, row, COL_LADDER_DUE_AT, 0))};
 
 	envelope_headers(&envelope, &message->headers);
 	message->problem = result_fields(rows, row, COL_HEADERS, &message->headers);

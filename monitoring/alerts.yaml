@@ -102,15 +102,19 @@ groups:
             belongs to this database, acemq.doctor() names it and acemq.consumers shows its state.
 
       - alert: AcemqDeadLettersWaiting
-        expr: acemq_queue_messages{queue=~".+[.](dlq|parked)"} > 0
+        expr: acemq_queue_messages{queue=~".+[.](dlq|parked)"} > 0 or acemq_dead_letters > 0
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} messages have been left in queue {{ $labels.queue }} of {{ $labels.datname }}"
+          summary: >-
+            {{ $value }} messages {{ if $labels.consumer }}of consumer {{ $labels.consumer }} have been left in
+            acemq.dead_letters{{ else }}have been left in queue {{ $labels.queue }}{{ end }} of {{ $labels.datname }}
           description: >-
-            acemq.peek() shows them with their errors. Fix the cause and check acemq.doctor(). Then send them back with
-            acemq.replay() or acemq.resend(), or remove them with acemq.discard().
+            {{ if $labels.consumer }}That view shows them with their errors. Fix the cause and check acemq.doctor(). Then
+            call acemq.dead_letter_retry() or acemq.dead_letter_discard().{{ else }}acemq.peek() shows them with their
+            errors. Fix the cause and check acemq.doctor(). Then send them back with acemq.replay() or acemq.resend(), or
+            remove them with acemq.discard().{{ end }}
 
       # increase() misses what a counter had counted before its first scrape; the second line covers that.
       - alert: AcemqMessagesSetAside
@@ -122,8 +126,8 @@ groups:
         annotations:
           summary: "Consumer {{ $labels.consumer }} of {{ $labels.datname }} has set messages aside: {{ $labels.outcome }}"
           description: >-
-            acemq.peek() shows them with their errors, in {{ $labels.queue }}.dlq or {{ $labels.queue }}.parked.
-            Fix the cause, check acemq.doctor(), and call acemq.replay().
+            They are in acemq.dead_letters, or in {{ $labels.queue }}.dlq or {{ $labels.queue }}.parked, which
+            acemq.peek() shows. Fix the cause, check acemq.doctor(), and call acemq.dead_letter_retry() or acemq.replay().
 
       - alert: AcemqDeclarationRefused
         expr: acemq_topology_refused > 0

@@ -385,6 +385,18 @@ acemq_queue:
     - queue: {usage: LABEL, description: "Queue"}
     - messages: {usage: GAUGE, description: "Messages that are ready in the queue"}
 
+acemq_dead:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'consumer' AS consumer,
+    labels->>'queue' AS queue, labels->>'outcome' AS outcome, value AS letters
+    FROM acemq.metrics WHERE name = 'acemq.dead.letters'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - outcome: {usage: LABEL, description: "dead_lettered or parked"}
+    - letters: {usage: GAUGE, description: "Rows in acemq.dead_letters"}
+
 acemq_replay:
   query: >-
     SELECT pg_catalog.current_database() AS datname,

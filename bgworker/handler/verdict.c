@@ -139,7 +139,7 @@ try_in_time(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, i
 	int64 max_age = attempt->consumer->give_up_after;
 	TimestampTz now = GetCurrentTimestamp();
 
-	if (max_age > 0 && now - attempt->message.first_seen >= max_age)
+	if (max_age > 0 && now - received_age_start(&attempt->message) >= max_age)
 		give_up(attempt, result, CONSUME_DEAD_LETTERED,
 		        psprintf("exceeded the maximum message age of %.10g s", (double) max_age / USECS_PER_SEC));
 	else if (attempt->consumer->mode != MODE_SAGA && received_is_expired(&attempt->message, now + delay))

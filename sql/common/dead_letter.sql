@@ -16,17 +16,31 @@ DECLARE
     stamps constant bytea := acemq._amqp_header('x-acemq-attempt', 'I', int4send(1))
         || acemq._amqp_header('acemq-replayed-from', 'S', 'acemq.dead_letters')
         || acemq._amqp_header('acemq-replay-count', 'I', int4send(least(replays + 1, 2147483647)::integer));
+    c record;
 BEGIN
+    SELECT t.id, t.name, t.run_as, t.queue INTO c FROM acemq.consumer t WHERE t.id = consumer AND t.dead_letters = 'table';
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
     -- If the received headers nearly fill a frame, ours give way.
     properties := coalesce(acemq._amqp_edit_headers(properties, removed, stamps),
                            acemq._amqp_edit_headers(properties, removed, ''), properties);
-    INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
-                                   error, error_code, error_context, headers, payload, properties, body, claim)
-    SELECT c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
-           error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body,
-           CASE WHEN substr(body, 1, 3) = decode('ac0101', 'hex') THEN encode(substr(body, 4, 129), 'escape') END
-    FROM acemq.consumer c WHERE c.id = consumer AND c.dead_letters = 'table';
-    RETURN FOUND;
+    LOOP
+        INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
+                                       error, error_code, error_context, headers, payload, properties, body, claim)
+        VALUES (c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
+                error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body,
+                CASE WHEN substr(body, 1, 3) = decode('ac0101', 'hex') THEN encode(substr(body, 4, 129), 'escape') END)
+        ON CONFLICT (id) DO NOTHING;
+        IF FOUND THEN
+            RETURN true;
+        ELSIF NOT EXISTS (SELECT FROM acemq.dead_letter d WHERE d.id = currval('acemq.dead_letter_id_seq')) THEN
+            RAISE triggered_data_change_violation USING HINT = 'Change the trigger so that it returns the row.',
+                MESSAGE = 'a trigger on table acemq.dead_letter has kept a message from being added';
+        END IF;
+        -- Logical replication copies the rows, but not the sequence.
+        PERFORM setval('acemq.dead_letter_id_seq', max(d.id)) FROM acemq.dead_letter d;
+    END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_add IS
     'internal: stores a dead letter; false if its consumer is gone or keeps its dead letters in queues';
@@ -182,3 +196,15 @@ COMMENT ON FUNCTION acemq._dead_letter_discard IS 'internal: dead_letter_discard
 CREATE OR REPLACE FUNCTION acemq.dead_letter_discard(id bigint) RETURNS boolean
     LANGUAGE sql RETURN acemq._dead_letter_discard(current_user::acemq._caller, id);
 COMMENT ON FUNCTION acemq.dead_letter_discard IS 'deletes a row of acemq.dead_letters. Returns false if there is no such row';
+
+-- Through _find(), so that in the extension a scrape does not wait for a lock on the table.
+CREATE OR REPLACE FUNCTION acemq._dead_letter_metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT 'acemq.dead.letters', jsonb_build_object('consumer', consumer, 'queue', queue, 'outcome', kind), count
+    FROM acemq._find($q$
+             SELECT jsonb_agg(c)::text FROM (SELECT consumer, queue, kind, count(*) FROM acemq.dead_letter GROUP BY 1, 2, 3) c
+             $q$, VARIADIC ARRAY['dead_letter']) AS f (found, counts),
+         jsonb_to_recordset(counts::jsonb) AS c (consumer text, queue text, kind text, count float8)
+$$;
+COMMENT ON FUNCTION acemq._dead_letter_metrics IS 'internal: the number of rows in acemq.dead_letters, as metrics';

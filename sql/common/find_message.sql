@@ -62,20 +62,33 @@ AS $$
     WITH scopes AS (
         SELECT coalesce(nullif(scope, '') || ':', '') AS prefix, 'consumer ' || string_agg(name, ', ' ORDER BY name) AS place
         FROM (SELECT idempotency_scope, name FROM acemq.consumer UNION ALL SELECT '', NULL) AS c (scope, name)
-        GROUP BY scope),
-    -- A consumer stores a key that would be too long as a hash.
-    keys AS (
-        SELECT id, place, prefix || CASE WHEN length(prefix || id) <= 255 THEN id
-                                         ELSE encode(sha256(convert_to(id, 'UTF8')), 'hex') END AS key
-        FROM unnest(ids) id, scopes)
+        GROUP BY scope)
+    -- Each key is made and looked up in turn, and only in scopes that have keys.  A key that would be too long is a hash.
     SELECT id, 'handled', recorded_at, place, 'idempotency key ' || key
-    FROM jsonb_to_recordset(acemq._find_rows(format(
-             'SELECT message_id AS key, recorded_at FROM acemq.idempotency '
-             'WHERE state = ''CONFIRMED'' AND message_id = ANY (%L::text[])', ARRAY(SELECT key FROM keys)), 'idempotency'))
-         AS confirmed (key text, recorded_at timestamptz)
-    JOIN keys USING (key)
+    FROM jsonb_to_recordset(acemq._find_rows(format($q$
+             WITH used AS MATERIALIZED (
+                 SELECT prefix FROM unnest(%L::text[]) prefix
+                 WHERE starts_with((SELECT min(message_id) FROM acemq.idempotency WHERE message_id >= prefix), prefix))
+             SELECT id, prefix, k.* FROM used, unnest(%L::text[]) id, LATERAL (
+                 SELECT message_id AS key, recorded_at FROM acemq.idempotency
+                 WHERE state = 'CONFIRMED' AND message_id = prefix || CASE WHEN length(prefix || id) <= 255 THEN id
+                                                                           ELSE encode(sha256(convert_to(id, 'UTF8')), 'hex') END
+                 LIMIT 1) k
+             $q$, ARRAY(SELECT prefix FROM scopes), ids), 'idempotency'))
+         AS confirmed (id text, prefix text, key text, recorded_at timestamptz)
+    JOIN scopes USING (prefix)
 $$;
 COMMENT ON FUNCTION acemq._find_handled IS 'internal: the rows of find_message() that come from idempotency keys';
+
+CREATE OR REPLACE FUNCTION acemq._find_dead_letters(id text)
+RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT d.message_id, kind, failed_at, 'consumer ' || consumer, format('dead letter %s: %s', d.id, error)
+    FROM acemq.dead_letter d
+    WHERE d.message_id = $1 OR left(correlation_id, 100) = left($1, 100) AND correlation_id = $1
+$$;
+COMMENT ON FUNCTION acemq._find_dead_letters IS 'internal: the rows of find_message() that come from acemq.dead_letters';
 
 CREATE OR REPLACE FUNCTION acemq.find_message(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
@@ -87,11 +100,16 @@ BEGIN
             HINT = 'Pass a message id or a correlation id.';
     END IF;
     RETURN QUERY
-    WITH in_outbox AS (SELECT * FROM acemq._find_in_outbox(id))
-    TABLE in_outbox
-    UNION ALL SELECT * FROM acemq._find_handled(ARRAY(SELECT id UNION SELECT o.message_id FROM in_outbox o))
-    UNION ALL SELECT * FROM acemq._find_application_keys(ARRAY(SELECT id UNION SELECT o.message_id FROM in_outbox o))
+    WITH stored AS (SELECT * FROM acemq._find_in_outbox(id) UNION ALL SELECT * FROM acemq._find_dead_letters(id)),
+    -- The keys that one call finds are held in memory together, and every consumer may have one for every message.
+    parts AS (
+        SELECT array_agg(i.id) AS ids
+        FROM unnest(ARRAY(SELECT $1 UNION SELECT s.message_id FROM stored s)) WITH ORDINALITY AS i (id, number)
+        GROUP BY number / 100)
+    TABLE stored
+    UNION ALL SELECT k.* FROM parts, acemq._find_handled(ids) k
+    UNION ALL SELECT k.* FROM parts, acemq._find_application_keys(ids) k
     UNION ALL SELECT * FROM acemq._find_runs(id)
     ORDER BY 3, 1;
 END $$;
-COMMENT ON FUNCTION acemq.find_message IS 'looks for a message id or correlation id in the outbox and among the consumers'' keys';
+COMMENT ON FUNCTION acemq.find_message IS 'looks for a message id or correlation id in the outbox, the dead letters and the consumers'' keys';

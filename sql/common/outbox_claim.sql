@@ -209,13 +209,14 @@ BEGIN
             SELECT id::bigint, message_id::text, exchange::text, routing_key::text, content_type::text, headers::jsonb, body::bytea,
                    priority::integer, expiration::bigint, reply_to::text, attempts::integer, persistent::boolean, type::text,
                    version::integer, correlation_id::text, causation_id::text, origin::text, created_at::timestamptz,
-                   ladder_due_at::timestamptz
+                   ladder_due_at::timestamptz,
+                   greatest(not_before, ladder_due_at, CASE WHEN attempts = 0 THEN next_attempt_at END)::timestamptz
             FROM acemq.outbox WHERE id = ANY (($1 #>> '{}')::bigint[])
             $q$, to_jsonb(locked::text))
              AS r (id bigint, message_id text, exchange text, routing_key text, content_type text, headers jsonb, body bytea,
                    priority integer, expiration bigint, reply_to text, attempts integer, persistent boolean, type text,
                    version integer, correlation_id text, causation_id text, origin text, created_at timestamptz,
-                   ladder_due_at timestamptz) USING (id)
+                   ladder_due_at timestamptz, due_at timestamptz) USING (id)
         WHERE is_free ORDER BY place
     LOOP
         CONTINUE WHEN o.lane = ANY (failed_lanes);
@@ -228,6 +229,9 @@ BEGIN
             PERFORM acemq._check_stored_headers(o.headers);
             headers := acemq._envelope(o.headers, o.message_id, o.type, o.version, o.correlation_id, o.causation_id, o.origin,
                 o.reply_to, o.created_at, o.exchange, o.routing_key, o.content_type, CASE WHEN rung IS NOT NULL THEN o.ladder_due_at END);
+            IF o.due_at > o.created_at THEN
+                headers := headers || jsonb_build_object('x-acemq-due-at', floor(extract(epoch FROM o.due_at) * 1000));
+            END IF;
             PERFORM convert_to(headers::text, 'UTF8');
         EXCEPTION WHEN data_exception OR syntax_error_or_access_rule_violation OR program_limit_exceeded THEN
             PERFORM acemq._count_failure(o.id, o.attempts, SQLERRM);

@@ -11,6 +11,7 @@ BEGIN
     RETURN QUERY SELECT * FROM acemq._event_metrics(counters);
     RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters);
     RETURN QUERY SELECT * FROM acemq._queue_metrics();
+    RETURN QUERY SELECT * FROM acemq._dead_letter_metrics();
     IF relay ? 'pending' THEN
         RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
         RETURN QUERY SELECT 'acemq.saga.unresolved', '{}'::jsonb, count::float8 FROM acemq._unresolved_sagas();

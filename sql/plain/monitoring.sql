@@ -137,6 +137,7 @@ BEGIN
     RETURN QUERY SELECT * FROM acemq._relay_metrics(facts || (counters - 'consumers'));
     RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters);
     RETURN QUERY SELECT * FROM acemq._queue_metrics();
+    RETURN QUERY SELECT * FROM acemq._dead_letter_metrics();
     RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
     RETURN QUERY SELECT m.name, jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
                         greatest(m.value, 0)

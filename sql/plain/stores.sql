@@ -387,7 +387,8 @@ DECLARE
     cutoff constant timestamptz := clock_timestamp() - acemq._duration('older_than', older_than, 0);
     purged bigint;
 BEGIN
-    WITH needed AS (SELECT acemq._framed_key(body) AS key FROM acemq.outbox WHERE published_at IS NULL AND octet_length(body) <= 131),
+    WITH needed AS (SELECT acemq._framed_key(body) AS key FROM acemq.outbox WHERE published_at IS NULL AND octet_length(body) <= 131
+                    UNION ALL SELECT claim FROM acemq.dead_letter WHERE claim IS NOT NULL),
          kept AS (UPDATE acemq.claim_check SET created_at = clock_timestamp()
                   WHERE key IN (SELECT key FROM acemq.claim_check WHERE key IN (TABLE needed) FOR NO KEY UPDATE SKIP LOCKED))
     DELETE FROM acemq.claim_check
@@ -397,4 +398,4 @@ BEGIN
     RETURN purged;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_purge(interval) IS
-    'deletes payloads older than older_than, except those that an unsent message in the outbox refers to, and returns how many';
+    'deletes payloads older than older_than, except those that an unsent message in the outbox or a row of acemq.dead_letters refers to, and returns how many';

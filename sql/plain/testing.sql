@@ -154,6 +154,7 @@ AS $$
     DELETE FROM acemq.outbox;
     DELETE FROM acemq.idempotency;
     DELETE FROM acemq.claim_check;
+    DELETE FROM acemq.dead_letter;
 $$;
 COMMENT ON FUNCTION acemq.test_reset() IS
-    'deletes messages, idempotency keys, claim checks and saga runs, but keeps definitions';
+    'deletes messages, dead letters, idempotency keys, claim checks and saga runs, but keeps definitions';

@@ -11,6 +11,7 @@
 #include "base/uuid.h"
 #include "claim_check_shared.h"
 #include "db/as_owner.h"
+#include "db/our_table.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "db/store_table.h"
@@ -19,6 +20,7 @@
 #include "access/detoast.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
+#include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
@@ -159,14 +161,22 @@ static SavedPlan keep_young = {
     1,
     {BYTEAOID}};
 
+/* The same for the payloads of dead letters, whose keys are $1. */
+static SavedPlan keep_listed_young = {
+    "UPDATE acemq.claim_check SET created_at = clock_timestamp() WHERE key IN ("
+    " SELECT key FROM acemq.claim_check WHERE key IN (SELECT unnest($1)) FOR NO KEY UPDATE SKIP LOCKED)",
+    1,
+    {TEXTARRAYOID}};
+
 #define PURGE(which)                                                                                                   \
 	"WITH unused AS MATERIALIZED ("                                                                                    \
-	" SELECT c.key FROM acemq.claim_check c WHERE " which " AND c.created_at <= $2"                                    \
+	" SELECT c.key FROM acemq.claim_check c WHERE " which " AND c.created_at <= $2" \
+	" AND NOT EXISTS (SELECT FROM unnest($3) dead WHERE dead = c.key)"                                    \
 	" AND NOT EXISTS " MESSAGES_THAT_NEED_IT " FOR UPDATE OF c SKIP LOCKED) "                                          \
 	"DELETE FROM acemq.claim_check c USING unused u WHERE c.key = u.key"
 
-static SavedPlan purge = {PURGE("c.payload IS NOT NULL"), 2, {BYTEAOID, TIMESTAMPTZOID}};
-static SavedPlan purge_files = {PURGE("c.payload IS NULL") " RETURNING c.key", 2, {BYTEAOID, TIMESTAMPTZOID}};
+static SavedPlan purge = {PURGE("c.payload IS NOT NULL"), 3, {BYTEAOID, TIMESTAMPTZOID, TEXTARRAYOID}};
+static SavedPlan purge_files = {PURGE("c.payload IS NULL") " RETURNING c.key", 3, {BYTEAOID, TIMESTAMPTZOID, TEXTARRAYOID}};
 
 /*
  * Rows of the outbox that a policy hides are referred to all the same: better an
@@ -182,21 +192,43 @@ see_everything_and_plan_anew(void)
 	                         0, false);
 }
 
+/*
+ * The keys that dead letters refer to, as an array.  That table stays with a superuser when the others are
+ * transferred.  It is read before the outbox, so a row that a retry moves there meanwhile is seen in one of the two.
+ */
+static Datum
+claims_of_dead_letters(void)
+{
+	static const StoreTable table = {"dead_letter", .of_superuser = true};
+	static SavedPlan select_claims = {"SELECT ARRAY(SELECT claim::text FROM acemq.dead_letter WHERE claim IS NOT NULL)"};
+	AsOwner save;
+	bool isnull;
+
+	if (!our_table_exists(table.name))
+		return PointerGetDatum(construct_empty_array(TEXTOID));
+	store_table_as_owner(&table, AccessShareLock, &save);
+	saved_plan_run_fresh(&select_claims, NULL, NULL, true);
+	as_owner_end(&save);
+	return spi_value(0, 1, &isnull);
+}
+
 Datum
 acemq_claim_check_purge(PG_FUNCTION_ARGS)
 {
 	int64 older_than_ms = arg_interval_ms(fcinfo, 0, "older_than", 0);
 	Datum values[] = {PointerGetDatum(claim_check_framed(CLAIM_CHECK_CHECKED, "", 0)),
-	                  TimestampTzGetDatum(TimestampTzPlusMilliseconds(GetCurrentTimestamp(), -older_than_ms))};
+	                  TimestampTzGetDatum(TimestampTzPlusMilliseconds(GetCurrentTimestamp(), -older_than_ms)), 0};
 	AsOwner save;
 	int64 purged;
 
+	SPI_connect();
+	values[2] = claims_of_dead_letters();
 	as_owner_begin(&save, AccessShareLock);
 	store_table_check(&store_claim_check, RowExclusiveLock);
 	see_everything_and_plan_anew();
-	SPI_connect();
 	/* With snapshots of now: a message that has been committed meanwhile keeps its payload. */
 	saved_plan_run_fresh(&keep_young, values, NULL, false);
+	saved_plan_run_fresh(&keep_listed_young, &values[2], NULL, false);
 	saved_plan_run_fresh(&purge, values, NULL, false);
 	purged = (int64) SPI_processed;
 	if (claim_check_has_directory())

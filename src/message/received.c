@@ -7,6 +7,8 @@
  */
 #include "received.h"
 
+#include <time.h>
+
 #include "utils/timestamp.h"
 
 #define MS_FROM_1970_TO_10000 INT64_C(253402300800000)
@@ -136,6 +138,34 @@ read_first_seen(const Received *message)
 		ms = (int64) properties->timestamp * (properties->timestamp < MS_FROM_1970_TO_10000 / 1000 ? 1000 : 1);
 	if (ms <= 0 || ms >= MS_FROM_1970_TO_10000)
 		return 0;
+	return (ms - MS_FROM_1970_TO_2000) * 1000;
+}
+
+/* A header such as 2026-03-01T09:30:00.125Z in milliseconds since 1970; 0 if it is missing or has another form. */
+static int64
+read_time_ms(const Received *message, const char *header)
+{
+	WireBytes text = received_text(message, header);
+	struct tm time = {0};
+	char *rest = text.data != NULL ? strptime(pnstrdup(text.data, text.len), "%Y-%m-%dT%H:%M:%S", &time) : NULL;
+	int64 fraction = 0;
+
+	if (rest == NULL)
+		return 0;
+	for (int i = 1, unit = 100; rest[0] == '.' && rest[i] >= '0' && rest[i] <= '9'; i++, unit /= 10)
+		fraction += (int64) (rest[i] - '0') * unit;
+	return (int64) timegm(&time) * 1000 + fraction;
+}
+
+/* A replay without a restart leaves the error on the message, and does not make it young again. */
+TimestampTz
+received_age_start(const Received *message)
+{
+	int64 ms = Max(received_integer(message, "x-acemq-due-at", 0),
+	               message->error.data == NULL ? read_time_ms(message, "acemq-replayed-at") : 0);
+
+	if (ms <= received_first_seen_ms(message) || ms >= MS_FROM_1970_TO_10000)
+		return message->first_seen;
 	return (ms - MS_FROM_1970_TO_2000) * 1000;
 }
 

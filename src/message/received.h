@@ -70,6 +70,9 @@ extern bool received_parse_integer(WireBytes text, int64 *value);
 
 extern bool received_is_expired(const Received *message, TimestampTz time);
 
+/* From when give_up_after counts: the latest of first_seen, the due time, and the last restart by a replay. */
+extern TimestampTz received_age_start(const Received *message);
+
 /* first_seen as on the wire: milliseconds since 1970. */
 extern int64 received_first_seen_ms(const Received *message);
 

@@ -164,9 +164,13 @@ acemq_test_messages(PG_FUNCTION_ARGS)
 static void
 delete_rows(const char *name)
 {
-	Relation table = our_table_open(name, RowExclusiveLock);
+	Relation table;
 	AsOwner save;
 
+	/* It may be missing until the extension is updated. */
+	if (!our_table_exists(name))
+		return;
+	table = our_table_open(name, RowExclusiveLock);
 	as_owner_begin_of(&save, table);
 	table_close(table, NoLock);
 	if (SPI_execute(psprintf("DELETE FROM acemq.%s", name), false, 0) < 0)
@@ -177,7 +181,7 @@ delete_rows(const char *name)
 Datum
 acemq_test_reset(PG_FUNCTION_ARGS)
 {
-	static const char *const tables[] = {"outbox", "idempotency", "claim_check", "saga_run"};
+	static const char *const tables[] = {"outbox", "idempotency", "claim_check", "saga_run", "dead_letter"};
 
 	PreventCommandIfReadOnly("acemq.test_reset()");
 	SPI_connect();

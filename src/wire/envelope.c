@@ -54,6 +54,8 @@ add_reserved(const Envelope *envelope, WireTable *table)
 	wire_table_add_string(table, "x-acemq-correlation", correlated ? envelope->correlation_id : envelope->message_id);
 	wire_table_add_int(table, "x-acemq-attempt", WIRE_INT32, FIRST_ATTEMPT);
 	wire_table_add_int(table, "x-acemq-first-seen", WIRE_INT64, epoch_ms(envelope->first_seen));
+	if (envelope->due_at != 0 && envelope->due_at > envelope->first_seen)
+		wire_table_add_int(table, "x-acemq-due-at", WIRE_INT64, epoch_ms(envelope->due_at));
 	add_if_given(table, "x-acemq-causation", envelope->causation_id);
 	add_if_given(table, "x-acemq-origin", envelope->origin);
 	add_if_given(table, REPLY_TO_HEADER, envelope->reply_to);

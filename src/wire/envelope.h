@@ -28,7 +28,8 @@ typedef struct Envelope
 	const char *origin;         /* NULL: no header */
 	const char *reply_to;       /* NULL: no header; else acemq-reply-to (and the property, set by the caller) */
 	TimestampTz first_seen;
-	Jsonb *headers; /* NULL: none */
+	TimestampTz due_at; /* no header unless it is after first_seen */
+	Jsonb *headers;     /* NULL: none */
 } Envelope;
 
 /* The type, or its default. */

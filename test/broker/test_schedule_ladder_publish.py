@@ -95,13 +95,13 @@ def test_what_lies_on_a_rung(db, ladder, queue):
     assert headers.pop("x-acemq-origin").startswith("acemq@")
     assert headers == {
         "x-acemq-id": message_id, "x-acemq-type": "ScheduledMessage", "x-acemq-version": 1,
-        "x-acemq-correlation": message_id, "x-acemq-attempt": 1,
+        "x-acemq-correlation": message_id, "x-acemq-attempt": 1, "x-acemq-due-at": due_at,
         "x-tenant": "acme", "share": 2.5, "n": -7,
         "x-schedule-exchange": "mail", "x-schedule-routing-key": "letter.sent", "x-schedule-due-at": due_at,
         "x-schedule-content-type": "application/json"}
     assert message.kinds == {
         "x-acemq-id": "S", "x-acemq-type": "S", "x-acemq-version": "I", "x-acemq-correlation": "S",
-        "x-acemq-attempt": "I", "x-acemq-first-seen": "l", "x-acemq-origin": "S",
+        "x-acemq-attempt": "I", "x-acemq-first-seen": "l", "x-acemq-due-at": "l", "x-acemq-origin": "S",
         "x-tenant": "S", "share": "d", "n": "l",
         "x-schedule-exchange": "S", "x-schedule-routing-key": "S", "x-schedule-due-at": "l",
         "x-schedule-content-type": "S"}

@@ -46,7 +46,8 @@ def on_the_wire(database, vhost):
     database.sql(EVERY_KIND)
     wait_for(database, "SELECT count(*) = 0 FROM acemq.outbox")
     return {m.properties.message_id: (m.exchange, m.routing_key, m.body, properties_set(m.properties), m.kinds,
-                                      {**m.headers, "x-acemq-first-seen": 0, "x-acemq-route-id": 0})
+                                      {**m.headers, "x-acemq-first-seen": 0, "x-acemq-due-at": 0,
+                                       "x-acemq-route-id": 0})
             for m in vhost.drain("q")}
 
 

@@ -11,6 +11,8 @@ CREATE FUNCTION work(jsonb) RETURNS void LANGUAGE sql AS '';
 CREATE FUNCTION fail(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN RAISE 'sold out'; END $$;
 CREATE FUNCTION undo(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM fail($1) FROM broken; END $$;
 SELECT acemq.declare_queue('echo', 'classic'), acemq.consumer_create('echo', 'echo', 'echo', mode => 'serve');
+SELECT acemq.declare_queue('rows', 'classic'), acemq.outbox_add('', 'rows', '1');
+SELECT acemq.consumer_define('rows', 'rows', 'fail', '{"dead_letters": "table"}');
 SELECT acemq.declare_pipeline('line', '{only}');
 SELECT acemq.consumer_create('only', 'line.only', 'echo', mode => 'step', pipeline => 'line');
 SELECT acemq.saga_define('trip', '[{"name": "hotel", "action": "work", "compensation": "undo", "attempts": 1},
@@ -26,6 +28,7 @@ def use_every_pattern(db):
     consuming.publish(db, 1, "echo.dlq")
     db.sql("SELECT acemq.replay('echo.dlq')")
     consuming.await_consumer(db, "only", acked=1)
+    consuming.await_consumer(db, "rows", dead_lettered=1)
     consuming.await_consumer(db, "echo", unanswerable=1)
     db.sql("SELECT acemq.outbox_sweep('60 s')")
     assert len(db.sql("SELECT acemq.discard('echo.dlq', error_like => '%')")) == 1

@@ -25,12 +25,14 @@ tests:
       - {series: 'acemq_queue_messages{queue="q.dlq"}', values: 4x60 0x5}
       - {series: 'acemq_queue_messages{queue="q.parked"}', values: 1x60 0x5}
       - {series: 'acemq_queue_messages{queue="replayed.dlq"}', values: 4x10 0x55}
+      - {series: 'acemq_dead_letters{consumer="c", queue="rows", outcome="parked"}', values: 2x60 stale}
       - {series: 'acemq_queue_messages{queue="nodlq"}', values: 4x66}
     promql_expr_test:
       - {expr: &dead 'count by (queue) (ALERTS{alertname="AcemqDeadLettersWaiting", alertstate="firing"})', eval_time: 14m}
       - expr: *dead
         eval_time: 60m
-        exp_samples: [{labels: '{queue="q.dlq"}', value: 1}, {labels: '{queue="q.parked"}', value: 1}]
+        exp_samples: [{labels: '{queue="q.dlq"}', value: 1}, {labels: '{queue="q.parked"}', value: 1},
+                      {labels: '{queue="rows"}', value: 1}]
       - {expr: *dead, eval_time: 62m}
 
   - name: a dead letter before the first scrape fires, and an outage of the exporter does not repeat it

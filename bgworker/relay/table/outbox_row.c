@@ -247,5 +247,6 @@ outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryCon
 	copy->envelope.message_id = copy->message_id;
 	copy->envelope.routing_key = copy->routing_key;
 	copy->envelope.first_seen = row->created_at;
+	copy->envelope.due_at = Max(row_due(row), row->ladder_due_at);
 	return copy;
 }
