@@ -33,7 +33,8 @@ static int loads;
 /* In the order in which read_row() takes them; the arrays are in the order of the enums. */
 /* clang-format off */
 static SavedPlan select_consumer = {
-    "SELECT name::text, queue::text, run_as::text, handler::text, takes_message::boolean, takes_body::boolean,"
+    "SELECT name::text, coalesce(" CONSUMER_OLD_QUEUE ", queue::text), queue::text,"
+    " run_as::text, handler::text, takes_message::boolean, takes_body::boolean,"
     " array_position('{handle,serve,step,saga}', mode) - 1::bigint, pipeline::text, slip_form::text,"
     MICROSECONDS("timeout") ", log::boolean, idempotency_key::text, idempotency_scope::text, max_attempts::bigint,"
     MICROSECONDS("retry_delay") ", retry_backoff::float8," MICROSECONDS("retry_delay_max") ","
@@ -54,6 +55,7 @@ read_row(void)
 
 	consumer->name = spi_text(0, ++column);
 	consumer->queue = spi_text(0, ++column);
+	consumer->own_queue = spi_text(0, ++column);
 	consumer->run_as = spi_text(0, ++column);
 	consumer->handler = textToQualifiedNameList(cstring_to_text(spi_text(0, ++column)));
 	consumer->takes_message = spi_bool(0, ++column);

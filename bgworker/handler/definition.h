@@ -40,7 +40,8 @@ typedef struct ResolvedHandler
 typedef struct Definition
 {
 	char *name;
-	char *queue;
+	char *queue;     /* that it reads */
+	char *own_queue; /* where copies go; another one only while it moves */
 	char *run_as;
 	char *activity; /* what pg_stat_activity shows as the query */
 	List *handler;  /* its qualified name */

@@ -46,7 +46,7 @@ copy_of(const Attempt *attempt, CopyKind kind)
 {
 	return (Copy){kind,
 	              &attempt->job->header.consumer,
-	              attempt->consumer->queue,
+	              attempt->consumer->own_queue,
 	              &attempt->message,
 	              attempt->message.id,
 	              .body = attempt->message.body};

@@ -18,8 +18,8 @@
 /* The casts make the result safe to read whatever the table's owner has altered. */
 static SavedPlan select_consumers = {
     "SELECT c.id::uuid, c.xmin,"
-    " hashtextextended(ROW(c.queue, r.oid, c.ordered_by, p.epoch)::text, 0),"
-    " c.name::text, c.queue::text, r.oid, c.paused IS TRUE,"
+    " hashtextextended(ROW(q.name, r.oid, c.ordered_by, p.epoch)::text, 0),"
+    " c.name::text, q.name, r.oid, c.paused IS TRUE,"
     " GREATEST(c.concurrency, 1)::int8, GREATEST(c.prefetch, 1)::int8,"
     " CASE c.mode WHEN 'saga' THEN 'saga_token' ELSE c.ordered_by::text END," /* no timeout overtakes its reply */
     " c.stream_offset IS NOT NULL, COALESCE(p.epoch, 0), COALESCE(p.handled, -1), COALESCE(p.fingerprint, 0),"
@@ -27,8 +27,9 @@ static SavedPlan select_consumers = {
     " CASE WHEN p.error IS NOT NULL THEN p.error"
     "  WHEN r.oid IS NULL THEN format('role \"%s\" does not exist', c.run_as)"
     "  WHEN NOT r.rolcanlogin THEN format('role \"%s\" is not permitted to log in', c.run_as) END,"
-    " GREATEST(" CONSUMER_BATCH_SIZE ", 1), COALESCE(extract(epoch FROM c.timeout) * 1000, 0)::int8"
-    " FROM acemq.consumer c"
+    " GREATEST(" CONSUMER_BATCH_SIZE ", 1), COALESCE(extract(epoch FROM c.timeout) * 1000, 0)::int8,"
+    " " CONSUMER_OLD_QUEUE " IS NOT NULL"
+    " FROM acemq.consumer c CROSS JOIN COALESCE(" CONSUMER_OLD_QUEUE ", c.queue::text) q (name)"
     " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
     " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
     " WHERE c.id IS NOT NULL ORDER BY c.name LIMIT " CppAsString2(ACEMQ_MAX_CONSUMERS)};
@@ -53,7 +54,8 @@ enum
 	COL_HALTED,
 	COL_PROBLEM,
 	COL_BATCH_SIZE,
-	COL_TIMEOUT
+	COL_TIMEOUT,
+	COL_MOVING
 };
 
 /* Not added with the consumer's row, because a restored dump brings its own. */
@@ -89,6 +91,7 @@ read_row(uint64 row, ConsumerSpec *definition)
 	read_text(row, COL_NAME, definition->name, sizeof(definition->name));
 	read_text(row, COL_QUEUE, definition->queue, sizeof(definition->queue));
 	strlcpy(definition->wire_queue, utf8_cstring(definition->queue, "queue"), sizeof(definition->wire_queue));
+	definition->moving = spi_bool(row, COL_MOVING);
 	definition->role = DatumGetObjectId(spi_value(row, COL_ROLE, &isnull));
 	definition->paused = spi_bool(row, COL_PAUSED);
 	definition->concurrency = (int) Min(spi_int64(row, COL_CONCURRENCY), ACEMQ_MAX_HANDLERS);

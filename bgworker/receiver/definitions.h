@@ -30,6 +30,7 @@ typedef struct ConsumerSpec
 	char name[ACEMQ_MAX_CONSUMER_NAME + 1];
 	char queue[ACEMQ_MAX_SHORTSTR + 1];
 	char wire_queue[ACEMQ_MAX_SHORTSTR + 1]; /* UTF-8 */
+	bool moving;                             /* it is to finish that queue, and then read another */
 	Oid role;
 	bool paused;
 	bool standby; /* it is ordered, and another process serves it */

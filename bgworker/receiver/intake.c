@@ -20,6 +20,7 @@
 #include "expiry.h"
 #include "identify.h"
 #include "jobs/crashes.h"
+#include "move.h"
 #include "pacing.h"
 #include "redelivery.h"
 #include "repeats.h"
@@ -78,6 +79,7 @@ struct Intake
 	bool attaching; /* a stream reader that has not got its first message */
 
 	Redelivery redelivery;
+	Move move;
 	ConsumerStatus status;
 };
 
@@ -389,6 +391,7 @@ intake_lose_subscription(Subscription *subscription, const char *reason, StepClo
 void
 intake_lose_connection(Intake *intake, StepClock *clock)
 {
+	move_reset(&intake->move);
 	for (int i = 0; i < intake->nsubscriptions; i++)
 		subscription_abandon(intake->subscriptions[i]);
 	drain(intake, clock);
@@ -412,7 +415,7 @@ wanted_prefetch(const Intake *intake)
 static bool
 may_start(const Intake *intake, const Conditions *conditions, StepClock *clock)
 {
-	if (!conditions->may_run || conditions->conn == NULL || !is_enabled(intake) ||
+	if (!conditions->may_run || conditions->conn == NULL || !is_enabled(intake) || move_wants_silence(&intake->move) ||
 	    lacks_standby(&intake->definition, conditions) || !step_reached(clock, intake->retry_at))
 		return false;
 	return intake->definition.ordered_by == NULL || step_elapsed(clock, conditions->resumed_at, RECOVERY_MS);
@@ -661,7 +664,7 @@ interrupt_if_needed(Intake *intake, const Conditions *conditions, StepClock *clo
 	else if (conditions->may_run && !intake->dropped && intake->definition.paused && intake->phase == PHASE_CONSUMING &&
 	         redelivery_holds_through_pause(&intake->redelivery, intake->backlog, &intake->definition, clock))
 		pool_withdraw(&intake->borrower);
-	else if (!conditions->may_run || !is_enabled(intake) || must_resize(intake))
+	else if (!conditions->may_run || !is_enabled(intake) || must_resize(intake) || move_wants_silence(&intake->move))
 	{
 		drain(intake, clock);
 		intake->rivals_since = 0;
@@ -723,4 +726,10 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 			break;
 	}
 	show_state(intake, conditions, clock);
+
+	if (intake->definition.moving && conditions->may_run && conditions->conn != NULL && is_enabled(intake))
+		move_advance(&intake->move, &intake->definition, conditions->conn, intake,
+		             (int) intake_stats(intake)->in_flight, clock);
+	else
+		move_reset(&intake->move);
 }

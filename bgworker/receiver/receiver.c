@@ -10,6 +10,7 @@
  *		delivery.c         its content, in memory or in a file
  *		backlog.c          order by key, retry in place
  *		redelivery.c       the delivery limit: when to keep messages, and when to copy them
+ *		move.c             when it has finished the queue that it moves from
  *		pool.c             sharing the handler processes
  *
  * Those are shared with acemq-relay, which has its own version of these:

@@ -193,6 +193,15 @@ subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClo
 	return BROKER_DONE;
 }
 
+BrokerRequest
+subscription_count(Subscription *subscription, uint32 *messages, BrokerDenial *denial, StepClock *clock)
+{
+	BrokerRequest result = track(subscription, inspect(subscription, denial), clock);
+
+	*messages = result == BROKER_DONE ? broker_inspected_messages(subscription->conn, subscription->channel) : 0;
+	return result;
+}
+
 const char *
 subscription_rival(const Subscription *subscription)
 {

@@ -21,9 +21,12 @@ extern Subscription *subscription_open(BrokerConn *conn, const ConsumerSpec *def
 extern BrokerRequest subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClock *clock);
 extern BrokerRequest subscription_consume(Subscription *subscription, int prefetch, const WireTable *arguments,
                                           BrokerDenial *denial, StepClock *clock);
+/* The same for the number of the queue's ready messages, on one that does not consume. */
+extern BrokerRequest subscription_count(Subscription *subscription, uint32 *messages, BrokerDenial *denial,
+                                        StepClock *clock);
 /* Since when a request is pending; 0 if none is. */
 extern TimestampTz subscription_asked_at(const Subscription *subscription);
-/* After the preflight: why somebody else may hold earlier messages of the queue, or NULL. */
+/* After the preflight or a count: why somebody else may hold earlier messages of the queue, or NULL. */
 extern const char *subscription_rival(const Subscription *subscription);
 /* Call it in each step while consuming.  True if the queue turns out not to know this subscription. */
 extern bool subscription_is_forgotten(Subscription *subscription, StepClock *clock);

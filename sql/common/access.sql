@@ -16,6 +16,7 @@ AS $$
         ('consumer', 'EXECUTE', 'consumer_create', '{
             consumer_create, consumer_define, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
             _consumer_stats, _consume_report, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
+            deploy_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             accept, retry, postpone, reject, park, make_message, version}'),
         ('consumer', 'SELECT', NULL, '{consumers, sagas, dead_letters}'),
@@ -24,6 +25,7 @@ AS $$
         ('topology', 'EXECUTE', 'declare_exchange', '{
             declare_exchange, declare_queue, declare_stream, declare_pipeline,
             bind, unbind, bind_exchange, unbind_exchange, undeclare,
+            deploy_begin, deploy_end, _deploy_leftovers, _deploy_finish,
             topology_wait, version}'),
         ('topology', 'SELECT', NULL, '{topology}'),
 

@@ -121,6 +121,8 @@ AS $$
 BEGIN
     c.id := existing.id;
     c.paused := existing.paused;
+    c.deploy := existing.deploy;
+    c.moving_from := CASE WHEN c.stream_offset IS NULL THEN existing.moving_from END;
     IF acemq._stream_start(c.stream_offset) = acemq._stream_start(existing.stream_offset) THEN
         c.stream_offset := existing.stream_offset;  -- it may be written in another time zone
     END IF;
@@ -146,11 +148,12 @@ DECLARE
     c constant acemq.consumer := acemq._consumer_new(caller, name, queue, handler, options);
     existing acemq.consumer;
 BEGIN
+    PERFORM acemq._deploy_note('consumer', name);
     IF acemq._consumer_insert(c) THEN
         RETURN;
     END IF;
     -- The same definition again changes nothing, so that a migration can be rerun.
-    SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name;
+    SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name FOR SHARE;
     existing.dead_letters := c.dead_letters;  -- only consumer_define() has this option
     IF acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM existing THEN
         RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),

@@ -1,6 +1,7 @@
 -- acemq.definitions(): the SQL that recreates this database's topology, schemas, consumers and sagas.
 --
--- Each helper returns statements in the order in which they must run.  Defaults are left out.
+-- Each helper returns the statements of one deploy, or with NULL those of none, in the order in which they must run.
+-- Defaults are left out.
 
 -- Line breaks are escaped, because a checkout may convert them and migration tools search the lines for markers.  So is
 -- the question mark (octal 77), which some drivers replace even inside a string.
@@ -27,16 +28,19 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._statement IS 'internal: a call of one of acemq''s functions, without the arguments that are null';
 
-CREATE OR REPLACE FUNCTION acemq._topology_definitions() RETURNS SETOF text
+CREATE OR REPLACE FUNCTION acemq._topology_definitions(of_deploy text) RETURNS SETOF text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    WITH declared AS (
-        SELECT kind, name, acemq._literal(name) AS quoted, d.*
-        FROM acemq.declaration, jsonb_to_record(definition) AS d (
+    WITH every_declared AS (
+        SELECT kind, CASE kind WHEN 'binding' THEN acemq._binding_name(meant) ELSE name END AS name, deploy,
+               acemq._literal(name) AS quoted, d.*
+        FROM acemq.declaration, acemq._as_meant(definition) meant, jsonb_to_record(meant) AS d (
             type text, unroutable text, route text, dead_letter boolean, arguments jsonb,
             exchange text, queue text, destination text, routing_key text, bound boolean)
         -- An unbind stays only until the broker has done it.  A saga's queue is named after the database.
-        WHERE bound IS NOT FALSE AND (kind, name) NOT IN (SELECT 'queue', c.queue FROM acemq.consumer c WHERE c.mode = 'saga'))
+        WHERE meant IS NOT NULL AND bound IS NOT FALSE
+          AND (kind, name) NOT IN (SELECT 'queue', c.queue FROM acemq.consumer c WHERE c.mode = 'saga')),
+    declared AS (SELECT * FROM every_declared WHERE deploy IS NOT DISTINCT FROM of_deploy)
     SELECT statement FROM (
         SELECT 1, name, acemq._statement('declare_exchange', quoted, acemq._named_argument('type', type, 'topic'),
                                          acemq._named_argument('arguments', arguments::text, '{}'),
@@ -48,11 +52,11 @@ AS $$
         UNION ALL
         -- declare_pipeline() also declares and binds a queue for each step, which may have been removed since.
         SELECT 3, step_queue,
-               CASE WHEN EXISTS (SELECT FROM declared q WHERE q.kind = 'queue' AND q.name = step_queue)
+               CASE WHEN EXISTS (SELECT FROM every_declared q WHERE q.kind = 'queue' AND q.name = step_queue)
                     THEN acemq._statement('unbind', acemq._literal(step_queue), quoted, acemq._literal(step))
                     ELSE acemq._statement('undeclare', acemq._literal('queue'), acemq._literal(step_queue)) END
         FROM declared p, string_to_table(route, ',') step, concat(name, '.', step) step_queue
-        WHERE NOT EXISTS (SELECT FROM declared b WHERE (b.queue, b.exchange, b.routing_key) = (step_queue, p.name, step))
+        WHERE NOT EXISTS (SELECT FROM every_declared b WHERE (b.queue, b.exchange, b.routing_key) = (step_queue, p.name, step))
         UNION ALL
         SELECT 4, name, acemq._statement('declare_queue', quoted, acemq._named_argument('type', type, 'quorum'),
                                          CASE WHEN NOT dead_letter THEN 'dead_letter => false' END,
@@ -117,13 +121,13 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._changed_options IS 'internal: the options of a consumer that differ from their defaults, and run_as';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_definitions() RETURNS SETOF text
+CREATE OR REPLACE FUNCTION acemq._consumer_definitions(of_deploy text) RETURNS SETOF text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._statement('consumer_define', acemq._literal(name), acemq._literal(queue),
                             acemq._literal(acemq._consumer_signature(c)) || '::regprocedure',
                             acemq._literal(acemq._changed_options(c)::text))
-    FROM acemq.consumer c WHERE mode <> 'saga' ORDER BY name
+    FROM acemq.consumer c WHERE mode <> 'saga' AND deploy IS NOT DISTINCT FROM of_deploy ORDER BY name
 $$;
 COMMENT ON FUNCTION acemq._consumer_definitions IS 'internal: the statements that define consumers';
 
@@ -137,12 +141,12 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._step_as_given IS 'internal: a stored saga step in the form that saga_define() takes';
 
-CREATE OR REPLACE FUNCTION acemq._saga_definitions() RETURNS SETOF text
+CREATE OR REPLACE FUNCTION acemq._saga_definitions(of_deploy text) RETURNS SETOF text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT statement
     FROM (SELECT DISTINCT ON (name) name, steps FROM acemq.saga ORDER BY name, version DESC) s
-    JOIN acemq.consumer c ON c.name = 'saga:' || s.name,
+    JOIN acemq.consumer c ON c.name = 'saga:' || s.name AND c.deploy IS NOT DISTINCT FROM of_deploy,
     LATERAL (
         SELECT 1, acemq._statement('saga_define', acemq._literal(s.name),
                                    acemq._literal(jsonb_agg(acemq._step_as_given(step) ORDER BY n)::text),
@@ -161,11 +165,16 @@ CREATE OR REPLACE FUNCTION acemq.definitions() RETURNS text
     LANGUAGE sql SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
 AS $$
-    SELECT coalesce(string_agg(statement || E'\n', '' ORDER BY part, n), '')
-    FROM (SELECT 1, * FROM acemq._topology_definitions() WITH ORDINALITY
-          UNION ALL SELECT 2, * FROM acemq._schema_definitions() WITH ORDINALITY
-          UNION ALL SELECT 3, * FROM acemq._consumer_definitions() WITH ORDINALITY
-          UNION ALL SELECT 4, * FROM acemq._saga_definitions() WITH ORDINALITY) AS statements (part, statement, n)
+    SELECT coalesce(string_agg(statement || E'\n', '' ORDER BY deploy NULLS FIRST, part, n), '')
+    FROM (SELECT deploy FROM acemq.declaration UNION SELECT deploy FROM acemq.consumer UNION SELECT NULL) deploys,
+    LATERAL (
+        SELECT 0, acemq._statement('deploy_begin', acemq._literal(deploy)), 1 WHERE deploy IS NOT NULL
+        UNION ALL SELECT 1, * FROM acemq._topology_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 2, * FROM acemq._schema_definitions() WITH ORDINALITY WHERE deploy IS NULL
+        UNION ALL SELECT 3, * FROM acemq._consumer_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 4, * FROM acemq._saga_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 5, 'SELECT * FROM acemq.deploy_end();', 1 WHERE deploy IS NOT NULL
+    ) AS statements (part, statement, n)
 $$;
 COMMENT ON FUNCTION acemq.definitions IS
     'returns SQL that recreates the topology, schemas, compatibility levels, consumers and sagas';

@@ -39,18 +39,25 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._check_choice IS 'internal: raises an error unless the value is one of the choices';
 
+CREATE OR REPLACE FUNCTION acemq._store_declaration(kind text, name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO acemq.declaration AS d (kind, name, definition) VALUES (kind, name, definition)
+    ON CONFLICT ON CONSTRAINT declaration_pkey
+    DO UPDATE SET definition = excluded.definition, revision = excluded.revision, changed_in = excluded.changed_in,
+                  deploy = CASE WHEN NOT excluded.definition @> '{"bound": false}' THEN d.deploy END;
+END $$;
+COMMENT ON FUNCTION acemq._store_declaration IS 'internal: writes a declaration, so that the broker gets it';
+
 CREATE OR REPLACE FUNCTION acemq._declare(kind text, name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM acemq._check_arguments(definition -> 'arguments');
+    PERFORM acemq._check_arguments(definition -> 'arguments'), acemq._deploy_note(kind, name);
     -- Repeating a declaration takes no row lock.  Compared as text, because 1 and 1.0 differ in AMQP.
     PERFORM FROM acemq.declaration d
     WHERE d.kind = _declare.kind AND d.name = _declare.name AND d.definition::text = _declare.definition::text;
     IF FOUND THEN
         PERFORM acemq._declaration_repeated();
     ELSE
-        INSERT INTO acemq.declaration (kind, name, definition) VALUES (kind, name, definition)
-        ON CONFLICT ON CONSTRAINT declaration_pkey
-        DO UPDATE SET definition = excluded.definition, revision = excluded.revision, changed_in = excluded.changed_in;
+        PERFORM acemq._store_declaration(kind, name, definition);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._declare IS 'internal: adds or replaces a declaration';
@@ -123,25 +130,34 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq.declare_stream IS 'declares a stream when this transaction commits';
 
+-- A stored key, so it must not depend on the server's keywords as quote_ident() does.
+CREATE OR REPLACE FUNCTION acemq._binding_name(definition jsonb) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN format(CASE WHEN jsonb_exists(definition, 'queue') THEN '%s -> %s (%s)' ELSE '%s => %s (%s)' END,
+                  replace(definition ->> 'exchange', ' ', '  '),
+                  replace(coalesce(definition ->> 'queue', definition ->> 'destination'), ' ', '  '), definition ->> 'routing_key')
+        || CASE WHEN definition -> 'arguments' = '{}' THEN ''
+                ELSE ' ' || left(encode(sha256(convert_to((definition -> 'arguments')::text, 'UTF8')), 'hex'), 16) END;
+END $$;
+COMMENT ON FUNCTION acemq._binding_name IS 'internal: the name of a binding''s declaration';
+
 CREATE OR REPLACE FUNCTION acemq._declare_binding(
     target text, source text, routing_key text, arguments jsonb, bound boolean, to_exchange boolean = false
 ) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    -- A stored key, so it must not depend on the server's keywords as quote_ident() does.
-    name text := format(CASE WHEN to_exchange THEN '%s => %s (%s)' ELSE '%s -> %s (%s)' END,
-                        replace(source, ' ', '  '), replace(target, ' ', '  '), routing_key);
     target_field constant text := CASE WHEN to_exchange THEN 'destination' ELSE 'queue' END;
+    definition constant jsonb := jsonb_build_object(target_field, target, 'exchange', source, 'bound', bound,
+                                                    'routing_key', coalesce(routing_key, ''), 'arguments', coalesce(arguments, '{}'));
+    -- See consumer_move.sql.  A deploy does this once for all its calls.
+    has_stand_in constant boolean := (acemq._open_deploy()).name IS NULL
+        AND EXISTS (SELECT FROM acemq.consumer WHERE queue = ANY (moving_from) AND target = ANY (moving_from));
 BEGIN
-    routing_key := coalesce(routing_key, '');
-    arguments := coalesce(arguments, '{}');
     PERFORM acemq._check_broker_name(target_field, target),
             acemq._check_broker_name(CASE WHEN to_exchange THEN 'source' ELSE 'exchange' END, source),
-            acemq._check_broker_name('routing_key', routing_key, may_be_empty => true);
-    IF arguments <> '{}' THEN
-        name := name || ' ' || left(encode(sha256(convert_to(arguments::text, 'UTF8')), 'hex'), 16);
-    END IF;
-    PERFORM acemq._declare('binding', name, jsonb_build_object(
-        target_field, target, 'exchange', source, 'routing_key', routing_key, 'arguments', arguments, 'bound', bound));
+            acemq._check_broker_name('routing_key', coalesce(routing_key, ''), may_be_empty => true);
+    PERFORM acemq._undo_stand_ins() WHERE has_stand_in;
+    PERFORM acemq._declare('binding', acemq._binding_name(definition), definition);
+    PERFORM acemq._make_stand_ins() WHERE has_stand_in;
 END $$;
 COMMENT ON FUNCTION acemq._declare_binding IS 'internal: records that a binding is to be added or removed';
 
@@ -166,6 +182,21 @@ AS 'SELECT acemq._declare_binding(destination, source, routing_key, arguments, f
 COMMENT ON FUNCTION acemq.unbind_exchange IS
     'removes a binding between exchanges, in the broker too, when this transaction commits';
 
+-- The doctor goes on watching a queue that is undeclared, until it is undeclared again or has left the broker.
+CREATE OR REPLACE FUNCTION acemq._note_former_queue(queue text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    DELETE FROM acemq.former_queue WHERE name = ANY (ARRAY(
+        SELECT name FROM acemq.former_queue
+        WHERE name = queue OR since < now() - interval '1 day' AND EXISTS (SELECT FROM acemq._queue_depths())
+                              AND name NOT IN (SELECT name FROM acemq._queue_depths())
+        FOR UPDATE SKIP LOCKED));
+    -- A saga's queue is left with nothing but late replies and timeouts, or belongs to the original of this database.
+    INSERT INTO acemq.former_queue (name, definition)
+    SELECT name, definition - 'meant_for' FROM acemq.declaration WHERE kind = 'queue' AND name = queue AND name NOT LIKE 'acemq.saga.%'
+    ON CONFLICT DO NOTHING;
+END $$;
+COMMENT ON FUNCTION acemq._note_former_queue IS 'internal: updates acemq.former_queue for a queue that is about to be undeclared';
+
 CREATE OR REPLACE FUNCTION acemq.undeclare(kind text, name text)
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -173,10 +204,16 @@ BEGIN
     PERFORM acemq._check_choice('kind', kind, 'exchange', 'queue', 'stream', 'binding'),
             acemq._check_broker_name('name', name, max_bytes => 2000);
     kind := replace(kind, 'stream', 'queue');
+    PERFORM acemq._note_former_queue(name) WHERE kind = 'queue';
+    -- The bindings that deploy_end() has not removed itself are still wanted, or belong to somebody else.
+    IF (acemq._open_deploy()).is_ending THEN
+        DELETE FROM acemq.declaration d WHERE d.kind = undeclare.kind AND d.name = undeclare.name;
+        RETURN FOUND;
+    END IF;
     -- An unbind that is still pending stays, because the broker keeps the queue and the exchange.
     DELETE FROM acemq.declaration d
     WHERE d.kind = undeclare.kind AND d.name = undeclare.name
-       OR d.definition @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true)
+       OR acemq._as_meant(d.definition) @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true)
        OR undeclare.kind = 'exchange' AND d.definition @> jsonb_build_object('destination', undeclare.name, 'bound', true);
     RETURN FOUND;
 END $$;

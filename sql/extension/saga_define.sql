@@ -95,6 +95,7 @@ DECLARE
 BEGIN
     PERFORM acemq._check_broker_name('name', name, max_bytes => 100);
     LOCK acemq.saga IN SHARE ROW EXCLUSIVE MODE;
+    PERFORM acemq._deploy_note('saga', name);
     SELECT * INTO latest FROM acemq.saga s WHERE s.name = name ORDER BY s.version DESC LIMIT 1;
     queue := acemq._saga_declare_queue(name);
     IF latest IS NULL THEN

@@ -1,0 +1,29 @@
+/*
+ * move.h
+ *		Finding out when a consumer has finished the queue that it moves from.
+ */
+#ifndef ACEMQ_MOVE_H
+#define ACEMQ_MOVE_H
+
+#include "subscription.h"
+
+/* All zero is a valid state. */
+typedef struct Move
+{
+	uint32 generation;   /* of the definition that the rest is about */
+	Subscription *probe; /* the channel of an unanswered look at the queue; it does not consume */
+	TimestampTz look_at;
+	int empty_looks;         /* in a row */
+	TimestampTz empty_since; /* since when the queue is empty and can get no more; 0: it is not */
+	TimestampTz alone_since; /* since when it has no subscription either */
+} Move;
+
+/* Call it in each step while the consumer moves and may run.  `in_flight` counts its unacknowledged messages. */
+extern void move_advance(Move *move, const ConsumerSpec *definition, BrokerConn *conn, void *owner, int in_flight,
+                         StepClock *clock);
+/* Call it otherwise, and before the connection is dropped. */
+extern void move_reset(Move *move);
+/* Must the consumer be without subscriptions now? */
+extern bool move_wants_silence(const Move *move);
+
+#endif /* ACEMQ_MOVE_H */

@@ -1,0 +1,240 @@
+-- A consumer's move to another queue.
+--
+-- A deploy that gives a consumer another queue adds the old one to moving_from.  The consumer reads the first queue of
+-- that list.  When the queue is unbound and empty, bgworker/receiver/move.c calls _consumer_move() to take it off the
+-- list.  With an empty list the consumer reads its own queue.  Retries go to that queue from the start.
+--
+-- If a move from A to B is rolled back halfway, A has the oldest messages and B the next ones.  Binding A again would
+-- put the newest behind the oldest, and so ahead of B's.  For an ordered consumer, A therefore stays on the list, and B
+-- stands in for it until it is finished: A's bindings are declared for B, with the key "meant_for".
+
+-- ---- stand-ins ----
+
+CREATE OR REPLACE FUNCTION acemq._as_meant(definition jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
+    SELECT CASE WHEN NOT jsonb_exists(definition, 'meant_for') THEN definition
+                WHEN jsonb_exists(definition, 'queue')
+                THEN definition - 'meant_for' || jsonb_build_object('queue', definition -> 'meant_for') END
+$$;
+COMMENT ON FUNCTION acemq._as_meant IS 'internal: a declaration as it would be without stand-ins; null for a stand-in itself';
+
+CREATE OR REPLACE FUNCTION acemq._is_bound(queue text) RETURNS boolean
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT EXISTS (SELECT FROM acemq.declaration WHERE kind = 'binding' AND definition @> jsonb_build_object('queue', queue, 'bound', true))
+$$;
+COMMENT ON FUNCTION acemq._is_bound IS 'internal: whether a binding is declared for the queue';
+
+CREATE OR REPLACE FUNCTION acemq._rebind(binding acemq.declaration, queue text, meant_for text) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    old constant jsonb := binding.definition - 'meant_for';
+    new constant jsonb := old || jsonb_strip_nulls(jsonb_build_object('queue', queue, 'meant_for', meant_for));
+BEGIN
+    PERFORM acemq._store_declaration('binding', binding.name, old || '{"bound": false}'),
+            acemq._store_declaration('binding', acemq._binding_name(new), new);
+    UPDATE acemq.declaration SET deploy = binding.deploy WHERE kind = 'binding' AND name = acemq._binding_name(new);
+END
+$$;
+COMMENT ON FUNCTION acemq._rebind IS 'internal: replaces a binding by the same one for another queue';
+
+-- Whoever changes bindings calls this before, and _make_stand_ins() afterwards.  No other transaction sees the time between.
+CREATE OR REPLACE FUNCTION acemq._undo_stand_ins() RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM FROM acemq.consumer WHERE queue = ANY (moving_from) ORDER BY name FOR UPDATE;
+    PERFORM acemq._rebind(d, definition ->> 'meant_for', NULL)
+    FROM acemq.declaration d WHERE kind = 'binding' AND jsonb_exists(definition, 'meant_for');
+    DELETE FROM acemq.declaration WHERE kind = 'queue' AND jsonb_exists(definition, 'meant_for');
+END
+$$;
+COMMENT ON FUNCTION acemq._undo_stand_ins IS 'internal: gives all bindings back to the queues that they are meant for';
+
+CREATE OR REPLACE FUNCTION acemq._make_stand_ins() RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    wanted text;
+    stand_in text;
+BEGIN
+    FOR wanted, stand_in IN
+        SELECT queue, moving_from[cardinality(moving_from)] FROM acemq.consumer WHERE queue = ANY (moving_from)
+        ORDER BY name FOR UPDATE
+    LOOP
+        CONTINUE WHEN stand_in = wanted OR acemq._is_bound(stand_in) OR EXISTS (SELECT FROM acemq.consumer WHERE queue = stand_in);
+        PERFORM acemq._rebind(d, stand_in, wanted)
+        FROM acemq.declaration d WHERE kind = 'binding' AND definition @> jsonb_build_object('queue', wanted, 'bound', true);
+        -- The rollback has undeclared it, perhaps before the broker had it.
+        INSERT INTO acemq.declaration (kind, name, definition)
+        SELECT 'queue', name, definition || jsonb_build_object('meant_for', wanted) FROM acemq.former_queue WHERE name = stand_in
+        ON CONFLICT DO NOTHING;
+    END LOOP;
+END
+$$;
+COMMENT ON FUNCTION acemq._make_stand_ins IS 'internal: keeps new messages out of the queues that consumers are moving back to';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_moved_back() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF (acemq._open_deploy()).name IS NULL AND (NEW.queue, NEW.moving_from) IS DISTINCT FROM (OLD.queue, OLD.moving_from) THEN
+        PERFORM acemq._undo_stand_ins();
+        PERFORM acemq._make_stand_ins();
+    END IF;
+    RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_moved_back IS 'internal: the trigger moved_back of acemq.consumer';
+
+-- ---- beginning a move ----
+
+-- A new consumer takes the place of a removed one that had its queue, or else its handler.
+CREATE OR REPLACE FUNCTION acemq._predecessor(deploy text, c acemq.consumer) RETURNS acemq.consumer
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT jsonb_populate_record(NULL::acemq.consumer, before) FROM acemq.deploy_item i
+    WHERE i.deploy = $1 AND kind = 'consumer' AND before IS NOT NULL
+      AND (name = c.name OR (before ->> 'queue' = c.queue OR before ->> 'handler' = c.handler)
+                            AND name NOT IN (SELECT name FROM acemq.consumer))
+    ORDER BY name = c.name DESC, before ->> 'queue' = c.queue DESC, before ->> 'idempotency_scope' = c.idempotency_scope DESC, name
+    LIMIT 1
+$$;
+COMMENT ON FUNCTION acemq._predecessor IS 'internal: what a consumer was before the open deploy, or the one that it replaces';
+
+CREATE OR REPLACE FUNCTION acemq._deploy_warning(message text, hint text) RETURNS text
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RAISE WARNING USING MESSAGE = message, HINT = hint;
+    RETURN message;
+END
+$$;
+COMMENT ON FUNCTION acemq._deploy_warning IS 'internal: raises a warning, and returns its message';
+
+CREATE OR REPLACE FUNCTION acemq._begin_move(c acemq.consumer, old acemq.consumer) RETURNS SETOF text
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    -- The last one gets the new messages so far.
+    queues text[] := CASE WHEN old.queue = ANY (old.moving_from) THEN old.moving_from ELSE old.moving_from || old.queue END;
+    earlier text;
+BEGIN
+    IF old.name <> c.name THEN
+        RETURN NEXT format('it replaces consumer "%s"', old.name);
+    END IF;
+    IF old.name <> c.name AND old.idempotency_scope <> c.idempotency_scope THEN
+        RETURN NEXT acemq._deploy_warning(
+            format('consumer "%s" has another idempotency_scope than "%s", so it may handle a message again', c.name, old.name),
+            format('Give it the option "idempotency_scope": %s.', to_json(old.idempotency_scope)));
+    END IF;
+
+    FOREACH earlier IN ARRAY array_remove(queues, c.queue) LOOP
+        IF coalesce(c.stream_offset, old.stream_offset) IS NOT NULL THEN
+            queues := array_remove(queues, earlier);
+            RETURN NEXT acemq._deploy_warning(format('consumer "%s" does not finish "%s"', c.name, earlier),
+                'A consumer switches to or from a stream at once.  Let it catch up before such a deploy.');
+        ELSIF EXISTS (SELECT FROM acemq.consumer WHERE queue = earlier) THEN
+            queues := array_remove(queues, earlier);
+            RETURN NEXT format('it leaves the messages of queue "%s" to the consumer that reads it now', earlier);
+        ELSIF earlier = old.queue AND acemq._is_bound(earlier) THEN
+            RETURN NEXT acemq._deploy_warning(
+                format('queue "%s" is still bound, and will have no consumer once "%s" has caught up', earlier, c.name),
+                'Remove its bindings from the file.  Call acemq.unbind() for those that belong to no deploy.');
+        END IF;
+    END LOOP;
+    IF c.ordered_by IS NULL OR queues[cardinality(queues)] = c.queue THEN
+        queues := nullif(array_remove(queues, c.queue), '{}');
+    END IF;
+
+    IF nullif(queues, '{}') IS DISTINCT FROM c.moving_from THEN
+        UPDATE acemq.consumer SET moving_from = nullif(queues, '{}') WHERE name = c.name;
+    END IF;
+    RETURN QUERY SELECT format('it first finishes "%s"', array_to_string(queues, '", "')) WHERE queues <> '{}';
+END
+$$;
+COMMENT ON FUNCTION acemq._begin_move IS 'internal: sets the queues that a consumer has to finish, and returns notes on that';
+
+CREATE OR REPLACE FUNCTION acemq._begin_moves(deploy text) RETURNS jsonb
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c acemq.consumer;
+    old acemq.consumer;
+    notes jsonb := '{}';
+BEGIN
+    FOR c IN SELECT t.* FROM acemq.consumer t JOIN acemq.deploy_item i USING (name)
+             WHERE i.deploy = _begin_moves.deploy AND i.kind = 'consumer' AND i.is_named AND t.mode <> 'saga' ORDER BY name LOOP
+        old := acemq._predecessor(deploy, c);
+        CONTINUE WHEN old.name IS NULL;
+        notes := notes || jsonb_build_object(c.name, (SELECT string_agg(note, '; ') FROM acemq._begin_move(c, old) note));
+    END LOOP;
+    RETURN notes;
+END
+$$;
+COMMENT ON FUNCTION acemq._begin_moves IS 'internal: begins the moves of the open deploy, and returns the notes for each consumer';
+
+-- ---- finishing a queue ----
+
+-- Rows that a relay holds are left alone, since the broker may have them already.
+CREATE OR REPLACE FUNCTION acemq._readdress(old_queue text, new_queue text) RETURNS boolean
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    addressed constant text := $q$ exchange = '' AND routing_key = $1 ->> 0 AND published_at IS NULL $q$;
+    ids bigint[];
+BEGIN
+    PERFORM FROM acemq._on_outbox(format('SELECT true FROM acemq.outbox WHERE %s LIMIT 1', addressed), jsonb_build_array(old_queue))
+                 AS r (waits boolean);
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    SELECT acemq._outbox_not_fetched(array_agg(id)) INTO ids FROM acemq._on_outbox(format($q$
+        SELECT id::bigint FROM acemq.outbox WHERE %s AND (leased_until > clock_timestamp()) IS NOT TRUE
+        ORDER BY id LIMIT 10000 FOR NO KEY UPDATE SKIP LOCKED
+        $q$, addressed), jsonb_build_array(old_queue)) AS r (id bigint);
+    SELECT array_agg(id) INTO ids FROM acemq._on_outbox($q$
+        UPDATE acemq.outbox SET routing_key = $1 ->> 0, type = coalesce(type, CASE WHEN properties IS NULL THEN routing_key END)
+        WHERE id = ANY (($1 ->> 1)::bigint[]) RETURNING id::bigint
+        $q$, jsonb_build_array(new_queue, ids::text)) AS r (id bigint);
+    PERFORM acemq._outbox_note(ids, 0, 0, true);
+    RETURN true;
+END
+$$;
+COMMENT ON FUNCTION acemq._readdress IS 'internal: readdresses the outbox rows for a queue to another; false if there were none';
+
+-- Called when the first queue of moving_from was seen empty; `generation` is the xmin of the consumer's row at that time.
+-- True if no more messages can reach that queue.  With `finish`, it is then taken off the list.  So is a queue that
+-- stays bound, because there is no end to wait for.
+CREATE OR REPLACE FUNCTION acemq._consumer_move(id uuid, generation bigint, finish boolean) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '100ms' SET jit = off
+AS $$
+DECLARE
+    c constant acemq.consumer := (SELECT t FROM acemq.consumer t WHERE t.id = _consumer_move.id AND t.xmin::text::bigint = generation);
+    old_queue text := c.moving_from[1];
+    new_queue constant text := CASE WHEN c.queue = ANY (c.moving_from) THEN c.moving_from[cardinality(c.moving_from)] ELSE c.queue END;
+BEGIN
+    IF old_queue IS NULL OR NOT acemq._may_become(session_user, c.run_as) THEN
+        RETURN false;
+    END IF;
+
+    IF EXISTS (SELECT FROM acemq.topology WHERE kind = 'binding' AND state = 'refused' AND definition ->> 'meant_for' = c.queue) THEN
+        -- Without its stand-in the queue is never unbound, so give that up.
+        old_queue := c.queue;
+    ELSIF EXISTS (SELECT FROM acemq.topology WHERE kind = 'binding' AND state <> 'applied'
+                                               AND definition @> jsonb_build_object('queue', old_queue, 'bound', false)) THEN
+        RETURN false;
+    ELSIF (CASE WHEN old_queue <> new_queue THEN acemq._readdress(old_queue, new_queue) END) THEN
+        RETURN false;
+    ELSIF NOT acemq._is_bound(old_queue)
+          -- Another process may have cancelled its subscription and still hold messages.
+          AND (NOT finish OR EXISTS (SELECT FROM acemq._consumer_stats() s WHERE s.id = c.id AND s.in_flight > 0)) THEN
+        RETURN true;
+    END IF;
+
+    UPDATE acemq.consumer t SET moving_from = nullif(array_remove(t.moving_from, old_queue), '{}')
+    WHERE t.name = (SELECT l.name FROM acemq.consumer l WHERE l.id = c.id AND l.xmin::text::bigint = generation FOR UPDATE SKIP LOCKED);
+    RETURN true;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_move IS 'internal: whether a moving consumer may leave its old queue; lets it do so';

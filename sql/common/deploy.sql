@@ -1,0 +1,203 @@
+-- Deploys: the calls between deploy_begin() and deploy_end() are the whole wanted state.
+--
+-- Each function that defines something first calls _deploy_note().  deploy_end() removes what the deploy owns and has
+-- not named.  It runs as its caller and uses the public functions for that, so it needs no privilege checks of its own.
+
+-- A saga stands for its consumer and its queue.
+CREATE OR REPLACE VIEW acemq._deployable AS
+SELECT d.kind, d.name, d.deploy, d.definition
+FROM acemq.declaration d
+WHERE NOT d.definition @> '{"bound": false}'
+  AND (d.kind <> 'queue' OR d.name NOT IN (SELECT c.queue FROM acemq.consumer c WHERE c.mode = 'saga'))
+UNION ALL
+SELECT 'consumer', c.name, c.deploy, pg_catalog.to_jsonb(c) - '{id, paused, deploy}'::text[]
+FROM acemq.consumer c WHERE c.mode <> 'saga'
+UNION ALL
+SELECT 'saga', s.name, c.deploy,
+       pg_catalog.to_jsonb(c) - '{id, paused, deploy}'::text[] || pg_catalog.jsonb_build_object('version', s.version)
+FROM (SELECT name, pg_catalog.max(version) AS version FROM acemq.saga GROUP BY name) s
+JOIN acemq.consumer c ON c.name = 'saga:' || s.name;
+COMMENT ON VIEW acemq._deployable IS 'internal: all definitions that a deploy can own';
+
+CREATE OR REPLACE FUNCTION acemq._open_deploy(required boolean = false) RETURNS acemq.deploy
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    result acemq.deploy;
+BEGIN
+    SELECT * INTO result FROM acemq.deploy WHERE open_in = pg_current_xact_id_if_assigned() AND began_at = now();
+    IF required AND NOT FOUND THEN
+        RAISE no_active_sql_transaction USING MESSAGE = 'acemq.deploy_begin() was not called in this transaction',
+            DETAIL = 'Nothing was removed.',
+            HINT = 'Run the whole file in one transaction, with BEGIN and COMMIT or with psql --single-transaction.';
+    END IF;
+    RETURN result;
+END
+$$;
+COMMENT ON FUNCTION acemq._open_deploy IS 'internal: the deploy that this transaction has begun and not ended';
+
+CREATE OR REPLACE FUNCTION acemq.deploy_begin(name text = 'default') RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
+AS $$
+DECLARE
+    open_name constant text := (acemq._open_deploy()).name;
+BEGIN
+    PERFORM acemq._check_broker_name('name', name);
+    IF open_name IS NOT NULL THEN
+        RAISE active_sql_transaction USING MESSAGE = format('deploy "%s" is already open in this transaction', open_name),
+            HINT = 'Call acemq.deploy_end() first.';
+    END IF;
+    -- Waits for another deploy of this name.
+    INSERT INTO acemq.deploy VALUES (name, pg_current_xact_id(), now(), false)
+    ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET open_in = excluded.open_in, began_at = now(), is_ending = false;
+    PERFORM acemq._undo_stand_ins();
+
+    DELETE FROM acemq.deploy_item i WHERE i.deploy = deploy_begin.name;
+    INSERT INTO acemq.deploy_item
+    SELECT d.deploy, d.kind, d.name, false, d.definition FROM acemq._deployable d WHERE d.deploy = deploy_begin.name;
+END
+$$;
+COMMENT ON FUNCTION acemq.deploy_begin IS
+    'begins a deploy: the definitions up to deploy_end() are all that the deploy of this name is to have';
+
+CREATE OR REPLACE FUNCTION acemq._deploy_note(kind text, name text) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1
+AS $$
+#variable_conflict use_variable
+DECLARE
+    deploy constant text := (acemq._open_deploy()).name;
+BEGIN
+    -- The caller refuses such a name.
+    IF deploy IS NULL OR name IS NULL OR octet_length(name) > 2000 THEN
+        RETURN;
+    END IF;
+    -- Its present owner may be removing it right now.  Consumers are locked by the functions that define them.
+    PERFORM FROM acemq.declaration d WHERE d.kind = kind AND d.name = name AND d.deploy IS DISTINCT FROM deploy FOR UPDATE;
+    INSERT INTO acemq.deploy_item
+    VALUES (deploy, kind, name, true, (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name))
+    ON CONFLICT ON CONSTRAINT deploy_item_pkey DO UPDATE SET is_named = true;
+END
+$$;
+COMMENT ON FUNCTION acemq._deploy_note IS 'internal: notes that the open deploy, if any, is about to define something';
+
+-- In the order in which they can be removed.  The locks wait for another deploy that is taking one of them over.
+CREATE OR REPLACE FUNCTION acemq._deploy_leftovers() RETURNS TABLE (kind text, name text, definition jsonb)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+#variable_conflict use_column
+DECLARE
+    this constant text := (acemq._open_deploy(required => true)).name;
+    item acemq.deploy_item;
+BEGIN
+    UPDATE acemq.deploy SET is_ending = true WHERE name = this;
+    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND NOT is_named
+                ORDER BY array_position('{consumer, saga, binding, queue, exchange}', kind), name LOOP
+        IF item.kind IN ('consumer', 'saga') THEN
+            RETURN QUERY SELECT item.kind, item.name, NULL::jsonb FROM acemq.consumer
+                         WHERE name = item.before ->> 'name' AND deploy = this FOR UPDATE;
+        ELSE
+            RETURN QUERY SELECT kind, name, definition FROM acemq.declaration
+                         WHERE kind = item.kind AND name = item.name AND deploy = this FOR UPDATE;
+        END IF;
+    END LOOP;
+END
+$$;
+COMMENT ON FUNCTION acemq._deploy_leftovers IS 'internal: locks and returns what the open deploy owns and has not named';
+
+CREATE OR REPLACE FUNCTION acemq._differences(before jsonb, after jsonb) RETURNS text
+    LANGUAGE sql STABLE STRICT SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT string_agg(format('%s from %s to %s', key, coalesce(b.value, 'null'), coalesce(a.value, 'null')), ', '
+                      ORDER BY key COLLATE "C")
+    FROM jsonb_each(before) b FULL JOIN jsonb_each(after) a USING (key)
+    WHERE key <> 'moving_from' AND b.value::text IS DISTINCT FROM a.value::text
+$$;
+COMMENT ON FUNCTION acemq._differences IS 'internal: describes how a definition has changed; null if it has not';
+
+-- `kept` has the reason for each saga that could not be dropped.
+CREATE OR REPLACE FUNCTION acemq._deploy_finish(kept jsonb) RETURNS TABLE (action text, kind text, name text, detail text)
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
+AS $$
+#variable_conflict use_column
+DECLARE
+    this constant text := (acemq._open_deploy(required => true)).name;
+    moves constant jsonb := acemq._begin_moves(this);
+    item acemq.deploy_item;
+    owner text;
+    after jsonb;
+BEGIN
+    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this
+                ORDER BY array_position('{exchange, queue, binding, consumer, saga}', kind), name LOOP
+        SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
+        IF FOUND AND item.is_named AND owner IS DISTINCT FROM this THEN
+            IF item.kind IN ('consumer', 'saga') THEN
+                UPDATE acemq.consumer SET deploy = this WHERE name = after ->> 'name';
+            ELSE
+                UPDATE acemq.declaration SET deploy = this WHERE kind = item.kind AND name = item.name;
+            END IF;
+        END IF;
+
+        kind := item.kind;
+        name := item.name;
+        detail := CASE WHEN item.is_named THEN acemq._differences(item.before, after) WHEN kind = 'saga' THEN kept ->> name END;
+        action := CASE WHEN item.before IS NULL AND after IS NOT NULL THEN 'added'
+                       WHEN item.before IS NOT NULL AND after IS NULL THEN 'removed'
+                       WHEN detail IS NOT NULL THEN CASE WHEN item.is_named THEN 'changed' ELSE 'kept' END END;
+        IF kind = 'consumer' THEN
+            detail := nullif(concat_ws('; ', detail, moves ->> name), '');
+        ELSIF action = 'removed' AND kind IN ('exchange', 'queue') THEN
+            detail := 'it stays in the broker';
+        END IF;
+        IF action IS NOT NULL THEN
+            RETURN NEXT;
+        END IF;
+    END LOOP;
+
+    DELETE FROM acemq.deploy_item WHERE deploy = this;
+    UPDATE acemq.deploy SET open_in = NULL WHERE name = this;
+    PERFORM acemq._make_stand_ins();
+END
+$$;
+COMMENT ON FUNCTION acemq._deploy_finish IS 'internal: gives the open deploy what it has named, ends it, and lists its changes';
+
+CREATE OR REPLACE FUNCTION acemq.deploy_end() RETURNS TABLE (action text, kind text, name text, detail text)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    d jsonb;
+    kept jsonb := '{}';
+BEGIN
+    BEGIN
+        FOR kind, name, d IN SELECT * FROM acemq._deploy_leftovers() LOOP
+            IF kind = 'consumer' THEN
+                PERFORM acemq.consumer_drop(name);
+            ELSIF kind = 'saga' THEN
+                BEGIN
+                    PERFORM acemq.saga_drop(name);
+                EXCEPTION WHEN object_in_use THEN
+                    kept := kept || jsonb_build_object(name, SQLERRM);
+                END;
+            ELSIF kind <> 'binding' THEN
+                PERFORM acemq.undeclare(kind, name);
+            ELSIF jsonb_exists(d, 'queue') THEN
+                PERFORM acemq.unbind(d ->> 'queue', d ->> 'exchange', d ->> 'routing_key', d -> 'arguments');
+            ELSE
+                PERFORM acemq.unbind_exchange(d ->> 'destination', d ->> 'exchange', d ->> 'routing_key', d -> 'arguments');
+            END IF;
+        END LOOP;
+    EXCEPTION WHEN insufficient_privilege THEN
+        IF kind IS NULL THEN
+            RAISE;
+        END IF;
+        RAISE insufficient_privilege USING MESSAGE = format('could not remove %s "%s": %s', kind, name, SQLERRM),
+            DETAIL = 'It belongs to this deploy, and was not named this time.',
+            HINT = 'Run the deploy as a role that may remove it.  If it comes from another file, give each file a deploy '
+                   'name of its own.';
+    END;
+    RETURN QUERY SELECT * FROM acemq._deploy_finish(kept);
+END
+$$;
+COMMENT ON FUNCTION acemq.deploy_end IS
+    'removes the definitions that belong to this deploy and were not named since deploy_begin(), and returns all changes';

@@ -1,0 +1,112 @@
+"""A consumer that a deploy gives another queue finishes the old one first."""
+
+import pytest
+
+from checks import await_until
+from consuming import WAIT, await_consumer, await_effects, call, calls, consumer, effects, handler, publish_numbers
+from deploying import await_moved, declared, deploy, send, service
+
+pytestmark = pytest.mark.both_installs(long=True)
+
+
+def handled(db, count):
+    """The numbers, once that many have taken effect."""
+    return [effect["payload"]["n"] for effect in await_effects(db, count)]
+
+
+def deploy_paused(db, *lines):
+    db.sql("BEGIN")
+    deploy(db, *lines)
+    db.sql("SELECT acemq.consumer_pause('billing'); COMMIT")
+
+
+def test_backlog_retries_and_postponed_messages_follow(db):
+    db.sql("CREATE TABLE ready ()")
+    handler(db, returns="acemq.ack", code="""
+        IF m.id = 'm0' THEN RETURN acemq.postpone('1 hour'); END IF;
+        IF EXISTS (TABLE public.ready) THEN RETURN NULL; END IF;
+        IF m.payload['n']::int > 10 THEN RAISE 'not yet'; END IF;
+        RETURN acemq.postpone('5 s');""")
+    options = {"max_attempts": 100, "retry_delay": "5 s", "retry_backoff": 1, "type": "quorum"}
+    deploy(db, *service("a", **options))
+    send(db, range(21))
+    await_until(lambda: calls(db) >= 21, WAIT, "all have been put off")
+    call(db, "consumer_pause", "billing")
+    await_consumer(db, "billing", state="paused", in_flight=0)
+    db.sql("INSERT INTO ready DEFAULT VALUES")
+    send(db, range(21, 321))
+
+    deploy(db, *service("b", **options))
+    send(db, range(321, 341))
+    assert consumer(db, "billing")["moving_from"] == ["a"]
+    call(db, "consumer_resume", "billing")
+    await_moved(db)
+    assert db.sql("SELECT routing_key FROM acemq.outbox WHERE message_id = 'm0'") == [("b",)]
+    assert sorted(handled(db, 340)) == list(range(1, 341))
+    assert all(e["queue"] == ("a" if e["payload"]["n"] <= 320 else "b") for e in effects(db) if e["payload"]["n"] > 20)
+    assert consumer(db, "billing")["duplicates"] == db.vhost.count("a") == 0
+
+
+@pytest.mark.parametrize("queues", ["aba", pytest.param("abcbac", marks=pytest.mark.long_only)])
+def test_order_is_kept_through_rollbacks_in_the_middle_of_a_move(db, queues):
+    handler(db)
+    for n, queue in enumerate(queues):
+        deploy_paused(db, *service(queue, ordered_by="routing_key", idempotency_key="none"))
+        # As an application does when it starts.
+        call(db, "bind", queue, "orders", "placed")
+        send(db, range(n * 10, n * 10 + 10))
+    call(db, "consumer_resume", "billing")
+    await_moved(db)
+    total = len(queues) * 10 + 10
+    send(db, range(total - 10, total))
+    assert handled(db, total) == list(range(total)) and effects(db)[-1]["queue"] == queues[-1]
+    assert declared(db) == {"orders", queues[-1], f"orders -> {queues[-1]} (placed)"}
+
+
+def test_it_waits_for_messages_that_another_connection_holds(db):
+    handler(db)
+    deploy_paused(db, *service("a"))
+    send(db, [1])
+    with db.vhost.channel() as channel:
+        assert next(channel.consume("a", inactivity_timeout=WAIT))[0]
+        deploy(db, *service("b"))
+        call(db, "consumer_resume", "billing")
+        # Far longer than a move takes otherwise.
+        db.sql("SELECT pg_sleep(3)")
+        assert consumer(db, "billing")["moving_from"] == ["a"]
+    await_moved(db)
+    assert handled(db, 1) == [1]
+
+
+def test_an_old_queue_that_is_gone_or_stays_bound_does_not_hold_it(db):
+    handler(db)
+    deploy(db, "consumer_define('billing', 'missing', 'handle')")
+    deploy(db, *service("a"))
+    send(db, [1])
+    assert handled(db, 1) == [1]
+
+    call(db, "consumer_pause", "billing")
+    await_consumer(db, "billing", state="paused", in_flight=0)
+    publish_numbers(db, range(2, 51), "a")
+    rows = deploy(db, *service("b"), "bind('a', 'orders', 'placed')")
+    assert 'queue "a" is still bound' in rows[-1][3]
+    call(db, "consumer_resume", "billing")
+    await_moved(db)
+    assert sorted(handled(db, 50)) == list(range(1, 51))
+
+
+def test_rolling_back_a_queue_that_the_broker_refused(db):
+    handler(db)
+    good = service("a", ordered_by="routing_key")
+    deploy(db, *good)
+    send(db, [1])
+    deploy(db, *(line.replace("'classic'", """arguments => '{"x-max-length": "many"}'""")
+                 for line in service("b", ordered_by="routing_key")))
+    send(db, [2])
+    assert handled(db, 2) == [1, 2]
+    deploy(db, *good)
+    send(db, [3])
+    await_moved(db)
+    call(db, "topology_wait")
+    send(db, [4])
+    assert handled(db, 4) == [1, 2, 3, 4]
