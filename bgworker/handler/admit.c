@@ -13,14 +13,17 @@
 #include "admit.h"
 
 #include "config/guc.h"
+#include "dead_letter/dead_letter.h"
 #include "handler_session.h"
 #include "jobs/stream_position.h"
 #include "registry/schema_rows.h"
 
 #include "access/xact.h"
+#include "catalog/pg_type.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 /* An open transaction on the same key is usually another handler, about to commit. */
@@ -89,17 +92,26 @@ write_key(IdempotencyTable *table, text *key, bool may_wait)
 static bool
 record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wait)
 {
+	MemoryContext caller;
 	Verdict verdict;
 
 	if (admission->keys.rel == NULL)
 	{
-		MemoryContext caller = MemoryContextSwitchTo(admission->memory);
-
+		caller = MemoryContextSwitchTo(admission->memory);
 		idempotency_open(&admission->keys, RowExclusiveLock);
 		idempotency_expect_inserts(&admission->keys);
 		MemoryContextSwitchTo(caller);
 	}
-	verdict = write_key(&admission->keys, stored_key(attempt->consumer->scope, key), may_wait);
+	caller = MemoryContextSwitchTo(GetMemoryChunkContext(attempt));
+	attempt->key = stored_key(attempt->consumer->scope, key);
+	MemoryContextSwitchTo(caller);
+	verdict = write_key(&admission->keys, attempt->key, may_wait);
+	if (verdict == VERDICT_ACCEPT && attempt->consumer->has_dead_letter_table)
+	{
+		admission->consumer = attempt->consumer->name;
+		admission->new_keys =
+		    accumArrayResult(admission->new_keys, PointerGetDatum(attempt->key), false, TEXTOID, admission->memory);
+	}
 	attempt->verdict = verdict;
 	if (verdict == VERDICT_IN_PROGRESS)
 		attempt->reason = "its idempotency key is claimed";
@@ -176,6 +188,8 @@ admit_end(Admission *admission)
 		idempotency_end_inserts(&admission->keys);
 		idempotency_close(&admission->keys);
 	}
+	if (admission->new_keys != NULL)
+		dead_letter_settle(admission->consumer, admission->new_keys);
 
 	/* The first message has locked the position, so nobody else can have moved it. */
 	if (admission->last != NULL && !stream_position_advance(admission->last))

@@ -17,6 +17,10 @@ typedef struct Admission
 	bool ran_user_code;    /* a shared claim-check store: its errors count like the handler's */
 	bool position_refused; /* a stream reader has been here before, so no other message may follow */
 	const JobHeader *last; /* a stream reader's last message, unless that is the first */
+
+	/* Of a consumer that keeps its dead letters in the table. */
+	const char *consumer;
+	struct ArrayBuildState *new_keys;
 } Admission;
 
 /* Record the key of a batch's first message and read its content.  The attempt's verdict says how that ended. */

@@ -42,6 +42,7 @@ typedef struct Attempt
 	int64 delay_us;      /* of VERDICT_POSTPONE */
 	int sqlerrcode;      /* of the error that failed it; 0 if there was none */
 	const char *context; /* of that error, or NULL; it may hold row values */
+	text *key;           /* as acemq.idempotency holds it, once it was written; else NULL */
 	bool unkeyed;
 } Attempt;
 

@@ -40,7 +40,7 @@ static SavedPlan select_consumer = {
     MICROSECONDS("retry_delay") ", retry_backoff::float8," MICROSECONDS("retry_delay_max") ","
     MICROSECONDS("give_up_after") ", coalesce(ordered_by, stream_offset) IS NOT NULL, stream_offset IS NOT NULL,"
     " coalesce(array_position('{stop,skip}', on_error), 0)::bigint,"
-    " coalesce(" CONSUMER_BATCH_SIZE ", 0)"
+    " coalesce(" CONSUMER_BATCH_SIZE ", 0), to_jsonb(c) @> '{\"dead_letters\": \"table\"}'"
     " FROM acemq.consumer c WHERE id = $1",
     1, {UUIDOID}};
 /* clang-format on */
@@ -76,6 +76,7 @@ read_row(void)
 	consumer->is_stream = spi_bool(0, ++column);
 	consumer->on_error = (OnError) spi_int64(0, ++column);
 	consumer->batch_size = (int) spi_int64(0, ++column);
+	consumer->has_dead_letter_table = spi_bool(0, ++column);
 	consumer->takes_array = consumer->batch_size > 0;
 	consumer->batch_size = Max(consumer->batch_size, 1);
 	consumer->key = selector_parse(consumer->key_text);

@@ -67,6 +67,7 @@ typedef struct Definition
 	bool retry_in_place;
 	bool is_stream;
 	OnError on_error;
+	bool has_dead_letter_table;
 
 	ResolvedHandler resolved; /* the cache of invoke.c */
 } Definition;

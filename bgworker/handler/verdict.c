@@ -70,6 +70,7 @@ set_aside(const Attempt *attempt, CopyKind kind, const char *error)
 {
 	Copy copy = copy_of(attempt, kind);
 
+	copy.key = attempt->key;
 	copy.error = error;
 	copy.sqlerrcode = attempt->sqlerrcode;
 	copy.context = verdict_store_error_site(attempt);

@@ -30,6 +30,7 @@ copy_store_add(const Copy *copy)
 	    dead_letter_add(&(DeadLetter){.consumer = copy->consumer,
 	                                  .queue = copy->queue,
 	                                  .message = copy->message,
+	                                  .key = copy->key,
 	                                  .properties = copy->properties,
 	                                  .parked = copy->kind == COPY_PARKED,
 	                                  .suspect = copy->suspect,

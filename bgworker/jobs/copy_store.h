@@ -41,6 +41,7 @@ typedef struct Copy
 	int64 delay_us;
 
 	/* Of a dead letter or parked message. */
+	const text *key; /* its stored idempotency key, or NULL */
 	const char *error;
 	int sqlerrcode;      /* 0: none */
 	const char *context; /* or NULL */

@@ -1,12 +1,52 @@
 -- Dead letters as rows, for consumers with the option "dead_letters": "table".
 
+-- As stored_key() in bgworker/handler/admit.c.
+CREATE OR REPLACE FUNCTION acemq._scoped_key(scope text, key text) RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT prefix || CASE WHEN length(prefix || key) <= 255 THEN key ELSE encode(sha256(convert_to(key, 'UTF8')), 'hex') END
+    FROM coalesce(nullif(scope, '') || ':', '') prefix
+$$;
+COMMENT ON FUNCTION acemq._scoped_key IS 'internal: a consumer''s key as acemq.idempotency holds it';
+
+-- A message may be delivered again after its row is committed, and two deliveries may run at once.  Its idempotency key
+-- decides between them, as it does between two successes: a failure holds the key while it adds the row, and a success
+-- holds it while it deletes the row.  So a message with a key takes effect once, or is one row.
+--
+-- The key is written and deleted again, because that makes every other writer of it wait.  The table may have been
+-- transferred together with the outbox.
+CREATE OR REPLACE FUNCTION acemq._dead_letter_hold_key(key text, OUT has_taken_effect boolean) LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM FROM acemq._on_outbox($q$
+        INSERT INTO acemq.idempotency (message_id, state, recorded_at, expires_at) VALUES ($1 #>> '{}', 'CLAIMED', now(), now())
+        ON CONFLICT DO NOTHING RETURNING true
+        $q$, to_jsonb(key)) AS r (added boolean);
+    SELECT bool_or(confirmed) IS TRUE INTO has_taken_effect FROM acemq._on_outbox(CASE WHEN FOUND
+        THEN $q$ DELETE FROM acemq.idempotency WHERE message_id = $1 #>> '{}' RETURNING false $q$
+        ELSE $q$ SELECT state = 'CONFIRMED' AND expires_at > clock_timestamp() FROM acemq.idempotency WHERE message_id = $1 #>> '{}' $q$
+        END, to_jsonb(key)) AS r (confirmed boolean);
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_hold_key IS
+    'internal: keeps others from writing an idempotency key until this transaction ends, and tells whether it is confirmed';
+
+-- A row that is locked is being retried or discarded.
+CREATE OR REPLACE FUNCTION acemq._dead_letter_settle(consumer text, keys text[]) RETURNS void
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM acemq.dead_letter WHERE key = ANY (keys)) THEN
+        DELETE FROM acemq.dead_letter WHERE id = ANY (ARRAY(
+            SELECT id FROM acemq.dead_letter d WHERE key = ANY (keys) AND (d.consumer = $1) IS TRUE FOR UPDATE SKIP LOCKED));
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_settle IS 'internal: deletes the dead letters whose keys this transaction has confirmed';
+
 -- Its arguments `properties` and `body` are those of the copy that would have gone to the dead-letter or parked queue.
 -- The headers are edited here as acemq.replay() would edit them, so that a retry only has to add its time.
--- The caller has checked that it may write for the consumer.
+-- `key` is the stored idempotency key, if the attempt came as far as that.  The caller has checked that it may write for the consumer.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_add(
-    consumer uuid, kind text, m acemq.message, error text, error_code text, error_context text, properties bytea, body bytea)
+    consumer uuid, kind text, m acemq.message, error text, error_code text, error_context text, properties bytea, body bytea,
+    key text = NULL)
 RETURNS boolean
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -16,21 +56,39 @@ DECLARE
     stamps constant bytea := acemq._amqp_header('x-acemq-attempt', 'I', int4send(1))
         || acemq._amqp_header('acemq-replayed-from', 'S', 'acemq.dead_letters')
         || acemq._amqp_header('acemq-replay-count', 'I', int4send(least(replays + 1, 2147483647)::integer));
-    c record;
+    claim constant text := CASE WHEN substr(body, 1, 3) = decode('ac0101', 'hex') THEN encode(substr(body, 4, 129), 'escape') END;
+    claimed_body bytea;
+    c acemq.consumer;
 BEGIN
-    SELECT t.id, t.name, t.run_as, t.queue INTO c FROM acemq.consumer t WHERE t.id = consumer AND t.dead_letters = 'table';
+    SELECT * INTO c FROM acemq.consumer t WHERE t.id = consumer AND t.dead_letters = 'table';
     IF NOT FOUND THEN
         RETURN false;
+    END IF;
+    IF key IS NULL AND c.idempotency_key = 'id' THEN
+        key := acemq._scoped_key(c.idempotency_scope, m.id);
+    END IF;
+    IF key IS NOT NULL THEN
+        IF acemq._dead_letter_hold_key(key) THEN
+            RETURN true;
+        -- Another body is another message, which may be the correction of the first.
+        ELSIF EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key AND (d.consumer = c.name AND d.body = body) IS TRUE) THEN
+            RETURN true;
+        END IF;
+    END IF;
+    -- A view on the store would keep its owner from altering it.
+    IF claim IS NOT NULL THEN
+        SELECT r.payload INTO claimed_body FROM acemq._on_outbox($q$
+            SELECT payload::bytea FROM acemq.claim_check WHERE key = $1 ->> 'key' AND octet_length(payload) <= ($1 -> 'limit')::bigint
+            $q$, jsonb_build_object('key', claim, 'limit', acemq._max_body_size())) AS r (payload bytea);
     END IF;
     -- If the received headers nearly fill a frame, ours give way.
     properties := coalesce(acemq._amqp_edit_headers(properties, removed, stamps),
                            acemq._amqp_edit_headers(properties, removed, ''), properties);
     LOOP
         INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
-                                       error, error_code, error_context, headers, payload, properties, body, claim)
+                                       error, error_code, error_context, headers, payload, properties, body, key, claim, claimed_body)
         VALUES (c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
-                error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body,
-                CASE WHEN substr(body, 1, 3) = decode('ac0101', 'hex') THEN encode(substr(body, 4, 129), 'escape') END)
+                error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body, key, claim, claimed_body)
         ON CONFLICT (id) DO NOTHING;
         IF FOUND THEN
             RETURN true;
@@ -43,7 +101,7 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_add IS
-    'internal: stores a dead letter; false if its consumer is gone or keeps its dead letters in queues';
+    'internal: stores a dead letter, unless it is a duplicate; false if its consumer is gone or keeps its dead letters in queues';
 
 -- A view calls functions with the reader's privileges, so it repeats the rule of _may_become().
 CREATE OR REPLACE VIEW acemq.dead_letters WITH (security_barrier) AS
@@ -52,7 +110,7 @@ WITH own_roles AS (
     WHERE pg_catalog.pg_has_role(oid, CASE WHEN pg_catalog.current_setting('server_version_num')::integer >= 160000
                                            THEN 'SET' ELSE 'MEMBER' END))
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload,
-       CASE WHEN d.claim IS NOT NULL THEN coalesce((SELECT k.payload FROM acemq.claim_check k WHERE k.key = d.claim), d.body)
+       CASE WHEN d.claim IS NOT NULL THEN coalesce(d.claimed_body, d.body)
             WHEN pg_catalog.substr(d.body, 1, 3) = pg_catalog.decode('ac0100', 'hex') THEN pg_catalog.substr(d.body, 4)
             ELSE d.body END AS body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at
@@ -72,7 +130,7 @@ COMMENT ON COLUMN acemq.dead_letters.message_id IS 'the id of acemq.message';
 COMMENT ON COLUMN acemq.dead_letters.correlation_id IS 'as in acemq.message';
 COMMENT ON COLUMN acemq.dead_letters.type IS 'as in acemq.message';
 COMMENT ON COLUMN acemq.dead_letters.payload IS 'the body as JSON; null if it could not be read as JSON when it failed';
-COMMENT ON COLUMN acemq.dead_letters.body IS 'the bytes of the message, after redeeming a claim check from the table';
+COMMENT ON COLUMN acemq.dead_letters.body IS 'the bytes of the message, after redeeming a claim check from the table if that is within max_body_size';
 COMMENT ON COLUMN acemq.dead_letters.headers IS 'the application''s headers, as in acemq.message';
 COMMENT ON COLUMN acemq.dead_letters.attempts IS 'the number of the last attempt';
 COMMENT ON COLUMN acemq.dead_letters.error IS 'why the consumer gave up';

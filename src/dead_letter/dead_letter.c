@@ -11,7 +11,9 @@
 #include "message/content.h"
 #include "outbox/outbox_insert.h"
 
+#include "access/table.h"
 #include "catalog/pg_type.h"
+#include "storage/bufmgr.h"
 #include "utils/builtins.h"
 
 PG_FUNCTION_INFO_V1(acemq_outbox_add_copy);
@@ -61,21 +63,31 @@ bytes_datum(WireBytes bytes)
 static bool
 insert_row(const DeadLetter *letter)
 {
-	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID};
+	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID, TEXTOID};
 	Datum values[] = {UUIDPGetDatum(letter->consumer),
 	                  CStringGetTextDatum(letter->parked ? "parked" : "dead_lettered"),
 	                  read_message(letter),
 	                  CStringGetTextDatum(letter->error),
-	                  CStringGetTextDatum(letter->sqlerrcode != 0 ? unpack_sql_state(letter->sqlerrcode) : ""),
+	                  CStringGetTextDatum(unpack_sql_state(letter->sqlerrcode)),
 	                  CStringGetTextDatum(letter->context != NULL ? letter->context : ""),
 	                  bytes_datum(letter->properties),
-	                  bytes_datum(letter->message->body)};
+	                  bytes_datum(letter->message->body),
+	                  PointerGetDatum(letter->key)};
+	char nulls[] = {' ',
+	                ' ',
+	                ' ',
+	                ' ',
+	                letter->sqlerrcode != 0 ? ' ' : 'n',
+	                letter->context != NULL ? ' ' : 'n',
+	                ' ',
+	                ' ',
+	                letter->key != NULL ? ' ' : 'n'};
 	AsOwner save;
 	bool added;
 
 	store_table_as_owner(&dead_letter_table, RowExclusiveLock, &save);
-	if (SPI_execute_with_args("SELECT acemq._dead_letter_add($1, $2, $3, $4, nullif($5, ''), nullif($6, ''), $7, $8)",
-	                          lengthof(types), types, values, NULL, false, 0) != SPI_OK_SELECT)
+	if (SPI_execute_with_args("SELECT acemq._dead_letter_add($1, $2, $3, $4, $5, $6, $7, $8, $9)", lengthof(types),
+	                          types, values, nulls, false, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not store a dead letter");
 	added = spi_bool(0, 1);
 	as_owner_end(&save);
@@ -91,6 +103,27 @@ dead_letter_add(const DeadLetter *letter)
 	added = uses_table(letter->consumer) && insert_row(letter);
 	SPI_finish();
 	return added;
+}
+
+/* Every handler's transaction comes here, and the table is mostly empty. */
+void
+dead_letter_settle(const char *consumer, ArrayBuildState *keys)
+{
+	static SavedPlan statement = {"SELECT acemq._dead_letter_settle($1, $2)", 2, {TEXTOID, TEXTARRAYOID}};
+	Relation table = store_table_open(&dead_letter_table, AccessShareLock);
+
+	if (RelationGetNumberOfBlocks(table) > 0)
+	{
+		Datum values[] = {CStringGetTextDatum(consumer), makeArrayResult(keys, CurrentMemoryContext)};
+		AsOwner save;
+
+		as_owner_begin_of(&save, table);
+		SPI_connect();
+		(void) saved_plan_run_fresh(&statement, values, NULL, false);
+		SPI_finish();
+		as_owner_end(&save);
+	}
+	table_close(table, NoLock);
 }
 
 /* acemq._outbox_add_copy(queue, message_id, properties, body), of which only the id may be null. */

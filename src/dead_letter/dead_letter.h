@@ -7,6 +7,7 @@
 
 #include "message/received.h"
 
+#include "utils/array.h"
 #include "utils/uuid.h"
 
 /* Text is in the database encoding. */
@@ -15,6 +16,7 @@ typedef struct DeadLetter
 	const pg_uuid_t *consumer;
 	const char *queue;
 	const Received *message;
+	const text *key;      /* as acemq.idempotency would hold it, or NULL */
 	WireBytes properties; /* of the copy that would go to the dead-letter or parked queue */
 	bool parked;
 	bool suspect; /* reading it may have ended a process, or would hold up the worker */
@@ -25,5 +27,8 @@ typedef struct DeadLetter
 
 /* In a transaction with a snapshot.  False if the consumer keeps its dead letters in queues, or has been dropped. */
 extern bool dead_letter_add(const DeadLetter *letter);
+
+/* In a handler's transaction that has written these idempotency keys: delete the consumer's rows that have them. */
+extern void dead_letter_settle(const char *consumer, ArrayBuildState *keys);
 
 #endif /* ACEMQ_DEAD_LETTER_H */

@@ -20,11 +20,13 @@ CREATE TABLE acemq.dead_letter (
     error          text,
     error_code     text,
     error_context  text,
+    key            text COLLATE "C",
     claim          text COLLATE "C",
     headers        jsonb NOT NULL,
     payload        jsonb,
     properties     bytea NOT NULL,
     body           bytea NOT NULL,
+    claimed_body   bytea,
     CONSTRAINT dead_letter_pkey PRIMARY KEY (id)
 );
 
@@ -33,15 +35,18 @@ CREATE INDEX dead_letter_message_id ON acemq.dead_letter USING hash (message_id)
 CREATE INDEX dead_letter_correlation_id ON acemq.dead_letter (pg_catalog.left(correlation_id, 100));
 -- The metrics count this small index instead of the table.
 CREATE INDEX dead_letter_consumer ON acemq.dead_letter (consumer, queue, kind);
+CREATE INDEX dead_letter_key ON acemq.dead_letter (key) WHERE key IS NOT NULL;
 CREATE INDEX dead_letter_claim ON acemq.dead_letter (claim) WHERE claim IS NOT NULL;
 
 COMMENT ON TABLE acemq.dead_letter IS 'the rows of the view acemq.dead_letters, with what a retry sends';
 COMMENT ON SEQUENCE acemq.dead_letter_id_seq IS 'of dead_letter.id';
 COMMENT ON COLUMN acemq.dead_letter.consumer_id IS 'the id in acemq.consumer, which tells the consumer from a later one of its name';
 COMMENT ON COLUMN acemq.dead_letter.run_as IS 'the role of the consumer at the time, which keeps access once the consumer is dropped';
+COMMENT ON COLUMN acemq.dead_letter.key IS 'the idempotency key of the message, as acemq.idempotency would hold it';
 COMMENT ON COLUMN acemq.dead_letter.claim IS 'the key of the claim check in the body, which claim_check_purge() keeps';
 COMMENT ON COLUMN acemq.dead_letter.properties IS 'the encoded AMQP properties of a retry, without the time of that retry';
 COMMENT ON COLUMN acemq.dead_letter.body IS 'the body as it was received, which may be a claim check';
+COMMENT ON COLUMN acemq.dead_letter.claimed_body IS 'the payload behind that claim check, for the view; null above max_body_size';
 
 -- A SECURITY DEFINER function cannot see who has called it.  An argument of this type tells it, and cannot name another
 -- role, because the constraint is checked before the function is entered.  Nobody else may create a column of the type,

@@ -1,0 +1,58 @@
+"""However often a message with a key is delivered, it takes effect once or is one row of acemq.dead_letters."""
+
+import random
+
+import pytest
+
+from checks import await_until
+from consuming import WAIT, await_consumer, await_effects, consumer, handler, publish, publish_all
+from dead_rows import await_rows, consume_to_table, define, rows
+
+pytestmark = pytest.mark.both_installs
+
+
+@pytest.mark.parametrize("key, ids", [("id", "m" * 255), ("payload:n", None)], ids=["long id", "payload"])
+def test_a_second_delivery_adds_no_row_and_its_success_removes_the_first(db, key, ids):
+    consume_to_table(db, idempotency_key=key)
+    for body in ({"n": 1}, {"n": 1}, {"n": 1, "corrected": True}):
+        publish(db, body, message_id=ids)
+    publish(db, {"n": 2}, message_id="other")
+    await_consumer(db, dead_lettered=4)
+    assert [row["payload"] for row in rows(db)] == [{"n": 1}, {"n": 1, "corrected": True}, {"n": 2}]
+    assert db.value("SELECT count(*) FROM acemq.idempotency") == 0
+
+    handler(db, name="handle_q")
+    publish(db, {"n": 1}, message_id=ids)
+    await_effects(db, 1)
+    assert [row["message_id"] for row in rows(db)] == ["other"]
+
+
+def test_without_a_key_every_delivery_is_a_row(db):
+    consume_to_table(db, idempotency_key="none")
+    publish_all(db, [({}, {"message_id": "m1"})] * 2)
+    await_rows(db, 2)
+
+
+@pytest.mark.parametrize("argument", ["acemq.message", "acemq.message[]"])
+def test_deliveries_that_race_and_fail_by_chance(db, argument):
+    """A message's deliveries follow each other in the queue, so they run in different processes at once."""
+    rng, count = random.Random(49), 100
+    db.vhost.declare("q")
+    db.sql(f"""CREATE TABLE done (id text);
+               CREATE FUNCTION handle_q(given {argument}) RETURNS void LANGUAGE plpgsql AS $$
+               DECLARE
+                   m acemq.message;
+               BEGIN
+                   FOREACH m IN ARRAY '{{}}'::acemq.message[] || given LOOP
+                       INSERT INTO public.done SELECT m.id FROM pg_sleep(0.002);
+                       ASSERT m.headers -> 'fails' = 'false';
+                   END LOOP;
+               END $$""")
+    define(db, concurrency=3, prefetch=2)
+    publish_all(db, [({}, {"message_id": f"m{n}", "headers": {"fails": rng.random() < 0.7}})
+                     for n in range(count) for _ in range(3)])
+    await_until(lambda: sum(consumer(db)[name] for name in ("acked", "duplicates", "dead_lettered")) == 3 * count, WAIT,
+                interval=0.2)
+    outcomes = db.sql("SELECT id, 'effect' FROM done UNION ALL SELECT message_id, 'row' FROM acemq.dead_letters")
+    assert sorted(id for id, _ in outcomes) == sorted(f"m{n}" for n in range(count))
+    assert {outcome for _, outcome in outcomes} == {"effect", "row"}
