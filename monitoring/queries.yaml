@@ -298,15 +298,25 @@ acemq_messages:
   query: >-
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
-    sum(value) FILTER (WHERE name = 'acemq.messages.retried.total') AS retried_total,
-    sum(value) FILTER (WHERE name = 'acemq.messages.set.aside.failed') AS set_aside_failed
+    sum(value) FILTER (WHERE name = 'acemq.messages.retried.total') AS retried_total
     FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.messages.retried.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
     - queue: {usage: LABEL, description: "Queue"}
     - retried_total: {usage: COUNTER, description: "Retries"}
-    - set_aside_failed: {usage: COUNTER, description: "Copies that could not be written to the outbox"}
+
+acemq_messages_set_aside:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    coalesce(labels->>'target', '') AS target, value AS failed
+    FROM acemq.metrics WHERE name = 'acemq.messages.set.aside.failed'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - target: {usage: LABEL, description: "Queue that the copy was for, empty for the total"}
+    - failed: {usage: COUNTER, description: "Copies that could not be written"}
 
 acemq_messages_dead_lettered:
   query: >-

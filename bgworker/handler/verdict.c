@@ -228,7 +228,7 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 				*result = (JobResult){.status = JOB_NOT_RUN};
 			else if (stored == STORE_FAILED)
 			{
-				*result = (JobResult){.status = JOB_STOP, .set_aside_failed = true};
+				*result = (JobResult){.status = JOB_STOP, .outcome = result->outcome, .set_aside_failed = true};
 				set_error(result, psprintf("could not keep a copy of a failed message: %s", error));
 			}
 	}

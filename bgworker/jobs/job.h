@@ -101,7 +101,7 @@ typedef struct JobResult
 	bool unkeyed;
 	bool answered;
 	bool unanswerable;
-	bool set_aside_failed; /* with JOB_STOP */
+	bool set_aside_failed; /* with JOB_STOP; `outcome` is what the copy was for */
 	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
 	bool overtaken;        /* with `repeated`: the call had succeeded */
 

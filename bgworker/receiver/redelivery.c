@@ -177,7 +177,9 @@ redelivery_replace(Redelivery *redelivery, Backlog *backlog, const ConsumerSpec 
 	step_again_in(clock, 0);
 	if (redelivery->failed)
 	{
-		status_counters(status)->set_aside_failed++;
+		bool rejoins = may_rejoin_queue(definition, batch.deliveries[0]);
+
+		status_counters(status)->set_aside_failed[rejoins ? CONSUME_RETRIED : CONSUME_PARKED]++;
 		status_note_error(status, psprintf("could not copy a redelivered message: %s", error), clock);
 	}
 	if (result != STORE_DONE)

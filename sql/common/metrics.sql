@@ -5,7 +5,7 @@
 -- slot in shared memory only the states are there.
 --
 -- Rows of one name must differ in a label that the sql_exporter configuration of 0.2.0 lists, or its whole scrape
--- fails.  That is why buckets repeat `le` as `step`.
+-- fails.  That is why `le` and `target` are repeated as `step`.
 
 CREATE OR REPLACE FUNCTION acemq._relay_metrics(relay jsonb) RETURNS TABLE (name text, labels jsonb, value double precision)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
@@ -143,6 +143,13 @@ AS $$
                             ('acemq.consume.absorbed.errors.total', 'absorbed'),
                             ('acemq.messages.retried.total', 'retried'),
                             ('acemq.messages.set.aside.failed', 'set_aside_failed')) AS m (name, key)
+    UNION ALL
+    -- Beside their total, because the exporter queries of earlier releases find only the row without a target.
+    SELECT 'acemq.messages.set.aside.failed', labels || jsonb_build_object('target', target, 'step', target), sum(failed)
+    FROM consumers, (VALUES ('retried', ''), ('in_progress', ''), ('rejected', '.dlq'), ('dead_lettered', '.dlq'),
+                            ('parked', '.parked')) AS o (outcome, suffix),
+         concat(c ->> 'queue', suffix) AS target, CAST(c ->> (outcome || '_not_kept') AS float8) AS failed
+    WHERE failed > 0 GROUP BY labels, target
     UNION ALL
     SELECT 'acemq.messages.dead.lettered.total', labels || jsonb_build_object('outcome', outcome), value
     FROM consumers, LATERAL (VALUES ('dead_lettered', (c -> 'dead_lettered')::float8 + (c -> 'rejected')::float8),

@@ -170,13 +170,14 @@ static SavedPlan keep_listed_young = {
 
 #define PURGE(which)                                                                                                   \
 	"WITH unused AS MATERIALIZED ("                                                                                    \
-	" SELECT c.key FROM acemq.claim_check c WHERE " which " AND c.created_at <= $2" \
-	" AND NOT EXISTS (SELECT FROM unnest($3) dead WHERE dead = c.key)"                                    \
+	" SELECT c.key FROM acemq.claim_check c WHERE " which " AND c.created_at <= $2"                                    \
+	" AND NOT EXISTS (SELECT FROM unnest($3) dead WHERE dead = c.key)"                                                 \
 	" AND NOT EXISTS " MESSAGES_THAT_NEED_IT " FOR UPDATE OF c SKIP LOCKED) "                                          \
 	"DELETE FROM acemq.claim_check c USING unused u WHERE c.key = u.key"
 
 static SavedPlan purge = {PURGE("c.payload IS NOT NULL"), 3, {BYTEAOID, TIMESTAMPTZOID, TEXTARRAYOID}};
-static SavedPlan purge_files = {PURGE("c.payload IS NULL") " RETURNING c.key", 3, {BYTEAOID, TIMESTAMPTZOID, TEXTARRAYOID}};
+static SavedPlan purge_files = {
+    PURGE("c.payload IS NULL") " RETURNING c.key", 3, {BYTEAOID, TIMESTAMPTZOID, TEXTARRAYOID}};
 
 /*
  * Rows of the outbox that a policy hides are referred to all the same: better an
@@ -200,7 +201,8 @@ static Datum
 claims_of_dead_letters(void)
 {
 	static const StoreTable table = {"dead_letter", .of_superuser = true};
-	static SavedPlan select_claims = {"SELECT ARRAY(SELECT claim::text FROM acemq.dead_letter WHERE claim IS NOT NULL)"};
+	static SavedPlan select_claims = {
+	    "SELECT ARRAY(SELECT claim::text FROM acemq.dead_letter WHERE claim IS NOT NULL)"};
 	AsOwner save;
 	bool isnull;
 

@@ -61,6 +61,7 @@ void
 put_consumer(StringInfo json, const ConsumerStats *consumer)
 {
 	const ConsumerCounters *counters = &consumer->counters;
+	int64 set_aside_failed = 0;
 
 	put(json, NULL, "{");
 	put_text(json, "id", uuid_text(&consumer->id));
@@ -75,7 +76,6 @@ put_consumer(StringInfo json, const ConsumerStats *consumer)
 	put_int(json, "unkeyed", counters->unkeyed);
 	put_int(json, "answered", counters->answered);
 	put_int(json, "unanswerable", counters->unanswerable);
-	put_int(json, "set_aside_failed", counters->set_aside_failed);
 	put_int(json, "crashes", counters->crashes);
 	put_int(json, "absorbed", counters->absorbed);
 	put_int(json, "batches", counters->batches);
@@ -85,6 +85,9 @@ put_consumer(StringInfo json, const ConsumerStats *consumer)
 	{
 		put_int(json, consume_outcome_name(i), counters->outcomes[i]);
 		put_int(json, psprintf("%s_us", consume_outcome_name(i)), counters->duration_us[i]);
+		put_int(json, psprintf("%s_not_kept", consume_outcome_name(i)), counters->set_aside_failed[i]);
+		set_aside_failed += counters->set_aside_failed[i];
 	}
+	put_int(json, "set_aside_failed", set_aside_failed);
 	appendStringInfoChar(json, '}');
 }

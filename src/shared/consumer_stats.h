@@ -53,11 +53,11 @@ typedef struct ConsumerCounters
 	int64 unkeyed;
 	int64 answered;
 	int64 unanswerable;
-	int64 set_aside_failed; /* a retry, dead letter or parked copy could not be written */
-	int64 crashes;          /* handler processes that ended in the middle of a message */
-	int64 absorbed;         /* errors that led to a split or a repeat, and cost no attempt */
-	int64 batches;          /* calls of a handler that takes an array, without those that were split */
-	int64 batched;          /* the messages in them */
+	int64 set_aside_failed[CONSUME_OUTCOMES]; /* a retry, dead letter or parked copy could not be written */
+	int64 crashes;                            /* handler processes that ended in the middle of a message */
+	int64 absorbed;                           /* errors that led to a split or a repeat, and cost no attempt */
+	int64 batches; /* calls of a handler that takes an array, without those that were split */
+	int64 batched; /* the messages in them */
 } ConsumerCounters;
 
 /* All texts are in the database encoding. */

@@ -135,6 +135,9 @@ def test_a_message_stays_queued_while_its_copy_cannot_be_written(db):
     db.sql("ALTER TABLE acemq.outbox ADD CONSTRAINT refuse CHECK (false)")
     publish(db, {})
     assert "could not keep a copy" in await_consumer(db, state="stopped")["problem"]
+    failed = dict(db.sql("SELECT labels ->> 'target', value FROM acemq.metrics"
+                         " WHERE name = 'acemq.messages.set.aside.failed'"))
+    assert failed.keys() == {None, "q.dlq"} and failed[None] == failed["q.dlq"] > 0
     db.sql("ALTER TABLE acemq.outbox DROP CONSTRAINT refuse")
     assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-attempt"] == 1
     assert_clean(db)
