@@ -37,7 +37,8 @@ move_store_advance(const ConsumerSpec *definition, bool finish)
 	DbResult result = db_run(call_move, &call, "moving a consumer to another queue");
 
 	if (result == DB_FAILED && previous != DB_FAILED)
-		ereport(LOG, (errmsg("acemq: could not move consumer \"%s\": %s", definition->name, db_failure())));
+		ereport(LOG, (errmsg("acemq: could not move consumer \"%s\": %s", definition->name, db_failure()),
+		              errhint("It goes on reading its old queue until this is fixed.")));
 	previous = result;
 	return result == DB_DONE && call.result;
 }

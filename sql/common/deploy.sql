@@ -147,6 +147,7 @@ BEGIN
                        WHEN detail IS NOT NULL THEN CASE WHEN item.is_named THEN 'changed' ELSE 'kept' END END;
         IF kind = 'consumer' THEN
             detail := nullif(concat_ws('; ', detail, moves ->> name), '');
+            UPDATE acemq.former_queue SET last_consumer = item.before WHERE name = item.before ->> 'queue' AND since = now();
         ELSIF action = 'removed' AND kind IN ('exchange', 'queue') THEN
             detail := 'it stays in the broker';
         END IF;

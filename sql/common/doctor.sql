@@ -386,6 +386,8 @@ BEGIN
         'Each message goes to only one of the databases.  Set acemq.url with ALTER DATABASE for the one that should get '
         'them, not for the whole server.  If both need every message, give each its own queue.');
 
+    RETURN QUERY SELECT * FROM acemq._check_left_behind();
+
     RETURN QUERY SELECT 'sagas', count = 0, acemq._findings_text(count, 'unresolved', example),
         'A compensation failed: see acemq.sagas, fix the cause, and call acemq.saga_retry().'
     FROM acemq._unresolved_sagas();

@@ -191,8 +191,9 @@ BEGIN
                               AND name NOT IN (SELECT name FROM acemq._queue_depths())
         FOR UPDATE SKIP LOCKED));
     -- A saga's queue is left with nothing but late replies and timeouts, or belongs to the original of this database.
-    INSERT INTO acemq.former_queue (name, definition)
-    SELECT name, definition - 'meant_for' FROM acemq.declaration WHERE kind = 'queue' AND name = queue AND name NOT LIKE 'acemq.saga.%'
+    INSERT INTO acemq.former_queue (name, definition, by_deploy)
+    SELECT name, definition - 'meant_for', (acemq._open_deploy()).is_ending IS TRUE
+    FROM acemq.declaration WHERE kind = 'queue' AND name = queue AND name NOT LIKE 'acemq.saga.%'
     ON CONFLICT DO NOTHING;
 END $$;
 COMMENT ON FUNCTION acemq._note_former_queue IS 'internal: updates acemq.former_queue for a queue that is about to be undeclared';

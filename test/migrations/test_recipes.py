@@ -10,9 +10,8 @@ from pathlib import Path
 import pytest
 
 import managed
-from checks import await_until
 from cluster import Database
-from consuming import WAIT, await_consumer, call
+from consuming import await_consumer, call
 from projects import PROJECTS
 
 pytestmark = pytest.mark.long_only
@@ -43,8 +42,6 @@ class Project:
         files |= {block.split()[1]: block for block in blocks(tool, "python|ruby|js")}
         files["db/handler.sql"] = handler
         files["db/acemq_install.sql"] = managed.script() if is_plain else "CREATE EXTENSION IF NOT EXISTS acemq;\n"
-        if is_plain:
-            definitions = re.sub(".*consumer_define.*\n", "", definitions)
         files["db/acemq_definitions.sql"] = definitions
         for name, text in files.items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
@@ -84,16 +81,12 @@ def shop(cluster, broker, relay_settings, is_plain):
 
 
 def assert_receives_all(shop, is_plain):
-    """Twenty messages that the development database sends reach its consumer, or its queue."""
+    """Twenty messages that the development database sends reach its consumer."""
     with managed.Relay(shop, shop.vhost, PGUSER="shop") if is_plain else contextlib.nullcontext():
         shop.sql("SELECT acemq.outbox_add('orders', 'order.placed', jsonb_build_object('id', n))"
                  " FROM generate_series(1, 20) n")
-        if is_plain:
-            await_until(lambda: shop.value("SELECT count(*) FROM acemq.outbox") == 0, WAIT, "all are sent")
-            assert len(shop.vhost.drain("billing")) == 20
-        else:
-            await_consumer(shop, "billing", acked=20, max_attempts=3)
-            assert shop.value("SELECT count(DISTINCT order_id) FROM invoices") == 20
+        await_consumer(shop, "billing", acked=20, max_attempts=3)
+        assert shop.value("SELECT count(DISTINCT order_id) FROM invoices") == 20
 
 
 @pytest.mark.parametrize("tool", PROJECTS)
@@ -102,7 +95,10 @@ def test_recipe(tool, is_plain, shop, cluster, node_modules, tmp_path):
     *preparation, deploy, create_test_database = blocks(tool, "sh")
     project.run("".join(preparation) + deploy)
     definitions = call(shop, "definitions")
-    assert "acemq.bind('billing'" in definitions
+    assert "acemq.deploy_begin('shop')" in definitions and "acemq.bind('billing'" in definitions
+    shop.sql(definitions.replace("SELECT * FROM", "SELECT acemq.declare_queue('not in the file'); SELECT * FROM")
+             .replace("SELECT acemq.bind(", "-- "))
+    assert call(shop, "definitions") != definitions
     project.run(deploy)
     assert call(shop, "definitions") == definitions
 

@@ -38,15 +38,19 @@ COMMENT ON COLUMN acemq.deploy_item.is_named IS 'whether the deploy has named it
 COMMENT ON COLUMN acemq.deploy_item.before IS 'the definition before the deploy; null: there was none';
 
 CREATE TABLE acemq.former_queue (
-    name       text COLLATE "C" NOT NULL,
-    definition jsonb NOT NULL,
-    since      timestamptz NOT NULL DEFAULT now(),
+    name          text COLLATE "C" NOT NULL,
+    definition    jsonb NOT NULL,
+    since         timestamptz NOT NULL DEFAULT now(),
+    by_deploy     boolean NOT NULL,
+    last_consumer jsonb,
     CONSTRAINT former_queue_pkey PRIMARY KEY (name)
 );
 COMMENT ON TABLE acemq.former_queue IS 'queues that this database has stopped declaring, and that the broker may still have';
 COMMENT ON COLUMN acemq.former_queue.name IS 'in the broker';
 COMMENT ON COLUMN acemq.former_queue.definition IS 'its last declaration';
 COMMENT ON COLUMN acemq.former_queue.since IS 'when that was removed';
+COMMENT ON COLUMN acemq.former_queue.by_deploy IS 'whether deploy_end() removed it';
+COMMENT ON COLUMN acemq.former_queue.last_consumer IS 'the consumer that read it before that deploy, for the doctor''s hint';
 
 CREATE FUNCTION acemq._consumer_moved_back() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
 CREATE TRIGGER moved_back AFTER UPDATE OR DELETE ON acemq.consumer

@@ -1,0 +1,100 @@
+"""The doctor reports what a change of definitions has left behind, and its hint cures that."""
+
+import re
+
+import pytest
+
+import managed
+from checks import await_until
+from cluster import Cluster
+from consuming import WAIT, await_effects, call, handler, publish_numbers
+from deploying import deploy, service
+from wall_clock import WallClock
+
+pytestmark = pytest.mark.both_installs
+
+
+def finding(db, check):
+    """The detail and the statements of the hint, or None if the check passes."""
+    [(ok, detail, hint)] = db.sql('SELECT ok, detail, hint FROM acemq.doctor() WHERE "check" = %s', (check,))
+    return None if ok else (detail, re.findall(r"SELECT acemq\..*?\)(?=[;.])", hint))
+
+
+@pytest.fixture
+def clocked(install, broker):
+    """Like `db`, and db.advance(seconds) sets the clocks of the server and the relay forward."""
+    clock, vhost = WallClock(), broker.vhost()
+    environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}
+    cluster = Cluster(preload=None) if install == "plain" else Cluster()
+    cluster.server_environment = environment
+    with cluster:
+        secret = cluster.secret_file("broker-password", broker.password + "\n")
+        settings = {"acemq.url": vhost.url(), "acemq.password_file": secret, "acemq.heartbeat": 600}
+        with (managed.plain_database(cluster, "clocked", kind=managed.ServedDatabase) if install == "plain"
+              else cluster.database("clocked", settings)) as db:
+            db.vhost, db.clock = vhost, clock
+            if install == "plain":
+                db.environment = {**environment, "ACEMQ_HEARTBEAT": "600"}
+                db.serve("postgres")
+            yield db
+    broker.delete_vhost(vhost)
+
+
+def count_at(db, seconds, queues):
+    """Set the clock, and wait for a count that finds messages in these queues."""
+    db.clock.set(seconds)
+    since = db.value("SELECT clock_timestamp() - interval '5 s'")
+
+    def counted():
+        db.sql("SELECT acemq.outbox_add('', 'wake', '1')")
+        rows = db.sql("SELECT name FROM acemq.queues WHERE messages > 0 AND checked_at > %s", (since,))
+        return {name for (name,) in rows} >= set(queues)
+
+    await_until(counted, WAIT, lambda: str(db.sql("TABLE acemq.queues")), 0.2)
+
+
+def test_queues_that_nobody_reads(clocked):
+    db = clocked
+    db.vhost.declare("wake")
+    handler(db)
+    rest = ["declare_queue('declared', 'classic')", "declare_queue('read', 'classic')", "declare_stream('stream')",
+            """declare_queue('ttl', 'classic', arguments => '{"x-message-ttl": 3600000}')""",
+            """declare_queue('own', 'classic', false, '{"x-dead-letter-exchange": "dead"}')""",
+            "declare_exchange('dead')", "declare_queue('graveyard', 'classic')", "bind('graveyard', 'dead', '#')"]
+    deploy(db, *rest, *service("former"), "declare_queue('given away', 'classic')")
+    call(db, "topology_wait", "60 s")
+    deploy(db, *rest)
+    await_until(lambda: db.sql("SELECT FROM acemq.topology WHERE name LIKE '%former%'") == [], WAIT, "it is unbound")
+    queues = ["declared", "former", "given away", "read", "ttl", "graveyard", "declared.dlq", "former.dlq"]
+    with db.vhost.channel() as channel:
+        channel.basic_qos(prefetch_count=1)
+        channel.basic_consume("read", lambda *_: None)
+        await_until(lambda: channel.queue_declare("former", passive=True).method.consumer_count == 0, WAIT, "it stops")
+        for queue in [*queues, "stream"]:
+            publish_numbers(db, [1, 2], queue)
+        for seconds in 20, 220:
+            count_at(db, seconds, queues)
+            assert finding(db, "unread queues") is None
+        count_at(db, 340, queues)
+
+    detail, [cure] = finding(db, "unread queues")
+    assert detail.startswith("3 with messages") and 'queue "declared" holds 2' in detail
+    db.sql(cure.replace("YOUR_HANDLER", "handle"))
+    detail, [cure, _] = finding(db, "unread queues")
+    assert 'queue "former" holds 2' in detail and '"idempotency_scope": "billing"' in cure
+    db.sql(cure)
+    db.sql(finding(db, "unread queues")[1][1])
+    assert finding(db, "unread queues") is None
+    assert sorted(effect["queue"] for effect in await_effects(db, 4)) == ["declared"] * 2 + ["former"] * 2
+
+
+def test_two_handlers_on_one_queue(db):
+    handler(db)
+    handler(db, name="other")
+    deploy(db, *service("q"), "consumer_define('helper', 'q', 'handle')")
+    assert finding(db, "competing consumers") is None
+    call(db, "consumer_define", "old 'one'", "q", "other")
+    detail, [cure] = finding(db, "competing consumers")
+    assert """queue "q" has the consumers "old 'one'", "billing", "helper\"""" in detail
+    db.sql(cure)
+    assert finding(db, "competing consumers") is None

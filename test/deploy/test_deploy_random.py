@@ -1,0 +1,173 @@
+"""Random sequences of definitions files under load: renames, removals, rollbacks and restarts.
+
+Two services are in every file, under changing names.  One keeps the order of its keys.  The other retries and
+postpones messages, which then wait in the outbox.  A third service comes and goes.
+"""
+
+import contextlib
+import itertools
+import json
+import os
+import random
+import threading
+import time
+
+import pika
+import psycopg2
+import pytest
+
+import managed
+from checks import await_until
+from cluster import fetch
+from consuming import call
+from deploying import deploy, service
+
+pytestmark = pytest.mark.both_installs
+
+SEEDS = [int(seed) for seed in os.environ.get("ACEMQ_SEEDS", "1 2 3 4").split()]
+
+HANDLERS = """
+    CREATE TABLE effects (n serial, service text, sender text, number integer);
+    CREATE FUNCTION record(service text, m acemq.message) RETURNS void LANGUAGE sql
+        AS $$ INSERT INTO public.effects VALUES (DEFAULT, service, m.payload ->> 'sender', m.payload['n']::int) $$;
+    CREATE FUNCTION ordered(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
+    BEGIN
+        IF m.payload['n']::int % 50 = 7 AND m.attempt = 1 THEN RAISE 'not yet'; END IF;
+        PERFORM public.record('ordered', m), pg_sleep(0.005);
+    END $$;
+    CREATE FUNCTION loose(m acemq.message) RETURNS acemq.ack LANGUAGE plpgsql AS $$
+    BEGIN
+        IF m.payload['n']::int % 10 = 1 AND m.attempt = 1 THEN RAISE 'not yet'; END IF;
+        IF m.payload['n']::int % 10 = 2 AND m.first_seen > now() - interval '4 s' THEN
+            RETURN acemq.postpone('2 s');
+        END IF;
+        PERFORM public.record('loose', m);
+        RETURN NULL;
+    END $$;
+    CREATE FUNCTION extra(m acemq.message) RETURNS void LANGUAGE sql AS $$ SELECT public.record('extra', m) $$;
+"""
+
+
+def calls_of(file):
+    """A file is a dict that says which variant of each name and option it has."""
+    lines = service(f"ordered.{file['ordered queue']}", f"ordered{file['ordered name']}", handler="ordered",
+                    keys=["placed", *["paid"] * file["key"]], type="quorum", ordered_by="payload:sender", concurrency=2,
+                    max_attempts=9, retry_delay="50 ms", idempotency_scope="ordered")
+    lines += service(f"loose.{file['loose queue']}", f"loose{file['loose name']}", handler="loose",
+                     prefetch=5 + 50 * file["prefetch"], max_attempts=9, retry_delay="3 s", idempotency_scope="loose")
+    return lines + service("extra", "extra", handler="extra") * file["extra"]
+
+
+def files(generator):
+    variants = {"ordered queue": 3, "loose queue": 3, "ordered name": 2, "loose name": 2, "key": 2, "prefetch": 2,
+                "extra": 2}
+    history = [dict.fromkeys(variants, 0)]
+    while True:
+        yield history[-1]
+        if len(history) > 1 and generator.random() < 0.35:
+            history.append(generator.choice([history[-2], history[-2], *history[-4:]]))
+        else:
+            history.append({name: generator.randrange(count) if generator.random() < 0.25 * count else history[-1][name]
+                            for name, count in variants.items()})
+
+
+@contextlib.contextmanager
+def load(db):
+    """Send numbered messages through the outbox and, as another application, directly.  Yields how many each sent."""
+    sent, stopping, errors = {"outbox": 0, "direct": 0}, threading.Event(), []
+
+    def through_outbox():
+        connection = db.connect(True)
+        while not stopping.wait(0.02):
+            n = sent["outbox"]
+            fetch(connection, "SELECT acemq.outbox_add('orders', 'placed', %s, ordering_key => 'k')",
+                  (json.dumps({"sender": "outbox", "n": n}),))
+            sent["outbox"] += 1
+
+    def directly():
+        with db.vhost.channel() as channel:
+            channel.confirm_delivery()
+            while not stopping.wait(0.01):
+                n = sent["direct"]
+                properties = pika.BasicProperties("application/json", message_id=f"d{n}", timestamp=int(time.time()))
+                channel.basic_publish("orders", "placed", json.dumps({"sender": "direct", "n": n}), properties)
+                sent["direct"] += 1
+
+    def run(sender):
+        try:
+            sender()
+        except (psycopg2.Error, pika.exceptions.AMQPError) as error:
+            errors.append(error)
+
+    threads = [threading.Thread(target=run, args=[sender]) for sender in (through_outbox, directly)]
+    for thread in threads:
+        thread.start()
+    try:
+        yield sent
+    finally:
+        stopping.set()
+        for thread in threads:
+            thread.join()
+    assert errors == []
+
+
+@pytest.fixture
+def fresh(db, cluster, install):
+    """Another database of the same install, without a broker."""
+    with managed.plain_database(db.cluster, "fresh") if install == "plain" else cluster.database("fresh") as database:
+        yield database
+
+
+@pytest.fixture
+def second_relay(db, install):
+    """On the plain install, a second process that sends and consumes."""
+    with (managed.Relay(db, db.vhost, "--poll-interval=20ms", "--lease=1s", PGUSER="postgres") if install == "plain"
+          else contextlib.nullcontext()):
+        yield
+
+
+@pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
+def test_random_files_under_load(db, fresh, second_relay, seed, long_run):
+    generator = random.Random(seed)
+    first, *later = itertools.islice(files(generator), 30 if long_run else 10)
+    db.sql(HANDLERS)
+    deploy(db, *calls_of(first))
+    call(db, "topology_wait", "60 s")
+    with load(db) as sent:
+        for file in later:
+            # From before the broker has the last file until after its moves are over.
+            time.sleep(generator.choice([0, 0.02, 0.3, 1, 3]))
+            deploy(db, *calls_of(file))
+            if generator.random() < 0.3:
+                assert deploy(db, *calls_of(file)) == []
+            if generator.random() < 0.2:
+                db.restart_worker(60)
+
+    def numbers(service, sender):
+        return [n for (n,) in db.sql("SELECT number FROM effects WHERE (service, sender) = (%s, %s) ORDER BY n",
+                                     (service, sender))]
+
+    def missing():
+        return {(service, sender): lacking for service in ("ordered", "loose") for sender in sent
+                if (lacking := sorted(set(range(sent[sender])) - set(numbers(service, sender))))}
+
+    def state():
+        return db.sql("SELECT name, queue, moving_from, state, problem, in_flight FROM acemq.consumers")
+
+    await_until(lambda: not missing() and all(row[2] is None and row[5] == 0 for row in state()), 120,
+                lambda: f"all are handled and no consumer moves: {state()}, missing {str(missing())[:1000]}", 0.5)
+    for sender, count in sent.items():
+        assert numbers("ordered", sender) == sorted(numbers("loose", sender)) == list(range(count))
+        assert len(numbers("extra", sender)) == len(set(numbers("extra", sender)))
+
+    fresh.sql(HANDLERS)
+    deploy(fresh, *calls_of(later[-1]))
+    assert call(db, "definitions") == call(fresh, "definitions")
+
+    # The broker has those bindings and no others.
+    call(db, "topology_wait", "60 s")
+    bound = db.vhost.broker.ctl("list_bindings", "-q", "-p", db.vhost.name,
+                                "source_name", "destination_name", "routing_key")
+    assert sorted(line.split()[1:] for line in bound.splitlines() if line.startswith("orders")) == sorted(
+        list(row) for row in fresh.sql("SELECT definition ->> 'queue', definition ->> 'routing_key'"
+                                       " FROM acemq.topology WHERE kind = 'binding'"))
