@@ -5,16 +5,22 @@
  * A call is one transaction and one round trip, and leaves nothing in the
  * session, so a pooler may give each to another backend.  Any failure closes
  * the connection: the next one may reach a new primary.
+ *
+ * While it waits, the broker still gets its heartbeats.  If it dropped us, it
+ * would count a return for each message that a consumer holds.
  */
 #include "database.h"
 
 #include <math.h>
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
+#include <unistd.h>
 
 #include "common/jsonapi.h"
 #include "mb/pg_wchar.h"
 
+#include "amqp/broker.h"
 #include "base/compat.h"
 #include "base/text.h"
 #include "liveness.h"
@@ -23,6 +29,7 @@
 /* A connection that stays silent for so long counts as lost. */
 #define SILENCE_S         30
 #define HURRIED_SILENCE_S 3
+#define KEEP_ALIVE_MS     250
 #define RETRY_MS          500
 #define LOG_AGAIN_MS      60000
 
@@ -38,7 +45,18 @@ static struct
 	char logged[ACEMQ_ERROR_TEXT];
 	TimestampTz logged_at;
 	bool announced; /* success has been logged since */
+
+	TimestampTz handler_failed_at;
+	char handler_problem[ACEMQ_ERROR_TEXT];
 } database;
+
+/* An attempt to connect.  It runs in a thread, because only libpq's blocking call moves on from a silent host. */
+typedef struct Connecting
+{
+	const char *application;
+	PGconn *conn;
+	int done[2]; /* a pipe */
+} Connecting;
 
 /* libpq's errors would quote a malformed string, or the part of a password that it took for a host name. */
 bool
@@ -106,21 +124,66 @@ fail_with_result(const PGresult *result)
  * A commit whose wait for a synchronous standby was cancelled succeeds, with only a warning.  That has no SQLSTATE of
  * its own, and its text may be translated.  Other warnings are harmless, and are in the server's log.
  */
-static void
-receive_notice(void *arg, const PGresult *notice)
+bool
+notice_doubts_commit(const PGresult *notice)
 {
 	const char *severity = PQresultErrorField(notice, PG_DIAG_SEVERITY_NONLOCALIZED);
 	const char *function = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
 
-	if (severity != NULL && strcmp(severity, "WARNING") == 0 && function != NULL &&
-	    strcmp(function, "SyncRepWaitForLSN") == 0)
+	return severity != NULL && strcmp(severity, "WARNING") == 0 && function != NULL &&
+	       strcmp(function, "SyncRepWaitForLSN") == 0;
+}
+
+static void
+receive_notice(void *arg, const PGresult *notice)
+{
+	if (notice_doubts_commit(notice))
 		fail_with_result(notice);
 }
 
-/* The connection string overrides what stands before "dbname". */
-static bool
-connect_database(void)
+int
+result_sqlerrcode(const PGresult *error)
 {
+	const char *state = PQresultErrorField(error, PG_DIAG_SQLSTATE);
+
+	return state != NULL && strlen(state) == 5 ? MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]) : 0;
+}
+
+/* An error of libpq has no severity, and one of a pooler may lack the field that is not translated. */
+bool
+result_ends_session(const PGresult *error)
+{
+	const char *severity = PQresultErrorField(error, PG_DIAG_SEVERITY_NONLOCALIZED);
+
+	return severity == NULL || strcmp(severity, "ERROR") != 0;
+}
+
+bool
+result_is_passing(const PGresult *error)
+{
+	int code = result_sqlerrcode(error);
+
+	return ERRCODE_TO_CATEGORY(code) == ERRCODE_TRANSACTION_ROLLBACK || code == ERRCODE_LOCK_NOT_AVAILABLE ||
+	       code == ERRCODE_QUERY_CANCELED || code == ERRCODE_READ_ONLY_SQL_TRANSACTION;
+}
+
+/* Wait a moment for a socket to become readable.  False if it has not. */
+static bool
+await_socket(int socket)
+{
+	bool readable = poll(&(struct pollfd){socket, POLLIN}, 1, KEEP_ALIVE_MS) > 0;
+
+	if (!readable)
+		broker_keep_alive();
+	liveness_beat();
+	return readable;
+}
+
+/* The connection string overrides what stands before "dbname". */
+static void *
+connect_in_thread(void *argument)
+{
+	Connecting *connecting = argument;
 	const char *names[] = {"fallback_application_name",
 	                       "connect_timeout",
 	                       "tcp_user_timeout",
@@ -128,7 +191,7 @@ connect_database(void)
 	                       "dbname",
 	                       "client_encoding",
 	                       NULL};
-	const char *values[] = {PROGRAM_NAME,
+	const char *values[] = {connecting->application,
 	                        getenv("PGCONNECT_TIMEOUT") ? NULL : "10",
 	                        "30000",
 	                        getenv("PGTARGETSESSIONATTRS") ? NULL : "read-write",
@@ -136,13 +199,58 @@ connect_database(void)
 	                        "UTF8",
 	                        NULL};
 
-	liveness_beat();
-	database.conn = PQconnectdbParams(names, values, true);
-	liveness_beat();
-	if (PQstatus(database.conn) != CONNECTION_OK || !PQenterPipelineMode(database.conn))
+	connecting->conn = PQconnectdbParams(names, values, true);
+	close(connecting->done[1]);
+	return NULL;
+}
+
+/* A connection in pipeline mode, or one whose status is bad.  The thread blocks the signals, which are for the loop. */
+static PGconn *
+open_connection(const char *application)
+{
+	Connecting connecting = {application};
+	pthread_t thread;
+	sigset_t all;
+	sigset_t before;
+
+	sigfillset(&all);
+	pthread_sigmask(SIG_BLOCK, &all, &before);
+	if (pipe(connecting.done) != 0 || (errno = pthread_create(&thread, NULL, connect_in_thread, &connecting)) != 0)
+		elog(FATAL, "could not start a thread: %m");
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	while (!await_socket(connecting.done[0]))
+		continue;
+	pthread_join(thread, NULL);
+	close(connecting.done[0]);
+	if (PQstatus(connecting.conn) == CONNECTION_OK)
+		(void) PQenterPipelineMode(connecting.conn);
+	return connecting.conn;
+}
+
+static bool
+connect_database(void)
+{
+	database.conn = open_connection(PROGRAM_NAME);
+	if (PQstatus(database.conn) != CONNECTION_OK)
 		return fail(PQerrorMessage(database.conn));
 	PQsetNoticeReceiver(database.conn, receive_notice, NULL);
 	return true;
+}
+
+bool
+statement_send(PGconn *conn, const Statement *statement)
+{
+	const char *values[lengthof(statement->values)];
+	int lengths[lengthof(statement->values)];
+	int formats[lengthof(statement->values)];
+
+	for (int i = 0; i < statement->count; i++)
+	{
+		values[i] = statement->values[i].data;
+		lengths[i] = statement->values[i].len;
+		formats[i] = 1;
+	}
+	return PQsendQueryParams(conn, statement->sql, statement->count, NULL, values, lengths, formats, 1);
 }
 
 static bool
@@ -155,15 +263,12 @@ send_statement(const char *sql, int count, const char *const *values)
 static bool
 await_result(void)
 {
-	int silent_s = 0;
+	int silent_ms = 0;
 
 	while (PQisBusy(database.conn))
 	{
-		struct pollfd socket = {PQsocket(database.conn), POLLIN};
-
-		silent_s = poll(&socket, 1, 1000) > 0 ? 0 : silent_s + 1;
-		liveness_beat();
-		if (silent_s >= silence_s)
+		silent_ms = await_socket(PQsocket(database.conn)) ? 0 : silent_ms + KEEP_ALIVE_MS;
+		if (silent_ms >= silence_s * 1000)
 			return fail("the server does not answer");
 		if (!PQconsumeInput(database.conn))
 			return fail(PQerrorMessage(database.conn));
@@ -171,17 +276,16 @@ await_result(void)
 	return PQstatus(database.conn) == CONNECTION_OK || fail(PQerrorMessage(database.conn));
 }
 
-/* The rows are valid only if database.problem stays empty. */
+/*
+ * Read results up to the sync, and return the last rows, which are valid only if
+ * database.problem stays empty.  With `error`, an error of SQL goes there instead.
+ */
 static PGresult *
-run_transaction(const char *sql, int count, const char *const *values)
+read_results(PGresult **error)
 {
 	PGresult *rows = NULL;
 	ExecStatusType status = PGRES_COMMAND_OK;
 
-	if (!send_statement("BEGIN ISOLATION LEVEL READ COMMITTED", 0, NULL) ||
-	    !send_statement("SET LOCAL lock_timeout = '800ms'", 0, NULL) || !send_statement(sql, count, values) ||
-	    !send_statement("COMMIT", 0, NULL) || !PQpipelineSync(database.conn))
-		fail(PQerrorMessage(database.conn));
 	while (database.problem[0] == '\0' && status != PGRES_PIPELINE_SYNC && await_result())
 	{
 		PGresult *result = PQgetResult(database.conn);
@@ -189,14 +293,28 @@ run_transaction(const char *sql, int count, const char *const *values)
 		if (result == NULL)
 			continue;
 		status = PQresultStatus(result);
+		if (status == PGRES_FATAL_ERROR && error != NULL && !result_ends_session(result) &&
+		    result_sqlerrcode(result) != ERRCODE_READ_ONLY_SQL_TRANSACTION)
+		{
+			*error = result;
+			continue;
+		}
 		if (status == PGRES_FATAL_ERROR)
 			fail_with_result(result);
+		PQclear(status == PGRES_TUPLES_OK ? rows : result);
 		if (status == PGRES_TUPLES_OK)
 			rows = result;
-		else
-			PQclear(result);
 	}
 	return rows;
+}
+
+/* End the statements of a call with this one, and read their results. */
+static PGresult *
+finish(bool sent, const char *last, PGresult **error)
+{
+	if (database.problem[0] == '\0' && !(sent && send_statement(last, 0, NULL) && PQpipelineSync(database.conn)))
+		fail(PQerrorMessage(database.conn));
+	return read_results(error);
 }
 
 /* Was that less than `ms` ago?  Not if the clock has been set back since. */
@@ -212,17 +330,29 @@ database_try_now(void)
 	database.try_now = true;
 }
 
-PGresult *
-database_call(const char *sql, int count, const char *const *values)
+/* Is it too early to try again after a failure? */
+static bool
+must_rest(void)
 {
-	PGresult *rows = NULL;
+	bool rest = !database.try_now && is_recent(database.failed_at, RETRY_MS);
 
-	if (!database.try_now && is_recent(database.failed_at, RETRY_MS))
-		return NULL;
 	database.try_now = false;
+	return rest;
+}
+
+static bool
+begin_call(void)
+{
 	database.problem[0] = '\0';
-	if (database.conn != NULL || connect_database())
-		rows = run_transaction(sql, count, values);
+	return (database.conn != NULL || connect_database()) &&
+	       send_statement("BEGIN ISOLATION LEVEL READ COMMITTED", 0, NULL) &&
+	       send_statement("SET LOCAL lock_timeout = '800ms'", 0, NULL);
+}
+
+/* Returns the rows, or NULL after a failure. */
+static PGresult *
+end_call(PGresult *rows)
+{
 	if (database.problem[0] == '\0')
 	{
 		if (!database.announced)
@@ -241,6 +371,69 @@ database_call(const char *sql, int count, const char *const *values)
 		database.announced = false;
 	}
 	return NULL;
+}
+
+PGresult *
+database_call(const char *sql, int count, const char *const *values)
+{
+	return must_rest() ? NULL : end_call(finish(begin_call() && send_statement(sql, count, values), "COMMIT", NULL));
+}
+
+StoreResult
+database_try(const Statement *statements, int count, PGresult **rows, const char **error)
+{
+	StoreResult outcome;
+	PGresult *failure = NULL;
+	PGresult *result;
+	bool sent;
+
+	*error = database.logged;
+	if (must_rest())
+		return STORE_LATER;
+	sent = begin_call();
+	for (int i = 0; i < count; i++)
+		sent = sent && statement_send(database.conn, &statements[i]);
+	result = finish(sent, "COMMIT", &failure);
+	if (failure != NULL)
+		(void) finish(true, "ROLLBACK", NULL);
+	result = end_call(result);
+
+	outcome = database.problem[0] != '\0' ? STORE_LATER : STORE_DONE;
+	if (outcome == STORE_DONE && failure != NULL)
+	{
+		outcome = result_is_passing(failure) ? STORE_LATER : STORE_FAILED;
+		*error = pstrdup(PQresultErrorField(failure, PG_DIAG_MESSAGE_PRIMARY));
+	}
+	PQclear(failure);
+	if (outcome == STORE_DONE && rows != NULL)
+		*rows = result;
+	else
+		PQclear(result);
+	return outcome;
+}
+
+/* During an outage, only the other connection tries. */
+PGconn *
+database_connect_handler(void)
+{
+	PGconn *conn;
+
+	if (database.conn == NULL || is_recent(database.handler_failed_at, RETRY_MS))
+		return NULL;
+	conn = open_connection("acemq handler");
+	if (PQstatus(conn) == CONNECTION_OK && PQsetnonblocking(conn, true) == 0)
+		return conn;
+	text_reason(database.handler_problem, sizeof(database.handler_problem), PQerrorMessage(conn),
+	            strlen(PQerrorMessage(conn)));
+	database.handler_failed_at = GetCurrentTimestamp();
+	PQfinish(conn);
+	return NULL;
+}
+
+const char *
+database_connect_problem(void)
+{
+	return database.failed_at > database.handler_failed_at ? database.logged : database.handler_problem;
 }
 
 const char *

@@ -1,6 +1,6 @@
 /*
  * database.h
- *		Calls of the SQL functions in sql/common/relay_program.sql, and their results.
+ *		Calls of SQL functions, their parameters and their results.
  */
 #ifndef ACEMQ_DATABASE_H
 #define ACEMQ_DATABASE_H
@@ -10,7 +10,16 @@
 #include "lib/stringinfo.h"
 #include "libpq-fe.h"
 
-#include "wire/wire_fields.h"
+#include "jobs/copy_store.h"
+#include "parameter.h"
+
+/* SQL with parameters in binary format; an absent one is NULL. */
+typedef struct Statement
+{
+	const char *sql;
+	int count;
+	WireBytes values[13];
+} Statement;
 
 /* False: the connection string is malformed. */
 extern bool database_init(const char *dbname);
@@ -24,6 +33,12 @@ extern void database_hurry(void);
  * or may not have committed, and the reason has been logged.
  */
 extern PGresult *database_call(const char *sql, int count, const char *const *values);
+/*
+ * The same for several statements, and for consumers: an error of SQL neither is logged nor
+ * holds up sending.  With STORE_DONE, *rows are those of the last statement, unless `rows`
+ * is NULL.  Otherwise *error says why not.
+ */
+extern StoreResult database_try(const Statement *statements, int count, PGresult **rows, const char **error);
 /* After a failure, calls fail at once for a moment.  This exempts the next one. */
 extern void database_try_now(void);
 
@@ -32,6 +47,18 @@ extern void database_try_now(void);
 
 /* Why and when a call last failed; "" and 0 if none has. */
 extern const char *database_last_problem(TimestampTz *time);
+
+/* A new connection in pipeline mode that does not block.  NULL: see database_connect_problem(). */
+extern PGconn *database_connect_handler(void);
+extern const char *database_connect_problem(void);
+extern bool statement_send(PGconn *conn, const Statement *statement);
+
+/* Of an error: its code, or 0; is the connection of no more use; is it only about the moment? */
+extern int result_sqlerrcode(const PGresult *error);
+extern bool result_ends_session(const PGresult *error);
+extern bool result_is_passing(const PGresult *error);
+/* Does this notice say that a commit has not reached the synchronous standbys? */
+extern bool notice_doubts_commit(const PGresult *notice);
 
 /* A palloc'd, terminated copy of a text or bytea value, or NULL. */
 extern char *result_text(const PGresult *result, int row, int column);

@@ -4,12 +4,16 @@
  *
  * Calls run downwards:
  *
- *		service.c       the event loop, the heartbeat, `check`
- *		sender.c        leased rows -> broker -> reports
- *		declarations.c  declarations -> broker
- *		database.c      calls of SQL functions, and their results
- *		liveness.c      signs of life, `alive`
- *		runtime.c       what the extension's broker code needs outside a server
+ *		service.c            the event loop, the heartbeat, `check`
+ *		sender.c             leased rows -> broker -> reports
+ *		handler_process.c    a connection that calls handlers, in pipelined rounds
+ *		call.c               one such call, and whose fault its failure is
+ *		*_store.c            the libpq side of the shared layer's interfaces
+ *		message_value.c      a delivery as a parameter
+ *		consumers.c          their definitions, leases and reports
+ *		database.c           calls of SQL functions, and their results
+ *		liveness.c           signs of life, `alive`
+ *		runtime.c            what the shared layer needs outside a server
  */
 #include "database.h"
 #include "liveness.h"
@@ -26,12 +30,13 @@
 extern const char install_sql[];
 
 static const char help[] = PROGRAM_NAME
-    " publishes the acemq outbox of a PostgreSQL database to RabbitMQ.\n\n"
+    " publishes the acemq outbox of a PostgreSQL database to RabbitMQ, and calls its handlers.\n\n"
     "Usage:\n"
-    "  " PROGRAM_NAME " sql                print the script that installs acemq without the extension\n"
-    "  " PROGRAM_NAME " run [OPTION]...    relay until SIGTERM or SIGINT\n"
-    "  " PROGRAM_NAME " check [OPTION]...  test the database, the schema version and the broker\n"
-    "  " PROGRAM_NAME " alive              test whether the relay on this machine runs and is not frozen\n\n"
+    "  " PROGRAM_NAME " sql                  print the script that installs acemq without the extension\n"
+    "  " PROGRAM_NAME " run [OPTION]...      relay, and serve the consumers of the login role, until SIGTERM\n"
+    "  " PROGRAM_NAME " consume [OPTION]...  only serve those consumers\n"
+    "  " PROGRAM_NAME " check [OPTION]...    test the database, the schema version and the broker\n"
+    "  " PROGRAM_NAME " alive                test whether the relay on this machine runs and is not frozen\n\n"
     "Options:\n"
     "  -d, --dbname=DBNAME       database name, connection string or URL\n"
     "      --poll-interval=TIME  time between polls of an empty outbox (default: 100ms)\n"
@@ -44,8 +49,8 @@ static const char help[] = PROGRAM_NAME
     "  ACEMQ_ALIVE_FILE          the file through which \"alive\" sees the relay (default: in /dev/shm)\n"
     "  ACEMQ_PASSWORD_FILE, ACEMQ_TLS_CA_FILE, ACEMQ_TLS_CERT_FILE, ACEMQ_TLS_KEY_FILE,\n"
     "  ACEMQ_TLS_VERIFY, ACEMQ_CONNECT_TIMEOUT, ACEMQ_IO_TIMEOUT, ACEMQ_CONFIRM_TIMEOUT,\n"
-    "  ACEMQ_HEARTBEAT, ACEMQ_MAX_IN_FLIGHT, ACEMQ_MAX_IN_FLIGHT_BYTES, ACEMQ_SCHEDULER\n"
-    "                            as the extension's settings acemq.password_file and so on\n";
+    "  ACEMQ_HEARTBEAT, ACEMQ_MAX_IN_FLIGHT, ACEMQ_MAX_IN_FLIGHT_BYTES, ACEMQ_SCHEDULER,\n"
+    "  ACEMQ_MAX_HANDLERS        as the extension's settings acemq.password_file and so on\n";
 
 /* `problem` never quotes an argument, which may be a misplaced URL with a password. */
 static void
@@ -134,6 +139,7 @@ read_environment(void)
 	env_quantity("ACEMQ_IO_TIMEOUT", &acemq_io_timeout, GUC_UNIT_MS, 1000, 60000);
 	env_quantity("ACEMQ_CONFIRM_TIMEOUT", &acemq_confirm_timeout, GUC_UNIT_MS, 1000, 3600000);
 	env_quantity("ACEMQ_HEARTBEAT", &acemq_heartbeat, GUC_UNIT_S, 1, MAX_HEARTBEAT_S);
+	env_quantity("ACEMQ_MAX_HANDLERS", &acemq_max_handlers, 0, 1, ACEMQ_MAX_HANDLERS);
 	env_quantity("ACEMQ_MAX_IN_FLIGHT", &acemq_max_in_flight, 0, 1, ACEMQ_MAX_IN_FLIGHT);
 	env_quantity("ACEMQ_MAX_IN_FLIGHT_BYTES", &acemq_max_in_flight_bytes, GUC_UNIT_KB, 64, 1024 * 1024);
 }
@@ -190,12 +196,13 @@ main(int argc, char **argv)
 		return print(install_sql);
 	if (strcmp(command, "alive") == 0)
 		return liveness_check() ? EXIT_SUCCESS : EXIT_FAILURE;
-	if (strcmp(command, "run") != 0 && strcmp(command, "check") != 0)
-		exit_with_usage("expected one command: sql, run, check or alive");
+	if (strcmp(command, "run") != 0 && strcmp(command, "consume") != 0 && strcmp(command, "check") != 0)
+		exit_with_usage("expected one command: sql, run, consume, check or alive");
 	read_environment();
 	if (!database_init(dbname))
 		exit_with_usage("invalid database connection string (a URL begins with postgresql://, and special characters "
 		                "in its password are percent-encoded)");
-	return (strcmp(command, "run") == 0 ? service_run(poll_ms, lease_ms) : service_check()) ? EXIT_SUCCESS
-	                                                                                        : EXIT_FAILURE;
+	if (strcmp(command, "check") == 0)
+		return service_check() ? EXIT_SUCCESS : EXIT_FAILURE;
+	return service_run(strcmp(command, "run") == 0, poll_ms, lease_ms) ? EXIT_SUCCESS : EXIT_FAILURE;
 }

@@ -3,11 +3,21 @@
 RELAY = managed/acemq-relay
 RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/plain_script.o
 
-# The extension's own objects.  The linker drops the functions that the program does not reach, and with them
-# their references to the server.  An undefined symbol means that reachable code needs more than runtime.c has.
-RELAY_SHARED = $(filter-out src/wire/header_json.o,$(filter \
-	src/amqp/% src/base/% src/config/% src/shared/% src/wire/% bgworker/link/% bgworker/scheduler/% \
-	bgworker/depths/poller.o bgworker/topology/applier.o bgworker/topology/requester.o,$(OBJS)))
+# The shared layer: the sources that both the library and the program link.  dev/check-layers reads this list.
+SHARED_SOURCES = \
+	$(wildcard src/amqp/*.c bgworker/link/*.c bgworker/scheduler/*.c) \
+	$(addprefix src/base/,backoff.c text.c uuid.c) \
+	$(addprefix src/config/,broker_url.c guc.c link_options.c) \
+	$(addprefix src/message/,content_rules.c copy.c decode.c failure.c received.c selector.c) \
+	$(addprefix src/shared/,consumer_json.c counters.c shmem.c wake.c) \
+	src/trace/trace_context.c \
+	$(addprefix src/wire/,claim_check_frame.c envelope.c inequivalent.c label.c ladder.c properties.c wire_fields.c) \
+	bgworker/depths/poller.c \
+	$(addprefix bgworker/handler/,attempt.c reply.c verdict.c) \
+	$(addprefix bgworker/receiver/,backlog.c delivery.c expiry.c identify.c intake.c move.c pacing.c pool.c receiver.c \
+		redelivery.c repeats.c status.c stream.c subscription.c) \
+	$(addprefix bgworker/topology/,applier.c requester.c)
+RELAY_SHARED = $(SHARED_SOURCES:.c=.o)
 override CFLAGS += -ffunction-sections -fdata-sections
 
 RELAY_BINDIR ?= $(bindir)
@@ -21,7 +31,7 @@ $(RELAY_OBJS): override CPPFLAGS += -isystem $(includedir)
 $(RELAY_OBJS): $(wildcard managed/*.h src/*/*.h bgworker/*/*.h)
 
 $(RELAY): $(RELAY_OBJS) $(RELAY_SHARED)
-	$(CC) $(CFLAGS) -o $@ $^ -Wl,--gc-sections -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lm
+	$(CC) $(CFLAGS) -o $@ $^ -Wl,--gc-sections -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lz -lm -pthread
 
 sql/plain_script.c: $(PLAIN_SQL)
 	{ echo 'extern const char install_sql[]; const char install_sql[] ='; sed 's/[\\"?]/\\&/g; s/.*/"&\\n"/' $<; echo ';'; } > $@

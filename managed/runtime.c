@@ -374,10 +374,11 @@ GetCurrentTimestamp(void)
 const char *
 timestamptz_to_str(TimestampTz t)
 {
-	static char buffer[32];
+	static char buffer[48];
 	time_t seconds = (t - SetEpochTimestamp()) / USECS_PER_SEC;
 
-	(void) strftime(buffer, sizeof(buffer), "%Y-%m-%d %H:%M:%S+00", gmtime(&seconds));
+	(void) strftime(buffer, sizeof(buffer), "%Y-%m-%d %H:%M:%S", gmtime(&seconds));
+	sprintf(buffer + strlen(buffer), ".%06d+00", (int) ((t - SetEpochTimestamp()) % USECS_PER_SEC));
 	return buffer;
 }
 

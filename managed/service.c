@@ -10,17 +10,21 @@
 
 #include <poll.h>
 #include <signal.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "miscadmin.h"
 
 #include "base/uuid.h"
 #include "config/guc.h"
+#include "consumers.h"
 #include "database.h"
 #include "declarations.h"
+#include "handlers.h"
 #include "liveness.h"
 #include "process/fence.h"
 #include "queues.h"
+#include "receiver/receiver.h"
 #include "scheduler/scheduler.h"
 #include "sender.h"
 
@@ -32,6 +36,7 @@
 #define DRAIN_MS      5000
 #define PROBES        (BROKER_MAX_CHANNEL - BROKER_CHANNEL_MAIN)
 #define LOGIN_FRESH_S 5
+#define FIXED_SOCKETS 4
 
 static volatile sig_atomic_t stopping;
 static AcemqSlot slot;
@@ -39,6 +44,7 @@ static SenderOptions relay = {.slot = &slot};
 
 static struct
 {
+	bool sends;
 	FenceState fence;
 	bool accepted; /* the last heartbeat succeeded */
 	int heartbeat_ms;
@@ -52,6 +58,12 @@ FenceState
 fence_state(void)
 {
 	return service.fence;
+}
+
+bool
+fence_may_run(void)
+{
+	return service.fence == FENCE_OPEN;
 }
 
 /* ---- heartbeat ---- */
@@ -210,7 +222,7 @@ purge(void)
 
 /* True: there is more to do at once. */
 static bool
-step(void)
+send_step(void)
 {
 	bool active;
 	bool more;
@@ -223,6 +235,7 @@ step(void)
 	if (active && link_conn(relay.link) == NULL && link_ensure(relay.link, GetCurrentTimestamp()))
 	{
 		scheduler_try_now();
+		receiver_try_now();
 		service.heartbeat_at = GetCurrentTimestamp();
 	}
 	if (active && GetCurrentTimestamp() >= service.purge_at)
@@ -241,21 +254,42 @@ step(void)
 	return more;
 }
 
+/* The same for the consumers.  Without a heartbeat, their poll tells of a pause or a fence. */
+static bool
+consume_step(void)
+{
+	if (consumers_step())
+	{
+		if (!service.sends)
+			service.fence = consumers_setup()->fence;
+		else if (consumers_setup()->declaring)
+			declarations_note_pending();
+	}
+	liveness_beat();
+	return receiver_step();
+}
+
 /* Retries have no deadline of their own: the heartbeat comes often enough. */
 static void
 wait_for_work(void)
 {
-	struct pollfd sockets[] = {
+	struct pollfd sockets[FIXED_SOCKETS + ACEMQ_MAX_HANDLERS] = {
 	    {link_socket(relay.link), publisher_wants_write(relay.publisher) ? POLLIN | POLLOUT : POLLIN},
 	    {scheduler_socket(), scheduler_wants_write() ? POLLIN | POLLOUT : POLLIN},
-	    {topology_socket(), POLLIN}};
-	TimestampTz until = earlier_deadline(sender_next_deadline(), scheduler_next_deadline());
+	    {topology_socket(), POLLIN},
+	    {receiver_socket(), POLLIN}};
+	int count = FIXED_SOCKETS + handlers_sockets(sockets + FIXED_SOCKETS);
+	TimestampTz until = Min(receiver_next_deadline(), consumers_next_deadline());
 
-	until = earlier_deadline(until, earlier_deadline(service.heartbeat_at, publisher_next_deadline(relay.publisher)));
-	until = earlier_deadline(until, queues_next_deadline());
+	if (service.sends)
+	{
+		until = earlier_deadline(until, earlier_deadline(sender_next_deadline(), scheduler_next_deadline()));
+		until =
+		    earlier_deadline(until, earlier_deadline(service.heartbeat_at, publisher_next_deadline(relay.publisher)));
+		until = earlier_deadline(until, queues_next_deadline());
+	}
 	if (!MyLatch->is_set)
-		(void) poll(sockets, lengthof(sockets),
-		            (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
+		(void) poll(sockets, count, (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
 	ResetLatch(MyLatch);
 }
 
@@ -291,27 +325,38 @@ is_settled(void)
 static void
 iterate(void)
 {
+	bool more;
+
 	liveness_beat();
-	if (!step() && !(stopping && is_settled()))
+	more = service.sends && send_step();
+	more |= consume_step();
+	if (!more && !(stopping && is_settled() && !receiver_leave()))
 		wait_for_work();
 	MemoryContextReset(CurrentMemoryContext);
 }
 
-/* Await the confirms, report them and release the rest, so that a successor neither waits nor repeats anything. */
+/*
+ * Let running calls finish, which their timeouts bound.  Await the confirms, report
+ * them and release the rest, so that a successor neither waits nor repeats anything.
+ */
 static bool
 stop(void)
 {
 	TimestampTz deadline = after_ms(DRAIN_MS);
 
 	acemq_scheduler = false;
-	while (!is_settled() && GetCurrentTimestamp() < deadline)
+	while (receiver_leave() || (!is_settled() && GetCurrentTimestamp() < deadline))
 		iterate();
+	receiver_shutdown();
+	consumers_shutdown();
 	publisher_hang_up(relay.publisher, NULL);
-	(void) sender_step(false, NULL);
+	if (service.sends)
+		(void) sender_step(false, NULL);
 	scheduler_shutdown();
 	topology_shutdown();
 	poller_stop();
-	heartbeat("stopped");
+	if (service.sends)
+		heartbeat("stopped");
 	database_close();
 	if (sender_count() > 0)
 		log_line("could not report %d messages; they are sent again when their lease ends", sender_count());
@@ -320,10 +365,11 @@ stop(void)
 }
 
 bool
-service_run(int poll_ms, int lease_ms)
+service_run(bool sends, int poll_ms, int lease_ms)
 {
 	/* A second signal ends the program at once. */
 	struct sigaction action = {.sa_handler = handle_stop, .sa_flags = SA_RESTART | SA_RESETHAND};
+	struct rlimit files;
 
 	sigaction(SIGTERM, &action, NULL);
 	sigaction(SIGINT, &action, NULL);
@@ -339,6 +385,14 @@ service_run(int poll_ms, int lease_ms)
 	topology_init(TopMemoryContext, &slot);
 	scheduler_init(&slot);
 	poller_init(&slot);
+	consumers_init(&slot, relay.name, lease_ms, !sends);
+	receiver_init(&slot);
+	service.sends = sends;
+	if (!sends)
+		receiver_run_alone();
+	/* Each delivery that waits in a temporary file has a descriptor. */
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+		(void) setrlimit(RLIMIT_NOFILE, &(struct rlimit){files.rlim_max, files.rlim_max});
 	log_line("version " ACEMQ_VERSION " starts as \"%s\"", relay.name);
 
 	MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "iteration", ALLOCSET_DEFAULT_SIZES));
@@ -346,7 +400,7 @@ service_run(int poll_ms, int lease_ms)
 	{
 		iterate();
 		/* Every deadline would be late by as much.  The service manager starts us again. */
-		if (service.heartbeat_at > after_ms(lease_ms))
+		if (Max(service.heartbeat_at, consumers_next_deadline()) > after_ms(lease_ms + HEARTBEAT_MS))
 			elog(FATAL, "the clock was set back");
 	}
 	return stop();

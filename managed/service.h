@@ -1,13 +1,14 @@
 /*
  * service.h
- *		The commands `run` and `check`.  Both log their reasons, and return whether they succeeded.
+ *		The commands `run`, `consume` and `check`.  They log their reasons, and return whether they succeeded.
  */
 #ifndef ACEMQ_SERVICE_H
 #define ACEMQ_SERVICE_H
 
 #include "base/acemq.h"
 
-extern bool service_run(int poll_ms, int lease_ms);
+/* Unless it `sends`, it only serves consumers. */
+extern bool service_run(bool sends, int poll_ms, int lease_ms);
 extern bool service_check(void);
 
 #endif /* ACEMQ_SERVICE_H */

@@ -131,6 +131,18 @@ attempt_take_ack(Attempt *attempt, const char *kind, const char *reason)
 	return NULL;
 }
 
+void
+attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context)
+{
+	if (sqlerrcode == ERRCODE_ACEMQ_UNDECRYPTABLE)
+		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, message);
+	else
+		attempt_decide(attempt, sqlerrcode == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
+		               message);
+	attempt->sqlerrcode = sqlerrcode;
+	attempt->context = context;
+}
+
 char *
 log_text_clip(const char *text, int limit)
 {

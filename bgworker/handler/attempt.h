@@ -13,6 +13,23 @@
 #define CAUSE_PARKED      "the handler parked it"
 #define CAUSE_UNUSABLE    "could not be handled"
 
+/* After a conflict.  The random pause grows by this step. */
+#define MAX_REPEATS   100
+#define PAUSE_STEP_US 4000
+
+/*
+ * Of VERDICT_REPEAT.  With the default timeout a message waits for a lock for about
+ * 10 minutes.  Calls that have succeeded are counted apart, so that the one which
+ * finally gets a migration's lock is still repeated.
+ */
+#define MAX_OVERLAPS 20
+
+/* After a call has waited for a lock in vain, the messages behind it have this long to pass. */
+#define YIELD_US USECS_PER_SEC
+
+/* A longer value could make the handler's outbox_add() fail on the size of its headers. */
+#define MAX_INHERITED 1024
+
 typedef enum Verdict
 {
 	/* committed */
@@ -61,6 +78,17 @@ extern const char *attempt_key(const Attempt *attempt, const Content *content);
 
 /* Take the attributes of the acemq.ack that a handler has returned.  Returns NULL, or what is wrong with them. */
 extern const char *attempt_take_ack(Attempt *attempt, const char *kind, const char *reason);
+
+/* The handler has raised an error that is the message's fault. */
+extern void attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context);
+
+/* Is it a conflict with another transaction, so that a repetition may succeed? */
+static inline bool
+is_conflict_code(int sqlerrcode)
+{
+	return sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED || sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE ||
+	       sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
+}
 
 /* Why this request cannot be answered, or NULL if it can. */
 extern const char *reply_obstacle(const Received *request);

@@ -42,23 +42,6 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-/* After a conflict.  The random pause grows by this step. */
-#define MAX_REPEATS   100
-#define PAUSE_STEP_US 4000
-
-/*
- * Of VERDICT_REPEAT.  With the default timeout a message waits for a lock for about
- * 10 minutes.  Calls that have succeeded are counted apart, so that the one which
- * finally gets a migration's lock is still repeated.
- */
-#define MAX_OVERLAPS 20
-
-/* After a call has waited for a lock in vain, the messages behind it have this long to pass. */
-#define YIELD_US USECS_PER_SEC
-
-/* A longer value could make the handler's outbox_add() fail on the size of its headers. */
-#define MAX_INHERITED 1024
-
 /* A claim check or a compressed body is much larger as a value than as a job. */
 #define MAX_ARRAY_BYTES (2 * JOB_BATCH_BYTES)
 
@@ -459,13 +442,7 @@ blame(const Run *run, const ErrorData *error, bool may_repeat)
 		return false;
 	else
 	{
-		if (code == ERRCODE_ACEMQ_UNDECRYPTABLE)
-			attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, error->message);
-		else
-			attempt_decide(attempt, code == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
-			               error->message);
-		attempt->sqlerrcode = code;
-		attempt->context = error->context;
+		attempt_take_error(attempt, code, error->message, error->context);
 		log_error(attempt, error);
 		process_span_note_error(error);
 	}

@@ -45,6 +45,7 @@ typedef struct Definition
 	char *run_as;
 	char *activity; /* what pg_stat_activity shows as the query */
 	List *handler;  /* its qualified name */
+	char *function; /* the same as SQL text, in acemq-relay */
 	bool takes_message;
 	bool takes_body;
 	bool takes_array; /* of either acemq.message or jsonb */

@@ -8,6 +8,7 @@
  */
 #include "handler_session.h"
 
+#include "attempt.h"
 #include "consumer/schema_change.h"
 #include "outbox/outbox_args.h"
 
@@ -194,6 +195,5 @@ handler_session_transact(bool (*work)(void *), void *argument)
 bool
 is_conflict(const ErrorData *error)
 {
-	return error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED ||
-	       error->sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE || error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
+	return is_conflict_code(error->sqlerrcode);
 }

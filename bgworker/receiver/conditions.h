@@ -15,6 +15,7 @@ typedef struct Conditions
 	const char *obstacle;   /* why not, for either; in the database encoding */
 	TimestampTz resumed_at; /* when consuming could last go on after a lost connection or a restart */
 	bool standby_lost;      /* nothing can be acknowledged */
+	bool declaring;         /* this process has yet to apply declarations */
 } Conditions;
 
 /* A stream reader's acknowledgements remove nothing, so they need no standby. */

@@ -2,7 +2,7 @@
  * definitions.h
  *		What the receiver needs to know of the rows of acemq.consumer.
  *
- * definitions.c reads them with SPI, and managed/consumer_store.c with libpq.
+ * definitions.c reads them with SPI, and managed/consumers.c with libpq.
  */
 #ifndef ACEMQ_DEFINITIONS_H
 #define ACEMQ_DEFINITIONS_H
@@ -33,7 +33,8 @@ typedef struct ConsumerSpec
 	bool moving;                             /* it is to finish that queue, and then read another */
 	Oid role;
 	bool paused;
-	bool standby; /* it is ordered, and another process serves it */
+	bool standby;   /* it is ordered, and another process serves it */
+	bool took_over; /* from such a process, which may still hold messages */
 	int concurrency;
 	int prefetch;
 	int64 timeout_ms;

@@ -34,6 +34,12 @@ typedef struct Delivery
 	struct HandlerProcess *process; /* NULL: waiting for one */
 	TimestampTz not_before;
 	int stops; /* results of JOB_STOP */
+
+	/* managed/call.c */
+	int conflicts;     /* in a row */
+	int64 conflict_us; /* the time that those have taken */
+	int64 ddl;         /* what has last excused a failure */
+	bool not_json;     /* the server could not parse its payload */
 } Delivery;
 
 /*

@@ -425,7 +425,8 @@ may_start(const Intake *intake, const Conditions *conditions, StepClock *clock)
  * The broker may not have noticed yet that our previous connection is dead.  It
  * would then send us the messages behind those that it still holds for that
  * connection.  So an ordered consumer waits for other consumers of its queue to
- * go, until missed heartbeats would have removed a dead one.
+ * go, until missed heartbeats would have removed a dead one.  Another process that
+ * has only lost the database keeps its connection, so for that it waits without end.
  */
 static bool
 must_wait_for_rivals(Intake *intake, StepClock *clock)
@@ -435,7 +436,8 @@ must_wait_for_rivals(Intake *intake, StepClock *clock)
 	{
 		if (intake->rivals_since == 0)
 			intake->rivals_since = clock->now;
-		if (!step_elapsed(clock, intake->rivals_since, Max(link_heartbeat_s() * INT64CONST(3000), MIN_RIVAL_WAIT_MS)))
+		if (intake->definition.took_over ||
+		    !step_elapsed(clock, intake->rivals_since, Max(link_heartbeat_s() * INT64CONST(3000), MIN_RIVAL_WAIT_MS)))
 			return true;
 	}
 	intake->rivals_since = 0;
@@ -493,14 +495,14 @@ add_subscription(Intake *intake, BrokerConn *conn)
 
 /* Go on with the preflight, once the queues that were declared in SQL exist. */
 static void
-advance_preflight(Intake *intake, BrokerConn *conn, StepClock *clock)
+advance_preflight(Intake *intake, const Conditions *conditions, StepClock *clock)
 {
 	BrokerDenial denial;
 	BrokerRequest result;
 
-	if (intake->nsubscriptions == 0 && topology_is_pending())
+	if (intake->nsubscriptions == 0 && conditions->declaring)
 		return;
-	if (intake->nsubscriptions == 0 && !add_subscription(intake, conn))
+	if (intake->nsubscriptions == 0 && !add_subscription(intake, conditions->conn))
 	{
 		stop(intake, "the broker allows no more channels", clock);
 		return;
@@ -709,7 +711,7 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 				enter(intake, PHASE_REREADING, clock);
 			break;
 		case PHASE_PREFLIGHT:
-			advance_preflight(intake, conditions->conn, clock);
+			advance_preflight(intake, conditions, clock);
 			break;
 		case PHASE_SUBSCRIBING:
 			advance_subscribing(intake, conditions->conn, clock);

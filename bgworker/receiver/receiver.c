@@ -43,6 +43,7 @@ static struct
 	MemoryContext scratch; /* reset after each delivery and each step */
 	StepClock clock;
 	bool leaving;
+	bool alone; /* see receiver_run_alone() */
 
 	Intake **intakes; /* first those that are defined, then those that were dropped and still drain */
 	int nintakes;
@@ -66,6 +67,12 @@ receiver_init(AcemqSlot *slot)
 	receiver.intakes = MemoryContextAlloc(TopMemoryContext, sizeof(Intake *));
 	receiver.scratch = AllocSetContextCreate(TopMemoryContext, "acemq receiver step", ALLOCSET_DEFAULT_SIZES);
 	receiver.link = link_create(TopMemoryContext, slot, LINK_RECEIVER);
+}
+
+void
+receiver_run_alone(void)
+{
+	receiver.alone = true;
 }
 
 /* Is that true of some consumer? */
@@ -179,7 +186,7 @@ publish_stats(void)
 static bool
 connection_is_old(void)
 {
-	return TimestampDifferenceExceeds(link_tried_at(receiver.link), receiver.clock.now, SHORT_LIVED_MS);
+	return receiver.clock.now >= TimestampTzPlusMilliseconds(link_tried_at(receiver.link), SHORT_LIVED_MS);
 }
 
 /* Give up the connection; with a reason if it was lost. */
@@ -326,8 +333,12 @@ obstacle(void)
 static void
 run_consumers(void)
 {
-	Conditions conditions = {may_run(), link_conn(receiver.link), receiver.nintakes > 0 ? obstacle() : "",
-	                         receiver.resumed_at, consumer_store_lacks_standby(receiver.clock.now)};
+	Conditions conditions = {may_run(),
+	                         link_conn(receiver.link),
+	                         receiver.nintakes > 0 ? obstacle() : "",
+	                         receiver.resumed_at,
+	                         consumer_store_lacks_standby(receiver.clock.now),
+	                         !receiver.alone && topology_is_pending()};
 	bool declared = topology_generation() != receiver.topology_seen;
 	bool refused = false;
 

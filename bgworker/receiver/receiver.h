@@ -9,6 +9,8 @@
 #include "shared/shmem.h"
 
 extern void receiver_init(AcemqSlot *slot);
+/* This process has no relay and applies no declarations, so do not wait for them. */
+extern void receiver_run_alone(void);
 /* A bounded amount of work, after the steps of the relay and the topology.  True: call again at once. */
 extern bool receiver_step(void);
 extern void receiver_config_changed(void);

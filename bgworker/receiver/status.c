@@ -275,7 +275,8 @@ current_state(ConsumerStatus *status, const Activity *activity, const Conditions
 	bool paused = activity->definition->paused;
 	const char *stopped = paused ? "" : why_stopped(activity, clock);
 
-	*problem = paused || stopped[0] != '\0' ? stopped : why_waiting(activity, conditions, clock);
+	*problem = paused || activity->definition->standby || stopped[0] != '\0' ? stopped
+	                                                                         : why_waiting(activity, conditions, clock);
 	measure_progress(status, is_excused(status, activity, **problem != '\0', clock), clock);
 	if (**problem != '\0')
 		return stopped[0] != '\0' ? CONSUMER_STOPPED : CONSUMER_WAITING;

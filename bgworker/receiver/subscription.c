@@ -137,7 +137,7 @@ static BrokerRequest
 inspect(Subscription *subscription, BrokerDenial *denial)
 {
 	subscription->doubtful =
-	    TimestampDifferenceExceeds(subscription->asked_at, GetCurrentTimestamp(), QUORUM_STAT_TIMEOUT_MS);
+	    GetCurrentTimestamp() >= TimestampTzPlusMilliseconds(subscription->asked_at, QUORUM_STAT_TIMEOUT_MS);
 	return broker_inspect_queue(subscription->conn, subscription->channel, subscription->queue,
 	                            &subscription->consumers, denial);
 }

@@ -2,8 +2,10 @@
 
 -- As stored_key() in bgworker/handler/admit.c.
 CREATE OR REPLACE FUNCTION acemq._scoped_key(scope text, key text) RETURNS text LANGUAGE sql STABLE AS $$
-    SELECT prefix || CASE WHEN length(prefix || key) <= 255 THEN key ELSE encode(sha256(convert_to(key, 'UTF8')), 'hex') END
-    FROM coalesce(nullif(scope, '') || ':', '') prefix
+    -- Without a FROM clause, so that it is inlined.
+    SELECT CASE WHEN scope = '' THEN '' ELSE scope || ':' END
+        || CASE WHEN length(scope) + (scope <> '')::integer + length(key) <= 255 THEN key
+                ELSE encode(sha256(convert_to(key, 'UTF8')), 'hex') END
 $$;
 COMMENT ON FUNCTION acemq._scoped_key IS 'internal: a consumer''s key as acemq.idempotency holds it';
 

@@ -171,9 +171,9 @@ BEGIN
             WHERE o.id = c.id AND coalesce(retired_at, published_at) IS NULL
             RETURNING o.*, old_lease, place)
         SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
-               next_attempt_at IS NOT NULL, old_lease IS NOT NULL, at, created_at, greatest(created_at, not_before),
-               ladder_due_at, message_id, exchange, routing_key, content_type, type, version, correlation_id,
-               causation_id, origin, reply_to, priority, expiration::text, persistent, mandatory,
+               next_attempt_at IS NOT NULL OR attempts > 0, old_lease IS NOT NULL, at, created_at,
+               greatest(created_at, not_before), ladder_due_at, message_id, exchange, routing_key, content_type, type, version,
+               correlation_id, causation_id, origin, reply_to, priority, expiration::text, persistent, mandatory,
                CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object' THEN headers - 'acemq-reply-to' ELSE headers END,
                properties, body
         FROM leased ORDER BY place;
@@ -216,15 +216,16 @@ BEGIN
         leased_until = CASE WHEN outcome IN ('timed out', 'unknown') THEN at END,
         attempts = attempts + (outcome = 'failed')::integer,
         last_error = coalesce(nullif(reason, ''), last_error),
-        not_before = CASE WHEN outcome <> 'postponed' THEN not_before
-                          ELSE least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min')) END,
-        (retired_at, next_attempt_at) = (
-            SELECT CASE WHEN retires THEN at END,
-                   CASE WHEN retires THEN NULL
-                        WHEN outcome NOT IN ('failed', 'timed out') THEN next_attempt_at
-                        ELSE at + make_interval(secs => least(extract(epoch FROM s.retry_delay) * 2 ^ least(attempts, 40),
-                                                              extract(epoch FROM s.retry_delay_max))) END
-            FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts) AS verdict (retires))
+        -- A consumer's retry, dead letter or reply is never retired.  It only stops holding its lane.
+        (retired_at, next_attempt_at, not_before) = (
+            SELECT CASE WHEN exhausted AND NOT is_copy THEN at END,
+                   CASE WHEN exhausted THEN NULL WHEN outcome IN ('failed', 'timed out') THEN again_at ELSE next_attempt_at END,
+                   CASE WHEN outcome = 'postponed' THEN least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min'))
+                        WHEN exhausted AND is_copy THEN again_at ELSE not_before END
+            FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts, properties IS NOT NULL AND mandatory IS NOT TRUE,
+                         at + make_interval(secs => least(extract(epoch FROM s.retry_delay) * 2 ^ least(attempts, 40),
+                                                          extract(epoch FROM s.retry_delay_max))))
+                 AS verdict (exhausted, is_copy, again_at))
     FROM unnest(ids, outcomes, reasons) AS r (id, outcome, reason)
     WHERE o.id = r.id AND o.leased_by = relay AND o.id <> ALL (locked);
 END $$;

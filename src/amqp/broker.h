@@ -202,6 +202,8 @@ typedef struct BrokerEvent
  * due, queue events.  Has to be called at least every heartbeat / 2.
  */
 extern void broker_pump(BrokerConn *conn);
+/* Keep all connections alive during a long wait for something else.  Sets the latch if there are events. */
+extern void broker_keep_alive(void);
 
 /* Next queued event; false when there is none. */
 extern bool broker_next_event(BrokerConn *conn, BrokerEvent *event);

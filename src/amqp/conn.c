@@ -343,6 +343,12 @@ conn_pump_others(BrokerConn *conn)
 	}
 }
 
+void
+broker_keep_alive(void)
+{
+	conn_pump_others(NULL);
+}
+
 /* ---- loss ---- */
 
 void

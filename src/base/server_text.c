@@ -41,14 +41,6 @@ server_text_encoding(void)
 	return encoding == PG_SQL_ASCII ? PG_UTF8 : encoding;
 }
 
-void
-server_text_mask(char *text)
-{
-	for (char *p = text; *p != '\0'; p++)
-		if (IS_HIGHBIT_SET(*p))
-			*p = '?';
-}
-
 char *
 server_text(const char *utf8)
 {

@@ -5,6 +5,7 @@
  * May depend on: acemq.h, the server's encoding functions.
  */
 #include "text.h"
+#include "server_text.h"
 
 #include "mb/pg_wchar.h"
 
@@ -42,4 +43,12 @@ text_reason(char *target, Size size, const void *data, Size len)
 		text_clean(target, size, data, len);
 	else
 		strlcpy(target, "(no reason given)", size);
+}
+
+void
+server_text_mask(char *text)
+{
+	for (char *p = text; *p != '\0'; p++)
+		if (IS_HIGHBIT_SET(*p))
+			*p = '?';
 }

@@ -1,0 +1,51 @@
+/*
+ * call.h
+ *		One call of a handler as one SQL statement, and whose fault it is if that fails.
+ */
+#ifndef ACEMQ_CALL_H
+#define ACEMQ_CALL_H
+
+#include "database.h"
+#include "handler/attempt.h"
+#include "receiver/delivery.h"
+
+typedef struct Call
+{
+	Delivery *const *deliveries;
+	Attempt **attempts;  /* of those */
+	int count;           /* at least 1 */
+	Statement statement; /* without text if the handler cannot be called for the first message */
+	Size bytes;
+	int passed; /* the length of the array that the handler got */
+
+	/* Of the first message. */
+	Content content;
+	const char *key;
+} Call;
+
+/* What is known of a call that has failed. */
+typedef struct CallFailure
+{
+	const PGresult *error; /* NULL: the call has no statement */
+	WireBytes since;       /* the oldest transaction that ran when it was sent, as a binary xid */
+	bool blocked;          /* it was last seen waiting for a lock */
+	int64 duration_us;
+} CallFailure;
+
+/*
+ * Make a call of the first deliveries, as many as may form a batch.  After `not_after`,
+ * by the server's clock, it is to be handed back; 0: never.  It needs no definition
+ * afterwards, but everything is in the current memory context.
+ */
+extern void call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not_after);
+
+/* Take the row that the statement has returned. */
+extern void call_take_row(Call *call, const PGresult *row);
+
+/*
+ * True if the first attempt now has its verdict.  Otherwise the call is to be made
+ * again, perhaps in parts, after report->delay_us.  *report is about an absorbed error.
+ */
+extern bool call_judge(Call *call, const CallFailure *failure, JobResult *report);
+
+#endif /* ACEMQ_CALL_H */

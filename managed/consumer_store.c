@@ -1,0 +1,110 @@
+/*
+ * consumer_store.c
+ *		acemq-relay's side of consumer_store.h, move_store.h and crashes.h.
+ *
+ * Definitions and statistics are in consumers.c.
+ */
+#include "receiver/consumer_store.h"
+
+#include <unistd.h>
+
+#include "consumers.h"
+#include "database.h"
+#include "handler/verdict_store.h"
+#include "jobs/crashes.h"
+#include "receiver/move_store.h"
+
+StoreResult
+consumer_store_transact(void (*work)(void *), void *argument, const char *activity, const char **error)
+{
+	return verdict_store_transact(work, argument, error);
+}
+
+bool
+move_store_advance(const ConsumerSpec *definition, bool finish)
+{
+	Statement statement = {
+	    "SELECT acemq._consumer_move($1, $2, $3)",
+	    3,
+	    {{(const char *) &definition->id, UUID_LEN}, parameter_int(definition->generation), {finish ? "\1" : "", 1}}};
+	PGresult *result = NULL;
+	const char *error;
+	bool may_leave = database_try(&statement, 1, &result, &error) == STORE_DONE && result_int(result, 0, 0, false);
+
+	PQclear(result);
+	consumers_poll_soon();
+	return may_leave;
+}
+
+/* The plain SQL install has no stream readers. */
+bool
+consumer_store_pin(const JobHeader *job, const char *start)
+{
+	return false;
+}
+
+/* ---- durability: here a result is reported only after its commit is durable ---- */
+
+XLogRecPtr
+consumer_store_flush(void)
+{
+	return PG_UINT64_MAX;
+}
+
+XLogRecPtr
+consumer_store_durable(void)
+{
+	return PG_UINT64_MAX;
+}
+
+bool
+consumer_store_lacks_standby(TimestampTz now)
+{
+	return false;
+}
+
+/* ---- temporary files ---- */
+
+int
+consumer_store_spill(const WireBytes *parts, int count, const char **error)
+{
+	const char *folder = getenv("TMPDIR") != NULL && getenv("TMPDIR")[0] != '\0' ? getenv("TMPDIR") : "/tmp";
+	char *path = psprintf("%s/" PROGRAM_NAME ".XXXXXX", folder);
+	int file = mkstemp(path);
+	bool written = file >= 0 && unlink(path) == 0;
+
+	/* A short write sets no errno. */
+	if (written)
+		errno = ENOSPC;
+	for (int i = 0; written && i < count; i++)
+		written = write(file, parts[i].data, parts[i].len) == parts[i].len;
+	if (written)
+		return file;
+	*error = psprintf("could not write a temporary file in \"%s\": %m", folder);
+	if (file >= 0)
+		close(file);
+	return -1;
+}
+
+void
+consumer_store_read_spilled(int file, char *content, int size)
+{
+	if (pread(file, content, size, 0) != size)
+		elog(FATAL, "could not read a temporary file: %m");
+}
+
+void
+consumer_store_drop_spilled(int file)
+{
+	close(file);
+}
+
+/* ---- crashes: from outside they look like outages, which must cost a message nothing, so none is counted ---- */
+
+/* clang-format off */
+void crashes_open(void) {}
+void crashes_add(uint64 fingerprint) {}
+void crashes_forget(uint64 fingerprint) {}
+int crashes_of(uint64 fingerprint) { return 0; }
+uint64 crashes_batch_fingerprint(const pg_uuid_t *consumer) { return 1; }
+/* clang-format on */

@@ -1,0 +1,347 @@
+/*
+ * consumers.c
+ *		The consumers that run as the program's login role: their definitions, leases and reports.
+ *
+ * A pooler passes no notifications, so the definitions are polled.  A call of a
+ * handler names the version of its consumer, and fails if that is out of date.
+ */
+#include "consumers.h"
+
+#include "miscadmin.h"
+
+#include "base/json_text.h"
+#include "config/guc.h"
+#include "database.h"
+#include "receiver/consumer_store.h"
+#include "receiver/definitions.h"
+#include "shared/consumer_json.h"
+
+#define POLL_MS   250
+#define REPORT_MS 1000
+/* How often it asks whether the install and the role allow consuming by now, and how long it leaves released leases. */
+#define PAUSE_MS 1000
+
+static struct
+{
+	AcemqSlot *slot;
+	const char *name;
+	int lease_ms;
+	bool required;
+	bool allowed;
+
+	TimestampTz poll_at;
+	TimestampTz polled_at;     /* successfully */
+	TimestampTz takes_from;    /* when it may take expired leases */
+	TimestampTz rests_until;   /* it has released its leases */
+	TimestampTz offline_since; /* from the broker; 0: it is connected */
+	TimestampTz report_at;
+	bool current; /* the last poll succeeded */
+
+	MemoryContext memory; /* of the following */
+	char *json;
+	ConsumerSetup setup;
+	int count;
+	ConsumerSpec *specs;
+	Definition *handlers;
+	MemoryContext previous; /* the receiver may use it until it reads the definitions again */
+} consumers = {.json = ""};
+
+void
+consumers_init(AcemqSlot *slot, const char *name, int lease_ms, bool required)
+{
+	consumers.slot = slot;
+	consumers.name = name;
+	consumers.lease_ms = lease_ms;
+	consumers.required = consumers.allowed = required;
+}
+
+/* ---- definitions ---- */
+
+/* A member of a JSON object; NULL if it is missing. */
+static char *
+text_of(const WireTable *object, const char *name)
+{
+	const WireField *field = wire_table_find(object, name);
+
+	return field != NULL && field->kind == WIRE_STRING ? unconstify(char *, field->value.string.data) : NULL;
+}
+
+/* The same for an integer or a boolean; 0 if it is missing. */
+static int64
+int_of(const WireTable *object, const char *name)
+{
+	const WireField *field = wire_table_find(object, name);
+
+	if (field == NULL || field->kind == WIRE_VOID)
+		return 0;
+	return field->kind == WIRE_BOOL ? field->value.boolean : field->value.integer;
+}
+
+static void
+read_handler(const WireTable *row, Definition *handler)
+{
+	const WireField *backoff = wire_table_find(row, "retry_backoff");
+
+	*handler = (Definition){
+	    .name = text_of(row, "name"),
+	    .queue = text_of(row, "source"),
+	    .own_queue = text_of(row, "queue"),
+	    .function = text_of(row, "handler"),
+	    .takes_message = int_of(row, "takes_message"),
+	    .takes_body = int_of(row, "takes_body"),
+	    .takes_array = int_of(row, "batch_size") > 0,
+	    .batch_size = (int) Max(int_of(row, "batch_size"), 1),
+	    .mode = strcmp(text_of(row, "mode"), "serve") == 0 ? MODE_SERVE : MODE_HANDLE,
+	    .timeout = int_of(row, "timeout"),
+	    .log = int_of(row, "log"),
+	    .key_text = text_of(row, "idempotency_key"),
+	    .key = selector_parse(text_of(row, "idempotency_key")),
+	    .max_attempts = (int32) int_of(row, "max_attempts"),
+	    .retry_delay = int_of(row, "retry_delay"),
+	    .retry_backoff = backoff->kind == WIRE_DOUBLE ? backoff->value.number : (double) backoff->value.integer,
+	    .retry_delay_max = int_of(row, "retry_delay_max"),
+	    .give_up_after = int_of(row, "give_up_after"),
+	    .retry_in_place = text_of(row, "ordered_by") != NULL,
+	};
+}
+
+static void
+read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
+{
+	const char *digits = text_of(row, "id");
+	const char *problem = text_of(row, "problem");
+
+	*spec = (ConsumerSpec){
+	    .generation = (uint32) int_of(row, "generation"),
+	    .shape = int_of(row, "shape"),
+	    .moving = wire_table_find(row, "moving_from")->kind == WIRE_ARRAY,
+	    .paused = int_of(row, "paused"),
+	    .standby = int_of(row, "standby"),
+	    .took_over = int_of(row, "took_over"),
+	    .concurrency = (int) Min(int_of(row, "concurrency"), ACEMQ_MAX_HANDLERS),
+	    .prefetch = (int) int_of(row, "prefetch"),
+	    .timeout_ms = handler->timeout / 1000,
+	    .batch_size = handler->batch_size,
+	    .keeps_order = handler->retry_in_place,
+	    .ordered_by = handler->retry_in_place ? selector_parse(text_of(row, "ordered_by")) : NULL,
+	};
+	for (int i = 0; i < UUID_LEN; i++, digits += 2 + (digits[2] == '-'))
+		spec->id.data[i] = strtol(pnstrdup(digits, 2), NULL, 16);
+	copy_clipped(spec->name, sizeof(spec->name), handler->name);
+	copy_clipped(spec->queue, sizeof(spec->queue), handler->queue);
+	copy_clipped(spec->wire_queue, sizeof(spec->wire_queue), spec->queue);
+	copy_clipped(spec->problem, sizeof(spec->problem), problem != NULL ? problem : "");
+}
+
+/* Take a result of acemq._consume_definitions() that differs from the last one. */
+static void
+read_result(const PGresult *result)
+{
+	WireTable all = {0};
+	const WireField *list;
+	MemoryContext caller;
+
+	if (consumers.previous == NULL)
+		consumers.previous = consumers.memory;
+	else
+		MemoryContextDelete(consumers.memory);
+	consumers.memory = AllocSetContextCreate(TopMemoryContext, "consumers", ALLOCSET_DEFAULT_SIZES);
+	caller = MemoryContextSwitchTo(consumers.memory);
+	consumers.json = result_text(result, 0, 0);
+	(void) result_fields(result, 0, 0, &all);
+	consumers.setup = (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
+	                                  : int_of(&all, "paused") ? FENCE_PAUSED
+	                                                           : FENCE_OPEN,
+	                                  int_of(&all, "declaring"), (Oid) int_of(&all, "message_type"),
+	                                  int_of(&all, "holds_any_text"), text_of(&all, "origin")};
+	MyDatabaseId = (Oid) int_of(&all, "database");
+	acemq_max_body_size = (int) (int_of(&all, "max_body_size") / 1024);
+
+	list = wire_table_find(&all, "consumers");
+	consumers.count = list != NULL ? Min(list->value.list.count, ACEMQ_MAX_CONSUMERS) : 0;
+	consumers.specs = palloc(consumers.count * sizeof(ConsumerSpec));
+	consumers.handlers = palloc(consumers.count * sizeof(Definition));
+	for (int i = 0; i < consumers.count; i++)
+	{
+		WireTable row = {list->value.list.items[i].value.list.items, list->value.list.items[i].value.list.count};
+
+		read_handler(&row, &consumers.handlers[i]);
+		read_spec(&row, &consumers.handlers[i], &consumers.specs[i]);
+	}
+	MemoryContextSwitchTo(caller);
+	pg_atomic_write_u32(&consumers.slot->consumers.changed, 1);
+}
+
+/* Asked first, because an extension or a role that only sends would put an error into the server's log at each poll. */
+static bool
+is_allowed(void)
+{
+	PGresult *result = database_call("SELECT FROM pg_catalog.pg_proc WHERE proname = '_consume_definitions'"
+	                                 " AND pronamespace = pg_catalog.to_regnamespace('acemq')"
+	                                 " AND pg_catalog.has_function_privilege(oid, 'EXECUTE')",
+	                                 0, NULL);
+	bool allowed = PQntuples(result) > 0;
+
+	PQclear(result);
+	return allowed;
+}
+
+/* `action` is for the leases: see acemq._consume_lease(). */
+static void
+poll_definitions(const char *action)
+{
+	static char logged[ACEMQ_ERROR_TEXT];
+	Statement statement = {
+	    "SELECT acemq._consume_definitions($1, $2::text::interval, $3)" NO_FLUSH,
+	    3,
+	    {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)), wire_bytes(action)}};
+	PGresult *result;
+	const char *error;
+	StoreResult outcome = database_try(&statement, 1, &result, &error);
+
+	consumers.current = outcome == STORE_DONE;
+	if (outcome == STORE_FAILED)
+	{
+		if (strcmp(error, logged) != 0)
+			log_line("could not read the consumers: %s. Consuming needs the plain SQL install of version " ACEMQ_VERSION
+			         " and acemq.grant_access(role, 'consumer').",
+			         error);
+		strlcpy(logged, error, sizeof(logged));
+		consumers.allowed = consumers.required;
+		consumers.poll_at = after_ms(PAUSE_MS);
+	}
+	if (outcome != STORE_DONE)
+		return;
+	logged[0] = '\0';
+	if (strcmp(PQgetvalue(result, 0, 0), consumers.json) != 0)
+		read_result(result);
+	PQclear(result);
+}
+
+/* A process that cannot reach the broker lets another one try. */
+static const char *
+lease_action(TimestampTz now)
+{
+	if (consumers.offline_since != 0 && consumers.offline_since < after_ms(-consumers.lease_ms))
+	{
+		consumers.rests_until = after_ms(PAUSE_MS);
+		consumers.offline_since = 0;
+	}
+	/* Others were probably cut off from the database as well. */
+	if (consumers.polled_at != 0 && consumers.polled_at < after_ms(-Max(consumers.lease_ms / 2, 3 * POLL_MS)))
+		consumers.takes_from = after_ms(consumers.lease_ms);
+	return now < consumers.rests_until ? "release" : now < consumers.takes_from ? "keep" : "take";
+}
+
+bool
+definitions_read(Definitions *definitions)
+{
+	if (!consumers.current)
+		return false;
+	if (consumers.previous != NULL)
+		MemoryContextDelete(consumers.previous);
+	consumers.previous = NULL;
+	*definitions = (Definitions){consumers.specs, consumers.count};
+	return true;
+}
+
+const ConsumerSetup *
+consumers_setup(void)
+{
+	return &consumers.setup;
+}
+
+const Definition *
+consumers_find(const JobHeader *job)
+{
+	for (int i = 0; i < consumers.count; i++)
+		if (memcmp(&consumers.specs[i].id, &job->consumer, UUID_LEN) == 0 &&
+		    consumers.specs[i].generation == job->generation)
+			return &consumers.handlers[i];
+	return NULL;
+}
+
+/* ---- reports ---- */
+
+/* A change of state is reported at once, and one of counters soon. */
+void
+consumer_store_publish(ConsumerStatsTable *table, const ConsumerStats *const *entries, int count, BrokerConn *conn)
+{
+	bool serves_ordered = false;
+
+	table->count = count;
+	for (int i = 0; i < count; i++)
+	{
+		if (entries[i] == NULL)
+			continue;
+		consumers.report_at =
+		    Min(consumers.report_at, after_ms(entries[i]->state != table->entries[i].state ? 0 : POLL_MS));
+		table->entries[i] = *entries[i];
+	}
+	for (int i = 0; conn == NULL && i < consumers.count; i++)
+		serves_ordered |= consumers.specs[i].keeps_order && !consumers.specs[i].standby && !consumers.specs[i].paused;
+	if (!serves_ordered || consumers.offline_since == 0)
+		consumers.offline_since = serves_ordered ? GetCurrentTimestamp() : 0;
+}
+
+/* `handlers` is -1 in the last one. */
+static void
+report(int handlers)
+{
+	const ConsumerStatsTable *table = &consumers.slot->consumers;
+	StringInfo json = makeStringInfo();
+	const char *error;
+
+	put(json, NULL, "[");
+	for (int i = 0; i < table->count; i++)
+		put_consumer(json, &table->entries[i]);
+	appendStringInfoChar(json, ']');
+	if (table->count > 0)
+		(void) database_try(&(Statement){"SELECT acemq._consume_report($1, $2::int8::int4, $3)" NO_FLUSH,
+		                                 3,
+		                                 {wire_bytes(consumers.name), parameter_int(handlers), wire_bytes(json->data)}},
+		                    1, NULL, &error);
+	consumers.report_at = after_ms(REPORT_MS);
+}
+
+/* ---- the step ---- */
+
+bool
+consumers_step(void)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (now >= consumers.report_at)
+		report((int) pg_atomic_read_u32(&consumers.slot->consumers.handlers));
+	if (now < consumers.poll_at)
+		return false;
+	consumers.allowed = consumers.allowed || is_allowed();
+	consumers.poll_at = after_ms(consumers.allowed ? POLL_MS : PAUSE_MS);
+	if (consumers.allowed)
+		poll_definitions(lease_action(now));
+	if (consumers.current)
+		consumers.polled_at = now;
+	return consumers.current;
+}
+
+TimestampTz
+consumers_next_deadline(void)
+{
+	return Min(consumers.poll_at, consumers.report_at);
+}
+
+void
+consumers_poll_soon(void)
+{
+	consumers.poll_at = Min(consumers.poll_at, after_ms(POLL_MS / 10));
+}
+
+void
+consumers_shutdown(void)
+{
+	if (consumers.count == 0)
+		return;
+	database_try_now();
+	report(-1);
+	poll_definitions("release");
+}

@@ -1,0 +1,37 @@
+/*
+ * consumers.h
+ *		The consumers that run as the program's login role.
+ */
+#ifndef ACEMQ_CONSUMERS_H
+#define ACEMQ_CONSUMERS_H
+
+#include "handler/definition.h"
+#include "process/fence.h"
+#include "shared/shmem.h"
+
+/* What the database has last said besides the definitions. */
+typedef struct ConsumerSetup
+{
+	FenceState fence;
+	bool declaring; /* declarations are pending, perhaps those of a new consumer's queue */
+	Oid message_type;
+	bool holds_any_text; /* its encoding needs no conversion from UTF-8 */
+	const char *origin;
+} ConsumerSetup;
+
+/* `name` holds the leases.  If `required`, a role or an install that cannot consume is an error to log. */
+extern void consumers_init(AcemqSlot *slot, const char *name, int lease_ms, bool required);
+/* Poll the definitions and report the statistics, if it is time to.  True if it has polled. */
+extern bool consumers_step(void);
+extern TimestampTz consumers_next_deadline(void);
+/* A definition is out of date. */
+extern void consumers_poll_soon(void);
+/* After the receiver has shut down: the last report, and the release of the leases. */
+extern void consumers_shutdown(void);
+
+extern const ConsumerSetup *consumers_setup(void);
+
+/* Valid until the next consumers_step().  NULL if it was dropped, or has changed since the job was assigned. */
+extern const Definition *consumers_find(const JobHeader *job);
+
+#endif /* ACEMQ_CONSUMERS_H */

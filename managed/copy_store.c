@@ -1,0 +1,83 @@
+/*
+ * copy_store.c
+ *		acemq-relay's side of copy_store.h and verdict_store.h.
+ *
+ * The work of a transaction only collects statements.  They are then sent
+ * together, and commit durably.
+ */
+#include "consumers.h"
+#include "database.h"
+#include "handler/verdict_store.h"
+#include "message/failure.h"
+#include "message_value.h"
+#include "wire/header_json.h"
+
+static Statement *statements;
+static int nstatements;
+
+StoreResult
+verdict_store_transact(void (*work)(void *), void *argument, const char **error)
+{
+	statements = palloc(sizeof(Statement));
+	nstatements = 0;
+	(void) message_take_setback();
+	work(argument);
+	if (message_take_setback() != NULL)
+		return STORE_LATER;
+	if (nstatements == 0)
+		return STORE_DONE;
+	statements[nstatements++] = (Statement){"SELECT acemq._consume_flush()"};
+	return database_try(statements, nstatements, NULL, error);
+}
+
+static WireBytes
+as_text(WireBytes bytes)
+{
+	return wire_bytes(bytes.data != NULL ? header_bytes_to_text(bytes.data, bytes.len) : NULL);
+}
+
+void
+copy_store_add(const Copy *copy)
+{
+	static const char *const kinds[] = {
+	    [COPY_RETRY] = "retry", [COPY_DEAD_LETTER] = "dead_lettered", [COPY_PARKED] = "parked", [COPY_REPLY] = "reply"};
+	StringInfo message = makeStringInfo();
+	Content content = {0};
+
+	if (copy->kind == COPY_DEAD_LETTER || copy->kind == COPY_PARKED)
+	{
+		content_open(copy->message, &content);
+		content_parse(copy->message, &content);
+		message_append(message, copy->message, &(Content){.body = wire_bytes("")}, copy->queue, false);
+	}
+	statements = repalloc(statements, (nstatements + 2) * sizeof(Statement));
+	statements[nstatements++] = (Statement){
+	    "SELECT acemq._consume_copy($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)",
+	    12,
+	    {parameter_copy((WireBytes){(const char *) copy->consumer, UUID_LEN}), wire_bytes(kinds[copy->kind]),
+	     as_text(copy->id), parameter_copy(copy->properties), parameter_copy(copy->body), parameter_int(copy->delay_us),
+	     as_text(copy->message->reply_to), message->len > 0 ? (WireBytes){message->data, message->len} : WIRE_ABSENT,
+	     content.json.data != NULL ? parameter_copy(content.json) : WIRE_ABSENT, as_text(wire_bytes(copy->error)),
+	     wire_bytes(copy->sqlerrcode != 0 ? failure_sqlstate(copy->sqlerrcode) : NULL), wire_bytes(copy->context)}};
+}
+
+const char *
+copy_store_origin(void)
+{
+	return consumers_setup()->origin;
+}
+
+/* Spans, streams and sagas need the extension. */
+bool
+verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause,
+                      const char *error)
+{
+	return false;
+}
+
+/* call.c has already had the database reduce the context to that. */
+const char *
+verdict_store_error_site(const Attempt *attempt)
+{
+	return attempt->context;
+}

@@ -1,0 +1,559 @@
+/*
+ * handler_process.c
+ *		acemq-relay's side of handler_process.h: a process is a libpq connection.
+ *
+ * Jobs are sent in rounds.  A round is one pipeline, and takes one round trip:
+ *
+ *		BEGIN; which backend is this?
+ *		SET LOCAL statement_timeout; the call; COMMIT AND CHAIN     once for each call
+ *		(sync)
+ *		ROLLBACK; flush
+ *		(sync)
+ *
+ * After an error the server skips everything up to the sync, so no call overtakes
+ * one that has failed.  A transaction stays open until the ROLLBACK, so a pooler
+ * gives the whole round to one backend, and nothing in the session outlasts it.
+ *
+ * The calls commit without waiting for the disk, and the flush waits once for them
+ * all.  Until that has succeeded on the same backend, no job counts as done.  If the
+ * connection is lost, the jobs are run again, and their keys find the duplicates.
+ */
+#include "receiver/handler_process.h"
+
+#include "miscadmin.h"
+#include "storage/latch.h"
+
+#include "base/text.h"
+#include "call.h"
+#include "handler/verdict.h"
+#include "handlers.h"
+
+#define MAX_LOAD  16384
+#define MAX_CALLS 256
+
+/* A round cannot be recalled.  So it is planned to take this long, and its calls are handed back after the limit. */
+#define ROUND_US       25000
+#define ROUND_LIMIT_MS 200
+
+/* How often the backend of a slow round is looked at, and how long it may seem to do nothing. */
+#define WATCH_MS   250
+#define SILENCE_MS 30000
+
+/* Before a job is tried again whose failure could not be recorded. */
+#define OUTAGE_PAUSE_MS 250
+
+#define STATEMENTS_BEFORE_CALLS 2
+#define STATEMENTS_PER_CALL     3
+
+typedef struct Round
+{
+	bool running;
+	Call calls[MAX_CALLS];
+	int ncalls;
+	int committed; /* calls */
+	int received;  /* results before the first sync */
+	int syncs;
+	PGresult *error;   /* of the call after the committed ones */
+	const char *doubt; /* why the commits may not be durable */
+
+	/* From the server; the times are by its clock. */
+	int backend;
+	WireBytes oldest_xid;
+	TimestampTz began_at;
+	int64 duration_us;
+
+	TimestampTz sent_at;
+	TimestampTz watch_at;
+	TimestampTz alive_at;
+	int blocker;
+
+	/* Once it has ended: the attempts that have a verdict, and the next one to report. */
+	int decided; /* calls */
+	int next_call;
+	int next_attempt;
+} Round;
+
+struct HandlerProcess
+{
+	PGconn *conn; /* NULL: it has ended */
+	int position;
+	bool wants_write;
+	bool begun;
+	bool recalled;
+
+	Delivery *jobs[MAX_LOAD]; /* those before `taken` are answered, and those before `sent` are in the round */
+	int taken;
+	int sent;
+	int assigned;
+	Size bytes;
+
+	MemoryContext memory; /* of the round */
+	Round round;
+	JobResult report;      /* of an absorbed error */
+	int window;            /* calls in the next round */
+	TimestampTz resume_at; /* no round before this */
+	int64 clock_offset;    /* from sending a round to its beginning on the server */
+};
+
+static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
+
+/* ---- the connection ---- */
+
+/* The connections of other programs are the server's business. */
+void
+processes_set_waiting(bool waiting, TimestampTz now)
+{
+}
+
+bool
+processes_must_yield(TimestampTz now)
+{
+	return false;
+}
+
+const char *
+processes_obstacle(void)
+{
+	return psprintf("could not open a connection for a handler: %s", database_connect_problem());
+}
+
+static void
+receive_notice(void *arg, const PGresult *notice)
+{
+	if (notice_doubts_commit(notice))
+		((HandlerProcess *) arg)->round.doubt = "";
+}
+
+/* The role is always that of the login.  The program never switches roles, because a handler could switch back. */
+HandlerProcess *
+process_start(Oid role, int position)
+{
+	PGconn *conn = database_connect_handler();
+	HandlerProcess *process;
+
+	if (conn == NULL)
+		return NULL;
+	process = by_position[position] = MemoryContextAllocZero(TopMemoryContext, sizeof(HandlerProcess));
+	process->conn = conn;
+	process->position = position;
+	process->memory = AllocSetContextCreate(TopMemoryContext, "round", ALLOCSET_DEFAULT_SIZES);
+	process->window = 1;
+	PQsetNoticeReceiver(conn, receive_notice, process);
+	return process;
+}
+
+void
+process_dismiss(HandlerProcess *process)
+{
+	PQfinish(process->conn);
+	process->conn = NULL;
+	process->recalled = true;
+	SetLatch(MyLatch);
+}
+
+/* The running calls may or may not have committed. */
+static void
+lose_connection(HandlerProcess *process, const char *reason)
+{
+	if (process->round.running)
+	{
+		process->report = (JobResult){.absorbed = 1};
+		text_reason(process->report.error, sizeof(process->report.error), reason, strlen(reason));
+		for (int i = process->taken; i < process->sent; i++)
+			process->jobs[i]->job.redelivered = true;
+	}
+	process->round.running = false;
+	process_dismiss(process);
+}
+
+void
+process_free(HandlerProcess *process)
+{
+	PQfinish(process->conn);
+	PQclear(process->round.error);
+	by_position[process->position] = NULL;
+	MemoryContextDelete(process->memory);
+	pfree(process);
+}
+
+int
+handlers_sockets(struct pollfd *sockets)
+{
+	int count = 0;
+
+	for (int i = 0; i < ACEMQ_MAX_HANDLERS; i++)
+		if (by_position[i] != NULL && by_position[i]->conn != NULL)
+			sockets[count++] = (struct pollfd){PQsocket(by_position[i]->conn),
+			                                   by_position[i]->wants_write ? POLLIN | POLLOUT : POLLIN};
+	return count;
+}
+
+/* ---- the end of a round ---- */
+
+/* Find out what became of the call after the committed ones. */
+static void
+judge(HandlerProcess *process)
+{
+	Round *round = &process->round;
+	Call *call = &round->calls[round->committed];
+	CallFailure failure = {round->error, round->oldest_xid, round->blocker >= 0, round->duration_us};
+
+	if (call_judge(call, &failure, &process->report))
+	{
+		call->count = 1;
+		round->decided++;
+	}
+	process->resume_at = GetCurrentTimestamp() + process->report.delay_us;
+	process->report.delay_us = 0;
+}
+
+static void
+end_round(HandlerProcess *process)
+{
+	Round *round = &process->round;
+	int64 call_us = Max(round->duration_us / Max(round->committed, 1), 1);
+
+	round->running = false;
+	process->clock_offset = round->began_at - round->sent_at;
+	process->window =
+	    (int) Max(Min(ROUND_US / call_us, round->error != NULL ? round->committed : 4 * process->window), 1);
+	process->window = Min(process->window, MAX_CALLS);
+	if (round->doubt == NULL)
+	{
+		round->decided = round->committed;
+		if (round->error != NULL)
+			judge(process);
+	}
+	else if (round->doubt[0] != '\0')
+	{
+		attempt_decide(round->calls[0].attempts[0], VERDICT_STOP, NULL, round->doubt);
+		round->decided = round->calls[0].count = 1;
+	}
+}
+
+/* Take a result from before the first sync.  True if it is kept. */
+static bool
+take_call_result(Round *round, PGresult *result)
+{
+	int index = round->received++ - STATEMENTS_BEFORE_CALLS;
+
+	if (PQresultStatus(result) == PGRES_FATAL_ERROR)
+		round->error = result;
+	else if (PQresultStatus(result) == PGRES_TUPLES_OK && index < 0)
+	{
+		round->backend = (int) result_int(result, 0, 0, 0);
+		round->began_at = result_int(result, 0, 1, 0);
+		round->oldest_xid = (WireBytes){result_text(result, 0, 2), PQgetlength(result, 0, 2)};
+	}
+	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
+		call_take_row(&round->calls[round->committed], result);
+	else if (PQresultStatus(result) == PGRES_COMMAND_OK && index % STATEMENTS_PER_CALL == STATEMENTS_PER_CALL - 1)
+		round->committed++;
+	return round->error == result;
+}
+
+/* An error at a COMMIT ends the transaction, and then a pooler may send the flush to another backend. */
+static void
+take_flush_result(Round *round, const PGresult *result)
+{
+	if (PQresultStatus(result) == PGRES_FATAL_ERROR)
+		round->doubt = result_is_passing(result) ? "" : pstrdup(PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
+	{
+		round->duration_us = Max(result_int(result, 0, 1, 0) - round->began_at, 0);
+		if (result_int(result, 0, 0, 0) != round->backend && round->committed > 0)
+			round->doubt = "";
+	}
+}
+
+/* Exchange what the socket allows. */
+static void
+pump(HandlerProcess *process)
+{
+	Round *round = &process->round;
+	bool connected = PQconsumeInput(process->conn);
+
+	process->wants_write = connected && PQflush(process->conn) == 1;
+	while (round->running && process->conn != NULL && !PQisBusy(process->conn))
+	{
+		PGresult *result = PQgetResult(process->conn);
+
+		if (result == NULL && !connected)
+			break;
+		if (result == NULL)
+			continue;
+		round->alive_at = GetCurrentTimestamp();
+		if (PQresultStatus(result) == PGRES_FATAL_ERROR && result_ends_session(result))
+			lose_connection(process, PQresultErrorMessage(result));
+		else if (PQresultStatus(result) == PGRES_PIPELINE_SYNC)
+		{
+			if (++round->syncs == 2)
+				end_round(process);
+		}
+		else if (round->syncs > 0)
+			take_flush_result(round, result);
+		else if (take_call_result(round, result))
+			continue;
+		PQclear(result);
+	}
+	if (process->conn != NULL && (!connected || PQstatus(process->conn) != CONNECTION_OK))
+		lose_connection(process, PQerrorMessage(process->conn));
+}
+
+bool
+process_has_ended(HandlerProcess *process)
+{
+	MemoryContext caller = MemoryContextSwitchTo(process->memory);
+
+	if (process->conn != NULL)
+		pump(process);
+	MemoryContextSwitchTo(caller);
+	return process->conn == NULL;
+}
+
+/* The result of the next attempt that has a verdict. */
+static void
+carry_out(HandlerProcess *process, JobResult *result)
+{
+	Round *round = &process->round;
+	const Call *call = &round->calls[round->next_call];
+	const Attempt *attempt = call->attempts[round->next_attempt];
+
+	verdict_apply(attempt, result);
+	result->duration_us = round->duration_us / Max(round->decided, 1) / call->count;
+	result->batch_passed = round->next_attempt == 0 ? call->passed : 0;
+	if (result->repeated)
+		result->delay_us = attempt->delay_us;
+	else if (result->status == JOB_NOT_RUN && attempt->verdict != VERDICT_NOT_RUN)
+		process->resume_at = after_ms(OUTAGE_PAUSE_MS);
+	if (verdict_is_logged(attempt, result))
+		log_line("%s", verdict_log_line(attempt, result));
+	if (++round->next_attempt == call->count)
+	{
+		round->next_call++;
+		round->next_attempt = 0;
+	}
+}
+
+const JobResult *
+process_take_result(HandlerProcess *process, Delivery **delivery)
+{
+	static JobResult result;
+	Round *round = &process->round;
+
+	*delivery = NULL;
+	if (round->running || process_load(process) == 0)
+		return NULL;
+	if (process->report.absorbed > 0)
+	{
+		result = process->report;
+		process->report.absorbed = 0;
+		return &result;
+	}
+	if (round->next_call < round->decided)
+		carry_out(process, &result);
+	else if (process->recalled)
+		result = (JobResult){.status = JOB_NOT_RUN};
+	else
+	{
+		process->sent = process->taken;
+		return NULL;
+	}
+
+	*delivery = process->jobs[process->taken++];
+	delivery_unload(*delivery);
+	process->bytes -= (*delivery)->size;
+	process->sent = Max(process->sent, process->taken);
+
+	/* The jobs behind one that is not done must not overtake it. */
+	process->recalled |= result.status != JOB_DONE;
+	if (process_load(process) == 0)
+	{
+		process->taken = process->sent = process->assigned = 0;
+		process->recalled = process->begun = false;
+	}
+	return &result;
+}
+
+/* ---- the beginning of a round ---- */
+
+/* Prepare calls until the round is full, or a job needs none.  Such a job has a round of its own. */
+static void
+plan_round(HandlerProcess *process, int max_jobs)
+{
+	Round *round = &process->round;
+	TimestampTz not_after = after_ms(ROUND_LIMIT_MS) + process->clock_offset;
+	Size bytes = 0;
+
+	while (process->sent < Min(process->assigned, max_jobs) && round->ncalls < process->window &&
+	       bytes < JOB_BATCH_BYTES)
+	{
+		Call *call = &round->calls[round->ncalls];
+
+		call_prepare(call, &process->jobs[process->sent], process->assigned - process->sent,
+		             round->ncalls > 0 ? not_after : 0);
+		if (call->statement.sql == NULL)
+			return;
+		round->ncalls++;
+		process->sent += call->count;
+		bytes += call->bytes;
+	}
+}
+
+static bool
+send_text(PGconn *conn, const char *sql)
+{
+	return statement_send(conn, &(Statement){sql});
+}
+
+static bool
+send_round(PGconn *conn, const Round *round)
+{
+	bool sent =
+	    send_text(conn, "BEGIN") &&
+	    send_text(conn, "SELECT pg_backend_pid(), clock_timestamp(), pg_snapshot_xmin(pg_current_snapshot())::xid") &&
+	    PQsendFlushRequest(conn);
+
+	for (const Call *call = round->calls; sent && call < round->calls + round->ncalls; call++)
+		sent = send_text(conn, psprintf("SET LOCAL statement_timeout = " INT64_FORMAT,
+		                                call->attempts[0]->consumer->timeout / 1000)) &&
+		       statement_send(conn, &call->statement) && send_text(conn, "COMMIT AND CHAIN");
+	return sent && PQpipelineSync(conn) && send_text(conn, "ROLLBACK") &&
+	       send_text(conn, "SELECT pg_backend_pid(), clock_timestamp(), acemq._consume_flush()") &&
+	       PQpipelineSync(conn);
+}
+
+static void
+begin_round(HandlerProcess *process, int max_jobs)
+{
+	Round *round = &process->round;
+	MemoryContext caller = MemoryContextSwitchTo(process->memory);
+
+	PQclear(round->error);
+	MemoryContextReset(process->memory);
+	*round = (Round){.blocker = -1};
+	process->assigned -= process->taken;
+	memmove(process->jobs, process->jobs + process->taken, process->assigned * sizeof(Delivery *));
+	process->taken = process->sent = 0;
+	process->begun = true;
+
+	plan_round(process, max_jobs);
+	if (round->ncalls == 0)
+	{
+		process->sent = 1;
+		judge(process);
+		SetLatch(MyLatch);
+	}
+	else
+	{
+		round->running = true;
+		round->sent_at = round->alive_at = GetCurrentTimestamp();
+		round->watch_at = after_ms(Min(WATCH_MS, round->calls[0].attempts[0]->consumer->timeout / 2000));
+		if (send_round(process->conn, round))
+			process->wants_write = PQflush(process->conn) == 1;
+		else
+			lose_connection(process, PQerrorMessage(process->conn));
+	}
+	MemoryContextSwitchTo(caller);
+}
+
+/* Ask on the other connection whether the backend of a slow round still works, and who blocks it. */
+static void
+watch(HandlerProcess *process)
+{
+	static const char sql[] = "WITH RECURSIVE chain (pid, depth) AS (SELECT $1::int8::int4, 0 UNION ALL"
+	                          "  SELECT (pg_blocking_pids(pid))[1], depth + 1 FROM chain WHERE pid > 0 AND depth < 10)"
+	                          " SELECT (SELECT pid FROM chain WHERE depth > 0 AND pid IS NOT NULL AND wait_event <> "
+	                          "'advisory' ORDER BY -depth LIMIT 1)"
+	                          " FROM pg_stat_activity WHERE pid = $1 AND state NOT LIKE 'idle%'";
+	Round *round = &process->round;
+	PGresult *result;
+	const char *error;
+
+	if (round->backend != 0 &&
+	    database_try(&(Statement){sql, 1, {parameter_int(round->backend)}}, 1, &result, &error) == STORE_DONE)
+	{
+		if (PQntuples(result) > 0)
+		{
+			round->blocker = (int) result_int(result, 0, 0, -1);
+			round->alive_at = GetCurrentTimestamp();
+		}
+		PQclear(result);
+	}
+	round->watch_at = after_ms(WATCH_MS);
+	if (round->alive_at < after_ms(-SILENCE_MS))
+		lose_connection(process, "the server does not answer");
+}
+
+/* A round takes at most about half of the prefetch, so that the broker refills the other half meanwhile. */
+void
+process_send(HandlerProcess *process, int wake_every)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (process->round.running && now >= process->round.watch_at)
+		watch(process);
+	else if (!process->round.running && process->recalled)
+		SetLatch(MyLatch);
+	else if (!process->round.running && now >= process->resume_at)
+		begin_round(process, Max(wake_every * 3 / 2, 1));
+}
+
+/* ---- the jobs ---- */
+
+int
+process_load(const HandlerProcess *process)
+{
+	return process->assigned - process->taken;
+}
+
+bool
+process_has_begun(const HandlerProcess *process)
+{
+	return process->begun;
+}
+
+int
+process_blocker(HandlerProcess *process)
+{
+	return process->round.running ? process->round.blocker : -1;
+}
+
+int
+process_unsent(const HandlerProcess *process)
+{
+	return process->assigned - process->sent;
+}
+
+bool
+process_has_room(const HandlerProcess *process, int max_load, Size max_bytes)
+{
+	return process_load(process) < max_load && process->assigned < MAX_LOAD && process->bytes < max_bytes &&
+	       !process->recalled;
+}
+
+void
+process_assign(HandlerProcess *process, Delivery *delivery)
+{
+	process->jobs[process->assigned++] = delivery;
+	process->bytes += delivery->size;
+}
+
+void
+process_recall(HandlerProcess *process)
+{
+	process->recalled |= process_load(process) > 0;
+}
+
+Delivery *
+process_reclaim(HandlerProcess *process)
+{
+	Delivery *delivery;
+
+	if (!process->round.running || process->assigned == process->sent)
+		return NULL;
+	process->recalled = true;
+	delivery = process->jobs[--process->assigned];
+	process->bytes -= delivery->size;
+	return delivery;
+}

@@ -1,0 +1,383 @@
+-- What acemq-relay calls to serve consumers.  managed/call.c builds one statement for each call of a handler:
+--
+--     SELECT coalesce(acemq._consume_begin(...), acemq._consume_end(handler($1)::text))
+--
+-- The handler is named there, so it runs as the login role and never inside a SECURITY DEFINER function.  The
+-- program sends the COMMIT ahead, so the only way to roll a call back is an error.  Those that are no failure carry
+-- the name of a data type, by which the program knows them.
+
+-- ---- definitions ----
+
+-- An ordered consumer is served by the process that has its lease.  `action` is one of these:
+--
+--   take      renew the process's leases, and take those that are free or have expired
+--   keep      take no expired ones: after an outage, their holders need a moment to renew them
+--   release   give them all up
+CREATE OR REPLACE FUNCTION acemq._consume_lease(process text, lease interval, action text) RETURNS void LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+DECLARE
+    at constant timestamptz := clock_timestamp();
+BEGIN
+    IF action = 'release' THEN
+        DELETE FROM acemq.consumer_lease l
+        WHERE l.process = $1 AND NOT EXISTS (SELECT FROM acemq.consumer c WHERE c.id = l.consumer AND c.run_as <> session_user)
+           OR l.until < at - interval '1 day' AND NOT EXISTS (SELECT FROM acemq.consumer c WHERE c.id = l.consumer);
+        RETURN;
+    END IF;
+    INSERT INTO acemq.consumer_lease AS old (consumer, process, until)
+    SELECT c.id, $1, at + lease FROM acemq.consumer c LEFT JOIN acemq.consumer_lease l ON l.consumer = c.id
+    WHERE c.run_as = session_user AND c.ordered_by IS NOT NULL
+      AND (l.consumer IS NULL OR CASE WHEN l.process = $1 THEN l.until < at + lease * 0.75 ELSE l.until < at AND action = 'take' END)
+    ORDER BY c.id
+    ON CONFLICT (consumer) DO UPDATE SET process = $1, until = excluded.until, took_over = old.took_over OR old.process <> $1
+    WHERE old.process = $1 OR old.until < at;
+END $$;
+COMMENT ON FUNCTION acemq._consume_lease IS 'internal: takes, renews or releases the leases of a process on ordered consumers';
+
+CREATE OR REPLACE FUNCTION acemq._microseconds(duration interval) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
+    SELECT coalesce(extract(epoch FROM duration) * 1000000, 0)::bigint
+$$;
+COMMENT ON FUNCTION acemq._microseconds IS 'internal: the length of an interval; 0 for null';
+
+-- The result is JSON, so that a later release can add keys.  managed/consumers.c reads it.
+CREATE OR REPLACE FUNCTION acemq._consume_definitions(process text, lease interval, action text) RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '100ms' SET jit = off
+    SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    consumers jsonb;
+BEGIN
+    IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND ordered_by IS NOT NULL) THEN
+        PERFORM acemq._consume_lease(process, lease, action);
+    END IF;
+    SELECT jsonb_agg(to_jsonb(c) || jsonb_build_object(
+               'generation', c.xmin::text::bigint,
+               'source', coalesce(c.moving_from[1], c.queue),
+               'shape', hashtextextended(ROW(coalesce(c.moving_from[1], c.queue), c.ordered_by, r.rolcanlogin)::text, 0),
+               'timeout', acemq._microseconds(c.timeout), 'give_up_after', acemq._microseconds(c.give_up_after),
+               'retry_delay', acemq._microseconds(c.retry_delay), 'retry_delay_max', acemq._microseconds(c.retry_delay_max),
+               'standby', c.ordered_by IS NOT NULL AND l.process IS DISTINCT FROM $1, 'took_over', l.took_over,
+               'problem', CASE WHEN NOT r.rolcanlogin THEN format('role "%s" is not permitted to log in', c.run_as) END)
+           ORDER BY c.name) INTO consumers
+    FROM acemq.consumer c JOIN pg_roles r ON r.rolname = c.run_as LEFT JOIN acemq.consumer_lease l ON l.consumer = c.id
+    WHERE c.run_as = session_user;
+
+    RETURN jsonb_build_object(
+        'consumers', consumers, 'fenced', f.fenced, 'paused', f.paused, 'origin', s.origin, 'max_body_size', s.max_body_size,
+        'database', (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
+        'message_type', 'acemq.message'::regtype::oid::bigint,
+        'holds_any_text', getdatabaseencoding() IN ('UTF8', 'SQL_ASCII'),
+        'declaring', consumers IS NOT NULL
+            AND EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)))
+    FROM acemq._fence() f, acemq._settings() s;
+END $$;
+COMMENT ON FUNCTION acemq._consume_definitions IS 'internal: the consumers that run as the role of this login, for acemq-relay';
+
+-- ---- reading a message ----
+
+CREATE OR REPLACE FUNCTION acemq._parse_payload(bytes bytea, OUT payload jsonb, OUT problem text) LANGUAGE plpgsql AS $$
+DECLARE
+    detail text;
+BEGIN
+    payload := convert_from(bytes, 'UTF8')::jsonb;
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR feature_not_supported OR internal_error THEN
+    GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+    problem := concat_ws(': ', SQLERRM, nullif(left(detail, 200), ''));
+END $$;
+COMMENT ON FUNCTION acemq._parse_payload IS 'internal: UTF-8 as JSON, or why it is none';
+
+-- The program finds strings and plain numbers itself.  It asks for other values, which have several spellings.
+CREATE OR REPLACE FUNCTION acemq._consume_field(bytes bytea, path text[]) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    field constant jsonb := (acemq._parse_payload(bytes)).payload #> path;
+BEGIN
+    RETURN CASE WHEN jsonb_typeof(field) IN ('object', 'array') THEN encode(sha256(convert_to(field::text, 'UTF8')), 'hex')
+                ELSE nullif(field #>> '{}', '') END;
+END $$;
+COMMENT ON FUNCTION acemq._consume_field IS 'internal: a field of a payload as a key';
+
+CREATE OR REPLACE FUNCTION acemq._consume_claim(key text) RETURNS bytea
+    LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT payload FROM acemq.claim_check c WHERE c.key = $1 AND EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user)
+$$;
+COMMENT ON FUNCTION acemq._consume_claim IS 'internal: redeems a claim check for a consumer';
+
+-- ---- one call of a handler ----
+
+CREATE OR REPLACE FUNCTION acemq._scoped_key(scope text, key text) RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT CASE WHEN scope = '' THEN '' ELSE scope || ':' END
+        || CASE WHEN length(key) + length(scope) + (scope <> '')::integer > 255 THEN encode(sha256(convert_to(key, 'UTF8')), 'hex')
+                ELSE key END
+$$;
+COMMENT ON FUNCTION acemq._scoped_key IS 'internal: a consumer''s key as acemq.idempotency holds it';
+
+-- Records the keys of the messages, of which any may be null.  Returns the positions of the duplicates, or null if
+-- there is none.  It raises 55P03 if somebody else is working on a key.
+--
+--   not_after   calls are sent ahead in the belief that they are quick.  After this time they are handed back
+--   inherited   for the messages that the handler adds
+CREATE OR REPLACE FUNCTION acemq._consume_begin(id uuid, generation bigint, keys text[], not_after timestamptz, inherited text)
+RETURNS integer[]
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
+    SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    scope text;
+    until timestamptz;
+    added bigint;
+BEGIN
+    SELECT c.idempotency_scope, at + coalesce((SELECT idempotency_retention FROM acemq.settings), '24 h') INTO scope, until
+    FROM acemq.consumer c WHERE c.id = $1 AND c.run_as = session_user AND c.xmin::text::bigint = generation;
+    IF NOT FOUND OR at > not_after THEN
+        RAISE object_not_in_prerequisite_state USING DATATYPE = 'acemq.consumer', HINT = 'acemq-relay repeats the call.',
+            MESSAGE = CASE WHEN FOUND THEN 'the calls before this one were slow' ELSE 'the consumer has changed' END;
+    END IF;
+    inherited := set_config('synchronous_commit', 'off', true) || set_config('acemq_handler.message', inherited, true);
+
+    INSERT INTO acemq.idempotency SELECT acemq._scoped_key(scope, key), 'CONFIRMED', NULL, at, until
+    FROM unnest(keys) key WHERE key IS NOT NULL ON CONFLICT (message_id) DO NOTHING;
+    GET DIAGNOSTICS added = ROW_COUNT;
+    RETURN CASE WHEN added < cardinality(array_remove(keys, NULL)) THEN acemq._consume_duplicates(scope, keys, at, until) END;
+END $$;
+COMMENT ON FUNCTION acemq._consume_begin IS 'internal: records the idempotency keys of one call of a handler, and finds the duplicates';
+
+-- The rows that this call has written are known by their time and their transaction.
+CREATE OR REPLACE FUNCTION acemq._consume_duplicates(scope text, keys text[], at timestamptz, until timestamptz) RETURNS integer[]
+    LANGUAGE plpgsql SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off
+AS $$
+DECLARE
+    stored constant text[] := ARRAY(SELECT acemq._scoped_key(scope, key) FROM unnest(keys) key);
+    duplicates integer[];
+    busy boolean;
+BEGIN
+    UPDATE acemq.idempotency SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = at, expires_at = until
+    WHERE message_id = ANY (stored) AND (expires_at <= at) IS TRUE;
+
+    SELECT array_agg(place ORDER BY place) FILTER (WHERE place > first OR i.recorded_at <> at OR age(i.xmin) > 0),
+           bool_or(i.state IS DISTINCT FROM 'CONFIRMED') INTO duplicates, busy
+    FROM (SELECT key, place::integer, min(place) OVER (PARTITION BY key) AS first
+          FROM unnest(stored) WITH ORDINALITY AS k (key, place) WHERE key IS NOT NULL) k
+    LEFT JOIN acemq.idempotency i ON i.message_id = k.key COLLATE "C";
+    IF busy THEN
+        RAISE lock_not_available USING MESSAGE = 'its idempotency key is claimed', HINT = 'acemq-relay tries again later.';
+    END IF;
+    RETURN duplicates;
+END $$;
+COMMENT ON FUNCTION acemq._consume_duplicates IS 'internal: takes over expired keys, and returns the positions of those that are not new';
+
+CREATE OR REPLACE FUNCTION acemq._consume_without(items anyarray, positions integer[]) RETURNS anyarray
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT array_agg(item ORDER BY place)
+    FROM (SELECT unnest(items) AS item, generate_series(1, cardinality(items)) AS place) i
+    WHERE place NOT IN (SELECT unnest(positions))
+$$;
+COMMENT ON FUNCTION acemq._consume_without IS 'internal: a batch without its duplicates';
+
+-- Takes the handler's result as text.  It fires the deferred triggers while the timeout still runs, and undoes what
+-- the handler has done to the session.  It always returns null.
+CREATE OR REPLACE FUNCTION acemq._consume_end(result text) RETURNS integer[] LANGUAGE plpgsql AS $$
+DECLARE
+    commit_mode text := pg_catalog.current_setting('synchronous_commit');
+BEGIN
+    IF result <> '' AND result !~ '^[(](accept){0,1},' THEN
+        RESET ROLE;
+        RAISE raise_exception USING DATATYPE = 'acemq.ack', COLUMN = (result::acemq.ack).kind,
+            MESSAGE = 'the handler did not accept the message', DETAIL = coalesce((result::acemq.ack).reason, ''),
+            HINT = 'acemq-relay carries out its decision.';
+    END IF;
+    SET CONSTRAINTS ALL IMMEDIATE;
+    RESET SESSION AUTHORIZATION;
+    RESET ROLE;
+    RESET ALL;
+    DISCARD TEMP;
+    DISCARD SEQUENCES;
+    EXECUTE 'CLOSE ALL';
+    -- Behind a pooler, the default encoding is not the program's.
+    commit_mode := set_config('synchronous_commit', commit_mode, true) || set_config('client_encoding', 'UTF8', false)
+                   || pg_advisory_unlock_all()::text;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._consume_end IS 'internal: rolls a call back unless the handler accepted it, and resets the session';
+
+-- A commit waits for the disk and for synchronous standbys only if it has written WAL.  This one then covers all
+-- earlier commits of the server, those of a duplicate's first copy too.
+CREATE OR REPLACE FUNCTION acemq._consume_flush() RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('synchronous_commit') IN ('off', 'local') THEN
+        SET LOCAL synchronous_commit = on;
+    END IF;
+    -- The program has to see the warning of a commit that gave up waiting for a standby.
+    SET LOCAL client_min_messages = warning;
+    PERFORM setval('acemq.consumer_flush', 1), pg_advisory_unlock_all();
+END $$;
+COMMENT ON FUNCTION acemq._consume_flush IS 'internal: makes this transaction''s commit wait until all earlier ones are durable';
+
+-- ---- after a failure ----
+
+-- The rule of _consumer_checked(), again: the function may have been replaced since.
+CREATE OR REPLACE FUNCTION acemq._check_handler(c acemq.consumer) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    argument constant regtype := CASE WHEN c.takes_message THEN 'acemq.message' WHEN c.takes_body THEN 'bytea' ELSE 'jsonb' END
+                                 || CASE WHEN c.batch_size IS NULL THEN '' ELSE '[]' END;
+    results constant regtype[] := CASE WHEN c.batch_size IS NOT NULL THEN '{void}' WHEN c.mode = 'serve' THEN '{jsonb,json,bytea}'
+                                       ELSE '{void,acemq.ack}' END;
+    parts constant name[] := parse_ident(c.handler);
+    f pg_proc;
+BEGIN
+    SELECT p.* INTO f FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+    WHERE nspname = parts[1] AND proname = parts[2] AND pronargs = 1 AND proargtypes[0] = argument;
+    IF NOT FOUND THEN
+        RAISE undefined_function USING MESSAGE = format('function %s(%s) does not exist', c.handler, argument),
+            HINT = 'Create it, or use acemq.consumer_alter().';
+    ELSIF NOT has_schema_privilege(c.run_as, f.pronamespace, 'USAGE') THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for schema %s', parts[1]),
+            HINT = 'Grant the consumer''s role USAGE on it.';
+    ELSIF NOT has_function_privilege(c.run_as, f.oid, 'EXECUTE') THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for function %s', parts[2]),
+            HINT = 'Grant the consumer''s role EXECUTE on it.';
+    ELSIF f.prokind <> 'f' OR f.proretset OR f.prorettype <> ALL (results::oid[]) THEN
+        RAISE invalid_function_definition USING MESSAGE = format('%s cannot be a handler', f.oid::regprocedure),
+            HINT = 'Give the function its former result type, or use acemq.consumer_alter().';
+    ELSIF NOT (SELECT bool_and(has_function_privilege(c.run_as, oid, 'EXECUTE')) FROM pg_proc
+               WHERE pronamespace = 'acemq'::regnamespace
+                 AND proname IN ('_consume_begin', '_consume_end', '_consume_without', '_consume_answer')) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('role "%s" lacks a part of the privilege set consumer', c.run_as),
+            HINT = 'Call acemq.grant_access() for it again.';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._check_handler IS 'internal: raises an error if a consumer cannot call its handler';
+
+-- As bgworker/handler/error_site.c: a context can quote row values, so only numbers and known names are taken from it.
+CREATE OR REPLACE FUNCTION acemq._error_site(context text) RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT string_agg(site, ', ' ORDER BY place) FROM (
+        SELECT place, quote_ident(name) || coalesce(' line ' || substring(line FROM '^PL/pgSQL [^(]*[(].*[)] line ([1-9][0-9]{0,4})( |$)'), '') AS site
+        FROM string_to_table(context, E'\n') WITH ORDINALITY AS l (line, place),
+             coalesce(substring(line FROM '^SQL function "(.*)"'),
+                      replace(substring(line FROM '^PL/pgSQL function [^(]*"(([^"(]|"")+)"[(]'), '""', '"'),
+                      substring(line FROM '^PL/pgSQL function [^(]*[ .]([^ .("]+)[(]'),
+                      substring(line FROM '^PL/pgSQL function ([^ .("]+)[(]')) name
+        WHERE octet_length(name) < 64 AND EXISTS (SELECT FROM pg_proc WHERE proname = name::name) AND NOT starts_with(name, '_consume_')
+        ORDER BY place LIMIT 10) frames
+$$;
+COMMENT ON FUNCTION acemq._error_site IS 'internal: the functions that the context of an error names, innermost first';
+
+-- Without event triggers, DDL shows only in the catalogs: its rows were written by a recent transaction.
+CREATE OR REPLACE FUNCTION acemq._ddl_since(since xid) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    oldest constant integer := age(since);
+BEGIN
+    RETURN (SELECT coalesce(sum(writer::text::bigint), 0) FROM (
+                SELECT xmin, pronamespace, NULL::oid FROM pg_proc UNION ALL SELECT xmin, relnamespace, NULL FROM pg_class
+                UNION ALL SELECT xmin, NULL, attrelid FROM pg_attribute UNION ALL SELECT xmin, connamespace, NULL FROM pg_constraint
+                UNION ALL SELECT xmin, NULL, tgrelid FROM pg_trigger UNION ALL SELECT xmin, NULL, NULL FROM pg_enum
+                UNION ALL SELECT xmin, NULL, polrelid FROM pg_policy UNION ALL SELECT xmin, NULL, ev_class FROM pg_rewrite
+                UNION ALL SELECT xmin, NULL, NULL FROM pg_namespace WHERE nspname !~ '^pg_') AS written (writer, namespace, relation)
+            WHERE CASE WHEN age(writer) BETWEEN -1000000 AND oldest THEN pg_is_other_temp_schema(
+                      coalesce(namespace, (SELECT relnamespace FROM pg_class WHERE oid = relation))) IS NOT TRUE END);
+END $$;
+COMMENT ON FUNCTION acemq._ddl_since IS 'internal: a checksum of the DDL that this and later transactions have committed; 0 for none';
+
+-- Gathers the facts about a message that has failed or cannot be handled.  It raises an error if the consumer cannot
+-- work, whatever the message; without a message it is only that check.
+--
+--   state     changed (the consumer has), duplicate, in_progress, or new
+--   problem   why the payload is not JSON
+--   ddl       see _ddl_since(); `since` is the oldest transaction that was running when the call was sent
+CREATE OR REPLACE FUNCTION acemq._consume_examine(
+    id uuid, generation bigint, key text, payload bytea, context text, since xid,
+    OUT state text, OUT problem text, OUT site text, OUT ddl bigint)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '10ms' SET jit = off
+AS $$
+DECLARE
+    c acemq.consumer;
+BEGIN
+    SELECT * INTO c FROM acemq.consumer t WHERE t.id = $1 AND t.run_as = session_user AND t.xmin::text::bigint = generation;
+    IF NOT FOUND THEN
+        state := 'changed';
+        RETURN;
+    END IF;
+    PERFORM acemq._check_handler(c);
+    -- Before this transaction has an id, from which age() would count.
+    ddl := CASE WHEN since IS NULL THEN 0 ELSE acemq._ddl_since(since) END;
+    problem := (acemq._parse_payload(payload)).problem;
+    site := acemq._error_site(context);
+
+    -- Try the key, and undo that.  An error other than a busy key shows that the table cannot be written.
+    LOCK acemq.idempotency IN ROW EXCLUSIVE MODE;
+    BEGIN
+        key := acemq._scoped_key(c.idempotency_scope, key);
+        INSERT INTO acemq.idempotency SELECT key, 'CONFIRMED', NULL, now(), now() WHERE key IS NOT NULL
+        ON CONFLICT (message_id) DO NOTHING;
+        state := coalesce((SELECT CASE WHEN expires_at <= clock_timestamp() THEN NULL WHEN i.state = 'CONFIRMED' THEN 'duplicate'
+                                       ELSE 'in_progress' END FROM acemq.idempotency i WHERE message_id = key), 'new');
+        RAISE transaction_rollback USING MESSAGE = 'the key was only tried', HINT = 'This error is caught.';
+    EXCEPTION WHEN lock_not_available THEN
+        state := 'in_progress';
+    WHEN transaction_rollback THEN
+        IF state IS NULL THEN
+            RAISE;
+        END IF;
+    END;
+    IF state = 'duplicate' THEN
+        PERFORM acemq._consume_flush();
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consume_examine IS 'internal: whether a consumer can work, and what may explain the failure of a message';
+
+-- ---- what a consumer sends ----
+
+-- `kind` is retry, dead_lettered, parked or reply.  The arguments from `m` on are for the table of dead letters.
+CREATE OR REPLACE FUNCTION acemq._consume_copy(
+    id uuid, kind text, message_id text, properties bytea, body bytea, delay_us bigint, reply_to text,
+    m acemq.message = NULL, payload bytea = NULL, error text = NULL, error_code text = NULL, error_context text = NULL)
+RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._consumer_own(id);
+BEGIN
+    IF kind IN ('dead_lettered', 'parked') AND c.dead_letters = 'table' THEN
+        m.payload := (acemq._parse_payload(payload)).payload;
+        IF acemq._dead_letter_add(id, kind, m, error, error_code, error_context, properties, body) THEN
+            RETURN;
+        END IF;
+    ELSIF kind = 'reply' AND c.mode <> 'serve' THEN
+        PERFORM acemq._refuse('22023', 'kind', 'cannot be reply for this consumer', 'Only a consumer in mode serve replies.');
+    ELSIF kind = 'reply' AND octet_length(body) > greatest(acemq._max_body_size(), 4096) THEN
+        RAISE program_limit_exceeded USING MESSAGE = 'the handler''s result is too large',
+            HINT = 'Return less, or raise max_body_size in acemq.settings.';
+    END IF;
+    INSERT INTO acemq.outbox (message_id, exchange, routing_key, content_type, properties, body, not_before, mandatory)
+    VALUES (coalesce(nullif(left(message_id, 255), ''), gen_random_uuid()::text), '',
+            CASE kind WHEN 'retry' THEN c.queue WHEN 'dead_lettered' THEN c.queue || '.dlq'
+                      WHEN 'parked' THEN c.queue || '.parked' WHEN 'reply' THEN reply_to END,
+            '', properties, body, clock_timestamp() + nullif(delay_us, 0) * interval '1 us', CASE kind WHEN 'reply' THEN false END);
+    IF NOT FOUND THEN
+        RAISE triggered_data_change_violation USING HINT = 'Change the trigger so that it returns the row.',
+            MESSAGE = 'a trigger on table acemq.outbox has kept a message from being added';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consume_copy IS 'internal: adds a consumer''s retry, dead letter or reply';
+
+-- The program cannot know the type of the answer, so it sends the reply's properties for JSON and for bytes.
+CREATE OR REPLACE FUNCTION acemq._consume_answer(
+    answer anyelement, id uuid, message_id text, reply_to text, as_json bytea, as_bytes bytea) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF pg_typeof(answer) = 'bytea'::regtype AND answer IS NOT NULL THEN
+        PERFORM acemq._consume_copy(id, 'reply', message_id, as_bytes, answer, 0, reply_to);
+    ELSIF pg_typeof(answer) IN ('json'::regtype, 'jsonb'::regtype, 'bytea'::regtype) THEN
+        PERFORM acemq._consume_copy(id, 'reply', message_id, as_json, convert_to(coalesce(answer::text, 'null'), 'UTF8'), 0, reply_to);
+    ELSE
+        RAISE datatype_mismatch USING MESSAGE = 'the handler''s result cannot be a reply', HINT = 'Return jsonb, json or bytea.';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consume_answer IS 'internal: adds the reply that a responder has returned';
