@@ -17,7 +17,7 @@ from make_dump import DUMPS, HERE, client, create_roles, run_script
 from managed import OWNER, plain_database, script
 from test_upgrade_data import connect_to
 
-# Each line is a query without its SELECT, and its one value as text, or its SQLSTATE.  Later lines build on earlier ones.
+# Each line is a query without its SELECT, and its one value as text or its SQLSTATE.  Lines build on earlier ones.
 BOTH_INSTALLS = r"""
 acemq.relay_resume() IS NOT NULL -> true
 acemq.version() LIKE '%SQL%' -> true
