@@ -8,6 +8,7 @@ May depend on: test/lib.
 
 import json
 import os
+import re
 import signal
 import statistics
 import subprocess
@@ -15,7 +16,8 @@ import sys
 import textwrap
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "test", "lib"))
+TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
+sys.path.insert(0, os.path.join(TOP, "test", "lib"))
 
 from checks import await_until  # noqa: E402
 from cluster import Cluster  # noqa: E402
@@ -23,7 +25,6 @@ from rabbit import Broker  # noqa: E402
 from wire import properties_set  # noqa: E402
 
 COMMITS = 200
-SHIPPED = """SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 1, "total": 99.50}', message_id => 'shipped-1');"""
 
 
 def heading(text):
@@ -145,39 +146,33 @@ def latency(shop, vhost):
         print(f"    {label:38} {statistics.median(values) * 1000:6.2f}  {p99 * 1000:6.2f}  ms")
 
 
+def readme_block(number):
+    """One of the README's SQL blocks."""
+    with open(os.path.join(TOP, "README.md"), encoding="utf-8") as readme:
+        return re.findall(r"^```sql.*?\n(.*?)^```", readme.read(), re.S | re.M)[number]
+
+
 def consume(shop):
-    heading("5. A SQL function handles a queue")
-    shop.run("""
-        CREATE TABLE invoices (order_id int, total numeric CHECK (total > 0));
-        CREATE FUNCTION bill(m acemq.message) RETURNS void LANGUAGE sql
-        AS $$ INSERT INTO invoices VALUES ((m.payload ->> 'id')::int, (m.payload ->> 'total')::numeric) $$;
-        SELECT acemq.declare_queue('billing'), acemq.bind('billing', 'orders', 'order.shipped');
-        SELECT acemq.consumer_create('billing', 'billing', 'bill', max_attempts => 3, retry_delay => '200 ms');
-    """)
-    shop.run(SHIPPED)
+    heading("5. The README's example: a SQL function handles a queue")
+    shop.run(readme_block(0))
     shop.wait_for("SELECT count(*) = 1 FROM invoices WHERE (order_id, total) = (1, 99.50)")
+    shop.run(readme_block(1))
+
+
+def duplicate_and_dead_letter(shop):
+    heading("6. A duplicate is skipped, and a bad order is retried and then kept as a dead letter")
+    shop.run(readme_block(2))
+    shop.wait_for("SELECT (duplicates, retried, dead_lettered) = (1, 2, 1) FROM acemq.consumers")
+    shop.run(readme_block(3) + readme_block(4))
+    expect(shop.value("SELECT count(*) FROM invoices") == 1, "a duplicate or a failed handler left a row")
+    expect(shop.value("SELECT array_agg(message_id) FROM acemq.dead_letters") == ["order-2"], "no dead letter")
+
+
+def retry(shop):
+    heading("7. The dead letter is corrected and handled")
+    shop.run("""SELECT acemq.dead_letter_retry(id, payload || '{"total": 5}') FROM acemq.dead_letters;""")
+    shop.wait_for("SELECT count(*) = 2 FROM invoices")
     shop.run("SELECT * FROM invoices;")
-
-
-def duplicate(shop):
-    heading("6. The same message again is skipped")
-    shop.wait_for("SELECT count(*) = 0 FROM acemq.outbox")
-    shop.run(SHIPPED)
-    shop.wait_for("SELECT duplicates = 1 FROM acemq.consumers")
-    shop.run("SELECT duplicates, (SELECT count(*) FROM invoices) AS invoices FROM acemq.consumers;")
-    expect(shop.value("SELECT count(*) FROM invoices") == 1, "a duplicate took effect")
-
-
-def dead_letter(shop):
-    heading("7. A message whose handler fails is retried, then dead-lettered")
-    shop.run("""SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 3, "total": -5}');""")
-    shop.wait_for("SELECT (retried, dead_lettered) = (2, 1) FROM acemq.consumers")
-    shop.wait_for("SELECT messages = 1 FROM acemq.queue_info('billing.dlq')")
-    shop.run("""
-        SELECT name, state, retried, dead_lettered FROM acemq.consumers;
-        SELECT payload, attempt, error FROM acemq.peek('billing.dlq') \\gx
-    """)
-    expect(shop.value("SELECT count(*) FROM invoices") == 1, "a failed handler left a row")
 
 
 def health(shop):
@@ -199,8 +194,8 @@ def main():
         roll_back(shop, vhost)
         latency(shop, vhost)
         consume(shop)
-        duplicate(shop)
-        dead_letter(shop)
+        duplicate_and_dead_letter(shop)
+        retry(shop)
         health(shop)
         print("\nDone: both servers are being stopped.", flush=True)
 

@@ -12,7 +12,7 @@ from rabbit import Broker, Vhost
 def outage(shop: demo.Shop, relay: Relay, vhost: Vhost) -> None:
     demo.heading("4. While no relay runs, messages wait and the doctor says so")
     demo.expect(relay.stop() == 0, "the relay did not stop cleanly")
-    shop.run(demo.SHIPPED)
+    shop.run("""SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 1}', message_id => 'shipped-1');""")
     shop.run('SELECT "check", detail, hint FROM acemq.doctor() WHERE NOT ok \\gx')
     demo.expect(shop.value("SELECT NOT ok FROM acemq.doctor() WHERE \"check\" = 'relay'"), "the doctor saw nothing")
     print("    $ acemq-relay run &")
@@ -29,7 +29,7 @@ def main() -> None:
         shop = demo.Shop(cluster, OWNER)
         demo.heading("Setting up")
         print("    $ acemq-relay sql | psql\n    $ acemq-relay run &")
-        with Relay(database, vhost) as relay:
+        with Relay(database, vhost, PGUSER=OWNER) as relay:
             shop.run("""
                 SELECT current_user, current_setting('is_superuser') AS is_superuser, acemq.version();
                 CREATE TABLE orders (id int PRIMARY KEY, customer text NOT NULL, total numeric NOT NULL);
@@ -41,9 +41,10 @@ def main() -> None:
             demo.read_back(vhost)
             demo.roll_back(shop, vhost)
             outage(shop, relay, vhost)
-            demo.heading("5. Status")
-            shop.wait_for("SELECT published = 2 FROM acemq.status")
-            shop.run("SELECT state, published, failed, pending FROM acemq.status;")
+            demo.consume(shop)
+            demo.duplicate_and_dead_letter(shop)
+            demo.retry(shop)
+            demo.health(shop)
         print("\nDone: the relay and both servers are being stopped.", flush=True)
 
 

@@ -10,7 +10,7 @@ SCHEDULE = "SELECT acemq.schedule_in(%s, '', 'q', '1', via => 'ladder') FROM gen
 
 
 @pytest.fixture(params=["extension", "plain"])
-def install(request, db):
+def either(request, db):
     if request.param == "extension":
         yield db
         return
@@ -26,8 +26,8 @@ def complaints(db):
 
 @pytest.mark.parametrize("limit", ['<<"max-length">>, 20',
                                    pytest.param('<<"max-length-bytes">>, 20', marks=pytest.mark.long_only)])
-def test_a_length_limit(install, limit):
-    db = install
+def test_a_length_limit(either, limit):
+    db = either
     db.vhost.declare("q")
     await_consuming(db)
     db.vhost.broker.eval(f'ok = rabbit_policy:set(<<"{db.vhost.name}">>, <<"all">>, <<".*">>, [{{{limit}}}], 0,'

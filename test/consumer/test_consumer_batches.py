@@ -67,8 +67,8 @@ def handled(db):
 def set_aside(db, queue, count):
     """The numbers of the messages in a .dlq or .parked, and the error of the first."""
     await_until(lambda: db.vhost.count(queue) == count, WAIT)
-    rows = db.sql("SELECT (payload ->> 'n')::int, error FROM acemq.peek(%s, 1000)", (queue,))
-    return [n for n, _ in rows], rows[0][1]
+    messages = db.vhost.drain(queue, count, WAIT)
+    return [json.loads(message.body)["n"] for message in messages], messages[0].headers["x-acemq-error"]
 
 
 def test_what_has_arrived_comes_in_order_and_in_batches(db):
@@ -79,7 +79,8 @@ def test_what_has_arrived_comes_in_order_and_in_batches(db):
     assert db.value("SELECT count(DISTINCT xmin::text) FROM acemq.idempotency") == 4
     assert db.sql("SELECT value FROM acemq.metrics WHERE name ~ 'batch.size' ORDER BY name") == [(4,), (101,)]
     await_until(lambda: db.vhost.count("out") == 4, WAIT)
-    assert db.sql("SELECT DISTINCT correlation_id = id, causation_id FROM acemq.peek('out')") == [(True, None)]
+    assert {(m.headers["x-acemq-correlation"] == m.properties.message_id, m.headers.get("x-acemq-causation"))
+            for m in db.vhost.drain("out", 4, WAIT)} == {(True, None)}
 
 
 def test_duplicates_and_unusable_messages_are_left_out(db):

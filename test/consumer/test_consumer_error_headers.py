@@ -8,6 +8,8 @@ HEADERS = ("acemq-error-code", "acemq-error-context")
 
 def failure(db, queue="q.dlq"):
     """Code and context of the only message in the queue, which has just failed."""
+    if db.is_plain:
+        return tuple(map(db.vhost.get(queue, WAIT).headers.get, HEADERS))
     ((headers, recent),) = await_until(lambda: db.sql(
         "SELECT headers, (headers ->> 'acemq-failed-at')::timestamptz "
         "BETWEEN now() - interval '2 min' AND clock_timestamp() "

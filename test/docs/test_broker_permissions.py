@@ -14,4 +14,6 @@ def test_narrow_permissions(cluster, broker, relay_settings):
     with left_as_it_was(cluster), cluster.database("docs_narrow", {}, ()) as database:
         cluster.configure(acemq__scheduler="off")
         run_page(TOP / "README.md", database, vhost, relay_settings(vhost))
+        cluster.sql("SELECT acemq.outbox_add('', 'billing.dlq', '{}')", dbname="demo")
+        cluster.sql("SELECT acemq.outbox_sweep('60 s')", dbname="demo")
         assert cluster.sql("SELECT moved FROM acemq.replay('billing.dlq')", dbname="demo") == [(1,)]

@@ -132,9 +132,13 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
                acemq.schedule_in('1 day', 'e', 'later', '1'), acemq.outbox_add('e', 'retired', '1'),
                acemq.idempotency_confirm('done'), acemq.schema_register('s', 'f', 'd'), acemq.claim_check_put('x');
         UPDATE acemq.outbox SET retired_at = now() WHERE routing_key = 'retired';
-        SELECT acemq.outbox_claim(1, '1 ms')""")
+        SELECT acemq.outbox_claim(1, '1 ms');
+        CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
+        SELECT acemq.declare_queue('work'), acemq.consumer_define('c', 'work', 'handle', '{"dead_letters": "table"}');
+        SELECT acemq._dead_letter_add(id, 'parked', acemq.make_message('1'), 'why', NULL, NULL, '\\x0000', '1')
+        FROM acemq.consumer""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
-        "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t",
+        "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t", "dead_letter t",
         "outbox t WHERE routing_key IN ('later', 'retired')")]
     with plain_database(cluster, "moved", install=False) as moved:
         for name, value in relay_settings(vhost).items():
@@ -150,3 +154,6 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         for query in kept:
             assert moved.sql(query) == plain.sql(query) != []
         await_until(lambda: moved.sql("SELECT pending, retired FROM acemq.status") == [(1, 1)], 60)
+        psql(moved, """CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
+                       SELECT acemq.consumer_resume('c'), acemq.dead_letter_retry(1)""", "postgres")
+        await_until(lambda: moved.value("SELECT acked FROM acemq.consumers") == 1, 60)
