@@ -63,6 +63,13 @@
 #define compat_owns_database(database) pg_database_ownercheck(database, GetUserId())
 #endif
 
+/* 16 separates the right to SET ROLE from membership. */
+#if PG_VERSION_NUM >= 160000
+#define compat_check_can_set_role(member, role) check_can_set_role(member, role)
+#else
+#define compat_check_can_set_role(member, role) check_is_member_of_role(member, role)
+#endif
+
 /* From 17 the test for a lock can include the stronger modes. */
 #if PG_VERSION_NUM >= 170000
 #define compat_lock_held_by_me(tag, mode) LockHeldByMe(tag, mode, false)

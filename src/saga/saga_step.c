@@ -39,7 +39,9 @@
 #include "utils/varlena.h"
 
 PG_FUNCTION_INFO_V1(acemq_saga_handle);
+PG_FUNCTION_INFO_V1(acemq_saga_is_tested);
 PG_FUNCTION_INFO_V1(acemq_saga_store);
+PG_FUNCTION_INFO_V1(acemq_test_saga_failed);
 
 static const StoreTable saga_table = {
     "saga", 3, {{TEXTOID, true}, {INT4OID, true}, {JSONBOID, true}}, .of_superuser = true};
@@ -73,6 +75,19 @@ static struct
 	char step_name[ACEMQ_MAX_SHORTSTR + 1];
 } current;
 
+/* In a client's session, only test_drain() gives messages something to inherit. */
+static bool
+is_tested(void)
+{
+	return MyBackendType != B_BG_WORKER && outbox_context() != NULL;
+}
+
+Datum
+acemq_saga_is_tested(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(is_tested());
+}
+
 static bool
 was_raised_in(const ErrorData *error, const char *c_function)
 {
@@ -102,12 +117,10 @@ saga_note_error(const ErrorData *error)
 	return current.is_fault;
 }
 
-bool
-saga_step_failed(const Received *message, const char *reason, bool final)
+static bool
+fail_step(Datum token, Datum reason, Datum final)
 {
-	WireBytes token = message->correlation_id.data != NULL ? message->correlation_id : wire_bytes("");
-	Datum values[] = {CStringGetTextDatum(header_bytes_to_text(token.data, token.len)), CStringGetTextDatum(reason),
-	                  BoolGetDatum(final), Int32GetDatum(current.called_step), BoolGetDatum(current.is_fault)};
+	Datum values[] = {token, reason, final, Int32GetDatum(current.called_step), BoolGetDatum(current.is_fault)};
 	AsOwner save;
 	bool recorded;
 
@@ -118,6 +131,24 @@ saga_step_failed(const Received *message, const char *reason, bool final)
 	SPI_finish();
 	as_owner_end(&save);
 	return recorded;
+}
+
+bool
+saga_step_failed(const Received *message, const char *reason, bool final)
+{
+	WireBytes token = message->correlation_id.data != NULL ? message->correlation_id : wire_bytes("");
+
+	return fail_step(CStringGetTextDatum(header_bytes_to_text(token.data, token.len)), CStringGetTextDatum(reason),
+	                 BoolGetDatum(final));
+}
+
+/* The same for test_drain(). */
+Datum
+acemq_test_saga_failed(PG_FUNCTION_ARGS)
+{
+	if (!is_tested() || !fail_step(PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2)))
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(current.is_fault ? "stalled" : "acked"));
 }
 
 void
@@ -193,7 +224,7 @@ lock_run(Relation runs, const char *token)
 	return strcmp(token + strlen(form), psprintf("%d", DatumGetInt32(column(runs, run, "request")))) == 0 ? run : NULL;
 }
 
-/* Fill in the steps and queue of the run's saga.  False unless this session is of the saga's role. */
+/* Fill in the steps and queue of the run's saga.  False unless this session is of the saga's role, or a test. */
 static bool
 read_definition(LocalStep *step)
 {
@@ -212,7 +243,8 @@ read_definition(LocalStep *step)
 	saga = fetch_row(sagas, "saga_pkey", GetActiveSnapshot(), 2, keys);
 	consumer = fetch_row(consumers, "consumer_pkey", GetActiveSnapshot(), 1, keys + 2);
 	permitted = saga != NULL && consumer != NULL &&
-	            get_role_oid(NameStr(*DatumGetName(column(consumers, consumer, "run_as"))), true) == GetSessionUserId();
+	            (is_tested() || get_role_oid(NameStr(*DatumGetName(column(consumers, consumer, "run_as"))), true) ==
+	                                GetSessionUserId());
 	if (permitted)
 	{
 		step->steps = PointerGetDatum(DatumGetJsonbP(column(sagas, saga, "steps")));
@@ -336,8 +368,9 @@ run_local_step(const LocalStep *step, Datum token)
 	Datum result;
 	AsOwner save;
 
-	/* Replaces the consumer's timeout. */
-	enable_timeout_after(STATEMENT_TIMEOUT, DatumGetInt32(step->timeout_ms));
+	/* Replaces the consumer's timeout.  A test keeps its own. */
+	if (!is_tested())
+		enable_timeout_after(STATEMENT_TIMEOUT, DatumGetInt32(step->timeout_ms));
 	inherit_from_run(step);
 	result = call_step(step->function, column(step->runs, step->run, "data"));
 
@@ -361,6 +394,8 @@ acemq_saga_handle(PG_FUNCTION_ARGS)
 	LocalStep step = {store_table_open(&run_table, RowExclusiveLock)};
 
 	PreventCommandIfReadOnly("a saga step");
+	if (is_tested())
+		saga_begin_transaction(0); /* long ago, so that each step has its own message */
 	if (!isnull && find_local_step(&step, TextDatumGetCString(token)))
 		run_local_step(&step, token);
 	else

@@ -1,0 +1,217 @@
+-- For test_drain(): what happens to a message before and after its handler, as in admit.c and verdict.c of
+-- bgworker/handler.  That code needs transactions of its own, so it cannot run here.  test_drain_twins.py compares the two.
+
+-- As src/message/selector.c.  Null if a part is missing; a header counts only if it is a string or an integer.
+CREATE OR REPLACE FUNCTION acemq._test_key(selector text, m acemq.message) RETURNS text LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+    part text;
+    name text;
+    key text;
+    keys text[];
+BEGIN
+    FOREACH part IN ARRAY regexp_split_to_array(selector, ', *') LOOP
+        name := substr(part, strpos(part, ':') + 1);
+        key := CASE
+            WHEN part IN ('id', 'header:x-acemq-id') THEN m.id
+            WHEN part IN ('correlation_id', 'header:x-acemq-correlation') THEN m.correlation_id
+            WHEN part = 'routing_key' THEN m.routing_key
+            WHEN part = 'header:x-acemq-causation' THEN m.causation_id
+            WHEN part = 'header:x-acemq-type' THEN m.type
+            WHEN part = 'header:x-acemq-origin' THEN m.origin
+            WHEN part LIKE 'payload:%' THEN m.payload #>> string_to_array(name, '.')
+            WHEN part LIKE 'property:%' THEN m.properties ->> name
+            WHEN part LIKE 'header:%' AND (jsonb_typeof(m.headers -> name) = 'string' OR m.headers ->> name ~ '^-*[0-9]+$')
+            THEN m.headers ->> name END;
+        IF concat(key) = '' THEN
+            RETURN NULL;
+        END IF;
+        keys := keys || (octet_length(key) || ':' || key);
+    END LOOP;
+    RETURN CASE cardinality(keys) WHEN 1 THEN key ELSE array_to_string(keys, ',') END;
+END $$;
+COMMENT ON FUNCTION acemq._test_key IS 'internal: the value that idempotency_key or ordered_by selects from a message';
+
+CREATE OR REPLACE FUNCTION acemq._test_lane(c acemq.consumer, m acemq.message) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN 'acemq.test ' || c.id || ' ' || CASE WHEN c.stream_offset IS NOT NULL THEN 'stream'
+                                                ELSE hashtextextended(acemq._test_key(c.ordered_by, m), 0)::text END;
+END $$;
+COMMENT ON FUNCTION acemq._test_lane IS 'internal: names the messages that must keep their order with this one; null if none must';
+
+CREATE OR REPLACE FUNCTION acemq._test_consumer(name text) RETURNS acemq.consumer LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acemq._refuse_if_relaying('test_drain');
+    RETURN (SELECT c FROM acemq.consumer c WHERE c.name = _test_consumer.name);
+END $$;
+COMMENT ON FUNCTION acemq._test_consumer IS 'internal: a consumer of a database that does not relay';
+
+-- Behind a message that waits for its retry, the later ones of its lane become copies that are due at the same time.
+CREATE OR REPLACE FUNCTION acemq._test_hold(row_id bigint, consumer text, m acemq.message) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._test_consumer(consumer);
+    lane constant text := acemq._test_lane(c, m);
+    held_until timestamptz;
+BEGIN
+    IF lane IS NOT NULL THEN
+        SELECT due_at INTO held_until FROM acemq._on_outbox($q$
+            SELECT max(other.not_before) FROM acemq.outbox other, acemq.outbox own
+            WHERE own.id = ($1 ->> 0)::bigint AND other.ordering_key = $1 ->> 1 AND other.published_at IS NULL
+              AND other.retired_at IS NULL AND (own.ordering_key IS DISTINCT FROM other.ordering_key OR other.not_before > own.not_before)
+            $q$, jsonb_build_array(row_id, lane)) AS (due_at timestamptz);
+    END IF;
+    IF held_until IS NOT NULL THEN
+        PERFORM acemq._test_add_copy(row_id, c.queue, acemq._test_copy_properties(row_id, m.attempt), held_until, lane);
+    END IF;
+    RETURN held_until IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION acemq._test_hold IS 'internal: lets a message wait behind an earlier one of an ordered consumer; false if it need not';
+
+-- A handler must never run with the privileges of acemq's owner, unless those are its own.
+CREATE OR REPLACE FUNCTION acemq._test_prepare(caller name, consumer text,
+                                               OUT role name, OUT call text, OUT result_type regtype, OUT problem text)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._test_consumer(consumer);
+    f record;
+BEGIN
+    role := CASE WHEN acemq._may_become(caller, c.run_as) THEN c.run_as ELSE caller END;
+    -- The owner of a plain install may have no access to the handler's schema, which to_regprocedure() would need.
+    SELECT p.oid, pronamespace, prorettype INTO f
+    FROM parse_ident(c.handler) parts, pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+    WHERE nspname = parts[1]::name AND proname = parts[2]::name AND pronargs = 1
+      AND proargtypes[0] = substring(acemq._consumer_signature(c) FROM '[(]([^(]+)[)]$')::regtype;
+    problem := CASE
+        WHEN to_regrole(quote_ident(c.run_as)) IS NULL THEN format('role "%s" does not exist', c.run_as)
+        WHEN role <> c.run_as AND pg_has_role(role, (SELECT nspowner FROM pg_namespace WHERE nspname = 'acemq'), 'MEMBER')
+        THEN format('role "%s" owns acemq, and may not SET ROLE to "%s"', role, c.run_as)
+        WHEN f.oid IS NULL THEN format('function %s does not exist', acemq._consumer_signature(c))
+        WHEN NOT (has_function_privilege(role, f.oid, 'EXECUTE') AND has_schema_privilege(role, f.pronamespace, 'USAGE'))
+        THEN format('role "%s" may not execute function %s', role, acemq._consumer_signature(c))
+        ELSE acemq._test_role_problem(role) END;
+
+    call := CASE WHEN c.takes_message THEN '$1' WHEN c.takes_body THEN '($1).body' ELSE '($1).payload' END;
+    call := format(CASE WHEN c.batch_size IS NULL THEN '%s(%s)' ELSE '%s(ARRAY[%s])' END, c.handler, call);
+    call := format(CASE f.prorettype WHEN 'bytea'::regtype THEN 'SELECT pg_catalog.encode(%s, ''hex'')'
+                                     ELSE 'SELECT %s::pg_catalog.text' END, call);
+    result_type := f.prorettype;
+END $$;
+COMMENT ON FUNCTION acemq._test_prepare IS 'internal: the role and the query with which to call a handler, or why its consumer would stop';
+
+CREATE OR REPLACE FUNCTION acemq._test_admit(row_id bigint, consumer text, m acemq.message, problem text, undecodable boolean,
+                                             OUT verdict text, OUT cause text, OUT reason text)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._test_consumer(consumer);
+    prefix constant text := concat(nullif(c.idempotency_scope, '') || ':');
+    key constant text := acemq._test_key(c.idempotency_key, m);
+    claim acemq.claim;
+BEGIN
+    IF key IS NOT NULL THEN
+        claim := acemq._test_record_key(
+            prefix || CASE WHEN length(prefix || key) <= 255 THEN key ELSE encode(sha256(convert_to(key, 'UTF8')), 'hex') END);
+    END IF;
+    IF claim = 'duplicate' THEN
+        verdict := 'duplicate';
+    ELSIF claim = 'in_progress' THEN
+        SELECT 'postpone', '5 s' INTO verdict, reason;
+    ELSIF undecodable OR m.payload IS NULL AND NOT c.takes_message AND NOT c.takes_body THEN
+        SELECT 'park', 'could not be decoded', problem INTO verdict, cause, reason;
+    ELSE
+        IF key IS NULL AND c.idempotency_key ~ '(header|property|payload):' THEN
+            reason := format('its idempotency key %s is missing', c.idempotency_key);
+        ELSIF c.mode = 'serve' AND m.reply_to IS NULL THEN
+            reason := 'the request has no reply address';
+        ELSIF c.mode = 'step' THEN
+            reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);
+        END IF;
+        verdict := CASE WHEN reason IS NULL THEN 'accept' ELSE 'reject' END;
+        cause := CASE WHEN reason IS NOT NULL THEN 'could not be handled' END;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._test_admit IS 'internal: records the idempotency key, and decides whether the handler is called';
+
+CREATE OR REPLACE FUNCTION acemq._test_forward(row_id bigint, consumer text, result text, result_type regtype) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._test_consumer(consumer);
+    body bytea;
+    content_type text := 'application/json';
+BEGIN
+    IF result_type = 'bytea'::regtype THEN
+        SELECT decode(result, 'hex'), 'application/octet-stream' INTO body, content_type;
+    ELSIF result_type <> 'void'::regtype THEN
+        body := convert_to(result, 'UTF8');
+    END IF;
+    IF c.mode = 'serve' THEN
+        PERFORM acemq._test_add_reply(row_id, body, content_type, NULL);
+    ELSIF c.mode = 'step' THEN
+        PERFORM acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, body, content_type);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._test_forward IS 'internal: sends the result of a handler as the reply, or to the next step of its slip';
+
+CREATE OR REPLACE FUNCTION acemq._test_set_aside(row_id bigint, c acemq.consumer, m acemq.message, parked boolean, error text, code text)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    properties constant bytea := acemq._test_copy_properties(row_id, m.attempt, jsonb_build_object(
+        'x-acemq-error', error, 'acemq-error-code', code,
+        'acemq-failed-at', to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24":"MI":"SS.MS"Z"')));
+BEGIN
+    IF NOT acemq._dead_letter_add(c.id, CASE WHEN parked THEN 'parked' ELSE 'dead_lettered' END, m, error, code, NULL, properties,
+        (SELECT body FROM acemq._on_outbox('SELECT body FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id)) AS (body bytea)))
+    THEN
+        PERFORM acemq._test_add_copy(row_id, c.queue || CASE WHEN parked THEN '.parked' ELSE '.dlq' END, properties, NULL, NULL);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._test_set_aside IS 'internal: keeps a dead letter as a row of the table, or as a copy for its queue';
+
+-- The verdict is retry, postpone (the reason is then the delay), reject, park or stop.  Retries have no jitter.
+CREATE OR REPLACE FUNCTION acemq._test_fail(row_id bigint, consumer text, m acemq.message, present timestamptz, verdict text,
+                                            cause text, reason text, code text, OUT outcome text, OUT error text)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._test_consumer(consumer);
+    seconds float8 := 0;
+BEGIN
+    IF verdict = 'postpone' THEN
+        SELECT split_part(reason, ' ', 1)::float8, 'the handler postponed it' INTO seconds, reason;
+    ELSIF verdict = 'retry' THEN
+        seconds := least(extract(epoch FROM c.retry_delay) * exp(least((m.attempt - 1) * ln(c.retry_backoff), 100)),
+                         extract(epoch FROM c.retry_delay_max));
+    END IF;
+    reason := coalesce(nullif(left(reason, 900), ''), 'no reason given');
+    cause := CASE WHEN verdict = 'retry' AND m.attempt >= c.max_attempts
+                  THEN format('exhausted %s attempt%s', m.attempt, CASE WHEN m.attempt > 1 THEN 's' END)
+                  WHEN verdict IN ('retry', 'postpone') AND present - acemq._test_first_due(row_id) >= c.give_up_after
+                  THEN format('exceeded the maximum message age of %s s', trim_scale(extract(epoch FROM c.give_up_after)))
+                  WHEN verdict = 'reject' THEN coalesce(cause, 'the handler rejected it')
+                  WHEN verdict = 'park' THEN coalesce(cause, 'the handler parked it') END;
+    error := concat_ws(': ', cause, reason);
+    outcome := CASE WHEN verdict = 'stop' OR cause IS NOT NULL AND c.on_error = 'stop' THEN 'stopped'
+                    WHEN cause IS NULL THEN CASE verdict WHEN 'retry' THEN 'retried' ELSE 'postponed' END
+                    WHEN c.on_error = 'skip' THEN 'skipped'
+                    WHEN verdict = 'park' THEN 'parked'
+                    WHEN verdict = 'reject' OR c.mode = 'serve' THEN 'rejected'
+                    ELSE 'dead_lettered' END;
+
+    IF outcome IN ('retried', 'postponed', 'stopped') THEN
+        -- What has stopped its consumer is due just after this drain.
+        PERFORM acemq._test_add_copy(
+            row_id, c.queue, acemq._test_copy_properties(row_id, m.attempt + (outcome = 'retried')::integer),
+            present + make_interval(secs => CASE outcome WHEN 'stopped' THEN 1e-6 ELSE seconds END), acemq._test_lane(c, m));
+        RETURN;
+    END IF;
+    IF c.mode = 'serve' AND ((acemq._test_read(row_id, NULL, false)).message).reply_to IS NOT NULL THEN
+        PERFORM acemq._test_add_reply(row_id, NULL, NULL, reason);
+    END IF;
+    IF outcome <> 'skipped' THEN
+        PERFORM acemq._test_set_aside(row_id, c, m, verdict = 'park', error, code);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._test_fail IS 'internal: follows the consumer''s policy for a message whose work was rolled back';
