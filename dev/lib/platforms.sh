@@ -21,17 +21,19 @@ prepare_chroot() {
 	run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages "postgresql-$1"
 }
 
-# Sets chroot_dir to an environment that has only the server.  RabbitMQ and the compiler are this machine's.
+# Sets conda_prefix to an environment that has only the server.  RabbitMQ and the compiler are this machine's.
 prepare_conda() {
 	local conda
 	reserve_dir "$1"
+	# Some tests run a copy of the server.  It finds its own files only if the prefix has the length that it was built with.
+	conda_prefix=$chroot_dir/$(printf '%0*d' "$((254 - ${#chroot_dir}))" 0)
 	[ ! -e "$chroot_dir/acemq-is-whole" ] || return 0
 	conda=$(command -v micromamba mamba conda | head -n 1 || :)
 	[ -n "$conda" ] || die "--on $1 takes PostgreSQL from conda-forge: install micromamba, or set PG_CONFIG and leave out --on"
 	say "Installing PostgreSQL $1 from conda-forge"
 	rm -rf --one-file-system "$chroot_dir"
-	run_child "$conda" create -q -y --copy -p "$chroot_dir" --override-channels -c conda-forge "postgresql=$1"
-	sed -i 's/^CC = .*/CC = gcc/' "$chroot_dir/lib/pgxs/src/Makefile.global"
+	run_child "$conda" create -q -y --copy -p "$conda_prefix" --override-channels -c conda-forge "postgresql=$1"
+	sed -i 's/^CC = .*/CC = gcc/' "$conda_prefix/lib/pgxs/src/Makefile.global"
 	touch "$chroot_dir/acemq-is-whole"
 }
 
@@ -40,7 +42,7 @@ platform_here() {
 }
 
 platform_conda() {
-	PG_CONFIG=$chroot_dir/bin/pg_config "$top/dev/test" "$@"
+	PG_CONFIG=$conda_prefix/bin/pg_config "$top/dev/test" "$@"
 }
 
 platform_chroot() {
