@@ -5,7 +5,7 @@
 -- All times are the server's.  The in-server relay respects leases that have
 -- not run out, whenever it runs.
 --
--- Every statement on the table goes through _on_outbox(): see sql/extension/outbox_hooks.sql.
+-- Every statement on the table goes through _on_outbox() or _settle_leased(): see sql/extension/outbox_hooks.sql.
 
 -- Computed, because a rollback would undo a stored name.
 CREATE OR REPLACE FUNCTION acemq._session_name() RETURNS text LANGUAGE sql STABLE AS $$
@@ -16,16 +16,27 @@ COMMENT ON FUNCTION acemq._session_name IS 'internal: a UUID of this session';
 
 CREATE OR REPLACE FUNCTION acemq._relay_name(relay text) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM acemq._require_text('relay', btrim(relay, E' \t\r\n')) WHERE relay IS NOT NULL;
-    RETURN coalesce(relay, acemq._session_name());
+    IF relay IS NULL THEN
+        RETURN acemq._session_name();
+    ELSIF btrim(relay, E' \t\r\n') = '' THEN
+        PERFORM acemq._require_text('relay', '');
+    END IF;
+    RETURN relay;
 END $$;
 COMMENT ON FUNCTION acemq._relay_name IS 'internal: the checked name of a relay, or its default';
 
+CREATE OR REPLACE FUNCTION acemq._without_nulls(headers jsonb) RETURNS jsonb LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+BEGIN
+    RETURN headers - ARRAY(SELECT key FROM jsonb_each(headers) WHERE value = 'null');
+END $$;
+COMMENT ON FUNCTION acemq._without_nulls IS 'internal: a JSON object without its own null members; nested ones stay';
+
+-- It has no subquery, so that it is inlined.
 CREATE OR REPLACE FUNCTION acemq._envelope(
     headers jsonb, message_id text, type text, version integer, correlation_id text, causation_id text, origin text,
     reply_to text, created_at timestamptz, exchange text, routing_key text, content_type text, ladder_due_at timestamptz)
 RETURNS jsonb LANGUAGE sql STABLE AS $$
-    SELECT coalesce((SELECT jsonb_object_agg(key, value) FROM jsonb_each(headers) WHERE value <> 'null'), '{}')
+    SELECT coalesce(acemq._without_nulls(headers), '{}')
         || jsonb_strip_nulls(jsonb_build_object(
                'x-acemq-id', message_id, 'x-acemq-type', coalesce(nullif(type, ''), nullif(routing_key, ''), 'message'),
                'x-acemq-version', version, 'x-acemq-correlation', coalesce(correlation_id, message_id),
@@ -38,8 +49,8 @@ $$;
 COMMENT ON FUNCTION acemq._envelope IS 'internal: all headers of a message, with the envelope';
 
 -- Rows go out by id, and a scheduled row as if it had been added when it became due.  A row holds its lane if it backs
--- off, is leased to another relay, or has an ordering key.  The query looks at the first rows only.  If too few are
--- free, it looks at four times as many, and skips the lanes that it has found to be held.  Rows with
+-- off, is locked, is leased to another relay, or has an ordering key.  The query looks at the first rows only.  If too
+-- few are free, it looks at four times as many, and skips the lanes that it has found to be held.  Rows with
 -- encoded properties do not fit the result of outbox_claim().
 CREATE OR REPLACE FUNCTION acemq._claim_candidates(at timestamptz, relay text, batch integer, OUT ids bigint[], OUT lanes text[])
 LANGUAGE plpgsql SET enable_sort = off AS $$
@@ -52,11 +63,11 @@ BEGIN
     LOOP
         SELECT * INTO ids, lanes, newly_held, seen FROM acemq._on_outbox($q$
             WITH waiting AS NOT MATERIALIZED (
-                SELECT id::bigint, created_at, not_before, ordering_key IS NOT NULL AS is_strict,
+                SELECT id::bigint, created_at, not_before, ordering_key IS NOT NULL AS is_strict, xmax <> '0' AS maybe_locked,
                        CASE WHEN ordering_key IS NOT NULL THEN 'k' || ordering_key WHEN ladder_due_at IS NOT NULL THEN 'eacemq.schedule'
                             WHEN exchange <> '' THEN 'e' || exchange ELSE 'q' || routing_key END COLLATE "C" AS lane,
                        leased_until > at IS TRUE AS is_leased,
-                       (attempts > 0 AND next_attempt_at > at OR leased_until > at AND leased_by IS DISTINCT FROM $1 ->> 'relay') IS TRUE AS holds
+                       (attempts > 0 AND next_attempt_at > at OR leased_until > at AND leased_by IS DISTINCT FROM $1 ->> 'relay') IS TRUE AS waits
                 FROM acemq.outbox, (SELECT ($1 ->> 'at')::timestamptz) AS clock (at)
                 WHERE retired_at IS NULL AND published_at IS NULL AND properties IS NULL),
             pending AS NOT MATERIALIZED (
@@ -69,10 +80,14 @@ BEGIN
                 (SELECT *, not_before FROM pending WHERE not_before > created_at AND not_before <= ($1 ->> 'at')::timestamptz
                  ORDER BY not_before, id LIMIT ($1 -> 'wanted')::bigint)
                 ORDER BY place, id LIMIT ($1 -> 'wanted')::bigint),
+            probed AS MATERIALIZED (
+                SELECT *, waits OR CASE WHEN maybe_locked AND NOT is_leased
+                    THEN NOT EXISTS (SELECT FROM acemq.outbox o WHERE o.id = due.id FOR UPDATE SKIP LOCKED) ELSE false END AS holds
+                FROM due),
             judged AS (
                 SELECT *, NOT (is_leased OR holds) AND bool_or(holds OR is_strict) OVER (
                     PARTITION BY lane ORDER BY place, id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) IS NOT TRUE AS is_free
-                FROM due)
+                FROM probed)
             SELECT array_agg(id ORDER BY place, id) FILTER (WHERE is_free),
                    array_agg(lane ORDER BY place, id) FILTER (WHERE is_free),
                    array_agg(DISTINCT lane) FILTER (WHERE holds OR is_strict), count(*)
@@ -226,22 +241,36 @@ BEGIN
             IF num_nulls(o.message_id, o.exchange, o.routing_key, o.content_type, o.body) > 0 THEN
                 RAISE null_value_not_allowed USING MESSAGE = 'a column that every message needs is null';
             END IF;
-            PERFORM acemq._check_stored_headers(o.headers);
+            IF o.headers IS NOT NULL THEN
+                PERFORM acemq._check_stored_headers(o.headers);
+            END IF;
             headers := acemq._envelope(o.headers, o.message_id, o.type, o.version, o.correlation_id, o.causation_id, o.origin,
                 o.reply_to, o.created_at, o.exchange, o.routing_key, o.content_type, CASE WHEN rung IS NOT NULL THEN o.ladder_due_at END);
             IF o.due_at > o.created_at THEN
                 headers := headers || jsonb_build_object('x-acemq-due-at', floor(extract(epoch FROM o.due_at) * 1000));
             END IF;
-            PERFORM convert_to(headers::text, 'UTF8');
+            IF getdatabaseencoding() <> 'UTF8' THEN
+                PERFORM convert_to(headers::text, 'UTF8');
+            END IF;
         EXCEPTION WHEN data_exception OR syntax_error_or_access_rule_violation OR program_limit_exceeded THEN
             PERFORM acemq._count_failure(o.id, o.attempts, SQLERRM);
             failed_lanes := failed_lanes || o.lane;
             CONTINUE;
         END;
-        leased := leased || o.id;
-        RETURN QUERY SELECT o.id, o.message_id, CASE WHEN rung IS NULL THEN o.exchange ELSE 'acemq.schedule' END,
-            coalesce(rung, o.routing_key), CASE WHEN rung IS NULL THEN o.content_type ELSE 'application/octet-stream' END,
-            headers, o.body, o.priority, o.expiration, o.reply_to, o.attempts, o.persistent;
+        leased := array_append(leased, o.id);
+        -- Assignments, because a query for each row would cost more than all the rest.
+        id := o.id;
+        message_id := o.message_id;
+        exchange := CASE WHEN rung IS NULL THEN o.exchange ELSE 'acemq.schedule' END;
+        routing_key := coalesce(rung, o.routing_key);
+        content_type := CASE WHEN rung IS NULL THEN o.content_type ELSE 'application/octet-stream' END;
+        body := o.body;
+        priority := o.priority;
+        expiration := o.expiration;
+        reply_to := o.reply_to;
+        attempts := o.attempts;
+        persistent := o.persistent;
+        RETURN NEXT;
     END LOOP;
 
     -- A message that is due has left the ladder for good, also if it fails at its target.
@@ -265,14 +294,10 @@ CREATE OR REPLACE FUNCTION acemq.outbox_mark_published(id bigint, relay text DEF
     SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    IF acemq._lock_leased(id, relay) IS NULL THEN
-        RETURN false;
+    IF id IS NULL THEN
+        PERFORM acemq._require('id', id);
     END IF;
-    PERFORM acemq._change_leased(CASE WHEN outbox_retention = '0' THEN 'DELETE FROM acemq.outbox' ELSE
-        'UPDATE acemq.outbox SET published_at = clock_timestamp(), next_attempt_at = NULL, leased_until = NULL, leased_by = NULL' END,
-        id, '{}') FROM acemq._relay_settings();
-    PERFORM acemq._outbox_note(ARRAY[id], -1, 0, false);
-    RETURN true;
+    RETURN acemq._settle_leased(id, acemq._relay_name(relay));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_mark_published(bigint, text) IS
     'reports that the broker has confirmed a leased message. Returns false if the message is gone or another relay has it';

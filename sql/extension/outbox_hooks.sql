@@ -7,6 +7,11 @@ CREATE OR REPLACE FUNCTION acemq._on_outbox(query text, arguments jsonb) RETURNS
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_on_outbox';
 COMMENT ON FUNCTION acemq._on_outbox IS 'internal: runs a statement as the owner of the outbox, with the arguments as its $1';
 
+-- It is called for every message, and _on_outbox() would take twice as long.
+CREATE OR REPLACE FUNCTION acemq._settle_leased(id bigint, relay text) RETURNS boolean
+    LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_settle_leased';
+COMMENT ON FUNCTION acemq._settle_leased IS 'internal: deletes a published message, or keeps it as such; false if the lease is not held';
+
 --   pending, retired   how these counts change
 --   send_again         the worker has read past these rows, and must return to them
 CREATE OR REPLACE FUNCTION acemq._outbox_note(ids bigint[], pending bigint, retired bigint, send_again boolean) RETURNS void

@@ -6,6 +6,24 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._on_outbox IS 'internal: runs a statement, with the arguments as its $1';
 
+CREATE OR REPLACE FUNCTION acemq._settle_leased(id bigint, relay text) RETURNS boolean LANGUAGE plpgsql STRICT AS $$
+BEGIN
+    IF (acemq._settings()).outbox_retention = '0' THEN
+        DELETE FROM acemq.outbox o WHERE o.id = $1 AND leased_by = relay AND coalesce(retired_at, published_at) IS NULL;
+    ELSE
+        UPDATE acemq.outbox o SET published_at = clock_timestamp(), next_attempt_at = NULL, leased_until = NULL, leased_by = NULL
+        WHERE o.id = $1 AND leased_by = relay AND coalesce(retired_at, published_at) IS NULL;
+    END IF;
+    IF FOUND THEN
+        RETURN true;
+    ELSIF acemq._lock_leased(id, relay) IS NOT NULL THEN
+        RAISE triggered_data_change_violation USING HINT = 'Look at what has been put on table acemq.outbox.',
+            MESSAGE = 'a trigger on table acemq.outbox has kept a message from being changed or removed';
+    END IF;
+    RETURN false;
+END $$;
+COMMENT ON FUNCTION acemq._settle_leased IS 'internal: deletes a published message, or keeps it as such; false if the lease is not held';
+
 CREATE OR REPLACE FUNCTION acemq._outbox_note(ids bigint[], pending bigint, retired bigint, send_again boolean) RETURNS void
     LANGUAGE sql STRICT AS $$ SELECT $$;
 COMMENT ON FUNCTION acemq._outbox_note IS 'internal: does nothing, because there is no worker to tell';

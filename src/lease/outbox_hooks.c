@@ -8,6 +8,7 @@
 #include "base/ids.h"
 #include "config/guc.h"
 #include "db/as_owner.h"
+#include "db/saved_plan.h"
 #include "outbox/identity.h"
 #include "outbox/outbox_table.h"
 #include "shared/fetched.h"
@@ -19,13 +20,16 @@
 #include "executor/spi.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "optimizer/cost.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 #include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(acemq_on_outbox);
+PG_FUNCTION_INFO_V1(acemq_settle_leased);
 PG_FUNCTION_INFO_V1(acemq_outbox_note);
 PG_FUNCTION_INFO_V1(acemq_outbox_not_fetched);
 PG_FUNCTION_INFO_V1(acemq_check_may_claim);
@@ -41,20 +45,39 @@ same_types(TupleDesc a, TupleDesc b)
 	return a->natts == b->natts;
 }
 
+/*
+ * Planning costs more than running.  A plan is kept if the caller has ruled out sequential scans, because then it
+ * stays good while the table grows.  Those callers have a few constant statements.
+ */
+static SPIPlanPtr
+plan_for(char *query)
+{
+	static SavedPlan kept[16];
+	Oid type = JSONBOID;
+
+	for (int i = 0; i < lengthof(kept) && !enable_seqscan; i++)
+	{
+		if (kept[i].sql == NULL)
+			kept[i] = (SavedPlan){MemoryContextStrdup(TopMemoryContext, query), 1, {JSONBOID}};
+		if (strcmp(kept[i].sql, query) == 0)
+			return saved_plan(&kept[i]);
+	}
+	return SPI_prepare(query, 1, &type);
+}
+
 Datum
 acemq_on_outbox(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	char *query = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	Datum argument = PG_GETARG_DATUM(1);
-	Oid type = JSONBOID;
 	SPIPlanPtr plan;
 	AsOwner save;
 
 	InitMaterializedSRF(fcinfo, 0);
 	as_owner_begin(&save, RowExclusiveLock);
 	SPI_connect();
-	plan = SPI_prepare(query, 1, &type);
+	plan = plan_for(query);
 	if (SPI_execute_snapshot(plan, &argument, NULL, GetLatestSnapshot(), InvalidSnapshot, false, true, 0) < 0 ||
 	    SPI_tuptable == NULL)
 		elog(ERROR, "could not run \"%s\"", query);
@@ -67,6 +90,45 @@ acemq_on_outbox(PG_FUNCTION_ARGS)
 	SPI_finish();
 	as_owner_end(&save);
 	return (Datum) 0;
+}
+
+Datum
+acemq_settle_leased(PG_FUNCTION_ARGS)
+{
+	static SavedPlan lock = {"SELECT FROM acemq.outbox WHERE id = $1 AND leased_by = $2"
+	                         " AND coalesce(retired_at, published_at) IS NULL FOR UPDATE",
+	                         2,
+	                         {INT8OID, TEXTOID}};
+	static SavedPlan remove = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
+	static SavedPlan keep = {"UPDATE acemq.outbox SET published_at = clock_timestamp(), next_attempt_at = NULL,"
+	                         " leased_until = NULL, leased_by = NULL WHERE id = $1",
+	                         1,
+	                         {INT8OID}};
+	Datum values[] = {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)};
+	int64 id = PG_GETARG_INT64(0);
+	bool held = false;
+	AsOwner save;
+
+	as_owner_begin(&save, RowExclusiveLock);
+	SPI_connect();
+	(void) saved_plan_run_fresh(&lock, values, NULL, false);
+	if (SPI_processed > 0)
+	{
+		FetchedIds fetched;
+
+		given_back_on_abort(id);
+		fetched = fetched_now(false);
+		held = !fetched_contains(&fetched, id);
+	}
+	if (held)
+	{
+		saved_plan_change_row(acemq_outbox_retention > 0 ? &keep : &remove, values, NULL);
+		wake_note_freed(id);
+		wake_note_change(-1, 0);
+	}
+	SPI_finish();
+	as_owner_end(&save);
+	PG_RETURN_BOOL(held);
 }
 
 /* The callers pass arrays without nulls. */
