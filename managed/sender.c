@@ -21,6 +21,7 @@
 #include "config/guc.h"
 #include "database.h"
 #include "declarations.h"
+#include "link/send_log.h"
 #include "wire/envelope.h"
 #include "wire/ladder.h"
 
@@ -83,6 +84,8 @@ typedef struct Message
 	TimestampTz due_at;        /* by our clock */
 	TimestampTz ladder_due_at; /* by our clock; 0: not for the ladder */
 	bool on_rung;
+	bool ambiguous; /* a reply to "a/b", which is a queue or else an exchange and a key */
+	bool split;     /* it is no queue */
 	Size size;
 	WireTable headers;
 	BrokerMessage wire;
@@ -281,6 +284,11 @@ add_message(const PGresult *rows, int row, TimestampTz leased_until)
 	                    .body = result_text(rows, row, COL_BODY),
 	                    .body_len = PQgetlength(rows, row, COL_BODY)};
 	message->size = message->wire.body_len + PQgetlength(rows, row, COL_HEADERS);
+	message->ambiguous =
+	    message->wire.not_mandatory && message->wire.properties.data != NULL && message->wire.exchange[0] == '\0' &&
+	    strchr(message->wire.routing_key, '/') != NULL &&
+	    strncmp(message->wire.routing_key, BROKER_DIRECT_REPLY_TO, strlen(BROKER_DIRECT_REPLY_TO)) != 0;
+	message->wire.not_mandatory &= !message->ambiguous;
 	read_headers(message, rows, row);
 	if (ladder_due_at > server_now)
 		address_to_ladder(message, ladder_due_at);
@@ -327,6 +335,8 @@ claim(const char *stalled, const char *bookmark)
 	int count = PQntuples(rows);
 
 	sender.claims++;
+	if (rows == NULL)
+		COUNT(relay.skipped_turns);
 	declarations_forget_drops();
 	for (int row = 0; row < count; row++)
 	{
@@ -390,7 +400,14 @@ failed(Message *message, const char *reason)
 	interrupt(message, "failed", reason);
 	COUNT(relay.failed);
 	acemq_slot_set_error(options.slot, reason);
-	log_line("could not publish message \"%s\": %s", message->wire.message_id, reason);
+	send_log(psprintf("could not publish message \"%s\": %s", message->wire.message_id, reason));
+}
+
+static void
+drop(Message *message)
+{
+	COUNT(relay.dropped);
+	finish(message, PUBLISHED, NULL);
 }
 
 static void
@@ -399,13 +416,25 @@ returned(Message *message, const Outcome *outcome)
 	COUNT(relay.returned);
 	if (topology_drops_unroutable(message->wire.exchange))
 	{
-		COUNT(relay.dropped);
 		topology_suspect(SYMPTOM_DROPPED);
-		finish(message, PUBLISHED, NULL);
+		drop(message);
 	}
 	else
 		failed(message, psprintf("returned by the broker: %d %s (exchange \"%s\", routing key \"%s\")", outcome->code,
 		                         outcome->text, message->wire.exchange, message->wire.routing_key));
+}
+
+/* No queue has the name of the reply address, so the next round sends the reply to "exchange/key". */
+static void
+split_address(Message *message)
+{
+	char *key = strchr(unconstify(char *, message->wire.routing_key), '/');
+
+	*key++ = '\0';
+	message->wire.exchange = message->wire.routing_key;
+	message->wire.routing_key = key;
+	message->wire.not_mandatory = message->split = true;
+	message->ambiguous = message->maybe_sent = false;
 }
 
 /* Only what is pinned on the message itself costs an attempt. */
@@ -420,14 +449,21 @@ take_outcome(Message *message, const Outcome *outcome)
 			confirmed(message, outcome);
 			break;
 		case OUTCOME_RETURNED:
-			returned(message, outcome);
+			if (message->ambiguous)
+				split_address(message);
+			else
+				returned(message, outcome);
 			break;
 		case OUTCOME_NACKED:
 			COUNT(relay.nacked);
 			failed(message, "the broker refused the message (basic.nack)");
 			break;
 		case OUTCOME_CLOSED_CHANNEL:
-			failed(message, psprintf("channel closed by the broker: %s", outcome->text));
+			/* It may as well have been a queue whose requester has gone. */
+			if (message->split && outcome->code == BROKER_REPLY_NOT_FOUND)
+				drop(message);
+			else
+				failed(message, psprintf("channel closed by the broker: %s", outcome->text));
 			break;
 		case OUTCOME_ENDED_CONNECTION:
 			failed(message, outcome->text);
@@ -460,6 +496,13 @@ take_outcomes(void)
 			take_outcome(outcome.token, &outcome);
 		else if (outcome.event.kind == BROKER_EVENT_BLOCKED)
 			log_line("the broker has blocked publishing: %s", outcome.text);
+		else if (outcome.event.kind == BROKER_EVENT_CHANNEL_CLOSED && outcome.event.channel == BROKER_CHANNEL_MAIN)
+		{
+			char *problem = psprintf("channel closed by the broker: %s", outcome.text);
+
+			acemq_slot_set_error(options.slot, problem);
+			send_log(problem);
+		}
 	}
 	return any;
 }
@@ -608,7 +651,10 @@ report(void)
 	if (result != NULL)
 		forget_finished();
 	else
+	{
+		COUNT(relay.skipped_turns);
 		sender.report_at = sender.claim_at = after_ms(options.poll_ms);
+	}
 	PQclear(result);
 }
 

@@ -21,6 +21,7 @@
 #include "database.h"
 #include "declarations.h"
 #include "handlers.h"
+#include "link/send_log.h"
 #include "liveness.h"
 #include "process/fence.h"
 #include "queues.h"
@@ -94,6 +95,7 @@ counters(void)
 	ADD_COUNTER(pairs, relay, dropped);
 	ADD_COUNTER(pairs, relay, resent);
 	ADD_COUNTER(pairs, relay, reconnects);
+	ADD_COUNTER(pairs, relay, skipped_turns);
 	ADD_COUNTER(pairs, scheduler, ladder_scheduled);
 	ADD_COUNTER(pairs, scheduler, ladder_delivered);
 	ADD_COUNTER(pairs, scheduler, ladder_hops);
@@ -184,7 +186,7 @@ heartbeat(const char *state)
 
 	/* It has to get through while other calls keep failing, to report just that. */
 	database_try_now();
-	result = database_call("SELECT *, bookmark::jsonb -> 'renewed' = 'true'" NO_FLUSH
+	result = database_call("SELECT *, bookmark::jsonb -> 'renewed' = 'true', bookmark::jsonb ->> 'stall'" NO_FLUSH
 	                       " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6, $7)",
 	                       lengthof(values), values);
 	declarations_forget_drops();
@@ -197,6 +199,8 @@ heartbeat(const char *state)
 	                                                 : FENCE_OPEN;
 	MyDatabaseId = (Oid) result_int(result, 0, 2, 0); /* for the connections' names */
 	sender_renewed(result_int(result, 0, 4, false) ? renewed_until : 0);
+	if (!PQgetisnull(result, 0, 5) && link_takes_messages(relay.link))
+		send_log_stall(&slot, PQgetvalue(result, 0, 5));
 	free(service.bookmark);
 	service.bookmark = strdup(PQgetvalue(result, 0, 3));
 	service.bookmark_at = GetCurrentTimestamp();
@@ -248,7 +252,7 @@ send_step(void)
 	pg_atomic_write_u32(&slot.state, current_state());
 	queues_step(active && link_conn(relay.link) != NULL);
 	liveness_beat();
-	if (active && link_conn(relay.link) != NULL)
+	if (active)
 		return topology_step() || more;
 	topology_shutdown();
 	return more;

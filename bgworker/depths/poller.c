@@ -6,10 +6,11 @@
  * for a missing queue by closing the channel, and for one that hangs not at all.
  * So the poller has a connection of its own, and each request has a channel to
  * itself.  A request that is late keeps its channel, and the pass goes on
- * without it.
+ * without it.  A broker may limit the channels of a user, so the poller uses
+ * few, and closes them after each pass.
  *
  * Answers are collected on a timer, not when the socket is readable, so that
- * hundreds of them wake the process only a few times.
+ * several of them wake the process once.
  */
 #include "poller.h"
 
@@ -22,11 +23,13 @@
 #include "link/link.h"
 
 #define PASS_EVERY_MS 10000
-#define COLLECT_MS    10
+#define COLLECT_MS    2
 
 /* So many requests are under way at once, not counting those that are late. */
-#define WINDOW  32
-#define LATE_MS 250
+#define WINDOW  4
+#define LATE_MS 400
+/* With those.  If late requests have them all, the connection is replaced. */
+#define MAX_CHANNELS 8
 
 /* How long the report waits for the last answers.  Later ones go into the next report. */
 #define REPORT_WAIT_MS 2000
@@ -52,7 +55,8 @@ typedef struct Queue
 	QueueName key;
 	int channel; /* of the unanswered request; 0: there is none */
 	TimestampTz asked_at;
-	int misses; /* refusals in a row */
+	int misses;       /* refusals in a row */
+	bool asked_again; /* because the answer was doubtful */
 	uint32 consumers;
 
 	/* Newest first, back to the last time that the queue was empty.  None if its depth is unknown. */
@@ -66,8 +70,9 @@ static struct
 	Queue *queues; /* sorted by name */
 	int count;
 	bool in_pass;
-	int next; /* the queue that the pass asks for next */
-	bool channel_is_busy[PG_UINT16_MAX + 1];
+	int next;     /* the queue that the pass asks for next */
+	int channels; /* how many it may use: one, once it has met the broker's limit */
+	bool channel_is_busy[BROKER_CHANNEL_MAIN + MAX_CHANNELS + 1];
 	TimestampTz pass_at;
 	TimestampTz step_at;
 } poller;
@@ -88,9 +93,19 @@ void
 poller_init(AcemqSlot *slot)
 {
 	poller.link = link_create(TopMemoryContext, slot, LINK_DEPTHS);
+	poller.channels = MAX_CHANNELS;
 }
 
-/* Give up the connection, its unanswered requests and the pass. */
+/* The link opens the main channel, whose requests have a timeout.  The poller has no use for it. */
+static void
+connect_link(void)
+{
+	(void) link_follow_relay(poller.link);
+	if (link_ensure(poller.link, GetCurrentTimestamp()))
+		(void) broker_close_channel(link_conn(poller.link), BROKER_CHANNEL_MAIN);
+}
+
+/* Give up the connection and its unanswered requests. */
 static void
 disconnect(bool politely)
 {
@@ -101,7 +116,8 @@ disconnect(bool politely)
 		poller.queues[i].channel = 0;
 	}
 	link_drop(poller.link, NULL, politely);
-	poller.next = poller.count;
+	if (link_limit(poller.link) == LINK_LIMIT_CHANNELS)
+		poller.channels = 1;
 }
 
 /* ---- the list ---- */
@@ -165,7 +181,15 @@ poll_queue(BrokerConn *conn, Queue *queue)
 
 	if (result == BROKER_PENDING)
 		return;
-	if (result == BROKER_DONE)
+	if (result == BROKER_DONE && broker_inspection_is_doubtful(conn, queue->channel))
+	{
+		/* This process may have been the slow one.  Otherwise the last counts stay. */
+		queue->asked_again = !queue->asked_again;
+		if (queue->asked_again &&
+		    broker_inspect_queue(conn, queue->channel, queue->key.name, &consumers, &denial) == BROKER_PENDING)
+			return;
+	}
+	else if (result == BROKER_DONE)
 	{
 		add_sample(queue, broker_inspected_messages(conn, queue->channel));
 		queue->consumers = consumers;
@@ -176,7 +200,7 @@ poll_queue(BrokerConn *conn, Queue *queue)
 		queue->sample_count = 0;
 		queue->misses++;
 	}
-	poller.channel_is_busy[queue->channel] = false;
+	poller.channel_is_busy[queue->channel] = queue->asked_again = false;
 	queue->channel = 0;
 }
 
@@ -212,14 +236,23 @@ collect_answers(BrokerConn *conn)
 static int
 free_channel(BrokerConn *conn)
 {
-	/* The link has opened the main channel, whose requests have a timeout. */
-	for (int channel = BROKER_CHANNEL_MAIN + 1; channel <= broker_max_channel(conn); channel++)
+	for (int channel = BROKER_CHANNEL_MAIN + 1; channel <= BROKER_CHANNEL_MAIN + poller.channels; channel++)
 	{
-		if (!poller.channel_is_busy[channel])
-			return broker_channel_is_open(conn, channel) || broker_open_independent_channel(conn, channel) ? channel
-			                                                                                               : 0;
+		if (poller.channel_is_busy[channel])
+			continue;
+		if (broker_channel_is_open(conn, channel) ||
+		    (broker_unused_channel(conn, channel) == channel && broker_open_independent_channel(conn, channel)))
+			return channel;
 	}
 	return 0;
+}
+
+static void
+close_free_channels(BrokerConn *conn)
+{
+	for (int channel = BROKER_CHANNEL_MAIN + 1; channel <= BROKER_CHANNEL_MAIN + MAX_CHANNELS; channel++)
+		if (!poller.channel_is_busy[channel])
+			(void) broker_close_channel(conn, channel);
 }
 
 static bool
@@ -254,18 +287,16 @@ send_requests(BrokerConn *conn, int awaited)
 
 /* ---- the report ---- */
 
-/* Has the queue had messages throughout the last TREND_MS, and has it as many now as at their start? */
-static bool
-is_stalled(const Queue *queue)
+/* How many messages the queue had TREND_MS ago; 0 unless it has had some ever since. */
+static uint32
+earlier_messages(const Queue *queue)
 {
-	const Sample *now = &queue->samples[0];
-
 	for (int i = 1; i < queue->sample_count; i++)
 	{
-		if (now->at >= TimestampTzPlusMilliseconds(queue->samples[i].at, TREND_MS))
-			return now->messages >= queue->samples[i].messages;
+		if (queue->samples[0].at >= TimestampTzPlusMilliseconds(queue->samples[i].at, TREND_MS))
+			return queue->samples[i].messages;
 	}
-	return false;
+	return 0;
 }
 
 /* A JSON array.  Names are in hexadecimal, so that it is ASCII whatever the database's encoding. */
@@ -279,16 +310,17 @@ build_report(void)
 	for (int i = 0; i < poller.count; i++)
 	{
 		const Queue *queue = &poller.queues[i];
+		uint32 earlier = earlier_messages(queue);
 
 		if (queue->sample_count == 0)
 			continue;
 		appendStringInfo(&report, "%s{\"name\":\"", report.len > 1 ? "," : "");
 		for (const char *c = queue->key.name; *c != '\0'; c++)
 			appendStringInfo(&report, "%02x", (unsigned char) *c);
-		appendStringInfo(&report, "\",\"messages\":%u,\"consumers\":%u,\"unix_us\":%lld,\"stalled\":%s}",
+		appendStringInfo(&report, "\",\"messages\":%u,\"consumers\":%u,\"unix_us\":%lld,\"held\":%s,\"stalled\":%s}",
 		                 queue->samples[0].messages, queue->consumers,
-		                 (long long) (queue->samples[0].at - SetEpochTimestamp()),
-		                 is_stalled(queue) ? "true" : "false");
+		                 (long long) (queue->samples[0].at - SetEpochTimestamp()), earlier > 0 ? "true" : "false",
+		                 earlier > 0 && queue->samples[0].messages >= earlier ? "true" : "false");
 	}
 	appendStringInfoChar(&report, ']');
 	return report.data;
@@ -309,10 +341,7 @@ poller_begin_pass(void)
 	if (link_conn(poller.link) != NULL)
 		(void) collect_answers(link_conn(poller.link)); /* notices a lost connection */
 	if (poller.count > 0 && link_conn(poller.link) == NULL)
-	{
-		(void) link_follow_relay(poller.link);
-		(void) link_ensure(poller.link, GetCurrentTimestamp());
-	}
+		connect_link();
 	poller.in_pass = true;
 	poller.next = 0;
 	poller.step_at = 0;
@@ -329,9 +358,16 @@ poller_step(void)
 		awaited = collect_answers(link_conn(poller.link));
 	if (link_conn(poller.link) != NULL && poller.in_pass)
 		awaited = send_requests(link_conn(poller.link), awaited);
+	/* Queues that hang have all the channels. */
+	if (poller.in_pass && awaited == 0 && poller.next < poller.count && link_conn(poller.link) != NULL)
+	{
+		disconnect(false);
+		connect_link();
+		awaited = link_conn(poller.link) != NULL ? send_requests(link_conn(poller.link), 0) : 0;
+	}
 	if (poller.in_pass && awaited > 0)
 	{
-		poller.step_at = ms_from_now(COLLECT_MS);
+		poller.step_at = ms_from_now(poller.next < poller.count ? COLLECT_MS : 5 * COLLECT_MS);
 		return NULL;
 	}
 
@@ -340,6 +376,8 @@ poller_step(void)
 	if (!poller.in_pass)
 		return NULL;
 	poller.in_pass = false;
+	if (link_conn(poller.link) != NULL)
+		close_free_channels(link_conn(poller.link));
 	return build_report();
 }
 
@@ -356,6 +394,7 @@ poller_stop(void)
 		disconnect(true);
 	poller.in_pass = false;
 	poller.pass_at = 0;
+	poller.channels = MAX_CHANNELS;
 }
 
 void

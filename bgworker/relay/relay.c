@@ -9,6 +9,7 @@
  *		relay_upkeep.c   purging, counting, and what acemq.status shows
  *		relay_publish.c  memory -> broker, and its answers
  *		relay_settle.c   memory -> table
+ *		relay_progress.c whether the oldest due message is stuck
  *		relay_fetch.c    table  -> memory
  *		relay_keys.c     ordering keys without a lane
  *		relay_due.c      rows with a due time
@@ -39,6 +40,7 @@
 #include "relay_holders.h"
 #include "relay_keys.h"
 #include "relay_memory.h"
+#include "relay_progress.h"
 #include "relay_publish.h"
 #include "relay_settle.h"
 #include "relay_trust.h"
@@ -284,6 +286,7 @@ relay_next_deadline(void)
 		at = earlier_deadline(at, trust_resume_at());
 		at = earlier_deadline(at, fetch_next_deadline());
 	}
+	at = earlier_deadline(at, progress_next_deadline());
 	if (publish_waits_for_standby())
 		at = earlier_deadline(at, relay.now + DURABILITY_POLL_MS * INT64CONST(1000));
 	if (table.retry_at != 0)

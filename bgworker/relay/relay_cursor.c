@@ -37,6 +37,8 @@ static struct
 	int64 sweep_again;             /* from there, when this one is through; 0: no */
 	AcemqRange locked[MAX_RANGES]; /* rows somebody had locked: looked at again with the next poll */
 	int nlocked;
+	TimestampTz oldest_locked;   /* due time of the oldest of them */
+	TimestampTz oldest_unlooked; /* the same of earlier polls, until their ranges are read */
 	TimestampTz poll_at;
 	int64 poll_delay_ms;
 	TimestampTz sweep_at;
@@ -117,7 +119,8 @@ cursor_poll(bool busy)
 		cursor.poll_delay_ms = acemq_poll_interval;
 	else
 		cursor.poll_delay_ms = Min(cursor.poll_delay_ms * 2, (int64) acemq_poll_interval * POLL_STRETCH_MAX);
-	cursor.nlocked = 0;
+	cursor.oldest_unlooked = cursor_oldest_locked();
+	cursor.oldest_locked = cursor.nlocked = 0;
 	cursor.poll_at = relay.now + cursor.poll_delay_ms * 1000;
 	return true;
 }
@@ -243,10 +246,17 @@ cursor_read_again(int64 id)
 }
 
 void
-cursor_note_locked(int64 id)
+cursor_note_locked(int64 id, TimestampTz due_since)
 {
+	cursor.oldest_locked = earlier_deadline(cursor.oldest_locked, due_since);
 	ranges_add(cursor.locked, &cursor.nlocked, MAX_RANGES, id, id);
 	cursor.poll_at = Min(cursor.poll_at, relay.now + acemq_poll_interval * INT64CONST(1000));
+}
+
+TimestampTz
+cursor_oldest_locked(void)
+{
+	return earlier_deadline(cursor.oldest_locked, cursor.nranges > 0 ? cursor.oldest_unlooked : 0);
 }
 
 int
@@ -283,6 +293,8 @@ cursor_range_read(int64 next)
 	range->lo = next;
 	if (range->lo > range->hi || next >= cursor.next_id)
 		*range = cursor.ranges[--cursor.nranges];
+	if (cursor.nranges == 0)
+		cursor.oldest_unlooked = 0;
 }
 
 void

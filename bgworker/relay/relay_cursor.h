@@ -41,7 +41,9 @@ extern void cursor_set_first_unread(int64 id);
 
 /* Read a row again: soon, or with the next poll because somebody has it locked. */
 extern void cursor_read_again(int64 id);
-extern void cursor_note_locked(int64 id);
+extern void cursor_note_locked(int64 id, TimestampTz due_since);
+/* Since when the oldest such row has been due; 0: there is none. */
+extern TimestampTz cursor_oldest_locked(void);
 
 /* Ranges behind the forward scan: how many, the lowest (which may be empty), and up to where that has been read. */
 extern int cursor_ranges(void);

@@ -311,7 +311,7 @@ due_write_requeued(void)
 		return;
 	for (int i = 0; i < due.nrequeue; i++)
 		if (!store_requeue_due(due.requeue[i]))
-			cursor_note_locked(due.requeue[i]);
+			cursor_note_locked(due.requeue[i], 0);
 	due.nrequeue = 0;
 	cursor_advance(cursor_next_id(), false);
 	/* A count that is under way may meet them twice. */

@@ -188,7 +188,7 @@ leave_row(FetchState *state, Lane *lane, const OutboxRow *row)
 static bool
 pass_over_locked(FetchState *state, Lane *lane, const OutboxRow *row)
 {
-	cursor_note_locked(row->id);
+	cursor_note_locked(row->id, row_since(row));
 	if (row->ordering_key == NULL && row->attempts == 0)
 	{
 		lane_forget_if_unused(lane);

@@ -9,10 +9,12 @@
 
 #include "base/backoff.h"
 #include "config/guc.h"
+#include "link/send_log.h"
 #include "message/received.h"
 #include "process/kill_points.h"
 #include "relay_due.h"
 #include "relay_memory.h"
+#include "relay_progress.h"
 #include "relay_trust.h"
 #include "topology/applier.h"
 
@@ -61,6 +63,7 @@ settle_confirmed(OutboxRow *row)
 	if (settle.nconfirmed == 0)
 		settle.confirmed_due_at = relay.now + SETTLE_DELAY_US;
 	settle.confirmed[settle.nconfirmed++] = row;
+	progress_note_sent(row_since(row));
 	trust_probe_ends(row);
 	memory_leave_lane(row);
 	lane_forget_if_unused(lane);
@@ -125,6 +128,7 @@ settle_failed(OutboxRow *row, const char *error)
 	pg_atomic_fetch_add_u64(&relay.slot->relay.failed, 1);
 	acemq_slot_note_failed(relay.slot, row->exchange, row->routing_key);
 	acemq_slot_set_error(relay.slot, error);
+	send_log(psprintf("could not publish message \"%s\": %s", row->message_id, error));
 	lane_suspect(row->lane);
 	lane_hold(row->lane, row, HELD_UNTIL_WRITTEN);
 	memory_give_back(row->lane);

@@ -13,7 +13,10 @@
 #include "relay_due.h"
 #include "relay_keys.h"
 #include "relay_memory.h"
+#include "relay_progress.h"
+#include "relay_publish.h"
 #include "relay_settle.h"
+#include "topology/applier.h"
 
 #include "access/twophase.h"
 
@@ -50,6 +53,13 @@ static struct
 	TimestampTz count_began_at;
 	TimestampTz count_again_at;
 } upkeep;
+
+/* Rows are not read while they would have to wait for declarations. */
+static bool
+has_read_all(void)
+{
+	return cursor_has_read_all() && !topology_is_pending();
+}
 
 /* In steps, since before it there may be millions that wait for their time, or are kept. */
 static TimestampTz
@@ -219,7 +229,7 @@ upkeep_step(void)
 		/* Without retention there is nothing new to purge, once what an earlier setting has kept is gone. */
 		upkeep.purge_all = upkeep.due;
 	}
-	upkeep.oldest_unread = cursor_has_read_all() ? 0 : oldest_unread();
+	upkeep.oldest_unread = has_read_all() ? 0 : oldest_unread();
 	upkeep.oldest_stuck = store_oldest_stuck();
 	if (max_prepared_xacts > 0)
 		look_for_prepared();
@@ -291,7 +301,7 @@ held_text(const Lane *lane, int others)
 static void
 summarize(void)
 {
-	TimestampTz unread = cursor_has_read_all() ? 0 : upkeep.oldest_unread;
+	TimestampTz unread = has_read_all() ? 0 : upkeep.oldest_unread;
 	TimestampTz oldest = earlier_deadline(earlier_deadline(unread, upkeep.oldest_stuck), memory_oldest());
 	Lane *lane;
 	Lane *longest = NULL;
@@ -299,6 +309,7 @@ summarize(void)
 	HASH_SEQ_STATUS status;
 
 	summary_at = relay.now + SUMMARY_EVERY_MS * INT64CONST(1000);
+	oldest = earlier_deadline(oldest, cursor_oldest_locked());
 	lanes_begin_scan(&status);
 	while ((lane = hash_seq_search(&status)) != NULL)
 	{
@@ -312,6 +323,7 @@ summarize(void)
 	pg_atomic_write_u64(&relay.slot->backlog.oldest, (uint64) oldest);
 	pg_atomic_write_u64(&relay.slot->relay.held_since, longest ? (uint64) longest->left_since : 0);
 	acemq_slot_set_held_by(relay.slot, longest ? held_text(longest, nheld - 1) : "");
+	progress_watch(oldest, publish_waits_for_standby());
 }
 
 void

@@ -476,7 +476,8 @@ topology_step(void)
 		restart_passes();
 	if (wants_urgent_pass() && GetCurrentTimestamp() >= applier.urgent.busy_until)
 		begin_urgent_pass();
-	if (!is_under_way(current_pass()) && !wants_urgent_pass() && GetCurrentTimestamp() >= applier.background.busy_until)
+	if (may_send() && !is_under_way(current_pass()) && !wants_urgent_pass() &&
+	    GetCurrentTimestamp() >= applier.background.busy_until)
 		begin_background_pass();
 	progress = is_under_way(current_pass()) && advance(current_pass());
 	if (!is_under_way(current_pass()) && !topology_is_pending())
@@ -501,9 +502,11 @@ topology_next_deadline(void)
 		return Max(applier.urgent.busy_until, 1);
 	if (is_under_way(pass) && pass->next == pass->requests.count)
 		return Max(pass->busy_until, 1);
+	if (!may_send())
+		return 0;
 	/* Often enough for heartbeats, timeouts and attempts to connect. */
 	if (is_under_way(pass))
-		return may_send() ? ms_from_now(PREEMPT_MS) : 0;
+		return ms_from_now(PREEMPT_MS);
 	if (applier.ticket != pg_atomic_read_u64(&applier.slot->topology_requested))
 		at = 1;
 	return earlier_deadline(at != 0 ? Max(at, pass->busy_until) : 0, link_conn(applier.link) ? applier.close_at : 0);

@@ -124,7 +124,9 @@ DECLARE
     at constant timestamptz := clock_timestamp();
     start constant bigint := CASE WHEN bookmark ->> 'epoch' = acemq._outbox_epoch() THEN bookmark ->> 'start' END;
     held jsonb;
-    locked_keys text[];
+    wanted integer := CASE WHEN max_bytes > 0 THEN batch ELSE 0 END;
+    locked_lanes text[];
+    bytes bigint;
     ids bigint[];
     old_leases timestamptz[];
     due record;
@@ -145,19 +147,36 @@ BEGIN
     SELECT jsonb_object_agg(acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), true) INTO held
     FROM (SELECT * FROM acemq.outbox WHERE next_attempt_at > at
           UNION ALL SELECT * FROM acemq.outbox WHERE id = ANY (stalled)) holders;
-    FOR due IN SELECT * FROM acemq._due_rows(at, batch, holding, held, start) LOOP
-        EXIT WHEN due.leased_until > at AND due.leased_by IS DISTINCT FROM relay OR max_bytes <= 0;
-        CONTINUE WHEN due.ordering_key = ANY (locked_keys);
-        IF due.maybe_locked THEN
-            PERFORM FROM acemq.outbox WHERE id = due.id FOR UPDATE SKIP LOCKED;
-            IF NOT FOUND THEN
-                locked_keys := array_append(locked_keys, due.ordering_key);
-                CONTINUE;
+    -- Somebody's row lock holds that row and the rest of its ordering key.  If such rows leave the batch short, look
+    -- at four times as many, without the keys whose first row is locked.
+    <<widen>>
+    LOOP
+        ids := NULL;
+        old_leases := NULL;
+        locked_lanes := '{}';
+        bytes := 0;
+        FOR due IN
+            SELECT *, ordering_key IS NOT NULL AND bool_or(locked) OVER of_key AS key_locked, first_value(n) OVER of_key AS first_n
+            FROM (SELECT *, row_number() OVER () AS n, leased_until > at AND leased_by IS DISTINCT FROM relay AS of_another,
+                         CASE WHEN NOT maybe_locked OR leased_until > at AND leased_by IS DISTINCT FROM relay THEN false
+                              ELSE NOT EXISTS (SELECT FROM acemq.outbox WHERE id = d.id FOR UPDATE SKIP LOCKED) END AS locked
+                  FROM acemq._due_rows(at, wanted, holding, held, start) d) probed
+            WINDOW of_key AS (PARTITION BY ordering_key COLLATE "C" ORDER BY n) ORDER BY n
+        LOOP
+            EXIT widen WHEN due.of_another;
+            IF due.key_locked AND due.n = due.first_n THEN
+                locked_lanes := array_append(locked_lanes, acemq._lane(due.ordering_key, NULL, NULL, NULL));
             END IF;
-        END IF;
-        ids := array_append(ids, due.id);
-        old_leases := array_append(old_leases, due.leased_until);
-        max_bytes := max_bytes - due.size;
+            CONTINUE WHEN due.locked OR due.key_locked;
+            ids := array_append(ids, due.id);
+            old_leases := array_append(old_leases, due.leased_until);
+            bytes := bytes + due.size;
+            EXIT widen WHEN cardinality(ids) >= batch OR bytes >= max_bytes;
+        END LOOP;
+        EXIT WHEN NOT FOUND;
+        EXIT WHEN due.n < wanted;
+        wanted := 4 * wanted;
+        held := coalesce(held, '{}') || jsonb_object(locked_lanes, locked_lanes);
     END LOOP;
 
     -- After the rows, so that it sees what was committed with them.
@@ -183,7 +202,7 @@ COMMENT ON FUNCTION acemq._relay_claim IS 'internal: leases a batch of messages 
 
 -- Ends leases.  The last three arguments describe the rows that were not published, with these outcomes:
 --
---   failed      costs an attempt
+--   failed      costs an attempt.  After the last one a consumer's copy is not retired, but stops holding its lane
 --   timed out   holds its lane for a while, at no cost
 --   unknown     keeps an expired lease, which tells outbox_cancel() that the broker may have it
 --   unsent      is as it was before the claim
@@ -247,7 +266,7 @@ END $$;
 COMMENT ON FUNCTION acemq._renew_leases IS 'internal: true if the relay holds all these rows for at least half a lease from now';
 
 -- A schema serves the programs of its own and all earlier releases, so the result cannot gain columns.  The answer of
--- _renew_leases() is therefore the bookmark's key `renewed`.
+-- _renew_leases() is therefore the bookmark's key `renewed`, and that of _note_progress() its key `stall`.
 CREATE OR REPLACE FUNCTION acemq._relay_heartbeat(
     program_version text, relay text, lease interval, holding bigint[], status text[], counters text[],
     OUT fenced boolean, OUT paused boolean, OUT database oid, INOUT bookmark text)
@@ -265,8 +284,13 @@ BEGIN
     BEGIN
         bookmark := acemq._advance_bookmark(bookmark::jsonb) || jsonb_build_object('renewed',
             CASE WHEN cardinality(holding) > 0 THEN acemq._renew_leases(relay, lease, holding) END);
+        BEGIN
+            bookmark := bookmark::jsonb || jsonb_build_object('stall', CASE WHEN status IS NOT NULL THEN acemq._note_progress() END);
+        EXCEPTION WHEN OTHERS THEN
+            bookmark := bookmark::jsonb - 'stall'; -- the leases stay renewed
+        END;
     EXCEPTION WHEN OTHERS THEN
-        bookmark := coalesce(bookmark::jsonb, '{}') - 'renewed';
+        bookmark := coalesce(bookmark::jsonb, '{}') - 'renewed' - 'stall';
     END;
     BEGIN
         PERFORM acemq._relay_record(relay, jsonb_object(status), jsonb_object(counters)) WHERE status IS NOT NULL;

@@ -37,6 +37,7 @@ BEGIN
           UNION ALL SELECT * FROM acemq._check_versions(facts ->> 'library')
           UNION ALL SELECT * FROM acemq._check_catalogs(facts)
           UNION ALL SELECT * FROM acemq._check_broker(facts) WHERE has_slot
+          UNION ALL SELECT * FROM acemq._check_sending(facts) WHERE has_slot
           UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE has_slot
           UNION ALL SELECT * FROM acemq._check_scheduler(facts) WHERE facts ? 'worker_pid'
           UNION ALL SELECT * FROM acemq._check_spans(facts) WHERE facts ? 'exporter_pid'

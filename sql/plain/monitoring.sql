@@ -180,6 +180,7 @@ BEGIN
           UNION ALL SELECT * FROM acemq._verdict('access to the outbox', facts ->> 'obstacle', 'no relay is held up',
                         'End the transaction or fix the error that it names.  A claim also stays open while it waits for a '
                         'synchronous standby.  The relay continues by itself.')
+          UNION ALL SELECT * FROM acemq._check_sending(facts)
           UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE jsonb_exists(facts, 'pending') AND name <> 'access to the outbox'
           UNION ALL SELECT 'scheduler', facts ->> 'scheduler' IN ('consuming', 'off') AND facts ->> 'ladder_problems' = '0',
                            concat_ws(': ', facts ->> 'scheduler', facts ->> 'scheduler_problem'),

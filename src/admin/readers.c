@@ -77,6 +77,8 @@ put_backlog(StringInfo json, AcemqSlot *slot)
 	put_bool(json, "pending_approximate", pg_atomic_read_u32(&slot->backlog.pending_approximate) != 0);
 	put_int(json, "retired", load(&slot->backlog.retired));
 	put_time(json, "oldest", oldest);
+	if (pg_atomic_read_u32(&slot->relay.knows_due) || (pg_atomic_read_u32(&slot->wake) & ACEMQ_WAKE_ROWS))
+		put_time(json, "stalled_at", load(&slot->relay.stalled_at));
 	if (oldest != 0)
 		put_text(json, "oldest_age", DatumGetCString(DirectFunctionCall1(interval_out, age)));
 	put_int(json, "outbox_purged", load(&slot->housekeeping.outbox_purged));

@@ -264,6 +264,8 @@ extern BrokerRequest broker_inspect_queue(BrokerConn *conn, int channel, const c
                                           BrokerDenial *denial);
 /* After that: how many messages were ready in it. */
 extern uint32 broker_inspected_messages(BrokerConn *conn, int channel);
+/* The broker reports zeros for a quorum queue that does not answer within 250 ms.  May these counts be such? */
+extern bool broker_inspection_is_doubtful(BrokerConn *conn, int channel);
 
 /* A transient queue that ends with this connection. */
 extern BrokerRequest broker_declare_exclusive_queue(BrokerConn *conn, int channel, const char *name,

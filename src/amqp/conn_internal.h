@@ -127,6 +127,8 @@ typedef struct Question
 	BrokerDenial denial;
 	uint32 messages; /* of a queue */
 	uint32 consumers;
+	TimestampTz asked_at;
+	TimestampTz answered_at;
 } Question;
 
 typedef struct BrokerChannel
@@ -188,8 +190,9 @@ struct BrokerConn
 	Size delivery_limit;
 
 	EventQueue events;
-	Question question; /* of rpc_poll() */
-	Question call;     /* of rpc_ask() */
+	Question question;   /* of rpc_poll() */
+	Question call;       /* of rpc_ask() */
+	int64 round_trip_us; /* the shortest of those */
 	int max_channel;
 	int last_channel;                                /* the highest that has been used */
 	BrokerChannel *channels[RABBIT_CHANNEL_MAX + 1]; /* NULL until its first use */

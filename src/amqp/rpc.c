@@ -20,6 +20,9 @@
 /* Of the arguments of a method; more fits into a frame, and nobody needs it. */
 #define MAX_ARGUMENTS_SIZE 4096
 
+/* Well below the broker's 250 ms, because the round trip may be overestimated. */
+#define DOUBTFUL_AFTER_US 180000
+
 static void
 note_denial(BrokerDenial *denial, const amqp_channel_close_t *close)
 {
@@ -48,6 +51,7 @@ rpc_ask(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial)
 {
 	bool was_corked = conn->corked;
 	int64 deadline = 0;
+	TimestampTz began = GetCurrentTimestamp();
 
 	if (conn->call.answer != 0)
 		conn_lost(conn, "could not %s: an earlier request was interrupted", rpc->what);
@@ -61,6 +65,8 @@ rpc_ask(BrokerConn *conn, int channel, const Rpc *rpc, BrokerDenial *denial)
 		(void) conn_send_method(conn, channel, rpc->request, rpc->method, rpc->what);
 	for (pump_frames(conn); !conn->lost && !conn->call.answered; pump_frames(conn))
 		(void) transport_wait(conn, POLLIN, &deadline, rpc->what);
+	if (rpc->request != 0 && (conn->round_trip_us == 0 || GetCurrentTimestamp() - began < conn->round_trip_us))
+		conn->round_trip_us = GetCurrentTimestamp() - began;
 	if (was_corked)
 		broker_cork(conn);
 	return fetch_answer(&conn->call, denial);
@@ -108,6 +114,7 @@ ask(BrokerConn *conn, int channel, const Rpc *rpc)
 	*question_of(conn, channel) = (Question){
 	    .channel = channel,
 	    .answer = rpc->answer,
+	    .asked_at = GetCurrentTimestamp(),
 	    .deadline = ch->independent ? INT64_MAX : GetCurrentTimestamp() + (int64) conn->io_timeout_ms * 1000};
 	return BROKER_PENDING;
 }
@@ -152,6 +159,7 @@ take_answer(Question *question, int channel, const amqp_method_t *method)
 	{
 		const amqp_queue_declare_ok_t *queue = method->decoded;
 
+		question->answered_at = GetCurrentTimestamp();
 		question->messages = queue->message_count;
 		question->consumers = queue->consumer_count;
 	}
@@ -351,6 +359,15 @@ uint32
 broker_inspected_messages(BrokerConn *conn, int channel)
 {
 	return question_of(conn, channel)->messages;
+}
+
+bool
+broker_inspection_is_doubtful(BrokerConn *conn, int channel)
+{
+	const Question *question = question_of(conn, channel);
+
+	return question->messages == 0 && question->consumers == 0 &&
+	       question->answered_at - question->asked_at > conn->round_trip_us + DOUBTFUL_AFTER_US;
 }
 
 BrokerRequest

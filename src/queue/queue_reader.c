@@ -74,6 +74,8 @@ report_denial(const char *queue, int code, const char *reason)
 	                errhint("The broker user needs the read permission, and the queue must not be exclusive.")));
 }
 
+#define INSPECT_TRIES 8
+
 QueueInfo
 queue_inspect(BackendLink *link, const char *queue)
 {
@@ -83,11 +85,20 @@ queue_inspect(BackendLink *link, const char *queue)
 	QueueInfo info;
 
 	backend_link_open_channel(link, CHANNEL_DECLARE);
-	do
-		result = broker_inspect_queue(conn, CHANNEL_DECLARE, queue, &info.consumers, &denial);
-	while (backend_link_pending(link, result));
-	if (result == BROKER_DENIED)
-		report_denial(queue, denial.code, denial.text);
+	for (int tries = 1;; tries++)
+	{
+		do
+			result = broker_inspect_queue(conn, CHANNEL_DECLARE, queue, &info.consumers, &denial);
+		while (backend_link_pending(link, result));
+		if (result == BROKER_DENIED)
+			report_denial(queue, denial.code, denial.text);
+		if (!broker_inspection_is_doubtful(conn, CHANNEL_DECLARE))
+			break;
+		if (tries == INSPECT_TRIES)
+			ereport(ERROR, (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE),
+			                errmsg("queue \"%s\" does not answer", server_text(queue)),
+			                errhint("It may be overloaded, or have lost its quorum. Try again later.")));
+	}
 	info.messages = broker_inspected_messages(conn, CHANNEL_DECLARE);
 	return info;
 }

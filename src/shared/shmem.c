@@ -171,6 +171,8 @@ acemq_slot_reset(AcemqSlot *slot)
 	pg_atomic_init_u32(&slot->scheduler.rungs_differ, 0);
 	pg_atomic_init_u64(&slot->relay.dropped, 0);
 	pg_atomic_init_u64(&slot->relay.unconfirmed_since, 0);
+	pg_atomic_init_u64(&slot->relay.stalled_at, 0);
+	pg_atomic_init_u32(&slot->relay.knows_due, 0);
 	pg_atomic_init_u32(&slot->scheduler.ladder_down, 0);
 	pg_atomic_init_u32(&slot->scheduler.ladder_problems, 0);
 	pg_atomic_init_u32(&slot->worker_url_hash, 0);

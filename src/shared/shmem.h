@@ -215,6 +215,9 @@ typedef struct AcemqRelayStats
 	pg_atomic_uint64 dropped;
 	/* TimestampTz since when the relay's publishes time out or are nacked, and none is confirmed; 0: they are not. */
 	pg_atomic_uint64 unconfirmed_since;
+	/* TimestampTz from which sending counts as stalled, if a message is known to be due: see relay_progress.c. */
+	pg_atomic_uint64 stalled_at;
+	pg_atomic_uint32 knows_due;
 } AcemqRelayStats;
 
 /* Written by the scheduler; see src/wire/ladder.h. */

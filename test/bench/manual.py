@@ -16,6 +16,7 @@ ROWS = {
     "Relay, 8 kB messages": ("relay", "quorum queue, 8000 B, window 1000"),
     "`acemq-relay`": ("managed", "acemq-relay against"),
     "`outbox_add` of the plain SQL install": ("managed", "outbox_add in PL/pgSQL"),
+    "`outbox_claim` and `outbox_mark_published`, per message": ("own", "outbox_claim"),
     "Commit to delivery, p50": ("latency", "quorum queue, idle, p50"),
     "Commit to delivery, p99": ("latency", "quorum queue, idle, p99"),
     "Due time to delivery, p99": ("cost", "due time to delivery, p99"),
@@ -49,6 +50,7 @@ CASES = {
     "business transaction, 8 clients, 300 B, commit on", "quorum queue, 300 B, window 1000",
     "quorum queue, 8000 B, window 1000", "quorum queue, idle", "WAL", "due time",
     "memory", "round_trip", "replay", "rates", "failures", "latency", "decode", "consumer",
+    "outbox_claim and outbox_mark_published, extension",
     "acemq-relay against the built-in relay", "outbox_add in PL/pgSQL against C, one per transaction",
 }
 

@@ -1,6 +1,7 @@
 """The server's CPU time for a relay of one's own: outbox_claim, then outbox_mark_published for each message.
 
 The baseline leases and deletes the same rows with two plain statements, which keep no order and build no envelope.
+The limit is twice the ratio of 0.3.0, whose functions were written in C.
 """
 
 import contextlib
@@ -43,4 +44,4 @@ def measure(stage):
             if stage.wants(name := f"outbox_claim and outbox_mark_published, {install}"):
                 runs = alternate(stage.rounds, {"ours": lambda: cpu_per_message(database, OURS, count),
                                                 "baseline": lambda: cpu_per_message(database, BASELINE, count)})
-                yield figure("own relay", name, "us CPU", runs["ours"], runs["baseline"], "lower", 2)
+                yield figure("own", name, "us CPU", runs["ours"], runs["baseline"], "lower", 3)

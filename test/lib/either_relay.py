@@ -34,6 +34,7 @@ def site(request, cluster, broker):
                 settings["password_file"] = cluster.secret_file("broker-password", broker.password)
                 for setting, value in settings.items():
                     db.sql(f"ALTER DATABASE {name} SET acemq.{setting} = %s", (value,))
+                db.close()  # a new session gets the settings
                 db.restart_worker(60)
                 db.logged = lambda mark=cluster.log_mark(): cluster.log_since(mark)
             else:

@@ -1,5 +1,7 @@
 """outbox_claim() and the claim of acemq-relay take turns, in both installs."""
 
+import random
+
 import psycopg2
 import pytest
 
@@ -44,3 +46,34 @@ def test_a_claim_finds_the_free_rows_behind_a_long_lane(either):
     either.sql("SELECT acemq.outbox_add('', 'q', '1', ordering_key => 'busy') FROM generate_series(1, 3000);"
                "SELECT acemq.outbox_add('', 'q', '1')")
     assert either.sql("SELECT id FROM acemq.outbox_claim(5)") == [(1,), (3001,)]
+
+
+@pytest.mark.parametrize("claim", [OWN, PROGRAM], ids=["own", "program"])
+def test_a_claim_looks_past_any_number_of_locked_rows(either, claim):
+    """Lanes of random kinds and lengths, of which the first row or all are locked, and then one free row."""
+    draw = random.Random(50)
+    for _ in range(8):
+        either.sql("TRUNCATE acemq.outbox RESTART IDENTITY")
+        locked = []
+        for lane in range(draw.randint(1, 4)):
+            key = draw.choice(["NULL", f"'k{lane}'", f"'k{lane}.' || n"])
+            ids = [id for id, in either.sql(
+                f"INSERT INTO acemq.outbox (exchange, routing_key, body, ordering_key) SELECT 'e{lane}', '', '', {key}"
+                f" FROM generate_series(1, {draw.choice([1, 60, 700])}) n RETURNING id")]
+            locked += ids[:1] if key.endswith("'") else ids
+        either.sql("SELECT acemq.outbox_add('free', '', '1')")
+        locker = either.connect()
+        fetch(locker, "SELECT FROM acemq.outbox WHERE id = ANY (%s) FOR UPDATE", (locked,))
+        assert either.sql(claim) == [(ids[-1] + 1,)]
+        locker.rollback()
+        assert either.sql(claim) == [(1,)]
+
+
+def test_the_program_never_retires_the_copy_of_a_consumer(either):
+    """It stops holding its lane instead.  The others are an ordinary message and one of outbox_add_raw()."""
+    either.sql(r"""INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, leased_by, properties, mandatory)
+                   SELECT '', 'q', '', 9, 'program', * FROM (VALUES ('\x0000'::bytea, NULL), ('\x0000', false),
+                                                                    (NULL, NULL), ('\x0000', true)) kinds;
+                   SELECT acemq._relay_report('program', '{}', '{1,2,3,4}', array_fill('failed'::text, '{4}'), '{}')""")
+    assert either.sql("SELECT retired_at IS NOT NULL, not_before > now(), next_attempt_at FROM acemq.outbox"
+                      " ORDER BY id") == [(False, True, None)] * 2 + [(True, None, None)] * 2

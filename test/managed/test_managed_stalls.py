@@ -5,6 +5,7 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
+from either_relay import await_complaint, complaints
 from managed import OPERATOR, Relay, create_roles
 from proxy import Proxy
 
@@ -13,14 +14,6 @@ TRIGGER = """
     CREATE FUNCTION public.meddle() RETURNS trigger LANGUAGE plpgsql
     AS $$ BEGIN RAISE {} 'meddling'; RETURN NULL; END $$;
     CREATE TRIGGER meddle AFTER {} ON acemq.outbox FOR EACH ROW EXECUTE FUNCTION public.meddle()"""
-
-
-def complaints(db):
-    return dict(db.sql('SELECT "check", detail FROM acemq.doctor() WHERE NOT ok'))
-
-
-def await_complaint(db, check, text):
-    await_until(lambda: text in complaints(db).get(check, ""), 60, lambda: [complaints(db), db.status()], interval=0.2)
 
 
 def await_health(db):
@@ -97,17 +90,6 @@ def test_a_silent_broker_and_silent_relays_are_named(plain, vhost, broker):
             assert "no relay has reported" in plain.status()["last_error"]
             with Relay(plain, vhost):
                 await_complaint(plain, "access to the outbox", "its lease lasts until")
-
-
-@pytest.mark.long_only
-def test_declarations_that_cannot_be_applied_are_named(plain, vhost, broker):
-    broker.ctl("set_vhost_limits", "-p", vhost.name, '{"max-connections": 1}')
-    plain.sql("SELECT acemq.declare_queue('q');" + SEND)
-    with Relay(plain, vhost, ACEMQ_SCHEDULER="off"):
-        await_complaint(plain, "access to the outbox", "could not apply declarations")
-        broker.ctl("clear_vhost_limits", "-p", vhost.name)
-        plain.sql("SELECT acemq.outbox_sweep('60 s')")
-        await_health(plain)
 
 
 def test_the_doctor_sees_an_old_transaction_of_another_role(db):
