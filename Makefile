@@ -21,7 +21,9 @@ PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that dev/test can make our own warnings errors (COPT=-Werror).
 PG_CPPFLAGS = -I$(srcdir)/src -I$(srcdir)/bgworker -isystem $(shell $(PG_CONFIG) --includedir-server)
 PG_CFLAGS = -std=gnu11 -Wall -Wextra -Wno-unused-parameter -Wno-sign-compare -Wno-missing-field-initializers
-SHLIB_LINK = -Wl,--version-script=acemq.exports -lrabbitmq -lssl -lcrypto -lz -lcurl
+# A server from conda brings GNU libiconv, whose header hides that of the C library.
+ICONV_LINK = $(if $(wildcard $(libdir)/libiconv.so),-liconv)
+SHLIB_LINK = -Wl,--version-script=acemq.exports -lrabbitmq -lssl -lcrypto -lz -lcurl $(ICONV_LINK)
 
 # No bitcode: a function that the JIT inlined could not reach the symbols that we do not export.
 override with_llvm = no

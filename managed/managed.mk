@@ -31,7 +31,7 @@ $(RELAY_OBJS): override CPPFLAGS += -isystem $(includedir)
 $(RELAY_OBJS): $(wildcard managed/*.h src/*/*.h bgworker/*/*.h)
 
 $(RELAY): $(RELAY_OBJS) $(RELAY_SHARED)
-	$(CC) $(CFLAGS) -o $@ $^ -Wl,--gc-sections -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lz -lm -pthread
+	$(CC) $(CFLAGS) -o $@ $^ -Wl,--gc-sections -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lz -lm -pthread $(ICONV_LINK)
 
 sql/plain_script.c: $(PLAIN_SQL)
 	{ echo 'extern const char install_sql[]; const char install_sql[] ='; sed 's/[\\"?]/\\&/g; s/.*/"&\\n"/' $<; echo ';'; } > $@
