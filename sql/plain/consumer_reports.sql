@@ -82,13 +82,13 @@ COMMENT ON FUNCTION acemq._empty_report IS 'internal: the counters of a consumer
 -- The state is the best of any process.  A problem of any process counts, since that one may hold messages.
 CREATE OR REPLACE FUNCTION acemq._consumer_reports() RETURNS SETOF jsonb LANGUAGE sql AS $$
     SELECT acemq._empty_report() || coalesce(best.report, '{}') || totals.report || jsonb_build_object(
-               'id', c.id, 'name', c.name, 'queue', c.queue, 'in_flight', coalesce(live.in_flight, 0),
+               'id', c.id, 'name', c.name, 'queue', c.queue, 'in_flight', live.in_flight,
                'state', coalesce(best.report ->> 'state', CASE WHEN c.paused THEN 'paused' ELSE 'waiting' END),
                'problem', CASE WHEN best.report IS NOT NULL OR c.paused THEN coalesce(nullif(best.report ->> 'problem', ''), live.problem)
                                ELSE format('no process serves it: run "acemq-relay consume" as role %I', c.run_as) END)
     FROM acemq.consumer c
     CROSS JOIN LATERAL (SELECT acemq._sum_reports(array_agg(report)) FROM acemq.consumer_reports WHERE consumer = c.id) AS totals (report)
-    CROSS JOIN LATERAL (SELECT least(sum((report -> 'in_flight')::numeric), 1e18) AS in_flight,
+    CROSS JOIN LATERAL (SELECT least(coalesce(sum((report -> 'in_flight')::numeric), 0), 1e18) AS in_flight,
                                min(format('%s: ', process) || nullif(report ->> 'problem', '')) AS problem
                         FROM acemq._live_reports WHERE consumer = c.id) live
     LEFT JOIN LATERAL (SELECT report FROM acemq._live_reports WHERE consumer = c.id

@@ -146,6 +146,8 @@ def test_a_message_stays_queued_while_its_copy_cannot_be_written(db):
 def test_a_copy_is_exempt_from_the_outbox_size_limit_and_claim_check(db):
     db.sql(f"ALTER DATABASE {db.name} SET acemq.max_body_size = '64kB'")
     db.sql(f"ALTER DATABASE {db.name} SET acemq.claim_check_threshold = 1000")
+    if db.is_plain:
+        db.sql("UPDATE acemq.settings SET max_body_size = 65536, claim_check_threshold = 1000")
     db.restart_worker(WAIT)
     db.vhost.declare("q", x_queue_type="quorum")
     consume(db, "RETURN m.body;", returns="bytea", declare=False, mode="serve", max_attempts=2, retry_delay="0")

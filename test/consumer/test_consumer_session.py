@@ -35,7 +35,8 @@ def test_a_handler_has_its_roles_rights_and_settings(db):
         db.sql(f"ALTER ROLE {name} SET work_mem = '7MB'")
         consume(db, RUN_PAYLOAD, run_as=name)
         run(db, record, "RESET ROLE; RESET SESSION AUTHORIZATION;" + record, "INSERT INTO deferred DEFAULT VALUES",
-            "SET ROLE postgres", "SET SESSION AUTHORIZATION postgres", "TABLE acemq.outbox", "SHOW acemq.url")
+            "SET ROLE postgres", "SET SESSION AUTHORIZATION postgres", "TABLE acemq.outbox",
+            "SHOW data_directory" if db.is_plain else "SHOW acemq.url")
         assert all("permission denied" in error or "must be superuser" in error for error in errors(db, 4))
         assert db.sql("TABLE seen") == [(name, "7MB")] * 3
 
@@ -44,7 +45,8 @@ def test_nothing_is_left_behind_for_the_next_message(db):
     db.sql("""CREATE VIEW state AS SELECT pg_backend_pid(), current_user, session_user,
                   current_setting('search_path') AS path, current_setting('synchronous_commit') AS sync,
                   nullif(current_setting('app.tenant', true), '') AS tenant, to_regclass('pg_temp.t')::oid AS temp,
-                  (SELECT count(*) FROM pg_prepared_statements) AS prepared, (SELECT count(*) FROM pg_cursors) AS held,
+                  (SELECT count(*) FROM pg_prepared_statements) AS prepared,
+                  (SELECT count(*) FROM pg_cursors WHERE name <> '') AS held,
                   (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()) AS locks;
               CREATE TABLE seen (LIKE state)""")
     consume(db, "INSERT INTO public.seen TABLE public.state;" + RUN_PAYLOAD)
@@ -52,6 +54,8 @@ def test_nothing_is_left_behind_for_the_next_message(db):
                "SET app.tenant = 'a'", "SET synchronous_commit = on", "SET default_transaction_read_only = on",
                "CREATE TEMP TABLE t ()", "CREATE TEMP TABLE t ()", "PREPARE p AS SELECT", "SELECT pg_advisory_lock(1)",
                "DECLARE c CURSOR WITH HOLD FOR SELECT", "SET client_encoding = 'LATIN1'"]
+    if db.is_plain:
+        changes.remove("PREPARE p AS SELECT")
     run(db, *changes, "SELECT pg_advisory_lock(2); SELECT 1 / 0", "SELECT")
     await_consumer(db, acked=len(changes) + 1, dead_lettered=1)
     assert [row[1:] for row in db.sql("SELECT DISTINCT * FROM seen")] == [
@@ -131,6 +135,8 @@ def test_a_broken_consumer_stops_and_recovers_by_itself(db):
             ("REVOKE ALL ON FUNCTION handle_q FROM PUBLIC", "denied", "GRANT ALL ON FUNCTION handle_q TO PUBLIC"),
             (f"ALTER ROLE {name} NOLOGIN", "log in", f"ALTER ROLE {name} LOGIN"),
             (f"DROP ROLE {name}", "does not exist", f"CREATE ROLE {name} LOGIN")]
+        if db.is_plain:
+            breakages.pop()  # there the role has privileges, and cannot be dropped
         for number, (damage, problem, repair) in enumerate(breakages, 1):
             db.sql(damage)
             publish_numbers(db, [number])

@@ -77,7 +77,7 @@ def test_a_consumer_that_no_process_serves_says_so(plain):
     handler(plain)
     call(plain, "consumer_create", "q", "q", "handle", run_as=OWNER, max_attempts=2)
     command = f'run "acemq-relay consume" as role {OWNER}'
-    assert command in consumer(plain)["problem"]
+    assert command in consumer(plain)["problem"] and consumer(plain)["in_flight"] == 0
     assert command in plain.value("SELECT detail FROM acemq.doctor() WHERE \"check\" = 'consumers' AND NOT ok")
     assert plain.sql("SELECT name FROM acemq.metrics WHERE value IS NULL") == []
     assert "consumer_define('q', 'q', 'public.handle(acemq.message)'" in plain.value("SELECT acemq.definitions()")
