@@ -148,7 +148,9 @@ request_step(Subscription *subscription, BrokerDenial *denial)
 {
 	char *name = psprintf("%s.%s", subscription->queue, subscription->preflight < DECLARE_PARKED ? "dlq" : "parked");
 	BrokerConn *conn = subscription->conn;
+	WireTable classic = {0};
 
+	wire_table_add_string(&classic, "x-queue-type", "classic"); /* whatever the default of the virtual host */
 	switch (subscription->preflight)
 	{
 		case INSPECT_SOURCE:
@@ -157,7 +159,7 @@ request_step(Subscription *subscription, BrokerDenial *denial)
 			return broker_declare_exchange(conn, subscription->channel, DEAD_LETTER_EXCHANGE, "direct", denial);
 		case DECLARE_DLQ:
 		case DECLARE_PARKED:
-			return broker_ensure_queue(conn, subscription->channel, name, NULL, denial);
+			return broker_ensure_queue(conn, subscription->channel, name, &classic, denial);
 		default:
 			return broker_bind_queue(conn, subscription->channel, name, DEAD_LETTER_EXCHANGE, name, denial);
 	}

@@ -154,5 +154,9 @@ requester_poll(const TopologyRequest *request, bool urgent, const char **reason)
 		return end_unanswered(REQUEST_LOST, "the broker did not answer within acemq.io_timeout");
 	if (result != BROKER_PENDING)
 		requester.link = NULL;
+	/* A .dlq or .parked queue serves as well with another type. */
+	if (result == BROKER_DENIED && requester.denial.code == BROKER_REPLY_PRECONDITION &&
+	    strcmp(request->method, "queue") == 0 && (request->source == NULL || request->source[0] == '\0'))
+		return REQUEST_DONE;
 	return result == BROKER_DONE ? REQUEST_DONE : result == BROKER_DENIED ? REQUEST_REFUSED : REQUEST_WAITS;
 }

@@ -41,7 +41,8 @@ COMMENT ON FUNCTION acemq._update_held_unbinds IS 'internal: records why unbinds
 --   also_applied     true: all declarations; false: the pending and refused ones; NULL: the pending ones
 --   missing_queues   .dlq and .parked queues of consumers, which are no declarations and get the nil revision
 --
--- `source` is the type of an exchange, or the exchange of a binding.
+-- `source` is the type of an exchange or queue, or the exchange of a binding.  A .dlq or .parked queue has none: it is
+-- created as classic whatever the default of the virtual host, but one that exists may be of any type.
 CREATE OR REPLACE FUNCTION acemq._declaration_requests(also_applied boolean, missing_queues text[])
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
 LANGUAGE sql STABLE AS $$
@@ -55,7 +56,9 @@ LANGUAGE sql STABLE AS $$
          jsonb_to_record(definition) AS f (type text, queue text, destination text, exchange text, routing_key text,
                                            bound boolean, arguments jsonb),
          LATERAL (VALUES (1, dlq IS NOT NULL, 'exchange', 'acemq.dlx', 'direct', NULL, NULL),
-                         (2, dlq IS NOT NULL, 'queue', dlq, NULL, NULL, NULL),
+                         (2, dlq IS NOT NULL, 'queue', dlq, NULL, NULL, coalesce(
+                             (SELECT o.definition -> 'arguments' FROM acemq.declaration o WHERE o.kind = 'queue' AND o.name = dlq),
+                             '{"x-queue-type": "classic"}')),
                          (3, dlq IS NOT NULL, 'bind', dlq, 'acemq.dlx', dlq, NULL),
                          (4, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
                          (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),

@@ -349,7 +349,11 @@ CREATE OR REPLACE FUNCTION acemq._relay_declared(revisions uuid[], errors text[]
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off AS $$
     SELECT acemq._relay_check_allowed();
     LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
-    SELECT acemq._record_answers(revisions, errors);
+    -- acemq-relay 0.4.0 does not know that the .dlq of a queue may be of any type.
+    SELECT acemq._record_answers(revisions, ARRAY(
+        SELECT CASE WHEN strpos(error, format('''x-queue-type'' for queue ''%s.dlq''', name)) > 0 THEN '' ELSE error END
+        FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n) LEFT JOIN acemq.declaration USING (revision)
+        ORDER BY n));
 $$;
 COMMENT ON FUNCTION acemq._relay_declared IS 'internal: records the broker''s answers to those requests; an empty error is none';
 

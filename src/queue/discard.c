@@ -80,11 +80,16 @@ select_batch(Discard *discard)
 	queue_reader_allow(discard->reader, BATCH_MESSAGES);
 	while ((delivery = queue_reader_next(discard->reader, &message)) != NULL)
 	{
+		int before = discard->count;
+
 		if (discard->removed + discard->count >= discard->max_messages)
 			queue_reader_allow(discard->reader, 0);
 		else if (selection_matches(&discard->selection, &message, discard->shown_queue, delivery->redelivered))
 			add_to_batch(discard, delivery, &message);
-		broker_delivery_free(backend_link_conn(discard->link), delivery);
+		if (discard->dry_run || discard->count == before)
+			queue_reader_keep(discard->reader, delivery);
+		else
+			broker_delivery_free(backend_link_conn(discard->link), delivery);
 		MemoryContextReset(discard->per_message);
 	}
 	MemoryContextSwitchTo(caller);
@@ -122,6 +127,8 @@ run_pass(BackendLink *link, void *arg)
 
 	discard->link = link;
 	discard->reader = queue_reader_begin(link, discard->queue, true);
+	if (discard->max_messages == PG_INT64_MAX && (discard->dry_run || discard->selection.ids != NULL))
+		queue_reader_expect(discard->reader, PG_INT64_MAX, discard->dry_run ? 0 : discard->selection.id_count);
 	error_context_stack = &context;
 	while (!queue_reader_drained(discard->reader) && discard->removed < discard->max_messages)
 	{

@@ -64,6 +64,7 @@ read_messages(BackendLink *link, void *arg)
 	BrokerDelivery *delivery;
 	Received message;
 
+	queue_reader_expect(reader, peek->max_messages, 0);
 	queue_reader_allow(reader, peek->max_messages);
 	while ((delivery = queue_reader_next(reader, &message)) != NULL)
 	{
@@ -71,7 +72,7 @@ read_messages(BackendLink *link, void *arg)
 		HeapTupleData row = {.t_len = HeapTupleHeaderGetDatumLength(value), .t_data = value};
 
 		tuplestore_puttuple(peek->rows, &row);
-		broker_delivery_free(backend_link_conn(link), delivery);
+		queue_reader_keep(reader, delivery);
 		MemoryContextReset(per_message);
 	}
 	MemoryContextSwitchTo(caller);

@@ -5,10 +5,21 @@
  * It reads by pipelined basic.get, which unlike a consumer takes an exact number
  * of messages and reports the end of the queue.  Messages that stay are held
  * unacknowledged until the pass ends, so each is seen once and keeps its place.
+ *
+ * Nobody else sees a held message, and the broker pays for it with memory.  So
+ * the passes over one queue take turns, each waits for the messages of the last
+ * to be back, and none may hold more than a limit.
  */
 #include "queue_reader.h"
 
+#include <time.h>
+#include <unistd.h>
+
+#include "common/hashfn.h"
 #include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/fd.h"
+#include "storage/lock.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
@@ -27,8 +38,21 @@
 /* More than a queue has arguments. */
 #define MAX_DECLARATIONS 20
 
-/* How long the end of a pass waits for messages that have expired meanwhile, or that somebody else has taken. */
-#define REQUEUE_WAIT_MS 2000
+/* RabbitMQ takes about 3 kB for a held message, besides its body. */
+#define MAX_HELD    20000
+#define MAX_HELD_MB 100
+
+/* A wait ends after so long and so many answers without progress: messages may have expired, or been taken. */
+#define PATIENCE_MS    2000
+#define PATIENCE_POLLS 20
+
+/* After so long, the broker has requeued what an earlier pass held. */
+#define NOTE_LIFETIME_S 60
+
+/* The last field of the lock tag.  SQL's advisory locks have 1 and 2 there. */
+#define LOCK_CLASS 0xACE
+
+#define TABLE_HINT "A consumer with \"dead_letters\": \"table\" keeps them in acemq.dead_letters, without this limit."
 
 struct QueueReader
 {
@@ -41,6 +65,12 @@ struct QueueReader
 	int pending;        /* asked for and not yet taken */
 	int64 held;         /* unacknowledged on this channel */
 	int64 held_earlier; /* on the channels before it */
+	int64 kept;         /* of all those, the ones that the caller has declined */
+	Size kept_bytes;
+	uint32 consumers; /* at the start */
+	int64 depth;      /* at the start, less what was acknowledged */
+	LOCKTAG turn;
+	char *note; /* the path of a file: see write_note() */
 };
 
 const char *
@@ -138,27 +168,121 @@ is_classic(BackendLink *link, const char *queue, BrokerDenial *denial)
 	return false;
 }
 
+/*
+ * The broker confirms neither a requeue nor an acknowledgement, not even by answering the close of a channel: only
+ * the counts show them.  Wait for at least so many ready messages, unless somebody consumes them, and for at most so
+ * many consumers.  False if the counts have stopped short of that.
+ */
+static bool
+await_counts(QueueReader *reader, int64 messages, int64 consumers)
+{
+	QueueInfo last = {0};
+	TimestampTz deadline = 0;
+
+	for (int polls = 0;; polls++)
+	{
+		QueueInfo info = queue_inspect(reader->link, reader->queue);
+
+		if ((info.messages >= messages || info.consumers > 0) && info.consumers <= consumers)
+			return true;
+		if (deadline == 0 || info.messages > last.messages || info.consumers < last.consumers)
+		{
+			polls = 0;
+			deadline = deadline_after_ms(PATIENCE_MS);
+		}
+		if (polls >= PATIENCE_POLLS && GetCurrentTimestamp() >= deadline)
+			return false;
+		last = info;
+		(void) backend_link_wait(reader->link, deadline_after_ms(2));
+	}
+}
+
+/* A call that is cancelled or killed cannot wait for its messages.  A file tells the next one what counts to expect. */
+static void
+write_note(const QueueReader *reader)
+{
+	FILE *file = AllocateFile(reader->note, "w");
+
+	if (file == NULL)
+		return;
+	(void) fwrite((int64[]){time(NULL), reader->depth, reader->consumers}, sizeof(int64), 3, file);
+	FreeFile(file);
+}
+
+static void
+await_turn(QueueReader *reader)
+{
+	uint64 hash = hash_bytes_extended((const unsigned char *) reader->queue, (int) strlen(reader->queue), 0);
+	int64 note[3];
+	FILE *file;
+
+	SET_LOCKTAG_ADVISORY(reader->turn, MyDatabaseId, (uint32) (hash >> 32), (uint32) hash, LOCK_CLASS);
+	(void) LockAcquire(&reader->turn, ExclusiveLock, false, false);
+	reader->note = psprintf(PG_STAT_TMP_DIR "/acemq_%u_" UINT64_FORMAT ".reading", MyDatabaseId, hash);
+	if ((file = AllocateFile(reader->note, "r")) == NULL)
+		return;
+	if (fread(note, sizeof(int64), 3, file) == 3 && time(NULL) - note[0] < NOTE_LIFETIME_S &&
+	    !await_counts(reader, note[1], note[2]))
+		ereport(WARNING,
+		        (errmsg("queue \"%s\" has fewer messages than the last call left in it", server_text(reader->queue)),
+		         errhint("Unless they have expired or were removed, the broker has yet to requeue them. "
+		                 "Repeat this call to be sure.")));
+	FreeFile(file);
+}
+
 QueueReader *
 queue_reader_begin(BackendLink *link, const char *queue, bool requeues)
 {
 	QueueReader *reader = palloc(sizeof(QueueReader));
 	BrokerDenial denial;
+	QueueInfo info;
 
-	*reader = (QueueReader){.link = link,
-	                        .conn = backend_link_conn(link),
-	                        .queue = queue,
-	                        .channel = CHANNEL_FIRST_READ,
-	                        .remaining = queue_inspect(link, queue).messages};
+	*reader =
+	    (QueueReader){.link = link, .conn = backend_link_conn(link), .queue = queue, .channel = CHANNEL_FIRST_READ};
+	await_turn(reader);
+	info = queue_inspect(link, queue);
+	reader->depth = reader->remaining = info.messages;
+	reader->consumers = info.consumers;
 
 	/* A policy can give any quorum queue a delivery limit, and clients cannot see policies. */
 	if (requeues && !is_classic(link, queue, &denial))
-		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
-		                errmsg("queue \"%s\" is not known to be a classic queue", server_text(queue)),
-		                errdetail_broker(denial.code, denial.text),
-		                errhint("Reading a message and leaving it in a quorum queue counts toward the delivery limit. "
-		                        "Move the messages to a classic queue first, with acemq.replay() and no filter.")));
+		ereport(
+		    ERROR,
+		    (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+		     errmsg("queue \"%s\" is not known to be a classic queue", server_text(queue)),
+		     errdetail_broker(denial.code, denial.text),
+		     errhint("Reading a message and leaving it in a quorum queue counts toward the delivery limit. "
+		             "Move the messages to a classic queue first, with acemq.replay() and no filter. " TABLE_HINT)));
+	write_note(reader);
 	backend_link_open_channel(link, reader->channel);
 	return reader;
+}
+
+static void
+check_limit(const QueueReader *reader, int64 messages)
+{
+	if (messages > MAX_HELD || reader->kept_bytes > (Size) MAX_HELD_MB * 1024 * 1024)
+		ereport(
+		    ERROR,
+		    (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+		     errmsg("cannot read past more than %d messages or %d MB of queue \"%s\"", MAX_HELD, MAX_HELD_MB,
+		            server_text(reader->queue)),
+		     errdetail("The broker would have to keep them all in memory."),
+		     errhint("Move the messages in parts, with acemq.replay(), \"max_messages\" and no filter. " TABLE_HINT)));
+}
+
+void
+queue_reader_expect(const QueueReader *reader, int64 read, int64 removed)
+{
+	check_limit(reader, Min(read, reader->remaining) - removed);
+}
+
+void
+queue_reader_keep(QueueReader *reader, BrokerDelivery *delivery)
+{
+	check_limit(reader, ++reader->kept);
+	reader->kept_bytes += delivery->wanted;
+	broker_delivery_free(reader->conn, delivery);
 }
 
 void
@@ -244,6 +368,9 @@ queue_reader_drained(const QueueReader *reader)
 void
 queue_reader_ack(QueueReader *reader, const uint64 *tags, int count)
 {
+	reader->depth -= count;
+	if (count > 0)
+		write_note(reader);
 	broker_cork(reader->conn);
 	if (count > 0 && count == reader->held)
 		(void) broker_ack_through(reader->conn, reader->channel, tags[count - 1]);
@@ -263,27 +390,17 @@ queue_reader_ack(QueueReader *reader, const uint64 *tags, int count)
 	}
 }
 
-/* The broker confirms no requeue, not even by answering the close of a channel: only the depth shows it. */
-static void
-await_depth(QueueReader *reader, int64 expected)
-{
-	TimestampTz deadline = deadline_after_ms(REQUEUE_WAIT_MS);
-
-	for (;;)
-	{
-		QueueInfo info = queue_inspect(reader->link, reader->queue);
-
-		if (info.messages >= expected || info.consumers > 0 || GetCurrentTimestamp() >= deadline)
-			return;
-		(void) backend_link_wait(reader->link, deadline_after_ms(2));
-	}
-}
-
 void
 queue_reader_end(QueueReader *reader)
 {
 	int64 staying = reader->held_earlier + reader->held + reader->pending;
 	int64 ready = staying > 0 ? queue_inspect(reader->link, reader->queue).messages : 0;
+
+	/* A quorum queue counts each unacknowledged message as a consumer.  Closing would drop acknowledgements on their way. */
+	if (reader->kept == 0 && !await_counts(reader, 0, reader->consumers + staying))
+		ereport(WARNING,
+		        (errmsg("could not confirm that the moved messages have left queue \"%s\"", server_text(reader->queue)),
+		         errhint("This is harmless if a consumer has subscribed to it meanwhile.")));
 
 	/* Closing requeues.  Last channel first, so that the broker inserts at the head of the queue. */
 	for (int channel = reader->channel; channel >= CHANNEL_FIRST_READ; channel--)
@@ -291,6 +408,7 @@ queue_reader_end(QueueReader *reader)
 		if (!broker_close_channel(reader->conn, channel) || !broker_await_closed(reader->conn, channel))
 			backend_link_fail(reader->link);
 	}
-	if (staying > 0)
-		await_depth(reader, ready + staying);
+	if (staying == 0 || await_counts(reader, ready + staying, PG_INT64_MAX))
+		(void) unlink(reader->note);
+	(void) LockRelease(&reader->turn, ExclusiveLock, false);
 }

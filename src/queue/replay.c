@@ -212,7 +212,7 @@ choose_batch(Replay *replay, Batch *batch)
 		}
 		else
 		{
-			broker_delivery_free(backend_link_conn(replay->link), delivery);
+			queue_reader_keep(replay->reader, delivery);
 			if (batch->count < wanted)
 				count_messages(replay, &replay->skipped, "skipped", 1);
 		}
@@ -442,7 +442,12 @@ run_pass(BackendLink *link, void *arg)
 		else
 			move_batch(replay, &batch);
 		for (int i = 0; i < batch.count; i++)
-			broker_delivery_free(backend_link_conn(link), batch.deliveries[i]);
+		{
+			if (replay->dry_run)
+				queue_reader_keep(replay->reader, batch.deliveries[i]);
+			else
+				broker_delivery_free(backend_link_conn(link), batch.deliveries[i]);
+		}
 	}
 	MemoryContextSwitchTo(caller);
 	queue_reader_end(replay->reader);
