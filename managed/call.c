@@ -12,11 +12,13 @@
 #include "catalog/pg_type_d.h"
 #include "common/pg_prng.h"
 
+#include "base/compat.h"
 #include "base/json_text.h"
 #include "consumers.h"
 #include "handler/reply.h"
 #include "message/decode.h"
 #include "message_value.h"
+#include "schema_watch.h"
 #include "wire/header_json.h"
 
 /* Before a call is repeated because the database could not be asked, or the definition was out of date. */
@@ -31,8 +33,11 @@ enum
 	COL_STATE,
 	COL_PROBLEM,
 	COL_SITE,
-	COL_DDL
+	COL_SCHEMA /* and those of acemq._consume_schema() */
 };
+
+/* A pooler's backends may be older than a migration that ran before this program began. */
+static bool has_doubted_sessions;
 
 /* ---- the statement ---- */
 
@@ -258,6 +263,17 @@ is_marked(const PGresult *error, const char *type)
 	return mark != NULL && strcmp(mark, type) == 0;
 }
 
+/* For Attempt.key.  Here the database adds the scope. */
+static text *
+key_as_text(const char *key)
+{
+	text *value = palloc(VARHDRSZ + strlen(key) + 1);
+
+	SET_VARSIZE(value, VARHDRSZ + strlen(key));
+	strcpy(VARDATA(value), key);
+	return value;
+}
+
 /* Report an error that costs no attempt.  Returns false, for "make the call again". */
 static bool
 absorb(JobResult *report, const char *error, int64 delay_us)
@@ -302,9 +318,13 @@ blame(Call *call, const CallFailure *failure, const PGresult *facts, JobResult *
 	Delivery *delivery = call->deliveries[0];
 	int code = result_sqlerrcode(failure->error);
 	const char *message = error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY);
-	int64 ddl = result_int(facts, 0, COL_DDL, 0);
+	bool suspect = code == ERRCODE_DATATYPE_MISMATCH && !has_doubted_sessions;
+	bool migrated = schema_take(facts, COL_SCHEMA, suspect).ddl != failure->ddl || suspect;
 	bool blocked = failure->blocked && (is_conflict_code(code) || code == ERRCODE_QUERY_CANCELED);
 
+	has_doubted_sessions |= suspect;
+	/* DDL shows in the catalogs just before other sessions hear of it, and those then fail with an internal error. */
+	migrated |= code == ERRCODE_INTERNAL_ERROR && delivery->job.repeats == 0;
 	if (is_conflict_code(code) && delivery->conflicts < MAX_REPEATS &&
 	    delivery->conflict_us < attempt->consumer->timeout)
 	{
@@ -316,10 +336,8 @@ blame(Call *call, const CallFailure *failure, const PGresult *facts, JobResult *
 	}
 	delivery->conflict_us = delivery->conflicts = 0;
 
-	/* While an old transaction stays open, the same DDL keeps looking recent. */
-	if ((blocked || (ddl != 0 && ddl != delivery->ddl)) && delivery->job.repeats < MAX_OVERLAPS)
+	if ((blocked || migrated) && delivery->job.repeats < MAX_OVERLAPS)
 	{
-		delivery->ddl = ddl;
 		attempt->verdict = VERDICT_REPEAT;
 		attempt->delay_us = blocked ? YIELD_US : 0;
 		return !absorb(report, message, 0);
@@ -386,12 +404,13 @@ call_judge(Call *call, const CallFailure *failure, JobResult *report)
 	if (result_sqlerrcode(failure->error) == ERRCODE_DISK_FULL)
 		return !attempt_decide(attempt, VERDICT_STOP, NULL, error);
 
+	attempt->key = call->key != NULL ? key_as_text(call->key) : NULL;
 	result = database_try(
-	    &(Statement){"SELECT * FROM acemq._consume_examine($1, $2, $3, $4, $5, $6)",
-	                 6,
+	    &(Statement){"SELECT * FROM acemq._consume_examine($1, $2, $3, $4, $5), acemq._consume_schema()",
+	                 5,
 	                 {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
 	                  wire_bytes(call->key), sent_payload || failure->error == NULL ? call->content.json : WIRE_ABSENT,
-	                  wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT)), failure->since}},
+	                  wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT))}},
 	    1, &facts, &error);
 	if (result == STORE_LATER)
 		return absorb(report, error, OUTAGE_PAUSE_US);

@@ -27,7 +27,7 @@ typedef struct Call
 typedef struct CallFailure
 {
 	const PGresult *error; /* NULL: the call has no statement */
-	WireBytes since;       /* the oldest transaction that ran when it was sent, as a binary xid */
+	int64 ddl;             /* the checksum from before it was sent */
 	bool blocked;          /* it was last seen waiting for a lock */
 	int64 duration_us;
 } CallFailure;

@@ -149,11 +149,11 @@ read_result(const PGresult *result)
 	caller = MemoryContextSwitchTo(consumers.memory);
 	consumers.json = result_text(result, 0, 0);
 	(void) result_fields(result, 0, 0, &all);
-	consumers.setup = (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
-	                                  : int_of(&all, "paused") ? FENCE_PAUSED
-	                                                           : FENCE_OPEN,
-	                                  int_of(&all, "declaring"), (Oid) int_of(&all, "message_type"),
-	                                  int_of(&all, "holds_any_text"), text_of(&all, "origin")};
+	consumers.setup =
+	    (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
+	                    : int_of(&all, "paused") ? FENCE_PAUSED
+	                                             : FENCE_OPEN,
+	                    int_of(&all, "declaring"), (Oid) int_of(&all, "message_type"), text_of(&all, "origin")};
 	MyDatabaseId = (Oid) int_of(&all, "database");
 	acemq_max_body_size = (int) (int_of(&all, "max_body_size") / 1024);
 

@@ -15,7 +15,6 @@ typedef struct ConsumerSetup
 	FenceState fence;
 	bool declaring; /* declarations are pending, perhaps those of a new consumer's queue */
 	Oid message_type;
-	bool holds_any_text; /* its encoding needs no conversion from UTF-8 */
 	const char *origin;
 } ConsumerSetup;
 

@@ -5,6 +5,7 @@
  * The work of a transaction only collects statements.  They are then sent
  * together, and commit durably.
  */
+#include "base/compat.h"
 #include "consumers.h"
 #include "database.h"
 #include "handler/verdict_store.h"
@@ -52,13 +53,14 @@ copy_store_add(const Copy *copy)
 	}
 	statements = repalloc(statements, (nstatements + 2) * sizeof(Statement));
 	statements[nstatements++] = (Statement){
-	    "SELECT acemq._consume_copy($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)",
-	    12,
+	    "SELECT acemq._consume_copy($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)",
+	    13,
 	    {parameter_copy((WireBytes){(const char *) copy->consumer, UUID_LEN}), wire_bytes(kinds[copy->kind]),
 	     as_text(copy->id), parameter_copy(copy->properties), parameter_copy(copy->body), parameter_int(copy->delay_us),
 	     as_text(copy->message->reply_to), message->len > 0 ? (WireBytes){message->data, message->len} : WIRE_ABSENT,
 	     content.json.data != NULL ? parameter_copy(content.json) : WIRE_ABSENT, as_text(wire_bytes(copy->error)),
-	     wire_bytes(copy->sqlerrcode != 0 ? failure_sqlstate(copy->sqlerrcode) : NULL), wire_bytes(copy->context)}};
+	     wire_bytes(copy->sqlerrcode != 0 ? failure_sqlstate(copy->sqlerrcode) : NULL), wire_bytes(copy->context),
+	     copy->key != NULL ? (WireBytes){VARDATA_ANY(copy->key), VARSIZE_ANY_EXHDR(copy->key)} : WIRE_ABSENT}};
 }
 
 const char *

@@ -27,6 +27,7 @@
 #include "call.h"
 #include "handler/verdict.h"
 #include "handlers.h"
+#include "schema_watch.h"
 
 #define MAX_LOAD  16384
 #define MAX_CALLS 256
@@ -58,14 +59,13 @@ typedef struct Round
 
 	/* From the server; the times are by its clock. */
 	int backend;
-	WireBytes oldest_xid;
 	TimestampTz began_at;
 	int64 duration_us;
 
 	TimestampTz sent_at;
 	TimestampTz watch_at;
 	TimestampTz alive_at;
-	int blocker;
+	bool blocked; /* when it was last looked at */
 
 	/* Once it has ended: the attempts that have a verdict, and the next one to report. */
 	int decided; /* calls */
@@ -77,6 +77,9 @@ struct HandlerProcess
 {
 	PGconn *conn; /* NULL: it has ended */
 	int position;
+	Schema schema;  /* as known before the last round */
+	bool is_direct; /* a round has shown that there is no pooler */
+	int blocker;    /* of the last round that was slow, until a call commits */
 	bool wants_write;
 	bool begun;
 	bool recalled;
@@ -128,6 +131,7 @@ receive_notice(void *arg, const PGresult *notice)
 HandlerProcess *
 process_start(Oid role, int position)
 {
+	Schema schema = schema_recent();
 	PGconn *conn = database_connect_handler();
 	HandlerProcess *process;
 
@@ -136,8 +140,10 @@ process_start(Oid role, int position)
 	process = by_position[position] = MemoryContextAllocZero(TopMemoryContext, sizeof(HandlerProcess));
 	process->conn = conn;
 	process->position = position;
+	process->schema = schema;
 	process->memory = AllocSetContextCreate(TopMemoryContext, "round", ALLOCSET_DEFAULT_SIZES);
 	process->window = 1;
+	process->blocker = -1;
 	PQsetNoticeReceiver(conn, receive_notice, process);
 	return process;
 }
@@ -155,7 +161,8 @@ process_dismiss(HandlerProcess *process)
 static void
 lose_connection(HandlerProcess *process, const char *reason)
 {
-	if (process->round.running)
+	/* Before the backend has answered, it may have been ended as outdated. */
+	if (process->round.running && (process->round.backend != 0 || process->schema.outdated_at == 0))
 	{
 		process->report = (JobResult){.absorbed = 1};
 		text_reason(process->report.error, sizeof(process->report.error), reason, strlen(reason));
@@ -196,7 +203,7 @@ judge(HandlerProcess *process)
 {
 	Round *round = &process->round;
 	Call *call = &round->calls[round->committed];
-	CallFailure failure = {round->error, round->oldest_xid, round->blocker >= 0, round->duration_us};
+	CallFailure failure = {round->error, process->schema.ddl, round->blocked, round->duration_us};
 
 	if (call_judge(call, &failure, &process->report))
 	{
@@ -214,6 +221,9 @@ end_round(HandlerProcess *process)
 	int64 call_us = Max(round->duration_us / Max(round->committed, 1), 1);
 
 	round->running = false;
+	process->is_direct = round->backend == PQbackendPID(process->conn);
+	if (round->committed > 0)
+		process->blocker = -1;
 	process->clock_offset = round->began_at - round->sent_at;
 	process->window =
 	    (int) Max(Min(ROUND_US / call_us, round->error != NULL ? round->committed : 4 * process->window), 1);
@@ -243,7 +253,6 @@ take_call_result(Round *round, PGresult *result)
 	{
 		round->backend = (int) result_int(result, 0, 0, 0);
 		round->began_at = result_int(result, 0, 1, 0);
-		round->oldest_xid = (WireBytes){result_text(result, 0, 2), PQgetlength(result, 0, 2)};
 	}
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		call_take_row(&round->calls[round->committed], result);
@@ -406,13 +415,18 @@ send_text(PGconn *conn, const char *sql)
 	return statement_send(conn, &(Statement){sql});
 }
 
+/* Only ending it makes a pooler give up an outdated backend.  A direct connection is never that old. */
 static bool
-send_round(PGconn *conn, const Round *round)
+send_round(PGconn *conn, const Round *round, TimestampTz outdated_at)
 {
-	bool sent =
-	    send_text(conn, "BEGIN") &&
-	    send_text(conn, "SELECT pg_backend_pid(), clock_timestamp(), pg_snapshot_xmin(pg_current_snapshot())::xid") &&
-	    PQsendFlushRequest(conn);
+	Statement identify = {"SELECT pg_backend_pid(), clock_timestamp(), (SELECT pg_terminate_backend(pid)"
+	                      " FROM pg_stat_get_activity(pg_backend_pid()) WHERE backend_start < $1)",
+	                      1,
+	                      {parameter_int(outdated_at)}};
+	bool sent = send_text(conn, "BEGIN") &&
+	            (outdated_at != 0 ? statement_send(conn, &identify)
+	                              : send_text(conn, "SELECT pg_backend_pid(), clock_timestamp()")) &&
+	            PQsendFlushRequest(conn);
 
 	for (const Call *call = round->calls; sent && call < round->calls + round->ncalls; call++)
 		sent = send_text(conn, psprintf("SET LOCAL statement_timeout = " INT64_FORMAT,
@@ -431,7 +445,7 @@ begin_round(HandlerProcess *process, int max_jobs)
 
 	PQclear(round->error);
 	MemoryContextReset(process->memory);
-	*round = (Round){.blocker = -1};
+	*round = (Round){0};
 	process->assigned -= process->taken;
 	memmove(process->jobs, process->jobs + process->taken, process->assigned * sizeof(Delivery *));
 	process->taken = process->sent = 0;
@@ -449,7 +463,7 @@ begin_round(HandlerProcess *process, int max_jobs)
 		round->running = true;
 		round->sent_at = round->alive_at = GetCurrentTimestamp();
 		round->watch_at = after_ms(Min(WATCH_MS, round->calls[0].attempts[0]->consumer->timeout / 2000));
-		if (send_round(process->conn, round))
+		if (send_round(process->conn, round, process->is_direct ? 0 : process->schema.outdated_at))
 			process->wants_write = PQflush(process->conn) == 1;
 		else
 			lose_connection(process, PQerrorMessage(process->conn));
@@ -475,7 +489,8 @@ watch(HandlerProcess *process)
 	{
 		if (PQntuples(result) > 0)
 		{
-			round->blocker = (int) result_int(result, 0, 0, -1);
+			process->blocker = (int) result_int(result, 0, 0, -1);
+			round->blocked = process->blocker >= 0;
 			round->alive_at = GetCurrentTimestamp();
 		}
 		PQclear(result);
@@ -483,6 +498,18 @@ watch(HandlerProcess *process)
 	round->watch_at = after_ms(WATCH_MS);
 	if (round->alive_at < after_ms(-SILENCE_MS))
 		lose_connection(process, "the server does not answer");
+}
+
+/* If not, it is dismissed.  A session's first round always runs, so that constant DDL stops no consumer. */
+static bool
+is_up_to_date(HandlerProcess *process)
+{
+	Schema schema = process->round.sent_at != 0 || process->round.decided > 0 ? schema_recent() : process->schema;
+
+	if (schema.outdated_at != process->schema.outdated_at)
+		process_dismiss(process);
+	process->schema = schema;
+	return process->conn != NULL;
 }
 
 /* A round takes at most about half of the prefetch, so that the broker refills the other half meanwhile. */
@@ -495,7 +522,7 @@ process_send(HandlerProcess *process, int wake_every)
 		watch(process);
 	else if (!process->round.running && process->recalled)
 		SetLatch(MyLatch);
-	else if (!process->round.running && now >= process->resume_at)
+	else if (!process->round.running && now >= process->resume_at && is_up_to_date(process))
 		begin_round(process, Max(wake_every * 3 / 2, 1));
 }
 
@@ -516,7 +543,7 @@ process_has_begun(const HandlerProcess *process)
 int
 process_blocker(HandlerProcess *process)
 {
-	return process->round.running ? process->round.blocker : -1;
+	return process->blocker;
 }
 
 int

@@ -10,6 +10,7 @@
  *		call.c               one such call, and whose fault its failure is
  *		*_store.c            the libpq side of the shared layer's interfaces
  *		message_value.c      a delivery as a parameter
+ *		schema_watch.c       noticing DDL
  *		consumers.c          their definitions, leases and reports
  *		database.c           calls of SQL functions, and their results
  *		liveness.c           signs of life, `alive`

@@ -12,13 +12,11 @@
 #include "catalog/pg_type_d.h"
 #include "common/jsonapi.h"
 #include "common/shortest_dec.h"
-#include "common/string.h"
 #include "mb/pg_wchar.h"
 
 #include "base/compat.h"
 #include "base/json_text.h"
 #include "base/server_text.h"
-#include "consumers.h"
 #include "database.h"
 #include "message/decode.h"
 #include "wire/header_json.h"
@@ -55,7 +53,7 @@ message_take_setback(void)
 	return error;
 }
 
-/* ---- text: the program's is UTF-8, and the connection converts it ---- */
+/* ---- text: the plain SQL install needs a UTF8 database ---- */
 
 int
 server_text_encoding(void)
@@ -69,21 +67,10 @@ server_text_to_utf8(const char *text)
 	return pstrdup(text);
 }
 
-/* Is it UTF-8 text that the database can hold? */
 static bool
 is_text(WireBytes bytes)
 {
-	const char *error;
-	StoreResult result;
-
-	if (pg_encoding_verifymbstr(PG_UTF8, bytes.data, bytes.len) != bytes.len)
-		return false;
-	if (consumers_setup()->holds_any_text || pg_is_ascii(pnstrdup(bytes.data, bytes.len)))
-		return true;
-	result = database_try(&(Statement){"SELECT $1::text IS NULL", 1, {bytes}}, 1, NULL, &error);
-	if (result == STORE_LATER)
-		strlcpy(setback, error, sizeof(setback));
-	return result == STORE_DONE;
+	return pg_encoding_verifymbstr(PG_UTF8, bytes.data, bytes.len) == bytes.len;
 }
 
 char *

@@ -38,7 +38,6 @@ typedef struct Delivery
 	/* managed/call.c */
 	int conflicts;     /* in a row */
 	int64 conflict_us; /* the time that those have taken */
-	int64 ddl;         /* what has last excused a failure */
 	bool not_json;     /* the server could not parse its payload */
 } Delivery;
 

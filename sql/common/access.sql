@@ -18,7 +18,7 @@ AS $$
             _consumer_stats, _consume_report, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
             deploy_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
             _consume_definitions, _consume_begin, _consume_end, _consume_without, _consume_answer, _consume_flush,
-            _consume_examine, _consume_copy, _consume_claim, _consume_field,
+            _consume_schema, _consume_examine, _consume_copy, _consume_claim, _consume_field,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             accept, retry, postpone, reject, park, make_message, version}'),
         ('consumer', 'SELECT', NULL, '{consumers, sagas, dead_letters}'),

@@ -66,7 +66,6 @@ BEGIN
         'consumers', consumers, 'fenced', f.fenced, 'paused', f.paused, 'origin', s.origin, 'max_body_size', s.max_body_size,
         'database', (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
         'message_type', 'acemq.message'::regtype::oid::bigint,
-        'holds_any_text', getdatabaseencoding() IN ('UTF8', 'SQL_ASCII'),
         'declaring', consumers IS NOT NULL
             AND EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)))
     FROM acemq._fence() f, acemq._settings() s;
@@ -107,13 +106,6 @@ COMMENT ON FUNCTION acemq._consume_claim IS 'internal: redeems a claim check for
 
 -- ---- one call of a handler ----
 
-CREATE OR REPLACE FUNCTION acemq._scoped_key(scope text, key text) RETURNS text LANGUAGE sql STABLE AS $$
-    SELECT CASE WHEN scope = '' THEN '' ELSE scope || ':' END
-        || CASE WHEN length(key) + length(scope) + (scope <> '')::integer > 255 THEN encode(sha256(convert_to(key, 'UTF8')), 'hex')
-                ELSE key END
-$$;
-COMMENT ON FUNCTION acemq._scoped_key IS 'internal: a consumer''s key as acemq.idempotency holds it';
-
 -- Records the keys of the messages, of which any may be null.  Returns the positions of the duplicates, or null if
 -- there is none.  It raises 55P03 if somebody else is working on a key.
 --
@@ -129,8 +121,11 @@ DECLARE
     scope text;
     until timestamptz;
     added bigint;
+    keeps_rows text; -- the name of a consumer that has its dead letters in the table
+    duplicates integer[];
 BEGIN
-    SELECT c.idempotency_scope, at + coalesce((SELECT idempotency_retention FROM acemq.settings), '24 h') INTO scope, until
+    SELECT c.idempotency_scope, at + coalesce((SELECT idempotency_retention FROM acemq.settings), '24 h'),
+           CASE c.dead_letters WHEN 'table' THEN c.name END INTO scope, until, keeps_rows
     FROM acemq.consumer c WHERE c.id = $1 AND c.run_as = session_user AND c.xmin::text::bigint = generation;
     IF NOT FOUND OR at > not_after THEN
         RAISE object_not_in_prerequisite_state USING DATATYPE = 'acemq.consumer', HINT = 'acemq-relay repeats the call.',
@@ -141,7 +136,15 @@ BEGIN
     INSERT INTO acemq.idempotency SELECT acemq._scoped_key(scope, key), 'CONFIRMED', NULL, at, until
     FROM unnest(keys) key WHERE key IS NOT NULL ON CONFLICT (message_id) DO NOTHING;
     GET DIAGNOSTICS added = ROW_COUNT;
-    RETURN CASE WHEN added < cardinality(array_remove(keys, NULL)) THEN acemq._consume_duplicates(scope, keys, at, until) END;
+    IF added < cardinality(array_remove(keys, NULL)) THEN
+        duplicates := acemq._consume_duplicates(scope, keys, at, until);
+    END IF;
+    IF keeps_rows IS NOT NULL THEN
+        PERFORM acemq._dead_letter_settle(keeps_rows, ARRAY(
+            SELECT acemq._scoped_key(scope, key) FROM unnest(keys) WITH ORDINALITY AS k (key, place)
+            WHERE duplicates IS NULL OR place NOT IN (SELECT unnest(duplicates))));
+    END IF;
+    RETURN duplicates;
 END $$;
 COMMENT ON FUNCTION acemq._consume_begin IS 'internal: records the idempotency keys of one call of a handler, and finds the duplicates';
 
@@ -197,7 +200,7 @@ BEGIN
     DISCARD TEMP;
     DISCARD SEQUENCES;
     EXECUTE 'CLOSE ALL';
-    -- Behind a pooler, the default encoding is not the program's.
+    -- Behind a pooler, the default encoding need not be the program's.
     commit_mode := set_config('synchronous_commit', commit_mode, true) || set_config('client_encoding', 'UTF8', false)
                    || pg_advisory_unlock_all()::text;
     RETURN NULL;
@@ -268,31 +271,45 @@ CREATE OR REPLACE FUNCTION acemq._error_site(context text) RETURNS text LANGUAGE
 $$;
 COMMENT ON FUNCTION acemq._error_site IS 'internal: the functions that the context of an error names, innermost first';
 
--- Without event triggers, DDL shows only in the catalogs: its rows were written by a recent transaction.
-CREATE OR REPLACE FUNCTION acemq._ddl_since(since xid) RETURNS bigint LANGUAGE plpgsql AS $$
-DECLARE
-    oldest constant integer := age(since);
+-- Checksums of the catalogs, without temporary and built-in objects: see managed/schema_watch.c.  DDL gives the rows
+-- that it writes a new xmin, and VACUUM and ANALYZE do not.
+CREATE OR REPLACE FUNCTION acemq._consume_schema(OUT ddl bigint, OUT session bigint, OUT began_at timestamptz, OUT ended_at timestamptz)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
 BEGIN
-    RETURN (SELECT coalesce(sum(writer::text::bigint), 0) FROM (
-                SELECT xmin, pronamespace, NULL::oid FROM pg_proc UNION ALL SELECT xmin, relnamespace, NULL FROM pg_class
-                UNION ALL SELECT xmin, NULL, attrelid FROM pg_attribute UNION ALL SELECT xmin, connamespace, NULL FROM pg_constraint
-                UNION ALL SELECT xmin, NULL, tgrelid FROM pg_trigger UNION ALL SELECT xmin, NULL, NULL FROM pg_enum
-                UNION ALL SELECT xmin, NULL, polrelid FROM pg_policy UNION ALL SELECT xmin, NULL, ev_class FROM pg_rewrite
-                UNION ALL SELECT xmin, NULL, NULL FROM pg_namespace WHERE nspname !~ '^pg_') AS written (writer, namespace, relation)
-            WHERE CASE WHEN age(writer) BETWEEN -1000000 AND oldest THEN pg_is_other_temp_schema(
-                      coalesce(namespace, (SELECT relnamespace FROM pg_class WHERE oid = relation))) IS NOT TRUE END);
+    began_at := clock_timestamp();
+    WITH schemas AS (SELECT oid, xmin FROM pg_namespace WHERE NOT starts_with(nspname, 'pg_') AND nspname <> 'acemq'),
+         relations AS (SELECT oid, xmin, relkind FROM pg_class WHERE oid >= 16384 AND relnamespace IN (SELECT oid FROM schemas))
+    SELECT sum(hashint4(a.xmin::text::oid::integer)),
+           sum(hashint8(attrelid::bigint * attnum + atttypid::bigint * 7919 + atttypmod)) FILTER (WHERE relkind NOT IN ('i', 'I', 'S'))
+    INTO ddl, session
+    FROM (SELECT xmin, attrelid, attnum, atttypid, atttypmod FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0
+          UNION ALL SELECT xmin, oid, NULL, NULL, NULL FROM relations
+          UNION ALL SELECT xmin, conrelid, NULL, NULL, NULL FROM pg_constraint WHERE oid >= 16384
+          UNION ALL SELECT xmin, tgrelid, NULL, NULL, NULL FROM pg_trigger
+          UNION ALL SELECT xmin, polrelid, NULL, NULL, NULL FROM pg_policy
+          UNION ALL SELECT xmin, ev_class, NULL, NULL, NULL FROM pg_rewrite WHERE oid >= 16384
+          UNION ALL SELECT xmin, 0, NULL, NULL, NULL FROM pg_proc WHERE oid >= 16384 AND pronamespace IN (SELECT oid FROM schemas)
+          UNION ALL SELECT xmin, 0, NULL, NULL, NULL FROM pg_enum
+          UNION ALL SELECT xmin, 0, NULL, NULL, NULL FROM schemas) a
+    LEFT JOIN relations r ON r.oid = attrelid WHERE attrelid = 0 OR r.oid IS NOT NULL;
+
+    session := coalesce(session, 0) + (
+        SELECT coalesce(sum(hashtext(setconfig::text)), 0) FROM pg_db_role_setting
+        WHERE setrole IN (0, to_regrole(quote_ident(session_user)))
+          AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())));
+    ddl := ddl + session;
+    ended_at := clock_timestamp();
 END $$;
-COMMENT ON FUNCTION acemq._ddl_since IS 'internal: a checksum of the DDL that this and later transactions have committed; 0 for none';
+COMMENT ON FUNCTION acemq._consume_schema IS 'internal: checksums that change with any DDL, and with what needs a new session';
 
 -- Gathers the facts about a message that has failed or cannot be handled.  It raises an error if the consumer cannot
 -- work, whatever the message; without a message it is only that check.
 --
 --   state     changed (the consumer has), duplicate, in_progress, or new
 --   problem   why the payload is not JSON
---   ddl       see _ddl_since(); `since` is the oldest transaction that was running when the call was sent
 CREATE OR REPLACE FUNCTION acemq._consume_examine(
-    id uuid, generation bigint, key text, payload bytea, context text, since xid,
-    OUT state text, OUT problem text, OUT site text, OUT ddl bigint)
+    id uuid, generation bigint, key text, payload bytea, context text, OUT state text, OUT problem text, OUT site text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '10ms' SET jit = off
 AS $$
 DECLARE
@@ -304,8 +321,6 @@ BEGIN
         RETURN;
     END IF;
     PERFORM acemq._check_handler(c);
-    -- Before this transaction has an id, from which age() would count.
-    ddl := CASE WHEN since IS NULL THEN 0 ELSE acemq._ddl_since(since) END;
     problem := (acemq._parse_payload(payload)).problem;
     site := acemq._error_site(context);
 
@@ -336,7 +351,8 @@ COMMENT ON FUNCTION acemq._consume_examine IS 'internal: whether a consumer can 
 -- `kind` is retry, dead_lettered, parked or reply.  The arguments from `m` on are for the table of dead letters.
 CREATE OR REPLACE FUNCTION acemq._consume_copy(
     id uuid, kind text, message_id text, properties bytea, body bytea, delay_us bigint, reply_to text,
-    m acemq.message = NULL, payload bytea = NULL, error text = NULL, error_code text = NULL, error_context text = NULL)
+    m acemq.message = NULL, payload bytea = NULL, error text = NULL, error_code text = NULL, error_context text = NULL,
+    key text = NULL)
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -345,7 +361,8 @@ DECLARE
 BEGIN
     IF kind IN ('dead_lettered', 'parked') AND c.dead_letters = 'table' THEN
         m.payload := (acemq._parse_payload(payload)).payload;
-        IF acemq._dead_letter_add(id, kind, m, error, error_code, error_context, properties, body) THEN
+        IF acemq._dead_letter_add(id, kind, m, error, error_code, error_context, properties, body,
+                                  acemq._scoped_key(c.idempotency_scope, key)) THEN
             RETURN;
         END IF;
     ELSIF kind = 'reply' AND c.mode <> 'serve' THEN

@@ -90,7 +90,7 @@ def rates(stage, database):
         "payloads": lambda: our_rate(stage, database, count, "handle_payloads", BEST)})
     for name, ours, baseline, must, stretch in (
             ("default options, against the single-message consumer", "default", "single", 2, 3),
-            ("best options, against a client that sends arrays of 500", "best", "arrays", 1.0, 1.3),
+            ("best options, against a client that sends arrays of 500", "best", "arrays", 1.2, 1.6),
             ("payloads only, against the same client", "payloads", "arrays", 1.0, 1.3),
             ("1 in 1,000 fails, against no failures", "failing", "default", 0.5, 0.7)):
         yield figure("batches", name, "messages/s", runs[ours], runs[baseline], "higher", must, stretch)

@@ -4,7 +4,7 @@ import processes
 
 
 class PgBouncer:
-    def __init__(self, cluster, sockets, role):
+    def __init__(self, cluster, sockets, role, resets=True):
         self.user = cluster.user
         self.port = processes.free_ports(1)[0]
         self.process = None
@@ -12,7 +12,7 @@ class PgBouncer:
         self.config = cluster.secret_file("pgbouncer.ini", "\n".join([
             "[databases]", f"* = host={sockets} port={cluster.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
             f"listen_port = {self.port}", "unix_socket_dir =", f"auth_file = {users}", "pool_mode = transaction",
-            "server_round_robin = 1", "server_reset_query_always = 1", "server_login_retry = 1\n"]))
+            "server_round_robin = 1", f"server_reset_query_always = {int(resets)}", "server_login_retry = 1\n"]))
 
     def restart(self):
         self.close()

@@ -1,0 +1,102 @@
+"""Handlers that acemq-relay calls, against the C services of consume.py and batches.py."""
+
+import asyncio
+import contextlib
+import json
+import types
+
+import batches
+import consume
+from figures import figure
+from managed import Relay, plain_database
+from managed_relay import peak_memory
+from pgbench import alternate
+from slow_link import SlowLink
+from stage import QUEUE
+
+BEST = {"batch_size": 500}
+MEMORY_MUST_MB = 200
+
+
+class Distance(SlowLink):
+    """Each answer is late by the delay, however many are under way."""
+
+    async def _pass(self, reader, writer, delayed):
+        loop = asyncio.get_running_loop()
+        with contextlib.suppress(OSError), contextlib.closing(writer):
+            while data := await reader.read(1 << 20):
+                if delayed:
+                    loop.call_later(self.delay, writer.write, data)
+                else:
+                    writer.write(data)
+
+
+@contextlib.contextmanager
+def serving(stage, database, handler, options=None, sockets=None):
+    database.sql("SELECT acemq.consumer_define('bench', %s, %s, %s)", (QUEUE, handler, json.dumps(options)))
+    try:
+        with Relay(database, stage.vhost, command="consume", PGUSER="postgres",
+                   PGHOST=sockets or stage.cluster.sockets) as relay:
+            yield relay
+            relay.stop()
+    finally:
+        database.sql("SELECT acemq.consumer_drop('bench')")
+
+
+def our_rate(stage, database, count, handler, options=None, sockets=None):
+    consume.prepare(stage, database, count)
+    with serving(stage, database, handler, options, sockets):
+        return consume.rate(database, count)
+
+
+def single(stage, database):
+    count = 10_000 if stage.quick else 30_000
+    runs = alternate(stage.rounds, {"ours": lambda: our_rate(stage, database, count, "handle"),
+                                    "client": lambda: consume.service_rate(stage, database, count // 4, 1, 100)})
+    yield figure("managed-consume", "single messages, against a commit per message", "messages/s", runs["ours"],
+                 runs["client"], "higher", 2, 4)
+
+
+def distant(stage, database):
+    count = 8_000 if stage.quick else 20_000
+
+    def client():
+        consume.prepare(stage, database, count // 10)
+        stage.baseline("service", types.SimpleNamespace(name=f"{database.name} host={link.sockets}"), queue=QUEUE,
+                       count=count // 10, burst=1, window=100)
+        return consume.rate(database, count // 10)
+
+    with Distance(stage.cluster, 0.002) as link:
+        runs = alternate(stage.rounds, {"ours": lambda: our_rate(stage, database, count, "handle", None, link.sockets),
+                                        "client": client})
+    yield figure("managed-consume", "the database 2 ms away, against the same client", "messages/s", runs["ours"],
+                 runs["client"], "higher", 4, 10)
+
+
+def arrays(stage, database):
+    count = 20_000 if stage.quick else 60_000
+    runs = alternate(stage.rounds, {"messages": lambda: our_rate(stage, database, count, "handle_many", BEST),
+                                    "client": lambda: batches.service_rate(stage, database, count),
+                                    "payloads": lambda: our_rate(stage, database, count, "handle_payloads", BEST)})
+    for name, ours in (("batch handler", "messages"), ("payloads only", "payloads")):
+        yield figure("managed-consume", f"{name}, against a client that sends arrays of 500", "messages/s", runs[ours],
+                     runs["client"], "higher", 0.9, 1.2)
+
+
+def memory(stage, database):
+    count = 100 if stage.quick else 400
+    consume.prepare(stage, database, 0)
+    stage.baseline("publish", count=count, window=10, body=1_000_000)
+    with serving(stage, database, "handle_many", {"batch_size": 10_000, "concurrency": 4}) as relay:
+        consume.rate(database, count)
+        peak = peak_memory(relay.process.pid)
+    yield figure("managed-consume", "peak memory, 1 MB bodies", "MB", [peak], None, "lower", MEMORY_MUST_MB)
+
+
+def measure(stage):
+    """Figures, one at a time; --match takes single, distant, arrays or memory."""
+    with plain_database(stage.cluster, "managed_consume") as database:
+        database.sql(batches.SCHEMA)
+        for group in (single, distant, arrays, memory):
+            if stage.wants(group.__name__):
+                yield from group(stage, database)
