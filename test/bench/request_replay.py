@@ -5,6 +5,7 @@ import statistics
 import time
 
 from consume import SCHEMA, prepare
+from dead_rows import await_rows, define, multiply
 from figures import figure
 from pgbench import alternate
 from stage import EXCHANGE, QUEUE
@@ -12,6 +13,7 @@ from stage import EXCHANGE, QUEUE
 RESPONDER = """
 CREATE FUNCTION respond(m acemq.message) RETURNS jsonb LANGUAGE plpgsql
 AS $$ BEGIN INSERT INTO effects (payload) VALUES (m.payload); RETURN m.payload; END $$;
+CREATE FUNCTION fail(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN RAISE 'no'; END $$;
 """
 DEAD = QUEUE + ".dlq"
 
@@ -47,26 +49,51 @@ def fill_dead_letters(stage, count):
     stage.fresh_queue("quorum")
 
 
+def replay_rate(stage, database, count):
+    fill_dead_letters(stage, count)
+    begun = time.monotonic()
+    assert database.value("SELECT moved FROM acemq.replay(%s)", (DEAD,)) == count
+    return count / (time.monotonic() - begun)
+
+
 def replay(stage, database):
     """The loop moves a twentieth of the messages."""
     count = 20_000 if stage.quick else 100_000
-
-    def ours():
-        fill_dead_letters(stage, count)
-        begun = time.monotonic()
-        assert database.value("SELECT moved FROM acemq.replay(%s)", (DEAD,)) == count
-        return count / (time.monotonic() - begun)
 
     def plain():
         fill_dead_letters(stage, count // 20)
         return stage.baseline("replay", queue=DEAD, count=count // 20)["rate"]
 
-    runs = alternate(stage.rounds, {"ours": ours, "plain": plain})
+    runs = alternate(stage.rounds, {"ours": lambda: replay_rate(stage, database, count), "plain": plain})
     return figure("request", f"replay of {count:,}", "messages/s", runs["ours"], runs["plain"], "higher", 3)
 
 
+def dead_letter_retry(stage, database):
+    """From the start of the call until the broker has confirmed the last message; the statement alone is printed."""
+    count = 20_000 if stage.quick else 100_000
+
+    def ours():
+        prepare(stage, database, 0)
+        define(database, "bench", QUEUE, "fail")
+        stage.baseline("publish", count=1, window=1)
+        await_rows(database, 1)
+        database.sql("SELECT acemq.consumer_pause('bench')")
+        multiply(database, count)
+        begun = time.monotonic()
+        assert database.value("SELECT sum(acemq.dead_letter_retry(id)::int) FROM acemq.dead_letters") == count
+        print(f"the statement alone: {count / (time.monotonic() - begun):,.0f} messages/s")
+        database.sql("SELECT acemq.outbox_sweep('10 min')")
+        rate = count / (time.monotonic() - begun)
+        database.sql("SELECT acemq.consumer_drop('bench')")
+        return rate
+
+    runs = alternate(stage.rounds, {"ours": ours, "replay": lambda: replay_rate(stage, database, count)})
+    return figure("request", f"dead_letter_retry of {count:,}", "messages/s", runs["ours"], runs["replay"], "higher", 1)
+
+
 def measure(stage):
-    """--match takes round_trip or replay."""
+    """--match takes round_trip, replay or dead_letter_retry."""
     with stage.database("request") as database:
         database.sql(SCHEMA + RESPONDER)
-        yield from (group(stage, database) for group in (round_trip, replay) if stage.wants(group.__name__))
+        groups = (round_trip, replay, dead_letter_retry)
+        yield from (group(stage, database) for group in groups if stage.wants(group.__name__))

@@ -23,6 +23,7 @@ def refusal(db, statement, params=None):
     return raised.value.pgcode
 
 
+@pytest.mark.both_installs
 def test_each_way_of_giving_up_is_one_row(db):
     consume_to_table(db, """CASE m.id WHEN 'fails' THEN PERFORM 1 / 0; WHEN 'rejected' THEN RETURN acemq.reject('bad');
                             ELSE RETURN acemq.park('later'); END CASE;""",
@@ -48,6 +49,7 @@ def test_each_way_of_giving_up_is_one_row(db):
     assert_clean(db)
 
 
+@pytest.mark.both_installs(long=True)
 def test_an_expired_message_is_a_row_and_its_retry_does_not_expire(db):
     consume_to_table(db, max_attempts=5, retry_delay="1 h")
     publish(db, {}, message_id="m1", expiration="60000")
@@ -57,6 +59,7 @@ def test_an_expired_message_is_a_row_and_its_retry_does_not_expire(db):
     assert "expiration" not in await_effects(db, 1)[0]["properties"]
 
 
+@pytest.mark.both_installs
 def test_a_retry_can_be_rolled_back_and_starts_again(db):
     consume_to_table(db, "IF m.payload ->> 'n' <> '0' THEN RAISE 'no %', m.payload ->> 'n'; END IF;",
                      max_attempts=2, retry_delay="0")
@@ -80,6 +83,7 @@ def test_a_retry_can_be_rolled_back_and_starts_again(db):
     assert_clean(db)
 
 
+@pytest.mark.both_installs(long=True)
 def test_bad_arguments_leave_the_row(db):
     consume_to_table(db)
     publish_numbers(db, [1])
@@ -92,6 +96,7 @@ def test_bad_arguments_leave_the_row(db):
     assert rows(db) == before
 
 
+@pytest.mark.both_installs(long=True)
 def test_only_consumer_define_changes_the_option(db):
     consume_to_table(db)
     call(db, "consumer_create", "q", "q", "handle_q")
@@ -103,6 +108,7 @@ def test_only_consumer_define_changes_the_option(db):
     assert db.vhost.get("q.dlq", WAIT).properties.message_id == "m1" and rows(db) == []
 
 
+@pytest.mark.both_installs(long=True)
 def test_a_row_outlives_its_consumer_and_follows_it(db):
     consume_to_table(db)
     publish_numbers(db, [1, 2])
@@ -120,6 +126,7 @@ def test_a_row_outlives_its_consumer_and_follows_it(db):
     assert await_effects(db, 2)[1]["queue"] == "q.v2"
 
 
+@pytest.mark.both_installs(long=True)
 def test_two_operators_retry_a_row_once(db):
     consume_to_table(db)
     publish_numbers(db, [1])
@@ -138,6 +145,7 @@ def test_two_operators_retry_a_row_once(db):
     assert len(db.vhost.drain("q")) == 1
 
 
+@pytest.mark.both_installs
 def test_a_role_has_the_rows_of_its_consumers_only(db):
     with role(db, "consumer") as mine, role(db, "consumer") as other, role(db, "operator") as operator, \
             role(db, "producer") as producer:
@@ -183,6 +191,7 @@ def test_a_role_has_the_rows_of_its_consumers_only(db):
         call(db, "consumer_drop", "q")
 
 
+@pytest.mark.both_installs(long=True)
 def test_lookups_use_indexes_and_a_bulk_retry_keeps_its_memory(db, long_run):
     count = 1_000_000 if long_run else 12_000
     consume_to_table(db)
@@ -205,3 +214,49 @@ def test_lookups_use_indexes_and_a_bulk_retry_keeps_its_memory(db, long_run):
     scans = db.value("SELECT seq_scan FROM pg_stat_xact_user_tables WHERE relid = 'acemq.dead_letter'::regclass")
     db.sql("ROLLBACK")
     assert used[-1] - used[1] < 100_000 and scans < 100
+
+
+def test_a_message_that_ends_its_process_is_a_row(db):
+    consume_to_table(db, "PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9);")
+    publish_numbers(db, [1])
+    row, = await_rows(db, 1)
+    assert (row["kind"], row["payload"]) == ("parked", {"n": 1}) and "5 times" in row["error"]
+
+
+@pytest.mark.both_installs
+def test_a_message_that_the_queue_would_drop_next_is_a_row(db):
+    db.vhost.declare("q", x_queue_type="quorum", x_delivery_limit=20)
+    publish_numbers(db, [1])
+    for _ in range(19):
+        with db.vhost.channel() as channel:
+            await_until(lambda: channel.basic_get("q")[0], WAIT)
+    consume_to_table(db, "", declare=False, ordered_by="routing_key")
+    row, = await_rows(db, 1)
+    assert (row["kind"], row["payload"]) == ("parked", {"n": 1}) and "interrupted so often" in row["error"]
+    assert db.value(RETRY_ALL) == 1 and await_effects(db, 1)[0]["id"] == "m1"
+
+
+def test_a_stream_readers_row_is_not_appended_to_the_stream(db):
+    call(db, "declare_stream", "q")
+    consume_to_table(db, declare=False, stream_offset="first", on_error="dead_letter")
+    publish_numbers(db, [1])
+    row, = await_rows(db, 1)
+    assert refusal(db, RETRY_ALL) == "22023" and call(db, "dead_letter_discard", row["id"])
+
+
+@pytest.mark.both_installs(long=True)
+def test_a_retry_during_a_move_goes_to_the_new_queue(db):
+    def deploy(queue):
+        db.sql(f"""BEGIN; SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('{queue}', 'classic');
+                   SELECT acemq.consumer_define('q', '{queue}', 'handle_q', '{{"dead_letters": "table"}}');
+                   SELECT acemq.deploy_end(); COMMIT""")
+        call(db, "topology_wait", "60 s")
+
+    handler(db, "RAISE 'no';", "handle_q")
+    deploy("q")
+    publish_numbers(db, [1])
+    await_rows(db, 1)
+    call(db, "consumer_pause", "q")
+    deploy("q.v2")
+    assert consumer(db)["moving_from"] == ["q"] and db.value(RETRY_ALL) == 1
+    assert db.vhost.get("q.v2", WAIT).properties.message_id == "m1"

@@ -77,12 +77,13 @@ def test_every_function(shop, role):
 def test_every_relation(shop, role):
     """Read, written, emptied, locked, commented, given an index, a trigger, a rule: only what the duty says."""
     readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas",
-                             "outbox_sent", "queues"},
-                "consumer": {"consumers", "sagas"}, "topology": {"topology"}, "owner_of_the_database": {"outbox_id_seq"},
+                             "outbox_sent", "queues", "dead_letters"},
+                "consumer": {"consumers", "sagas", "dead_letters"}, "topology": {"topology"},
+                "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
-                           "schema_compatibility"}}.get(role, set())
+                           "schema_compatibility", "dead_letter", "dead_letter_id_seq"}}.get(role, set())
     for name, kind in shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                                " AND relkind IN ('r', 'v', 'S')"):
         assert (refusal(shop, role, f"SELECT * FROM acemq.{name} LIMIT 0") is None) == (name in readable), name
@@ -136,7 +137,8 @@ def test_default_privileges_open_nothing(cluster):
                       " UNION ALL SELECT oid::regprocedure::text, proacl FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace)"
                       " AS r (name, acl), aclexplode(r.acl) a WHERE a.grantee NOT IN (0, 'postgres'::regrole)"
                       " AND (a.grantee, r.name) NOT IN (('pg_database_owner'::regrole, 'acemq'),"
-                      " ('pg_database_owner'::regrole, 'acemq.outbox_id_seq'))") == []
+                      " ('pg_database_owner'::regrole, 'acemq.outbox_id_seq'),"
+                      " ('pg_database_owner'::regrole, 'acemq.dead_letter_id_seq'))") == []
         db.sql("SELECT acemq.grant_access('an App', 'producer')")
         with contextlib.closing(db.connect(user="an App")) as session, pytest.raises(psycopg2.errors.InsufficientPrivilege):
             session.cursor().execute("SELECT body FROM acemq.outbox")
