@@ -61,8 +61,10 @@ $$;
 COMMENT ON FUNCTION acemq.deploy_begin IS
     'begins a deploy: the definitions up to deploy_end() are all that the deploy of this name is to have';
 
+-- This and _deploy_finish() fix their plans, because a deploy can add thousands of rows to tables that look empty.
 CREATE OR REPLACE FUNCTION acemq._deploy_note(kind text, name text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1
+    SET jit = off SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -74,9 +76,11 @@ BEGIN
     END IF;
     -- Its present owner may be removing it right now.  Consumers are locked by the functions that define them.
     PERFORM FROM acemq.declaration d WHERE d.kind = kind AND d.name = name AND d.deploy IS DISTINCT FROM deploy FOR UPDATE;
-    INSERT INTO acemq.deploy_item
-    VALUES (deploy, kind, name, true, (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name))
-    ON CONFLICT ON CONSTRAINT deploy_item_pkey DO UPDATE SET is_named = true;
+    UPDATE acemq.deploy_item i SET is_named = true WHERE i.deploy = deploy AND i.kind = kind AND i.name = name;
+    IF NOT FOUND THEN
+        INSERT INTO acemq.deploy_item
+        VALUES (deploy, kind, name, true, (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name));
+    END IF;
 END
 $$;
 COMMENT ON FUNCTION acemq._deploy_note IS 'internal: notes that the open deploy, if any, is about to define something';
@@ -119,6 +123,7 @@ COMMENT ON FUNCTION acemq._differences IS 'internal: describes how a definition 
 CREATE OR REPLACE FUNCTION acemq._deploy_finish(kept jsonb) RETURNS TABLE (action text, kind text, name text, detail text)
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 AS $$
 #variable_conflict use_column
 DECLARE

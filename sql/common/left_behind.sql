@@ -7,7 +7,7 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._rows_now IS 'internal: the rows of a table as a JSON array; null if it is empty or locked';
 
--- A consumer of this database that does not read its queue is reported by other checks.
+-- A consumer that should be reading the queue, and is not, is reported by the check "consumers".
 CREATE OR REPLACE FUNCTION acemq._unread_queues() RETURNS TABLE (name text, messages bigint, cure text)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres
 AS $$
@@ -37,6 +37,8 @@ BEGIN
         UNION ALL
         SELECT key FROM dead_letter_route WHERE exchange = '')
     SELECT u.name, u.messages, coalesce(
+        (SELECT format('Its consumer is paused.  Run %s', acemq._statement('consumer_resume', acemq._literal(c.name)))
+         FROM consumer c WHERE u.name = ANY (moving_from || queue) AND paused LIMIT 1),
         (SELECT format('Consumer "%s" reads it after "%s": see acemq.consumers.  If that queue never runs empty, stop what '
                        'still sends to it.', c.name, moving_from[1])
          FROM consumer c WHERE u.name = ANY (moving_from || queue) LIMIT 1),
@@ -51,7 +53,7 @@ BEGIN
     FROM unread u JOIN known USING (name), jsonb_populate_record(NULL::acemq.consumer, last_consumer) last
     WHERE u.name !~ '[.](dlq|parked)$' AND arguments ->> 'x-queue-type' <> 'stream' AND NOT jsonb_exists(arguments, 'x-message-ttl')
       AND (u.name IN (TABLE dead_letter_queue)) IS NOT TRUE
-      AND u.name NOT IN (SELECT coalesce(moving_from[1], queue) FROM consumer);
+      AND u.name NOT IN (SELECT coalesce(moving_from[1], queue) FROM consumer WHERE NOT paused);
 END
 $$;
 COMMENT ON FUNCTION acemq._unread_queues IS 'internal: present and former queues that have held messages for five minutes and have no consumer';

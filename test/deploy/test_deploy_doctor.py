@@ -79,7 +79,8 @@ def test_queues_that_nobody_reads(clocked):
 
     detail, [cure] = finding(db, "unread queues")
     assert detail.startswith("3 with messages") and 'queue "declared" holds 2' in detail
-    db.sql(cure.replace("YOUR_HANDLER", "handle"))
+    db.sql(cure.replace("YOUR_HANDLER", "handle") + "; SELECT acemq.consumer_pause('drain declared')")
+    db.sql(*finding(db, "unread queues")[1])
     detail, [cure, _] = finding(db, "unread queues")
     assert 'queue "former" holds 2' in detail and '"idempotency_scope": "billing"' in cure
     db.sql(cure)

@@ -72,9 +72,9 @@ def files(generator):
 
 
 @contextlib.contextmanager
-def load(db):
-    """Send numbered messages through the outbox and, as another application, directly.  Yields how many each sent."""
-    sent, stopping, errors = {"outbox": 0, "direct": 0}, threading.Event(), []
+def load(db, sent):
+    """Send numbered messages through the outbox and, as another application, directly.  Counts them in `sent`."""
+    stopping, errors = threading.Event(), []
 
     def through_outbox():
         connection = db.connect(True)
@@ -89,7 +89,8 @@ def load(db):
             channel.confirm_delivery()
             while not stopping.wait(0.01):
                 n = sent["direct"]
-                properties = pika.BasicProperties("application/json", message_id=f"d{n}", timestamp=int(time.time()))
+                properties = pika.BasicProperties("application/json", message_id=f"d{n}", timestamp=int(time.time()),
+                                                  delivery_mode=2)
                 channel.basic_publish("orders", "placed", json.dumps({"sender": "direct", "n": n}), properties)
                 sent["direct"] += 1
 
@@ -103,7 +104,7 @@ def load(db):
     for thread in threads:
         thread.start()
     try:
-        yield sent
+        yield
     finally:
         stopping.set()
         for thread in threads:
@@ -129,19 +130,24 @@ def second_relay(db, install):
 @pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
 def test_random_files_under_load(db, fresh, second_relay, seed, long_run):
     generator = random.Random(seed)
-    first, *later = itertools.islice(files(generator), 30 if long_run else 10)
+    first, *later = itertools.islice(files(generator), 31 if long_run else 10)
     db.sql(HANDLERS)
     deploy(db, *calls_of(first))
     call(db, "topology_wait", "60 s")
-    with load(db) as sent:
-        for file in later:
-            # From before the broker has the last file until after its moves are over.
-            time.sleep(generator.choice([0, 0.02, 0.3, 1, 3]))
-            deploy(db, *calls_of(file))
-            if generator.random() < 0.3:
-                assert deploy(db, *calls_of(file)) == []
-            if generator.random() < 0.2:
-                db.restart_worker(60)
+    sent = {"outbox": 0, "direct": 0}
+    restarts = [None, lambda: db.cluster.restart("immediate"), db.vhost.broker.restart]
+    for start, restart in zip(range(0, len(later), 10), restarts):
+        if restart:
+            restart()
+        with load(db, sent):
+            for file in later[start:start + 10]:
+                # From before the broker has the last file until after its moves are over.
+                time.sleep(generator.choice([0, 0.02, 0.3, 1, 3]))
+                deploy(db, *calls_of(file))
+                if generator.random() < 0.3:
+                    assert deploy(db, *calls_of(file)) == []
+                if generator.random() < 0.2:
+                    db.restart_worker(60)
 
     def numbers(service, sender):
         return [n for (n,) in db.sql("SELECT number FROM effects WHERE (service, sender) = (%s, %s) ORDER BY n",
