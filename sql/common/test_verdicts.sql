@@ -106,13 +106,14 @@ CREATE OR REPLACE FUNCTION acemq._test_admit(row_id bigint, consumer text, m ace
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);
-    prefix constant text := concat(nullif(c.idempotency_scope, '') || ':');
-    key constant text := acemq._test_key(c.idempotency_key, m);
+    key constant text := acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m));
     claim acemq.claim;
 BEGIN
     IF key IS NOT NULL THEN
-        claim := acemq._test_record_key(
-            prefix || CASE WHEN length(prefix || key) <= 255 THEN key ELSE encode(sha256(convert_to(key, 'UTF8')), 'hex') END);
+        claim := acemq._test_record_key(key);
+    END IF;
+    IF claim = 'claimed' AND c.dead_letters = 'table' THEN
+        PERFORM acemq._dead_letter_settle(c.name, ARRAY[key]);
     END IF;
     IF claim = 'duplicate' THEN
         verdict := 'duplicate';
@@ -163,7 +164,8 @@ DECLARE
         'acemq-failed-at', to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24":"MI":"SS.MS"Z"')));
 BEGIN
     IF NOT acemq._dead_letter_add(c.id, CASE WHEN parked THEN 'parked' ELSE 'dead_lettered' END, m, error, code, NULL, properties,
-        (SELECT body FROM acemq._on_outbox('SELECT body FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id)) AS (body bytea)))
+        (SELECT body FROM acemq._on_outbox('SELECT body FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id)) AS (body bytea)),
+        acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m)))
     THEN
         PERFORM acemq._test_add_copy(row_id, c.queue || CASE WHEN parked THEN '.parked' ELSE '.dlq' END, properties, NULL, NULL);
     END IF;

@@ -98,6 +98,16 @@ def test_a_failure_is_rolled_back_and_retried_when_its_time_has_come(app, dead_l
     assert drain(app) == [("acked", None)] * len(rows)
 
 
+def test_a_message_is_one_dead_letter_or_one_effect(app):
+    consume(app, "RAISE 'no';", idempotency_key="payload:k", dead_letters="table")
+    add(app, {"k": 1})
+    add(app, {"k": 1})
+    assert len(drain(app)) == 2 and app.value("SELECT count(*) FROM acemq.dead_letters") == 1
+    handler(app, name="handle_q")
+    add(app, {"k": 1})
+    assert drain(app) == [("acked", None)] and app.value("SELECT count(*) FROM acemq.dead_letters") == 0
+
+
 def test_each_verdict_of_a_handler(app):
     consume(app, """IF m.payload = '"raise"' THEN RAISE SQLSTATE 'AQ100' USING MESSAGE = 'why'; END IF;
                     ASSERT m.payload <> '"assert"', 'why';

@@ -146,6 +146,16 @@ def test_a_crowd_of_stalled_runs_is_tried_sparingly_and_follows_the_fix(db, long
     assert db.value("SELECT count(*) FROM journal WHERE what = 'a'") == crowd
 
 
+@pytest.mark.long_only
+def test_a_slow_step_within_its_own_timeout_is_no_problem(db):
+    define(db, local(db, "a", timeout="5 min"))
+    call(db, "consumer_alter", "saga:s", timeout="1 s")
+    start(db, a="SELECT pg_sleep(14)")
+    problems = set()
+    await_until(lambda: problems.add(consumer(db, "saga:s")["problem"]) or journals(db), WAIT, interval=0.2)
+    assert not any("no progress" in problem for problem in problems - {None}), problems
+
+
 def test_the_doctor_names_only_functions_that_runs_may_still_need(cluster):
     with cluster.database("saga_functions") as db:
         define(db, local(db, "a"), local(db, "b"), local(db, "c"))

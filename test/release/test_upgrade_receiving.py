@@ -82,6 +82,30 @@ def test_unfinished_work_is_finished_once(shop, broker):
     assert received(vhost, len(DUE)).keys() == DUE
 
 
+@both_ways
+@pytest.mark.parametrize("release", RELEASES[-1:])
+def test_an_existing_saga_keeps_each_reply_ahead_of_its_timeout(shop, broker):
+    vhost = connect_to(broker, shop)
+    vhost.declare("ask")
+    shop.sql("""SELECT acemq.relay_resume(), acemq.consumer_pause('saga:checkout'),
+                       acemq.consumer_alter('saga:checkout', concurrency => 4);
+                SELECT acemq.saga_define('checkout',
+                                         '[{"name": "a", "action": {"routing_key": "ask"}, "timeout": "1 h"}]');
+                SELECT acemq.saga_start('checkout', '{}', 'race' || n) FROM generate_series(1, 80) n""")
+    requests = vhost.drain("ask", 80, 60)
+    with vhost.channel() as channel:
+        channel.confirm_delivery()
+        for request in requests:
+            # A large reply takes longer to read than the timeout behind it.
+            for body, kind in ((str(list(range(5000))), None), ("1", "acemq.saga.timeout")):
+                channel.basic_publish("", request.properties.reply_to, body, pika.BasicProperties(
+                    "application/json", correlation_id=request.properties.correlation_id, type=kind))
+    shop.sql("SELECT acemq.consumer_resume('saga:checkout')")
+    states = "SELECT DISTINCT state FROM acemq.sagas WHERE key LIKE 'race%'"
+    await_until(lambda: ("running",) not in shop.sql(states), 60)
+    assert shop.sql(states) == [("complete",)]
+
+
 @pytest.mark.parametrize("how", ["not updated yet", "updated", "restored"])
 def test_roles_and_views_work_as_before(shop):
     check_stores(shop)
