@@ -1,4 +1,4 @@
-# PostgreSQL with acemq, and RabbitMQ, for trying things out.  See docs/containers.md.
+# PostgreSQL with acemq, and RabbitMQ, for trying things out.  See docs/how-to/containers.md.
 #
 #   docker compose up --wait
 #   docker compose exec postgres psql -U postgres

@@ -1,7 +1,7 @@
 /*
  * sender.c
  *		Lease rows of the outbox, publish them and report the outcomes
- *		(docs/protocol.md, sections 2.3 and 2.4).
+ *		(docs/reference/protocol.md, sections 2.3 and 2.4).
  *
  * A claim may bring several rows of one ordering key; each is published only
  * after the one before it is confirmed.  Whenever a row cannot go on, the

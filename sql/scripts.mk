@@ -1,4 +1,4 @@
-# The three SQL scripts.  Each is a concatenation of the files in this folder; docs/code.md describes them.
+# The three SQL scripts.  Each is a concatenation of the files in this folder; docs/internals/code.md describes them.
 
 INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
 UPDATE_SQL = sql/acemq--$(PREVIOUS_RELEASE)--$(EXTVERSION).sql

@@ -34,7 +34,7 @@ open_identity(void)
  * The table has one row, two or three in a restored copy, so it is read as a heap scan:
  * this is asked in every turn that reads rows, and an idle worker should cost
  * one statement per poll.  A physical copy has the identity of its original
- * and is not recognised (docs/backups.md).
+ * and is not recognised (docs/how-to/backups.md).
  */
 void
 fence_read(void)

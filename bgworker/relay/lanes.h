@@ -1,6 +1,6 @@
 /*
  * lanes.h
- *		Lanes: which rows may go out, in which order (docs/protocol.md,
+ *		Lanes: which rows may go out, in which order (docs/reference/protocol.md,
  *		section 2.2).
  *
  * A lane is an ordering key, or else an exchange (of a row for the ladder:

@@ -2,7 +2,7 @@
  * relay_holders.c
  *		Lanes that are held for a row which does not hold them any more:
  *		cancelled, settled by a relay outside the server, deleted or changed by
- *		hand (docs/protocol.md, section 2.2).
+ *		hand (docs/reference/protocol.md, section 2.2).
  *
  * No scan comes to a row that is gone, so the rows are looked up by their ids:
  * at once those that a backend has reported at its commit, some of all at each

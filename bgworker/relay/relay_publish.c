@@ -25,7 +25,7 @@
 #include "relay_trust.h"
 #include "topology/applier.h"
 
-/* ---- what the broker said (docs/protocol.md, section 2.3) ---- */
+/* ---- what the broker said (docs/reference/protocol.md, section 2.3) ---- */
 
 /*
  * An attempt is charged only for what is pinned on the record itself: it was

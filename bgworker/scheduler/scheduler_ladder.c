@@ -1,6 +1,6 @@
 /*
  * scheduler_ladder.c
- *		The ladder at the broker (docs/protocol.md, section 8), and the consumer
+ *		The ladder at the broker (docs/reference/protocol.md, section 8), and the consumer
  *		of its control queue.
  *
  * All objects are declared again every few seconds: that changes nothing while

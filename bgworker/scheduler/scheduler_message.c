@@ -1,7 +1,7 @@
 /*
  * scheduler_message.c
  *		Reading a message that waits on the ladder, building what is published
- *		for it (docs/protocol.md, section 8).
+ *		for it (docs/reference/protocol.md, section 8).
  *
  * Anybody can put a message into the control queue, so everything is checked.
  * A time that cannot be read is an error and never "due now".  What a hop

@@ -3,7 +3,7 @@
  *		What a message that waits on the ladder says of itself, and what is
  *		published for it: one more hop, or the message for its target.
  *
- * docs/protocol.md, section 8.  Pure: knows neither connection nor database.
+ * docs/reference/protocol.md, section 8.  Pure: knows neither connection nor database.
  * May depend on: src/amqp/broker.h (types only), src/wire/ladder.h.
  */
 #ifndef ACEMQ_SCHEDULER_MESSAGE_H

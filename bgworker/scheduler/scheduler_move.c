@@ -1,7 +1,7 @@
 /*
  * scheduler_move.c
  *		Deliveries of the control queue: taken in, published again, settled
- *		(docs/protocol.md, section 8).
+ *		(docs/reference/protocol.md, section 8).
  *
  * A delivery stays unsettled until what was published for it is confirmed, so
  * whatever happens in between the broker still has it.  What cannot be read is

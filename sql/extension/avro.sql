@@ -1,4 +1,4 @@
--- Avro and compatibility levels, on top of the schema registry.  See docs/avro.md.
+-- Avro and compatibility levels, on top of the schema registry.  See docs/how-to/avro.md.
 
 CREATE OR REPLACE FUNCTION acemq._schema_registry_changed() RETURNS trigger
     LANGUAGE c VOLATILE PARALLEL UNSAFE

@@ -1,6 +1,6 @@
 -- The claim-check store: payloads that are too big to travel, by key.
 --
--- docs/protocol.md, section 6.
+-- docs/reference/protocol.md, section 6.
 
 -- Working with it.  A body is framed or not:
 --

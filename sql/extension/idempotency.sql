@@ -2,7 +2,7 @@
 --
 -- A row's life: claimed by an owner until expires_at (the lease) -> confirmed
 -- until expires_at (the retention) -> removed.  An expired row, claimed or
--- confirmed, may be taken over.  docs/protocol.md, section 4; the table is the
+-- confirmed, may be taken over.  docs/reference/protocol.md, section 4; the table is the
 -- one of the AceMQ libraries for Ruby and Java, which may use it themselves.
 
 -- All functions look at what is committed when they are called, and at what their own

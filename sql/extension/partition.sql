@@ -1,6 +1,6 @@
 -- Partitioning: the same partition for the same key, in every language.
 --
--- docs/protocol.md, section 7.
+-- docs/reference/protocol.md, section 7.
 
 -- acemq.partition: which partition a key belongs to.
 --

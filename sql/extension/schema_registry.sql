@@ -1,6 +1,6 @@
 -- The schema registry: definitions of payloads under ids that never change.
 --
--- docs/protocol.md, section 5; the tables are those of the AceMQ library for
+-- docs/reference/protocol.md, section 5; the tables are those of the AceMQ library for
 -- Ruby, which may use them itself.
 
 -- A dump brings the row that CREATE EXTENSION has just made: the higher count of

@@ -19,13 +19,13 @@
  */
 #define ACEMQ_MAX_SHORTSTR 255
 
-/* docs/protocol.md, section 1.4: stricter than the wire's 255 (librabbitmq truncates longer names silently). */
+/* docs/reference/protocol.md, section 1.4: stricter than the wire's 255 (librabbitmq truncates longer names silently). */
 #define ACEMQ_MAX_HEADER_NAME 128
 
 /* Deepest nesting of header tables and arrays we build or read. */
 #define ACEMQ_MAX_HEADER_DEPTH 32
 
-/* What a receiver reserves for the envelope: docs/protocol.md, section 1.3. */
+/* What a receiver reserves for the envelope: docs/reference/protocol.md, section 1.3. */
 #define ACEMQ_RESERVED_PREFIX "x-acemq-"
 
 /* Characters of idempotency.message_id and claimed_by. */

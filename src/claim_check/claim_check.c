@@ -3,7 +3,7 @@
  *		acemq.claim_check_*(): payloads that are too big to travel, and the
  *		bodies that refer to them.
  *
- * docs/protocol.md, section 6.
+ * docs/reference/protocol.md, section 6.
  *
  * May depend on: claim_check_frame.h, claim_check_store.h, sql_args.h, uuid.h, compat.h.
  */

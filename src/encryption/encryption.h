@@ -1,6 +1,6 @@
 /*
  * encryption.h
- *		The encrypted bodies of the AceMQ libraries: docs/protocol.md, "Encrypted bodies".
+ *		The encrypted bodies of the AceMQ libraries: docs/reference/protocol.md, "Encrypted bodies".
  */
 #ifndef ACEMQ_ENCRYPTION_H
 #define ACEMQ_ENCRYPTION_H

@@ -3,7 +3,7 @@
  *		acemq.partition() and acemq.partitioned_routing_key(): the same
  *		partition for the same key, in every language.
  *
- * docs/protocol.md, section 7.
+ * docs/reference/protocol.md, section 7.
  *
  * May depend on: utf8.h, compat.h.
  */

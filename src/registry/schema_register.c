@@ -1,6 +1,6 @@
 /*
  * schema_register.c
- *		Adding rows to acemq.schema_registry (docs/protocol.md, section 5).
+ *		Adding rows to acemq.schema_registry (docs/reference/protocol.md, section 5).
  *
  * The row of acemq.schema_registry_seq hands out ids.
  * Not a sequence, because a sequence does not wait: with the lock on the row

@@ -1,7 +1,7 @@
 /*
  * claim_check_frame.h
  *		The frame around a body that may have been checked in, and what a key
- *		looks like (docs/protocol.md, section 6).
+ *		looks like (docs/reference/protocol.md, section 6).
  *
  * May depend on: acemq.h.
  */

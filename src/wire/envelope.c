@@ -1,7 +1,7 @@
 /*
  * envelope.c
  *		The AceMQ envelope: reserved headers, in the order in which the family
- *		writes them (docs/protocol.md, section 1.1).
+ *		writes them (docs/reference/protocol.md, section 1.1).
  *
  * May depend on: wire_fields.h, header_json.h.
  */

@@ -1,7 +1,7 @@
 /*
  * envelope.h
  *		The AceMQ envelope: which reserved headers a message carries, in which
- *		order and AMQP kind (docs/protocol.md, section 1.1).
+ *		order and AMQP kind (docs/reference/protocol.md, section 1.1).
  *
  * May depend on: wire_fields.h, header_json.h.
  */

@@ -1,6 +1,6 @@
 /*
  * header_json.h
- *		jsonb <-> neutral header list, with every rule of docs/protocol.md 1.4.
+ *		jsonb <-> neutral header list, with every rule of docs/reference/protocol.md 1.4.
  *
  * May depend on: wire_fields.h.
  */

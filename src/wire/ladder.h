@@ -3,7 +3,7 @@
  *		The ladder of rung queues on which scheduled messages wait in the
  *		broker: names, waits, and which rung fits the time that is left.
  *
- * docs/protocol.md, section 8.  Pure: knows neither table nor broker.
+ * docs/reference/protocol.md, section 8.  Pure: knows neither table nor broker.
  *
  * May depend on: wire_fields.h.
  */

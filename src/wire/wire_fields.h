@@ -3,7 +3,7 @@
  *		A neutral list of AMQP field values: what headers are between the jsonb
  *		of a row and the table of the client library.  Knows neither of them.
  *
- * Only the kinds every AceMQ library can read are ever built (docs/protocol.md,
+ * Only the kinds every AceMQ library can read are ever built (docs/reference/protocol.md,
  * section 1.4); the others occur in messages that are received and passed on.
  *
  * May depend on: acemq.h.

@@ -1,9 +1,9 @@
-"""The figures that docs/performance.md shows, and writing them into its tables."""
+"""The figures that docs/reference/performance.md shows, and writing them into its tables."""
 
 import pathlib
 import re
 
-PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/performance.md"
+PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/reference/performance.md"
 
 # The first cell of a row: the part that measures it, and the start of the figure's name.
 ROWS = {

@@ -1,4 +1,4 @@
-"""The broker permissions that docs/install.md lists are enough for the README's round trip."""
+"""The broker permissions that docs/how-to/install.md lists are enough for the README's round trip."""
 
 from pages import TOP
 from test_examples import left_as_it_was, run_page

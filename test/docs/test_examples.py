@@ -22,7 +22,7 @@ BEFORE = {}
 # Tables of the AceMQ libraries, each with a message that has been sent, one that is retired, and one that waits.
 HEADERS = ('{"x-acemq-id": "%s", "x-acemq-type": "order.placed", "x-acemq-version": 2, "x-acemq-correlation": "c-1",'
            ' "x-acemq-attempt": 1, "x-acemq-first-seen": 1764468000123, "x-tenant": "acme", "x-items": 3}')
-BEFORE["docs/migrating.md"] = """
+BEFORE["docs/how-to/from-a-library.md"] = """
     CREATE TABLE ruby_outbox (id varchar(64) PRIMARY KEY, exchange_name varchar(255) NOT NULL, routing_key varchar(255) NOT NULL,
         body text NOT NULL, body_encoding varchar(16) NOT NULL, content_type varchar(255) NOT NULL, headers text NOT NULL,
         created_at timestamptz NOT NULL, published_at timestamptz, attempts integer NOT NULL DEFAULT 0, last_error varchar(1000),
@@ -193,7 +193,7 @@ def test_page(cluster, virtual_host, settings, page):
             if name_of(page) in BEFORE:
                 database.sql(BEFORE[name_of(page)])
             run_page(page, database, virtual_host, settings)
-            if name_of(page) == "docs/migrating.md":
+            if name_of(page) == "docs/how-to/from-a-library.md":
                 check_moved(virtual_host)
             check_sent(database)
 
@@ -209,7 +209,7 @@ def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []
     # by the tiers of those names, and by test_recipe_page.py
-    run_elsewhere = ("docs/managed.md", "docs/frameworks.md", "docs/scaling.md", "docs/recipes.md")
+    run_elsewhere = ("docs/how-to/managed.md", "docs/how-to/frameworks.md", "docs/how-to/scaling.md", "docs/how-to/recipes.md")
     for page in (page for page in PAGES if name_of(page) not in run_elsewhere):
         for block in blocks(page):
             if not is_run(block) and re.match(r"\s*(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|BEGIN|WITH)\b", "\n".join(block.lines)):

@@ -59,7 +59,7 @@ def test_arguments(database):
 
 
 def test_options_of_the_publishing_functions(database):
-    page = re.findall(r"^\| `(\w+) [\w ]+` \|", text_of(TOP / "docs/outbox.md"), re.M)
+    page = re.findall(r"^\| `(\w+) [\w ]+` \|", text_of(TOP / "docs/reference/outbox.md"), re.M)
     there = database.sql("SELECT DISTINCT proargnames[4:] FROM pg_proc WHERE oid::regproc::text = 'acemq.outbox_add'")
     assert [tuple(page)] == [tuple(names) for (names,) in there]
 
@@ -80,7 +80,7 @@ def test_duties(database):
 
 
 def test_every_setting_is_described(database):
-    described = re.findall(r"^\| `(acemq\.\w+)`", text_of(TOP / "docs/settings.md"), re.M)
+    described = re.findall(r"^\| `(acemq\.\w+)`", text_of(TOP / "docs/reference/settings.md"), re.M)
     # The URL is listed for nobody.
     there = [name for (name,) in database.sql("SELECT name FROM pg_settings WHERE name LIKE 'acemq.%'")] + ["acemq.url"]
     assert sorted(described) == sorted(set(there))
@@ -125,7 +125,7 @@ def test_every_metric_is_described(database):
 
 
 def test_columns_of_the_outbox(database):
-    protocol = text_of(TOP / "docs/protocol.md")
+    protocol = text_of(TOP / "docs/reference/protocol.md")
     part = protocol[protocol.index("## 2.1 "):protocol.index("## 2.2 ")]
     described = {name for cell in re.findall(r"^\| (`[^|]*) \|", part, re.M) for name in re.findall(r"`(\w+)`", cell)}
     there = {name for (name,) in database.sql("SELECT attname FROM pg_attribute WHERE attrelid = 'acemq.outbox'::regclass AND attnum > 0")}
@@ -220,9 +220,9 @@ def test_links(page):
     assert not wrong
 
 
-@pytest.mark.parametrize("page", files("docs/*.md"), ids=name_of)
+@pytest.mark.parametrize("page", files("docs/*/*.md"), ids=name_of)
 def test_every_page_is_linked_from_the_readme(page):
-    assert f"](docs/{page.name}" in text_of(README)
+    assert f"]({name_of(page)}" in text_of(README)
 
 
 def test_the_readme_is_short():
@@ -232,7 +232,7 @@ def test_the_readme_is_short():
 # ---- names in the code ----
 
 
-@pytest.mark.parametrize("page", [TOP / "docs/code.md", TOP / "bgworker/README.md"], ids=name_of)
+@pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md"], ids=name_of)
 def test_files_and_functions_that_it_names(page):
     """A path is there; a function is in one of the files that its line names."""
     sources = files("*.md", "[a-z]*/**/*.*")
@@ -247,7 +247,7 @@ def test_files_and_functions_that_it_names(page):
 
 def test_every_folder_is_named():
     """So that a new one gets its line in the page for the newcomer."""
-    described = text_of(TOP / "docs/code.md")
+    described = text_of(TOP / "docs/internals/code.md")
     folders = {name_of(path.parent) for path in files("src/*/*.c", "bgworker/*/*.c")}
     assert [name for name in sorted(folders) if f"`{name}`" not in described] == []
 

@@ -1,4 +1,4 @@
-"""The recipes of docs/recipes.md do what the page says."""
+"""The recipes of docs/how-to/recipes.md do what the page says."""
 
 import datetime
 import json
@@ -16,7 +16,7 @@ from rabbit import Broker
 
 
 def block_with(text):
-    (found,) = [block for block in blocks(TOP / "docs/recipes.md") if text in "\n".join(block.lines)]
+    (found,) = [block for block in blocks(TOP / "docs/how-to/recipes.md") if text in "\n".join(block.lines)]
     return "\n".join(found.lines)
 
 

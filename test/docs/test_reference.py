@@ -1,4 +1,4 @@
-"""docs/reference.md lists the functions as the catalog has them."""
+"""docs/reference/functions.md lists the functions as the catalog has them."""
 
 import os
 import re
@@ -14,6 +14,6 @@ def test_the_list_of_functions_is_current(cluster):
         written = subprocess.check_output([TOP / "dev/make-reference", "--print"], env=environment, encoding="utf-8")
         there = database.sql("SELECT DISTINCT proname FROM pg_proc"
                              " WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'")
-    page = text_of(TOP / "docs/reference.md")
+    page = text_of(TOP / "docs/reference/functions.md")
     assert page == written, "run: test/lib/serve.py --database reference dev/make-reference"
     assert sorted(re.findall(r"^#### (\w+)$", page, re.M)) == sorted(name for (name,) in there)

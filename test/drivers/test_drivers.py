@@ -1,4 +1,4 @@
-"""The programs of docs/drivers.md run as printed, and their messages arrive intact."""
+"""The programs of docs/how-to/drivers.md run as printed, and their messages arrive intact."""
 
 import json
 import os
@@ -11,7 +11,7 @@ import pytest
 
 pytestmark = pytest.mark.long_only
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/drivers.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/how-to/drivers.md"
 
 # By the language of the block: its file, and the shell command that runs it.
 PROGRAMS = {

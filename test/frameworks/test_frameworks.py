@@ -1,4 +1,4 @@
-"""The recipes of docs/frameworks.md, as printed, against the real frameworks and in both directions."""
+"""The recipes of docs/how-to/frameworks.md, as printed, against the real frameworks and in both directions."""
 
 import contextlib
 import os
@@ -19,7 +19,7 @@ from rabbit import Broker
 pytestmark = pytest.mark.long_only
 
 HERE = Path(__file__).parent
-PAGE = HERE.parents[1] / "docs/frameworks.md"
+PAGE = HERE.parents[1] / "docs/how-to/frameworks.md"
 NEST = ("@nestjs/common@11 @nestjs/core@11 @nestjs/microservices@11 amqp-connection-manager@4 amqplib@0.10 "
         "reflect-metadata@0.2 rxjs@7").split()
 

@@ -172,7 +172,7 @@ def empty_database(cluster, name):
 
 
 def test_a_copy_that_sends_nothing_old(db, cluster, relay_settings):
-    """What waits in it is deleted while it is fenced, as docs/backups.md says; what is added afterwards goes out."""
+    """What waits in it is deleted while it is fenced, as docs/how-to/backups.md says; what is added afterwards goes out."""
     db.vhost.declare("events", exchange="orders", binding="#")
     db.sql("SELECT acemq.relay_pause()")
     fill(cluster, db.name)

@@ -1,4 +1,4 @@
-"""The script of `acemq-relay sql`, and every block of docs/managed.md."""
+"""The script of `acemq-relay sql`, and every block of docs/how-to/managed.md."""
 
 import json
 import logging
@@ -14,7 +14,7 @@ from checks import await_until
 from cluster import fetch
 from managed import OPERATOR, OWNER, plain_database, script
 
-PAGE = (pathlib.Path(__file__).parents[2] / "docs/managed.md").read_text()
+PAGE = (pathlib.Path(__file__).parents[2] / "docs/how-to/managed.md").read_text()
 SEND, SETTINGS, CONSUMER, MOVE, INDEXES = re.findall(r"^```(?:sql|python).*?\n(.*?)^```", PAGE, re.S | re.M)
 
 
@@ -138,7 +138,8 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         SELECT acemq._dead_letter_add(id, 'parked', acemq.make_message('1'), 'why', NULL, NULL, '\\x0000', '1')
         FROM acemq.consumer""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
-        "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t", "dead_letter t",
+        "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t",
+        "dead_letter t",
         "outbox t WHERE routing_key IN ('later', 'retired')")]
     with plain_database(cluster, "moved", install=False) as moved:
         for name, value in relay_settings(vhost).items():

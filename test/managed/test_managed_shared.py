@@ -68,7 +68,8 @@ def test_pgtap(plain, name):
     assert f"1..{len(re.findall('^(not )?ok ', output, re.M))}" in output.splitlines()
 
 
-# For each file, words in the names of the tests that need the worker or meet a difference listed in docs/managed.md.
+# For each file, words in the names of the tests that need the worker or meet a difference listed in
+# docs/how-to/managed.md.
 LEFT_OUT = {
     "application/test_row_changes.py": "consumer without_privileges gets_its_id",
     "application/test_call_arguments.py": "consumer",

@@ -1,4 +1,4 @@
-"""The recipes of docs/migration-tools.md, as printed, with the real tools and on both installs."""
+"""The recipes of docs/how-to/migration-tools.md, as printed, with the real tools and on both installs."""
 
 import contextlib
 import os
@@ -16,7 +16,7 @@ from projects import PROJECTS
 
 pytestmark = pytest.mark.long_only
 
-PAGE = Path(__file__).parents[2] / "docs/migration-tools.md"
+PAGE = Path(__file__).parents[2] / "docs/how-to/migration-tools.md"
 
 
 def blocks(heading, languages):

@@ -1,9 +1,9 @@
-"""The examples of docs/scaling.md that need more than one plain server."""
+"""The examples of docs/how-to/scaling.md that need more than one plain server."""
 
 import pathlib
 import re
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs" / "scaling.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/how-to/scaling.md"
 
 
 def recipe(heading):

@@ -9,7 +9,7 @@ import pytest
 
 from cluster import Cluster
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/settings.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/settings.md"
 # What tells where the broker and the collector are, and whom we trust.
 HIDDEN = {"acemq.url", "acemq.password_file", "acemq.tls_ca_file", "acemq.tls_cert_file", "acemq.tls_key_file",
           "acemq.tls_verify", "acemq.otlp_endpoint", "acemq.otlp_headers_file"}
