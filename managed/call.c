@@ -207,7 +207,7 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 	    admit(deliveries[0], consumer != NULL ? keep_definition(consumer) : NULL, &call->content, &call->key);
 	if (consumer == NULL)
 		attempt_decide(first, VERDICT_NOT_RUN, NULL, NULL);
-	if (first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
+	else if (first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
 	{
 		argument = consumer->takes_array
 		               ? parameter_array(consumer->takes_message ? consumers_setup()->message_type : JSONBOID)
@@ -376,7 +376,9 @@ decide(Call *call, const CallFailure *failure, const PGresult *facts, JobResult 
 		return !attempt_decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
 
 	/* As in attempt_check_content(), only expiry comes before an unreadable payload. */
-	if (problem != NULL && attempt->verdict != VERDICT_EXPIRED && (needs_payload(attempt) || failure->error != NULL))
+	if (problem != NULL && attempt->verdict != VERDICT_EXPIRED &&
+	    (needs_payload(attempt) ||
+	     (failure->error != NULL && call->content.problem == NULL && !attempt->consumer->takes_body)))
 		return take_problem(call, problem);
 	return failure->error == NULL || blame(call, failure, facts, report);
 }
@@ -387,7 +389,6 @@ call_judge(Call *call, const CallFailure *failure, JobResult *report)
 	Attempt *attempt = call->attempts[0];
 	const JobHeader *job = &attempt->job->header;
 	const char *error = error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY);
-	bool sent_payload = call->content.problem == NULL && attempt->consumer != NULL && !attempt->consumer->takes_body;
 	PGresult *facts;
 	StoreResult result;
 	bool decided;
@@ -405,13 +406,13 @@ call_judge(Call *call, const CallFailure *failure, JobResult *report)
 		return !attempt_decide(attempt, VERDICT_STOP, NULL, error);
 
 	attempt->key = call->key != NULL ? key_as_text(call->key) : NULL;
-	result = database_try(
-	    &(Statement){"SELECT * FROM acemq._consume_examine($1, $2, $3, $4, $5), acemq._consume_schema()",
-	                 5,
-	                 {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
-	                  wire_bytes(call->key), sent_payload || failure->error == NULL ? call->content.json : WIRE_ABSENT,
-	                  wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT))}},
-	    1, &facts, &error);
+	result =
+	    database_try(&(Statement){"SELECT * FROM acemq._consume_examine($1, $2, $3, $4, $5), acemq._consume_schema()",
+	                              5,
+	                              {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
+	                               wire_bytes(call->key), call->content.json,
+	                               wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT))}},
+	                 1, &facts, &error);
 	if (result == STORE_LATER)
 		return absorb(report, error, OUTAGE_PAUSE_US);
 	if (result == STORE_FAILED)

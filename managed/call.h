@@ -28,7 +28,7 @@ typedef struct CallFailure
 {
 	const PGresult *error; /* NULL: the call has no statement */
 	int64 ddl;             /* the checksum from before it was sent */
-	bool blocked;          /* it was last seen waiting for a lock */
+	bool blocked;          /* it was last seen waiting for a lock, or the server has stood still */
 	int64 duration_us;
 } CallFailure;
 

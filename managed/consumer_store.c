@@ -68,7 +68,8 @@ consumer_store_lacks_standby(TimestampTz now)
 int
 consumer_store_spill(const WireBytes *parts, int count, const char **error)
 {
-	const char *folder = getenv("TMPDIR") != NULL && getenv("TMPDIR")[0] != '\0' ? getenv("TMPDIR") : "/tmp";
+	const char *chosen = getenv("TMPDIR");
+	const char *folder = chosen != NULL && chosen[0] != '\0' ? chosen : "/tmp";
 	char *path = psprintf("%s/" PROGRAM_NAME ".XXXXXX", folder);
 	int file = mkstemp(path);
 	bool written = file >= 0 && unlink(path) == 0;

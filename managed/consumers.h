@@ -22,6 +22,7 @@ typedef struct ConsumerSetup
 extern void consumers_init(AcemqSlot *slot, const char *name, int lease_ms, bool required);
 /* Poll the definitions and report the statistics, if it is time to.  True if it has polled. */
 extern bool consumers_step(void);
+/* 0 before the first step. */
 extern TimestampTz consumers_next_deadline(void);
 /* A definition is out of date. */
 extern void consumers_poll_soon(void);

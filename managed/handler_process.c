@@ -40,6 +40,9 @@
 #define WATCH_MS   250
 #define SILENCE_MS 30000
 
+/* If the loop has stood still for so long, the server probably has too, and that explains a timeout. */
+#define STANDSTILL_MS 1000
+
 /* Before a job is tried again whose failure could not be recorded. */
 #define OUTAGE_PAUSE_MS 250
 
@@ -65,6 +68,7 @@ typedef struct Round
 	TimestampTz sent_at;
 	TimestampTz watch_at;
 	TimestampTz alive_at;
+	bool stood_still;
 	bool blocked; /* when it was last looked at */
 
 	/* Once it has ended: the attempts that have a verdict, and the next one to report. */
@@ -203,7 +207,7 @@ judge(HandlerProcess *process)
 {
 	Round *round = &process->round;
 	Call *call = &round->calls[round->committed];
-	CallFailure failure = {round->error, process->schema.ddl, round->blocked, round->duration_us};
+	CallFailure failure = {round->error, process->schema.ddl, round->blocked || round->stood_still, round->duration_us};
 
 	if (call_judge(call, &failure, &process->report))
 	{
@@ -282,6 +286,7 @@ pump(HandlerProcess *process)
 	Round *round = &process->round;
 	bool connected = PQconsumeInput(process->conn);
 
+	round->stood_still |= round->running && round->watch_at < after_ms(-STANDSTILL_MS);
 	process->wants_write = connected && PQflush(process->conn) == 1;
 	while (round->running && process->conn != NULL && !PQisBusy(process->conn))
 	{
@@ -495,6 +500,7 @@ watch(HandlerProcess *process)
 		}
 		PQclear(result);
 	}
+	round->stood_still |= round->watch_at < after_ms(-STANDSTILL_MS);
 	round->watch_at = after_ms(WATCH_MS);
 	if (round->alive_at < after_ms(-SILENCE_MS))
 		lose_connection(process, "the server does not answer");

@@ -262,7 +262,7 @@ send_step(void)
 static bool
 consume_step(void)
 {
-	if (consumers_step())
+	if ((!service.sends || service.fence != FENCE_UNKNOWN) && consumers_step())
 	{
 		if (!service.sends)
 			service.fence = consumers_setup()->fence;
@@ -283,7 +283,7 @@ wait_for_work(void)
 	    {topology_socket(), POLLIN},
 	    {receiver_socket(), POLLIN}};
 	int count = FIXED_SOCKETS + handlers_sockets(sockets + FIXED_SOCKETS);
-	TimestampTz until = Min(receiver_next_deadline(), consumers_next_deadline());
+	TimestampTz until = earlier_deadline(receiver_next_deadline(), consumers_next_deadline());
 
 	if (service.sends)
 	{

@@ -114,7 +114,28 @@ COMMENT ON FUNCTION acemq._consume_claim IS 'internal: redeems a claim check for
 CREATE OR REPLACE FUNCTION acemq._consume_begin(id uuid, generation bigint, keys text[], not_after timestamptz, inherited text)
 RETURNS integer[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
-    SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    inherited := set_config('synchronous_commit', 'off', true) || set_config('acemq_handler.message', inherited, true);
+
+    -- Starting a statement costs more than running it, so one small statement serves the usual single message.
+    IF cardinality(keys) = 1 AND octet_length(keys[1]) <= 127 AND (clock_timestamp() > not_after) IS NOT TRUE THEN
+        INSERT INTO acemq.idempotency
+        SELECT c.idempotency_scope || ':' || keys[1], 'CONFIRMED', NULL, now(), now() + s.idempotency_retention
+        FROM acemq.consumer c, acemq.settings s
+        WHERE c.id = $1 AND c.run_as = session_user AND c.xmin::text::bigint = generation AND c.idempotency_scope <> ''
+          AND c.dead_letters = 'queue'
+        ON CONFLICT (message_id) DO NOTHING;
+        IF FOUND THEN
+            RETURN NULL;
+        END IF;
+    END IF;
+    RETURN acemq._consume_keys(id, generation, keys, not_after);
+END $$;
+COMMENT ON FUNCTION acemq._consume_begin IS 'internal: records the idempotency keys of one call of a handler, and finds the duplicates';
+
+CREATE OR REPLACE FUNCTION acemq._consume_keys(id uuid, generation bigint, keys text[], not_after timestamptz) RETURNS integer[]
+    LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
@@ -131,7 +152,6 @@ BEGIN
         RAISE object_not_in_prerequisite_state USING DATATYPE = 'acemq.consumer', HINT = 'acemq-relay repeats the call.',
             MESSAGE = CASE WHEN FOUND THEN 'the calls before this one were slow' ELSE 'the consumer has changed' END;
     END IF;
-    inherited := set_config('synchronous_commit', 'off', true) || set_config('acemq_handler.message', inherited, true);
 
     INSERT INTO acemq.idempotency SELECT acemq._scoped_key(scope, key), 'CONFIRMED', NULL, at, until
     FROM unnest(keys) key WHERE key IS NOT NULL ON CONFLICT (message_id) DO NOTHING;
@@ -146,7 +166,7 @@ BEGIN
     END IF;
     RETURN duplicates;
 END $$;
-COMMENT ON FUNCTION acemq._consume_begin IS 'internal: records the idempotency keys of one call of a handler, and finds the duplicates';
+COMMENT ON FUNCTION acemq._consume_keys IS 'internal: _consume_begin() for any keys and any consumer';
 
 -- The rows that this call has written are known by their time and their transaction.
 CREATE OR REPLACE FUNCTION acemq._consume_duplicates(scope text, keys text[], at timestamptz, until timestamptz) RETURNS integer[]

@@ -61,7 +61,7 @@ def frozen(cluster):
 
 
 def test_an_outage_costs_no_attempt_and_no_delivery(own, vhost):
-    define(own, vhost, AT_GATE, max_attempts=1, prefetch=50)
+    define(own, vhost, AT_GATE, max_attempts=1, prefetch=50, timeout="3 s")
     with relay(own, ACEMQ_HEARTBEAT="1") as process:
         await_consumer(own, state="consuming")
         with closed_gate(own):
@@ -69,6 +69,8 @@ def test_an_outage_costs_no_attempt_and_no_delivery(own, vhost):
             await_at_gate(own)
             with frozen(own.cluster):
                 time.sleep(4)  # the broker drops a connection after two or three silent heartbeats
+            await_consumer(own, last_error="canceling statement due to statement timeout")
+            await_at_gate(own)
             own.cluster.stop("immediate")
         own.close()
         own.cluster.start()
@@ -182,7 +184,7 @@ def test_a_dead_letter_is_never_retired_and_frees_its_lane(plain, vhost):
     define(plain, vhost, "RAISE 'no';")
     with relay(plain):
         publish_numbers(plain, range(2))
-        eventually(lambda: plain.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 3") == 2, "both are tried on")
+        eventually(lambda: plain.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 3") == 2, "both go on")
         assert plain.sql("SELECT 1 FROM acemq.outbox WHERE retired_at IS NOT NULL") == []
         vhost.delete("q.dlq")
         vhost.declare("q.dlq")
@@ -197,8 +199,8 @@ def random_json(rng, depth=0):
         return "{" + ", ".join(members) + "}"
     if kind == "a":
         return "[" + ",".join(random_json(rng, depth + 1) for _ in range(rng.randrange(3))) + "]"
-    return rng.choice(["null", "true", '""', '"a"', '"0"', '"\\u00e9"', "1e2", "-0", "-0.0", "1.50", str(rng.getrandbits(70)),
-                       f'"k{rng.random()}"'])
+    return rng.choice(["null", "true", '""', '"a"', '"0"', '"\\u00e9"', "1e2", "-0", "-0.0", "1.50",
+                       str(rng.getrandbits(70)), f'"k{rng.random()}"'])
 
 
 NAMES = ['"a"', '"\\u0061"', '"0"', '"0"', '"b"']
@@ -240,7 +242,8 @@ def test_sessions_are_replaced_when_a_column_changes_its_type(plain, vhost, pool
 def test_a_role_can_neither_serve_nor_act_for_the_consumer_of_another(plain, vhost):
     define(plain, vhost, run_as="postgres")
     ((identity, generation),) = plain.sql("SELECT id, xmin::text::bigint FROM acemq.consumer")
-    with relay(plain, "consume") as process, contextlib.closing(plain.connect(autocommit=True, user=OPERATOR)) as session:
+    session = plain.connect(autocommit=True, user=OPERATOR)
+    with relay(plain, "consume") as process, contextlib.closing(session):
         process.await_log("connected to database")
         assert fetch(session, "SELECT acemq._consume_definitions('x', '1 s', 'take') -> 'consumers'") == [(None,)]
         with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState):
