@@ -7,11 +7,11 @@ import signal
 
 import pytest
 
-from cluster import fetch
+from cluster import Cluster, Database, fetch
 from consuming import WAIT, assert_clean, await_consumer, call, consumer, handler, publish, publish_numbers, role
-from managed import OWNER, Relay
+from managed import OWNER, Relay, plain_database
 from pooler import PgBouncer
-from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually
+from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers
 
 README = (pathlib.Path(__file__).parents[2] / "README.md").read_text()
 
@@ -102,3 +102,32 @@ def test_an_ordered_consumer_has_one_process_at_a_time(db, fault):
             await_numbers(db, 50)
             first.stop(fault)
             assert await_numbers(db, 300) == list(range(300))
+
+
+def test_nothing_is_acknowledged_that_a_failover_loses(vhost):
+    """The process outlives the primary, and repeats on the new one what the standby has missed."""
+    standby = Cluster(preload=None)
+    with contextlib.ExitStack() as stack:
+        primary = stack.enter_context(Cluster({"synchronous_commit": "local"}, preload=None))
+        stack.callback(standby.destroy)
+        db = stack.enter_context(plain_database(primary, "shop"))
+        db.vhost = vhost
+        call(db, "consumer_create", "q", vhost.declare("q"), handler(db), run_as=OWNER)
+        standby.copy_of(primary)
+        primary.configure(synchronous_standby_names="*")
+        eventually(lambda: db.sql("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'"))
+        stack.enter_context(consuming(db, OWNER, PGHOST=f"{primary.sockets},{standby.sockets}",
+                                      PGPORT=f"{primary.port},{standby.port}"))
+        publish_numbers(db, range(100))
+        await_consumer(db, acked=100, in_flight=0)
+
+        standby.stop()
+        publish_numbers(db, [100, 100, 101])
+        await_numbers(db, 101)
+        await_consumer(db, acked=100, in_flight=3)
+        primary.crash()
+        standby.start()
+        standby.promote()
+        promoted = stack.enter_context(contextlib.closing(Database(standby, db.name)))
+        await_consumer(promoted, acked=102, duplicates=1, in_flight=0)
+        assert numbers(promoted) == list(range(102))
