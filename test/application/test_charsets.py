@@ -6,7 +6,7 @@ import random
 import psycopg2
 import pytest
 
-from consuming import WAIT, await_consumer, await_effects, consume, publish
+from consuming import WAIT, await_consumer, await_effects, call, consume, publish
 from managed import plain_database
 
 CALLS = ["outbox_add('', 'q', {})", "schedule_in('1 h', '', 'q', {})", "schedule_at(now(), '', 'q', {})"]
@@ -14,7 +14,7 @@ ADD = "SELECT acemq.outbox_add('', 'q', {}, content_type => %s)"
 
 
 @pytest.fixture(params=["extension", "plain"])
-def install(request, offline):
+def sender(request, offline):
     if request.param == "extension":
         yield offline
     else:
@@ -22,38 +22,38 @@ def install(request, offline):
             yield plain
 
 
-def test_a_label_that_would_change_the_text_is_refused(install):
+def test_a_label_that_would_change_the_text_is_refused(sender):
     for call in CALLS:
         for kind in ("text", "json", "jsonb"):
             with pytest.raises(psycopg2.errors.InvalidParameterValue, match='declares charset "iso-8859-1"'):
-                install.sql("SELECT acemq." + call.format(
+                sender.sql("SELECT acemq." + call.format(
                     f"""'"é"'::{kind}, content_type => 'application/json; charset=ISO-8859-1'"""))
     for text, label in [("é", 'text/plain;Charset="windows-1252"; a=b'), ("é", "text/plain; a=b; charset = latin9"),
                         ("é", "text/plain, charset=cp1252"), ("a", "text/plain; charset=UTF-16")]:
         with pytest.raises(psycopg2.errors.InvalidParameterValue, match="is sent as UTF-8"):
-            install.sql(ADD.format("%s::text"), (text, label))
-    assert install.value("SELECT count(*) FROM acemq.outbox") == 0
+            sender.sql(ADD.format("%s::text"), (text, label))
+    assert sender.value("SELECT count(*) FROM acemq.outbox") == 0
 
 
-def test_a_label_that_fits_is_taken(install):
+def test_a_label_that_fits_is_taken(sender):
     cases = [("é", "text/plain; charset=UTF-8"), ("é", 'text/plain;charset="utf8"'), ("é", "text/charset; a=b"),
              ("é", "text/plain; charset="), ("a", "text/plain; charset=ISO-8859-1")]
     for case in cases:
-        install.sql(ADD.format("%s::text"), case)
-    stored = install.sql("SELECT convert_from(body, 'UTF8'), content_type FROM acemq.outbox ORDER BY id")
+        sender.sql(ADD.format("%s::text"), case)
+    stored = sender.sql("SELECT convert_from(body, 'UTF8'), content_type FROM acemq.outbox ORDER BY id")
     assert stored == cases
-    install.sql(ADD.format(r"'\xe9'::bytea"), ("text/plain; charset=latin1",))
+    sender.sql(ADD.format(r"'\xe9'::bytea"), ("text/plain; charset=latin1",))
 
 
 @pytest.mark.parametrize("parameter", [
     "charset=utf8mb4", "charset=utf-8-sig", "charset='utf-8'", "charset=us-ascii", "profile=charset-free"])
-def test_a_label_that_consumers_read_as_utf8_is_taken(install, parameter):
+def test_a_label_that_consumers_read_as_utf8_is_taken(sender, parameter):
     for text in ('"Miller"', '"Müller"'):
-        install.sql(ADD.format("%s::text"), (text, f"application/json; {parameter}"))
-    assert install.value("SELECT count(*) FROM acemq.outbox") == 2
+        sender.sql(ADD.format("%s::text"), (text, f"application/json; {parameter}"))
+    assert sender.value("SELECT count(*) FROM acemq.outbox") == 2
 
 
-def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(install, cluster):
+def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(sender, cluster):
     """test_messages() of the extension reads the same bytes as a consumer does."""
     chance = random.Random(1)
     names = ["charset"] * 4 + ["CHARSET", "x-charset", "profile"]
@@ -72,7 +72,7 @@ def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(install
             reader.sql("SELECT acemq.test_reset();" + ADD.format("%s::bytea"), (body.encode(), label))
             is_misread = reader.value("SELECT payload FROM acemq.test_messages()") != text
             try:
-                install.sql(ADD.format("%s::text"), (body, label))
+                sender.sql(ADD.format("%s::text"), (body, label))
                 outcomes.append(False)
             except psycopg2.errors.InvalidParameterValue:
                 outcomes.append(True)
@@ -80,9 +80,11 @@ def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(install
     assert 40 < sum(outcomes) < len(outcomes) - 40
 
 
+@pytest.mark.both_installs(long=True)
 def test_the_reason_for_parking_names_the_labels(db):
     db.sql("CREATE FUNCTION take(payload jsonb) RETURNS void LANGUAGE sql AS ''")
-    db.sql("SELECT acemq.declare_queue('q', 'classic'), acemq.consumer_create('q', 'q', 'take')")
+    db.vhost.declare("q")
+    call(db, "consumer_create", "q", "q", "take")
     await_consumer(db, state="consuming")
     for labels, expected in [
             ({"content_type": "application/xml"}, 'the content type is not JSON (content type "application/xml")'),
