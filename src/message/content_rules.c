@@ -80,7 +80,7 @@ name_label(Content *content, const char *what, WireBytes label)
 {
 	char *text;
 
-	if (content->problem == NULL || label.len == 0)
+	if (content->problem == NULL || content->too_large || label.len == 0)
 		return;
 	text = psprintf("%.*s", label.len, label.data);
 	for (char *c = text; *c != '\0'; c++)

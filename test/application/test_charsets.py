@@ -23,10 +23,10 @@ def sender(request, offline):
 
 
 def test_a_label_that_would_change_the_text_is_refused(sender):
-    for call in CALLS:
+    for form in CALLS:
         for kind in ("text", "json", "jsonb"):
             with pytest.raises(psycopg2.errors.InvalidParameterValue, match='declares charset "iso-8859-1"'):
-                sender.sql("SELECT acemq." + call.format(
+                sender.sql("SELECT acemq." + form.format(
                     f"""'"é"'::{kind}, content_type => 'application/json; charset=ISO-8859-1'"""))
     for text, label in [("é", 'text/plain;Charset="windows-1252"; a=b'), ("é", "text/plain; a=b; charset = latin9"),
                         ("é", "text/plain, charset=cp1252"), ("a", "text/plain; charset=UTF-16")]:
@@ -88,7 +88,8 @@ def test_the_reason_for_parking_names_the_labels(db):
     await_consumer(db, state="consuming")
     for labels, expected in [
             ({"content_type": "application/xml"}, 'the content type is not JSON (content type "application/xml")'),
-            ({"content_type": "text/plain"}, '(content type "text/plain")'),
+            # In the plain install the server finds this one, when the handler is called.
+            ({"content_type": "text/plain"}, 'Token "<" is invalid.' if db.is_plain else '(content type "text/plain")'),
             ({"content_type": "application/json", "content_encoding": "zstd"}, '(content encoding "zstd")')]:
         publish(db, b"<a/>", **labels)
         assert db.vhost.get("q.parked", WAIT).headers["x-acemq-error"].endswith(expected)

@@ -40,6 +40,7 @@ def failed_pgtap_tests(db):
         done = subprocess.run([f"{db.cluster.bin}/psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-f", file], text=True,
                               capture_output=True, env={**os.environ, **db.cluster.environment(db.name)})
         assert re.search("^ok 1 ", done.stdout, re.M) and done.returncode == 0, done.stderr
+        assert "Missing records" not in done.stdout, "a list that may differ may only grow"
         failed |= {f"{file.name}: {name}" for name in re.findall(r"^not ok \d+ - (.*)", done.stdout, re.M)}
     return failed
 
@@ -56,8 +57,7 @@ def test_pgtap(own_cluster, stage):
 @pytest.mark.parametrize("part", SAMPLE)
 def test_python(part):
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
-    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "-rfE", "--tb=short", "-p", "no:cacheprovider", part],
+    left_out = [f"--deselect={test}" for test in may_differ() if "::" in test]
+    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "--tb=short", "--rootdir=.", *left_out, part],
                           cwd=source_of(PREVIOUS) / "test", env=environment, capture_output=True, text=True)
-    failed = set(re.findall(r"^(?:FAILED|ERROR) (?:test/)?([^\s\[]+)", done.stdout, re.M))
-    assert done.returncode in (0, 1) and " passed" in done.stdout, done.stdout + done.stderr
-    assert failed - may_differ() == set(), done.stdout
+    assert done.returncode == 0, done.stdout + done.stderr
