@@ -13,8 +13,8 @@
 #include "admit.h"
 
 #include "config/guc.h"
-#include "dead_letter/dead_letter.h"
 #include "handler_session.h"
+#include "jobs/dead_letter.h"
 #include "jobs/stream_position.h"
 #include "registry/schema_rows.h"
 

@@ -5,7 +5,7 @@
 #include "copy_store.h"
 
 #include "config/guc.h"
-#include "dead_letter/dead_letter.h"
+#include "dead_letter.h"
 #include "outbox/outbox_insert.h"
 #include "wire/header_json.h"
 
@@ -26,17 +26,7 @@ destination(const Copy *copy)
 void
 copy_store_add(const Copy *copy)
 {
-	if ((copy->kind == COPY_DEAD_LETTER || copy->kind == COPY_PARKED) &&
-	    dead_letter_add(&(DeadLetter){.consumer = copy->consumer,
-	                                  .queue = copy->queue,
-	                                  .message = copy->message,
-	                                  .key = copy->key,
-	                                  .properties = copy->properties,
-	                                  .parked = copy->kind == COPY_PARKED,
-	                                  .suspect = copy->suspect,
-	                                  .error = copy->error,
-	                                  .sqlerrcode = copy->sqlerrcode,
-	                                  .context = copy->context}))
+	if ((copy->kind == COPY_DEAD_LETTER || copy->kind == COPY_PARKED) && dead_letter_add(copy))
 		return;
 	outbox_record_encoded(&(EncodedMessage){
 	    .exchange = "",

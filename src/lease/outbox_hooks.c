@@ -10,6 +10,7 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "outbox/identity.h"
+#include "outbox/outbox_insert.h"
 #include "outbox/outbox_table.h"
 #include "shared/fetched.h"
 #include "shared/wake.h"
@@ -29,6 +30,7 @@
 #include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(acemq_on_outbox);
+PG_FUNCTION_INFO_V1(acemq_outbox_add_copy);
 PG_FUNCTION_INFO_V1(acemq_settle_leased);
 PG_FUNCTION_INFO_V1(acemq_outbox_note);
 PG_FUNCTION_INFO_V1(acemq_outbox_not_fetched);
@@ -238,4 +240,28 @@ acemq_rung_for(PG_FUNCTION_ARGS)
 	if (rung == NULL)
 		PG_RETURN_NULL();
 	PG_RETURN_TEXT_P(cstring_to_text(rung->queue));
+}
+
+/* acemq._outbox_add_copy(queue, message_id, properties, body), of which only the id may be null. */
+Datum
+acemq_outbox_add_copy(PG_FUNCTION_ARGS)
+{
+	bytea *properties;
+	bytea *body;
+
+	if (PG_ARGISNULL(0) || PG_ARGISNULL(2) || PG_ARGISNULL(3))
+		elog(ERROR, "a copy needs a queue, properties and a body");
+	outbox_refuse_read_only("acemq._outbox_add_copy()");
+	properties = PG_GETARG_BYTEA_PP(2);
+	body = PG_GETARG_BYTEA_PP(3);
+	outbox_record_encoded(&(EncodedMessage){
+	    .exchange = "",
+	    .routing_key = text_to_cstring(PG_GETARG_TEXT_PP(0)),
+	    .message_id = PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1)),
+	    .properties = VARDATA_ANY(properties),
+	    .properties_len = VARSIZE_ANY_EXHDR(properties),
+	    .body = VARDATA_ANY(body),
+	    .body_len = VARSIZE_ANY_EXHDR(body),
+	});
+	PG_RETURN_VOID();
 }

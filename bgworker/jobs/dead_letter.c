@@ -1,6 +1,6 @@
 /*
  * dead_letter.c
- *		The extension's way into and out of acemq.dead_letter.
+ *		The extension's way into acemq.dead_letter.
  *
  * The logic is in sql/common/dead_letter.sql, which the plain install shares.
  */
@@ -9,14 +9,11 @@
 #include "db/saved_plan.h"
 #include "db/store_table.h"
 #include "message/content.h"
-#include "outbox/outbox_insert.h"
 
 #include "access/table.h"
 #include "catalog/pg_type.h"
 #include "storage/bufmgr.h"
 #include "utils/builtins.h"
-
-PG_FUNCTION_INFO_V1(acemq_outbox_add_copy);
 
 /* The largest body of a suspect message that is parsed. */
 #define SUSPECT_BYTES (64 * 1024)
@@ -42,7 +39,7 @@ uses_table(const pg_uuid_t *consumer)
 
 /* The message as acemq.message.  No store outside the database is asked, because that may be what has failed. */
 static Datum
-read_message(const DeadLetter *letter)
+read_message(const Copy *letter)
 {
 	Content content;
 
@@ -61,33 +58,26 @@ bytes_datum(WireBytes bytes)
 
 /* The statement is not saved, because the OID of acemq.message changes if the extension is created again. */
 static bool
-insert_row(const DeadLetter *letter)
+insert_row(const Copy *letter)
 {
 	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID, TEXTOID};
 	Datum values[] = {UUIDPGetDatum(letter->consumer),
-	                  CStringGetTextDatum(letter->parked ? "parked" : "dead_lettered"),
+	                  CStringGetTextDatum(letter->kind == COPY_PARKED ? "parked" : "dead_lettered"),
 	                  read_message(letter),
 	                  CStringGetTextDatum(letter->error),
 	                  CStringGetTextDatum(unpack_sql_state(letter->sqlerrcode)),
 	                  CStringGetTextDatum(letter->context != NULL ? letter->context : ""),
 	                  bytes_datum(letter->properties),
 	                  bytes_datum(letter->message->body),
-	                  PointerGetDatum(letter->key)};
-	char nulls[] = {' ',
-	                ' ',
-	                ' ',
-	                ' ',
-	                letter->sqlerrcode != 0 ? ' ' : 'n',
-	                letter->context != NULL ? ' ' : 'n',
-	                ' ',
-	                ' ',
-	                letter->key != NULL ? ' ' : 'n'};
+	                  letter->key != NULL ? PointerGetDatum(letter->key) : CStringGetTextDatum("")};
 	AsOwner save;
 	bool added;
 
 	store_table_as_owner(&dead_letter_table, RowExclusiveLock, &save);
-	if (SPI_execute_with_args("SELECT acemq._dead_letter_add($1, $2, $3, $4, $5, $6, $7, $8, $9)", lengthof(types),
-	                          types, values, nulls, false, 0) != SPI_OK_SELECT)
+	if (SPI_execute_with_args(
+	        "SELECT acemq._dead_letter_add($1, $2, $3, $4, nullif($5, '00000'), nullif($6, ''), $7, $8,"
+	        " nullif($9, ''))",
+	        lengthof(types), types, values, NULL, false, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not store a dead letter");
 	added = spi_bool(0, 1);
 	as_owner_end(&save);
@@ -95,7 +85,7 @@ insert_row(const DeadLetter *letter)
 }
 
 bool
-dead_letter_add(const DeadLetter *letter)
+dead_letter_add(const Copy *letter)
 {
 	bool added;
 
@@ -124,28 +114,4 @@ dead_letter_settle(const char *consumer, ArrayBuildState *keys)
 		as_owner_end(&save);
 	}
 	table_close(table, NoLock);
-}
-
-/* acemq._outbox_add_copy(queue, message_id, properties, body), of which only the id may be null. */
-Datum
-acemq_outbox_add_copy(PG_FUNCTION_ARGS)
-{
-	bytea *properties;
-	bytea *body;
-
-	if (PG_ARGISNULL(0) || PG_ARGISNULL(2) || PG_ARGISNULL(3))
-		elog(ERROR, "a copy needs a queue, properties and a body");
-	outbox_refuse_read_only("acemq._outbox_add_copy()");
-	properties = PG_GETARG_BYTEA_PP(2);
-	body = PG_GETARG_BYTEA_PP(3);
-	outbox_record_encoded(&(EncodedMessage){
-	    .exchange = "",
-	    .routing_key = text_to_cstring(PG_GETARG_TEXT_PP(0)),
-	    .message_id = PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1)),
-	    .properties = VARDATA_ANY(properties),
-	    .properties_len = VARSIZE_ANY_EXHDR(properties),
-	    .body = VARDATA_ANY(body),
-	    .body_len = VARSIZE_ANY_EXHDR(body),
-	});
-	PG_RETURN_VOID();
 }
