@@ -8,6 +8,7 @@
 
 #include "access/table.h"
 #include "catalog/namespace.h"
+#include "storage/sinval.h"
 #include "utils/lsyscache.h"
 
 void
@@ -40,9 +41,11 @@ our_table_open(const char *name, LOCKMODE lock)
 {
 	for (;;)
 	{
+		uint64 invalidations = SharedInvalidMessageCounter;
 		Relation rel = try_table_open(our_table_id(name), lock);
 
-		if (rel != NULL && RelationGetRelid(rel) == our_table_id(name))
+		if (rel != NULL &&
+		    (invalidations == SharedInvalidMessageCounter || RelationGetRelid(rel) == our_table_id(name)))
 			return rel;
 		if (rel != NULL)
 			table_close(rel, lock);

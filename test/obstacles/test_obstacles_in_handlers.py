@@ -1,0 +1,18 @@
+"""Locks and faults that keep handlers from working are reported in time, hold up nothing else, and lose nothing."""
+
+import pytest
+
+from flows import try_obstacle
+from obstacles import cases
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("obstacle", cases("locks"))
+def test_locks(db, obstacle, long_run):
+    try_obstacle(db, obstacle, long_run)
+
+
+@pytest.mark.both_installs(long=True)
+@pytest.mark.parametrize("obstacle", cases("faults"))
+def test_faults(db, obstacle, long_run):
+    try_obstacle(db, obstacle, long_run)
