@@ -238,7 +238,7 @@ def test_it_stays_away_if_it_can_neither_handle_nor_copy(db):
 
 def test_a_queue_that_is_slow_to_confirm_a_subscription(db, broker):
     """The busy handler process keeps the new consumer between its declarations and its subscription."""
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.max_handlers = 1')
+    set_for_database(db, "acemq.max_handlers", "1")
     set_for_database(db, "acemq.io_timeout", "2s")
     mark = db.cluster.log_mark()
     with contextlib.ExitStack() as suspension:

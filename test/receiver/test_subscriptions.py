@@ -244,7 +244,8 @@ def test_doctor_reports_a_consumer_whose_messages_all_fail(db):
     publish_numbers(db, range(1, 10))
     await_consumer(db, dead_lettered=9, in_flight=0)
     assert not reported()
-    db.restart_worker(60)
+    if not db.is_plain:  # acemq-relay counts them for each process
+        db.restart_worker(60)
     publish_numbers(db, [10])
     eventually(reported)
     publish_numbers(db, [0])
