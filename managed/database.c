@@ -238,7 +238,7 @@ connect_database(void)
 }
 
 bool
-statement_send(PGconn *conn, const Statement *statement)
+statement_send(PGconn *conn, const Statement *statement, const char *name)
 {
 	const char *values[lengthof(statement->values)];
 	int lengths[lengthof(statement->values)];
@@ -250,6 +250,8 @@ statement_send(PGconn *conn, const Statement *statement)
 		lengths[i] = statement->values[i].len;
 		formats[i] = 1;
 	}
+	if (name != NULL)
+		return PQsendQueryPrepared(conn, name, statement->count, values, lengths, formats, 1);
 	return PQsendQueryParams(conn, statement->sql, statement->count, NULL, values, lengths, formats, 1);
 }
 
@@ -392,7 +394,7 @@ database_try(const Statement *statements, int count, PGresult **rows, const char
 		return STORE_LATER;
 	sent = begin_call();
 	for (int i = 0; i < count; i++)
-		sent = sent && statement_send(database.conn, &statements[i]);
+		sent = sent && statement_send(database.conn, &statements[i], NULL);
 	result = finish(sent, "COMMIT", &failure);
 	if (failure != NULL)
 		(void) finish(true, "ROLLBACK", NULL);

@@ -51,7 +51,8 @@ extern const char *database_last_problem(TimestampTz *time);
 /* A new connection in pipeline mode that does not block.  NULL: see database_connect_problem(). */
 extern PGconn *database_connect_handler(void);
 extern const char *database_connect_problem(void);
-extern bool statement_send(PGconn *conn, const Statement *statement);
+/* With a name, it has been prepared. */
+extern bool statement_send(PGconn *conn, const Statement *statement, const char *name);
 
 /* Of an error: its code, or 0; is the connection of no more use; is it only about the moment? */
 extern int result_sqlerrcode(const PGresult *error);

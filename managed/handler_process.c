@@ -46,6 +46,9 @@
 /* Before a job is tried again whose failure could not be recorded. */
 #define OUTAGE_PAUSE_MS 250
 
+/* PostgreSQL plans a prepared statement five times before it keeps a plan. */
+#define MIN_CALLS_TO_PREPARE 8
+
 #define STATEMENTS_BEFORE_CALLS 2
 #define STATEMENTS_PER_CALL     3
 
@@ -55,7 +58,7 @@ typedef struct Round
 	Call calls[MAX_CALLS];
 	int ncalls;
 	int committed; /* calls */
-	int received;  /* results before the first sync */
+	int received;  /* results, counted from that of the first call's first statement */
 	int syncs;
 	PGresult *error;   /* of the call after the committed ones */
 	const char *doubt; /* why the commits may not be durable */
@@ -235,7 +238,9 @@ end_round(HandlerProcess *process)
 	if (round->doubt == NULL)
 	{
 		round->decided = round->committed;
-		if (round->error != NULL)
+		/* A handler may have dropped our prepared statements, which is not the next message's fault. */
+		if (round->error != NULL &&
+		    (round->committed == 0 || result_sqlerrcode(round->error) != ERRCODE_UNDEFINED_PSTATEMENT))
 			judge(process);
 	}
 	else if (round->doubt[0] != '\0')
@@ -249,7 +254,7 @@ end_round(HandlerProcess *process)
 static bool
 take_call_result(Round *round, PGresult *result)
 {
-	int index = round->received++ - STATEMENTS_BEFORE_CALLS;
+	int index = round->received++;
 
 	if (PQresultStatus(result) == PGRES_FATAL_ERROR)
 		round->error = result;
@@ -417,26 +422,48 @@ plan_round(HandlerProcess *process, int max_jobs)
 static bool
 send_text(PGconn *conn, const char *sql)
 {
-	return statement_send(conn, &(Statement){sql});
+	return statement_send(conn, &(Statement){sql}, NULL);
 }
 
-/* Only ending it makes a pooler give up an outdated backend.  A direct connection is never that old. */
+/*
+ * All calls of a round have one text, which is prepared unless a pooler is in between.  Only ending
+ * an outdated backend makes a pooler give it up; a direct connection is never that old.
+ */
 static bool
-send_round(PGconn *conn, const Round *round, TimestampTz outdated_at)
+send_round(HandlerProcess *process)
 {
+	static const char *const names[] = {"acemq_timeout", "acemq_call", "acemq_commit"};
+	PGconn *conn = process->conn;
+	Round *round = &process->round;
+	int64 timeout_ms = round->calls[0].attempts[0]->consumer->timeout / 1000;
+	Statement steps[] = {{psprintf("SET LOCAL statement_timeout = " INT64_FORMAT, timeout_ms)},
+	                     round->calls[0].statement,
+	                     {"COMMIT AND CHAIN"}};
+	bool prepares = process->is_direct && round->ncalls >= MIN_CALLS_TO_PREPARE;
+	TimestampTz outdated_at = process->is_direct ? 0 : process->schema.outdated_at;
 	Statement identify = {"SELECT pg_backend_pid(), clock_timestamp(), (SELECT pg_terminate_backend(pid)"
 	                      " FROM pg_stat_get_activity(pg_backend_pid()) WHERE backend_start < $1)",
 	                      1,
 	                      {parameter_int(outdated_at)}};
 	bool sent = send_text(conn, "BEGIN") &&
-	            (outdated_at != 0 ? statement_send(conn, &identify)
+	            (outdated_at != 0 ? statement_send(conn, &identify, NULL)
 	                              : send_text(conn, "SELECT pg_backend_pid(), clock_timestamp()")) &&
 	            PQsendFlushRequest(conn);
 
-	for (const Call *call = round->calls; sent && call < round->calls + round->ncalls; call++)
-		sent = send_text(conn, psprintf("SET LOCAL statement_timeout = " INT64_FORMAT,
-		                                call->attempts[0]->consumer->timeout / 1000)) &&
-		       statement_send(conn, &call->statement) && send_text(conn, "COMMIT AND CHAIN");
+	round->received = -STATEMENTS_BEFORE_CALLS;
+	if (prepares)
+	{
+		round->received -= 1 + STATEMENTS_PER_CALL;
+		sent = sent && send_text(conn, "DEALLOCATE ALL");
+		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
+			sent = sent && PQsendPrepare(conn, names[i], steps[i].sql, 0, NULL);
+	}
+	for (int call = 0; call < round->ncalls; call++)
+	{
+		steps[1] = round->calls[call].statement;
+		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
+			sent = sent && statement_send(conn, &steps[i], prepares ? names[i] : NULL);
+	}
 	return sent && PQpipelineSync(conn) && send_text(conn, "ROLLBACK") &&
 	       send_text(conn, "SELECT pg_backend_pid(), clock_timestamp(), acemq._consume_flush()") &&
 	       PQpipelineSync(conn);
@@ -468,7 +495,7 @@ begin_round(HandlerProcess *process, int max_jobs)
 		round->running = true;
 		round->sent_at = round->alive_at = GetCurrentTimestamp();
 		round->watch_at = after_ms(Min(WATCH_MS, round->calls[0].attempts[0]->consumer->timeout / 2000));
-		if (send_round(process->conn, round, process->is_direct ? 0 : process->schema.outdated_at))
+		if (send_round(process))
 			process->wants_write = PQflush(process->conn) == 1;
 		else
 			lose_connection(process, PQerrorMessage(process->conn));

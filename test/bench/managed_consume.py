@@ -14,7 +14,7 @@ from pgbench import alternate
 from slow_link import SlowLink
 from stage import QUEUE
 
-BEST = {"batch_size": 500}
+BEST = {"batch_size": 500, "concurrency": 2}
 MEMORY_MUST_MB = 200
 
 
