@@ -186,7 +186,8 @@ BEGIN
                            concat_ws(': ', facts ->> 'scheduler', facts ->> 'scheduler_problem'),
                            'See the log of acemq-relay.  Set ACEMQ_SCHEDULER=off if you do not use the ladder.'
                     WHERE jsonb_exists(facts, 'relay')
-          UNION ALL SELECT * FROM acemq._check_receiving() WHERE name NOT IN ('shared queues', 'sagas')) c;
+          UNION ALL SELECT * FROM acemq._check_queues()
+          UNION ALL SELECT * FROM acemq._check_receiving() WHERE name <> 'shared queues' AND name NOT LIKE '%saga%') c;
 END $$;
 COMMENT ON FUNCTION acemq.doctor() IS
     'checks the installation, the relay, the broker and the tables, and gives a hint for each problem';

@@ -136,7 +136,7 @@ def test_a_broken_consumer_stops_and_recovers_by_itself(db):
             (f"ALTER ROLE {name} NOLOGIN", "log in", f"ALTER ROLE {name} LOGIN"),
             (f"DROP ROLE {name}", "does not exist", f"CREATE ROLE {name} LOGIN")]
         if db.is_plain:
-            breakages.pop()  # there the role has privileges, and cannot be dropped
+            del breakages[3:]  # NOLOGIN ends no session, and a role with privileges cannot be dropped
         for number, (damage, problem, repair) in enumerate(breakages, 1):
             db.sql(damage)
             publish_numbers(db, [number])

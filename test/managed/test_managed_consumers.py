@@ -1,6 +1,7 @@
 """Defining and watching consumers in the plain SQL install, without a process that serves them."""
 
 import json
+import time
 
 import psycopg2
 import pytest
@@ -82,6 +83,15 @@ def test_a_consumer_that_no_process_serves_says_so(plain):
     assert plain.sql("SELECT name FROM acemq.metrics WHERE value IS NULL") == []
     assert "consumer_define('q', 'q', 'public.handle(acemq.message)'" in plain.value("SELECT acemq.definitions()")
     assert "consumer q<br>waiting" in plain.value("SELECT acemq.diagram()")
+
+
+def test_the_doctor_reports_a_backlog_that_does_not_shrink(plain):
+    handler(plain)
+    call(plain, "consumer_create", "q", "q", "handle", run_as=OWNER)
+    for stalled in (False, True):
+        call(plain, "_relay_queues_checked", json.dumps([{"name": b"q".hex(), "messages": 7, "consumers": 1,
+                                                          "unix_us": time.time_ns() // 1000, "stalled": stalled}]))
+        assert plain.value("SELECT NOT ok FROM acemq.doctor() WHERE \"check\" = 'queue backlog'") == stalled
 
 
 def test_the_reports_of_processes_are_combined(plain):
