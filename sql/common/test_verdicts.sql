@@ -74,10 +74,13 @@ CREATE OR REPLACE FUNCTION acemq._test_prepare(caller name, consumer text,
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    c constant acemq.consumer := acemq._test_consumer(consumer);
+    c acemq.consumer := acemq._test_consumer(consumer);
     f record;
 BEGIN
     role := CASE WHEN acemq._may_become(caller, c.run_as) THEN c.run_as ELSE caller END;
+    IF c.mode = 'saga' AND role <> c.run_as THEN
+        c.handler := 'acemq._test_saga_handle';
+    END IF;
     -- The owner of a plain install may have no access to the handler's schema, which to_regprocedure() would need.
     SELECT p.oid, pronamespace, prorettype INTO f
     FROM parse_ident(c.handler) parts, pg_proc p JOIN pg_namespace n ON n.oid = pronamespace

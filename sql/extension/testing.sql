@@ -47,6 +47,11 @@ RETURNS text LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_test_slip_step';
 COMMENT ON FUNCTION acemq._test_slip_step IS
     'internal: returns why the routing slip of a row cannot be followed; with a content type, also sends the body on';
 
+-- It has its own name because an update extends a privilege set only for roles that hold all its older members.
+CREATE OR REPLACE FUNCTION acemq._test_saga_handle(m acemq.message) RETURNS void
+    LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_handle';
+COMMENT ON FUNCTION acemq._test_saga_handle IS 'internal: _saga_handle() for the set tester';
+
 CREATE OR REPLACE FUNCTION acemq._test_saga_failed(token text, reason text, final boolean) RETURNS text
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_test_saga_failed';
 COMMENT ON FUNCTION acemq._test_saga_failed IS 'internal: records a failed step in its run, and returns the outcome; null if it has no run';
