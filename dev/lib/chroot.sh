@@ -80,6 +80,7 @@ make_chroot() {
 in_chroot() {
 	# shellcheck disable=SC2016
 	unshare --mount --pid --ipc --fork --kill-child "$BASH" -ec '
+		mount --bind "$1" "$1" # unshare inside needs a root that is a mount point
 		mount -t proc proc "$1/proc"
 		mount --bind /dev "$1/dev"
 		mount -t tmpfs -o mode=1777 tmpfs "$1/dev/shm"
