@@ -12,6 +12,7 @@
 # Needs common.sh, packages.sh, build.sh.
 # shellcheck shell=bash
 
+# shellcheck disable=SC2034
 all_platforms=(bookworm trixie forky)
 debootstrap_scripts=/usr/share/debootstrap/scripts
 
