@@ -1,5 +1,5 @@
 -- acemq.metrics: one row per name and labels, under the names that the AceMQ libraries use.
--- docs/how-to/monitoring.md lists them.
+-- docs/reference/metrics.md lists them.
 --
 -- It never reads the outbox, so it costs the same however many rows wait.  An unknown number has no row: without a
 -- slot in shared memory only the states are there.

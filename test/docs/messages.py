@@ -75,4 +75,5 @@ def errors_of(path):
 
 def checks_of_the_doctor():
     source = "".join(path.read_text(encoding="utf-8") for path in files("sql/common/doctor*", "sql/extension/doctor*"))
-    return set(re.findall(r"(?:RETURN QUERY SELECT |_verdict\()'([^']+)'", source))
+    everywhere = "".join(path.read_text(encoding="utf-8") for path in files("sql/common/*", "sql/extension/*", "sql/plain/*"))
+    return set(re.findall(r"RETURN QUERY SELECT '([^']+)'", source) + re.findall(r"acemq\._verdict\('([^']+)'", everywhere))

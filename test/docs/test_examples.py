@@ -55,6 +55,13 @@ BEFORE["docs/how-to/from-a-library.md"] = """
 """.replace("HEADERS", "'" + HEADERS + "'")
 
 
+def move_the_rows_of_go(page, database):
+    """With the statement for Python, changed as the page says."""
+    helper, *_, python = ["\n".join(block.lines) for block in blocks(page) if re.search("own_headers", "".join(block.lines))]
+    database.sql(helper + python.replace("python_outbox", "go_outbox").replace("exchange_name", "exchange"))
+    database.sql("SELECT acemq.outbox_sweep('1 min')")
+
+
 def check_moved(vhost):
     """What was waiting or retired in the tables of the libraries has come, in order, as the library would have sent it."""
     messages = [message for message in vhost.drain("all-orders") if message.routing_key == "k"]
@@ -76,7 +83,8 @@ UUID = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 
 
 def pages_with(kind):
-    return [page for page in PAGES if any(kind(block) for block in blocks(page))]
+    """test_guide.py runs the guide, whose pages build on each other."""
+    return [page for page in PAGES if page.parent.name != "guide" and any(kind(block) for block in blocks(page))]
 
 
 def creates_extension(block):
@@ -194,6 +202,7 @@ def test_page(cluster, virtual_host, settings, page):
                 database.sql(BEFORE[name_of(page)])
             run_page(page, database, virtual_host, settings)
             if name_of(page) == "docs/how-to/from-a-library.md":
+                move_the_rows_of_go(page, database)
                 check_moved(virtual_host)
             check_sent(database)
 
@@ -208,9 +217,9 @@ def test_python_compiles(page):
 def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []
-    # by the tiers of those names, and by test_recipe_page.py
-    run_elsewhere = ("docs/how-to/managed.md", "docs/how-to/frameworks.md", "docs/how-to/scaling.md", "docs/how-to/recipes.md")
-    for page in (page for page in PAGES if name_of(page) not in run_elsewhere):
+    # by the tiers managed, frameworks and scaling, and by test_recipe_page.py
+    run_elsewhere = ("plain-install", "move-to-extension", "own-relay", "frameworks", "scaling", "citus", "recipes")
+    for page in (page for page in PAGES if page.stem not in run_elsewhere and page.parent.name != "guide"):
         for block in blocks(page):
             if not is_run(block) and re.match(r"\s*(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|BEGIN|WITH)\b", "\n".join(block.lines)):
                 assert block.info == "sql not-run", f"{name_of(page)}, line {block.line}"

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from messages import CALLS, VARIES, checks_of_the_doctor, errors_of, messages
-from pages import PAGES, TOP, blocks, files, manual, name_of, prose, text_of
+from pages import PAGES, REFERENCE, TOP, blocks, files, manual, name_of, prose, text_of
 
 README = TOP / "README.md"
 
@@ -38,10 +38,13 @@ PUBLIC_FUNCTIONS = "FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND 
 
 
 def described_functions():
-    """(name, arguments, privilege sets) of each row."""
-    rows = re.findall(r"^\| `([a-z]\w+)\(([^`]*)\)` \|.*\|.*\| ([^|\n]*) \|$", manual(), re.M)
-    assert len(rows) > 40
-    return [(name, arguments, set(re.findall(r"\w+", sets))) for name, arguments, sets in rows]
+    """(name, arguments, privilege sets) of each signature."""
+    entries = re.findall(r"^### (\w+)\n\n```text\n(.*?)```\n\n\w.*?Privilege\sset:\s(.*?)\.",
+                         text_of(REFERENCE / "functions.md"), re.M | re.S)
+    assert len(entries) > 40
+    return [(name, " ".join(arguments.split()), set(re.findall(r"\w+", sets)) - {"none"} or {"owner"})
+            for name, signatures, sets in entries
+            for arguments in re.findall(rf"^{name}\((.*?)\)\s+RETURNS", signatures, re.M | re.S)]
 
 
 def test_every_function_is_described(database):
@@ -50,22 +53,30 @@ def test_every_function_is_described(database):
 
 
 def test_arguments(database):
-    """Names and order; the publishing functions leave out their common options."""
+    """Names and order; some functions leave out the options that options.md lists."""
     there = database.sql(f"SELECT proname, COALESCE(proargnames[:pronargs], '{{}}') {PUBLIC_FUNCTIONS}")
     for name, arguments, _ in described_functions():
-        if "<options>" in arguments or "..." in arguments:
+        if "<options>" in arguments:
             continue
         assert (name, [argument.split()[0] for argument in arguments.split(", ") if argument]) in there
 
 
 def test_options_of_the_publishing_functions(database):
-    page = re.findall(r"^\| `(\w+) [\w ]+` \|", text_of(TOP / "docs/reference/outbox.md"), re.M)
+    page = re.findall(r"^\| `(\w+) [\w ]+` \|", section("Options of a message"), re.M)
     there = database.sql("SELECT DISTINCT proargnames[4:] FROM pg_proc WHERE oid::regproc::text = 'acemq.outbox_add'")
     assert [tuple(page)] == [tuple(names) for (names,) in there]
 
 
+def test_options_of_a_consumer(database):
+    described = re.findall(r"`(\w+)`", " ".join(re.findall(r"^\| (`[^|]*) \|", section("Options of a consumer"), re.M)))
+    there = {name for (name,) in database.sql(
+        "SELECT jsonb_object_keys(acemq._consumer_defaults('c', false)) UNION"
+        " SELECT unnest(proargnames[4:]) FROM pg_proc WHERE oid = 'acemq.consumer_create'::regproc")}
+    assert set(described) == there
+
+
 def test_duties(database):
-    """The last cell of a function's row names the sets that have it; admin, which has all, is named only alone."""
+    """A function's entry names the sets that have it; admin, which has all, is named only alone."""
     rows = described_functions()
     there = {}
     for access in set().union(*(sets for _, _, sets in rows)) - {"owner"}:
@@ -87,7 +98,10 @@ def test_every_setting_is_described(database):
 
 
 def test_every_relation_and_type_is_described(database):
-    described = set(re.findall(r"^\| `(\w+)` \|", section("Views and tables"), re.M))
+    """It has a section of views.md, a page of its own, or a row in the table of the others."""
+    headings = " ".join(re.findall(r"^## ([a-z].*)", text_of(REFERENCE / "views.md"), re.M))
+    cells = " ".join(re.findall(r"^\| (`[^|]*) \|", section("Views and tables"), re.M))
+    described = set(re.findall(r"\w+", f"{headings} {cells}")) - {"and"} | {"metrics"}
     there = {name for (name,) in database.sql(
         "SELECT relname FROM pg_class WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'v', 'm', 'p') UNION"
         " SELECT typname FROM pg_type WHERE typnamespace = 'acemq'::regnamespace AND typtype IN ('e', 'd')")}
@@ -95,13 +109,15 @@ def test_every_relation_and_type_is_described(database):
 
 
 def test_columns_of_the_views(database):
-    """One page that names a view or a composite type has all its columns."""
+    """One page that names a view or a composite type has all its columns, but for the options of a consumer."""
     views = database.sql("SELECT relname, array_agg(attname::text) FROM pg_class c JOIN pg_attribute ON attrelid = c.oid"
                          " WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('v', 'c') AND attnum > 0"
                          " AND relname !~ '^_' GROUP BY 1")
     assert views
     for view, columns in views:
         pages = [text for text in map(prose, PAGES) if re.search(rf"`(acemq\.)?{view}`", text)]
+        if view == "consumers":
+            pages = [text + section("Options of a consumer") for text in pages]
         missing = min((set(columns) - set(re.findall(r"\w+", text)) for text in pages), key=len, default=columns)
         assert not missing, f"{view}: {missing}"
 
@@ -162,7 +178,7 @@ def test_every_sqlstate_that_is_used_is_described():
 # ---- messages ----
 
 
-def test_every_message_is_in_troubleshooting():
+def test_every_message_is_described():
     """`...` in the page stands for what varies, and so may what it varies to."""
     spans = re.findall(r"`([^`\n]+)`", manual())
     missing = []
@@ -190,7 +206,7 @@ def test_errors_about_arguments_say_what_to_do():
     assert not bare, "\n".join(bare)
 
 
-def test_every_check_of_the_doctor_is_in_troubleshooting(database):
+def test_every_check_of_the_doctor_is_described(database):
     there = {name for (name,) in database.sql('SELECT "check" FROM acemq.doctor()')}
     assert there and not (there | checks_of_the_doctor()) - first_cells()
 
@@ -221,8 +237,24 @@ def test_links(page):
 
 
 @pytest.mark.parametrize("page", files("docs/*/*.md"), ids=name_of)
-def test_every_page_is_linked_from_the_readme(page):
-    assert f"]({name_of(page)}" in text_of(README)
+def test_every_page_is_in_the_index(page):
+    assert f"]({page.relative_to(TOP / 'docs')})" in text_of(TOP / "docs/README.md")
+
+
+def test_paths_that_the_tree_names():
+    """Hints, alerts, comments and tests name pages. Released files cannot change, so they are left out."""
+    released = ("sql/released/", "test/release/released/", "test/release/dumps/")
+    folders = "bgworker debian dev docker docs managed monitoring sql src test".split()
+    sources = files("*", *(f"{folder}/**/*" for folder in folders))
+    named = set()
+    for path in sources:
+        if path.is_file() and not name_of(path).startswith(released) and path.suffix not in (".o", ".bc", ".pyc", ".so"):
+            text = path.read_text(encoding="utf-8", errors="replace")
+            if "\0" not in text and not re.fullmatch(r"(sql/)?acemq[^/]*\.sql", name_of(path)):
+                named |= {(name_of(path), *found) for found in re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", text)}
+    assert len(named) > 30
+    assert [(source, page, place) for source, page, place in sorted(named)
+            if not (TOP / page).exists() or (place and place not in anchors(TOP / page))] == []
 
 
 def test_the_readme_is_short():

@@ -52,6 +52,23 @@ def test_debouncing_misses_no_change(db):
     assert len({*first, *sent}) == 3
 
 
+def test_a_routing_key_is_computed_from_the_row(db):
+    db.sql(block_with("announce_ticket"))
+    db.sql("INSERT INTO tickets VALUES (1, 'low'), (2, 'urgent'); UPDATE tickets SET urgency = 'urgent' WHERE id = 1")
+    db.sql("SELECT acemq.outbox_sweep('1 min')")
+    assert sorted((json.loads(message.body)["id"], message.routing_key) for message in db.vhost.drain("pager")) == [
+        (1, "ticket.urgent"), (2, "ticket.urgent")]
+
+
+def test_only_a_failed_saga_is_announced(db):
+    db.sql(replaced(block_with("announce_failure"), "1 day", "1 s"))
+    db.sql("""SELECT acemq.saga_signal(acemq.saga_start('checkout', '{"order": 1}'), 'approved'),
+                     acemq.saga_start('checkout', '{"order": 2}')""")
+    await_until(lambda: db.sql("SELECT state FROM acemq.sagas ORDER BY data") == [("complete",), ("compensated",)], 60)
+    db.sql("SELECT acemq.outbox_sweep('1 min')")
+    assert [json.loads(message.body) for message in db.vhost.drain("failed-orders")] == [{"order": 2}]
+
+
 @pytest.mark.long_only
 def test_pg_cron_sends_the_message(broker):
     share = subprocess.check_output([f"{bin_dir()}/pg_config", "--sharedir"], text=True).strip()

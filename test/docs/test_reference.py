@@ -16,4 +16,4 @@ def test_the_list_of_functions_is_current(cluster):
                              " WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'")
     page = text_of(TOP / "docs/reference/functions.md")
     assert page == written, "run: test/lib/serve.py --database reference dev/make-reference"
-    assert sorted(re.findall(r"^#### (\w+)$", page, re.M)) == sorted(name for (name,) in there)
+    assert sorted(re.findall(r"^### (\w+)$", page, re.M)) == sorted(name for (name,) in there)

@@ -1,4 +1,4 @@
-"""The script of `acemq-relay sql`, and every block of docs/how-to/managed.md."""
+"""The script of `acemq-relay sql`, and the manual's blocks for the plain SQL install."""
 
 import json
 import logging
@@ -14,8 +14,10 @@ from checks import await_until
 from cluster import fetch
 from managed import OPERATOR, OWNER, plain_database, script
 
-PAGE = (pathlib.Path(__file__).parents[2] / "docs/how-to/managed.md").read_text()
-SEND, SETTINGS, CONSUMER, MOVE, INDEXES = re.findall(r"^```(?:sql|python).*?\n(.*?)^```", PAGE, re.S | re.M)
+PAGES = "".join((pathlib.Path(__file__).parents[2] / page).read_text() for page in (
+    "docs/reference/plain-install.md", "docs/how-to/application-consumer.md", "docs/how-to/move-to-extension.md",
+    "docs/how-to/own-relay.md"))
+SETTINGS, CONSUMER, MOVE, INDEXES = re.findall(r"^```(?:sql|python).*?\n(.*?)^```", PAGES, re.S | re.M)
 
 
 def client(database, program, *arguments, user=OWNER):
@@ -62,7 +64,8 @@ def test_the_script_refuses_other_encodings_and_the_extension(bare_cluster):
 def test_the_examples(db):
     owner = db.connect(True, user=OWNER)
     db.await_state("idle", timeout=60)
-    for statement in [*SEND.replace("sweep()", "sweep('60 s')").splitlines(), SETTINGS, INDEXES]:
+    for statement in [SETTINGS, INDEXES, "SELECT acemq.declare_queue('billing'), acemq.outbox_add('', 'billing', '1')",
+                      "SELECT acemq.outbox_sweep('60 s')"]:
         fetch(owner, statement)
     assert db.vhost.count("billing") == 1
 

@@ -69,7 +69,7 @@ def test_pgtap(plain, name):
 
 
 # For each file, words in the names of the tests that need the worker or meet a difference listed in
-# docs/how-to/managed.md.
+# docs/reference/plain-install.md.
 LEFT_OUT = {
     "application/test_row_changes.py": "consumer without_privileges gets_its_id",
     "application/test_call_arguments.py": "consumer",

@@ -1,0 +1,86 @@
+"""The recipes that are programs outside the database run as printed."""
+
+import json
+import os
+import subprocess
+
+import pika
+import pytest
+
+from checks import await_until
+from cluster import fetch
+from managed import Relay, plain_database, create_roles
+from pages import TOP, blocks
+
+
+def program(page, language):
+    (found,) = [block for block in blocks(TOP / "docs/how-to" / page) if block.info == language]
+    return "\n".join(found.lines)
+
+
+def test_the_relay_logs_in_with_each_new_token(cluster, broker, tmp_path):
+    """A script stands in for aws, and the token is the role's password."""
+    (tmp_path / "aws").write_text('#!/bin/sh\necho "$TOKEN"\n')
+    (tmp_path / "aws").chmod(0o755)
+    file = str(tmp_path / "pgpass")
+
+    def rotate(signature):
+        token = f"db.example:5432/?Action=connect&DBUser=relay&X-Amz-Signature=%2F{signature}"
+        cluster.sql("ALTER ROLE relay PASSWORD %s", (token,))
+        subprocess.run(["sh", "-c", program("managed.md", "sh")], check=True,
+                       env={"PATH": f"{tmp_path}:{os.environ['PATH']}", "TOKEN": token, "PGPASSFILE": file})
+
+    create_roles(cluster)
+    vhost = broker.vhost()
+    cluster.sql("CREATE ROLE relay LOGIN")
+    try:
+        with plain_database(cluster, "tokens") as db:
+            db.sql("SELECT acemq.grant_access('relay', 'operator'), acemq.declare_queue('q')")
+            rotate("first")
+            with Relay(db, vhost, PGHOST="127.0.0.1", PGUSER="relay", PGPASSFILE=file) as relay:
+                assert "password" in subprocess.run(
+                    [relay.argv[0], "check"], env=dict(relay.environment, PGPASSFILE=file + ".none"), text=True,
+                    stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60).stdout
+                for signature in ("second", "third"):
+                    db.sql("SELECT acemq.outbox_add('', 'q', '1')")
+                    db.sql("SELECT acemq.outbox_sweep('60 s')")
+                    rotate(signature)
+                    db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'relay'")
+        assert vhost.count("q") >= 2
+    finally:
+        cluster.sql("DROP ROLE relay")
+
+
+@pytest.mark.long_only
+def test_the_consumer_for_node_loses_nothing(db, tmp_path):
+    subprocess.run(["npm", "install", "--prefix", tmp_path, "--ignore-scripts", "--no-audit", "--no-fund",
+                    "amqplib@0.10", "pg@8"], check=True, timeout=600)
+    (tmp_path / "consumer.mjs").write_text(program("application-consumer.md", "js"))
+    db.sql("CREATE TABLE invoices (id int); SELECT acemq.declare_queue('billing')")
+    db.sql("SELECT acemq.topology_wait('60 s')")
+    rival = db.connect()
+    fetch(rival, "SELECT acemq.idempotency_claim('billing:busy')")
+
+    def publish(*messages):
+        with db.vhost.channel() as channel:
+            for message_id, number in messages:
+                channel.basic_publish("", "billing", json.dumps({"id": number}),
+                                      pika.BasicProperties(message_id=message_id))
+
+    def await_invoices(expected):
+        await_until(lambda: [number for number, in db.sql("TABLE invoices ORDER BY 1")] == expected, 60)
+
+    environment = dict(os.environ, **db.cluster.environment(db.name), PGAPPNAME="recipe",
+                       AMQP_URL=db.vhost.url(password=db.vhost.broker.password))
+    with subprocess.Popen(["node", tmp_path / "consumer.mjs"], env=environment) as consumer:
+        try:
+            publish(("a", 1), ("a", 1), ("busy", 2), (None, 3), (None, 4), ("bad", "no number"))
+            await_invoices([1, 3, 4])
+            assert db.vhost.get("billing.dlq", 60).properties.message_id == "bad"
+            db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'recipe'")
+            rival.rollback()
+            publish(("later", 5))
+            await_invoices([1, 2, 3, 4, 5])
+            assert consumer.poll() is None and db.vhost.count("billing.dlq") == 0
+        finally:
+            consumer.kill()
