@@ -303,9 +303,11 @@ take_problem(Call *call, const char *problem)
 {
 	Attempt *attempt = call->attempts[0];
 	const char *cause = decode_diagnose(&attempt->message, call->content.json);
+	Content failed = {.problem = cause != NULL ? cause : problem};
 
+	content_name_labels(&attempt->message, &failed);
 	if (needs_payload(attempt))
-		return !attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, cause != NULL ? cause : problem);
+		return !attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, failed.problem);
 	call->deliveries[0]->not_json = true;
 	return false;
 }

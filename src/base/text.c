@@ -49,6 +49,6 @@ void
 server_text_mask(char *text)
 {
 	for (char *p = text; *p != '\0'; p++)
-		if (IS_HIGHBIT_SET(*p))
+		if ((unsigned char) *p >= 0x80)
 			*p = '?';
 }

@@ -46,6 +46,9 @@ extern void content_parse_as_avro(const Received *message, Content *content);
 extern const char *content_unpack(const Received *message, WireBytes *bytes, bool *too_large);
 extern const char *content_decode_json(const Received *message, WireBytes *bytes, bool *too_large);
 
+/* Add the message's content type and encoding to content->problem, if there is one. */
+extern void content_name_labels(const Received *message, Content *content);
+
 /* Does it begin like a JSON object, array or string? */
 extern bool content_resembles_json(WireBytes bytes);
 

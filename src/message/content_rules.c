@@ -90,6 +90,14 @@ name_label(Content *content, const char *what, WireBytes label)
 }
 
 void
+content_name_labels(const Received *message, Content *content)
+{
+	if (!content_type_is_json(message->properties.content_type) && !content->failed_avro)
+		name_label(content, "content type", message->properties.content_type);
+	name_label(content, "content encoding", message->properties.content_encoding);
+}
+
+void
 content_parse(const Received *message, Content *content)
 {
 	WireBytes label = message->properties.content_type;
@@ -103,9 +111,7 @@ content_parse(const Received *message, Content *content)
 		content_parse_as_avro(message, content);
 	else
 		content->problem = "the content type is not JSON";
-	if (!labelled_json && !content->failed_avro)
-		name_label(content, "content type", label);
-	name_label(content, "content encoding", message->properties.content_encoding);
+	content_name_labels(message, content);
 
 	/* A handler that gets small JSON as a payload must not silently get NULL for large JSON. */
 	content->undecodable = content->problem != NULL && (labelled_json || content->too_large);

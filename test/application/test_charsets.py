@@ -89,7 +89,7 @@ def test_the_reason_for_parking_names_the_labels(db):
     for labels, expected in [
             ({"content_type": "application/xml"}, 'the content type is not JSON (content type "application/xml")'),
             # In the plain install the server finds this one, when the handler is called.
-            ({"content_type": "text/plain"}, 'Token "<" is invalid.' if db.is_plain else '(content type "text/plain")'),
+            ({"content_type": "text/plain"}, '(content type "text/plain")'),
             ({"content_type": "application/json", "content_encoding": "zstd"}, '(content encoding "zstd")')]:
         publish(db, b"<a/>", **labels)
         assert db.vhost.get("q.parked", WAIT).headers["x-acemq-error"].endswith(expected)
