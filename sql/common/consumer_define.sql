@@ -50,6 +50,10 @@ BEGIN
     IF c IS NOT DISTINCT FROM existing THEN
         RETURN;
     END IF;
+    -- deploy_end() works the move out in full.  This covers a deploy's file that lacks it, or runs with autocommit.
+    IF c.deploy IS NOT NULL AND c.queue <> existing.queue AND coalesce(c.stream_offset, existing.stream_offset) IS NULL THEN
+        c.moving_from := array_remove(array_remove(c.moving_from, c.queue), existing.queue) || existing.queue;
+    END IF;
     PERFORM acemq._consumer_update(c);
 
     -- A position is only valid in the stream that it was reached in.

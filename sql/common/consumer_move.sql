@@ -121,6 +121,7 @@ DECLARE
     earlier text;
 BEGIN
     IF old.name <> c.name THEN
+        UPDATE acemq.dead_letter SET consumer = c.name, consumer_id = c.id WHERE consumer = old.name AND run_as = old.run_as;
         RETURN NEXT format('it replaces consumer "%s"', old.name);
     END IF;
     IF old.name <> c.name AND old.idempotency_scope <> c.idempotency_scope THEN

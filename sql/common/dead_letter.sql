@@ -222,10 +222,18 @@ CREATE OR REPLACE FUNCTION acemq._dead_letter_retry(caller acemq._caller, id big
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
-    d acemq.dead_letter := acemq._dead_letter_take(caller, id);
+    d acemq.dead_letter;
     queue text;
     stamp bytea;
 BEGIN
+    -- Only a warning, so that a statement can retry all other rows.
+    IF EXISTS (SELECT FROM acemq.dead_letter r WHERE r.id = $2 AND starts_with(r.headers ->> 'acemq-reply-to', 'acemq.saga.')) THEN
+        RAISE WARNING USING MESSAGE = format('dead letter %s is the request of a saga, and was not sent again', id),
+            DETAIL = 'Its run has already repeated or compensated the step.',
+            HINT = 'Remove it with acemq.dead_letter_discard().  acemq.saga_retry() repeats a failed compensation.';
+        RETURN false;
+    END IF;
+    d := acemq._dead_letter_take(caller, id);
     IF d.id IS NULL THEN
         RETURN false;
     END IF;

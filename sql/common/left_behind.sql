@@ -42,11 +42,12 @@ BEGIN
         (SELECT format('Consumer "%s" reads it after "%s": see acemq.consumers.  If that queue never runs empty, stop what '
                        'still sends to it.', c.name, moving_from[1])
          FROM consumer c WHERE u.name = ANY (moving_from || queue) LIMIT 1),
-        format('To handle the messages, run %s  If nobody needs them, %s.',
+        format('To handle the messages, run %s  %sIf nobody needs them, %s.',
                acemq._statement('consumer_define', acemq._literal('drain ' || left(u.name, 30)), acemq._literal(u.name),
                    CASE WHEN last.name IS NULL THEN acemq._literal('YOUR_HANDLER')
                         ELSE acemq._literal(acemq._consumer_signature(last)) || '::regprocedure, ' || acemq._literal(
                             (acemq._changed_options(last) || jsonb_build_object('idempotency_scope', last.idempotency_scope))::text) END),
+               CASE WHEN last.name IS NULL THEN 'If a consumer has handled copies of them, also pass its idempotency_scope.  ' END,
                CASE WHEN is_declared THEN 'remove the queue and its bindings from your definitions, and then delete it in the broker'
                     ELSE 'delete the queue in the broker.  If it belongs to somebody else now, run '
                          || rtrim(acemq._statement('undeclare', '''queue''', acemq._literal(u.name)), ';') END))

@@ -4,6 +4,7 @@ import pytest
 
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, calls, consumer, effects, handler, publish_numbers
+from dead_rows import await_rows
 from deploying import await_moved, declared, deploy, send, service
 
 pytestmark = pytest.mark.both_installs(long=True)
@@ -110,3 +111,29 @@ def test_rolling_back_a_queue_that_the_broker_refused(db):
     call(db, "topology_wait")
     send(db, [4])
     assert handled(db, 4) == [1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("mistake", ["autocommit", "no deploy_end"])
+def test_a_file_that_is_run_wrongly_strands_no_backlog(db, mistake):
+    handler(db)
+    deploy_paused(db, *service("a"))
+    send(db, range(300))
+    statements = [f"SELECT acemq.{line}" for line in ("deploy_begin('shop')", *service("b"))]
+    for statement in statements if mistake == "autocommit" else [";".join(statements)]:
+        db.sql(statement)
+    send(db, range(300, 320))
+    deploy(db, *service("b"))
+    call(db, "consumer_resume", "billing")
+    await_moved(db)
+    await_consumer(db, "billing", duplicates=20)
+    assert sorted(handled(db, 320)) == list(range(320)) and db.vhost.count("a") == 0
+
+
+def test_dead_letters_follow_a_consumer_whose_name_and_queue_change(db):
+    handler(db, "ASSERT m.queue = 'b';")
+    deploy(db, *service("a", dead_letters="table"))
+    send(db, range(3))
+    await_rows(db, 3)
+    deploy(db, *service("b", "invoicing", dead_letters="table", idempotency_scope="billing"))
+    assert db.sql("SELECT consumer, acemq.dead_letter_retry(id) FROM acemq.dead_letters") == [("invoicing", True)] * 3
+    assert sorted(handled(db, 3)) == [0, 1, 2]
