@@ -46,7 +46,7 @@ CONSUMERS = {
         "concurrency": 2, "prefetch": 7, "max_attempts": 3, "retry_delay": "0.25 s", "retry_backoff": 1.1,
         "retry_delay_max": "1 min", "give_up_after": "1 year 2 days", "timeout": "5 s",
         "idempotency_key": "header:it's", "idempotency_scope": "", "ordered_by": "payload:a.b", "log": True}),
-    "slow": ("short", "handle(bytea)", {"retry_delay": "1 h", "idempotency_key": "none"}),
+    "slow": ("short", "handle(bytea)", {"retry_delay": "1 h", "idempotency_key": "none", "dead_letters": "table"}),
     "batches": ("short", "handle(acemq.message[])", {"batch_size": 500}),
     "few ahead": ("short", "handle(acemq.message[])", {"batch_size": 10, "prefetch": 100}),
     "payloads": ("short", "handle(jsonb[])", {"prefetch": 100}),

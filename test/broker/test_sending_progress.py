@@ -30,7 +30,7 @@ def test_locked_messages_are_reported_while_others_flow(site, key, lock):
     site.vhost.declare("q")
     site.sql(f"SELECT acemq.outbox_add('', 'held', '1', message_id => 'm' || n, ordering_key => {key})"
              " FROM generate_series(1, 1500) n")
-    locker = site.connect()
+    locker = site.cluster.connect(site.name, autocommit=False)  # start() closes those of site.connect()
     fetch(locker, lock)
     site.start()
 
@@ -42,7 +42,7 @@ def test_locked_messages_are_reported_while_others_flow(site, key, lock):
     assert f"process {locker.get_backend_pid()} " in await_until(reported_under_load, 60, interval=0.3)
     await_last_error(site, "a due message is not being sent")
     assert site.vhost.count("held") == 0
-    locker.rollback()
+    locker.close()
     await_recovery(site)
     assert site.vhost.count("held") == 1500
 

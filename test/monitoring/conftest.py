@@ -24,6 +24,7 @@ def shop(cluster, broker):
         database.await_state("idle", "relaying")
         ladder.await_consuming(database)
         use_every_pattern(database)
+        database.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")  # or an alert fires
         yield database
 
 

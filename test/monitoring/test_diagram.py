@@ -38,6 +38,7 @@ def test_patterns_and_their_problems(db):
         ("queue echo", "", "consumer echo"), ("consumer echo", "", "function public.echo"),
         ("exchange line", "only", "queue line.only"), ("queue line.only", "", "consumer only"),
         ("consumer only", "", "function public.echo"),
+        ("queue rows", "", "consumer rows"), ("consumer rows", "", "function public.fail"),
         ("saga trip", "", "step hotel"), ("step hotel", "", "step flight"),
         ("step hotel", "action", "function public.work"), ("step hotel", "compensation", "function public.undo"),
         ("step flight", "action", "function public.fail")}, set())

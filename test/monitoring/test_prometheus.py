@@ -197,6 +197,10 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     assert prometheus.await_firing("AcemqMessagesSetAside")["labels"]["outcome"] == "parked"
     assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["queue"] == "echo.parked"
     shop.sql("SELECT acemq.discard('echo.parked', error_like => '%')")
+    prometheus.await_quiet("AcemqDeadLettersWaiting")
+    consuming.publish(shop, 1, "rows")
+    assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["consumer"] == "rows"
+    shop.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
     shop.sql("""SELECT acemq.consumer_create('lost', 'no such queue', 'work'), acemq.declare_exchange('orders', 'fanout');
                 INSERT INTO broken VALUES (true)""")
     run = shop.value("SELECT acemq.saga_start('trip', '{}')")

@@ -83,7 +83,7 @@ def test_every_relation(shop, role):
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
-                           "schema_compatibility", "dead_letter", "dead_letter_id_seq"}}.get(role, set())
+                           "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue"}}.get(role, set())
     for name, kind in shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                                " AND relkind IN ('r', 'v', 'S')"):
         assert (refusal(shop, role, f"SELECT * FROM acemq.{name} LIMIT 0") is None) == (name in readable), name
