@@ -74,7 +74,7 @@ def test_an_outage_costs_no_attempt_and_no_delivery(own, vhost):
             own.cluster.stop("immediate")
         own.close()
         own.cluster.start()
-        assert await_numbers(own, 50) == list(range(50))
+        assert sorted(await_numbers(own, 50)) == list(range(50))  # others may pass the one that timed out
         await_all_acknowledged(own)
         assert {(m["attempt"], m["headers"].get("x-delivery-count", 0)) for m in effects(own)} == {(1, 0)}
         assert process.logged().count("receiver: connected") == 1

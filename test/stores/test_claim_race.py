@@ -125,6 +125,8 @@ def test_a_second_unique_index_on_the_key(db):
 
 def test_a_unique_index_that_compares_otherwise(db):
     """It is the owner's own, and what it forbids is an error."""
+    if not db.sql("SELECT 1 FROM pg_collation WHERE collname = 'und-x-icu'"):
+        pytest.skip("this server was built without ICU")
     db.sql("CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
     db.sql("CREATE UNIQUE INDEX ON acemq.idempotency (message_id COLLATE any_case)")
     with contextlib.closing(db.connect(autocommit=True, options="-c statement_timeout=20s")) as session:
