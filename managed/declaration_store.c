@@ -18,6 +18,8 @@ enum
 	COL_TO_EXCHANGE
 };
 
+const bool declarations_are_all_announced = false;
+
 static void (*tell_applier)(void);
 static PGresult *drops; /* the exchanges that drop unroutable messages; NULL: not read yet */
 

@@ -264,7 +264,9 @@ begin_pass(Pass *pass, DeclarationScope scope)
 		applier.refresh_at = 0;
 		applier.ticket = ticket;
 	}
-	applier.refresh_at = earlier_deadline(applier.refresh_at, ms_from_now(REFRESH_MS));
+	/* An idle worker without declarations has nothing to refresh. */
+	if (scope != SCOPE_ALL || pass->requests.count > 0 || applier.damaged || !declarations_are_all_announced)
+		applier.refresh_at = earlier_deadline(applier.refresh_at, ms_from_now(REFRESH_MS));
 	if (pass->requests.count == 0)
 		discard_pass(pass);
 	return true;

@@ -46,6 +46,8 @@ static SavedPlan select_pending = {
 static SavedPlan select_dropping = {
     "SELECT concat(name) FROM acemq.declaration WHERE kind = 'exchange' AND definition ->> 'unroutable' = 'drop'"};
 
+const bool declarations_are_all_announced = true;
+
 static struct
 {
 	void (*changed)(void);

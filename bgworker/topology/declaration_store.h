@@ -45,6 +45,9 @@ typedef enum DeclarationsResult
 	DECLARATIONS_DAMAGED /* the tables were altered, and a warning has said so */
 } DeclarationsResult;
 
+/* False if another process may apply a new declaration before this one has learnt of it. */
+extern const bool declarations_are_all_announced;
+
 /* The store calls `changed` when it learns that declarations may be pending. */
 extern void declarations_init(void (*changed)(void));
 /* Inside the caller's transaction: learn of every pending declaration that its snapshot can see. */
