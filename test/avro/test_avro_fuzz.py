@@ -40,7 +40,7 @@ def build(library):
            "-isystem", output(f"{bin_dir()}/pg_config", "--includedir-server"),
            "-Wl,-Bsymbolic,--wrap=palloc,--wrap=palloc0,--wrap=repalloc_huge,--wrap=pfree",
            "-o", library, HERE / "fuzz.c",
-           *SRC.glob("avro/*.c"), SRC / "base/utf8.c", SRC / "base/server_text.c",
+           *SRC.glob("avro/*.c"), SRC / "base/utf8.c", SRC / "base/server_text.c", SRC / "base/text.c",
            runtime("fuzzer_no_main-%s.a"), "-lstdc++")
 
 
