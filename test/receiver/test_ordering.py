@@ -133,10 +133,12 @@ def test_random_work_on_a_small_pool(db, long_run):
         (does,) = rng.choices(["nothing", "fail", "exit", "sleep", "x" * 600_000], [90, 6, 1, 1, 2])
         return {"n": n, "key": n % 5, "does": does}, {}
 
+    # acemq-relay cannot know whether the last commits of a lost connection are durable, and relies on the key.
+    key = "payload:n" if db.is_plain else "none"
     set_for_database(db, "acemq.max_handlers", "2")
     with role(db, "consumer") as other:
         for queue in queues:
-            consume(db, code, queue, ordered_by="payload:key", idempotency_key="none", max_attempts=2, retry_delay="0")
+            consume(db, code, queue, ordered_by="payload:key", idempotency_key=key, max_attempts=2, retry_delay="0")
         for turn in range(rounds):
             for queue in queues:
                 publish_all(db, map(message, range(turn * 40, turn * 40 + 40)), queue)

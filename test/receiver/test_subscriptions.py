@@ -23,7 +23,8 @@ def test_a_group_is_that_many_subscriptions(db):
         assert calls(db) == 3 and db.vhost.count("q") == 3
     assert sorted(await_numbers(db, 6)) == list(range(6))
     assert_clean(db)
-    assert calls(db) == 6 and consumer(db)["unkeyed"] == 6
+    await_consumer(db, unkeyed=6)
+    assert calls(db) == 6
 
     call(db, "consumer_alter", "q", concurrency=2, prefetch=7)
     eventually(lambda: prefetches(db) == [7, 7])
