@@ -1,10 +1,11 @@
-# acemq: PGXS build over src/ (any backend), src/amqp/ (broker client) and bgworker/ (our own processes).
+# acemq: PGXS build of the library from core/, src/ and bgworker/.  core/README.md explains the folders.
 
 EXTENSION = acemq
 EXTVERSION := $(shell sed -n "s/^default_version *= *'\(.*\)'/\1/p" acemq.control)
 
 MODULE_big = acemq
-OBJS = $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgworker/*/*.c bgworker/*/*/*.c)))
+CORE_OBJS = $(patsubst %.c,%.o,$(sort $(wildcard core/*/*.c)))
+OBJS = $(CORE_OBJS) $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgworker/*/*.c bgworker/*/*/*.c)))
 
 # This file has rules, so it must not decide what `make` builds.
 .DEFAULT_GOAL = all
@@ -19,7 +20,7 @@ EXTRA_CLEAN = acemq.exports acemq-*.zip $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that dev/test can make our own warnings errors (COPT=-Werror).
-PG_CPPFLAGS = -I$(srcdir)/src -I$(srcdir)/bgworker -isystem $(shell $(PG_CONFIG) --includedir-server)
+PG_CPPFLAGS = -I$(srcdir)/core -I$(srcdir)/src -I$(srcdir)/bgworker -isystem $(shell $(PG_CONFIG) --includedir-server)
 PG_CFLAGS = -std=gnu11 -Wall -Wextra -Wno-unused-parameter -Wno-sign-compare -Wno-missing-field-initializers
 # A server from conda brings GNU libiconv, whose header hides that of the C library.
 ICONV_LINK = $(if $(wildcard $(libdir)/libiconv.so),-liconv)
@@ -45,7 +46,7 @@ remove-bitcode:
 	$(call uninstall_llvm_module,acemq)
 
 # A header change rebuilds everything: the tree is small and stale objects in a server are not worth the seconds.
-$(OBJS): $(wildcard $(addsuffix *.h,$(sort $(dir $(OBJS)))))
+$(OBJS): $(wildcard $(addsuffix *.h,$(sort $(dir $(OBJS)))) core/*/*.h)
 
 # The archive that PGXN takes: the last commit, with the install script that is made of sql/ beside its parts.
 DIST = acemq-$(EXTVERSION)

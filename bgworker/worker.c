@@ -8,7 +8,7 @@
  * depths and housekeeping work in bounded steps and sleeps at the bottom of the
  * loop.  An ERROR anywhere ends the process; the launcher starts another one.
  *
- * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, wait.h, link.h, src/shared/shmem.h.
+ * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, wait.h, link.h, src/shmem/shmem.h.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,7 +25,7 @@
 #include "receiver/receiver.h"
 #include "relay/relay.h"
 #include "scheduler/scheduler.h"
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 #include "topology/applier.h"
 
 #include <signal.h>

@@ -6,8 +6,8 @@
 #define ACEMQ_CALL_H
 
 #include "database.h"
-#include "handler/attempt.h"
 #include "receiver/delivery.h"
+#include "verdict/attempt.h"
 
 typedef struct Call
 {

@@ -4,15 +4,15 @@
  *
  * Definitions and statistics are in consumers.c.
  */
-#include "receiver/consumer_store.h"
+#include "host/consumer_store.h"
 
 #include <unistd.h>
 
 #include "consumers.h"
 #include "database.h"
-#include "handler/verdict_store.h"
+#include "host/move_store.h"
+#include "host/verdict_store.h"
 #include "jobs/crashes.h"
-#include "receiver/move_store.h"
 
 StoreResult
 consumer_store_transact(void (*work)(void *), void *argument, const char *activity, const char **error)

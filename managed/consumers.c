@@ -12,9 +12,9 @@
 #include "base/json_text.h"
 #include "config/guc.h"
 #include "database.h"
-#include "receiver/consumer_store.h"
-#include "receiver/definitions.h"
-#include "shared/consumer_json.h"
+#include "host/consumer_store.h"
+#include "host/definitions.h"
+#include "stats/consumer_json.h"
 
 #define POLL_MS   250
 #define REPORT_MS 1000

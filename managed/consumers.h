@@ -5,9 +5,9 @@
 #ifndef ACEMQ_CONSUMERS_H
 #define ACEMQ_CONSUMERS_H
 
-#include "handler/definition.h"
 #include "process/fence.h"
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
+#include "verdict/definition.h"
 
 /* What the database has last said besides the definitions. */
 typedef struct ConsumerSetup

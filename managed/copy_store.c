@@ -8,7 +8,7 @@
 #include "base/compat.h"
 #include "consumers.h"
 #include "database.h"
-#include "handler/verdict_store.h"
+#include "host/verdict_store.h"
 #include "message/failure.h"
 #include "message_value.h"
 #include "wire/header_json.h"

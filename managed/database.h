@@ -10,7 +10,7 @@
 #include "lib/stringinfo.h"
 #include "libpq-fe.h"
 
-#include "jobs/copy_store.h"
+#include "host/copy_store.h"
 #include "parameter.h"
 
 /* SQL with parameters in binary format; an absent one is NULL. */

@@ -18,16 +18,16 @@
  * all.  Until that has succeeded on the same backend, no job counts as done.  If the
  * connection is lost, the jobs are run again, and their keys find the duplicates.
  */
-#include "receiver/handler_process.h"
+#include "host/handler_process.h"
 
 #include "miscadmin.h"
 #include "storage/latch.h"
 
 #include "base/text.h"
 #include "call.h"
-#include "handler/verdict.h"
 #include "handlers.h"
 #include "schema_watch.h"
+#include "verdict/verdict.h"
 
 #define MAX_LOAD  16384
 #define MAX_CALLS 256

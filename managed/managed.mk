@@ -3,26 +3,11 @@
 RELAY = managed/acemq-relay
 RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/plain_script.o
 
-# The shared layer: the sources that both the library and the program link.  dev/check-layers reads this list.
-# An undefined symbol means that one of them calls the server, or a module of the library, where it needs an interface.
-SHARED_SOURCES = \
-	$(wildcard src/amqp/*.c bgworker/link/*.c bgworker/scheduler/*.c) \
-	$(addprefix src/base/,backoff.c text.c uuid.c) \
-	$(addprefix src/config/,broker_url.c link_options.c) \
-	$(addprefix src/message/,content_rules.c copy.c decode.c failure.c received.c selector.c) \
-	src/shared/consumer_json.c \
-	$(addprefix src/wire/,claim_check_frame.c envelope.c inequivalent.c label.c ladder.c properties.c wire_fields.c) \
-	bgworker/depths/poller.c \
-	$(addprefix bgworker/handler/,attempt.c reply.c verdict.c) \
-	$(addprefix bgworker/receiver/,backlog.c delivery.c expiry.c identify.c intake.c move.c pacing.c pool.c receiver.c \
-		redelivery.c repeats.c status.c stream.c subscription.c) \
-	$(addprefix bgworker/topology/,applier.c requester.c)
-
 # Of these, the program uses only the variables and the pure functions.  The linker drops the rest.
-PARTLY_SHARED = src/config/guc.o src/shared/counters.o src/shared/shmem.o src/shared/wake.o src/trace/trace_context.o
+PARTLY_SHARED = src/config/guc.o src/shmem/counters.o src/shmem/shmem.o src/shmem/wake.o core/trace/trace_context.o
 $(PARTLY_SHARED): override CFLAGS += -ffunction-sections -fdata-sections
 
-RELAY_SHARED = $(SHARED_SOURCES:.c=.o) $(PARTLY_SHARED)
+RELAY_SHARED = $(sort $(CORE_OBJS) $(PARTLY_SHARED))
 
 RELAY_BINDIR ?= $(bindir)
 EXTRA_CLEAN += $(RELAY) $(RELAY_OBJS) sql/plain_script.c
@@ -32,7 +17,7 @@ install: install-relay
 uninstall: uninstall-relay
 
 $(RELAY_OBJS): override CPPFLAGS += -isystem $(includedir)
-$(RELAY_OBJS): $(wildcard managed/*.h src/*/*.h bgworker/*/*.h)
+$(RELAY_OBJS): $(wildcard managed/*.h core/*/*.h)
 
 $(RELAY): $(RELAY_OBJS) $(RELAY_SHARED)
 	$(CC) $(CFLAGS) -o $@ $^ -Wl,--gc-sections -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lz -lm -pthread $(ICONV_LINK)

@@ -7,7 +7,7 @@
  * file, which acemq._queue_report() reads.
  */
 #include "depths.h"
-#include "poller.h"
+#include "depths/poller.h"
 
 #include <unistd.h>
 

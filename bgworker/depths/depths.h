@@ -5,7 +5,7 @@
 #ifndef ACEMQ_DEPTHS_H
 #define ACEMQ_DEPTHS_H
 
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 extern void depths_init(AcemqSlot *slot);
 extern void depths_step(void);

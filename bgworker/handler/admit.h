@@ -5,9 +5,9 @@
 #ifndef ACEMQ_ADMIT_H
 #define ACEMQ_ADMIT_H
 
-#include "attempt.h"
 #include "idempotency/idempotency_table.h"
 #include "message/content.h"
+#include "verdict/attempt.h"
 
 /* What the messages of one transaction share.  Set `memory`, and zero the rest. */
 typedef struct Admission

@@ -25,9 +25,9 @@
 #include "outbox/outbox_args.h"
 #include "outbox/payload.h"
 #include "process_span.h"
-#include "reply.h"
 #include "saga/saga.h"
 #include "slip/slip_step.h"
+#include "verdict/reply.h"
 #include "wire/header_json.h"
 
 #include "access/xact.h"

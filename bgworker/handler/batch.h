@@ -6,7 +6,7 @@
 #ifndef ACEMQ_BATCH_H
 #define ACEMQ_BATCH_H
 
-#include "attempt.h"
+#include "verdict/attempt.h"
 
 typedef struct Batch
 {

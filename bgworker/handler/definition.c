@@ -2,7 +2,7 @@
  * definition.c
  *		A handler process's copy of a row of acemq.consumer.
  */
-#include "definition.h"
+#include "verdict/definition.h"
 
 #include "consumer/consumer_table.h"
 #include "db/as_owner.h"

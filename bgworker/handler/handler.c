@@ -9,7 +9,7 @@
 #include "consumer/schema_change.h"
 #include "handler_session.h"
 #include "process_span.h"
-#include "verdict.h"
+#include "verdict/verdict.h"
 
 #include "miscadmin.h"
 #include "pgstat.h"

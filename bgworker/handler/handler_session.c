@@ -8,9 +8,9 @@
  */
 #include "handler_session.h"
 
-#include "attempt.h"
 #include "consumer/schema_change.h"
 #include "outbox/outbox_args.h"
+#include "verdict/attempt.h"
 
 #include "access/xact.h"
 #include "catalog/namespace.h"

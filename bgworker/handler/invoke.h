@@ -5,7 +5,7 @@
 #ifndef ACEMQ_INVOKE_H
 #define ACEMQ_INVOKE_H
 
-#include "definition.h"
+#include "verdict/definition.h"
 
 #include "nodes/execnodes.h"
 

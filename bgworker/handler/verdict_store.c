@@ -2,7 +2,7 @@
  * verdict_store.c
  *		The transaction that records a failure, in a handler process.
  */
-#include "verdict_store.h"
+#include "host/verdict_store.h"
 
 #include "error_site.h"
 #include "handler_session.h"

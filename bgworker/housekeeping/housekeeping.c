@@ -16,7 +16,7 @@
 #include "consumer/consumer_table.h"
 #include "db/store_table.h"
 #include "process/db.h"
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 #include "access/genam.h"
 #include "access/relscan.h"

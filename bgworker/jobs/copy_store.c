@@ -2,7 +2,7 @@
  * copy_store.c
  *		Adds a consumer's copies and replies to the outbox, or to the table of dead letters, inside the server.
  */
-#include "copy_store.h"
+#include "host/copy_store.h"
 
 #include "config/guc.h"
 #include "dead_letter.h"

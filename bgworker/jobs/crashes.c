@@ -13,7 +13,7 @@
 #include "crashes.h"
 
 #include "base/compat.h"
-#include "shared/consumer_stats.h"
+#include "stats/consumer_stats.h"
 
 #include <fcntl.h>
 #include <signal.h>

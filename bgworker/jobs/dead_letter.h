@@ -5,7 +5,7 @@
 #ifndef ACEMQ_DEAD_LETTER_H
 #define ACEMQ_DEAD_LETTER_H
 
-#include "copy_store.h"
+#include "host/copy_store.h"
 
 #include "utils/array.h"
 

@@ -2,7 +2,7 @@
  * job.c
  *		The handler process's end of the pipe to the receiver, where batches are formed.
  */
-#include "job.h"
+#include "jobs/job.h"
 
 #include "crashes.h"
 #include "job_pipe.h"

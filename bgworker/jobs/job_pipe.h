@@ -11,7 +11,7 @@
 #ifndef ACEMQ_JOB_PIPE_H
 #define ACEMQ_JOB_PIPE_H
 
-#include "job.h"
+#include "jobs/job.h"
 
 #include "storage/latch.h"
 #include "storage/shm_mq.h"

@@ -9,7 +9,7 @@
 #define ACEMQ_STREAM_POSITION_H
 
 #include "db/store_table.h"
-#include "job.h"
+#include "jobs/job.h"
 
 extern const StoreTable store_consumer_position;
 

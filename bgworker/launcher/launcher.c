@@ -17,7 +17,7 @@
  * and nothing harder, which the server would take for a crash.  When the launcher itself ends its workers go on, and the next
  * launcher adopts them.
  *
- * May depend on: exporter.h, db.h, slots.h, wait.h, src/shared/shmem.h, src/config/guc.h.
+ * May depend on: exporter.h, db.h, slots.h, wait.h, src/shmem/shmem.h, src/config/guc.h.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,7 +28,7 @@
 #include "process/db.h"
 #include "process/slots.h"
 #include "process/wait.h"
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 #include <signal.h>
 

@@ -12,7 +12,7 @@
  * transaction means that the extension cannot vanish under us: DROP EXTENSION
  * takes AccessExclusiveLock on the same object.
  *
- * May depend on: src/base/compat.h.
+ * May depend on: core/base/compat.h.
  *
  *-------------------------------------------------------------------------
  */

@@ -4,7 +4,7 @@
  *		runs is inside db_run(), and nothing else is.
  *
  * Database column: knows no broker.
- * May depend on: src/shared/shmem.h, src/base/compat.h.
+ * May depend on: src/shmem/shmem.h, core/base/compat.h.
  */
 #ifndef ACEMQ_DB_H
 #define ACEMQ_DB_H

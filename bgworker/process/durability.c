@@ -10,7 +10,7 @@
  * passed them.  It reads that position; it never waits in the server's queue
  * for it, where a missing standby would hold up a shutdown.
  *
- * May depend on: src/base/acemq.h.
+ * May depend on: core/base/acemq.h.
  *
  *-------------------------------------------------------------------------
  */

@@ -7,7 +7,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "kill_points.h"
+#include "host/kill_points.h"
 
 #ifdef ACEMQ_KILL_POINTS
 

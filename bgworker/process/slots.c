@@ -3,7 +3,7 @@
  * slots.c
  *		Who a slot belongs to, and who gets the next free background worker.
  *
- * May depend on: src/shared/shmem.h, src/config/guc.h.
+ * May depend on: src/shmem/shmem.h, src/config/guc.h.
  *
  *-------------------------------------------------------------------------
  */

@@ -3,12 +3,12 @@
  *		Who a slot belongs to: the launcher gives a database a slot and takes
  *		it back, the worker attaches to it and says what it found.
  *
- * May depend on: src/shared/shmem.h.
+ * May depend on: src/shmem/shmem.h.
  */
 #ifndef ACEMQ_SLOTS_H
 #define ACEMQ_SLOTS_H
 
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 /* ---- launcher ---- */
 

@@ -8,7 +8,7 @@
  * once after a reconnect, so the socket's inode tells whether it still is the
  * same.
  *
- * May depend on: src/base/compat.h.
+ * May depend on: core/base/compat.h.
  *
  *-------------------------------------------------------------------------
  */

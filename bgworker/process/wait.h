@@ -2,7 +2,7 @@
  * wait.h
  *		The only place where our processes sleep.
  *
- * May depend on: src/base/compat.h.
+ * May depend on: core/base/compat.h.
  */
 #ifndef ACEMQ_WAIT_H
 #define ACEMQ_WAIT_H

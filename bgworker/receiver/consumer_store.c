@@ -6,7 +6,7 @@
  * current insert position.  That position also covers a duplicate, which writes
  * nothing but relies on the commit of its first copy.
  */
-#include "consumer_store.h"
+#include "host/consumer_store.h"
 
 #include "jobs/stream_position.h"
 #include "process/db.h"

@@ -2,7 +2,7 @@
  * definitions.c
  *		Reads the consumers of this database.
  */
-#include "definitions.h"
+#include "host/definitions.h"
 
 #include "base/utf8.h"
 #include "db/our_table.h"

@@ -2,7 +2,7 @@
  * handler_process.c
  *		The receiver's end of the pipe to a handler process.
  */
-#include "handler_process.h"
+#include "host/handler_process.h"
 
 #include "jobs/job_pipe.h"
 #include "process/slots.h"

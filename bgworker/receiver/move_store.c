@@ -2,7 +2,7 @@
  * move_store.c
  *		move_store.h for the worker.
  */
-#include "move_store.h"
+#include "host/move_store.h"
 
 #include "consumer/consumer_table.h"
 #include "process/db.h"

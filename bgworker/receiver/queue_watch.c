@@ -8,7 +8,7 @@
  */
 #include "queue_watch.h"
 
-#include "shared/competitors.h"
+#include "shmem/competitors.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"

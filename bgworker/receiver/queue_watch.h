@@ -6,7 +6,7 @@
 #define ACEMQ_QUEUE_WATCH_H
 
 #include "amqp/broker.h"
-#include "definitions.h"
+#include "host/definitions.h"
 
 /* Call after each read of the definitions. */
 extern void queue_watch_define(const Definitions *definitions);

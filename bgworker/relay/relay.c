@@ -30,10 +30,10 @@
 #include "utils/memutils.h"
 
 #include "base/backoff.h"
+#include "host/kill_points.h"
 #include "outbox/outbox_table.h"
 #include "process/durability.h"
 #include "process/fence.h"
-#include "process/kill_points.h"
 #include "relay_cursor.h"
 #include "relay_due.h"
 #include "relay_fetch.h"

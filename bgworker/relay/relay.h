@@ -9,7 +9,7 @@
 #ifndef ACEMQ_RELAY_H
 #define ACEMQ_RELAY_H
 
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 extern void relay_init(AcemqSlot *slot);
 

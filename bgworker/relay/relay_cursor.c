@@ -18,7 +18,7 @@
 
 #include "config/guc.h"
 #include "process/fence.h"
-#include "shared/wake.h"
+#include "shmem/wake.h"
 
 #define MAX_RANGES       1024
 #define POLL_STRETCH_MAX 10

@@ -15,8 +15,8 @@
 #include "utils/snapmgr.h"
 
 #include "config/guc.h"
+#include "host/kill_points.h"
 #include "process/durability.h"
-#include "process/kill_points.h"
 #include "relay_cursor.h"
 #include "relay_due.h"
 #include "relay_keys.h"

@@ -12,7 +12,7 @@
 #include "relay_holders.h"
 
 #include "relay/table/outbox_store.h"
-#include "shared/wake.h"
+#include "shmem/wake.h"
 
 /* What a poll may cost: a lookup by primary key each. */
 #define HOLDERS_PER_POLL 1000

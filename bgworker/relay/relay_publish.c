@@ -13,9 +13,9 @@
 #include "relay_publish.h"
 
 #include "config/guc.h"
+#include "host/kill_points.h"
 #include "lanes.h"
 #include "process/durability.h"
-#include "process/kill_points.h"
 #include "relay_context.h"
 #include "relay_fetch.h"
 #include "relay_keys.h"

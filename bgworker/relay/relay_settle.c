@@ -9,9 +9,9 @@
 
 #include "base/backoff.h"
 #include "config/guc.h"
+#include "host/kill_points.h"
 #include "link/send_log.h"
 #include "message/received.h"
-#include "process/kill_points.h"
 #include "relay_due.h"
 #include "relay_memory.h"
 #include "relay_progress.h"

@@ -5,7 +5,7 @@
  * A transaction that changes declarations invalidates their table: see
  * src/topology/declaration.c.  So the worker runs no query to learn of a change.
  */
-#include "declaration_store.h"
+#include "host/declaration_store.h"
 
 #include "base/server_text.h"
 #include "base/utf8.h"

@@ -78,10 +78,10 @@ versions_agree() {
 		meta = json.load(open(f"{top}/META.json"))
 		changes = re.search(r"^## (\S+)", open(f"{top}/CHANGELOG.md").read(), re.M).group(1)
 		debian = re.match(r"acemq \((.*)-\d+\)", open(f"{top}/debian/changelog").read()).group(1)
-		library = re.search(r'#define ACEMQ_VERSION\s+"(.*)"', open(f"{top}/src/base/acemq.h").read()).group(1)
+		library = re.search(r'#define ACEMQ_VERSION\s+"(.*)"', open(f"{top}/core/base/acemq.h").read()).group(1)
 		found = {control, library, meta["version"], meta["provides"]["acemq"]["version"], changes, debian}
 		if len(found) != 1:
-		    sys.exit(f"acemq.control, src/base/acemq.h, META.json, CHANGELOG.md and debian/changelog name different versions: {sorted(found)}")
+		    sys.exit(f"acemq.control, core/base/acemq.h, META.json, CHANGELOG.md and debian/changelog name different versions: {sorted(found)}")
 	EOF
 }
 

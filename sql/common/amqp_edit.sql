@@ -1,4 +1,4 @@
--- Editing encoded AMQP properties, as src/wire/properties.c does it.  Whatever is not edited keeps its bytes.
+-- Editing encoded AMQP properties, as core/wire/properties.c does it.  Whatever is not edited keeps its bytes.
 --
 -- The properties begin with two bytes of flags.  The content type, the content encoding and the headers follow in this
 -- order, each with its length, and each only if its flag is set.  Positions count from 0.

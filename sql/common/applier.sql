@@ -1,4 +1,4 @@
--- The database's side of bgworker/topology/applier.c: which requests to send to the broker, and what the answers mean.
+-- The database's side of core/topology/applier.c: which requests to send to the broker, and what the answers mean.
 -- The worker calls these functions directly, and acemq-relay through _relay_declarations() and _relay_declared().
 
 -- Replacing a binding must leave no gap.  So an unbind is held back until the broker has confirmed each binding that

@@ -1,7 +1,7 @@
 -- A consumer's move to another queue.
 --
 -- A deploy that gives a consumer another queue adds the old one to moving_from.  The consumer reads the first queue of
--- that list.  When the queue is unbound and empty, bgworker/receiver/move.c calls _consumer_move() to take it off the
+-- that list.  When the queue is unbound and empty, core/receiver/move.c calls _consumer_move() to take it off the
 -- list.  With an empty list the consumer reads its own queue.  Retries go to that queue from the start.
 --
 -- If a move from A to B is rolled back halfway, A has the oldest messages and B the next ones.  Binding A again would

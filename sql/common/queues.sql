@@ -26,7 +26,7 @@ GROUP BY q.name || suffix
 HAVING pg_catalog.bool_or(q.is_stream AND suffix = '') IS NOT TRUE;
 COMMENT ON VIEW acemq._watched_queues IS 'internal: the queues of acemq.queues, and whether it is normal that they do not exist';
 
--- bgworker/depths/poller.c writes the report.
+-- core/depths/poller.c writes the report.
 CREATE OR REPLACE FUNCTION acemq._queue_depths()
 RETURNS TABLE (name text, messages bigint, consumers integer, checked_at timestamptz, stalled boolean)
     LANGUAGE plpgsql ROWS 20 SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -54,7 +54,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_due IS 'internal: the rows that had no delay, or else those whose delay is over, in order';
 
--- As src/message/copy.c.
+-- As core/message/copy.c.
 CREATE OR REPLACE FUNCTION acemq._test_copy_properties(row_id bigint, attempt integer, more_headers jsonb = '{}') RETURNS bytea
     LANGUAGE plpgsql
 AS $$
@@ -143,7 +143,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_remove IS 'internal: deletes a row that has been delivered or answered';
 
--- As bgworker/handler/reply.c.  Other clients than AceMQ's ignore the header, and so get the error in the body too.
+-- As core/verdict/reply.c.  Other clients than AceMQ's ignore the header, and so get the error in the body too.
 CREATE OR REPLACE FUNCTION acemq._test_add_reply(row_id bigint, body bytea, content_type text, error text) RETURNS void
     LANGUAGE plpgsql
 AS $$

@@ -1,7 +1,7 @@
 -- For test_drain(): what happens to a message before and after its handler, as in admit.c and verdict.c of
 -- bgworker/handler.  That code needs transactions of its own, so it cannot run here.  test_drain_twins.py compares the two.
 
--- As src/message/selector.c.  Null if a part is missing; a header counts only if it is a string or an integer.
+-- As core/message/selector.c.  Null if a part is missing; a header counts only if it is a string or an integer.
 CREATE OR REPLACE FUNCTION acemq._test_key(selector text, m acemq.message) RETURNS text LANGUAGE plpgsql STABLE STRICT AS $$
 DECLARE
     part text;

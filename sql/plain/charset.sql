@@ -1,4 +1,4 @@
--- The counterpart of label_charset() in src/wire/label.c, by which consumers read a content type.
+-- The counterpart of label_charset() in core/wire/label.c, by which consumers read a content type.
 CREATE OR REPLACE FUNCTION acemq._check_charset(content_type text, payload text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     words constant text := regexp_replace(' ' || lower(content_type COLLATE "C") || ' ', E'[ \t,;=":]+', ' ', 'g');

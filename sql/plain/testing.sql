@@ -110,7 +110,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._wire_properties IS 'internal: the encoded properties with which a row would be sent';
 
--- Each field of the envelope falls back to a standard property, as in src/message/received.c.
+-- Each field of the envelope falls back to a standard property, as in core/message/received.c.
 CREATE OR REPLACE FUNCTION acemq._as_received(o acemq.outbox) RETURNS acemq.message LANGUAGE plpgsql AS $$
 DECLARE
     body constant bytea := CASE WHEN substr(o.body, 1, 3) = decode('ac0100', 'hex') THEN substr(o.body, 4)

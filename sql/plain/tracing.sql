@@ -1,4 +1,4 @@
--- The settings acemq.traceparent and acemq.tracestate, as src/trace/trace_context.c reads them.  Without the library
+-- The settings acemq.traceparent and acemq.tracestate, as core/trace/trace_context.c reads them.  Without the library
 -- they are placeholders, which any role may set.
 
 CREATE OR REPLACE FUNCTION acemq._with_trace_context(headers jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$

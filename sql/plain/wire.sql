@@ -1,4 +1,4 @@
--- AMQP encoding, as src/wire/ does it.  It checks and measures headers, and builds the properties of raw messages.
+-- AMQP encoding, as core/wire/ does it.  It checks and measures headers, and builds the properties of raw messages.
 
 CREATE OR REPLACE FUNCTION acemq._amqp_short_string(value text) RETURNS bytea LANGUAGE sql STABLE AS $$
     SELECT substr(int4send(octet_length(value)), 4) || convert_to(value, 'UTF8')

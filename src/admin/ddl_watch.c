@@ -26,8 +26,8 @@
 
 #include "base/compat.h"
 #include "config/guc.h"
-#include "shared/shmem.h"
-#include "shared/wake.h"
+#include "shmem/shmem.h"
+#include "shmem/wake.h"
 
 #include <signal.h>
 

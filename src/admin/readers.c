@@ -14,9 +14,9 @@
 #include "db/saved_plan.h"
 #include "db/store_table.h"
 #include "outbox/identity.h"
-#include "shared/competitors.h"
-#include "shared/consumer_json.h"
-#include "shared/shmem.h"
+#include "shmem/competitors.h"
+#include "shmem/shmem.h"
+#include "stats/consumer_json.h"
 #include "trace/span_buffer.h"
 
 #include "access/table.h"

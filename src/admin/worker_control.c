@@ -11,8 +11,8 @@
 
 #include "access.h"
 #include "outbox/identity.h"
-#include "shared/shmem.h"
-#include "shared/wake.h"
+#include "shmem/shmem.h"
+#include "shmem/wake.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"

@@ -7,7 +7,7 @@
 #ifndef ACEMQ_IDS_H
 #define ACEMQ_IDS_H
 
-#include "acemq.h"
+#include "base/acemq.h"
 
 extern void ids_sort(int64 *ids, int count);
 

@@ -7,7 +7,7 @@
 #ifndef ACEMQ_SERVER_TEXT_H
 #define ACEMQ_SERVER_TEXT_H
 
-#include "acemq.h"
+#include "base/acemq.h"
 
 /*
  * UTF-8 in, text of this database out, palloc'd.  If it does not convert, or is

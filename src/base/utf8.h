@@ -8,7 +8,7 @@
 #ifndef ACEMQ_UTF8_H
 #define ACEMQ_UTF8_H
 
-#include "acemq.h"
+#include "base/acemq.h"
 
 /*
  * Returns the UTF-8 form and its length.  That is `text` itself, not copied

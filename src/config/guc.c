@@ -17,7 +17,7 @@
 #include "guc.h"
 
 #include "base/utf8.h"
-#include "broker_url.h"
+#include "config/broker_url.h"
 
 #include <limits.h>
 #include <unistd.h>
@@ -256,8 +256,8 @@ acemq_guc_init(bool preloading)
 	                         &acemq_scheduler, true, PGC_SUSET, 0, NULL, NULL, NULL);
 
 #ifdef ACEMQ_KILL_POINTS
-	DefineCustomStringVariable("acemq.kill_point", "Step at which a worker dies (bgworker/process/kill_points.h).",
-	                           NULL, &acemq_kill_point, "", PGC_SUSET, GUC_SUPERUSER_ONLY, NULL, NULL, NULL);
+	DefineCustomStringVariable("acemq.kill_point", "Step at which a worker dies (core/host/kill_points.h).", NULL,
+	                           &acemq_kill_point, "", PGC_SUSET, GUC_SUPERUSER_ONLY, NULL, NULL, NULL);
 #endif
 
 	if (preloading)

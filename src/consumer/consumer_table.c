@@ -7,7 +7,7 @@
 
 #include "db/our_table.h"
 #include "schema_change.h"
-#include "shared/consumer_stats.h"
+#include "stats/consumer_stats.h"
 
 #include "access/htup_details.h"
 #include "access/table.h"

@@ -20,7 +20,7 @@
 #include "schema_change.h"
 
 #include "base/compat.h"
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"

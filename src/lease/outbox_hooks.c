@@ -12,8 +12,8 @@
 #include "outbox/identity.h"
 #include "outbox/outbox_insert.h"
 #include "outbox/outbox_table.h"
-#include "shared/fetched.h"
-#include "shared/wake.h"
+#include "shmem/fetched.h"
+#include "shmem/wake.h"
 #include "wire/envelope.h"
 #include "wire/ladder.h"
 

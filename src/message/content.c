@@ -8,7 +8,7 @@
 #include "base/server_text.h"
 #include "claim_check/claim_check_shared.h"
 #include "claim_check/claim_check_store.h"
-#include "decode.h"
+#include "message/decode.h"
 #include "registry/schema_avro.h"
 #include "wire/claim_check_frame.h"
 #include "wire/header_json.h"

@@ -8,7 +8,7 @@
 #ifndef ACEMQ_CONTENT_H
 #define ACEMQ_CONTENT_H
 
-#include "received.h"
+#include "message/received.h"
 
 #include "utils/jsonb.h"
 

@@ -12,8 +12,8 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/store_table.h"
-#include "shared/shmem.h"
-#include "shared/wake.h"
+#include "shmem/shmem.h"
+#include "shmem/wake.h"
 
 #include "access/transam.h"
 #include "access/xact.h"

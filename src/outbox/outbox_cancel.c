@@ -10,8 +10,8 @@
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "outbox_table.h"
-#include "shared/fetched.h"
-#include "shared/wake.h"
+#include "shmem/fetched.h"
+#include "shmem/wake.h"
 
 #include "access/xact.h"
 #include "catalog/pg_type.h"

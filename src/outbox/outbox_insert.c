@@ -20,8 +20,8 @@
 #include "db/saved_plan.h"
 #include "outbox_args.h"
 #include "outbox_table.h"
-#include "shared/shmem.h"
-#include "shared/wake.h"
+#include "shmem/shmem.h"
+#include "shmem/wake.h"
 #include "wire/claim_check_frame.h"
 
 #include "access/genam.h"

@@ -13,7 +13,7 @@
 #include "db/store_table.h"
 #include "identity.h"
 #include "outbox_table.h"
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"

@@ -19,7 +19,7 @@
 #include "base/compat.h"
 #include "db/as_owner.h"
 #include "db/our_table.h"
-#include "shared/wake.h"
+#include "shmem/wake.h"
 
 #include "access/genam.h"
 #include "access/table.h"

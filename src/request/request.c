@@ -12,7 +12,7 @@
 #include "db/sql_args.h"
 #include "message/content.h"
 #include "outbox/outbox_args.h"
-#include "shared/series.h"
+#include "stats/series.h"
 #include "trace/span.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"

@@ -17,8 +17,8 @@
 #include "outbox/outbox_args.h"
 #include "outbox/outbox_table.h"
 #include "saga/saga.h"
-#include "shared/shmem.h"
-#include "shared/wake.h"
+#include "shmem/shmem.h"
+#include "shmem/wake.h"
 #include "slip/slip_step.h"
 #include "wire/envelope.h"
 

@@ -15,8 +15,8 @@
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "outbox/outbox_sweep.h"
-#include "shared/shmem.h"
-#include "shared/wake.h"
+#include "shmem/shmem.h"
+#include "shmem/wake.h"
 #include "wire/header_json.h"
 
 #include "access/table.h"

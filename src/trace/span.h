@@ -10,7 +10,7 @@
 #define ACEMQ_SPAN_H
 
 #include "span_buffer.h"
-#include "trace_context.h"
+#include "trace/trace_context.h"
 
 /* The values are OTLP's span kinds. */
 typedef enum SpanKind

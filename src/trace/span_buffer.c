@@ -11,7 +11,7 @@
 #include "base/server_text.h"
 #include "base/text.h"
 #include "config/guc.h"
-#include "shared/shmem.h"
+#include "shmem/shmem.h"
 
 #include "access/xact.h"
 #include "access/xlog.h"

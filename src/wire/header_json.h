@@ -7,7 +7,7 @@
 #ifndef ACEMQ_HEADER_JSON_H
 #define ACEMQ_HEADER_JSON_H
 
-#include "wire_fields.h"
+#include "wire/wire_fields.h"
 
 #include "utils/jsonb.h"
 

@@ -18,6 +18,7 @@ from processes import new_dir
 
 HERE = Path(__file__).parent
 SRC = HERE.parent.parent / "src"
+CORE = HERE.parent.parent / "core"
 SECONDS = int(os.environ.get("AVRO_FUZZ_SECONDS", 60))
 
 # What the generator does not make.
@@ -36,11 +37,11 @@ def runtime(name):
 
 def build(library):
     output("clang", "-shared", "-fPIC", "-g", "-O1", "-D_GNU_SOURCE", "-fno-strict-aliasing", "-shared-libasan",
-           "-fsanitize=address,undefined,fuzzer-no-link", "-fno-sanitize-recover=all", f"-I{SRC}",
+           "-fsanitize=address,undefined,fuzzer-no-link", "-fno-sanitize-recover=all", f"-I{CORE}", f"-I{SRC}",
            "-isystem", output(f"{bin_dir()}/pg_config", "--includedir-server"),
            "-Wl,-Bsymbolic,--wrap=palloc,--wrap=palloc0,--wrap=repalloc_huge,--wrap=pfree",
            "-o", library, HERE / "fuzz.c",
-           *SRC.glob("avro/*.c"), SRC / "base/utf8.c", SRC / "base/server_text.c", SRC / "base/text.c",
+           *SRC.glob("avro/*.c"), SRC / "base/utf8.c", SRC / "base/server_text.c", CORE / "base/text.c",
            runtime("fuzzer_no_main-%s.a"), "-lstdc++")
 
 

@@ -26,14 +26,14 @@ def build_driver(directory):
         command = [os.environ.get("PG_CONFIG", "pg_config"), what]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
-    amqp = os.path.join(_TOP, "src", "amqp")
+    amqp = os.path.join(_TOP, "core", "amqp")
     sources = [os.path.join(_TOP, "test", "broker", "driver", "driver.c"),
-               *(os.path.join(_TOP, "src", name)
+               *(os.path.join(_TOP, "core", name)
                  for name in ("wire/wire_fields.c", "wire/properties.c", "config/broker_url.c", "base/text.c")),
                *(os.path.join(amqp, name) for name in sorted(os.listdir(amqp)) if name.endswith(".c"))]
     library = os.path.join(directory, "driver.so")
     subprocess.run([os.environ.get("CC", "gcc"), "-std=gnu11", "-D_GNU_SOURCE", "-fPIC", "-shared",
-                    "-Wl,-Bsymbolic", "-Wl,--wrap=send", "-Wl,--wrap=getaddrinfo", "-I" + os.path.join(_TOP, "src"),
+                    "-Wl,-Bsymbolic", "-Wl,--wrap=send", "-Wl,--wrap=getaddrinfo", "-I" + os.path.join(_TOP, "core"),
                     "-isystem", pg_config("--includedir-server"), "-o", library, *sources,
                     "-lrabbitmq", "-lssl", "-lcrypto"], check=True)
     os.chmod(library, 0o755)

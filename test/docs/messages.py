@@ -58,7 +58,7 @@ def of_file(path):
 def messages():
     """(message, file), sorted, each once."""
     found = {}
-    for path in files("src/**/*.c", "bgworker/**/*.c"):
+    for path in files("core/**/*.c", "src/**/*.c", "bgworker/**/*.c"):
         if path.name not in NOT_MET:
             for message in of_file(path):
                 if re.search(r"\w{2}", message):

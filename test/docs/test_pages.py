@@ -136,7 +136,7 @@ def test_every_metric_is_described(database):
     # Some have a row only when there is something to tell.
     sources = "".join(map(text_of, files("sql/*/metrics*.sql")))
     assert set(re.findall(r"'(acemq\.\w+\.[\w.]+)'", sources)) <= described
-    sources = "".join(map(text_of, files("src/**/*.[ch]", "sql/common/*.sql", "sql/extension/*.sql")))
+    sources = "".join(map(text_of, files("core/**/*.[ch]", "src/**/*.[ch]", "sql/common/*.sql", "sql/extension/*.sql")))
     assert [name for name in described - there if name not in sources] == []
 
 
@@ -149,7 +149,7 @@ def test_columns_of_the_outbox(database):
 
 
 def test_every_sqlstate_of_ours_is_described():
-    used = re.findall(r"MAKE_SQLSTATE\('A', 'Q', '(\d)', '(\d)', '(\d)'\)", text_of(TOP / "src/base/acemq.h"))
+    used = re.findall(r"MAKE_SQLSTATE\('A', 'Q', '(\d)', '(\d)', '(\d)'\)", text_of(TOP / "core/base/acemq.h"))
     assert used
     assert {"AQ" + "".join(digits) for digits in used} <= set(re.findall(r"AQ\d{3}", section("SQLSTATEs")))
 
@@ -170,7 +170,7 @@ def test_every_sqlstate_that_is_used_is_described():
     names = sqlstates()
     assert len(names) > 100
     described = set(re.findall(r"\w+", " ".join(re.findall(r"^\| ([^|]*) \|", manual(), re.M))))
-    for path in files("src/**/*.c"):
+    for path in files("core/**/*.c", "src/**/*.c"):
         for name in re.findall(r"errcode\((ERRCODE_\w+)\)", text_of(path)):
             assert names.get(name, "AQ001") in described, f"{path.name}: {name} is {names[name]}"
 
@@ -191,14 +191,14 @@ def test_every_message_is_described():
 
 def test_the_functions_that_take_messages_exist():
     """A renamed one would take its messages out of the check above."""
-    sources = "".join(map(text_of, files("src/**/*.c", "bgworker/**/*.c")))
+    sources = "".join(map(text_of, files("core/**/*.c", "src/**/*.c", "bgworker/**/*.c")))
     assert [name for name in CALLS if not re.search(rf"\b{name}\(", sources)] == []
 
 
 def test_errors_about_arguments_say_what_to_do():
     names = sqlstates()
     bare = []
-    for path in files("src/**/*.c"):
+    for path in files("core/**/*.c", "src/**/*.c"):
         for error in errors_of(path):
             state = names.get((re.findall(r"ERRCODE_\w+", error) or [""])[0], "")
             if state.startswith("22") and "errhint" not in error:
@@ -244,7 +244,7 @@ def test_every_page_is_in_the_index(page):
 def test_paths_that_the_tree_names():
     """Hints, alerts, comments and tests name pages. Released files cannot change, so they are left out."""
     released = ("sql/released/", "test/release/released/", "test/release/dumps/")
-    folders = "bgworker debian dev docker docs managed monitoring sql src test".split()
+    folders = "bgworker core debian dev docker docs managed monitoring sql src test".split()
     sources = files("*", *(f"{folder}/**/*" for folder in folders))
     named = set()
     for path in sources:

@@ -1,4 +1,4 @@
-"""A server of its own whose library has kill points (bgworker/process/kill_points.h).
+"""A server of its own whose library has kill points (core/host/kill_points.h).
 
 The library is built with -DACEMQ_KILL_POINTS, and so that few ordering keys are
 many (bgworker/relay/relay_keys.c), and installed beside links to the
@@ -27,7 +27,7 @@ REACHED, GO_ON = "acemq_kill_point.reached", "acemq_kill_point.go_on"
 
 def names():
     """Of all kill points."""
-    with open(os.path.join(_TOP, "bgworker", "process", "kill_points.h"), encoding="ascii") as header:
+    with open(os.path.join(_TOP, "core", "host", "kill_points.h"), encoding="ascii") as header:
         return re.findall(r"^\tX\(\w+, \"(\w+)\"\)", header.read(), re.M)
 
 
@@ -49,7 +49,7 @@ def _link_all(source, target):
 
 def _build(directory):
     """The library, without what takes time and is of no use here."""
-    for name in ("src", "bgworker", "managed", "sql", "Makefile", "acemq.control"):
+    for name in ("core", "src", "bgworker", "managed", "sql", "Makefile", "acemq.control"):
         source = os.path.join(_TOP, name)
         if os.path.isdir(source):
             shutil.copytree(source, os.path.join(directory, name), ignore=shutil.ignore_patterns("*.o", "*.bc"))

@@ -17,7 +17,7 @@ from cluster import Cluster, bin_dir
 from test_crash import Orders
 
 THIS = re.search(rb'#define ACEMQ_VERSION\s+"(.*)"', open(  # noqa: SIM115
-    os.path.join(os.path.dirname(__file__), "../../src/base/acemq.h"), "rb").read()).group(1).decode()
+    os.path.join(os.path.dirname(__file__), "../../core/base/acemq.h"), "rb").read()).group(1).decode()
 # As long as the present one, because it takes its place in the library.
 OTHER = THIS[:-1] + ("9" if THIS[-1] != "9" else "8")
 

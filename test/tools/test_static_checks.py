@@ -11,7 +11,7 @@ TOP = pathlib.Path(__file__).resolve().parents[2]
 
 @pytest.fixture
 def tree(tmp_path):
-    for name in ("src", "bgworker", "managed", "dev"):
+    for name in ("core", "src", "bgworker", "managed", "dev"):
         shutil.copytree(TOP / name, tmp_path / name, ignore=shutil.ignore_patterns("*.o", "*.bc"))
     for name in (".clang-format", ".clang-tidy", "setup.cfg"):
         shutil.copy(TOP / name, tmp_path)
@@ -25,21 +25,21 @@ def complaints(tree, *command):
 
 
 VIOLATIONS = [
-    ("src/amqp", '#include "process/wait.h"', "may not use bgworker/process/wait.h"),
-    ("src/config", '#  include "amqp/broker.h"', "may not use src/amqp/broker.h"),
+    ("core/amqp", '#include "process/wait.h"', "may not use bgworker/process/wait.h"),
+    ("src/config", '#  include "amqp/broker.h"', "may not use core/amqp/broker.h"),
     ("src", '#include "../bgworker/process/wait.h"', "may not use bgworker/process/wait.h"),
-    ("bgworker/launcher", '#include "amqp/broker.h"', "may not use src/amqp/broker.h"),
-    ("bgworker/process", '#include "link/link.h"', "may not use bgworker/link/link.h"),
-    ("bgworker/housekeeping", '#include "link/link.h"', "may not use bgworker/link/link.h"),
-    ("bgworker/link", '#include "amqp/rabbit.h"', "API is broker.h"),
-    ("bgworker/scheduler", '#include "amqp/../amqp/rabbit.h"', "API is broker.h"),
-    ("src/amqp", "#include <amqp_ssl_socket.h>", "librabbitmq"),
+    ("bgworker/launcher", '#include "amqp/broker.h"', "may not use core/amqp/broker.h"),
+    ("bgworker/process", '#include "link/link.h"', "may not use core/link/link.h"),
+    ("bgworker/housekeeping", '#include "link/link.h"', "may not use core/link/link.h"),
+    ("core/link", '#include "amqp/rabbit.h"', "API is broker.h"),
+    ("core/scheduler", '#include "amqp/../amqp/rabbit.h"', "API is broker.h"),
+    ("core/amqp", "#include <amqp_ssl_socket.h>", "librabbitmq"),
     ("src/config", "#include <rabbitmq-c/amqp.h>", "librabbitmq"),
     ("bgworker/process", '#include "amqp.h"', "librabbitmq"),
-    ("src/amqp", '#include "executor/spi.h"', "does not access the database"),
-    ("src/amqp", '#include "catalog/pg_type.h"', "does not access the database"),
-    ("bgworker/scheduler", '#include "executor/spi.h"', "does not access the database"),
-    ("bgworker/scheduler", '#include "process/db.h"', "does not access the database"),
+    ("core/amqp", '#include "executor/spi.h"', "does not access the database"),
+    ("core/amqp", '#include "catalog/pg_type.h"', "does not access the database"),
+    ("core/scheduler", '#include "executor/spi.h"', "does not access the database"),
+    ("core/scheduler", '#include "process/db.h"', "does not access the database"),
     ("bgworker/process", "#if PG_VERSION_NUM >= 160000", "compat.h"),
 ]
 
@@ -53,10 +53,10 @@ def test_forbidden_includes(tree):
 
 
 def test_moved_folder(tree):
-    (tree / "bgworker/scheduler").rename(tree / "bgworker/timer")
+    (tree / "core/scheduler").rename(tree / "bgworker/timer")
     said = complaints(tree, "dev/check-layers")
     assert "bgworker/timer is missing from the table" in said
-    for pattern in ("scheduler", "bgworker/scheduler", "bgworker/scheduler/"):
+    for pattern in ("scheduler", "core/scheduler", "core/scheduler/"):
         assert f"\n{pattern} in dev/check-layers matches no file" in said
 
 

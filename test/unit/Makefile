@@ -8,14 +8,14 @@
 CCACHE := $(shell command -v ccache)
 SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all
 FLAGS = -std=gnu11 -D_GNU_SOURCE -g -O1 -Wall -Wextra -Werror -Wno-unused-parameter -Wno-sign-compare \
-	-Wno-missing-field-initializers -fno-omit-frame-pointer -Itest/unit/standin -Isrc -Ibgworker
+	-Wno-missing-field-initializers -fno-omit-frame-pointer -Itest/unit/standin -Icore -Isrc -Ibgworker
 
 STANDIN = $(OUT)/test/unit/standin
 ARCHIVED = \
-	$(addprefix src/amqp/,channel conn consume message publish pump rpc transport window) \
-	$(addprefix src/wire/,claim_check_frame header_json inequivalent label ladder properties wire_fields) \
-	src/base/text src/base/utf8 src/config/broker_url src/message/copy src/message/received \
-	bgworker/scheduler/scheduler_message $(addprefix test/unit/standin/,contexts encodings errors jsonb)
+	$(addprefix core/amqp/,channel conn consume message publish pump rpc transport window) \
+	$(addprefix core/wire/,claim_check_frame inequivalent label ladder properties wire_fields) \
+	core/base/text core/config/broker_url core/message/copy core/message/received src/base/utf8 src/wire/header_json \
+	core/scheduler/scheduler_message $(addprefix test/unit/standin/,contexts encodings errors jsonb)
 
 .SECONDARY:
 
@@ -38,5 +38,5 @@ $(addprefix $(OUT)/test_,broker_url message scheduler_message wire_fields wire_h
 $(OUT)/test_deliver $(OUT)/test_deliver_random: $(OUT)/test/unit/script.o
 $(OUT)/test_properties: $(OUT)/test/fuzz/fuzz_received.o
 $(OUT)/fuzz_frames $(OUT)/fuzz_login: $(OUT)/test/fuzz/peer.o
-$(OUT)/fuzz_decode: $(OUT)/src/message/decode.o
+$(OUT)/fuzz_decode: $(OUT)/core/message/decode.o
 $(OUT)/fuzz_slip: $(OUT)/src/slip/slip.o

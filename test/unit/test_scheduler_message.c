@@ -2,7 +2,7 @@
  * test_scheduler_message.c
  *		What a waiting message says of itself, and what is published for it.
  */
-#include "../../bgworker/scheduler/scheduler_message.h"
+#include "../../core/scheduler/scheduler_message.h"
 
 #include "check.h"
 

@@ -4,7 +4,7 @@
  *		Single facts about the outbox that the relay asks for: the next due
  *		time, the first and last id, how many rows there are.
  *
- * May depend on: db.h, outbox_store.h, src/base/compat.h, src/base/ids.h, src/db/our_table.h, src/outbox/outbox_table.h, src/db/store_table.h.
+ * May depend on: db.h, outbox_store.h, core/base/compat.h, src/base/ids.h, src/db/our_table.h, src/outbox/outbox_table.h, src/db/store_table.h.
  *
  *-------------------------------------------------------------------------
  */

@@ -6,7 +6,7 @@
  * Bodies are not detoasted until the relay keeps the row, so a scan over rows
  * of a held lane does not read megabytes for nothing.
  *
- * May depend on: outbox_row.h, src/base/compat.h, src/outbox/outbox_table.h, src/base/server_text.h.
+ * May depend on: outbox_row.h, core/base/compat.h, src/outbox/outbox_table.h, src/base/server_text.h.
  *
  *-------------------------------------------------------------------------
  */

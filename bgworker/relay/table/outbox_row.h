@@ -2,7 +2,7 @@
  * outbox_row.h
  *		One row of the outbox in the worker's memory.
  *
- * May depend on: src/wire/ladder.h.
+ * May depend on: core/wire/ladder.h.
  */
 #ifndef ACEMQ_OUTBOX_ROW_H
 #define ACEMQ_OUTBOX_ROW_H

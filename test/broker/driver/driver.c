@@ -7,7 +7,7 @@
  * what came of it as text.  Connection and deliveries live as long as the
  * session.  Not a part of the extension.
  *
- * May depend on: src/amqp/broker.h.
+ * May depend on: core/amqp/broker.h.
  */
 #include "postgres.h"
 

@@ -1,0 +1,67 @@
+/*
+ * definitions.h
+ *		What the receiver needs to know of the rows of acemq.consumer.
+ *
+ * definitions.c reads them with SPI, and managed/consumers.c with libpq.
+ */
+#ifndef ACEMQ_DEFINITIONS_H
+#define ACEMQ_DEFINITIONS_H
+
+#include "base/server_text.h"
+#include "message/selector.h"
+#include "stats/consumer_stats.h"
+
+#include "mb/pg_wchar.h"
+
+/* A row of acemq.consumer_position. */
+typedef struct StreamPosition
+{
+	int64 epoch;
+	int64 handled; /* -1: nothing yet */
+	uint64 fingerprint;
+	char start[32]; /* first, last, next, an offset, or @ and seconds since 1970 */
+} StreamPosition;
+
+typedef struct ConsumerSpec
+{
+	pg_uuid_t id;
+	uint32 generation; /* changes with the row */
+	int64 shape;       /* changes with whatever needs new subscriptions at once */
+	char name[ACEMQ_MAX_CONSUMER_NAME + 1];
+	char queue[ACEMQ_MAX_SHORTSTR + 1];
+	char wire_queue[ACEMQ_MAX_SHORTSTR + 1]; /* UTF-8 */
+	bool moving;                             /* it is to finish that queue, and then read another */
+	Oid role;
+	bool paused;
+	bool standby;   /* it is ordered, and another process serves it */
+	bool took_over; /* from such a process, which may still hold messages */
+	int concurrency;
+	int prefetch;
+	int64 timeout_ms;
+	int batch_size;       /* 1 unless its handler takes an array */
+	bool keeps_order;     /* by key, or of a stream */
+	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
+	bool is_stream;
+	StreamPosition position;
+	bool halted;                 /* a stream reader, until it is resumed */
+	char problem[CONSUMER_TEXT]; /* why it cannot start, or "" */
+} ConsumerSpec;
+
+typedef struct Definitions
+{
+	ConsumerSpec *rows;
+	int count;
+	bool being_edited; /* by an open transaction; a prepared one will not announce its commit */
+} Definitions;
+
+/* In a transaction of its own.  False if the tables cannot be read now. */
+extern bool definitions_read(Definitions *definitions);
+
+/* Copy text of the database encoding, cut to fit. */
+static inline void
+copy_clipped(char *target, Size size, const char *text)
+{
+	strlcpy(target, text, pg_encoding_verifymbstr(server_text_encoding(), text, (int) strnlen(text, size - 1)) + 1);
+}
+
+#endif /* ACEMQ_DEFINITIONS_H */

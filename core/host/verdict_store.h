@@ -1,0 +1,27 @@
+/*
+ * verdict_store.h
+ *		What carrying out a verdict needs of the database, besides copy_store.h.
+ *
+ * An interface of the shared layer.  verdict_store.c implements it inside the
+ * server, and managed/copy_store.c with libpq.
+ */
+#ifndef ACEMQ_VERDICT_STORE_H
+#define ACEMQ_VERDICT_STORE_H
+
+#include "copy_store.h"
+#include "verdict/attempt.h"
+
+/* Run `work` in a transaction, perhaps several times.  With STORE_FAILED, *error says why.  Raises no error. */
+extern StoreResult verdict_store_transact(void (*work)(void *), void *argument, const char **error);
+
+/*
+ * In that transaction: the message gets no further attempt.  Tell its span, its stream
+ * reader and its saga.  True if one of those has dealt with it, and has changed the result.
+ */
+extern bool verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause,
+                                  const char *error);
+
+/* Where the attempt's error was raised, as error_site.h describes it, or NULL. */
+extern const char *verdict_store_error_site(const Attempt *attempt);
+
+#endif /* ACEMQ_VERDICT_STORE_H */

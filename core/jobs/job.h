@@ -1,0 +1,151 @@
+/*
+ * job.h
+ *		What the receiver asks of a handler process, and what it gets back.
+ *
+ * A process answers each job with one result, in order.  It is sent several
+ * jobs ahead, all of one consumer; it changes consumers only when it has
+ * answered them all.
+ *
+ * The process forms a batch from the jobs that are waiting for it.  Each job
+ * says how large a batch it may be part of, and keeps that limit when it goes
+ * back to the receiver.  So a batch that has failed stays split, whichever
+ * process gets its messages next.
+ */
+#ifndef ACEMQ_JOB_H
+#define ACEMQ_JOB_H
+
+#include "stats/consumer_stats.h"
+
+/* A message that has ended its process this many times is parked. */
+#define JOB_MAX_CRASHES 5
+
+/* A batch ends with the job that brings it to this size. */
+#define JOB_BATCH_BYTES ((Size) 4 * 1024 * 1024)
+
+/*
+ * The limit for the jobs of a failed batch.  With four parts, one bad message
+ * wastes a third less work than with two, in about as many transactions.
+ */
+#define JOB_SPLIT_LIMIT(count) (((count) + 3) / 4)
+
+/* A consumer's batch_size in a query on "acemq.consumer c", which lacks that column until the extension is updated. */
+#define CONSUMER_BATCH_SIZE "(to_jsonb(c) ->> 'batch_size')::int8"
+/* The same for the queue that it has to finish before it reads its own; null unless it is moving. */
+#define CONSUMER_OLD_QUEUE "(to_jsonb(c) -> 'moving_from' ->> 0)"
+
+typedef enum JobKind
+{
+	JOB_CHECK,  /* no message: can this consumer work?  JOB_DONE or JOB_STOP */
+	JOB_HANDLE, /* run the handler */
+	JOB_PARK    /* it has ended its process JOB_MAX_CRASHES times: set it aside without reading the body */
+} JobKind;
+
+typedef struct JobHeader
+{
+	JobKind kind;
+	pg_uuid_t consumer;
+	uint32 generation; /* changes with the consumer's row: a definition cached under another one is stale */
+	int32 retries;     /* attempts that have failed in place; add them to the message's attempt */
+	int16 repeats;     /* results with `repeated` so far, without those that were `overtaken` */
+	int16 overtakes;   /* and the number of those */
+	int32 batch_limit; /* the most jobs in a batch with this one; at least 1 */
+	bool redelivered;
+	int64 stream_offset; /* -1 unless the consumer reads a stream */
+	int64 stream_epoch;  /* see stream_position.h */
+	uint64 fingerprint;  /* recognizes the message when it is delivered again; never 0 */
+	TimestampTz received_at;
+	TimestampTz held_since; /* its first JOB_RETRY; 0: none yet */
+	TimestampTz expires_at; /* by its property expiration; 0: never */
+	uint32 properties_len;
+	uint32 body_len;
+} JobHeader;
+
+/* The texts and bytes are as the broker sent them: not necessarily UTF-8, and not aligned. */
+typedef struct Job
+{
+	JobHeader header;
+	const char *exchange;
+	const char *routing_key;
+	const char *properties; /* encoded */
+	const char *body;
+} Job;
+
+/* Point into the content that follows a header: see job_pipe.h. */
+static inline void
+job_unpack(Job *job, const JobHeader *header, const char *content)
+{
+	job->header = *header;
+	job->exchange = content;
+	job->routing_key = job->exchange + strlen(job->exchange) + 1;
+	job->properties = job->routing_key + strlen(job->routing_key) + 1;
+	job->body = job->properties + header->properties_len;
+}
+
+typedef enum JobStatus
+{
+	JOB_DONE,    /* committed, with its copy if it needs one: acknowledge it when that is durable */
+	JOB_RETRY,   /* rolled back: hold it and the later ones of its key, and send it again after delay_us */
+	JOB_STOP,    /* rolled back, no attempt spent: the consumer cannot work until a JOB_CHECK succeeds */
+	JOB_HALT,    /* a stream reader has failed for good, and has been halted: see stream_position.h */
+	JOB_NOT_RUN, /* recalled, or queued behind a job that was not done; job_next() answers these itself */
+	JOB_CRASHED  /* the process ended in the middle of it; the receiver's pool answers these */
+} JobStatus;
+
+typedef struct JobResult
+{
+	JobStatus status;
+	ConsumeOutcome outcome; /* of JOB_DONE; of JOB_RETRY, CONSUME_RETRIED or CONSUME_IN_PROGRESS (no attempt spent) */
+	int32 attempt;
+	int32 batch_limit;  /* the job's new limit, or 0.  With JOB_CRASHED: it was not alone, so it is not to blame */
+	int32 batch_passed; /* in the first result of a call that was given an array: its length */
+	bool unkeyed;
+	bool answered;
+	bool unanswerable;
+	bool set_aside_failed; /* with JOB_STOP; `outcome` is what the copy was for */
+	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
+	bool overtaken;        /* with `repeated`: the call had succeeded */
+
+	/* A result with `absorbed` answers no job.  It reports errors that have cost no message an attempt. */
+	int32 absorbed; /* how many; `error` is the latest */
+	int32 split;    /* the size of a batch that has failed after duration_us, with parts of batch_limit; or 0 */
+	bool deadlock;  /* it has failed by a deadlock */
+
+	int64 duration_us;
+	int64 delay_us;
+	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Of several unread ones, only the latest arrives */
+} JobResult;
+
+/* ---- in a handler process, whose entry point is acemq_handler_main(Datum) ---- */
+
+/*
+ * Attach to the receiver and learn where to connect and as whom.  Call it with
+ * the entry point's argument, after signals are unblocked and before
+ * connecting.  The text of any later FATAL reaches the receiver.
+ */
+extern void job_attach(Datum main_arg, Oid *database, Oid *role);
+
+/* Is a job waiting?  If not, job_next() will sleep: the time to report statistics. */
+extern bool job_is_waiting(void);
+
+/*
+ * Wait for a job, and return it with those that may join it in a batch.  They
+ * are valid until the next call, which returns again any that were not answered.
+ * Returns their number; 0: the process is to exit.  Serves interrupts, but
+ * ignores a query cancel.
+ */
+extern int job_next(const Job **jobs);
+
+/* Answer the next of them, after its transaction has ended.  Then show the answers to the receiver. */
+extern void job_answer(const JobResult *result);
+extern void job_publish(void);
+
+/* Instead of answering: the first `count` have failed together, and are to come in batches of `limit`. */
+extern void job_split(int count, int limit);
+
+/* Show the receiver an absorbed error at once, since the next answer may be a long time coming. */
+extern void job_absorb(const JobResult *report);
+
+/* Before an orderly exit: answer JOB_NOT_RUN for the jobs that this process has read. */
+extern void job_return_held(void);
+
+#endif /* ACEMQ_JOB_H */

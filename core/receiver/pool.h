@@ -1,0 +1,54 @@
+/*
+ * pool.h
+ *		The handler processes of a database, shared between its consumers.
+ *
+ * A step of the receiver calls pool_collect(), then pool_choose() for what it
+ * has to dispatch, then pool_send().
+ */
+#ifndef ACEMQ_POOL_H
+#define ACEMQ_POOL_H
+
+#include "host/handler_process.h"
+#include "step_clock.h"
+
+/* A consumer, as far as the pool knows it. */
+typedef struct Borrower
+{
+	/* Set by the consumer. */
+	void *owner;
+	Oid role;
+	int max_processes;
+	int batch_size; /* 1 unless its handler takes an array */
+	int max_load;   /* jobs per process */
+	Size max_bytes; /* of those */
+	int wake_every; /* results */
+
+	/* Set by the pool. */
+	int processes;
+	TimestampTz waiting_since; /* for its first process; 0: it is not waiting */
+	dlist_node waiting_node;
+} Borrower;
+
+typedef void (*PoolResultCallback)(void *owner, Delivery *delivery, const JobResult *result, StepClock *clock);
+
+/* Report results, then lend the processes that have become free to those who wait. */
+extern void pool_collect(PoolResultCallback callback, StepClock *clock);
+
+/* A process with room for a job of this borrower, or NULL. */
+extern HandlerProcess *pool_choose(Borrower *borrower, StepClock *clock);
+
+/* Send the jobs that were assigned, and dismiss idle processes. */
+extern void pool_send(StepClock *clock);
+
+/* Stop waiting and recall all jobs.  The borrower may be freed once it has no processes. */
+extern void pool_withdraw(Borrower *borrower);
+
+/* See process_blocker(): of any process that is lent to this borrower. */
+extern int pool_blocker(const Borrower *borrower);
+
+extern int pool_size(void);
+
+/* Is the pool smaller than it may be, because the server has no free background worker slot? */
+extern bool pool_lacks_slots(void);
+
+#endif /* ACEMQ_POOL_H */

@@ -1,0 +1,253 @@
+/*
+ * verdict.c
+ *		Carrying out the verdict of an attempt.
+ *
+ * A consumer never publishes.  After the handler's work is rolled back, a second
+ * transaction adds the copy to the outbox, and the original is acknowledged when
+ * that is durable.  If it fails, the consumer stops and the original stays.
+ */
+#include "verdict.h"
+
+#include <math.h>
+
+#include "base/server_text.h"
+#include "host/verdict_store.h"
+#include "message/copy.h"
+#include "message/failure.h"
+#include "reply.h"
+#include "stats/consumer_json.h"
+
+#include "common/pg_prng.h"
+#include "utils/timestamp.h"
+
+/* As in the AceMQ libraries. */
+#define JITTER               0.2
+#define IN_PROGRESS_DELAY_US (5 * USECS_PER_SEC)
+
+/* Of a message that waits in place.  RabbitMQ takes back one that is unacknowledged for 30 minutes. */
+#define MAX_HOLD_MINUTES 10
+
+typedef struct Failure
+{
+	const Attempt *attempt;
+	JobResult *result;
+} Failure;
+
+/* What the view acemq.consumers shows as last_error or problem. */
+static void
+set_error(JobResult *result, const char *error)
+{
+	strlcpy(result->error, log_text_clip(error, sizeof(result->error) - 1), sizeof(result->error));
+}
+
+/* A copy of the message, without its properties. */
+static Copy
+copy_of(const Attempt *attempt, CopyKind kind)
+{
+	return (Copy){kind,
+	              &attempt->job->header.consumer,
+	              attempt->consumer->own_queue,
+	              &attempt->message,
+	              attempt->message.id,
+	              .body = attempt->message.body};
+}
+
+/* Tell the requester, so that it need not wait for its timeout. */
+static void
+answer_with_error(const Attempt *attempt, JobResult *result)
+{
+	result->unanswerable = reply_obstacle(&attempt->message) != NULL;
+	result->answered = !result->unanswerable;
+	if (result->answered)
+		reply_add(attempt, WIRE_ABSENT, NULL, server_text_to_utf8(attempt->reason));
+	if (result->outcome == CONSUME_DEAD_LETTERED)
+		result->outcome = CONSUME_REJECTED;
+}
+
+/* Keep the message as a dead letter, or park it. */
+static void
+set_aside(const Attempt *attempt, CopyKind kind, const char *error)
+{
+	Copy copy = copy_of(attempt, kind);
+
+	copy.key = attempt->key;
+	copy.error = error;
+	copy.sqlerrcode = attempt->sqlerrcode;
+	copy.context = verdict_store_error_site(attempt);
+	copy.suspect = attempt->job->header.kind == JOB_PARK;
+	copy.properties = failure_set_headers(copy_for_set_aside(copy.message, server_text_to_utf8(error)), copy.sqlerrcode,
+	                                      copy.context != NULL ? server_text_to_utf8(copy.context) : NULL);
+	copy_store_add(&copy);
+}
+
+/* There will be no further attempt. */
+static void
+give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause)
+{
+	const Definition *consumer = attempt->consumer;
+	const char *error = psprintf("%s: %s", cause, attempt->reason);
+
+	set_error(result, error);
+	result->outcome = consumer->on_error == ON_ERROR_SKIP ? CONSUME_SKIPPED : outcome;
+	if (verdict_store_give_up(attempt, result, outcome, cause, error))
+		return;
+
+	/* The sender of an expired request may have sent it again, and would take an error for the answer to that. */
+	if (consumer->mode == MODE_SERVE && attempt->verdict != VERDICT_EXPIRED)
+		answer_with_error(attempt, result);
+	if (consumer->on_error == ON_ERROR_DEAD_LETTER)
+		set_aside(attempt, outcome == CONSUME_PARKED ? COPY_PARKED : COPY_DEAD_LETTER, error);
+}
+
+/* Have the message come again: held by the receiver if its place matters, else as a copy. */
+static void
+try_later(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, int64 delay)
+{
+	Copy copy = copy_of(attempt, COPY_RETRY);
+
+	result->outcome = outcome;
+	result->delay_us = delay;
+	if (attempt->consumer->retry_in_place)
+	{
+		result->status = JOB_RETRY;
+		return;
+	}
+	copy.delay_us = delay;
+	copy.properties = copy_for_retry(copy.message, attempt->message.attempt + (outcome == CONSUME_RETRIED ? 1 : 0));
+	if (copy.properties.data != NULL)
+		copy_store_add(&copy);
+	else
+		give_up(attempt, result, CONSUME_PARKED, "its headers leave no room to count attempts");
+}
+
+/* The wait after the attempt of this number.  Jitter spreads out messages that have failed together. */
+static int64
+retry_delay(const Definition *consumer, int32 failed)
+{
+	double delay;
+
+	if (consumer->retry_backoff <= 1 || consumer->retry_delay == 0)
+		return consumer->retry_delay;
+	delay = fmin((double) consumer->retry_delay * pow(consumer->retry_backoff, failed - 1),
+	             (double) consumer->retry_delay_max);
+	return (int64) (delay * (1 - JITTER + 2 * JITTER * pg_prng_double(&pg_global_prng_state)));
+}
+
+/* Have the message come again, unless it has used up its time. */
+static void
+try_in_time(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, int64 delay)
+{
+	int64 max_age = attempt->consumer->give_up_after;
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (max_age > 0 && now - received_age_start(&attempt->message) >= max_age)
+		give_up(attempt, result, CONSUME_DEAD_LETTERED,
+		        psprintf("exceeded the maximum message age of %.10g s", (double) max_age / USECS_PER_SEC));
+	else if (attempt->consumer->mode != MODE_SAGA && received_is_expired(&attempt->message, now + delay))
+		give_up(attempt, result, CONSUME_DEAD_LETTERED, "it would expire before its next attempt");
+	else
+		try_later(attempt, result, outcome, delay);
+}
+
+/* Retry, unless the message has used up its attempts. */
+static void
+follow_policy(const Attempt *attempt, JobResult *result)
+{
+	int32 failed = attempt->message.attempt;
+
+	set_error(result, attempt->reason);
+	if (failed >= attempt->consumer->max_attempts)
+		give_up(attempt, result, CONSUME_DEAD_LETTERED,
+		        psprintf("exhausted %d %s", failed, failed == 1 ? "attempt" : "attempts"));
+	else
+		try_in_time(attempt, result, CONSUME_RETRIED, retry_delay(attempt->consumer, failed));
+}
+
+/* Retry delays are checked when a consumer is defined.  These are known only now. */
+static void
+follow_postponement(const Attempt *attempt, JobResult *result)
+{
+	TimestampTz held_since = attempt->job->header.held_since;
+	int64 held = held_since != 0 ? GetCurrentTimestamp() - held_since : 0;
+
+	if (attempt->consumer->retry_in_place && held + attempt->delay_us > MAX_HOLD_MINUTES * USECS_PER_MINUTE)
+		give_up(attempt, result, CONSUME_DEAD_LETTERED,
+		        "it would be held for more than " CppAsString2(MAX_HOLD_MINUTES) " minutes");
+	else
+		try_in_time(attempt, result, CONSUME_IN_PROGRESS, attempt->delay_us);
+}
+
+/* The transaction that follows a rollback. */
+static void
+record_failure(void *argument)
+{
+	const Attempt *attempt = ((Failure *) argument)->attempt;
+	JobResult *result = ((Failure *) argument)->result;
+
+	if (attempt->verdict == VERDICT_RETRY)
+		follow_policy(attempt, result);
+	else if (attempt->verdict == VERDICT_IN_PROGRESS)
+		try_later(attempt, result, CONSUME_IN_PROGRESS, IN_PROGRESS_DELAY_US);
+	else if (attempt->verdict == VERDICT_POSTPONE)
+		follow_postponement(attempt, result);
+	else if (attempt->verdict == VERDICT_EXPIRED)
+		give_up(attempt, result, CONSUME_DEAD_LETTERED, attempt->cause);
+	else
+		give_up(attempt, result, attempt->verdict == VERDICT_PARK ? CONSUME_PARKED : CONSUME_REJECTED, attempt->cause);
+}
+
+void
+verdict_apply(const Attempt *attempt, JobResult *result)
+{
+	const char *error;
+	StoreResult stored;
+
+	*result = (JobResult){.status = JOB_DONE, .attempt = attempt->message.attempt};
+	switch (attempt->verdict)
+	{
+		case VERDICT_ACCEPT:
+			result->outcome = CONSUME_ACKED;
+			result->unkeyed = attempt->unkeyed;
+			result->answered = attempt->consumer->mode == MODE_SERVE && attempt->job->header.kind != JOB_CHECK;
+			break;
+		case VERDICT_DUPLICATE:
+			result->outcome = CONSUME_DUPLICATE;
+			break;
+		case VERDICT_NOT_RUN:
+		case VERDICT_REPEAT:
+			result->status = JOB_NOT_RUN;
+			result->repeated = attempt->verdict == VERDICT_REPEAT;
+			break;
+		case VERDICT_STOP:
+			result->status = JOB_STOP;
+			set_error(result, attempt->reason);
+			break;
+		default:
+			stored = verdict_store_transact(record_failure, &(Failure){attempt, result}, &error);
+			if (stored == STORE_LATER)
+				*result = (JobResult){.status = JOB_NOT_RUN};
+			else if (stored == STORE_FAILED)
+			{
+				*result = (JobResult){.status = JOB_STOP, .outcome = result->outcome, .set_aside_failed = true};
+				set_error(result, psprintf("could not keep a copy of a failed message: %s", error));
+			}
+	}
+}
+
+bool
+verdict_is_logged(const Attempt *attempt, const JobResult *result)
+{
+	return attempt->job->header.kind != JOB_CHECK && result->status != JOB_NOT_RUN && attempt->consumer != NULL &&
+	       attempt->consumer->log;
+}
+
+char *
+verdict_log_line(const Attempt *attempt, const JobResult *result)
+{
+	bool stopped = result->status == JOB_STOP || result->status == JOB_HALT;
+
+	return psprintf("acemq consumer \"%s\": id=%s type=%s attempt=%d outcome=%s duration=%.3f ms",
+	                attempt->consumer->name, log_text_quote(attempt->message.id), log_text_quote(attempt->message.type),
+	                attempt->message.attempt, stopped ? "stopped" : consume_outcome_name(result->outcome),
+	                result->duration_us / 1000.0);
+}
