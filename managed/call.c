@@ -15,11 +15,11 @@
 #include "base/compat.h"
 #include "base/json_text.h"
 #include "consumers.h"
+#include "host/encoding.h"
 #include "message/decode.h"
 #include "message_value.h"
 #include "schema_watch.h"
 #include "verdict/reply.h"
-#include "wire/header_json.h"
 
 /* Before a call is repeated because the database could not be asked, or the definition was out of date. */
 #define OUTAGE_PAUSE_US  250000

@@ -10,9 +10,9 @@
 
 #include "consumers.h"
 #include "database.h"
+#include "host/crash_counts.h"
 #include "host/move_store.h"
 #include "host/verdict_store.h"
-#include "jobs/crashes.h"
 
 StoreResult
 consumer_store_transact(void (*work)(void *), void *argument, const char *activity, const char **error)

@@ -10,7 +10,7 @@
 #include "miscadmin.h"
 
 #include "base/json_text.h"
-#include "config/guc.h"
+#include "config/settings.h"
 #include "database.h"
 #include "host/consumer_store.h"
 #include "host/definitions.h"

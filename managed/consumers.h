@@ -5,8 +5,8 @@
 #ifndef ACEMQ_CONSUMERS_H
 #define ACEMQ_CONSUMERS_H
 
-#include "process/fence.h"
-#include "shmem/shmem.h"
+#include "host/fence_state.h"
+#include "stats/slot.h"
 #include "verdict/definition.h"
 
 /* What the database has last said besides the definitions. */

@@ -8,10 +8,10 @@
 #include "base/compat.h"
 #include "consumers.h"
 #include "database.h"
+#include "host/encoding.h"
 #include "host/verdict_store.h"
 #include "message/failure.h"
 #include "message_value.h"
-#include "wire/header_json.h"
 
 static Statement *statements;
 static int nstatements;

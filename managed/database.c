@@ -23,8 +23,8 @@
 #include "amqp/broker.h"
 #include "base/compat.h"
 #include "base/text.h"
+#include "host/json_headers.h"
 #include "liveness.h"
-#include "wire/header_json.h"
 
 /* A connection that stays silent for so long counts as lost. */
 #define SILENCE_S         30

@@ -8,13 +8,13 @@
  *		sender.c             leased rows -> broker -> reports
  *		handler_process.c    a connection that calls handlers, in pipelined rounds
  *		call.c               one such call, and whose fault its failure is
- *		*_store.c            the libpq side of the shared layer's interfaces
+ *		*_store.c            the libpq side of the interfaces in core/host
  *		message_value.c      a delivery as a parameter
  *		schema_watch.c       noticing DDL
  *		consumers.c          their definitions, leases and reports
  *		database.c           calls of SQL functions, and their results
  *		liveness.c           signs of life, `alive`
- *		runtime.c            what the shared layer needs outside a server
+ *		runtime.c            what core/ needs outside a server
  */
 #include "database.h"
 #include "liveness.h"
@@ -25,7 +25,7 @@
 #include "utils/guc.h"
 
 #include "config/broker_url.h"
-#include "config/guc.h"
+#include "config/settings.h"
 
 /* Generated: see managed.mk. */
 extern const char install_sql[];

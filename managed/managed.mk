@@ -3,12 +3,6 @@
 RELAY = managed/acemq-relay
 RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/plain_script.o
 
-# Of these, the program uses only the variables and the pure functions.  The linker drops the rest.
-PARTLY_SHARED = src/config/guc.o src/shmem/counters.o src/shmem/shmem.o src/shmem/wake.o core/trace/trace_context.o
-$(PARTLY_SHARED): override CFLAGS += -ffunction-sections -fdata-sections
-
-RELAY_SHARED = $(sort $(CORE_OBJS) $(PARTLY_SHARED))
-
 RELAY_BINDIR ?= $(bindir)
 EXTRA_CLEAN += $(RELAY) $(RELAY_OBJS) sql/plain_script.c
 
@@ -19,8 +13,9 @@ uninstall: uninstall-relay
 $(RELAY_OBJS): override CPPFLAGS += -isystem $(includedir)
 $(RELAY_OBJS): $(wildcard managed/*.h core/*/*.h)
 
-$(RELAY): $(RELAY_OBJS) $(RELAY_SHARED)
-	$(CC) $(CFLAGS) -o $@ $^ -Wl,--gc-sections -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lz -lm -pthread $(ICONV_LINK)
+# An undefined symbol means that a file of core/ calls the server where it needs an interface of core/host.
+$(RELAY): $(RELAY_OBJS) $(CORE_OBJS)
+	$(CC) $(CFLAGS) -o $@ $^ -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lz -lm -pthread $(ICONV_LINK)
 
 sql/plain_script.c: $(PLAIN_SQL)
 	{ echo 'extern const char install_sql[]; const char install_sql[] ='; sed 's/[\\"?]/\\&/g; s/.*/"&\\n"/' $<; echo ';'; } > $@

@@ -16,10 +16,9 @@
 
 #include "base/compat.h"
 #include "base/json_text.h"
-#include "base/server_text.h"
 #include "database.h"
+#include "host/encoding.h"
 #include "message/decode.h"
-#include "wire/header_json.h"
 
 #define MESSAGE_ATTRIBUTES 20
 #define JSONB_VERSION      1

@@ -5,7 +5,7 @@
 #ifndef ACEMQ_MESSAGE_VALUE_H
 #define ACEMQ_MESSAGE_VALUE_H
 
-#include "message/content.h"
+#include "host/content_reader.h"
 
 #include "lib/stringinfo.h"
 

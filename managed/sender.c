@@ -18,7 +18,7 @@
 #include "common/hashfn.h"
 #include "utils/hsearch.h"
 
-#include "config/guc.h"
+#include "config/settings.h"
 #include "database.h"
 #include "declarations.h"
 #include "link/send_log.h"

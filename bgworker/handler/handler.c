@@ -8,6 +8,7 @@
 #include "batch.h"
 #include "consumer/schema_change.h"
 #include "handler_session.h"
+#include "jobs/job_pipe.h"
 #include "process_span.h"
 #include "verdict/verdict.h"
 

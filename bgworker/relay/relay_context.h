@@ -6,6 +6,7 @@
 #define ACEMQ_RELAY_CONTEXT_H
 
 #include "link/publisher.h"
+#include "shmem/shmem.h"
 
 /* Without an outcome for so long, a lane (or the whole wire) has stalled. */
 #define RELAY_STALLED_MS INT64CONST(250)

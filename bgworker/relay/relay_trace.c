@@ -11,6 +11,7 @@
 
 #include "message/received.h"
 #include "trace/span.h"
+#include "trace/trace_json.h"
 
 #include "common/hashfn.h"
 

@@ -5,7 +5,6 @@
  * May depend on: acemq.h, the server's encoding functions.
  */
 #include "text.h"
-#include "base/server_text.h"
 
 #include "mb/pg_wchar.h"
 

@@ -18,4 +18,7 @@ extern void text_clean(char *target, Size size, const void *data, Size len);
 /* The same for a reason that somebody else gives, who may give none. */
 extern void text_reason(char *target, Size size, const void *data, Size len);
 
+/* In place: every byte beyond ASCII becomes a question mark. */
+extern void server_text_mask(char *text);
+
 #endif /* ACEMQ_TEXT_H */

@@ -11,7 +11,7 @@
 
 #include "storage/fd.h"
 
-#include "config/guc.h"
+#include "settings.h"
 
 static int shortest_url_heartbeat_s = MAX_HEARTBEAT_S;
 

@@ -19,7 +19,7 @@
 #include "utils/timestamp.h"
 
 #include "base/backoff.h"
-#include "config/guc.h"
+#include "config/settings.h"
 #include "link/link.h"
 
 #define PASS_EVERY_MS 10000

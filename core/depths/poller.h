@@ -8,7 +8,7 @@
 #ifndef ACEMQ_DEPTHS_POLLER_H
 #define ACEMQ_DEPTHS_POLLER_H
 
-#include "shmem/shmem.h"
+#include "stats/slot.h"
 
 typedef struct QueueName
 {

@@ -2,8 +2,10 @@
  * consumer_store.h
  *		What the receiver needs of the database, besides definitions_read().
  *
- * An interface of the shared layer.  consumer_store.c implements it inside the
- * server, and managed/consumer_store.c with libpq.  Nothing here raises an error.
+ * Nothing here raises an error.
+ *
+ * Implemented by bgworker/receiver/consumer_store.c for the extension,
+ * and by managed/consumer_store.c and managed/consumers.c for acemq-relay.
  */
 #ifndef ACEMQ_CONSUMER_STORE_H
 #define ACEMQ_CONSUMER_STORE_H

@@ -2,8 +2,8 @@
  * copy_store.h
  *		Where consumers put what they send: copies of deliveries, and replies.
  *
- * An interface of the shared layer.  copy_store.c implements it with SPI, and
- * managed/copy_store.c with libpq.
+ * Implemented by bgworker/jobs/copy_store.c for the extension,
+ * and by managed/copy_store.c for acemq-relay.
  */
 #ifndef ACEMQ_COPY_STORE_H
 #define ACEMQ_COPY_STORE_H

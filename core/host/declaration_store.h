@@ -2,8 +2,9 @@
  * declaration_store.h
  *		How the applier reaches the database.
  *
- * declaration_store.c implements this with SPI, and managed/declaration_store.c
- * with libpq.  Both call the functions of sql/common/applier.sql.
+ * Implemented by bgworker/topology/declaration_store.c for the extension,
+ * and by managed/declaration_store.c for acemq-relay.
+ * Both call the functions of sql/common/applier.sql.
  */
 #ifndef ACEMQ_DECLARATION_STORE_H
 #define ACEMQ_DECLARATION_STORE_H

@@ -2,12 +2,13 @@
  * definitions.h
  *		What the receiver needs to know of the rows of acemq.consumer.
  *
- * definitions.c reads them with SPI, and managed/consumers.c with libpq.
+ * Implemented by bgworker/receiver/definitions.c for the extension,
+ * and by managed/consumers.c for acemq-relay.
  */
 #ifndef ACEMQ_DEFINITIONS_H
 #define ACEMQ_DEFINITIONS_H
 
-#include "base/server_text.h"
+#include "encoding.h"
 #include "message/selector.h"
 #include "stats/consumer_stats.h"
 

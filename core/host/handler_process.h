@@ -2,8 +2,10 @@
  * handler_process.h
  *		One handler process, as the receiver sees it.  Nothing here waits for a handler.
  *
- * An interface of the shared layer.  A process is a background worker in
- * handler_process.c, and a libpq connection in managed/handler_process.c.
+ * A process is a background worker or a libpq connection.
+ *
+ * Implemented by bgworker/receiver/handler_process.c for the extension,
+ * and by managed/handler_process.c for acemq-relay.
  */
 #ifndef ACEMQ_HANDLER_PROCESS_H
 #define ACEMQ_HANDLER_PROCESS_H

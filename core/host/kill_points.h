@@ -14,6 +14,8 @@
  *
  * The test reads the table below: every step in it has to be reached.
  *
+ * Implemented by bgworker/process/kill_points.c.  acemq-relay has no kill points.
+ *
  * May depend on: nothing of ours.
  */
 #ifndef ACEMQ_KILL_POINTS_H

@@ -2,8 +2,8 @@
  * verdict_store.h
  *		What carrying out a verdict needs of the database, besides copy_store.h.
  *
- * An interface of the shared layer.  verdict_store.c implements it inside the
- * server, and managed/copy_store.c with libpq.
+ * Implemented by bgworker/handler/verdict_store.c for the extension,
+ * and by managed/copy_store.c for acemq-relay.
  */
 #ifndef ACEMQ_VERDICT_STORE_H
 #define ACEMQ_VERDICT_STORE_H

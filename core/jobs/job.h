@@ -19,6 +19,9 @@
 /* A message that has ended its process this many times is parked. */
 #define JOB_MAX_CRASHES 5
 
+/* The bytes of jobs that a process can be sent ahead. */
+#define JOB_PIPE_BYTES ((Size) 512 * 1024)
+
 /* A batch ends with the job that brings it to this size. */
 #define JOB_BATCH_BYTES ((Size) 4 * 1024 * 1024)
 
@@ -114,38 +117,5 @@ typedef struct JobResult
 	int64 delay_us;
 	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Of several unread ones, only the latest arrives */
 } JobResult;
-
-/* ---- in a handler process, whose entry point is acemq_handler_main(Datum) ---- */
-
-/*
- * Attach to the receiver and learn where to connect and as whom.  Call it with
- * the entry point's argument, after signals are unblocked and before
- * connecting.  The text of any later FATAL reaches the receiver.
- */
-extern void job_attach(Datum main_arg, Oid *database, Oid *role);
-
-/* Is a job waiting?  If not, job_next() will sleep: the time to report statistics. */
-extern bool job_is_waiting(void);
-
-/*
- * Wait for a job, and return it with those that may join it in a batch.  They
- * are valid until the next call, which returns again any that were not answered.
- * Returns their number; 0: the process is to exit.  Serves interrupts, but
- * ignores a query cancel.
- */
-extern int job_next(const Job **jobs);
-
-/* Answer the next of them, after its transaction has ended.  Then show the answers to the receiver. */
-extern void job_answer(const JobResult *result);
-extern void job_publish(void);
-
-/* Instead of answering: the first `count` have failed together, and are to come in batches of `limit`. */
-extern void job_split(int count, int limit);
-
-/* Show the receiver an absorbed error at once, since the next answer may be a long time coming. */
-extern void job_absorb(const JobResult *report);
-
-/* Before an orderly exit: answer JOB_NOT_RUN for the jobs that this process has read. */
-extern void job_return_held(void);
 
 #endif /* ACEMQ_JOB_H */

@@ -28,7 +28,7 @@
 #include "utils/timestamp.h"
 
 #include "base/backoff.h"
-#include "config/guc.h"
+#include "config/settings.h"
 
 #define RETRY_FIRST_MS              100
 #define RETRY_MAX_MS                800

@@ -17,7 +17,7 @@
 
 #include "amqp/broker.h"
 
-#include "shmem/shmem.h"
+#include "stats/slot.h"
 
 /* Once in a process, after its signal handlers are installed. */
 extern void link_process_init(void);

@@ -18,7 +18,7 @@
 #include "utils/timestamp.h"
 
 #include "base/backoff.h"
-#include "config/guc.h"
+#include "config/settings.h"
 
 #define TIMEOUT_CHECK_US INT64CONST(500000)
 /* After a publish the broker either answers within so long, or is busy. */

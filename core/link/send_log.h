@@ -5,7 +5,7 @@
 #ifndef ACEMQ_SEND_LOG_H
 #define ACEMQ_SEND_LOG_H
 
-#include "shmem/shmem.h"
+#include "stats/slot.h"
 
 /* Log it, unless a line was logged in the last ten seconds.  The next line says how many were left out. */
 extern void send_log(const char *problem);

@@ -1,15 +1,13 @@
 /*
  * content_rules.c
  *		How a body is read, and which headers and properties a handler sees.
- *
- * This is the part of content.h that the extension and acemq-relay share.
  */
-#include "message/content.h"
+#include "content_rules.h"
 
-#include "config/guc.h"
+#include "config/settings.h"
 #include "copy.h"
 #include "decode.h"
-#include "registry/schema_avro.h"
+#include "host/content_reader.h"
 #include "wire/claim_check_frame.h"
 
 void

@@ -4,8 +4,7 @@
  */
 #include "selector.h"
 
-#include "base/server_text.h"
-#include "wire/header_json.h"
+#include "host/encoding.h"
 
 #include "common/hashfn.h"
 #include "lib/stringinfo.h"

@@ -7,7 +7,7 @@
 #ifndef ACEMQ_SELECTOR_H
 #define ACEMQ_SELECTOR_H
 
-#include "message/content.h"
+#include "host/content_reader.h"
 
 typedef struct Selector Selector;
 

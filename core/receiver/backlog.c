@@ -8,7 +8,7 @@
  */
 #include "backlog.h"
 
-#include "jobs/crashes.h"
+#include "host/crash_counts.h"
 
 #include "utils/hsearch.h"
 #include "utils/memutils.h"

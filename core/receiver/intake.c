@@ -15,11 +15,11 @@
 
 #include "backlog.h"
 #include "base/backoff.h"
-#include "base/server_text.h"
+#include "base/text.h"
 #include "config/link_options.h"
 #include "expiry.h"
+#include "host/crash_counts.h"
 #include "identify.h"
-#include "jobs/crashes.h"
 #include "move.h"
 #include "pacing.h"
 #include "redelivery.h"

@@ -16,8 +16,8 @@
  */
 #include "pacing.h"
 
-#include "jobs/crashes.h"
-#include "jobs/job_pipe.h"
+#include "host/crash_counts.h"
+#include "jobs/job.h"
 #include "subscription.h"
 
 /* With several processes, each is sent about this much work ahead, so that slow jobs are spread evenly. */

@@ -13,7 +13,7 @@
  */
 #include "pool.h"
 
-#include "config/guc.h"
+#include "config/settings.h"
 
 #define TIME_SLICE_MS   100
 #define IDLE_TIMEOUT_MS 10000

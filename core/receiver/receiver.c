@@ -22,12 +22,12 @@
  */
 #include "receiver.h"
 
-#include "config/guc.h"
+#include "config/settings.h"
 #include "host/consumer_store.h"
+#include "host/fence_state.h"
 #include "intake.h"
 #include "link/link.h"
 #include "pool.h"
-#include "process/fence.h"
 #include "topology/applier.h"
 
 #include "utils/memutils.h"

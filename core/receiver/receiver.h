@@ -6,7 +6,7 @@
 #ifndef ACEMQ_RECEIVER_H
 #define ACEMQ_RECEIVER_H
 
-#include "shmem/shmem.h"
+#include "stats/slot.h"
 
 extern void receiver_init(AcemqSlot *slot);
 /* This process has no relay and applies no declarations, so do not wait for them. */

@@ -11,7 +11,7 @@
  */
 #include "status.h"
 
-#include "config/guc.h"
+#include "config/settings.h"
 #include "stream.h"
 
 #define REPORT_AFTER_MS 5000 /* a wait this long is shown as a problem */

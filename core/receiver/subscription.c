@@ -7,7 +7,7 @@
  */
 #include "subscription.h"
 
-#include "base/server_text.h"
+#include "base/text.h"
 #include "host/consumer_store.h"
 
 #include "utils/memutils.h"

@@ -20,8 +20,8 @@
 #include "utils/timestamp.h"
 
 #include "base/backoff.h"
-#include "config/guc.h"
-#include "process/fence.h"
+#include "config/settings.h"
+#include "host/fence_state.h"
 #include "scheduler_ladder.h"
 #include "scheduler_move.h"
 #include "scheduler_targets.h"

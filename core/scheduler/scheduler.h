@@ -10,7 +10,7 @@
 #ifndef ACEMQ_SCHEDULER_H
 #define ACEMQ_SCHEDULER_H
 
-#include "shmem/shmem.h"
+#include "stats/slot.h"
 
 extern void scheduler_init(AcemqSlot *slot);
 

@@ -18,7 +18,7 @@
 #include "utils/timestamp.h"
 
 #include "base/backoff.h"
-#include "config/guc.h"
+#include "config/settings.h"
 
 #define DECLARE_EVERY_MS  INT64CONST(10000)
 #define CONSUME_RETRY_MS  100

@@ -16,7 +16,7 @@
 #include "utils/hsearch.h"
 
 #include "base/backoff.h"
-#include "config/guc.h"
+#include "config/settings.h"
 
 /* Shorter than the detour, so that a message comes back to a fresh look. */
 #define MISSING_MS INT64CONST(5000)

@@ -113,13 +113,4 @@ typedef struct ConsumerStatsTable
 
 extern const char *consumer_state_name(ConsumerState state);
 
-/* Show that nothing is consumed until the next worker starts. */
-extern void consumer_stats_worker_ended(ConsumerStatsTable *table);
-
-/* A palloc'd copy of the entries of this database. */
-extern ConsumerStats *consumer_stats_copy(int *count);
-
-/* Have the receiver read the definitions again if this transaction commits. */
-extern void consumers_changed_at_commit(void);
-
 #endif /* ACEMQ_CONSUMER_STATS_H */

@@ -51,13 +51,4 @@ typedef struct SeriesTable
 	Series entries[SERIES_MAX];
 } SeriesTable;
 
-extern void series_reset(SeriesTable *table);
-
-/* Count events of this database and their total duration.  A label may be NULL.  Never raises an error. */
-extern void series_add(SeriesKind kind, const char *label1, const char *label2, const char *outcome, uint64 events,
-                       int64 duration_us);
-
-/* The number of entries that may be read. */
-extern uint32 series_count(SeriesTable *table);
-
 #endif /* ACEMQ_SERIES_H */

@@ -19,9 +19,9 @@
 #include "requester.h"
 
 #include "base/backoff.h"
-#include "config/guc.h"
+#include "config/settings.h"
+#include "host/fence_state.h"
 #include "link/publisher.h"
-#include "process/fence.h"
 
 #include "utils/memutils.h"
 #include "utils/timestamp.h"

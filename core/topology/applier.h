@@ -6,7 +6,7 @@
 #define ACEMQ_TOPOLOGY_APPLIER_H
 
 #include "host/declaration_store.h"
-#include "shmem/shmem.h"
+#include "stats/slot.h"
 
 extern void topology_init(MemoryContext parent, AcemqSlot *slot);
 /* A bounded amount of work, after the relay's step.  True: run the loop again at once. */

@@ -8,7 +8,7 @@
  */
 #include "requester.h"
 
-#include "config/guc.h"
+#include "config/settings.h"
 
 #include "utils/timestamp.h"
 

@@ -8,7 +8,7 @@
  */
 #include "trace_context.h"
 
-#include "config/guc.h"
+#include "config/settings.h"
 
 #include "common/pg_prng.h"
 
@@ -97,25 +97,6 @@ trace_context_parse(WireBytes traceparent, WireBytes tracestate, TraceContext *c
 	tracestate = trimmed(tracestate);
 	context->tracestate = is_valid_tracestate(tracestate) ? tracestate : WIRE_ABSENT;
 	return true;
-}
-
-static WireBytes
-json_header(Jsonb *headers, const char *name)
-{
-	JsonbValue value;
-
-	if (getKeyJsonValueFromContainer(&headers->root, name, (int) strlen(name), &value) == NULL ||
-	    value.type != jbvString)
-		return WIRE_ABSENT;
-	return (WireBytes){value.val.string.val, value.val.string.len};
-}
-
-bool
-trace_context_from_json(Jsonb *headers, TraceContext *context)
-{
-	return headers != NULL && JB_ROOT_IS_OBJECT(headers) &&
-	       trace_context_parse(json_header(headers, HEADER_TRACEPARENT), json_header(headers, HEADER_TRACESTATE),
-	                           context);
 }
 
 /* Some clients send text as a byte array. */

@@ -9,8 +9,6 @@
 
 #include "wire/properties.h"
 
-#include "utils/jsonb.h"
-
 #define HEADER_TRACEPARENT "traceparent"
 #define HEADER_TRACESTATE  "tracestate"
 
@@ -30,8 +28,7 @@ typedef struct TraceContext
 /* False if the traceparent is absent or invalid.  An invalid tracestate is left out. */
 extern bool trace_context_parse(WireBytes traceparent, WireBytes tracestate, TraceContext *context);
 
-/* The same for a message's headers, as a JSON value that may be NULL, or encoded. */
-extern bool trace_context_from_json(Jsonb *headers, TraceContext *context);
+/* The same for a message's encoded headers. */
 extern bool trace_context_from_properties(const WireProperties *properties, TraceContext *context);
 
 extern bool trace_context_is_sampled(const TraceContext *context);

@@ -4,8 +4,7 @@
  */
 #include "attempt.h"
 
-#include "base/server_text.h"
-#include "wire/header_json.h"
+#include "host/encoding.h"
 
 #include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"

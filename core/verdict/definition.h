@@ -1,6 +1,6 @@
 /*
  * definition.h
- *		A handler process's copy of a row of acemq.consumer.
+ *		What calling a handler needs to know of a row of acemq.consumer.
  */
 #ifndef ACEMQ_DEFINITION_H
 #define ACEMQ_DEFINITION_H
@@ -72,14 +72,5 @@ typedef struct Definition
 
 	ResolvedHandler resolved; /* the cache of invoke.c */
 } Definition;
-
-/* In a transaction; valid until the next call.  Error if the consumer has been dropped. */
-extern const Definition *definition_of(const JobHeader *job);
-
-/* In a transaction: has another handler been committed for this consumer by now? */
-extern bool definition_has_other_handler(const JobHeader *job, const Definition *consumer);
-
-/* Read the row again at the next definition_of(): a job can be older than a consumer_alter(). */
-extern void definition_forget(void);
 
 #endif /* ACEMQ_DEFINITION_H */

@@ -10,7 +10,7 @@
 
 #include <math.h>
 
-#include "base/server_text.h"
+#include "host/encoding.h"
 #include "host/verdict_store.h"
 #include "message/copy.h"
 #include "message/failure.h"

@@ -3,11 +3,11 @@
  *		The AceMQ envelope: reserved headers, in the order in which the family
  *		writes them (docs/reference/protocol.md, section 1.1).
  *
- * May depend on: wire_fields.h, header_json.h.
+ * May depend on: wire_fields.h, json_headers.h.
  */
 #include "envelope.h"
 
-#include "wire/header_json.h"
+#include "host/json_headers.h"
 
 #define REPLY_TO_HEADER "acemq-reply-to"
 

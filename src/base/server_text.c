@@ -10,6 +10,8 @@
  */
 #include "server_text.h"
 
+#include "base/text.h"
+
 #include "catalog/namespace.h"
 #include "mb/pg_wchar.h"
 

@@ -27,26 +27,12 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
-char *acemq_url = "";
-char *acemq_password_file = "";
 char *acemq_key_file = "";
-char *acemq_tls_ca_file = "";
-char *acemq_tls_cert_file = "";
-char *acemq_tls_key_file = "";
-int acemq_tls_verify = ACEMQ_TLS_VERIFY_FULL;
-int acemq_io_timeout = 5000;
-int acemq_connect_timeout = 5000;
-int acemq_heartbeat = 10;
-int acemq_max_in_flight = 1000;
-int acemq_max_in_flight_bytes = 8192;
-int acemq_confirm_timeout = 30000;
 int acemq_poll_interval = 1000;
 int acemq_max_attempts = 10;
 int acemq_retry_delay = 1000;
 int acemq_retry_delay_max = 300000;
 int acemq_outbox_retention = 0;
-int acemq_max_body_size = 15360;
-int acemq_max_payload_size = 128 * 1024;
 int acemq_max_headers_size = 64;
 int acemq_idempotency_lease = 300000;
 int acemq_idempotency_retention = 86400;
@@ -55,15 +41,10 @@ char *acemq_claim_check_directory = "";
 char *acemq_claim_check_fetch = "";
 char *acemq_origin = "";
 char *acemq_owner = "";
-char *acemq_traceparent = "";
-char *acemq_tracestate = "";
 char *acemq_otlp_endpoint = "";
 char *acemq_otlp_service_name = "";
 char *acemq_otlp_headers_file = "";
-bool acemq_relay = true;
-bool acemq_scheduler = true;
 int acemq_max_databases = 16;
-int acemq_max_handlers = 4;
 #ifdef ACEMQ_KILL_POINTS
 char *acemq_kill_point = "";
 #endif

@@ -3,40 +3,19 @@
  *		The settings, as variables.  Units are in the names where they are not
  *		obvious; guc.c has the ranges and the words.
  *
- * May depend on: acemq.h.
+ * May depend on: settings.h.
  */
 #ifndef ACEMQ_GUC_H
 #define ACEMQ_GUC_H
 
-#include "base/acemq.h"
+#include "config/settings.h"
 
-typedef enum AcemqTlsVerify
-{
-	ACEMQ_TLS_VERIFY_FULL,
-	ACEMQ_TLS_VERIFY_CA,
-	ACEMQ_TLS_VERIFY_NONE
-} AcemqTlsVerify;
-
-extern char *acemq_url;
-extern char *acemq_password_file;
 extern char *acemq_key_file;
-extern char *acemq_tls_ca_file;
-extern char *acemq_tls_cert_file;
-extern char *acemq_tls_key_file;
-extern int acemq_tls_verify;      /* AcemqTlsVerify */
-extern int acemq_io_timeout;      /* ms */
-extern int acemq_connect_timeout; /* ms */
-extern int acemq_heartbeat;       /* s */
-extern int acemq_max_in_flight;
-extern int acemq_max_in_flight_bytes; /* kB */
-extern int acemq_confirm_timeout;     /* ms */
-extern int acemq_poll_interval;       /* ms */
+extern int acemq_poll_interval; /* ms */
 extern int acemq_max_attempts;
 extern int acemq_retry_delay;           /* ms */
 extern int acemq_retry_delay_max;       /* ms */
 extern int acemq_outbox_retention;      /* s */
-extern int acemq_max_body_size;         /* kB */
-extern int acemq_max_payload_size;      /* kB */
 extern int acemq_max_headers_size;      /* kB */
 extern int acemq_idempotency_lease;     /* ms */
 extern int acemq_idempotency_retention; /* s */
@@ -45,15 +24,10 @@ extern char *acemq_claim_check_directory;
 extern char *acemq_claim_check_fetch;
 extern char *acemq_origin;
 extern char *acemq_owner;
-extern char *acemq_traceparent;
-extern char *acemq_tracestate;
 extern char *acemq_otlp_endpoint;
 extern char *acemq_otlp_service_name;
 extern char *acemq_otlp_headers_file;
-extern bool acemq_relay;
-extern bool acemq_scheduler;
 extern int acemq_max_databases;
-extern int acemq_max_handlers;
 #ifdef ACEMQ_KILL_POINTS
 extern char *acemq_kill_point;
 #endif

@@ -7,7 +7,7 @@
 
 #include "db/our_table.h"
 #include "schema_change.h"
-#include "stats/consumer_stats.h"
+#include "shmem/shmem.h"
 
 #include "access/htup_details.h"
 #include "access/table.h"

@@ -27,7 +27,7 @@
 #include "message/decode.h"
 #include "message/failure.h"
 #include "outbox/payload.h"
-#include "stats/series.h"
+#include "shmem/shmem.h"
 #include "topology/declaration.h"
 
 PG_FUNCTION_INFO_V1(acemq_replay);

@@ -9,8 +9,6 @@
 
 #include "utils/jsonb.h"
 
-#define AVRO_CONTENT_TYPE "application/vnd.acemq.avro"
-
 /*
  * Decode by the writer's schema, in a transaction.  Returns NULL and sets *problem if the
  * body or its schema is at fault; a registry that cannot be read raises an error.

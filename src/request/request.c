@@ -12,8 +12,9 @@
 #include "db/sql_args.h"
 #include "message/content.h"
 #include "outbox/outbox_args.h"
-#include "stats/series.h"
+#include "shmem/shmem.h"
 #include "trace/span.h"
+#include "trace/trace_json.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"
 

@@ -5,7 +5,7 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "outbox/outbox_args.h"
-#include "stats/series.h"
+#include "shmem/shmem.h"
 
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"

@@ -2,8 +2,6 @@
  * consumer_stats.c
  *		What backends read of consumers, and what they tell the receiver.
  */
-#include "stats/consumer_stats.h"
-
 #include "shmem.h"
 
 #include "access/xact.h"

@@ -10,7 +10,6 @@
  */
 #include "shmem.h"
 
-#include "base/server_text.h"
 #include "base/text.h"
 #include "config/guc.h"
 
@@ -34,7 +33,6 @@ static void make_memory(void);
 static void first_init(AcemqShared *shared);
 static int slot_count(void);
 static Size memory_size(void);
-static void set_text(AcemqSlot *slot, char *field, Size size, const char *text);
 static void note_blocked(AcemqSlot *slot, bool begins, TimestampTz now);
 
 void
@@ -328,18 +326,6 @@ acemq_nudge_launcher(void)
 		SetLatch(latch);
 }
 
-const char *
-acemq_state_name(AcemqState state)
-{
-	static const char *const names[] = {
-	    [ACEMQ_STATE_STARTING] = "starting", [ACEMQ_STATE_RELAYING] = "relaying",
-	    [ACEMQ_STATE_IDLE] = "idle",         [ACEMQ_STATE_DISCONNECTED] = "disconnected",
-	    [ACEMQ_STATE_BLOCKED] = "blocked",   [ACEMQ_STATE_PAUSED] = "paused",
-	    [ACEMQ_STATE_FENCED] = "fenced",     [ACEMQ_STATE_NEEDS_RESTART] = "needs restart"};
-
-	return names[state];
-}
-
 static void
 note_blocked(AcemqSlot *slot, bool begins, TimestampTz now)
 {
@@ -399,70 +385,6 @@ acemq_slot_note_settings(AcemqSlot *slot)
 	pg_atomic_write_u32(&slot->worker_url_hash, acemq_url_hash());
 	pg_atomic_write_u32(&slot->worker_settings, settings);
 	ConditionVariableBroadcast(&slot->progress);
-}
-
-void
-acemq_slot_set_error(AcemqSlot *slot, const char *text)
-{
-	set_text(slot, slot->texts.last_error, sizeof(slot->texts.last_error), text);
-}
-
-void
-acemq_slot_set_connection_error(AcemqSlot *slot, const char *text)
-{
-	set_text(slot, slot->texts.connection_error, sizeof(slot->texts.connection_error), text);
-}
-
-void
-acemq_slot_set_broker(AcemqSlot *slot, const char *text)
-{
-	set_text(slot, slot->texts.broker, sizeof(slot->texts.broker), text);
-}
-
-void
-acemq_slot_set_scheduler_problem(AcemqSlot *slot, const char *text)
-{
-	set_text(slot, slot->texts.scheduler_problem, sizeof(slot->texts.scheduler_problem), text);
-}
-
-void
-acemq_slot_set_scheduler_state(AcemqSlot *slot, AcemqSchedulerState state)
-{
-	if (pg_atomic_read_u32(&slot->scheduler.scheduler_state) == (uint32) state)
-		return;
-	pg_atomic_write_u64(&slot->scheduler.scheduler_since, GetCurrentTimestamp());
-	pg_atomic_write_u32(&slot->scheduler.scheduler_state, state);
-}
-
-const char *
-acemq_scheduler_state_name(AcemqSchedulerState state)
-{
-	static const char *const names[] = {[ACEMQ_SCHEDULER_OFF] = "off",
-	                                    [ACEMQ_SCHEDULER_DISCONNECTED] = "disconnected",
-	                                    [ACEMQ_SCHEDULER_NOT_CONSUMING] = "not consuming",
-	                                    [ACEMQ_SCHEDULER_CONSUMING] = "consuming",
-	                                    [ACEMQ_SCHEDULER_BLOCKED] = "blocked"};
-
-	return names[state];
-}
-
-void
-acemq_slot_set_held_by(AcemqSlot *slot, const char *text)
-{
-	set_text(slot, slot->texts.held_by, sizeof(slot->texts.held_by), text);
-}
-
-/* UTF-8 whatever the database, and whoever's words they are: one invalid byte would make the whole view unreadable. */
-static void
-set_text(AcemqSlot *slot, char *field, Size size, const char *text)
-{
-	LWLockAcquire(&slot->texts.text_lock, LW_EXCLUSIVE);
-	text_clean(field, size, text, strlen(text));
-	if (field == slot->texts.last_error)
-		slot->texts.last_error_at = GetCurrentTimestamp();
-	else if (field == slot->texts.connection_error)
-		slot->texts.connection_error_at = GetCurrentTimestamp();
-	LWLockRelease(&slot->texts.text_lock);
 }
 
 /* Masked in any other encoding, whatever converts: a client's own encoding may not have it, and status is for all. */

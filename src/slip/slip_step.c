@@ -13,7 +13,7 @@
 #include "message/failure.h"
 #include "outbox/outbox_args.h"
 #include "outbox/outbox_insert.h"
-#include "stats/series.h"
+#include "shmem/shmem.h"
 #include "topology/declaration.h"
 #include "trace/trace_context.h"
 

@@ -1,8 +1,8 @@
 /*
- * definition.c
+ * definition_cache.c
  *		A handler process's copy of a row of acemq.consumer.
  */
-#include "verdict/definition.h"
+#include "definition_cache.h"
 
 #include "consumer/consumer_table.h"
 #include "db/as_owner.h"

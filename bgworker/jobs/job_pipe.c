@@ -1,5 +1,5 @@
 /*
- * job.c
+ * job_pipe.c
  *		The handler process's end of the pipe to the receiver, where batches are formed.
  */
 #include "jobs/job.h"
