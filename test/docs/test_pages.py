@@ -264,7 +264,8 @@ def test_the_readme_is_short():
 # ---- names in the code ----
 
 
-@pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md"], ids=name_of)
+@pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md", TOP / "core/README.md"],
+                         ids=name_of)
 def test_files_and_functions_that_it_names(page):
     """A path is there; a function is in one of the files that its line names."""
     sources = files("*.md", "[a-z]*/**/*.*")
@@ -279,8 +280,8 @@ def test_files_and_functions_that_it_names(page):
 
 def test_every_folder_is_named():
     """So that a new one gets its line in the page for the newcomer."""
-    described = text_of(TOP / "docs/internals/code.md")
-    folders = {name_of(path.parent) for path in files("src/*/*.c", "bgworker/*/*.c")}
+    described = text_of(TOP / "docs/internals/code.md") + text_of(TOP / "core/README.md")
+    folders = {name_of(path.parent) for path in files("core/*/*.[ch]", "src/*/*.c", "bgworker/*/*.c")}
     assert [name for name in sorted(folders) if f"`{name}`" not in described] == []
 
 

@@ -41,6 +41,12 @@ VIOLATIONS = [
     ("core/scheduler", '#include "executor/spi.h"', "does not access the database"),
     ("core/scheduler", '#include "process/db.h"', "does not access the database"),
     ("bgworker/process", "#if PG_VERSION_NUM >= 160000", "compat.h"),
+    ("core/wire", '#include "wire/header_json.h"', "may not use src/wire/header_json.h"),
+    ("core/receiver", '#include "jobs/job_pipe.h"', "may not use bgworker/jobs/job_pipe.h"),
+    ("core/receiver", '#include "../../managed/database.h"', "may not use managed/database.h"),
+    ("managed", '#include "config/guc.h"', "may not use src/config/guc.h"),
+    ("core/verdict", "SPI_connect();", "acemq-relay links this file too"),
+    ("core/host", "/* Implemented by managed/main.c. */", "must name its two implementations"),
 ]
 
 
@@ -53,22 +59,36 @@ def test_forbidden_includes(tree):
 
 
 def test_moved_folder(tree):
-    (tree / "core/scheduler").rename(tree / "bgworker/timer")
+    (tree / "core/scheduler").rename(tree / "core/timer")
     said = complaints(tree, "dev/check-layers")
-    assert "bgworker/timer is missing from the table" in said
+    assert "core/timer is missing from the table" in said
     for pattern in ("scheduler", "core/scheduler", "core/scheduler/"):
         assert f"\n{pattern} in dev/check-layers matches no file" in said
 
 
-def test_call_cycle(tree):
-    for source in list((tree / "bgworker").rglob("*.c")):
+def build_only(tree, calls):
+    """Replace the C files by these.  Each defines a function of its own name, which calls another."""
+    for source in list(tree.rglob("*.c")):
         source.unlink()
-    for caller, callee in ("ab", "bc", "ca", "da"):
-        (tree / f"bgworker/{caller}.c").write_text(f"void {callee}(void); void {caller}(void) {{ {callee}(); }}\n")
-        subprocess.run(["gcc", "-c", f"{caller}.c"], cwd=tree / "bgworker", check=True)
+    for name, callee in calls.items():
+        path = tree / name
+        path.write_text(f"void {callee}(void); void {path.stem}(void) {{ {callee}(); }}\n")
+        subprocess.run(["gcc", "-c", path.name], cwd=path.parent, check=True)
+
+
+def test_call_cycle(tree):
+    build_only(tree, {"bgworker/a.c": "b", "core/link/b.c": "c", "bgworker/c.c": "a", "bgworker/d.c": "a"})
     said = complaints(tree, "dev/check-layers", "--calls")
     assert said.count("call cycle") == 3
     assert "bgworker/c.c uses a of bgworker/a.c" in said
+
+
+def test_call_of_a_host_without_an_interface(tree):
+    build_only(tree, {"core/link/one.c": "back_door", "managed/back_door.c": "other",
+                      "core/link/two.c": "fence_may_run", "managed/fence_may_run.c": "other"})
+    said = complaints(tree, "dev/check-layers", "--calls")
+    assert "core/link/one.c: back_door comes from the host" in said
+    assert "fence_may_run" not in said
 
 
 @pytest.mark.long_only
