@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Keep what the installed release stores, for the upgrade tests of later ones.  Run once per release.
 
-dumps/VERSION.sql is a database with billing.sql and shop.sql, and dumps/plain-VERSION.sql one with managed_shop.sql.
+dumps/VERSION.sql is a database with returns.sql, billing.sql and shop.sql, and dumps/plain-VERSION.sql one with
+returns.sql and managed_shop.sql.
 """
 
 import os
@@ -13,7 +14,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 
 from cluster import Cluster  # noqa: E402
-from managed import OWNER, plain_database, script  # noqa: E402
+from managed import OWNER, Relay, plain_database, script  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
 DUMPS = HERE / "dumps"
@@ -50,12 +51,18 @@ def main():
         create_roles(cluster)
         cluster.configure(acemq__url=broker.vhost().url(password=broker.password))
         with cluster.database("shop") as db:
+            run_script(db, DUMPS / "returns.sql")
             run_script(db, DUMPS / "billing.sql")
             run_script(db, DUMPS / "shop.sql")
             version = db.value("SELECT extversion FROM pg_extension WHERE extname = 'acemq'")
             write_dump(db, f"{version}.sql")
         with plain_database(cluster, "shop", install=False) as db:
             cluster.sql(script(), dbname=db.name, user=OWNER)
+            db.sql("SELECT acemq.grant_access('had_operator', 'operator'),"
+                   " acemq.grant_access('had_consumer', 'consumer')")
+            vhost = broker.vhost()
+            with Relay(db, vhost, PGUSER="had_operator"), Relay(db, vhost, command="consume", PGUSER="had_consumer"):
+                client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / "returns.sql")
             client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / "managed_shop.sql")
             write_dump(db, f"plain-{version}.sql")
 

@@ -18,6 +18,7 @@ from managed import OWNER, plain_database, script
 from test_upgrade_data import connect_to
 
 # Each line is a query without its SELECT, and its one value as text or its SQLSTATE.  Lines build on earlier ones.
+# Other statements of its transaction may come before the query.
 BOTH_INSTALLS = r"""
 acemq.relay_resume() IS NOT NULL -> true
 acemq.version() LIKE '%SQL%' -> true
@@ -83,6 +84,22 @@ count(*) FROM acemq.status -> 1
 count(*) > 5 FROM acemq.metrics -> true
 count(*) > 0 FROM acemq.doctor() -> true
 count(*) >= 0 FROM acemq.queues -> true
+acemq.key_id('\x00') IS NULL -> true
+acemq.consumer_create('c', 'q', 'take_back', max_attempts => 2) ->
+acemq.consumer_alter('c', prefetch => 7) ->
+acemq.consumer_pause('c') ->
+acemq.consumer_resume('c') ->
+prefetch FROM acemq.consumers WHERE name = 'c' -> 7
+acemq.consumer_drop('c') ->
+acemq.test_reset() ->
+acemq.deploy_begin('d'); SELECT acemq.declare_queue('r'); SELECT action FROM acemq.deploy_end() -> added
+acemq.consumer_define('r', 'r', 'take_back', '{"dead_letters": "table"}') ->
+acemq.outbox_add('', 'r', '"damaged"', message_id => 'dead') -> dead
+outcome FROM acemq.test_drain() -> dead_lettered
+acemq.dead_letter_retry(id) FROM acemq.dead_letters -> true
+outcome FROM acemq.test_drain() -> dead_lettered
+acemq.dead_letter_discard(id) FROM acemq.dead_letters -> true
+acemq.test_reply('unknown', '1') -> 42704
 acemq.grant_access('had_tester', 'producer') ->
 acemq.revoke_access('had_tester', 'producer') ->
 acemq.test_reset() ->
@@ -93,17 +110,14 @@ acemq.schema_set_compatibility('s', 'backward') ->
 count(*) FROM acemq.schema_check('s', '"string"') -> 1
 acemq.avro_decode(acemq.avro_encode('s', '7')) -> 7
 acemq.avro_bundle('"int"', '{}') -> "int"
-acemq.consumer_create('c', 'q', 'note', max_attempts => 2) ->
+acemq.encrypt(NULL, '\x00') -> 22004
+acemq.decrypt('\x00') -> AQ010
 acemq.consumer_define('d', 's', 'note', '{"stream_offset": "first"}') ->
-acemq.consumer_alter('c', prefetch => 7) ->
-acemq.consumer_pause('c') ->
-acemq.consumer_resume('c') ->
 acemq.consumer_seek('d', 'next') ->
-prefetch FROM acemq.consumers WHERE name = 'c' -> 7
-acemq.consumer_drop('c') ->
 acemq.consumer_drop('d') ->
 acemq.saga_define('g', '[{"name": "w", "wait": "go"}, {"name": "a", "action": "ship"}]') ->
 acemq.saga_start('g', '{}', 'key') IS NOT NULL -> true
+acemq.saga_id('g', 'key') = id FROM acemq.sagas WHERE key = 'key' -> true
 acemq.saga_signal(id, 'go') IS NOT NULL FROM acemq.sagas WHERE key = 'key' -> true
 acemq.saga_retry(id) FROM acemq.sagas WHERE key = 'key' -> true
 acemq.saga_cancel(id) FROM acemq.sagas WHERE key = 'key' -> true
@@ -131,8 +145,10 @@ def check(db, calls):
     found = []
     for line in filter(None, calls.splitlines()):
         query, _, expected = line.rpartition(" ->")
+        *earlier, last = f"SELECT {query}".split("; ")
+        statements = [*earlier, f"SELECT array_agg(coalesce(v::text, '')) FROM ({last}) q (v)"]
         try:
-            result = fetch(session, f"SELECT array_agg(coalesce(v::text, '')) FROM (SELECT {query}) q (v)")[0][0]
+            result = fetch(session, "; ".join(statements))[0][0]
         except psycopg2.Error as error:
             result = [error.pgcode] if error.pgcode == expected.strip() else error.pgerror
         if result != [expected.strip()]:

@@ -16,6 +16,7 @@ from cluster import Cluster, fetch
 from make_dump import DUMPS, HERE, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles
 from managed import OWNER, Relay, plain_database, script
 from test_upgrade_data import GRANTS, as_role, check_stores
+from test_upgrade_receiving import check_returns
 
 RELEASES = sorted(path.stem.removeprefix("plain-") for path in DUMPS.glob("plain-*.sql"))
 
@@ -95,6 +96,16 @@ def test_waiting_messages_are_sent(shop, broker):
         await_until(lambda: shop.sql("SELECT message_id FROM waiting") == [("later",)], 60)
     assert [message.routing_key.removeprefix("order.") for message in vhost.drain("events", 7, 60)] == [
         "retired", "leased", "insert", "raw", "large", "insert", "reminded"]
+
+
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
+def test_a_dead_letter_and_a_move_go_on(shop, broker):
+    as_role(shop, OWNER, script())
+    as_role(shop, "had_operator", "SELECT acemq.relay_resume()")
+    broker.ensure_running()
+    vhost = broker.vhost()
+    with Relay(shop, vhost, PGUSER="had_operator"), Relay(shop, vhost, command="consume", PGUSER="had_consumer"):
+        check_returns(shop)
 
 
 def test_a_failed_upgrade_changes_nothing(shop):

@@ -50,7 +50,7 @@ both_ways = pytest.mark.parametrize("how", ["updated", "restored"])
 def test_rows_are_unchanged(shop, release):
     dump = (DUMPS / f"{release}.sql").read_text()
     tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
-    assert len(tables) == (10 if release == "0.2.0" else 11)
+    assert len(tables) == {"0.2.0": 10, "0.3.0": 11, "0.4.0": 11}.get(release, 13)
     for table, rows in tables:
         stored = io.StringIO()
         shop.connect().cursor().copy_expert(f"COPY {table} TO STDOUT", stored)
@@ -78,8 +78,32 @@ def test_unfinished_work_is_finished_once(shop, broker):
     expected = [("billing", "new", 1), ("billing", "retried", 2), ("ledger", 3, 1), ("reserve", {"order": 2}, None),
                 ("ship", {"order": 1, "paid": True}, None), ("ship", {"order": 2, "paid": True}, None)]
     await_until(lambda: effects() == expected, 90, lambda: f"{effects()}; {shop.sql('TABLE consumer_health')}")
-    assert shop.sql("SELECT state FROM runs") == [("complete",)] * 2
+    assert shop.sql("SELECT state FROM runs WHERE name = 'checkout'") == [("complete",)] * 2
     assert received(vhost, len(DUE)).keys() == DUE
+
+
+def check_returns(db):
+    """What dumps/returns.sql left: a dead letter, a move and two deploys.  The database is relaying and consuming."""
+    assert db.sql("SELECT name FROM acemq.former_queue") == [("obsolete",)]
+    assert as_role(db, "had_consumer", """
+        SELECT acemq.consumer_resume(consumer), message_id, acemq.dead_letter_retry(id, '"repaired"')
+        FROM acemq.dead_letters""") == [("", "damaged", True)]
+    await_until(lambda: db.sql("TABLE returned") == [("audited",), ("repaired",)], 90,
+                lambda: f"{db.sql('TABLE acemq.consumers')}")
+    assert db.sql("SELECT queue, moving_from FROM acemq.consumer WHERE name = 'returns'") == [("returns_v2", None)]
+    assert as_role(db, "had_consumer", "SELECT acemq.deploy_begin('returns');"
+                   " SELECT action, name FROM acemq.deploy_end()") == [("removed", "returns")]
+
+
+@both_ways
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
+def test_a_dead_letter_a_move_and_a_stalled_run_go_on(shop, broker):
+    assert shop.sql("SELECT key FROM runs WHERE problem LIKE '%permission denied%'") == [("stalled",)]
+    connect_to(broker, shop)
+    shop.sql("GRANT INSERT ON refunds TO had_consumer; SELECT acemq.relay_resume()")
+    check_returns(shop)
+    await_until(lambda: shop.sql("SELECT state FROM runs WHERE key = 'stalled'") == [("complete",)], 90)
+    assert shop.sql("TABLE refunds") == [({"order": 3},)]
 
 
 @both_ways

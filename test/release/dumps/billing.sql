@@ -45,6 +45,15 @@ DO $$ BEGIN
     END LOOP;
 END $$;
 
+-- A run that is stalled, because its role lacks a grant.
+CREATE TABLE refunds (data jsonb);
+CREATE FUNCTION refund(data jsonb) RETURNS void LANGUAGE sql AS $$ INSERT INTO refunds VALUES (data) $$;
+SELECT acemq.saga_define('refund', '[{"name": "refund", "action": "refund"}]', run_as => 'had_consumer');
+SELECT acemq.saga_start('refund', '{"order": 3}', 'stalled');
+DO $$ BEGIN
+    WHILE NOT EXISTS (SELECT FROM runs WHERE problem IS NOT NULL) LOOP PERFORM pg_sleep(0.1); END LOOP;
+END $$;
+
 -- A run whose first step is in the broker.
 SELECT acemq.consumer_pause('saga:checkout');
 DO $$ BEGIN

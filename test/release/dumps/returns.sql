@@ -1,0 +1,51 @@
+-- Deploys and dead letters, in either install.  make_dump.py runs this while messages flow.
+
+SELECT acemq.grant_access('had_consumer', 'consumer');
+
+CREATE TABLE returned (payload jsonb);
+GRANT ALL ON returned TO had_consumer;
+CREATE FUNCTION take_back(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF m.payload = '"damaged"' THEN
+        RAISE 'cannot be taken back';
+    END IF;
+    INSERT INTO public.returned VALUES (m.payload);
+END $$;
+
+-- The second deploy leaves a queue behind.
+BEGIN;
+SELECT acemq.deploy_begin('queues');
+SELECT acemq.declare_queue(name) FROM unnest('{returns_v1,returns_v2,audit,obsolete}'::text[]) name;
+SELECT acemq.deploy_end();
+COMMIT;
+SELECT acemq.topology_wait();
+BEGIN;
+SELECT acemq.deploy_begin('queues');
+SELECT acemq.declare_queue(name) FROM unnest('{returns_v1,returns_v2,audit}'::text[]) name;
+SELECT acemq.deploy_end();
+COMMIT;
+
+SELECT acemq.outbox_add('', 'returns_v1', '"damaged"', message_id => 'damaged', correlation_id => 'order-1');
+SELECT acemq.outbox_add('', 'audit', '"audited"', message_id => 'audited');
+
+\connect - had_consumer
+SELECT acemq.consumer_define('audit', 'audit', 'take_back', '{"ordered_by": "routing_key"}');
+BEGIN;
+SELECT acemq.deploy_begin('returns');
+SELECT acemq.consumer_define('returns', 'returns_v1', 'take_back', '{"dead_letters": "table"}');
+SELECT acemq.deploy_end();
+COMMIT;
+DO $$ BEGIN
+    WHILE NOT EXISTS (SELECT FROM acemq.dead_letters, returned) LOOP PERFORM pg_sleep(0.1); END LOOP;
+END $$;
+
+-- A consumer that has not finished its move to another queue.
+SELECT acemq.consumer_pause('returns');
+DO $$ BEGIN
+    WHILE (SELECT state FROM acemq.consumers WHERE name = 'returns') <> 'paused' LOOP PERFORM pg_sleep(0.1); END LOOP;
+END $$;
+BEGIN;
+SELECT acemq.deploy_begin('returns');
+SELECT acemq.consumer_define('returns', 'returns_v2', 'take_back', '{"dead_letters": "table"}');
+SELECT acemq.deploy_end();
+COMMIT;
