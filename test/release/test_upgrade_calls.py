@@ -195,6 +195,7 @@ def test_the_extension(own_cluster, broker, stage):
 def test_the_plain_install(own_cluster, stage):
     with plain_database(own_cluster, "shop", install=False) as db:
         client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / f"plain-{PREVIOUS}.sql")
+        db.sql("DELETE FROM acemq.relays")  # or test_reset() refuses
         if stage == "updated":
             own_cluster.sql(script(), dbname=db.name, user=OWNER)
         check(db, BOTH_INSTALLS)
