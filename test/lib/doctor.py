@@ -1,0 +1,46 @@
+"""Users alert on acemq.doctor(), so it must be clean once the faults of a test are over.
+
+    await_clean_doctor(db)
+    await_clean_doctor(db, idle=LONGEST_TIMEOUT)    # a soak: it must also stay clean while nothing happens
+
+`db` is anything whose method sql(query) returns rows.
+"""
+
+import time
+
+import psycopg2
+
+from checks import await_until
+
+LONGEST_TIMEOUT = 320  # seconds; no check waits longer than five minutes and one count of the queues
+
+
+def findings(db):
+    """The details of the checks that fail, by name."""
+    return dict(db.sql('SELECT "check", detail FROM acemq.doctor() WHERE NOT ok'))
+
+
+def await_clean_doctor(db, wait=60, idle=0, except_for=()):
+    """Wait until every check passes, and then require that for `idle` seconds.
+
+    `except_for` names the checks whose cause the test has left in place on purpose.
+    """
+    def unexpected():
+        return {check: detail for check, detail in findings(db).items() if check not in except_for}
+
+    await_until(lambda: not unexpected(), wait, lambda: f"a clean doctor, which says {unexpected()}", 0.2,
+                (psycopg2.OperationalError, psycopg2.InterfaceError))
+    began = time.monotonic()
+    while time.monotonic() < began + idle:
+        time.sleep(1)
+        found = unexpected()
+        assert not found, f"after {time.monotonic() - began:.0f} idle seconds the doctor says {found}"
+
+
+def await_finding(db, check, text="", wait=60):
+    """Wait until this check fails with the text in its detail; the detail."""
+    def detail():
+        found = findings(db).get(check)
+        return found is not None and text in found and found
+
+    return await_until(detail, wait, lambda: f"check {check!r} fails with {text!r}; the doctor says {findings(db)}", 0.2)
