@@ -205,7 +205,8 @@ COMMENT ON FUNCTION acemq._consume_without IS 'internal: a batch without its dup
 -- the handler has done to the session.  It always returns null.
 CREATE OR REPLACE FUNCTION acemq._consume_end(result text) RETURNS integer[] LANGUAGE plpgsql AS $$
 DECLARE
-    commit_mode text := pg_catalog.current_setting('synchronous_commit');
+    commit_mode constant text := pg_catalog.current_setting('synchronous_commit');
+    ignored text;  -- an assignment is faster than PERFORM, which starts the executor
 BEGIN
     IF result <> '' AND result !~ '^[(](accept){0,1},' THEN
         RESET ROLE;
@@ -220,9 +221,11 @@ BEGIN
     DISCARD TEMP;
     DISCARD SEQUENCES;
     EXECUTE 'CLOSE ALL';
+    ignored := pg_advisory_unlock_all();
+    -- RESET ALL has also undone the choice of how this transaction commits.
+    ignored := set_config('synchronous_commit', commit_mode, true);
     -- Behind a pooler, the default encoding need not be the program's.
-    commit_mode := set_config('synchronous_commit', commit_mode, true) || set_config('client_encoding', 'UTF8', false)
-                   || pg_advisory_unlock_all()::text;
+    ignored := set_config('client_encoding', 'UTF8', false);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._consume_end IS 'internal: rolls a call back unless the handler accepted it, and resets the session';
