@@ -33,15 +33,15 @@ static int loads;
 /* In the order in which read_row() takes them; the arrays are in the order of the enums. */
 /* clang-format off */
 static SavedPlan select_consumer = {
-    "SELECT name::text, coalesce(" CONSUMER_OLD_QUEUE ", queue::text), queue::text,"
+    "SELECT name::text, coalesce(moving_from[1]::text, queue::text), queue::text,"
     " run_as::text, handler::text, takes_message::boolean, takes_body::boolean,"
     " array_position('{handle,serve,step,saga}', mode) - 1::bigint, pipeline::text, slip_form::text,"
     MICROSECONDS("timeout") ", log::boolean, idempotency_key::text, idempotency_scope::text, max_attempts::bigint,"
     MICROSECONDS("retry_delay") ", retry_backoff::float8," MICROSECONDS("retry_delay_max") ","
     MICROSECONDS("give_up_after") ", coalesce(ordered_by, stream_offset) IS NOT NULL, stream_offset IS NOT NULL,"
     " coalesce(array_position('{stop,skip}', on_error), 0)::bigint,"
-    " coalesce(" CONSUMER_BATCH_SIZE ", 0), to_jsonb(c) @> '{\"dead_letters\": \"table\"}'"
-    " FROM acemq.consumer c WHERE id = $1",
+    " coalesce(batch_size::bigint, 0), dead_letters = 'table'"
+    " FROM acemq.consumer WHERE id = $1",
     1, {UUIDOID}};
 /* clang-format on */
 

@@ -21,12 +21,10 @@
 static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 static const StoreTable dead_letter_table = {"dead_letter", .of_superuser = true};
 
-/* The column is missing until the extension is updated. */
 static bool
 uses_table(const pg_uuid_t *consumer)
 {
-	static SavedPlan statement = {
-	    "SELECT FROM acemq.consumer c WHERE id = $1 AND to_jsonb(c) ->> 'dead_letters' = 'table'", 1, {UUIDOID}};
+	static SavedPlan statement = {"SELECT FROM acemq.consumer WHERE id = $1 AND dead_letters = 'table'", 1, {UUIDOID}};
 	Datum id = UUIDPGetDatum(consumer);
 	AsOwner save;
 	bool result;

@@ -27,12 +27,12 @@ static SavedPlan select_consumers = {
     " CASE WHEN p.error IS NOT NULL THEN p.error"
     "  WHEN r.oid IS NULL THEN format('role \"%s\" does not exist', c.run_as)"
     "  WHEN NOT r.rolcanlogin THEN format('role \"%s\" is not permitted to log in', c.run_as) END,"
-    " GREATEST(" CONSUMER_BATCH_SIZE ", 1), GREATEST(extract(epoch FROM c.timeout) * 1000, 0,"
+    " GREATEST(c.batch_size::int8, 1), GREATEST(extract(epoch FROM c.timeout) * 1000, 0,"
     "  (SELECT max((step -> 'timeout_ms')::int8) FROM acemq.saga s, jsonb_array_elements(s.steps) step"
     "   WHERE c.mode = 'saga' AND c.name = 'saga:' || s.name" /* a local step has its own timeout */
     "   AND 'string' IN (jsonb_typeof(step -> 'action'), jsonb_typeof(step -> 'compensation'))))::int8,"
-    " " CONSUMER_OLD_QUEUE " IS NOT NULL"
-    " FROM acemq.consumer c CROSS JOIN COALESCE(" CONSUMER_OLD_QUEUE ", c.queue::text) q (name)"
+    " c.moving_from[1] IS NOT NULL"
+    " FROM acemq.consumer c CROSS JOIN COALESCE(c.moving_from[1]::text, c.queue::text) q (name)"
     " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
     " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
     " WHERE c.id IS NOT NULL ORDER BY c.name LIMIT " CppAsString2(ACEMQ_MAX_CONSUMERS)};

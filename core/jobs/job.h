@@ -31,11 +31,6 @@
  */
 #define JOB_SPLIT_LIMIT(count) (((count) + 3) / 4)
 
-/* A consumer's batch_size in a query on "acemq.consumer c", which lacks that column until the extension is updated. */
-#define CONSUMER_BATCH_SIZE "(to_jsonb(c) ->> 'batch_size')::int8"
-/* The same for the queue that it has to finish before it reads its own; null unless it is moving. */
-#define CONSUMER_OLD_QUEUE "(to_jsonb(c) -> 'moving_from' ->> 0)"
-
 typedef enum JobKind
 {
 	JOB_CHECK,  /* no message: can this consumer work?  JOB_DONE or JOB_STOP */
