@@ -15,14 +15,14 @@ AS $$
 
         ('consumer', 'EXECUTE', 'consumer_create', '{
             consumer_create, consumer_define, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
-            _consumer_stats, _consume_report, slip, saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
+            _consumer_manage, _consumer_stats, _consume_report, slip,
+            saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
             deploy_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
             _consume_definitions, _consume_begin, _consume_end, _consume_without, _consume_answer, _consume_flush,
             _consume_schema, _consume_examine, _consume_copy, _consume_claim, _consume_field,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             accept, retry, postpone, reject, park, make_message, version}'),
         ('consumer', 'SELECT', NULL, '{consumers, sagas, dead_letters}'),
-        ('consumer', 'INSERT', NULL, '{_consumer_call}'),
 
         ('topology', 'EXECUTE', 'declare_exchange', '{
             declare_exchange, declare_queue, declare_stream, declare_pipeline,
@@ -46,7 +46,7 @@ AS $$
             outbox_claim, outbox_mark_published, outbox_mark_failed,
             _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
             idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
-            consumer_pause, consumer_resume, _consumer_stats, _consume_report, queue_info, peek, replay, slip,
+            consumer_pause, consumer_resume, _consumer_manage, _consumer_stats, _consume_report, queue_info, peek, replay, slip,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             discard, resend, find_message, _queue_depths, _relay_queues, _relay_queues_checked,
             saga_wait, saga_cancel, saga_retry, saga_purge,
@@ -54,7 +54,6 @@ AS $$
         ('operator', 'SELECT', NULL, '{
             queues, outbox_sent, dead_letters,
             outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
-        ('operator', 'INSERT', NULL, '{_consumer_call}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{
             test_messages, test_reset, test_drain, test_reply, _test_drain, _test_advance, _test_due, _test_take, _test_deliver,

@@ -31,7 +31,7 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_given_options IS 'internal: checks the keys and types of options, and drops those that are null';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_define(caller name, name text, queue text, handler regproc, options jsonb)
+CREATE OR REPLACE FUNCTION acemq._consumer_define(caller acemq._caller, name text, queue text, handler regproc, options jsonb)
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

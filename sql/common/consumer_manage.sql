@@ -1,8 +1,8 @@
 -- Creating, altering, pausing and dropping consumers.  Each public function calls the internal one of its name with
--- current_user as the first argument, and the given options as a jsonb object: see consumer_calls.sql of each install.
+-- current_user as an acemq._caller, and the given options as a jsonb object: see consumer_calls.sql of each install.
 
 CREATE OR REPLACE FUNCTION acemq._consumer_for_update(caller name, name text, or_operator boolean = false) RETURNS acemq.consumer
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -139,7 +139,7 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_signature IS 'internal: the name and argument type of a consumer''s handler';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_create(caller name, name text, queue text, handler regproc, options jsonb = '{}')
+CREATE OR REPLACE FUNCTION acemq._consumer_create(caller acemq._caller, name text, queue text, handler regproc, options jsonb = '{}')
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -163,7 +163,7 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_create IS 'internal: consumer_create() on behalf of the caller';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_alter(caller name, name text, handler regproc, options jsonb) RETURNS void
+CREATE OR REPLACE FUNCTION acemq._consumer_alter(caller acemq._caller, name text, handler regproc, options jsonb) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -187,7 +187,7 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_alter IS 'internal: consumer_alter() on behalf of the caller';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_pause(caller name, name text) RETURNS void
+CREATE OR REPLACE FUNCTION acemq._consumer_pause(caller acemq._caller, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._consumer_for_update(caller, name, or_operator => true);
@@ -195,7 +195,7 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on behalf of the caller';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller name, name text) RETURNS void
+CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller acemq._caller, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._consumer_for_update(caller, name, or_operator => true);
@@ -203,7 +203,7 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_drop(caller name, name text) RETURNS void
+CREATE OR REPLACE FUNCTION acemq._consumer_drop(caller acemq._caller, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._consumer_for_update(caller, name);

@@ -10,12 +10,12 @@
 
 -- ---- stand-ins ----
 
-CREATE OR REPLACE FUNCTION acemq._as_meant(definition jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION acemq._without_stand_ins(definition jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
     SELECT CASE WHEN NOT jsonb_exists(definition, 'meant_for') THEN definition
                 WHEN jsonb_exists(definition, 'queue')
                 THEN definition - 'meant_for' || jsonb_build_object('queue', definition -> 'meant_for') END
 $$;
-COMMENT ON FUNCTION acemq._as_meant IS 'internal: a declaration as it would be without stand-ins; null for a stand-in itself';
+COMMENT ON FUNCTION acemq._without_stand_ins IS 'internal: a declaration as it would be without stand-ins; null for a stand-in itself';
 
 CREATE OR REPLACE FUNCTION acemq._is_bound(queue text) RETURNS boolean
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp

@@ -34,7 +34,7 @@ AS $$
     WITH every_declared AS (
         SELECT kind, CASE kind WHEN 'binding' THEN acemq._binding_name(meant) ELSE name END AS name, deploy,
                acemq._literal(name) AS quoted, d.*
-        FROM acemq.declaration, acemq._as_meant(definition) meant, jsonb_to_record(meant) AS d (
+        FROM acemq.declaration, acemq._without_stand_ins(definition) meant, jsonb_to_record(meant) AS d (
             type text, unroutable text, route text, dead_letter boolean, arguments jsonb,
             exchange text, queue text, destination text, routing_key text, bound boolean)
         -- An unbind stays only until the broker has done it.  A saga's queue is named after the database.

@@ -214,7 +214,7 @@ BEGIN
     -- An unbind that is still pending stays, because the broker keeps the queue and the exchange.
     DELETE FROM acemq.declaration d
     WHERE d.kind = undeclare.kind AND d.name = undeclare.name
-       OR acemq._as_meant(d.definition) @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true)
+       OR acemq._without_stand_ins(d.definition) @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true)
        OR undeclare.kind = 'exchange' AND d.definition @> jsonb_build_object('destination', undeclare.name, 'bound', true);
     RETURN FOUND;
 END $$;

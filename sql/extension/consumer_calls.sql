@@ -1,4 +1,5 @@
--- The public functions of sql/common/consumer_manage.sql.  src/consumer/consumer_table.c passes the caller on.
+-- The public functions of sql/common/consumer_manage.sql.  src/consumer/consumer_table.c passes the acemq._caller on.
+-- They are in C so that a grant on the public function is enough: the dump of an earlier release has no other.
 
 CREATE OR REPLACE FUNCTION acemq._consumer_check_supported(c acemq.consumer) RETURNS void LANGUAGE sql AS $$ SELECT $$;
 COMMENT ON FUNCTION acemq._consumer_check_supported IS 'internal: does nothing, because the extension has every kind of consumer';

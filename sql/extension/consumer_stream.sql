@@ -17,7 +17,7 @@ END
 $$;
 COMMENT ON FUNCTION acemq._stream_reader_changed IS 'internal: the trigger stream_reader of acemq.consumer';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_seek(caller name, name text, stream_offset text) RETURNS void
+CREATE OR REPLACE FUNCTION acemq._consumer_seek(caller acemq._caller, name text, stream_offset text) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE

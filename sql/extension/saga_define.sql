@@ -83,7 +83,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_declare_queue IS 'internal: declares the queue that a saga has in this database alone';
 
-CREATE OR REPLACE FUNCTION acemq._saga_define(caller name, name text, steps jsonb, run_as name, schemas name[])
+CREATE OR REPLACE FUNCTION acemq._saga_define(caller acemq._caller, name text, steps jsonb, run_as name, schemas name[])
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
@@ -132,7 +132,7 @@ CREATE OR REPLACE FUNCTION acemq._saga_has_runs(name text) RETURNS boolean
 LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_has_runs';
 COMMENT ON FUNCTION acemq._saga_has_runs IS 'internal: whether the saga has runs now, whatever the transaction''s snapshot';
 
-CREATE OR REPLACE FUNCTION acemq._saga_drop(caller name, name text)
+CREATE OR REPLACE FUNCTION acemq._saga_drop(caller acemq._caller, name text)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE

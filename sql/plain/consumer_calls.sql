@@ -1,40 +1,28 @@
 -- The public functions of sql/common/consumer_manage.sql, and who may use them.
---
--- A SECURITY DEFINER function cannot tell who has called it, and must not believe an argument.  So a public function
--- inserts its arguments into acemq._consumer_call, which has two triggers.  The first runs as the caller and writes
--- current_user into the row.  The second runs as the owner, does the work for that role, and discards the row.
 
-CREATE OR REPLACE FUNCTION acemq._consumer_call_identify() RETURNS trigger
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    NEW.caller := current_user;
-    RETURN NEW;
-END $$;
-COMMENT ON FUNCTION acemq._consumer_call_identify IS 'internal: the first trigger of acemq._consumer_call';
-
+-- Each public function runs as its caller, and passes current_user to this one as an acemq._caller.
 -- The caller's values of the last three settings would change what is stored.
-CREATE OR REPLACE FUNCTION acemq._consumer_call_run() RETURNS trigger
+CREATE OR REPLACE FUNCTION acemq._consumer_manage(caller acemq._caller, action text, name text, queue text = NULL,
+                                                  handler regproc = NULL, options jsonb = NULL) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET quote_all_identifiers = off SET extra_float_digits = 1 SET intervalstyle = postgres
 AS $$
 BEGIN
-    -- Operators may insert too, in order to pause and resume, and so may the members of pg_write_all_data.
-    IF has_function_privilege(NEW.caller, to_regproc('acemq.consumer_' || NEW.action), 'EXECUTE') IS NOT TRUE THEN
-        RAISE insufficient_privilege USING MESSAGE = format('permission denied for function consumer_%s', NEW.action),
+    -- Operators may call this too, but only in order to pause and resume.
+    IF has_function_privilege(caller, to_regproc('acemq.consumer_' || action), 'EXECUTE') IS NOT TRUE THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for function consumer_%s', action),
             HINT = 'The role needs the privilege set consumer.';
     END IF;
-    CASE NEW.action
-        WHEN 'define' THEN PERFORM acemq._consumer_define(NEW.caller, NEW.name, NEW.queue, NEW.handler, NEW.options);
-        WHEN 'create' THEN PERFORM acemq._consumer_create(NEW.caller, NEW.name, NEW.queue, NEW.handler, acemq._consumer_given_options(NEW.options));
-        WHEN 'alter' THEN PERFORM acemq._consumer_alter(NEW.caller, NEW.name, NEW.handler, acemq._consumer_given_options(NEW.options));
-        WHEN 'pause' THEN PERFORM acemq._consumer_pause(NEW.caller, NEW.name);
-        WHEN 'resume' THEN PERFORM acemq._consumer_resume(NEW.caller, NEW.name);
-        WHEN 'drop' THEN PERFORM acemq._consumer_drop(NEW.caller, NEW.name);
+    CASE action
+        WHEN 'define' THEN PERFORM acemq._consumer_define(caller, name, queue, handler, options);
+        WHEN 'create' THEN PERFORM acemq._consumer_create(caller, name, queue, handler, acemq._consumer_given_options(options));
+        WHEN 'alter' THEN PERFORM acemq._consumer_alter(caller, name, handler, acemq._consumer_given_options(options));
+        WHEN 'pause' THEN PERFORM acemq._consumer_pause(caller, name);
+        WHEN 'resume' THEN PERFORM acemq._consumer_resume(caller, name);
+        WHEN 'drop' THEN PERFORM acemq._consumer_drop(caller, name);
     END CASE;
-    RETURN NULL;
 END $$;
-COMMENT ON FUNCTION acemq._consumer_call_run IS 'internal: the second trigger of acemq._consumer_call';
+COMMENT ON FUNCTION acemq._consumer_manage IS 'internal: one of the functions that manage consumers, on behalf of the caller';
 
 -- Members of pg_write_all_data may write every table, and the rows of these decide which functions run as which role.
 CREATE OR REPLACE FUNCTION acemq._consumer_guard() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -81,7 +69,7 @@ COMMENT ON FUNCTION acemq._consumer_own IS 'internal: a consumer that runs as th
 CREATE OR REPLACE FUNCTION acemq.consumer_define(name text, queue text, handler regproc, options jsonb = NULL) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    INSERT INTO acemq._consumer_call (action, name, queue, handler, options) VALUES ('define', name, queue, handler, options)
+    SELECT acemq._consumer_manage(current_user::acemq._caller, 'define', name, queue, handler, options)
 $$;
 COMMENT ON FUNCTION acemq.consumer_define IS
     'creates a consumer or replaces its definition. An option that is omitted returns to its default';
@@ -96,8 +84,7 @@ CREATE OR REPLACE FUNCTION acemq.consumer_create(
 ) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1
 AS $$
-    INSERT INTO acemq._consumer_call (action, name, queue, handler, options)
-    VALUES ('create', name, queue, handler, jsonb_strip_nulls(jsonb_build_object(
+    SELECT acemq._consumer_manage(current_user::acemq._caller, 'create', name, queue, handler, jsonb_strip_nulls(jsonb_build_object(
         'concurrency', concurrency, 'prefetch', prefetch, 'max_attempts', max_attempts, 'retry_delay', retry_delay,
         'retry_backoff', retry_backoff, 'retry_delay_max', retry_delay_max, 'give_up_after', give_up_after,
         'timeout', timeout, 'idempotency_key', idempotency_key, 'idempotency_scope', idempotency_scope,
@@ -117,8 +104,7 @@ CREATE OR REPLACE FUNCTION acemq.consumer_alter(
 ) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1
 AS $$
-    INSERT INTO acemq._consumer_call (action, name, handler, options)
-    VALUES ('alter', name, handler, jsonb_strip_nulls(jsonb_build_object(
+    SELECT acemq._consumer_manage(current_user::acemq._caller, 'alter', name, NULL, handler, jsonb_strip_nulls(jsonb_build_object(
         'concurrency', concurrency, 'prefetch', prefetch, 'max_attempts', max_attempts, 'retry_delay', retry_delay,
         'retry_backoff', retry_backoff, 'retry_delay_max', retry_delay_max, 'give_up_after', give_up_after,
         'timeout', timeout, 'idempotency_key', idempotency_key, 'idempotency_scope', idempotency_scope,
@@ -131,20 +117,20 @@ COMMENT ON FUNCTION acemq.consumer_alter IS
 CREATE OR REPLACE FUNCTION acemq.consumer_pause(name text) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    INSERT INTO acemq._consumer_call (action, name) VALUES ('pause', name)
+    SELECT acemq._consumer_manage(current_user::acemq._caller, 'pause', name)
 $$;
 COMMENT ON FUNCTION acemq.consumer_pause IS 'stops a consumer until it is resumed. Its messages stay in the queue';
 
 CREATE OR REPLACE FUNCTION acemq.consumer_resume(name text) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    INSERT INTO acemq._consumer_call (action, name) VALUES ('resume', name)
+    SELECT acemq._consumer_manage(current_user::acemq._caller, 'resume', name)
 $$;
 COMMENT ON FUNCTION acemq.consumer_resume IS 'resumes a paused consumer';
 
 CREATE OR REPLACE FUNCTION acemq.consumer_drop(name text) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    INSERT INTO acemq._consumer_call (action, name) VALUES ('drop', name)
+    SELECT acemq._consumer_manage(current_user::acemq._caller, 'drop', name)
 $$;
 COMMENT ON FUNCTION acemq.consumer_drop IS 'removes a consumer. Its queues and their messages stay';

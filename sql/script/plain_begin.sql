@@ -10,6 +10,7 @@ DECLARE
     installed_release integer[] := '{0}';
     is_upgrade boolean;
     old_objects pg_catalog.text[] := '{}';
+    carried_grants pg_catalog.text[] := '{}';
     command pg_catalog.text;
 BEGIN
 SET LOCAL search_path = pg_catalog, pg_temp;

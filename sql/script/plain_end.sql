@@ -33,6 +33,11 @@ LOOP
     EXECUTE command;
 END LOOP;
 
+-- A migration that replaces an object has noted who is to have the new one.
+FOREACH command IN ARRAY carried_grants LOOP
+    EXECUTE command;
+END LOOP;
+
 PERFORM set_config(name, value, true)
 FROM unnest('{search_path, check_function_bodies, client_min_messages}'::text[], caller_settings) AS s (name, value);
 END

@@ -53,7 +53,7 @@ consumer_table_as_owner(AsOwner *save)
 
 /* The function _NAME beside a public one, a superuser's, with the same result and these argument types; or InvalidOid. */
 static Oid
-find_implementation(Form_pg_proc function, const Oid *types, int count)
+find_with_types(Form_pg_proc function, const Oid *types, int count)
 {
 	HeapTuple tuple =
 	    SearchSysCacheCopy3(PROCNAMEARGSNSP, CStringGetDatum(psprintf("_%s", NameStr(function->proname))),
@@ -62,6 +62,22 @@ find_implementation(Form_pg_proc function, const Oid *types, int count)
 
 	return found != NULL && superuser_arg(found->proowner) && found->prorettype == function->prorettype ? found->oid
 	                                                                                                    : InvalidOid;
+}
+
+/* The same, but this sets types[0].  That is acemq._caller, or name while the SQL objects are of 0.5.0 or earlier. */
+static Oid
+find_implementation(Form_pg_proc function, Oid *types, int count)
+{
+	Oid found;
+
+	types[0] = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum("_caller"),
+	                           ObjectIdGetDatum(function->pronamespace));
+	found = find_with_types(function, types, count);
+	if (OidIsValid(found))
+		return found;
+
+	types[0] = NAMEOID;
+	return find_with_types(function, types, count);
 }
 
 /* The arguments from `first` on that are not null, as a jsonb object of strings. */
@@ -95,7 +111,7 @@ call_implementation(FunctionCallInfo fcinfo)
 {
 	LOCAL_FCINFO(call, FUNC_MAX_ARGS);
 	HeapTuple function = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(fcinfo->flinfo->fn_oid));
-	Oid types[FUNC_MAX_ARGS + 1] = {NAMEOID};
+	Oid types[FUNC_MAX_ARGS + 1];
 	Oid *given;
 	char **names;
 	char *modes;
@@ -126,9 +142,9 @@ call_implementation(FunctionCallInfo fcinfo)
 }
 
 /*
- * A SECURITY DEFINER function cannot tell who has called it.  So the public
- * function is this one, and passes current_user on to an implementation that is
- * granted to nobody.  Both return void.
+ * The public function is this one, and passes current_user as an acemq._caller
+ * to a SECURITY DEFINER implementation.  Unlike a call from SQL, this needs no
+ * grant on the implementation.  Both return void.
  */
 Datum
 acemq_call_with_caller(PG_FUNCTION_ARGS)

@@ -36,16 +36,17 @@ def test_a_role_manages_only_its_own_consumers(plain):
                           f"_consumer_drop('{alice}', 'q')"):
             assert refused(his, f"SELECT acemq.{statement}") == "42501"
 
-        # The row cannot name another caller, or a function that its writer may not call.
-        insert = "INSERT INTO acemq._consumer_call VALUES (%s, %s, 'q', 'q', 'handle'::regproc)"
-        assert refused(his, insert, (alice, "drop")) == refused(operator, insert, (OPERATOR, "define")) == "42501"
+        # A call cannot name another caller, or a function that its caller may not execute.
+        manage = "SELECT acemq._consumer_manage(%s, %s, 'q', 'q', 'handle')"
+        assert refused(his, manage, (alice, "drop")) == refused(his, manage, (None, "drop")) == "23514"
+        assert refused(operator, manage, (OPERATOR, "define")) == "42501"
         fetch(operator, "SELECT acemq.consumer_pause('q')")
         assert consumer(plain)["state"] == "paused"
 
         plain.sql(f"GRANT pg_write_all_data TO {bob}")
         assert refused(his, "UPDATE acemq.consumer SET handler = 'other'") == "42501"
         fetch(hers, "SELECT acemq.consumer_drop('q')")
-        assert plain.sql("SELECT FROM acemq.consumer UNION ALL SELECT FROM acemq._consumer_call") == []
+        assert plain.sql("SELECT FROM acemq.consumer") == []
 
 
 def test_the_caller_is_the_current_user_and_not_the_login(plain):

@@ -23,6 +23,10 @@ SELECT is_empty(
 SELECT is_empty($$SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'acemq'::regnamespace AND prosecdef
                   AND 'search_path=pg_catalog, pg_temp' <> ALL (COALESCE(proconfig, '{}'))$$,
                 'every SECURITY DEFINER function sets a safe search_path');
+-- _test_prepare() only describes a call, and keeps its signature because dumps have grants on it.
+SELECT is_empty($$SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND prosecdef
+                  AND proargnames[1] = 'caller' AND proargtypes[0] <> 'acemq._caller'::regtype AND proname <> '_test_prepare'$$,
+                'and takes its caller as an acemq._caller');
 CREATE TEMP VIEW impure AS
 SELECT * FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'
 AND proname NOT IN ('version', 'partition', 'partitioned_routing_key', 'claim_check_key', 'accept', 'retry', 'postpone', 'reject', 'park',

@@ -16,7 +16,7 @@ from cluster import Cluster, fetch
 from make_dump import DUMPS, HERE, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles
 from managed import OWNER, Relay, plain_database, script
 from test_upgrade_data import GRANTS, as_role, check_stores
-from test_upgrade_receiving import check_returns
+from test_upgrade_receiving import check_consumer_roles, check_returns
 
 RELEASES = sorted(path.stem.removeprefix("plain-") for path in DUMPS.glob("plain-*.sql"))
 
@@ -106,6 +106,41 @@ def test_a_dead_letter_and_a_move_go_on(shop, broker):
     vhost = broker.vhost()
     with Relay(shop, vhost, PGUSER="had_operator"), Relay(shop, vhost, command="consume", PGUSER="had_consumer"):
         check_returns(shop)
+
+
+@pytest.mark.parametrize("release", ["0.5.0"])
+def test_a_part_of_a_set_keeps_working(shop):
+    """In 0.5.0, managing a consumer also took INSERT on a table that is gone."""
+    shop.sql("""DROP ROLE IF EXISTS pauser, writer, bystander;
+                CREATE ROLE pauser LOGIN; CREATE ROLE writer LOGIN IN ROLE pg_write_all_data;
+                CREATE ROLE bystander LOGIN;
+                GRANT USAGE ON SCHEMA acemq TO pauser, writer, bystander;
+                GRANT EXECUTE ON FUNCTION acemq.consumer_pause, acemq.relay_pause TO pauser, writer, bystander;
+                GRANT INSERT ON acemq._consumer_call TO pauser""")
+    for upgrade in ("SELECT", script()):
+        as_role(shop, OWNER, upgrade)
+        for role in ("pauser", "writer"):
+            as_role(shop, "had_consumer", "SELECT acemq.consumer_resume('audit')")
+            as_role(shop, role, "SELECT acemq.consumer_pause('audit')")
+            assert shop.value("SELECT paused FROM acemq.consumer WHERE name = 'audit'")
+        for role, call in (("bystander", "consumer_pause"), ("pauser", "consumer_drop")):
+            with pytest.raises(psycopg2.errors.InsufficientPrivilege):
+                as_role(shop, role, f"SELECT acemq.{call}('audit')")
+
+
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
+def test_roles_manage_consumers_as_before(shop):
+    as_role(shop, OWNER, script())
+    check_consumer_roles(shop)
+
+
+def test_every_table_has_a_primary_key(empty):
+    """Tools for blue/green upgrades demand it.  test/pgtap/catalog.sql asks the same of the extension."""
+    as_role(empty, OWNER, script())
+    has_key = dict(empty.sql("""
+        SELECT relname, EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)
+        FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'p')"""))
+    assert "outbox" in has_key and [table for table in has_key if not has_key[table]] == []
 
 
 def test_a_failed_upgrade_changes_nothing(shop):

@@ -8,6 +8,7 @@ import re
 import shutil
 
 import pika
+import psycopg2
 import pytest
 
 from checks import await_until
@@ -86,8 +87,9 @@ def check_returns(db):
     """What dumps/returns.sql left: a dead letter, a move and two deploys.  The database is relaying and consuming."""
     assert db.sql("SELECT name FROM acemq.former_queue") == [("obsolete",)]
     assert as_role(db, "had_consumer", """
-        SELECT acemq.consumer_resume(consumer), message_id, acemq.dead_letter_retry(id, '"repaired"')
-        FROM acemq.dead_letters""") == [("", "damaged", True)]
+        SELECT acemq.consumer_resume('returns');
+        SELECT message_id, acemq.dead_letter_retry(id, '"repaired"') FROM acemq.dead_letters
+        """) == [("damaged", True)]
     await_until(lambda: db.sql("TABLE returned") == [("audited",), ("repaired",)], 90,
                 lambda: f"{db.sql('TABLE acemq.consumers')}")
     assert db.sql("SELECT queue, moving_from FROM acemq.consumer WHERE name = 'returns'") == [("returns_v2", None)]
@@ -151,3 +153,29 @@ def test_roles_get_the_new_functions_of_their_sets(shop):
         shop.sql(f"DROP ROLE IF EXISTS gets_{access}; CREATE ROLE gets_{access}")
         as_role(shop, "had_admin", f"SELECT acemq.grant_access('gets_{access}', '{access}')")
         assert set(shop.sql(GRANTS, (f"had_{access}",))) == set(shop.sql(GRANTS, (f"gets_{access}",))), access
+
+
+def check_consumer_roles(db):
+    as_role(db, "had_consumer", """
+        SELECT acemq.consumer_create('c', 'q', 'take_back'), acemq.consumer_alter('c', max_attempts => 3),
+               acemq.consumer_define('d', 'r', 'take_back', '{"max_attempts": 4}'), acemq.consumer_pause('d')""")
+    as_role(db, "had_operator", "SELECT acemq.consumer_pause('c'), acemq.consumer_resume('d')")
+    with pytest.raises(psycopg2.errors.InsufficientPrivilege):
+        as_role(db, "had_operator", "SELECT acemq.consumer_drop('c')")
+    with pytest.raises(psycopg2.errors.InsufficientPrivilege, match="for consumer"):
+        as_role(db, "had_admin", "SELECT acemq.consumer_drop('c')")
+    made = "SELECT name, run_as, max_attempts, paused FROM acemq.consumer WHERE name IN ('c', 'd') ORDER BY name"
+    assert db.sql(made) == [("c", "had_consumer", 3, True), ("d", "had_consumer", 4, False)]
+    as_role(db, "had_consumer", "SELECT acemq.consumer_drop('c'), acemq.consumer_drop('d')")
+    assert db.sql(made) == []
+
+
+@pytest.mark.parametrize("how", ["not updated yet", "updated", "restored"])
+@pytest.mark.parametrize("release", ["0.5.0"])
+def test_roles_manage_consumers_and_sagas_as_before(shop):
+    check_consumer_roles(shop)
+    as_role(shop, "had_consumer", """
+        SELECT acemq.consumer_seek('ledger', 'next'), acemq.saga_define('g', '[{"name": "a", "action": "ship"}]')""")
+    assert shop.value("SELECT run_as FROM acemq.consumer WHERE name = 'saga:g'") == "had_consumer"
+    as_role(shop, "had_consumer", "SELECT acemq.saga_drop('g')")
+    assert shop.sql("SELECT FROM acemq.saga WHERE name = 'g'") == []
