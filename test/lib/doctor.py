@@ -43,4 +43,4 @@ def await_finding(db, check, text="", wait=60):
         found = findings(db).get(check)
         return found is not None and text in found and found
 
-    return await_until(detail, wait, lambda: f"check {check!r} fails with {text!r}; the doctor says {findings(db)}", 0.2)
+    return await_until(detail, wait, lambda: f"{check!r} fails with {text!r}; the doctor says {findings(db)}", 0.2)
