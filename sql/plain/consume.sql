@@ -225,7 +225,9 @@ BEGIN
     -- RESET ALL has also undone the choice of how this transaction commits.
     ignored := set_config('synchronous_commit', commit_mode, true);
     -- Behind a pooler, the default encoding need not be the program's.
-    ignored := set_config('client_encoding', 'UTF8', false);
+    IF pg_client_encoding() <> 'UTF8' THEN
+        ignored := set_config('client_encoding', 'UTF8', false);
+    END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._consume_end IS 'internal: rolls a call back unless the handler accepted it, and resets the session';
