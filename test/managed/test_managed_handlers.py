@@ -180,15 +180,16 @@ def test_a_call_that_fails_on_a_migration_keeps_its_last_attempt(plain, vhost):
 
 def test_a_dead_letter_is_never_retired_and_frees_its_lane(plain, vhost):
     plain.sql("UPDATE acemq.settings SET max_attempts = 2, retry_delay = '10 ms', retry_delay_max = '100 ms'")
-    vhost.declare("q.dlq", x_max_length=0, x_overflow="reject-publish")
+    vhost.declare("q.dlq", x_max_length=1, x_overflow="reject-publish")
     define(plain, vhost, "RAISE 'no';")
+    publish(plain, b"fills the queue", "q.dlq")
     with relay(plain):
         publish_numbers(plain, range(2))
         eventually(lambda: plain.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 3") == 2, "both go on")
         assert plain.sql("SELECT 1 FROM acemq.outbox WHERE retired_at IS NOT NULL") == []
-        vhost.delete("q.dlq")
-        vhost.declare("q.dlq")
-        assert len(vhost.drain("q.dlq", 2, 60)) == 2
+        # Reading makes room.  Deleting the queue instead would confirm and drop a message that is on its way.
+        assert [message.properties.message_id for message in vhost.drain("q.dlq", 3, 60)] in (
+            [None, "m0", "m1"], [None, "m1", "m0"])
 
 
 def random_json(rng, depth=0):
