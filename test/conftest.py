@@ -22,6 +22,7 @@ import pytest
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
 
 import long_list  # noqa: E402
+import processes  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
@@ -37,12 +38,14 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
-    """A termination request must run the fixtures' ends, as Ctrl-C does."""
+    # A termination request must run the fixtures' ends, as Ctrl-C does.
     # xdist sometimes runs a worker in another thread, which cannot set handlers.
     if threading.current_thread() is threading.main_thread():
         for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
             signal.signal(number, signal.default_int_handler)
     config.addinivalue_line("markers", "long_only: with --long")
+    if not config.getoption("--long"):
+        processes.keep_data_in_memory()
 
 
 def pytest_collection_modifyitems(config, items):
@@ -61,8 +64,8 @@ def long_run(request):
 
 
 @pytest.fixture(scope="session")
-def cluster():
-    with Cluster() as server:
+def cluster(long_run):
+    with Cluster(use_templates=not long_run) as server:
         _sessions_servers.append(server)
         yield server
 

@@ -134,7 +134,7 @@ def left_as_it_was(cluster):
     try:
         yield
     finally:
-        for (name,) in set(cluster.sql("SELECT datname FROM pg_database")) - databases:
+        for (name,) in set(cluster.sql("SELECT datname FROM pg_database WHERE NOT datistemplate")) - databases:
             cluster.sql(f'DROP DATABASE "{name}" WITH (FORCE)')
         cluster.sql("ALTER SYSTEM RESET ALL")
         cluster.sql("SELECT pg_reload_conf()")

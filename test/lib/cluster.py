@@ -10,6 +10,7 @@ May depend on: processes.py, checks.py.
 import contextlib
 import os
 import re
+import shutil
 import signal
 import subprocess
 import time
@@ -28,6 +29,9 @@ DEFAULTS = {
     "log_checkpoints": "off",
 }
 
+# What an install adds most rows to.
+_FILLED_CATALOGS = "pg_attribute, pg_class, pg_constraint, pg_depend, pg_description, pg_proc, pg_rewrite, pg_type"
+
 _STOP_SIGNALS = {"smart": signal.SIGTERM, "fast": signal.SIGINT, "immediate": signal.SIGQUIT}
 
 
@@ -43,18 +47,23 @@ def major_version():
 
 
 class Cluster:
-    """One cluster; use it as a context manager, or call start() and destroy()."""
+    """One cluster; use it as a context manager, or call start() and destroy().
 
-    def __init__(self, settings=None, preload="acemq"):
+    With use_templates, acemq is installed once, and new databases are copies of that template.
+    """
+
+    def __init__(self, settings=None, preload="acemq", use_templates=False):
         self.user = processes.server_user("postgres")
         self.bin = bin_dir()
         self.directory = processes.new_dir("pg")
-        self.data = os.path.join(self.directory, "data")
+        self.data = processes.data_dir(self.directory)
         self.log = os.path.join(self.directory, "log")
         self.sockets = processes.make_dir(os.path.join(self.directory, "s"), self.user, 0o700)
         self.port = None
         self.process = None
         self.server_environment = {}  # beside ours
+        self.use_templates = use_templates
+        self._templates = set()
         self.settings = dict(DEFAULTS, shared_preload_libraries=preload or "", **(settings or {}))
         self.settings["unix_socket_directories"] = self.sockets
 
@@ -177,11 +186,12 @@ class Cluster:
                 os.kill(pid, signal.SIGKILL)
 
     def destroy(self):
-        """Stop by all means; the directory goes with the run directory."""
+        """Stop by all means and delete the data; the log goes with the run directory."""
         if self.running:
             with contextlib.suppress(TimeoutError):
                 self.stop("immediate", 10)
         self.kill()
+        shutil.rmtree(self.data, ignore_errors=True)
 
     @property
     def running(self):
@@ -264,16 +274,54 @@ class Cluster:
     @contextlib.contextmanager
     def database(self, name, settings=None, extensions=("acemq",)):
         """A fresh database; `settings` are in force before the first extension is made."""
-        self.sql(f'CREATE DATABASE "{name}" TEMPLATE template0')
-        for setting, value in (settings or {}).items():
-            self.sql(f'ALTER DATABASE "{name}" SET {setting} = %s', (str(value),))
-        for extension in extensions:
-            self.sql(f"CREATE EXTENSION {extension}", dbname=name)
+        settings = settings or {}
+        # The server's own settings may change what CREATE EXTENSION does.
+        only_our_settings = all(setting.startswith("acemq.") for setting in settings)
+        if self.use_templates and tuple(extensions) == ("acemq",) and only_our_settings:
+            template = self.template("extension_template", "CREATE EXTENSION acemq")
+            with self.copying(template, name):
+                self._set_for_database(name, settings)
+        else:
+            self.sql(f'CREATE DATABASE "{name}" TEMPLATE template0')
+            self._set_for_database(name, settings)
+            for extension in extensions:
+                self.sql(f"CREATE EXTENSION {extension}", dbname=name)
         database = Database(self, name)
         try:
             yield database
         finally:
             database.drop()
+
+    def _set_for_database(self, name, settings):
+        if settings:
+            self.sql("".join(f'ALTER DATABASE "{name}" SET {setting} = %s;' for setting in settings),
+                     [str(value) for value in settings.values()])
+
+    def template(self, name, script, owner="postgres"):
+        """The name of a template database in which the owner has run the script.  The first call makes it."""
+        if name not in self._templates:
+            if not self.sql("SELECT 1 FROM pg_database WHERE datname = %s", (name,)):  # the script may have failed
+                self.sql(f"CREATE DATABASE {name} TEMPLATE template0 OWNER {owner} IS_TEMPLATE true")
+            self.sql(script, dbname=name, user=owner)
+            # Only the catalogs: a vacuum would change the plans for acemq's own tables.
+            self.sql(f"VACUUM (FREEZE, ANALYZE) {_FILLED_CATALOGS}", dbname=name)
+            self.sql(f"ALTER DATABASE {name} ALLOW_CONNECTIONS false")
+            self._templates.add(name)
+        return name
+
+    @contextlib.contextmanager
+    def copying(self, template, name, owner="postgres"):
+        """Copy a template() of acemq.  No worker starts in the copy before the block ends."""
+        with contextlib.closing(self.connect()) as session:
+            # A template gets no worker, so the copy is one while it has the identity of the original.
+            fetch(session, f'CREATE DATABASE "{name}" TEMPLATE {template} OWNER {owner}'
+                           " STRATEGY file_copy IS_TEMPLATE true")
+            try:
+                self.sql("UPDATE acemq.identity SET database = d.oid FROM pg_database d WHERE datname = %s",
+                         (name,), name)
+                yield
+            finally:
+                fetch(session, f'ALTER DATABASE "{name}" IS_TEMPLATE false')
 
     @contextlib.contextmanager
     def encoded_database(self, name, encoding):

@@ -59,9 +59,9 @@ def install(request, monkeypatch):
 
 
 @pytest.fixture(scope="session")
-def bare_cluster():
+def bare_cluster(long_run):
     """A server without the library."""
-    with Cluster(preload=None) as server:
+    with Cluster(preload=None, use_templates=not long_run) as server:
         yield server
 
 

@@ -34,15 +34,23 @@ def create_roles(cluster):
             cluster.sql(f"CREATE ROLE {role} LOGIN")
 
 
+def _install_script():
+    return script() + f"SELECT acemq.grant_access('{OPERATOR}', 'operator')"
+
+
 @contextlib.contextmanager
 def plain_database(cluster, name, install=True, kind=Database):
     """A database of OWNER, who has run the script in it."""
     create_roles(cluster)
-    cluster.sql(f"CREATE DATABASE {name} OWNER {OWNER}")
     database = kind(cluster, name)
     try:
-        if install:
-            cluster.sql(script() + f"SELECT acemq.grant_access('{OPERATOR}', 'operator')", dbname=name, user=OWNER)
+        if install and cluster.use_templates:
+            with cluster.copying(cluster.template("plain_template", _install_script(), OWNER), name, OWNER):
+                cluster.sql("UPDATE acemq.settings SET origin = DEFAULT, lock_seed = DEFAULT", dbname=name)
+        else:
+            cluster.sql(f"CREATE DATABASE {name} OWNER {OWNER}")
+            if install:
+                cluster.sql(_install_script(), dbname=name, user=OWNER)
         yield database
     finally:
         database.drop()

@@ -27,6 +27,9 @@ _PR_SET_PDEATHSIG = 1
 _PORT_SHARES = 8
 _libc = ctypes.CDLL(None, use_errno=True)
 _numbers = itertools.count(1)
+_MEMORY = "/dev/shm"
+_MEMORY_NEEDED = 8 << 30
+_memory_dir = None
 
 
 class StartFailed(RuntimeError):
@@ -44,16 +47,38 @@ def run_dir():
     if given:
         return given
     # Not $TMPDIR: the servers' users must be able to reach it, which a per-user one refuses.
-    made = tempfile.mkdtemp(prefix="acemq.", dir="/tmp")
+    made = os.environ["ACEMQ_RUN_DIR"] = _temporary_dir("/tmp")
+    return made
+
+
+def _temporary_dir(parent):
+    made = tempfile.mkdtemp(prefix="acemq.", dir=parent)
     os.chmod(made, 0o755)
     atexit.register(shutil.rmtree, made, ignore_errors=True)
-    os.environ["ACEMQ_RUN_DIR"] = made
     return made
 
 
 def new_dir(name, user=None, mode=0o755):
     """A fresh directory under the run directory."""
     return make_dir(os.path.join(run_dir(), f"{name}-{os.getpid()}-{next(_numbers)}"), user, mode)
+
+
+def keep_data_in_memory():
+    """Put the data of servers that are made from now on into a tmpfs, if the machine has a large one.
+
+    Creating, flushing and deleting their files on a disk costs much CPU time.  No test stops the kernel, so none can
+    tell whether a flush has reached a disk.
+    """
+    global _memory_dir
+    if os.access(_MEMORY, os.W_OK) and shutil.disk_usage(_MEMORY).free >= _MEMORY_NEEDED:
+        _memory_dir = _temporary_dir(_MEMORY)
+
+
+def data_dir(directory):
+    """The path for the data of the server that has this directory."""
+    if _memory_dir is None:
+        return os.path.join(directory, "data")
+    return os.path.join(_memory_dir, os.path.basename(directory))
 
 
 def make_dir(path, user=None, mode=0o755):

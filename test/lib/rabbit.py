@@ -40,6 +40,7 @@ class Broker:
         self.user = processes.server_user("rabbitmq")
         self.directory = processes.new_dir("rabbit", self.user, 0o750)
         self.log = os.path.join(self.directory, "out")
+        self.data = processes.make_dir(processes.data_dir(self.directory), self.user, 0o750)
         self.config = dict(config or {})
         self.plugins = plugins
         self.password = secrets.token_hex(12)
@@ -87,7 +88,7 @@ class Broker:
             "RABBITMQ_NODENAME": f"acemq{self.port}@localhost",
             "RABBITMQ_NODE_PORT": str(self.port),
             "RABBITMQ_DIST_PORT": str(self.dist_port),
-            "RABBITMQ_MNESIA_BASE": self._path("data"),
+            "RABBITMQ_MNESIA_BASE": self.data,
             "RABBITMQ_LOG_BASE": self._path("logs"),
             "RABBITMQ_ENABLED_PLUGINS_FILE": self._path("enabled_plugins"),
             "RABBITMQ_CONFIG_FILE": self._path("rabbitmq.conf"),

@@ -1,6 +1,5 @@
 import pytest
 
-from cluster import Cluster
 from managed import Relay, plain_database
 from otlp import Collector, exporting
 
@@ -11,12 +10,6 @@ def collector(cluster):
     cluster.ensure_running()
     with Collector() as running, exporting(cluster, running.url):
         yield running
-
-
-@pytest.fixture(scope="session")
-def bare_cluster():
-    with Cluster(preload=None) as server:
-        yield server
 
 
 @pytest.fixture(params=["extension", "plain"])

@@ -1,0 +1,32 @@
+"""A database that the fixtures copy from a template is like one in which acemq was installed."""
+
+import pytest
+
+from managed import plain_database
+
+TABLES = "SELECT oid::regclass FROM pg_class WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'S')"
+DATABASE = """
+    SELECT oid, to_jsonb(d) - '{oid, datfrozenxid, datminmxid}'::text[],
+           ARRAY(SELECT setconfig::text FROM pg_db_role_setting WHERE setdatabase = d.oid)
+    FROM pg_database d WHERE datname = current_database()"""
+
+
+def contents(db):
+    """What the database stores, without its own oid and the random lock_seed."""
+    ((oid, *found),) = db.sql(DATABASE)
+    for (table,) in sorted(db.sql(TABLES)):
+        rows = db.sql(f"SELECT to_jsonb(t) - 'lock_seed' FROM (TABLE {table}) t")
+        found.append(f"{table}: {rows}".replace(f"'{oid}'", "its oid"))
+    return found
+
+
+@pytest.mark.parametrize("kind", ["extension", "plain"])
+def test_a_copy_has_the_rows_of_a_fresh_install(cluster, monkeypatch, kind):
+    """If an install stores another fact about its database, Cluster.copying() and its callers must set it too."""
+    cluster.ensure_running()
+    found = []
+    for use_templates in (True, False):
+        monkeypatch.setattr(cluster, "use_templates", use_templates)
+        with cluster.database("compared") if kind == "extension" else plain_database(cluster, "compared") as db:
+            found.append(contents(db))
+    assert found[0] == found[1]
