@@ -1,11 +1,11 @@
 /*
  * call.c
- *		One call of a handler as one SQL statement, and whose fault it is if that fails.
+ *		One call of a handler as one SQL statement, and what is done if that fails.
  *
  * This is to acemq-relay what admit.c and batch.c are to a handler process, and
  * sql/plain/consume.sql is its other half.  An error does not say where in the
- * statement it arose.  So the database examines the message afterwards, and only
- * what it cannot explain is blamed on the handler.
+ * statement it arose.  So the database examines the message afterwards, which
+ * gives blame.c the facts that it decides by.
  */
 #include "call.h"
 
@@ -19,6 +19,7 @@
 #include "message/decode.h"
 #include "message_value.h"
 #include "schema_watch.h"
+#include "verdict/blame.h"
 #include "verdict/reply.h"
 
 /* Before a call is repeated because the database could not be asked, or the definition was out of date. */
@@ -198,10 +199,10 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 	int limit = consumer != NULL ? Min(Min(count, consumer->batch_size), deliveries[0]->job.batch_limit) : 1;
 	StringInfo keys = parameter_array(TEXTOID);
 	StringInfo argument;
-	const char *setback;
+	const char *lookup_error;
 	Attempt *first;
 
-	(void) message_take_setback();
+	message_clear_lookup_error();
 	*call = (Call){deliveries, palloc(limit * sizeof(Attempt *)), 1};
 	first = call->attempts[0] =
 	    admit(deliveries[0], consumer != NULL ? keep_definition(consumer) : NULL, &call->content, &call->key);
@@ -216,14 +217,15 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 		append_value(argument, first, &call->content);
 		extend(call, limit, argument, keys);
 		make_statement(call, argument, keys, not_after);
+		call->has_deadline = not_after != 0;
 		call->bytes = argument->len;
 	}
-	setback = message_take_setback();
-	if (setback != NULL)
+	lookup_error = message_lookup_error();
+	if (lookup_error != NULL)
 	{
 		call->statement.sql = NULL;
 		call->count = 1;
-		attempt_decide(first, VERDICT_REPEAT, NULL, setback);
+		attempt_decide(first, VERDICT_REPEAT, NULL, lookup_error);
 	}
 }
 
@@ -274,152 +276,211 @@ key_as_text(const char *key)
 	return value;
 }
 
-/* Report an error that costs no attempt.  Returns false, for "make the call again". */
-static bool
+/* Report an error that costs no attempt. */
+static void
 absorb(JobResult *report, const char *error, int64 delay_us)
 {
 	report->absorbed = 1;
 	report->delay_us = delay_us;
 	strlcpy(report->error, log_text_clip(error, sizeof(report->error) - 1), sizeof(report->error));
-	return false;
 }
 
-/* Nobody is blamed for the failure of a batch.  After a deadlock, only single messages are sure to avoid the next. */
-static bool
-split(Call *call, const CallFailure *failure, JobResult *report)
+/* The facts that are known without asking the database. */
+static FailureFacts
+facts_of(const Call *call, const CallFailure *failure)
 {
-	report->deadlock = result_sqlerrcode(failure->error) == ERRCODE_T_R_DEADLOCK_DETECTED;
-	report->batch_limit = report->deadlock ? 1 : JOB_SPLIT_LIMIT(call->count);
-	report->duration_us = failure->duration_us;
-	report->split = report->deadlock || !failure->blocked ? call->count : 0;
-	for (int i = 0; i < call->count; i++)
-		call->deliveries[i]->job.batch_limit = report->batch_limit;
-	return absorb(report, error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY), 0);
+	const Delivery *delivery = call->deliveries[0];
+
+	return (FailureFacts){.sqlerrcode = result_sqlerrcode(failure->error),
+	                      .messages = call->count,
+	                      .waited_for_lock = failure->blocked,
+	                      .overlaps = delivery->job.repeats,
+	                      .conflicts = delivery->conflicts,
+	                      .conflict_us = delivery->conflict_us,
+	                      .timeout_us = call->attempts[0]->consumer->timeout};
 }
 
-/* The payload is not JSON.  True with a verdict; false if the handler is to get the message without it. */
-static bool
-take_problem(Call *call, const char *problem)
+/* The failure is the message's: take the handler's ack, or its error.  `site` is where that was raised. */
+static void
+charge_message(Attempt *attempt, const PGresult *error, const char *site)
+{
+	int code = result_sqlerrcode(error);
+	const char *message = error_field(error, PG_DIAG_MESSAGE_PRIMARY);
+
+	if (is_marked(error, "acemq.ack"))
+	{
+		message = attempt_take_ack(attempt, error_field(error, PG_DIAG_COLUMN_NAME),
+		                           error_field(error, PG_DIAG_MESSAGE_DETAIL));
+		if (message == NULL && attempt->verdict != VERDICT_ACCEPT)
+			return;
+		code = ERRCODE_INVALID_PARAMETER_VALUE;
+	}
+	attempt_take_error(attempt, code, message, site);
+	log_line("acemq consumer \"%s\" failed on message %s, attempt %d: %s", attempt->consumer->name,
+	         log_text_quote(attempt->message.id), attempt->message.attempt, attempt->reason);
+}
+
+/* What the examination of a message has added to the facts. */
+typedef struct Findings
+{
+	const char *broken; /* why the consumer cannot work, or NULL */
+	const char *site;
+} Findings;
+
+/* Act on the decision of blame.c. */
+static CallOutcome
+follow_blame(Call *call, const CallFailure *failure, const FailureFacts *facts, Findings findings, JobResult *report)
+{
+	Attempt *attempt = call->attempts[0];
+	Delivery *delivery = call->deliveries[0];
+	const char *message = error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY);
+	Blame blame = blame_failure(facts);
+
+	switch (blame.culprit)
+	{
+		case BLAME_BATCH:
+			report->batch_limit = blame.batch_limit;
+			report->deadlock = blame.deadlock;
+			report->split = blame.size_matters ? call->count : 0;
+			report->duration_us = failure->duration_us;
+			for (int i = 0; i < call->count; i++)
+				call->deliveries[i]->job.batch_limit = blame.batch_limit;
+			absorb(report, message, 0);
+			return CALL_AGAIN;
+		case BLAME_CONFLICT:
+			absorb(report, message, (int64) pg_prng_uint64_range(&pg_global_prng_state, 0, blame.delay_us));
+			delivery->conflicts++;
+			delivery->conflict_us += failure->duration_us + report->delay_us;
+			return CALL_AGAIN;
+		case BLAME_LOCK:
+		case BLAME_MIGRATION:
+			attempt->verdict = VERDICT_REPEAT;
+			attempt->delay_us = blame.delay_us;
+			absorb(report, message, 0);
+			break;
+		case BLAME_CONSUMER:
+			attempt_decide(attempt, VERDICT_STOP, NULL, findings.broken != NULL ? findings.broken : message);
+			break;
+		case BLAME_MESSAGE:
+			charge_message(attempt, failure->error, findings.site);
+			break;
+	}
+	delivery->conflicts = 0;
+	delivery->conflict_us = 0;
+	return CALL_DECIDED;
+}
+
+/* The payload is not JSON.  The message is parked, unless the handler can take it without a payload. */
+static CallOutcome
+take_unreadable_payload(Call *call, const char *problem)
 {
 	Attempt *attempt = call->attempts[0];
 	const char *cause = decode_diagnose(&attempt->message, call->content.json);
 	Content failed = {.problem = cause != NULL ? cause : problem};
 
+	if (!needs_payload(attempt))
+	{
+		call->deliveries[0]->not_json = true;
+		return CALL_AGAIN;
+	}
 	content_name_labels(&attempt->message, &failed);
-	if (needs_payload(attempt))
-		return !attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, failed.problem);
-	call->deliveries[0]->not_json = true;
-	return false;
+	attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, failed.problem);
+	return CALL_DECIDED;
 }
 
-/* The handler was called, and the consumer is not broken. */
-static bool
-blame(Call *call, const CallFailure *failure, const PGresult *facts, JobResult *report)
+/* Decide by the row of acemq._consume_examine(). */
+static CallOutcome
+take_examination(Call *call, const CallFailure *failure, const PGresult *row, JobResult *report)
 {
 	Attempt *attempt = call->attempts[0];
-	Delivery *delivery = call->deliveries[0];
-	int code = result_sqlerrcode(failure->error);
-	const char *message = error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY);
-	bool suspect = code == ERRCODE_DATATYPE_MISMATCH && !has_doubted_sessions;
-	bool migrated = schema_take(facts, COL_SCHEMA, suspect).ddl != failure->ddl || suspect;
-	bool blocked = failure->blocked && (is_conflict_code(code) || code == ERRCODE_QUERY_CANCELED);
-
-	has_doubted_sessions |= suspect;
-	/* DDL shows in the catalogs just before other sessions hear of it, and those then fail with an internal error. */
-	migrated |= code == ERRCODE_INTERNAL_ERROR && delivery->job.repeats == 0;
-	if (is_conflict_code(code) && delivery->conflicts < MAX_REPEATS &&
-	    delivery->conflict_us < attempt->consumer->timeout)
-	{
-		int64 pause =
-		    (int64) pg_prng_uint64_range(&pg_global_prng_state, 0, (uint64) delivery->conflicts++ * PAUSE_STEP_US);
-
-		delivery->conflict_us += failure->duration_us + pause;
-		return absorb(report, message, pause);
-	}
-	delivery->conflict_us = delivery->conflicts = 0;
-
-	if ((blocked || migrated) && delivery->job.repeats < MAX_OVERLAPS)
-	{
-		attempt->verdict = VERDICT_REPEAT;
-		attempt->delay_us = blocked ? YIELD_US : 0;
-		return !absorb(report, message, 0);
-	}
-	if (is_marked(failure->error, "acemq.ack"))
-	{
-		message = attempt_take_ack(attempt, error_field(failure->error, PG_DIAG_COLUMN_NAME),
-		                           error_field(failure->error, PG_DIAG_MESSAGE_DETAIL));
-		if (message == NULL && attempt->verdict != VERDICT_ACCEPT)
-			return true;
-		code = ERRCODE_INVALID_PARAMETER_VALUE;
-	}
-	attempt_take_error(attempt, code, message, result_text(facts, 0, COL_SITE));
-	log_line("acemq consumer \"%s\" failed on message %s, attempt %d: %s", attempt->consumer->name,
-	         log_text_quote(attempt->message.id), attempt->message.attempt, attempt->reason);
-	return true;
-}
-
-/* Decide by the result of acemq._consume_examine(). */
-static bool
-decide(Call *call, const CallFailure *failure, const PGresult *facts, JobResult *report)
-{
-	Attempt *attempt = call->attempts[0];
-	const char *state = PQgetvalue(facts, 0, COL_STATE);
-	const char *problem = result_text(facts, 0, COL_PROBLEM);
+	const char *state = PQgetvalue(row, 0, COL_STATE);
+	const char *problem = result_text(row, 0, COL_PROBLEM);
+	bool sent_payload = failure->error != NULL && call->content.problem == NULL && !attempt->consumer->takes_body;
 
 	if (strcmp(state, "changed") == 0)
 	{
 		consumers_poll_soon();
 		report->delay_us = CHANGED_PAUSE_US;
-		return false;
+		return CALL_AGAIN;
 	}
-	if (strcmp(state, "duplicate") == 0)
-		return !attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
-	if (strcmp(state, "in_progress") == 0)
-		return !attempt_decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
 
-	/* As in attempt_check_content(), only expiry comes before an unreadable payload. */
-	if (problem != NULL && attempt->verdict != VERDICT_EXPIRED &&
-	    (needs_payload(attempt) ||
-	     (failure->error != NULL && call->content.problem == NULL && !attempt->consumer->takes_body)))
-		return take_problem(call, problem);
-	return failure->error == NULL || blame(call, failure, facts, report);
+	/* As in attempt_check_content(), only the key and expiry come before an unreadable payload. */
+	if (strcmp(state, "duplicate") == 0)
+		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+	else if (strcmp(state, "in_progress") == 0)
+		attempt_decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
+	else if (problem != NULL && attempt->verdict != VERDICT_EXPIRED && (needs_payload(attempt) || sent_payload))
+		return take_unreadable_payload(call, problem);
+	else if (failure->error != NULL)
+	{
+		FailureFacts facts = facts_of(call, failure);
+		bool suspect = facts.sqlerrcode == ERRCODE_DATATYPE_MISMATCH && !has_doubted_sessions;
+
+		has_doubted_sessions |= suspect;
+		facts.met_migration = schema_take(row, COL_SCHEMA, suspect).ddl != failure->ddl || suspect;
+
+		/* DDL shows in the catalogs just before other sessions hear of it, and those then fail with an internal error. */
+		facts.met_migration |= facts.sqlerrcode == ERRCODE_INTERNAL_ERROR && facts.overlaps == 0;
+		return follow_blame(call, failure, &facts, (Findings){.site = result_text(row, 0, COL_SITE)}, report);
+	}
+	return CALL_DECIDED;
 }
 
-bool
-call_judge(Call *call, const CallFailure *failure, JobResult *report)
+/* Have the database examine a single message that has failed, or for which no call could be made. */
+static CallOutcome
+examine(Call *call, const CallFailure *failure, JobResult *report)
 {
 	Attempt *attempt = call->attempts[0];
 	const JobHeader *job = &attempt->job->header;
-	const char *error = error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY);
-	PGresult *facts;
-	StoreResult result;
-	bool decided;
+	Statement statement = {"SELECT * FROM acemq._consume_examine($1, $2, $3, $4, $5), acemq._consume_schema()",
+	                       5,
+	                       {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
+	                        wire_bytes(call->key), call->content.json,
+	                        wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT))}};
+	PGresult *row;
+	const char *error;
+	StoreResult result = database_try(&statement, 1, &row, &error);
+	CallOutcome outcome;
+
+	if (result == STORE_LATER)
+	{
+		absorb(report, error, OUTAGE_PAUSE_US);
+		return CALL_AGAIN;
+	}
+	if (result == STORE_FAILED)
+	{
+		FailureFacts facts = facts_of(call, failure);
+
+		facts.consumer_broken = true;
+		return follow_blame(call, failure, &facts, (Findings){.broken = error}, report);
+	}
+	attempt->key = call->key != NULL ? key_as_text(call->key) : NULL;
+	outcome = take_examination(call, failure, row, report);
+	PQclear(row);
+	return outcome;
+}
+
+CallOutcome
+call_judge(Call *call, const CallFailure *failure, JobResult *report)
+{
+	Attempt *attempt = call->attempts[0];
+	bool handed_back = is_marked(failure->error, "acemq.consumer");
 
 	*report = (JobResult){0};
 	if (attempt->verdict == VERDICT_NOT_RUN)
-		return true;
+		return CALL_DECIDED;
 	if (attempt->verdict == VERDICT_REPEAT)
-		return absorb(report, attempt->reason, OUTAGE_PAUSE_US);
-	if (is_marked(failure->error, "acemq.consumer") && call->statement.values[4].data != NULL)
-		return false;
-	if (call->count > 1 && !is_marked(failure->error, "acemq.consumer"))
-		return split(call, failure, report);
-	if (result_sqlerrcode(failure->error) == ERRCODE_DISK_FULL)
-		return !attempt_decide(attempt, VERDICT_STOP, NULL, error);
+	{
+		absorb(report, attempt->reason, OUTAGE_PAUSE_US);
+		return CALL_AGAIN;
+	}
+	if (handed_back && call->has_deadline)
+		return CALL_AGAIN;
+	if (call->count > 1 && !handed_back)
+	{
+		FailureFacts facts = facts_of(call, failure);
 
-	attempt->key = call->key != NULL ? key_as_text(call->key) : NULL;
-	result =
-	    database_try(&(Statement){"SELECT * FROM acemq._consume_examine($1, $2, $3, $4, $5), acemq._consume_schema()",
-	                              5,
-	                              {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
-	                               wire_bytes(call->key), call->content.json,
-	                               wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT))}},
-	                 1, &facts, &error);
-	if (result == STORE_LATER)
-		return absorb(report, error, OUTAGE_PAUSE_US);
-	if (result == STORE_FAILED)
-		return !attempt_decide(attempt, VERDICT_STOP, NULL, error);
-	decided = decide(call, failure, facts, report);
-	PQclear(facts);
-	return decided;
+		return follow_blame(call, failure, &facts, (Findings){0}, report);
+	}
+	return examine(call, failure, report);
 }

@@ -1,6 +1,6 @@
 /*
  * call.h
- *		One call of a handler as one SQL statement, and whose fault it is if that fails.
+ *		One call of a handler as one SQL statement, and what is done if that fails.
  */
 #ifndef ACEMQ_CALL_H
 #define ACEMQ_CALL_H
@@ -15,6 +15,7 @@ typedef struct Call
 	Attempt **attempts;  /* of those */
 	int count;           /* at least 1 */
 	Statement statement; /* without text if the handler cannot be called for the first message */
+	bool has_deadline;   /* it is handed back if the calls before it were slow */
 	Size bytes;
 	int passed; /* the length of the array that the handler got */
 
@@ -42,10 +43,13 @@ extern void call_prepare(Call *call, Delivery *const *deliveries, int count, Tim
 /* Take the row that the statement has returned. */
 extern void call_take_row(Call *call, const PGresult *row);
 
-/*
- * True if the first attempt now has its verdict.  Otherwise the call is to be made
- * again, perhaps in parts, after report->delay_us.  *report is about an absorbed error.
- */
-extern bool call_judge(Call *call, const CallFailure *failure, JobResult *report);
+typedef enum CallOutcome
+{
+	CALL_DECIDED, /* the first attempt has its verdict */
+	CALL_AGAIN    /* the call is to be made again, perhaps in parts, after report->delay_us */
+} CallOutcome;
+
+/* After a failure, or for a call without a statement.  *report is about an error that has cost no attempt. */
+extern CallOutcome call_judge(Call *call, const CallFailure *failure, JobResult *report);
 
 #endif /* ACEMQ_CALL_H */

@@ -21,9 +21,9 @@ verdict_store_transact(void (*work)(void *), void *argument, const char **error)
 {
 	statements = palloc(sizeof(Statement));
 	nstatements = 0;
-	(void) message_take_setback();
+	message_clear_lookup_error();
 	work(argument);
-	if (message_take_setback() != NULL)
+	if (message_lookup_error() != NULL)
 		return STORE_LATER;
 	if (nstatements == 0)
 		return STORE_DONE;

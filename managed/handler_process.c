@@ -212,7 +212,7 @@ judge(HandlerProcess *process)
 	Call *call = &round->calls[round->committed];
 	CallFailure failure = {round->error, process->schema.ddl, round->blocked || round->stood_still, round->duration_us};
 
-	if (call_judge(call, &failure, &process->report))
+	if (call_judge(call, &failure, &process->report) == CALL_DECIDED)
 	{
 		call->count = 1;
 		round->decided++;

@@ -23,9 +23,10 @@
 #define MESSAGE_ATTRIBUTES 20
 #define JSONB_VERSION      1
 
-static char setback[ACEMQ_ERROR_TEXT];
+/* Why a statement of ask() has failed; empty if none has. */
+static char lookup_error[ACEMQ_ERROR_TEXT];
 
-/* The single value that a statement returns.  Absent if that is null, or after a setback. */
+/* The single value that a statement returns.  Absent if that is null, or if the statement fails. */
 static WireBytes
 ask(const Statement *statement)
 {
@@ -35,7 +36,7 @@ ask(const Statement *statement)
 
 	if (database_try(statement, 1, &result, &error) != STORE_DONE)
 	{
-		strlcpy(setback, error, sizeof(setback));
+		strlcpy(lookup_error, error, sizeof(lookup_error));
 		return WIRE_ABSENT;
 	}
 	value = (WireBytes){result_text(result, 0, 0), PQgetlength(result, 0, 0)};
@@ -43,13 +44,16 @@ ask(const Statement *statement)
 	return value;
 }
 
-const char *
-message_take_setback(void)
+void
+message_clear_lookup_error(void)
 {
-	const char *error = setback[0] != '\0' ? pstrdup(setback) : NULL;
+	lookup_error[0] = '\0';
+}
 
-	setback[0] = '\0';
-	return error;
+const char *
+message_lookup_error(void)
+{
+	return lookup_error[0] != '\0' ? pstrdup(lookup_error) : NULL;
 }
 
 /* ---- text: the plain SQL install needs a UTF8 database ---- */

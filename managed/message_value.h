@@ -15,9 +15,10 @@ extern void message_append(StringInfo out, const Received *message, const Conten
 extern void payload_append(StringInfo out, const Content *content);
 
 /*
- * Reading a message may have to ask the database.  If that has failed since the last
- * call, this says why, and what was read must not be used.  Otherwise it returns NULL.
+ * Reading a message may need a lookup in the database, as for a claim check.  If one has failed
+ * since the error was cleared, this says why, and what was read must not be used.  Otherwise NULL.
  */
-extern const char *message_take_setback(void);
+extern const char *message_lookup_error(void);
+extern void message_clear_lookup_error(void);
 
 #endif /* ACEMQ_MESSAGE_VALUE_H */

@@ -1,16 +1,10 @@
 /*
  * batch.c
- *		One transaction for one or more messages, and whose fault it is if it fails.
+ *		One transaction for one or more messages, and what is done if it fails.
  *
  * A handler that takes an array gets what has arrived; for any other, a batch is
- * one message.  If a batch of several fails, nobody is blamed: it is split, and
- * the rules below apply once a message is alone.
- *
- * An error before the handler is called stops the consumer.  From the call on,
- * commit included, an error costs the message an attempt, unless it is a
- * conflict with another transaction, the call has overlapped a migration, or the
- * consumer turns out to be broken.  An error that is absorbed by a split or a
- * repeat is reported to the receiver.
+ * one message.  After an error, this file gathers the facts and blame.c decides.
+ * An error that is absorbed by a split or a repeat is reported to the receiver.
  */
 #include "batch.h"
 
@@ -29,6 +23,7 @@
 #include "process_span.h"
 #include "saga/saga.h"
 #include "slip/slip_step.h"
+#include "verdict/blame.h"
 #include "verdict/reply.h"
 #include "wire/header_json.h"
 
@@ -310,17 +305,21 @@ absorb(const char *error, JobResult report)
 	job_absorb(&report);
 }
 
-/* Have the receiver send the messages again without spending an attempt.  False if it has done that too often. */
-static bool
+/* How often the receiver has sent the batch's first message again after a call like this one. */
+static int
+count_overlaps(const Batch *batch)
+{
+	return batch->overtaken ? batch->jobs[0].header.overtakes : batch->jobs[0].header.repeats;
+}
+
+/* Have the receiver send the messages again without spending an attempt. */
+static void
 repeat_later(Batch *batch)
 {
 	ListCell *cell;
 
-	if ((batch->overtaken ? batch->jobs[0].header.overtakes : batch->jobs[0].header.repeats) >= MAX_OVERLAPS)
-		return false;
 	foreach (cell, batch->attempts)
 		((Attempt *) lfirst(cell))->verdict = VERDICT_REPEAT;
-	return true;
 }
 
 /*
@@ -349,13 +348,18 @@ process(void *argument)
 
 	/* A session's first job always runs, so that constant DDL stops no consumer. */
 	if (session_used && schema_needs_new_session())
-		return attempt_decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
+	{
+		attempt_decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
+		return false;
+	}
 	prepare(run);
 	called = attempt->consumer->takes_array ? handle_many(run) : handle_one(run);
 	if (called && met_migration(attempt))
 	{
 		run->batch->overtaken = commits(attempt->verdict);
-		if (!repeat_later(run->batch) && run->batch->overtaken)
+		if (count_overlaps(run->batch) < MAX_OVERLAPS)
+			repeat_later(run->batch);
+		else if (run->batch->overtaken)
 			absorb("DDL has overlapped so many calls for one message that the last is committed nevertheless",
 			       (JobResult){0});
 	}
@@ -363,13 +367,6 @@ process(void *argument)
 }
 
 /* ---- after an error ---- */
-
-/* Stop the consumer because of an error that is not the message's. */
-static void
-stop(Attempt *attempt, const ErrorData *error)
-{
-	attempt_decide(attempt, VERDICT_STOP, NULL, error->message);
-}
 
 /* The server log gets the detail and context, which may hold row data and stay out of the message's headers. */
 static void
@@ -383,72 +380,84 @@ log_error(const Attempt *attempt, const ErrorData *error)
 	                  error->context != NULL ? errcontext("%s", error->context) : 0));
 }
 
-/* Did the call fail because it waited for somebody else's lock? */
-static bool
-was_blocked(const ErrorData *error)
+/*
+ * Find out whether the consumer is to blame for the error of a single message: the function or
+ * role may have been dropped, or the consumer altered, while the handler ran.  Returns the error
+ * that shows it to be broken, or NULL.
+ */
+static const ErrorData *
+examine_consumer(const Run *run, const ErrorData *error, FailureFacts *facts)
 {
-	return (is_conflict(error) || error->sqlerrcode == ERRCODE_QUERY_CANCELED) && handler_session_was_blocked();
+	Run again = {run->batch, run->attempt};
+	bool stalls_saga = saga_note_error(error);
+	const ErrorData *problem = error;
+
+	if ((run->in_handler || run->admission.ran_user_code) &&
+	    (error->sqlerrcode != ERRCODE_ACEMQ_KEY_FILE || stalls_saga))
+	{
+		definition_forget();
+		problem = handler_session_transact(prepare, &again);
+	}
+	facts->consumer_broken = problem != NULL;
+	facts->handler_replaced = problem == NULL && again.invocation.function != run->invocation.function;
+	return problem;
 }
 
-/* Split a batch that has failed.  After a deadlock, only single messages are sure to avoid the next one. */
 static void
-split(Batch *batch, const ErrorData *error)
+split(Batch *batch, const ErrorData *error, const Blame *blame)
 {
 	int count = list_length(batch->attempts);
-	JobResult report = {0};
 
-	report.deadlock = error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED;
-	report.batch_limit = report.deadlock ? 1 : JOB_SPLIT_LIMIT(count);
-	report.duration_us = GetCurrentTimestamp() - batch->began;
-
-	/* A long lock says nothing about the right size of batches. */
-	if (report.deadlock || !was_blocked(error))
-		report.split = count;
-	absorb(error->message, report);
-	job_split(count, report.batch_limit);
+	absorb(error->message, (JobResult){.batch_limit = blame->batch_limit,
+	                                   .deadlock = blame->deadlock,
+	                                   .split = blame->size_matters ? count : 0,
+	                                   .duration_us = GetCurrentTimestamp() - batch->began});
+	job_split(count, blame->batch_limit);
 	batch->failed = true;
 }
 
-/* Decide whose fault the error of a single message is.  False: nobody's, so repeat the transaction. */
-static bool
-blame(const Run *run, const ErrorData *error, bool may_repeat)
+/* Gather the facts of an error that follows so many conflicts, and act on the decision. */
+static Blame
+take_error(const Run *run, const ErrorData *error, int conflicts, int64 conflict_us)
 {
+	Batch *batch = run->batch;
 	Attempt *attempt = run->attempt;
-	int code = error->sqlerrcode;
-	Run again = {run->batch, attempt};
-	const ErrorData *broken = error;
-	bool stalls_run = saga_note_error(error);
+	FailureFacts facts = {.sqlerrcode = error->sqlerrcode,
+	                      .messages = list_length(batch->attempts),
+	                      .waited_for_lock = handler_session_was_blocked(),
+	                      .session_outdated = schema_has_changed(),
+	                      .met_migration = schema_may_explain_failure(),
+	                      .overlaps = count_overlaps(batch),
+	                      .conflicts = conflicts,
+	                      .conflict_us = conflict_us,
+	                      .timeout_us = attempt->consumer != NULL ? attempt->consumer->timeout : 0};
+	const ErrorData *problem = facts.messages == 1 ? examine_consumer(run, error, &facts) : NULL;
+	Blame blame = blame_failure(&facts);
 
-	if (schema_has_changed() && repeat_later(run->batch))
-		return true;
-	if (may_repeat && is_conflict(error) && !schema_has_changed())
-		return false;
-	if (was_blocked(error) && repeat_later(run->batch))
+	switch (blame.culprit)
 	{
-		run->batch->yield_us = YIELD_US;
-		return true;
+		case BLAME_BATCH:
+			split(batch, error, &blame);
+			break;
+		case BLAME_CONFLICT:
+			absorb(error->message, (JobResult){0});
+			break;
+		case BLAME_LOCK:
+		case BLAME_MIGRATION:
+			repeat_later(batch);
+			batch->yield_us = blame.delay_us;
+			absorb(error->message, (JobResult){0});
+			break;
+		case BLAME_CONSUMER:
+			attempt_decide(attempt, VERDICT_STOP, NULL, problem != NULL ? problem->message : error->message);
+			break;
+		case BLAME_MESSAGE:
+			attempt_take_error(attempt, error->sqlerrcode, error->message, error->context);
+			log_error(attempt, error);
+			process_span_note_error(error);
+			break;
 	}
-	if (schema_may_explain_failure() && repeat_later(run->batch))
-		return true;
-
-	/* The function or role may have been dropped, or the consumer altered, while the handler ran. */
-	if ((run->in_handler || run->admission.ran_user_code) && code != ERRCODE_DISK_FULL &&
-	    (code != ERRCODE_ACEMQ_KEY_FILE || stalls_run))
-	{
-		definition_forget();
-		broken = handler_session_transact(prepare, &again);
-	}
-	if (broken != NULL)
-		stop(attempt, broken);
-	else if (may_repeat && again.invocation.function != run->invocation.function)
-		return false;
-	else
-	{
-		attempt_take_error(attempt, code, error->message, error->context);
-		log_error(attempt, error);
-		process_span_note_error(error);
-	}
-	return true;
+	return blame;
 }
 
 /* Run the transaction until there is a verdict, or a batch of several has failed. */
@@ -463,11 +472,11 @@ run_to_verdict(Batch *batch)
 	if (memory == NULL)
 		memory = AllocSetContextCreate(TopMemoryContext, "acemq attempt", KEPT_MEMORY, KEPT_MEMORY,
 		                               ALLOCSET_DEFAULT_MAXSIZE);
-	for (int repeats = 0;; repeats++)
+	for (int conflicts = 0;; conflicts++)
 	{
 		Run run = {batch, attempt, caller, .admission.memory = memory};
 		const ErrorData *error;
-		bool decided;
+		Blame blame;
 
 		MemoryContextSwitchTo(memory);
 		attempt->verdict = VERDICT_ACCEPT;
@@ -476,22 +485,16 @@ run_to_verdict(Batch *batch)
 		if (schema_change_begin_call())
 			definition_forget();
 		error = handler_session_transact(process, &run);
-		if (error != NULL && list_length(batch->attempts) > 1)
-			split(batch, error);
-		if (error == NULL || batch->failed)
+		if (error == NULL)
 			break;
-		if (repeats == 0)
+		if (conflicts == 0)
 			first_error = GetCurrentTimestamp();
-		decided = blame(&run, error,
-		                repeats < MAX_REPEATS && attempt->consumer != NULL &&
-		                    GetCurrentTimestamp() - first_error < attempt->consumer->timeout);
-		if (!decided || attempt->verdict == VERDICT_REPEAT)
-			absorb(error->message, (JobResult){0});
-		if (decided)
+		blame = take_error(&run, error, conflicts, GetCurrentTimestamp() - first_error);
+		if (blame.culprit != BLAME_CONFLICT)
 			break;
 		attempt->reason = NULL;
 		MemoryContextReset(memory);
-		pg_usleep((long) pg_prng_uint64_range(&pg_global_prng_state, 0, (uint64) repeats * PAUSE_STEP_US));
+		pg_usleep((long) pg_prng_uint64_range(&pg_global_prng_state, 0, blame.delay_us));
 	}
 	MemoryContextSwitchTo(caller);
 	if (attempt->reason != NULL)
@@ -511,8 +514,10 @@ batch_run(Batch *batch, const Job *jobs, int njobs)
 	{
 		const ErrorData *error = handler_session_transact(prepare, &(Run){batch, first});
 
-		if (error != NULL && !(schema_has_changed() && repeat_later(batch)))
-			stop(first, error);
+		if (error != NULL && schema_has_changed() && count_overlaps(batch) < MAX_OVERLAPS)
+			repeat_later(batch);
+		else if (error != NULL)
+			attempt_decide(first, VERDICT_STOP, NULL, error->message);
 		return;
 	}
 	run_to_verdict(batch);

@@ -10,7 +10,7 @@
 
 #include "consumer/schema_change.h"
 #include "outbox/outbox_args.h"
-#include "verdict/attempt.h"
+#include "verdict/blame.h"
 
 #include "access/xact.h"
 #include "catalog/namespace.h"

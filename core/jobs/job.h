@@ -14,6 +14,7 @@
 #ifndef ACEMQ_JOB_H
 #define ACEMQ_JOB_H
 
+#include "split_limit.h"
 #include "stats/consumer_stats.h"
 
 /* A message that has ended its process this many times is parked. */
@@ -24,12 +25,6 @@
 
 /* A batch ends with the job that brings it to this size. */
 #define JOB_BATCH_BYTES ((Size) 4 * 1024 * 1024)
-
-/*
- * The limit for the jobs of a failed batch.  With four parts, one bad message
- * wastes a third less work than with two, in about as many transactions.
- */
-#define JOB_SPLIT_LIMIT(count) (((count) + 3) / 4)
 
 typedef enum JobKind
 {

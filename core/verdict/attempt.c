@@ -33,7 +33,7 @@ attempt_create(const Job *job)
 	return attempt;
 }
 
-bool
+void
 attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason)
 {
 	attempt->verdict = verdict;
@@ -41,7 +41,6 @@ attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char 
 	attempt->reason = log_text_clip(reason != NULL ? reason : "", MAX_REASON);
 	if (attempt->reason[0] == '\0')
 		attempt->reason = "no reason given";
-	return false;
 }
 
 const char *
@@ -69,33 +68,37 @@ bool
 attempt_check_envelope(Attempt *attempt)
 {
 	if (attempt->job->header.kind == JOB_PARK)
-		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNUSABLE,
-		                      "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
-	if (attempt->message.unreadable)
-		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE,
-		                      "the headers are malformed or nested too deeply");
-	return true;
+		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNUSABLE,
+		               "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
+	else if (attempt->message.unreadable)
+		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, "the headers are malformed or nested too deeply");
+	else
+		return true;
+	return false;
 }
 
 bool
 attempt_check_content(Attempt *attempt, const Content *content, const char *key)
 {
 	const Definition *consumer = attempt->consumer;
-	const char *obstacle;
+	const char *obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
+
+	attempt->unkeyed = consumer->key != NULL && key == NULL;
 
 	/* A saga judges for itself whether a reply is late. */
 	if (attempt->message.expires_at != 0 && consumer->mode != MODE_SAGA &&
 	    received_is_expired(&attempt->message, GetCurrentTimestamp()))
-		return attempt_decide(attempt, VERDICT_EXPIRED, CAUSE_UNUSABLE, "it has expired");
-	if (content->undecodable || (content->problem != NULL && !consumer->takes_message && !consumer->takes_body))
-		return attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
-
-	attempt->unkeyed = consumer->key != NULL && key == NULL;
-	if (attempt->unkeyed && selector_names_field(consumer->key))
-		return attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE,
-		                      psprintf("its idempotency key %s is missing", consumer->key_text));
-	obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
-	return obstacle == NULL || attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, obstacle);
+		attempt_decide(attempt, VERDICT_EXPIRED, CAUSE_UNUSABLE, "it has expired");
+	else if (content->undecodable || (content->problem != NULL && !consumer->takes_message && !consumer->takes_body))
+		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
+	else if (attempt->unkeyed && selector_names_field(consumer->key))
+		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE,
+		               psprintf("its idempotency key %s is missing", consumer->key_text));
+	else if (obstacle != NULL)
+		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, obstacle);
+	else
+		return true;
+	return false;
 }
 
 /* acemq.postpone() has put the delay into the ack's reason, as in "1.5 s". */

@@ -13,20 +13,6 @@
 #define CAUSE_PARKED      "the handler parked it"
 #define CAUSE_UNUSABLE    "could not be handled"
 
-/* After a conflict.  The random pause grows by this step. */
-#define MAX_REPEATS   100
-#define PAUSE_STEP_US 4000
-
-/*
- * Of VERDICT_REPEAT.  With the default timeout a message waits for a lock for about
- * 10 minutes.  Calls that have succeeded are counted apart, so that the one which
- * finally gets a migration's lock is still repeated.
- */
-#define MAX_OVERLAPS 20
-
-/* After a call has waited for a lock in vain, the messages behind it have this long to pass. */
-#define YIELD_US USECS_PER_SEC
-
 /* A longer value could make the handler's outbox_add() fail on the size of its headers. */
 #define MAX_INHERITED 1024
 
@@ -66,8 +52,8 @@ typedef struct Attempt
 /* Read the envelope of a job's message.  Needs no transaction. */
 extern Attempt *attempt_create(const Job *job);
 
-/* Record a verdict other than accept.  Returns false, for "do not go on". */
-extern bool attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason);
+/* Record a verdict other than accept. */
+extern void attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason);
 
 /* The checks that come before the key and the body are read, and those that come after.  False with a verdict. */
 extern bool attempt_check_envelope(Attempt *attempt);
@@ -81,14 +67,6 @@ extern const char *attempt_take_ack(Attempt *attempt, const char *kind, const ch
 
 /* The handler has raised an error that is the message's fault. */
 extern void attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context);
-
-/* Is it a conflict with another transaction, so that a repetition may succeed? */
-static inline bool
-is_conflict_code(int sqlerrcode)
-{
-	return sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED || sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE ||
-	       sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
-}
 
 /* Why this request cannot be answered, or NULL if it can. */
 extern const char *reply_obstacle(const Received *request);

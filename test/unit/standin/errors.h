@@ -31,6 +31,19 @@ extern void standin_raise(void) __attribute__((noreturn));
 #define ERRCODE_PROGRAM_LIMIT_EXCEEDED      0
 #define ERRCODE_RESERVED_NAME               0
 
+/* blame.c tells these apart. */
+enum
+{
+	ERRCODE_DISK_FULL = 1,
+	ERRCODE_LOCK_NOT_AVAILABLE,
+	ERRCODE_QUERY_CANCELED,
+	ERRCODE_RAISE_EXCEPTION,
+	ERRCODE_READ_ONLY_SQL_TRANSACTION,
+	ERRCODE_T_R_DEADLOCK_DETECTED,
+	ERRCODE_T_R_SERIALIZATION_FAILURE,
+	ERRCODE_UNDEFINED_FUNCTION
+};
+
 typedef struct ErrorContextCallback
 {
 	struct ErrorContextCallback *previous;
