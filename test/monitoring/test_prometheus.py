@@ -197,6 +197,8 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     assert prometheus.await_firing("AcemqMessagesSetAside")["labels"]["outcome"] == "parked"
     assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["queue"] == "echo.parked"
     shop.sql("SELECT acemq.discard('echo.parked', error_like => '%')")
+    # A scrape that times out ends the alert too, but only until the next one.
+    await_until(lambda: prometheus.value('acemq_queue_messages{queue="echo.parked"}') == 0, 60, "the queue is empty")
     prometheus.await_quiet("AcemqDeadLettersWaiting")
     consuming.publish(shop, 1, "rows")
     assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["consumer"] == "rows"
