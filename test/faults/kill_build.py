@@ -11,6 +11,7 @@ May depend on: test/lib/checks.py, test/lib/cluster.py, test/lib/processes.py.
 
 import contextlib
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -48,13 +49,16 @@ def _link_all(source, target):
 
 
 def _build(directory):
-    """The library, without what takes time and is of no use here."""
+    """The library.  If the tree is built, only the files that the two macros concern are compiled again."""
     for name in ("core", "src", "bgworker", "managed", "sql", "Makefile", "acemq.control"):
         source = os.path.join(_TOP, name)
         if os.path.isdir(source):
-            shutil.copytree(source, os.path.join(directory, name), ignore=shutil.ignore_patterns("*.o", "*.bc"))
+            shutil.copytree(source, os.path.join(directory, name), ignore=shutil.ignore_patterns("*.bc"))
         else:
             shutil.copy(source, directory)
+    for source in pathlib.Path(directory).rglob("*.c"):
+        if re.search("kill_point|RELAY_LANES_MAX", source.read_text(), re.I):
+            source.with_suffix(".o").unlink(missing_ok=True)
     subprocess.run(["make", "-s", "-j2", "-C", directory, f"PG_CONFIG={_PG_CONFIG}", "with_llvm=no",
                     "COPT=-DACEMQ_KILL_POINTS -DRELAY_LANES_MAX=100 -O0 -g0", "acemq.so"], check=True)
 
