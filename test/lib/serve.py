@@ -7,7 +7,7 @@ The command (default: a shell) finds the cluster through the PG* variables and
 the broker through ACEMQ_BROKER_URL.  Both end with it, also when this program
 is interrupted.  Exits with the command's exit code.
 
-May depend on: cluster.py, rabbit.py.
+May depend on: processes.py, cluster.py, rabbit.py.
 """
 
 import argparse
@@ -17,6 +17,7 @@ import signal
 import subprocess
 import sys
 
+import processes
 from cluster import Cluster
 from rabbit import Broker, Vhost
 
@@ -48,6 +49,7 @@ def main():
     for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
         signal.signal(number, interrupted)
     environment = dict(os.environ)
+    processes.keep_data_in_memory()
     with contextlib.ExitStack() as servers:
         cluster = servers.enter_context(Cluster(preload=None if options.no_preload else "acemq"))
         environment.update(cluster.environment())
