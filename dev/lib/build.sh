@@ -9,7 +9,8 @@ base_packages=(gcc make libc6-dev libpq-dev librabbitmq-dev libssl-dev zlib1g-de
 	rabbitmq-server python3 python3-pika python3-psycopg2)
 
 # ccache, where it is installed, makes a second run quicker.  Each run builds in another directory.
-export PATH=/usr/lib/ccache:$PATH CCACHE_NOHASHDIR=1
+# In depend mode, which needs -MD, a cache miss does not run the preprocessor twice.
+export PATH=/usr/lib/ccache:$PATH CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
 
 # copy_tree DIRECTORY: the checkout without what git or a build left in it.
 copy_tree() {
@@ -23,7 +24,7 @@ copy_tree() {
 build_tree() {
 	local dir=$1
 	shift
-	make -s -C "$dir" -j"$(nproc)" PG_CONFIG="$PG_CONFIG" "$@"
+	make -s -C "$dir" -j"$(nproc)" PG_CONFIG="$PG_CONFIG" PROFILE=-MD "$@"
 }
 
 install_tree() {

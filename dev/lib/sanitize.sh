@@ -56,7 +56,7 @@ make_sanitized_server() {
 	sanitized_config=$prefix$("$PG_CONFIG" --bindir)/pg_config
 	wrap_server "$(dirname "$sanitized_config")" "$sanitized_reports"
 	copy_tree "$build"
-	make -s -C "$build" -j2 PG_CONFIG="$PG_CONFIG" \
+	build_tree "$build" \
 		COPT="-Werror -Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer" &&
 		make -s -C "$build" install PG_CONFIG="$sanitized_config"
 }

@@ -21,7 +21,7 @@ ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FRO
 def old_program():
     tree = source_of(PREVIOUS)
     subprocess.run(["make", "-s", "-j2", "-C", tree, f"PG_CONFIG={os.path.join(bin_dir(), 'pg_config')}",
-                    "COPT=-O0 -g0 -w", "managed/acemq-relay"], check=True)
+                    "COPT=-O0 -g0 -w -MD", "managed/acemq-relay"], check=True)
     return os.path.join(tree, "managed/acemq-relay")
 
 

@@ -22,7 +22,7 @@ ARCHIVED = \
 
 $(OUT)/%.o: %.c
 	@mkdir -p $(@D)
-	$(CCACHE) $(CC) $(FLAGS) $(SANITIZE) $(INSTRUMENT) -c -o $@ $<
+	$(CCACHE) $(CC) $(FLAGS) $(SANITIZE) $(INSTRUMENT) -MD -c -o $@ $<
 
 $(OUT)/acemq.a: $(ARCHIVED:%=$(OUT)/%.o)
 	ar rcs $@ $^
