@@ -10,6 +10,8 @@
 #include "miscadmin.h"
 
 #include "base/json_text.h"
+#include "base/text.h"
+#include "config/broker_url.h"
 #include "config/settings.h"
 #include "database.h"
 #include "host/consumer_store.h"
@@ -35,7 +37,8 @@ static struct
 	TimestampTz rests_until;   /* it has released its leases */
 	TimestampTz offline_since; /* from the broker; 0: it is connected */
 	TimestampTz report_at;
-	bool current; /* the last poll succeeded */
+	char vhost[2 * ACEMQ_MAX_SHORTSTR + 2]; /* see broker_vhost_identity(); without a cluster until it has connected */
+	bool current;                           /* the last poll succeeded */
 
 	MemoryContext memory; /* of the following */
 	char *json;
@@ -44,11 +47,16 @@ static struct
 	ConsumerSpec *specs;
 	Definition *handlers;
 	MemoryContext previous; /* the receiver may use it until it reads the definitions again */
-} consumers = {.json = ""};
+} consumers = {.json = "", .vhost = "/"};
 
 void
 consumers_init(AcemqSlot *slot, const char *name, int lease_ms, bool required)
 {
+	BrokerEndpoint *endpoints;
+	const char *problem;
+
+	if (broker_url_parse(acemq_url, &endpoints, &problem) > 0)
+		text_clean(consumers.vhost + 1, sizeof(consumers.vhost) - 1, endpoints[0].vhost, strlen(endpoints[0].vhost));
 	consumers.slot = slot;
 	consumers.name = name;
 	consumers.lease_ms = lease_ms;
@@ -269,6 +277,8 @@ consumer_store_publish(ConsumerStatsTable *table, const ConsumerStats *const *en
 {
 	bool serves_ordered = false;
 
+	if (conn != NULL)
+		strlcpy(consumers.vhost, broker_vhost_identity(conn), sizeof(consumers.vhost));
 	table->count = count;
 	for (int i = 0; i < count; i++)
 	{
@@ -294,7 +304,7 @@ report(int handlers)
 
 	put(json, NULL, "[");
 	for (int i = 0; i < table->count; i++)
-		put_consumer(json, &table->entries[i]);
+		put_consumer(json, &table->entries[i], consumers.vhost);
 	appendStringInfoChar(json, ']');
 	if (table->count > 0)
 		(void) database_try(&(Statement){"SELECT acemq._consume_report($1, $2::int8::int4, $3)" NO_FLUSH,

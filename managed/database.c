@@ -116,7 +116,8 @@ fail_with_result(const PGresult *result)
 		hint = "Run \"" PROGRAM_NAME " sql | psql\" as the database's owner, or with the extension run "
 		       "\"ALTER EXTENSION acemq UPDATE\".  A running relay then continues by itself.";
 	else if (strcmp(state, "42501") == 0)
-		hint = "Call acemq.grant_access(role, 'operator') for the relay's role.";
+		hint = "Call acemq.grant_access(role, 'operator') for a role that sends with \"run\", or "
+		       "acemq.grant_access(role, 'consumer') for one that only uses \"consume\".";
 	fail(psprintf("%s. %s", message, hint != NULL ? hint : ""));
 }
 

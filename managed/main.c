@@ -13,12 +13,14 @@
  *		schema_watch.c       noticing DDL
  *		consumers.c          their definitions, leases and reports
  *		database.c           calls of SQL functions, and their results
+ *		spelling.c           misspelt environment variables
  *		liveness.c           signs of life, `alive`
  *		runtime.c            what core/ needs outside a server
  */
 #include "database.h"
 #include "liveness.h"
 #include "service.h"
+#include "spelling.h"
 
 #include <getopt.h>
 
@@ -26,6 +28,9 @@
 
 #include "config/broker_url.h"
 #include "config/settings.h"
+
+/* Without a unit, such a size was probably meant in bytes. */
+#define LARGE_KB 65536
 
 /* Generated: see managed.mk. */
 extern const char install_sql[];
@@ -85,6 +90,8 @@ parse_quantity(const char *name, const char *value, int unit, int min, int max)
 		if (units[i].unit == unit && units[i].factor == 1)
 			base = units[i].suffix;
 	}
+	if (unit == GUC_UNIT_KB && *suffix == '\0' && number >= LARGE_KB && number <= max)
+		log_line("warning: %s has no unit, so it means %.0f MB; add one, such as kB or MB", name, number / 1024);
 	if (factor != 0 && number * factor >= min && number * factor <= max)
 		return (int) (number * factor);
 	log_line("invalid value for %s: \"%s\"; use %d%s to %d%s", name, value, min, base, max, base);
@@ -125,6 +132,7 @@ read_environment(void)
 	BrokerEndpoint *endpoints;
 	const char *problem = NULL;
 
+	spelling_check_environment(help);
 	acemq_url = env_text("ACEMQ_URL");
 	if (broker_url_parse(acemq_url, &endpoints, &problem) <= 0)
 		exit_with_usage(psprintf("could not use ACEMQ_URL: %s", problem != NULL ? problem : "it is not set"));
@@ -196,9 +204,14 @@ main(int argc, char **argv)
 	if (strcmp(command, "sql") == 0)
 		return print(install_sql);
 	if (strcmp(command, "alive") == 0)
+	{
+		spelling_check_environment(help);
 		return liveness_check() ? EXIT_SUCCESS : EXIT_FAILURE;
+	}
 	if (strcmp(command, "run") != 0 && strcmp(command, "consume") != 0 && strcmp(command, "check") != 0)
 		exit_with_usage("expected one command: sql, run, consume, check or alive");
+	if (strcmp(command, "check") != 0)
+		log_with_times();
 	read_environment();
 	if (!database_init(dbname))
 		exit_with_usage("invalid database connection string (a URL begins with postgresql://, and special characters "

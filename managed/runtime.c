@@ -11,6 +11,7 @@
 
 #include <poll.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
@@ -285,6 +286,20 @@ static struct
 		va_end(args);                                                                                                  \
 	} while (0)
 
+static bool logs_times;
+
+/* Children inherit the variable, whatever their stderr, so it names the journal's device and inode. */
+void
+log_with_times(void)
+{
+	const char *journal = getenv("JOURNAL_STREAM");
+	struct stat file;
+
+	logs_times =
+	    journal == NULL || fstat(STDERR_FILENO, &file) != 0 ||
+	    strcmp(journal, psprintf("%llu:%llu", (unsigned long long) file.st_dev, (unsigned long long) file.st_ino)) != 0;
+}
+
 void
 log_line(const char *format, ...)
 {
@@ -295,7 +310,10 @@ log_line(const char *format, ...)
 	text_clean(line, sizeof(line), raw, strlen(raw));
 	for (Size end = strlen(line); end > 0 && line[end - 1] == ' '; end--)
 		line[end - 1] = '\0';
-	fprintf(stderr, PROGRAM_NAME ": %s\n", line);
+	if (logs_times)
+		fprintf(stderr, "%.23s UTC " PROGRAM_NAME ": %s\n", timestamptz_to_str(GetCurrentTimestamp()), line);
+	else
+		fprintf(stderr, PROGRAM_NAME ": %s\n", line);
 }
 
 bool

@@ -17,6 +17,9 @@
 
 extern void runtime_init(void);
 
+/* From now on begin each line of the log with the time, unless systemd's journal adds it. */
+extern void log_with_times(void);
+
 /* Write one line to stderr. */
 extern void log_line(const char *format, ...) pg_attribute_printf(1, 2);
 

@@ -138,6 +138,7 @@ status(const char *state)
 
 	add_pair(pairs, "state", state);
 	add_pair(pairs, "broker", slot.texts.broker);
+	add_pair(pairs, "vhost", link_conn(relay.link) != NULL ? broker_vhost_identity(link_conn(relay.link)) : "");
 	add_pair(pairs, "in_flight", psprintf("%d", publisher_in_flight(relay.publisher)));
 	add_pair(pairs, "last_error", last_error());
 	add_pair(pairs, "obstacle", obstacle());
@@ -410,15 +411,61 @@ service_run(bool sends, int poll_ms, int lease_ms)
 	return stop();
 }
 
+/* Is the login's role one for `consume` alone? */
+static bool
+only_consumes(void)
+{
+	PGresult *result = database_call(
+	    "SELECT pg_catalog.array_agg(proname) = '{_consume_definitions}' FROM pg_catalog.pg_proc"
+	    " WHERE proname IN ('_consume_definitions', '_relay_heartbeat')"
+	    " AND pronamespace = pg_catalog.to_regnamespace('acemq') AND pg_catalog.has_function_privilege(oid, 'EXECUTE')",
+	    0, NULL);
+	bool answer = result != NULL && result_int(result, 0, 0, false);
+
+	PQclear(result);
+	return answer;
+}
+
+/* What heartbeat() tests, for such a role.  It takes no leases. */
+static bool
+may_consume(void)
+{
+	const char *values[] = {ACEMQ_VERSION, relay.name};
+	PGresult *result = database_call("SELECT (string_to_array(installed, '.'))[1:2]::int[] <"
+	                                 " (string_to_array($1, '.'))[1:2]::int[], installed,"
+	                                 " acemq._consume_definitions($2, '0', 'release') -> 'fenced' = 'true'"
+	                                 " FROM substring(acemq.version() FROM 'SQL ([^ ]+)') installed",
+	                                 lengthof(values), values);
+	bool fine = false;
+
+	if (result == NULL)
+		return false;
+	if (result_int(result, 0, 0, false))
+		log_line(PROGRAM_NAME " " ACEMQ_VERSION " does not fit schema version %s.  Run \"" PROGRAM_NAME
+		                      " sql | psql\" as the database's owner.",
+		         PQgetvalue(result, 0, 1));
+	else if (result_int(result, 0, 2, false))
+		log_line("this database is a copy of another one, so nothing is consumed until acemq.relay_resume() is called");
+	else
+		fine = true;
+	PQclear(result);
+	return fine;
+}
+
 bool
 service_check(void)
 {
 	BrokerEndpoint *endpoints;
 	const char *problem;
 	bool connected = false;
+	bool consumes;
 
 	service_init();
-	heartbeat(NULL);
+	consumes = only_consumes();
+	if (consumes)
+		service.accepted = may_consume();
+	else
+		heartbeat(NULL);
 	database_close();
 	if (service.fence == FENCE_COPY)
 		return false;
@@ -426,6 +473,7 @@ service_check(void)
 		connected = link_ensure(relay.link, DT_NOEND);
 	link_drop(relay.link, NULL, true);
 	if (service.accepted && connected)
-		log_line("database, schema version and broker are fine");
+		log_line("database, schema version and broker are fine%s",
+		         consumes ? " for \"" PROGRAM_NAME " consume\"; this role may not send the outbox with \"run\"" : "");
 	return service.accepted && connected;
 }

@@ -101,8 +101,11 @@ groups:
             Its consumers are paused, absent or too slow. acemq.queues shows whether it has any. If the consumer
             belongs to this database, acemq.doctor() names it and acemq.consumers shows its state.
 
+      # This alert and the next leave out the requests that a responder has refused: their callers have had an answer.
       - alert: AcemqDeadLettersWaiting
-        expr: acemq_queue_messages{queue=~".+[.](dlq|parked)"} > 0 or acemq_dead_letters > 0
+        expr: >-
+          (acemq_queue_messages{queue=~".+[.](dlq|parked)"} > 0 unless acemq_queue_refused_messages)
+          or (acemq_dead_letters - acemq_dead_letters_refused or acemq_dead_letters) > 0
         for: 15m
         labels:
           severity: warning
@@ -116,11 +119,16 @@ groups:
             errors. Fix the cause and check acemq.doctor(). Then send them back with acemq.replay() or acemq.resend(), or
             remove them with acemq.discard().{{ end }}
 
+      - record: acemq:messages_set_aside:total
+        expr: >-
+          acemq_messages_dead_lettered_total - acemq_messages_dead_lettered_refused_total
+          or acemq_messages_dead_lettered_total
+
       # increase() misses what a counter had counted before its first scrape; the second line covers that.
       - alert: AcemqMessagesSetAside
         expr: >-
-          increase(acemq_messages_dead_lettered_total[15m]) > 0
-          or (acemq_messages_dead_lettered_total > 0 unless last_over_time(acemq_messages_dead_lettered_total[1d] offset 15m))
+          increase(acemq:messages_set_aside:total[15m]) > 0
+          or (acemq:messages_set_aside:total > 0 unless last_over_time(acemq:messages_set_aside:total[1d] offset 15m))
         labels:
           severity: warning
         annotations:

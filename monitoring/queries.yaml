@@ -270,6 +270,17 @@ acemq_consume_unanswerable:
     - queue: {usage: LABEL, description: "Queue"}
     - total: {usage: COUNTER, description: "Requests without a reply address"}
 
+acemq_consume_unordered:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue, value AS total
+    FROM acemq.metrics WHERE name = 'acemq.consume.unordered.total'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Messages that lacked the key of ordered_by"}
+
 acemq_consume_crashes:
   query: >-
     SELECT pg_catalog.current_database() AS datname,
@@ -322,7 +333,8 @@ acemq_messages_dead_lettered:
   query: >-
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'outcome' AS outcome,
-    sum(value) FILTER (WHERE name = 'acemq.messages.dead.lettered.total') AS total
+    sum(value) FILTER (WHERE name = 'acemq.messages.dead.lettered.total') AS total,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.messages.dead.lettered.refused.total'), 0) AS refused_total
     FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.messages.dead.lettered.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
@@ -330,6 +342,7 @@ acemq_messages_dead_lettered:
     - queue: {usage: LABEL, description: "Queue"}
     - outcome: {usage: LABEL, description: "Outcome"}
     - total: {usage: COUNTER, description: "Messages dead-lettered or parked"}
+    - refused_total: {usage: COUNTER, description: "Those that are requests which a responder refused"}
 
 acemq_consumer:
   query: >-
@@ -395,17 +408,29 @@ acemq_queue:
     - queue: {usage: LABEL, description: "Queue"}
     - messages: {usage: GAUGE, description: "Messages that are ready in the queue"}
 
+acemq_queue_refused:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'queue' AS queue, value AS messages
+    FROM acemq.metrics WHERE name = 'acemq.queue.refused.messages'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - messages: {usage: GAUGE, description: "Messages in the dead-letter queue of a responder"}
+
 acemq_dead:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'consumer' AS consumer,
-    labels->>'queue' AS queue, labels->>'outcome' AS outcome, value AS letters
-    FROM acemq.metrics WHERE name = 'acemq.dead.letters'
+    labels->>'queue' AS queue, labels->>'outcome' AS outcome,
+    sum(value) FILTER (WHERE name = 'acemq.dead.letters') AS letters,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.dead.letters.refused'), 0) AS letters_refused
+    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.dead.letters')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
     - queue: {usage: LABEL, description: "Queue"}
     - outcome: {usage: LABEL, description: "dead_lettered or parked"}
     - letters: {usage: GAUGE, description: "Rows in acemq.dead_letters"}
+    - letters_refused: {usage: GAUGE, description: "Those that are requests which a responder refused"}
 
 acemq_replay:
   query: >-

@@ -94,6 +94,7 @@ typedef struct JobResult
 	bool unkeyed;
 	bool answered;
 	bool unanswerable;
+	bool refused;          /* a responder has answered with an error that is no fault of its code or server */
 	bool set_aside_failed; /* with JOB_STOP; `outcome` is what the copy was for */
 	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
 	bool overtaken;        /* with `repeated`: the call had succeeded */

@@ -129,6 +129,15 @@ link_require_no_transaction(const char *what)
 		elog(ERROR, "acemq: %s inside a transaction", what);
 }
 
+static bool
+has_several_vhosts(const Link *link)
+{
+	for (int i = 1; i < link->nendpoints; i++)
+		if (strcmp(link->endpoints[i].vhost, link->endpoints[0].vhost) != 0)
+			return true;
+	return false;
+}
+
 static void
 read_endpoints(Link *link)
 {
@@ -151,6 +160,10 @@ read_endpoints(Link *link)
 		link->nendpoints = 0;
 		show_problem(link, ACEMQ_CONNECT_MISCONFIGURED, psprintf("acemq.url: %s", problem));
 	}
+	if (link->role == LINK_RELAY && has_several_vhosts(link))
+		ereport(WARNING,
+		        (errmsg("acemq: the broker's URLs name different virtual hosts"),
+		         errhint("After a failover, messages would go to other queues.  Give each URL the same one.")));
 	if (link->nendpoints == 0 && link->role == LINK_RELAY)
 		acemq_slot_set_broker(link->slot, "");
 }

@@ -27,7 +27,8 @@ struct Backlog
 	dlist_node *resume;    /* all deliveries before this one have a process; NULL: unknown */
 	int unassigned;
 	int redelivered;
-	int stopped; /* deliveries with stops */
+	int stopped;  /* deliveries with stops */
+	int repeated; /* deliveries with repeated_since */
 	Size bytes;
 	HTAB *keys;
 	uint64 pass;
@@ -78,6 +79,7 @@ backlog_remove(Backlog *backlog, Delivery *delivery)
 	backlog->unassigned -= delivery->process == NULL;
 	backlog->redelivered -= delivery->returns >= 0;
 	backlog->stopped -= delivery->stops > 0;
+	backlog->repeated -= delivery->repeated_since != 0;
 	backlog->bytes -= delivery->size;
 	if (delivery->key != NULL && --delivery->key->deliveries == 0)
 		(void) hash_search(backlog->keys, &delivery->key->hash, HASH_REMOVE, NULL);
@@ -163,6 +165,33 @@ bool
 backlog_has_stopped(const Backlog *backlog)
 {
 	return backlog->stopped > 0;
+}
+
+void
+backlog_note_repeat(Backlog *backlog, Delivery *delivery, TimestampTz began)
+{
+	if ((began != 0) == (delivery->repeated_since != 0))
+		return;
+	backlog->repeated += began != 0 ? 1 : -1;
+	delivery->repeated_since = began;
+}
+
+TimestampTz
+backlog_repeated_since(Backlog *backlog)
+{
+	TimestampTz earliest = DT_NOEND;
+	dlist_iter iter;
+
+	if (backlog->repeated == 0)
+		return DT_NOEND;
+	dlist_foreach (iter, &backlog->deliveries)
+	{
+		const Delivery *delivery = dlist_container(Delivery, backlog_node, iter.cur);
+
+		if (delivery->repeated_since != 0)
+			earliest = Min(earliest, delivery->repeated_since);
+	}
+	return earliest;
 }
 
 int

@@ -31,6 +31,11 @@ extern Size backlog_bytes(const Backlog *backlog);
 extern int backlog_count_stop(Backlog *backlog, Delivery *delivery);
 extern bool backlog_has_stopped(const Backlog *backlog);
 
+/* Note that a call which began then has to be repeated, or with 0 that the delivery has got a verdict. */
+extern void backlog_note_repeat(Backlog *backlog, Delivery *delivery, TimestampTz began);
+/* The earliest Delivery.repeated_since; DT_NOEND if none has one. */
+extern TimestampTz backlog_repeated_since(Backlog *backlog);
+
 /* The highest Delivery.returns, or -1; the deliveries with at least so many that no process has. */
 extern int backlog_most_returns(Backlog *backlog);
 extern Delivery **backlog_returned(Backlog *backlog, int min_returns, int *count);

@@ -67,6 +67,7 @@ struct Intake
 	TimestampTz no_spill_until; /* temporary files have failed, so it takes one message at a time; 0: they have not */
 
 	bool refused;    /* by the broker, for the first time; see intake_take_refusal() */
+	bool absorbed;   /* the last result was an absorbed error, so the next is of the call that had it */
 	bool taken_back; /* the latest interruption was that the broker ended a subscription */
 
 	Delivery *check;
@@ -166,6 +167,8 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 		intake->failures = 0;
 		intake->stop_reason[0] = '\0';
 	}
+	if (definition->shape != intake->definition.shape)
+		status_forget_keys(&intake->status);
 	redelivery_define(&intake->redelivery, &intake->definition, definition, clock);
 	status_define(&intake->status, definition);
 	intake->definition = *definition;
@@ -309,6 +312,8 @@ take_stop(Intake *intake, Delivery *delivery, const JobResult *result, StepClock
 static void
 take_done(Intake *intake, Delivery *delivery, const JobResult *result, StepClock *clock)
 {
+	if (intake->phase == PHASE_CONSUMING && intake->definition.ordered_by != NULL)
+		status_count_key(&intake->status, delivery->key != NULL);
 	backlog_remove(intake->backlog, delivery);
 	if (delivery != intake->check)
 	{
@@ -328,8 +333,10 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 {
 	Intake *intake = owner;
 	TimestampTz not_before = 0;
+	bool follows_error = intake->absorbed;
 
-	if (result->absorbed > 0)
+	intake->absorbed = result->absorbed > 0;
+	if (intake->absorbed)
 	{
 		status_count_absorbed(&intake->status, result, clock);
 		pacing_take_absorbed(&intake->pacing, result);
@@ -345,6 +352,7 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 		case JOB_RETRY:
 			note_attempt(intake);
 			repeats_count(&delivery->job, result);
+			backlog_note_repeat(intake->backlog, delivery, 0);
 			not_before = GetCurrentTimestamp() + result->delay_us;
 			if (delivery->job.held_since == 0)
 				delivery->job.held_since = clock->now;
@@ -365,6 +373,8 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 				crashes_add(delivery->job.fingerprint);
 			break;
 		case JOB_NOT_RUN:
+			if (result->repeated || follows_error)
+				backlog_note_repeat(intake->backlog, delivery, clock->now - result->duration_us);
 			if (result->repeated)
 			{
 				repeats_count(&delivery->job, result);
@@ -619,6 +629,8 @@ show_state(Intake *intake, const Conditions *conditions, StepClock *clock)
 	                     .rival = intake->rivals_since != 0 ? intake->rival : NULL,
 	                     .attaching_since = intake->attaching ? intake->phase_since : 0,
 	                     .owes_since = owes_since(intake),
+	                     .repeated_since = intake->backlog != NULL ? backlog_repeated_since(intake->backlog) : DT_NOEND,
+	                     .subscriptions = intake->nsubscriptions,
 	                     .cannot_spill = intake->no_spill_until != 0,
 	                     .prefetch = intake->prefetch};
 

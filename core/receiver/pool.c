@@ -331,6 +331,17 @@ pool_blocker(const Borrower *borrower)
 	return blocker;
 }
 
+TimestampTz
+pool_silent_since(const Borrower *borrower)
+{
+	TimestampTz earliest = DT_NOEND;
+
+	for (Member *member = members; member < members_end && borrower->processes > 0; member++)
+		if (member->borrower == borrower && !member->dismissed && process_load(member->process) > 0)
+			earliest = Min(earliest, Max(member->since, member->answered_at));
+	return earliest;
+}
+
 int
 pool_size(void)
 {

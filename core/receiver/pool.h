@@ -46,6 +46,9 @@ extern void pool_withdraw(Borrower *borrower);
 /* See process_blocker(): of any process that is lent to this borrower. */
 extern int pool_blocker(const Borrower *borrower);
 
+/* The earliest time since which one of its processes has had jobs and answered none; DT_NOEND if none has jobs. */
+extern TimestampTz pool_silent_since(const Borrower *borrower);
+
 extern int pool_size(void);
 
 /* Is the pool smaller than it may be, because the server has no free background worker slot? */

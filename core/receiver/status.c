@@ -7,7 +7,8 @@
  * cause.  Nothing here affects how messages are consumed.
  *
  * No list of causes is complete.  So a consumer that makes no progress for longer
- * than a call may take has a problem even if no cause is known.
+ * than a call may take has a problem even if no cause is known.  So does one that
+ * makes none with a single message, while others flow.
  */
 #include "status.h"
 
@@ -17,8 +18,16 @@
 #define REPORT_AFTER_MS 5000 /* a wait this long is shown as a problem */
 #define REPORT_FAILED   10   /* and so are this many failed messages in a row */
 
+/* So many messages in a row without an ordering key are a problem: if none has ever had one, and otherwise. */
+#define REPORT_NEVER_KEYED 10
+#define REPORT_KEYLESS     100
+
+/* The doctor may use a count of a queue's consumers for this long. */
+#define COUNTED_FOR_MS 30000
+
 #define STALL_GRACE_MS 10000 /* beyond the consumer's timeout */
 #define LOOK_EVERY_MS  1000  /* for the process that blocks a stalled consumer */
+#define LOG_AFTER_MS   2000  /* a problem that passes sooner is not logged */
 #define LOG_EVERY_MS   60000 /* absorbed errors */
 
 void
@@ -26,7 +35,7 @@ status_init(ConsumerStatus *status, const ConsumerSpec *definition, const Consum
 {
 	TimestampTz now = GetCurrentTimestamp();
 
-	*status = (ConsumerStatus){.stats.state_since = now, .stuck_since = now};
+	*status = (ConsumerStatus){.stats.state_since = now, .stuck_since = now, .subscribed_at = now};
 	if (inherited != NULL)
 		status->stats = *inherited;
 	status->stats.id = definition->id;
@@ -68,7 +77,7 @@ static void
 note_progress(ConsumerStatus *status, StepClock *clock)
 {
 	status->stuck_since = clock->now;
-	status->stalled = status->has_new_error = false;
+	status->has_new_error = false;
 }
 
 ConsumerCounters *
@@ -93,12 +102,39 @@ count_attempt(ConsumerStatus *status, const JobResult *result)
 	counters->unkeyed += result->unkeyed;
 	counters->answered += result->answered;
 	counters->unanswerable += result->unanswerable;
+	counters->refused += result->refused;
 
 	if (result->outcome == CONSUME_ACKED)
 		status->failing_since = status->stats.failed_in_a_row = 0;
 	else if (result->outcome != CONSUME_DUPLICATE && result->outcome != CONSUME_RETRIED &&
-	         result->outcome != CONSUME_IN_PROGRESS)
+	         result->outcome != CONSUME_IN_PROGRESS && !result->refused)
 		status->stats.failed_in_a_row++;
+}
+
+void
+status_count_key(ConsumerStatus *status, bool has_key)
+{
+	status_counters(status)->unordered += !has_key;
+	status->has_seen_key |= has_key;
+	status->keyless_in_a_row = has_key ? 0 : status->keyless_in_a_row + 1;
+}
+
+void
+status_forget_keys(ConsumerStatus *status)
+{
+	status->has_seen_key = false;
+	status->keyless_in_a_row = 0;
+}
+
+/* The broker is asked for its consumers only now and then, so show the most that it can have seen of ours. */
+static void
+count_subscriptions(ConsumerStatus *status, int subscriptions, StepClock *clock)
+{
+	if (subscriptions < status->stats.subscriptions && !step_elapsed(clock, status->subscribed_at, COUNTED_FOR_MS))
+		return;
+	status->changed |= subscriptions != status->stats.subscriptions;
+	status->stats.subscriptions = subscriptions;
+	status->subscribed_at = clock->now;
 }
 
 void
@@ -136,7 +172,7 @@ is_at_rest(const Activity *activity)
 static bool
 is_excused(const ConsumerStatus *status, const Activity *activity, bool has_reason, StepClock *clock)
 {
-	if (activity->definition->paused)
+	if (activity->definition->paused || activity->definition->standby)
 		return is_at_rest(activity);
 	if (activity->in_flight == 0)
 		return activity->consuming || has_reason;
@@ -184,22 +220,36 @@ blocked_by(ConsumerStatus *status, const Borrower *borrower, StepClock *clock)
 	return psprintf("; its handler is blocked by process %d", status->blocker);
 }
 
+/* Has one call run for so long, or one message been repeated? */
+static bool
+has_stuck_message(const Activity *activity, int64 limit_ms, StepClock *clock)
+{
+	TimestampTz since = Min(activity->repeated_since, pool_silent_since(activity->borrower));
+
+	return since != DT_NOEND && !activity->definition->paused && step_elapsed(clock, since, limit_ms);
+}
+
 /* That it has made no progress for too long, with what is known of the cause; or "". */
 static const char *
 why_stalled(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 {
 	int64 limit_ms = activity->definition->timeout_ms + STALL_GRACE_MS;
+	bool entirely = status->excused_since == 0 && step_elapsed(clock, status->stuck_since, limit_ms);
+	bool shows_error = entirely ? status->has_new_error : status->stats.last_error_at >= activity->repeated_since;
 	const char *problem;
 
-	if (status->excused_since != 0 || !step_elapsed(clock, status->stuck_since, limit_ms))
+	if (!entirely && !has_stuck_message(activity, limit_ms, clock))
+	{
+		status->stalled &= status->excused_since != 0 && activity->in_flight > 0;
 		return "";
-	problem = psprintf("no progress for more than %lld s%s%s%s", (long long) (limit_ms / 1000),
-	                   blocked_by(status, activity->borrower, clock), status->has_new_error ? "; last error: " : "",
-	                   status->has_new_error ? status->stats.last_error : "");
+	}
+	problem = psprintf("no progress for more than %lld s%s%s%s%s", (long long) (limit_ms / 1000),
+	                   entirely ? "" : " with one of its messages", blocked_by(status, activity->borrower, clock),
+	                   shows_error ? "; last error: " : "", shows_error ? status->stats.last_error : "");
 	if (!status->stalled)
 		ereport(LOG, (errmsg("acemq: consumer \"%s\" has made %s", status->stats.name, problem),
 		              errhint("See acemq.consumers, and its handler in pg_stat_activity.")));
-	status->stalled = true;
+	status->stalled = status->problem_logged = true;
 	return problem;
 }
 
@@ -264,6 +314,8 @@ why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 	if (status->stats.failed_in_a_row >= REPORT_FAILED)
 		return "its last " CppAsString2(
 		    REPORT_FAILED) " messages were all dead-lettered, parked or skipped; see last_error";
+	if (status->keyless_in_a_row >= (status->has_seen_key ? REPORT_KEYLESS : REPORT_NEVER_KEYED))
+		return "no recent message has had the key that ordered_by names, so they are handled in any order";
 	return "";
 }
 
@@ -273,10 +325,10 @@ current_state(ConsumerStatus *status, const Activity *activity, const Conditions
               StepClock *clock)
 {
 	bool paused = activity->definition->paused;
-	const char *stopped = paused ? "" : why_stopped(activity, clock);
+	bool rests = paused || activity->definition->standby;
+	const char *stopped = rests ? "" : why_stopped(activity, clock);
 
-	*problem = paused || activity->definition->standby || stopped[0] != '\0' ? stopped
-	                                                                         : why_waiting(activity, conditions, clock);
+	*problem = rests || stopped[0] != '\0' ? stopped : why_waiting(activity, conditions, clock);
 	measure_progress(status, is_excused(status, activity, **problem != '\0', clock), clock);
 	if (**problem != '\0')
 		return stopped[0] != '\0' ? CONSUMER_STOPPED : CONSUMER_WAITING;
@@ -287,6 +339,50 @@ current_state(ConsumerStatus *status, const Activity *activity, const Conditions
 	}
 	*problem = why_stalled(status, activity, clock);
 	return paused && is_at_rest(activity) ? CONSUMER_PAUSED : CONSUMER_WAITING;
+}
+
+static void
+change_state(ConsumerStatus *status, ConsumerState state, const char *problem, StepClock *clock)
+{
+	ConsumerStats *stats = &status->stats;
+
+	if (state == CONSUMER_STOPPED)
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" is stopped: %s", stats->name, problem),
+		              errhint("Its messages stay in queue \"%s\".", stats->queue)));
+	status->problem_logged |= state == CONSUMER_STOPPED;
+	if (state != stats->state)
+		stats->state_since = clock->now;
+	stats->state = state;
+	copy_clipped(stats->problem, sizeof(stats->problem), problem);
+	status->changed = true;
+}
+
+/*
+ * Log a problem that lasts, and its end.  Stops and stalls are logged when they are found.  What holds up all
+ * consumers, such as a lost connection, is logged by whoever finds it, and not once for each consumer.
+ */
+static void
+log_problem(ConsumerStatus *status, const Conditions *conditions, StepClock *clock)
+{
+	const ConsumerStats *stats = &status->stats;
+
+	if (stats->problem[0] == '\0' || !conditions->may_run || conditions->conn == NULL)
+		status->problem_since = 0;
+	else if (status->problem_since == 0)
+		status->problem_since = clock->now;
+
+	if (status->problem_logged && stats->problem[0] == '\0' && stats->state == CONSUMER_CONSUMING)
+	{
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" works again", stats->name)));
+		status->problem_logged = false;
+	}
+	else if (!status->problem_logged && status->problem_since != 0 &&
+	         step_elapsed(clock, status->problem_since, LOG_AFTER_MS))
+	{
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" has a problem: %s", stats->name, stats->problem),
+		              errhint("See acemq.consumers and acemq.doctor().")));
+		status->problem_logged = true;
+	}
 }
 
 void
@@ -301,17 +397,10 @@ status_update(ConsumerStatus *status, const Activity *activity, const Conditions
 	stats->in_flight = in_flight;
 	if (in_flight == 0)
 		status->failing_since = 0;
-	if (state == stats->state && strcmp(problem, stats->problem) == 0)
-		return;
-
-	if (state == CONSUMER_STOPPED)
-		ereport(LOG, (errmsg("acemq: consumer \"%s\" is stopped: %s", stats->name, problem),
-		              errhint("Its messages stay in queue \"%s\".", stats->queue)));
-	if (state != stats->state)
-		stats->state_since = clock->now;
-	stats->state = state;
-	copy_clipped(stats->problem, sizeof(stats->problem), problem);
-	status->changed = true;
+	count_subscriptions(status, activity->subscriptions, clock);
+	if (state != stats->state || strcmp(problem, stats->problem) != 0)
+		change_state(status, state, problem, clock);
+	log_problem(status, conditions, clock);
 }
 
 bool

@@ -17,6 +17,11 @@ typedef struct ConsumerStatus
 	TimestampTz failing_since; /* the first retry in place since a message was accepted; 0: none */
 	TimestampTz retry_at;      /* when the longest wait for a retry in place ends */
 	TimestampTz log_at;        /* no absorbed error is logged before this */
+	TimestampTz subscribed_at; /* when it last had stats.subscriptions */
+	TimestampTz problem_since; /* 0: it has no problem of its own */
+	bool problem_logged;       /* so its end is logged too */
+	bool has_seen_key;         /* a message has had the key of ordered_by */
+	int64 keyless_in_a_row;
 
 	/* The time without progress, and what is known about it. */
 	TimestampTz stuck_since;   /* moved forward by the time for which it was excused */
@@ -40,7 +45,9 @@ typedef struct Activity
 	TimestampTz asked_at;        /* see subscription_asked_at() */
 	TimestampTz attaching_since; /* a stream reader that has not got its first message; otherwise 0 */
 	TimestampTz owes_since;      /* see subscription_owes_since() */
+	TimestampTz repeated_since;  /* see backlog_repeated_since() */
 	bool cannot_spill;           /* temporary files have failed */
+	int subscriptions;
 	int in_flight;
 	int prefetch;
 } Activity;
@@ -56,10 +63,13 @@ extern void status_count_result(ConsumerStatus *status, const JobHeader *job, co
                                 StepClock *clock);
 /* Count, show and log the errors in a report with JobResult.absorbed. */
 extern void status_count_absorbed(ConsumerStatus *status, const JobResult *report, StepClock *clock);
+/* Count a finished message of an ordered consumer, or forget the recent ones because ordered_by may have changed. */
+extern void status_count_key(ConsumerStatus *status, bool has_key);
+extern void status_forget_keys(ConsumerStatus *status);
 /* The counters, for a caller that changes them. */
 extern ConsumerCounters *status_counters(ConsumerStatus *status);
 
-/* Bring the state up to date, and log a new reason for being stopped. */
+/* Bring the state up to date, and log when a problem begins and ends. */
 extern void status_update(ConsumerStatus *status, const Activity *activity, const Conditions *conditions,
                           StepClock *clock);
 /* Has anything changed since the last call? */

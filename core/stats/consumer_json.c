@@ -58,7 +58,7 @@ put_histogram(StringInfo json, const int64 *buckets)
 }
 
 void
-put_consumer(StringInfo json, const ConsumerStats *consumer)
+put_consumer(StringInfo json, const ConsumerStats *consumer, const char *vhost)
 {
 	const ConsumerCounters *counters = &consumer->counters;
 	int64 set_aside_failed = 0;
@@ -72,8 +72,12 @@ put_consumer(StringInfo json, const ConsumerStats *consumer)
 	put_text(json, "last_error", consumer->last_error);
 	put_time(json, "last_error_at", consumer->last_error_at);
 	put_int(json, "in_flight", consumer->in_flight);
+	put_int(json, "subscriptions", consumer->subscriptions);
+	put_text(json, "vhost", vhost);
 	put_int(json, "attempts", counters->attempts);
 	put_int(json, "unkeyed", counters->unkeyed);
+	put_int(json, "unordered", counters->unordered);
+	put_int(json, "refused", counters->refused);
 	put_int(json, "answered", counters->answered);
 	put_int(json, "unanswerable", counters->unanswerable);
 	put_int(json, "crashes", counters->crashes);

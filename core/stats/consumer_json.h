@@ -14,6 +14,7 @@ extern char *uuid_text(const pg_uuid_t *id);
 
 /* Append the member "buckets" to an object, or a consumer to an array: see json_text.h. */
 extern void put_histogram(StringInfo json, const int64 *buckets);
-extern void put_consumer(StringInfo json, const ConsumerStats *consumer);
+/* `vhost`: see broker_vhost_identity(); "" leaves it out. */
+extern void put_consumer(StringInfo json, const ConsumerStats *consumer, const char *vhost);
 
 #endif /* ACEMQ_CONSUMER_JSON_H */

@@ -51,7 +51,9 @@ typedef struct ConsumerCounters
 	int64 buckets[DURATION_BUCKETS];
 	int64 attempts; /* sum of the attempt numbers, over all outcomes */
 	int64 unkeyed;
+	int64 unordered; /* finished without the key of ordered_by */
 	int64 answered;
+	int64 refused; /* see JobResult */
 	int64 unanswerable;
 	int64 set_aside_failed[CONSUME_OUTCOMES]; /* a retry, dead letter or parked copy could not be written */
 	int64 crashes;                            /* handler processes that ended in the middle of a message */
@@ -69,6 +71,7 @@ typedef struct ConsumerStats
 	ConsumerState state;
 	TimestampTz state_since;
 	int in_flight;         /* delivered and not acknowledged */
+	int subscriptions;     /* the most that it has had lately */
 	int64 failed_in_a_row; /* messages that have failed for good since one was accepted */
 	ConsumerCounters counters;
 	char problem[CONSUMER_TEXT]; /* why it is waiting or stopped; "" if nothing is wrong */

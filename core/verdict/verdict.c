@@ -52,6 +52,18 @@ copy_of(const Attempt *attempt, CopyKind kind)
 	              .body = attempt->message.body};
 }
 
+/* Has the handler refused the request, as opposed to being broken or too slow?  As acemq._is_refusal(). */
+static bool
+is_refusal(int sqlerrcode)
+{
+	static const char faults[][3] = {"0A", "3F", "40", "42", "53", "55", "57", "58", "XX"};
+
+	for (int i = 0; i < lengthof(faults); i++)
+		if (ERRCODE_TO_CATEGORY(sqlerrcode) == MAKE_SQLSTATE(faults[i][0], faults[i][1], '0', '0', '0'))
+			return false;
+	return sqlerrcode != 0;
+}
+
 /* Tell the requester, so that it need not wait for its timeout. */
 static void
 answer_with_error(const Attempt *attempt, JobResult *result)
@@ -62,6 +74,7 @@ answer_with_error(const Attempt *attempt, JobResult *result)
 		reply_add(attempt, WIRE_ABSENT, NULL, server_text_to_utf8(attempt->reason));
 	if (result->outcome == CONSUME_DEAD_LETTERED)
 		result->outcome = CONSUME_REJECTED;
+	result->refused = result->answered && result->outcome == CONSUME_REJECTED && is_refusal(attempt->sqlerrcode);
 }
 
 /* Keep the message as a dead letter, or park it. */

@@ -54,3 +54,15 @@ BEGIN
     RETURN trunc(ms) * interval '1 ms';
 END $$;
 COMMENT ON FUNCTION acemq._duration IS 'internal: a checked interval, in whole milliseconds and free of the calendar';
+
+-- Most libraries count milliseconds, but PostgreSQL reads a bare number as seconds.
+CREATE OR REPLACE FUNCTION acemq._warn_without_unit(label text, written text, large integer = 1000) RETURNS void
+    LANGUAGE plpgsql SET intervalstyle = postgres
+AS $$
+BEGIN
+    IF (CASE WHEN written ~ '^ *[+]{0,1}[0-9]{1,12}([.][0-9]*){0,1} *$' THEN written::numeric >= large END) THEN
+        RAISE WARNING '% has no unit, so % means seconds, which is %', label, written, justify_hours(written::interval)
+            USING HINT = format('Write "%1$s ms" or "%1$s s".', btrim(written));
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._warn_without_unit IS 'internal: warns of a valid duration that is a large number without a unit';

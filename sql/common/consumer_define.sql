@@ -25,6 +25,10 @@ BEGIN
             PERFORM acemq._consumer_require(false, option, value #>> '{}', format('Use a value of type %s.', atttypid::regtype))
             FROM pg_attribute WHERE attrelid = 'acemq.consumer'::regclass AND attname = option;
         END;
+        IF option IN ('timeout', 'retry_delay', 'retry_delay_max', 'give_up_after') THEN
+            PERFORM acemq._warn_without_unit(format('option "%s"', option), value #>> '{}',
+                                             CASE option WHEN 'retry_delay' THEN 100 ELSE 1000 END);
+        END IF;
     END LOOP;
     RETURN jsonb_strip_nulls(options);
 END

@@ -265,14 +265,26 @@ CREATE OR REPLACE FUNCTION acemq.dead_letter_discard(id bigint) RETURNS boolean
     LANGUAGE sql RETURN acemq._dead_letter_discard(current_user::acemq._caller, id);
 COMMENT ON FUNCTION acemq.dead_letter_discard IS 'deletes a row of acemq.dead_letters. Returns false if there is no such row';
 
--- Through _find(), so that in the extension a scrape does not wait for a lock on the table.
+-- As is_refusal() in core/verdict/verdict.c.  A request that had expired, or had no reply address, has no SQLSTATE.
+CREATE OR REPLACE FUNCTION acemq._is_refusal(error_code text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT pg_catalog.left(error_code, 2) NOT IN ('0A', '3F', '40', '42', '53', '55', '57', '58', 'XX')
+$$;
+COMMENT ON FUNCTION acemq._is_refusal IS 'internal: whether a responder''s error is an answer, and no fault of its code or server';
+
+-- Through _find(), so that in the extension a scrape does not wait for a lock on the table.  The alert subtracts the
+-- refused requests from all rows, so one snapshot counts both.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT 'acemq.dead.letters', jsonb_build_object('consumer', consumer, 'queue', queue, 'outcome', kind), count
+    SELECT name, jsonb_build_object('consumer', consumer, 'queue', queue, 'outcome', kind), value
     FROM acemq._find($q$
-             SELECT jsonb_agg(c)::text FROM (SELECT consumer, queue, kind, count(*) FROM acemq.dead_letter GROUP BY 1, 2, 3) c
-             $q$, VARIADIC ARRAY['dead_letter']) AS f (found, counts),
-         jsonb_to_recordset(counts::jsonb) AS c (consumer text, queue text, kind text, count float8)
+             SELECT jsonb_agg(c)::text FROM (
+                 SELECT *, CASE WHEN kind = 'dead_lettered' AND consumer IN (SELECT name FROM acemq.consumer WHERE mode = 'serve')
+                                THEN (SELECT count(*) FROM acemq.dead_letter d WHERE acemq._is_refusal(error_code)
+                                      AND (d.consumer, d.queue, d.kind) = (g.consumer, g.queue, g.kind)) END AS refused
+                 FROM (SELECT consumer, queue, kind, count(*) FROM acemq.dead_letter GROUP BY 1, 2, 3) g) c
+             $q$, VARIADIC ARRAY['dead_letter', 'consumer']) AS f (found, counts),
+         jsonb_to_recordset(counts::jsonb) AS c (consumer text, queue text, kind text, count float8, refused float8),
+         LATERAL (VALUES ('acemq.dead.letters', c.count), ('acemq.dead.letters.refused', coalesce(refused, 0))) AS m (name, value)
 $$;
 COMMENT ON FUNCTION acemq._dead_letter_metrics IS 'internal: the number of rows in acemq.dead_letters, as metrics';

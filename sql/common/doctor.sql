@@ -364,6 +364,23 @@ END
 $$;
 COMMENT ON FUNCTION acemq._check_scheduler IS 'internal: checks of the scheduler and the ladder';
 
+-- The broker counts the subscriptions of all clients.  core/receiver/status.c says why ours are those of the last 30 s.
+-- An empty scope is the way to share a queue, and its idempotency keys, with a library's consumer.
+CREATE OR REPLACE FUNCTION acemq._shared_queues() RETURNS text
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT string_agg(format('queue "%s" has %s subscriptions, of which this database has %s', queue, d.consumers, ours.subscriptions),
+                      '; ' ORDER BY queue)
+    FROM (SELECT c.queue, sum(c.subscriptions) AS subscriptions
+          FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS c (name text, queue text, state text, subscriptions bigint)
+          JOIN jsonb_to_recordset(acemq._rows_now('consumer')) AS defined (name text, idempotency_scope text) USING (name)
+          GROUP BY c.queue
+          HAVING bool_or(c.state = 'consuming' AND idempotency_scope <> '') AND count(c.subscriptions) = count(*)) ours
+    JOIN acemq._queue_depths() d ON d.name = ours.queue
+    WHERE d.consumers > ours.subscriptions AND d.checked_at > clock_timestamp() - interval '25 s'
+$$;
+COMMENT ON FUNCTION acemq._shared_queues IS 'internal: describes the queues that this database consumes together with another client';
+
 CREATE OR REPLACE FUNCTION acemq._check_receiving() RETURNS SETOF acemq._check
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -375,16 +392,19 @@ BEGIN
     RETURN QUERY SELECT 'consumers', count(*) = 0,
         acemq._findings_text(count(*), 'with a problem', min(format('"%s" is %s: %s', name, state, problem))),
         'See column problem of acemq.consumers.  A stopped consumer leaves its messages in their queue; a stream '
-        'reader that stopped at a message needs acemq.consumer_resume().'
+        'reader that stopped at a message needs acemq.consumer_resume().  If messages lack their key, check the '
+        'spelling in ordered_by.'
     FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS (name text, state text, problem text)
     WHERE problem IS NOT NULL;
 
     RETURN QUERY SELECT * FROM acemq._verdict('shared queues',
-        (SELECT string_agg(format('database "%s" also consumes queue "%s"', database, queue), '; ' ORDER BY database)
-         FROM jsonb_to_recordset(acemq._read_setup() -> 'competitors') AS (database text, queue text)),
-        'no other database of this server consumes the same queues',
-        'Each message goes to only one of the databases.  Set acemq.url with ALTER DATABASE for the one that should get '
-        'them, not for the whole server.  If both need every message, give each its own queue.');
+        coalesce((SELECT string_agg(format('database "%s" also consumes queue "%s"', database, queue), '; ' ORDER BY database)
+                  FROM jsonb_to_recordset(acemq._read_setup() -> 'competitors') AS (database text, queue text)),
+                 acemq._shared_queues()),
+        'nobody else consumes the same queues',
+        'Each message goes to only one consumer.  "rabbitmqctl list_consumers" shows them all.  Give the broker''s URL only '
+        'to the database that should get the messages: set acemq.url with ALTER DATABASE, not for the whole server.  If '
+        'both need every message, give each its own queue.');
 
     RETURN QUERY SELECT * FROM acemq._check_left_behind();
 

@@ -137,6 +137,7 @@ AS $$
                             ('acemq.consume.in.flight', 'in_flight'),
                             ('acemq.consume.duplicates.total', 'duplicate'),
                             ('acemq.consume.unkeyed.total', 'unkeyed'),
+                            ('acemq.consume.unordered.total', 'unordered'),
                             ('acemq.consume.answered.total', 'answered'),
                             ('acemq.consume.unanswerable.total', 'unanswerable'),
                             ('acemq.consume.crashes.total', 'crashes'),
@@ -154,6 +155,9 @@ AS $$
     SELECT 'acemq.messages.dead.lettered.total', labels || jsonb_build_object('outcome', outcome), value
     FROM consumers, LATERAL (VALUES ('dead_lettered', (c -> 'dead_lettered')::float8 + (c -> 'rejected')::float8),
                                     ('parked', (c -> 'parked')::float8)) AS m (outcome, value)
+    UNION ALL
+    SELECT 'acemq.messages.dead.lettered.refused.total', labels || jsonb_build_object('outcome', outcome), value
+    FROM consumers, LATERAL (VALUES ('dead_lettered', (c -> 'refused')::float8), ('parked', 0)) AS m (outcome, value)
     UNION ALL
     SELECT 'acemq.consumer.in.state', labels || jsonb_build_object('state', state), (state = c ->> 'state')::int
     FROM consumers, unnest('{waiting, consuming, paused, stopped}'::text[]) state

@@ -59,6 +59,12 @@ CREATE OR REPLACE FUNCTION acemq._queue_metrics() RETURNS TABLE (name text, labe
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT 'acemq.queue.messages', jsonb_build_object('queue', name), messages::float8 FROM acemq._recent_queue_depths()
+    UNION ALL
+    -- The broker does not say why a message is in a responder's dead-letter queue, so all count as refused requests.
+    SELECT 'acemq.queue.refused.messages', jsonb_build_object('queue', name), messages FROM acemq._recent_queue_depths()
+    WHERE name IN (SELECT queue || '.dlq'
+                   FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (queue text, mode text, dead_letters text)
+                   GROUP BY queue HAVING bool_and(mode = 'serve' AND dead_letters = 'queue'))
 $$;
 COMMENT ON FUNCTION acemq._queue_metrics IS 'internal: the metrics of the queues';
 

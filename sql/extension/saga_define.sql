@@ -58,6 +58,7 @@ BEGIN
                               'field "timeout" must be an interval of 1 ms to 24 days', 'For example: "30 s".'),
             acemq._check_step(attempts ~ '^([1-9][0-9]{0,2}|1000)$', label,
                               'field "attempts" must be an integer from 1 to 1000', 'The first attempt counts.');
+    PERFORM acemq._warn_without_unit(label || ': field "timeout"', step ->> 'timeout');
     FOREACH field IN ARRAY '{action,compensation}'::text[] LOOP
         place := format('%s, field "%s"', label, field);
         IF jsonb_typeof(step -> field) = 'string' THEN

@@ -25,6 +25,7 @@ BEGIN
     END;
     PERFORM acemq._check_step(milliseconds BETWEEN 1 AND extract(epoch FROM interval '366 days') * 1000, label,
                               format('field "%s" must be an interval of 1 ms to 366 days', field), 'For example: "2 days".');
+    PERFORM acemq._warn_without_unit(format('%s: field "%s"', label, field), step ->> field);
     RETURN step - field || jsonb_build_object(field || '_ms', ceil(milliseconds));
 END $$;
 COMMENT ON FUNCTION acemq._saga_checked_waiting_step IS 'internal: a step that sleeps or waits, as it is stored';

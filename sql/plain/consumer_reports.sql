@@ -76,14 +76,14 @@ CREATE OR REPLACE FUNCTION acemq._empty_report() RETURNS jsonb LANGUAGE sql IMMU
           FROM unnest('{acked, duplicate, retried, in_progress, rejected, dead_lettered, parked, skipped}'::text[]) outcome,
                unnest('{"", _us}'::text[]) unit
           UNION ALL SELECT unnest('{in_flight, attempts, unkeyed, answered, unanswerable, set_aside_failed, crashes, batches, batched,
-                                     absorbed}'::text[])) AS k (key)
+                                     absorbed, refused, unordered}'::text[])) AS k (key)
 $$;
 COMMENT ON FUNCTION acemq._empty_report IS 'internal: the counters of a consumer that no process has reported';
 
 -- The state is the best of any process.  A problem of any process counts, since that one may hold messages.
 CREATE OR REPLACE FUNCTION acemq._consumer_reports() RETURNS SETOF jsonb LANGUAGE sql AS $$
     SELECT acemq._empty_report() || coalesce(best.report, '{}') || totals.report || jsonb_build_object(
-               'id', c.id, 'name', c.name, 'queue', c.queue, 'in_flight', live.in_flight,
+               'id', c.id, 'name', c.name, 'queue', c.queue, 'in_flight', live.in_flight, 'subscriptions', lately.subscriptions,
                'state', coalesce(best.report ->> 'state', CASE WHEN c.paused THEN 'paused' ELSE 'waiting' END),
                'problem', CASE WHEN best.report IS NOT NULL OR c.paused THEN coalesce(nullif(best.report ->> 'problem', ''), live.problem)
                                ELSE format('no process serves it: run "acemq-relay consume" as role %I', c.run_as) END)
@@ -92,6 +92,10 @@ CREATE OR REPLACE FUNCTION acemq._consumer_reports() RETURNS SETOF jsonb LANGUAG
     CROSS JOIN LATERAL (SELECT least(coalesce(sum((report -> 'in_flight')::numeric), 0), 1e18) AS in_flight,
                                min(format('%s: ', process) || nullif(report ->> 'problem', '')) AS problem
                         FROM acemq._live_reports WHERE consumer = c.id) live
+    -- The broker's last count may include a process that has just ended.  acemq-relay 0.5.0 reports no subscriptions.
+    CROSS JOIN LATERAL (SELECT CASE WHEN count(n) = count(*) THEN sum(n::integer) END AS subscriptions
+                        FROM acemq.consumer_reports, substring(report ->> 'subscriptions' FROM '^[0-9]{1,9}$') n
+                        WHERE consumer = c.id AND seen_at > clock_timestamp() - interval '30 s') lately
     LEFT JOIN LATERAL (SELECT report FROM acemq._live_reports WHERE consumer = c.id
                        ORDER BY array_position('{consuming, stopped, paused, waiting}', report ->> 'state'), seen_at DESC LIMIT 1) best ON true
 $$;

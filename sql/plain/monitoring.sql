@@ -152,6 +152,28 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';
 
+-- A process reports CLUSTER/VHOST, with an empty cluster until it has connected.  A cluster that was never named has a
+-- different name on each node, like rabbit@host, so such a name tells nothing.  Up to 0.5.0 there is only a relay's URL,
+-- which is of use if nothing in it is percent-encoded.
+CREATE OR REPLACE FUNCTION acemq._check_vhosts() RETURNS SETOF acemq._check LANGUAGE sql AS $$
+    WITH reported (process, place) AS (
+        SELECT name, coalesce(status ->> 'vhost', regexp_replace(substring(status ->> 'broker' FROM '//[^/]*(/[^ %]*) '), '^/$', '//'))
+        FROM acemq.relays
+        WHERE seen_at > clock_timestamp() - interval '9 s' AND status ->> 'state' IN ('idle', 'relaying', 'blocked')
+        UNION ALL
+        SELECT process, report ->> 'vhost' FROM acemq._live_reports),
+    used AS (
+        SELECT min(process) AS process, substring(place FROM '/(.*)') AS vhost, substring(place FROM '^([^/@]+)/') AS cluster
+        FROM reported WHERE place LIKE '%/%' GROUP BY 2, 3)
+    SELECT 'virtual hosts', count(DISTINCT vhost) <= 1 AND count(DISTINCT cluster) <= 1,
+        coalesce(string_agg(format('%s uses virtual host "%s"', process, vhost) || coalesce(' of cluster "' || cluster || '"', ''),
+                            '; ' ORDER BY vhost, cluster), 'none is in use'),
+        'Messages that are sent to one never reach the consumers of the other.  Give every acemq-relay of this database '
+        'the same ACEMQ_URL, and then move the messages that have gone astray, for example with a shovel.'
+    FROM used
+$$;
+COMMENT ON FUNCTION acemq._check_vhosts IS 'internal: checks that all processes use one virtual host of one broker';
+
 CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
      ROWS 20 SET datestyle = ISO SET jit = off
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -180,6 +202,7 @@ BEGIN
           UNION ALL SELECT * FROM acemq._verdict('access to the outbox', facts ->> 'obstacle', 'no relay is held up',
                         'End the transaction or fix the error that it names.  A claim also stays open while it waits for a '
                         'synchronous standby.  The relay continues by itself.')
+          UNION ALL SELECT * FROM acemq._check_vhosts()
           UNION ALL SELECT * FROM acemq._check_sending(facts)
           UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE jsonb_exists(facts, 'pending') AND name <> 'access to the outbox'
           UNION ALL SELECT 'scheduler', facts ->> 'scheduler' IN ('consuming', 'off') AND facts ->> 'ladder_problems' = '0',
@@ -187,7 +210,7 @@ BEGIN
                            'See the log of acemq-relay.  Set ACEMQ_SCHEDULER=off if you do not use the ladder.'
                     WHERE jsonb_exists(facts, 'relay')
           UNION ALL SELECT * FROM acemq._check_queues()
-          UNION ALL SELECT * FROM acemq._check_receiving() WHERE name <> 'shared queues' AND name NOT LIKE '%saga%') c;
+          UNION ALL SELECT * FROM acemq._check_receiving() WHERE name NOT LIKE '%saga%') c;
 END $$;
 COMMENT ON FUNCTION acemq.doctor() IS
     'checks the installation, the relay, the broker and the tables, and gives a hint for each problem';

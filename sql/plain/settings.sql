@@ -21,6 +21,22 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._settings_keep_row IS 'internal: a restored row replaces the settings, and TRUNCATE resets them';
 
+-- As check_retention() in src/config/guc.c.
+CREATE OR REPLACE FUNCTION acemq._settings_warn() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    seconds float8;
+BEGIN
+    FOREACH seconds IN ARRAY ARRAY[extract(epoch FROM nullif(NEW.outbox_retention, OLD.outbox_retention)),
+                                   extract(epoch FROM nullif(NEW.idempotency_retention, OLD.idempotency_retention))] LOOP
+        IF seconds > 0 AND seconds < 100 THEN
+            RAISE WARNING 'the retention is only % s', seconds
+                USING HINT = format('A number without a unit means seconds.  Write ''%1$sh'' or ''%1$sd'' for hours or days.', seconds);
+        END IF;
+    END LOOP;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._settings_warn IS 'internal: warns of a retention that probably lacks its unit';
+
 -- A schema-only dump, as test frameworks load it, brings no row.
 CREATE OR REPLACE FUNCTION acemq._settings(OUT s acemq.settings) LANGUAGE plpgsql AS $$
 BEGIN

@@ -263,7 +263,7 @@ read_counters(void)
 	put_series(json, &slot->series);
 	put(json, "consumers", "[");
 	for (int i = 0; i < count; i++)
-		put_consumer(json, &consumers[i]);
+		put_consumer(json, &consumers[i], "");
 	appendStringInfoChar(json, ']');
 	return end_document(json);
 }

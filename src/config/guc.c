@@ -138,6 +138,17 @@ static bool check_owner(char **newval, void **extra, GucSource source);
 static void assign_origin(const char *newval, void *extra);
 static void set_default_origin(void);
 
+/* '7' is seven seconds.  Only ALTER DATABASE and ALTER ROLE warn, and not each process that reads the value. */
+static bool
+check_retention(int *newval, void **extra, GucSource source)
+{
+	if (source == PGC_S_TEST && *newval > 0 && *newval < 100)
+		ereport(WARNING, (errmsg("the retention is only %d s", *newval),
+		                  errhint("A number without a unit means seconds.  Write '%dh' or '%dd' for hours or days.",
+		                          *newval, *newval)));
+	return true;
+}
+
 /* Any publisher can name a file of this directory, so it must not be the server's own. */
 static bool
 check_claim_directory(char **newval, void **extra, GucSource source)
@@ -212,9 +223,10 @@ acemq_guc_init(bool preloading)
 	for (int i = 0; i < lengthof(int_settings); i++)
 	{
 		const IntSetting *s = &int_settings[i];
+		bool is_retention = s->variable == &acemq_outbox_retention || s->variable == &acemq_idempotency_retention;
 
 		DefineCustomIntVariable(s->name, s->description, NULL, s->variable, *s->variable, s->min, s->max, s->context,
-		                        s->unit, NULL, NULL, NULL);
+		                        s->unit, is_retention ? check_retention : NULL, NULL, NULL);
 	}
 
 	DefineCustomStringVariable("acemq.claim_check_directory", "Directory in which services share claim-check payloads.",

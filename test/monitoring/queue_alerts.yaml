@@ -46,3 +46,21 @@ tests:
         exp_samples: [{labels: '{consumer="early"}', value: 1}]
       - {expr: *aside, eval_time: 22m}
       - {expr: *aside, eval_time: 62m}
+
+  - name: requests that a responder has refused fire nothing, but its other dead letters do
+    interval: 1m
+    input_series:
+      - {series: 'acemq_dead_letters{consumer="cards", queue="cards", outcome="dead_lettered"}', values: 0+1x30}
+      - {series: 'acemq_dead_letters_refused{consumer="cards", queue="cards", outcome="dead_lettered"}', values: 0+1x30}
+      - {series: 'acemq_messages_dead_lettered_total{consumer="cards", outcome="dead_lettered"}', values: 0+1x30}
+      - {series: 'acemq_messages_dead_lettered_refused_total{consumer="cards", outcome="dead_lettered"}', values: 0+1x30}
+      - {series: 'acemq_queue_messages{queue="quotes.dlq"}', values: 5x30}
+      - {series: 'acemq_queue_refused_messages{queue="quotes.dlq"}', values: 5x30}
+      - {series: 'acemq_dead_letters{consumer="bug", queue="bug", outcome="dead_lettered"}', values: 3x30}
+      - {series: 'acemq_dead_letters_refused{consumer="bug", queue="bug", outcome="dead_lettered"}', values: 2x30}
+      - {series: 'acemq_messages_dead_lettered_total{consumer="bug", outcome="dead_lettered"}', values: 2x20 3x9}
+      - {series: 'acemq_messages_dead_lettered_refused_total{consumer="bug", outcome="dead_lettered"}', values: 2x30}
+    promql_expr_test:
+      - {expr: *dead, eval_time: 25m, exp_samples: [{labels: '{queue="bug"}', value: 1}]}
+      - {expr: *aside, eval_time: 10m}
+      - {expr: *aside, eval_time: 25m, exp_samples: [{labels: '{consumer="bug"}', value: 1}]}

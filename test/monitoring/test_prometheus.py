@@ -52,7 +52,7 @@ def test_files_are_sound():
     checked = subprocess.run(["promtool", "check", "rules", rules], check=False, capture_output=True, text=True)
     assert checked.returncode == 0, checked.stdout + checked.stderr
     for group in yaml.safe_load(read("alerts.yaml"))["groups"]:
-        for rule in group["rules"]:
+        for rule in (rule for rule in group["rules"] if "alert" in rule):
             text = rule["annotations"]["description"]
             assert "acemq.doctor()" in text or rule["alert"] == "AcemqNotWatched", f"{rule['alert']} does not say what to do"
 

@@ -127,7 +127,7 @@ def impatient(rules):
     """The shipped rules as they are for a test: no waiting, and seconds for limits."""
     groups = yaml.safe_load(rules)
     for group in groups["groups"]:
-        for rule in group["rules"]:
+        for rule in (rule for rule in group["rules"] if "alert" in rule):
             rule["for"] = "0s"
             rule["expr"] = re.sub(r"> \d{2,}$", "> 1", rule["expr"])
             rule["expr"] = re.sub(r"(\[|offset )1?5m", r"\g<1>5s", rule["expr"])
