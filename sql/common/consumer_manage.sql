@@ -139,6 +139,20 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_signature IS 'internal: the name and argument type of a consumer''s handler';
 
+-- The owner of a plain install may have no access to the handler's schema, which a cast to regprocedure would need.
+CREATE OR REPLACE FUNCTION acemq._consumer_function(c acemq.consumer) RETURNS oid
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    parts constant name[] := parse_ident(c.handler);
+    argument constant regtype := substring(acemq._consumer_signature(c) FROM '[(]([^(]+)[)]$');
+BEGIN
+    RETURN (SELECT p.oid FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+            WHERE nspname = parts[1] AND proname = parts[2] AND pronargs = 1 AND proargtypes[0] = argument);
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_function IS 'internal: the function that is a consumer''s handler; null if it does not exist';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_create(caller acemq._caller, name text, queue text, handler regproc, options jsonb = '{}')
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -172,8 +186,10 @@ DECLARE
 BEGIN
     PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
                                     c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
+    handler := coalesce(handler::oid, acemq._consumer_function(c));
     IF handler IS NULL THEN
-        handler := acemq._consumer_signature(c)::regprocedure;
+        RAISE undefined_function USING MESSAGE = format('function "%s" does not exist', acemq._consumer_signature(c)),
+            HINT = 'Create it, or give another function in argument "handler".';
     END IF;
     -- The batch size, and a prefetch that was left at its default, follow a handler of the other kind.
     IF NOT acemq._takes_array(handler) THEN

@@ -18,6 +18,22 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._sum_reports IS 'internal: the sums of the counters in these reports, and their latest error';
 
+-- One role's report must not be able to make the readers fail for everybody.  So it is small and flat, except for the
+-- buckets of its histogram, and has a count wherever a reader expects one.
+CREATE OR REPLACE FUNCTION acemq._is_readable_report(report jsonb) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    counters constant jsonb := acemq._empty_report();
+    count_pattern constant text := '^[0-9]{1,16}$';
+BEGIN
+    RETURN pg_column_size(report) <= 65536 AND isfinite((report ->> 'last_error_at')::timestamptz) IS NOT FALSE AND NOT EXISTS (
+        SELECT FROM jsonb_each(report) AS field (key, value), jsonb_typeof(value) kind
+        WHERE CASE WHEN key = 'buckets' AND kind = 'object'
+                   THEN EXISTS (SELECT FROM jsonb_each(value) bucket WHERE bucket.value::text !~ count_pattern)
+                   WHEN key = 'buckets' OR kind IN ('object', 'array') THEN true
+                   WHEN kind = 'number' OR jsonb_exists(counters, key) OR key LIKE '%_not_kept' THEN value::text !~ count_pattern END);
+END $$;
+COMMENT ON FUNCTION acemq._is_readable_report IS 'internal: whether a report has the form that its readers rely on';
+
 CREATE OR REPLACE FUNCTION acemq._consume_report(process text, handlers integer, consumers json) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
     SET datestyle = ISO
@@ -37,10 +53,8 @@ BEGIN
         LEFT JOIN acemq.consumer_reports old ON old.consumer = c.id AND old.process = $1
         WHERE (old.report = given.report AND old.handlers = $2 AND old.seen_at > at - interval '3 s') IS NOT TRUE
     LOOP
-        -- One role's report must not be able to make the readers fail for everybody.
-        IF EXISTS (SELECT value FROM jsonb_each(r.report) WHERE jsonb_exists(acemq._empty_report(), key) AND value::text !~ '^[0-9]{1,16}$'
-                   UNION ALL SELECT value FROM jsonb_each(r.report -> 'buckets') WHERE value::text !~ '^[0-9]{1,16}$') THEN
-            PERFORM acemq._refuse('22023', 'consumers', 'has a counter that is not a count', 'Only acemq-relay calls this function.');
+        IF NOT acemq._is_readable_report(r.report) THEN
+            PERFORM acemq._refuse('22023', 'consumers', 'has a malformed report', 'Only acemq-relay calls this function.');
         END IF;
         INSERT INTO acemq.consumer_reports (consumer, process, handlers, report) VALUES (r.id, $1, $2, r.report)
         ON CONFLICT ON CONSTRAINT consumer_reports_pkey

@@ -1,5 +1,6 @@
 """Defining and watching consumers in the plain SQL install, without a process that serves them."""
 
+import itertools
 import json
 import time
 
@@ -20,6 +21,11 @@ def refused(session, query, parameters=None):
 def report(session, process, consumer_id, handlers=1, **fields):
     fetch(session, "SELECT acemq._consume_report(%s, %s, %s)",
           (process, handlers, json.dumps([{"id": consumer_id, "state": "consuming", "in_flight": 0, **fields}])))
+
+
+def read_everything(db):
+    return all(db.sql(f"SELECT * FROM acemq.{source}")
+               for source in ("consumers", "metrics", "doctor()", "definitions()", "diagram()"))
 
 
 def test_a_role_manages_only_its_own_consumers(plain):
@@ -59,6 +65,45 @@ def test_the_caller_is_the_current_user_and_not_the_login(plain):
         assert refused(superuser, """SELECT define('{"run_as": "postgres"}')""") == "42501"
         fetch(superuser, "SET session_replication_role = replica; SELECT define(NULL)")
         assert consumer(plain)["run_as"] == alice
+
+
+def test_the_owner_needs_no_access_to_the_schema_of_a_handler(plain):
+    with role(plain, "consumer", "topology") as alice:
+        plain.sql(f"CREATE SCHEMA closed AUTHORIZATION {alice}")
+        hers = plain.connect(True, user=alice)
+        for n, argument in enumerate(["acemq.message", "jsonb", "bytea", "acemq.message[]", "jsonb[]"]):
+            function = f'closed."A (h).{n}"'
+            fetch(hers, f"""CREATE FUNCTION {function}({argument}) RETURNS void LANGUAGE sql AS '';
+                            SELECT acemq.deploy_begin('{n}'), acemq.consumer_define('{n}', '{n}', '{function}');
+                            SELECT acemq.deploy_end();
+                            SELECT acemq.consumer_alter('{n}', max_attempts => 2);
+                            SELECT acemq.consumer_pause('{n}'), acemq.consumer_resume('{n}')""")
+        assert plain.sql("SELECT count(*), min(max_attempts) FROM acemq.consumers") == [(5, 2)]
+        assert read_everything(plain)
+        fetch(hers, f"DROP FUNCTION {function}")
+        assert refused(hers, "SELECT acemq.consumer_alter('4', log => true)") == "42883"
+
+
+def test_no_report_makes_the_readers_fail(plain):
+    handler(plain)
+    call(plain, "consumer_create", "q", "q", "handle", run_as=OWNER)
+    consumer_id = plain.value("SELECT id::text FROM acemq.consumer")
+    owner = plain.connect(True, user=OWNER)
+    keys = ["state", "problem", "last_error", "last_error_at", "name", "acked", "in_flight", "buckets",
+            "parked_not_kept", "of_a_later_release"]
+    values = ['{"a":' * 3000 + "1" + "}" * 3000, "[" * 3000 + "]" * 3000, '{"1": {}}', '{"1": 1}', "[]", "-1e1000",
+              "1e1000", "0.5", "7", "true", "null", '"text"', '"infinity"', '"' + "long" * 20000 + '"']
+    accepted = set()
+    for key, value in itertools.product(keys, values):
+        try:
+            fetch(owner, "SELECT acemq._consume_report(%s, 1, %s)",
+                  (key, f'[{{"id": "{consumer_id}", "last_error": "e", "{key}": {value}}}]'))
+        except psycopg2.DataError:
+            continue
+        accepted.add((key, value))
+        assert plain.sql("TABLE acemq.consumers") and plain.sql("TABLE acemq.metrics")
+    assert read_everything(plain)
+    assert {("of_a_later_release", "7"), ("of_a_later_release", '"text"'), ("buckets", '{"1": 1}')} <= accepted
 
 
 def test_what_needs_the_extension_is_refused(plain):
