@@ -112,7 +112,8 @@ end_span(Request *request)
 		return;
 	request->span.outcome = request->outcome;
 	span_open(&request->span);
-	span_close(&request->span, strcmp(request->outcome, "answered") != 0);
+	/* As in the libraries, a timeout is an outcome that the caller expects, and no error. */
+	span_close(&request->span, strcmp(request->outcome, "failed") == 0);
 }
 
 pg_noreturn static void

@@ -70,7 +70,7 @@ def test_request_spans(db, collector):
             db.sql(f"{SET} SELECT acemq.request('', %s, '1', %s)", (queue, timeout))
     spans = collector.await_spans(3, kind=3)
     assert [(span["name"], span["parentSpanId"], *outcome_of(span)) for span in spans] == [
-        ("q request", ROOT, "answered", None), ("silent request", ROOT, "timed_out", ERROR),
+        ("q request", ROOT, "answered", None), ("silent request", ROOT, "timed_out", None),
         ("nowhere request", ROOT, "failed", ERROR)]
     assert db.vhost.get("silent", WAIT).headers["traceparent"] == header_of(spans[1])
 
