@@ -155,15 +155,16 @@ def readme_block(number):
 def consume(shop):
     heading("5. The README's example: a SQL function handles a queue")
     shop.run(readme_block(0))
-    shop.wait_for("SELECT count(*) = 1 FROM invoices WHERE (order_id, total) = (1, 99.50)")
     shop.run(readme_block(1))
+    shop.wait_for("SELECT count(*) = 1 FROM invoices WHERE (order_id, total) = (1, 99.50)")
+    shop.run(readme_block(2))
 
 
 def duplicate_and_dead_letter(shop):
     heading("6. A duplicate is skipped, and a bad order is retried and then kept as a dead letter")
-    shop.run(readme_block(2))
+    shop.run(readme_block(3))
     shop.wait_for("SELECT (duplicates, retried, dead_lettered) = (1, 2, 1) FROM acemq.consumers")
-    shop.run(readme_block(3) + readme_block(4))
+    shop.run(readme_block(4) + readme_block(5))
     expect(shop.value("SELECT count(*) FROM invoices") == 1, "a duplicate or a failed handler left a row")
     expect(shop.value("SELECT array_agg(message_id) FROM acemq.dead_letters") == ["order-2"], "no dead letter")
 

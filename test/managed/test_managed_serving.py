@@ -26,10 +26,11 @@ def consuming(db, name, **environment):
 
 
 def test_the_readme_runs_as_the_owner(plain, vhost):
-    example, invoices, more, counters, dead = re.findall(r"^```sql.*?\n(.*?)^```", README, re.S | re.M)[:5]
+    example, consumer, invoices, more, counters, dead = re.findall(r"^```sql.*?\n(.*?)^```", README, re.S | re.M)[:6]
     owner = plain.connect(True, user=OWNER)
     with Relay(plain, vhost, PGUSER=OWNER):
         fetch(owner, example)
+        fetch(owner, consumer)
         eventually(lambda: fetch(owner, invoices))
         for statement in more.replace("sweep()", "sweep('60 s')").splitlines():
             fetch(owner, statement)
