@@ -19,6 +19,9 @@ EXCHANGES = ("orders", "shop", "mail", "reports")
 # What is there before a page begins.
 BEFORE = {}
 
+# That page is about a test database, which does not send.
+BEFORE["docs/how-to/tenants.md"] = "ALTER DATABASE docs_page SET acemq.url = ''; SELECT acemq.worker_restart()"
+
 # Tables of the AceMQ libraries, each with a message that has been sent, one that is retired, and one that waits.
 HEADERS = ('{"x-acemq-id": "%s", "x-acemq-type": "order.placed", "x-acemq-version": 2, "x-acemq-correlation": "c-1",'
            ' "x-acemq-attempt": 1, "x-acemq-first-seen": 1764468000123, "x-tenant": "acme", "x-items": 3}')
