@@ -11,6 +11,7 @@ import pytest
 
 from checks import await_until
 from consuming import WAIT, await_consumer, call, role
+from doctor import await_clean_doctor
 
 
 def publish_changes(db, arguments="'changes'", table="t", when="AFTER INSERT OR UPDATE OR DELETE", each="ROW"):
@@ -157,6 +158,8 @@ def test_a_consumer_rebuilds_the_table_in_another_database(db, cluster, relay_se
         await_consumer(replica, wait=10 * WAIT if long_run else WAIT, acked=db.status()["published"], dead_lettered=0)
         rows = "SELECT id, md5(t::text) FROM t ORDER BY id"
         assert replica.sql(rows) == db.sql(rows) != []
+        await_clean_doctor(db)
+        await_clean_doctor(replica)
 
 
 def test_how_a_writer_gets_its_id(db):

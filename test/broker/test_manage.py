@@ -9,6 +9,7 @@ from psycopg2 import errorcodes
 
 import pika
 from checks import Ledger, await_until, timing_sensitive
+from doctor import await_clean_doctor
 from fake_broker import FakeBroker
 
 RETRY = {"acemq.retry_delay": "100ms", "acemq.retry_delay_max": "100ms", "acemq.max_attempts": "2"}
@@ -355,6 +356,7 @@ def test_cancel_and_relay_agree(db, queue, long_run):
     ledger.check(ids(db.vhost.drain(queue, len(ledger.committed), 30) + db.vhost.drain(queue)))
     status = db.status()
     assert (status["pending"], status["retired"]) == (0, 0)
+    await_clean_doctor(db)
 
 
 # -- retired -----------------------------------------------------------------

@@ -8,6 +8,7 @@ import psycopg2
 import pytest
 
 from checks import Ledger, await_until, in_order
+from doctor import await_clean_doctor
 
 
 @pytest.fixture
@@ -279,6 +280,7 @@ def test_cancelled_until_it_is_on_the_wire(db, queue):
     assert ledger.committed and ledger.rolled_back
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, what="the table is empty")
     ledger.check([message.properties.message_id for message in db.vhost.drain(queue)])
+    await_clean_doctor(db)
 
 
 def test_rolled_back_is_never_sent(db, queue):

@@ -9,6 +9,7 @@ import pytest
 
 from checks import Ledger, await_until
 from cluster import Cluster
+from doctor import await_clean_doctor
 
 WRITERS = 20
 MESSAGES = 5000
@@ -63,6 +64,7 @@ def test_late_commits_out_of_order(db, queue):
         db.sql("SELECT acemq.outbox_sweep('30 s')")
         await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "the outbox is empty")
     ledger.check(collector.ids)
+    await_clean_doctor(db)
 
 
 def test_one_late_commit(db, queue):

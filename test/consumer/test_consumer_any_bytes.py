@@ -10,6 +10,7 @@ import pytest
 from checks import await_until
 from cluster import Database
 from consuming import WAIT, await_consumer, await_effects, consume, consumer, publish
+from doctor import await_clean_doctor
 
 TEXTS = [b"", b"a", b"7", b"\x00", b"a\x00b", b"\xff\xfe", b"\xc3", "é".encode(), "日本😀".encode(), b"\xed\xa0\x80",
          b"'; --%s%n\n", b"-9223372036854775808", b"x" * 255, b"\xff" * 255]
@@ -123,6 +124,7 @@ def test_random_deliveries(encoded_db, undecoded, long_run):
     assert sorted(set_aside(db, "fails", messages)) == everything
     assert set(collections.Counter(set_aside(db, "serves", messages)).values()) == {1}
     assert "terminated by signal" not in db.cluster.log_since(mark)
+    await_clean_doctor(db, except_for=["consumers"])  # its last messages may all have been set aside
 
 
 def test_headers_that_fill_a_frame(db, undecoded):

@@ -13,6 +13,7 @@ import pytest
 from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_consumer, await_lock_wait, call, calls, consume, publish_numbers
+from doctor import await_clean_doctor
 
 SEED = 1
 SAMPLE = 2  # combinations per way to reach it, without --long
@@ -125,6 +126,7 @@ def migrate_under_a_call(db, setup, statement, migration, commit, isolation, arg
     await_settled(2)
     publish_numbers(db, [settled + 3])
     await_settled(3)
+    await_clean_doctor(db)
     return [amount for (amount,) in db.sql("TABLE account")]
 
 

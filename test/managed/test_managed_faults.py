@@ -15,6 +15,7 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
+from doctor import await_clean_doctor
 from managed import OPERATOR, Relay
 from pooler import PgBouncer
 from proxy import Proxy
@@ -131,6 +132,7 @@ def test_random_faults(plain, vhost, broker, long_run):
         while (sent := plain.value(published)) < total:
             await_progress(sent)
         assert plain.status()["pending"] == 0
+        await_clean_doctor(plain)
 
     count = vhost.count("q")
     with vhost.collect("q") as collector:

@@ -12,6 +12,7 @@ from checks import await_until
 from cluster import Cluster, fetch
 from consuming import WAIT, await_consumer, await_lock_wait, call, publish, role
 from copies import restored_copy
+from doctor import await_clean_doctor
 from saga_steps import FAIL, await_all_finished, crash, define, finished, journals, local, start
 
 APPROVAL = {"name": "approval", "wait": "approved", "timeout": "7 days"}
@@ -244,3 +245,4 @@ def test_of_a_signal_and_its_timeout_exactly_one_wins_through_crashes(broker, lo
         assert journals(db) == {n: "a b" if won[n] else "a undo_a" for n in won}
         assert dict(db.sql("SELECT data -> 'n', state FROM acemq.sagas")) == {
             n: "complete" if won[n] else "compensated" for n in won}
+        await_clean_doctor(db)

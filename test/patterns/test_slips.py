@@ -11,6 +11,7 @@ from checks import await_until
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, handler,
                        publish, publish_all, role)
 from copies import restored_copy
+from doctor import await_clean_doctor
 
 SLIP = "acemq-routing-slip"
 ECHO = "RETURN m.payload;"
@@ -217,6 +218,7 @@ def test_any_damaged_slip_is_followed_or_dead_lettered(db, long_run):
     dead = db.vhost.drain("q.dlq")
     assert sorted([e["payload"] for e in effects(db)] + [int(m.body) for m in dead]) == list(range(count))
     assert 0 < len(dead) < count and all("could not follow" in m.headers["x-acemq-error"] for m in dead)
+    await_clean_doctor(db, except_for=["consumers"])  # its last messages may all have been set aside
 
 
 def test_a_pipeline_and_its_unsent_run_are_restored(db, broker, relay_settings):

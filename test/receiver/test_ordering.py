@@ -6,6 +6,7 @@ import pytest
 
 from cluster import fetch
 from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers, role
+from doctor import await_clean_doctor
 from receiving import (AT_GATE, await_numbers, close_connections, closed_gate, eventually, handlers, kill_worker,
                        numbers, set_for_database)
 
@@ -146,6 +147,7 @@ def test_random_work_on_a_small_pool(db, long_run):
                  prefetch=rng.choice([1, 7, 500]), run_as=rng.choice(["postgres", other]))
             await_numbers(db, turn * 120)
         await_numbers(db, rounds * 120)
+        await_clean_doctor(db)
     for queue in queues:
         handled = db.value("SELECT array_agg(payload -> 'n' ORDER BY n) FROM effects WHERE queue = %s", (queue,))
         assert_keys_ascend(handled, rounds * 40, 5)
