@@ -170,10 +170,29 @@ backlog_has_stopped(const Backlog *backlog)
 void
 backlog_note_repeat(Backlog *backlog, Delivery *delivery, TimestampTz began)
 {
-	if ((began != 0) == (delivery->repeated_since != 0))
+	if (delivery->repeated_since != 0)
 		return;
-	backlog->repeated += began != 0 ? 1 : -1;
+	backlog->repeated++;
 	delivery->repeated_since = began;
+}
+
+void
+backlog_note_retry(Backlog *backlog, const Delivery *delivery)
+{
+	dlist_iter iter;
+
+	if (backlog->repeated == 0)
+		return;
+	dlist_foreach (iter, &backlog->deliveries)
+	{
+		Delivery *other = dlist_container(Delivery, backlog_node, iter.cur);
+
+		if (other->repeated_since != 0 && (other == delivery || (other->key != NULL && other->key == delivery->key)))
+		{
+			other->repeated_since = 0;
+			backlog->repeated--;
+		}
+	}
 }
 
 TimestampTz

@@ -31,8 +31,9 @@ extern Size backlog_bytes(const Backlog *backlog);
 extern int backlog_count_stop(Backlog *backlog, Delivery *delivery);
 extern bool backlog_has_stopped(const Backlog *backlog);
 
-/* Note that a call which began then has to be repeated, or with 0 that the delivery has got a verdict. */
+/* Note that a call which began then has to be repeated, or that the delivery and those behind it wait for a retry. */
 extern void backlog_note_repeat(Backlog *backlog, Delivery *delivery, TimestampTz began);
+extern void backlog_note_retry(Backlog *backlog, const Delivery *delivery);
 /* The earliest Delivery.repeated_since; DT_NOEND if none has one. */
 extern TimestampTz backlog_repeated_since(Backlog *backlog);
 

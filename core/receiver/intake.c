@@ -352,7 +352,7 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 		case JOB_RETRY:
 			note_attempt(intake);
 			repeats_count(&delivery->job, result);
-			backlog_note_repeat(intake->backlog, delivery, 0);
+			backlog_note_retry(intake->backlog, delivery);
 			not_before = GetCurrentTimestamp() + result->delay_us;
 			if (delivery->job.held_since == 0)
 				delivery->job.held_since = clock->now;
