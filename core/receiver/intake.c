@@ -37,6 +37,8 @@
 #define NO_SPILL_MS       60000
 #define RECOVERY_MS       3000
 #define MIN_RIVAL_WAIT_MS 10000
+#define STREAM_IDLE_MS    10000 /* see renew_if_idle() */
+#define RENEWAL_MS        2000  /* one that takes longer shows in the consumer's state */
 
 /* This much of a consumer's backlog stays in memory even if others have used up the budget. */
 #define RESERVED_BYTES ((Size) 64 * 1024)
@@ -77,7 +79,10 @@ struct Intake
 	int prefetch; /* of the present subscriptions */
 	int nsubscriptions;
 	Subscription *subscriptions[ACEMQ_MAX_HANDLERS];
-	bool attaching; /* a stream reader that has not got its first message */
+	bool attaching;              /* a stream reader that has not got its first message */
+	TimestampTz attaching_since; /* over all renewals; 0 once it has got one */
+	TimestampTz renew_at;        /* unless a message comes first */
+	TimestampTz renewing_since;  /* 0: it is not renewing its subscription */
 
 	Redelivery redelivery;
 	Move move;
@@ -99,6 +104,7 @@ enter(Intake *intake, Phase phase, StepClock *clock)
 static void
 drain(Intake *intake, StepClock *clock)
 {
+	intake->renewing_since = intake->attaching_since = 0;
 	if (intake->phase == PHASE_IDLE || intake->phase == PHASE_DRAINING)
 		return;
 	intake->taken_back = false;
@@ -235,6 +241,7 @@ attach_to_stream(Intake *intake, Delivery *delivery, StepClock *clock)
 	const char *problem = stream_check_first(position, &delivery->job);
 
 	intake->attaching = false;
+	intake->attaching_since = 0;
 	if (problem != NULL)
 	{
 		stop(intake, problem, clock);
@@ -264,6 +271,7 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 	delivery = delivery_create(&job, message, may_spill, &error);
 	pacing_limit(&intake->pacing, &intake->definition, &delivery->job);
 	subscription_add(subscription, delivery);
+	intake->renew_at = TimestampTzPlusMilliseconds(clock->now, STREAM_IDLE_MS);
 
 	/* Files are tried again only after the messages that their failure has returned. */
 	if (error != NULL || (intake->no_spill_until != 0 && message->redelivered))
@@ -475,7 +483,7 @@ intake_take_refusal(Intake *intake)
 	return refused;
 }
 
-/* Have a handler process find out whether the consumer can work. */
+/* Have a handler process find out whether the consumer can work.  One that renews its subscription is known to. */
 static void
 begin_check(Intake *intake, StepClock *clock)
 {
@@ -488,8 +496,9 @@ begin_check(Intake *intake, StepClock *clock)
 	pacing_begin(&intake->pacing);
 	intake->backlog = backlog_create();
 	intake->check = delivery_create(&job, &nothing, false, NULL);
-	backlog_add(intake->backlog, intake->check, BACKLOG_NO_KEY);
-	enter(intake, PHASE_CHECKING, clock);
+	if (intake->renewing_since == 0)
+		backlog_add(intake->backlog, intake->check, BACKLOG_NO_KEY);
+	enter(intake, intake->renewing_since == 0 ? PHASE_CHECKING : PHASE_SUBSCRIBING, clock);
 }
 
 /* False if there is no channel for one more. */
@@ -510,11 +519,16 @@ advance_preflight(Intake *intake, const Conditions *conditions, StepClock *clock
 	BrokerDenial denial;
 	BrokerRequest result;
 
-	if (intake->nsubscriptions == 0 && conditions->declaring)
+	if (intake->nsubscriptions == 0 && conditions->declaring && intake->renewing_since == 0)
 		return;
 	if (intake->nsubscriptions == 0 && !add_subscription(intake, conditions->conn))
 	{
 		stop(intake, "the broker allows no more channels", clock);
+		return;
+	}
+	if (intake->renewing_since != 0)
+	{
+		begin_check(intake, clock);
 		return;
 	}
 	result = subscription_preflight(intake->subscriptions[0], &denial, clock);
@@ -542,6 +556,11 @@ subscribe(Intake *intake, Subscription *subscription, BrokerDenial *denial, Step
 		if (!stream_pin_start(&definition->position, &job))
 			return BROKER_DENIED;
 		intake->attaching = true;
+		if (intake->attaching_since == 0)
+			intake->attaching_since = clock->now;
+		intake->renew_at = stream_start_is_repeatable(&definition->position)
+		                       ? TimestampTzPlusMilliseconds(clock->now, STREAM_IDLE_MS)
+		                       : DT_NOEND;
 	}
 	return subscription_consume(subscription, intake->prefetch, &arguments, denial, clock);
 }
@@ -578,6 +597,26 @@ advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
 		stop(intake, "", clock);
 	else
 		enter(intake, PHASE_CONSUMING, clock);
+}
+
+/*
+ * Nothing tells a stream subscription that has gone mute from one at the end of its
+ * stream: a stream counts neither unread messages nor, reliably, its consumers.  So an
+ * idle reader subscribes again at its position.  That costs nothing, because a
+ * stream has no delivery limit.
+ */
+static void
+renew_if_idle(Intake *intake, StepClock *clock)
+{
+	TimestampTz attaching_since = intake->attaching_since;
+
+	intake->renewing_since = 0;
+	if (!intake->definition.is_stream || subscription_in_flight(intake->subscriptions[0]) > 0 ||
+	    !step_reached(clock, intake->renew_at))
+		return;
+	drain(intake, clock);
+	intake->renewing_since = clock->now;
+	intake->attaching_since = attaching_since;
 }
 
 /* Since when acknowledgements are outstanding; DT_NOEND if none is. */
@@ -627,7 +666,8 @@ show_state(Intake *intake, const Conditions *conditions, StepClock *clock)
 	                     .draining = intake->phase == PHASE_DRAINING,
 	                     .stop_reason = intake->stop_reason,
 	                     .rival = intake->rivals_since != 0 ? intake->rival : NULL,
-	                     .attaching_since = intake->attaching ? intake->phase_since : 0,
+	                     .attaching_since =
+	                         intake->attaching && intake->phase == PHASE_CONSUMING ? intake->attaching_since : 0,
 	                     .owes_since = owes_since(intake),
 	                     .repeated_since = intake->backlog != NULL ? backlog_repeated_since(intake->backlog) : DT_NOEND,
 	                     .subscriptions = intake->nsubscriptions,
@@ -734,12 +774,15 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 		case PHASE_CONSUMING:
 			if (subscription_is_forgotten(intake->subscriptions[0], clock))
 				intake_lose_subscription(intake->subscriptions[0], "the queue has lost the subscription", clock);
+			else
+				renew_if_idle(intake, clock);
 			break;
 		case PHASE_REREADING:
 		case PHASE_CHECKING:
 			break;
 	}
-	show_state(intake, conditions, clock);
+	if (intake->renewing_since == 0 || step_elapsed(clock, intake->renewing_since, RENEWAL_MS))
+		show_state(intake, conditions, clock);
 
 	if (intake->definition.moving && conditions->may_run && conditions->conn != NULL && is_enabled(intake))
 		move_advance(&intake->move, &intake->definition, conditions->conn, intake,

@@ -92,6 +92,12 @@ stream_pin_last(const StreamPosition *position, JobHeader job, TimestampTz asked
 	return position->handled >= 0 || strcmp(position->start, "last") != 0 || pin(&job, "@", epoch_seconds(asked_at));
 }
 
+bool
+stream_start_is_repeatable(const StreamPosition *position)
+{
+	return position->handled >= 0 || strcmp(position->start, "next") != 0;
+}
+
 const char *
 stream_check_first(const StreamPosition *position, const JobHeader *job)
 {

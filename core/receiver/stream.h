@@ -27,6 +27,9 @@ extern bool stream_pin_start(const StreamPosition *position, const JobHeader *jo
  */
 extern bool stream_pin_last(const StreamPosition *position, JobHeader job, TimestampTz asked_at);
 
+/* Would a second subscription begin at the same message?  Not after "next", which is pinned only to the second. */
+extern bool stream_start_is_repeatable(const StreamPosition *position);
+
 /* Why the first message after attaching shows that the reader must not go on; NULL if it may. */
 extern const char *stream_check_first(const StreamPosition *position, const JobHeader *job);
 
