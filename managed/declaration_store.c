@@ -18,6 +18,18 @@ enum
 	COL_TO_EXCHANGE
 };
 
+/* The result of acemq._relay_holds(). */
+enum
+{
+	HOLD_VERSION,
+	HOLD_REVISION,
+	HOLD_NAME,
+	HOLD_EXCHANGE,
+	HOLD_PATTERN,
+	HOLD_IS_TOPIC,
+	HOLD_SINCE
+};
+
 const bool declarations_are_all_announced = false;
 
 static void (*tell_applier)(void);
@@ -30,9 +42,38 @@ declarations_init(void (*changed)(void))
 }
 
 /* Each claim makes this check in the database. */
-void
-declarations_check(void)
+bool
+declarations_check(bool repeated)
 {
+	return false;
+}
+
+bool
+declarations_read_holds(void)
+{
+	PGresult *rows = database_call("SELECT * FROM acemq._relay_holds($1)", 1, (const char *[]){holds_version()});
+	int count = PQntuples(rows);
+	bool has_repeats = false;
+
+	if (rows == NULL)
+		return false;
+	if (count > 0)
+		holds_clear();
+	for (int row = 0; row < count && !PQgetisnull(rows, row, HOLD_SINCE); row++)
+	{
+		Hold hold = {PQgetvalue(rows, row, HOLD_REVISION),        PQgetvalue(rows, row, HOLD_NAME),
+		             PQgetvalue(rows, row, HOLD_EXCHANGE),        PQgetvalue(rows, row, HOLD_PATTERN),
+		             result_int(rows, row, HOLD_IS_TOPIC, false), result_int(rows, row, HOLD_SINCE, 0)};
+
+		holds_add(&hold);
+		has_repeats |= hold.since != DT_NOBEGIN;
+	}
+	if (has_repeats)
+		topology_suspect(SYMPTOM_REPEATED);
+	if (count > 0)
+		holds_set_version(PQgetvalue(rows, 0, HOLD_VERSION));
+	PQclear(rows);
+	return true;
 }
 
 void
@@ -62,13 +103,29 @@ topology_drops_unroutable(const char *exchange)
 	return false;
 }
 
+/* False: the call has failed. */
+static bool
+take_repeats(TopologyRequests *requests, DeclarationScope scope, const char *awaited)
+{
+	PGresult *result = database_call("SELECT acemq._relay_take_repeats($1, $2)::text" NO_FLUSH, 2,
+	                                 (const char *[]){awaited, scope == SCOPE_ALL ? "t" : "f"});
+
+	if (result == NULL)
+		return false;
+	requests->repeats = MemoryContextStrdup(requests->context, PQgetvalue(result, 0, 0));
+	PQclear(result);
+	return true;
+}
+
 DeclarationsResult
-declarations_load(TopologyRequests *requests, DeclarationScope scope)
+declarations_load(TopologyRequests *requests, DeclarationScope scope, const char *awaited)
 {
 	static const char *const also_applied[] = {[SCOPE_REFUSED] = "f", [SCOPE_ALL] = "t"};
-	PGresult *rows = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_declarations($1)", 1, &also_applied[scope]);
+	PGresult *rows = NULL;
 	MemoryContext caller;
 
+	if (take_repeats(requests, scope, awaited) && declarations_read_holds())
+		rows = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_declarations($1)", 1, &also_applied[scope]);
 	if (rows == NULL)
 		return DECLARATIONS_BUSY;
 	caller = MemoryContextSwitchTo(requests->context);
@@ -108,10 +165,10 @@ declarations_record(const TopologyRequests *requests)
 		array_add_text(revisions, requests->items[i].revision);
 		array_add_text(errors, requests->items[i].answer);
 	}
-	result = database_call("SELECT acemq._relay_declared($1, $2)" NO_FLUSH, 2,
-	                       (const char *[]){revisions->data, errors->data});
+	result = database_call("SELECT acemq._relay_declared($1::uuid[] || $3::uuid[], $2)" NO_FLUSH, 3,
+	                       (const char *[]){revisions->data, errors->data, requests->repeats});
 	if (result == NULL)
 		return DECLARATIONS_BUSY;
 	PQclear(result);
-	return DECLARATIONS_DONE;
+	return declarations_read_holds() ? DECLARATIONS_DONE : DECLARATIONS_BUSY;
 }

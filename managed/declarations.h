@@ -6,9 +6,12 @@
 #define ACEMQ_DECLARATIONS_H
 
 #include "topology/applier.h"
+#include "topology/holds.h"
 
 /* A claim has found pending declarations. */
 extern void declarations_note_pending(void);
+/* Bring holds.h up to date.  False: the call has failed. */
+extern bool declarations_read_holds(void);
 /* Have topology_drops_unroutable() ask the database again, since another relay may have applied a change. */
 extern void declarations_forget_drops(void);
 

@@ -56,7 +56,8 @@ enum
 	COL_MANDATORY,
 	COL_HEADERS,
 	COL_PROPERTIES,
-	COL_BODY
+	COL_BODY,
+	COL_HOLDS_CHANGED /* added by claim() */
 };
 
 typedef struct Lane
@@ -83,6 +84,7 @@ typedef struct Message
 	TimestampTz leased_until;  /* by our clock, at least */
 	TimestampTz due_at;        /* by our clock */
 	TimestampTz ladder_due_at; /* by our clock; 0: not for the ladder */
+	TimestampTz due_since;     /* by the database's clock */
 	bool on_rung;
 	bool ambiguous; /* a reply to "a/b", which is a queue or else an exchange and a key */
 	bool split;     /* it is no queue */
@@ -116,6 +118,8 @@ static struct
 	TimestampTz claim_at;  /* not before */
 	TimestampTz report_at; /* not after; 0: nothing to report */
 	TimestampTz stuck_since;
+	StringInfoData held;     /* ids of the rows that were released because of a hold, each after a comma */
+	uint64 holds_generation; /* of those holds */
 } sender;
 
 #define COUNT(counter) pg_atomic_fetch_add_u64(&options.slot->counter, 1)
@@ -126,6 +130,7 @@ sender_init(const SenderOptions *given)
 	HASHCTL info = {.keysize = sizeof(uint64), .entrysize = sizeof(Lane), .hcxt = TopMemoryContext};
 
 	options = *given;
+	initStringInfo(&sender.held);
 	sender.lanes = hash_create("lanes", acemq_max_in_flight, &info, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
@@ -268,6 +273,7 @@ add_message(const PGresult *rows, int row, TimestampTz leased_until)
 	                     .maybe_sent = result_int(rows, row, COL_LEASED_BEFORE, false),
 	                     .leased_until = leased_until,
 	                     .due_at = result_int(rows, row, COL_DUE_AT, 0) + skew,
+	                     .due_since = result_int(rows, row, COL_DUE_AT, 0),
 	                     .ladder_due_at = ladder_due_at != 0 ? ladder_due_at + skew : 0};
 	message->wire =
 	    (BrokerMessage){.exchange = result_text(rows, row, COL_EXCHANGE),
@@ -318,6 +324,15 @@ break_stalled_lanes(void)
 	return ids;
 }
 
+/* The rows whose lanes a claim is to skip: the stalled ones, and those that wait for something on their route. */
+static const char *
+rows_to_skip(const char *stalled)
+{
+	if (sender.held.len == 0)
+		return stalled;
+	return psprintf("%.*s%s}", (int) strlen(stalled) - 1, stalled, sender.held.data + (strcmp(stalled, "{}") == 0));
+}
+
 /* After a claim that found nothing the pause doubles, up to the poll interval.  True if it found rows. */
 static bool
 claim(const char *stalled, const char *bookmark)
@@ -327,13 +342,23 @@ claim(const char *stalled, const char *bookmark)
 	                        psprintf("%d", Min(batch_rows(), acemq_max_in_flight - sender.count)),
 	                        psprintf("%zu", Min(batch_bytes(), 2 * batch_bytes() - sender.bytes)),
 	                        sender_ids(),
-	                        stalled,
-	                        bookmark};
+	                        rows_to_skip(stalled),
+	                        bookmark,
+	                        holds_version()};
 	TimestampTz began = GetCurrentTimestamp();
-	PGresult *rows =
-	    database_call("SELECT * FROM acemq._relay_claim($1, $2, $3, $4, $5, $6, $7)", lengthof(values), values);
-	int count = PQntuples(rows);
+	/* The subquery runs after the claim, so it sees the declarations that were repeated with these messages. */
+	PGresult *rows = database_call("SELECT *, EXISTS (SELECT FROM acemq._relay_holds($8))"
+	                               " FROM acemq._relay_claim($1, $2, $3, $4, $5, $6, $7)",
+	                               lengthof(values), values);
+	int count;
 
+	/* As if the answer had been lost: the next claim returns these rows again. */
+	if (PQntuples(rows) > 0 && result_int(rows, 0, COL_HOLDS_CHANGED, true) && !declarations_read_holds())
+	{
+		PQclear(rows);
+		rows = NULL;
+	}
+	count = PQntuples(rows);
 	sender.claims++;
 	if (rows == NULL)
 		COUNT(relay.skipped_turns);
@@ -563,6 +588,45 @@ give_up_lease(Message *message)
 	acemq_slot_set_error(options.slot, "a lease ended before its message was sent; if this recurs, raise --lease");
 }
 
+/* What the message has to wait for, or NULL. */
+static const Hold *
+find_hold(const Message *message)
+{
+	bool has_more_keys;
+
+	if (!holds_exist())
+		return NULL;
+	has_more_keys = wire_table_find(&message->headers, "CC") != NULL ||
+	                wire_table_find(&message->headers, "BCC") != NULL ||
+	                holds_properties_add_keys(message->wire.properties);
+	return holds_find(message->wire.exchange, has_more_keys ? NULL : message->wire.routing_key, message->due_since);
+}
+
+/* Release it with the rest of its lane if it has to wait.  Claims skip the lane until the holds change. */
+static bool
+release_if_held(Message *message)
+{
+	const Hold *hold = find_hold(message);
+
+	if (hold == NULL)
+		return false;
+	interrupt(message, message->maybe_sent ? "unknown" : "unsent", hold->since == DT_NOBEGIN ? holds_obstacle() : NULL);
+	appendStringInfo(&sender.held, "," INT64_FORMAT, message->id);
+	return true;
+}
+
+/* Let claims return the rows that had to wait, if the reason may be gone. */
+static void
+notice_changed_holds(void)
+{
+	if (sender.holds_generation == holds_generation())
+		return;
+	if (sender.held.len > 0)
+		sender.claim_at = GetCurrentTimestamp();
+	sender.holds_generation = holds_generation();
+	resetStringInfo(&sender.held);
+}
+
 /* Send or release each waiting message whose turn it is. */
 static void
 send_round(bool active)
@@ -578,7 +642,7 @@ send_round(bool active)
 
 		if (message->in_flight || message->outcome != NULL)
 			continue;
-		if (!active || message->claim <= message->lane->broken_at)
+		if (!active || topology_is_unchecked() || message->claim <= message->lane->broken_at)
 			finish(message, message->maybe_sent ? "unknown" : "unsent", NULL);
 		else if (GetCurrentTimestamp() >= message->leased_until)
 			give_up_lease(message);
@@ -586,7 +650,7 @@ send_round(bool active)
 			failed(message, psprintf("message cannot be built: invalid headers: %s", message->problem));
 		else if (message->on_rung && !choose_rung(message))
 			finish(message, "postponed", NULL);
-		else if (must_wait(message->lane) || !send_message(message))
+		else if (must_wait(message->lane) || release_if_held(message) || !send_message(message))
 			message->lane->passed_over = sender.rounds;
 	}
 	if (active)
@@ -680,6 +744,7 @@ sender_step(bool active, const char *bookmark)
 	(void) take_outcomes();
 	sender.active = active = active && link_takes_messages(options.link);
 	stalled = break_stalled_lanes();
+	notice_changed_holds();
 	send_round(active);
 	/* Sending reads from the socket too.  No claim before a round has released the lanes that this breaks. */
 	if (take_outcomes())

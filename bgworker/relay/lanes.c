@@ -17,6 +17,7 @@ static struct
 	dlist_head ready;
 	dlist_head left;
 	dlist_head probe_backlog;
+	dlist_head awaiting_routes;
 	Lane *backlog;
 	pairingheap held;   /* earliest held_until first */
 	dlist_head holding; /* the same lanes */
@@ -171,14 +172,17 @@ lane_lags(const Lane *lane)
 
 /* ---- rows left in the table ---- */
 
-/* On the list of lanes to read from, or on that of those that wait for a probe: something is left, and it is not held. */
+/* On the list of lanes to read from, or on one of those that wait: something is left, and it is not held. */
 static void
 lane_update_left_list(Lane *lane)
 {
 	if (lane->in_left_list)
 		dlist_delete(&lane->left);
 	lane->in_left_list = lane->left_from != 0 && !lane->held;
-	if (lane->in_left_list)
+	lane->awaits_route &= lane->in_left_list;
+	if (lane->awaits_route)
+		dlist_push_tail(&table.awaiting_routes, &lane->left);
+	else if (lane->in_left_list)
 		dlist_push_tail(lane->probe_backlog ? &table.probe_backlog : &table.left, &lane->left);
 }
 
@@ -207,6 +211,7 @@ lane_leave_from(Lane *lane, int64 id, TimestampTz since)
 		/* These are of the row that was the first one before. */
 		lane->left_size = 0;
 		lane->locked_until = 0;
+		lane->awaits_route = false;
 	}
 	lane_update_left_list(lane);
 }
@@ -295,6 +300,31 @@ bool
 lanes_wait_for_probes(void)
 {
 	return !dlist_is_empty(&table.probe_backlog);
+}
+
+void
+lane_wait_for_route(Lane *lane)
+{
+	lane->awaits_route = true;
+	lane_update_left_list(lane);
+}
+
+void
+lanes_resume_routes(int count)
+{
+	while (count-- > 0 && lanes_wait_for_routes())
+	{
+		Lane *lane = dlist_head_element(Lane, left, &table.awaiting_routes);
+
+		lane->awaits_route = false;
+		lane_update_left_list(lane);
+	}
+}
+
+bool
+lanes_wait_for_routes(void)
+{
+	return !dlist_is_empty(&table.awaiting_routes);
 }
 
 /* ---- holds ---- */

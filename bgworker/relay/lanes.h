@@ -86,6 +86,7 @@ struct Lane
 	bool in_left_list;
 	/* Its next row wants a probe channel and many others do too: it is not in lanes_left() meanwhile. */
 	bool probe_backlog;
+	bool awaits_route;        /* the same because of a hold on that row's route: see holds.h */
 	uint64 probe_of;          /* where that row goes: relay_trust.c */
 	Size left_size;           /* of the next row left, if there was no room for it; else 0 */
 	TimestampTz locked_until; /* somebody has the first row left locked: not read before; 0: not known to be */
@@ -140,6 +141,11 @@ extern void lane_wait_for_probe(Lane *lane, uint64 of);
 extern void lanes_resume_probes(int count);
 extern void lanes_resume_probes_of(uint64 of, int count);
 extern bool lanes_wait_for_probes(void);
+
+/* Not to be read until it is among the `count` lanes that have waited longest for their routes. */
+extern void lane_wait_for_route(Lane *lane);
+extern void lanes_resume_routes(int count);
+extern bool lanes_wait_for_routes(void);
 
 /* ---- holds ---- */
 

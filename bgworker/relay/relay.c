@@ -245,11 +245,14 @@ bool
 relay_step(void)
 {
 	MemoryContext caller = MemoryContextSwitchTo(step_context);
+	bool polled;
 	bool more;
 
 	relay_read_clock();
 	/* A row that holds a lane may be deleted by hand. */
-	if (cursor_poll(memory_rows() > 0 || upkeep_awaits_prepared() || !dlist_is_empty(lanes_holding())))
+	polled = cursor_poll(memory_rows() > 0 || upkeep_awaits_prepared() || !dlist_is_empty(lanes_holding()) ||
+	                     lanes_wait_for_routes());
+	if (polled)
 	{
 		due_look_for_places();
 		upkeep_want();
@@ -262,6 +265,7 @@ relay_step(void)
 	fetch_make_room();
 	if (transaction_is_due())
 		run_transaction();
+	holders_resume_routes(polled);
 	publish_rows();
 	/* Long bodies read what has come meanwhile: no socket would announce it again. */
 	more = outcomes_take();

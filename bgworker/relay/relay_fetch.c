@@ -23,6 +23,7 @@
 #include "relay_memory.h"
 #include "relay_trust.h"
 #include "topology/applier.h"
+#include "topology/holds.h"
 
 /* Lanes read per turn. */
 #define LANES_PER_TURN 64
@@ -297,6 +298,13 @@ most_waiting(const FetchState *state)
 	return state->source == SOURCE_KEYS ? Max(acemq_max_in_flight / 4 * 3, 1) : acemq_max_in_flight;
 }
 
+static bool
+waits_for_its_route(const OutboxRow *row)
+{
+	return holds_find(row_wire_exchange(row), row->has_more_keys ? NULL : row_wire_routing_key(row), row_since(row)) !=
+	       NULL;
+}
+
 /* True: dealt with (in memory, or to be found again later); false: no room, stop before this row. */
 static bool
 deal_with(FetchState *state, const OutboxRow *row)
@@ -330,6 +338,12 @@ deal_with(FetchState *state, const OutboxRow *row)
 	}
 	if (stays_in_table(state, lane, row))
 		return state->source != SOURCE_LANE || !lane->held;
+	if (waits_for_its_route(row))
+	{
+		leave_row(state, lane, row);
+		lane_wait_for_route(lane);
+		return state->source != SOURCE_LANE;
+	}
 	if (!lane_allows(state, lane, row, &dealt_with))
 		return dealt_with;
 	if (!trust_admits(lane, row))

@@ -7,12 +7,13 @@
  * No scan comes to a row that is gone, so the rows are looked up by their ids:
  * at once those that a backend has reported at its commit, some of all at each
  * poll.  The lane is read again from the row on, and whatever else is in its way
- * holds it anew.
+ * holds it anew.  The same goes for lanes that wait for something on their route.
  */
 #include "relay_holders.h"
 
 #include "relay/table/outbox_store.h"
 #include "shmem/wake.h"
+#include "topology/holds.h"
 
 /* What a poll may cost: a lookup by primary key each. */
 #define HOLDERS_PER_POLL 1000
@@ -22,6 +23,18 @@ static struct
 	AcemqRange ranges[ACEMQ_FREED_RANGES];
 	int count;
 } freed;
+
+static uint64 holds_seen;
+
+void
+holders_resume_routes(bool polled)
+{
+	if (holds_seen != holds_generation())
+		lanes_resume_routes(INT_MAX);
+	else if (polled)
+		lanes_resume_routes(HOLDERS_PER_POLL);
+	holds_seen = holds_generation();
+}
 
 bool
 holders_take_freed(void)

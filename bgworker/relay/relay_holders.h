@@ -11,5 +11,7 @@
 extern bool holders_take_freed(void);
 /* Inside db_run(): check those, and at a poll some of the others. */
 extern void holders_check(bool polled);
+/* Have lanes that wait for their routes read again: all if the holds have changed, or else some at each poll. */
+extern void holders_resume_routes(bool polled);
 
 #endif /* ACEMQ_RELAY_HOLDERS_H */

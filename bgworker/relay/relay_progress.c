@@ -10,11 +10,13 @@
 #include "relay_progress.h"
 
 #include "config/guc.h"
+#include "lanes.h"
 #include "link/send_log.h"
 #include "process/fence.h"
 #include "relay/table/outbox_row.h"
 #include "relay_cursor.h"
 #include "topology/applier.h"
+#include "topology/holds.h"
 
 /* And a poll interval, because the oldest unread message is looked up only at polls. */
 #define STALL_MS 7000
@@ -53,6 +55,8 @@ known_cause(bool waits_for_standby)
 		return error_at >= shut_out_since ? NULL : "a lock keeps the worker from its tables";
 	if (topology_is_pending())
 		return topology_obstacle();
+	if (lanes_wait_for_routes() && holds_obstacle() != NULL)
+		return holds_obstacle();
 	if (waits_for_standby)
 		return "it waits for a synchronous standby";
 	if (publisher_in_flight(relay.publisher) > 0)

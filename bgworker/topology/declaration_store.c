@@ -14,6 +14,7 @@
 #include "process/db.h"
 #include "process/fence.h"
 #include "topology/declaration.h"
+#include "topology/holds.h"
 #include "wire/header_json.h"
 
 #include "catalog/pg_type.h"
@@ -21,6 +22,7 @@
 #include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
+#include "utils/timestamp.h"
 
 /* The result of acemq._declaration_requests(). */
 enum
@@ -34,9 +36,24 @@ enum
 	COLUMN_TO_EXCHANGE
 };
 
+/* The result of acemq._holds(). */
+enum
+{
+	HOLD_VERSION = 1,
+	HOLD_REVISION,
+	HOLD_NAME,
+	HOLD_EXCHANGE,
+	HOLD_PATTERN,
+	HOLD_IS_TOPIC,
+	HOLD_SINCE
+};
+
+static SavedPlan select_holds = {"SELECT * FROM acemq._holds($1)", 1, {TEXTOID}};
+static SavedPlan take_repeats = {"SELECT acemq._take_repeats($1::uuid[], $2)::text", 2, {TEXTOID, BOOLOID}};
 static SavedPlan update_held = {"SELECT acemq._update_held_unbinds()"};
 static SavedPlan select_requests = {"SELECT * FROM acemq._declaration_requests($1, $2::text[])", 2, {BOOLOID, TEXTOID}};
-static SavedPlan record_answers = {"SELECT acemq._record_answers($1::uuid[], $2)", 2, {TEXTARRAYOID, TEXTARRAYOID}};
+static SavedPlan record_answers = {
+    "SELECT acemq._record_answers($1::uuid[] || $3::uuid[], $2)", 3, {TEXTARRAYOID, TEXTARRAYOID, TEXTOID}};
 /* It runs as the owner of the outbox, who may be another role than that of the declarations. */
 static SavedPlan select_missing_queues = {
     "SELECT ARRAY(SELECT DISTINCT concat(routing_key) FROM acemq.outbox WHERE " OUTBOX_IS_STUCK
@@ -60,6 +77,7 @@ typedef struct Load
 {
 	TopologyRequests *requests;
 	DeclarationScope scope;
+	const char *awaited;
 } Load;
 
 static void
@@ -77,22 +95,59 @@ declarations_init(void (*changed)(void))
 	CacheRegisterRelcacheCallback(table_invalidated, (Datum) 0);
 }
 
+/* A copy in UTF-8; empty if it is NULL. */
+static char *
+column_text(uint64 row, int column)
+{
+	const char *text = spi_text(row, column);
+
+	return pstrdup(text != NULL ? utf8_cstring(text, "name") : "");
+}
+
+/* As the owner of the declarations. */
 static void
-look_for_pending(void)
+read_holds(void)
+{
+	Datum known = CStringGetTextDatum(holds_version());
+	uint64 rows = saved_plan_run(&select_holds, &known, NULL);
+
+	if (rows == 0)
+		return;
+	holds_clear();
+	for (uint64 row = 0; row < rows; row++)
+	{
+		bool isnull;
+		Datum since = spi_value(row, HOLD_SINCE, &isnull);
+
+		if (!isnull)
+			holds_add(&(Hold){column_text(row, HOLD_REVISION), column_text(row, HOLD_NAME),
+			                  column_text(row, HOLD_EXCHANGE), column_text(row, HOLD_PATTERN),
+			                  spi_bool(row, HOLD_IS_TOPIC), DatumGetTimestampTz(since)});
+	}
+	holds_set_version(column_text(0, HOLD_VERSION));
+}
+
+/* Look for pending declarations and for holds. */
+static void
+look_for_changes(void)
 {
 	AsOwner save;
 
 	declaration_as_owner(&save);
 	if (saved_plan_run(&select_pending, NULL, NULL) > 0)
 		store.changed();
+	read_holds();
 	as_owner_end(&save);
 }
 
-void
-declarations_check(void)
+bool
+declarations_check(bool repeated)
 {
-	if (declaration_is_changing(store.table))
-		look_for_pending();
+	bool is_changing = declaration_is_changing(store.table);
+
+	if (is_changing || (repeated && OidIsValid(store.table)))
+		look_for_changes();
+	return is_changing;
 }
 
 bool
@@ -104,15 +159,6 @@ topology_drops_unroutable(const char *exchange)
 		if (strcmp(lfirst(cell), exchange) == 0)
 			return true;
 	return false;
-}
-
-/* A copy in UTF-8; empty if it is NULL. */
-static char *
-column_text(uint64 row, int column)
-{
-	const char *text = spi_text(row, column);
-
-	return pstrdup(text != NULL ? utf8_cstring(text, "name") : "");
 }
 
 /* From the result of select_requests. */
@@ -165,10 +211,13 @@ load_work(void *arg)
 		values[1] = CStringGetTextDatum(spi_text(0, 1));
 	declaration_as_owner(&save);
 	saved_plan_run(&update_held, NULL, NULL);
+	saved_plan_run(&take_repeats, (Datum[]){CStringGetTextDatum(load->awaited), values[0]}, NULL);
+	load->requests->repeats = MemoryContextStrdup(load->requests->context, spi_text(0, 1));
 	saved_plan_run(&select_requests, values, load->scope == SCOPE_PENDING ? "n " : "  ");
 	copy_requests(load->requests);
 	/* Second, so that it includes every exchange of the requests. */
 	read_dropping();
+	read_holds();
 	as_owner_end(&save);
 	/* A pause may have been committed with them, after the relay's last transaction. */
 	if (fence_may_run() && load->requests->count > 0)
@@ -181,7 +230,7 @@ record_work(void *arg)
 	const TopologyRequests *requests = arg;
 	Datum *revisions = palloc(requests->count * sizeof(Datum));
 	Datum *errors = palloc(requests->count * sizeof(Datum));
-	Datum values[2];
+	Datum values[3];
 	int count = 0;
 	AsOwner save;
 
@@ -194,10 +243,11 @@ record_work(void *arg)
 	}
 	values[0] = PointerGetDatum(construct_array(revisions, count, TEXTOID, -1, false, TYPALIGN_INT));
 	values[1] = PointerGetDatum(construct_array(errors, count, TEXTOID, -1, false, TYPALIGN_INT));
+	values[2] = CStringGetTextDatum(requests->repeats);
 	declaration_as_owner(&save);
 	saved_plan_run(&record_answers, values, NULL);
 	as_owner_end(&save);
-	look_for_pending(); /* the unbinds that have waited for these answers */
+	look_for_changes(); /* unbinds and messages may have waited for these answers */
 }
 
 static DeclarationsResult
@@ -214,9 +264,9 @@ run_transaction(void (*work)(void *arg), void *arg)
 }
 
 DeclarationsResult
-declarations_load(TopologyRequests *requests, DeclarationScope scope)
+declarations_load(TopologyRequests *requests, DeclarationScope scope, const char *awaited)
 {
-	return run_transaction(load_work, &(Load){requests, scope});
+	return run_transaction(load_work, &(Load){requests, scope, awaited});
 }
 
 DeclarationsResult

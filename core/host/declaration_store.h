@@ -29,6 +29,7 @@ typedef struct TopologyRequests
 	MemoryContext context;
 	TopologyRequest *items; /* in the order to send them */
 	int count;
+	const char *repeats; /* the repeats that they serve: an array literal of ids */
 } TopologyRequests;
 
 /* Each includes the ones before it. */
@@ -51,11 +52,18 @@ extern const bool declarations_are_all_announced;
 
 /* The store calls `changed` when it learns that declarations may be pending. */
 extern void declarations_init(void (*changed)(void));
-/* Inside the caller's transaction: learn of every pending declaration that its snapshot can see. */
-extern void declarations_check(void);
+/*
+ * Inside the caller's transaction: learn of every pending declaration that its
+ * snapshot can see, and of every hold if a declaration may have been `repeated`.
+ * True if that transaction may not have committed yet.
+ */
+extern bool declarations_check(bool repeated);
 
-/* Each is a transaction of its own.  The requests are allocated in their context. */
-extern DeclarationsResult declarations_load(TopologyRequests *requests, DeclarationScope scope);
+/*
+ * Neither is called inside a transaction, and both bring holds.h up to date.  The requests are allocated in their
+ * context.  Whatever the scope, they include the repeated declarations that are `awaited`, an array literal of revisions.
+ */
+extern DeclarationsResult declarations_load(TopologyRequests *requests, DeclarationScope scope, const char *awaited);
 extern DeclarationsResult declarations_record(const TopologyRequests *requests);
 
 /* Was this exchange (UTF-8) declared with unroutable => 'drop'?  In doubt it was not. */

@@ -34,6 +34,7 @@
 #include "scheduler_ladder.h"
 #include "scheduler_targets.h"
 #include "topology/applier.h"
+#include "topology/holds.h"
 
 #define PUBLISHES_PER_TURN 50
 #define REQUEUE_EVERY_MS   50
@@ -44,6 +45,9 @@
 #define STUCK_MAX    (SCHEDULER_PREFETCH / 4)
 #define STUCK_MS     INT64CONST(2000)
 #define HOP_AGAIN_MS INT64CONST(1000)
+/* A delivery that waits for the applier looks so often, and is reported when it is so late. */
+#define APPLIER_POLL_MS INT64CONST(20)
+#define APPLIER_LATE_MS INT64CONST(10000)
 /* Each costs the way of its body here and back again: so long, and so much longer for each that is aside. */
 #define LATER_MS      INT64CONST(10000)
 #define LATER_EACH_MS INT64CONST(2000)
@@ -348,6 +352,26 @@ waits_until_due(Move *move)
 	return true;
 }
 
+/*
+ * A broker that has just started may leave out a queue that it has not restored yet.  The applier finds that out
+ * once the relay has connected, so deliveries wait for it, unless the relay has tried since we connected and has failed.
+ */
+static bool
+waits_for_applier(Move *move)
+{
+	Link *relay = link_of_relay();
+	bool relay_has_failed = link_conn(relay) == NULL && link_tried_at(relay) > link_tried_at(scheduler.link);
+	int64 left_ms = waiting_message_left_ms(&move->waiting, now_ms());
+
+	if (left_ms >= 0 || relay_has_failed || !topology_is_unchecked())
+		return false;
+	if (left_ms < -APPLIER_LATE_MS && link_conn(relay) != NULL)
+		scheduler_note_trouble("due messages wait until the declarations are applied", NULL);
+	link_try_now(relay);
+	move->not_before = scheduler.now + APPLIER_POLL_MS * INT64CONST(1000);
+	return true;
+}
+
 /* NULL: to its target.  `away` is set if it could be tried there and is not, because that would be in vain. */
 static const LadderRung *
 choose_rung(const Move *move, const char **away)
@@ -359,6 +383,9 @@ choose_rung(const Move *move, const char **away)
 	if (left_ms >= 0)
 		return scheduler_usable_rung(ladder_rung_for(Max(left_ms, ladder_rungs[LADDER_RUNGS - 1].wait_ms)));
 	*away = target_is_away(&move->waiting);
+	if (*away == NULL && topology_is_running() &&
+	    holds_find(move->waiting.exchange, move->waiting.routing_key, DT_NOBEGIN) != NULL)
+		*away = holds_obstacle();
 	if (*away == NULL && others_are_stuck(move))
 		*away = "others have not been confirmed for seconds";
 	return *away != NULL ? scheduler_usable_rung(ladder_detour()) : NULL;
@@ -437,7 +464,8 @@ moves_publish(void)
 		Move *move = dlist_container(Move, node, iter.cur);
 		SendResult result;
 
-		if (move->state != MOVE_READY || move->not_before > scheduler.now || waits_until_due(move))
+		if (move->state != MOVE_READY || move->not_before > scheduler.now || waits_until_due(move) ||
+		    waits_for_applier(move))
 			continue;
 		result = send_move(move);
 		if (result == SEND_STOP || (result == SEND_DONE && ++nsent == PUBLISHES_PER_TURN))

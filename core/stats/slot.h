@@ -52,10 +52,6 @@ typedef enum AcemqConnectProblem
 #define ACEMQ_WAKE_ROWS  1
 #define ACEMQ_WAKE_ASKED 2
 
-/* Bits of AcemqSlot.topology_repeated: a transaction has repeated a declaration, and has also added messages. */
-#define ACEMQ_REPEATED               1
-#define ACEMQ_REPEATED_WITH_MESSAGES 2
-
 /* What the worker of a database found out there; the launcher acts on it when the worker has ended. */
 typedef enum AcemqFinding
 {
@@ -274,7 +270,7 @@ typedef struct AcemqSlot
 	pg_atomic_uint32 wake;      /* ACEMQ_WAKE_...; set before the latch, cleared before the table is read */
 	pg_atomic_uint32 retry_now; /* set before wake: try to connect soon, somebody may have mended what was wrong */
 
-	pg_atomic_uint32 topology_repeated;  /* ACEMQ_REPEATED...; cleared by the applier */
+	pg_atomic_uint32 topology_repeated;  /* a transaction has repeated a declaration; cleared by the applier */
 	pg_atomic_uint64 topology_requested; /* calls of topology_wait() */
 	pg_atomic_uint64 topology_served;    /* those for which the applier has finished a pass */
 

@@ -8,7 +8,8 @@
  *
  * The urgent one has the new and changed declarations, or all of them after the
  * relay has connected, because the broker may have lost everything.  Messages
- * wait for it.
+ * wait for it.  It also has the repeated declarations that a message has asked for
+ * (holds.h).  If it has only those, other messages do not wait.
  *
  * The background pass repeats declarations, and goes on only while there is no
  * urgent one.  It retries those that were refused.  And since AMQP tells nobody
@@ -16,6 +17,7 @@
  * them, a refresh, after each symptom of that and once a minute.
  */
 #include "applier.h"
+#include "holds.h"
 #include "requester.h"
 
 #include "base/backoff.h"
@@ -34,6 +36,9 @@
 #define RETRY_FIRST_MS 1000
 #define RETRY_MAX_MS   60000
 #define REFRESH_MS     60000
+/* While a queue that is not available holds messages. */
+#define HELD_RETRY_FIRST_MS 250
+#define HELD_RETRY_MAX_MS   4000
 /* A request that stays unanswered so often counts as refused, or it would hold the relay for ever. */
 #define MAX_LOSSES 2
 /* The urgent pass waits so long for the answer to a background request. */
@@ -41,8 +46,6 @@
 /* The database relies on these two ages: see acemq._held_unbinds() and acemq._record_answers(). */
 #define UNBIND_MAX_AGE_MS 15000
 #define PASS_MAX_AGE_MS   (30 * 60 * 1000)
-/* A refresh of so few requests is over in a moment. */
-#define SHORT_REFRESH 100
 
 typedef struct Pass
 {
@@ -69,12 +72,15 @@ static struct
 	Link *link;
 	MemoryContext context;
 
-	bool changed;         /* declarations may be pending that the urgent pass does not have */
-	bool unknown_broker;  /* the next urgent pass has all declarations */
-	bool refresh_awaited; /* by messages, if it is short */
-	bool damaged;         /* the store has said so */
-	uint64 connects;      /* of the relay */
-	uint64 ticket;        /* topology_requested when the last refresh began */
+	bool changed;        /* declarations may be pending that the urgent pass does not have */
+	bool unknown_broker; /* the next urgent pass has all declarations */
+	bool repeated;       /* holds.h may not know of a repeated declaration */
+	bool checking;       /* inside declarations_check(), or that has raised an error */
+	bool running;        /* it has made a step since it was shut down */
+	bool yields;         /* the next step belongs to the background pass */
+	bool damaged;        /* the store has said so */
+	uint64 connects;     /* of the relay */
+	uint64 ticket;       /* topology_requested when the last refresh began */
 
 	Pass urgent;
 	Pass background;
@@ -154,16 +160,13 @@ topology_suspect(TopologySymptom symptom)
 	applier.refresh_at = earlier_deadline(applier.refresh_at, suspicion->due_at);
 }
 
-/* A migration that is run again may be meant to restore the queue for its own messages. */
 static void
 notice_repeats(void)
 {
-	uint32 repeated = pg_atomic_exchange_u32(&applier.slot->topology_repeated, 0);
-
-	if (repeated != 0)
-		topology_suspect(SYMPTOM_REPEATED);
-	if ((repeated & ACEMQ_REPEATED_WITH_MESSAGES) && is_due(applier.refresh_at) && !is_under_way(&applier.background))
-		applier.refresh_awaited = true;
+	if (pg_atomic_exchange_u32(&applier.slot->topology_repeated, 0) == 0)
+		return;
+	applier.repeated = true;
+	topology_suspect(SYMPTOM_REPEATED);
 }
 
 /* ---- what the relay asks ---- */
@@ -171,16 +174,33 @@ notice_repeats(void)
 bool
 topology_is_pending(void)
 {
-	return applier.changed || applier.unknown_broker || applier.refresh_awaited || current_pass()->holds_messages ||
-	       relay_reconnected();
+	return applier.changed || applier.unknown_broker || applier.urgent.holds_messages || relay_reconnected();
+}
+
+bool
+topology_is_running(void)
+{
+	return applier.running && acemq_relay && fence_state() == FENCE_OPEN;
+}
+
+/* While the store is busy, nobody knows how long that will take. */
+bool
+topology_is_unchecked(void)
+{
+	return topology_is_running() && applier.urgent.busy == 0 &&
+	       (link_conn(link_of_relay()) == NULL || applier.unknown_broker || applier.urgent.scope == SCOPE_ALL ||
+	        relay_reconnected());
 }
 
 bool
 topology_is_applied(void)
 {
 	notice_repeats();
-	if (!topology_is_pending())
-		declarations_check();
+	if (topology_is_pending())
+		return false;
+	applier.checking = true;
+	applier.repeated = declarations_check(applier.repeated);
+	applier.checking = false;
 	return !topology_is_pending();
 }
 
@@ -239,6 +259,8 @@ take_result(Pass *pass, DeclarationsResult result)
 	}
 	pass->busy = 0;
 	applier.damaged = result == DECLARATIONS_DAMAGED;
+	if (applier.damaged)
+		holds_clear();
 	return true;
 }
 
@@ -252,7 +274,7 @@ begin_pass(Pass *pass, DeclarationScope scope)
 	pass->requests.context = AllocSetContextCreate(applier.context, "acemq topology", ALLOCSET_SMALL_SIZES);
 	pass->scope = scope;
 	pass->began_at = GetCurrentTimestamp();
-	result = declarations_load(&pass->requests, scope);
+	result = declarations_load(&pass->requests, scope, pass == &applier.urgent ? holds_awaited() : "{}");
 	if (result != DECLARATIONS_DONE)
 		discard_pass(pass);
 	if (!take_result(pass, result))
@@ -296,19 +318,22 @@ static void
 begin_urgent_pass(void)
 {
 	Pass *pass = &applier.urgent;
+	bool holds_messages = applier.changed || applier.unknown_broker;
 
 	/* Before the snapshot: a later commit sets it again. */
 	applier.changed = false;
 	if (!begin_pass(pass, applier.unknown_broker ? SCOPE_ALL : SCOPE_PENDING))
 	{
-		applier.changed = true;
+		applier.changed |= holds_messages;
 		return;
 	}
 	applier.unknown_broker = false;
+	holds_forget_awaited();
 	if (!is_under_way(pass))
 		return;
-	pass->holds_messages = true;
-	applier.refused_passes = 0;
+	pass->holds_messages = holds_messages;
+	if (holds_messages)
+		applier.refused_passes = 0;
 	link_try_now(applier.link);
 	for (int i = 0; i < pass->requests.count; i++)
 		if (is_binding(&pass->requests.items[i]))
@@ -327,8 +352,16 @@ begin_background_pass(void)
 		(void) begin_pass(pass, SCOPE_ALL);
 	else if (is_due(applier.retry_at))
 		(void) begin_pass(pass, SCOPE_REFUSED);
-	pass->holds_messages = applier.refresh_awaited && is_under_way(pass) && pass->requests.count <= SHORT_REFRESH;
-	applier.refresh_awaited = false;
+}
+
+static int64
+retry_delay_ms(void)
+{
+	int passes = Max(applier.refused_passes, 1);
+
+	if (holds_have_unavailable())
+		return backoff_delay_ms(passes, HELD_RETRY_FIRST_MS, HELD_RETRY_MAX_MS);
+	return backoff_delay_ms(passes, RETRY_FIRST_MS, RETRY_MAX_MS);
 }
 
 /* Record the answers, and plan another pass if something was refused. */
@@ -351,11 +384,13 @@ finish_pass(Pass *pass)
 	if (refusal != NULL && applier.refused_passes++ == 0)
 		ereport(LOG, (errmsg("acemq: the broker refused a declaration: %s", refusal), errhint("See acemq.topology.")));
 	if (refusal != NULL)
-		applier.retry_at = ms_from_now(backoff_delay_ms(applier.refused_passes, RETRY_FIRST_MS, RETRY_MAX_MS));
+		applier.retry_at = earlier_deadline(applier.retry_at, ms_from_now(retry_delay_ms()));
 	else if (pass->scope != SCOPE_PENDING && applier.retry_at == 0)
 		applier.refused_passes = 0;
 	applier.generation += applied && (pass->holds_messages || pass->scope == SCOPE_REFUSED);
 	applier.close_at = ms_from_now(LINGER_MS);
+	/* An application that repeats a declaration before each message must not keep the other pass from its turn. */
+	applier.yields = pass == &applier.urgent && !pass->holds_messages;
 	discard_pass(pass);
 }
 
@@ -386,7 +421,7 @@ apply_next(Pass *pass)
 
 	applier.asking = pass;
 	if (!is_to_be_skipped(pass, request))
-		state = requester_poll(request, pass->holds_messages, &reason);
+		state = requester_poll(request, pass == &applier.urgent, &reason);
 	if (state == REQUEST_WAITS)
 		return false;
 	if (state == REQUEST_LOST && ++pass->losses < MAX_LOSSES)
@@ -462,17 +497,26 @@ release_waiters(void)
 static bool
 wants_urgent_pass(void)
 {
-	return !is_under_way(&applier.urgent) && (applier.changed || applier.unknown_broker);
+	return !is_under_way(&applier.urgent) &&
+	       (applier.changed || applier.unknown_broker || (holds_are_awaited() && !applier.yields));
 }
 
 bool
 topology_step(void)
 {
 	bool was_pending = topology_is_pending();
-	bool progress;
+	uint64 holds_seen = holds_generation();
+	bool progress = applier.yields;
 
 	notice_reconnect();
 	notice_repeats();
+	applier.running = true;
+	/* After an error in the relay's transaction, a pass finds out whether the tables are damaged. */
+	applier.changed |= applier.checking;
+	applier.checking = false;
+	/* Another relay may have found the queue to be unavailable. */
+	if (holds_have_unavailable() && !is_under_way(current_pass()))
+		applier.retry_at = earlier_deadline(applier.retry_at, ms_from_now(HELD_RETRY_MAX_MS));
 	maintain_connection();
 	if (is_under_way(current_pass()) && current_pass()->began_at < ms_from_now(-PASS_MAX_AGE_MS))
 		restart_passes();
@@ -481,10 +525,11 @@ topology_step(void)
 	if (may_send() && !is_under_way(current_pass()) && !wants_urgent_pass() &&
 	    GetCurrentTimestamp() >= applier.background.busy_until)
 		begin_background_pass();
-	progress = is_under_way(current_pass()) && advance(current_pass());
+	applier.yields = false;
+	progress |= is_under_way(current_pass()) && advance(current_pass());
 	if (!is_under_way(current_pass()) && !topology_is_pending())
 		release_waiters();
-	return progress || was_pending != topology_is_pending();
+	return progress || was_pending != topology_is_pending() || holds_seen != holds_generation();
 }
 
 pgsocket
@@ -525,6 +570,7 @@ topology_config_changed(void)
 void
 topology_shutdown(void)
 {
+	applier.running = false;
 	restart_passes();
 	link_drop(applier.link, NULL, true);
 }

@@ -21,11 +21,16 @@ extern TimestampTz topology_next_deadline(void);
 
 /*
  * Inside db_run(), after a snapshot was taken: is every declaration that it
- * can see applied or refused?  Runs no query unless somebody is declaring.
+ * can see applied or refused, and does holds.h know of the repeated ones?
+ * Runs no query unless somebody is declaring.
  */
 extern bool topology_is_applied(void);
 /* Do messages have to wait?  True from a change, or a connect of the relay, until the applier is done.  No I/O. */
 extern bool topology_is_pending(void);
+/* False while relaying is paused or off.  Nothing then ends a hold. */
+extern bool topology_is_running(void);
+/* Does it run, and have yet to find out what the broker lacks on the relay's present or next connection? */
+extern bool topology_is_unchecked(void);
 /* What they wait for, palloc'd. */
 extern char *topology_obstacle(void);
 /* Grows whenever declarations were applied. */

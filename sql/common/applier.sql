@@ -2,14 +2,13 @@
 -- The worker calls these functions directly, and acemq-relay through _relay_declarations() and _relay_declared().
 
 -- Replacing a binding must leave no gap.  So an unbind is held back until the broker has confirmed each binding that
--- may be its replacement: one of the same transaction, or of the same exchange with a key that may overlap.
+-- may be its replacement: one of the same transaction, or one that a message of the old binding could take too.
 --
 -- A confirmed binding does not count while another relay may still send an older unbind of it.  A relay sends an unbind
 -- within 15 s of reading it, or not at all.
 CREATE OR REPLACE FUNCTION acemq._held_unbinds() RETURNS TABLE (revision uuid, reason text) LANGUAGE sql STABLE AS $$
     WITH binding AS MATERIALIZED (
-        SELECT revision, name, changed_in, error, r.revision IS NULL AS is_pending, definition @> '{"bound": true}' AS bound,
-               definition ->> 'exchange' AS exchange, definition ->> 'routing_key' AS key
+        SELECT revision, name, changed_in, error, r.revision IS NULL AS is_pending, definition @> '{"bound": true}' AS bound, definition
         FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
         WHERE kind = 'binding' AND (r.revision IS NULL OR error IS NOT NULL OR definition @> '{"bound": true}' AND name IN (
             SELECT name FROM acemq.binding_request WHERE NOT bound AND requested_at > now() - interval '30 s'))),
@@ -18,7 +17,8 @@ CREATE OR REPLACE FUNCTION acemq._held_unbinds() RETURNS TABLE (revision uuid, r
                                                               coalesce(b.error, 'another relay may still remove it')) END
     FROM binding u,
          LATERAL (SELECT * FROM unconfirmed b
-                  WHERE b.changed_in = u.changed_in OR b.exchange = u.exchange AND (b.key = u.key OR b.key || u.key ~ '[*#]')
+                  WHERE b.changed_in = u.changed_in
+                     OR b.definition -> 'exchange' = u.definition -> 'exchange' AND acemq._bindings_overlap(b.definition, u.definition)
                   LIMIT 1) b
     WHERE NOT u.bound
 $$;
@@ -38,7 +38,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._update_held_unbinds IS 'internal: records why unbinds are held back, and makes the others pending again';
 
---   also_applied     true: all declarations; false: the pending and refused ones; NULL: the pending ones
+--   also_applied     true: all declarations; false: the pending and refused ones; NULL: the pending ones.
+--                    Repeated ones that messages wait for count as pending
 --   missing_queues   .dlq and .parked queues of consumers, which are no declarations and get the nil revision
 --
 -- `source` is the type of an exchange or queue, or the exchange of a binding.  A .dlq or .parked queue has none: it is
@@ -49,7 +50,8 @@ LANGUAGE sql STABLE AS $$
     SELECT d.revision::text, q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL
     FROM (SELECT revision, kind, name, definition, CASE WHEN definition @> '{"dead_letter": true}' THEN name || '.dlq' END AS dlq
           FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
-          WHERE (r.revision IS NULL OR also_applied OR NOT also_applied AND error IS NOT NULL)
+          WHERE (r.revision IS NULL OR also_applied OR NOT also_applied AND error IS NOT NULL
+                 OR revision IN (SELECT revision FROM acemq.declaration_repeat WHERE awaited))
             AND (NOT definition @> '{"bound": false}' OR revision NOT IN (SELECT revision FROM acemq._held_unbinds()))
           UNION ALL
           SELECT '00000000-0000-0000-0000-000000000000', NULL, name, '{}', name FROM unnest(missing_queues) name) d,
@@ -69,7 +71,23 @@ LANGUAGE sql STABLE AS $$
 $$;
 COMMENT ON FUNCTION acemq._declaration_requests IS 'internal: the requests to the broker that declarations stand for, in order';
 
--- A declaration gets the first error of its requests.  Answers that change nothing write no WAL.
+-- A declaration gets the first error of its requests, unless it has to hold messages (see routes.sql).  Its last request
+-- decides that, because the earlier ones are about its .dlq.  Only the broker ends a hold: a request without an answer
+-- does not.
+CREATE OR REPLACE FUNCTION acemq._declaration_errors(revisions uuid[], errors text[]) RETURNS TABLE (revision uuid, error text)
+LANGUAGE sql STABLE AS $$
+    SELECT revision, CASE WHEN acemq._says_unavailable(last_answer) AND NOT definition @> '{"bound": false}'
+                          THEN 'messages are held until the queue is available: ' || last_answer
+                          WHEN starts_with(r.error, 'messages are held') AND last_answer !~ '^(40[3-6] |$)' THEN r.error
+                          ELSE first_error END
+    FROM (SELECT revision, (array_agg(error ORDER BY n DESC))[1] AS last_answer,
+                 (array_agg(error ORDER BY n) FILTER (WHERE error <> ''))[1] AS first_error
+          FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n) GROUP BY revision) answers
+         JOIN acemq.declaration USING (revision) LEFT JOIN acemq.declaration_result r USING (revision)
+$$;
+COMMENT ON FUNCTION acemq._declaration_errors IS 'internal: the results of declarations, from the answers to their requests';
+
+-- `revisions` may end with the ids from _take_repeats().  Answers that change nothing write no WAL.
 CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]) RETURNS void LANGUAGE sql AS $$
     -- If a relay has sent the opposite of what is declared by now, a new revision makes that pending again.
     WITH answered AS (
@@ -84,11 +102,9 @@ CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]
         WHERE kind = 'binding' AND definition -> 'bound' <> to_jsonb(bound) FOR UPDATE OF d SKIP LOCKED));
 
     INSERT INTO acemq.declaration_result (revision, error)
-    (SELECT DISTINCT ON (revision) revision, nullif(error, '')
-     FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n)
-     WHERE (revision IN (SELECT revision FROM acemq.declaration)) IS TRUE ORDER BY revision, error = '', n)
-    EXCEPT SELECT revision, error FROM acemq.declaration_result
+    SELECT * FROM acemq._declaration_errors(revisions, errors) EXCEPT SELECT revision, error FROM acemq.declaration_result
     ON CONFLICT (revision) DO UPDATE SET error = excluded.error;
+    DELETE FROM acemq.declaration_repeat WHERE id IN (SELECT unnest(revisions));
 
     -- An unbind stays, and is repeated every minute, while a relay may still send the bind or has died over it.
     DELETE FROM acemq.declaration WHERE revision = ANY (ARRAY(

@@ -55,7 +55,7 @@ BEGIN
     PERFORM FROM acemq.declaration d
     WHERE d.kind = _declare.kind AND d.name = _declare.name AND d.definition::text = _declare.definition::text;
     IF FOUND THEN
-        PERFORM acemq._declaration_repeated();
+        PERFORM acemq._note_repeat(kind, name, definition);
     ELSE
         PERFORM acemq._store_declaration(kind, name, definition);
     END IF;

@@ -1,8 +1,8 @@
 -- A role that could run pg_dump still can after the dump of an earlier release is restored.
 --
 -- Such a dump grants only the tables that its release had, and pg_dump fails unless it can read the newer ones too.
--- A restore runs its grants last, so only an event trigger can complete the set.  Other sets need no help, because
--- no released function or view needs a grant on a newer object.
+-- A restore runs its grants last, so only an event trigger can complete the set.  In the same way, a role that
+-- could run acemq-relay gets the functions that the program calls now.  No released function or view needs such a grant.
 CREATE OR REPLACE FUNCTION acemq._restore_backup_access() RETURNS event_trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -17,7 +17,15 @@ BEGIN
         -- The jobs of a parallel restore take turns, so that the last grant sees all the others.
         PERFORM pg_advisory_xact_lock('pg_namespace'::regclass::int, 'acemq'::regnamespace::int);
         RETURN;
-    ELSIF NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE object_type IN ('TABLE', 'SEQUENCE')) THEN
+    END IF;
+    FOR role IN
+        SELECT pg_get_userbyid(grantee) FROM pg_proc, aclexplode(proacl)
+        WHERE pronamespace = 'acemq'::regnamespace AND proname = '_relay_claim' AND grantee <> 0
+          AND NOT has_function_privilege(grantee, to_regprocedure('acemq._relay_holds(text)'), 'EXECUTE')
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION acemq._relay_holds, acemq._relay_take_repeats TO %I', role);
+    END LOOP;
+    IF NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE object_type IN ('TABLE', 'SEQUENCE')) THEN
         RETURN;
     END IF;
 

@@ -308,12 +308,6 @@ wake_note_added(int64 id)
 	wake_note_back(id);
 }
 
-bool
-wake_has_added(void)
-{
-	return levels != NULL && levels->added > 0;
-}
-
 void
 wake_note_back(int64 id)
 {

@@ -21,8 +21,6 @@ extern void ranges_add(AcemqRange *ranges, int *nranges, int max, uint64 lo, uin
  * At commit: late ids are reported, `pending` and `added` grow, the worker is woken.
  */
 extern void wake_note_added(int64 id);
-/* Just before the commit: has this transaction added any? */
-extern bool wake_has_added(void);
 
 /* The row `id` was there already and is to be sent after all: as above, but counted by nobody. */
 extern void wake_note_back(int64 id);

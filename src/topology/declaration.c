@@ -82,10 +82,11 @@ report_repeat(XactEvent event, void *arg)
 	has_repeated = false;
 	if (slot == NULL)
 		return;
-	pg_atomic_fetch_or_u32(&slot->topology_repeated, wake_has_added() ? ACEMQ_REPEATED_WITH_MESSAGES : ACEMQ_REPEATED);
+	pg_atomic_write_u32(&slot->topology_repeated, 1);
 	acemq_ask_worker(slot);
 }
 
+/* The lock tells the worker when the rows of acemq.declaration_repeat have become visible. */
 Datum
 acemq_declaration_repeated(PG_FUNCTION_ARGS)
 {
@@ -94,6 +95,7 @@ acemq_declaration_repeated(PG_FUNCTION_ARGS)
 	if (!registered)
 		RegisterXactCallback(report_repeat, NULL);
 	registered = has_repeated = true;
+	LockDatabaseObject(RelationRelationId, our_table_id("declaration"), 0, RowExclusiveLock);
 	PG_RETURN_VOID();
 }
 

@@ -11,7 +11,7 @@
 extern void declaration_as_owner(AsOwner *save);
 
 /*
- * Is a transaction that changes declarations still running or committing?  If
+ * Is a transaction that changes or repeats declarations still running or committing?  If
  * not, the caller has received a relcache invalidation of the table for every
  * change that its snapshots can see.
  */

@@ -67,8 +67,8 @@ def test_an_unbind_waits_for_a_binding_that_gets_no_answer(site):
     await_until(lambda: bindings(site) == {"orders -> new (placed)": "applied"}, 60, lambda: bindings(site))
 
 
-def test_messages_wait_only_for_new_declarations(site):
-    """The broker never answers the first request of a refresh."""
+def test_messages_do_not_wait_for_a_refresh(site):
+    """The broker never answers its first request."""
     site.sql(OLD)
     site.start(io_timeout="60s")
     site.sql(WAIT)

@@ -21,6 +21,7 @@
 #include "base/compat.h"
 #include "base/server_text.h"
 #include "outbox/outbox_table.h"
+#include "topology/holds.h"
 
 /* Of a tuple, each where OutboxColumn has it; what a SELECT adds comes after them. */
 typedef struct Fields
@@ -30,6 +31,7 @@ typedef struct Fields
 	bool nulls[OUTBOX_COLUMNS + 1];
 } Fields;
 
+static bool has_more_keys(const Fields *fields);
 static Size texts_size(const OutboxRow *row);
 static TimestampTz read_time(const Fields *fields, OutboxColumn column);
 static int64 read_int(const Fields *fields, OutboxColumn column, Oid type, int64 if_null);
@@ -73,6 +75,7 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->envelope.causation_id = read_text(&fields, OUTBOX_CAUSATION_ID);
 	row->envelope.reply_to = read_text(&fields, OUTBOX_REPLY_TO);
 	row->ordering_key = read_text(&fields, OUTBOX_ORDERING_KEY);
+	row->has_more_keys = holds_exist() && has_more_keys(&fields);
 	row_choose_rung(row, 0);
 	row->body_len = toast_raw_datum_size(fields.values[OUTBOX_BODY]) - VARHDRSZ;
 	row->size = sizeof(OutboxRow) + texts_size(row) + row->body_len;
@@ -80,6 +83,24 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 		row->size += toast_raw_datum_size(fields.values[OUTBOX_HEADERS]);
 	if (row->encoded)
 		row->size += toast_raw_datum_size(fields.values[OUTBOX_PROPERTIES]);
+}
+
+static bool
+has_more_keys(const Fields *fields)
+{
+	Jsonb *headers;
+
+	if (!fields->nulls[OUTBOX_PROPERTIES])
+	{
+		bytea *properties = DatumGetByteaPP(fields->values[OUTBOX_PROPERTIES]);
+
+		return holds_properties_add_keys((WireBytes){VARDATA_ANY(properties), VARSIZE_ANY_EXHDR(properties)});
+	}
+	if (fields->nulls[OUTBOX_HEADERS])
+		return false;
+	headers = DatumGetJsonbP(fields->values[OUTBOX_HEADERS]);
+	return JB_ROOT_IS_OBJECT(headers) && (getKeyJsonValueFromContainer(&headers->root, "CC", 2, NULL) != NULL ||
+	                                      getKeyJsonValueFromContainer(&headers->root, "BCC", 3, NULL) != NULL);
 }
 
 static Size

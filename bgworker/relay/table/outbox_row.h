@@ -45,6 +45,7 @@ typedef struct OutboxRow
 	bool mandatory;
 	bool encoded;       /* it has `properties` */
 	bool is_copy;       /* OUTBOX_IS_COPY */
+	bool has_more_keys; /* it may have the header CC or BCC; known only while there are holds */
 	bool address_split; /* in memory only: see row_has_ambiguous_address() */
 	/* UTF-8; the optional ones NULL when the column is null */
 	char *message_id;
