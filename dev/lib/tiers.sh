@@ -197,9 +197,10 @@ run_pytest() {
 	return "$code"
 }
 
-# Four files at a time, each worker with servers of its own.  Full sizes need more of the machine.
+# Five files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
+# Full sizes need more of the machine.
 tier_pytest() {
-	local options=(-n 4)
+	local options=(-n 5)
 	[ "$long" = no ] || options=(-n 2 --long)
 	run_pytest tiers --dist loadfile --durations=10 "${options[@]}" "${directories[@]/#/$tree/test/}"
 }
