@@ -23,7 +23,6 @@
 #include "relay_memory.h"
 #include "relay_trust.h"
 #include "topology/applier.h"
-#include "topology/holds.h"
 
 /* Lanes read per turn. */
 #define LANES_PER_TURN 64
@@ -298,13 +297,6 @@ most_waiting(const FetchState *state)
 	return state->source == SOURCE_KEYS ? Max(acemq_max_in_flight / 4 * 3, 1) : acemq_max_in_flight;
 }
 
-static bool
-waits_for_its_route(const OutboxRow *row)
-{
-	return holds_find(row_wire_exchange(row), row->has_more_keys ? NULL : row_wire_routing_key(row), row_since(row)) !=
-	       NULL;
-}
-
 /* True: dealt with (in memory, or to be found again later); false: no room, stop before this row. */
 static bool
 deal_with(FetchState *state, const OutboxRow *row)
@@ -338,7 +330,7 @@ deal_with(FetchState *state, const OutboxRow *row)
 	}
 	if (stays_in_table(state, lane, row))
 		return state->source != SOURCE_LANE || !lane->held;
-	if (waits_for_its_route(row))
+	if (outbox_row_is_held(row))
 	{
 		leave_row(state, lane, row);
 		lane_wait_for_route(lane);

@@ -50,7 +50,7 @@ keys_reset(void)
 static bool
 is_taken(const OutboxRow *row)
 {
-	return trust_shares_channel(row) || trust_allows_probe(row);
+	return (trust_shares_channel(row) || trust_allows_probe(row)) && !outbox_row_is_held(row);
 }
 
 /*

@@ -47,6 +47,8 @@ DECLARE
 BEGIN
     IF a ->> 'exchange' <> b ->> 'exchange' THEN
         RETURN false;
+    ELSIF type = 'topic' AND concat(a ->> 'routing_key', b ->> 'routing_key') !~ '[*#]' THEN
+        RETURN a ->> 'routing_key' = b ->> 'routing_key';
     ELSIF type = 'headers' AND concat(a #>> '{arguments, x-match}', b #>> '{arguments, x-match}') NOT LIKE '%any%' THEN
         RETURN NOT EXISTS (SELECT FROM jsonb_each(a -> 'arguments') x JOIN jsonb_each(b -> 'arguments') y USING (key)
                            WHERE key NOT LIKE 'x-%' AND x.value <> y.value AND 'null' NOT IN (x.value, y.value));

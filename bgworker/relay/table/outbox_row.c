@@ -103,6 +103,14 @@ has_more_keys(const Fields *fields)
 	                                      getKeyJsonValueFromContainer(&headers->root, "BCC", 3, NULL) != NULL);
 }
 
+bool
+outbox_row_is_held(const OutboxRow *row)
+{
+	const char *routing_key = row->has_more_keys ? NULL : row_wire_routing_key(row);
+
+	return holds_find(row_wire_exchange(row), routing_key, row_since(row)) != NULL;
+}
+
 static Size
 text_size(const char *text)
 {

@@ -88,6 +88,8 @@ typedef struct OutboxRow
 extern void outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc);
 /* A copy of what was read from that tuple, with headers and body. */
 extern OutboxRow *outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryContext context);
+/* Does it have to wait for something on its route?  See holds_find(). */
+extern bool outbox_row_is_held(const OutboxRow *row);
 /* A name of a row (exchange, key, ...) as the database has it. */
 extern char *outbox_row_name(const char *string);
 
