@@ -2,6 +2,7 @@
 --
 -- The functions here call users' code, so they are not SECURITY DEFINER.  What needs the owner's privileges is in
 -- test_outbox.sql and test_verdicts.sql, and each install has its own part in testing.sql.
+-- A restored dump grants the set tester only the functions of its own release, so none of these may call a newer one.
 
 -- Each call ends with SET CONSTRAINTS ALL IMMEDIATE in place of a commit, and no command undoes that.  A name that
 -- also belongs to a constraint that is not deferred cannot be given.
@@ -46,46 +47,99 @@ DECLARE
     received constant record := acemq._test_read(row_id, c.queue, true);
     m constant acemq.message := received.message;
     handler constant record := acemq._test_prepare(current_user, c.name);
-    verdict text := 'stop';
+    repeat_until constant timestamptz := clock_timestamp() + c.timeout;
+    verdict text;
     cause text;
-    reason text := handler.problem;
+    reason text;
     code text;
     result text;
     ack acemq.ack;
+
+    -- What production removes from a session after each message, as the commands that remove it.  The plain install's
+    -- functions acemq_test_call_OID last for the whole drain.
+    session_objects CURSOR FOR
+        SELECT format('CLOSE %I', name) AS command FROM pg_cursors
+        UNION ALL
+        SELECT format('DEALLOCATE %I', name) FROM pg_prepared_statements WHERE from_sql
+        UNION ALL
+        SELECT format('DROP %s IF EXISTS %s CASCADE', replace(replace(o.type, ' object', ''), 'composite ', ''), o.identity)
+        FROM pg_depend, pg_identify_object(classid, objid, 0) o
+        WHERE refclassid = 'pg_namespace'::regclass AND refobjid = pg_my_temp_schema() AND o.identity !~ 'acemq_test_call_';
+    of_the_test text[] := '{}';
+    leftovers text[];
+    removal text;
 BEGIN
     IF acemq._test_hold(row_id, c.name, m) THEN
         RETURN;
     END IF;
-    BEGIN
-        IF handler.problem IS NULL THEN
-            SELECT * INTO verdict, cause, reason FROM acemq._test_admit(row_id, c.name, m, received.problem, received.undecodable);
-        END IF;
-        IF verdict = 'accept' THEN
-            result := acemq._test_execute(handler.role, path, handler.call, m);
-            PERFORM acemq._test_forward(row_id, c.name, result, handler.result_type);
-        END IF;
-        ack := CASE WHEN handler.result_type = 'acemq.ack'::regtype THEN result END::acemq.ack;
-        IF ack.kind IN ('retry', 'reject', 'park') OR ack.kind = 'postpone' AND ack.reason ~ '^[0-9]{1,10}([.][0-9]+){0,1} s$' THEN
-            SELECT ack.* INTO verdict, reason;
-        ELSIF ack.kind <> 'accept' THEN
-            RAISE invalid_parameter_value USING MESSAGE = format('unrecognized kind of ack: "%s"', ack.kind),
-                HINT = 'Return acemq.accept(), acemq.retry(), acemq.postpone(), acemq.reject() or acemq.park().';
-        END IF;
-        IF verdict NOT IN ('accept', 'duplicate') THEN
-            RAISE transaction_rollback;
-        END IF;
-        RETURN QUERY SELECT c.name COLLATE "default", m.id, CASE verdict WHEN 'accept' THEN 'acked' ELSE verdict END, NULL::text;
-        RETURN;
-    EXCEPTION WHEN OTHERS OR assert_failure THEN
-        IF verdict = 'accept' THEN
-            SELECT CASE SQLSTATE WHEN 'AQ100' THEN 'reject' WHEN 'AQ010' THEN 'park' WHEN 'AQ011' THEN 'stop' ELSE 'retry' END,
-                   CASE SQLSTATE WHEN 'AQ010' THEN 'could not be decoded' END, SQLERRM, SQLSTATE INTO verdict, cause, reason, code;
-        ELSIF SQLSTATE <> '40000' THEN
-            RAISE;
-        END IF;
-    END;
+    -- The cursor sees itself, so it needs the same name each time.
+    session_objects := 'acemq.test_drain';
+    FOR object IN session_objects LOOP
+        of_the_test := of_the_test || object.command;
+    END LOOP;
 
-    IF c.mode = 'saga' AND handler.problem IS NULL THEN
+    FOR repeats IN 0 .. 100 LOOP
+        SELECT 'stop', NULL, handler.problem, NULL, NULL INTO verdict, cause, reason, code, result;
+        BEGIN
+            IF handler.problem IS NULL THEN
+                SELECT * INTO verdict, cause, reason FROM acemq._test_admit(row_id, c.name, m, received.problem, received.undecodable);
+            END IF;
+            IF verdict = 'accept' AND c.batch_size IS NOT NULL THEN
+                -- What a batch sends has no single cause, and inherits nothing.
+                PERFORM acemq._test_run_as(handler.role, path, handler.call, m, NULL, NULL, NULL, NULL);
+                PERFORM acemq._test_defer_again();
+            ELSIF verdict = 'accept' THEN
+                result := acemq._test_execute(handler.role, path, handler.call, m);
+                PERFORM acemq._test_forward(row_id, c.name, result, handler.result_type);
+            END IF;
+            ack := CASE WHEN handler.result_type = 'acemq.ack'::regtype THEN result END::acemq.ack;
+            IF ack.kind IN ('retry', 'reject', 'park') OR ack.kind = 'postpone' AND ack.reason ~ '^[0-9]{1,10}([.][0-9]+){0,1} s$' THEN
+                SELECT ack.* INTO verdict, reason;
+            ELSIF ack.kind <> 'accept' THEN
+                RAISE invalid_parameter_value USING
+                    MESSAGE = CASE ack.kind WHEN 'postpone' THEN 'invalid delay in an ack of kind "postpone"'
+                                            ELSE format('unrecognized kind of ack: "%s"', ack.kind) END,
+                    HINT = 'Return acemq.accept(), acemq.retry(), acemq.postpone(), acemq.reject() or acemq.park().';
+            END IF;
+            IF verdict NOT IN ('accept', 'duplicate') THEN
+                RAISE transaction_rollback;
+            END IF;
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            IF verdict = 'accept' THEN
+                SELECT CASE WHEN SQLSTATE = 'AQ100' THEN 'reject' WHEN SQLSTATE = 'AQ010' THEN 'park'
+                            WHEN SQLSTATE IN ('AQ011', '53100') THEN 'stop' ELSE 'retry' END,
+                       CASE SQLSTATE WHEN 'AQ010' THEN 'could not be decoded' END, SQLERRM, SQLSTATE INTO verdict, cause, reason, code;
+            ELSIF SQLSTATE <> '40000' THEN
+                RAISE;
+            END IF;
+        END;
+
+        leftovers := '{}';
+        FOR object IN session_objects LOOP
+            CONTINUE WHEN object.command = ANY (of_the_test);
+            leftovers := leftovers || object.command;
+        END LOOP;
+        FOREACH removal IN ARRAY leftovers LOOP
+            DECLARE
+                shown constant text := current_setting('client_min_messages');
+            BEGIN
+                SET LOCAL client_min_messages = warning;
+                EXECUTE removal;
+                PERFORM set_config('client_min_messages', shown, true);
+            EXCEPTION WHEN insufficient_privilege THEN
+                -- This removes the objects of any owner, but would take the test's own too.
+                IF NOT EXISTS (SELECT FROM unnest(of_the_test) own WHERE starts_with(own, 'DROP')) THEN
+                    DISCARD TEMP;
+                END IF;
+            END;
+        END LOOP;
+
+        -- A conflict with another transaction costs no attempt.
+        EXIT WHEN code IS NULL OR code NOT IN ('40001', '40P01', '55P03') OR clock_timestamp() > repeat_until;
+    END LOOP;
+
+    outcome := CASE verdict WHEN 'accept' THEN 'acked' WHEN 'duplicate' THEN verdict END;
+    IF outcome IS NULL AND c.mode = 'saga' AND handler.problem IS NULL THEN
         outcome := acemq._test_execute(current_user, path, format(
             'SELECT acemq._test_saga_failed(($1).correlation_id, %L, %L)', reason, verdict <> 'retry'), m);
         error := reason;
@@ -101,7 +155,7 @@ COMMENT ON FUNCTION acemq._test_deliver IS 'internal: gives one row of the outbo
 -- A loop shows in the number of generations, each caused by the one before, or else in that of the messages.
 CREATE OR REPLACE FUNCTION acemq._test_drain(advance interval, path text)
 RETURNS TABLE (consumer text, message_id text, outcome text, error text)
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 DECLARE
     present timestamptz;
@@ -114,6 +168,8 @@ DECLARE
     messages_left bigint;
     row_id bigint;
     c acemq.consumer;
+    -- Nothing tells a session's advisory locks from a transaction's, or a handler's from the test's.
+    may_unlock constant boolean := NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid());
 BEGIN
     -- What the test has done so far counts as committed, and must not run as part of a handler.
     PERFORM acemq._test_execute(current_user, path, 'SELECT NULL::pg_catalog.text', NULL);
@@ -140,6 +196,7 @@ BEGIN
                         HINT = 'Look for a handler that sends to its own queue, or that postpones a message without a delay.';
                 END IF;
                 RETURN QUERY SELECT * FROM acemq._test_deliver(row_id, c, present, path);
+                PERFORM pg_advisory_unlock_all() WHERE may_unlock;
             END LOOP;
             IF FOUND THEN
                 messages_left := messages_left - 1;
@@ -147,6 +204,7 @@ BEGIN
             END IF;
         END LOOP;
     END LOOP;
+    PERFORM acemq._test_run_as(current_user, path, NULL, NULL, NULL, NULL, NULL, NULL);
 END $$;
 COMMENT ON FUNCTION acemq._test_drain IS 'internal: test_drain() with the search path for the handlers';
 

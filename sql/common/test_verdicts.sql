@@ -75,30 +75,46 @@ CREATE OR REPLACE FUNCTION acemq._test_prepare(caller name, consumer text,
 AS $$
 DECLARE
     c acemq.consumer := acemq._test_consumer(consumer);
-    f record;
+    f pg_proc;
+    is_ambiguous boolean;
+    preparation text;
+    results constant regtype[] := CASE WHEN c.batch_size IS NOT NULL THEN '{void}' WHEN c.mode = 'serve' THEN '{jsonb,json,bytea}'
+                                       WHEN c.mode = 'step' THEN '{jsonb,json,bytea,void}' ELSE '{void,acemq.ack}' END;
 BEGIN
     role := CASE WHEN acemq._may_become(caller, c.run_as) THEN c.run_as ELSE caller END;
     IF c.mode = 'saga' AND role <> c.run_as THEN
         c.handler := 'acemq._test_saga_handle';
     END IF;
-    -- The owner of a plain install may have no access to the handler's schema, which to_regprocedure() would need.
-    SELECT p.oid, pronamespace, prorettype INTO f
-    FROM parse_ident(c.handler) parts, pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-    WHERE nspname = parts[1]::name AND proname = parts[2]::name AND pronargs = 1
-      AND proargtypes[0] = substring(acemq._consumer_signature(c) FROM '[(]([^(]+)[)]$')::regtype;
+    SELECT * INTO f FROM pg_proc WHERE oid = (SELECT acemq._consumer_function(c));
+    is_ambiguous := EXISTS (SELECT FROM pg_proc WHERE proname = f.proname AND pronamespace = f.pronamespace AND oid <> f.oid
+                                                  AND proargtypes[0] = f.proargtypes[0] AND pronargs - pronargdefaults <= 1);
     problem := CASE
         WHEN to_regrole(quote_ident(c.run_as)) IS NULL THEN format('role "%s" does not exist', c.run_as)
+        WHEN NOT (SELECT rolcanlogin FROM pg_roles WHERE rolname = c.run_as) THEN format('role "%s" is not permitted to log in', c.run_as)
         WHEN role <> c.run_as AND pg_has_role(role, (SELECT nspowner FROM pg_namespace WHERE nspname = 'acemq'), 'MEMBER')
         THEN format('role "%s" owns acemq, and may not SET ROLE to "%s"', role, c.run_as)
         WHEN f.oid IS NULL THEN format('function %s does not exist', acemq._consumer_signature(c))
+        WHEN f.prokind <> 'f' OR f.proretset OR f.prorettype <> ALL (results::oid[])
+        THEN format('%s cannot be a handler', acemq._consumer_signature(c))
         WHEN NOT (has_function_privilege(role, f.oid, 'EXECUTE') AND has_schema_privilege(role, f.pronamespace, 'USAGE'))
         THEN format('role "%s" may not execute function %s', role, acemq._consumer_signature(c))
+        WHEN is_ambiguous AND to_regclass('acemq.installation') IS NOT NULL  -- acemq-relay calls it by its name
+        THEN format('function %s is not unique, because another of that name has default arguments', acemq._consumer_signature(c))
         ELSE acemq._test_role_problem(role) END;
 
     call := CASE WHEN c.takes_message THEN '$1' WHEN c.takes_body THEN '($1).body' ELSE '($1).payload' END;
-    call := format(CASE WHEN c.batch_size IS NULL THEN '%s(%s)' ELSE '%s(ARRAY[%s])' END, c.handler, call);
-    call := format(CASE f.prorettype WHEN 'bytea'::regtype THEN 'SELECT pg_catalog.encode(%s, ''hex'')'
-                                     ELSE 'SELECT %s::pg_catalog.text' END, call);
+    IF c.batch_size IS NOT NULL THEN
+        call := format('ARRAY[%s]', call);
+    END IF;
+    -- The extension calls a function by its OID, and so does an operator.
+    IF is_ambiguous THEN
+        preparation := format('CREATE OPERATOR pg_temp.@@@ (FUNCTION = %s, RIGHTARG = %s); ', c.handler, f.proargtypes[0]::regtype);
+        call := format('(OPERATOR(pg_temp.@@@) %s)', call);
+    ELSE
+        call := format('%s(%s%s)', c.handler, CASE WHEN f.provariadic <> 0 THEN 'VARIADIC ' END, call);
+    END IF;
+    call := concat(preparation, format(CASE f.prorettype WHEN 'bytea'::regtype THEN 'SELECT pg_catalog.encode(%s, ''hex'')'
+                                                         ELSE 'SELECT %s::pg_catalog.text' END, call));
     result_type := f.prorettype;
 END $$;
 COMMENT ON FUNCTION acemq._test_prepare IS 'internal: the role and the query with which to call a handler, or why its consumer would stop';
@@ -191,6 +207,9 @@ BEGIN
                          extract(epoch FROM c.retry_delay_max));
     END IF;
     reason := coalesce(nullif(left(reason, 900), ''), 'no reason given');
+    WHILE octet_length(reason) > 900 LOOP
+        reason := left(reason, -1);
+    END LOOP;
     cause := CASE WHEN verdict = 'retry' AND m.attempt >= c.max_attempts
                   THEN format('exhausted %s attempt%s', m.attempt, CASE WHEN m.attempt > 1 THEN 's' END)
                   WHEN verdict IN ('retry', 'postpone') AND present - acemq._test_first_due(row_id) >= c.give_up_after

@@ -257,6 +257,13 @@ acemq_test_slip_step(PG_FUNCTION_ARGS)
 	PG_RETURN_NULL();
 }
 
+/* Is this the text of an acemq.ack that rolls its call back? */
+static bool
+is_refusal(const char *result)
+{
+	return result != NULL && result[0] == '(' && result[1] != ',' && strncmp(result, "(accept,", 8) != 0;
+}
+
 /* The query of acemq_test_run_as(), and what a commit would run after it.  NULL for a null result. */
 static char *
 run_query(FunctionCallInfo fcinfo)
@@ -272,7 +279,8 @@ run_query(FunctionCallInfo fcinfo)
 	result = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
 	if (result != NULL)
 		result = MemoryContextStrdup(caller, result);
-	(void) SPI_execute("SET CONSTRAINTS ALL IMMEDIATE", false, 0);
+	if (!is_refusal(result))
+		(void) SPI_execute("SET CONSTRAINTS ALL IMMEDIATE", false, 0);
 	SPI_finish();
 	return result;
 }
@@ -290,8 +298,11 @@ acemq_test_run_as(PG_FUNCTION_ARGS)
 	Oid role;
 
 	refuse_if_relaying("acemq.test_drain()");
-	for (int i = 0; i < 3; i++)
-		arg_not_null(fcinfo, i, "role, path or query");
+	/* The end of a drain, which only the plain install has to know of. */
+	if (PG_ARGISNULL(2))
+		PG_RETURN_NULL();
+	arg_not_null(fcinfo, 0, "role");
+	arg_not_null(fcinfo, 1, "path");
 	role = get_role_oid(NameStr(*PG_GETARG_NAME(0)), false);
 	compat_check_can_set_role(GetUserId(), role);
 

@@ -8,6 +8,11 @@ import pytest
 import managed
 from consuming import call, calls, effects, handler, role
 
+# The plain install calls handlers through a function that their role owns.
+UNDO_CONFINEMENT = """DO $$ BEGIN EXECUTE concat((
+    SELECT string_agg(format('ALTER FUNCTION %s SECURITY INVOKER', oid::regprocedure), ';') FROM pg_proc
+    WHERE pronamespace = pg_my_temp_schema() AND pg_get_userbyid(proowner) = current_user)); END $$"""
+
 
 @pytest.fixture(scope="module", params=["extension", "plain"])
 def database(request, cluster):
@@ -193,6 +198,78 @@ def test_deferred_constraints_and_triggers_belong_to_their_message(app):
     app.sql("INSERT INTO once VALUES ('0')")
 
 
+def test_a_handler_leaves_nothing_in_the_session_and_the_test_loses_nothing(app):
+    """test/differential has every kind of state, but in a session that has none of its own."""
+    state = """SELECT current_setting('app.tenant'), current_setting('only.here'), current_setting('work_mem'),
+                      ARRAY(SELECT relname::text FROM pg_class WHERE relnamespace = pg_my_temp_schema()),
+                      ARRAY(SELECT proname::text FROM pg_proc WHERE pronamespace = pg_my_temp_schema()),
+                      ARRAY(SELECT name FROM pg_cursors), ARRAY(SELECT name FROM pg_prepared_statements),
+                      ARRAY(SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid())"""
+    consume(app, """ASSERT (current_setting('app.tenant'), current_setting('work_mem')) = ('mine'::text, '5MB'::text);
+                    PERFORM set_config('app.tenant', m.id, true);
+                    SET work_mem = 77;
+                    CREATE TEMP TABLE work (n serial) ON COMMIT DROP;
+                    EXECUTE 'PREPARE of_handler AS SELECT 1; DECLARE of_handler CURSOR FOR TABLE work';
+                    INSERT INTO mine DEFAULT VALUES;""")
+    app.sql("""SET LOCAL app.tenant = mine; SET LOCAL "only".here = 1; SET LOCAL work_mem = '5MB';
+               CREATE TEMP TABLE mine (); DECLARE mine CURSOR FOR SELECT 1; PREPARE mine AS SELECT 1;
+               SELECT pg_advisory_lock(7)""")
+    before = app.sql(state)
+    add(app), add(app)
+    assert drain(app) == 2 * [("acked", None)] and app.sql(state) == before and len(app.sql("TABLE mine")) == 2
+    app.sql("DEALLOCATE mine; SELECT pg_advisory_unlock(7)")
+
+
+def test_a_handler_that_forgets_its_tenant_does_not_get_that_of_another(database):
+    db = database
+    with role(db, "consumer") as own:
+        db.sql("BEGIN")
+        try:
+            db.sql("""CREATE TABLE orders AS SELECT 'acme' AS tenant, 0 AS n; GRANT ALL ON orders TO PUBLIC;
+                      ALTER TABLE orders ENABLE ROW LEVEL SECURITY;
+                      CREATE POLICY own ON orders USING (tenant = current_setting('request.tenant', true))""")
+            update = "UPDATE orders SET n = n + 1;"
+            consume(db, "PERFORM set_config(key, value, true) FROM jsonb_each_text(m.payload);" + update, run_as=own)
+            consume(db, update, "forgetful", run_as=own)
+            add(db, {"request.tenant": "acme"}), add(db, queue="forgetful")
+            assert drain(db) == 2 * [("acked", None)] and db.value("SELECT n FROM orders") == 1
+        finally:
+            db.sql("ROLLBACK")
+
+
+def test_the_work_for_a_message_does_not_grow_with_the_drain(app):
+    consume(app)
+    rows = """SELECT sum(seq_tup_read + coalesce(idx_tup_fetch, 0)), sum(n_tup_ins) FILTER (WHERE relname = 'pg_proc')
+              FROM pg_stat_xact_all_tables"""
+    costs = []
+    for count in (1, 30, 200):
+        app.sql("SELECT count(acemq.outbox_add('', 'q', '1')) FROM generate_series(1, %s)", (count,))
+        ((read, created),) = app.sql(rows)
+        assert len(drain(app)) == count
+        ((read_since, created_since),) = app.sql(rows)
+        assert created_since - created <= 1
+        costs.append((read_since - read) / count)
+    assert costs[2] <= costs[1]
+
+
+@pytest.mark.parametrize("damage, problem", [
+    ("DROP FUNCTION handle_q; CREATE FUNCTION handle_q(acemq.message) RETURNS int RETURN 1", "cannot be a handler"),
+    ("ALTER ROLE postgres NOLOGIN", "is not permitted to log in")])
+def test_what_stops_a_consumer_in_production_stops_it_in_a_drain(app, damage, problem):
+    consume(app)
+    add(app)
+    app.sql(damage)
+    ((outcome, error),) = drain(app)
+    assert outcome == "stopped" and problem in error
+
+
+def test_an_overload_with_a_default_stops_a_consumer_only_where_it_does_in_production(app):
+    consume(app)
+    add(app)
+    app.sql("CREATE FUNCTION handle_q(acemq.message, more int = 0) RETURNS int RETURN 1")
+    assert (drain(app)[0][0], len(effects(app))) == (("stopped", 0) if app.is_plain else ("acked", 1))
+
+
 def test_a_responder_and_test_reply_answer_alike(app):
     consume(app, "RETURN to_jsonb(6 / m.payload::int);", "divide", "jsonb", mode="serve")
     consume(app, name="replies")
@@ -231,7 +308,7 @@ def test_whose_privileges_a_handler_has(database):
             consume(db, "EXECUTE m.payload #>> '{}'; INSERT INTO public.who VALUES (current_user);", run_as=own)
 
             def drained_as(caller):
-                for code in ("", "RESET ROLE", "RESET SESSION AUTHORIZATION", "TABLE acemq.outbox",
+                for code in (UNDO_CONFINEMENT, "RESET ROLE", "RESET SESSION AUTHORIZATION", "TABLE acemq.outbox",
                              "SET search_path = x"):
                     add(db, code)
                 db.sql(f"DELETE FROM who; SET SESSION AUTHORIZATION {caller}")
