@@ -47,6 +47,14 @@ def test_a_script(empty, release):
     check_roles(empty)
 
 
+def test_an_operator_can_still_run_the_relay_program(empty):
+    run_script(empty, DUMPS / "0.5.0.sql")
+    assert empty.sql("""SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND prosecdef
+                        AND proname IN (SELECT member FROM acemq._privilege_sets() WHERE member ~ '^_relay_')
+                        AND NOT has_function_privilege('had_operator', oid, 'EXECUTE')""") == []
+    assert as_role(empty, "had_operator", "SELECT version FROM acemq._relay_holds('')") == []
+
+
 @pytest.mark.parametrize("option", ["--jobs=4", "--single-transaction"])
 def test_an_archive(old, empty, tmp_path, option):
     client(old, "pg_dump", "--format=custom", "--file", tmp_path / "dump")
