@@ -150,6 +150,16 @@ acemq_encrypt(PG_FUNCTION_ARGS)
 	return key_file_use(encrypt_with_keys, fcinfo);
 }
 
+/* src/saga/stall.c knows this error by the name of the function. */
+pg_noreturn static void
+report_missing_key(const char *id)
+{
+	ereport(ERROR, (errcode(ERRCODE_ACEMQ_UNDECRYPTABLE),
+	                errmsg("could not decrypt: role \"%s\" has no key \"%s\"", GetUserNameFromId(GetUserId(), false),
+	                       server_text(id)),
+	                errhint("Add the key to acemq.key_file, in a ring whose role is granted to this one.")));
+}
+
 /* Rings choose their ids independently, so several keys can have the frame's. */
 static Datum
 decrypt_with_keys(const Key *keys, int count, void *argument)
@@ -174,10 +184,7 @@ decrypt_with_keys(const Key *keys, int count, void *argument)
 		ereport(ERROR, (errcode(ERRCODE_ACEMQ_UNDECRYPTABLE),
 		                errmsg("could not decrypt: key \"%s\" is wrong, or the frame was altered", server_text(id)),
 		                errhint("Check that the sender has the same key under this id.")));
-	ereport(ERROR, (errcode(ERRCODE_ACEMQ_UNDECRYPTABLE),
-	                errmsg("could not decrypt: role \"%s\" has no key \"%s\"", GetUserNameFromId(GetUserId(), false),
-	                       server_text(id)),
-	                errhint("Add the key to acemq.key_file, in a ring whose role is granted to this one.")));
+	report_missing_key(id);
 }
 
 Datum

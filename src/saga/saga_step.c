@@ -5,6 +5,7 @@
  * It locks and stores runs.  Every transition is in sql/extension/saga_engine.sql.
  */
 #include "saga.h"
+#include "stall.h"
 
 #include "base/server_text.h"
 #include "consumer/consumer_table.h"
@@ -88,32 +89,10 @@ acemq_saga_is_tested(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(is_tested());
 }
 
-static bool
-was_raised_in(const ErrorData *error, const char *c_function)
-{
-	return error->funcname != NULL && strcmp(error->funcname, c_function) == 0;
-}
-
-/* SET ROLE reports that as a data error. */
-static bool
-is_missing_role(const ErrorData *error)
-{
-	return was_raised_in(error, "call_string_check_hook") && error->message != NULL &&
-	       strncmp(error->message, "role \"", 6) == 0;
-}
-
 bool
 saga_note_error(const ErrorData *error)
 {
-	int class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
-	bool is_broken = class == ERRCODE_FEATURE_NOT_SUPPORTED || class == ERRCODE_INVALID_SCHEMA_NAME ||
-	                 class == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION ||
-	                 class == ERRCODE_INSUFFICIENT_RESOURCES || class == ERRCODE_SYSTEM_ERROR ||
-	                 class == ERRCODE_INTERNAL_ERROR || error->sqlerrcode == ERRCODE_ACEMQ_KEY_FILE ||
-	                 is_missing_role(error);
-
-	/* What the function raises itself is its decision, whatever the SQLSTATE. */
-	current.is_fault = current.called_step >= 0 && is_broken && !was_raised_in(error, "exec_stmt_raise");
+	current.is_fault = current.called_step >= 0 && error_stalls_run(error);
 	return current.is_fault;
 }
 

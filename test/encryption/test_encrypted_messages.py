@@ -76,3 +76,19 @@ def test_a_claim_check_in_either_order(db):
                            (acemq.encrypt('postgres', acemq.claim_check_encode('large', 0)))) AS bodies (body)""",
            (write_keys(db.cluster, line("postgres", "k")), ENCRYPTED))
     await_effects(db, 2)
+
+
+def test_a_saga_run_waits_for_a_key_that_was_removed(db):
+    db.sql("""CREATE FUNCTION read_card(data jsonb) RETURNS void LANGUAGE plpgsql
+              AS $$ BEGIN PERFORM acemq.decrypt(decode(data ->> 'card', 'hex')); END $$""")
+    call(db, "saga_define", "s", '[{"name": "read", "action": "read_card"}]')
+    frames = [seal("old", b"4111"), seal("k", b"4111", bytes(32)), b"plain"]
+    waiting, *damaged = [call(db, "saga_start", "s", f'{{"card": "{frame.hex()}"}}') for frame in frames]
+    for run in damaged:
+        assert db.value("SELECT state FROM acemq.saga_wait(%s, '60 s')", (run,)) == "compensated"
+    problem = await_until(lambda: db.value("SELECT problem FROM acemq.sagas WHERE id = %s", (waiting,)), WAIT)
+    assert 'has no key "old"' in problem
+
+    write_keys(db.cluster, line("postgres", "k") + line("postgres", "old"))
+    call(db, "saga_retry", waiting)
+    assert db.value("SELECT state FROM acemq.saga_wait(%s, '60 s')", (waiting,)) == "complete"

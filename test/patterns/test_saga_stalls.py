@@ -24,6 +24,8 @@ FAULTS = {
     "at commit": "INSERT INTO checked_late VALUES (1)",
 }
 FAILURES = [FAIL, "SELECT 'x'::int", "INSERT INTO checked_late VALUES (NULL)", "SET LOCAL timezone = 'nowhere'",
+            "SET LOCAL ROLE pg_monitor; INSERT INTO guarded DEFAULT VALUES", "CREATE SCHEMA public",
+            "SELECT to_tsquery('red shoes')",
             *(f"DO $$ BEGIN RAISE SQLSTATE '{code}'; END $$" for code in ["42501", *FAULTS] if len(code) == 5)]
 
 
@@ -61,6 +63,7 @@ def test_a_missing_grant_compensates_no_order(db):
 
 def test_which_errors_stall_an_action_or_a_compensation(db):
     db.sql("""CREATE TABLE checked_late (n int NOT NULL);
+              CREATE TABLE guarded (); ALTER TABLE guarded ENABLE ROW LEVEL SECURITY; GRANT ALL ON guarded TO PUBLIC;
               CREATE FUNCTION late() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM missing(); END';
               CREATE CONSTRAINT TRIGGER late AFTER INSERT ON checked_late INITIALLY DEFERRED
                   FOR EACH ROW EXECUTE FUNCTION late()""")

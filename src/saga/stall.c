@@ -1,0 +1,115 @@
+/*
+ * stall.c
+ *		Which errors of a local step stall its run, and do not fail the step.
+ *
+ * Broken code would have every run compensated, which cannot be undone, so such
+ * a run waits for the fix.  An error in one run's data will never be fixed, so it
+ * fails the step.  The SQLSTATE mostly tells them apart.  Where PostgreSQL uses one
+ * for both, the file or function that has raised the error does.
+ */
+#include "stall.h"
+
+typedef enum Outcome
+{
+	FAILS,
+	STALLS
+} Outcome;
+
+typedef struct Rule
+{
+	const char *sqlstate; /* or a class, or "" for any */
+	Outcome outcome;
+	const char *sources; /* names of C functions and files, separated by spaces; NULL: any */
+	const char *message; /* a part of it; NULL: any */
+} Rule;
+
+/* The first rule that matches decides.  An error that matches none fails the step. */
+static const Rule rules[] = {
+    /* What the function raises itself, with RAISE or plpy.error(), is its decision. */
+    {"", FAILS, "exec_stmt_raise"},
+    {"XX000", FAILS, "plpy_elog.c"},
+
+    /* A row violates a row-level security policy. */
+    {"42501", FAILS, "ExecWithCheckOptions"},
+
+    /* A name is empty, invalid, too long, reserved or taken.  The parser reports a column that a query lists twice. */
+    {"42601", FAILS, "scan.l", "zero-length delimited identifier"},
+    {"42602", FAILS},
+    {"42622", FAILS},
+    {"42939", FAILS},
+    {"42701", FAILS, "heap.c tablecmds.c"},
+    {"42710", FAILS},
+    {"42723", FAILS},
+    {"42P04", FAILS},
+    {"42P06", FAILS},
+    {"42P07", FAILS},
+
+    /* A value is malformed, in a data type of the server or of a common extension. */
+    {"42601", FAILS, "tsquery.c tsvector_parser.c jsonpath.c jsonpath_gram.y jsonpath_scan.l formatting.c"},
+    {"42601", FAILS, "varlena.c mbutils.c rangetypes.c xml.c"},
+    {"42601", FAILS, "_int_bool.c hstore_io.c ltree_io.c ltxtquery_io.c segscan.l"},
+    {"XX000", FAILS, "hstore_io.c lwgeom_pg.c"},
+
+    /* A function has no result for this value: NaN as an integer, an array with more dimensions, or over 1 GB. */
+    {"0A000", FAILS, "numeric.c pg_lsn.c date.c timestamp.c formatting.c geo_ops.c jsonpath_exec.c jsonpath_gram.y"},
+    {"0A000", FAILS, "array_userfuncs.c arrayfuncs.c"},
+    {"XX000", FAILS, NULL, "invalid memory alloc request size"},
+
+    /* A value names a large object that does not exist, or bounds that a partition cannot have. */
+    {"42704", FAILS, "inv_api.c be-fsstubs.c pg_largeobject.c"},
+    {"42P17", FAILS, "partbounds.c"},
+
+    /* The role of SET ROLE, or a key, is missing. */
+    {"22023", STALLS, "call_string_check_hook", "role \""},
+    {"AQ010", STALLS, "report_missing_key"},
+    {"AQ011", STALLS},
+
+    /* A function does what none may do, or does not end as it must. */
+    {"0Z", STALLS},
+    {"25001", STALLS},
+    {"26", STALLS},
+    {"2D", STALLS},
+    {"2F", STALLS},
+    {"34", STALLS},
+    {"39P", STALLS},
+    {"55P02", STALLS},
+
+    /* Something is unsupported, missing, forbidden or misspelled. */
+    {"0A", STALLS},
+    {"3F", STALLS},
+    {"42", STALLS},
+
+    /* The server lacks resources, or is damaged. */
+    {"53", STALLS},
+    {"58", STALLS},
+    {"F0", STALLS},
+    {"XX", STALLS},
+};
+
+static bool
+is_listed(const char *name, const char *list)
+{
+	return name != NULL && strstr(psprintf(" %s ", list), psprintf(" %s ", name)) != NULL;
+}
+
+static bool
+matches(const Rule *rule, const ErrorData *error)
+{
+	if (strncmp(unpack_sql_state(error->sqlerrcode), rule->sqlstate, strlen(rule->sqlstate)) != 0)
+		return false;
+	if (rule->sources != NULL && !is_listed(error->funcname, rule->sources) &&
+	    !is_listed(error->filename, rule->sources))
+		return false;
+	return rule->message == NULL || (error->message != NULL && strstr(error->message, _(rule->message)) != NULL);
+}
+
+bool
+error_stalls_run(const ErrorData *error)
+{
+	for (int i = 0; i < lengthof(rules); i++)
+	{
+		if (matches(&rules[i], error))
+			return rules[i].outcome == STALLS;
+	}
+	return false;
+}
