@@ -71,7 +71,8 @@ extern int broker_lost_code(BrokerConn *conn);
 /* Did the broker end it for what it takes for our fault, so that a message may have been the cause? */
 extern bool broker_blames_us(int lost_code);
 extern bool broker_is_blocked(BrokerConn *conn);
-extern const char *broker_server_text(BrokerConn *conn); /* "RabbitMQ 3.10.8" */
+extern const char *broker_blocked_reason(BrokerConn *conn); /* "" while it is not blocked */
+extern const char *broker_server_text(BrokerConn *conn);    /* "RabbitMQ 3.10.8" */
 /* The cluster's name and the virtual host: the same through every node and address of a broker. */
 extern const char *broker_vhost_identity(BrokerConn *conn);
 

@@ -534,6 +534,12 @@ broker_is_blocked(BrokerConn *conn)
 }
 
 const char *
+broker_blocked_reason(BrokerConn *conn)
+{
+	return conn->blocked_reason;
+}
+
+const char *
 broker_server_text(BrokerConn *conn)
 {
 	return conn->server_text;

@@ -37,6 +37,7 @@ int acemq_max_headers_size = 64;
 int acemq_idempotency_lease = 300000;
 int acemq_idempotency_retention = 86400;
 int acemq_claim_check_threshold = -1;
+int acemq_queue_read_limit = 0;
 char *acemq_claim_check_directory = "";
 char *acemq_claim_check_fetch = "";
 char *acemq_origin = "";
@@ -102,6 +103,8 @@ static const IntSetting int_settings[] = {
     /* A body that is checked in may be over acemq.max_body_size, so this is no session's own choice. */
     {"acemq.claim_check_threshold", &acemq_claim_check_threshold, -1, 1024 * 1024 * 1024, GUC_UNIT_BYTE, PGC_SUSET,
      "Size from which outbox_add() keeps a body in the claim-check store; -1 never."},
+    {"acemq.queue_read_limit", &acemq_queue_read_limit, 0, INT_MAX, 0, PGC_SUSET,
+     "Most messages that peek(), replay(), resend() and discard() may read and leave in a queue; 0 means no limit."},
 };
 
 typedef struct FileSetting

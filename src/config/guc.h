@@ -20,6 +20,7 @@ extern int acemq_max_headers_size;      /* kB */
 extern int acemq_idempotency_lease;     /* ms */
 extern int acemq_idempotency_retention; /* s */
 extern int acemq_claim_check_threshold; /* bytes; -1: off */
+extern int acemq_queue_read_limit;      /* messages; 0: none */
 extern char *acemq_claim_check_directory;
 extern char *acemq_claim_check_fetch;
 extern char *acemq_origin;

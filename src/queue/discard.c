@@ -80,13 +80,17 @@ select_batch(Discard *discard)
 	queue_reader_allow(discard->reader, BATCH_MESSAGES);
 	while ((delivery = queue_reader_next(discard->reader, &message)) != NULL)
 	{
-		int before = discard->count;
+		bool wanted = discard->removed + discard->count < discard->max_messages;
+		bool selected =
+		    wanted && selection_matches(&discard->selection, &message, discard->shown_queue, delivery->redelivered);
 
-		if (discard->removed + discard->count >= discard->max_messages)
-			queue_reader_allow(discard->reader, 0);
-		else if (selection_matches(&discard->selection, &message, discard->shown_queue, delivery->redelivered))
+		if (selected)
 			add_to_batch(discard, delivery, &message);
-		if (discard->dry_run || discard->count == before)
+		if (!wanted)
+			queue_reader_allow(discard->reader, 0);
+
+		/* What was only read ahead does not count toward the limit. */
+		if (wanted && (discard->dry_run || !selected))
 			queue_reader_keep(discard->reader, delivery);
 		else
 			broker_delivery_free(backend_link_conn(discard->link), delivery);

@@ -8,9 +8,10 @@
  *
  * Nobody else sees a held message, and the broker pays for it with memory.  So
  * the passes over one queue take turns, each waits for the messages of the last
- * to be back, and none may hold more than a limit.
+ * to be back, and holding.c watches how much each of them holds.
  */
 #include "queue_reader.h"
+#include "holding.h"
 
 #include <time.h>
 #include <unistd.h>
@@ -38,10 +39,6 @@
 /* More than a queue has arguments. */
 #define MAX_DECLARATIONS 20
 
-/* RabbitMQ takes about 3 kB for a held message, besides its body. */
-#define MAX_HELD    20000
-#define MAX_HELD_MB 100
-
 /* A wait ends after so long and so many answers without progress: messages may have expired, or been taken. */
 #define PATIENCE_MS    2000
 #define PATIENCE_POLLS 20
@@ -51,8 +48,6 @@
 
 /* The last field of the lock tag.  SQL's advisory locks have 1 and 2 there. */
 #define LOCK_CLASS 0xACE
-
-#define TABLE_HINT "A consumer with \"dead_letters\": \"table\" keeps them in acemq.dead_letters, without this limit."
 
 struct QueueReader
 {
@@ -65,8 +60,8 @@ struct QueueReader
 	int pending;        /* asked for and not yet taken */
 	int64 held;         /* unacknowledged on this channel */
 	int64 held_earlier; /* on the channels before it */
-	int64 kept;         /* of all those, the ones that the caller has declined */
-	Size kept_bytes;
+	bool has_kept;      /* the caller has declined some of those */
+	Holding *holding;
 	uint32 consumers; /* at the start */
 	int64 depth;      /* at the start, less what was acknowledged */
 	LOCKTAG turn;
@@ -240,6 +235,7 @@ queue_reader_begin(BackendLink *link, const char *queue, bool requeues)
 	*reader =
 	    (QueueReader){.link = link, .conn = backend_link_conn(link), .queue = queue, .channel = CHANNEL_FIRST_READ};
 	await_turn(reader);
+	reader->holding = holding_begin(link, queue);
 	info = queue_inspect(link, queue);
 	reader->depth = reader->remaining = info.messages;
 	reader->consumers = info.consumers;
@@ -258,30 +254,17 @@ queue_reader_begin(BackendLink *link, const char *queue, bool requeues)
 	return reader;
 }
 
-static void
-check_limit(const QueueReader *reader, int64 messages)
-{
-	if (messages > MAX_HELD || reader->kept_bytes > (Size) MAX_HELD_MB * 1024 * 1024)
-		ereport(
-		    ERROR,
-		    (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-		     errmsg("cannot read past more than %d messages or %d MB of queue \"%s\"", MAX_HELD, MAX_HELD_MB,
-		            server_text(reader->queue)),
-		     errdetail("The broker would have to keep them all in memory."),
-		     errhint("Move the messages in parts, with acemq.replay(), \"max_messages\" and no filter. " TABLE_HINT)));
-}
-
 void
 queue_reader_expect(const QueueReader *reader, int64 read, int64 removed)
 {
-	check_limit(reader, Min(read, reader->remaining) - removed);
+	holding_check_limit(reader->holding, Min(read, reader->remaining) - removed);
 }
 
 void
 queue_reader_keep(QueueReader *reader, BrokerDelivery *delivery)
 {
-	check_limit(reader, ++reader->kept);
-	reader->kept_bytes += delivery->wanted;
+	reader->has_kept = true;
+	holding_add(reader->holding, delivery->wanted);
 	broker_delivery_free(reader->conn, delivery);
 }
 
@@ -397,7 +380,7 @@ queue_reader_end(QueueReader *reader)
 	int64 ready = staying > 0 ? queue_inspect(reader->link, reader->queue).messages : 0;
 
 	/* A quorum queue counts each unacknowledged message as a consumer.  Closing would drop acknowledgements on their way. */
-	if (reader->kept == 0 && !await_counts(reader, 0, reader->consumers + staying))
+	if (!reader->has_kept && !await_counts(reader, 0, reader->consumers + staying))
 		ereport(WARNING,
 		        (errmsg("could not confirm that the moved messages have left queue \"%s\"", server_text(reader->queue)),
 		         errhint("This is harmless if a consumer has subscribed to it meanwhile.")));

@@ -31,7 +31,7 @@ typedef struct QueueReader QueueReader;
 /* With `requeues`, the caller will leave messages in the queue: raises 42809 if a delivery limit could drop them. */
 extern QueueReader *queue_reader_begin(BackendLink *link, const char *queue, bool requeues);
 
-/* Raises 54000 at once if reading so many messages, and removing at most so many of them, would hold too many. */
+/* Raises 54000 at once if reading so many messages, and removing at most so many of them, would exceed the limit. */
 extern void queue_reader_expect(const QueueReader *reader, int64 read, int64 removed);
 
 /* Fetch at most `count` more messages, besides those already asked for. */
@@ -40,7 +40,7 @@ extern void queue_reader_allow(QueueReader *reader, int64 count);
 /* The next message, to be freed by the caller; *message points into it.  NULL when all that were allowed have come. */
 extern BrokerDelivery *queue_reader_next(QueueReader *reader, Received *message);
 
-/* Free a message that stays in the queue.  Raises 54000 if too many do. */
+/* Free a message that the pass goes past, and that stays in the queue.  Raises 54000 if too many do. */
 extern void queue_reader_keep(QueueReader *reader, BrokerDelivery *delivery);
 
 /* Has the pass reached the end of the queue, or the depth that the queue had at its start? */

@@ -66,7 +66,8 @@ typedef struct Replay
 	bool dry_run;
 
 	const char *shown_queue; /* in the database encoding */
-	BackendLink *link;
+	BackendLink *link;       /* holds the originals */
+	BackendLink *publisher;  /* sends the copies; NULL before the first */
 	QueueReader *reader;
 	MemoryContext per_message;
 	int64 moved;
@@ -204,8 +205,9 @@ choose_batch(Replay *replay, Batch *batch)
 	{
 		bool late;
 
-		if (batch->count < wanted &&
-		    selection_matches(&replay->selection, &message, replay->shown_queue, delivery->redelivered))
+		if (batch->count == wanted)
+			broker_delivery_free(backend_link_conn(replay->link), delivery); /* it was only read ahead */
+		else if (selection_matches(&replay->selection, &message, replay->shown_queue, delivery->redelivered))
 		{
 			batch->deliveries[batch->count++] = delivery;
 			bytes += delivery->wanted;
@@ -213,8 +215,7 @@ choose_batch(Replay *replay, Batch *batch)
 		else
 		{
 			queue_reader_keep(replay->reader, delivery);
-			if (batch->count < wanted)
-				count_messages(replay, &replay->skipped, "skipped", 1);
+			count_messages(replay, &replay->skipped, "skipped", 1);
 		}
 		MemoryContextReset(replay->per_message);
 		report_progress(replay);
@@ -337,38 +338,73 @@ publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
 	else if (copy.properties.data == NULL)
 		copy.properties = delivery->properties;
 
-	result = backend_link_publish(replay->link, CHANNEL_REPLAY, &copy, token, deadline_after_ms(acemq_confirm_timeout),
-	                              &error);
+	result = backend_link_publish(replay->publisher, CHANNEL_REPLAY, &copy, token,
+	                              deadline_after_ms(acemq_confirm_timeout), &error);
 	if (result == BROKER_REFUSED)
 		note_refusal(replay, 0, error.text);
-	else if (result != BROKER_SENT && broker_channel_is_open(backend_link_conn(replay->link), CHANNEL_REPLAY))
-		backend_link_fail(replay->link);
+	else if (result != BROKER_SENT && broker_channel_is_open(backend_link_conn(replay->publisher), CHANNEL_REPLAY))
+		backend_link_fail(replay->publisher);
 	MemoryContextReset(replay->per_message);
 	return result == BROKER_SENT;
 }
 
-/* Wait until every published copy has an outcome. */
+/* Note the confirms and refusals that a connection has received. */
 static void
-await_confirms(Replay *replay, Batch *batch)
+take_events(Replay *replay, Batch *batch, BrokerConn *conn)
 {
-	BrokerConn *conn = backend_link_conn(replay->link);
-	TimestampTz deadline = deadline_after_ms(acemq_confirm_timeout);
 	BrokerEvent event;
 
-	while (broker_in_flight(conn, CHANNEL_REPLAY) > 0)
-	{
-		if (!backend_link_wait(replay->link, deadline))
-			backend_link_fail(replay->link);
-	}
 	while (broker_next_event(conn, &event))
 	{
 		if (event.kind == BROKER_EVENT_DELIVERY)
 			broker_delivery_free(conn, event.delivery);
 		else if (event.channel == CHANNEL_REPLAY && event.kind == BROKER_EVENT_CONFIRMED)
 			batch->confirmed[event.token] = true;
-		else if (event.channel == CHANNEL_REPLAY || event.kind == BROKER_EVENT_CHANNEL_CLOSED)
+		else if (event.channel == CHANNEL_REPLAY ||
+		         (event.kind == BROKER_EVENT_CHANNEL_CLOSED && event.channel != CHANNEL_PROBE))
 			note_refusal(replay, event.code, event.text);
 	}
+}
+
+/* The broker requeues the originals if it closes their channel or connection, and the copies are then duplicates. */
+static void
+check_originals(Replay *replay, Batch *batch)
+{
+	BrokerConn *conn = backend_link_conn(replay->link);
+
+	broker_pump(conn);
+	if (broker_is_lost(conn))
+		backend_link_fail(replay->link);
+	take_events(replay, batch, conn);
+}
+
+/* Publish the copies, and wait until each has an outcome. */
+static void
+publish_batch(Replay *replay, Batch *batch)
+{
+	BrokerConn *conn;
+	TimestampTz deadline;
+
+	if (replay->publisher == NULL)
+	{
+		replay->publisher = backend_link_publisher(replay->link);
+		backend_link_open_channel(replay->publisher, CHANNEL_REPLAY);
+	}
+	conn = backend_link_conn(replay->publisher);
+
+	header_time_now(replay->replayed_at);
+	broker_cork(conn);
+	for (int i = 0; i < batch->count && publish_copy(replay, batch->deliveries[i], i); i++)
+		continue;
+	broker_uncork(conn);
+
+	deadline = deadline_after_ms(acemq_confirm_timeout);
+	while (broker_in_flight(conn, CHANNEL_REPLAY) > 0)
+	{
+		if (!backend_link_wait(replay->publisher, deadline))
+			backend_link_fail(replay->publisher);
+	}
+	take_events(replay, batch, conn);
 }
 
 /* Publish the copies, and remove the originals of those that were confirmed. */
@@ -378,12 +414,12 @@ move_batch(Replay *replay, Batch *batch)
 	uint64 tags[BATCH_MESSAGES];
 	int moved = 0;
 
-	header_time_now(replay->replayed_at);
-	broker_cork(backend_link_conn(replay->link));
-	for (int i = 0; i < batch->count && publish_copy(replay, batch->deliveries[i], i); i++)
-		continue;
-	broker_uncork(backend_link_conn(replay->link));
-	await_confirms(replay, batch);
+	check_originals(replay, batch);
+	if (batch->count > 0 && replay->refusal == NULL)
+	{
+		publish_batch(replay, batch);
+		check_originals(replay, batch);
+	}
 
 	for (int i = 0; i < batch->count; i++)
 	{
@@ -428,7 +464,6 @@ run_pass(BackendLink *link, void *arg)
 	replay->link = link;
 	replay->reader =
 	    queue_reader_begin(link, replay->queue, replay->dry_run || selection_has_condition(&replay->selection));
-	backend_link_open_channel(link, CHANNEL_REPLAY);
 
 	error_context_stack = &context;
 	caller = MemoryContextSwitchTo(replay->per_message);

@@ -47,6 +47,7 @@ struct BackendLink
 	char *settings; /* current_settings() when it was made */
 	TimestampTz expires_at;
 	char reply_queue[sizeof(REPLY_QUEUE_PREFIX) + UUID_TEXT_LEN]; /* "": none yet */
+	BackendLink *publisher;                                       /* see backend_link_publisher(); NULL between calls */
 };
 
 /* The connection between calls.  A call takes it out, so a nested call makes its own. */
@@ -160,8 +161,19 @@ connect_endpoint(MemoryContext context, const BrokerEndpoint *endpoint, Timestam
 	return conn;
 }
 
-/* Try each URL once. */
-static void
+/* Includes when the password file was written: the broker keeps a connection whose token has expired, and refuses all work. */
+static char *
+current_settings(void)
+{
+	struct stat file;
+
+	if (acemq_password_file == NULL || stat(acemq_password_file, &file) != 0)
+		return link_settings();
+	return psprintf("%s|%lld.%ld", link_settings(), (long long) file.st_mtim.tv_sec, file.st_mtim.tv_nsec);
+}
+
+/* Try each URL once.  Returns NULL, or why none has worked. */
+static const char *
 connect_link(BackendLink *link, TimestampTz deadline)
 {
 	BrokerEndpoint *endpoints;
@@ -182,10 +194,10 @@ connect_link(BackendLink *link, TimestampTz deadline)
 			next_endpoint = position;
 	}
 	if (link->conn == NULL)
-		ereport(ERROR, (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE), errmsg("could not connect to the broker"),
-		                errdetail_confidential(count < 0 ? problem : error.text),
-		                errhint("acemq.doctor() checks the broker and the settings.")));
+		return count < 0 ? problem : pstrdup(error.text);
 	link->expires_at = deadline_after_ms(MAX_AGE_MS);
+	link->settings = MemoryContextStrdup(link->context, current_settings());
+	return NULL;
 }
 
 /* Discard what has arrived since the last call.  False if the connection cannot serve another. */
@@ -207,33 +219,41 @@ is_reusable(BackendLink *link, const char *settings)
 	return !broker_is_lost(link->conn) && !broker_is_blocked(link->conn);
 }
 
-/* Includes when the password file was written: the broker keeps a connection whose token has expired, and refuses all work. */
-static char *
-current_settings(void)
+/* The link forgets the connection first, because a cancel can raise an error after it has been freed. */
+static void
+disconnect(BackendLink *link)
 {
-	struct stat file;
+	BrokerConn *conn = link->conn;
 
-	if (acemq_password_file == NULL || stat(acemq_password_file, &file) != 0)
-		return link_settings();
-	return psprintf("%s|%lld.%ld", link_settings(), (long long) file.st_mtim.tv_sec, file.st_mtim.tv_nsec);
+	link->conn = NULL;
+	broker_disconnect(conn, true);
 }
 
 static void
 ensure_connected(BackendLink *link, TimestampTz deadline)
 {
-	char *settings = current_settings();
+	const char *problem;
 
-	if (link->conn != NULL && !is_reusable(link, settings))
+	if (link->conn != NULL && !is_reusable(link, current_settings()))
 	{
-		broker_disconnect(link->conn, true);
+		disconnect(link);
 		pfree(link->settings);
 		*link = (BackendLink){.context = link->context};
 	}
-	if (link->conn == NULL)
-	{
-		connect_link(link, deadline);
-		link->settings = MemoryContextStrdup(link->context, settings);
-	}
+	if (link->conn == NULL && (problem = connect_link(link, deadline)) != NULL)
+		ereport(ERROR,
+		        (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE), errmsg("could not connect to the broker"),
+		         errdetail_confidential(problem), errhint("acemq.doctor() checks the broker and the settings.")));
+}
+
+static BackendLink *
+create_link(void)
+{
+	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "acemq backend link", ALLOCSET_SMALL_SIZES);
+	BackendLink *link = MemoryContextAllocZero(context, sizeof(BackendLink));
+
+	link->context = context;
+	return link;
 }
 
 /* The idle link, or a new one without a connection. */
@@ -249,15 +269,8 @@ take_link(void)
 		before_shmem_exit(disconnect_at_exit, 0);
 		initialized = true;
 	}
-	if (link == NULL)
-	{
-		MemoryContext context = AllocSetContextCreate(TopMemoryContext, "acemq backend link", ALLOCSET_SMALL_SIZES);
-
-		link = MemoryContextAllocZero(context, sizeof(BackendLink));
-		link->context = context;
-	}
 	idle_link = NULL;
-	return link;
+	return link != NULL ? link : create_link();
 }
 
 /*
@@ -321,6 +334,19 @@ backend_link_await_unblocked(TimestampTz deadline)
 	return true;
 }
 
+static void
+close_publisher(BackendLink *link)
+{
+	BackendLink *publisher = link->publisher;
+
+	if (publisher == NULL)
+		return;
+	if (publisher->conn != NULL && !broker_is_blocked(publisher->conn))
+		disconnect(publisher);
+	give_up(publisher);
+	link->publisher = NULL;
+}
+
 void
 backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadline)
 {
@@ -333,10 +359,13 @@ backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadline)
 	{
 		ensure_connected(link, deadline);
 		work(link, arg);
+		close_publisher(link);
 	}
 	PG_CATCH();
 	{
 		MemoryContextSwitchTo(caller);
+		if (link->publisher != NULL)
+			give_up(link->publisher);
 		give_up(link);
 		PG_RE_THROW();
 	}
@@ -348,6 +377,17 @@ backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadline)
 }
 
 /* ---- using the connection ---- */
+
+BackendLink *
+backend_link_publisher(BackendLink *link)
+{
+	if (link->publisher == NULL)
+	{
+		link->publisher = create_link();
+		(void) connect_link(link->publisher, DT_NOEND);
+	}
+	return link->publisher->conn != NULL ? link->publisher : link;
+}
 
 BrokerConn *
 backend_link_conn(BackendLink *link)

@@ -9,6 +9,7 @@
 #include "base/compat.h"
 
 #define CHANNEL_REQUEST    1 /* requests and their replies */
+#define CHANNEL_PROBE      1 /* of the second connection, which makes no requests */
 #define CHANNEL_DECLARE    2
 #define CHANNEL_REPLAY     3
 #define CHANNEL_FIRST_READ 4
@@ -29,6 +30,13 @@ extern void backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadli
  * connection that this session has given up; false if it does at `deadline`.
  */
 extern bool backend_link_await_unblocked(TimestampTz deadline);
+
+/*
+ * A second connection for the running work, which ends with it.  During an alarm
+ * the broker stops reading a connection that publishes, and would not requeue what
+ * that holds.  Returns `link` itself if the broker allows no further connection.
+ */
+extern BackendLink *backend_link_publisher(BackendLink *link);
 
 extern BrokerConn *backend_link_conn(BackendLink *link);
 

@@ -41,6 +41,17 @@ def server(db, answer=reply, queue="q"):
         thread.join(60)
 
 
+@contextlib.contextmanager
+def disk_alarm(broker):
+    """Publishers are blocked while it lasts."""
+    alarm = "{resource_limit, disk, node()}"
+    broker.eval(f"rabbit_alarm:set_alarm({{{alarm}, []}}), rabbit_alarm:get_alarms()")
+    try:
+        yield
+    finally:
+        broker.eval(f"rabbit_alarm:clear_alarm({alarm}), rabbit_alarm:get_alarms()")
+
+
 def ask(session, payload=1, queue="q", timeout="60 s"):
     return fetch(session, "SELECT acemq.request('', %s, %s, %s)", (queue, json.dumps(payload), timeout))[0][0]
 

@@ -1,11 +1,13 @@
-"""A broker with a memory alarm does not notice that a publisher has closed its connection."""
+"""A broker with an alarm does not notice that a publisher has closed its connection."""
 
 import pytest
 
 from checks import await_until
 from cluster import fetch
 from consuming import WAIT, call, publish
-from requesting import ask, fails, reply_queues, server
+from requesting import ask, disk_alarm, fails, reply_queues, server
+from test_discard import discard
+from test_replay import dead_letters, numbers, replay
 
 
 @pytest.mark.parametrize("statement_timeout, timeout, sqlstate", [("0", "200 ms", "AQ007"), ("200", "60 s", "57014")])
@@ -36,3 +38,23 @@ def test_a_blocked_replay_lets_go_of_its_messages_when_the_alarm_ends(db, broker
             fails("57014", db.sql, f"SET statement_timeout = '{timeout}'; SELECT acemq.replay('q.dlq')")
     await_until(lambda: db.vhost.count("q.dlq") == 1, WAIT)
     assert db.value("SELECT moved FROM acemq.replay('q.dlq')") == 1
+
+
+@pytest.mark.parametrize("statement", ["resend('q.dlq', 'm20')", "replay('q.dlq')"])
+def test_a_call_that_fails_during_an_alarm_hides_no_message_from_the_next(db, broker, statement):
+    dead_letters(db, 50)
+    with disk_alarm(broker):
+        assert "blocked" in fails("AQ004", db.sql, f"SET LOCAL acemq.confirm_timeout = '1 s'; SELECT acemq.{statement}")
+        assert discard(db, ids=["m10"]) == [10]
+        other = db.connect(autocommit=True)
+        assert fetch(other, "SELECT id FROM acemq.discard('q.dlq', '{m11}')") == [("m11",)] and other.notices == []
+    assert numbers(db, "q.dlq") == [n for n in range(1, 51) if n not in (10, 11)]
+
+
+def test_a_replay_makes_do_with_one_connection(db, broker):
+    db.sql("SELECT acemq.relay_pause()")
+    dead_letters(db, 50)
+    call(db, "queue_info", "q")
+    broker.eval(f'''ok = rabbit_vhost_limit:set(<<"{db.vhost.name}">>, [{{<<"max-connections">>, 0}}], <<"test">>)''')
+    assert replay(db) == (50, 0, "drained")
+    assert numbers(db, "q") == list(range(1, 51))

@@ -8,11 +8,11 @@ from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_effects, call, consume, handler, publish
 from rabbit import Broker, Vhost
-from requesting import fails
+from requesting import disk_alarm, fails
 from test_discard import discard
 from test_replay import await_depth, dead_letters, numbers, replay, where
 
-LIMIT = 20_000
+LARGE = 20_000
 
 
 def fill(db, count, size=300):
@@ -28,28 +28,92 @@ def refused(function, *arguments, **options):
     assert "acemq.dead_letters" in fails("54000", function, *arguments, **options)
 
 
-def test_a_call_that_would_hold_too_many_fails_and_the_next_sees_all(db):
-    fill(db, LIMIT + 2)
+def with_warnings(db, query):
+    session = db.connect(autocommit=True)
+    return fetch(session, "SELECT " + query)[0][0], [text for text in session.notices if text.startswith("WARNING")]
+
+
+def large_calls(count):
+    """Calls that each read past nearly so many messages, with their results."""
+    return {f"count(*) FROM acemq.peek('q.dlq', {count})": count,
+            "moved FROM acemq.replay('q.dlq', dry_run => true)": count,
+            "skipped FROM acemq.replay('q.dlq', error_like => 'nothing')": count,
+            f"acemq.resend('q.dlq', 'm{count}')": True,
+            "id FROM acemq.discard('q.dlq', '{m1}')": "m1"}
+
+
+@pytest.mark.parametrize("count, size", [pytest.param(21_000, 300, marks=pytest.mark.long_only),
+                                         pytest.param(110, 1_050_000, marks=pytest.mark.long_only), (14, 10_000_000)])
+def test_a_large_call_warns_once_and_answers(db, long_run, count, size):
+    fill(db, count, size)
+    for query, expected in list(large_calls(count).items())[0 if long_run else -2:]:
+        result, (warning,) = with_warnings(db, query)
+        assert result == expected and "memory alarm" in warning and "acemq.dead_letters" in warning
+    assert with_warnings(db, "count(*) FROM acemq.peek('q.dlq', 2)") == (2, [])
+    assert with_warnings(db, "moved FROM acemq.replay('q.dlq')") == (count - 2, [])
+    assert (db.vhost.count("q.dlq"), db.vhost.count("q")) == (0, count - 1)
+
+
+def test_the_setting_is_a_hard_limit_and_the_next_call_sees_all(db):
+    dead_letters(db, 60)
+    db.sql("SET acemq.queue_read_limit = 10")
     refused(discard, db, ids=["m1"])
     refused(discard, db, error_like="%", dry_run=True)
-    refused(numbers, db, "q.dlq")
-    assert not db.value("SELECT redelivered FROM acemq.peek('q.dlq', 1)")  # they have failed before reading
+    refused(db.sql, "SELECT acemq.peek('q.dlq', 11)")
+    assert db.sql("SELECT redelivered FROM acemq.peek('q.dlq', 10)") == [(False,)] * 10  # they failed before reading
 
-    refused(call, db, "resend", "q.dlq", f"m{LIMIT + 2}")
-    assert discard(db, ids=["m1"], max_messages=1) == [1]
-    assert discard(db, ids=[f"m{LIMIT + 2}"]) == [LIMIT + 2]
-    assert db.vhost.count("q.dlq") == LIMIT
-
-
-def test_large_messages_count_by_their_size(db):
-    fill(db, 12, 10_000_000)
+    refused(call, db, "resend", "q.dlq", "m12")
     refused(replay, db, dry_run=True)
-    assert replay(db) == (12, 0, "drained")
+    refused(replay, db, error_like="nothing")
+    assert call(db, "resend", "q.dlq", "m11")
+    assert discard(db, ids=["m12"], max_messages=1) == [12]
+    assert replay(db) == (58, 0, "drained")
+
+
+def test_a_memory_alarm_stops_a_large_call_but_no_small_one(db, broker):
+    fill(db, LARGE + 2)
+    with broker.memory_alarm():
+        assert "memory alarm" in fails("54000", discard, db, ids=["m0"])
+        assert db.value("SELECT state FROM acemq.status") == "idle", "the call has found the alarm by itself"
+        db.sql("SELECT acemq.outbox_add('', 'q', '1')")
+        db.await_state("blocked", timeout=WAIT)
+        assert discard(db, ids=["m3000"], max_messages=1) == [3000]
+    await_depth(db, "q.dlq", LARGE + 1)
+
+
+def test_a_memory_alarm_that_begins_during_a_call_stops_it(db, broker):
+    fill(db, 2000)
+    where(db, "CASE n WHEN 500 THEN pg_advisory_xact_lock(1) IS NULL END")
+    db.sql("SELECT pg_advisory_lock(1)")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        running = pool.submit(fetch, db.connect(autocommit=True),
+                              "SET statement_timeout = '2 min'; SELECT acemq.discard('q.dlq', filter => 'chosen')")
+        await_until(lambda: db.sql("SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"), WAIT)
+        with broker.memory_alarm():
+            db.sql("SELECT acemq.outbox_add('', 'q', '1')")
+            db.await_state("blocked", timeout=WAIT)
+            db.sql("SELECT pg_advisory_unlock(1)")
+            assert "memory alarm" in fails("54000", running.result, WAIT)
+    await_depth(db, "q.dlq", 2000)
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("count, size", [(100_000, 300), (2_000, 100_000)])
-def test_no_call_raises_a_memory_alarm(cluster, count, size):
+def test_a_disk_alarm_stops_no_call(db, broker):
+    fill(db, LARGE + 2000)
+    with disk_alarm(broker):
+        assert discard(db, ids=["m1"]) == [1]
+
+
+@pytest.mark.long_only
+def test_a_user_that_may_not_publish_can_read_a_large_queue(db, broker):
+    fill(db, LARGE + 2000)
+    broker.ctl("set_permissions", "-p", db.vhost.name, "acemq", ".*", "^$", ".*")
+    assert discard(db, ids=["m1"]) == [1]
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("count, size", [(100_000, 300), (4_000, 100_000)])
+def test_a_call_that_raises_a_memory_alarm_lets_go_of_its_messages(cluster, count, size):
     with Broker({"vm_memory_high_watermark.absolute": "400MB"}) as broker:
         vhost = broker.vhost()
         settings = {"acemq.url": vhost.url(), "acemq.password_file": cluster.secret_file("small", broker.password)}
@@ -57,12 +121,9 @@ def test_no_call_raises_a_memory_alarm(cluster, count, size):
             db.vhost = vhost
             fill(db, count, size)
             await_until(lambda: broker.eval("rabbit_alarm:get_alarms()").strip() == "[]", WAIT)
-            alarms = broker.log_text().count("alarm set")
-            refused(discard, db, ids=["m0"])
-            refused(call, db, "resend", "q.dlq", f"m{count}")
-            refused(replay, db, error_like="nothing")
-            assert call(db, "resend", "q.dlq", "m900")
-            assert vhost.count("q.dlq") == count - 1 and broker.log_text().count("alarm set") == alarms
+            assert "memory alarm" in fails("54000", discard, db, ids=["m0"])
+            await_depth(db, "q.dlq", count)
+            assert discard(db, ids=["m100"], max_messages=1) == [100]
 
 
 def test_a_call_right_after_a_cancelled_one_waits_for_its_messages(db):
