@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -9,21 +10,28 @@ import sys
 import pytest
 
 from cluster import major_version
-from history import PREVIOUS, source_of
+from history import COMMITS, PREVIOUS, TOP, source_of
 from make_dump import HERE
 
 pytestmark = pytest.mark.skipif(major_version() > 18, reason=f"{PREVIOUS} and its tests do not run on this server")
 
-# What a user's program meets, from each area and both installs.
-SAMPLE = ["application", "avro/test_avro_codec.py", "avro/test_avro_registry.py", "broker/test_smoke.py",
-          "consumer/test_consumer_definitions.py", "interop", "managed/test_managed_twins.py",
-          "patterns/test_sagas.py", "patterns/test_slips.py", "request", "streams/test_stream_readers.py"]
+# These test the previous release's own files, or build its source.
+NOT_OF_THE_INTERFACE = ["docs", "images", "release", "tools", "broker/test_client.py", "faults/test_kill_points.py",
+                        "lifecycle/test_versions.py", "security/test_named_tests.py"]
+
+
+def folders():
+    """Those of the previous release that have Python tests; none where there is no history."""
+    checkout = os.environ.get("ACEMQ_CHECKOUT", TOP)
+    files = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "ls-tree", "-r", "--name-only",
+                            COMMITS[PREVIOUS], "test"], capture_output=True, text=True).stdout
+    return sorted(set(re.findall(r"^test/(\w+)/test_\w+\.py$", files, re.M)) - set(NOT_OF_THE_INTERFACE))
 
 
 def may_differ():
     lines = (HERE / "may_differ.txt").read_text().splitlines()
     entries = [line.partition("  # ") for line in lines if line and not line.startswith("#")]
-    assert all(re.match("addition: |corrected: ", reason) for _, _, reason in entries)
+    assert all(re.match("addition: |corrected: |internal: ", reason) for _, _, reason in entries)
     return {test.strip() for test, _, _ in entries}
 
 
@@ -54,10 +62,16 @@ def test_pgtap(own_cluster, stage):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("part", SAMPLE)
-def test_python(part):
+@pytest.mark.parametrize("folder", folders())
+def test_python(folder):
+    """ACEMQ_PREVIOUS_OPTIONS has further options for that run of pytest, such as -k."""
+    tests = source_of(PREVIOUS) / "test"
+    shutil.copy(HERE / "previous_suite_plugin.py", tests)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
-    left_out = [f"--deselect={test}" for test in may_differ() if "::" in test]
-    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "--tb=short", "--rootdir=.", *left_out, part],
-                          cwd=source_of(PREVIOUS) / "test", env=environment, capture_output=True, text=True)
+    options = ["-q", "--tb=short", "--rootdir=.", "-p", "previous_suite_plugin", "--slow",
+               *(f"--ignore={path}" for path in NOT_OF_THE_INTERFACE),
+               *shlex.split(os.environ.get("ACEMQ_PREVIOUS_OPTIONS", ""))]
+    done = subprocess.run([sys.executable, "-m", "pytest", *options, folder], cwd=tests, capture_output=True, text=True,
+                          env={**environment, "ACEMQ_MAY_DIFFER": "\n".join(may_differ())})
+    print(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
