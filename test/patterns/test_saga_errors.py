@@ -22,12 +22,14 @@ SETUP = """
     CREATE TABLE guarded (n int); ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
     CREATE POLICY positive ON guarded USING (n > 0); GRANT ALL ON guarded TO PUBLIC;
     CREATE TABLE closed (n int); CREATE SCHEMA taken; CREATE TYPE color AS ENUM ('red');
-    CREATE TABLE parts (n int) PARTITION BY RANGE (n); CREATE TABLE part PARTITION OF parts FOR VALUES FROM (0) TO (9);
+    CREATE TABLE parts (n int) PARTITION BY RANGE (n);
+    CREATE TABLE part PARTITION OF parts FOR VALUES FROM (0) TO (9);
     CREATE FUNCTION unprivileged(text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN EXECUTE $1; END';
     ALTER FUNCTION unprivileged OWNER TO pg_monitor;
     CREATE FUNCTION no_return() RETURNS int LANGUAGE plpgsql AS 'BEGIN END';
     CREATE FUNCTION no_trigger() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';
-    CREATE TABLE watched (n int); CREATE TRIGGER t BEFORE INSERT ON watched FOR EACH ROW EXECUTE FUNCTION no_trigger()"""
+    CREATE TABLE watched (n int);
+    CREATE TRIGGER t BEFORE INSERT ON watched FOR EACH ROW EXECUTE FUNCTION no_trigger()"""
 
 OF_THE_DATA = [
     ("42501", "SELECT unprivileged('INSERT INTO guarded VALUES (-1)')"),

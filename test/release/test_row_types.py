@@ -1,0 +1,46 @@
+"""A user's column whose type is a view that has gained columns since 0.4.0."""
+
+import re
+import shutil
+
+import pytest
+
+from history import TOP
+from make_dump import HERE, client
+
+STORED = "SELECT (run).name, (run).state, (run).problem, (run).version FROM archive"
+
+
+@pytest.fixture(scope="module")
+def own_cluster(server):
+    shutil.copy(HERE / "released/acemq--0.4.0.sql", server.extensions)
+    with server.cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def old(own_cluster):
+    with own_cluster.database("old", extensions=["acemq VERSION '0.4.0'"]) as db:
+        db.sql("""CREATE TABLE archive AS
+                  SELECT jsonb_populate_record(NULL::acemq.sagas, '{"name": "order", "state": "complete"}') AS run""")
+        yield db
+
+
+def test_the_update_keeps_the_column(old):
+    old.sql("ALTER EXTENSION acemq UPDATE")
+    assert old.sql(STORED) == [("order", "complete", None, None)]
+
+
+def test_an_old_dump_is_restored_as_the_manual_says(old, own_cluster, tmp_path):
+    page = (TOP / "docs/reference/upgrading.md").read_text()
+    before, after = re.findall(r'^psql -c "(ALTER TABLE archive .*)"', page, re.M)
+    dump = tmp_path / "dump"
+    client(old, "pg_dump", "-Fc", "-f", dump)
+
+    with own_cluster.database("new", extensions=()) as new:
+        client(new, "pg_restore", "-d", "new", "--section=pre-data", dump)
+        new.sql(before)
+        client(new, "pg_restore", "-d", "new", "--section=data", dump)
+        new.sql(after)
+        client(new, "pg_restore", "-d", "new", "--section=post-data", dump)
+        assert new.sql(STORED) == [("order", "complete", None, None)]
