@@ -18,7 +18,6 @@
 #include "host/encoding.h"
 #include "message/decode.h"
 #include "message_value.h"
-#include "schema_watch.h"
 #include "verdict/blame.h"
 #include "verdict/reply.h"
 
@@ -28,17 +27,19 @@
 
 #define BEGIN_CALL "acemq._consume_begin($2, $3, $4, $5, $6)"
 
-/* The columns of acemq._consume_examine(). */
+/* Arguments are evaluated in order, so the settings are read before the handler can change them. */
+#define FINISH_CALL(result)                                                                                            \
+	"acemq._consume_finish(pg_catalog.current_setting('acemq_handler.settings', true), (" result ")::text)"
+
+/* The columns of the statement in examine(). */
 enum
 {
 	COL_STATE,
 	COL_PROBLEM,
 	COL_SITE,
-	COL_SCHEMA /* and those of acemq._consume_schema() */
+	COL_MET_MIGRATION,
+	COL_OUTDATED_AT
 };
-
-/* A pooler's backends may be older than a migration that ran before this program began. */
-static bool has_doubted_sessions;
 
 /* ---- the statement ---- */
 
@@ -123,8 +124,8 @@ serve(Statement *statement, const Attempt *attempt, const char *handler)
 
 	(void) properties_read(reply.properties.data, reply.properties.len, &as_bytes);
 	as_bytes.content_type = wire_bytes("application/octet-stream");
-	statement->sql = psprintf("SELECT coalesce(" BEGIN_CALL ", acemq._consume_end("
-	                          "acemq._consume_answer(%s, $2, $7, $8, $9, $10)::text))::text",
+	statement->sql = psprintf("SELECT coalesce(" BEGIN_CALL
+	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $7, $8, $9, $10)") ")::text",
 	                          handler);
 	statement->values[statement->count++] = reply.id;
 	statement->values[statement->count++] = attempt->message.reply_to;
@@ -132,13 +133,29 @@ serve(Statement *statement, const Attempt *attempt, const char *handler)
 	statement->values[statement->count++] = properties_write(&as_bytes);
 }
 
+/*
+ * The SQL expression that calls the handler.  With a plain parameter in place of the subquery, the planner would
+ * call a handler that is marked IMMUTABLE before the key is checked.  VARIADIC suits any function that takes an array.
+ * For a batch, `d` has the positions of the duplicates.
+ */
+static const char *
+handler_expression(const Definition *consumer)
+{
+	const char *type = consumer->takes_message ? "acemq.message" : consumer->takes_body ? "bytea" : "jsonb";
+
+	if (!consumer->takes_array)
+		return psprintf("%s((SELECT $1::%s))", consumer->function, type);
+	return psprintf("CASE WHEN d IS NULL THEN %s(VARIADIC (SELECT $1::%s[]))"
+	                " WHEN cardinality(d) < cardinality($4) THEN %s(VARIADIC acemq._consume_without($1, d)) END",
+	                consumer->function, type, consumer->function);
+}
+
 static void
 make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not_after)
 {
 	const Attempt *first = call->attempts[0];
 	const Definition *consumer = first->consumer;
-	const char *type = consumer->takes_message ? "acemq.message" : consumer->takes_body ? "bytea" : "jsonb";
-	const char *handler = psprintf("%s($1::%s%s)", consumer->function, type, consumer->takes_array ? "[]" : "");
+	const char *handler = handler_expression(consumer);
 
 	call->statement =
 	    (Statement){NULL,
@@ -148,14 +165,12 @@ make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not
 	                 not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT,
 	                 consumer->takes_array ? wire_bytes("") : inherited(&first->message)}};
 	if (consumer->takes_array)
-		call->statement.sql = psprintf(
-		    "SELECT coalesce(acemq._consume_end((CASE WHEN d IS NULL THEN %s WHEN cardinality(d) < cardinality($4)"
-		    " THEN %s(acemq._consume_without($1, d)) END)::text), d)::text FROM " BEGIN_CALL " d",
-		    handler, consumer->function);
+		call->statement.sql =
+		    psprintf("SELECT coalesce(" FINISH_CALL("%s") ", d)::text FROM " BEGIN_CALL " d", handler);
 	else if (consumer->mode == MODE_SERVE)
 		serve(&call->statement, first, handler);
 	else
-		call->statement.sql = psprintf("SELECT coalesce(" BEGIN_CALL ", acemq._consume_end(%s::text))::text", handler);
+		call->statement.sql = psprintf("SELECT coalesce(" BEGIN_CALL ", " FINISH_CALL("%s") ")::text", handler);
 }
 
 /* A copy that outlives the next poll, without the selector. */
@@ -165,6 +180,7 @@ keep_definition(const Definition *consumer)
 	Definition *copy = memcpy(palloc(sizeof(Definition)), consumer, sizeof(Definition));
 
 	copy->name = pstrdup(consumer->name);
+	copy->function = pstrdup(consumer->function);
 	copy->queue = pstrdup(consumer->queue);
 	copy->own_queue = pstrdup(consumer->own_queue);
 	return copy;
@@ -261,8 +277,38 @@ static bool
 is_marked(const PGresult *error, const char *type)
 {
 	const char *mark = PQresultErrorField(error, PG_DIAG_DATATYPE_NAME);
+	const char *context = PQresultErrorField(error, PG_DIAG_CONTEXT);
 
-	return mark != NULL && strcmp(mark, type) == 0;
+	return mark != NULL && strcmp(mark, type) == 0 && context != NULL && strstr(context, "_consume_") != NULL;
+}
+
+/* Was the error raised by this function of the server's source?  Unlike its text, that is not translated. */
+static bool
+was_raised_in(const PGresult *error, const char *function)
+{
+	const char *source = PQresultErrorField(error, PG_DIAG_SOURCE_FUNCTION);
+
+	return source != NULL && strcmp(source, function) == 0;
+}
+
+/* Is it one of the errors that PL/pgSQL raises if it has kept a plan for a type that has changed or is gone? */
+static bool
+suggests_stale_plan(const PGresult *error)
+{
+	int code = result_sqlerrcode(error);
+
+	return (code == ERRCODE_DATATYPE_MISMATCH || code == ERRCODE_INTERNAL_ERROR || code == ERRCODE_UNDEFINED_OBJECT ||
+	        code == ERRCODE_FEATURE_NOT_SUPPORTED) &&
+	       !was_raised_in(error, "exec_stmt_raise");
+}
+
+/* Has the server refused our statement itself, so that the handler was never called? */
+static bool
+is_about_statement(const PGresult *error)
+{
+	return ERRCODE_TO_CATEGORY(result_sqlerrcode(error)) == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION &&
+	       PQresultErrorField(error, PG_DIAG_STATEMENT_POSITION) != NULL &&
+	       PQresultErrorField(error, PG_DIAG_CONTEXT) == NULL;
 }
 
 /* For Attempt.key.  Here the database adds the scope. */
@@ -290,10 +336,13 @@ static FailureFacts
 facts_of(const Call *call, const CallFailure *failure)
 {
 	const Delivery *delivery = call->deliveries[0];
+	int code = result_sqlerrcode(failure->error);
+	bool lock_timeout = code == ERRCODE_LOCK_NOT_AVAILABLE && was_raised_in(failure->error, "ProcessInterrupts");
 
-	return (FailureFacts){.sqlerrcode = result_sqlerrcode(failure->error),
+	return (FailureFacts){.sqlerrcode = code,
 	                      .messages = call->count,
-	                      .waited_for_lock = failure->blocked,
+	                      .waited_for_lock = failure->blocked || lock_timeout,
+	                      .consumer_broken = is_about_statement(failure->error),
 	                      .overlaps = delivery->job.repeats,
 	                      .conflicts = delivery->conflicts,
 	                      .conflict_us = delivery->conflict_us,
@@ -388,7 +437,15 @@ take_unreadable_payload(Call *call, const char *problem)
 	return CALL_DECIDED;
 }
 
-/* Decide by the row of acemq._consume_examine(). */
+static CallOutcome
+await_new_definition(JobResult *report)
+{
+	consumers_poll_soon();
+	report->delay_us = CHANGED_PAUSE_US;
+	return CALL_AGAIN;
+}
+
+/* Decide by the row that the database has returned to examine(). */
 static CallOutcome
 take_examination(Call *call, const CallFailure *failure, const PGresult *row, JobResult *report)
 {
@@ -398,11 +455,7 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 	bool sent_payload = failure->error != NULL && call->content.problem == NULL && !attempt->consumer->takes_body;
 
 	if (strcmp(state, "changed") == 0)
-	{
-		consumers_poll_soon();
-		report->delay_us = CHANGED_PAUSE_US;
-		return CALL_AGAIN;
-	}
+		return await_new_definition(report);
 
 	/* As in attempt_check_content(), only the key and expiry come before an unreadable payload. */
 	if (strcmp(state, "duplicate") == 0)
@@ -414,10 +467,9 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 	else if (failure->error != NULL)
 	{
 		FailureFacts facts = facts_of(call, failure);
-		bool suspect = facts.sqlerrcode == ERRCODE_DATATYPE_MISMATCH && !has_doubted_sessions;
 
-		has_doubted_sessions |= suspect;
-		facts.met_migration = schema_take(row, COL_SCHEMA, suspect).ddl != failure->ddl || suspect;
+		facts.session_outdated = result_int(row, 0, COL_OUTDATED_AT, 0) > failure->outdated_at;
+		facts.met_migration = result_int(row, 0, COL_MET_MIGRATION, false);
 
 		/* DDL shows in the catalogs just before other sessions hear of it, and those then fail with an internal error. */
 		facts.met_migration |= facts.sqlerrcode == ERRCODE_INTERNAL_ERROR && facts.overlaps == 0;
@@ -432,11 +484,14 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 {
 	Attempt *attempt = call->attempts[0];
 	const JobHeader *job = &attempt->job->header;
-	Statement statement = {"SELECT * FROM acemq._consume_examine($1, $2, $3, $4, $5), acemq._consume_schema()",
-	                       5,
-	                       {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
-	                        wire_bytes(call->key), call->content.json,
-	                        wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT))}};
+	Statement statement = {
+	    "SELECT e.*, acemq._consume_met_migration($6::text::pg_snapshot, $7, concat($5, ' ', $8::text)),"
+	    " acemq._consume_outdated_at($9::int8 <> 0) FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
+	    9,
+	    {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation), wire_bytes(call->key),
+	     call->content.json, wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT)), wire_bytes(failure->snapshot),
+	     wire_bytes(attempt->consumer->function), wire_bytes(error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY)),
+	     parameter_int(suggests_stale_plan(failure->error))}};
 	PGresult *row;
 	const char *error;
 	StoreResult result = database_try(&statement, 1, &row, &error);
@@ -464,7 +519,6 @@ CallOutcome
 call_judge(Call *call, const CallFailure *failure, JobResult *report)
 {
 	Attempt *attempt = call->attempts[0];
-	bool handed_back = is_marked(failure->error, "acemq.consumer");
 
 	*report = (JobResult){0};
 	if (attempt->verdict == VERDICT_NOT_RUN)
@@ -474,9 +528,11 @@ call_judge(Call *call, const CallFailure *failure, JobResult *report)
 		absorb(report, attempt->reason, OUTAGE_PAUSE_US);
 		return CALL_AGAIN;
 	}
-	if (handed_back && call->has_deadline)
-		return CALL_AGAIN;
-	if (call->count > 1 && !handed_back)
+
+	/* acemq._consume_begin() has handed the call back.  For the first of a round, the consumer has probably changed. */
+	if (is_marked(failure->error, "acemq.consumer"))
+		return call->has_deadline ? CALL_AGAIN : await_new_definition(report);
+	if (call->count > 1)
 	{
 		FailureFacts facts = facts_of(call, failure);
 

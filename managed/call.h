@@ -28,9 +28,12 @@ typedef struct Call
 typedef struct CallFailure
 {
 	const PGresult *error; /* NULL: the call has no statement */
-	int64 ddl;             /* the checksum from before it was sent */
-	bool blocked;          /* it was last seen waiting for a lock, or the server has stood still */
+	bool blocked;          /* it was mostly seen waiting for a lock, or could not be watched */
 	int64 duration_us;
+
+	/* From acemq._consume_open(), before the call. */
+	const char *snapshot;
+	TimestampTz outdated_at;
 } CallFailure;
 
 /*

@@ -4,6 +4,7 @@
  *
  * A pooler passes no notifications, so the definitions are polled.  A call of a
  * handler names the version of its consumer, and fails if that is out of date.
+ * Definitions and reports cross the network only when they have changed.
  */
 #include "consumers.h"
 
@@ -20,6 +21,8 @@
 
 #define POLL_MS   250
 #define REPORT_MS 1000
+/* Reports commit without waiting for the disk, so a failover may lose one unnoticed. */
+#define FULL_REPORT_MS 30000
 /* How often it asks whether the install and the role allow consuming by now, and how long it leaves released leases. */
 #define PAUSE_MS 1000
 
@@ -40,14 +43,17 @@ static struct
 	char vhost[2 * ACEMQ_MAX_SHORTSTR + 2]; /* see broker_vhost_identity(); without a cluster until it has connected */
 	bool current;                           /* the last poll succeeded */
 
+	char *reported[ACEMQ_MAX_CONSUMERS]; /* JSON, by the position in the slot's table */
+	TimestampTz fully_reported_at;       /* 0: the database may lack some of those */
+
 	MemoryContext memory; /* of the following */
-	char *json;
+	WireBytes digest;     /* of the JSON that they were read from */
 	ConsumerSetup setup;
 	int count;
 	ConsumerSpec *specs;
 	Definition *handlers;
 	MemoryContext previous; /* the receiver may use it until it reads the definitions again */
-} consumers = {.json = "", .vhost = "/"};
+} consumers = {.vhost = "/"};
 
 void
 consumers_init(AcemqSlot *slot, const char *name, int lease_ms, bool required)
@@ -155,7 +161,7 @@ read_result(const PGresult *result)
 		MemoryContextDelete(consumers.memory);
 	consumers.memory = AllocSetContextCreate(TopMemoryContext, "consumers", ALLOCSET_DEFAULT_SIZES);
 	caller = MemoryContextSwitchTo(consumers.memory);
-	consumers.json = result_text(result, 0, 0);
+	consumers.digest = (WireBytes){result_text(result, 0, 1), PQgetlength(result, 0, 1)};
 	(void) result_fields(result, 0, 0, &all);
 	consumers.setup =
 	    (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
@@ -199,10 +205,12 @@ static void
 poll_definitions(const char *action)
 {
 	static char logged[ACEMQ_ERROR_TEXT];
-	Statement statement = {
-	    "SELECT acemq._consume_definitions($1, $2::text::interval, $3)" NO_FLUSH,
-	    3,
-	    {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)), wire_bytes(action)}};
+	Statement statement = {"SELECT CASE WHEN digest IS DISTINCT FROM $4 THEN definitions END, digest" NO_FLUSH
+	                       " FROM acemq._consume_definitions($1, $2::text::interval, $3) definitions,"
+	                       " pg_catalog.sha256(pg_catalog.jsonb_send(definitions)) digest",
+	                       4,
+	                       {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)),
+	                        wire_bytes(action), consumers.digest}};
 	PGresult *result;
 	const char *error;
 	StoreResult outcome = database_try(&statement, 1, &result, &error);
@@ -221,7 +229,7 @@ poll_definitions(const char *action)
 	if (outcome != STORE_DONE)
 		return;
 	logged[0] = '\0';
-	if (strcmp(PQgetvalue(result, 0, 0), consumers.json) != 0)
+	if (!PQgetisnull(result, 0, 0))
 		read_result(result);
 	PQclear(result);
 }
@@ -294,23 +302,66 @@ consumer_store_publish(ConsumerStatsTable *table, const ConsumerStats *const *en
 		consumers.offline_since = serves_ordered ? GetCurrentTimestamp() : 0;
 }
 
+/* A JSON array of the consumers that have changed since the last report, or of all. */
+static StringInfo
+take_changes(const ConsumerStatsTable *table, bool all)
+{
+	StringInfo json = makeStringInfo();
+
+	put(json, NULL, "[");
+	for (int i = 0; i < table->count; i++)
+	{
+		int start = json->len;
+		const char *entry;
+
+		put_consumer(json, &table->entries[i], consumers.vhost);
+		entry = strchr(json->data + start, '{'); /* after the comma, if there is one */
+		if (!all && consumers.reported[i] != NULL && strcmp(entry, consumers.reported[i]) == 0)
+		{
+			json->len = start;
+			continue;
+		}
+		free(consumers.reported[i]);
+		consumers.reported[i] = strdup(entry);
+	}
+	appendStringInfoChar(json, ']');
+	return json;
+}
+
+/* True if the database now has a report of each consumer. */
+static bool
+send_report(const ConsumerStatsTable *table, int handlers, bool all)
+{
+	Statement statement = {
+	    "SELECT acemq._consume_renew_reports($1, $2::int8::int4)" NO_FLUSH
+	    " FROM acemq._consume_report($1, $2::int8::int4, $3)",
+	    3,
+	    {wire_bytes(consumers.name), parameter_int(handlers), parameter_of(take_changes(table, all))}};
+	PGresult *result;
+	const char *error;
+	bool complete;
+
+	if (database_try(&statement, 1, &result, &error) != STORE_DONE)
+		return false;
+	complete = result_int(result, 0, 0, 0) >= table->count;
+	PQclear(result);
+	return complete;
+}
+
 /* `handlers` is -1 in the last one. */
 static void
 report(int handlers)
 {
 	const ConsumerStatsTable *table = &consumers.slot->consumers;
-	StringInfo json = makeStringInfo();
-	const char *error;
+	TimestampTz failed_at;
+	bool all;
 
-	put(json, NULL, "[");
-	for (int i = 0; i < table->count; i++)
-		put_consumer(json, &table->entries[i], consumers.vhost);
-	appendStringInfoChar(json, ']');
-	if (table->count > 0)
-		(void) database_try(&(Statement){"SELECT acemq._consume_report($1, $2::int8::int4, $3)" NO_FLUSH,
-		                                 3,
-		                                 {wire_bytes(consumers.name), parameter_int(handlers), wire_bytes(json->data)}},
-		                    1, NULL, &error);
+	(void) database_last_problem(&failed_at);
+	all = consumers.fully_reported_at < Max(failed_at, after_ms(-FULL_REPORT_MS));
+	if (all)
+		consumers.fully_reported_at = GetCurrentTimestamp();
+	if (table->count > 0 && !send_report(table, handlers, all))
+		consumers.fully_reported_at = 0;
 	consumers.report_at = after_ms(REPORT_MS);
 }
 

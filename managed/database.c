@@ -33,6 +33,8 @@
 #define RETRY_MS          500
 #define LOG_AGAIN_MS      60000
 
+#define READ_ONLY_PROBLEM "the database is read-only"
+
 static volatile sig_atomic_t silence_s = SILENCE_S;
 
 static struct
@@ -44,16 +46,26 @@ static struct
 	char problem[ACEMQ_ERROR_TEXT]; /* of the current call */
 	char logged[ACEMQ_ERROR_TEXT];
 	TimestampTz logged_at;
-	bool announced; /* success has been logged since */
+	bool announced;     /* success has been logged since */
+	bool met_read_only; /* a session has turned out to be read-only, although libpq had accepted it */
 
 	TimestampTz handler_failed_at;
 	char handler_problem[ACEMQ_ERROR_TEXT];
 } database;
 
+/* One host of the connection string.  NULL stands for what the string says. */
+typedef struct Host
+{
+	const char *name;
+	const char *address;
+	const char *port;
+} Host;
+
 /* An attempt to connect.  It runs in a thread, because only libpq's blocking call moves on from a silent host. */
 typedef struct Connecting
 {
 	const char *application;
+	const Host *host; /* take this one, whatever it says of itself; NULL: libpq chooses */
 	PGconn *conn;
 	int done[2]; /* a pipe */
 } Connecting;
@@ -111,6 +123,8 @@ fail_with_result(const PGresult *result)
 		fail(PQresultErrorMessage(result));
 		return;
 	}
+	database.met_read_only |= result_sqlerrcode(result) == ERRCODE_READ_ONLY_SQL_TRANSACTION;
+
 	/* The last is the error of _relay_heartbeat(), whose hint in 0.3.0 names no command. */
 	if (strcmp(state, "3F000") == 0 || strcmp(state, "42883") == 0 || strstr(message, "does not fit schema version"))
 		hint = "Run \"" PROGRAM_NAME " sql | psql\" as the database's owner, or with the extension run "
@@ -185,12 +199,17 @@ static void *
 connect_in_thread(void *argument)
 {
 	Connecting *connecting = argument;
+	Host host = connecting->host != NULL ? *connecting->host : (Host){0};
 	const char *names[] = {"fallback_application_name",
 	                       "connect_timeout",
 	                       "tcp_user_timeout",
 	                       "target_session_attrs",
 	                       "dbname",
 	                       "client_encoding",
+	                       "host",
+	                       "hostaddr",
+	                       "port",
+	                       "target_session_attrs",
 	                       NULL};
 	const char *values[] = {connecting->application,
 	                        getenv("PGCONNECT_TIMEOUT") ? NULL : "10",
@@ -198,6 +217,10 @@ connect_in_thread(void *argument)
 	                        getenv("PGTARGETSESSIONATTRS") ? NULL : "read-write",
 	                        database.dbname,
 	                        "UTF8",
+	                        host.name,
+	                        host.address,
+	                        host.port,
+	                        connecting->host != NULL ? "any" : NULL,
 	                        NULL};
 
 	connecting->conn = PQconnectdbParams(names, values, true);
@@ -205,11 +228,11 @@ connect_in_thread(void *argument)
 	return NULL;
 }
 
-/* A connection in pipeline mode, or one whose status is bad.  The thread blocks the signals, which are for the loop. */
+/* A connection, whose status may be bad.  The thread blocks the signals, which are for the loop. */
 static PGconn *
-open_connection(const char *application)
+connect_to(const char *application, const Host *host)
 {
-	Connecting connecting = {application};
+	Connecting connecting = {application, host};
 	pthread_t thread;
 	sigset_t all;
 	sigset_t before;
@@ -223,17 +246,116 @@ open_connection(const char *application)
 		continue;
 	pthread_join(thread, NULL);
 	close(connecting.done[0]);
-	if (PQstatus(connecting.conn) == CONNECTION_OK)
-		(void) PQenterPipelineMode(connecting.conn);
 	return connecting.conn;
+}
+
+/* Ask the server.  False also if it does not answer. */
+static bool
+is_writable(PGconn *conn)
+{
+	TimestampTz asked_at = GetCurrentTimestamp();
+	bool writable = false;
+
+	if (PQstatus(conn) != CONNECTION_OK || !PQsendQuery(conn, "SHOW transaction_read_only"))
+		return false;
+	for (;;)
+	{
+		PGresult *result;
+
+		while (PQisBusy(conn))
+			if (await_socket(PQsocket(conn)) ? !PQconsumeInput(conn) : asked_at < after_ms(-silence_s * 1000))
+				return false;
+		result = PQgetResult(conn);
+		if (result == NULL)
+			return writable;
+		writable = PQntuples(result) == 1 && strcmp(PQgetvalue(result, 0, 0), "off") == 0;
+		PQclear(result);
+	}
+}
+
+/* A copy of a connection's parameter, or NULL. */
+static char *
+option_of(PGconn *conn, const char *keyword)
+{
+	PQconninfoOption *options = PQconninfo(conn);
+	char *value = NULL;
+
+	for (const PQconninfoOption *option = options; option != NULL && option->keyword != NULL; option++)
+		if (option->val != NULL && strcmp(option->keyword, keyword) == 0)
+			value = pstrdup(option->val);
+	PQconninfoFree(options);
+	return value;
+}
+
+/* Ask each of the hosts that `tried` was given.  Returns a connection to the first that is writable, or NULL. */
+static PGconn *
+find_writable_host(const char *application, PGconn *tried)
+{
+	char *names = option_of(tried, "host");
+	char *addresses = option_of(tried, "hostaddr");
+	char *ports = option_of(tried, "port");
+	Host host = {0};
+
+	do
+	{
+		PGconn *conn;
+
+		host.name = strsep(&names, ",");
+		host.address = strsep(&addresses, ",");
+		if (ports != NULL) /* a single port is for all hosts */
+			host.port = strsep(&ports, ",");
+		conn = connect_to(application, &host);
+		if (is_writable(conn))
+			return conn;
+		PQfinish(conn);
+	} while (names != NULL || addresses != NULL);
+	return NULL;
+}
+
+/*
+ * libpq tells a writable server by what that reports at login.  But a pooler repeats what its first
+ * backend has reported, even after a promotion or a demotion.  So is libpq's result in doubt?
+ */
+static bool
+may_be_misled(PGconn *conn)
+{
+	const char *wanted = option_of(conn, "target_session_attrs");
+
+	if (wanted == NULL || strcmp(wanted, "read-write") != 0)
+		return false;
+	if (PQstatus(conn) != CONNECTION_OK)
+		return strstr(PQerrorMessage(conn), "session is read-only") != NULL;
+	return database.met_read_only && !is_writable(conn);
+}
+
+/* A connection in pipeline mode.  With NULL, *problem says why there is none. */
+static PGconn *
+open_connection(const char *application, const char **problem)
+{
+	PGconn *conn = connect_to(application, NULL);
+
+	*problem = PQstatus(conn) != CONNECTION_OK ? pstrdup(PQerrorMessage(conn)) : READ_ONLY_PROBLEM;
+	if (may_be_misled(conn))
+	{
+		PGconn *tried = conn;
+
+		conn = find_writable_host(application, tried);
+		PQfinish(tried);
+	}
+	if (PQstatus(conn) == CONNECTION_OK && PQenterPipelineMode(conn))
+		return conn;
+	PQfinish(conn);
+	return NULL;
 }
 
 static bool
 connect_database(void)
 {
-	database.conn = open_connection(PROGRAM_NAME);
-	if (PQstatus(database.conn) != CONNECTION_OK)
-		return fail(PQerrorMessage(database.conn));
+	const char *problem;
+
+	database.conn = open_connection(PROGRAM_NAME, &problem);
+	if (database.conn == NULL)
+		return fail(problem);
 	PQsetNoticeReceiver(database.conn, receive_notice, NULL);
 	return true;
 }
@@ -415,22 +537,35 @@ database_try(const Statement *statements, int count, PGresult **rows, const char
 	return outcome;
 }
 
+static void
+fail_for_handlers(const char *problem)
+{
+	text_reason(database.handler_problem, sizeof(database.handler_problem), problem, strlen(problem));
+	database.handler_failed_at = GetCurrentTimestamp();
+}
+
 /* During an outage, only the other connection tries. */
 PGconn *
 database_connect_handler(void)
 {
 	PGconn *conn;
+	const char *problem;
 
 	if (database.conn == NULL || is_recent(database.handler_failed_at, RETRY_MS))
 		return NULL;
-	conn = open_connection("acemq handler");
-	if (PQstatus(conn) == CONNECTION_OK && PQsetnonblocking(conn, true) == 0)
+	conn = open_connection("acemq handler", &problem);
+	if (conn != NULL && PQsetnonblocking(conn, true) == 0)
 		return conn;
-	text_reason(database.handler_problem, sizeof(database.handler_problem), PQerrorMessage(conn),
-	            strlen(PQerrorMessage(conn)));
-	database.handler_failed_at = GetCurrentTimestamp();
+	fail_for_handlers(conn != NULL ? PQerrorMessage(conn) : problem);
 	PQfinish(conn);
 	return NULL;
+}
+
+void
+database_handler_is_read_only(void)
+{
+	database.met_read_only = true;
+	fail_for_handlers(READ_ONLY_PROBLEM);
 }
 
 const char *

@@ -51,6 +51,8 @@ extern const char *database_last_problem(TimestampTz *time);
 /* A new connection in pipeline mode that does not block.  NULL: see database_connect_problem(). */
 extern PGconn *database_connect_handler(void);
 extern const char *database_connect_problem(void);
+/* Such a connection has turned out to be read-only.  The next one waits a moment, and looks for a writable server. */
+extern void database_handler_is_read_only(void);
 /* With a name, it has been prepared. */
 extern bool statement_send(PGconn *conn, const Statement *statement, const char *name);
 

@@ -4,15 +4,16 @@
  *
  * Jobs are sent in rounds.  A round is one pipeline, and takes one round trip:
  *
- *		BEGIN; which backend is this?
+ *		BEGIN; _consume_open(); COMMIT
+ *		BEGIN; _consume_quit_if_outdated()
  *		SET LOCAL statement_timeout; the call; COMMIT AND CHAIN     once for each call
  *		(sync)
  *		ROLLBACK; flush
  *		(sync)
  *
  * After an error the server skips everything up to the sync, so no call overtakes
- * one that has failed.  A transaction stays open until the ROLLBACK, so a pooler
- * gives the whole round to one backend, and nothing in the session outlasts it.
+ * one that has failed.  A transaction is open at the first sync, so a pooler gives
+ * the whole round to one backend.  sql/plain/handler_session.sql has the functions.
  *
  * The calls commit without waiting for the disk, and the flush waits once for them
  * all.  Until that has succeeded on the same backend, no job counts as done.  If the
@@ -26,7 +27,6 @@
 #include "base/text.h"
 #include "call.h"
 #include "handlers.h"
-#include "schema_watch.h"
 #include "verdict/verdict.h"
 
 #define MAX_LOAD  16384
@@ -36,43 +36,64 @@
 #define ROUND_US       25000
 #define ROUND_LIMIT_MS 200
 
-/* How often the backend of a slow round is looked at, and how long it may seem to do nothing. */
+/* The longest time between two looks at the backend of a slow round, and how long it may seem to do nothing. */
 #define WATCH_MS   250
 #define SILENCE_MS 30000
 
 /* If the loop has stood still for so long, the server probably has too, and that explains a timeout. */
 #define STANDSTILL_MS 1000
 
-/* Before a job is tried again whose failure could not be recorded. */
+/* A look is missed if it is this late.  The loop comes by more often unless it waits for the database. */
+#define MISSED_LOOK_MS 50
+
+/* Before a job is tried again whose round could not begin, or whose result could not be recorded. */
 #define OUTAGE_PAUSE_MS 250
 
 /* PostgreSQL plans a prepared statement five times before it keeps a plan. */
 #define MIN_CALLS_TO_PREPARE 8
 
-#define STATEMENTS_BEFORE_CALLS 2
+#define FLUSH "SELECT pg_backend_pid(), clock_timestamp(), acemq._consume_flush()"
+
+#define STATEMENTS_BEFORE_CALLS 5
 #define STATEMENTS_PER_CALL     3
+
+/* The columns of acemq._consume_open(). */
+enum
+{
+	COL_BACKEND,
+	COL_BEGAN_AT,
+	COL_SNAPSHOT,
+	COL_OUTDATED_AT,
+	COL_IS_OUTDATED
+};
 
 typedef struct Round
 {
 	bool running;
 	Call calls[MAX_CALLS];
 	int ncalls;
+	bool prepares; /* its statements */
 	int committed; /* calls */
 	int received;  /* results, counted from that of the first call's first statement */
 	int syncs;
-	PGresult *error;   /* of the call after the committed ones */
+	bool opened;       /* the session has been found fit for calls */
+	PGresult *error;   /* of the opening, or else of the call after the committed ones */
 	const char *doubt; /* why the commits may not be durable */
 
 	/* From the server; the times are by its clock. */
 	int backend;
 	TimestampTz began_at;
 	int64 duration_us;
+	const char *snapshot;
+	TimestampTz outdated_at;
+	bool is_outdated; /* the backend is about to end itself */
 
 	TimestampTz sent_at;
 	TimestampTz watch_at;
 	TimestampTz alive_at;
 	bool stood_still;
-	bool blocked; /* when it was last looked at */
+	int looks;         /* that found a call running */
+	int looks_blocked; /* and waiting for a lock */
 
 	/* Once it has ended: the attempts that have a verdict, and the next one to report. */
 	int decided; /* calls */
@@ -84,12 +105,12 @@ struct HandlerProcess
 {
 	PGconn *conn; /* NULL: it has ended */
 	int position;
-	Schema schema;  /* as known before the last round */
 	bool is_direct; /* a round has shown that there is no pooler */
 	int blocker;    /* of the last round that was slow, until a call commits */
 	bool wants_write;
 	bool begun;
 	bool recalled;
+	bool lost_calls; /* the connection has ended in a round */
 
 	Delivery *jobs[MAX_LOAD]; /* those before `taken` are answered, and those before `sent` are in the round */
 	int taken;
@@ -138,7 +159,6 @@ receive_notice(void *arg, const PGresult *notice)
 HandlerProcess *
 process_start(Oid role, int position)
 {
-	Schema schema = schema_recent();
 	PGconn *conn = database_connect_handler();
 	HandlerProcess *process;
 
@@ -147,7 +167,6 @@ process_start(Oid role, int position)
 	process = by_position[position] = MemoryContextAllocZero(TopMemoryContext, sizeof(HandlerProcess));
 	process->conn = conn;
 	process->position = position;
-	process->schema = schema;
 	process->memory = AllocSetContextCreate(TopMemoryContext, "round", ALLOCSET_DEFAULT_SIZES);
 	process->window = 1;
 	process->blocker = -1;
@@ -164,15 +183,22 @@ process_dismiss(HandlerProcess *process)
 	SetLatch(MyLatch);
 }
 
+/* Tell the receiver of an error that costs no attempt. */
+static void
+report_error(HandlerProcess *process, const char *error)
+{
+	process->report = (JobResult){.absorbed = 1};
+	text_reason(process->report.error, sizeof(process->report.error), error, strlen(error));
+}
+
 /* The running calls may or may not have committed. */
 static void
 lose_connection(HandlerProcess *process, const char *reason)
 {
-	/* Before the backend has answered, it may have been ended as outdated. */
-	if (process->round.running && (process->round.backend != 0 || process->schema.outdated_at == 0))
+	if (process->round.running && !process->round.is_outdated)
 	{
-		process->report = (JobResult){.absorbed = 1};
-		text_reason(process->report.error, sizeof(process->report.error), reason, strlen(reason));
+		report_error(process, reason);
+		process->lost_calls = true;
 		for (int i = process->taken; i < process->sent; i++)
 			process->jobs[i]->job.redelivered = true;
 	}
@@ -204,13 +230,35 @@ handlers_sockets(struct pollfd *sockets)
 
 /* ---- the end of a round ---- */
 
+/* A call that times out gets several looks. */
+static int64
+watch_interval_ms(const Round *round)
+{
+	return Min(WATCH_MS, round->calls[0].attempts[0]->consumer->timeout / 1000 / 4);
+}
+
+/*
+ * The error of a timeout does not say what the call was doing.  As in the extension, it counts as
+ * blocked if it has waited most of the time.  If the loop could not look, the message is not blamed.
+ */
+static bool
+was_blocked(const Round *round)
+{
+	if (round->stood_still)
+		return true;
+	if (round->looks == 0)
+		return round->sent_at < after_ms(-watch_interval_ms(round) - MISSED_LOOK_MS);
+	return 2 * round->looks_blocked >= round->looks;
+}
+
 /* Find out what became of the call after the committed ones. */
 static void
 judge(HandlerProcess *process)
 {
 	Round *round = &process->round;
 	Call *call = &round->calls[round->committed];
-	CallFailure failure = {round->error, process->schema.ddl, round->blocked || round->stood_still, round->duration_us};
+	CallFailure failure = {round->error, round->error != NULL && was_blocked(round), round->duration_us,
+	                       round->snapshot, round->outdated_at};
 
 	if (call_judge(call, &failure, &process->report) == CALL_DECIDED)
 	{
@@ -221,6 +269,50 @@ judge(HandlerProcess *process)
 	process->report.delay_us = 0;
 }
 
+/*
+ * A handler may have dropped our prepared statements, or have left one of its own for the next call.  The failed
+ * call is then made again, as the first of a round and in the end without prepared statements.
+ */
+static bool
+is_due_to_round(const Round *round)
+{
+	int code = result_sqlerrcode(round->error);
+
+	return (code == ERRCODE_UNDEFINED_PSTATEMENT && round->prepares) ||
+	       (code == ERRCODE_DUPLICATE_PSTATEMENT && round->committed > 0);
+}
+
+static void
+stop_consumer(Round *round, const char *problem)
+{
+	attempt_decide(round->calls[0].attempts[0], VERDICT_STOP, NULL, problem);
+	round->calls[0].count = 1;
+	round->decided = 1;
+}
+
+/* The round has failed before its first call. */
+static void
+end_unopened_round(HandlerProcess *process)
+{
+	Round *round = &process->round;
+	const char *error = PQresultErrorField(round->error, PG_DIAG_MESSAGE_PRIMARY);
+
+	if (!result_is_passing(round->error))
+	{
+		stop_consumer(round, error);
+		return;
+	}
+	report_error(process, error);
+	process->resume_at = after_ms(OUTAGE_PAUSE_MS);
+
+	/* A new connection may reach the new primary. */
+	if (result_sqlerrcode(round->error) == ERRCODE_READ_ONLY_SQL_TRANSACTION)
+	{
+		database_handler_is_read_only();
+		process_dismiss(process);
+	}
+}
+
 static void
 end_round(HandlerProcess *process)
 {
@@ -228,6 +320,11 @@ end_round(HandlerProcess *process)
 	int64 call_us = Max(round->duration_us / Max(round->committed, 1), 1);
 
 	round->running = false;
+	if (!round->opened)
+	{
+		end_unopened_round(process);
+		return;
+	}
 	process->is_direct = round->backend == PQbackendPID(process->conn);
 	if (round->committed > 0)
 		process->blocker = -1;
@@ -238,16 +335,22 @@ end_round(HandlerProcess *process)
 	if (round->doubt == NULL)
 	{
 		round->decided = round->committed;
-		/* A handler may have dropped our prepared statements, which is not the next message's fault. */
-		if (round->error != NULL &&
-		    (round->committed == 0 || result_sqlerrcode(round->error) != ERRCODE_UNDEFINED_PSTATEMENT))
+		if (round->error != NULL && !is_due_to_round(round))
 			judge(process);
 	}
 	else if (round->doubt[0] != '\0')
-	{
-		attempt_decide(round->calls[0].attempts[0], VERDICT_STOP, NULL, round->doubt);
-		round->decided = round->calls[0].count = 1;
-	}
+		stop_consumer(round, round->doubt);
+}
+
+/* Take the row of acemq._consume_open(). */
+static void
+take_opening(Round *round, const PGresult *row)
+{
+	round->backend = (int) result_int(row, 0, COL_BACKEND, 0);
+	round->began_at = result_int(row, 0, COL_BEGAN_AT, 0);
+	round->snapshot = result_text(row, 0, COL_SNAPSHOT);
+	round->outdated_at = result_int(row, 0, COL_OUTDATED_AT, 0);
+	round->is_outdated = result_int(row, 0, COL_IS_OUTDATED, false);
 }
 
 /* Take a result from before the first sync.  True if it is kept. */
@@ -258,11 +361,10 @@ take_call_result(Round *round, PGresult *result)
 
 	if (PQresultStatus(result) == PGRES_FATAL_ERROR)
 		round->error = result;
+	else if (PQresultStatus(result) == PGRES_TUPLES_OK && round->backend == 0)
+		take_opening(round, result);
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK && index < 0)
-	{
-		round->backend = (int) result_int(result, 0, 0, 0);
-		round->began_at = result_int(result, 0, 1, 0);
-	}
+		round->opened = true;
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		call_take_row(&round->calls[round->committed], result);
 	else if (PQresultStatus(result) == PGRES_COMMAND_OK && index % STATEMENTS_PER_CALL == STATEMENTS_PER_CALL - 1)
@@ -371,6 +473,11 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 	}
 	if (round->next_call < round->decided)
 		carry_out(process, &result);
+	else if (process->lost_calls && process->taken < process->sent)
+	{
+		/* If its handler has ended the backend, it will do so again.  The pause lets other messages pass. */
+		result = (JobResult){.status = JOB_NOT_RUN, .delay_us = (int64) OUTAGE_PAUSE_MS * 1000};
+	}
 	else if (process->recalled)
 		result = (JobResult){.status = JOB_NOT_RUN};
 	else
@@ -425,10 +532,18 @@ send_text(PGconn *conn, const char *sql)
 	return statement_send(conn, &(Statement){sql}, NULL);
 }
 
-/*
- * All calls of a round have one text, which is prepared unless a pooler is in between.  Only ending
- * an outdated backend makes a pooler give it up; a direct connection is never that old.
- */
+/* The flush request makes the server say which backend this is before a slow call begins. */
+static bool
+send_opening(PGconn *conn)
+{
+	Statement open = {"SELECT * FROM acemq._consume_open($1)", 1, {parameter_int(PQbackendPID(conn))}};
+
+	return send_text(conn, "BEGIN ISOLATION LEVEL READ COMMITTED") && statement_send(conn, &open, NULL) &&
+	       send_text(conn, "COMMIT") && send_text(conn, "BEGIN") &&
+	       send_text(conn, "SELECT acemq._consume_quit_if_outdated()") && PQsendFlushRequest(conn);
+}
+
+/* All calls of a round have one text, which is prepared unless a pooler is in between. */
 static bool
 send_round(HandlerProcess *process)
 {
@@ -439,19 +554,11 @@ send_round(HandlerProcess *process)
 	Statement steps[] = {{psprintf("SET LOCAL statement_timeout = " INT64_FORMAT, timeout_ms)},
 	                     round->calls[0].statement,
 	                     {"COMMIT AND CHAIN"}};
-	bool prepares = process->is_direct && round->ncalls >= MIN_CALLS_TO_PREPARE;
-	TimestampTz outdated_at = process->is_direct ? 0 : process->schema.outdated_at;
-	Statement identify = {"SELECT pg_backend_pid(), clock_timestamp(), (SELECT pg_terminate_backend(pid)"
-	                      " FROM pg_stat_get_activity(pg_backend_pid()) WHERE backend_start < $1)",
-	                      1,
-	                      {parameter_int(outdated_at)}};
-	bool sent = send_text(conn, "BEGIN") &&
-	            (outdated_at != 0 ? statement_send(conn, &identify, NULL)
-	                              : send_text(conn, "SELECT pg_backend_pid(), clock_timestamp()")) &&
-	            PQsendFlushRequest(conn);
+	bool sent = send_opening(conn);
 
 	round->received = -STATEMENTS_BEFORE_CALLS;
-	if (prepares)
+	round->prepares = process->is_direct && round->ncalls >= MIN_CALLS_TO_PREPARE;
+	if (round->prepares)
 	{
 		round->received -= 1 + STATEMENTS_PER_CALL;
 		sent = sent && send_text(conn, "DEALLOCATE ALL");
@@ -462,10 +569,9 @@ send_round(HandlerProcess *process)
 	{
 		steps[1] = round->calls[call].statement;
 		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
-			sent = sent && statement_send(conn, &steps[i], prepares ? names[i] : NULL);
+			sent = sent && statement_send(conn, &steps[i], round->prepares ? names[i] : NULL);
 	}
-	return sent && PQpipelineSync(conn) && send_text(conn, "ROLLBACK") &&
-	       send_text(conn, "SELECT pg_backend_pid(), clock_timestamp(), acemq._consume_flush()") &&
+	return sent && PQpipelineSync(conn) && send_text(conn, "ROLLBACK") && send_text(conn, FLUSH) &&
 	       PQpipelineSync(conn);
 }
 
@@ -494,7 +600,7 @@ begin_round(HandlerProcess *process, int max_jobs)
 	{
 		round->running = true;
 		round->sent_at = round->alive_at = GetCurrentTimestamp();
-		round->watch_at = after_ms(Min(WATCH_MS, round->calls[0].attempts[0]->consumer->timeout / 2000));
+		round->watch_at = after_ms(watch_interval_ms(round));
 		if (send_round(process))
 			process->wants_write = PQflush(process->conn) == 1;
 		else
@@ -503,46 +609,42 @@ begin_round(HandlerProcess *process, int max_jobs)
 	MemoryContextSwitchTo(caller);
 }
 
-/* Ask on the other connection whether the backend of a slow round still works, and who blocks it. */
+/*
+ * Ask on the other connection whether the backend of a slow round still works, and who blocks it.
+ * A role that the login has switched to may not see the login's sessions.
+ */
 static void
 watch(HandlerProcess *process)
 {
-	static const char sql[] = "WITH RECURSIVE chain (pid, depth) AS (SELECT $1::int8::int4, 0 UNION ALL"
-	                          "  SELECT (pg_blocking_pids(pid))[1], depth + 1 FROM chain WHERE pid > 0 AND depth < 10)"
-	                          " SELECT (SELECT pid FROM chain WHERE depth > 0 AND pid IS NOT NULL AND wait_event <> "
-	                          "'advisory' ORDER BY -depth LIMIT 1)"
-	                          " FROM pg_stat_activity WHERE pid = $1 AND state NOT LIKE 'idle%'";
+	static const char sql[] =
+	    "WITH RECURSIVE chain (pid, depth) AS (SELECT $1::int8::int4, 0 UNION ALL"
+	    "  SELECT (pg_blocking_pids(pid))[1], depth + 1 FROM chain WHERE pid > 0 AND depth < 10)"
+	    " SELECT (SELECT pid FROM chain WHERE depth > 0 AND pid IS NOT NULL AND wait_event <> 'advisory'"
+	    "         ORDER BY depth DESC LIMIT 1), query = '" FLUSH "'"
+	    " FROM pg_stat_activity WHERE pid = $1 AND state NOT LIKE 'idle%'";
 	Round *round = &process->round;
+	Statement statements[] = {{"SET LOCAL ROLE NONE"}, {sql, 1, {parameter_int(round->backend)}}};
 	PGresult *result;
 	const char *error;
 
-	if (round->backend != 0 &&
-	    database_try(&(Statement){sql, 1, {parameter_int(round->backend)}}, 1, &result, &error) == STORE_DONE)
+	if (round->backend != 0 && database_try(statements, lengthof(statements), &result, &error) == STORE_DONE)
 	{
 		if (PQntuples(result) > 0)
+			round->alive_at = GetCurrentTimestamp();
+
+		/* The flush says nothing about the call before it. */
+		if (PQntuples(result) > 0 && round->error == NULL && !result_int(result, 0, 1, false))
 		{
 			process->blocker = (int) result_int(result, 0, 0, -1);
-			round->blocked = process->blocker >= 0;
-			round->alive_at = GetCurrentTimestamp();
+			round->looks++;
+			round->looks_blocked += process->blocker >= 0;
 		}
 		PQclear(result);
 	}
 	round->stood_still |= round->watch_at < after_ms(-STANDSTILL_MS);
-	round->watch_at = after_ms(WATCH_MS);
+	round->watch_at = after_ms(watch_interval_ms(round));
 	if (round->alive_at < after_ms(-SILENCE_MS))
 		lose_connection(process, "the server does not answer");
-}
-
-/* If not, it is dismissed.  A session's first round always runs, so that constant DDL stops no consumer. */
-static bool
-is_up_to_date(HandlerProcess *process)
-{
-	Schema schema = process->round.sent_at != 0 || process->round.decided > 0 ? schema_recent() : process->schema;
-
-	if (schema.outdated_at != process->schema.outdated_at)
-		process_dismiss(process);
-	process->schema = schema;
-	return process->conn != NULL;
 }
 
 /* A round takes at most about half of the prefetch, so that the broker refills the other half meanwhile. */
@@ -555,7 +657,7 @@ process_send(HandlerProcess *process, int wake_every)
 		watch(process);
 	else if (!process->round.running && process->recalled)
 		SetLatch(MyLatch);
-	else if (!process->round.running && now >= process->resume_at && is_up_to_date(process))
+	else if (!process->round.running && now >= process->resume_at)
 		begin_round(process, Max(wake_every * 3 / 2, 1));
 }
 

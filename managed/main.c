@@ -7,10 +7,9 @@
  *		service.c            the event loop, the heartbeat, `check`
  *		sender.c             leased rows -> broker -> reports
  *		handler_process.c    a connection that calls handlers, in pipelined rounds
- *		call.c               one such call, and whose fault its failure is
+ *		call.c               one such call, and the facts about its failure
  *		*_store.c            the libpq side of the interfaces in core/host
  *		message_value.c      a delivery as a parameter
- *		schema_watch.c       noticing DDL
  *		consumers.c          their definitions, leases and reports
  *		database.c           calls of SQL functions, and their results
  *		spelling.c           misspelt environment variables

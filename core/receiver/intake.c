@@ -384,10 +384,9 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			if (result->repeated || follows_error)
 				backlog_note_repeat(intake->backlog, delivery, clock->now - result->duration_us);
 			if (result->repeated)
-			{
 				repeats_count(&delivery->job, result);
+			if (result->delay_us > 0)
 				not_before = clock->now + result->delay_us;
-			}
 			break;
 	}
 	backlog_put_back(intake->backlog, delivery, not_before);

@@ -20,6 +20,8 @@ AS $$
             deploy_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
             _consume_definitions, _consume_begin, _consume_end, _consume_without, _consume_answer, _consume_flush,
             _consume_schema, _consume_examine, _consume_copy, _consume_claim, _consume_field,
+            _consume_open, _consume_outdated_at, _consume_custom_settings, _consume_quit_if_outdated, _consume_finish,
+            _consume_met_migration, _consume_renew_reports,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             accept, retry, postpone, reject, park, make_message, version}'),
         ('consumer', 'SELECT', NULL, '{consumers, sagas, dead_letters}'),

@@ -1,10 +1,10 @@
 -- What acemq-relay calls to serve consumers.  managed/call.c builds one statement for each call of a handler:
 --
---     SELECT coalesce(acemq._consume_begin(...), acemq._consume_end(handler($1)::text))
+--     SELECT coalesce(acemq._consume_begin(...), acemq._consume_finish(..., handler((SELECT $1))::text))
 --
 -- The handler is named there, so it runs as the login role and never inside a SECURITY DEFINER function.  The
 -- program sends the COMMIT ahead, so the only way to roll a call back is an error.  Those that are no failure carry
--- the name of a data type, by which the program knows them.
+-- the name of a data type, by which the program knows them.  See also handler_session.sql and handler_changes.sql.
 
 -- ---- definitions ----
 
@@ -72,6 +72,21 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._consume_definitions IS 'internal: the consumers that run as the role of this login, for acemq-relay';
 
+-- A process reports only the consumers whose state or counters have changed.  This says that its other reports still
+-- hold, and returns how many it has.
+CREATE OR REPLACE FUNCTION acemq._consume_renew_reports(process text, handlers integer) RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    own constant uuid[] := ARRAY(SELECT id FROM acemq.consumer WHERE run_as = session_user);
+BEGIN
+    UPDATE acemq.consumer_reports r SET seen_at = at, handlers = $2
+    WHERE r.process = $1 AND r.consumer = ANY (own) AND (r.handlers <> $2 OR r.seen_at < at - interval '3 s');
+    RETURN (SELECT count(*) FROM acemq.consumer_reports r WHERE r.process = $1 AND r.consumer = ANY (own));
+END $$;
+COMMENT ON FUNCTION acemq._consume_renew_reports IS 'internal: records that a process is still running';
+
 -- ---- reading a message ----
 
 CREATE OR REPLACE FUNCTION acemq._parse_payload(bytes bytea, OUT payload jsonb, OUT problem text) LANGUAGE plpgsql AS $$
@@ -111,12 +126,22 @@ COMMENT ON FUNCTION acemq._consume_claim IS 'internal: redeems a claim check for
 --
 --   not_after   calls are sent ahead in the belief that they are quick.  After this time they are handed back
 --   inherited   for the messages that the handler adds
+--
+-- A call is also handed back if its transaction is read-only, as it is after a handler's SET TRANSACTION READ ONLY
+-- until the end of the round.  So a handler that fails with 25006 has caused that itself.
 CREATE OR REPLACE FUNCTION acemq._consume_begin(id uuid, generation bigint, keys text[], not_after timestamptz, inherited text)
 RETURNS integer[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
 AS $$
+DECLARE
+    ignored text;  -- an assignment is faster than PERFORM, which starts the executor
 BEGIN
-    inherited := set_config('synchronous_commit', 'off', true) || set_config('acemq_handler.message', inherited, true);
+    IF current_setting('transaction_read_only') = 'on' THEN
+        RAISE object_not_in_prerequisite_state USING DATATYPE = 'acemq.consumer', HINT = 'acemq-relay repeats the call.',
+            MESSAGE = 'the transaction is read-only';
+    END IF;
+    ignored := set_config('synchronous_commit', 'off', true);
+    ignored := set_config('acemq_handler.message', inherited, true);
 
     -- Starting a statement costs more than running it, so one small statement serves the usual single message.
     IF cardinality(keys) = 1 AND octet_length(keys[1]) <= 127 AND (clock_timestamp() > not_after) IS NOT TRUE THEN
@@ -201,43 +226,21 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consume_without IS 'internal: a batch without its duplicates';
 
--- Takes the handler's result as text.  It fires the deferred triggers while the timeout still runs, and undoes what
--- the handler has done to the session.  It always returns null.
-CREATE OR REPLACE FUNCTION acemq._consume_end(result text) RETURNS integer[] LANGUAGE plpgsql AS $$
-DECLARE
-    commit_mode constant text := pg_catalog.current_setting('synchronous_commit');
-    ignored text;  -- an assignment is faster than PERFORM, which starts the executor
-BEGIN
-    IF result <> '' AND result !~ '^[(](accept){0,1},' THEN
-        RESET ROLE;
-        RAISE raise_exception USING DATATYPE = 'acemq.ack', COLUMN = (result::acemq.ack).kind,
-            MESSAGE = 'the handler did not accept the message', DETAIL = coalesce((result::acemq.ack).reason, ''),
-            HINT = 'acemq-relay carries out its decision.';
-    END IF;
-    SET CONSTRAINTS ALL IMMEDIATE;
-    RESET SESSION AUTHORIZATION;
-    RESET ROLE;
-    RESET ALL;
-    DISCARD TEMP;
-    DISCARD SEQUENCES;
-    EXECUTE 'CLOSE ALL';
-    ignored := pg_advisory_unlock_all();
-    -- RESET ALL has also undone the choice of how this transaction commits.
-    ignored := set_config('synchronous_commit', commit_mode, true);
-    -- Behind a pooler, the default encoding need not be the program's.
-    IF pg_client_encoding() <> 'UTF8' THEN
-        ignored := set_config('client_encoding', 'UTF8', false);
-    END IF;
-    RETURN NULL;
-END $$;
-COMMENT ON FUNCTION acemq._consume_end IS 'internal: rolls a call back unless the handler accepted it, and resets the session';
-
 -- A commit waits for the disk and for synchronous standbys only if it has written WAL.  This one then covers all
 -- earlier commits of the server, those of a duplicate's first copy too.
+--
+-- It ends each round of calls, so it also removes what a rollback leaves in the session.  Prepared statements are
+-- removed only here, because looking for them after each call would cost too much.
 CREATE OR REPLACE FUNCTION acemq._consume_flush() RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    prepared text;
 BEGIN
+    FOR prepared IN SELECT name FROM pg_prepared_statements WHERE from_sql LOOP
+        EXECUTE format('DEALLOCATE %I', prepared);
+    END LOOP;
+    DISCARD SEQUENCES;
     IF current_setting('synchronous_commit') IN ('off', 'local') THEN
         SET LOCAL synchronous_commit = on;
     END IF;
@@ -257,6 +260,8 @@ DECLARE
     results constant regtype[] := CASE WHEN c.batch_size IS NOT NULL THEN '{void}' WHEN c.mode = 'serve' THEN '{jsonb,json,bytea}'
                                        ELSE '{void,acemq.ack}' END;
     parts constant name[] := parse_ident(c.handler);
+    -- The login may have switched to another role, by ALTER ROLE ... SET role or a pooler's SET ROLE.
+    caller constant name := coalesce(nullif(current_setting('role'), 'none'), c.run_as);
     f pg_proc;
 BEGIN
     SELECT p.* INTO f FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
@@ -264,19 +269,25 @@ BEGIN
     IF NOT FOUND THEN
         RAISE undefined_function USING MESSAGE = format('function %s(%s) does not exist', c.handler, argument),
             HINT = 'Create it, or use acemq.consumer_alter().';
-    ELSIF NOT has_schema_privilege(c.run_as, f.pronamespace, 'USAGE') THEN
+    ELSIF NOT has_schema_privilege(caller, f.pronamespace, 'USAGE') THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for schema %s', parts[1]),
             HINT = 'Grant the consumer''s role USAGE on it.';
-    ELSIF NOT has_function_privilege(c.run_as, f.oid, 'EXECUTE') THEN
+    ELSIF NOT has_function_privilege(caller, f.oid, 'EXECUTE') THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for function %s', parts[2]),
             HINT = 'Grant the consumer''s role EXECUTE on it.';
     ELSIF f.prokind <> 'f' OR f.proretset OR f.prorettype <> ALL (results::oid[]) THEN
         RAISE invalid_function_definition USING MESSAGE = format('%s cannot be a handler', f.oid::regprocedure),
             HINT = 'Give the function its former result type, or use acemq.consumer_alter().';
-    ELSIF NOT (SELECT bool_and(has_function_privilege(c.run_as, oid, 'EXECUTE')) FROM pg_proc
+    ELSIF EXISTS (SELECT FROM pg_proc WHERE proname = f.proname AND pronamespace = f.pronamespace AND proargtypes[0] = argument
+                                        AND pronargs > 1 AND pronargs - pronargdefaults <= 1) THEN
+        -- SQL can call a function only by its name.
+        RAISE ambiguous_function USING HINT = 'Drop or rename that function, or remove the default of its second argument.',
+            MESSAGE = format('function %s is not unique, because another of that name has default arguments', f.oid::regprocedure);
+    ELSIF NOT (SELECT bool_and(has_function_privilege(caller, oid, 'EXECUTE')) FROM pg_proc
                WHERE pronamespace = 'acemq'::regnamespace
-                 AND proname IN ('_consume_begin', '_consume_end', '_consume_without', '_consume_answer')) THEN
-        RAISE insufficient_privilege USING MESSAGE = format('role "%s" lacks a part of the privilege set consumer', c.run_as),
+                 AND proname IN ('_consume_open', '_consume_outdated_at', '_consume_custom_settings', '_consume_quit_if_outdated',
+                                 '_consume_begin', '_consume_finish', '_consume_without', '_consume_answer')) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('role "%s" lacks a part of the privilege set consumer', caller),
             HINT = 'Call acemq.grant_access() for it again.';
     END IF;
 END $$;
@@ -295,38 +306,6 @@ CREATE OR REPLACE FUNCTION acemq._error_site(context text) RETURNS text LANGUAGE
         ORDER BY place LIMIT 10) frames
 $$;
 COMMENT ON FUNCTION acemq._error_site IS 'internal: the functions that the context of an error names, innermost first';
-
--- Checksums of the catalogs, without temporary and built-in objects: see managed/schema_watch.c.  DDL gives the rows
--- that it writes a new xmin, and VACUUM and ANALYZE do not.
-CREATE OR REPLACE FUNCTION acemq._consume_schema(OUT ddl bigint, OUT session bigint, OUT began_at timestamptz, OUT ended_at timestamptz)
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
-AS $$
-BEGIN
-    began_at := clock_timestamp();
-    WITH schemas AS (SELECT oid, xmin FROM pg_namespace WHERE NOT starts_with(nspname, 'pg_') AND nspname <> 'acemq'),
-         relations AS (SELECT oid, xmin, relkind FROM pg_class WHERE oid >= 16384 AND relnamespace IN (SELECT oid FROM schemas))
-    SELECT sum(hashint4(a.xmin::text::oid::integer)),
-           sum(hashint8(attrelid::bigint * attnum + atttypid::bigint * 7919 + atttypmod)) FILTER (WHERE relkind NOT IN ('i', 'I', 'S'))
-    INTO ddl, session
-    FROM (SELECT xmin, attrelid, attnum, atttypid, atttypmod FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0
-          UNION ALL SELECT xmin, oid, NULL, NULL, NULL FROM relations
-          UNION ALL SELECT xmin, conrelid, NULL, NULL, NULL FROM pg_constraint WHERE oid >= 16384
-          UNION ALL SELECT xmin, tgrelid, NULL, NULL, NULL FROM pg_trigger
-          UNION ALL SELECT xmin, polrelid, NULL, NULL, NULL FROM pg_policy
-          UNION ALL SELECT xmin, ev_class, NULL, NULL, NULL FROM pg_rewrite WHERE oid >= 16384
-          UNION ALL SELECT xmin, 0, NULL, NULL, NULL FROM pg_proc WHERE oid >= 16384 AND pronamespace IN (SELECT oid FROM schemas)
-          UNION ALL SELECT xmin, 0, NULL, NULL, NULL FROM pg_enum
-          UNION ALL SELECT xmin, 0, NULL, NULL, NULL FROM schemas) a
-    LEFT JOIN relations r ON r.oid = attrelid WHERE attrelid = 0 OR r.oid IS NOT NULL;
-
-    session := coalesce(session, 0) + (
-        SELECT coalesce(sum(hashtext(setconfig::text)), 0) FROM pg_db_role_setting
-        WHERE setrole IN (0, to_regrole(quote_ident(session_user)))
-          AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())));
-    ddl := ddl + session;
-    ended_at := clock_timestamp();
-END $$;
-COMMENT ON FUNCTION acemq._consume_schema IS 'internal: checksums that change with any DDL, and with what needs a new session';
 
 -- Gathers the facts about a message that has failed or cannot be handled.  It raises an error if the consumer cannot
 -- work, whatever the message; without a message it is only that check.

@@ -3,10 +3,12 @@
 import asyncio
 import contextlib
 import json
+import time
 import types
 
 import batches
 import consume
+from checks import await_until
 from figures import figure
 from managed import Relay, plain_database
 from managed_relay import peak_memory
@@ -16,6 +18,12 @@ from stage import QUEUE
 
 BEST = {"batch_size": 500, "concurrency": 2}
 MEMORY_MUST_MB = 200
+IN_TABLE = {"dead_letters": "table"}
+
+REJECTS = """CREATE TABLE invoices (amount int);
+             CREATE FUNCTION rejects(m jsonb) RETURNS acemq.ack LANGUAGE plpgsql
+             AS $$ DECLARE a invoices.amount%TYPE;
+                   BEGIN INSERT INTO invoices VALUES (a); RETURN acemq.reject('no'); END $$"""
 
 
 class Distance(SlowLink):
@@ -93,10 +101,61 @@ def memory(stage, database):
     yield figure("managed-consume", "peak memory, 1 MB bodies", "MB", [peak], None, "lower", MEMORY_MUST_MB)
 
 
+def large_schema(stage, _):
+    """The rate depends on the machine's load, and the number of buffers does not."""
+    count = 300 if stage.quick else 1_500
+    buffers = {}
+
+    def blocks_read(database):
+        relays = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND application_name ~ '^acemq'"
+        await_until(lambda: not database.sql(relays), 60, "the relay has left")
+        database.sql("SELECT pg_stat_force_next_flush()")
+        return database.value("SELECT blks_hit + blks_read FROM pg_stat_database WHERE datname = current_database()")
+
+    def failure_rate(database):
+        database.sql("TRUNCATE acemq.dead_letter")
+        stage.fresh_queue("quorum")
+        stage.baseline("publish", count=count, window=1000)
+        before = blocks_read(database)
+        with serving(stage, database, "rejects", IN_TABLE):
+            await_until(lambda: database.value("SELECT count(*) FROM acemq.dead_letter") == count, 600,
+                        "the messages have failed", interval=0.2)
+        buffers.setdefault(database, []).append((blocks_read(database) - before) / count)
+        return database.value("SELECT count(*) / extract(epoch FROM max(failed_at) - min(failed_at))::float8"
+                              " FROM acemq.dead_letter")
+
+    with plain_database(stage.cluster, "few_tables") as few, plain_database(stage.cluster, "many_tables") as many:
+        for database, tables in ((few, 10), (many, 2_500)):
+            database.sql(REJECTS)
+            for n in range(tables - 1):
+                database.sql(f"CREATE TABLE t{n} (id int PRIMARY KEY, a int, b int, c date, d float8)")
+            database.sql("ANALYZE")
+        runs = alternate(stage.rounds, {"many": lambda: failure_rate(many), "few": lambda: failure_rate(few)})
+    yield figure("managed-consume", "failures with 2,500 tables, against 10 tables", "messages/s", runs["many"],
+                 runs["few"], "higher", 0.8)
+    yield figure("managed-consume", "buffers of a failure with 2,500 tables, against 10 tables", "buffers",
+                 buffers[many], buffers[few], "lower", 1.25)
+
+
+def idle(stage, database):
+    seconds = 10 if stage.quick else 60
+    consume.prepare(stage, database, 0)
+    database.sql("SELECT acemq.consumer_define('idle' || n, %s, 'handle', %s) FROM generate_series(1, 99) n",
+                 (QUEUE, json.dumps(IN_TABLE)))
+    with SlowLink(stage.cluster) as link, serving(stage, database, "handle", IN_TABLE, link.sockets):
+        await_until(lambda: database.value("SELECT bool_and(state = 'consuming') FROM acemq.consumers"), 120,
+                    "all are consuming", interval=0.5)
+        before = link.bytes
+        time.sleep(seconds)
+        traffic = (link.bytes - before) / seconds / 1000
+    database.sql("SELECT acemq.consumer_drop(name) FROM acemq.consumer")
+    yield figure("managed-consume", "traffic with 100 idle consumers", "kB/s", [traffic], None, "lower", 20)
+
+
 def measure(stage):
-    """Figures, one at a time; --match takes single, distant, arrays or memory."""
+    """Figures, one at a time; --match takes single, distant, arrays, memory, large_schema or idle."""
     with plain_database(stage.cluster, "managed_consume") as database:
         database.sql(batches.SCHEMA)
-        for group in (single, distant, arrays, memory):
+        for group in (single, distant, arrays, memory, large_schema, idle):
             if stage.wants(group.__name__):
                 yield from group(stage, database)

@@ -4,13 +4,16 @@ import processes
 
 
 class PgBouncer:
-    def __init__(self, cluster, sockets, role, resets=True):
+    def __init__(self, cluster, sockets, role, resets=True, connect_query=None):
         self.user = cluster.user
         self.port = processes.free_ports(1)[0]
         self.process = None
         users = cluster.secret_file("users.txt", f'"{role}" "secret"\n')
+        server = f"host={sockets} port={cluster.port}"
+        if connect_query is not None:
+            server += " connect_query='" + connect_query.replace("'", "''") + "'"
         self.config = cluster.secret_file("pgbouncer.ini", "\n".join([
-            "[databases]", f"* = host={sockets} port={cluster.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
+            "[databases]", f"* = {server}", "[pgbouncer]", "listen_addr = 127.0.0.1",
             f"listen_port = {self.port}", "unix_socket_dir =", f"auth_file = {users}", "pool_mode = transaction",
             "server_round_robin = 1", f"server_reset_query_always = {int(resets)}", "server_login_retry = 1\n"]))
 

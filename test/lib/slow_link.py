@@ -13,6 +13,7 @@ class SlowLink:
 
     def __init__(self, cluster, delay=0.0):
         self.delay = delay
+        self.bytes = 0  # that have passed, in both directions
         self.sockets = processes.new_dir("link", cluster.user, 0o700)
         self._name = f".s.PGSQL.{cluster.port}"
         self.lead_to(cluster)
@@ -48,6 +49,7 @@ class SlowLink:
     async def _pass(self, reader, writer, delayed):
         with contextlib.suppress(OSError), contextlib.closing(writer):
             while data := await reader.read(1 << 20):
+                self.bytes += len(data)
                 await asyncio.sleep(self.delay if delayed else 0)
                 writer.write(data)
                 await writer.drain()

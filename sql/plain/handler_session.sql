@@ -1,0 +1,130 @@
+-- The session in which acemq-relay calls handlers.  managed/handler_process.c shows the order of these functions.
+--
+-- RESET ALL undoes what a handler has set.  But behind a pooler the session belongs to the application too, and the
+-- pooler may have configured it with SET, as PgBouncer's connect_query does.  So the settings that a round of calls
+-- finds are kept in acemq_handler.settings, as pairs of name and value, and are set again after each call.
+
+-- PostgreSQL does not list custom settings such as app.tenant.  So this takes the string constants of whatever calls
+-- current_setting(), whose OIDs are 2077 and 3294.  Stored expressions are read as they are, because pg_get_expr()
+-- would wait for locks.  There a string is its four bytes of length and its characters, all as numbers.
+CREATE OR REPLACE FUNCTION acemq._consume_custom_settings() RETURNS SETOF text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH expressions (tree) AS (
+        SELECT concat(polqual, polwithcheck) FROM pg_policy
+        UNION ALL SELECT adbin::text FROM pg_attrdef
+        UNION ALL SELECT ev_action::text FROM pg_rewrite WHERE oid >= 16384
+        UNION ALL SELECT prosqlbody::text FROM pg_proc WHERE oid >= 16384),
+    constants (name) AS (
+        SELECT (SELECT string_agg(chr(code::integer), '' ORDER BY place)
+                FROM string_to_table(rtrim(parts[2]), ' ') WITH ORDINALITY AS c (code, place))
+        FROM (SELECT DISTINCT tree FROM expressions WHERE tree LIKE '%funcid 2077 %' OR tree LIKE '%funcid 3294 %') e,
+             regexp_matches(tree, '\[ (\S+ ){4}(([1-9]\d{1,2} )+)\]', 'g') parts
+        UNION
+        SELECT parts[1] FROM pg_proc, regexp_matches(prosrc, '''(\w+\.[\w.]+)''', 'g') parts
+        WHERE oid >= 16384 AND prosrc ILIKE '%current_setting%')
+    SELECT name FROM constants
+    WHERE name LIKE '%.%' AND name NOT LIKE 'acemq\_handler.%'
+      AND CASE WHEN 'NO_SHOW_ALL' = ANY (pg_settings_get_flags(name)) THEN current_setting(name) <> '' END
+$$;
+COMMENT ON FUNCTION acemq._consume_custom_settings IS 'internal: the custom settings of this session that the database''s own code reads';
+
+-- Begins a round of calls, in a transaction of its own.  `client_pid` is what the program was told when it connected,
+-- which is this backend unless a pooler is in between.  This function has no SET clause, since it reads the settings.
+CREATE OR REPLACE FUNCTION acemq._consume_open(
+    client_pid bigint, OUT backend integer, OUT began_at timestamptz, OUT snapshot text, OUT outdated_at timestamptz,
+    OUT is_outdated boolean)
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    settings text[] := nullif(current_setting('acemq_handler.settings', true), '');
+    names text[] := settings[:][1:1];
+BEGIN
+    IF current_setting('transaction_read_only')::boolean THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only',
+            HINT = 'The consumer resumes when acemq-relay reaches a server that it may write to.';
+    END IF;
+    backend := pg_backend_pid();
+    snapshot := pg_current_snapshot();
+
+    -- A pooler configures a session when it opens it, so the names are searched only once.  The role is set last.
+    IF backend <> client_pid THEN
+        IF names IS NULL THEN
+            names := ARRAY(SELECT name FROM pg_settings
+                           WHERE source = 'session' AND 'NO_RESET_ALL' <> ALL (pg_settings_get_flags(name))
+                             AND (context = 'user' OR has_parameter_privilege(session_user, name, 'SET')))
+                     || ARRAY(SELECT acemq._consume_custom_settings()) || '{session_authorization, role}'::text[];
+        END IF;
+        settings := ARRAY(SELECT ARRAY[name, current_setting(name)] FROM unnest(names) name);
+        PERFORM set_config('acemq_handler.settings', settings::text, false);
+    END IF;
+
+    -- If a crash loses what this records, the next round records it again.
+    SET LOCAL synchronous_commit = off;
+    outdated_at := acemq._consume_outdated_at(false);
+    is_outdated := false;
+    IF outdated_at IS NOT NULL THEN
+        -- A role that the login has switched to may not see the login's sessions.
+        SET LOCAL ROLE NONE;
+        is_outdated := (SELECT backend_start < outdated_at FROM pg_stat_get_activity(backend));
+    END IF;
+    IF is_outdated THEN
+        SET acemq_handler.outdated = on;
+    END IF;
+    began_at := clock_timestamp();
+END $$;
+COMMENT ON FUNCTION acemq._consume_open IS 'internal: checks the session before a round of calls, and notes its settings';
+
+-- A pooler gives up a backend only if that ends.  _consume_open() cannot end it, because what it has recorded must commit.
+CREATE OR REPLACE FUNCTION acemq._consume_quit_if_outdated() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('acemq_handler.outdated', true) = 'on' THEN
+        SET LOCAL ROLE NONE;
+        PERFORM pg_terminate_backend(pg_backend_pid());
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consume_quit_if_outdated IS 'internal: ends this session if _consume_open() has found it outdated';
+
+-- Takes acemq_handler.settings as it was before the call, and the handler's result as text.  It fires the deferred
+-- triggers while the timeout still runs, and undoes what the handler has done to the session.  It always returns null.
+CREATE OR REPLACE FUNCTION acemq._consume_finish(settings text, result text) RETURNS integer[] LANGUAGE plpgsql AS $$
+DECLARE
+    commit_mode constant text := pg_catalog.current_setting('synchronous_commit');
+    setting text[];
+    ignored text;  -- an assignment is faster than PERFORM, which starts the executor
+BEGIN
+    IF result <> '' AND result !~ '^[(](accept){0,1},' THEN
+        -- The handler may have switched to a role that cannot use this schema.
+        RESET ROLE;
+        PERFORM set_config('role', pairs[place][2], true)
+        FROM CAST(nullif(settings, '') AS text[]) pairs, generate_subscripts(pairs, 1) place WHERE pairs[place][1] = 'role';
+        RAISE raise_exception USING DATATYPE = 'acemq.ack', COLUMN = (result::acemq.ack).kind,
+            MESSAGE = 'the handler did not accept the message', DETAIL = coalesce((result::acemq.ack).reason, ''),
+            HINT = 'acemq-relay carries out its decision.';
+    END IF;
+    SET CONSTRAINTS ALL IMMEDIATE;
+    RESET SESSION AUTHORIZATION;
+    RESET ROLE;
+    RESET ALL;
+    EXECUTE 'CLOSE ALL';
+    DISCARD TEMP;
+    DISCARD SEQUENCES;
+    ignored := pg_advisory_unlock_all();
+    IF settings <> '' THEN
+        ignored := set_config('acemq_handler.settings', settings, false);
+        FOREACH setting SLICE 1 IN ARRAY settings::text[] LOOP
+            ignored := set_config(setting[1], setting[2], false);
+        END LOOP;
+    END IF;
+    -- RESET ALL has also undone the choice of how this transaction commits.
+    ignored := set_config('synchronous_commit', commit_mode, true);
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._consume_finish IS 'internal: rolls a call back unless the handler accepted it, and resets the session';
+
+-- The program of 0.5.0 keeps running while the schema is upgraded.  Behind a pooler, the default encoding need not be its own.
+CREATE OR REPLACE FUNCTION acemq._consume_end(result text) RETURNS integer[] LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN acemq._consume_finish('{{client_encoding, UTF8}}', result);
+END $$;
+COMMENT ON FUNCTION acemq._consume_end IS 'internal: _consume_finish() for acemq-relay 0.5.0';
