@@ -20,6 +20,8 @@ BEGIN
                AND seen_at > ALL (SELECT s.seen_at FROM acemq.relays s WHERE s.status ->> 'state' = 'stopped')) THEN
         RETURN;
     END IF;
+    -- A malformed report is to fail here, and not in every reader.
+    PERFORM jsonb_populate_record(NULL::acemq.status, $2 || $3), ARRAY(SELECT value::bigint FROM jsonb_each_text($3));
     INSERT INTO acemq.relays AS r (name, status, counters, last_error_at, transactions)
     VALUES ($1, $2, $3, CASE WHEN jsonb_exists($2, 'last_error') THEN now() END,
             (SELECT jsonb_object_agg(key, since) FROM acemq._open_transactions()))

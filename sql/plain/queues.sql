@@ -20,6 +20,8 @@ CREATE OR REPLACE FUNCTION acemq._relay_queues_checked(report jsonb) RETURNS voi
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
 AS $$
     INSERT INTO acemq.queue_report (report) SELECT $1 WHERE $1 <> coalesce(acemq._queue_report(), '[]')
-    ON CONFLICT (only_row) DO UPDATE SET report = excluded.report
+    ON CONFLICT (only_row) DO UPDATE SET report = excluded.report;
+    -- A malformed report is to fail here, and not in every reader.
+    SELECT FROM acemq._queue_depths();
 $$;
 COMMENT ON FUNCTION acemq._relay_queues_checked IS 'internal: keeps the report of acemq-relay';

@@ -106,6 +106,15 @@ def test_no_report_makes_the_readers_fail(plain):
     assert {("of_a_later_release", "7"), ("of_a_later_release", '"text"'), ("buckets", '{"1": 1}')} <= accepted
 
 
+def test_a_malformed_report_of_a_relay_is_refused(plain):
+    operator = plain.connect(True, user=OPERATOR)
+    for statement in ("_relay_queues_checked('{}')", """_relay_queues_checked('[{"name": "no hex"}]')""",
+                      "_relay_heartbeat('0.1', 'r', '1 s', '{}', '{state, idle}', '{purged, many}', NULL)",
+                      "_relay_heartbeat('0.1', 'r', '1 s', '{}', '{state, idle, in_flight, some}', '{}', NULL)"):
+        assert refused(operator, "SELECT acemq." + statement).startswith("22")
+    assert all(plain.sql(f"SELECT count(*) FROM acemq.{view}") for view in ("status", "metrics", "queues"))
+
+
 def test_what_needs_the_extension_is_refused(plain):
     handler(plain)
     owner = plain.connect(True, user=OWNER)
