@@ -56,7 +56,7 @@ COMMENT ON FUNCTION acemq._find_in_outbox IS 'internal: the rows of find_message
 
 CREATE OR REPLACE FUNCTION acemq._find_handled(ids text[])
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
     -- Keys without a scope also come from idempotency_confirm() and from the AceMQ libraries.
     WITH scopes AS (
@@ -82,7 +82,7 @@ COMMENT ON FUNCTION acemq._find_handled IS 'internal: the rows of find_message()
 
 CREATE OR REPLACE FUNCTION acemq._find_dead_letters(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
     SELECT d.message_id, kind, failed_at, 'consumer ' || consumer, format('dead letter %s: %s', d.id, error)
     FROM acemq.dead_letter d
@@ -101,14 +101,12 @@ BEGIN
     END IF;
     RETURN QUERY
     WITH stored AS (SELECT * FROM acemq._find_in_outbox(id) UNION ALL SELECT * FROM acemq._find_dead_letters(id)),
+    known (all_ids) AS MATERIALIZED (SELECT ARRAY(SELECT $1 UNION SELECT s.message_id FROM stored s)),
     -- The keys that one call finds are held in memory together, and every consumer may have one for every message.
-    parts AS (
-        SELECT array_agg(i.id) AS ids
-        FROM unnest(ARRAY(SELECT $1 UNION SELECT s.message_id FROM stored s)) WITH ORDINALITY AS i (id, number)
-        GROUP BY number / 100)
+    parts AS (SELECT array_agg(i.id) AS ids FROM known, unnest(all_ids) WITH ORDINALITY AS i (id, number) GROUP BY number / 100)
     TABLE stored
     UNION ALL SELECT k.* FROM parts, acemq._find_handled(ids) k
-    UNION ALL SELECT k.* FROM parts, acemq._find_application_keys(ids) k
+    UNION ALL SELECT k.* FROM known, acemq._find_application_keys(all_ids) k
     UNION ALL SELECT * FROM acemq._find_runs(id)
     ORDER BY 3, 1;
 END $$;

@@ -2,7 +2,7 @@
 
 CREATE OR REPLACE FUNCTION acemq._find_runs(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
     -- The token of a request, RUN:NUMBER, names its run too.  The index on keys begins with the saga's name.
     SELECT r.id, state, coalesce(finished_at, started_at), 'saga ' || name,
@@ -19,24 +19,50 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._find_runs IS 'internal: the saga runs that have this id, key or correlation id';
 
--- An application writes "scope:id" with a scope that no definition names.  The scopes are therefore read from the index,
--- which is skipped through: all keys of a scope sort before the scope followed by a semicolon.
-CREATE OR REPLACE FUNCTION acemq._find_application_keys(ids text[])
-RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+-- The scopes of the idempotency keys, or null if there are too many to list.  It skips through the index: all keys of a
+-- scope sort before the scope followed by a semicolon.  A key without a colon costs a step too, and has no scope.
+CREATE OR REPLACE FUNCTION acemq._key_scopes() RETURNS text[]
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off
 AS $$
-    SELECT id, 'handled', recorded_at, 'application ' || scope, format('idempotency key %s%s%s', scope, ':', id)
-    FROM jsonb_to_recordset(acemq._find_rows(format($q$
-             WITH RECURSIVE scopes (scope, next_from) AS (
+    SELECT CASE WHEN count(*) <= 500 THEN coalesce(array_agg(scope) FILTER (WHERE scope IS NOT NULL), '{}') END
+    FROM jsonb_to_recordset(acemq._find_rows($q$
+             WITH RECURSIVE steps (scope, next_from) AS (
                  SELECT NULL::text COLLATE "C", '' COLLATE "C"
                  UNION ALL
-                 SELECT found, found || ';' FROM scopes, LATERAL (
-                     SELECT split_part(message_id, ':', 1) FROM acemq.idempotency
-                     WHERE message_id >= next_from AND strpos(message_id, ':') > 0 ORDER BY message_id LIMIT 1) AS k (found))
-             SELECT id, scope, recorded_at
-             FROM (SELECT scope FROM scopes WHERE scope <> ALL (%L::text[])) s, unnest(%L::text[]) id, LATERAL (
-                 SELECT recorded_at FROM acemq.idempotency WHERE message_id = scope || ':' || id AND state = 'CONFIRMED' LIMIT 1) k
-             $q$, ARRAY(SELECT '' UNION SELECT idempotency_scope FROM acemq.consumer), ids), 'idempotency'))
-         AS confirmed (id text, scope text, recorded_at timestamptz)
+                 SELECT found, coalesce(found || ';', key || chr(1)) FROM steps, LATERAL (
+                     SELECT message_id, CASE WHEN strpos(message_id, ':') > 0 THEN split_part(message_id, ':', 1) END
+                     FROM acemq.idempotency WHERE message_id >= next_from ORDER BY message_id LIMIT 1) AS k (key, found))
+             SELECT scope FROM steps LIMIT 501
+             $q$, 'idempotency')) AS s (scope text)
 $$;
+COMMENT ON FUNCTION acemq._key_scopes IS 'internal: the scopes of the idempotency keys; null if there are 500 or more';
+
+-- An application writes "scope:id" with a scope that no definition names, and no index finds a key by its end.  One that
+-- did would slow down every consumer.  So the ids are looked up in each scope, or else the keys are read once.
+CREATE OR REPLACE FUNCTION acemq._find_application_keys(ids text[])
+RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+DECLARE
+    scopes constant text[] := acemq._key_scopes();
+    of_consumers constant text[] := ARRAY(SELECT '' UNION SELECT idempotency_scope FROM acemq.consumer);
+    query text;
+BEGIN
+    IF scopes IS NOT NULL THEN
+        query := format($q$
+            SELECT k.* FROM (SELECT scope FROM unnest(%L::text[]) scope WHERE scope <> ALL (%L::text[])) s, unnest(%L::text[]) id,
+                LATERAL (SELECT message_id AS key, recorded_at FROM acemq.idempotency
+                         WHERE message_id = scope || ':' || id AND state = 'CONFIRMED' LIMIT 1) k
+            $q$, scopes, of_consumers, ids);
+    ELSE
+        query := format($q$
+            SELECT message_id AS key, recorded_at FROM acemq.idempotency
+            WHERE CASE WHEN strpos(message_id, ':') > 0 THEN substr(message_id, strpos(message_id, ':') + 1) = ANY (%L::text[]) END
+              AND state = 'CONFIRMED' AND split_part(message_id, ':', 1) <> ALL (%L::text[])
+            $q$, ids, of_consumers);
+    END IF;
+    RETURN QUERY
+    SELECT substr(key, strpos(key, ':') + 1), 'handled', recorded_at, 'application ' || split_part(key, ':', 1), 'idempotency key ' || key
+    FROM jsonb_to_recordset(acemq._find_rows(query, 'idempotency')) AS confirmed (key text, recorded_at timestamptz);
+END $$;
 COMMENT ON FUNCTION acemq._find_application_keys IS 'internal: the confirmed keys of these ids whose scope is no consumer''s';

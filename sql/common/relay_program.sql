@@ -1,7 +1,8 @@
 -- All that the program acemq-relay calls, in the extension and in the plain SQL install.  They are the batch forms
 -- of outbox_claim() and its reports, use the same leases, and expect READ COMMITTED.
 --
--- The outbox grows and shrinks faster than its statistics, so the functions that read it fix their plans.
+-- The outbox grows and shrinks faster than its statistics, so the functions that read it fix their plans, and join
+-- nothing to it: a planner that takes it for empty would read all of it for each row of the other side.
 -- Their lock timeout is below the default deadlock_timeout, so that in a deadlock with a migration the relay gives way.
 
 CREATE OR REPLACE FUNCTION acemq._own_identity(OUT system_identifier bigint, OUT database oid) LANGUAGE plpgsql STABLE AS $$
@@ -129,6 +130,7 @@ DECLARE
     bytes bigint;
     ids bigint[];
     old_leases timestamptz[];
+    places jsonb; -- the position of each id in those two arrays
     due record;
 BEGIN
     PERFORM acemq._relay_check_allowed();
@@ -183,14 +185,14 @@ BEGIN
     IF EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)) THEN
         RETURN NEXT;
     ELSIF ids IS NOT NULL THEN
+        SELECT jsonb_object_agg(id, place) INTO places FROM unnest(ids) WITH ORDINALITY AS c (id, place);
         RETURN QUERY
         WITH leased AS (
             UPDATE acemq.outbox o SET leased_by = relay, leased_until = (SELECT clock_timestamp() + lease)
-            FROM unnest(ids, old_leases) WITH ORDINALITY AS c (id, old_lease, place)
-            WHERE o.id = c.id AND coalesce(retired_at, published_at) IS NULL
-            RETURNING o.*, old_lease, place)
+            WHERE o.id = ANY (ids) AND coalesce(retired_at, published_at) IS NULL
+            RETURNING o.*, (places -> o.id::text)::integer AS place)
         SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
-               next_attempt_at IS NOT NULL OR attempts > 0, old_lease IS NOT NULL, at, created_at,
+               next_attempt_at IS NOT NULL OR attempts > 0, old_leases[place] IS NOT NULL, at, created_at,
                greatest(created_at, not_before), ladder_due_at, message_id, exchange, routing_key, content_type, type, version,
                correlation_id, causation_id, origin, reply_to, priority, expiration::text, persistent, mandatory,
                CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object' THEN headers - 'acemq-reply-to' ELSE headers END,
@@ -209,12 +211,14 @@ COMMENT ON FUNCTION acemq._relay_claim IS 'internal: leases a batch of messages 
 --   postponed   cannot go onto the ladder now, and waits in the table until it is due or twice as old
 CREATE OR REPLACE FUNCTION acemq._relay_report(relay text, published bigint[], ids bigint[], outcomes text[], reasons text[])
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
     s record;
     locked bigint[];
+    row_id bigint;
+    outcome text;
+    reason text;
 BEGIN
     PERFORM acemq._relay_check_allowed();
     -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
@@ -227,26 +231,24 @@ BEGIN
     ELSE
         DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     END IF;
-    IF cardinality(ids) = 0 THEN
-        RETURN;
-    END IF;
-    UPDATE acemq.outbox o
-    SET leased_by = NULL,
-        leased_until = CASE WHEN outcome IN ('timed out', 'unknown') THEN at END,
-        attempts = attempts + (outcome = 'failed')::integer,
-        last_error = coalesce(nullif(reason, ''), last_error),
-        -- A consumer's retry, dead letter or reply is never retired.  It only stops holding its lane.
-        (retired_at, next_attempt_at, not_before) = (
-            SELECT CASE WHEN exhausted AND NOT is_copy THEN at END,
-                   CASE WHEN exhausted THEN NULL WHEN outcome IN ('failed', 'timed out') THEN again_at ELSE next_attempt_at END,
-                   CASE WHEN outcome = 'postponed' THEN least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min'))
-                        WHEN exhausted AND is_copy THEN again_at ELSE not_before END
-            FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts, properties IS NOT NULL AND mandatory IS NOT TRUE,
-                         at + make_interval(secs => least(extract(epoch FROM s.retry_delay) * 2 ^ least(attempts, 40),
-                                                          extract(epoch FROM s.retry_delay_max))))
-                 AS verdict (exhausted, is_copy, again_at))
-    FROM unnest(ids, outcomes, reasons) AS r (id, outcome, reason)
-    WHERE o.id = r.id AND o.leased_by = relay AND o.id <> ALL (locked);
+    FOR row_id, outcome, reason IN SELECT * FROM unnest(ids, outcomes, reasons) LOOP
+        UPDATE acemq.outbox
+        SET leased_by = NULL,
+            leased_until = CASE WHEN outcome IN ('timed out', 'unknown') THEN at END,
+            attempts = attempts + (outcome = 'failed')::integer,
+            last_error = coalesce(nullif(reason, ''), last_error),
+            -- A consumer's retry, dead letter or reply is never retired.  It only stops holding its lane.
+            (retired_at, next_attempt_at, not_before) = (
+                SELECT CASE WHEN exhausted AND NOT is_copy THEN at END,
+                       CASE WHEN exhausted THEN NULL WHEN outcome IN ('failed', 'timed out') THEN again_at ELSE next_attempt_at END,
+                       CASE WHEN outcome = 'postponed' THEN least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min'))
+                            WHEN exhausted AND is_copy THEN again_at ELSE not_before END
+                FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts, properties IS NOT NULL AND mandatory IS NOT TRUE,
+                             at + make_interval(secs => least(extract(epoch FROM s.retry_delay) * 2 ^ least(attempts, 40),
+                                                              extract(epoch FROM s.retry_delay_max))))
+                     AS verdict (exhausted, is_copy, again_at))
+        WHERE id = row_id AND leased_by = relay AND id <> ALL (locked);
+    END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._relay_report IS 'internal: records what became of the messages that acemq-relay has leased';
 
@@ -302,7 +304,9 @@ END $$;
 COMMENT ON FUNCTION acemq._relay_heartbeat IS 'internal: checks the version of acemq-relay, renews its leases and records its state';
 
 CREATE OR REPLACE FUNCTION acemq._relay_purge() RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms'
+SET jit = off
+SET enable_seqscan = off SET enable_sort = off AS $$
 DECLARE
     batch constant integer := 1000;
     claims bigint;
@@ -327,7 +331,8 @@ COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of expired 
 -- See sql/common/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
 CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
+SET enable_seqscan = off AS $$
     SELECT acemq._relay_check_allowed();
     LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
     SELECT acemq._update_held_unbinds();
