@@ -19,6 +19,10 @@ prepare_chroot() {
 	# The tests of upgrades take earlier releases from the history.
 	[ ! -d "$top/.git" ] || cp -a "$top/.git" "$chroot_dir/root/acemq"
 	run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages "postgresql-$1"
+	# Debian has TimescaleDB for this version only.
+	if [ "$1" = 18 ] && [ "$long" != no ]; then
+		run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages postgresql-18-timescaledb
+	fi
 }
 
 # Sets conda_prefix to an environment that has only the server.  RabbitMQ and the compiler are this machine's.

@@ -103,7 +103,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._check_headers IS 'internal: refuses headers that cannot be sent';
 
-CREATE OR REPLACE FUNCTION acemq._warn_unless_repeated(o acemq.outbox) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._warn_unless_repeated(o acemq.outbox) RETURNS void LANGUAGE plpgsql
+SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     due constant timestamptz := coalesce(o.ladder_due_at, o.not_before, o.created_at);
     problem text;
@@ -165,7 +166,7 @@ BEGIN
     INSERT INTO acemq.outbox OVERRIDING USER VALUE VALUES (o.*) ON CONFLICT (message_id) WHERE caller_id DO NOTHING;
     IF NOT FOUND THEN
         PERFORM acemq._warn_unless_repeated(o);
-        DELETE FROM acemq.claim_check WHERE checked_in AND key = acemq._framed_key(o.body);
+        PERFORM acemq.claim_check_delete(acemq._framed_key(o.body)) WHERE checked_in;
     END IF;
     RETURN o.message_id;
 END $$;
@@ -523,6 +524,12 @@ BEGIN
     WHILE fired.tgparentid <> 0 LOOP
         SELECT * INTO fired FROM pg_trigger WHERE oid = fired.tgparentid;
     END LOOP;
+    -- So does a chunk of a TimescaleDB hypertable, whose copy of the trigger is not marked as one.
+    IF TG_TABLE_NAME ~ '[0-9]_chunk$' OR TG_TABLE_SCHEMA = '_timescaledb_internal' THEN
+        fired := coalesce((SELECT t FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid JOIN pg_trigger t ON tgrelid = inhparent
+                           WHERE inhrelid = TG_RELID AND inhseqno = 1 AND NOT relispartition
+                             AND tgname = TG_NAME AND tgfoid = fired.tgfoid), fired);
+    END IF;
     SELECT current_database() AS db, nspname AS schema, relname AS table INTO STRICT source
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = coalesce(fired.tgrelid, TG_RELID);
     SELECT string_agg(format('(r.whole).%I', attname), ', ') FILTER (WHERE attnum = ANY (conkey)),

@@ -10,10 +10,12 @@
 #include "base/compat.h"
 #include "outbox_insert.h"
 
+#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/sysattr.h"
 #include "access/table.h"
 #include "catalog/partition.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_trigger.h"
 #include "commands/dbcommands.h"
@@ -27,6 +29,7 @@
 #include "utils/bytea.h"
 #include "utils/datum.h"
 #include "utils/float.h"
+#include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/json.h"
 #include "utils/lsyscache.h"
@@ -95,23 +98,72 @@ publishes_truncate(Relation table, const Trigger *trigger)
 	return false;
 }
 
-/* Has this partition got the trigger from its parent? */
-static bool
-inherits_trigger(Relation table, const Trigger *trigger)
+/* The table's trigger of the same name and function, or NULL. */
+static const Trigger *
+same_trigger(Relation table, const Trigger *trigger)
 {
 	for (int i = 0; table->trigdesc != NULL && i < table->trigdesc->numtriggers; i++)
-		if (strcmp(table->trigdesc->triggers[i].tgname, trigger->tgname) == 0)
-			return table->trigdesc->triggers[i].tgisclone;
-	return false;
+		if (strcmp(table->trigdesc->triggers[i].tgname, trigger->tgname) == 0 &&
+		    table->trigdesc->triggers[i].tgfoid == trigger->tgfoid)
+			return &table->trigdesc->triggers[i];
+	return NULL;
 }
 
-/* The table that the user created the trigger on; for a partition that may be an ancestor. */
+/* TimescaleDB calls a chunk PREFIX_NUMBER_chunk, and puts it into its own schema.  Users can change either. */
+static bool
+is_named_like_chunk(Relation table)
+{
+	const char *name = RelationGetRelationName(table);
+	const char *suffix = strrchr(name, '_');
+
+	return (suffix != NULL && suffix > name && strcmp(suffix, "_chunk") == 0 && isdigit((unsigned char) suffix[-1])) ||
+	       strcmp(get_namespace_name(RelationGetNamespace(table)), "_timescaledb_internal") == 0;
+}
+
+/* The first table that this one inherits from, or InvalidOid. */
+static Oid
+inheritance_parent(Relation table)
+{
+	Relation catalog = table_open(InheritsRelationId, AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple tuple;
+	Oid parent;
+
+	ScanKeyInit(&key, Anum_pg_inherits_inhrelid, BTEqualStrategyNumber, F_OIDEQ,
+	            ObjectIdGetDatum(RelationGetRelid(table)));
+	scan = systable_beginscan(catalog, InheritsRelidSeqnoIndexId, true, NULL, 1, &key);
+	tuple = systable_getnext(scan);
+	parent = HeapTupleIsValid(tuple) ? ((Form_pg_inherits) GETSTRUCT(tuple))->inhparent : InvalidOid;
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return parent;
+}
+
+/* A chunk inherits from its hypertable, and has a copy of the trigger that is not marked as one.  NULL for other tables. */
+static Relation
+open_hypertable(Relation table, const Trigger *trigger)
+{
+	Oid parent = !table->rd_rel->relispartition && is_named_like_chunk(table) ? inheritance_parent(table) : InvalidOid;
+	Relation hypertable = OidIsValid(parent) ? table_open(parent, AccessShareLock) : NULL;
+
+	if (hypertable == NULL || same_trigger(hypertable, trigger) != NULL)
+		return hypertable;
+	table_close(hypertable, AccessShareLock);
+	return NULL;
+}
+
+/* The table that the user created the trigger on; for a partition or a chunk that may be an ancestor. */
 static Relation
 open_named_table(const TriggerData *data)
 {
-	Relation table = table_open(RelationGetRelid(data->tg_relation), NoLock);
+	Relation table = open_hypertable(data->tg_relation, data->tg_trigger);
+	const Trigger *own;
 
-	while (inherits_trigger(table, data->tg_trigger))
+	if (table != NULL)
+		return table;
+	table = table_open(RelationGetRelid(data->tg_relation), NoLock);
+	while ((own = same_trigger(table, data->tg_trigger)) != NULL && own->tgisclone)
 	{
 		Oid parent = get_partition_parent(RelationGetRelid(table), true);
 
