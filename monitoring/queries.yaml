@@ -3,6 +3,9 @@
 # are those of the view, with underscores for dots.  README.md says how to set it up.
 #
 # Every metric has the label datname: one server may relay from several databases.
+#
+# The setting acemq_scrape.parts makes the view compute only the parts that a query needs:
+# relay, problems, events, consumers, queues or dead_letters.  Without it, every query would count the dead letters.
 
 # ---- by destination, under the names that the AceMQ libraries use ----
 
@@ -10,7 +13,8 @@ acemq_outbox:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'exchange' AS exchange,
     labels->>'routing.key' AS routing_key, labels->>'outcome' AS outcome, value AS total
-    FROM acemq.metrics WHERE name = 'acemq.outbox.total'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    AND name = 'acemq.outbox.total'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - exchange: {usage: LABEL, description: "Exchange, empty for the default exchange"}
@@ -22,7 +26,8 @@ acemq_publish:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'exchange' AS exchange,
     labels->>'routing.key' AS routing_key, labels->>'outcome' AS outcome, value AS total
-    FROM acemq.metrics WHERE name = 'acemq.publish.total'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    AND name = 'acemq.publish.total'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - exchange: {usage: LABEL, description: "Exchange, empty for the default exchange"}
@@ -36,7 +41,8 @@ acemq_publish_duration:
     labels->>'routing.key' AS routing_key, labels->>'outcome' AS outcome,
     sum(value) FILTER (WHERE name = 'acemq.publish.duration.count') AS count,
     sum(value) FILTER (WHERE name = 'acemq.publish.duration.sum') AS sum
-    FROM acemq.metrics WHERE name IN ('acemq.publish.duration.count', 'acemq.publish.duration.sum') GROUP BY labels
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    AND name IN ('acemq.publish.duration.count', 'acemq.publish.duration.sum') GROUP BY labels
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - exchange: {usage: LABEL, description: "Exchange, empty for the default exchange"}
@@ -51,7 +57,8 @@ acemq_outbox_lag:
     labels->>'routing.key' AS routing_key, labels->>'outcome' AS outcome,
     sum(value) FILTER (WHERE name = 'acemq.outbox.lag.count') AS count,
     sum(value) FILTER (WHERE name = 'acemq.outbox.lag.sum') AS sum
-    FROM acemq.metrics WHERE name IN ('acemq.outbox.lag.count', 'acemq.outbox.lag.sum') GROUP BY labels
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    AND name IN ('acemq.outbox.lag.count', 'acemq.outbox.lag.sum') GROUP BY labels
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - exchange: {usage: LABEL, description: "Exchange, empty for the default exchange"}
@@ -65,7 +72,8 @@ acemq_outbox_lag:
 acemq_relay:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'state' AS state, value AS in_state
-    FROM acemq.metrics WHERE name = 'acemq.relay.in.state' AND NOT pg_catalog.pg_is_in_recovery()
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'relay', true)) IS NOT NULL
+    AND name = 'acemq.relay.in.state' AND NOT pg_catalog.pg_is_in_recovery()
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - state: {usage: LABEL, description: "As in acemq.status.state"}
@@ -74,7 +82,8 @@ acemq_relay:
 acemq_scheduler:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'state' AS state, value AS in_state
-    FROM acemq.metrics WHERE name = 'acemq.scheduler.in.state' AND NOT pg_catalog.pg_is_in_recovery()
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'relay', true)) IS NOT NULL
+    AND name = 'acemq.scheduler.in.state' AND NOT pg_catalog.pg_is_in_recovery()
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - state: {usage: LABEL, description: "As in acemq.status.scheduler"}
@@ -116,7 +125,8 @@ acemq:
     sum(value) FILTER (WHERE name = 'acemq.saga.unresolved') AS saga_unresolved,
     sum(value) FILTER (WHERE name = 'acemq.saga.stalled') AS saga_stalled,
     sum(value) FILTER (WHERE name = 'acemq.idempotency.purged.total') AS idempotency_purged_total
-    FROM acemq.metrics HAVING count(*) FILTER (WHERE name = 'acemq.outbox.pending') > 0
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'relay problems', true)) IS NOT NULL
+    HAVING count(*) FILTER (WHERE name = 'acemq.outbox.pending') > 0
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - outbox_added_total: {usage: COUNTER, description: "Messages committed"}
@@ -160,7 +170,8 @@ acemq_consume:
     sum(value) FILTER (WHERE name = 'acemq.consume.total') AS total,
     sum(value) FILTER (WHERE name = 'acemq.consume.duration.count') AS duration_count,
     sum(value) FILTER (WHERE name = 'acemq.consume.duration.sum') AS duration_sum
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -176,7 +187,8 @@ acemq_consume_attempts:
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.attempts.count') AS count,
     sum(value) FILTER (WHERE name = 'acemq.consume.attempts.sum') AS sum
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.attempts.count')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.attempts.count')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -190,7 +202,8 @@ acemq_consume_batch_size:
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.batch.size.count') AS count,
     sum(value) FILTER (WHERE name = 'acemq.consume.batch.size.sum') AS sum
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.batch.size.count')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.batch.size.count')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -203,7 +216,8 @@ acemq_consume_in:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.in.flight') AS flight
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.in.flight')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.in.flight')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -214,7 +228,8 @@ acemq_consume_duration:
   query: >-
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'le' AS le, value AS bucket
-    FROM acemq.metrics WHERE name = 'acemq.consume.duration.bucket'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    AND name = 'acemq.consume.duration.bucket'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -227,7 +242,8 @@ acemq_consume_duplicates:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.duplicates.total') AS total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.duplicates.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.duplicates.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -239,7 +255,8 @@ acemq_consume_unkeyed:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.unkeyed.total') AS total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.unkeyed.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.unkeyed.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -251,7 +268,8 @@ acemq_consume_answered:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.answered.total') AS total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.answered.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.answered.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -263,7 +281,8 @@ acemq_consume_unanswerable:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.unanswerable.total') AS total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.unanswerable.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.unanswerable.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -274,7 +293,8 @@ acemq_consume_unordered:
   query: >-
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue, value AS total
-    FROM acemq.metrics WHERE name = 'acemq.consume.unordered.total'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    AND name = 'acemq.consume.unordered.total'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -286,7 +306,8 @@ acemq_consume_crashes:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.crashes.total') AS total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.crashes.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.crashes.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -298,7 +319,8 @@ acemq_consume_absorbed_errors:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.consume.absorbed.errors.total') AS total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consume.absorbed.errors.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.absorbed.errors.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -310,7 +332,8 @@ acemq_messages:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     sum(value) FILTER (WHERE name = 'acemq.messages.retried.total') AS retried_total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.messages.retried.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.messages.retried.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -321,7 +344,8 @@ acemq_messages_set_aside:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     coalesce(labels->>'target', '') AS target, value AS failed
-    FROM acemq.metrics WHERE name = 'acemq.messages.set.aside.failed'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    AND name = 'acemq.messages.set.aside.failed'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -335,7 +359,8 @@ acemq_messages_dead_lettered:
     labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'outcome' AS outcome,
     sum(value) FILTER (WHERE name = 'acemq.messages.dead.lettered.total') AS total,
     coalesce(sum(value) FILTER (WHERE name = 'acemq.messages.dead.lettered.refused.total'), 0) AS refused_total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.messages.dead.lettered.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.messages.dead.lettered.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -349,7 +374,8 @@ acemq_consumer:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'consumer' AS consumer, labels->>'queue' AS queue, labels->>'state' AS state,
     sum(value) FILTER (WHERE name = 'acemq.consumer.in.state') AS in_state
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.consumer.in.state')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consumer.in.state')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -364,7 +390,8 @@ acemq_request:
     sum(value) FILTER (WHERE name = 'acemq.request.total') AS total,
     sum(value) FILTER (WHERE name = 'acemq.request.duration.count') AS duration_count,
     sum(value) FILTER (WHERE name = 'acemq.request.duration.sum') AS duration_sum
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.request.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.request.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - routing_key: {usage: LABEL, description: "Routing key"}
@@ -379,7 +406,8 @@ acemq_request_duration:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'routing.key' AS routing_key, labels->>'message.type' AS message_type, labels->>'outcome' AS outcome,
     labels->>'le' AS le, value AS bucket
-    FROM acemq.metrics WHERE name = 'acemq.request.duration.bucket'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    AND name = 'acemq.request.duration.bucket'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - routing_key: {usage: LABEL, description: "Routing key"}
@@ -393,7 +421,8 @@ acemq_spans:
     SELECT pg_catalog.current_database() AS datname,
     sum(value) FILTER (WHERE name = 'acemq.spans.exported.total') AS exported_total,
     sum(value) FILTER (WHERE name = 'acemq.spans.dropped.total') AS dropped_total
-    FROM acemq.metrics HAVING bool_or(name = 'acemq.spans.exported.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'relay', true)) IS NOT NULL
+    HAVING bool_or(name = 'acemq.spans.exported.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - exported_total: {usage: COUNTER, description: "Spans that were exported"}
@@ -402,7 +431,8 @@ acemq_spans:
 acemq_queue:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'queue' AS queue, value AS messages
-    FROM acemq.metrics WHERE name = 'acemq.queue.messages'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'queues', true)) IS NOT NULL
+    AND name = 'acemq.queue.messages'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - queue: {usage: LABEL, description: "Queue"}
@@ -411,7 +441,8 @@ acemq_queue:
 acemq_queue_refused:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'queue' AS queue, value AS messages
-    FROM acemq.metrics WHERE name = 'acemq.queue.refused.messages'
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'queues', true)) IS NOT NULL
+    AND name = 'acemq.queue.refused.messages'
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - queue: {usage: LABEL, description: "Queue"}
@@ -423,7 +454,8 @@ acemq_dead:
     labels->>'queue' AS queue, labels->>'outcome' AS outcome,
     sum(value) FILTER (WHERE name = 'acemq.dead.letters') AS letters,
     coalesce(sum(value) FILTER (WHERE name = 'acemq.dead.letters.refused'), 0) AS letters_refused
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.dead.letters')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'dead_letters', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.dead.letters')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - consumer: {usage: LABEL, description: "Consumer"}
@@ -437,7 +469,8 @@ acemq_replay:
     SELECT pg_catalog.current_database() AS datname,
     labels->>'queue' AS queue, labels->>'outcome' AS outcome,
     sum(value) FILTER (WHERE name = 'acemq.replay.total') AS total
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.replay.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.replay.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - queue: {usage: LABEL, description: "Queue"}
@@ -451,7 +484,8 @@ acemq_pipeline_run:
     sum(value) FILTER (WHERE name = 'acemq.pipeline.run.total') AS total,
     sum(value) FILTER (WHERE name = 'acemq.pipeline.run.duration.count') AS duration_count,
     sum(value) FILTER (WHERE name = 'acemq.pipeline.run.duration.sum') AS duration_sum
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.pipeline.run.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.pipeline.run.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - pipeline: {usage: LABEL, description: "Pipeline"}
@@ -468,7 +502,8 @@ acemq_saga_run:
     sum(value) FILTER (WHERE name = 'acemq.saga.run.total') AS total,
     sum(value) FILTER (WHERE name = 'acemq.saga.run.duration.count') AS duration_count,
     sum(value) FILTER (WHERE name = 'acemq.saga.run.duration.sum') AS duration_sum
-    FROM acemq.metrics GROUP BY labels HAVING bool_or(name = 'acemq.saga.run.total')
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'events', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.saga.run.total')
   metrics:
     - datname: {usage: LABEL, description: "Database"}
     - saga: {usage: LABEL, description: "Saga"}

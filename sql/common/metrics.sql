@@ -7,6 +7,14 @@
 -- Rows of one name must differ in a label that the sql_exporter configuration of 0.2.0 lists, or its whole scrape
 -- fails.  That is why `le` and `target` are repeated as `step`.
 
+-- postgres_exporter needs a query for each set of labels, and a condition on the view cannot reach into _metrics().  So
+-- each query of monitoring/queries.yaml names the parts that it needs in a setting.  An argument would take a new
+-- function, on which the exporter's role has no grant.
+CREATE OR REPLACE FUNCTION acemq._is_scraped(part text) RETURNS boolean LANGUAGE sql STABLE AS $$
+    SELECT coalesce(part = ANY (string_to_array(nullif(current_setting('acemq_scrape.parts', true), ''), ' ')), true)
+$$;
+COMMENT ON FUNCTION acemq._is_scraped IS 'internal: false if the present query has asked for other parts of the metrics only';
+
 CREATE OR REPLACE FUNCTION acemq._relay_metrics(relay jsonb) RETURNS TABLE (name text, labels jsonb, value double precision)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$

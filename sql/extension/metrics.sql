@@ -4,15 +4,15 @@ CREATE OR REPLACE FUNCTION acemq._metrics() RETURNS TABLE (name text, labels jso
     LANGUAGE plpgsql ROWS 50 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 DECLARE
-    relay constant jsonb := acemq._read_relay();
-    counters constant jsonb := acemq._read_counters();
+    relay constant jsonb := CASE WHEN acemq._is_scraped('relay') THEN acemq._read_relay() END;
+    counters constant jsonb := CASE WHEN acemq._is_scraped('events') OR acemq._is_scraped('consumers') THEN acemq._read_counters() END;
 BEGIN
-    RETURN QUERY SELECT * FROM acemq._relay_metrics(relay);
-    RETURN QUERY SELECT * FROM acemq._event_metrics(counters);
-    RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters);
-    RETURN QUERY SELECT * FROM acemq._queue_metrics();
-    RETURN QUERY SELECT * FROM acemq._dead_letter_metrics();
-    IF relay ? 'pending' THEN
+    RETURN QUERY SELECT * FROM acemq._relay_metrics(relay) WHERE acemq._is_scraped('relay');
+    RETURN QUERY SELECT * FROM acemq._event_metrics(counters) WHERE acemq._is_scraped('events');
+    RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters) WHERE acemq._is_scraped('consumers');
+    RETURN QUERY SELECT * FROM acemq._queue_metrics() WHERE acemq._is_scraped('queues');
+    RETURN QUERY SELECT * FROM acemq._dead_letter_metrics() WHERE acemq._is_scraped('dead_letters');
+    IF relay ? 'pending' AND acemq._is_scraped('problems') THEN
         RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
         RETURN QUERY SELECT 'acemq.saga.unresolved', '{}'::jsonb, count::float8 FROM acemq._unresolved_sagas();
         RETURN QUERY SELECT 'acemq.saga.stalled', '{}'::jsonb, count::float8 FROM acemq._stalled_sagas();

@@ -133,14 +133,15 @@ CREATE OR REPLACE FUNCTION acemq._metrics() RETURNS TABLE (name text, labels jso
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    facts constant jsonb := acemq._read_relay();
-    counters constant jsonb := acemq._read_counters();
+    facts constant jsonb := CASE WHEN acemq._is_scraped('relay') THEN acemq._read_relay() ELSE acemq._relay_counters() END;
+    counters constant jsonb := CASE WHEN acemq._is_scraped('relay') OR acemq._is_scraped('consumers') THEN acemq._read_counters() END;
 BEGIN
-    RETURN QUERY SELECT * FROM acemq._relay_metrics(facts || (counters - 'consumers'));
-    RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters);
-    RETURN QUERY SELECT * FROM acemq._queue_metrics();
-    RETURN QUERY SELECT * FROM acemq._dead_letter_metrics();
-    RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
+    RETURN QUERY SELECT * FROM acemq._relay_metrics(facts || (counters - 'consumers')) WHERE acemq._is_scraped('relay');
+    RETURN QUERY SELECT * FROM acemq._consumer_metrics(counters) WHERE acemq._is_scraped('consumers');
+    RETURN QUERY SELECT * FROM acemq._queue_metrics() WHERE acemq._is_scraped('queues');
+    RETURN QUERY SELECT * FROM acemq._dead_letter_metrics() WHERE acemq._is_scraped('dead_letters');
+    RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations()
+                 WHERE acemq._is_scraped('problems');
     RETURN QUERY SELECT m.name, jsonb_build_object('exchange', '(other)', 'routing.key', '(other)', 'outcome', outcome),
                         greatest(m.value, 0)
                  FROM jsonb_to_record(facts) AS f (published float8, failed float8, returned float8, dropped float8, publish_us float8),
@@ -150,7 +151,8 @@ BEGIN
                                       ('acemq.publish.duration.count', 'confirmed', published),
                                       ('acemq.publish.duration.sum', 'confirmed', publish_us / 1e6),
                                       ('acemq.publish.total', 'unroutable', returned),
-                                      ('acemq.publish.total', 'failed', failed - (returned - dropped))) AS m (name, outcome, value);
+                                      ('acemq.publish.total', 'failed', failed - (returned - dropped))) AS m (name, outcome, value)
+                 WHERE acemq._is_scraped('events');
 END $$;
 COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';
 
@@ -176,6 +178,17 @@ CREATE OR REPLACE FUNCTION acemq._check_vhosts() RETURNS SETOF acemq._check LANG
 $$;
 COMMENT ON FUNCTION acemq._check_vhosts IS 'internal: checks that all processes use one virtual host of one broker';
 
+-- A relay has one session, so it cannot report during a slow call.  Its locks show that, to any role.
+CREATE OR REPLACE FUNCTION acemq._busy_relay_hint() RETURNS text LANGUAGE sql AS $$
+    SELECT format('A relay is running, but its call in process %s has not ended: it is slow, or waits for a synchronous standby.  '
+                  'Look for that process in pg_stat_activity, and for triggers on acemq.outbox.  Another relay would not help.', pid)
+    FROM pg_locks JOIN pg_stat_activity USING (pid)
+    WHERE datname = current_database() AND granted AND mode <> 'AccessShareLock'
+      AND (relation = 'acemq._claim_lock'::regclass OR relation = 'acemq.outbox'::regclass AND application_name = 'acemq-relay')
+    ORDER BY pid LIMIT 1
+$$;
+COMMENT ON FUNCTION acemq._busy_relay_hint IS 'internal: the advice for a relay that is silent because a call of its has not ended';
+
 CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
      ROWS 20 SET datestyle = ISO SET jit = off
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -187,8 +200,9 @@ BEGIN
     RETURN QUERY SELECT c.name, c.ok, c.detail, CASE WHEN NOT c.ok THEN c.hint END
     FROM (SELECT 'relay' AS name, jsonb_exists(facts, 'relay') AND NOT jsonb_exists(facts, 'silent') AS ok,
                  coalesce(facts ->> 'silent', facts ->> 'relay' || ' is running', 'no relay has reported since ' || max(seen_at), 'no relay has reported yet') AS detail,
-                 'Start "acemq-relay run".  If it runs, see its log and "acemq-relay check": it may be unable to write, '
-                 'or wait for a synchronous standby.' AS hint
+                 coalesce(acemq._busy_relay_hint(),
+                          'Start "acemq-relay run".  If it runs, see its log and "acemq-relay check": it may be unable to write, '
+                          'or wait for a synchronous standby.') AS hint
           FROM acemq.relays
           UNION ALL SELECT * FROM acemq._verdict('privileges',
                         CASE WHEN acemq._is_open_to_public() THEN 'PUBLIC can execute every function, as after a restore with --no-acl' END,
@@ -248,7 +262,8 @@ END $$;
 COMMENT ON FUNCTION acemq._await_relay IS 'internal: sleeps for a moment, or raises an error if waiting is in vain';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_sweep(timeout interval DEFAULT '10 s') RETURNS bigint
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+    SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     began constant timestamptz := clock_timestamp();
