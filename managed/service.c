@@ -243,7 +243,7 @@ send_step(void)
 		receiver_try_now();
 		service.heartbeat_at = GetCurrentTimestamp();
 	}
-	if (active && GetCurrentTimestamp() >= service.purge_at)
+	if (service.accepted && service.fence != FENCE_COPY && !stopping && GetCurrentTimestamp() >= service.purge_at)
 		purge();
 	/* Each of the broker connections can take its whole timeout to fail. */
 	liveness_beat();

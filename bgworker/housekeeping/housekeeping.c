@@ -2,7 +2,8 @@
  *
  * housekeeping.c
  *		What the worker does now and then whether it relays or not: remove
- *		expired keys of the idempotency store.
+ *		expired keys of the idempotency store and the rows whose retention has
+ *		passed, and look after overdue saga steps.
  *
  * A step is one batch.  After a full one the next may come four times as long
  * after it as it took: so a million expired rows go in a few minutes, and
@@ -16,6 +17,7 @@
 #include "consumer/consumer_table.h"
 #include "db/store_table.h"
 #include "process/db.h"
+#include "retention.h"
 #include "shmem/shmem.h"
 
 #include "access/genam.h"
@@ -259,7 +261,7 @@ ms_after(TimestampTz at, int64 ms)
 TimestampTz
 housekeeping_next_deadline(void)
 {
-	return next_at;
+	return Min(next_at, retention_next_deadline());
 }
 
 /* For db_run(). */
@@ -299,9 +301,11 @@ watch_sagas(TimestampTz now)
 void
 housekeeping_step(void)
 {
-	TimestampTz begun = GetCurrentTimestamp();
+	TimestampTz begun;
 
-	watch_sagas(begun);
+	watch_sagas(GetCurrentTimestamp());
+	retention_step();
+	begun = GetCurrentTimestamp();
 
 	/* Further away than we ever put it: the clock has been set back. */
 	if (begun < next_at && next_at <= ms_after(begun, AFTER_TROUBLE_MS))

@@ -311,6 +311,7 @@ DECLARE
     batch constant integer := 1000;
     claims bigint;
     messages bigint;
+    expired record;
 BEGIN
     PERFORM acemq._relay_check_allowed();
     DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
@@ -324,9 +325,12 @@ BEGIN
     IF EXISTS (SELECT FROM acemq.declaration_result WHERE error IS NOT NULL) THEN
         PERFORM acemq._update_held_unbinds() WHERE acemq._begin_claim();
     END IF;
-    RETURN batch IN (claims, messages);
+    -- The session keeps the position.  Behind a pooler each server session has its own, and any of them is valid.
+    expired := acemq._purge_expired(nullif(current_setting('acemq_relay.purge', true), '')::jsonb);
+    PERFORM set_config('acemq_relay.purge', expired.places::text, false) WHERE expired.places IS NOT NULL;
+    RETURN batch IN (claims, messages) OR expired.more;
 END $$;
-COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of expired keys and published messages; true if there may be more';
+COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of each kind of row that has expired; true if there may be more';
 
 -- See sql/common/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
 CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)

@@ -27,7 +27,9 @@ DECLARE
     seconds float8;
 BEGIN
     FOREACH seconds IN ARRAY ARRAY[extract(epoch FROM nullif(NEW.outbox_retention, OLD.outbox_retention)),
-                                   extract(epoch FROM nullif(NEW.idempotency_retention, OLD.idempotency_retention))] LOOP
+                                   extract(epoch FROM nullif(NEW.idempotency_retention, OLD.idempotency_retention)),
+                                   extract(epoch FROM nullif(NEW.dead_letter_retention, OLD.dead_letter_retention)),
+                                   extract(epoch FROM nullif(NEW.claim_check_retention, OLD.claim_check_retention))] LOOP
         IF seconds > 0 AND seconds < 100 THEN
             RAISE WARNING 'the retention is only % s', seconds
                 USING HINT = format('A number without a unit means seconds.  Write ''%1$sh'' or ''%1$sd'' for hours or days.', seconds);

@@ -33,6 +33,9 @@ int acemq_max_attempts = 10;
 int acemq_retry_delay = 1000;
 int acemq_retry_delay_max = 300000;
 int acemq_outbox_retention = 0;
+int acemq_saga_retention = -1;
+int acemq_dead_letter_retention = -1;
+int acemq_claim_check_retention = -1;
 int acemq_max_headers_size = 64;
 int acemq_idempotency_lease = 300000;
 int acemq_idempotency_retention = 86400;
@@ -89,6 +92,12 @@ static const IntSetting int_settings[] = {
      "Longest delay between two attempts."},
     {"acemq.outbox_retention", &acemq_outbox_retention, 0, S_PER_TEN_YEARS, GUC_UNIT_S, PGC_SUSET,
      "How long published messages are kept; 0 deletes them when they are confirmed."},
+    {"acemq.saga_retention", &acemq_saga_retention, -1, S_PER_TEN_YEARS, GUC_UNIT_S, PGC_SUSET,
+     "How long finished saga runs are kept; -1 keeps all."},
+    {"acemq.dead_letter_retention", &acemq_dead_letter_retention, -1, S_PER_TEN_YEARS, GUC_UNIT_S, PGC_SUSET,
+     "How long the rows of acemq.dead_letters are kept; -1 keeps all."},
+    {"acemq.claim_check_retention", &acemq_claim_check_retention, -1, S_PER_TEN_YEARS, GUC_UNIT_S, PGC_SUSET,
+     "How long the payload of a claim check is kept after its message has left the outbox; -1 keeps all."},
     {"acemq.max_body_size", &acemq_max_body_size, 1, ACEMQ_BODY_SIZE_LIMIT / 1024, GUC_UNIT_KB, PGC_SUSET,
      "Largest body outbox_add() accepts, and to which a compressed one is expanded."},
     {"acemq.max_payload_size", &acemq_max_payload_size, 1, 1024 * 1024, GUC_UNIT_KB, PGC_SUSET,
@@ -226,7 +235,7 @@ acemq_guc_init(bool preloading)
 	for (int i = 0; i < lengthof(int_settings); i++)
 	{
 		const IntSetting *s = &int_settings[i];
-		bool is_retention = s->variable == &acemq_outbox_retention || s->variable == &acemq_idempotency_retention;
+		bool is_retention = strstr(s->name, "_retention") != NULL;
 
 		DefineCustomIntVariable(s->name, s->description, NULL, s->variable, *s->variable, s->min, s->max, s->context,
 		                        s->unit, is_retention ? check_retention : NULL, NULL, NULL);

@@ -1,0 +1,85 @@
+/*
+ * retention.c
+ *		Decides when the worker deletes rows whose retention has passed.
+ *
+ * sql/common/retention.sql does the deleting, for acemq-relay too.  While it has
+ * more to do, it gets a fifth of the worker's time.  With the default settings
+ * it is never called.
+ */
+#include "retention.h"
+
+#include "config/guc.h"
+#include "consumer/consumer_table.h"
+#include "process/db.h"
+
+#include "catalog/pg_type.h"
+#include "utils/builtins.h"
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
+
+#define IDLE_PAUSE     (10 * USECS_PER_SEC)
+#define PAUSE_PER_WORK 4
+
+typedef struct Progress
+{
+	char *places; /* the position of _purge_expired() as JSON, in TopMemoryContext; or NULL */
+	bool more;
+} Progress;
+
+static Progress committed;
+static TimestampTz next_at;
+
+static bool
+keeps_everything(void)
+{
+	return acemq_saga_retention < 0 && acemq_dead_letter_retention < 0 && acemq_claim_check_retention < 0;
+}
+
+TimestampTz
+retention_next_deadline(void)
+{
+	return keeps_everything() ? DT_NOEND : next_at;
+}
+
+/* For db_run().  Saga runs and dead letters stay with a superuser when the outbox is transferred. */
+static void
+purge_batch(void *arg)
+{
+	static SavedPlan purge = {"SELECT coalesce(places, '{}'), more FROM acemq._purge_expired($1::jsonb)", 1, {TEXTOID}};
+	Progress *progress = arg;
+	Datum places = CStringGetTextDatum(committed.places != NULL ? committed.places : "{}");
+	AsOwner save;
+
+	consumer_table_as_owner(&save);
+	saved_plan_run(&purge, &places, NULL);
+	as_owner_end(&save);
+	progress->places = MemoryContextStrdup(TopMemoryContext, spi_text(0, 1));
+	progress->more = spi_bool(0, 2);
+	db_commit_may_be_lost();
+}
+
+void
+retention_step(void)
+{
+	Progress progress = {0};
+	TimestampTz begun;
+	DbResult result;
+	char *obsolete;
+
+	if (keeps_everything() || (begun = GetCurrentTimestamp()) < next_at)
+		return;
+	result = db_run(purge_batch, &progress, "acemq: deleting rows whose retention has passed");
+	if (result == DB_FAILED)
+		ereport(WARNING, (errmsg("acemq: could not delete rows whose retention has passed: %s", db_failure()),
+		                  errhint("See acemq.doctor().")));
+
+	/* A position says which payloads have been made young, so it counts only after the commit. */
+	obsolete = result == DB_DONE ? committed.places : progress.places;
+	if (obsolete != NULL)
+		pfree(obsolete);
+	if (result == DB_DONE)
+		committed = progress;
+
+	next_at = GetCurrentTimestamp();
+	next_at += result == DB_DONE && progress.more ? (next_at - begun) * PAUSE_PER_WORK : IDLE_PAUSE;
+}
