@@ -31,7 +31,7 @@ COMMENT ON FUNCTION acemq._dead_letter_hold_key IS
 
 -- A row that is locked is being retried or discarded.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_settle(consumer text, keys text[]) RETURNS void
-    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     IF EXISTS (SELECT FROM acemq.dead_letter WHERE key = ANY (keys)) THEN

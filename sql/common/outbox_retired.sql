@@ -9,13 +9,14 @@ BEGIN
     SELECT * INTO released FROM acemq._on_outbox(format($q$
         WITH failed AS (
             SELECT id, retired_at IS NOT NULL AS was_retired FROM acemq.outbox
-            WHERE (%s) AND published_at IS NULL AND (retired_at IS NOT NULL OR attempts > 0 AND next_attempt_at > clock_timestamp())
+            WHERE id = ANY (ARRAY(SELECT id FROM acemq.outbox WHERE %s))
+              AND (published_at IS NULL AND (retired_at IS NOT NULL OR attempts > 0 AND next_attempt_at > clock_timestamp())) IS TRUE
             ORDER BY id FOR NO KEY UPDATE),
         changed AS (
-            UPDATE acemq.outbox o
+            UPDATE acemq.outbox
             SET attempts = 0, last_error = NULL, retired_at = NULL, next_attempt_at = NULL, not_before = nullif(not_before, next_attempt_at)
-            FROM failed WHERE o.id = failed.id RETURNING o.id, was_retired)
-        SELECT array_agg(id::bigint), count(*), count(*) FILTER (WHERE was_retired) FROM changed
+            WHERE id = ANY (ARRAY(SELECT id FROM failed)) RETURNING id)
+        SELECT array_agg(id::bigint), count(*), count(*) FILTER (WHERE id IN (SELECT id FROM failed WHERE was_retired)) FROM changed
         $q$, condition), to_jsonb(argument)) AS r (ids bigint[], total bigint, retired bigint);
     PERFORM acemq._outbox_note(released.ids, released.retired, -released.retired, true);
     RETURN released.total;
@@ -31,7 +32,7 @@ COMMENT ON FUNCTION acemq._release IS 'internal: releases the failed messages th
 -- One that waits is found by an index if it has an id of the caller's or
 -- not_before; for any other the waiting ones are read.
 CREATE OR REPLACE FUNCTION acemq.outbox_release(message_id text) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._require('message_id', message_id);
@@ -39,7 +40,8 @@ BEGIN
     RETURN CASE WHEN acemq._release($q$ message_id = $1 #>> '{}' AND caller_id
                                         OR message_id = $1 #>> '{}' AND NOT caller_id
                                            AND (not_before IS NOT NULL OR retired_at IS NOT NULL) $q$, message_id) > 0 THEN true
-                ELSE acemq._release($q$ message_id = $1 #>> '{}' AND NOT caller_id AND not_before IS NULL $q$, message_id) > 0 END;
+                ELSE acemq._release($q$ message_id = $1 #>> '{}' AND NOT caller_id AND not_before IS NULL
+                                        AND next_attempt_at IS NOT NULL $q$, message_id) > 0 END;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_release(text) IS
     'resets the attempts of a message that is retired or waits for its next attempt, and tries it now. Returns false if there is no such message';
@@ -50,10 +52,11 @@ COMMENT ON FUNCTION acemq.outbox_release(text) IS
 --
 -- Returns how many there were.
 CREATE OR REPLACE FUNCTION acemq.outbox_release_all(exchange text DEFAULT NULL) RETURNS bigint
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    RETURN acemq._release(CASE WHEN exchange IS NULL THEN 'true' ELSE $q$ exchange = $1 #>> '{}' $q$ END, coalesce(exchange, ''));
+    RETURN acemq._release(concat('(retired_at IS NOT NULL OR next_attempt_at IS NOT NULL)',
+                                 CASE WHEN exchange IS NOT NULL THEN $q$ AND exchange = $1 #>> '{}' $q$ END), coalesce(exchange, ''));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_release_all(text) IS
     'does what outbox_release() does for all messages, or for those of one exchange, and returns how many there were';
@@ -68,7 +71,7 @@ COMMENT ON FUNCTION acemq.outbox_release_all(text) IS
 --
 --   22023   reason is empty
 CREATE OR REPLACE FUNCTION acemq.outbox_discard(message_id text, reason text) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     delayed bigint[];
@@ -80,13 +83,20 @@ BEGIN
                      WHERE message_id = $1 #>> '{}' AND NOT caller_id AND not_before IS NOT NULL AND properties IS NOT NULL
                        AND mandatory IS NOT TRUE AND published_at IS NULL AND leased_until IS NULL FOR UPDATE)
         $q$, to_jsonb(message_id)) AS r (ids bigint[]);
-    -- Each of the four conditions is that of an index.
+    -- Each of the three subqueries has the condition of one index.
     FOR gone IN SELECT * FROM acemq._on_outbox($q$
         DELETE FROM acemq.outbox
-        WHERE message_id = $1 ->> 'id' AND (
-            id = ANY (($1 ->> 'delayed')::bigint[]) OR retired_at IS NOT NULL AND caller_id OR retired_at IS NOT NULL AND NOT caller_id
-            OR properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL
-               AND retired_at IS NULL AND published_at IS NULL)
+        WHERE id = ANY (($1 ->> 'delayed')::bigint[] || ARRAY(
+                  SELECT id FROM acemq.outbox WHERE message_id = $1 ->> 'id' AND caller_id
+                  UNION ALL
+                  SELECT id FROM acemq.outbox
+                  WHERE message_id = $1 ->> 'id' AND NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)
+                  UNION ALL
+                  SELECT id FROM acemq.outbox
+                  WHERE properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL
+                    AND retired_at IS NULL AND published_at IS NULL AND (message_id = $1 ->> 'id') IS TRUE))
+          AND (id = ANY (($1 ->> 'delayed')::bigint[]) OR retired_at IS NOT NULL
+               OR properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL AND published_at IS NULL) IS TRUE
         RETURNING id::bigint, retired_at IS NOT NULL, exchange::text, routing_key::text, attempts::integer, last_error::text
         $q$, jsonb_build_object('id', message_id, 'delayed', delayed::text))
         AS r (id bigint, retired boolean, exchange text, routing_key text, attempts integer, error text)
@@ -112,13 +122,13 @@ COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
 --
 --   22023   older_than is negative, infinite or over 100 years
 CREATE OR REPLACE FUNCTION acemq.outbox_purge(older_than interval) RETURNS bigint
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     RETURN purged FROM acemq._on_outbox($q$
         WITH gone AS (
-            DELETE FROM acemq.outbox WHERE id IN (
-                SELECT id FROM acemq.outbox WHERE published_at < ($1 #>> '{}')::timestamptz FOR UPDATE SKIP LOCKED)
+            DELETE FROM acemq.outbox WHERE id = ANY (ARRAY(
+                SELECT id FROM acemq.outbox WHERE published_at < ($1 #>> '{}')::timestamptz FOR UPDATE SKIP LOCKED))
             RETURNING 1)
         SELECT count(*) FROM gone
         $q$, to_jsonb(clock_timestamp() - acemq._duration('older_than', older_than, 0))) AS r (purged bigint);

@@ -29,7 +29,8 @@ COMMENT ON COLUMN acemq.sagas.version IS 'of the definition that the run began w
 
 -- It is here because its result is a row of the view.  In the plain SQL install, _saga_run_missing() raises 0A000.
 CREATE OR REPLACE FUNCTION acemq.saga_wait(id uuid, timeout interval = '30 s')
-RETURNS acemq.sagas LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+RETURNS acemq.sagas LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     deadline constant timestamptz := clock_timestamp() + coalesce(timeout, '30 s');
     pause interval := '2 ms';

@@ -73,7 +73,8 @@ END $$;
 COMMENT ON FUNCTION acemq._saga_for_update IS 'internal: locks a run, and returns it with its definition and queue';
 
 CREATE OR REPLACE FUNCTION acemq.saga_cancel(id uuid)
-RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     locked constant record := acemq._saga_for_update(id);
     r acemq.saga_run := locked.run;
@@ -94,7 +95,8 @@ END $$;
 COMMENT ON FUNCTION acemq.saga_cancel IS 'stops a run and compensates its steps. Returns false if it was not running';
 
 CREATE OR REPLACE FUNCTION acemq.saga_retry(id uuid)
-RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     locked constant record := acemq._saga_for_update(id);
     r acemq.saga_run := locked.run;
@@ -119,14 +121,18 @@ COMMENT ON FUNCTION acemq.saga_retry IS
     'repeats the compensations of a run that have failed, or sends its current step again. Returns false if there is nothing to repeat';
 
 CREATE OR REPLACE FUNCTION acemq.saga_purge(older_than interval, id uuid = NULL)
-RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     cutoff constant timestamptz := clock_timestamp() - older_than;
     purged bigint;
 BEGIN
     PERFORM acemq._consumer_require(older_than >= '0', 'older_than', older_than, 'Use an interval such as ''30 days''.');
-    DELETE FROM acemq.saga_run r
-    WHERE r.finished_at <= cutoff AND (r.id = saga_purge.id OR saga_purge.id IS NULL AND r.state <> 'unresolved');
+    IF id IS NULL THEN
+        DELETE FROM acemq.saga_run WHERE finished_at <= cutoff AND state <> 'unresolved';
+    ELSE
+        DELETE FROM acemq.saga_run r WHERE r.id = saga_purge.id AND r.finished_at <= cutoff;
+    END IF;
     GET DIAGNOSTICS purged = ROW_COUNT;
     RETURN purged;
 END $$;

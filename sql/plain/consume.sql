@@ -113,7 +113,7 @@ END $$;
 COMMENT ON FUNCTION acemq._consume_field IS 'internal: a field of a payload as a key';
 
 CREATE OR REPLACE FUNCTION acemq._consume_claim(key text) RETURNS bytea
-    LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
     SELECT payload FROM acemq.claim_check c WHERE c.key = $1 AND EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user)
 $$;
@@ -209,7 +209,7 @@ BEGIN
            bool_or(i.state IS DISTINCT FROM 'CONFIRMED') INTO duplicates, busy
     FROM (SELECT key, place::integer, min(place) OVER (PARTITION BY key) AS first
           FROM unnest(stored) WITH ORDINALITY AS k (key, place) WHERE key IS NOT NULL) k
-    LEFT JOIN acemq.idempotency i ON i.message_id = k.key COLLATE "C";
+    LEFT JOIN LATERAL (SELECT state, recorded_at, xmin FROM acemq.idempotency WHERE message_id = k.key COLLATE "C" LIMIT 1) i ON true;
     IF busy THEN
         RAISE lock_not_available USING MESSAGE = 'its idempotency key is claimed', HINT = 'acemq-relay tries again later.';
     END IF;
@@ -315,6 +315,7 @@ COMMENT ON FUNCTION acemq._error_site IS 'internal: the functions that the conte
 CREATE OR REPLACE FUNCTION acemq._consume_examine(
     id uuid, generation bigint, key text, payload bytea, context text, OUT state text, OUT problem text, OUT site text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '10ms' SET jit = off
+    SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     c acemq.consumer;

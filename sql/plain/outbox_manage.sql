@@ -13,7 +13,8 @@ END $$;
 COMMENT ON FUNCTION acemq._rows_of IS 'internal: the rows of a message';
 
 CREATE OR REPLACE FUNCTION acemq.outbox_cancel(message_id text) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+    SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     ids constant bigint[] := acemq._rows_of(message_id);
@@ -44,7 +45,7 @@ COMMENT ON FUNCTION acemq.relay_pause() IS
     'stops relaying in this database until relay_resume() is called, even across a restart';
 
 CREATE OR REPLACE FUNCTION acemq.relay_resume() RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._close_to_public();

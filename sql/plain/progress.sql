@@ -17,7 +17,7 @@ COMMENT ON FUNCTION acemq._first_due IS 'internal: the first message without and
 CREATE OR REPLACE FUNCTION acemq._stalled_messages()
 RETURNS TABLE (message_id text, due_at timestamptz, last_error text, leased_by text) LANGUAGE sql AS $$
     SELECT message_id, greatest(created_at, not_before), last_error, CASE WHEN leased_until > clock_timestamp() THEN leased_by END
-    FROM acemq.outbox_head JOIN acemq.outbox USING (id)
+    FROM acemq.outbox_head h, LATERAL (SELECT * FROM acemq.outbox WHERE id = h.id LIMIT 1) o
     WHERE since < clock_timestamp() - interval '8 s' AND coalesce(retired_at, published_at) IS NULL
     UNION ALL
     (SELECT message_id, created_at, last_error, NULL FROM acemq.outbox

@@ -19,7 +19,7 @@ COMMENT ON FUNCTION acemq._session_interval IS 'internal: a time that the sessio
 
 -- An INSERT would wait for an open transaction that has inserted the key.  The advisory lock shows one without waiting.
 CREATE OR REPLACE FUNCTION acemq.idempotency_claim(key text, lease interval DEFAULT NULL, owner text DEFAULT NULL) RETURNS acemq.claim
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     s constant acemq.settings := acemq._settings();
@@ -50,7 +50,7 @@ COMMENT ON FUNCTION acemq.idempotency_first_time(text, interval, text) IS
     'claims a key. Returns true if you should do the work, and false if it is done or somebody else is doing it';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_confirm(key text, retention interval DEFAULT NULL, owner text DEFAULT NULL) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     s constant acemq.settings := acemq._settings();
@@ -73,7 +73,7 @@ COMMENT ON FUNCTION acemq.idempotency_confirm(text, interval, text) IS
     'records that the work for a key is done. Returns true if this owner still held the claim';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_forget(key text, owner text DEFAULT NULL) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     owner := acemq._idempotency_owner(key, owner);
@@ -84,7 +84,7 @@ COMMENT ON FUNCTION acemq.idempotency_forget(text, text) IS
     'gives up the claim of this owner on a key, unless it is confirmed. Returns false if there is no such claim';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_confirmed(key text) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._require_text('key', key, 255);
@@ -94,14 +94,14 @@ COMMENT ON FUNCTION acemq.idempotency_confirmed(text) IS
     'returns whether a key is confirmed and has not yet expired';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_purge() RETURNS bigint
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
     purged bigint;
 BEGIN
     DELETE FROM acemq.idempotency
-    WHERE message_id IN (SELECT message_id FROM acemq.idempotency WHERE expires_at <= at FOR UPDATE SKIP LOCKED);
+    WHERE ctid = ANY (ARRAY(SELECT ctid FROM acemq.idempotency WHERE expires_at <= at FOR UPDATE SKIP LOCKED));
     GET DIAGNOSTICS purged = ROW_COUNT;
     RETURN purged;
 END $$;
@@ -148,8 +148,10 @@ BEGIN
             HINT = 'Run INSERT INTO acemq.schema_registry_seq SELECT 1, coalesce(max(id), 0) FROM acemq.schema_registry.';
     END IF;
     FOR round IN 1 .. 6 LOOP
-        SELECT * INTO stored FROM acemq.schema_registry
-        WHERE id = entry.id OR (subject, fingerprint) = (entry.subject, entry.fingerprint) ORDER BY id <> entry.id LIMIT 1;
+        SELECT * INTO stored FROM acemq.schema_registry WHERE id BETWEEN entry.id AND entry.id ORDER BY id;
+        IF NOT FOUND THEN
+            SELECT * INTO stored FROM acemq.schema_registry WHERE (subject, fingerprint) = (entry.subject, entry.fingerprint);
+        END IF;
         IF FOUND THEN
             UPDATE acemq.schema_registry_seq SET last_id = stored.id WHERE last_id < stored.id;
             RETURN;
@@ -157,7 +159,8 @@ BEGIN
             RAISE feature_not_supported USING MESSAGE = 'compatibility checks need the acemq extension',
                 HINT = 'Delete the subject''s row in acemq.schema_compatibility.';
         END IF;
-        SELECT coalesce(entry.id, greatest(counter, max(id))::bigint + 1) INTO next_id FROM acemq.schema_registry;
+        SELECT coalesce(entry.id, greatest(counter, (SELECT id FROM acemq.schema_registry ORDER BY id DESC LIMIT 1))::bigint + 1)
+        INTO next_id;
         SELECT coalesce(entry.schema_version, max(schema_version)::bigint + 1, 1) INTO next_version
         FROM acemq.schema_registry WHERE subject = entry.subject;
         IF greatest(next_id, next_version) > 2147483647 THEN
@@ -175,6 +178,7 @@ COMMENT ON FUNCTION acemq._schema_add IS 'internal: adds a schema, or returns th
 
 CREATE OR REPLACE FUNCTION acemq.schema_register(subject text, format text, definition text) RETURNS acemq.schema_registry
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
     entry constant acemq.schema_registry := acemq._schema_entry(subject, format, definition);
@@ -189,6 +193,7 @@ CREATE OR REPLACE FUNCTION acemq.schema_import(id integer, subject text, format 
                                     version integer DEFAULT NULL, registered_at timestamptz DEFAULT NULL)
     RETURNS acemq.schema_registry
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
     entry acemq.schema_registry := acemq._schema_entry(subject, format, definition);
@@ -217,6 +222,7 @@ COMMENT ON FUNCTION acemq.schema_import(integer, text, text, text, integer, time
 
 CREATE OR REPLACE FUNCTION acemq.schema_latest(subject text) RETURNS acemq.schema_registry
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
     stored acemq.schema_registry;
@@ -232,11 +238,13 @@ COMMENT ON FUNCTION acemq.schema_latest(text) IS 'returns the highest version of
 
 CREATE OR REPLACE FUNCTION acemq.schema_by_id(id integer) RETURNS acemq.schema_registry
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
     stored acemq.schema_registry;
 BEGIN
-    SELECT * INTO stored FROM acemq.schema_registry r WHERE r.id = $1;
+    -- Only the primary key gives this order.  With "id = $1", the planner may read all of another index that has the id.
+    SELECT * INTO stored FROM acemq.schema_registry r WHERE r.id BETWEEN $1 AND $1 ORDER BY r.id;
     IF NOT FOUND THEN
         PERFORM acemq._require('id', id), acemq._not_found('AQ001', format('no schema has the id %s', id),
             'acemq.schema_import() brings in a schema with the id that it has elsewhere.');
@@ -248,6 +256,7 @@ COMMENT ON FUNCTION acemq.schema_by_id(integer) IS 'returns the schema with this
 CREATE OR REPLACE FUNCTION acemq.schema_versions(subject text) RETURNS SETOF acemq.schema_registry
        ROWS 10
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._require('subject', subject);
@@ -329,7 +338,7 @@ COMMENT ON FUNCTION acemq.claim_check_put(bytea) IS
     'stores a payload in this transaction and returns the key, a random UUID';
 
 CREATE OR REPLACE FUNCTION acemq.claim_check_get(key text) RETURNS bytea
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._require_key(key);
@@ -339,7 +348,7 @@ COMMENT ON FUNCTION acemq.claim_check_get(text) IS
     'returns the payload that is stored under a key, or null if there is none';
 
 CREATE OR REPLACE FUNCTION acemq.claim_check_delete(key text) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._require_key(key);
@@ -381,19 +390,22 @@ COMMENT ON FUNCTION acemq.claim_check_decode(bytea) IS
 -- The time that a message waits in the outbox does not count towards its payload's age.
 CREATE OR REPLACE FUNCTION acemq.claim_check_purge(older_than interval) RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET row_security = off SET plan_cache_mode = force_custom_plan
+    SET row_security = off SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$
 DECLARE
     cutoff constant timestamptz := clock_timestamp() - acemq._duration('older_than', older_than, 0);
     purged bigint;
 BEGIN
-    WITH needed AS (SELECT acemq._framed_key(body) AS key FROM acemq.outbox WHERE published_at IS NULL AND octet_length(body) <= 131
-                    UNION ALL SELECT claim FROM acemq.dead_letter WHERE claim IS NOT NULL),
+    -- The planner takes any array for short, so it always hashes this one.  A join could read the outbox for each payload.
+    WITH needed (keys) AS MATERIALIZED (SELECT ARRAY(
+             SELECT acemq._framed_key(body) FROM acemq.outbox
+             WHERE published_at IS NULL AND CASE WHEN octet_length(body) <= 131 THEN acemq._framed_key(body) IS NOT NULL END
+             UNION ALL SELECT claim FROM acemq.dead_letter WHERE claim IS NOT NULL)),
          kept AS (UPDATE acemq.claim_check SET created_at = clock_timestamp()
-                  WHERE key IN (SELECT key FROM acemq.claim_check WHERE key IN (TABLE needed) FOR NO KEY UPDATE SKIP LOCKED))
+                  WHERE key = ANY (ARRAY(SELECT key FROM acemq.claim_check WHERE key = ANY ((TABLE needed)::text[]) FOR NO KEY UPDATE SKIP LOCKED)))
     DELETE FROM acemq.claim_check
-    WHERE key IN (SELECT key FROM acemq.claim_check c
-                  WHERE created_at <= cutoff AND NOT EXISTS (SELECT FROM needed WHERE key = c.key) FOR UPDATE SKIP LOCKED);
+    WHERE ctid = ANY (ARRAY(SELECT ctid FROM acemq.claim_check
+                            WHERE created_at <= cutoff AND key NOT IN (SELECT unnest(keys) FROM needed) FOR UPDATE SKIP LOCKED));
     GET DIAGNOSTICS purged = ROW_COUNT;
     RETURN purged;
 END $$;

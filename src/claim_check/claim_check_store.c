@@ -85,6 +85,7 @@ claim_check_store_get(text *key)
 	AsOwner save;
 
 	store_table_as_owner(&store_claim_check, AccessShareLock, &save);
+	saved_plan_in_index_order();
 	SPI_connect();
 	saved_plan_run_fresh(&find_payload, values, NULL, true);
 	if (SPI_processed > 0)
@@ -109,6 +110,7 @@ claim_check_store_delete(text *key)
 	bool deleted;
 
 	store_table_as_owner(&store_claim_check, RowExclusiveLock, &save);
+	saved_plan_in_index_order();
 	SPI_connect();
 	saved_plan_run_fresh(&delete_payload, values, NULL, false);
 	deleted = SPI_processed > 0;
@@ -131,19 +133,17 @@ claim_check_offload_frame(char *key)
 }
 
 /*
- * The rows of the outbox that still need payload c; $1 is what begins a checked
- * body.
+ * The keys that rows of the outbox still need; $1 is what begins a checked body.
  *
  * A body that refers to a payload has 4 to 131 bytes.  The length of a body is
  * known without fetching it, and CASE sees to it that only short ones are
- * looked into.  Bytes are compared, so that a malformed key in a body is none of
+ * looked into.  The bytes are escaped, so that a malformed key in a body is none of
  * ours, not an error.  No string with a backslash in here: what it means is the
  * caller's setting.
  */
-#define MESSAGES_THAT_NEED_IT                                                                                          \
-	"(SELECT FROM acemq.outbox o WHERE o.published_at IS NULL"                                                         \
-	" AND CASE WHEN octet_length(o.body) BETWEEN 4 AND 131 THEN substr(o.body, 1, 3) = $1 ELSE false END"              \
-	" AND substr(o.body, 4) = convert_to(c.key, 'SQL_ASCII'))"
+#define KEYS_IN_OUTBOX                                                                                                 \
+	"SELECT encode(substr(o.body, 4), 'escape') FROM acemq.outbox o WHERE o.published_at IS NULL"                      \
+	" AND CASE WHEN octet_length(o.body) BETWEEN 4 AND 131 THEN substr(o.body, 1, 3) = $1 ELSE false END"
 
 /*
  * The time that a message waits in the outbox is not the payload's age: a
@@ -152,28 +152,20 @@ claim_check_offload_frame(char *key)
  * exceed the time after sending and the time between two purges, and no more.
  *
  * A payload that somebody is deleting, or another purge has in hand, is passed
- * over, here and below: a purge never waits.
+ * over, here and below: a purge never waits.  $3 has the keys of dead letters.
  */
-static SavedPlan keep_young = {
-    "WITH needed AS MATERIALIZED ("
-    " SELECT c.key FROM acemq.claim_check c WHERE EXISTS " MESSAGES_THAT_NEED_IT " FOR NO KEY UPDATE OF c SKIP LOCKED) "
-    "UPDATE acemq.claim_check c SET created_at = clock_timestamp() FROM needed n WHERE c.key = n.key",
-    1,
-    {BYTEAOID}};
+static SavedPlan keep_young = {"UPDATE acemq.claim_check SET created_at = clock_timestamp() WHERE key = ANY (ARRAY("
+                               "SELECT key FROM acemq.claim_check WHERE key = ANY ($3 || ARRAY(" KEYS_IN_OUTBOX
+                               ")) FOR NO KEY UPDATE SKIP LOCKED))",
+                               3,
+                               {BYTEAOID, TIMESTAMPTZOID, TEXTARRAYOID}};
 
-/* The same for the payloads of dead letters, whose keys are $1. */
-static SavedPlan keep_listed_young = {
-    "UPDATE acemq.claim_check SET created_at = clock_timestamp() WHERE key IN ("
-    " SELECT key FROM acemq.claim_check WHERE key IN (SELECT unnest($1)) FOR NO KEY UPDATE SKIP LOCKED)",
-    1,
-    {TEXTARRAYOID}};
-
+/* The planner takes any array for short, so it always hashes this one.  A join could read the outbox for each payload. */
 #define PURGE(which)                                                                                                   \
-	"WITH unused AS MATERIALIZED ("                                                                                    \
-	" SELECT c.key FROM acemq.claim_check c WHERE " which " AND c.created_at <= $2"                                    \
-	" AND NOT EXISTS (SELECT FROM unnest($3) dead WHERE dead = c.key)"                                                 \
-	" AND NOT EXISTS " MESSAGES_THAT_NEED_IT " FOR UPDATE OF c SKIP LOCKED) "                                          \
-	"DELETE FROM acemq.claim_check c USING unused u WHERE c.key = u.key"
+	"DELETE FROM acemq.claim_check c WHERE ctid = ANY (ARRAY("                                                         \
+	"SELECT ctid FROM acemq.claim_check c WHERE " which " AND c.created_at <= $2"                                      \
+	" AND c.key NOT IN (SELECT unnest($3 || ARRAY(" KEYS_IN_OUTBOX ")))"                                               \
+	" FOR UPDATE OF c SKIP LOCKED))"
 
 static SavedPlan purge = {PURGE("c.payload IS NOT NULL"), 3, {BYTEAOID, TIMESTAMPTZOID, TEXTARRAYOID}};
 static SavedPlan purge_files = {
@@ -181,16 +173,13 @@ static SavedPlan purge_files = {
 
 /*
  * Rows of the outbox that a policy hides are referred to all the same: better an
- * error than a payload that is missed.  Planned at every call: a plan that was made while the outbox was empty would
- * go through all of it for every payload.  As the owner, whose settings end
- * with as_owner_end().
+ * error than a payload that is missed.  As the owner, whose settings end with as_owner_end().
  */
 static void
-see_everything_and_plan_anew(void)
+see_everything(void)
 {
+	saved_plan_in_index_order();
 	(void) set_config_option("row_security", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-	(void) set_config_option("plan_cache_mode", "force_custom_plan", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true,
-	                         0, false);
 }
 
 /*
@@ -209,6 +198,7 @@ claims_of_dead_letters(void)
 	if (!our_table_exists(table.name))
 		return PointerGetDatum(construct_empty_array(TEXTOID));
 	store_table_as_owner(&table, AccessShareLock, &save);
+	saved_plan_in_index_order();
 	saved_plan_run_fresh(&select_claims, NULL, NULL, true);
 	as_owner_end(&save);
 	return spi_value(0, 1, &isnull);
@@ -227,10 +217,9 @@ acemq_claim_check_purge(PG_FUNCTION_ARGS)
 	values[2] = claims_of_dead_letters();
 	as_owner_begin(&save, AccessShareLock);
 	store_table_check(&store_claim_check, RowExclusiveLock);
-	see_everything_and_plan_anew();
+	see_everything();
 	/* With snapshots of now: a message that has been committed meanwhile keeps its payload. */
 	saved_plan_run_fresh(&keep_young, values, NULL, false);
-	saved_plan_run_fresh(&keep_listed_young, &values[2], NULL, false);
 	saved_plan_run_fresh(&purge, values, NULL, false);
 	purged = (int64) SPI_processed;
 	if (claim_check_has_directory())

@@ -28,7 +28,7 @@ saved_plan(SavedPlan *statement)
 void
 saved_plan_in_index_order(void)
 {
-	static const char *const off[] = {"enable_sort", "enable_seqscan", "enable_bitmapscan"};
+	static const char *const off[] = {"enable_sort", "enable_seqscan", "enable_bitmapscan", "jit"};
 
 	for (int i = 0; i < lengthof(off); i++)
 		(void) set_config_option(off[i], "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);

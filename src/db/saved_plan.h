@@ -32,9 +32,10 @@ extern uint64 saved_plan_run(SavedPlan *statement, Datum *values, const char *nu
 extern uint64 saved_plan_select(SavedPlan *statement, Datum *values, const char *nulls);
 
 /*
- * For statements that are read in the order of an index, and mostly not to the
- * end: the planner must not think of sorting a table that it believes to be
- * small.  Ends with as_owner_end().
+ * For every statement that finds its rows through an index: the plan is kept while
+ * the table grows, so the planner must not scan or sort one that it believes to be
+ * small.  JIT is off because a disabled step makes a plan look expensive.  Ends with
+ * as_owner_end().
  */
 extern void saved_plan_in_index_order(void);
 

@@ -255,6 +255,7 @@ acemq_idempotency_forget(PG_FUNCTION_ARGS)
 
 	PreventCommandIfReadOnly("acemq.idempotency_forget()");
 	store_table_as_owner(&store_idempotency, RowExclusiveLock, &save);
+	saved_plan_in_index_order();
 	SPI_connect();
 	(void) saved_plan_run_fresh(&forget_plan, values, NULL, false);
 	forgotten = SPI_processed > 0;

@@ -300,6 +300,7 @@ run_statement(IdempotencyTable *table, SavedPlan *plan, const text *key, const I
 	bool changed;
 
 	as_owner_begin_of(&save, table->rel);
+	saved_plan_in_index_order();
 	SPI_connect();
 	(void) saved_plan_run_fresh(plan, values, row->claimed_by != NULL ? "     " : "  n  ", false);
 	changed = SPI_processed > 0;

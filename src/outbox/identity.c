@@ -117,6 +117,7 @@ write_identity(bool paused)
 	values[2] = BoolGetDatum(paused);
 
 	store_table_as_owner(&store_identity, RowExclusiveLock, &save);
+	saved_plan_in_index_order();
 	SPI_connect();
 	if (!paused)
 	{

@@ -183,6 +183,7 @@ acemq_outbox_cancel(PG_FUNCTION_ARGS)
 	bool done;
 
 	as_owner_begin(&save, RowExclusiveLock);
+	saved_plan_in_index_order();
 	SPI_connect();
 	done = cancel_rows(message_id, &cancelled);
 	SPI_finish();

@@ -113,6 +113,7 @@ outbox_repeat_check(const OutboxMessage *message)
 	AsOwner save;
 
 	as_owner_begin(&save, RowExclusiveLock);
+	saved_plan_in_index_order();
 	SPI_connect();
 	saved_plan_run_fresh(&find_first, values, NULL, false);
 	problem = SPI_processed > 0 ? difference(message) : NULL;

@@ -78,7 +78,8 @@ fingerprint_of(const text *definition, const char *argument)
 
 #define ROWS "SELECT r.*::acemq.schema_registry FROM ONLY acemq.schema_registry r "
 
-static SavedPlan by_id = {ROWS "WHERE id = $1", 1, {INT4OID}};
+/* Only the primary key gives this order.  With "id = $1", the planner may read all of another index that has the id. */
+static SavedPlan by_id = {ROWS "WHERE id BETWEEN $1 AND $1 ORDER BY id", 1, {INT4OID}};
 static SavedPlan by_fingerprint = {ROWS "WHERE subject = $1 AND fingerprint = $2", 2, {TEXTOID, TEXTOID}};
 static SavedPlan versions = {ROWS "WHERE subject = $1 ORDER BY schema_version, id", 1, {TEXTOID}};
 static SavedPlan latest = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 1", 1, {TEXTOID}};
@@ -101,6 +102,7 @@ copy_rows(SavedPlan *query, Datum *values)
 	bool isnull;
 
 	store_table_as_owner(&store_schema_registry, AccessShareLock, &save);
+	saved_plan_in_index_order();
 	SPI_connect();
 	saved_plan_run_fresh(query, values, NULL, true);
 	MemoryContextSwitchTo(caller);

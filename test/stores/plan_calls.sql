@@ -1,0 +1,165 @@
+-- The calls of test_plans.py.  A line "-- == NAME" begins one, and "-- == NAME extension" one that the plain install lacks.
+-- Each runs in a transaction that is rolled back, in a database that nothing relays from.
+--
+-- A section ":NAME" is no call.  Its text replaces :NAME in the later sections.
+
+-- == :add
+acemq.outbox_add('', 'sink', '1', message_id => 'm')
+-- == :row
+(SELECT currval('acemq.outbox_id_seq'))
+-- == :leased
+SELECT :add; UPDATE acemq.outbox SET leased_by = 'r', leased_until = now() WHERE id = :row
+-- == :retired
+SELECT :add; UPDATE acemq.outbox SET retired_at = now(), attempts = 1 WHERE id = :row
+-- == :dead_letter
+INSERT INTO acemq.dead_letter (id, failed_at, attempts, consumer_id, consumer, run_as, queue, kind, headers, properties, body)
+VALUES (0, '2000-01-01', 1, gen_random_uuid(), 'rows', 'postgres', 'rows', 'parked', '{}', '\x0000', '1')
+-- == :run
+acemq.saga_start('trip', '{}', 'k')
+-- == :keep_for_a_day extension
+SELECT set_config(format('acemq.%s_retention', kind), '1d', true) FROM unnest('{outbox, saga, dead_letter, claim_check}'::text[]) kind
+-- == :keep_for_a_day plain
+UPDATE acemq.settings SET outbox_retention = '1d', dead_letter_retention = '1d', claim_check_retention = '1d'
+
+-- == outbox_add
+SELECT :add, :add, acemq.outbox_add_bytes('', 'sink', '1'), acemq.outbox_add_raw('', 'sink', '1');
+-- == outbox_trigger
+INSERT INTO changed VALUES (1);
+-- == schedule
+SELECT acemq.schedule_in('1 h', '', 'sink', '1'), acemq.schedule_at(now(), '', 'sink', '1');
+-- == slip_start
+SELECT acemq.slip_start('[{"exchange": "", "routing_key": "sink"}]', '1'), acemq.slip(acemq.make_message('1'));
+-- == pipeline_start
+SELECT acemq.declare_pipeline('line', '{only}'), acemq.pipeline_start('line', '1');
+
+-- == outbox_cancel
+SELECT acemq.outbox_cancel(:add), acemq.outbox_cancel(acemq.schedule_in('1 h', '', 'sink', '1'));
+-- == cancel_generated_id
+SELECT acemq.outbox_cancel(acemq.outbox_add('', 'sink', '1')), acemq.outbox_cancel('unknown');
+-- == outbox_release
+:retired; SELECT acemq.outbox_release('m');
+-- == release_generated_id
+SELECT acemq.outbox_release('unknown');
+-- == outbox_release_all
+SELECT acemq.outbox_release_all('other');
+-- == outbox_discard
+:retired; SELECT acemq.outbox_discard('m', 'test'), acemq.outbox_discard('unknown', 'test');
+-- == outbox_purge
+SELECT acemq.outbox_purge('1 day');
+
+-- == outbox_claim
+SELECT :add; SELECT acemq.outbox_claim(10);
+-- == outbox_mark_published
+:leased; SELECT acemq.outbox_mark_published(:row, 'r');
+-- == keep_published
+:leased; :keep_for_a_day; SELECT acemq.outbox_mark_published(:row, 'r');
+-- == outbox_mark_failed
+:leased; SELECT acemq.outbox_mark_failed(:row, 'test', 'r');
+
+-- == relay_claim
+SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], NULL);
+-- == relay_report
+:leased; SELECT acemq._relay_report('r', '{0}', ARRAY[:row], '{failed}', '{test}');
+:keep_for_a_day; SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');
+-- == relay_heartbeat
+:leased; SELECT acemq._relay_heartbeat('0.3.0', 'r', '1 min', ARRAY[:row], '{state, idle}', '{}', NULL);
+-- == relay_declarations
+SELECT acemq._relay_declarations(true), acemq._relay_declarations(false);
+-- == relay_purge
+SELECT acemq._relay_purge();
+-- == relay_pause
+SELECT acemq.relay_pause(), acemq.relay_resume();
+
+-- == idempotency
+SELECT acemq.idempotency_claim('k'), acemq.idempotency_first_time('k'), acemq.idempotency_forget('k'),
+       acemq.idempotency_confirm('k'), acemq.idempotency_confirmed('k'), acemq.idempotency_claim('k');
+-- == idempotency_purge
+INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());
+SELECT acemq.idempotency_purge();
+-- == claim_check
+SELECT acemq.claim_check_get(acemq.claim_check_put('1')), acemq.claim_check_delete('unknown'), acemq.claim_check_decode(body),
+       acemq.claim_check_key(body), acemq.outbox_add_bytes('', 'sink', body, message_id => 'm')
+FROM acemq.claim_check_encode('1', 0) body, generate_series(1, 2);
+-- == claim_check_purge
+SELECT acemq.claim_check_purge('1 day');
+-- == schema_registry
+SELECT acemq.schema_register('s', 'json', '1'), acemq.schema_import(9, 't', 'json', '1');
+SELECT acemq.schema_latest('s'), acemq.schema_versions('s'), acemq.schema_by_id(9);
+-- == avro extension
+SELECT acemq.schema_register('s', 'avro', '"int"');
+SELECT acemq.avro_decode(acemq.avro_encode('s', '1'), 's', 1), acemq.avro_bundle('"int"', '{}'),
+       acemq.schema_set_compatibility('s', 'backward_transitive'), acemq.schema_check('s', '"long"'),
+       acemq.schema_register('s', 'avro', '"long"');
+
+-- == dead_letter_retry
+:dead_letter; SELECT acemq.dead_letter_retry(0);
+-- == dead_letter_discard
+:dead_letter; SELECT acemq.dead_letter_discard(0);
+-- == retention
+:keep_for_a_day; :dead_letter;
+INSERT INTO acemq.claim_check VALUES ('old', '1', '2000-01-01');
+INSERT INTO acemq.saga_run (id, started_at, finished_at, version, name, state, data)
+VALUES (gen_random_uuid(), now(), '2000-01-01', 1, 'trip', 'complete', '{}');
+DO $$
+DECLARE
+    purge record := acemq._purge_expired(NULL);
+BEGIN
+    WHILE purge.more LOOP
+        purge := acemq._purge_expired(purge.places);
+    END LOOP;
+END $$;
+
+-- == saga_start extension
+SELECT :run, :run, acemq.saga_id('trip', 'k');
+-- == saga_signal extension
+SELECT acemq.saga_signal(:run, 'go');
+-- == saga_cancel extension
+SELECT acemq.saga_cancel(:run);
+-- == saga_retry extension
+SELECT acemq.saga_retry(:run);
+UPDATE acemq.saga_run SET state = 'unresolved', unresolved = '{local}', finished_at = now() WHERE name = 'trip' AND key = 'k';
+SELECT acemq.saga_retry(:run);
+-- == saga_stalled extension
+SELECT :run; UPDATE acemq.saga_run SET problem = 'test', retry_at = now() WHERE name = 'trip' AND key = 'k';
+-- The worker does this for the sagas that are consuming, with this setting.
+SET LOCAL enable_seqscan = off; SELECT acemq._saga_try_due('trip', 'sink', 100);
+-- == saga_purge extension
+SELECT acemq.saga_purge('1 day'), acemq.saga_purge('0', :run);
+-- == saga_drop extension
+SELECT acemq.saga_define('other', '[{"name": "a", "action": "step"}]'), acemq.saga_drop('other');
+
+-- == find_message
+SELECT acemq.find_message(:add);
+-- == find_without_scopes
+INSERT INTO acemq.idempotency SELECT n, 'CONFIRMED', NULL, now(), 'infinity' FROM generate_series(1, 600) n;
+SELECT acemq.find_message('m');
+-- == doctor
+SELECT acemq.doctor();
+-- == status
+TABLE acemq.status;
+-- == metrics
+TABLE acemq.metrics;
+-- == views
+TABLE acemq.consumers; TABLE acemq.queues; TABLE acemq.topology; SELECT acemq.definitions(), acemq.diagram();
+
+-- == topology
+SELECT acemq.declare_exchange('x'), acemq.declare_exchange('y'), acemq.declare_queue('q'), acemq.declare_stream('s'),
+       acemq.bind('q', 'x'), acemq.unbind('q', 'x'), acemq.bind_exchange('y', 'x'), acemq.unbind_exchange('y', 'x'),
+       acemq.undeclare('queue', 'q');
+-- == consumers
+SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_alter('c', prefetch => 5), acemq.consumer_pause('c'),
+       acemq.consumer_resume('c'), acemq.consumer_drop('c');
+-- == deploy
+SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('q'); SELECT acemq.consumer_define('rows', 'q', 'work'); SELECT acemq.deploy_end();
+-- == deploy_rename
+SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('first', 'sink', 'work'); SELECT acemq.deploy_end();
+SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('second', 'sink', 'work'); SELECT acemq.deploy_end();
+-- == consumer_move
+SELECT acemq.outbox_add('', 'old', '1'); SELECT acemq._readdress('old', 'new');
+-- == values
+SELECT acemq.accept(), acemq.retry(), acemq.postpone('1 s'), acemq.reject(), acemq.park(), acemq.version(), acemq.key_id(''),
+       acemq.partition('k', 2), acemq.partitioned_routing_key('b', 'k', 2);
+
+-- == access last
+-- A grant on the schema makes every session plan anew, so this runs once, at the end.
+SELECT acemq.grant_access('plain_relay', 'producer'), acemq.revoke_access('plain_relay', 'producer');
