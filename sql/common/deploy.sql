@@ -59,7 +59,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq.deploy_begin IS
-    'begins a deploy: the definitions up to deploy_end() are all that the deploy of this name is to have';
+    'begins a deploy. List all its definitions before deploy_end(), which removes those that the last deploy of this name had and this one omits';
 
 -- This and _deploy_finish() fix their plans, because a deploy can add thousands of rows to tables that look empty.
 CREATE OR REPLACE FUNCTION acemq._deploy_note(kind text, name text) RETURNS void

@@ -110,4 +110,5 @@ BEGIN
     UNION ALL SELECT * FROM acemq._find_runs(id)
     ORDER BY 3, 1;
 END $$;
-COMMENT ON FUNCTION acemq.find_message IS 'looks for a message id or correlation id in the outbox, the dead letters and the consumers'' keys';
+COMMENT ON FUNCTION acemq.find_message IS
+    'looks for a message id or correlation id in the outbox, the dead letters and the idempotency keys that consumers have recorded';

@@ -40,7 +40,7 @@ COMMENT ON FUNCTION acemq.reject(text) IS 'for a handler to return: roll back an
 CREATE OR REPLACE FUNCTION acemq.park(reason text DEFAULT NULL) RETURNS acemq.ack
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN ROW('park', reason)::acemq.ack;
-COMMENT ON FUNCTION acemq.park(text) IS 'for a handler to return: roll back and move the message to the parked queue';
+COMMENT ON FUNCTION acemq.park(text) IS 'for a handler to return: roll back and park the message, which no retry can help';
 
 CREATE OR REPLACE FUNCTION acemq.make_message(
     payload jsonb, id text DEFAULT gen_random_uuid()::text, type text DEFAULT NULL, version integer DEFAULT 1,

@@ -281,7 +281,7 @@ BEGIN
         $q$, jsonb_build_object('ids', leased::text, 'at', at, 'until', until, 'relay', relay)) AS r (done boolean);
 END $$;
 COMMENT ON FUNCTION acemq.outbox_claim(integer, interval, text) IS
-    'leases messages that are ready to be sent to a relay outside the server, and returns them';
+    'returns messages that are ready to be sent, and leases them to the caller, which is a relay outside the server';
 
 -- acemq.outbox_mark_published: the broker has confirmed it, and did not return it.
 --

@@ -215,4 +215,4 @@ AS $$
     SELECT * FROM acemq._test_drain(advance, pg_catalog.current_setting('search_path'))
 $$;
 COMMENT ON FUNCTION acemq.test_drain IS
-    'lets the time in advance pass, and delivers the due messages of the outbox to this database''s consumers and sagas until none is left';
+    'delivers the due messages of the outbox to this database''s consumers and sagas until none is left. It first acts as if the interval "advance" had passed, so that retries and scheduled messages fall due';

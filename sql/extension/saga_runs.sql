@@ -118,7 +118,7 @@ BEGIN
     RETURN r.finished_at IS NULL;
 END $$;
 COMMENT ON FUNCTION acemq.saga_retry IS
-    'repeats the compensations of a run that have failed, or sends its current step again. Returns false if there is nothing to repeat';
+    'repeats the failed compensations of an unresolved run. For an unfinished run, it sends the message for the current step again. Returns false if there is nothing to repeat';
 
 CREATE OR REPLACE FUNCTION acemq.saga_purge(older_than interval, id uuid = NULL)
 RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -137,4 +137,4 @@ BEGIN
     RETURN purged;
 END $$;
 COMMENT ON FUNCTION acemq.saga_purge IS
-    'deletes complete and compensated runs that finished longer ago than older_than, or the given finished run';
+    'deletes complete and compensated runs that finished longer ago than older_than. Given an id, it deletes only that run, even if it is unresolved';
