@@ -65,10 +65,10 @@ NOT_REACHED = [
     # They run once, when a restored database is resumed, and are about all its runs and messages.
     "_saga_adopt|saga.c UPDATE",
     # The others go by the primary key, with sequential scans turned off.  They follow logical replication, a table
-    # that its owner has altered, and a row lock or a refused reply.
+    # that its owner has altered, a row lock, a refused reply, or a message that falls due in a busy lane.
     "_dead_letter_add .*(currval|dead_letter d$)",
     "idempotency_write.c UPDATE|_saga_advance",
-    "outbox_(look|settle).c .*(id OPERATOR.pg_catalog.=. ANY|SET exchange)",
+    "outbox_(look|settle).c .*(id OPERATOR.pg_catalog.=. ANY|SET exchange|SET id)",
 ]
 
 
