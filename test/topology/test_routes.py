@@ -170,7 +170,7 @@ def test_a_queue_gets_every_message_that_the_broker_would_route_to_it(site, seed
         return ".".join(chosen.choices("ab", k=chosen.randrange(6)))
 
     messages = [(chosen.choice(["topic", "topic", "lost", *exchanges]), key(), {"CC": [key()]} if n % 7 == 0 else None)
-                for n in range(150)]
+                for n in range(150)] + [("last", "", None), ("topic", "", None)]
     with site.vhost.channel() as channel:
         channel.tx_select()
         for n, (exchange, routing_key, headers) in enumerate(messages):
