@@ -486,7 +486,8 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 	const JobHeader *job = &attempt->job->header;
 	Statement statement = {
 	    "SELECT e.*, acemq._consume_met_migration($6::text::pg_snapshot, $7, concat($5, ' ', $8::text)),"
-	    " acemq._consume_outdated_at($9::int8 <> 0) FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
+	    " CASE WHEN $9::int8 <> 0 THEN acemq._consume_outdated_at(true) END"
+	    " FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
 	    9,
 	    {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation), wire_bytes(call->key),
 	     call->content.json, wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT)), wire_bytes(failure->snapshot),

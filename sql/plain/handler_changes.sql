@@ -91,20 +91,31 @@ CREATE OR REPLACE FUNCTION acemq._watched_names() RETURNS TABLE (name name, attr
 $$;
 COMMENT ON FUNCTION acemq._watched_names IS 'internal: the columns and types that a session may keep, with the version of the function';
 
-CREATE OR REPLACE FUNCTION acemq._watch_functions() RETURNS void LANGUAGE plpgsql AS $$
+-- Reading thousands of functions could outlast a statement_timeout, and would then begin anew each time.  So this
+-- stops after a moment and returns false, and the next call continues.
+CREATE OR REPLACE FUNCTION acemq._watch_functions() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    until constant timestamptz := clock_timestamp() + interval '500 ms';
+    unread oid;
 BEGIN
-    INSERT INTO acemq.watched_function
-    SELECT f.id, f.version, w.names, w.attributes, w.relations, w.new_fields
-    FROM (SELECT * FROM acemq._users_functions() f
-          WHERE NOT EXISTS (SELECT FROM acemq.watched_function w WHERE w.id = f.id AND w.version = f.version) ORDER BY id) f,
-         LATERAL (SELECT p FROM pg_proc p WHERE p.oid = f.id OFFSET 0) AS catalog, acemq._read_function(catalog.p) w
-    ON CONFLICT (id) DO UPDATE SET version = excluded.version, names = excluded.names, attributes = excluded.attributes,
-                                   relations = excluded.relations, new_fields = excluded.new_fields;
+    FOR unread IN SELECT id FROM acemq._users_functions() f
+                  WHERE NOT EXISTS (SELECT FROM acemq.watched_function w WHERE w.id = f.id AND w.version = f.version) ORDER BY id
+    LOOP
+        IF clock_timestamp() > until THEN
+            RETURN false;
+        END IF;
+        INSERT INTO acemq.watched_function
+        SELECT p.oid, p.xmin, w.names, w.attributes, w.relations, w.new_fields FROM pg_proc p, acemq._read_function(p) w
+        WHERE p.oid = unread
+        ON CONFLICT (id) DO UPDATE SET version = excluded.version, names = excluded.names, attributes = excluded.attributes,
+                                       relations = excluded.relations, new_fields = excluded.new_fields;
+    END LOOP;
     IF FOUND THEN
         DELETE FROM acemq.watched_function w WHERE NOT EXISTS (SELECT FROM pg_proc WHERE oid = w.id);
         DELETE FROM acemq.watched_definition
         WHERE kind = 'type' AND (name, attribute) NOT IN (SELECT name, attribute FROM acemq._watched_names());
     END IF;
+    RETURN true;
 END $$;
 COMMENT ON FUNCTION acemq._watch_functions IS 'internal: reads the functions that are new or have been replaced';
 
@@ -148,8 +159,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._watch_value IS 'internal: records a definition that is not a type, and the time if it has changed';
 
--- Returns null if no session is outdated.  A time in the future is from the clock of another server, or from before
--- the clock was set back, and would end every session at once.
+-- Returns null if no session is outdated, and infinity if that is not known yet.  A recorded time in the future is from
+-- the clock of another server, or from before the clock was set back, and would end every session at once.
 --
 -- With `stale_plan`, a call has failed in the way that PL/pgSQL does when the field of a record has changed its type.
 -- No function's text says which column that came from, so only then are all of them compared.
@@ -158,8 +169,12 @@ CREATE OR REPLACE FUNCTION acemq._consume_outdated_at(stale_plan boolean) RETURN
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 AS $$
 BEGIN
-    PERFORM acemq._watch_functions();
-    PERFORM acemq._watch_types();
+    IF NOT acemq._watch_functions() THEN
+        RETURN 'infinity';
+    END IF;
+    IF EXISTS (SELECT FROM acemq.watched_function WHERE names <> '{}' OR new_fields <> '{}') THEN
+        PERFORM acemq._watch_types();
+    END IF;
     PERFORM acemq._watch_value('role', session_user, coalesce(string_agg(setconfig::text, '' ORDER BY setrole, setdatabase), ''), false)
     FROM pg_db_role_setting
     WHERE setrole IN (0, to_regrole(quote_ident(session_user)))
@@ -221,7 +236,7 @@ CREATE OR REPLACE FUNCTION acemq._consume_schema(OUT ddl bigint, OUT session big
 AS $$
 BEGIN
     began_at := clock_timestamp();
-    session := coalesce(extract(epoch FROM acemq._consume_outdated_at(false)) * 1000000, 0);
+    session := coalesce(extract(epoch FROM nullif(acemq._consume_outdated_at(false), 'infinity')) * 1000000, 0);
     ddl := session + (SELECT coalesce(sum(hashtext(version::text)), 0) FROM acemq._users_functions());
     ended_at := clock_timestamp();
 END $$;

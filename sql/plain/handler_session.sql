@@ -13,8 +13,9 @@ AS $$
     WITH expressions (tree) AS (
         SELECT concat(polqual, polwithcheck) FROM pg_policy
         UNION ALL SELECT adbin::text FROM pg_attrdef
-        UNION ALL SELECT ev_action::text FROM pg_rewrite WHERE oid >= 16384
-        UNION ALL SELECT prosqlbody::text FROM pg_proc WHERE oid >= 16384),
+        UNION ALL SELECT ev_action::text FROM pg_rewrite r
+                  WHERE oid >= 16384 AND (SELECT relnamespace FROM pg_class WHERE oid = r.ev_class) <> 'acemq'::regnamespace
+        UNION ALL SELECT prosqlbody::text FROM pg_proc WHERE oid >= 16384 AND pronamespace <> 'acemq'::regnamespace),
     constants (name) AS (
         SELECT (SELECT string_agg(chr(code::integer), '' ORDER BY place)
                 FROM string_to_table(rtrim(parts[2]), ' ') WITH ORDINALITY AS c (code, place))
@@ -22,7 +23,9 @@ AS $$
              regexp_matches(tree, '\[ (\S+ ){4}(([1-9]\d{1,2} )+)\]', 'g') parts
         UNION
         SELECT parts[1] FROM pg_proc, regexp_matches(prosrc, '''(\w+\.[\w.]+)''', 'g') parts
-        WHERE oid >= 16384 AND prosrc ILIKE '%current_setting%')
+        WHERE oid >= 16384 AND pronamespace <> 'acemq'::regnamespace AND prosrc ILIKE '%current_setting%'
+        UNION
+        SELECT 'acemq.' || unnest('{origin, owner, idempotency_lease, idempotency_retention}'::text[]))
     SELECT name FROM constants
     WHERE name LIKE '%.%' AND name NOT LIKE 'acemq\_handler.%'
       AND CASE WHEN 'NO_SHOW_ALL' = ANY (pg_settings_get_flags(name)) THEN current_setting(name) <> '' END
@@ -63,14 +66,12 @@ BEGIN
     SET LOCAL synchronous_commit = off;
     outdated_at := acemq._consume_outdated_at(false);
     is_outdated := false;
-    IF outdated_at IS NOT NULL THEN
+    IF isfinite(outdated_at) THEN
         -- A role that the login has switched to may not see the login's sessions.
         SET LOCAL ROLE NONE;
         is_outdated := (SELECT backend_start < outdated_at FROM pg_stat_get_activity(backend));
     END IF;
-    IF is_outdated THEN
-        SET acemq_handler.outdated = on;
-    END IF;
+    PERFORM set_config('acemq_handler.outdated', CASE WHEN outdated_at = 'infinity' THEN 'unknown' ELSE is_outdated::text END, false);
     began_at := clock_timestamp();
 END $$;
 COMMENT ON FUNCTION acemq._consume_open IS 'internal: checks the session before a round of calls, and notes its settings';
@@ -78,9 +79,12 @@ COMMENT ON FUNCTION acemq._consume_open IS 'internal: checks the session before 
 -- A pooler gives up a backend only if that ends.  _consume_open() cannot end it, because what it has recorded must commit.
 CREATE OR REPLACE FUNCTION acemq._consume_quit_if_outdated() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    IF current_setting('acemq_handler.outdated', true) = 'on' THEN
+    IF current_setting('acemq_handler.outdated', true) = 'true' THEN
         SET LOCAL ROLE NONE;
         PERFORM pg_terminate_backend(pg_backend_pid());
+    ELSIF current_setting('acemq_handler.outdated', true) = 'unknown' THEN
+        RAISE transaction_rollback USING MESSAGE = 'acemq has not yet read all new functions of the database',
+            HINT = 'acemq-relay repeats the call.';
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._consume_quit_if_outdated IS 'internal: ends this session if _consume_open() has found it outdated';

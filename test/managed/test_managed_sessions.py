@@ -161,6 +161,18 @@ def test_an_immutable_handler_is_not_called_for_a_duplicate(plain, vhost, argume
     assert amounts(plain) == ["1"]
 
 
+@pytest.mark.long_only
+def test_more_functions_than_can_be_read_within_the_roles_timeout(plain, vhost):
+    """Reading a function takes a millisecond or more."""
+    with role(plain, "consumer") as login:
+        plain.sql(f"ALTER ROLE {login} SET statement_timeout = '3 s'")
+        plain.sql("".join(f"CREATE FUNCTION f{n}() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';" for n in range(9000)))
+        define(plain, vhost, run_as=login)
+        with relay(plain, PGUSER=login):
+            publish_numbers(plain, range(3))
+            await_consumer(plain, wait=180, acked=3)
+
+
 def test_an_ambiguous_name_stops_the_consumer(plain, vhost):
     define(plain, vhost)
     with relay(plain):
