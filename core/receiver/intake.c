@@ -536,7 +536,11 @@ advance_preflight(Intake *intake, const Conditions *conditions, StepClock *clock
 	if (result != BROKER_DONE)
 		fail_to_start(intake, &denial, clock);
 	else if (must_wait_for_rivals(intake, clock))
+	{
+		/* No backoff: a database that hands the queue over removes its bindings unless we subscribe soon. */
+		intake->failures = 0;
 		stop(intake, "", clock);
+	}
 	else
 		begin_check(intake, clock);
 }
@@ -664,7 +668,7 @@ show_state(Intake *intake, const Conditions *conditions, StepClock *clock)
 	                     .consuming = intake->phase == PHASE_CONSUMING,
 	                     .draining = intake->phase == PHASE_DRAINING,
 	                     .stop_reason = intake->stop_reason,
-	                     .rival = intake->rivals_since != 0 ? intake->rival : NULL,
+	                     .rival = intake->rivals_since != 0 ? intake->rival : move_problem(&intake->move, clock),
 	                     .attaching_since =
 	                         intake->attaching && intake->phase == PHASE_CONSUMING ? intake->attaching_since : 0,
 	                     .owes_since = owes_since(intake),
@@ -784,7 +788,7 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 		show_state(intake, conditions, clock);
 
 	if (intake->definition.moving && conditions->may_run && conditions->conn != NULL && is_enabled(intake))
-		move_advance(&intake->move, &intake->definition, conditions->conn, intake,
+		move_advance(&intake->move, &intake->definition, conditions->conn, intake, intake->phase == PHASE_CONSUMING,
 		             (int) intake_stats(intake)->in_flight, clock);
 	else
 		move_reset(&intake->move);

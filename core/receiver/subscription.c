@@ -196,11 +196,17 @@ subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClo
 }
 
 BrokerRequest
-subscription_count(Subscription *subscription, uint32 *messages, BrokerDenial *denial, StepClock *clock)
+subscription_count(Subscription *subscription, QueueCounts *counts, BrokerDenial *denial, StepClock *clock)
 {
 	BrokerRequest result = track(subscription, inspect(subscription, denial), clock);
 
-	*messages = result == BROKER_DONE ? broker_inspected_messages(subscription->conn, subscription->channel) : 0;
+	*counts = (QueueCounts){0};
+	if (result == BROKER_DONE)
+	{
+		counts->messages = broker_inspected_messages(subscription->conn, subscription->channel);
+		counts->consumers = subscription->consumers;
+		counts->may_be_made_up = broker_inspection_is_doubtful(subscription->conn, subscription->channel);
+	}
 	return result;
 }
 

@@ -9,6 +9,13 @@
 #include "host/definitions.h"
 #include "step_clock.h"
 
+typedef struct QueueCounts
+{
+	uint32 messages; /* that are ready */
+	uint32 consumers;
+	bool may_be_made_up; /* see broker_inspection_is_doubtful() */
+} QueueCounts;
+
 typedef struct Subscription Subscription;
 
 /* NULL if there is no channel for it.  An `additional` one leaves half of the channels to other consumers. */
@@ -21,8 +28,8 @@ extern Subscription *subscription_open(BrokerConn *conn, const ConsumerSpec *def
 extern BrokerRequest subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClock *clock);
 extern BrokerRequest subscription_consume(Subscription *subscription, int prefetch, const WireTable *arguments,
                                           BrokerDenial *denial, StepClock *clock);
-/* The same for the number of the queue's ready messages, on one that does not consume. */
-extern BrokerRequest subscription_count(Subscription *subscription, uint32 *messages, BrokerDenial *denial,
+/* The same for the queue's counts, on one that does not consume. */
+extern BrokerRequest subscription_count(Subscription *subscription, QueueCounts *counts, BrokerDenial *denial,
                                         StepClock *clock);
 /* Since when a request is pending; 0 if none is. */
 extern TimestampTz subscription_asked_at(const Subscription *subscription);
