@@ -15,7 +15,7 @@
 typedef struct TopologyRequest
 {
 	const char *revision;
-	const char *method; /* "exchange", "queue", "bind" or "unbind" */
+	const char *method; /* "exchange", "queue", "bind", "unbind", or one of unused.c */
 	const char *name;   /* of a binding: its queue */
 	const char *source; /* the type of an exchange, or the exchange of a binding */
 	const char *routing_key;

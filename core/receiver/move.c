@@ -111,7 +111,8 @@ classify(const Move *move, BrokerRequest result, const QueueCounts *counts, cons
 }
 
 void
-move_advance(Move *move, const ConsumerSpec *definition, BrokerConn *conn, void *owner, bool subscribed, int in_flight, StepClock *clock)
+move_advance(Move *move, const ConsumerSpec *definition, BrokerConn *conn, void *owner, bool subscribed, int in_flight,
+             StepClock *clock)
 {
 	BrokerDenial denial = {0};
 	BrokerRequest result;

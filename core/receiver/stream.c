@@ -22,6 +22,9 @@
  */
 #define CONTENT_BITS UINT64CONST(0xFFFFFFFF00000000)
 
+/* Stored with a position that another reader has reached, since a fingerprint depends on the reader's id. */
+#define ANY_MESSAGE 1
+
 uint64
 stream_fingerprint(uint64 content_hash, WireBytes message_id)
 {
@@ -33,6 +36,8 @@ stream_fingerprint(uint64 content_hash, WireBytes message_id)
 static bool
 is_same_message(uint64 stored, uint64 seen)
 {
+	if (stored == ANY_MESSAGE)
+		return true;
 	return (stored & 1) != 0 ? (stored & CONTENT_BITS) == (seen & CONTENT_BITS) : stored == seen;
 }
 

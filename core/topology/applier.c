@@ -19,6 +19,7 @@
 #include "applier.h"
 #include "holds.h"
 #include "requester.h"
+#include "unused.h"
 
 #include "base/backoff.h"
 #include "config/settings.h"
@@ -295,9 +296,15 @@ begin_pass(Pass *pass, DeclarationScope scope)
 }
 
 static bool
+is_unbind(const TopologyRequest *request)
+{
+	return strcmp(request->method, "unbind") == 0 || unused_is_condition_of(request);
+}
+
+static bool
 is_binding(const TopologyRequest *request)
 {
-	return strcmp(request->method, "bind") == 0 || strcmp(request->method, "unbind") == 0;
+	return strcmp(request->method, "bind") == 0 || is_unbind(request);
 }
 
 /* The background pass is older, and must not undo a bind or an unbind of the urgent one. */
@@ -378,7 +385,7 @@ finish_pass(Pass *pass)
 		const char *answer = pass->requests.items[i].answer;
 
 		applied |= answer != NULL && answer[0] == '\0';
-		if (answer != NULL && answer[0] != '\0')
+		if (answer != NULL && answer[0] != '\0' && strcmp(answer, UNBIND_SPARED) != 0)
 			refusal = answer;
 	}
 	if (refusal != NULL && applier.refused_passes++ == 0)
@@ -407,8 +414,8 @@ may_send(void)
 static bool
 is_to_be_skipped(const Pass *pass, const TopologyRequest *request)
 {
-	return requester_sent_at() == 0 && (request->answer != NULL || (strcmp(request->method, "unbind") == 0 &&
-	                                                                pass->began_at < ms_from_now(-UNBIND_MAX_AGE_MS)));
+	return requester_sent_at() == 0 &&
+	       (request->answer != NULL || (is_unbind(request) && pass->began_at < ms_from_now(-UNBIND_MAX_AGE_MS)));
 }
 
 /* Advance the pass's current request.  False: it waits for the broker. */
@@ -421,7 +428,8 @@ apply_next(Pass *pass)
 
 	applier.asking = pass;
 	if (!is_to_be_skipped(pass, request))
-		state = requester_poll(request, pass == &applier.urgent, &reason);
+		state = unused_is_condition_of(request) ? unused_poll(request, pass->began_at, pass == &applier.urgent, &reason)
+		                                        : requester_poll(request, pass == &applier.urgent, &reason);
 	if (state == REQUEST_WAITS)
 		return false;
 	if (state == REQUEST_LOST && ++pass->losses < MAX_LOSSES)

@@ -18,6 +18,7 @@ static struct
 	Link *own;
 	int borrowed_channel;
 	BrokerDenial denial;
+	bool in_use; /* the answer to the last look */
 
 	/* Of the unanswered request. */
 	Link *link; /* NULL: there is none */
@@ -97,6 +98,20 @@ choose_link(bool urgent)
 	return NULL;
 }
 
+/* A queue that does not exist has no consumer. */
+static BrokerRequest
+look_at_queue(BrokerConn *conn, int channel, const char *queue)
+{
+	uint32 consumers;
+	BrokerRequest result = broker_inspect_queue(conn, channel, queue, &consumers, &requester.denial);
+
+	if (result == BROKER_DONE)
+		requester.in_use = consumers > 0 || broker_inspection_is_doubtful(conn, channel);
+	else if (result == BROKER_DENIED && strstr(requester.denial.text, "NOT_FOUND - no queue") != NULL)
+		return BROKER_DONE;
+	return result;
+}
+
 /* Send the request, or look for its answer if it was sent. */
 static BrokerRequest
 ask(BrokerConn *conn, const TopologyRequest *request)
@@ -106,6 +121,9 @@ ask(BrokerConn *conn, const TopologyRequest *request)
 	                         request->to_exchange};
 	BrokerDenial *denial = &requester.denial;
 
+	requester.in_use = false;
+	if (strcmp(request->method, "look") == 0)
+		return look_at_queue(conn, channel, request->name);
 	if (strcmp(request->method, "exchange") == 0)
 		return broker_declare_exchange_with(conn, channel, request->name, request->source, &request->arguments, denial);
 	if (strcmp(request->method, "queue") == 0)
@@ -154,6 +172,8 @@ requester_poll(const TopologyRequest *request, bool urgent, const char **reason)
 		return end_unanswered(REQUEST_LOST, "the broker did not answer within acemq.io_timeout");
 	if (result != BROKER_PENDING)
 		requester.link = NULL;
+	if (requester.in_use)
+		return REQUEST_IN_USE;
 	/* A .dlq or .parked queue serves as well with another type. */
 	if (result == BROKER_DENIED && requester.denial.code == BROKER_REPLY_PRECONDITION &&
 	    strcmp(request->method, "queue") == 0 && (request->source == NULL || request->source[0] == '\0'))

@@ -14,6 +14,7 @@ typedef enum RequestState
 	REQUEST_DONE,    /* the broker has applied it */
 	REQUEST_REFUSED, /* see *reason */
 	REQUEST_LOST,    /* there will be no answer: see *reason */
+	REQUEST_IN_USE,  /* to the method "look": the queue has a consumer, or may have one */
 	REQUEST_UNSAFE   /* not sent, because it could close the relay's connection */
 } RequestState;
 

@@ -23,8 +23,9 @@ AS $$
             _consume_open, _consume_outdated_at, _consume_custom_settings, _consume_quit_if_outdated, _consume_finish,
             _consume_met_migration, _consume_renew_reports,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
+            former_consumer_drop, _former_consumer_drop,
             accept, retry, postpone, reject, park, make_message, version}'),
-        ('consumer', 'SELECT', NULL, '{consumers, sagas, dead_letters}'),
+        ('consumer', 'SELECT', NULL, '{consumers, former_consumers, sagas, dead_letters}'),
 
         ('topology', 'EXECUTE', 'declare_exchange', '{
             declare_exchange, declare_queue, declare_stream, declare_pipeline,
@@ -52,10 +53,10 @@ AS $$
             consumer_pause, consumer_resume, _consumer_manage, _consumer_stats, _consume_report, queue_info, peek, replay, slip,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             discard, resend, find_message, _queue_depths, _relay_queues, _relay_queues_checked,
-            saga_wait, saga_cancel, saga_retry, saga_purge,
+            saga_wait, saga_cancel, saga_retry, saga_purge, former_consumer_drop, _former_consumer_drop,
             doctor, diagram, definitions, _status, _metrics, version}'),
         ('operator', 'SELECT', NULL, '{
-            queues, outbox_sent, dead_letters,
+            queues, outbox_sent, dead_letters, former_consumers,
             outbox_pending, outbox_retired, status, metrics, consumers, topology, sagas}'),
 
         ('tester', 'EXECUTE', 'test_messages', '{

@@ -64,7 +64,8 @@ LANGUAGE sql STABLE AS $$
                          (3, dlq IS NOT NULL, 'bind', dlq, 'acemq.dlx', dlq, NULL),
                          (4, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
                          (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
-                         (6, NOT f.bound, 'unbind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments))
+                         (6, NOT f.bound, concat_ws(' ', 'unbind', definition ->> 'if'), coalesce(f.queue, f.destination),
+                          f.exchange, f.routing_key, f.arguments))
              AS q (step, needed, method, name, source, routing_key, arguments)
     WHERE needed
     ORDER BY step, kind, d.name
@@ -107,10 +108,12 @@ CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]
     DELETE FROM acemq.declaration_repeat WHERE id IN (SELECT unnest(revisions));
 
     -- An unbind stays, and is repeated every minute, while a relay may still send the bind or has died over it.
+    -- One that the relay has spared (core/topology/unused.c) is never repeated.
     DELETE FROM acemq.declaration WHERE revision = ANY (ARRAY(
         SELECT revision FROM acemq.declaration d JOIN acemq.declaration_result USING (revision)
-        WHERE definition @> '{"bound": false}' AND error IS NULL
-          AND name NOT IN (SELECT name FROM acemq.binding_request WHERE bound) FOR UPDATE OF d SKIP LOCKED));
+        WHERE definition @> '{"bound": false}'
+          AND (error IS NULL AND name NOT IN (SELECT name FROM acemq.binding_request WHERE bound) OR error = 'the queue has a consumer')
+        FOR UPDATE OF d SKIP LOCKED));
     DELETE FROM acemq.declaration_result WHERE revision NOT IN (SELECT revision FROM acemq.declaration);
     SELECT acemq._update_held_unbinds();
 $$;

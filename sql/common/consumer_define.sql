@@ -54,17 +54,17 @@ BEGIN
     IF c IS NOT DISTINCT FROM existing THEN
         RETURN;
     END IF;
-    -- deploy_end() works the move out in full.  This covers a deploy's file that lacks it, or runs with autocommit.
+    -- deploy_end() works the move out in full.  This covers a deploy's file that runs with autocommit.
     IF c.deploy IS NOT NULL AND c.queue <> existing.queue AND coalesce(c.stream_offset, existing.stream_offset) IS NULL THEN
         c.moving_from := array_remove(array_remove(c.moving_from, c.queue), existing.queue) || existing.queue;
     END IF;
     PERFORM acemq._consumer_update(c);
 
-    -- A position is only valid in the stream that it was reached in.
-    IF c.stream_offset IS NULL THEN
+    -- A position is only valid in the stream that it was reached in.  A deploy keeps it for a rollback.
+    IF c.stream_offset IS NULL OR c.queue <> existing.queue THEN
+        PERFORM acemq._keep_state(existing, has_successor => true) WHERE c.deploy IS NOT NULL;
         DELETE FROM acemq.consumer_position WHERE consumer = c.id;
-    ELSIF c.queue <> existing.queue THEN
-        PERFORM acemq._consumer_seek(caller, name, c.stream_offset);
+        PERFORM acemq._inherit_by_hand(name, to_jsonb(existing));
     END IF;
 END
 $$;

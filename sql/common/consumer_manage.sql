@@ -93,11 +93,14 @@ CREATE OR REPLACE FUNCTION acemq._consumer_insert(c acemq.consumer) RETURNS bool
 AS $$
 BEGIN
     INSERT INTO acemq.consumer SELECT c.* ON CONFLICT DO NOTHING;
-    IF FOUND AND (SELECT count(*) FROM acemq.consumer) > 256 THEN
+    IF NOT FOUND THEN
+        RETURN false;
+    ELSIF (SELECT count(*) FROM acemq.consumer) > 256 THEN
         RAISE program_limit_exceeded USING MESSAGE = 'a database can have at most 256 consumers',
             HINT = 'Bind several routing keys to one queue, and let its handler tell them apart.';
     END IF;
-    RETURN FOUND;
+    PERFORM acemq._consumer_added(c);
+    RETURN true;
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_insert IS 'internal: adds a consumer; false if one of that name exists';
@@ -220,9 +223,13 @@ $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
 
 CREATE OR REPLACE FUNCTION acemq._consumer_drop(caller acemq._caller, name text) RETURNS void
-    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._consumer_for_update(caller, name);
-    DELETE FROM acemq.consumer WHERE name = $2 COLLATE "C";
+DECLARE
+    c constant acemq.consumer := acemq._consumer_for_update(caller, name);
+BEGIN
+    PERFORM acemq._consumer_removed(c);
+    DELETE FROM acemq.consumer t WHERE t.name = c.name;
+END
 $$;
 COMMENT ON FUNCTION acemq._consumer_drop IS 'internal: consumer_drop() on behalf of the caller';

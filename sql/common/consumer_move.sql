@@ -89,63 +89,47 @@ COMMENT ON FUNCTION acemq._consumer_moved_back IS 'internal: the trigger moved_b
 
 -- ---- beginning a move ----
 
--- A new consumer takes the place of a removed one that had its queue, or else its handler.
-CREATE OR REPLACE FUNCTION acemq._predecessor(deploy text, c acemq.consumer) RETURNS acemq.consumer
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-    SELECT jsonb_populate_record(NULL::acemq.consumer, before) FROM acemq.deploy_item i
-    WHERE i.deploy = $1 AND kind = 'consumer' AND before IS NOT NULL
-      AND (name = c.name OR (before ->> 'queue' = c.queue OR before ->> 'handler' = c.handler)
-                            AND name NOT IN (SELECT name FROM acemq.consumer))
-    ORDER BY name = c.name DESC, before ->> 'queue' = c.queue DESC, before ->> 'idempotency_scope' = c.idempotency_scope DESC, name
-    LIMIT 1
-$$;
-COMMENT ON FUNCTION acemq._predecessor IS 'internal: what a consumer was before the open deploy, or the one that it replaces';
-
-CREATE OR REPLACE FUNCTION acemq._deploy_warning(message text, hint text) RETURNS text
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    RAISE WARNING USING MESSAGE = message, HINT = hint;
-    RETURN message;
-END
-$$;
-COMMENT ON FUNCTION acemq._deploy_warning IS 'internal: raises a warning, and returns its message';
-
-CREATE OR REPLACE FUNCTION acemq._begin_move(c acemq.consumer, old acemq.consumer) RETURNS SETOF text
+-- `was` has the consumer's predecessors and its own earlier definition, the most recent one last.
+CREATE OR REPLACE FUNCTION acemq._begin_move(c acemq.consumer, was jsonb) RETURNS SETOF text
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    -- The last one gets the new messages so far.
-    queues text[] := CASE WHEN old.queue = ANY (old.moving_from) THEN old.moving_from ELSE old.moving_from || old.queue END;
+    old acemq.consumer;
     earlier text;
+    queues text[] := '{}';  -- the last one gets the new messages so far
 BEGIN
-    IF old.name <> c.name THEN
-        UPDATE acemq.dead_letter SET consumer = c.name, consumer_id = c.id WHERE consumer = old.name AND run_as = old.run_as;
-        RETURN NEXT format('it replaces consumer "%s"', old.name);
-    END IF;
-    IF old.name <> c.name AND old.idempotency_scope <> c.idempotency_scope THEN
-        RETURN NEXT acemq._deploy_warning(
-            format('consumer "%s" has another idempotency_scope than "%s", so it may handle a message again', c.name, old.name),
-            format('Give it the option "idempotency_scope": %s.', to_json(old.idempotency_scope)));
-    END IF;
-
-    FOREACH earlier IN ARRAY array_remove(queues, c.queue) LOOP
-        IF coalesce(c.stream_offset, old.stream_offset) IS NOT NULL THEN
-            queues := array_remove(queues, earlier);
-            RETURN NEXT acemq._deploy_warning(format('consumer "%s" does not finish "%s"', c.name, earlier),
-                'A consumer switches to or from a stream at once.  Let it catch up before such a deploy.');
-        ELSIF EXISTS (SELECT FROM acemq.consumer WHERE queue = earlier) THEN
-            queues := array_remove(queues, earlier);
-            RETURN NEXT format('it leaves the messages of queue "%s" to the consumer that reads it now', earlier);
-        ELSIF earlier = old.queue AND acemq._is_bound(earlier) THEN
+    FOR old IN SELECT * FROM jsonb_populate_recordset(NULL::acemq.consumer, was) LOOP
+        IF (old.name, old.queue) <> (c.name, c.queue) AND old.idempotency_scope <> c.idempotency_scope AND c.idempotency_key <> 'none' THEN
             RETURN NEXT acemq._deploy_warning(
-                format('queue "%s" is still bound, and will have no consumer once "%s" has caught up', earlier, c.name),
-                'Remove its bindings from the file.  Call acemq.unbind() for those that belong to no deploy.');
+                format('consumer "%s" has another idempotency_scope than "%s", so it may handle a message again', c.name, old.name),
+                format('Give it the option "idempotency_scope": %s.', to_json(old.idempotency_scope)));
+        ELSIF old.queue <> c.queue AND coalesce(c.stream_offset, old.stream_offset) IS NULL
+              AND (c.idempotency_key = 'none' OR c.idempotency_key <> old.idempotency_key) AND acemq._is_bound(c.queue) THEN
+            RETURN NEXT acemq._deploy_warning(
+                format('consumer "%s" may handle a message again that reaches both "%s" and "%s"', c.name, old.queue, c.queue),
+                'Give it an idempotency_key in an earlier deploy, or stop other senders during this one.');
         END IF;
+
+        FOREACH earlier IN ARRAY CASE WHEN old.queue = ANY (old.moving_from) THEN old.moving_from ELSE old.moving_from || old.queue END LOOP
+            queues := array_remove(queues, earlier);
+            IF earlier = c.queue THEN
+                queues := queues || earlier;
+            ELSIF coalesce(c.stream_offset, old.stream_offset) IS NOT NULL THEN
+                RETURN NEXT acemq._deploy_warning(format('consumer "%s" does not finish "%s"', c.name, earlier),
+                    'A consumer switches to or from a stream at once.  Let it catch up before such a deploy.');
+            ELSIF EXISTS (SELECT FROM acemq.consumer WHERE queue = earlier) THEN
+                RETURN NEXT format('it leaves the messages of queue "%s" to the consumer that reads it now', earlier);
+            ELSE
+                queues := queues || earlier;
+                RETURN QUERY SELECT acemq._deploy_warning(
+                    format('queue "%s" is still bound, and will have no consumer once "%s" has caught up', earlier, c.name),
+                    'Remove its bindings from the file.  Call acemq.unbind() for those that belong to no deploy.')
+                WHERE earlier = old.queue AND acemq._is_bound(earlier);
+            END IF;
+        END LOOP;
     END LOOP;
     IF c.ordered_by IS NULL OR queues[cardinality(queues)] = c.queue THEN
-        queues := nullif(array_remove(queues, c.queue), '{}');
+        queues := array_remove(queues, c.queue);
     END IF;
 
     IF nullif(queues, '{}') IS DISTINCT FROM c.moving_from THEN
@@ -155,25 +139,6 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq._begin_move IS 'internal: sets the queues that a consumer has to finish, and returns notes on that';
-
-CREATE OR REPLACE FUNCTION acemq._begin_moves(deploy text) RETURNS jsonb
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    c acemq.consumer;
-    old acemq.consumer;
-    notes jsonb := '{}';
-BEGIN
-    FOR c IN SELECT t.* FROM acemq.consumer t JOIN acemq.deploy_item i USING (name)
-             WHERE i.deploy = _begin_moves.deploy AND i.kind = 'consumer' AND i.is_named AND t.mode <> 'saga' ORDER BY name LOOP
-        old := acemq._predecessor(deploy, c);
-        CONTINUE WHEN old.name IS NULL;
-        notes := notes || jsonb_build_object(c.name, (SELECT string_agg(note, '; ') FROM acemq._begin_move(c, old) note));
-    END LOOP;
-    RETURN notes;
-END
-$$;
-COMMENT ON FUNCTION acemq._begin_moves IS 'internal: begins the moves of the open deploy, and returns the notes for each consumer';
 
 -- ---- finishing a queue ----
 

@@ -29,14 +29,17 @@ END $$;
 COMMENT ON FUNCTION acemq._dead_letter_hold_key IS
     'internal: keeps others from writing an idempotency key until this transaction ends, and tells whether it is confirmed';
 
--- A row that is locked is being retried or discarded.
+-- A row that is locked is being retried or discarded.  One of an earlier consumer of this name may be another role's.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_settle(consumer text, keys text[]) RETURNS void
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     IF EXISTS (SELECT FROM acemq.dead_letter WHERE key = ANY (keys)) THEN
         DELETE FROM acemq.dead_letter WHERE id = ANY (ARRAY(
-            SELECT id FROM acemq.dead_letter d WHERE key = ANY (keys) AND (d.consumer = $1) IS TRUE FOR UPDATE SKIP LOCKED));
+            SELECT d.id FROM acemq.dead_letter d, acemq.consumer c
+            WHERE key = ANY (keys) AND c.name = $1 COLLATE "C"
+              AND (d.consumer = $1 AND (d.consumer_id = c.id OR d.run_as = c.run_as)) IS TRUE
+            FOR UPDATE OF d SKIP LOCKED));
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_settle IS 'internal: deletes the dead letters whose keys this transaction has confirmed';
@@ -73,7 +76,8 @@ BEGIN
         IF acemq._dead_letter_hold_key(key) THEN
             RETURN true;
         -- Another body is another message, which may be the correction of the first.
-        ELSIF EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key AND (d.consumer = c.name AND d.body = body) IS TRUE) THEN
+        ELSIF EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key
+                      AND (d.consumer = c.name AND (d.consumer_id = c.id OR d.run_as = c.run_as) AND d.body = body) IS TRUE) THEN
             RETURN true;
         END IF;
     END IF;

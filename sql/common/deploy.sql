@@ -2,6 +2,7 @@
 --
 -- Each function that defines something first calls _deploy_note().  deploy_end() removes what the deploy owns and has
 -- not named.  It runs as its caller and uses the public functions for that, so it needs no privilege checks of its own.
+-- While the deploy `is_ending`, those functions keep the state of what they remove: see former_consumer.sql.
 
 -- A saga stands for its consumer and its queue.
 CREATE OR REPLACE VIEW acemq._deployable AS
@@ -42,20 +43,25 @@ CREATE OR REPLACE FUNCTION acemq.deploy_begin(name text = 'default') RETURNS voi
 AS $$
 DECLARE
     open_name constant text := (acemq._open_deploy()).name;
+    newcomers text[];
 BEGIN
     PERFORM acemq._check_broker_name('name', name);
     IF open_name IS NOT NULL THEN
         RAISE active_sql_transaction USING MESSAGE = format('deploy "%s" is already open in this transaction', open_name),
             HINT = 'Call acemq.deploy_end() first.';
     END IF;
+    SET CONSTRAINTS acemq.deploy_committing DEFERRED;
     -- Waits for another deploy of this name.
     INSERT INTO acemq.deploy VALUES (name, pg_current_xact_id(), now(), false)
     ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET open_in = excluded.open_in, began_at = now(), is_ending = false;
     PERFORM acemq._undo_stand_ins();
 
-    DELETE FROM acemq.deploy_item i WHERE i.deploy = deploy_begin.name;
+    -- Items are left if the last run lacked deploy_end().
+    WITH earlier AS (DELETE FROM acemq.deploy_item i WHERE i.deploy = deploy_begin.name RETURNING i.*)
+    SELECT array_agg(e.kind || ' ' || e.name) INTO newcomers FROM earlier e WHERE e.is_newcomer;
     INSERT INTO acemq.deploy_item
-    SELECT d.deploy, d.kind, d.name, false, d.definition FROM acemq._deployable d WHERE d.deploy = deploy_begin.name;
+    SELECT d.deploy, d.kind, d.name, false, d.definition, d.kind || ' ' || d.name IN (SELECT unnest(newcomers))
+    FROM acemq._deployable d WHERE d.deploy = deploy_begin.name;
 END
 $$;
 COMMENT ON FUNCTION acemq.deploy_begin IS
@@ -76,10 +82,15 @@ BEGIN
     END IF;
     -- Its present owner may be removing it right now.  Consumers are locked by the functions that define them.
     PERFORM FROM acemq.declaration d WHERE d.kind = kind AND d.name = name AND d.deploy IS DISTINCT FROM deploy FOR UPDATE;
+    IF kind IN ('consumer', 'saga')
+       AND EXISTS (SELECT FROM acemq.deploy_item i WHERE i.deploy = deploy AND i.kind = kind AND i.name = name AND i.is_named) THEN
+        PERFORM acemq._deploy_warning(format('%s "%s" is defined twice in deploy "%s"', kind, name, deploy),
+                                      'Only the last definition counts.  Remove one, or give it another name.');
+    END IF;
     UPDATE acemq.deploy_item i SET is_named = true WHERE i.deploy = deploy AND i.kind = kind AND i.name = name;
     IF NOT FOUND THEN
         INSERT INTO acemq.deploy_item
-        VALUES (deploy, kind, name, true, (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name));
+        VALUES (deploy, kind, name, true, (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name), true);
     END IF;
 END
 $$;
@@ -95,19 +106,25 @@ DECLARE
     item acemq.deploy_item;
 BEGIN
     UPDATE acemq.deploy SET is_ending = true WHERE name = this;
+    PERFORM acemq._undo_stand_ins();  -- SET CONSTRAINTS may have run _deploy_committing() early
+    PERFORM acemq._take_named(this);
     FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND NOT is_named
                 ORDER BY array_position('{consumer, saga, binding, queue, exchange}', kind), name LOOP
         IF item.kind IN ('consumer', 'saga') THEN
-            RETURN QUERY SELECT item.kind, item.name, NULL::jsonb FROM acemq.consumer
-                         WHERE name = item.before ->> 'name' AND deploy = this FOR UPDATE;
+            PERFORM FROM acemq.consumer WHERE name = item.before ->> 'name' AND deploy = this FOR UPDATE;
         ELSE
-            RETURN QUERY SELECT kind, name, definition FROM acemq.declaration
-                         WHERE kind = item.kind AND name = item.name AND deploy = this FOR UPDATE;
+            PERFORM FROM acemq.declaration WHERE kind = item.kind AND name = item.name AND deploy = this FOR UPDATE;
+        END IF;
+        IF FOUND THEN
+            RETURN QUERY SELECT item.kind::text, item.name::text, item.before WHERE NOT acemq._hand_back(item);
+        ELSIF EXISTS (SELECT FROM acemq._deployable WHERE kind = item.kind AND name = item.name) THEN
+            DELETE FROM acemq.deploy_item WHERE deploy = this AND kind = item.kind AND name = item.name;
         END IF;
     END LOOP;
+    DELETE FROM acemq.deploy_claim WHERE deploy = this;
 END
 $$;
-COMMENT ON FUNCTION acemq._deploy_leftovers IS 'internal: locks and returns what the open deploy owns and has not named';
+COMMENT ON FUNCTION acemq._deploy_leftovers IS 'internal: gives the open deploy what it has named, and locks and returns what is to be removed';
 
 CREATE OR REPLACE FUNCTION acemq._differences(before jsonb, after jsonb) RETURNS text
     LANGUAGE sql STABLE STRICT SET search_path = pg_catalog, pg_temp
@@ -119,6 +136,22 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._differences IS 'internal: describes how a definition has changed; null if it has not';
 
+CREATE OR REPLACE FUNCTION acemq._deploy_successions(this text) RETURNS jsonb
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = on
+AS $$
+DECLARE
+    result constant jsonb := acemq._succeed(ARRAY(SELECT i FROM acemq.deploy_item i WHERE deploy = this AND kind = 'consumer'));
+BEGIN
+    -- A wrong file has failed to remove the reader that this one replaces.  It must not repeat the whole stream as well.
+    PERFORM acemq._inherit_position(c.name, p)
+    FROM acemq.deploy_item i JOIN acemq.consumer c USING (name)
+    JOIN acemq.consumer twin USING (queue, handler, run_as, idempotency_scope) JOIN acemq.consumer_position p ON p.consumer = twin.id
+    WHERE i.deploy = this AND kind = 'consumer' AND before IS NULL AND c.stream_offset IS NOT NULL AND c.idempotency_scope <> '';
+    RETURN result;
+END
+$$;
+COMMENT ON FUNCTION acemq._deploy_successions IS 'internal: _succeed() for the consumers of the open deploy';
+
 -- `kept` has the reason for each saga that could not be dropped.
 CREATE OR REPLACE FUNCTION acemq._deploy_finish(kept jsonb) RETURNS TABLE (action text, kind text, name text, detail text)
     LANGUAGE plpgsql SECURITY DEFINER
@@ -128,30 +161,26 @@ AS $$
 #variable_conflict use_column
 DECLARE
     this constant text := (acemq._open_deploy(required => true)).name;
-    moves constant jsonb := acemq._begin_moves(this);
+    successions constant jsonb := acemq._deploy_successions(this);
     item acemq.deploy_item;
     owner text;
     after jsonb;
 BEGIN
+    PERFORM acemq._spare_bindings(this);
+    PERFORM acemq._warn_of_changes(this, successions);
     FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this
                 ORDER BY array_position('{exchange, queue, binding, consumer, saga}', kind), name LOOP
         SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
-        IF FOUND AND item.is_named AND owner IS DISTINCT FROM this THEN
-            IF item.kind IN ('consumer', 'saga') THEN
-                UPDATE acemq.consumer SET deploy = this WHERE name = after ->> 'name';
-            ELSE
-                UPDATE acemq.declaration SET deploy = this WHERE kind = item.kind AND name = item.name;
-            END IF;
-        END IF;
-
         kind := item.kind;
         name := item.name;
-        detail := CASE WHEN item.is_named THEN acemq._differences(item.before, after) WHEN kind = 'saga' THEN kept ->> name END;
+        detail := CASE WHEN item.is_named THEN acemq._differences(item.before, after)
+                       WHEN owner <> this THEN format('deploy "%s" names it too', owner)
+                       WHEN kind = 'saga' THEN kept ->> name END;
         action := CASE WHEN item.before IS NULL AND after IS NOT NULL THEN 'added'
                        WHEN item.before IS NOT NULL AND after IS NULL THEN 'removed'
                        WHEN detail IS NOT NULL THEN CASE WHEN item.is_named THEN 'changed' ELSE 'kept' END END;
         IF kind = 'consumer' THEN
-            detail := nullif(concat_ws('; ', detail, moves ->> name), '');
+            detail := nullif(concat_ws('; ', detail, nullif(successions -> name ->> 'note', '')), '');
             UPDATE acemq.former_queue SET last_consumer = item.before WHERE name = item.before ->> 'queue' AND since = now();
         ELSIF action = 'removed' AND kind IN ('exchange', 'queue') THEN
             detail := 'it stays in the broker';
@@ -164,9 +193,43 @@ BEGIN
     DELETE FROM acemq.deploy_item WHERE deploy = this;
     UPDATE acemq.deploy SET open_in = NULL WHERE name = this;
     PERFORM acemq._make_stand_ins();
+    -- While the trigger is pending, this transaction could not truncate or drop the table.
+    SET CONSTRAINTS acemq.deploy_committing IMMEDIATE;
 END
 $$;
-COMMENT ON FUNCTION acemq._deploy_finish IS 'internal: gives the open deploy what it has named, ends it, and lists its changes';
+COMMENT ON FUNCTION acemq._deploy_finish IS 'internal: hands on the state of what the open deploy has removed, ends it, and lists its changes';
+
+-- Nothing is removed, because the file may have been cut short.  The deploy stays open, because SET CONSTRAINTS can fire
+-- this before the commit.  Its rows of deploy_item stay for the doctor.
+CREATE OR REPLACE FUNCTION acemq._deploy_committing() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
+AS $$
+DECLARE
+    this constant text := (acemq._open_deploy()).name;
+    leftovers text[];
+BEGIN
+    IF this IS DISTINCT FROM NEW.name THEN
+        RETURN NULL;
+    END IF;
+    leftovers := ARRAY(SELECT format('%s "%s"', kind, name) FROM acemq.deploy_item WHERE deploy = this AND NOT is_named
+                       ORDER BY array_position('{consumer, saga, binding, queue, exchange}', kind), name);
+    RAISE WARNING USING MESSAGE = format('deploy "%s" is committed without acemq.deploy_end()', this),
+        DETAIL = CASE WHEN leftovers = '{}' THEN 'It removes nothing.'
+                      ELSE format('It has not named %s%s, which it does not remove.', array_to_string(leftovers[1:5], ', '),
+                                  CASE WHEN leftovers[6] IS NOT NULL THEN format(' and %s more', cardinality(leftovers) - 5) END) END,
+        HINT = 'Run the whole file again in one transaction, and end it with acemq.deploy_end().';
+    PERFORM acemq._take_named(this);
+    PERFORM acemq._warn_of_changes(this, acemq._deploy_successions(this));
+    -- If deploy_end() follows after all, it must not undo the moves that have begun here.
+    UPDATE acemq.deploy_item i SET before = before || jsonb_build_object('moving_from', c.moving_from)
+    FROM acemq.consumer c WHERE i.deploy = this AND kind = 'consumer' AND c.name = i.name AND c.queue = before ->> 'queue';
+    PERFORM acemq._make_stand_ins();
+    RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION acemq._deploy_committing IS 'internal: lets a deploy that lacks deploy_end() own what it has named, and warns';
 
 CREATE OR REPLACE FUNCTION acemq.deploy_end() RETURNS TABLE (action text, kind text, name text, detail text)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -81,6 +81,8 @@ BEGIN
                AS (name text, queue text, handler text, paused boolean, stream_offset text, deploy text)
           WHERE NOT paused AND stream_offset IS NULL
           GROUP BY queue HAVING count(DISTINCT handler) > 1) shared;
+
+    RETURN QUERY SELECT * FROM acemq._check_deploys();
 END
 $$;
 COMMENT ON FUNCTION acemq._check_left_behind IS 'internal: checks for queues without a consumer, and with competing ones';

@@ -7,7 +7,9 @@ SELECT r.id, r.name, r.key, r.state, s.steps -> r.step_index ->> 'name' AS step,
 FROM acemq.saga_run r LEFT JOIN acemq.saga s ON s.name = r.name AND s.version = r.version
 WHERE (SELECT has_function_privilege('acemq.relay_pause'::regproc, 'EXECUTE'))
    OR 'saga:' || r.name IN (SELECT c.name FROM acemq.consumer c JOIN pg_roles o ON o.rolname = c.run_as
-                            WHERE pg_has_role(o.oid, 'USAGE'));
+                            WHERE pg_has_role(o.oid, 'USAGE'))
+   OR r.name IN (SELECT f.saga_name FROM acemq.former_consumer f JOIN pg_roles o ON o.rolname = f.run_as
+                 WHERE pg_has_role(o.oid, 'USAGE'));
 COMMENT ON VIEW acemq.sagas IS 'the runs of the sagas whose role''s privileges you have; for operators, of all sagas';
 COMMENT ON COLUMN acemq.sagas.id IS 'as saga_start() returned it';
 COMMENT ON COLUMN acemq.sagas.name IS 'of the saga';

@@ -102,6 +102,8 @@ BEGIN
     IF latest IS NULL THEN
         PERFORM acemq._consumer_create(caller, 'saga:' || name, queue, 'acemq._saga_handle', jsonb_build_object(
             'idempotency_key', 'none', 'run_as', coalesce(run_as, caller), 'mode', 'saga'));
+        PERFORM acemq._restore_saga(name);
+        SELECT * INTO latest FROM acemq.saga s WHERE s.name = name ORDER BY s.version DESC LIMIT 1;
     ELSIF run_as IS NOT NULL THEN
         PERFORM acemq._consumer_alter(caller, 'saga:' || name, NULL, jsonb_build_object('run_as', run_as));
     END IF;
@@ -129,7 +131,7 @@ CREATE OR REPLACE FUNCTION acemq.saga_define(name text, steps jsonb, run_as name
 RETURNS void LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
 COMMENT ON FUNCTION acemq.saga_define IS 'defines a saga, or replaces its steps for the runs that start from now on';
 
-CREATE OR REPLACE FUNCTION acemq._saga_has_runs(name text) RETURNS boolean
+CREATE OR REPLACE FUNCTION acemq._saga_has_runs(name text, only_open boolean) RETURNS boolean
 LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_has_runs';
 COMMENT ON FUNCTION acemq._saga_has_runs IS 'internal: whether the saga has runs now, whatever the transaction''s snapshot';
 
@@ -137,25 +139,28 @@ CREATE OR REPLACE FUNCTION acemq._saga_drop(caller acemq._caller, name text)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
-    queue text;
+    keeps_runs constant boolean := (acemq._open_deploy()).is_ending IS TRUE;
+    versions jsonb;
+    c acemq.consumer;
 BEGIN
     LOCK acemq.saga IN SHARE ROW EXCLUSIVE MODE;
     -- Waits for transactions that are starting a run.
-    DELETE FROM acemq.saga s WHERE s.name = name;
-    IF NOT FOUND THEN
+    WITH deleted AS (DELETE FROM acemq.saga s WHERE s.name = name RETURNING s.*) SELECT jsonb_agg(deleted) INTO versions FROM deleted;
+    IF versions IS NULL THEN
         RAISE undefined_object USING MESSAGE = format('saga "%s" does not exist', name), HINT = 'Check the name.';
     END IF;
-    queue := (acemq._consumer_for_update(caller, 'saga:' || name)).queue;
+    c := acemq._consumer_for_update(caller, 'saga:' || name);
     IF EXISTS (SELECT FROM acemq.saga_run r WHERE r.name = name AND r.state IN ('running', 'compensating', 'unresolved')) THEN
         RAISE object_in_use USING MESSAGE = format('saga "%s" has unfinished or unresolved runs', name),
             HINT = 'See acemq.sagas, and end them with acemq.saga_cancel(), saga_retry() or saga_purge().';
     END IF;
-    DELETE FROM acemq.saga_run r WHERE r.name = name;
-    IF acemq._saga_has_runs(name) THEN
+    DELETE FROM acemq.saga_run r WHERE NOT keeps_runs AND r.name = name;
+    IF acemq._saga_has_runs(name, only_open => keeps_runs) THEN
         RAISE serialization_failure USING MESSAGE = format('a run of saga "%s" was started concurrently', name),
             HINT = 'Repeat the transaction.';
     END IF;
-    PERFORM acemq._consumer_drop(caller, 'saga:' || name), acemq.undeclare('queue', queue);
+    PERFORM acemq._consumer_drop(caller, 'saga:' || name), acemq.undeclare('queue', c.queue);
+    UPDATE acemq.former_consumer f SET saga_name = name, saga_versions = versions WHERE f.consumer ->> 'id' = c.id::text;
 END $$;
 COMMENT ON FUNCTION acemq._saga_drop IS 'internal: saga_drop() for this caller';
 

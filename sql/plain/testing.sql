@@ -164,6 +164,7 @@ AS $$
     DELETE FROM acemq.dead_letter;
     UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL;
     DELETE FROM acemq.former_queue;
+    DELETE FROM acemq.former_consumer;
 $$;
 COMMENT ON FUNCTION acemq.test_reset() IS
     'deletes messages, dead letters, idempotency keys, claim checks and saga runs, but keeps definitions';

@@ -4,7 +4,8 @@ DECLARE
     caller_timeout constant text := current_setting('lock_timeout');
     deadline constant timestamptz := clock_timestamp() + nullif(caller_timeout::interval, '0');
     -- The tables that migrations alter.
-    altered constant name[] := CASE WHEN is_upgrade THEN '{_consumer_call, consumer, dead_letter, declaration, saga_run, relays, settings}'::name[] END;
+    altered constant name[] := CASE WHEN is_upgrade
+        THEN '{_consumer_call, consumer, dead_letter, declaration, deploy, deploy_item, saga_run, relays, settings}'::name[] END;
     lock_command text;
 BEGIN
     PERFORM set_config('lock_timeout', least(greatest(setting::integer / 4, 1), 250)::text, true)

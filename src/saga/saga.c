@@ -63,11 +63,16 @@ Datum
 acemq_saga_has_runs(PG_FUNCTION_ARGS)
 {
 	static SavedPlan find_run = {"SELECT FROM acemq.saga_run WHERE name = $1 LIMIT 1", 1, {TEXTOID}};
+	static SavedPlan find_open_run = {"SELECT FROM acemq.saga_run WHERE name = $1"
+	                                  " AND state IN ('running', 'compensating', 'unresolved') LIMIT 1",
+	                                  1,
+	                                  {TEXTOID}};
 	Datum name = PG_GETARG_DATUM(0);
+	bool only_open = PG_NARGS() > 1 && PG_GETARG_BOOL(1); /* the SQL objects of 0.5.0 lack this argument */
 	bool found;
 
 	SPI_connect();
-	(void) saved_plan_run_fresh(&find_run, &name, NULL, false);
+	(void) saved_plan_run_fresh(only_open ? &find_open_run : &find_run, &name, NULL, false);
 	found = SPI_processed > 0;
 	SPI_finish();
 	PG_RETURN_BOOL(found);

@@ -1,8 +1,11 @@
 """Helpers for tests of deploys."""
 
+import contextlib
 import json
 
+import managed
 from checks import await_until
+from cluster import fetch
 from consuming import WAIT, consumer
 
 
@@ -15,6 +18,18 @@ def script(*calls, name="shop"):
 def deploy(db, *calls, name="shop"):
     """Run that file in one transaction; its rows."""
     return db.sql(script(*calls, name=name))
+
+
+def warnings_of(db, statements):
+    """Run the statements in one transaction; the warnings, each with its detail and hint."""
+    connection = db.connect(True)
+    fetch(connection, statements)
+    connection.close()
+    return [notice for notice in connection.notices if notice.startswith("WARNING")]
+
+
+def without_end(file):
+    return file.removesuffix("SELECT * FROM acemq.deploy_end()")
 
 
 def changes(rows):
@@ -43,3 +58,20 @@ def send(db, numbers):
 def await_moved(db, name="billing"):
     await_until(lambda: consumer(db, name)["moving_from"] is None, WAIT,
                 lambda: f"the end of the move: {consumer(db, name)}, {db.sql('TABLE acemq.topology')}", 0.05)
+
+
+@contextlib.contextmanager
+def second_database(db, relay_settings):
+    """Another database of the same install that uses the same virtual host."""
+    name = db.name + "_second"
+    with (managed.served_database(db.cluster, name, db.vhost) if db.is_plain
+          else db.cluster.database(name, relay_settings(db.vhost))) as database:
+        database.vhost = db.vhost
+        yield database
+
+
+def broker_bindings(db):
+    """The queue and the routing key of each binding that the exchange orders has in the broker."""
+    listing = db.vhost.broker.ctl("list_bindings", "-q", "-p", db.vhost.name,
+                                  "source_name", "destination_name", "routing_key")
+    return sorted(tuple(line.split()[1:]) for line in listing.splitlines() if line.startswith("orders"))

@@ -5,9 +5,12 @@ import pytest
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, calls, consumer, effects, handler, publish_numbers
 from dead_rows import await_rows
-from deploying import await_moved, declared, deploy, send, service
+from deploying import await_moved, broker_bindings, declared, deploy, second_database, send, service
+from doctor import await_clean_doctor
 
 pytestmark = pytest.mark.both_installs(long=True)
+
+HEARTBEAT = 10  # seconds; the default
 
 
 def handled(db, count):
@@ -137,3 +140,57 @@ def test_dead_letters_follow_a_consumer_whose_name_and_queue_change(db):
     deploy(db, *service("b", "invoicing", dead_letters="table", idempotency_scope="billing"))
     assert db.sql("SELECT consumer, acemq.dead_letter_retry(id) FROM acemq.dead_letters") == [("invoicing", True)] * 3
     assert sorted(handled(db, 3)) == [0, 1, 2]
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("options", [{}, {"ordered_by": "routing_key"}], ids=["unordered", "ordered"])
+def test_bindings_stay_for_another_database_and_go_with_the_last_consumer(db, relay_settings, options):
+    with second_database(db, relay_settings) as second:
+        for database in db, second:
+            handler(database)
+            deploy(database, *service("a", **options))
+            call(database, "topology_wait", "60 s")
+            await_consumer(db, "billing", state="consuming")
+        # An ordered consumer waits for the other one to go.
+        await_until(lambda: "another consumer" in str(consumer(second, "billing")["problem"]) if options
+                    else consumer(second, "billing")["state"] == "consuming", WAIT, "it has looked at the queue")
+        deploy(db, "declare_exchange('orders')")
+        call(db, "topology_wait", "60 s")
+        assert broker_bindings(db) == [("a", "placed")] and db.sql("SELECT name FROM acemq.topology") == [("orders",)]
+
+        # The decision is not made again while the other database is away.
+        call(second, "consumer_pause", "billing")
+        await_consumer(second, "billing", state="paused")
+        db.restart_worker(60)
+        send(db, range(5))
+        call(second, "consumer_resume", "billing")
+        assert handled(second, 5) == list(range(5))
+        await_clean_doctor(db)
+
+        deploy(second)
+        call(second, "topology_wait", "60 s")
+        assert broker_bindings(db) == []
+
+
+@pytest.mark.long_only
+def test_it_stays_with_an_old_queue_that_does_not_answer(db):
+    options = {"ordered_by": "routing_key", "type": "quorum", "prefetch": 2}
+    db.sql("CREATE TABLE gate ()")
+    handler(db, "PERFORM FROM public.gate;")
+    deploy(db, *service("a", **options))
+    await_consumer(db, "billing", state="consuming")
+    lock = db.connect()
+    lock.cursor().execute("LOCK gate")
+    send(db, range(20))
+    deploy(db, *service("b", **options))
+    send(db, range(20, 30))
+    await_consumer(db, "billing", in_flight=2)
+    with db.vhost.broker.suspended_queue(db.vhost, "a"):
+        lock.commit()
+        await_consumer(db, "billing", problem="its old queue does not answer, and may still have messages")
+        # Longer than a lost connection is waited for.
+        db.sql("SELECT pg_sleep(3 * %s + 2)", (HEARTBEAT,))
+        assert consumer(db, "billing")["moving_from"] == ["a"]
+    assert handled(db, 30) == list(range(30))
+    await_moved(db)
+    await_clean_doctor(db)

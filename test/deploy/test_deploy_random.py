@@ -1,7 +1,10 @@
-"""Random sequences of definitions files under load: renames, removals, rollbacks and restarts.
+"""Random sequences of definitions files under load.
 
-Two services are in every file, under changing names.  One keeps the order of its keys.  The other retries and
-postpones messages, which then wait in the outbox.  A third service comes and goes.
+test_random_files_under_load changes many names at once, rolls back, and restarts the servers.  One of its services
+keeps the order of its keys.  Another retries and postpones messages, which wait in the outbox.  A third comes and goes.
+
+test_random_histories takes the steps of history.py: changes that must keep state, that concern another deploy or
+database, or that are mistakes.
 """
 
 import contextlib
@@ -20,7 +23,9 @@ import managed
 from checks import await_until
 from cluster import fetch
 from consuming import call
-from deploying import deploy, service
+from deploying import broker_bindings, deploy, second_database, service
+from doctor import await_clean_doctor
+from history import History
 
 pytestmark = pytest.mark.both_installs
 
@@ -72,7 +77,7 @@ def files(generator):
 
 
 @contextlib.contextmanager
-def load(db, sent):
+def load(db, sent, keys=("placed",)):
     """Send numbered messages through the outbox and, as another application, directly.  Counts them in `sent`."""
     stopping, errors = threading.Event(), []
 
@@ -80,8 +85,8 @@ def load(db, sent):
         connection = db.connect(True)
         while not stopping.wait(0.02):
             n = sent["outbox"]
-            fetch(connection, "SELECT acemq.outbox_add('orders', 'placed', %s, ordering_key => 'k')",
-                  (json.dumps({"sender": "outbox", "n": n}),))
+            fetch(connection, "SELECT acemq.outbox_add('orders', %s, %s, ordering_key => 'k')",
+                  (keys[n % len(keys)], json.dumps({"sender": "outbox", "n": n}),))
             sent["outbox"] += 1
 
     def directly():
@@ -91,7 +96,8 @@ def load(db, sent):
                 n = sent["direct"]
                 properties = pika.BasicProperties("application/json", message_id=f"d{n}", timestamp=int(time.time()),
                                                   delivery_mode=2)
-                channel.basic_publish("orders", "placed", json.dumps({"sender": "direct", "n": n}), properties)
+                body = json.dumps({"sender": "direct", "n": n})
+                channel.basic_publish("orders", keys[n % len(keys)], body, properties)
                 sent["direct"] += 1
 
     def run(sender):
@@ -172,8 +178,29 @@ def test_random_files_under_load(db, fresh, second_relay, seed, long_run):
 
     # The broker has those bindings and no others.
     call(db, "topology_wait", "60 s")
-    bound = db.vhost.broker.ctl("list_bindings", "-q", "-p", db.vhost.name,
-                                "source_name", "destination_name", "routing_key")
-    assert sorted(line.split()[1:] for line in bound.splitlines() if line.startswith("orders")) == sorted(
-        list(row) for row in fresh.sql("SELECT definition ->> 'queue', definition ->> 'routing_key'"
-                                       " FROM acemq.topology WHERE kind = 'binding'"))
+    assert broker_bindings(db) == declared_bindings(fresh)
+    await_clean_doctor(db)
+
+
+def declared_bindings(*databases):
+    return sorted(row for db in databases for row in db.sql(
+        "SELECT definition ->> 'queue', definition ->> 'routing_key' FROM acemq.topology WHERE kind = 'binding'"))
+
+
+@pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
+def test_random_histories(db, fresh, relay_settings, seed, long_run):
+    with second_database(db, relay_settings) as second:
+        history = History(db, second, random.Random(seed))
+        sent = {"outbox": 0, "direct": 0}
+        for steps in history.rounds(6 if long_run else 1):
+            with load(db, sent, keys=("placed", "paid")):
+                for step in steps:
+                    time.sleep(history.generator.choice([0, 0.05, 0.3]))
+                    history.take(step)
+            history.check_round(sent)
+
+        history.deploy_to(fresh)
+        assert call(db, "definitions") == call(fresh, "definitions")
+        assert broker_bindings(db) == declared_bindings(db, second)
+        for database in db, second:
+            await_clean_doctor(database)

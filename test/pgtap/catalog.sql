@@ -40,7 +40,8 @@ SELECT set_eq($$SELECT unnest(extconfig)::regclass::text FROM pg_extension WHERE
               ARRAY['acemq.outbox', 'acemq.outbox_id_seq', 'acemq.identity', 'acemq.idempotency', 'acemq.schema_registry',
                     'acemq.schema_compatibility', 'acemq.dead_letter', 'acemq.dead_letter_id_seq',
                     'acemq.schema_registry_seq', 'acemq.claim_check', 'acemq.consumer', 'acemq.consumer_position',
-                    'acemq.declaration', 'acemq.former_queue', 'acemq.saga', 'acemq.saga_run'], 'pg_dump takes the data along');
+                    'acemq.declaration', 'acemq.former_queue', 'acemq.former_consumer', 'acemq.deploy_claim',
+                    'acemq.saga', 'acemq.saga_run'], 'pg_dump takes the data along');
 SELECT is_empty($$SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'r'
                   AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'acemq' AND c.oid = ANY (extconfig))
                   AND relname NOT IN ('declaration_result', 'declaration_repeat', 'binding_request', 'deploy', 'deploy_item')$$,

@@ -76,14 +76,15 @@ def test_every_function(shop, role):
 @pytest.mark.parametrize("role", ROLES)
 def test_every_relation(shop, role):
     """Read, written, emptied, locked, commented, given an index, a trigger, a rule: only what the duty says."""
-    readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas",
+    readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas", "former_consumers",
                              "outbox_sent", "queues", "dead_letters"},
-                "consumer": {"consumers", "sagas", "dead_letters"}, "topology": {"topology"},
+                "consumer": {"consumers", "sagas", "former_consumers", "dead_letters"}, "topology": {"topology"},
                 "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
-                           "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue"}}.get(role, set())
+                           "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue",
+                           "former_consumer", "deploy_claim"}}.get(role, set())
     for name, kind in shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                                " AND relkind IN ('r', 'v', 'S')"):
         assert (refusal(shop, role, f"SELECT * FROM acemq.{name} LIMIT 0") is None) == (name in readable), name
