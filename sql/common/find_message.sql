@@ -56,7 +56,7 @@ COMMENT ON FUNCTION acemq._find_in_outbox IS 'internal: the rows of find_message
 
 CREATE OR REPLACE FUNCTION acemq._find_handled(ids text[])
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     -- Keys without a scope also come from idempotency_confirm() and from the AceMQ libraries.
     WITH scopes AS (

@@ -2,7 +2,7 @@
 
 CREATE OR REPLACE FUNCTION acemq._find_runs(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     -- The token of a request, RUN:NUMBER, names its run too.  The index on keys begins with the saga's name.
     SELECT r.id, state, coalesce(finished_at, started_at), 'saga ' || name,
@@ -22,7 +22,7 @@ COMMENT ON FUNCTION acemq._find_runs IS 'internal: the saga runs that have this 
 -- The scopes of the idempotency keys, or null if there are too many to list.  It skips through the index: all keys of a
 -- scope sort before the scope followed by a semicolon.  A key without a colon costs a step too, and has no scope.
 CREATE OR REPLACE FUNCTION acemq._key_scopes() RETURNS text[]
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_sort = off
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_sort = off
 AS $$
     SELECT CASE WHEN count(*) <= 500 THEN coalesce(array_agg(scope) FILTER (WHERE scope IS NOT NULL), '{}') END
     FROM jsonb_to_recordset(acemq._find_rows($q$
@@ -41,7 +41,7 @@ COMMENT ON FUNCTION acemq._key_scopes IS 'internal: the scopes of the idempotenc
 -- did would slow down every consumer.  So the ids are looked up in each scope, or else the keys are read once.
 CREATE OR REPLACE FUNCTION acemq._find_application_keys(ids text[])
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     scopes constant text[] := acemq._key_scopes();

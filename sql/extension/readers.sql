@@ -27,5 +27,5 @@ COMMENT ON FUNCTION acemq._url_problem IS 'internal: why a broker URL is invalid
 --
 -- Returns no row if one of the tables is locked or missing.
 CREATE OR REPLACE FUNCTION acemq._find(query text, VARIADIC tables text[]) RETURNS TABLE (count bigint, example text)
-    LANGUAGE c STRICT ROWS 1 AS 'MODULE_PATHNAME', 'acemq_find';
+    LANGUAGE c STRICT ROWS 1 SET enable_seqscan = off SET jit = off AS 'MODULE_PATHNAME', 'acemq_find';
 COMMENT ON FUNCTION acemq._find IS 'internal: counts the rows of a query as the tables'' owner, without waiting for a lock';

@@ -75,6 +75,20 @@ def test_expired_rows_go_while_paused_and_needed_ones_stay(db):
                   " WHERE created_at < now() - interval '1 h'") == [("young",)]
 
 
+def test_the_worker_calls_nothing_unless_a_retention_is_set(db):
+    db.sql("ALTER FUNCTION acemq._purge_expired RENAME TO missing")
+    db.sql("INSERT INTO acemq.idempotency VALUES ('expired', 'CONFIRMED', NULL, now(), now())")
+    mark = db.cluster.log_mark()
+    db.restart_worker(WAIT)
+    await_until(lambda: not db.sql("TABLE acemq.idempotency"), WAIT, "the worker has done its housekeeping")
+    assert "_purge_expired" not in db.cluster.log_since(mark)
+    db.cluster.configure(acemq__saga_retention="1d")
+    try:
+        await_until(lambda: "_purge_expired" in db.cluster.log_since(mark), WAIT, "a reload is enough")
+    finally:
+        db.cluster.configure(acemq__saga_retention=None)
+
+
 @pytest.fixture(scope="module", params=["extension", "plain"])
 def unserved(request, cluster):
     """A database in which only the test purges, with a retention of one day."""
