@@ -81,20 +81,23 @@ def test_a_memory_alarm_stops_a_large_call_but_no_small_one(db, broker):
     await_depth(db, "q.dlq", LARGE + 1)
 
 
-def test_a_memory_alarm_that_begins_during_a_call_stops_it(db, broker):
-    fill(db, 2000)
-    where(db, "CASE n WHEN 500 THEN pg_advisory_xact_lock(1) IS NULL END")
+@pytest.mark.parametrize("count, size, relay_is_blocked", [
+    (2000, 300, True), pytest.param(160, 1_000_000, False, marks=pytest.mark.long_only)])
+def test_a_memory_alarm_that_begins_during_a_call_stops_it(db, broker, count, size, relay_is_blocked):
+    fill(db, count, size)
+    where(db, "CASE n WHEN 130 THEN pg_advisory_xact_lock(1) IS NULL END")
     db.sql("SELECT pg_advisory_lock(1)")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         running = pool.submit(fetch, db.connect(autocommit=True),
                               "SET statement_timeout = '2 min'; SELECT acemq.discard('q.dlq', filter => 'chosen')")
         await_until(lambda: db.sql("SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"), WAIT)
         with broker.memory_alarm():
-            db.sql("SELECT acemq.outbox_add('', 'q', '1')")
-            db.await_state("blocked", timeout=WAIT)
+            if relay_is_blocked:
+                db.sql("SELECT acemq.outbox_add('', 'q', '1')")
+                db.await_state("blocked", timeout=WAIT)
             db.sql("SELECT pg_advisory_unlock(1)")
             assert "memory alarm" in fails("54000", running.result, WAIT)
-    await_depth(db, "q.dlq", 2000)
+    await_depth(db, "q.dlq", count)
 
 
 @pytest.mark.long_only
@@ -112,16 +115,18 @@ def test_a_user_that_may_not_publish_can_read_a_large_queue(db, broker):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("count, size", [(100_000, 300), (4_000, 100_000)])
-def test_a_call_that_raises_a_memory_alarm_lets_go_of_its_messages(cluster, count, size):
+def test_a_call_that_raises_a_memory_alarm_lets_go_of_its_messages(cluster):
+    count = 100_000
     with Broker({"vm_memory_high_watermark.absolute": "400MB"}) as broker:
         vhost = broker.vhost()
         settings = {"acemq.url": vhost.url(), "acemq.password_file": cluster.secret_file("small", broker.password)}
         with cluster.database("small_broker", settings) as db:
             db.vhost = vhost
-            fill(db, count, size)
+            fill(db, count)
             await_until(lambda: broker.eval("rabbit_alarm:get_alarms()").strip() == "[]", WAIT)
-            assert "memory alarm" in fails("54000", discard, db, ids=["m0"])
+            # The broker measures its memory only every few seconds, and a fast call may have ended by then.
+            slow = where(db, "CASE mod(n, 10000) WHEN 0 THEN pg_sleep(2) IS NULL END")
+            assert "memory alarm" in fails("54000", discard, db, filter=slow)
             await_depth(db, "q.dlq", count)
             assert discard(db, ids=["m100"], max_messages=1) == [100]
 
