@@ -66,7 +66,7 @@ $$;
 COMMENT ON FUNCTION acemq._diagram_nodes IS 'internal: the nodes of diagram() that have a state';
 
 CREATE OR REPLACE FUNCTION acemq.diagram() RETURNS text
-    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off
 AS $$
     WITH edges AS (SELECT * FROM acemq._diagram_edges()),
     nodes AS (
