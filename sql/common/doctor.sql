@@ -386,7 +386,8 @@ CREATE OR REPLACE FUNCTION acemq._check_receiving() RETURNS SETOF acemq._check
 AS $$
 BEGIN
     RETURN QUERY SELECT 'topology', count = 0, acemq._findings_text(count, 'refused', example),
-        'See acemq.topology.  Declare the object as the broker has it, or call acemq.undeclare().'
+        'See acemq.topology.  Declare the object as the broker has it, or call acemq.undeclare().  If messages are held '
+        'for a queue, bring its node back; acemq.undeclare() lets them go without that queue.'
     FROM acemq._refused_declarations();
 
     RETURN QUERY SELECT 'consumers', count(*) = 0,
