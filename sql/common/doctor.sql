@@ -110,6 +110,17 @@ BEGIN
             'Correct the file and call pg_reload_conf(); until then the values of before are in force.');
     END IF;
 
+    -- PostgreSQL refuses an unknown name after "acemq.", but stores one with any other prefix.
+    RETURN QUERY SELECT * FROM acemq._verdict('setting names',
+        (SELECT string_agg(DISTINCT name || ' is ignored', '; ')
+         FROM pg_db_role_setting, unnest(setconfig) setting, lower(split_part(setting, '=', 1)) name
+         WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+           AND name ~ '^[acemq]{4,6}[.]' AND split_part(name, '.', 1) NOT IN ('acemq', 'acme')
+           AND current_setting('acemq.' || split_part(name, '.', 2), true) IS NOT NULL),
+        'none is misspelt',
+        'The prefix is "acemq.".  RESET the misspelt name with ALTER DATABASE or ALTER ROLE, SET the right one, and call '
+        'acemq.worker_restart().');
+
     RETURN QUERY SELECT 'broker URL', NOT f.url_differs AND (f.has_url OR unwanted),
         CASE WHEN f.url_differs AND f.has_url THEN 'acemq.url is set in the worker, to another value than in this session'
              WHEN f.url_differs THEN 'acemq.url is empty in the worker, but set in this session'

@@ -95,6 +95,7 @@ class Shop(Database):
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             self.broker.ensure_running()
+            self.cluster.secret_file("acemq.password", self.broker.password)
             self.vhost = self.broker.vhost()
             stack.callback(self.broker.delete_vhost, self.vhost)
             stack.callback(self._drop_roles)
@@ -113,7 +114,6 @@ class Shop(Database):
             self.cluster.sql(f'DROP ROLE "{role}"')
 
     def _for_our_servers(self, text):
-        self.cluster.secret_file("acemq.password", self.broker.password)
         user = re.search(r"//(\w+)@", self.vhost.url())[1]
         stand_ins = {r"\bguest\b": user, ":secret@": f":{self.broker.password}@", "db.example": "",
                      "@localhost/": f"@127.0.0.1:{self.broker.port}/", r"/production\b": f"/{self.vhost.name}",

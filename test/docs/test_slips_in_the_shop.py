@@ -21,12 +21,12 @@ SEED = int(os.environ.get("ACEMQ_SLIP_SEED", "1"))
 SAMPLE = 3  # for each install
 
 # A healthy shop has these findings while it starts, so they must last longer before they count.
-STARTING = re.compile(r"^(relay|worker|broker|scheduler|ladder)\b|no process serves|not connected|is waiting")
+STARTING = re.compile(r"^(relay|worker|broker|scheduler|ladder)\b|no process serves|not connected|is (waiting|stopped)")
 LASTS_S, LASTS_WHILE_STARTING_S = 1.5, 6
 
-# These checks wait for five minutes, which the test skips once nothing has happened for a while.
+# These checks wait for five minutes, which the test skips once the others have had their ten seconds.
 PATIENT = ("unread queues", "queue backlog")
-QUIET_S = 8
+QUIET_S = 12
 
 
 def cases():
