@@ -73,12 +73,12 @@ def test_a_migration_while_the_relay_is_stopped_outdates_the_pool(plain, vhost):
 
 
 def test_the_first_call_after_a_migration_has_the_new_type(plain, vhost):
-    plain.sql(INVOICES)
+    plain.sql(INVOICES + "; ALTER TABLE invoices ADD new0 bigint, ADD new1 numeric(9, 1), ADD new2 numeric")
     define(plain, vhost, STORES_AMOUNT)
     with relay(plain):
-        for n, (column_type, expected) in enumerate([("int", "10"), ("numeric(9, 1)", "10.5"), ("numeric", "10.49")]):
-            plain.sql(f"TRUNCATE invoices; ALTER TABLE invoices ADD successor {column_type};"
-                      f"ALTER TABLE invoices RENAME amount TO old{n}; ALTER TABLE invoices RENAME successor TO amount")
+        for n, expected in enumerate(["10", "10.5", "10.49"]):
+            plain.sql(f"TRUNCATE invoices; ALTER TABLE invoices RENAME amount TO old{n};"
+                      f"ALTER TABLE invoices RENAME new{n} TO amount")
             publish_numbers(plain, [n])
             await_numbers(plain, n + 1)
             assert amounts(plain) == [expected]

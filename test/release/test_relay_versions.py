@@ -10,6 +10,7 @@ import pytest
 
 from checks import await_until
 from cluster import bin_dir
+from consuming import await_consumer, handler, publish_numbers
 from history import PREVIOUS, source_of
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
 
@@ -69,6 +70,20 @@ def test_a_running_old_relay_keeps_sending(db, old_program):
         await_empty_outbox(db, relay)
         assert relay.call("check").returncode == 0 and relay.stop() == 0
     assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 1002))
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("db", ["plain"], indirect=True)
+def test_a_running_old_relay_keeps_consuming(db, old_program):
+    options = f'{{"run_as": "{OPERATOR}", "dead_letters": "table"}}'
+    db.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_define('q', 'q', %s, %s)",
+           (OPERATOR, handler(db, "ASSERT m.id <> 'm15';"), options))
+    with Relay(db, db.vhost, executable=old_program):
+        publish_numbers(db, range(10))
+        await_consumer(db, acked=10)
+        db.upgrade()
+        publish_numbers(db, range(10, 20))
+        await_consumer(db, acked=19, dead_lettered=1, state="consuming")
 
 
 def test_a_new_relay_waits_for_the_upgrade(db):
