@@ -10,10 +10,13 @@
 #include "db/store_table.h"
 #include "message/content.h"
 
+#include "access/genam.h"
 #include "access/table.h"
 #include "catalog/pg_type.h"
-#include "storage/bufmgr.h"
 #include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 
 /* The largest body of a suspect message that is parsed. */
 #define SUSPECT_BYTES (64 * 1024)
@@ -93,14 +96,30 @@ dead_letter_add(const Copy *letter)
 	return added;
 }
 
-/* Every handler's transaction comes here, and the table is mostly empty. */
+/* Looks into the index directly, because a statement would add a third to the cost of a handler's transaction. */
+static bool
+has_row_with_key(Relation table, Datum key)
+{
+	Oid index = get_relname_relid("dead_letter_key", RelationGetNamespace(table));
+	ScanKeyData condition;
+	SysScanDesc scan;
+	bool found;
+
+	ScanKeyInit(&condition, get_attnum(RelationGetRelid(table), "key"), BTEqualStrategyNumber, F_TEXTEQ, key);
+	scan = systable_beginscan(table, index, OidIsValid(index), SnapshotSelf, 1, &condition);
+	found = HeapTupleIsValid(systable_getnext(scan));
+	systable_endscan(scan);
+	return found;
+}
+
+/* Every handler's transaction comes here, and hardly ever finds a row. */
 void
 dead_letter_settle(const char *consumer, ArrayBuildState *keys)
 {
 	static SavedPlan statement = {"SELECT acemq._dead_letter_settle($1, $2)", 2, {TEXTOID, TEXTARRAYOID}};
 	Relation table = store_table_open(&dead_letter_table, AccessShareLock);
 
-	if (RelationGetNumberOfBlocks(table) > 0)
+	if (keys->nelems > 1 || has_row_with_key(table, keys->dvalues[0]))
 	{
 		Datum values[] = {CStringGetTextDatum(consumer), makeArrayResult(keys, CurrentMemoryContext)};
 		AsOwner save;

@@ -132,8 +132,10 @@ COMMENT ON FUNCTION acemq._consume_claim IS 'internal: redeems a claim check for
 CREATE OR REPLACE FUNCTION acemq._consume_begin(id uuid, generation bigint, keys text[], not_after timestamptz, inherited text)
 RETURNS integer[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
+    stored_key text;
     ignored text;  -- an assignment is faster than PERFORM, which starts the executor
 BEGIN
     IF current_setting('transaction_read_only') = 'on' THEN
@@ -149,9 +151,13 @@ BEGIN
         SELECT c.idempotency_scope || ':' || keys[1], 'CONFIRMED', NULL, now(), now() + s.idempotency_retention
         FROM acemq.consumer c, acemq.settings s
         WHERE c.id = $1 AND c.run_as = session_user AND c.xmin::text::bigint = generation AND c.idempotency_scope <> ''
-          AND c.dead_letters = 'queue'
-        ON CONFLICT (message_id) DO NOTHING;
+        ON CONFLICT (message_id) DO NOTHING RETURNING message_id INTO stored_key;
         IF FOUND THEN
+            -- This needs a snapshot of its own, because the INSERT may have waited for a dead letter with this key.
+            IF EXISTS (SELECT FROM acemq.dead_letter WHERE key = stored_key) THEN
+                PERFORM acemq._dead_letter_settle(c.name, ARRAY[stored_key])
+                FROM acemq.consumer c WHERE c.id = $1 AND c.dead_letters = 'table';
+            END IF;
             RETURN NULL;
         END IF;
     END IF;
