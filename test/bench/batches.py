@@ -96,6 +96,22 @@ def rates(stage, database):
         yield figure("batches", name, "messages/s", runs[ours], runs[baseline], "higher", must, stretch)
 
 
+def in_table(stage, database):
+    """With the option that the guide teaches."""
+    count = 20_000 if stage.quick else 60_000
+    consume.keep_a_dead_letter(database)
+    runs = alternate(stage.rounds, {
+        "single": lambda: our_rate(stage, database, count // 2, "handle", consume.IN_TABLE),
+        "commits": lambda: consume.service_rate(stage, database, count // 8, 1, 100),
+        "batch": lambda: our_rate(stage, database, count, "handle_many", BEST | consume.IN_TABLE),
+        "arrays": lambda: service_rate(stage, database, count)})
+    database.sql("TRUNCATE acemq.dead_letter")
+    yield figure("batches", "in table, single messages, against a commit per message", "messages/s", runs["single"],
+                 runs["commits"], "higher", 7, 10)
+    yield figure("batches", "in table, batches, against a client that sends arrays of 500", "messages/s", runs["batch"],
+                 runs["arrays"], "higher", 1.3, 1.6)
+
+
 def failures(stage, database):
     count = 4_000 if stage.quick else 8_000
     runs = alternate(stage.rounds, {handler: lambda handler=handler: failure_rate(stage, database, count, handler)
@@ -117,9 +133,9 @@ def memory(stage, database):
 
 
 def measure(stage):
-    """Figures, one at a time; --match takes rates, failures or memory."""
+    """Figures, one at a time; --match takes rates, in_table, failures or memory."""
     with stage.database("batches") as database:
         database.sql(SCHEMA)
-        for group in (rates, failures, memory):
+        for group in (rates, in_table, failures, memory):
             if stage.wants(group.__name__):
                 yield from group(stage, database)

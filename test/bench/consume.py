@@ -19,6 +19,7 @@ CREATE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN INSERT INTO effects (payload) VALUES (m.payload); END $$;
 CREATE FUNCTION announce() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NOTIFY effects; RETURN NULL; END $$;
 """
+IN_TABLE = {"dead_letters": "table"}
 BEST = ", concurrency => 2, prefetch => 1000"
 
 
@@ -73,6 +74,13 @@ def rates(stage, database):
             ("concurrency 2 and prefetch 1,000, against a pipelined commit per 100", "best", "pipelined", 1.0, 1.2),
             ("stream reader, against the queue consumer", "stream", "default", 0.9, None)):
         yield figure("consume", name, "messages/s", runs[ours], runs[baseline], "higher", must, stretch)
+
+
+def keep_a_dead_letter(database):
+    """An empty table of dead letters is cheaper to search than the one of a system in use."""
+    database.sql("""INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, attempts, headers,
+                                                   properties, body, key)
+                    VALUES (gen_random_uuid(), 'old', 'postgres', 'old', 'parked', 1, '{}', '', '', 'old:1')""")
 
 
 def latency(stage, database):

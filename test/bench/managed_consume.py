@@ -9,6 +9,7 @@ import types
 import batches
 import consume
 from checks import await_until
+from consume import IN_TABLE
 from figures import figure
 from managed import Relay, plain_database
 from managed_relay import peak_memory
@@ -18,7 +19,6 @@ from stage import QUEUE
 
 BEST = {"batch_size": 500, "concurrency": 2}
 MEMORY_MUST_MB = 200
-IN_TABLE = {"dead_letters": "table"}
 
 REJECTS = """CREATE TABLE invoices (amount int);
              CREATE FUNCTION rejects(m jsonb) RETURNS acemq.ack LANGUAGE plpgsql
@@ -91,6 +91,22 @@ def arrays(stage, database):
                      runs["client"], "higher", 0.9, 1.2)
 
 
+def in_table(stage, database):
+    """With the option that the guide teaches."""
+    count = 20_000 if stage.quick else 60_000
+    consume.keep_a_dead_letter(database)
+    runs = alternate(stage.rounds, {
+        "single": lambda: our_rate(stage, database, count // 2, "handle", IN_TABLE),
+        "commits": lambda: consume.service_rate(stage, database, count // 8, 1, 100),
+        "batch": lambda: our_rate(stage, database, count, "handle_many", BEST | IN_TABLE),
+        "arrays": lambda: batches.service_rate(stage, database, count)})
+    database.sql("TRUNCATE acemq.dead_letter")
+    yield figure("managed-consume", "in table, single messages, against a commit per message", "messages/s",
+                 runs["single"], runs["commits"], "higher", 3, 4)
+    yield figure("managed-consume", "in table, batches, against a client that sends arrays of 500", "messages/s",
+                 runs["batch"], runs["arrays"], "higher", 1.0, 1.2)
+
+
 def memory(stage, database):
     count = 100 if stage.quick else 400
     consume.prepare(stage, database, 0)
@@ -153,9 +169,9 @@ def idle(stage, database):
 
 
 def measure(stage):
-    """Figures, one at a time; --match takes single, distant, arrays, memory, large_schema or idle."""
+    """Figures, one at a time; --match takes single, distant, arrays, in_table, memory, large_schema or idle."""
     with plain_database(stage.cluster, "managed_consume") as database:
         database.sql(batches.SCHEMA)
-        for group in (single, distant, arrays, memory, large_schema, idle):
+        for group in (single, distant, arrays, in_table, memory, large_schema, idle):
             if stage.wants(group.__name__):
                 yield from group(stage, database)
