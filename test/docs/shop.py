@@ -153,13 +153,13 @@ class Shop(Database):
                  "mails": self.value("SELECT count(*) FROM mails"),
                  "dead letters": self.value("SELECT count(*) FROM acemq.dead_letters")}
         if not self.is_plain:
-            found["runs"] = dict(self.sql("SELECT concat_ws(' at ', state, failed_at), count(*)"
+            found["runs"] = dict(self.sql("SELECT concat_ws(': ', state, left(failure, 13)), count(*)"
                                           " FROM acemq.sagas GROUP BY 1"))
             found["reservations"] = self.value("SELECT count(*) FROM reservations")
         return found
 
     def right_results(self):
         right = {"invoices": list(range(1, ORDERS + 1)), "mails": ORDERS, "dead letters": 0}
-        runs = dict.fromkeys(["complete", "compensated at pay", "compensated at confirm"], ORDERS)
+        runs = dict.fromkeys(["complete", "compensated: card declined", "compensated: duplicate key"], ORDERS)
         return right if self.is_plain else {**right, "mails": 2 * ORDERS, "dead letters": ORDERS, "runs": runs,
                                             "reservations": ORDERS}
