@@ -29,7 +29,7 @@ COMMENT ON FUNCTION acemq._names_in IS 'internal: every word of a text that may 
 -- The regular expressions may find too much, which at worst ends a session that could have stayed.
 CREATE OR REPLACE FUNCTION acemq._read_function(f pg_proc) RETURNS acemq.watched_function LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    identifier constant text := '(("[^"]*")+|[^\s".,;:()%*/=<>+-]+)';
+    identifier constant text := E'(("[^"]*")+|[^\\s".,;:()%*/=<>+-]+)';
     words constant name[] := ARRAY(SELECT acemq._names_in(
         concat_ws(' ', f.prosrc, pg_get_function_arguments(f.oid), pg_get_function_result(f.oid))));
     result acemq.watched_function := ROW(f.oid, '0', '{}', '{}', '{}', '{}');
@@ -48,18 +48,18 @@ BEGIN
 
     -- An assignment may also be written with "=", which elsewhere than at the start of a statement is a comparison.
     assigned := ARRAY(
-        SELECT acemq._unquoted(parts[1]) FROM regexp_matches(f.prosrc, '[.]\s*' || identifier || '\s*:=', 'g') parts
+        SELECT acemq._unquoted(parts[1]) FROM regexp_matches(f.prosrc, E'[.]\\s*' || identifier || E'\\s*:=', 'g') parts
         UNION
         SELECT acemq._unquoted(parts[3])
-        FROM regexp_matches(f.prosrc, '(\n|;|\m(begin|then|else|loop)\s)\s*\w+[.]' || identifier || '\s*=', 'gi') parts);
+        FROM regexp_matches(f.prosrc, E'(\\n|;|\\m(begin|then|else|loop)\\s)\\s*\\w+[.]' || identifier || E'\\s*=', 'gi') parts);
     IF f.prorettype = 'trigger'::regtype THEN
         result.new_fields := assigned;
     END IF;
 
     SELECT coalesce(array_agg(name), '{}'), coalesce(array_agg(attribute), '{}') INTO result.names, result.attributes
     FROM (SELECT acemq._unquoted(parts[1]), acemq._unquoted(parts[3])
-          FROM regexp_matches(f.prosrc, identifier || '\s*[.]\s*' || identifier || '\s*%\s*type\M', 'gi') parts
-          WHERE f.prosrc ~* '%\s*type'
+          FROM regexp_matches(f.prosrc, identifier || E'\\s*[.]\\s*' || identifier || E'\\s*%\\s*type\\M', 'gi') parts
+          WHERE f.prosrc ~* E'%\\s*type'
           UNION
           SELECT typname, attname FROM pg_type JOIN pg_attribute ON attrelid = typrelid
           WHERE typname = ANY (result.relations) AND attname = ANY (assigned)

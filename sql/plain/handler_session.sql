@@ -20,14 +20,14 @@ AS $$
         SELECT (SELECT string_agg(chr(code::integer), '' ORDER BY place)
                 FROM string_to_table(rtrim(parts[2]), ' ') WITH ORDINALITY AS c (code, place))
         FROM (SELECT DISTINCT tree FROM expressions WHERE tree LIKE '%funcid 2077 %' OR tree LIKE '%funcid 3294 %') e,
-             regexp_matches(tree, '\[ (\S+ ){4}(([1-9]\d{1,2} )+)\]', 'g') parts
+             regexp_matches(tree, E'\\[ (\\S+ ){4}(([1-9]\\d{1,2} )+)\\]', 'g') parts
         UNION
-        SELECT parts[1] FROM pg_proc, regexp_matches(prosrc, '''(\w+\.[\w.]+)''', 'g') parts
+        SELECT parts[1] FROM pg_proc, regexp_matches(prosrc, E'''(\\w+\\.[\\w.]+)''', 'g') parts
         WHERE oid >= 16384 AND pronamespace <> 'acemq'::regnamespace AND prosrc ILIKE '%current_setting%'
         UNION
         SELECT 'acemq.' || unnest('{origin, owner, idempotency_lease, idempotency_retention}'::text[]))
     SELECT name FROM constants
-    WHERE name LIKE '%.%' AND name NOT LIKE 'acemq\_handler.%'
+    WHERE name LIKE '%.%' AND name NOT LIKE E'acemq\\_handler.%'
       AND CASE WHEN 'NO_SHOW_ALL' = ANY (pg_settings_get_flags(name)) THEN current_setting(name) <> '' END
 $$;
 COMMENT ON FUNCTION acemq._consume_custom_settings IS 'internal: the custom settings of this session that the database''s own code reads';

@@ -51,6 +51,7 @@ SPELLINGS = ["{}{}", "{}{}_$", "É{}{}", '"{} {}.X"', '"{}{}"']
 def database(bare_cluster):
     bare_cluster.ensure_running()
     with plain_database(bare_cluster, "outdated") as made:
+        made.sql("SET standard_conforming_strings = off")  # a role may have that, and it changes what a backslash means
         yield made
 
 
