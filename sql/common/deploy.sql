@@ -178,7 +178,9 @@ BEGIN
                        WHEN kind = 'saga' THEN kept ->> name END;
         action := CASE WHEN item.before IS NULL AND after IS NOT NULL THEN 'added'
                        WHEN item.before IS NOT NULL AND after IS NULL THEN 'removed'
-                       WHEN detail IS NOT NULL THEN CASE WHEN item.is_named THEN 'changed' ELSE 'kept' END END;
+                       WHEN detail IS NOT NULL THEN CASE WHEN item.is_named THEN 'changed' ELSE 'kept' END
+                       -- A merge, which need not change the definition.
+                       WHEN kind = 'consumer' AND successions #> ARRAY[name, 'was', '1'] IS NOT NULL THEN 'changed' END;
         IF kind = 'consumer' THEN
             detail := nullif(concat_ws('; ', detail, nullif(successions -> name ->> 'note', '')), '');
             UPDATE acemq.former_queue SET last_consumer = item.before WHERE name = item.before ->> 'queue' AND since = now();

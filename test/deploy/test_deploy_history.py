@@ -120,7 +120,10 @@ def test_a_successor_gets_the_pause_the_queues_and_the_dead_letters(db):
 def test_a_merge_finishes_every_queue(db):
     parts = [*service("a", "one", ["a"], idempotency_scope="s"), *service("b", "two", ["b"], idempotency_scope="s")]
     deploy(db, *parts)
-    assert_warns(db, script(*service("a", "one", ["a", "b"], idempotency_scope="s")))
+    merged = service("a", "one", ["a", "b"], idempotency_scope="s")
+    assert_warns(db, f"BEGIN; {script(*merged)}; ROLLBACK")
+    assert ("changed", "consumer", "one", 'it replaces consumer "two"; it first finishes "b"') in deploy(db, *merged)
+    assert deploy(db, *merged) == []
     assert consumer(db, "one")["moving_from"] == ["b"]
     deploy(db, *parts)
     assert consumer(db, "one")["moving_from"] is consumer(db, "two")["moving_from"] is None
