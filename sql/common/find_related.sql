@@ -55,11 +55,13 @@ BEGIN
                          WHERE message_id = scope || ':' || id AND state = 'CONFIRMED' LIMIT 1) k
             $q$, scopes, of_consumers, ids);
     ELSE
+        -- Comparing what follows the last colon is cheap, and rules out nearly all keys.
         query := format($q$
             SELECT message_id AS key, recorded_at FROM acemq.idempotency
-            WHERE CASE WHEN strpos(message_id, ':') > 0 THEN substr(message_id, strpos(message_id, ':') + 1) = ANY (%L::text[]) END
+            WHERE CASE WHEN split_part(message_id, ':', -1) = ANY (%L::text[])
+                       THEN strpos(message_id, ':') > 0 AND substr(message_id, strpos(message_id, ':') + 1) = ANY (%L::text[]) END
               AND state = 'CONFIRMED' AND split_part(message_id, ':', 1) <> ALL (%L::text[])
-            $q$, ids, of_consumers);
+            $q$, ARRAY(SELECT split_part(id, ':', -1) FROM unnest(ids) id), ids, of_consumers);
     END IF;
     RETURN QUERY
     SELECT substr(key, strpos(key, ':') + 1), 'handled', recorded_at, 'application ' || split_part(key, ':', 1), 'idempotency key ' || key

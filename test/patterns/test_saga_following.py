@@ -78,8 +78,11 @@ def test_find_message_finds_the_keys_of_an_application(cluster, install):
         for key in ["billing:m:1", "billing2:m:1", "billing-eu:m:1", "billing:m:2", "audit:xm:1", "bare", "z:m:1"]:
             db.sql("SELECT acemq.idempotency_claim(%(key)s), acemq.idempotency_confirm(%(key)s)", {"key": key})
         db.sql("SELECT acemq.idempotency_claim('unfinished:m:1')")
-        assert sorted(found(db, "m:1")) == [
-            ("m:1", "handled", "application " + scope) for scope in ("billing", "billing-eu", "billing2", "z")]
+        expected = [("m:1", "handled", "application " + scope) for scope in ("billing", "billing-eu", "billing2", "z")]
+        assert sorted(found(db, "m:1")) == expected
+        # Now there are too many scopes to list them.
+        db.sql("SELECT acemq.idempotency_confirm(n || ':paid') FROM generate_series(1, 600) n")
+        assert sorted(found(db, "m:1")) == expected
 
 
 @pytest.mark.parametrize("first", ["saga_signal(%s, 'approved')", "saga_cancel(%s)"])
