@@ -87,7 +87,7 @@ COMMENT ON FUNCTION acemq._succession_pairs IS 'internal: the consumers that cou
 -- A fingerprint depends on the reader's id, so the heir takes that id.  If another consumer has it, the heir gets the
 -- fingerprint 1, which core/receiver/stream.c takes for any message.
 CREATE OR REPLACE FUNCTION acemq._inherit_position(heir text, p acemq.consumer_position) RETURNS boolean
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     own_id constant uuid := (SELECT id FROM acemq.consumer WHERE name = heir);
@@ -109,7 +109,7 @@ $$;
 COMMENT ON FUNCTION acemq._inherit_position IS 'internal: lets a reader continue where a removed one stopped; false if it does not';
 
 CREATE OR REPLACE FUNCTION acemq._inherit(heir text, f acemq.former_consumer, is_successor boolean) RETURNS SETOF text
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     old constant acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, f.consumer);

@@ -154,6 +154,13 @@ SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('q'); SELECT acemq.consu
 -- == deploy_rename
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('first', 'sink', 'work'); SELECT acemq.deploy_end();
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('second', 'sink', 'work'); SELECT acemq.deploy_end();
+SELECT acemq.former_consumer_drop(id) FROM acemq.former_consumers;
+-- == deploy_stream_reader
+SELECT acemq._inherit_position('batch', jsonb_populate_record(NULL::acemq.consumer_position,
+                                                              jsonb_build_object('consumer', gen_random_uuid(), 'start', 'first')));
+-- == removed_saga extension
+SELECT acemq._saga_has_runs('old', true),
+       acemq._rename_kept_runs(jsonb_populate_record(NULL::acemq.former_consumer, '{"saga_name": "old"}'), 'new');
 -- == consumer_move
 SELECT acemq.outbox_add('', 'old', '1'); SELECT acemq._readdress('old', 'new');
 -- == values

@@ -33,14 +33,14 @@ MAY_SCAN = [
     ("^(cancel|release)_generated_id .*not_before IS NULL", "outbox.*"),
     ("^(claim_check_purge|consumer_move|outbox_release_all) ", "outbox.*"),
     ("^outbox_sweep .*array_agg.id., count", "outbox.*"),
-    ("^saga_drop ", "saga_run.*"),
+    ("^(saga_drop|removed_saga) | _former_consumer_drop ", "saga_run.*"),
     # These count, change or return the rows that they read.
     ("^claim_check_purge ", "dead_letter_claim"),
     ("^claim_check_purge .*UPDATE acemq.claim_check", "claim_check_pkey"),
     (" _backlog ", "outbox_(unscheduled|due|retired_idx)"),
     (" _dead_letter_metrics ", "dead_letter.*"),
     (" _schema_definitions ", "schema_registry.*"),
-    ("^deploy.* _begin_move ", "dead_letter_consumer"),
+    ("^deploy.* UPDATE acemq.dead_letter ", "dead_letter_consumer"),
     # The worker passes over the outbox in ranges of ids, which are limited but larger than MAX_ROWS.
     (r"id OPERATOR\(pg_catalog.>=\) \$. AND id OPERATOR\(pg_catalog.<=\) \$", "outbox_pkey"),
 ]
