@@ -154,7 +154,10 @@ SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('q'); SELECT acemq.consu
 -- == deploy_rename
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('first', 'sink', 'work'); SELECT acemq.deploy_end();
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('second', 'sink', 'work'); SELECT acemq.deploy_end();
-SELECT acemq.former_consumer_drop(id) FROM acemq.former_consumers;
+-- == former_consumers
+TABLE acemq.former_consumers;
+INSERT INTO acemq.former_consumer (name, run_as, consumer) VALUES ('old', 'postgres', '{}');
+SELECT acemq.former_consumer_drop(id) FROM acemq.former_consumer;
 -- == deploy_stream_reader
 SELECT acemq._inherit_position('batch', jsonb_populate_record(NULL::acemq.consumer_position,
                                                               jsonb_build_object('consumer', gen_random_uuid(), 'start', 'first')));
