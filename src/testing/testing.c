@@ -24,6 +24,7 @@
 
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
 #include "miscadmin.h"
@@ -296,6 +297,7 @@ acemq_test_run_as(PG_FUNCTION_ARGS)
 	char *volatile result = NULL;
 	AsOwner save;
 	Oid role;
+	bool read_only;
 
 	refuse_if_relaying("acemq.test_drain()");
 	/* The end of a drain, which only the plain install has to know of. */
@@ -325,7 +327,11 @@ acemq_test_run_as(PG_FUNCTION_ARGS)
 	}
 	PG_END_TRY();
 	outbox_context_set(outer);
+
+	/* As in production, SET TRANSACTION READ ONLY also applies to the reply.  It ends with the subtransaction. */
+	read_only = XactReadOnly;
 	as_owner_end(&save);
+	XactReadOnly = read_only;
 	if (result == NULL)
 		PG_RETURN_NULL();
 	PG_RETURN_TEXT_P(cstring_to_text(result));

@@ -270,6 +270,13 @@ def test_an_overload_with_a_default_stops_a_consumer_only_where_it_does_in_produ
     assert (drain(app)[0][0], len(effects(app))) == (("stopped", 0) if app.is_plain else ("acked", 1))
 
 
+def test_a_responder_that_turns_read_only_cannot_reply(app):
+    consume(app, "SET TRANSACTION READ ONLY; RETURN '1';", returns="jsonb", mode="serve")
+    consume(app, "SET TRANSACTION READ ONLY;", "plain")
+    add(app, queue="plain"), add(app, reply_to="replies"), add(app, queue="plain")
+    assert [outcome for outcome, _ in drain(app)] == ["acked", "rejected", "acked"]
+
+
 def test_a_responder_and_test_reply_answer_alike(app):
     consume(app, "RETURN to_jsonb(6 / m.payload::int);", "divide", "jsonb", mode="serve")
     consume(app, name="replies")

@@ -34,6 +34,8 @@ class Difference:
 
 
 HELD_CURSOR = "cursor WITH HOLD that fails at the commit"
+READ_ONLY = ("READ ONLY", "READ ONLY after a temporary table")  # these make the reply of a responder fail
+TEXTS = ("error", "error_context", "received")  # a reply or a dead letter in a queue has the text too
 OVERLOAD = "overload with a default"
 
 DIFFERENCES = [
@@ -45,8 +47,8 @@ DIFFERENCES = [
     Difference(IN_CONSUMING, "Sessions", "`WITH HOLD`", RELAYS, steps=(HELD_CURSOR,)),
     Difference(IN_CONSUMING, "Poolers", "is restored only if", POOLS, fields=("app.hidden",)),
     Difference(IN_CONSUMING, "Overloads", "the consumer stops", PLAIN, steps=(OVERLOAD,), is_run=False),
-    Difference(IN_TRANSACTIONS, "Errors", "texts can differ", PLAIN, steps=("bad call of acemq",),
-               fields=("error", "error_context", "received")),
+    Difference(IN_TRANSACTIONS, "Errors", "texts can differ", PLAIN, steps=("bad call of acemq",), fields=TEXTS),
+    Difference(IN_TRANSACTIONS, "Errors", "texts can differ", RELAYS, steps=READ_ONLY, fields=TEXTS),
     # The planner can inline such a handler, which then has no line in the context.
     Difference(IN_TRANSACTIONS, "Errors", "texts can differ", RELAYS, steps=("sql", "atomic"),
                fields=("error_context",)),
@@ -69,6 +71,7 @@ DIFFERENCES = [
     Difference(IN_A_DRAIN, "Constraints", "is immediate", DRAINS, steps=("deferred constraint of its own table",)),
     Difference(IN_A_DRAIN, "Settings", "a custom one", (PLAIN_DRAIN,), fields=("app.hidden",)),
     Difference(IN_A_DRAIN, "Records", "no error context", DRAINS, fields=("error_context",)),
+    Difference(IN_A_DRAIN, "Records", "another text", DRAINS, steps=READ_ONLY, fields=TEXTS),
     *(Difference(IN_A_DRAIN, topic) for topic in ("Routing", "Delivery", "Leftovers")),
 ]
 

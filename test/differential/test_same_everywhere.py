@@ -18,7 +18,7 @@ from handler_findings import Findings, conclude, observe
 from handler_cases import (ATTRIBUTES, ODDITIES, SET_UPS, STEPS, Consumer, Message, Role, random_consumer, random_plan,
                            random_role)
 from handler_hosts import DrainHost, PooledHost, await_settled
-from permitted_differences import DIFFERENCES, is_run
+from permitted_differences import DIFFERENCES, TEXTS, is_run
 
 long_only = pytest.mark.long_only
 _trials = itertools.count(1)
@@ -129,7 +129,7 @@ def test_each_step_on_its_own(hosts, part):
     conclude(hosts, findings)
 
     # A permission that nothing needs would hide a later fault.
-    assert {(host, step) for entry in DIFFERENCES if entry.is_run and entry.topic != "Errors"
+    assert {(host, step) for entry in DIFFERENCES if entry.is_run and entry.fields != TEXTS
             for host in entry.hosts for step in entry.steps if step in names} <= findings.permitted
 
 
