@@ -123,7 +123,7 @@ STEPS = {
     "advisory lock, then fail": Step("PERFORM pg_advisory_lock_shared(-4); PERFORM 1 / 0", "22012"),
     "advisory lock of the transaction": Step("PERFORM pg_advisory_xact_lock_shared(5)"),
     "LOCK TABLE": Step("LOCK app.locked IN SHARE MODE"),
-    "nextval": Step("PERFORM nextval('app.numbers')"),
+    "nextval()": Step("PERFORM nextval('app.numbers')"),
     "nextval, then fail": Step("PERFORM nextval('app.numbers'); PERFORM 1 / 0", "22012"),
     "LISTEN": Step("LISTEN news", "0A000"),
     "NOTIFY": Step("NOTIFY news"),

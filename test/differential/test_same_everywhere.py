@@ -159,6 +159,9 @@ def run_events(hosts, rng, set_up, names):
     trial = Trial(hosts, rng, prefix, random_role(rng, f"twin_{prefix}", set_up))
     for name in names:
         trial.run(name)
+        if any(host.errors for host in hosts):
+            hosts[0].errors.append(f"no event was run after: {name}")
+            break
     conclude(hosts, trial.findings)
 
 
