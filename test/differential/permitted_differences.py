@@ -39,14 +39,14 @@ TEXTS = ("error", "error_context", "received")  # a reply or a dead letter in a 
 OVERLOAD = "overload with a default"
 
 DIFFERENCES = [
-    Difference(IN_CONSUMING, "Sessions", "`LISTEN` stays", RELAYS, steps=("LISTEN",)),
-    Difference(IN_CONSUMING, "Sessions", "`LISTEN` stays", RELAYS, fields=("channels",)),
-    Difference(IN_CONSUMING, "Sessions", "`PREPARE` stays", RELAYS, fields=("prepared statements",)),
+    Difference(IN_CONSUMING, "Sessions", "`LISTEN`", RELAYS, steps=("LISTEN",)),
+    Difference(IN_CONSUMING, "Sessions", "`LISTEN`", RELAYS, fields=("channels",)),
+    Difference(IN_CONSUMING, "Sessions", "`PREPARE`", RELAYS, fields=("prepared statements",)),
     Difference(IN_CONSUMING, "Sessions", "`RESET ALL`", PLAIN, steps=("RESET ALL, then send",), fields=("received",)),
     Difference(IN_CONSUMING, "Sessions", "`client_encoding`", RELAYS, steps=("error in another encoding",)),
     Difference(IN_CONSUMING, "Sessions", "`WITH HOLD`", RELAYS, steps=(HELD_CURSOR,)),
-    Difference(IN_CONSUMING, "Poolers", "is restored only if", POOLS, fields=("app.hidden",)),
-    Difference(IN_CONSUMING, "Overloads", "the consumer stops", PLAIN, steps=(OVERLOAD,), is_run=False),
+    Difference(IN_CONSUMING, "Poolers", "custom setting", POOLS, fields=("app.hidden",)),
+    Difference(IN_CONSUMING, "Overloads", "consumer stops", PLAIN, steps=(OVERLOAD,), is_run=False),
     Difference(IN_TRANSACTIONS, "Errors", "texts can differ", PLAIN, steps=("bad call of acemq",), fields=TEXTS),
     Difference(IN_TRANSACTIONS, "Errors", "texts can differ", RELAYS, steps=READ_ONLY, fields=TEXTS),
     # The planner can inline such a handler, which then has no line in the context.
