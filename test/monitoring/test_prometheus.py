@@ -193,6 +193,7 @@ def test_scheduler_not_consuming(shop, prometheus):
 
 def test_alerts_of_the_receiving_side(shop, prometheus):
     await_until(lambda: prometheus.query("acemq_messages_dead_lettered_total"), 30, "the counter is scraped")
+    prometheus.await_quiet("AcemqMessagesSetAside")  # it fires once for the dead letters of the fixture
     consuming.publish(shop, b"not JSON", "echo", content_type="application/json")
     assert prometheus.await_firing("AcemqMessagesSetAside")["labels"]["outcome"] == "parked"
     assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["queue"] == "echo.parked"
