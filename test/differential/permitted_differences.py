@@ -69,7 +69,7 @@ DIFFERENCES = [
     Difference(IN_A_DRAIN, "Transaction", "Nothing commits", DRAINS, steps=("a transaction of its own", HELD_CURSOR)),
     Difference(IN_A_DRAIN, "Transaction", "locks last", DRAINS, fields=("locks of the transaction",)),
     Difference(IN_A_DRAIN, "Constraints", "is immediate", DRAINS, steps=("deferred constraint of its own table",)),
-    Difference(IN_A_DRAIN, "Settings", "a custom one", (PLAIN_DRAIN,), fields=("app.hidden",)),
+    Difference(IN_A_DRAIN, "Settings", "custom", (PLAIN_DRAIN,), fields=("app.hidden",)),
     Difference(IN_A_DRAIN, "Records", "no error context", DRAINS, fields=("error_context",)),
     Difference(IN_A_DRAIN, "Records", "another text", DRAINS, steps=READ_ONLY, fields=TEXTS),
     *(Difference(IN_A_DRAIN, topic) for topic in ("Routing", "Delivery", "Leftovers")),
