@@ -50,7 +50,7 @@ COMMENT ON COLUMN acemq.status.since IS 'when this state began';
 COMMENT ON COLUMN acemq.status.broker IS 'where the worker is, or was last, connected, and to what';
 COMMENT ON COLUMN acemq.status.pending IS 'committed messages that are neither sent nor retired, those not due yet included';
 COMMENT ON COLUMN acemq.status.pending_approximate IS 'the rows have not been counted since the server started';
-COMMENT ON COLUMN acemq.status.oldest_age IS 'of the oldest unsent message the worker knows, counted from the add; those not due yet are left out';
+COMMENT ON COLUMN acemq.status.oldest_age IS 'of the oldest unsent message the worker knows, counted from the add or from its due time; those not due yet are left out';
 COMMENT ON COLUMN acemq.status.retired IS 'messages that wait for outbox_release() or outbox_discard()';
 COMMENT ON COLUMN acemq.status.in_flight IS 'messages sent whose outcome is not known yet';
 COMMENT ON COLUMN acemq.status.published IS 'messages that the broker confirmed';
