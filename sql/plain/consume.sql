@@ -394,10 +394,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._consume_copy IS 'internal: adds a consumer''s retry, dead letter or reply';
 
--- The program cannot know the type of the answer, so it sends the reply's properties for JSON and for bytes.
+-- The program cannot know the type of the answer, so it sends the reply's properties for JSON and for bytes.  The
+-- handler may have switched to a role that cannot add the reply.  Only those built-in types are cast, so no code of
+-- the caller runs with the owner's privileges.
 CREATE OR REPLACE FUNCTION acemq._consume_answer(
     answer anyelement, id uuid, message_id text, reply_to text, as_json bytea, as_bytes bytea) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF pg_typeof(answer) = 'bytea'::regtype AND answer IS NOT NULL THEN

@@ -173,6 +173,17 @@ def test_more_functions_than_can_be_read_within_the_roles_timeout(plain, vhost):
             await_consumer(plain, wait=180, acked=3)
 
 
+def test_a_responder_that_has_switched_roles_still_replies(plain, vhost):
+    with role(plain) as name:
+        plain.sql(f"GRANT {name} TO {OPERATOR}")
+        define(plain, vhost, function=handler(plain, f"SET LOCAL ROLE {name}; RETURN '7';", returns="jsonb"),
+               mode="serve")
+        with relay(plain):
+            publish(plain, {}, reply_to="answers")
+            eventually(lambda: plain.sql("SELECT 1 FROM acemq.outbox"))
+        assert plain.sql("SELECT routing_key, convert_from(body, 'UTF8') FROM acemq.outbox") == [("answers", "7")]
+
+
 def test_an_ambiguous_name_stops_the_consumer(plain, vhost):
     define(plain, vhost)
     with relay(plain):
