@@ -264,7 +264,7 @@ def await_settled(hosts, ids_of):
     while waiting and time.monotonic() < deadline:
         for host in list(waiting):
             host.work()
-            left = host.db.sql("""SELECT unnest(%s) EXCEPT SELECT id FROM app.effects
+            left = host.db.sql("""SELECT unnest(%s::text[]) EXCEPT SELECT id FROM app.effects
                                   EXCEPT SELECT payload ->> 'id' FROM acemq.dead_letter
                                   EXCEPT SELECT id FROM app.received ORDER BY 1""", (ids_of(host),))
             if left != missing.get(host):
