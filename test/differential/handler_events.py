@@ -16,7 +16,7 @@ from consuming import WAIT
 from handler_findings import Findings, observe
 from handler_cases import GROUP
 from handler_hosts import DRAINS, await_settled
-from permitted_differences import OVERLOAD, is_run
+from permitted_differences import OVERLOAD, READ_ONLY_SESSIONS, is_run
 
 AMOUNT = decimal.Decimal("10.49123")
 TYPES = {"integer": 0, "numeric(9, 2)": 2, "numeric(9, 4)": 4, "numeric": 5}  # with the digits that they keep
@@ -262,6 +262,9 @@ def read_only_sessions(trial):
         read_only_spell(trial)
     finally:
         trial.sql("ALTER DATABASE {database} RESET default_transaction_read_only")
+    for host in trial.serving:
+        if not is_run(host.name, {READ_ONLY_SESSIONS}):
+            host.restart_pooler()
 
 
 WHENS = ["running", "paused", "stopped"]
@@ -284,5 +287,5 @@ EVENTS = {
     "restart of the pooler": functools.partial(under_load, lambda host: host.restart_pooler()),
     "ended backends": functools.partial(under_load, end_backends),
     "read-only server": read_only_server,
-    "read-only sessions": read_only_sessions,
+    READ_ONLY_SESSIONS: read_only_sessions,
 }

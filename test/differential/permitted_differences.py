@@ -26,7 +26,7 @@ class Difference:
     hosts: tuple = ()
     steps: tuple = ()
     fields: tuple = ()
-    is_run: bool = True  # if not, the hosts would never finish such a message, and do not get it
+    is_run: bool = True  # if not, the hosts would never finish such a message without help
 
     def permits(self, host, field, steps):
         return (host in self.hosts and bool(self.steps or self.fields) and (not self.fields or field in self.fields)
@@ -36,6 +36,7 @@ class Difference:
 HELD_CURSOR = "cursor WITH HOLD that fails at the commit"
 READ_ONLY = ("READ ONLY", "READ ONLY after a temporary table")  # these make the reply of a responder fail
 TEXTS = ("error", "error_context", "received")  # a reply or a dead letter in a queue has the text too
+READ_ONLY_SESSIONS = "read-only sessions"
 OVERLOAD = "overload with a default"
 
 DIFFERENCES = [
@@ -46,6 +47,7 @@ DIFFERENCES = [
     Difference(IN_CONSUMING, "Sessions", "`client_encoding`", RELAYS, steps=("error in another encoding",)),
     Difference(IN_CONSUMING, "Sessions", "`WITH HOLD`", RELAYS, steps=(HELD_CURSOR,)),
     Difference(IN_CONSUMING, "Poolers", "custom setting", POOLS, fields=("app.hidden",)),
+    Difference(IN_CONSUMING, "Read-only database", "reconnect", POOLS, steps=(READ_ONLY_SESSIONS,), is_run=False),
     Difference(IN_CONSUMING, "Overloads", "consumer stops", PLAIN, steps=(OVERLOAD,), is_run=False),
     Difference(IN_TRANSACTIONS, "Errors", "texts can differ", PLAIN, steps=("bad call of acemq",), fields=TEXTS),
     Difference(IN_TRANSACTIONS, "Errors", "texts can differ", RELAYS, steps=READ_ONLY, fields=TEXTS),
@@ -54,7 +56,7 @@ DIFFERENCES = [
                fields=("error_context",)),
     *(Difference(IN_CONSUMING, topic) for topic in (
         "Privileges", "Crashes", "Calls are sent ahead", "Avro bodies", "The server's log", "Synchronous standby",
-        "`acemq.consumers`, metrics", "Large messages", "Failures", "Read-only database")),
+        "`acemq.consumers`, metrics", "Large messages", "Failures")),
 
     Difference(IN_A_DRAIN, "Timeouts", "do not apply", DRAINS, is_run=False,
                steps=("timeout", "timeout that it turns off", "timeout in a deferred trigger")),

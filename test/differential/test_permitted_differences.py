@@ -3,6 +3,7 @@
 import pytest
 
 from handler_cases import LANGUAGES, ODDITIES, STEPS
+from handler_events import EVENTS
 from long_list import TESTS
 from permitted_differences import DIFFERENCES, IN_A_DRAIN, IN_CONSUMING
 
@@ -23,4 +24,4 @@ def test_the_manual_states_what_an_entry_permits():
     for entry in DIFFERENCES:
         assert entry.says in rows(entry.table)[entry.topic], entry
         assert bool(entry.says) == bool(entry.hosts) == bool(entry.steps or entry.fields), entry
-        assert set(entry.steps) <= {*STEPS, *ODDITIES, *LANGUAGES}, entry
+        assert set(entry.steps) <= {*STEPS, *ODDITIES, *LANGUAGES, *EVENTS}, entry
