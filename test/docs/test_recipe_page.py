@@ -1,4 +1,4 @@
-"""The recipes of docs/how-to/recipes.md do what the page says."""
+"""The recipes of the how-to pages do what the pages say."""
 
 import datetime
 import json
@@ -15,8 +15,8 @@ from pages import TOP, blocks
 from rabbit import Broker
 
 
-def block_with(text):
-    (found,) = [block for block in blocks(TOP / "docs/how-to/recipes.md") if text in "\n".join(block.lines)]
+def block_with(text, page="recipes"):
+    (found,) = [block for block in blocks(TOP / f"docs/how-to/{page}.md") if text in "\n".join(block.lines)]
     return "\n".join(found.lines)
 
 
@@ -119,3 +119,28 @@ def test_a_shovel_reaches_a_broker_that_was_down(cluster, broker):
             finally:
                 broker.start_app()
             await_until(lambda: "second" in [m.properties.message_id for m in partner.drain("shipments")], 90)
+
+
+@pytest.mark.both_installs
+def test_an_applications_dead_letter_is_kept_and_sent_again(db):
+    """Also while the outbox still has the original, whose id it would skip."""
+    if db.is_plain:
+        db.sql("UPDATE acemq.settings SET outbox_retention = '1d'")
+    else:
+        db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1d'")
+        db.restart_worker()
+    db.sql(block_with("CREATE FUNCTION keep", "dead-letters"))
+    db.sql("""SELECT acemq.outbox_add('', 'thumbnails', '{"n": 7}', message_id => 'own', type => 'resize', version => 2,
+                                      correlation_id => 'c', causation_id => 'a', priority => 3, reply_to => 'r')""")
+    db.sql("SELECT acemq.topology_wait('1 min')")
+    for _ in range(2):
+        with db.vhost.channel() as channel:
+            delivery = await_until(lambda: channel.basic_get("thumbnails")[0], 60)
+            channel.basic_reject(delivery.delivery_tag, requeue=False)
+        await_until(lambda: db.sql("SELECT payload FROM failed_thumbnails") == [({"n": 7},)], 60)
+        db.sql(block_with("WITH retried", "dead-letters"))
+    again = db.vhost.get("thumbnails", 60)
+    properties = again.properties
+    assert (again.body, again.headers["x-acemq-type"], properties.correlation_id) == (b'{"n": 7}', "resize", "c")
+    assert (properties.priority, properties.reply_to, properties.content_type) == (3, "r", "application/json")
+    assert (again.headers["x-acemq-version"], again.headers["x-acemq-causation"]) == (2, "a")
