@@ -55,6 +55,13 @@ def deliver(hosts, messages, prefix):
                   for m in sent[host] for copy in range(m.copies)])
     await_settled(hosts, lambda host: [m.id for m in sent[host]])
 
+    # The doctor rightly complains of a consumer whose last messages have all failed.
+    last = {host: {m.consumer.name: Message(m.consumer.name + "_last", m.consumer, 2 * [["nothing"]])
+                   for m in sent[host]}.values() for host in hosts}
+    for host in hosts:
+        host.add([(m.consumer.name, m.id, m.payload, prefix + ".out") for m in last[host]])
+    await_settled(hosts, lambda host: [m.id for m in last[host]])
+
     # What the handlers have sent is ahead of this message.
     for host in hosts:
         await_until(lambda: host.work() or host.errors or not host.db.sql("SELECT 1 FROM acemq.outbox LIMIT 1"),
