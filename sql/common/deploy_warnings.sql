@@ -156,6 +156,28 @@ END
 $$;
 COMMENT ON FUNCTION acemq._warn_of_waiting_messages IS 'internal: warns of messages in the outbox whose binding the open deploy has removed';
 
+-- If another queue takes the messages too, nothing else shows that this one has stopped getting them.  Two keys are one
+-- slip apart if leaving out at most one letter of each makes them equal.  Digits do not count, as in v1 and v2.
+CREATE OR REPLACE FUNCTION acemq._warn_of_misspelt_keys(deploy text) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH changed AS (
+        SELECT coalesce(before, definition) AS binding, before IS NULL AS is_new
+        FROM acemq.deploy_item i JOIN acemq.declaration d USING (kind, name)
+        WHERE i.deploy = $1 AND kind = 'binding' AND (before IS NULL) = (definition @> '{"bound": true}')),
+    alike AS (
+        SELECT binding ->> 'queue' AS queue, binding ->> 'exchange' AS exchange,
+               min(key) FILTER (WHERE is_new) AS new_key, min(key) FILTER (WHERE NOT is_new) AS old_key
+        FROM changed, LATERAL (SELECT binding ->> 'routing_key') AS k (key), generate_series(1, length(key) + 1) place
+        WHERE length(key) > 3 AND substr(key, place, 1) !~ '[0-9*#]'
+        GROUP BY 1, 2, overlay(key PLACING '' FROM place FOR 1))
+    SELECT acemq._deploy_warning(
+        format('queue "%s" is now bound to exchange "%s" with key "%s", and no longer with "%s"', queue, exchange, new_key, old_key),
+        'If the new key is misspelt, correct it and run the file again.  Until then the queue misses those messages.')
+    FROM (SELECT DISTINCT * FROM alike WHERE new_key <> old_key AND queue IS NOT NULL ORDER BY 1, 2, 3, 4 LIMIT 10) pairs
+$$;
+COMMENT ON FUNCTION acemq._warn_of_misspelt_keys IS 'internal: warns of a binding that the open deploy has replaced by one with nearly the same key';
+
 -- ---- removed consumers that a new one may be meant to replace ----
 
 CREATE OR REPLACE FUNCTION acemq._warn_of_new_readers(deploy text, successions jsonb) RETURNS void
@@ -184,7 +206,7 @@ CREATE OR REPLACE FUNCTION acemq._warn_of_changes(deploy text, successions jsonb
 AS $$
 BEGIN
     PERFORM acemq._warn_of_splits(deploy, successions), acemq._warn_of_waiting_messages(deploy, successions),
-            acemq._warn_of_new_readers(deploy, successions);
+            acemq._warn_of_new_readers(deploy, successions), acemq._warn_of_misspelt_keys(deploy);
     PERFORM acemq._deploy_warning(finding, acemq._duplicate_consumers_hint())
     FROM (SELECT finding FROM acemq._duplicate_consumers() WHERE deploy = ANY (deploys) ORDER BY 1 LIMIT 10) d;
 END

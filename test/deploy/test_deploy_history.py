@@ -1,6 +1,7 @@
 """What a deploy removes keeps its state, who inherits it, and what a deploy warns of.  No broker is involved."""
 
 import json
+import random
 
 import psycopg2
 import pytest
@@ -316,3 +317,20 @@ def test_other_changes_that_are_reported(db):
     assert_warns(db, script(*service("a"), *service("a", max_attempts=2)), 'consumer "billing" is defined twice')
     assert_warns(db, script(*service("b", idempotency_key="none")), 'reaches both "a" and "b"')
     assert_warns(db, script(*service("c", "new", handler="other")), 'does not finish queue "b"')
+
+
+@on_both
+def test_a_routing_key_that_seems_misspelt(db):
+    right, generator = "order.placed", random.Random(1)
+
+    def change_to(key):
+        deploy(db, *service("q", keys=[right]))
+        return [text for text in warnings_of(db, script(*service("q", keys=[key]))) if "no longer with" in text]
+
+    for place in generator.sample(range(len(right) - 1), 2):
+        before, letter, following, after = right[:place], right[place], right[place + 1], right[place + 2:]
+        for slip in (following, following + letter, "x" + following, letter + letter + following):
+            (warning,) = change_to(before + slip + after)
+            assert f'"{before + slip + after}", and no longer with "{right}"' in warning
+    for meant in ("order.paid", "order.*", "order.placed2", right):
+        assert change_to(meant) == []
