@@ -3,8 +3,8 @@
 test_random_files_under_load changes many names at once, rolls back, and restarts the servers.  One of its services
 keeps the order of its keys.  Another retries and postpones messages, which wait in the outbox.  A third comes and goes.
 
-test_random_histories takes the steps of history.py: changes that must keep state, that concern another deploy or
-database, or that are mistakes.
+test_random_histories takes the steps of deploy_history.py: changes that must keep state, that concern another deploy
+or database, or that are mistakes.
 """
 
 import contextlib
@@ -25,7 +25,7 @@ from cluster import fetch
 from consuming import call
 from deploying import broker_bindings, deploy, second_database, service
 from doctor import await_clean_doctor
-from history import History
+from deploy_history import History
 
 pytestmark = pytest.mark.both_installs
 

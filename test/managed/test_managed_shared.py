@@ -34,7 +34,8 @@ CONFIGURE = """
             quote_literal(value), 'DEFAULT'));
     END $$"""
 REWRITES = [
-    ("^(WHERE p.pronamespace = 'acemq'::regnamespace) AND r.rolname", r"\1 AND proname !~ '^_consume_' AND r.rolname"),
+    ("^(WHERE p.pronamespace = 'acemq'::regnamespace) AND r.rolname",
+     r"\1 AND proname !~ '^_consume(_|r_manage)' AND r.rolname"),
     (rf"set_config\('{SETTING}'", r"configure('\1'"),
     (rf"current_setting\('{SETTING}'\)", r"(SELECT \1::text FROM acemq.settings)"),
     (rf"^SET (?:LOCAL )?{SETTING} = '?([\w -]+)'?", r"SELECT configure('\1', '\2')"),
