@@ -351,6 +351,7 @@ claim(const char *stalled, const char *bookmark)
 	                               " FROM acemq._relay_claim($1, $2, $3, $4, $5, $6, $7)",
 	                               lengthof(values), values);
 	int count;
+	int messages = 0;
 
 	/* As if the answer had been lost: the next claim returns these rows again. */
 	if (PQntuples(rows) > 0 && result_int(rows, 0, COL_HOLDS_CHANGED, true) && !declarations_read_holds())
@@ -366,16 +367,19 @@ claim(const char *stalled, const char *bookmark)
 	for (int row = 0; row < count; row++)
 	{
 		if (PQgetisnull(rows, row, COL_ID))
+		{
 			declarations_note_pending();
-		else
-			add_message(rows, row, TimestampTzPlusMilliseconds(began, options.lease_ms));
+			continue;
+		}
+		add_message(rows, row, TimestampTzPlusMilliseconds(began, options.lease_ms));
+		messages++;
 	}
 	note_stuck(rows == NULL || topology_is_pending());
 	PQclear(rows);
-	sender.pause_ms = count > 0 ? 0 : Min(2 * sender.pause_ms + 1, options.poll_ms);
+	sender.pause_ms = messages > 0 ? 0 : Min(2 * sender.pause_ms + 1, options.poll_ms);
 	sender.claim_at = after_ms(sender.pause_ms);
 	/* A claim that reads far for nothing must not keep a core of the server busy. */
-	if (count == 0)
+	if (messages == 0)
 		sender.claim_at += Min(GetCurrentTimestamp() - began, USECS_PER_SEC);
 	return count > 0;
 }

@@ -6,6 +6,10 @@
 --
 -- A confirmed binding does not count while another relay may still send an older unbind of it.  A relay sends an unbind
 -- within 15 s of reading it, or not at all.
+--
+-- The old queue of an ordered consumer is unbound only when no relay may still bind it again.  Otherwise it would miss
+-- some messages and get later ones, which the consumer would handle first.  Messages wait for such an unbind.  A relay
+-- that has died never reports its request, so that counts for 30 s.
 CREATE OR REPLACE FUNCTION acemq._held_unbinds() RETURNS TABLE (revision uuid, reason text) LANGUAGE sql STABLE AS $$
     WITH binding AS MATERIALIZED (
         SELECT revision, name, changed_in, error, r.revision IS NULL AS is_pending, definition @> '{"bound": true}' AS bound, definition
@@ -15,12 +19,15 @@ CREATE OR REPLACE FUNCTION acemq._held_unbinds() RETURNS TABLE (revision uuid, r
     unconfirmed AS MATERIALIZED (SELECT * FROM binding WHERE bound ORDER BY is_pending, name)
     SELECT u.revision, CASE WHEN NOT b.is_pending THEN format('held back until binding "%s" is applied: %s', b.name,
                                                               coalesce(b.error, 'another relay may still remove it')) END
-    FROM binding u,
-         LATERAL (SELECT * FROM unconfirmed b
-                  WHERE b.changed_in = u.changed_in
-                     OR b.definition -> 'exchange' = u.definition -> 'exchange' AND acemq._bindings_overlap(b.definition, u.definition)
-                  LIMIT 1) b
-    WHERE NOT u.bound
+    FROM binding u LEFT JOIN LATERAL (
+        SELECT * FROM unconfirmed b
+        WHERE b.changed_in = u.changed_in
+           OR b.definition -> 'exchange' = u.definition -> 'exchange' AND acemq._bindings_overlap(b.definition, u.definition)
+        LIMIT 1) b ON true
+    WHERE NOT u.bound AND (
+        b.name IS NOT NULL
+        OR u.name IN (SELECT name FROM acemq.binding_request WHERE bound AND requested_at > now() - interval '30 s')
+           AND u.definition ->> 'queue' IN (SELECT unnest(moving_from) FROM acemq.consumer WHERE ordered_by IS NOT NULL))
 $$;
 COMMENT ON FUNCTION acemq._held_unbinds IS 'internal: the unbinds that wait for a binding, with a reason if that may take long';
 

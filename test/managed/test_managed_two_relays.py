@@ -1,8 +1,10 @@
 """Two relays, of which one is slow or frozen."""
 
 import collections
+import json
 import signal
 
+import pika
 import pytest
 
 from checks import await_until
@@ -120,3 +122,54 @@ def test_a_rollback_keeps_its_binding_while_a_slow_relay_may_remove_the_other(pl
             plain.sql("SELECT acemq.outbox_add('e', 'k', '1')")
             assert vhost.get("new", 30).body == b"1"
         await_until(lambda: ("e -> new (k)", "refused") not in plain.sql(states) and is_bound(vhost), 60)
+
+
+def deploy_ordered_consumer(plain, queue):
+    plain.sql(f"""
+        SELECT acemq.deploy_begin('shop');
+        SELECT acemq.declare_exchange('e'), acemq.declare_queue('{queue}', 'classic', dead_letter => false),
+               acemq.bind('{queue}', 'e', 'k');
+        SELECT acemq.consumer_define('billing', '{queue}', 'handle', '{{"ordered_by": "payload:customer"}}');
+        SELECT acemq.deploy_end()""")
+
+
+@pytest.mark.parametrize("killed", [False, True])
+def test_a_late_bind_does_not_break_the_order_of_a_moving_consumer(plain, vhost, proxy, killed):
+    def publish(n):
+        with vhost.channel() as channel:
+            channel.confirm_delivery()
+            channel.basic_publish("e", "k", json.dumps({"customer": 1, "n": n}),
+                                  pika.BasicProperties("application/json", message_id=f"m{n}"))
+
+    def unbind_is_sent_or_held():
+        return plain.value("""
+            SELECT EXISTS (SELECT FROM acemq.topology WHERE name = 'e -> old (k)' AND state = 'applied')
+                OR EXISTS (SELECT FROM acemq.status WHERE last_error LIKE '%another relay%')""")
+
+    plain.sql("""CREATE TABLE effects (place serial, n integer);
+                 CREATE FUNCTION handle(m jsonb) RETURNS void LANGUAGE sql
+                     AS $$ INSERT INTO public.effects VALUES (DEFAULT, m['n']::int) $$""")
+    deploy_ordered_consumer(plain, "old")
+    with Relay(plain, vhost):
+        plain.sql(WAIT)
+        request = proxy.rule("to_broker", "queue.bind", part=0, action="hold")
+        with relay_through(proxy, plain, vhost) as slow:
+            request.wait(60)
+            deploy_ordered_consumer(plain, "new")
+            await_until(unbind_is_sent_or_held, 60)
+
+            # After an unbind, the old queue would miss the first message and get the second.
+            publish(1)
+            with slow.frozen():
+                for link in proxy.links:
+                    link.to_broker.resume()
+                await_until(lambda: publish(2) or vhost.count("old") > 0, 60)
+                if killed:
+                    slow.process.kill()
+            if killed:
+                slow.stop(signal.SIGKILL)
+                plain.sql("UPDATE acemq.binding_request SET requested_at = requested_at - interval '30 s'")
+            plain.sql(WAIT)
+            with Relay(plain, vhost, command="consume", PGUSER="postgres"):
+                await_until(lambda: plain.value("SELECT count(*) FROM effects") == 2, 60)
+    assert plain.sql("SELECT n FROM effects ORDER BY place") == [(1,), (2,)]
