@@ -49,8 +49,8 @@
 /* Before a job is tried again whose round could not begin, or whose result could not be recorded. */
 #define OUTAGE_PAUSE_MS 250
 
-/* PostgreSQL plans a prepared statement five times before it keeps a plan. */
-#define MIN_CALLS_TO_PREPARE 8
+/* A smaller round is no sign of a backlog, so its statements would seldom be used again. */
+#define MIN_JOBS_TO_PREPARE 8
 
 #define FLUSH "SELECT pg_backend_pid(), clock_timestamp(), acemq._consume_flush()"
 
@@ -105,8 +105,9 @@ struct HandlerProcess
 {
 	PGconn *conn; /* NULL: it has ended */
 	int position;
-	bool is_direct; /* a round has shown that there is no pooler */
-	int blocker;    /* of the last round that was slow, until a call commits */
+	bool may_prepare; /* a round has shown that there is no pooler, and no handler has dropped our statements */
+	char *prepared;   /* the texts that the last round has used as prepared statements, or NULL */
+	int blocker;      /* of the last round that was slow, until a call commits */
 	bool wants_write;
 	bool begun;
 	bool recalled;
@@ -183,6 +184,14 @@ process_dismiss(HandlerProcess *process)
 	SetLatch(MyLatch);
 }
 
+static void
+forget_prepared(HandlerProcess *process)
+{
+	if (process->prepared != NULL)
+		pfree(process->prepared);
+	process->prepared = NULL;
+}
+
 /* Tell the receiver of an error that costs no attempt. */
 static void
 report_error(HandlerProcess *process, const char *error)
@@ -211,6 +220,7 @@ process_free(HandlerProcess *process)
 {
 	PQfinish(process->conn);
 	PQclear(process->round.error);
+	forget_prepared(process);
 	by_position[process->position] = NULL;
 	MemoryContextDelete(process->memory);
 	pfree(process);
@@ -271,7 +281,7 @@ judge(HandlerProcess *process)
 
 /*
  * A handler may have dropped our prepared statements, or have left one of its own for the next call.  The failed
- * call is then made again, as the first of a round and in the end without prepared statements.
+ * call is then made again, as the first of a round and without prepared statements.
  */
 static bool
 is_due_to_round(const Round *round)
@@ -320,12 +330,14 @@ end_round(HandlerProcess *process)
 	int64 call_us = Max(round->duration_us / Max(round->committed, 1), 1);
 
 	round->running = false;
+	if (round->error != NULL)
+		forget_prepared(process);
 	if (!round->opened)
 	{
 		end_unopened_round(process);
 		return;
 	}
-	process->is_direct = round->backend == PQbackendPID(process->conn);
+	process->may_prepare = round->backend == PQbackendPID(process->conn) && !is_due_to_round(round);
 	if (round->committed > 0)
 		process->blocker = -1;
 	process->clock_offset = round->began_at - round->sent_at;
@@ -543,6 +555,24 @@ send_opening(PGconn *conn)
 	       send_text(conn, "SELECT acemq._consume_quit_if_outdated()") && PQsendFlushRequest(conn);
 }
 
+/* Prepare the statements of a call, unless the last round has done so. */
+static bool
+send_preparation(HandlerProcess *process, const Statement *steps, const char *const *names)
+{
+	const char *texts = psprintf("%s; %s", steps[0].sql, steps[1].sql);
+	bool sent;
+
+	if (process->prepared != NULL && strcmp(process->prepared, texts) == 0)
+		return true;
+	forget_prepared(process);
+	process->prepared = MemoryContextStrdup(TopMemoryContext, texts);
+	process->round.received -= 1 + STATEMENTS_PER_CALL;
+	sent = send_text(process->conn, "DEALLOCATE ALL");
+	for (int i = 0; i < STATEMENTS_PER_CALL; i++)
+		sent = sent && PQsendPrepare(process->conn, names[i], steps[i].sql, 0, NULL);
+	return sent;
+}
+
 /* All calls of a round have one text, which is prepared unless a pooler is in between. */
 static bool
 send_round(HandlerProcess *process)
@@ -557,14 +587,11 @@ send_round(HandlerProcess *process)
 	bool sent = send_opening(conn);
 
 	round->received = -STATEMENTS_BEFORE_CALLS;
-	round->prepares = process->is_direct && round->ncalls >= MIN_CALLS_TO_PREPARE;
+	round->prepares = process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE;
 	if (round->prepares)
-	{
-		round->received -= 1 + STATEMENTS_PER_CALL;
-		sent = sent && send_text(conn, "DEALLOCATE ALL");
-		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
-			sent = sent && PQsendPrepare(conn, names[i], steps[i].sql, 0, NULL);
-	}
+		sent = sent && send_preparation(process, steps, names);
+	else
+		forget_prepared(process);
 	for (int call = 0; call < round->ncalls; call++)
 	{
 		steps[1] = round->calls[call].statement;

@@ -172,6 +172,7 @@ DECLARE
     at constant timestamptz := clock_timestamp();
     scope text;
     until timestamptz;
+    stored text[];
     added bigint;
     keeps_rows text; -- the name of a consumer that has its dead letters in the table
     duplicates integer[];
@@ -184,16 +185,16 @@ BEGIN
             MESSAGE = CASE WHEN FOUND THEN 'the calls before this one were slow' ELSE 'the consumer has changed' END;
     END IF;
 
-    INSERT INTO acemq.idempotency SELECT acemq._scoped_key(scope, key), 'CONFIRMED', NULL, at, until
-    FROM unnest(keys) key WHERE key IS NOT NULL ON CONFLICT (message_id) DO NOTHING;
+    stored := ARRAY(SELECT acemq._scoped_key(scope, key) FROM unnest(keys) key);
+    INSERT INTO acemq.idempotency SELECT unnest(array_remove(stored, NULL)), 'CONFIRMED', NULL, at, until
+    ON CONFLICT (message_id) DO NOTHING;
     GET DIAGNOSTICS added = ROW_COUNT;
-    IF added < cardinality(array_remove(keys, NULL)) THEN
+    IF added < cardinality(array_remove(stored, NULL)) THEN
         duplicates := acemq._consume_duplicates(scope, keys, at, until);
     END IF;
     IF keeps_rows IS NOT NULL THEN
-        PERFORM acemq._dead_letter_settle(keeps_rows, ARRAY(
-            SELECT acemq._scoped_key(scope, key) FROM unnest(keys) WITH ORDINALITY AS k (key, place)
-            WHERE duplicates IS NULL OR place NOT IN (SELECT unnest(duplicates))));
+        PERFORM acemq._dead_letter_settle(
+            keeps_rows, CASE WHEN duplicates IS NULL THEN stored ELSE acemq._consume_without(stored, duplicates) END);
     END IF;
     RETURN duplicates;
 END $$;

@@ -71,11 +71,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._read_function IS 'internal: the row of acemq.watched_function for a function, without its version';
 
--- 16384 is the first OID of an object that is not built in.
+-- 16384 is the first OID of an object that is not built in.  12 and 13 are the languages internal and C.
 CREATE OR REPLACE FUNCTION acemq._users_functions() RETURNS TABLE (id oid, version xid) LANGUAGE sql STABLE AS $$
     SELECT oid, xmin FROM pg_catalog.pg_proc
-    WHERE oid >= 16384 AND probin IS NULL AND pronamespace <> 'acemq'::pg_catalog.regnamespace
+    WHERE oid >= 16384 AND pronamespace <> 'acemq'::pg_catalog.regnamespace
       AND NOT pg_catalog.pg_is_other_temp_schema(pronamespace) AND pronamespace <> pg_catalog.pg_my_temp_schema()
+      AND prolang <> 12 AND prolang <> 13
 $$;
 COMMENT ON FUNCTION acemq._users_functions IS 'internal: the functions that are neither built in, written in C, temporary nor acemq''s';
 
