@@ -133,7 +133,7 @@ def deploy_ordered_consumer(plain, queue):
         SELECT acemq.deploy_end()""")
 
 
-@pytest.mark.parametrize("killed", [False, True])
+@pytest.mark.parametrize("killed", [False, pytest.param(True, marks=pytest.mark.long_only)])
 def test_a_late_bind_does_not_break_the_order_of_a_moving_consumer(plain, vhost, proxy, killed):
     def publish(n):
         with vhost.channel() as channel:
