@@ -160,6 +160,16 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._watch_value IS 'internal: records a definition that is not a type, and the time if it has changed';
 
+-- The first record has nothing to be compared with.  So _consume_definitions() makes it before a handler's session begins.
+CREATE OR REPLACE FUNCTION acemq._watch_role() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acemq._watch_value('role', session_user, coalesce(string_agg(setconfig::text, '' ORDER BY setrole, setdatabase), ''), false)
+    FROM pg_db_role_setting
+    WHERE setrole IN (0, to_regrole(quote_ident(session_user)))
+      AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()));
+END $$;
+COMMENT ON FUNCTION acemq._watch_role IS 'internal: records the settings that a new session of this login gets';
+
 -- Returns null if no session is outdated, and infinity if that is not known yet.  A recorded time in the future is from
 -- the clock of another server, or from before the clock was set back, and would end every session at once.
 --
@@ -176,10 +186,7 @@ BEGIN
     IF EXISTS (SELECT FROM acemq.watched_function WHERE names <> '{}' OR new_fields <> '{}') THEN
         PERFORM acemq._watch_types();
     END IF;
-    PERFORM acemq._watch_value('role', session_user, coalesce(string_agg(setconfig::text, '' ORDER BY setrole, setdatabase), ''), false)
-    FROM pg_db_role_setting
-    WHERE setrole IN (0, to_regrole(quote_ident(session_user)))
-      AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()));
+    PERFORM acemq._watch_role();
     IF stale_plan THEN
         PERFORM acemq._watch_value('catalog', '', coalesce(sum(hashtext(concat_ws(' ', c.oid, attname, atttypid))), 0)::text, true)
         FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0

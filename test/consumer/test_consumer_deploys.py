@@ -191,6 +191,9 @@ def test_a_failing_message_ends_although_every_call_overlaps_ddl(db):
 def test_a_roles_new_setting_applies_from_the_next_message(db):
     with role(db) as name:
         consume(db, "ASSERT current_setting('work_mem') = (m.payload ->> 'n') || 'MB';", run_as=name)
+        # The first change comes after the session has begun, and before it has called any handler.
+        await_until(lambda: db.sql("SELECT FROM pg_stat_activity WHERE usename = %s"
+                                   " AND 'acemq handler' IN (backend_type, application_name)", (name,)), WAIT)
         for count, megabytes in enumerate((7, 9), 1):
             db.cluster.sql(f"ALTER ROLE {name} SET work_mem = '{megabytes}MB'")
             publish_numbers(db, [megabytes])
