@@ -352,6 +352,7 @@ claim(const char *stalled, const char *bookmark)
 	                               lengthof(values), values);
 	int count;
 	int messages = 0;
+	bool failed;
 
 	/* As if the answer had been lost: the next claim returns these rows again. */
 	if (PQntuples(rows) > 0 && result_int(rows, 0, COL_HOLDS_CHANGED, true) && !declarations_read_holds())
@@ -360,8 +361,9 @@ claim(const char *stalled, const char *bookmark)
 		rows = NULL;
 	}
 	count = PQntuples(rows);
+	failed = rows == NULL;
 	sender.claims++;
-	if (rows == NULL)
+	if (failed)
 		COUNT(relay.skipped_turns);
 	declarations_forget_drops();
 	for (int row = 0; row < count; row++)
@@ -374,13 +376,17 @@ claim(const char *stalled, const char *bookmark)
 		add_message(rows, row, TimestampTzPlusMilliseconds(began, options.lease_ms));
 		messages++;
 	}
-	note_stuck(rows == NULL || topology_is_pending());
+	note_stuck(failed || topology_is_pending());
 	PQclear(rows);
 	sender.pause_ms = messages > 0 ? 0 : Min(2 * sender.pause_ms + 1, options.poll_ms);
 	sender.claim_at = after_ms(sender.pause_ms);
-	/* A claim that reads far for nothing must not keep a core of the server busy. */
+
+	/*
+	 * A claim that reads far for nothing must not keep a core of the server busy.  After one that has
+	 * waited for a lock, the connection rests, and then the consumers need time to use it.
+	 */
 	if (messages == 0)
-		sender.claim_at += Min(GetCurrentTimestamp() - began, USECS_PER_SEC);
+		sender.claim_at += Min(GetCurrentTimestamp() - began, USECS_PER_SEC) * (failed ? 2 : 1);
 	return count > 0;
 }
 
