@@ -125,6 +125,15 @@ BEGIN
                     format('queue "%s" is still bound, and will have no consumer once "%s" has caught up', earlier, c.name),
                     'Remove its bindings from the file.  Call acemq.unbind() for those that belong to no deploy.')
                 WHERE earlier = old.queue AND acemq._is_bound(earlier);
+                -- AMQP removes one binding at a time.  In between, the old queue misses some messages and gets later ones.
+                RETURN QUERY SELECT acemq._deploy_warning(
+                    format('consumer "%s" may swap messages that are sent while the bindings of queue "%s" are removed one by one',
+                           c.name, earlier),
+                    'Run such a deploy while nothing is sent to that queue, or first replace its bindings by a single one.')
+                FROM acemq.declaration
+                WHERE c.ordered_by IS NOT NULL AND earlier = old.queue
+                  AND kind = 'binding' AND definition @> jsonb_build_object('queue', earlier, 'bound', false)
+                HAVING count(*) > 1;
             END IF;
         END LOOP;
     END LOOP;

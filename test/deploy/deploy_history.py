@@ -22,6 +22,7 @@ from doctor import await_finding
 KEYS = ("placed", "paid")
 LAYOUTS = [[(0, KEYS)], [(0, KEYS[:1]), (1, KEYS[1:])], [(2, KEYS)], [(1, KEYS[:1]), (3, KEYS[1:])]]  # of parts
 READERS = ("first", "next")
+SWAP = "ordered.* may swap messages"  # those with different routing keys, while its queue is renamed
 SAGA = """saga_define('trip', '[{"name": "book", "action": "book"}]')"""
 FUNCTIONS = ["ordered0", "ordered1", "parts", "mail", "nomad", "first0", "first1", "next0", "next1"]
 SCHEMA = """
@@ -108,11 +109,11 @@ class History:
         self.file.update(changes)
         self.run(self.script(), *expected, allowed=allowed)
 
-    def change(self, **changes):
+    def change(self, *expected, **changes):
         """Deploy, and often roll back and deploy again."""
         before = {key: self.file[key] for key in changes}
         for file in [changes, before, changes][:self.generator.randint(1, 3)]:
-            self.deploy(**file)
+            self.deploy(*expected, **file)
 
     def deploy_to(self, fresh):
         fresh.sql(SCHEMA + self.script())
@@ -132,7 +133,9 @@ class History:
         self.paused.clear()
 
     def rename_ordered(self):
-        self.change(ordered=self.file["ordered"] + self.generator.randint(1, 5))
+        step = self.generator.randint(1, 5)
+        keeps_its_queue = step % 3 == 0
+        self.change(*[] if keeps_its_queue else [SWAP], ordered=self.file["ordered"] + step)
 
     def split_or_merge(self):
         # A consumer that is split off beside a paused one is new, and runs.
@@ -189,7 +192,7 @@ class History:
         self.paused.add("ordered")
         await_consumer(self.db, name, state="paused", in_flight=0)
         await_until(lambda: self.db.vhost.count(queue) > 0, WAIT, "it has a backlog")
-        self.deploy(ordered=self.file["ordered"] + 2)
+        self.deploy(SWAP, ordered=self.file["ordered"] + 2)
         call(self.db, "topology_wait", "60 s")
         with self.db.vhost.broker.suspended_queue(self.db.vhost, queue):
             self.resume()
@@ -263,7 +266,13 @@ class History:
             for sender, count in sent.items():
                 numbers = self.numbers(name, sender)
                 in_order = numbers if name in ("ordered", *READERS) else sorted(numbers)
-                assert in_order == list(range(self.checked[sender], count)), (self.log, name, sender)
+                if name == "ordered" and any(re.search(SWAP, w) for w in self.warnings):
+                    for key in range(len(KEYS)):
+                        of_key = [n for n in numbers if n % len(KEYS) == key]
+                        assert of_key == sorted(of_key), (self.log, name, sender)
+                    in_order = sorted(numbers)
+                jumps = [(a, b) for a, b in zip(in_order, in_order[1:]) if b != a + 1]
+                assert in_order == list(range(self.checked[sender], count)), (self.log, name, sender, jumps)
         for name in set(self.services) - {"mail"}:
             total = sum(db.value("SELECT count(*) FROM effects WHERE service = %s", (name,))
                         for db in (self.db, self.second))
