@@ -99,7 +99,7 @@ CREATE OR REPLACE FUNCTION acemq._consumer_reports() RETURNS SETOF jsonb LANGUAG
     SELECT acemq._empty_report() || coalesce(best.report, '{}') || totals.report || jsonb_build_object(
                'id', c.id, 'name', c.name, 'queue', c.queue, 'in_flight', live.in_flight, 'subscriptions', lately.subscriptions,
                'state', coalesce(best.report ->> 'state', CASE WHEN c.paused THEN 'paused' ELSE 'waiting' END),
-               'problem', CASE WHEN best.report IS NOT NULL OR c.paused THEN coalesce(nullif(best.report ->> 'problem', ''), live.problem)
+               'problem', CASE WHEN best.report IS NOT NULL OR c.paused THEN coalesce(nullif(best.report ->> 'problem', ''), live.problem, unleased.problem)
                                ELSE format('no process serves it: run "acemq-relay consume" as role %I', c.run_as) END)
     FROM acemq.consumer c
     CROSS JOIN LATERAL (SELECT acemq._sum_reports(array_agg(report)) FROM acemq.consumer_reports WHERE consumer = c.id) AS totals (report)
@@ -112,6 +112,11 @@ CREATE OR REPLACE FUNCTION acemq._consumer_reports() RETURNS SETOF jsonb LANGUAG
                         WHERE consumer = c.id AND seen_at > clock_timestamp() - interval '30 s') lately
     LEFT JOIN LATERAL (SELECT report FROM acemq._live_reports WHERE consumer = c.id
                        ORDER BY array_position('{consuming, stopped, paused, waiting}', report ->> 'state'), seen_at DESC LIMIT 1) best ON true
+    -- A process without the lease reports no problem, because it expects another one to have it.
+    LEFT JOIN LATERAL (SELECT 'no process serves it: none has its lease.  A process gives that up while it cannot reach the broker'
+                       WHERE c.ordered_by IS NOT NULL AND NOT c.paused AND best.report ->> 'state' = 'waiting'
+                         AND NOT EXISTS (SELECT FROM acemq.consumer_lease WHERE consumer = c.id AND until > clock_timestamp())
+                      ) AS unleased (problem) ON true
 $$;
 COMMENT ON FUNCTION acemq._consumer_reports IS 'internal: one report for each consumer, made of those of its processes';
 

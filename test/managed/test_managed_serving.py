@@ -90,6 +90,18 @@ def test_two_processes_share_a_consumer_and_sigterm_lets_a_call_finish(db):
         assert_clean(db)
 
 
+def test_an_ordered_consumer_that_every_process_has_given_up_has_a_problem(db):
+    """A process that cannot log in to the broker gives up its leases for a moment, and then has nothing to report."""
+    with role(db, "consumer") as name, consuming(db, name, ACEMQ_URL=db.vhost.url("nobody", "wrong")):
+        db.sql("SELECT acemq.consumer_create('q', %s, %s, run_as => %s, ordered_by => 'id')",
+               (db.vhost.declare("q"), handler(db), name))
+        eventually(lambda: "not connected to the broker" in (consumer(db)["problem"] or ""))
+        [(problem,)] = eventually(lambda: db.sql("""
+            SELECT c.problem FROM acemq.consumers c, acemq.consumer_reports r
+            WHERE coalesce(r.report ->> 'problem', '') = '' AND NOT EXISTS (SELECT FROM acemq.consumer_lease)"""))
+        assert "cannot reach the broker" in (problem or "")
+
+
 @pytest.mark.parametrize("fault", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.long_only)])
 def test_an_ordered_consumer_has_one_process_at_a_time(db, fault):
     with role(db, "consumer") as name, consuming(db, name) as first:
