@@ -72,7 +72,7 @@ void
 due_reset(void)
 {
 	memset(&due, 0, sizeof(due));
-	due.read = (DuePlace){PG_INT64_MIN + 1, PG_INT64_MAX};
+	due.read = (DuePlace){DT_NOBEGIN, PG_INT64_MAX};
 	due_falls_behind(true);
 }
 
@@ -80,7 +80,7 @@ void
 due_end_transaction(bool committed)
 {
 	if (!committed && due.scan_requeued)
-		due_from(PG_INT64_MIN + 1);
+		due_from(DT_NOBEGIN);
 	if (!committed)
 		place_again();
 	due.nrequeue = 0;
@@ -141,7 +141,7 @@ due_note_first(void)
 	due.again = due.next != 0 && due.next <= due.read.not_before;
 	if (due.again)
 		return;
-	first = store_next_due(PG_INT64_MIN + 1);
+	first = store_next_due(DT_NOBEGIN);
 	if (first != 0 && (due.next == 0 || first < due.next))
 		due_from(first);
 }

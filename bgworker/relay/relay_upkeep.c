@@ -82,7 +82,7 @@ static TimestampTz
 oldest_unread(void)
 {
 	TimestampTz oldest = oldest_undated();
-	TimestampTz due = store_next_due(PG_INT64_MIN + 1);
+	TimestampTz due = store_next_due(DT_NOBEGIN);
 
 	return due != 0 && due <= relay.now && (oldest == 0 || due < oldest) ? due : oldest;
 }
