@@ -21,10 +21,10 @@ PG_FUNCTION_INFO_V1(acemq_saga_redirect);
 
 #define MESSAGE_ROW " FROM acemq.outbox WHERE caller_id AND message_id = $1"
 
-/* IS TRUE keeps the planner from reading the index of all published rows. */
 static SavedPlan find_unsent = {"SELECT" MESSAGE_ROW " AND published_at IS NULL", 1, {TEXTOID}};
-static SavedPlan find_retained = {"SELECT" MESSAGE_ROW " AND (published_at IS NOT NULL) IS TRUE", 1, {TEXTOID}};
-static SavedPlan delete_retained = {"DELETE" MESSAGE_ROW " AND (published_at IS NOT NULL) IS TRUE", 1, {TEXTOID}};
+/* With IS NOT NULL, the planner could read the index of all published rows.  PostgreSQL 19 sees through IS TRUE there. */
+static SavedPlan find_retained = {"SELECT" MESSAGE_ROW " AND num_nonnulls(published_at) = 1", 1, {TEXTOID}};
+static SavedPlan delete_retained = {"DELETE" MESSAGE_ROW " AND num_nonnulls(published_at) = 1", 1, {TEXTOID}};
 static SavedPlan redirect = {
     "UPDATE acemq.outbox SET routing_key = $2 WHERE exchange = '' AND routing_key = $1", 2, {TEXTOID, TEXTOID}};
 
