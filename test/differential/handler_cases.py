@@ -8,6 +8,8 @@ import dataclasses
 import itertools
 import json
 
+from unusual import CONFORMING
+
 GROUP = "twin_app"  # may use the schema app, which is closed to everybody else, the owner of a plain install included
 OTHER = "twin_other"  # a role that every handler may switch to
 
@@ -35,7 +37,7 @@ SETTINGS = {
     "app.tenant": ("acme", "globex"), "search_path": ("", "app, public"), "timezone": ("Asia/Tokyo", "America/Lima"),
     "datestyle": ("German", "SQL, DMY"), "intervalstyle": ("iso_8601", "sql_standard"), "work_mem": ("77kB", "5MB"),
     "extra_float_digits": ("-5", "-3"), "bytea_output": ("escape", "escape"), "array_nulls": ("off", "off"),
-    "standard_conforming_strings": ("off", "off"), "quote_all_identifiers": ("on", "on"),
+    "standard_conforming_strings": (CONFORMING, CONFORMING), "quote_all_identifiers": ("on", "on"),
     "transform_null_equals": ("on", "on"), "row_security": ("off", "off"), "lock_timeout": ("1ms", "20s"),
     "client_min_messages": ("error", "debug1"), "plan_cache_mode": ("force_custom_plan", "force_generic_plan"),
     "default_transaction_isolation": ("serializable", "repeatable read"), "check_function_bodies": ("off", "off"),

@@ -12,6 +12,7 @@ import pytest
 
 from cluster import fetch
 from managed import plain_database
+from unusual import CONFORMING
 
 OBJECTS = """
     CREATE SCHEMA {s}; SET search_path = {s};
@@ -51,7 +52,8 @@ SPELLINGS = ["{}{}", "{}{}_$", "É{}{}", '"{} {}.X"', '"{}{}"']
 def database(bare_cluster):
     bare_cluster.ensure_running()
     with plain_database(bare_cluster, "outdated") as made:
-        made.sql("SET standard_conforming_strings = off")  # a role may have that, and it changes what a backslash means
+        # A role may have this off, which changes what a backslash means.
+        made.sql(f"SET standard_conforming_strings = {CONFORMING}")
         yield made
 
 
