@@ -1,6 +1,14 @@
 """PgBouncer in transaction mode, set so that a client can rely on nothing in its session."""
 
+import re
+import subprocess
+
 import processes
+
+
+def pgbouncer_version():
+    text = subprocess.run(["/usr/sbin/pgbouncer", "--version"], capture_output=True, text=True, check=True).stdout
+    return tuple(map(int, re.search(r"(\d+)\.(\d+)", text).groups()))
 
 
 class PgBouncer:

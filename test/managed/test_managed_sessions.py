@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import pathlib
 import time
 
 import psycopg2
@@ -11,7 +12,7 @@ from cluster import Cluster, Database, fetch
 from consuming import (await_consumer, calls, consumer, effects, handler, publish, publish_all,
                        publish_numbers, role)
 from managed import OPERATOR, Relay, plain_database
-from pooler import PgBouncer
+from pooler import PgBouncer, pgbouncer_version
 from receiving import await_numbers, eventually
 from slow_link import SlowLink
 
@@ -222,8 +223,20 @@ def test_read_only_spells_cost_no_attempt_and_few_errors(plain, vhost):
         assert await_consumer(plain, in_flight=0)["dead_lettered"] == 0
 
 
+def make_read_only(cluster, stack):
+    """Until the stack is left.  Since 1.26, PgBouncer overrides the setting with the value that it saw first."""
+    if pgbouncer_version() < (1, 26):
+        cluster.configure(default_transaction_read_only="on")
+        stack.callback(eventually, lambda: cluster.sql("SHOW transaction_read_only") == [("off",)])
+        stack.callback(cluster.configure, default_transaction_read_only=None)
+    else:
+        pathlib.Path(cluster.data, "standby.signal").touch()
+        cluster.restart()
+        stack.callback(cluster.promote)
+
+
 def test_handlers_follow_the_writer_through_poolers_that_remember_its_former_role(vhost):
-    """The old primary stays up and turns read-only.  Each pooler has met its server before the switch."""
+    """The old primary still answers, but is read-only.  Each pooler has met its server before the switch."""
     standby = Cluster(preload=None)
     with contextlib.ExitStack() as stack:
         primary = stack.enter_context(Cluster(preload=None))
@@ -240,9 +253,7 @@ def test_handlers_follow_the_writer_through_poolers_that_remember_its_former_rol
         promoted = stack.enter_context(contextlib.closing(Database(standby, db.name)))
         await_numbers(promoted, 10)
 
-        primary.configure(default_transaction_read_only="on")
-        stack.callback(eventually, lambda: primary.sql("SHOW transaction_read_only") == [("off",)])
-        stack.callback(primary.configure, default_transaction_read_only=None)
+        make_read_only(primary, stack)
         eventually(lambda: in_each_backend(poolers[0], db, "SHOW transaction_read_only") == 4 * [("on",)])
         standby.promote()
         publish_numbers(db, range(10, 20))
