@@ -20,9 +20,14 @@ DECLARE
     ids constant bigint[] := acemq._rows_of(message_id);
     is_out boolean;
 BEGIN
+    -- Look without a lock first.  The relay's report passes over a locked row, which is then sent again.
+    IF EXISTS (SELECT FROM acemq.outbox WHERE id = ANY (ids) AND (properties IS NULL OR mandatory)
+                                          AND coalesce(published_at, leased_until) IS NOT NULL) THEN
+        RETURN false;
+    END IF;
     WITH gone AS (DELETE FROM acemq.outbox WHERE id = ANY (ids) AND (properties IS NULL OR mandatory) RETURNING *)
     SELECT bool_or(published_at IS NOT NULL OR leased_until IS NOT NULL) INTO is_out FROM gone;
-    -- The rollback also frees the row locks, which the relay's report would wait for.
+    -- A claim has come in between.  The rollback also frees the row locks.
     IF is_out THEN
         RAISE object_in_use;
     END IF;

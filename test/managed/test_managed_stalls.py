@@ -46,11 +46,22 @@ def test_a_lock_on_a_row_in_flight_holds_only_its_key(plain, vhost, broker):
         session = plain.connect()
         fetch(session, "SELECT FROM acemq.outbox FOR UPDATE")
         proxy.link("relay").to_worker.resume()
+        # Until the relay has read the confirm, it may claim the key's next message and send it after the first.
+        await_until(lambda: plain.status()["published"] == 1, 60)
         plain.sql("SELECT acemq.outbox_add('', 'q', '2', ordering_key => 'a'), acemq.outbox_add('', 'q', '3')")
         assert [m.body for m in vhost.drain("q", 2, 30)] == [b"1", b"3"]
         session.rollback()
         plain.sql("SELECT acemq.outbox_sweep('60 s')")
     assert vhost.drain("q")[-1].body == b"2"
+
+
+def test_cancel_does_not_lock_a_row_in_flight(plain):
+    """The relay's report would pass over the row, and the message would be sent twice."""
+    message_id = plain.value("SELECT acemq.outbox_add('', 'q', '1')")
+    assert len(plain.sql("SELECT FROM acemq.outbox_claim()")) == 1
+    last_locker = plain.value("SELECT xmax::text FROM acemq.outbox")
+    assert plain.value("SELECT acemq.outbox_cancel(%s)", (message_id,)) is False
+    assert plain.value("SELECT xmax::text FROM acemq.outbox") == last_locker
 
 
 @pytest.mark.parametrize("cause, commits, text", [
