@@ -129,6 +129,9 @@ class Flows:
         db.sql("SELECT acemq.relay_pause()")
         db.await_state("paused", timeout=WAIT)
         db.restart_worker(WAIT)
+        if db.is_plain:
+            # The wait for the killed process's lease is not the obstacle, and must not count towards REPORT_WITHIN.
+            db.sql("UPDATE acemq.consumer_lease SET until = clock_timestamp()")
         self.feed_lanes()
         db.sql("SELECT acemq.consumer_resume(name) FROM acemq.consumers")
 
