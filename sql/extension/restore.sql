@@ -36,7 +36,8 @@ BEGIN
             (1, '{identity, outbox, outbox_id_seq, idempotency, schema_registry, schema_registry_seq, claim_check}'::name[]),
             (2, '{consumer, consumer_position, declaration, saga, saga_run}'),
             (3, '{schema_compatibility}'),
-            (5, '{former_queue, dead_letter, dead_letter_id_seq}'))
+            (5, '{former_queue, dead_letter, dead_letter_id_seq}'),
+            (6, '{former_consumer, deploy_claim}'))
         SELECT pg_get_userbyid(grantee)
         FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig), aclexplode(relacl)
         WHERE extname = 'acemq' AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)

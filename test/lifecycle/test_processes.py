@@ -132,7 +132,7 @@ def test_another_version_of_the_sql_objects(cluster, shop):
     await_worker(cluster, shop, other_than={before})
     await_until(lambda: cluster.sql("SELECT state FROM acemq.status", dbname=shop) == [("needs restart",)])
     await_until(lambda: "do not fit the library" in cluster.log_since(mark), what="the log says so")
-    cluster.sql("UPDATE pg_extension SET extversion = '0.6.0' WHERE extname = 'acemq'", dbname=shop)
+    cluster.sql("UPDATE pg_extension SET extversion = '0.7.0' WHERE extname = 'acemq'", dbname=shop)
     await_until(lambda: cluster.sql("SELECT state FROM acemq.status", dbname=shop) == [("disconnected",)])
     assert cluster.log_since(mark).count("do not fit the library") == 1
 

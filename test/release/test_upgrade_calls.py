@@ -99,6 +99,8 @@ outcome FROM acemq.test_drain() -> dead_lettered
 acemq.dead_letter_retry(id) FROM acemq.dead_letters -> true
 outcome FROM acemq.test_drain() -> dead_lettered
 acemq.dead_letter_discard(id) FROM acemq.dead_letters -> true
+name FROM acemq.former_consumers -> archive
+acemq.former_consumer_drop(id) FROM acemq.former_consumers -> true
 acemq.test_reply('unknown', '1') -> 42704
 acemq.grant_access('had_tester', 'producer') ->
 acemq.revoke_access('had_tester', 'producer') ->

@@ -25,6 +25,14 @@ SELECT acemq.declare_queue(name) FROM unnest('{returns_v1,returns_v2,audit}'::te
 SELECT acemq.deploy_end();
 COMMIT;
 
+-- Two deploys name one queue, so the first keeps a claim on it.
+BEGIN;
+SELECT acemq.deploy_begin('archive queue'), acemq.declare_queue('archive');
+SELECT acemq.deploy_end();
+SELECT acemq.deploy_begin('shared queue'), acemq.declare_queue('archive');
+SELECT acemq.deploy_end();
+COMMIT;
+
 SELECT acemq.outbox_add('', 'returns_v1', '"damaged"', message_id => 'damaged', correlation_id => 'order-1');
 SELECT acemq.outbox_add('', 'audit', '"audited"', message_id => 'audited');
 
@@ -47,5 +55,17 @@ END $$;
 BEGIN;
 SELECT acemq.deploy_begin('returns');
 SELECT acemq.consumer_define('returns', 'returns_v2', 'take_back', '{"dead_letters": "table"}');
+SELECT acemq.deploy_end();
+COMMIT;
+
+-- A deploy removes a paused consumer, and keeps its state.
+BEGIN;
+SELECT acemq.deploy_begin('archive');
+SELECT acemq.consumer_define('archive', 'archive', 'take_back');
+SELECT acemq.deploy_end();
+COMMIT;
+SELECT acemq.consumer_pause('archive');
+BEGIN;
+SELECT acemq.deploy_begin('archive');
 SELECT acemq.deploy_end();
 COMMIT;

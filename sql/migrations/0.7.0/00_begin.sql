@@ -1,0 +1,1 @@
+-- The tables of 0.7.0 begin as those of 0.6.0.
