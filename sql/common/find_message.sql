@@ -82,7 +82,7 @@ COMMENT ON FUNCTION acemq._find_handled IS 'internal: the rows of find_message()
 
 CREATE OR REPLACE FUNCTION acemq._find_dead_letters(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
     SELECT d.message_id, kind, failed_at, 'consumer ' || consumer, format('dead letter %s: %s', d.id, error)
     FROM acemq.dead_letter d

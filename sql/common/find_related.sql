@@ -22,7 +22,7 @@ COMMENT ON FUNCTION acemq._find_runs IS 'internal: the saga runs that have this 
 -- The scopes of the idempotency keys, or null if there are too many to list.  It skips through the index: all keys of a
 -- scope sort before the scope followed by a semicolon.  A key without a colon costs a step too, and has no scope.
 CREATE OR REPLACE FUNCTION acemq._key_scopes() RETURNS text[]
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_sort = off
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_sort = off SET jit = off
 AS $$
     SELECT CASE WHEN count(*) <= 500 THEN coalesce(array_agg(scope) FILTER (WHERE scope IS NOT NULL), '{}') END
     FROM jsonb_to_recordset(acemq._find_rows($q$

@@ -53,7 +53,7 @@ COMMENT ON FUNCTION acemq._envelope IS 'internal: all headers of a message, with
 -- few are free, it looks at four times as many, and skips the lanes that it has found to be held.  Rows with
 -- encoded properties do not fit the result of outbox_claim().
 CREATE OR REPLACE FUNCTION acemq._claim_candidates(at timestamptz, relay text, batch integer, OUT ids bigint[], OUT lanes text[])
-LANGUAGE plpgsql SET enable_sort = off AS $$
+LANGUAGE plpgsql SET enable_sort = off SET jit = off AS $$
 DECLARE
     wanted bigint := 2 * batch + 50;
     seen bigint;

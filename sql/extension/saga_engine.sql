@@ -221,7 +221,8 @@ END $$;
 COMMENT ON FUNCTION acemq._saga_reply IS 'internal: acts on the reply or the timeout of a remote step';
 
 CREATE OR REPLACE FUNCTION acemq._saga_begin_step(m acemq.message) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 DECLARE
     locked record := acemq._saga_lock(m.correlation_id);
     r acemq.saga_run;
@@ -244,7 +245,8 @@ END $$;
 COMMENT ON FUNCTION acemq._saga_begin_step IS 'internal: acts on a message that leads to no local call';
 
 CREATE OR REPLACE FUNCTION acemq._saga_end_step(token text, result jsonb)
-RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 DECLARE
     locked record;
 BEGIN
@@ -261,7 +263,7 @@ COMMENT ON FUNCTION acemq._saga_handle IS 'internal: the handler of every saga''
 
 CREATE OR REPLACE FUNCTION acemq._saga_message_failed(token text, reason text, final boolean, called_step integer,
                                            is_fault boolean)
-RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
+RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     locked record;
     r acemq.saga_run;

@@ -5,7 +5,8 @@ LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_saga_inherited_correlation';
 COMMENT ON FUNCTION acemq._saga_inherited_correlation IS 'internal: the correlation id that a message added now would inherit';
 
 CREATE OR REPLACE FUNCTION acemq.saga_start(name text, data jsonb, key text = NULL)
-RETURNS uuid LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+RETURNS uuid LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 DECLARE
     -- Version 7: ids that rise with time keep inserts at one end of the index, however many runs are kept.
     run_id constant uuid := lpad(to_hex((date_part('epoch', clock_timestamp()) * 1000)::bigint), 12, '0')
@@ -48,7 +49,8 @@ COMMENT ON FUNCTION acemq.saga_start IS
     'starts a run when this transaction commits, and returns its id. A second call with the same key returns the same run';
 
 CREATE OR REPLACE FUNCTION acemq.saga_id(name text, key text)
-RETURNS uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+RETURNS uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
     SELECT id FROM acemq.saga_run r WHERE r.name = $1 COLLATE "C" AND r.key = $2 COLLATE "C"
 $$;
 COMMENT ON FUNCTION acemq.saga_id IS 'returns the id of the run that was started with this key, or null if there is none';

@@ -68,7 +68,8 @@ END $$;
 COMMENT ON FUNCTION acemq._saga_wake IS 'internal: ends a sleep, or fails a wait, if its time has come';
 
 CREATE OR REPLACE FUNCTION acemq.saga_signal(id uuid, name text, data jsonb = NULL)
-RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 DECLARE
     to_merge constant jsonb := coalesce(nullif(data, 'null'), '{}');
     waiting_step constant jsonb := jsonb_build_array(jsonb_build_object('wait', name));

@@ -355,6 +355,7 @@ run_local_step(const LocalStep *step, Datum token)
 
 	consumer_table_as_owner(&save);
 	(void) set_config_option("enable_seqscan", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	(void) set_config_option("jit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	if (run_is_unchanged(step))
 		current.continues = DatumGetBool(OidFunctionCall5(
 		    engine_function("_saga_succeeded"), heap_copy_tuple_as_datum(step->run, RelationGetDescr(step->runs)),

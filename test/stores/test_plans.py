@@ -202,3 +202,24 @@ def test_no_call_reads_a_table_that_it_need_not(server, broker, install, statist
     problems = [*scans, *(f"never called: acemq.{name}" for name in uncalled(objects)),
                 *(f"never run: {statement}" for statement in unreached(install, objects, log))]
     assert not problems, "\n".join(sorted(problems))
+
+
+@pytest.mark.both_installs
+def test_a_function_that_turns_off_a_kind_of_plan_turns_off_jit(server, install):
+    """A plan that needs the disabled node costs so much that it is compiled.  That includes those of users' triggers."""
+    with (managed.plain_database(server, "jit") if install == "plain" else server.database("jit")) as db:
+        functions = db.sql(r"""
+            SELECT proname, 'jit=off' = ANY (proconfig) FROM pg_proc
+            WHERE pronamespace = 'acemq'::regnamespace
+              AND (proconfig::text ~ '\menable_\w+=off' OR prosrc ~* '(set_config\(''|\mSET (LOCAL )?)enable_')""")
+    assert len(functions) > 20
+    assert [name for name, without_jit in functions if not without_jit] == []
+
+
+def test_c_code_that_turns_off_a_kind_of_plan_turns_off_jit():
+    """Each top-level definition that names such a setting in a string must also name jit."""
+    found = [(path.name, bool(re.search(r'"jit"|\bjit = off', definition)))
+             for folder in ["core", "src", "bgworker", "managed"] for path in (HERE.parents[1] / folder).rglob("*.c")
+             for definition in path.read_text().split("\n}") if re.search(r'"enable_\w+"|\benable_\w+ ?= ?off', definition)]
+    assert len(found) >= 2
+    assert [name for name, without_jit in found if not without_jit] == []
