@@ -51,6 +51,7 @@ def test_a_relay_that_was_frozen_sends_nothing_that_it_has_lost(plain, vhost, pr
         plain.sql("SELECT acemq.outbox_add('', 'q', '301', ordering_key => 'a')")
         plain.sql(SWEEP)
     numbers = [int(m.body) for m in vhost.drain("q")]
+    assert list(dict.fromkeys(numbers)) == list(range(1, 302))
     assert numbers[-2:] == [300, 301]
     assert collections.Counter(numbers[:5]) + collections.Counter(range(1, 302)) >= collections.Counter(numbers)
 
