@@ -22,6 +22,8 @@ from test_upgrade_data import connect_to
 BOTH_INSTALLS = r"""
 acemq.relay_resume() IS NOT NULL -> true
 acemq.version() LIKE '%SQL%' -> true
+name FROM acemq.former_consumers -> archive
+acemq.former_consumer_drop(id) FROM acemq.former_consumers -> true
 acemq.test_reset() ->
 acemq.outbox_add('e', 'k', '{"a": 1}', message_id => 'text', priority => 1, ordering_key => 'k') -> text
 acemq.outbox_add('e', 'k', '{"a": 1}'::json, message_id => 'json', headers => '{"h": 1}') -> json
@@ -99,8 +101,6 @@ outcome FROM acemq.test_drain() -> dead_lettered
 acemq.dead_letter_retry(id) FROM acemq.dead_letters -> true
 outcome FROM acemq.test_drain() -> dead_lettered
 acemq.dead_letter_discard(id) FROM acemq.dead_letters -> true
-name FROM acemq.former_consumers -> archive
-acemq.former_consumer_drop(id) FROM acemq.former_consumers -> true
 acemq.test_reply('unknown', '1') -> 42704
 acemq.grant_access('had_tester', 'producer') ->
 acemq.revoke_access('had_tester', 'producer') ->
