@@ -606,7 +606,7 @@ advance_subscribing(Intake *intake, BrokerConn *conn, StepClock *clock)
  * Nothing tells a stream subscription that has gone mute from one at the end of its
  * stream: a stream counts neither unread messages nor, reliably, its consumers.  So an
  * idle reader subscribes again at its position.  That costs nothing, because a
- * stream has no delivery limit.
+ * stream has no delivery limit.  A reader at 'next' does so only once it has an offset.
  */
 static void
 renew_if_idle(Intake *intake, StepClock *clock)

@@ -269,6 +269,8 @@ subscription_is_forgotten(Subscription *subscription, StepClock *clock)
 /*
  * AMQP has no request for a queue's type.  But RabbitMQ names it when it refuses an
  * argument that only streams take, and does so without waiting for the queue.
+ * Its text is cut off if queue and virtual host have over about 140 bytes; the queue
+ * then counts as not classic, so its messages are parked rather than dropped.
  */
 static bool
 ask_if_classic(BrokerConn *conn, const char *queue)

@@ -4,8 +4,10 @@
  *
  * The broker keeps them in memory until the pass ends, and when its memory runs
  * short it blocks all publishers.  A client cannot ask how much memory is left, so
- * a pass goes on until it learns of the alarm.  An alarm that is older than the pass
- * stops only a large one: an operator may be discarding messages in order to end it.
+ * a pass goes on until it learns of the alarm.  A small pass learns of it only if the relay
+ * is blocked, and a large one probes.  An alarm that is older than the pass stops only a
+ * large one: an operator may be discarding messages in order to end it.  RabbitMQ 3.10 may
+ * load large bodies only when it requeues them, so an alarm can also follow a pass.
  */
 #include "holding.h"
 
