@@ -78,28 +78,14 @@ add_pair(StringInfo pairs, const char *name, const char *value)
 	array_add_text(pairs, value);
 }
 
-#define ADD_COUNTER(pairs, part, name)                                                                                 \
-	add_pair(pairs, #name, psprintf(UINT64_FORMAT, pg_atomic_read_u64(&slot.part.name)))
-
 /* Names and values, as jsonb_object() takes them. */
 static const char *
 counters(void)
 {
 	StringInfo pairs = array_create();
 
-	ADD_COUNTER(pairs, relay, published);
-	ADD_COUNTER(pairs, relay, publish_us);
-	ADD_COUNTER(pairs, relay, failed);
-	ADD_COUNTER(pairs, relay, returned);
-	ADD_COUNTER(pairs, relay, nacked);
-	ADD_COUNTER(pairs, relay, dropped);
-	ADD_COUNTER(pairs, relay, resent);
-	ADD_COUNTER(pairs, relay, reconnects);
-	ADD_COUNTER(pairs, relay, skipped_turns);
-	ADD_COUNTER(pairs, scheduler, ladder_scheduled);
-	ADD_COUNTER(pairs, scheduler, ladder_delivered);
-	ADD_COUNTER(pairs, scheduler, ladder_hops);
-	ADD_COUNTER(pairs, scheduler, ladder_malformed);
+	for (const SlotCounter *counter = slot_counters; counter->name != NULL; counter++)
+		add_pair(pairs, counter->name, psprintf(UINT64_FORMAT, pg_atomic_read_u64(slot_counter(&slot, counter))));
 	return pairs->data;
 }
 

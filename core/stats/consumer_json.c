@@ -74,16 +74,8 @@ put_consumer(StringInfo json, const ConsumerStats *consumer, const char *vhost)
 	put_int(json, "in_flight", consumer->in_flight);
 	put_int(json, "subscriptions", consumer->subscriptions);
 	put_text(json, "vhost", vhost);
-	put_int(json, "attempts", counters->attempts);
-	put_int(json, "unkeyed", counters->unkeyed);
-	put_int(json, "unordered", counters->unordered);
-	put_int(json, "refused", counters->refused);
-	put_int(json, "answered", counters->answered);
-	put_int(json, "unanswerable", counters->unanswerable);
-	put_int(json, "crashes", counters->crashes);
-	put_int(json, "absorbed", counters->absorbed);
-	put_int(json, "batches", counters->batches);
-	put_int(json, "batched", counters->batched);
+#define PUT_COUNTER(name) put_int(json, #name, counters->name);
+	CONSUMER_COUNTERS(PUT_COUNTER)
 	put_histogram(json, counters->buckets);
 	for (int i = 0; i < CONSUME_OUTCOMES; i++)
 	{

@@ -9,6 +9,7 @@
 #define ACEMQ_CONSUMER_STATS_H
 
 #include "base/acemq.h"
+#include "counter_list.h"
 #include "series.h"
 
 #include "datatype/timestamp.h"
@@ -46,20 +47,11 @@ typedef enum ConsumeOutcome
 
 typedef struct ConsumerCounters
 {
+	CONSUMER_COUNTERS(DECLARE_COUNTER)
 	int64 outcomes[CONSUME_OUTCOMES];
 	int64 duration_us[CONSUME_OUTCOMES];
 	int64 buckets[DURATION_BUCKETS];
-	int64 attempts; /* sum of the attempt numbers, over all outcomes */
-	int64 unkeyed;
-	int64 unordered; /* finished without the key of ordered_by */
-	int64 answered;
-	int64 refused; /* see JobResult */
-	int64 unanswerable;
 	int64 set_aside_failed[CONSUME_OUTCOMES]; /* a retry, dead letter or parked copy could not be written */
-	int64 crashes;                            /* handler processes that ended in the middle of a message */
-	int64 absorbed;                           /* errors that led to a split or a repeat, and cost no attempt */
-	int64 batches; /* calls of a handler that takes an array, without those that were split */
-	int64 batched; /* the messages in them */
 } ConsumerCounters;
 
 /* All texts are in the database encoding. */

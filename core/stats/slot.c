@@ -8,6 +8,17 @@
 
 #include "utils/timestamp.h"
 
+#define RELAY_ENTRY(name)     {#name, offsetof(AcemqSlot, relay.name)},
+#define SCHEDULER_ENTRY(name) {#name, offsetof(AcemqSlot, scheduler.name)},
+
+const SlotCounter slot_counters[] = {RELAY_COUNTERS(RELAY_ENTRY) SCHEDULER_COUNTERS(SCHEDULER_ENTRY){NULL}};
+
+pg_atomic_uint64 *
+slot_counter(AcemqSlot *slot, const SlotCounter *counter)
+{
+	return (pg_atomic_uint64 *) ((char *) slot + counter->offset);
+}
+
 const char *
 acemq_state_name(AcemqState state)
 {

@@ -10,6 +10,7 @@
 
 #include "base/acemq.h"
 #include "consumer_stats.h"
+#include "counter_list.h"
 #include "series.h"
 
 #include "datatype/timestamp.h"
@@ -178,25 +179,16 @@ typedef struct AcemqHousekeeping
 /* Written by the relay and its link. */
 typedef struct AcemqRelayStats
 {
+	RELAY_COUNTERS(DECLARE_ATOMIC_COUNTER)
 	pg_atomic_uint64 in_flight;
-	pg_atomic_uint64 published;
-	pg_atomic_uint64 publish_us;       /* from publish to confirm, in acemq-relay */
-	pg_atomic_uint64 failed;           /* failed attempts = returned + nacked + refused */
 	pg_atomic_uint64 failures_written; /* those that the table shows */
-	pg_atomic_uint64 returned;
-	pg_atomic_uint64 nacked;
-	pg_atomic_uint64 reconnects;
-	pg_atomic_uint64 overtaken; /* rows that were confirmed while an earlier row of their lane had failed */
-	pg_atomic_uint64 resent;    /* rows put on the wire again after a loss: possible duplicates */
+	pg_atomic_uint64 overtaken;        /* rows that were confirmed while an earlier row of their lane had failed */
 	pg_atomic_uint64
 	    login_refused; /* logins the broker refused when all of the list had their turn: see outbox_sweep */
 	pg_atomic_uint32 connect_problem; /* AcemqConnectProblem */
-	pg_atomic_uint64 skipped_turns;   /* turns skipped because a lock was not to be had at once */
 	pg_atomic_uint64 shut_out_since;  /* TimestampTz since when every turn has failed, or 0 */
 	pg_atomic_uint64 held_since; /* TimestampTz of the oldest message in the lane that held_by names, 0: none is held */
 
-	/* Returned by an exchange that is declared with unroutable => 'drop'. */
-	pg_atomic_uint64 dropped;
 	/* TimestampTz since when the relay's publishes time out or are nacked, and none is confirmed; 0: they are not. */
 	pg_atomic_uint64 unconfirmed_since;
 	/* TimestampTz from which sending counts as stalled, if a message is known to be due: see relay_progress.c. */
@@ -207,16 +199,13 @@ typedef struct AcemqRelayStats
 /* Written by the scheduler; see core/wire/ladder.h. */
 typedef struct AcemqSchedulerStats
 {
-	pg_atomic_uint64 ladder_scheduled; /* messages of this database that went onto it, or out at once */
-	pg_atomic_uint64 ladder_delivered; /* arrived at their target, whoever scheduled them */
-	pg_atomic_uint64 ladder_hops;      /* publishes onto a rung */
-	pg_atomic_uint64 ladder_malformed; /* dropped */
-	pg_atomic_uint32 scheduler_state;  /* AcemqSchedulerState */
-	pg_atomic_uint64 scheduler_since;  /* TimestampTz */
-	pg_atomic_uint64 ladder_seen_at;   /* TimestampTz: all its objects were declared last; 0: not yet by this worker */
-	pg_atomic_uint32 rungs_differ;     /* bit i: the queue of ladder_rungs[i] is another one, or cannot be had */
-	pg_atomic_uint32 ladder_down;      /* 1: the control queue is not known to be up, so nothing may go onto a rung */
-	pg_atomic_uint32 ladder_problems;  /* how many of them are not as they should be: scheduler_problem says which */
+	SCHEDULER_COUNTERS(DECLARE_ATOMIC_COUNTER)
+	pg_atomic_uint32 scheduler_state; /* AcemqSchedulerState */
+	pg_atomic_uint64 scheduler_since; /* TimestampTz */
+	pg_atomic_uint64 ladder_seen_at;  /* TimestampTz: all its objects were declared last; 0: not yet by this worker */
+	pg_atomic_uint32 rungs_differ;    /* bit i: the queue of ladder_rungs[i] is another one, or cannot be had */
+	pg_atomic_uint32 ladder_down;     /* 1: the control queue is not known to be up, so nothing may go onto a rung */
+	pg_atomic_uint32 ladder_problems; /* how many of them are not as they should be: scheduler_problem says which */
 } AcemqSchedulerStats;
 
 /* Owned by durations.c. */
@@ -294,6 +283,16 @@ typedef struct AcemqSlot
 	SeriesTable series;
 	ConsumerStatsTable consumers;
 } AcemqSlot;
+
+/* The entries of RELAY_COUNTERS and SCHEDULER_COUNTERS, for those who go through all of them. */
+typedef struct SlotCounter
+{
+	const char *name;
+	Size offset; /* in AcemqSlot */
+} SlotCounter;
+
+extern const SlotCounter slot_counters[]; /* the last one has no name */
+extern pg_atomic_uint64 *slot_counter(AcemqSlot *slot, const SlotCounter *counter);
 
 /* Texts are made valid UTF-8 of one line, and cut to fit.  Called by the worker only. */
 extern void acemq_slot_set_error(AcemqSlot *slot, const char *text);

@@ -101,15 +101,7 @@ put_relay(StringInfo json, AcemqRelayStats *relay)
 	                                       [ACEMQ_CONNECT_MISCONFIGURED] = "misconfigured"};
 
 	put_int(json, "in_flight", load(&relay->in_flight));
-	put_int(json, "published", load(&relay->published));
-	put_int(json, "failed", load(&relay->failed));
-	put_int(json, "returned", load(&relay->returned));
-	put_int(json, "dropped", load(&relay->dropped));
-	put_int(json, "nacked", load(&relay->nacked));
-	put_int(json, "reconnects", load(&relay->reconnects));
 	put_int(json, "overtaken", load(&relay->overtaken));
-	put_int(json, "resent", load(&relay->resent));
-	put_int(json, "skipped_turns", load(&relay->skipped_turns));
 	put_time(json, "held_since", load(&relay->held_since));
 	put_time(json, "shut_out_since", load(&relay->shut_out_since));
 	put_time(json, "unconfirmed_since", load(&relay->unconfirmed_since));
@@ -123,10 +115,6 @@ put_scheduler(StringInfo json, AcemqSchedulerStats *scheduler, bool has_worker)
 
 	put_text(json, "scheduler", acemq_scheduler_state_name(state));
 	put_time(json, "scheduler_since", load(&scheduler->scheduler_since));
-	put_int(json, "ladder_scheduled", load(&scheduler->ladder_scheduled));
-	put_int(json, "ladder_delivered", load(&scheduler->ladder_delivered));
-	put_int(json, "ladder_hops", load(&scheduler->ladder_hops));
-	put_int(json, "ladder_malformed", load(&scheduler->ladder_malformed));
 	put_int(json, "ladder_problems", pg_atomic_read_u32(&scheduler->ladder_problems));
 	put_time(json, "ladder_seen_at", load(&scheduler->ladder_seen_at));
 }
@@ -176,6 +164,8 @@ read_relay(void)
 	put_time(json, "worker_since", slot->worker_started_at);
 	put_int(json, "handlers", pg_atomic_read_u32(&slot->consumers.handlers));
 	put_int(json, "blocked_us", acemq_slot_blocked_us(slot));
+	for (const SlotCounter *counter = slot_counters; counter->name != NULL; counter++)
+		put_int(json, counter->name, load(slot_counter(slot, counter)));
 	put_backlog(json, slot);
 	put_relay(json, &slot->relay);
 	put_scheduler(json, &slot->scheduler, worker != 0);

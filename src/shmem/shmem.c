@@ -120,30 +120,20 @@ acemq_slot_reset(AcemqSlot *slot)
 	                                &slot->backlog.oldest,
 	                                &slot->relay.in_flight,
 	                                &slot->backlog.added,
-	                                &slot->relay.published,
-	                                &slot->relay.publish_us,
-	                                &slot->relay.failed,
-	                                &slot->relay.returned,
-	                                &slot->relay.nacked,
-	                                &slot->relay.reconnects,
 	                                &slot->relay.overtaken,
-	                                &slot->relay.resent,
 	                                &slot->relay.login_refused,
-	                                &slot->relay.skipped_turns,
 	                                &slot->relay.held_since,
 	                                &slot->housekeeping.claims_purged,
 	                                &slot->housekeeping.outbox_purged,
 	                                &slot->lags.lag_since,
-	                                &slot->scheduler.ladder_scheduled,
-	                                &slot->scheduler.ladder_delivered,
-	                                &slot->scheduler.ladder_hops,
-	                                &slot->scheduler.ladder_malformed,
 	                                &slot->scheduler.scheduler_since,
 	                                &slot->scheduler.ladder_seen_at,
 	                                &slot->backlog.changes,
 	                                &slot->relay.failures_written,
 	                                &slot->relay.shut_out_since};
 
+	for (const SlotCounter *counter = slot_counters; counter->name != NULL; counter++)
+		pg_atomic_init_u64(slot_counter(slot, counter), 0);
 	for (int i = 0; i < lengthof(counters); i++)
 		pg_atomic_init_u64(counters[i], 0);
 	for (int i = 0; i < lengthof(slot->fetch.fetched); i++)
@@ -167,7 +157,6 @@ acemq_slot_reset(AcemqSlot *slot)
 	pg_atomic_init_u32(&slot->worker_settings, 0);
 	pg_atomic_init_u32(&slot->scheduler.scheduler_state, ACEMQ_SCHEDULER_OFF);
 	pg_atomic_init_u32(&slot->scheduler.rungs_differ, 0);
-	pg_atomic_init_u64(&slot->relay.dropped, 0);
 	pg_atomic_init_u64(&slot->relay.unconfirmed_since, 0);
 	pg_atomic_init_u64(&slot->relay.stalled_at, 0);
 	pg_atomic_init_u32(&slot->relay.knows_due, 0);
