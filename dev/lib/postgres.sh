@@ -49,6 +49,13 @@ extension_package() {
 	[ -z "${pg_packages[*]}" ] || apt-cache pkgnames "postgresql-$pg_version-$1" | grep -Fx "postgresql-$pg_version-$1" || :
 }
 
+# The linter for PL/pgSQL, where Debian has it for the chosen server.
+install_plpgsql_check() {
+	[ ! -e "$("$PG_CONFIG" --sharedir)/extension/plpgsql_check.control" ] || return 0
+	refresh_apt_lists
+	[ -z "$(extension_package plpgsql-check)" ] || install_missing "$(extension_package plpgsql-check)"
+}
+
 # pgTAP is plain SQL, so a server for which Debian has no package gets the files of another version's.
 install_pgtap() {
 	local extensions
