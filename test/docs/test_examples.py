@@ -86,8 +86,9 @@ UUID = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 
 
 def pages_with(kind):
-    """test_guide.py runs the guide, whose pages build on each other."""
-    return [page for page in PAGES if page.parent.name != "guide" and any(kind(block) for block in blocks(page))]
+    """test_guide.py runs the guide, whose pages build on each other, and test_reference.py the list of functions."""
+    return [page for page in PAGES
+            if page.parent.name != "guide" and page.stem != "functions" and any(kind(block) for block in blocks(page))]
 
 
 def creates_extension(block):

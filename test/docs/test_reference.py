@@ -1,10 +1,18 @@
-"""docs/reference/functions.md lists the functions as the catalog has them."""
+"""docs/reference/functions.md lists the functions as the catalog has them, each with an example that runs."""
 
+import contextlib
 import os
 import re
 import subprocess
 
-from pages import TOP, text_of
+import pytest
+
+from managed import OWNER, Relay, create_roles, plain_database
+from pages import REFERENCE, TOP, blocks, is_run, text_of
+from psql import Psql
+from test_examples import key_file_of, left_as_it_was, run_block
+
+PAGE = REFERENCE / "functions.md"
 
 
 def test_the_list_of_functions_is_current(cluster):
@@ -14,6 +22,60 @@ def test_the_list_of_functions_is_current(cluster):
         written = subprocess.check_output([TOP / "dev/make-reference", "--print"], env=environment, encoding="utf-8")
         there = database.sql("SELECT DISTINCT proname FROM pg_proc"
                              " WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'")
-    page = text_of(TOP / "docs/reference/functions.md")
+    page = text_of(PAGE)
     assert page == written, "run: test/lib/serve.py --database reference dev/make-reference"
     assert sorted(re.findall(r"^### (\w+)$", page, re.M)) == sorted(name for (name,) in there)
+
+
+def entries():
+    """(name, text, blocks of the example) of each function, in the page's order."""
+    page, examples = text_of(PAGE), [block for block in blocks(PAGE) if is_run(block)]
+    for entry in re.finditer(r"^### (\w+)\n.*?(?=^##|\Z)", page, re.M | re.S):
+        first, last = (page.count("\n", 0, position) for position in entry.span())
+        yield entry[1], entry[0], [block for block in examples if first < block.line <= last]
+
+
+def test_every_function_has_an_example():
+    found = {name: "\n".join(line for block in example for line in block.lines) for name, _, example in entries()}
+    assert len(found) > 90
+    assert [name for name, example in found.items() if f"acemq.{name}(" not in example] == []
+
+
+@contextlib.contextmanager
+def extension(cluster, vhost, relay_settings):
+    """A session in a database that sends, and the function that ends the sending as testing.md says."""
+    keys = cluster.secret_file("keys", key_file_of(TOP / "docs/how-to/encryption.md"))
+    with cluster.database("examples", {**relay_settings(vhost), "acemq.key_file": keys}) as database:
+        with contextlib.closing(Psql(database)) as session:
+            def stop_sending():
+                database.sql("ALTER DATABASE examples SET acemq.relay = off")
+                database.restart_worker()
+                session.run("\\c")
+
+            yield session, stop_sending
+
+
+@contextlib.contextmanager
+def plain(cluster, vhost, _):
+    """The same, as an owner who is no superuser."""
+    with plain_database(cluster, "examples") as database, Relay(database, vhost, PGUSER=OWNER) as relay:
+        def stop_sending():
+            relay.stop()
+            database.sql("DELETE FROM acemq.relays")
+
+        with contextlib.closing(Psql(database)) as session:
+            session.run(f"ALTER ROLE {OWNER} CREATEROLE;\n\\c - {OWNER}")
+            yield session, stop_sending
+        cluster.sql(f"ALTER ROLE {OWNER} NOCREATEROLE")
+
+
+@pytest.mark.parametrize("installed", [extension, plain])
+def test_the_examples(cluster, broker, relay_settings, installed):
+    create_roles(cluster)
+    with left_as_it_was(cluster), installed(cluster, broker.vhost(), relay_settings) as (session, stop_sending):
+        for name, text, example in entries():
+            if name == "test_reset":
+                stop_sending()
+            if installed is extension or not re.search(r"Extension\sonly", text):
+                for block in example:
+                    run_block(session, PAGE, block, "\n".join(block.lines))
