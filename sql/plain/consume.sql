@@ -399,14 +399,21 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._consume_copy IS 'internal: adds a consumer''s retry, dead letter or reply';
 
--- The program cannot know the type of the answer, so it sends the reply's properties for JSON and for bytes.  The
--- handler may have switched to a role that cannot add the reply.  Only those built-in types are cast, so no code of
--- the caller runs with the owner's privileges.
+-- The program cannot know the type of the answer, so it sends the reply's properties for JSON and for bytes.
+-- This must not be SECURITY DEFINER: PL/pgSQL runs the CHECK of a domain that is passed as `answer`.
 CREATE OR REPLACE FUNCTION acemq._consume_answer(
     answer anyelement, id uuid, message_id text, reply_to text, as_json bytea, as_bytes bytea) RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    -- The handler may have switched to a role that cannot add the reply.
+    IF NOT EXISTS (SELECT FROM pg_proc WHERE proname = '_consume_copy' AND pronamespace = 'acemq'::regnamespace
+                                         AND has_function_privilege(oid, 'EXECUTE') AND has_schema_privilege('acemq', 'USAGE')) THEN
+        RESET ROLE;
+        PERFORM set_config('role', pairs[place][2], true)
+        FROM CAST(nullif(current_setting('acemq_handler.settings', true), '') AS text[]) pairs, generate_subscripts(pairs, 1) place
+        WHERE pairs[place][1] = 'role';
+    END IF;
     IF pg_typeof(answer) = 'bytea'::regtype AND answer IS NOT NULL THEN
         PERFORM acemq._consume_copy(id, 'reply', message_id, as_bytes, answer, 0, reply_to);
     ELSIF pg_typeof(answer) IN ('json'::regtype, 'jsonb'::regtype, 'bytea'::regtype) THEN
