@@ -221,8 +221,8 @@ def test_python_compiles(page):
 def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []
-    # by the tiers managed, frameworks and scaling, and by test_recipe_page.py
-    run_elsewhere = ("plain-install", "move-to-extension", "own-relay", "frameworks", "scaling", "citus", "recipes")
+    # by the tiers managed, frameworks and scaling, and by test_recipe_page.py and test_managed_page.py
+    run_elsewhere = ("plain-install", "move-to-extension", "own-relay", "frameworks", "scaling", "citus", "recipes", "managed")
     for page in (page for page in PAGES if page.stem not in run_elsewhere and page.parent.name != "guide"):
         for block in blocks(page):
             if not is_run(block) and re.match(r"\s*(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|BEGIN|WITH)\b", "\n".join(block.lines)):

@@ -13,8 +13,9 @@ from managed import Relay, plain_database, create_roles
 from pages import TOP, blocks
 
 
-def program(page, language):
-    (found,) = [block for block in blocks(TOP / "docs/how-to" / page) if block.info == language]
+def program(page, language, containing=""):
+    (found,) = [block for block in blocks(TOP / "docs/how-to" / page)
+                if block.info == language and containing in "\n".join(block.lines)]
     return "\n".join(found.lines)
 
 
@@ -27,7 +28,7 @@ def test_the_relay_logs_in_with_each_new_token(cluster, broker, tmp_path):
     def rotate(signature):
         token = f"db.example:5432/?Action=connect&DBUser=relay&X-Amz-Signature=%2F{signature}"
         cluster.sql("ALTER ROLE relay PASSWORD %s", (token,))
-        subprocess.run(["sh", "-c", program("managed.md", "sh")], check=True,
+        subprocess.run(["sh", "-c", program("managed.md", "sh", "aws")], check=True,
                        env={"PATH": f"{tmp_path}:{os.environ['PATH']}", "TOKEN": token, "PGPASSFILE": file})
 
     create_roles(cluster)

@@ -7,10 +7,11 @@ import subprocess
 
 import pytest
 
-from managed import OWNER, Relay, create_roles, plain_database
+from managed import OWNER, Relay
 from pages import REFERENCE, TOP, blocks, is_run, text_of
 from psql import Psql
 from test_examples import key_file_of, left_as_it_was, run_block
+from test_managed_page import owners_database
 
 PAGE = REFERENCE / "functions.md"
 
@@ -45,7 +46,8 @@ def test_every_function_has_an_example():
 def extension(cluster, vhost, relay_settings):
     """A session in a database that sends, and the function that ends the sending as testing.md says."""
     keys = cluster.secret_file("keys", key_file_of(TOP / "docs/how-to/encryption.md"))
-    with cluster.database("examples", {**relay_settings(vhost), "acemq.key_file": keys}) as database:
+    settings = {**relay_settings(vhost), "acemq.key_file": keys}
+    with left_as_it_was(cluster), cluster.database("examples", settings) as database:
         with contextlib.closing(Psql(database)) as session:
             def stop_sending():
                 database.sql("ALTER DATABASE examples SET acemq.relay = off")
@@ -58,21 +60,17 @@ def extension(cluster, vhost, relay_settings):
 @contextlib.contextmanager
 def plain(cluster, vhost, _):
     """The same, as an owner who is no superuser."""
-    with plain_database(cluster, "examples") as database, Relay(database, vhost, PGUSER=OWNER) as relay:
+    with owners_database(cluster) as (database, session), Relay(database, vhost, PGUSER=OWNER) as relay:
         def stop_sending():
             relay.stop()
             database.sql("DELETE FROM acemq.relays")
 
-        with contextlib.closing(Psql(database)) as session:
-            session.run(f"ALTER ROLE {OWNER} CREATEROLE;\n\\c - {OWNER}")
-            yield session, stop_sending
-        cluster.sql(f"ALTER ROLE {OWNER} NOCREATEROLE")
+        yield session, stop_sending
 
 
 @pytest.mark.parametrize("installed", [extension, plain])
 def test_the_examples(cluster, broker, relay_settings, installed):
-    create_roles(cluster)
-    with left_as_it_was(cluster), installed(cluster, broker.vhost(), relay_settings) as (session, stop_sending):
+    with installed(cluster, broker.vhost(), relay_settings) as (session, stop_sending):
         for name, text, example in entries():
             if name == "test_reset":
                 stop_sending()

@@ -1,0 +1,96 @@
+"""What the manual says of a managed server works for an owner who is no superuser."""
+
+import contextlib
+import os
+import subprocess
+
+import psycopg2
+import pytest
+
+from checks import await_until
+from managed import OPERATOR, OWNER, Relay, create_roles, plain_database
+from pages import TOP, blocks, is_run
+from psql import Psql
+from test_examples import left_as_it_was, run_block
+from test_program_recipes import program
+
+
+@contextlib.contextmanager
+def owners_database(cluster):
+    """A plain SQL install whose owner may create roles, and a psql session of that owner."""
+    create_roles(cluster)
+    cluster.sql(f"ALTER ROLE {OWNER} CREATEROLE")
+    try:
+        with left_as_it_was(cluster), plain_database(cluster, "shop") as database:
+            with contextlib.closing(Psql(database)) as session:
+                assert session.run(f"\\c - {OWNER}\n\\echo :USER") == [OWNER]
+                yield database, session
+    finally:
+        cluster.sql(f"ALTER ROLE {OWNER} NOCREATEROLE")
+
+
+@pytest.fixture
+def shop(cluster):
+    with owners_database(cluster) as (database, session):
+        def read(page):
+            for block in blocks(TOP / page):
+                if is_run(block) or block.info == "sql plain":
+                    block = block._replace(info=block.info.removesuffix(" plain"))
+                    run_block(session, TOP / page, block, "\n".join(block.lines))
+
+        database.read = read
+        database.run = lambda role, query: cluster.sql(query, dbname=database.name, user=role)
+        yield database
+
+
+def test_a_writer_needs_the_set_producer(shop):
+    shop.read("docs/how-to/managed.md")
+    shop.run("shop_app", "INSERT INTO users VALUES (1)")
+    assert shop.sql("SELECT routing_key FROM acemq.outbox_pending") == [("public.users.insert",)]
+    shop.run(OWNER, "SELECT acemq.revoke_access('shop_app', 'producer')")
+    with pytest.raises(psycopg2.errors.InsufficientPrivilege):
+        shop.run("shop_app", "INSERT INTO users VALUES (2)")
+
+
+def test_monitoring(shop, broker):
+    shop.read("docs/how-to/managed.md")
+    shop.read("monitoring/README.md")
+    shop.run(OWNER, "SELECT acemq.declare_queue('billing', 'classic', dead_letter => false)")
+    vhost = broker.vhost()
+    with vhost.channel() as channel:
+        channel.queue_declare("billing", durable=True)  # so that the relay's first count finds it
+    with Relay(shop, vhost):
+        await_until(lambda: shop.run("on_call", "SELECT messages FROM acemq.queues WHERE name = 'billing'") == [(0,)],
+                    60, "the relay has counted the queue")
+        connected = "SELECT value FROM acemq.metrics WHERE name = 'acemq.relay.connected'"
+        await_until(lambda: shop.run("prometheus", connected) == [(1,)], 60, "the exporter's role sees the relay")
+
+
+@pytest.mark.parametrize("role", [OWNER, "backups"])
+def test_backup_and_restore(cluster, shop, tmp_path, role):
+    """The copy belongs to another role, as it may on another server."""
+    shop.read("docs/how-to/managed.md")
+    shop.run(OWNER, "CREATE ROLE backups LOGIN; SELECT acemq.grant_access('backups', 'backup');"
+                    " GRANT SELECT ON users TO backups; INSERT INTO users VALUES (1)")
+    cluster.sql("CREATE ROLE new_owner LOGIN")
+    cluster.sql("CREATE DATABASE restored OWNER new_owner")
+    environment = dict(cluster.environment(), PATH=cluster.bin + os.pathsep + os.environ["PATH"],
+                       DATABASE_URL=f"dbname=shop user={role}", NEW_DATABASE_URL="dbname=restored user=new_owner")
+
+    def is_fenced_after(commands):
+        subprocess.run(["sh", "-ec", commands], env=environment, cwd=tmp_path, check=True, timeout=120)
+        return cluster.sql("SELECT state = 'fenced' FROM acemq.status", dbname="restored", user=OPERATOR)[0][0]
+
+    copy, _, resume = program("managed.md", "sh", "pg_dump").rpartition("\n")
+    assert is_fenced_after(copy)
+    assert not is_fenced_after(resume)
+    cluster.sql("INSERT INTO users VALUES (2)", dbname="restored", user="shop_app")
+    assert cluster.sql("SELECT count(*) FROM acemq.outbox_pending", dbname="restored", user="on_call") == [(2,)]
+
+
+def test_handling_messages_again(shop, broker):
+    """test_examples.py runs the page with the extension.  Here the outbox also keeps its sent messages."""
+    shop.run(OWNER, "UPDATE acemq.settings SET outbox_retention = '1d'")
+    with Relay(shop, broker.vhost(), PGUSER=OWNER):
+        shop.read("docs/how-to/handle-again.md")
+    assert shop.run(OWNER, "SELECT acemq.idempotency_forget('billing:order-1')") == [(False,)]
