@@ -61,8 +61,8 @@ CREATE OR REPLACE FUNCTION acemq._warn_without_unit(label text, written text, la
 AS $$
 BEGIN
     IF (CASE WHEN written ~ '^ *[+]{0,1}[0-9]{1,12}([.][0-9]*){0,1} *$' THEN written::numeric >= large END) THEN
-        RAISE WARNING '% has no unit, so % means seconds, which is %', label, written, justify_hours(written::interval)
-            USING HINT = format('Write "%1$s ms" or "%1$s s".', btrim(written));
+        PERFORM acemq._warn(format('%s has no unit, so %s means seconds, which is %s', label, written, justify_hours(written::interval)),
+                            format('Write "%1$s ms" or "%1$s s".', btrim(written)));
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._warn_without_unit IS 'internal: warns of a valid duration that is a large number without a unit';

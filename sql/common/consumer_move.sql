@@ -100,12 +100,12 @@ DECLARE
 BEGIN
     FOR old IN SELECT * FROM jsonb_populate_recordset(NULL::acemq.consumer, was) LOOP
         IF (old.name, old.queue) <> (c.name, c.queue) AND old.idempotency_scope <> c.idempotency_scope AND c.idempotency_key <> 'none' THEN
-            RETURN NEXT acemq._deploy_warning(
+            RETURN NEXT acemq._warn(
                 format('consumer "%s" has another idempotency_scope than "%s", so it may handle a message again', c.name, old.name),
                 format('Give it the option "idempotency_scope": %s.', to_json(old.idempotency_scope)));
         ELSIF old.queue <> c.queue AND coalesce(c.stream_offset, old.stream_offset) IS NULL
               AND (c.idempotency_key = 'none' OR c.idempotency_key <> old.idempotency_key) AND acemq._is_bound(c.queue) THEN
-            RETURN NEXT acemq._deploy_warning(
+            RETURN NEXT acemq._warn(
                 format('consumer "%s" may handle a message again that reaches both "%s" and "%s"', c.name, old.queue, c.queue),
                 'Give it an idempotency_key in an earlier deploy, or stop other senders during this one.');
         END IF;
@@ -115,18 +115,18 @@ BEGIN
             IF earlier = c.queue THEN
                 queues := queues || earlier;
             ELSIF coalesce(c.stream_offset, old.stream_offset) IS NOT NULL THEN
-                RETURN NEXT acemq._deploy_warning(format('consumer "%s" does not finish "%s"', c.name, earlier),
+                RETURN NEXT acemq._warn(format('consumer "%s" does not finish "%s"', c.name, earlier),
                     'A consumer switches to or from a stream at once.  Let it catch up before such a deploy.');
             ELSIF EXISTS (SELECT FROM acemq.consumer WHERE queue = earlier) THEN
                 RETURN NEXT format('it leaves the messages of queue "%s" to the consumer that reads it now', earlier);
             ELSE
                 queues := queues || earlier;
-                RETURN QUERY SELECT acemq._deploy_warning(
+                RETURN QUERY SELECT acemq._warn(
                     format('queue "%s" is still bound, and will have no consumer once "%s" has caught up', earlier, c.name),
                     'Remove its bindings from the file.  Call acemq.unbind() for those that belong to no deploy.')
                 WHERE earlier = old.queue AND acemq._is_bound(earlier);
                 -- AMQP removes one binding at a time.  In between, the old queue misses some messages and gets later ones.
-                RETURN QUERY SELECT acemq._deploy_warning(
+                RETURN QUERY SELECT acemq._warn(
                     format('consumer "%s" may swap messages that are sent while the bindings of queue "%s" are removed one by one',
                            c.name, earlier),
                     'Run such a deploy while nothing is sent to that queue, or first replace its bindings by a single one.')

@@ -232,9 +232,9 @@ DECLARE
 BEGIN
     -- Only a warning, so that a statement can retry all other rows.
     IF EXISTS (SELECT FROM acemq.dead_letter r WHERE r.id = $2 AND starts_with(r.headers ->> 'acemq-reply-to', 'acemq.saga.')) THEN
-        RAISE WARNING USING MESSAGE = format('dead letter %s is the request of a saga, and was not sent again', id),
-            DETAIL = 'Its run has already repeated or compensated the step.',
-            HINT = 'Remove it with acemq.dead_letter_discard().  acemq.saga_retry() repeats a failed compensation.';
+        PERFORM acemq._warn(format('dead letter %s is the request of a saga, and was not sent again', id),
+            detail => 'Its run has already repeated or compensated the step.',
+            hint => 'Remove it with acemq.dead_letter_discard().  acemq.saga_retry() repeats a failed compensation.');
         RETURN false;
     END IF;
     d := acemq._dead_letter_take(caller, id);

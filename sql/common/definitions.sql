@@ -186,9 +186,9 @@ BEGIN
     IF EXISTS (TABLE acemq.declaration) OR EXISTS (TABLE acemq.consumer) THEN
         RETURN;
     ELSIF acemq.definitions() = '' THEN
-        RAISE WARNING USING MESSAGE = 'this restored database has no definitions',
-            DETAIL = 'Exchanges, queues, consumers, sagas and schemas are rows, so a schema-only dump omits them.',
-            HINT = 'If the original has any, call acemq.definitions() there and run the result here.';
+        PERFORM acemq._warn('this restored database has no definitions',
+            detail => 'Exchanges, queues, consumers, sagas and schemas are rows, so a schema-only dump omits them.',
+            hint => 'If the original has any, call acemq.definitions() there and run the result here.');
     END IF;
 END
 $$;

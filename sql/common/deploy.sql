@@ -45,12 +45,13 @@ DECLARE
     open_name constant text := (acemq._open_deploy()).name;
     newcomers text[];
 BEGIN
-    PERFORM acemq._check_broker_name('name', name);
+    PERFORM acemq._check_broker_name('name', name), acemq._deploy_is_strict();
     IF open_name IS NOT NULL THEN
         RAISE active_sql_transaction USING MESSAGE = format('deploy "%s" is already open in this transaction', open_name),
             HINT = 'Call acemq.deploy_end() first.';
     END IF;
     SET CONSTRAINTS acemq.deploy_committing DEFERRED;
+    PERFORM set_config('acemq_deploy.warnings', 'open', true);  -- see deploy_strict.sql
     -- Waits for another deploy of this name.
     INSERT INTO acemq.deploy VALUES (name, pg_current_xact_id(), now(), false)
     ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET open_in = excluded.open_in, began_at = now(), is_ending = false;
@@ -84,8 +85,8 @@ BEGIN
     PERFORM FROM acemq.declaration d WHERE d.kind = kind AND d.name = name AND d.deploy IS DISTINCT FROM deploy FOR UPDATE;
     IF kind IN ('consumer', 'saga')
        AND EXISTS (SELECT FROM acemq.deploy_item i WHERE i.deploy = deploy AND i.kind = kind AND i.name = name AND i.is_named) THEN
-        PERFORM acemq._deploy_warning(format('%s "%s" is defined twice in deploy "%s"', kind, name, deploy),
-                                      'Only the last definition counts.  Remove one, or give it another name.');
+        PERFORM acemq._warn(format('%s "%s" is defined twice in deploy "%s"', kind, name, deploy),
+                            'Only the last definition counts.  Remove one, or give it another name.');
     END IF;
     UPDATE acemq.deploy_item i SET is_named = true WHERE i.deploy = deploy AND i.kind = kind AND i.name = name;
     IF NOT FOUND THEN
@@ -192,6 +193,8 @@ BEGIN
         END IF;
     END LOOP;
 
+    PERFORM acemq._refuse_if_warned(this);
+    PERFORM set_config('acemq_deploy.warnings', '', true);
     DELETE FROM acemq.deploy_item WHERE deploy = this;
     UPDATE acemq.deploy SET open_in = NULL WHERE name = this;
     PERFORM acemq._make_stand_ins();
@@ -217,13 +220,14 @@ BEGIN
     END IF;
     leftovers := ARRAY(SELECT format('%s "%s"', kind, name) FROM acemq.deploy_item WHERE deploy = this AND NOT is_named
                        ORDER BY array_position('{consumer, saga, binding, queue, exchange}', kind), name);
-    RAISE WARNING USING MESSAGE = format('deploy "%s" is committed without acemq.deploy_end()', this),
-        DETAIL = CASE WHEN leftovers = '{}' THEN 'It removes nothing.'
-                      ELSE format('It has not named %s%s, which it does not remove.', array_to_string(leftovers[1:5], ', '),
-                                  CASE WHEN leftovers[6] IS NOT NULL THEN format(' and %s more', cardinality(leftovers) - 5) END) END,
-        HINT = 'Run the whole file again in one transaction, and end it with acemq.deploy_end().';
+    PERFORM acemq._warn(format('deploy "%s" is committed without acemq.deploy_end()', this),
+        detail => CASE WHEN leftovers = '{}' THEN 'It removes nothing.'
+                       ELSE format('It has not named %s%s, which it does not remove.', array_to_string(leftovers[1:5], ', '),
+                                   CASE WHEN leftovers[6] IS NOT NULL THEN format(' and %s more', cardinality(leftovers) - 5) END) END,
+        hint => 'Run the whole file again in one transaction, and end it with acemq.deploy_end().');
     PERFORM acemq._take_named(this);
     PERFORM acemq._warn_of_changes(this, acemq._deploy_successions(this));
+    PERFORM acemq._refuse_if_warned(this);
     -- If deploy_end() follows after all, it must not undo the moves that have begun here.
     UPDATE acemq.deploy_item i SET before = before || jsonb_build_object('moving_from', c.moving_from)
     FROM acemq.consumer c WHERE i.deploy = this AND kind = 'consumer' AND c.name = i.name AND c.queue = before ->> 'queue';

@@ -47,7 +47,7 @@ BEGIN
     FOR other IN SELECT t.owner, bool_or(kind IN ('consumer', 'saga')) AS has_consumer, count(*),
                         array_to_string((array_agg(format('%s "%s"', kind, name) ORDER BY kind = 'binding', kind, name))[1:5], ', ') AS names
                  FROM jsonb_to_recordset(taken) AS t (owner text, kind text, name text) GROUP BY t.owner ORDER BY t.owner LOOP
-        PERFORM acemq._deploy_warning(
+        PERFORM acemq._warn(
             format('deploy "%s" takes definitions from deploy "%s": %s%s', this, other.owner, other.names,
                    CASE WHEN other.count > 5 THEN format(' and %s more', other.count - 5) END),
             'If you have misspelt the name, run the file under the right name, and then an empty deploy under the wrong one.  '
@@ -109,7 +109,7 @@ BEGIN
             DELETE FROM acemq.declaration WHERE kind = 'binding' AND name = b.name;
         ELSIF NOT EXISTS (SELECT FROM acemq.consumer WHERE queue = b.definition ->> 'queue') THEN
             -- The broker does not count the readers of a stream.
-            PERFORM acemq._deploy_warning(
+            PERFORM acemq._warn(
                 format('stream "%s" loses binding "%s", also for any readers elsewhere', b.definition ->> 'queue', b.name),
                 'If it has such readers, call acemq.undeclare() for the stream before this deploy.  That leaves its bindings in the broker.')
             WHERE b.is_stream;

@@ -2,16 +2,6 @@
 --
 -- `successions` is the result of _succeed().
 
-CREATE OR REPLACE FUNCTION acemq._deploy_warning(message text, hint text) RETURNS text
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    RAISE WARNING USING MESSAGE = message, HINT = hint;
-    RETURN message;
-END
-$$;
-COMMENT ON FUNCTION acemq._deploy_warning IS 'internal: raises a warning, and returns its message';
-
 CREATE OR REPLACE FUNCTION acemq._share_keys(a acemq.consumer, b acemq.consumer) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT a.idempotency_scope = b.idempotency_scope AND a.idempotency_key = b.idempotency_key AND a.idempotency_key <> 'none'
 $$;
@@ -95,15 +85,15 @@ BEGIN
         JOIN acemq.consumer giver ON giver.name = reader JOIN acemq.consumer taker ON taker.queue = other ->> 'queue'
         WHERE giver.queue <> taker.queue
     LOOP
-        PERFORM acemq._deploy_warning(
+        PERFORM acemq._warn(
             format('consumer "%s" takes messages over from "%s", and a few may take effect twice', (s.taker).name, (s.giver).name),
             format('Give both the same idempotency_key, and the option "idempotency_scope": %s.', to_json((s.giver).idempotency_scope)))
         WHERE NOT acemq._share_keys(s.giver, s.taker);
-        PERFORM acemq._deploy_warning(
+        PERFORM acemq._warn(
             format('consumer "%s" takes messages over from "%s", and may handle them out of order', (s.taker).name, (s.giver).name),
             format('Keep "%s" paused until "%s" has handled the older ones: %s', (s.taker).name, (s.giver).name, steps))
         WHERE (s.taker).ordered_by IS NOT NULL AND NOT (s.taker).paused;
-        PERFORM acemq._deploy_warning(
+        PERFORM acemq._warn(
             format('consumer "%s" has a new handler, but queue "%s" may still have messages for "%s"',
                    (s.giver).name, s.queue, (s.taker).name),
             format('Change the handler in a later deploy: %s', steps))
@@ -138,7 +128,7 @@ BEGIN
     takers := ARRAY(SELECT definition ->> 'queue' FROM acemq.deploy_item i JOIN acemq.declaration d USING (kind, name)
                     WHERE i.deploy = $1 AND kind = 'binding' AND before IS NULL AND definition @> '{"bound": true}');
 
-    PERFORM acemq._deploy_warning(
+    PERFORM acemq._warn(
         format('scheduled or waiting messages for exchange "%s" will miss %s: %s with routing key "%s"', binding ->> 'exchange',
                coalesce('consumer "' || (binding ->> 'reader') || '"', 'queue "' || (binding ->> 'queue') || '"',
                         'exchange "' || (binding ->> 'destination') || '"'), missed ->> 'count', missed ->> 'routing_key'),
@@ -171,7 +161,7 @@ AS $$
         FROM changed, LATERAL (SELECT binding ->> 'routing_key') AS k (key), generate_series(1, length(key) + 1) place
         WHERE length(key) > 3 AND substr(key, place, 1) !~ '[0-9*#]'
         GROUP BY 1, 2, overlay(key PLACING '' FROM place FOR 1))
-    SELECT acemq._deploy_warning(
+    SELECT acemq._warn(
         format('queue "%s" is now bound to exchange "%s" with key "%s", and no longer with "%s"', queue, exchange, new_key, old_key),
         'If the new key is misspelt, correct it and run the file again.  Until then the queue misses those messages.')
     FROM (SELECT DISTINCT * FROM alike WHERE new_key <> old_key AND queue IS NOT NULL ORDER BY 1, 2, 3, 4 LIMIT 10) pairs
@@ -183,14 +173,14 @@ COMMENT ON FUNCTION acemq._warn_of_misspelt_keys IS 'internal: warns of a bindin
 CREATE OR REPLACE FUNCTION acemq._warn_of_new_readers(deploy text, successions jsonb) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._deploy_warning(
+    SELECT acemq._warn(
         format('consumer "%s" begins at "%s", and not where "%s" has stopped in stream "%s"', c.name, c.stream_offset, f.name, c.queue),
         format('If it is to replace that reader, give it the option "idempotency_scope": %s before it starts.', to_json(f.idempotency_scope)))
     FROM acemq.deploy_item i JOIN acemq.consumer c USING (name) JOIN acemq.former_consumers f USING (queue)
     WHERE i.deploy = $1 AND i.kind = 'consumer' AND i.before IS NULL AND f.deploy = $1 AND f.removed_at = now()
       AND c.stream_offset IS NOT NULL AND NOT EXISTS (SELECT FROM acemq.consumer_position p WHERE p.consumer = c.id);
 
-    SELECT acemq._deploy_warning(
+    SELECT acemq._warn(
         format('consumer "%s" does not finish queue "%s" of the removed consumer "%s"', c.name, f.queue, f.name),
         format('If it is to replace that consumer, give it the option "idempotency_scope": %s.  The doctor reports messages '
                'that stay in the queue.', to_json(f.idempotency_scope)))
@@ -207,7 +197,7 @@ AS $$
 BEGIN
     PERFORM acemq._warn_of_splits(deploy, successions), acemq._warn_of_waiting_messages(deploy, successions),
             acemq._warn_of_new_readers(deploy, successions), acemq._warn_of_misspelt_keys(deploy);
-    PERFORM acemq._deploy_warning(finding, acemq._duplicate_consumers_hint())
+    PERFORM acemq._warn(finding, acemq._duplicate_consumers_hint())
     FROM (SELECT finding FROM acemq._duplicate_consumers() WHERE deploy = ANY (deploys) ORDER BY 1 LIMIT 10) d;
 END
 $$;

@@ -73,7 +73,7 @@ BEGIN
 
     SELECT * INTO f FROM acemq.former_consumer WHERE name = c.name ORDER BY run_as = c.run_as DESC LIMIT 1;
     IF f.run_as <> c.run_as THEN
-        PERFORM acemq._deploy_warning(
+        PERFORM acemq._warn(
             format('consumer "%s" does not get the state that is kept for role "%s"', c.name, f.run_as),
             format('To get it, drop the consumer, define it with "run_as": %s, and change the role afterwards.  '
                    'Otherwise delete the state: see acemq.former_consumers.', to_json(f.run_as)));

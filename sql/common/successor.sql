@@ -127,7 +127,7 @@ BEGIN
     IF has_position AND f.stream_state ->> 'handled' IS NOT NULL THEN
         RETURN NEXT format('it continues after offset %s', f.stream_state ->> 'handled');
     ELSIF NOT has_position AND f.stream_state IS NOT NULL AND old.queue = c.queue THEN
-        RETURN NEXT acemq._deploy_warning(
+        RETURN NEXT acemq._warn(
             format('consumer "%s" keeps its own position in stream "%s", not that of "%s"', c.name, c.queue, old.name),
             'It may repeat or skip messages.  To move it, see acemq.former_consumers and call acemq.consumer_seek().');
     END IF;

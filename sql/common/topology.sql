@@ -142,7 +142,7 @@ END $$;
 COMMENT ON FUNCTION acemq._binding_name IS 'internal: the name of a binding''s declaration';
 
 CREATE OR REPLACE FUNCTION acemq._declare_binding(
-    target text, source text, routing_key text, arguments jsonb, bound boolean, to_exchange boolean = false
+    target text, source text, routing_key text, arguments jsonb, bound boolean, to_exchange boolean
 ) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     target_field constant text := CASE WHEN to_exchange THEN 'destination' ELSE 'queue' END;
@@ -163,12 +163,12 @@ COMMENT ON FUNCTION acemq._declare_binding IS 'internal: records that a binding 
 
 CREATE OR REPLACE FUNCTION acemq.bind(queue text, exchange text, routing_key text = '', arguments jsonb = NULL)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, true)';
+AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, true, to_exchange => false)';
 COMMENT ON FUNCTION acemq.bind IS 'binds a queue to an exchange when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.unbind(queue text, exchange text, routing_key text = '', arguments jsonb = NULL)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, false)';
+AS 'SELECT acemq._declare_binding(queue, exchange, routing_key, arguments, false, to_exchange => false)';
 COMMENT ON FUNCTION acemq.unbind IS 'removes a binding, in the broker too, when this transaction commits';
 
 CREATE OR REPLACE FUNCTION acemq.bind_exchange(destination text, source text, routing_key text = '', arguments jsonb = NULL)

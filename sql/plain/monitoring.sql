@@ -300,8 +300,8 @@ DECLARE
     refused acemq.topology;
 BEGIN
     IF EXISTS (SELECT FROM acemq.declaration WHERE acemq._is_uncommitted(xmin)) THEN
-        RAISE WARNING 'the declarations of this transaction are not applied until it commits'
-            USING ERRCODE = 'active_sql_transaction', HINT = 'Call acemq.topology_wait() after the commit.';
+        PERFORM acemq._warn('the declarations of this transaction are not applied until it commits',
+                            'Call acemq.topology_wait() after the commit.', code => 'active_sql_transaction');
     END IF;
     WHILE EXISTS (SELECT FROM acemq.declaration
                   WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result) AND NOT acemq._is_uncommitted(xmin)) LOOP

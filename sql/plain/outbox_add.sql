@@ -9,8 +9,8 @@ BEGIN
         content_type := lower(btrim(split_part(content_type, ';', 1), E' \t') COLLATE "C");
         IF content_type ~ '^application/(octet-stream|pdf)$|^avro/binary$|^image/(png|jpeg|gif|webp)$|^(audio|video)/'
            OR content_type ~ '(protobuf|[+]proto|avro|msgpack|cbor|bson|thrift|zip|zstd)$' THEN
-            RAISE WARNING 'argument "payload" is text, not bytea, but content type "%" is binary', content_type
-                USING HINT = 'Call acemq.outbox_add_bytes(), or cast the payload to bytea.';
+            PERFORM acemq._warn(format('argument "payload" is text, not bytea, but content type "%s" is binary', content_type),
+                                'Call acemq.outbox_add_bytes(), or cast the payload to bytea.');
         END IF;
         IF content_type !~ '^(application/|text/|.+[+])json$' THEN
             RETURN convert_to(payload, 'UTF8');
@@ -119,9 +119,9 @@ BEGIN
     INTO problem FROM acemq.outbox f, coalesce(f.ladder_due_at, f.not_before, f.created_at) first_due
     WHERE f.message_id = o.message_id AND f.caller_id;
     IF problem IS NOT NULL THEN
-        RAISE WARNING 'message "%" was not added because its id is in use', o.message_id
-            USING DETAIL = format('The message with this id in the outbox %s.', problem),
-                  HINT = 'Give each message its own message_id, or call acemq.outbox_cancel() first.';
+        PERFORM acemq._warn(format('message "%s" was not added because its id is in use', o.message_id),
+            detail => format('The message with this id in the outbox %s.', problem),
+            hint => 'Give each message its own message_id, or call acemq.outbox_cancel() first.');
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._warn_unless_repeated IS 'internal: warns if another message has this one''s id';

@@ -22,7 +22,8 @@ END $$;
 COMMENT ON FUNCTION acemq._settings_keep_row IS 'internal: a restored row replaces the settings, and TRUNCATE resets them';
 
 -- As check_retention() in src/config/guc.c.
-CREATE OR REPLACE FUNCTION acemq._settings_warn() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION acemq._settings_warn() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     seconds float8;
 BEGIN
@@ -31,8 +32,8 @@ BEGIN
                                    extract(epoch FROM nullif(NEW.dead_letter_retention, OLD.dead_letter_retention)),
                                    extract(epoch FROM nullif(NEW.claim_check_retention, OLD.claim_check_retention))] LOOP
         IF seconds > 0 AND seconds < 100 THEN
-            RAISE WARNING 'the retention is only % s', seconds
-                USING HINT = format('A number without a unit means seconds.  Write ''%1$sh'' or ''%1$sd'' for hours or days.', seconds);
+            PERFORM acemq._warn(format('the retention is only %s s', seconds),
+                format('A number without a unit means seconds.  Write ''%1$sh'' or ''%1$sd'' for hours or days.', seconds));
         END IF;
     END LOOP;
     RETURN NULL;

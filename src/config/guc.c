@@ -8,15 +8,16 @@
  * in the configuration file; a worker reads what ALTER DATABASE says when it
  * starts (acemq.worker_restart()).  Limits on rows are PGC_SUSET as well: a
  * session must not lift them for itself.  The session's own are acemq.origin,
- * acemq.owner, the trace context and the defaults of arguments (acemq.idempotency_*).
+ * acemq.owner, acemq.deploy_strict, the trace context and acemq.idempotency_*.
  *
- * May depend on: broker_url.h, utf8.h.
+ * May depend on: broker_url.h, utf8.h, warning.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "guc.h"
 
 #include "base/utf8.h"
+#include "base/warning.h"
 #include "config/broker_url.h"
 
 #include <limits.h>
@@ -52,6 +53,8 @@ int acemq_max_databases = 16;
 #ifdef ACEMQ_KILL_POINTS
 char *acemq_kill_point = "";
 #endif
+
+static bool deploy_strict = false; /* only SQL reads it */
 
 #define MS_PER_DAY      (24 * 3600 * 1000)
 #define S_PER_TEN_YEARS (10 * 366 * 24 * 3600)
@@ -155,9 +158,9 @@ static bool
 check_retention(int *newval, void **extra, GucSource source)
 {
 	if (source == PGC_S_TEST && *newval > 0 && *newval < 100)
-		ereport(WARNING, (errmsg("the retention is only %d s", *newval),
-		                  errhint("A number without a unit means seconds.  Write '%dh' or '%dd' for hours or days.",
-		                          *newval, *newval)));
+		warn_caller(ERRCODE_WARNING, psprintf("the retention is only %d s", *newval), NULL,
+		            psprintf("A number without a unit means seconds.  Write '%dh' or '%dd' for hours or days.", *newval,
+		                     *newval));
 	return true;
 }
 
@@ -254,6 +257,8 @@ acemq_guc_init(bool preloading)
 	DefineCustomStringVariable("acemq.owner", "Who claims keys of the idempotency store in this session.",
 	                           "Empty: a random UUID of the session.", &acemq_owner, "", PGC_USERSET, 0, check_owner,
 	                           NULL, NULL);
+	DefineCustomBoolVariable("acemq.deploy_strict", "Whether a deploy that would warn fails instead.", NULL,
+	                         &deploy_strict, false, PGC_USERSET, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("acemq.relay", "Whether this database's worker relays.", NULL, &acemq_relay, true,
 	                         PGC_SUSET, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("acemq.scheduler",

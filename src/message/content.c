@@ -6,6 +6,7 @@
 
 #include "base/compat.h"
 #include "base/server_text.h"
+#include "base/warning.h"
 #include "claim_check/claim_check_shared.h"
 #include "claim_check/claim_check_store.h"
 #include "message/decode.h"
@@ -257,8 +258,8 @@ fetch_or_warn(Content *content)
 		RollbackAndReleaseCurrentSubTransaction();
 		if (interrupted)
 			ReThrowError(error);
-		ereport(WARNING, (errcode(error->sqlerrcode), errmsg("could not redeem a claim check: %s", error->message),
-		                  errhint("The message is shown with its claim check as the body, and without a payload.")));
+		warn_caller(error->sqlerrcode, psprintf("could not redeem a claim check: %s", error->message), NULL,
+		            "The message is shown with its claim check as the body, and without a payload.");
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(caller);

@@ -14,6 +14,7 @@
 #include "outbox_insert.h"
 
 #include "base/uuid.h"
+#include "base/warning.h"
 #include "claim_check/claim_check_shared.h"
 #include "claim_check/claim_check_store.h"
 #include "db/as_owner.h"
@@ -121,10 +122,11 @@ outbox_repeat_check(const OutboxMessage *message)
 	as_owner_end(&save);
 
 	if (problem != NULL)
-		ereport(WARNING,
-		        (errmsg("message \"%s\" was not added because its id is in use", text_to_cstring(message->message_id)),
-		         errdetail("The message with this id in the outbox %s.", problem),
-		         errhint("Give each message its own message_id, or call acemq.outbox_cancel() first.")));
+		warn_caller(
+		    ERRCODE_WARNING,
+		    psprintf("message \"%s\" was not added because its id is in use", text_to_cstring(message->message_id)),
+		    psprintf("The message with this id in the outbox %s.", problem),
+		    "Give each message its own message_id, or call acemq.outbox_cancel() first.");
 }
 
 /* ---- inserting ---- */
@@ -348,10 +350,9 @@ warn_if_not_preloaded(void)
 	if (acemq_shared != NULL || warned)
 		return;
 	warned = true;
-	ereport(WARNING,
-	        (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("acemq is not in shared_preload_libraries"),
-	         errdetail("Messages are recorded, but no relay of this server sends them."),
-	         errhint("Set shared_preload_libraries = 'acemq' and restart the server.")));
+	warn_caller(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, "acemq is not in shared_preload_libraries",
+	            "Messages are recorded, but no relay of this server sends them.",
+	            "Set shared_preload_libraries = 'acemq' and restart the server.");
 }
 
 void

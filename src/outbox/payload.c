@@ -12,6 +12,7 @@
 #include "base/compat.h"
 #include "base/server_text.h"
 #include "base/utf8.h"
+#include "base/warning.h"
 #include "claim_check/claim_check_store.h"
 #include "config/guc.h"
 #include "wire/label.h"
@@ -84,10 +85,11 @@ static void
 warn_if_binary(const text *content_type)
 {
 	if (is_one_of(content_type, binary_types))
-		ereport(WARNING, (errmsg("argument \"payload\" is text, not bytea, but content type \"%s\" is binary",
-		                         text_to_cstring(content_type)),
-		                  errdetail("Bytes that are passed as text do not arrive unchanged."),
-		                  errhint("Call acemq.outbox_add_bytes(), or cast the payload to bytea.")));
+		warn_caller(ERRCODE_WARNING,
+		            psprintf("argument \"payload\" is text, not bytea, but content type \"%s\" is binary",
+		                     text_to_cstring(content_type)),
+		            "Bytes that are passed as text do not arrive unchanged.",
+		            "Call acemq.outbox_add_bytes(), or cast the payload to bytea.");
 }
 
 /*

@@ -12,6 +12,7 @@
 #include "holding.h"
 
 #include "base/server_text.h"
+#include "base/warning.h"
 #include "config/guc.h"
 #include "shmem/shmem.h"
 
@@ -135,11 +136,12 @@ holding_add(Holding *holding, Size bytes)
 	if (!holding->is_large && (holding->messages > LARGE_MESSAGES || holding->bytes > LARGE_MB * 1024 * 1024))
 	{
 		holding->is_large = true;
-		ereport(WARNING, (errmsg("reading past more than %d messages or %d MB of queue \"%s\"", LARGE_MESSAGES,
-		                         LARGE_MB, holding->queue),
-		                  errdetail("The broker keeps them in memory until the call ends. That can raise its memory "
-		                            "alarm, which blocks all publishers."),
-		                  errhint("Set acemq.queue_read_limit to refuse such calls. " TABLE_HINT)));
+		warn_caller(ERRCODE_WARNING,
+		            psprintf("reading past more than %d messages or %d MB of queue \"%s\"", LARGE_MESSAGES, LARGE_MB,
+		                     holding->queue),
+		            "The broker keeps them in memory until the call ends. That can raise its memory "
+		            "alarm, which blocks all publishers.",
+		            "Set acemq.queue_read_limit to refuse such calls. " TABLE_HINT);
 		check_alarm(holding, true);
 	}
 	else if (holding->messages - holding->checked_messages >= CHECK_MESSAGES ||

@@ -26,6 +26,7 @@
 
 #include "base/server_text.h"
 #include "base/utf8.h"
+#include "base/warning.h"
 #include "config/guc.h"
 #include "db/sql_args.h"
 #include "wire/inequivalent.h"
@@ -218,10 +219,11 @@ await_turn(QueueReader *reader)
 		return;
 	if (fread(note, sizeof(int64), 3, file) == 3 && time(NULL) - note[0] < NOTE_LIFETIME_S &&
 	    !await_counts(reader, note[1], note[2]))
-		ereport(WARNING,
-		        (errmsg("queue \"%s\" has fewer messages than the last call left in it", server_text(reader->queue)),
-		         errhint("Unless they have expired or were removed, the broker has yet to requeue them. "
-		                 "Repeat this call to be sure.")));
+		warn_caller(
+		    ERRCODE_WARNING,
+		    psprintf("queue \"%s\" has fewer messages than the last call left in it", server_text(reader->queue)), NULL,
+		    "Unless they have expired or were removed, the broker has yet to requeue them. "
+		    "Repeat this call to be sure.");
 	FreeFile(file);
 }
 
@@ -381,9 +383,10 @@ queue_reader_end(QueueReader *reader)
 
 	/* A quorum queue counts each unacknowledged message as a consumer.  Closing would drop acknowledgements on their way. */
 	if (!reader->has_kept && !await_counts(reader, 0, reader->consumers + staying))
-		ereport(WARNING,
-		        (errmsg("could not confirm that the moved messages have left queue \"%s\"", server_text(reader->queue)),
-		         errhint("This is harmless if a consumer has subscribed to it meanwhile.")));
+		warn_caller(
+		    ERRCODE_WARNING,
+		    psprintf("could not confirm that the moved messages have left queue \"%s\"", server_text(reader->queue)),
+		    NULL, "This is harmless if a consumer has subscribed to it meanwhile.");
 
 	/* Closing requeues.  Last channel first, so that the broker inserts at the head of the queue. */
 	for (int channel = reader->channel; channel >= CHANNEL_FIRST_READ; channel--)

@@ -250,32 +250,24 @@ schema_enforce_level(const SchemaEntry *entry)
 		check_definition(&check, text_to_cstring(entry->format), entry->definition);
 }
 
-void
-schema_warn_if_reverting(const SchemaEntry *entry)
+int32
+schema_reverted_version(const SchemaEntry *entry)
 {
 	Jsonb *new;
 	ListCell *cell;
 
 	if (!schema_format_is_avro(text_to_cstring(entry->format)) ||
 	    (new = avro_definition_json(text_to_cstring(entry->definition))) == NULL)
-		return;
+		return 0;
 	foreach (cell, schema_find_recent(entry->subject))
 	{
 		Datum row = PointerGetDatum(lfirst(cell));
 		Jsonb *old = avro_definition_json(schema_row_text(row, SCHEMA_DEFINITION));
 
-		if (old == NULL || compareJsonbContainers(&old->root, &new->root) != 0)
-			continue;
-		if (foreach_current_index(cell) > 0)
-			ereport(
-			    WARNING,
-			    (errmsg("the new latest version of subject \"%s\" differs from version %d only in layout",
-			            text_to_cstring(entry->subject), schema_row_int(row, SCHEMA_VERSION)),
-			     errdetail("acemq.avro_encode() uses the latest version by default."),
-			     errhint(
-			         "If that is not intended, roll back, or register the wanted definition with a space appended.")));
-		return;
+		if (old != NULL && compareJsonbContainers(&old->root, &new->root) == 0)
+			return foreach_current_index(cell) > 0 ? schema_row_int(row, SCHEMA_VERSION) : 0;
 	}
+	return 0;
 }
 
 Datum

@@ -12,8 +12,8 @@
 /* InvalidOid until the extension has been updated. */
 extern Oid schema_level_table(void);
 
-/* Warn if a new Avro definition is a recent version, other than the latest, in another layout. */
-extern void schema_warn_if_reverting(const SchemaEntry *entry);
+/* The recent version, other than the latest, that a new Avro definition is in another layout; 0 if there is none. */
+extern int32 schema_reverted_version(const SchemaEntry *entry);
 
 /* For the next two, the caller holds the counter's row, so that no version or level changes meanwhile. */
 

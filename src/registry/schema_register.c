@@ -13,6 +13,7 @@
  */
 #include "postgres.h"
 
+#include "base/warning.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
@@ -233,7 +234,7 @@ is_registered(const SchemaEntry *entry)
  * passed over.  The counter follows theirs, so that no id is handed out again even if they delete it.
  */
 static void
-add_row(const SchemaEntry *entry)
+add_row(const SchemaEntry *entry, int32 *reverted_version)
 {
 	int32 last_id = schema_counter_lock();
 
@@ -241,7 +242,7 @@ add_row(const SchemaEntry *entry)
 	{
 		schema_check_round(round, entry);
 		schema_enforce_level(entry);
-		schema_warn_if_reverting(entry);
+		*reverted_version = schema_reverted_version(entry);
 		if (schema_insert(entry, schema_next_id(last_id), schema_next_version(entry->subject), GetCurrentTimestamp()))
 			break;
 	}
@@ -253,14 +254,21 @@ static void
 register_new(const SchemaEntry *entry)
 {
 	AsOwner save;
+	int32 reverted_version = 0;
 
 	PreventCommandIfReadOnly("acemq.schema_register() of a definition that is not registered yet");
 	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
 	store_table_check(&store_schema_registry, RowExclusiveLock);
 	SPI_connect();
-	add_row(entry);
+	add_row(entry, &reverted_version);
 	SPI_finish();
 	as_owner_end(&save);
+	if (reverted_version != 0)
+		warn_caller(ERRCODE_WARNING,
+		            psprintf("the new latest version of subject \"%s\" differs from version %d only in layout",
+		                     text_to_cstring(entry->subject), reverted_version),
+		            "acemq.avro_encode() uses the latest version by default.",
+		            "If that is not intended, roll back, or register the wanted definition with a space appended.");
 }
 
 Datum

@@ -11,6 +11,7 @@
  */
 #include "declaration.h"
 
+#include "base/warning.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
@@ -197,9 +198,9 @@ acemq_topology_wait(PG_FUNCTION_ARGS)
 	TimestampTz now = GetCurrentTimestamp();
 
 	if (TransactionIdIsCurrentTransactionId(last_writer))
-		ereport(WARNING, (errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-		                  errmsg("the declarations of this transaction are not applied until it commits"),
-		                  errhint("Call acemq.topology_wait() after the commit.")));
+		warn_caller(ERRCODE_ACTIVE_SQL_TRANSACTION,
+		            "the declarations of this transaction are not applied until it commits", NULL,
+		            "Call acemq.topology_wait() after the commit.");
 	wait_for_pass(now, TimestampTzPlusMilliseconds(now, timeout_ms));
 	report_refused();
 	PG_RETURN_VOID();

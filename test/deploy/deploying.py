@@ -8,6 +8,8 @@ from checks import await_until
 from cluster import fetch
 from consuming import WAIT, consumer
 
+STRICT = "SET LOCAL acemq.deploy_strict = on;"
+
 
 def script(*calls, name="shop"):
     """A definitions file with these calls of acemq's functions."""
