@@ -8,7 +8,7 @@ import processes
 from checks import await_until
 from figures import figure
 from pgbench import cpu_seconds
-from stage import EXCHANGE, ROUTING_KEY, json_body
+from stage import EXCHANGE, QUEUE, ROUTING_KEY, json_body
 
 
 def totals(stage, database):
@@ -21,7 +21,7 @@ def totals(stage, database):
 
 def measure(stage):
     """The same messages are added, relayed and consumed, one phase after the other, each with its vacuum."""
-    count = 30_000
+    count = stage.size(30_000)
     costs = collections.defaultdict(list)
 
     @contextlib.contextmanager
@@ -35,7 +35,8 @@ def measure(stage):
     with stage.database("capacity") as database:
         database.sql(consume.SCHEMA)
         for _ in range(stage.rounds):
-            consume.prepare(stage, database, 0)
+            consume.empty_tables(database)
+            stage.fresh_queue("quorum")
             stage.pause(database)
             with phase("add"):
                 database.sql(f"DO $$ BEGIN FOR n IN 1..{count} LOOP SET LOCAL synchronous_commit = off;"
@@ -44,7 +45,7 @@ def measure(stage):
             with phase("relay"):
                 database.sql("SELECT acemq.relay_resume()")
                 await_until(lambda: database.status()["pending"] == 0, 600, "the messages are sent", 0.5)
-            with phase("consume"), consume.consumer(database):
-                consume.rate(database, count)
+            with phase("consume"), consume.consumer(stage, database, QUEUE, "handle"):
+                consume.await_effects(database, count)
     for (name, unit), values in costs.items():
-        yield figure("capacity", name, unit, values, None, "lower")
+        yield figure(name, unit, values)

@@ -1,129 +1,173 @@
-"""SQL consumers against a C service that deduplicates, inserts, commits and acknowledges.
+"""SQL consumers of both installs, against a C service that deduplicates, inserts, commits and acknowledges.
 
-A rate is taken from the first effect to the last, on a quorum queue that was filled beforehand.
+In each round, every side gets a quorum queue.  All queues are filled first, so that the sides run within seconds of
+each other.  A rate is taken over the middle eight tenths of the effects.
 """
 
-import concurrent.futures
+import collections
 import contextlib
-import statistics
+import json
 
 from checks import await_until
 from figures import figure
-from pgbench import alternate
-from stage import MB, MEMORY_MUST_MB, QUEUE, MemoryWatch
+from managed import Relay, plain_database
 
+# The failing handlers do their work first, so that all of it is wasted.  An id ends in a serial number in hex.  An
+# empty table of dead letters would be cheaper to search than that of a system in use.
 SCHEMA = """
 CREATE TABLE inbox (LIKE acemq.idempotency INCLUDING ALL);
 CREATE TABLE effects (id bigserial PRIMARY KEY, payload jsonb, at timestamptz DEFAULT clock_timestamp());
 CREATE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN INSERT INTO effects (payload) VALUES (m.payload); END $$;
-CREATE FUNCTION announce() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NOTIFY effects; RETURN NULL; END $$;
+CREATE FUNCTION handle_many(messages acemq.message[]) RETURNS void LANGUAGE plpgsql
+AS $$ BEGIN INSERT INTO effects (payload) SELECT payload FROM unnest(messages); END $$;
+CREATE FUNCTION fail(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM handle(m); ASSERT false; END $$;
+CREATE FUNCTION fail_some(messages acemq.message[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM handle_many(messages);
+    ASSERT NOT EXISTS (SELECT FROM unnest(messages) WHERE ('x' || right(id, 8))::bit(32)::int % 1000 = 500);
+END $$;
+INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, attempts, headers, properties, body, key)
+VALUES (gen_random_uuid(), 'old', 'postgres', 'old', 'parked', 1, '{}', '', '', 'old:1');
 """
-IN_TABLE = {"dead_letters": "table"}
-BEST = ", concurrency => 2, prefetch => 1000"
 
+# The options of the examples in the README and the guide, and in docs/how-to/batches.md.
+GUIDE = {"max_attempts": 3, "dead_letters": "table"}
+BATCHES = {"batch_size": 500, "dead_letters": "table"}
+CLIENT_PREFETCH = 100
 
-def prepare(stage, database, backlog, kind="quorum"):
-    database.sql("TRUNCATE inbox, effects, acemq.idempotency RESTART IDENTITY")
-    database.sql("CHECKPOINT")
-    stage.fresh_queue(kind)
-    if backlog:
-        stage.baseline("publish", count=backlog, window=1000)
-        stage.await_quiet()
+# `run` takes the name of a queue with `backlog` messages, and returns a rate.
+Side = collections.namedtuple("Side", "backlog run")
 
 
 @contextlib.contextmanager
-def consumer(database, options=""):
-    database.sql(f"SELECT acemq.consumer_create('bench', '{QUEUE}', 'handle'{options})")
+def databases(stage):
+    """One of each install."""
+    with stage.database("consume") as extension, plain_database(stage.cluster, "plain_consume") as plain:
+        plain.is_plain = True
+        for database in (extension, plain):
+            database.sql(SCHEMA)
+        yield extension, plain
+
+
+def empty_tables(database):
+    database.sql("TRUNCATE inbox, effects, acemq.idempotency RESTART IDENTITY;"
+                 "DELETE FROM acemq.dead_letter WHERE consumer <> 'old'")
+    database.sql("CHECKPOINT")
+
+
+@contextlib.contextmanager
+def consumer(stage, database, queue, handler, options=None, **environment):
+    """On the plain install also a process of acemq-relay, with this environment."""
+    database.sql("SELECT acemq.consumer_define('bench', %s, %s, %s)", (queue, handler, json.dumps(options)))
     try:
-        yield
+        if database.is_plain:
+            with Relay(database, stage.vhost, command="consume", PGUSER="postgres", **environment) as relay:
+                yield
+                relay.stop()
+        else:
+            yield
     finally:
         database.sql("SELECT acemq.consumer_drop('bench')")
 
 
-def rate(database, count):
-    """Of the first `count` effects, once they are there."""
-    await_until(lambda: database.value("SELECT last_value FROM effects_id_seq") >= count, 600,
-                "the messages are handled", interval=0.2)
-    return database.value("SELECT count(*) / extract(epoch FROM max(at) - min(at))::float8 FROM effects WHERE id <= %s",
-                          (count,))
+def await_count(database, query, count):
+    await_until(lambda: database.value(query) >= count, 600, "the messages are handled", interval=0.1)
 
 
-def our_rate(stage, database, count, options="", kind="quorum"):
-    prepare(stage, database, count, kind)
-    with consumer(database, options):
-        return rate(database, count)
+def await_effects(database, count):
+    await_count(database, "SELECT last_value FROM effects_id_seq", count)
 
 
-def service_rate(stage, database, count, per_commit, prefetch):
-    prepare(stage, database, count)
-    stage.baseline("service", database, queue=QUEUE, count=count, burst=per_commit, window=prefetch)
-    return rate(database, count)
+def rate(database, times="SELECT at FROM effects"):
+    return database.value("SELECT 0.8 * n / extract(epoch FROM at[2] - at[1])::float8 FROM ("
+                          "SELECT count(*), percentile_disc('{0.1, 0.9}'::float8[]) WITHIN GROUP (ORDER BY at)"
+                          f" FROM ({times}) t (at)) p (n, at)")
 
 
-def rates(stage, database):
-    count = 20_000 if stage.quick else 50_000
-    runs = alternate(stage.rounds, {
-        "single": lambda: service_rate(stage, database, count // 5, 1, 100),
-        "default": lambda: our_rate(stage, database, count),
-        "stream": lambda: our_rate(stage, database, count, ", stream_offset => 'first'", "stream"),
-        "best": lambda: our_rate(stage, database, count, BEST),
-        "pipelined": lambda: service_rate(stage, database, count, 100, 1000)})
-    for name, ours, baseline, must, stretch in (
-            ("default options, against a commit per message", "default", "single", 8, 10),
-            ("concurrency 2 and prefetch 1,000, against a pipelined commit per 100", "best", "pipelined", 1.0, 1.2),
-            ("stream reader, against the queue consumer", "stream", "default", 0.9, None)):
-        yield figure("consume", name, "messages/s", runs[ours], runs[baseline], "higher", must, stretch)
+def ours(stage, database, count, handler, options=None, **environment):
+    def run(queue):
+        empty_tables(database)
+        with consumer(stage, database, queue, handler, options, **environment):
+            await_effects(database, count)
+        return rate(database)
+
+    return Side(count, run)
 
 
-def keep_a_dead_letter(database):
-    """An empty table of dead letters is cheaper to search than the one of a system in use."""
-    database.sql("""INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, attempts, headers,
-                                                   properties, body, key)
-                    VALUES (gen_random_uuid(), 'old', 'postgres', 'old', 'parked', 1, '{}', '', '', 'old:1')""")
+def failing(stage, database, count, handler, options, failures):
+    """If all messages fail, the rate is that of the dead letters."""
+    dead_letters = "FROM acemq.dead_letter WHERE consumer = 'bench'"
+
+    def run(queue):
+        empty_tables(database)
+        with consumer(stage, database, queue, handler, options):
+            await_count(database, f"SELECT count(*) {dead_letters}", failures)
+        return rate(database, f"SELECT failed_at {dead_letters}") if failures == count else rate(database)
+
+    return Side(count, run)
 
 
-def latency(stage, database):
-    count = 200 if stage.quick else 500
+def client(stage, database, count, connections=1, **route):
+    """The service that commits each message.  No connection runs dry while another still holds messages."""
+    def run(queue):
+        empty_tables(database)
+        with stage.running("service", database, connections, queue=queue, count=backlog, window=CLIENT_PREFETCH,
+                           **route):
+            await_effects(database, count)
+        return rate(database, f"SELECT at FROM effects WHERE id <= {count}")
 
-    def median():
-        return statistics.median(stage.baseline("trickle", database, count=count, timeout_s=30).values())
-
-    def ours():
-        prepare(stage, database, 0)
-        with consumer(database):
-            return median()
-
-    def service():
-        prepare(stage, database, 0)
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            pool.submit(stage.baseline, "service", database, queue=QUEUE, count=count, window=100)
-            return median()
-
-    database.sql("CREATE TRIGGER announce AFTER INSERT ON effects FOR EACH ROW EXECUTE FUNCTION announce()")
-    runs = alternate(stage.rounds, {"ours": ours, "service": service})
-    database.sql("DROP TRIGGER announce ON effects")
-    yield figure("consume", "publish to committed effect, idle, p50", "ms", runs["ours"], runs["service"],
-                 "lower", 1.5, 1.0)
+    backlog = count + (connections - 1) * CLIENT_PREFETCH
+    return Side(backlog, run)
 
 
-def backlog(stage, database):
-    """The large backlog is drained once, between two small ones."""
-    small = 10_000 if stage.quick else 100_000
-    before = our_rate(stage, database, small)
-    with MemoryWatch(database) as memory:
-        large = our_rate(stage, database, 10 * small)
-    after = our_rate(stage, database, small)
-    yield figure("consume", f"backlog of {10 * small:,}, against {small:,}", "messages/s", [large], [before, after],
-                 "higher", 0.9)
-    yield figure("consume", "private memory of the worker with that backlog", "MB", [memory.most / MB], None,
-                 "lower", MEMORY_MUST_MB)
+def array_client(stage, database, queue, count):
+    size = BATCHES["batch_size"]
+    return stage.running("arrays", database, queue=queue, count=count, burst=size, window=4 * size)
 
 
-def measure(stage):
-    """Figures, one at a time; --match takes rates, latency or backlog."""
-    with stage.database("consume") as database:
-        database.sql(SCHEMA)
-        for group in (rates, latency, backlog):
-            if stage.wants(group.__name__):
-                yield from group(stage, database)
+def arrays(stage, database, count):
+    """The service that inserts as many messages in one statement as a batch handler gets."""
+    def run(queue):
+        empty_tables(database)
+        with array_client(stage, database, queue, count) as (process,):
+            assert process.wait() == 0
+        return rate(database)
+
+    return Side(count, run)
+
+
+def compare(stage, sides, **messages):
+    """The rates of each side, by its name.  Every other round reverses their order."""
+    runs = {name: [] for name in sides}
+    for number in range(stage.rounds):
+        with stage.backlogs({name: side.backlog for name, side in sides.items()}, **messages):
+            for name in reversed(sides) if number % 2 else sides:
+                runs[name].append(sides[name].run(name))
+    return runs
+
+
+def single_messages(stage):
+    count, fewer, failures = stage.size(25_000), stage.size(10_000), stage.size(200)
+    with databases(stage) as (extension, plain):
+        runs = compare(stage, {"default": ours(stage, extension, count, "handle"),
+                               "guide": ours(stage, extension, count, "handle", GUIDE),
+                               "client": client(stage, plain, stage.size(4_000)),
+                               "program": ours(stage, plain, fewer, "handle", GUIDE),
+                               "failing": failing(stage, plain, failures, "fail", {"dead_letters": "table"}, failures)})
+    yield figure("Consumer", "messages/s", runs["guide"], runs["client"])
+    yield figure("Consumer, default options", "messages/s", runs["default"], runs["client"])
+    yield figure("`acemq-relay`, consumer", "messages/s", runs["program"], runs["client"])
+    yield figure("`acemq-relay`, every message fails", "messages/s", runs["failing"])
+
+
+def batches(stage):
+    count = stage.size(80_000)
+    with databases(stage) as (extension, plain):
+        runs = compare(stage, {"failing": failing(stage, extension, count, "fail_some", BATCHES, count // 1000),
+                               "extension": ours(stage, extension, count, "handle_many", BATCHES),
+                               "client": arrays(stage, plain, count),
+                               "program": ours(stage, plain, count, "handle_many", BATCHES)})
+    yield figure("Batch handler", "messages/s", runs["extension"], runs["client"])
+    yield figure("`acemq-relay`, batch handler", "messages/s", runs["program"], runs["client"])
+    yield figure("Batch handler, 1 message in 1,000 fails", "messages/s", runs["failing"], runs["extension"])

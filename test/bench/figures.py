@@ -1,4 +1,4 @@
-"""Figures: what was measured, against what, and what the design asks for.
+"""Figures: what was measured and against what, and how that looks on the terminal.
 
 May depend on: nothing of ours.
 """
@@ -6,34 +6,22 @@ May depend on: nothing of ours.
 import statistics
 
 
-def figure(part, name, unit, ours, baseline, better="higher", must=None, stretch=None, **details):
-    """One line of the table.  `ours` and `baseline` are the rounds' values; without a baseline the value counts itself."""
-    ours = list(ours)
-    result = {"part": part, "name": name, "unit": unit, "better": better, "must": must, "stretch": stretch,
-              "rounds": ours, "ours": statistics.median(ours), "details": details}
-    if baseline is not None:
-        result["baseline_rounds"] = list(baseline)
-        result["baseline"] = statistics.median(baseline)
-        result["ratio"] = result["ours"] / result["baseline"] if result["baseline"] else None
-    return result
+def figure(name, unit, ours, *baselines):
+    """One row, from the rounds' values.  A ratio is taken within each round, because the machine's speed varies."""
+    ratios = [[value / base for value, base in zip(ours, baseline)] for baseline in baselines]
+    return {"name": name, "unit": unit, "value": statistics.median(ours),
+            "baselines": [statistics.median(baseline) for baseline in baselines],
+            "ratios": [statistics.median(rounds) for rounds in ratios],
+            "rounds": {"ours": ours, "baselines": baselines, "ratios": ratios}}
 
 
-def verdict(result):
-    """"stretch", "must", "missed", or "" where nothing is asked for."""
-    value = result.get("ratio", result["ours"]) if "baseline" in result else result["ours"]
-    if value is None:
-        return ""
-
-    def reached(limit):
-        return value >= limit if result["better"] == "higher" else value <= limit
-
-    if result["must"] is None:
-        return ""
-    if not reached(result["must"]):
-        return "missed"
-    return "stretch" if result["stretch"] is not None and reached(result["stretch"]) else "must"
+def number(value):
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
-def clients(count):
-    """In words."""
-    return f"{count} client" if count == 1 else f"{count} clients"
+def line(result):
+    """With each ratio its baseline, and its least and greatest value in a round."""
+    ratios = "".join(f"{ratio:7.2f} x {number(baseline):>6} ({min(rounds):.2f} to {max(rounds):.2f})"
+                     for ratio, baseline, rounds
+                     in zip(result["ratios"], result["baselines"], result["rounds"]["ratios"]))
+    return f"{result['name']:52} {number(result['value']):>8} {result['unit']:12}{ratios}"

@@ -11,9 +11,8 @@ import contextlib
 
 from figures import figure
 from pgbench import alternate
-from stage import EXCHANGE, ORIGIN, ROUTING_KEY, MB, MEMORY_MUST_MB, MemoryWatch, json_body
+from stage import BODY, EXCHANGE, ORIGIN, ROUTING_KEY, MB, MemoryWatch, json_body
 
-BODY = 300
 SECONDS, QUICK_SECONDS = 180, 1  # as the pilot run guesses; two minutes are what has to be seen
 PILOT = 100_000
 FILL_STEP = 1_000_000
@@ -84,15 +83,15 @@ def open_writer(stage, database, count):
 
 RETRY_LATE = {"acemq__retry_delay": "5min", "acemq__max_attempts": "1000000"}
 
-# name, state, rows, rows with --quick, settings of the database, stretch
+# name, state, rows, rows with --quick, settings of the database
 STATES = [
-    ("%s rows waiting", waiting, 10 * MILLION, 100_000, {}, 0.97),
-    ("%s rows not yet due", not_due, MILLION, None, {}, None),
-    ("%s rows not yet due", not_due, 10 * MILLION, 50_000, {}, None),
-    ("%s rows behind a failed one", held_lane, MILLION, 20_000, {}, None),
-    ("%s failed keys", failed_keys, 100_000, 1_000, RETRY_LATE, None),
-    ("snapshot held, %s dead rows", held_snapshot, MILLION, 20_000, {}, 0.97),
-    ("writing transaction open", open_writer, None, 0, {}, 0.97),
+    ("%s rows waiting", waiting, 10 * MILLION, 100_000, {}),
+    ("%s rows not yet due", not_due, MILLION, None, {}),
+    ("%s rows not yet due", not_due, 10 * MILLION, 50_000, {}),
+    ("%s rows behind a failed one", held_lane, MILLION, 20_000, {}),
+    ("%s failed keys", failed_keys, 100_000, 1_000, RETRY_LATE),
+    ("snapshot held, %s dead rows", held_snapshot, MILLION, 20_000, {}),
+    ("writing transaction open", open_writer, None, 0, {}),
 ]
 
 
@@ -100,12 +99,11 @@ def one_run(stage, database, count, add=True):
     """Rate of one run; the worker is paused before and after."""
     if add:
         stage.fill(database, count, BODY)
-    waiting_before = database.status()["pending"]
     stage.fresh_queue("quorum")
     with MemoryWatch(database) as watch:
         result = stage.baseline("watch", database, count=count)
     stage.pause(database)
-    return dict(result, waiting=waiting_before, memory=watch.most)
+    return dict(result, memory=watch.most)
 
 
 def rounds_of(stage):
@@ -120,7 +118,7 @@ def rows_of_a_run(stage, database):
     return max(pilot, int(rate * (QUICK_SECONDS if stage.quick else SECONDS) / rounds_of(stage)))
 
 
-def measure_state(stage, empty, count, name, state, rows, settings, stretch):
+def measure_state(stage, empty, count, name, state, rows, settings):
     with stage.database("loaded", acemq__origin=ORIGIN, **settings) as loaded, state(stage, loaded, rows):
         stage.pause(loaded)
         drains = state is waiting
@@ -128,21 +126,16 @@ def measure_state(stage, empty, count, name, state, rows, settings, stretch):
             count = min(count, rows // rounds_of(stage))
         runs = alternate(rounds_of(stage), {"empty": lambda: one_run(stage, empty, count),
                                         "loaded": lambda: one_run(stage, loaded, count, add=not drains)})
-    yield figure("flatness", name, "messages/s", [run["rate"] for run in runs["loaded"]],
-                 [run["rate"] for run in runs["empty"]], "higher", 0.9, stretch, messages=count,
-                 waiting=[run["waiting"] for run in runs["loaded"]],
-                 seconds={side: sum(run["seconds"] for run in runs[side]) for side in runs})
-    yield figure("flatness", f"{name}: private memory of the worker", "MB",
-                 [max(run["memory"] for run in runs["loaded"]) / MB], None, "lower", MEMORY_MUST_MB)
+    yield figure(name, "messages/s", [run["rate"] for run in runs["loaded"]], [run["rate"] for run in runs["empty"]])
+    yield figure(f"{name}: private memory of the worker", "MB", [max(run["memory"] for run in runs["loaded"]) / MB])
 
 
 def measure(stage):
     with stage.database("empty", acemq__origin=ORIGIN) as empty:
         count = rows_of_a_run(stage, empty)
-        for name, state, full, quick, settings, stretch in STATES:
+        for name, state, full, quick, settings in STATES:
             rows = quick if stage.quick else full
             if rows is None and state is not open_writer:
                 continue
             name = name % f"{rows:,}" if "%s" in name else name
-            if stage.wants(name):
-                yield from measure_state(stage, empty, count, name, state, rows, settings, stretch)
+            yield from measure_state(stage, empty, count, name, state, rows, settings)

@@ -1,37 +1,27 @@
-"""Relay throughput from committed rows, against a plain publisher with confirms and the same window.
+"""The rate of both relays on committed rows, against a plain publisher with confirms and the same window.
 
-Rows are put in while the relay is paused.  Timed is from the first confirm to
-the last, on both sides; each run has a queue of its own, fresh and without a
-consumer, and begins when the broker has finished with the last one.
+Rows are put in while the relay does not send.  Each run has a queue of its own, fresh
+and without a consumer, and begins when the broker has finished with the last one.
 
 May depend on: stage.py, figures.py, test/lib.
 """
 
+import time
+
+from checks import await_until
 from figures import figure
+from managed import Relay, plain_database
 from pgbench import alternate
-from stage import EXCHANGE, KINDS, ORIGIN, QUEUE, ROUTING_KEY, json_body
-
-WINDOWS = (1, 100, 1000)
-BODIES = (300, 8000)
-MUST_CASE = ("quorum", 300, 1000)
-SECONDS, QUICK_SECONDS = 5, 1.5
-# Enough to tell how many messages these seconds need.
-PILOT = {1: 500, 100: 5_000, 1000: 10_000}
+from stage import BODY, EXCHANGE, ORIGIN, QUEUE, ROUTING_KEY, WINDOW, json_body
 
 
-def cases(quick):
-    if quick:
-        return [MUST_CASE, ("classic", 300, 1000)]
-    return [(kind, body, window) for kind in reversed(KINDS) for body in BODIES for window in WINDOWS]
-
-
-def wire_form(stage, database, body):
-    """The two sides' messages must be alike: same properties, same headers, same kinds.  The number of bytes of the body."""
+def wire_form(stage, database):
+    """The two sides' messages must be alike: same properties, same headers, same kinds."""
     stage.fresh_queue("classic")
-    stage.fill(database, 1, body)
+    stage.fill(database, 1, BODY)
     stage.baseline("watch", database, count=1)
     ours = stage.vhost.get(QUEUE)
-    stage.baseline("publish", count=1, window=1, body=body)
+    stage.baseline("publish", count=1, window=1, body=BODY)
     plain = stage.vhost.get(QUEUE)
 
     def form(message):
@@ -44,39 +34,55 @@ def wire_form(stage, database, body):
         raise AssertionError(f"the two sides send different messages:\n{form(ours)}\n{form(plain)}")
 
 
-def run_ours(stage, database, kind, body, window, count):
-    stage.fill(database, count, body)
-    stage.fresh_queue(kind)
-    return stage.baseline("watch", database, count=count)
+def fill(stage, database, count, ordering_key=None):
+    database.sql("TRUNCATE acemq.outbox")
+    database.sql("SELECT count(acemq.outbox_add(%s, %s, %s, ordering_key => %s)) FROM generate_series(1, %s)",
+                 (EXCHANGE, ROUTING_KEY, json_body(BODY), ordering_key, count))
+    database.sql("CHECKPOINT")
+    stage.fresh_queue("quorum")
 
 
-def run_plain(stage, kind, body, window, count):
-    stage.fresh_queue(kind)
-    return stage.baseline("publish", count=count, window=window, body=body)
+def drain_rate(database, table, count):
+    """From the deletion of a row at a tenth of the table to that of its last.  The table has `count` rows at first."""
+    last = database.value("SELECT currval(pg_get_serial_sequence(%s, 'id'))", (table,))
+
+    def deleted_at(row):
+        await_until(lambda: not database.sql(f"SELECT FROM {table} WHERE id = {row}"), 600, "the rows are sent", 0.01)
+        return time.monotonic()
+
+    began = deleted_at(last - count * 9 // 10)
+    return count * 9 // 10 / (deleted_at(last) - began)
 
 
-def case_name(case):
-    return "%s queue, %d B, window %d" % case
+def built_in_rate(stage, database, count, ordering_key=None):
+    stage.pause(database)
+    fill(stage, database, count, ordering_key)
+    database.sql("SELECT acemq.relay_resume()")
+    return drain_rate(database, "acemq.outbox", count)
 
 
-def measure_case(stage, database, case):
-    kind, body, window = case
-    pilot = run_plain(stage, kind, body, window, PILOT[window])
-    count = int(max(pilot["rate"] * (QUICK_SECONDS if stage.quick else SECONDS), 10 * window))
-    stage.cluster.configure(acemq__max_in_flight=window)
-    runs = alternate(stage.rounds, {"ours": lambda: run_ours(stage, database, kind, body, window, count),
-                                    "plain": lambda: run_plain(stage, kind, body, window, count)})
-    must, stretch = (0.80, 1.0) if case == MUST_CASE else (None, None)
-    return figure("relay", case_name(case), "messages/s",
-                  [run["rate"] for run in runs["ours"]], [run["rate"] for run in runs["plain"]], "higher", must, stretch,
-                  messages=count, until_first_s=[run["until_first"] for run in runs["ours"]],
-                  until_deleted_s=[run["until_deleted"] for run in runs["ours"]])
+def program_rate(stage, database, count, ordering_key=None, **environment):
+    fill(stage, database, count, ordering_key)
+    with Relay(database, stage.vhost, **environment) as relay:
+        rate = drain_rate(database, "acemq.outbox", count)
+        relay.stop()
+    return rate
 
 
-def measure(stage, only=None):
-    """Figures, one at a time."""
-    with stage.database("relay", acemq__origin=ORIGIN) as database:
-        wire_form(stage, database, 300)
-        for case in filter(lambda case: stage.wants(case_name(case)), cases(stage.quick)):
-            yield measure_case(stage, database, case)
-        stage.cluster.configure(acemq__max_in_flight=None)
+def publisher_rate(stage, count, window):
+    stage.fresh_queue("quorum")
+    return stage.baseline("publish", count=count, window=window, body=BODY)["rate"]
+
+
+def measure(stage):
+    count, few = stage.size(30_000), stage.size(500)
+    with stage.database("relay", acemq__origin=ORIGIN) as extension, plain_database(stage.cluster, "plain") as plain:
+        wire_form(stage, extension)
+        runs = alternate(stage.rounds, {"built in": lambda: built_in_rate(stage, extension, count),
+                                        "publisher": lambda: publisher_rate(stage, count, WINDOW),
+                                        "program": lambda: program_rate(stage, plain, count),
+                                        "one key": lambda: built_in_rate(stage, extension, few, "key"),
+                                        "one by one": lambda: publisher_rate(stage, few, 1)})
+    yield figure("Relay", "messages/s", runs["built in"], runs["publisher"])
+    yield figure("`acemq-relay`", "messages/s", runs["program"], runs["publisher"])
+    yield figure("Relay, one ordering key", "messages/s", runs["one key"], runs["one by one"])

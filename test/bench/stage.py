@@ -7,7 +7,6 @@ import base64
 import contextlib
 import os
 import random
-import signal
 import subprocess
 import threading
 import time
@@ -22,9 +21,9 @@ EXCHANGE = "orders"
 ROUTING_KEY = "order.placed"
 QUEUE = "bench"
 ORIGIN = "acemq@bench"
-KINDS = ("classic", "quorum")
+BODY = 300
+WINDOW = 1000  # unconfirmed messages, as acemq.max_in_flight
 MB = 1024 * 1024
-MEMORY_MUST_MB = 64  # private, of a worker
 
 # What a user would write instead of the outbox.
 HAND_WRITTEN = """
@@ -45,19 +44,25 @@ def json_body(size):
     return '"' + noise(size - 2) + '"'
 
 
+def build(target):
+    """The path of a file that baseline/Makefile has made."""
+    out = processes.new_dir("bench")
+    subprocess.run(["make", "-s", "-C", os.path.join(os.path.dirname(os.path.abspath(__file__)), "baseline"),
+                    f"OUT={out}", f"{out}/{target}"], check=True)
+    return f"{out}/{target}"
+
+
 class Stage:
     """Use it as a context manager; everything it started ends with it."""
 
-    def __init__(self, quick=False, rounds=5, match="", cases=None):
+    def __init__(self, quick=False, rounds=3):
         self.quick = quick
         self.rounds = rounds
-        self.match = match
-        self.cases = cases
         self._servers = contextlib.ExitStack()
 
     def __enter__(self):
         try:
-            self.program = self._build()
+            self.program = build("baseline")
             self.cluster = self._servers.enter_context(Cluster(dict(QUIET_SETTINGS, max_connections=120)))
             self.broker = self._servers.enter_context(Broker())
             self.vhost = self.broker.vhost()
@@ -70,15 +75,9 @@ class Stage:
     def __exit__(self, *_):
         self._servers.close()
 
-    def _build(self):
-        out = processes.new_dir("bench")
-        subprocess.run(["make", "-s", "-C", os.path.join(os.path.dirname(os.path.abspath(__file__)), "baseline"),
-                        f"OUT={out}"], check=True)
-        return os.path.join(out, "baseline")
-
-    def wants(self, name):
-        """Whether a figure of this name was asked for."""
-        return self.match in name and (self.cases is None or name in self.cases)
+    def size(self, count):
+        """The number of messages of a run."""
+        return count // 10 if self.quick else count
 
     # -- databases -------------------------------------------------------------
 
@@ -108,19 +107,34 @@ class Stage:
         """Wait until the row of acemq.status is as it should be."""
         return await_until(lambda: condition(database.status()), timeout, lambda: f"status is {database.status()}")
 
-    def kill(self, pid):
-        """SIGKILL for a process of the cluster."""
-        if pid not in processes.children_of(self.cluster.pid):
-            raise AssertionError(f"process {pid} is not of our cluster")
-        os.kill(pid, signal.SIGKILL)
-
     # -- the broker --------------------------------------------------------------
 
     def fresh_queue(self, kind, **arguments):
         """An empty durable queue, the only one bound to the exchange."""
         self.vhost.delete(QUEUE)
+        self.begin_log()
         self.vhost.declare(QUEUE, exchange=EXCHANGE, x_queue_type=kind, **arguments)
         self.await_quiet()
+
+    @contextlib.contextmanager
+    def backlogs(self, counts, **options):
+        """A quorum queue of each name, with so many messages.  Queues of one length are filled together."""
+        self.vhost.delete(QUEUE)
+        self.begin_log()
+        for queue, count in counts.items():
+            self.vhost.declare(queue, exchange=EXCHANGE, binding=str(count), x_queue_type="quorum")
+        for count in sorted(set(counts.values()) - {0}):
+            self.baseline("publish", routing_key=count, count=count, window=5 * WINDOW, **options)
+        self.await_quiet()
+        try:
+            yield
+        finally:
+            for queue in counts:
+                self.vhost.delete(queue)
+
+    def begin_log(self):
+        """The broker copies its write-ahead log to the queues' files at 512 MB.  No run is to meet that."""
+        self.broker.eval("ra_log_wal:force_roll_over(ra_log_wal)")
 
     def await_quiet(self, timeout=20):
         """Until the broker has nothing left to do of what came before: it may use a tenth of a core."""
@@ -138,16 +152,35 @@ class Stage:
 
     # -- the baseline program ------------------------------------------------------
 
+    def start(self, program, database=None, pass_fds=(), **options):
+        """Its process.  The options `sockets` and `port` lead it to the servers by another way."""
+        settings = dict(port=self.broker.port, vhost=self.vhost.name, user=_USER, exchange=EXCHANGE,
+                        routing_key=ROUTING_KEY, origin=ORIGIN) | options
+        if database is not None:
+            host = settings.pop("sockets", database.cluster.sockets)
+            settings["database"] = f"host={host} port={database.cluster.port} user=postgres dbname={database.name}"
+        return subprocess.Popen([self.program, program, *(f"{name}={value}" for name, value in settings.items())],
+                                stdout=subprocess.PIPE, text=True, pass_fds=pass_fds,
+                                env=dict(os.environ, BENCH_PASSWORD=self.broker.password))
+
     def baseline(self, program, database=None, **options):
         """Run it; its figures by name."""
-        settings = dict(port=self.broker.port, vhost=self.vhost.name, user=_USER, exchange=EXCHANGE,
-                        routing_key=ROUTING_KEY, origin=ORIGIN, **options)
-        if database is not None:
-            settings["database"] = f"host={self.cluster.sockets} port={self.cluster.port} user=postgres dbname={database.name}"
-        done = subprocess.run([self.program, program, *(f"{name}={value}" for name, value in settings.items())],
-                              stdout=subprocess.PIPE, check=True, text=True,
-                              env=dict(os.environ, BENCH_PASSWORD=self.broker.password))
-        return {name: float(value) for name, _, value in (pair.partition("=") for pair in done.stdout.split())}
+        with self.start(program, database, **options) as process:
+            output = process.stdout.read()
+        assert process.returncode == 0, f"baseline {program} has failed"
+        return {name: float(value) for name, _, value in (pair.partition("=") for pair in output.split())}
+
+    @contextlib.contextmanager
+    def running(self, program, database=None, copies=1, **options):
+        """Have so many processes of it meanwhile; they are ended if they have not finished."""
+        started = []
+        try:
+            started.extend(self.start(program, database, **options) for _ in range(copies))
+            yield started
+        finally:
+            for process in started:
+                process.kill()
+                process.communicate()
 
 
 def private_memory(pid):

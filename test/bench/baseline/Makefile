@@ -13,6 +13,9 @@ SOURCES = $(sort $(wildcard *.c))
 $(OUT)/baseline: $(SOURCES) $(wildcard *.h) Makefile
 	$(CC) $(CFLAGS) $(CPPFLAGS) -o $@ $(SOURCES) $(LDLIBS)
 
+$(OUT)/slow_clock.so: ../slow_clock.c
+	$(CC) $(CFLAGS) -shared -fPIC -o $@ $<
+
 .PHONY: clean
 clean:
-	rm -f $(OUT)/baseline
+	rm -f $(OUT)/baseline $(OUT)/slow_clock.so

@@ -34,6 +34,9 @@ typedef struct Options
 	const char *routing_key;
 	const char *queue; /* consumed by a thread, if given */
 	const char *origin;
+	const char *traceparent; /* a header of each message, if given */
+	const char *socket;      /* where the proxy leads, instead of to the port */
+	int listener;            /* the proxy's descriptor */
 	int count;
 	int window;
 	int body;   /* bytes */
@@ -49,7 +52,7 @@ extern void die(const char *format, ...) __attribute__((format(printf, 1, 2), no
 
 /* Seconds of the one clock of every figure: CLOCK_MONOTONIC. */
 extern double now(void);
-/* Seconds since 1970, for due times. */
+/* Seconds since 1970. */
 extern double wall_clock(void);
 extern void sleep_until(double when);
 
@@ -58,6 +61,7 @@ extern void sleep_until(double when);
 typedef struct Publisher
 {
 	amqp_connection_state_t connection;
+	unsigned pid;       /* makes its message ids differ from another's */
 	uint64_t published; /* tag of the last publish */
 	uint64_t confirmed; /* how many are */
 	uint64_t base;      /* every tag up to this one is settled */
@@ -92,13 +96,10 @@ extern void database_run(PGconn *connection, const char *sql);
 extern void run_publish(void);
 extern void run_watch(void);
 extern void run_latency(void);
-extern void run_schedule(void);
+extern void run_poller(void);
 extern void run_service(void);
 extern void run_array_service(void);
 extern void run_trickle(void);
-extern void run_respond(void);
-extern void run_request(void);
-extern void run_ask(void);
-extern void run_replay(void);
+extern void run_delay(void);
 
 #endif /* BENCH_H */

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #define CHANNEL   1
 #define FRAME_MAX 131072
@@ -56,6 +57,7 @@ publisher_open(Publisher *publisher)
 	memset(publisher, 0, sizeof(*publisher));
 	publisher->size = (uint64_t) options.window + (uint64_t) options.burst + 1;
 	publisher->settled = calloc(publisher->size, sizeof(bool));
+	publisher->pid = (unsigned) getpid();
 	publisher->connection = broker_connect();
 	amqp_confirm_select(publisher->connection, CHANNEL);
 	check_reply(publisher->connection, "turn on confirms");
@@ -103,13 +105,13 @@ void
 publish(Publisher *publisher, const char *body, size_t length)
 {
 	char id[48];
-	amqp_table_entry_t headers[7];
+	amqp_table_entry_t headers[8];
 	amqp_basic_properties_t properties = {0};
 	amqp_bytes_t bytes = {length, (void *) body};
 
 	/* As long as a UUID, and no time spent on random numbers. */
 	publisher->published++;
-	snprintf(id, sizeof(id), "0c8e0f5a-8a38-4a0e-9c3e-%012llx", (unsigned long long) publisher->published);
+	snprintf(id, sizeof(id), "%08x-8a38-4a0e-9c3e-%012llx", publisher->pid, (unsigned long long) publisher->published);
 	headers[0] = text_header("x-acemq-id", id);
 	headers[1] = text_header("x-acemq-type", options.routing_key);
 	headers[2] = int_header("x-acemq-version", 1);
@@ -117,10 +119,12 @@ publish(Publisher *publisher, const char *body, size_t length)
 	headers[4] = int_header("x-acemq-attempt", 1);
 	headers[5] = long_header("x-acemq-first-seen", (int64_t) (wall_clock() * 1000));
 	headers[6] = text_header("x-acemq-origin", options.origin);
+	if (options.traceparent != NULL)
+		headers[7] = text_header("traceparent", options.traceparent);
 
 	properties._flags = AMQP_BASIC_HEADERS_FLAG | AMQP_BASIC_DELIVERY_MODE_FLAG | AMQP_BASIC_MESSAGE_ID_FLAG |
 	                    AMQP_BASIC_CONTENT_TYPE_FLAG;
-	properties.headers.num_entries = 7;
+	properties.headers.num_entries = options.traceparent != NULL ? 8 : 7;
 	properties.headers.entries = headers;
 	properties.delivery_mode = 2;
 	properties.message_id = amqp_cstring_bytes(id);

@@ -1,7 +1,7 @@
 /*
  * latency.c
  *		From the publish, or from the commit, to the delivery: one process, one
- *		clock.  And from a due time to the delivery.
+ *		clock.
  *
  * The sides take turns within a run: a shared machine can be twice as fast as it
  * was a minute ago, and all are to have the same of it.
@@ -9,12 +9,9 @@
  *		outbox   a transaction with outbox_add
  *		plain    a transaction with the hand-written INSERT, then a publish: what the
  *		         same application does without an outbox
- *		alone    a publish, and no transaction.  The broker is quicker where no
- *		         database has just worked on the same processors.
  *
  * Messages go out in bursts: so many rows, so many publishes in a row.  The time
- * counts from the moment COMMIT has returned, and also from before it was sent,
- * which includes the flush of the WAL.
+ * counts from the moment COMMIT has returned.
  *
  * May depend on: bench.h.
  */
@@ -34,14 +31,12 @@ typedef enum Side
 {
 	OUTBOX,
 	PLAIN,
-	ALONE,
 	SIDES
 } Side;
 
 typedef struct Times
 {
 	Side side;
-	double called;
 	double began; /* what the latency counts from */
 	double arrived;
 } Times;
@@ -102,11 +97,11 @@ compare(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-/* In milliseconds: name_p50=... of one side's messages, from `began`, or from `called`. */
+/* In milliseconds: name_p50=... of one side's messages. */
 static void
-print_latencies(const char *name, Side side, bool from_call)
+print_latencies(const char *name, Side side)
 {
-	static const double shares[] = {1, 10, 25, 50, 75, 90, 95, 99, 99.9, 100};
+	static const double shares[] = {50, 99};
 	double *values = malloc(options.count * sizeof(double));
 	double *measured;
 	int count = 0;
@@ -114,7 +109,7 @@ print_latencies(const char *name, Side side, bool from_call)
 	for (int i = 0; i < options.count; i++)
 	{
 		if (times[i].side == side)
-			values[count++] = times[i].arrived - (from_call ? times[i].called : times[i].began);
+			values[count++] = times[i].arrived - times[i].began;
 	}
 	measured = values + count / WARM_UP_SHARE;
 	count -= count / WARM_UP_SHARE;
@@ -155,15 +150,11 @@ static void
 commit(PGconn *connection, const char *statement, int first, int end)
 {
 	char sql[64];
-	double called;
 
 	snprintf(sql, sizeof(sql), "EXECUTE %s (%d, %d)", statement, first, end - 1);
 	database_run(connection, "BEGIN");
 	database_run(connection, sql);
-	called = now();
 	database_run(connection, "COMMIT");
-	for (int n = first; n < end; n++)
-		times[n].called = called;
 }
 
 static void
@@ -184,8 +175,7 @@ send_burst(Side side, PGconn *connection, Publisher *publisher, char *body, int 
 {
 	double began;
 
-	if (side != ALONE)
-		commit(connection, side == OUTBOX ? "add" : "write", first, end);
+	commit(connection, side == OUTBOX ? "add" : "write", first, end);
 	began = now();
 	for (int n = first; n < end; n++)
 	{
@@ -237,8 +227,6 @@ side_of(int turn)
 void
 run_latency(void)
 {
-	double seconds[SIDES] = {0};
-	int sent[SIDES] = {0};
 	int turn = options.burst * BURSTS_PER_TURN;
 	PGconn *connection = database_connect();
 	Publisher publisher;
@@ -253,46 +241,11 @@ run_latency(void)
 	{
 		Side side = side_of(first / turn);
 		int last = first + turn < options.count ? first + turn : options.count;
-		double begun = now();
 
 		take_turn(side, connection, &publisher, body, first, last);
-		seconds[side] += now() - begun - PAUSE_SECONDS;
-		sent[side] += last - first;
 	}
-	printf("outbox_rate=%.1f plain_rate=%.1f ", sent[OUTBOX] / seconds[OUTBOX], sent[PLAIN] / seconds[PLAIN]);
-	print_latencies("commit", OUTBOX, false);
-	print_latencies("call", OUTBOX, true);
-	print_latencies("plain", PLAIN, false);
-	print_latencies("plain_call", PLAIN, true);
-	print_latencies("alone", ALONE, false);
-	printf("\n");
-	PQfinish(connection);
-}
-
-/* ---- due times ---- */
-
-/* Due one after the other, gap_us apart, from a second after the last one was added. */
-void
-run_schedule(void)
-{
-	PGconn *connection = database_connect();
-	double offset = wall_clock() - now();
-	double first_due;
-	char sql[1024];
-
-	begin();
-	first_due = wall_clock() + 1 + options.count * 20e-6;
-	for (int n = 0; n < options.count; n++)
-		times[n].began = first_due + n * (options.gap_us / 1e6) - offset;
-	snprintf(sql, sizeof(sql),
-	         "SELECT count(acemq.schedule_at(to_timestamp(%.6f + n * %d / 1e6), '%s', '%s', "
-	         "'\"' || lpad(n::text, %d, '0') || '\"')) FROM generate_series(0, %d) n",
-	         first_due, options.gap_us, options.exchange, options.routing_key, DIGITS, options.count - 1);
-	database_run(connection, sql);
-	if (wall_clock() > first_due)
-		die("adding took longer than expected");
-	await_deliveries(options.count, 0.01);
-	print_latencies("due", OUTBOX, false);
+	print_latencies("commit", OUTBOX);
+	print_latencies("plain", PLAIN);
 	printf("\n");
 	PQfinish(connection);
 }

@@ -6,14 +6,11 @@
  *		publish    rate of a plain publisher with confirms
  *		watch      rate of the relay, resumed by this program
  *		latency    from commit to delivery, and from publish
- *		schedule   from the due time to the delivery
+ *		poller     a relay written by hand, for the table hand_written
  *		service    a consumer that deduplicates, inserts, commits and acknowledges
  *		arrays     the same with one statement on arrays of ids and bodies
  *		trickle    from publish to the committed effect
- *		respond    a responder that commits before it replies
- *		request    round trips of a plain requester
- *		ask        round trips of acemq.request()
- *		replay     rate of a loop of get, publish, confirm, ack
+ *		delay      a proxy that adds to the time of a round trip
  *
  * May depend on: bench.h.
  */
@@ -46,13 +43,23 @@ static const struct
 	const char **text;
 	int *number;
 } names[] = {
-    {"port", NULL, &options.port},         {"vhost", &options.vhost, NULL},
-    {"user", &options.user, NULL},         {"database", &options.database, NULL},
-    {"exchange", &options.exchange, NULL}, {"routing_key", &options.routing_key, NULL},
-    {"queue", &options.queue, NULL},       {"origin", &options.origin, NULL},
-    {"count", NULL, &options.count},       {"window", NULL, &options.window},
-    {"body", NULL, &options.body},         {"burst", NULL, &options.burst},
-    {"gap_us", NULL, &options.gap_us},     {"timeout_s", NULL, &options.timeout_s},
+    {"port", NULL, &options.port},
+    {"vhost", &options.vhost, NULL},
+    {"user", &options.user, NULL},
+    {"database", &options.database, NULL},
+    {"exchange", &options.exchange, NULL},
+    {"routing_key", &options.routing_key, NULL},
+    {"queue", &options.queue, NULL},
+    {"origin", &options.origin, NULL},
+    {"count", NULL, &options.count},
+    {"window", NULL, &options.window},
+    {"body", NULL, &options.body},
+    {"burst", NULL, &options.burst},
+    {"gap_us", NULL, &options.gap_us},
+    {"timeout_s", NULL, &options.timeout_s},
+    {"listener", NULL, &options.listener},
+    {"socket", &options.socket, NULL},
+    {"traceparent", &options.traceparent, NULL},
 };
 
 static const struct
@@ -60,9 +67,8 @@ static const struct
 	const char *name;
 	void (*run)(void);
 } programs[] = {
-    {"publish", run_publish},      {"watch", run_watch},     {"latency", run_latency}, {"schedule", run_schedule},
-    {"service", run_service},      {"trickle", run_trickle}, {"respond", run_respond}, {"request", run_request},
-    {"arrays", run_array_service}, {"ask", run_ask},         {"replay", run_replay},
+    {"publish", run_publish}, {"watch", run_watch},     {"latency", run_latency}, {"poller", run_poller},
+    {"service", run_service}, {"trickle", run_trickle}, {"delay", run_delay},     {"arrays", run_array_service},
 };
 
 #define LENGTH(array) (sizeof(array) / sizeof((array)[0]))

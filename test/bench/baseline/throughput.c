@@ -57,8 +57,6 @@ run_publish(void)
 	memset(body, 'x', options.body);
 	body[0] = body[options.body - 1] = '"';
 	publisher_open(&publisher);
-	if (options.queue[0] != '\0')
-		consumer_start(NULL);
 	progress.begun = now();
 	while (publisher.confirmed < (uint64_t) options.count)
 	{
@@ -93,8 +91,6 @@ run_watch(void)
 	double looked_at;
 
 	database_run(connection, "PREPARE look AS SELECT s.published, s.pending FROM acemq.status s");
-	if (options.queue[0] != '\0')
-		consumer_start(NULL);
 	look(connection, &before, &pending);
 	left = pending > (uint64_t) options.count ? pending - options.count : 0;
 	progress.begun = looked_at = now();

@@ -1,0 +1,59 @@
+#!/usr/bin/python3
+"""Compare runs of test/bench/run, and write their figures into docs/reference/performance.md.
+
+    test/bench/page.py first.json second.json
+
+A figure goes into the row that has its name in the first cell.  A ratio on which the runs differ by more than 15 % is
+written as a range.
+"""
+
+import argparse
+import collections
+import json
+import pathlib
+import re
+import statistics
+
+PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/reference/performance.md"
+AGREEMENT = 1.15
+
+
+def rounded(value, digits=2):
+    value = float(f"{value:.{digits}g}")
+    return f"{value:,.0f}" if value >= 10 else f"{value:#.{digits}g}"
+
+
+def ratio_cell(ratios):
+    if max(ratios) > AGREEMENT * min(ratios):
+        return f"{rounded(min(ratios))} to {rounded(max(ratios))} x"
+    return f"{rounded(statistics.mean(ratios))} x"
+
+
+def write(runs):
+    """Replace the value and the ratios of each row that the runs have measured, and print the runs' ratios."""
+    text = PAGE.read_text()
+    by_name = collections.defaultdict(list)
+    for run in runs:
+        for figure in run["figures"]:
+            by_name[figure["name"]].append(figure)
+    for name, figures in by_name.items():
+        unit = figures[0]["unit"]
+        columns = list(zip(*(figure["ratios"] for figure in figures)))
+        value = rounded(statistics.mean(figure["value"] for figure in figures), 3 if unit == "instructions" else 2)
+        cells = [f"{value} {unit}", *map(ratio_cell, columns)]
+        text, found = re.subn(rf"^\| {re.escape(name)} \|([^|]*\|){{{len(cells)}}}",
+                              f"| {name} | {' | '.join(cells)} |", text, flags=re.M)
+        compared = "".join(f"  {' '.join(f'{r:5.2f}' for r in ratios)} ({max(ratios) / min(ratios) - 1:3.0%} apart)"
+                           for ratios in columns)
+        print(f"{name:52}{compared}{'' if found else '  not on the page'}")
+    PAGE.write_text(text)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("runs", nargs="+", type=pathlib.Path, help="files that test/bench/run --json has written")
+    write([json.loads(path.read_text()) for path in parser.parse_args().runs])
+
+
+if __name__ == "__main__":
+    main()
