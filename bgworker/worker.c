@@ -29,6 +29,7 @@
 #include "topology/applier.h"
 
 #include <signal.h>
+#include <time.h>
 
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -43,6 +44,10 @@
 /* While the extension is locked by somebody, or of a version that we cannot serve. */
 #define LOOK_AGAIN_MS 1000
 
+/* After SIGTERM, handled messages are acknowledged for so long.  Then the timer raises SIGUSR2. */
+#define STOP_S 2
+static timer_t stop_timer;
+
 /* Nothing is left to do but saying goodbye. */
 static volatile sig_atomic_t leaving = false;
 
@@ -50,6 +55,7 @@ static AcemqSlot *own_slot = NULL;
 static emit_log_hook_type next_log_hook = NULL;
 
 static void handle_sigterm(SIGNAL_ARGS);
+static void end_at_once(SIGNAL_ARGS);
 static void pass_over_own_end(ErrorData *error);
 static bool find_extension(AcemqSlot *slot);
 static void report_other_version(AcemqSlot *slot);
@@ -65,8 +71,12 @@ acemq_worker_main(Datum arg)
 	Oid database = DatumGetObjectId(arg);
 	AcemqSlot *slot;
 
+	if (timer_create(CLOCK_MONOTONIC, &(struct sigevent){.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGUSR2},
+	                 &stop_timer) != 0)
+		elog(ERROR, "could not create a timer: %m");
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, handle_sigterm);
+	pqsignal(SIGUSR2, end_at_once);
 	session_cancel_only_statements();
 	session_reload_first();
 	BackgroundWorkerUnblockSignals();
@@ -96,10 +106,9 @@ acemq_worker_main(Datum arg)
 }
 
 /*
- * A call into the client library that is waiting for the broker has to be got
- * out first.  die() does the rest at the next CHECK_FOR_INTERRUPTS, and it is
- * what a wait of the server's own looks for.  It also logs a FATAL, which is
- * not called for when a goodbye that is too long is cut short.
+ * A handled message that is not acknowledged takes effect twice if its key
+ * expires while the server is off.  So a worker with handler processes leaves
+ * in order, unless it has had its chance.  The postmaster sends the signal twice.
  */
 static void
 handle_sigterm(SIGNAL_ARGS)
@@ -107,8 +116,26 @@ handle_sigterm(SIGNAL_ARGS)
 	int saved_errno = errno;
 
 	slot_note_request();
-	link_kick();
+	if (ShutdownRequestPending)
+		return;
+	if (own_slot != NULL && !told_to_leave(own_slot) && pg_atomic_read_u32(&own_slot->consumers.handlers) > 0 &&
+	    timer_settime(stop_timer, 0, &(struct itimerspec){.it_value.tv_sec = STOP_S}, NULL) == 0)
+		SignalHandlerForShutdownRequest(COMPAT_SIGNAL_ARGS);
+	else
+		end_at_once(COMPAT_SIGNAL_ARGS);
 	errno = saved_errno;
+}
+
+/*
+ * A call into the client library that is waiting for the broker has to be got
+ * out first.  die() does the rest at the next CHECK_FOR_INTERRUPTS, and it is
+ * what a wait of the server's own looks for.  It also logs a FATAL, which is
+ * not called for when a goodbye that is too long is cut short.
+ */
+static void
+end_at_once(SIGNAL_ARGS)
+{
+	link_kick();
 	if (!leaving)
 		die(COMPAT_SIGNAL_ARGS);
 }
@@ -225,7 +252,8 @@ serve(AcemqSlot *slot)
 	}
 	leaving = true;
 	/* Give running handlers a moment. */
-	deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ACEMQ_LEAVE_MS / 2);
+	deadline =
+	    TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ShutdownRequestPending ? STOP_S * 1000 : ACEMQ_LEAVE_MS / 2);
 	while (receiver_leave() && GetCurrentTimestamp() < deadline)
 		if (!receiver_step())
 			wait_for_work(NULL, 0, Min(receiver_next_deadline(), deadline));
@@ -289,5 +317,5 @@ reload_if_needed(void)
 static bool
 told_to_leave(AcemqSlot *slot)
 {
-	return pg_atomic_read_u32(&slot->leave) != 0;
+	return pg_atomic_read_u32(&slot->leave) != 0 || ShutdownRequestPending;
 }

@@ -9,6 +9,7 @@
 
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
+#include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "storage/proc.h"
 #include "utils/array.h"
@@ -155,6 +156,8 @@ process_has_ended(HandlerProcess *process)
 {
 	pid_t pid;
 
+	if (ShutdownRequestPending && pg_atomic_read_u32(&process->pipe->answered) != process->assigned)
+		TerminateBackgroundWorker(process->handle);
 	if (!process->ended)
 		process->ended = GetBackgroundWorkerPid(process->handle, &pid) == BGWH_STOPPED;
 	return process->ended;
@@ -296,6 +299,8 @@ result_after_end(HandlerProcess *process, JobResult *result)
 	int position = (int) (process->taken - answered);
 
 	*result = (JobResult){.status = JOB_NOT_RUN};
+	if (ShutdownRequestPending)
+		return;
 	if (!pipe->connected)
 		result->status = JOB_STOP;
 	else if (position == 0 && running > 0)

@@ -8,7 +8,8 @@ import pytest
 
 from cluster import Cluster, Database
 from consuming import assert_clean, await_consumer, consume, consumer, publish_numbers
-from receiving import await_numbers, eventually, kill_worker, numbers, own_server
+from proxy import Proxy
+from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, kill_worker, numbers, own_server
 
 
 def test_an_immediate_stop_loses_nothing(broker):
@@ -29,6 +30,41 @@ def test_an_immediate_stop_loses_nothing(broker):
         eventually(lambda: db.vhost.count("q") == 0)
         assert_clean(db)
         assert sorted(numbers(db)) == list(range(3001))
+
+
+def test_a_clean_stop_acknowledges_what_has_taken_effect(broker):
+    """The keys may expire while the server is off, so this consumer has none.  acemq-relay is stopped first."""
+    with own_server(broker) as db:
+        consume(db, "PERFORM pg_sleep(0.0005) WHERE m.id LIKE '%0';", idempotency_key="none", concurrency=2)
+        for first in range(0, 4000, 1000):
+            publish_numbers(db, range(first, first + 1000))
+            await_numbers(db, first + 50)
+            relays = list(db.relays.values()) if db.is_plain else []
+            assert all(relay.stop() == 0 for relay in relays)
+            assert db.cluster.stop("fast") < 10
+            db.cluster.start()
+            for relay in relays:
+                relay.start()
+        eventually(lambda: len(set(numbers(db))) == 4000 and db.vhost.count("q") == 0)
+        assert_clean(db)
+        assert sorted(numbers(db)) == list(range(4000))
+
+
+def test_a_silent_broker_does_not_hold_up_a_stop_with_running_handlers(broker):
+    """G7: the worker is inside a call to the broker when its time for acknowledging ends."""
+    with Proxy(broker.port) as proxy, own_server(broker, **{"acemq.connect_timeout": "60s"}) as db:
+        db.cluster.configure(**{"acemq.url": db.vhost.url(password=broker.password, port=proxy.port)})
+        consume(db, AT_GATE, timeout="10 min")
+        with closed_gate(db):
+            publish_numbers(db, [1])
+            await_at_gate(db)
+            greeting = proxy.rule("to_worker", "connection.start", action="hold")
+            proxy.link("relay", 60).reset()
+            greeting.wait(60)
+            assert db.cluster.stop("fast") < 10
+        db.cluster.start()
+        await_consumer(db, acked=1, parked=0, in_flight=0)
+        assert numbers(db) == [1]
 
 
 def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
