@@ -44,6 +44,11 @@ status_init(ConsumerStatus *status, const ConsumerSpec *definition, const Consum
 void
 status_define(ConsumerStatus *status, const ConsumerSpec *definition)
 {
+	/* On a quiet queue no good message ends these, so a resume or another change of the consumer does. */
+	if (status->stats.generation != definition->generation)
+		status->stats.failed_in_a_row = status->keyless_in_a_row = 0;
+	status->changed |= status->stats.generation != definition->generation;
+	status->stats.generation = definition->generation;
 	strlcpy(status->stats.name, definition->name, sizeof(status->stats.name));
 	strlcpy(status->stats.queue, definition->queue, sizeof(status->stats.queue));
 }

@@ -65,6 +65,7 @@ typedef struct ConsumerStats
 	int in_flight;         /* delivered and not acknowledged */
 	int subscriptions;     /* the most that it has had lately */
 	int64 failed_in_a_row; /* messages that have failed for good since one was accepted */
+	uint32 generation;     /* of the definition under which they have */
 	ConsumerCounters counters;
 	char problem[CONSUMER_TEXT]; /* why it is waiting or stopped; "" if nothing is wrong */
 	char last_error[CONSUMER_TEXT];

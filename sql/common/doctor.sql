@@ -403,9 +403,10 @@ BEGIN
 
     RETURN QUERY SELECT 'consumers', count(*) = 0,
         acemq._findings_text(count(*), 'with a problem', min(format('"%s" is %s: %s', name, state, problem))),
-        'See column problem of acemq.consumers.  A stopped consumer leaves its messages in their queue; a stream '
-        'reader that stopped at a message needs acemq.consumer_resume().  If messages lack their key, check the '
-        'spelling in ordered_by.'
+        'See columns problem and last_error of acemq.consumers.  A stopped consumer leaves its messages in their queue.  '
+        'If messages lack their key, check the spelling in ordered_by.  Once you have dealt with the cause, '
+        'acemq.consumer_resume() clears a report of failed or keyless messages, and restarts a stream reader that has '
+        'stopped at a message.'
     FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS (name text, state text, problem text)
     WHERE problem IS NOT NULL;
 

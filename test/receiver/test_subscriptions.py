@@ -8,6 +8,7 @@ import pytest
 from cluster import fetch
 from consuming import (assert_clean, await_consumer, call, calls, consume, consumer, handler, publish, publish_all,
                        publish_numbers, role)
+from doctor import await_clean_doctor, await_finding
 from proxy import Proxy
 from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, own_server, prefetches,
                        set_for_database)
@@ -252,3 +253,16 @@ def test_doctor_reports_a_consumer_whose_messages_all_fail(db):
     publish_numbers(db, [0])
     await_consumer(db, acked=1, problem=None)
     assert not reported()
+
+
+@pytest.mark.parametrize("code, options, problem", [("RAISE 'bad';", {"max_attempts": 1}, "were all dead-lettered"),
+                                                    ("", {"ordered_by": "payload:key"}, "key that ordered_by names")])
+def test_a_resume_clears_a_problem_that_past_messages_have_left(db, code, options, problem):
+    """On a quiet queue no good message comes to clear it.  More bad ones bring it back."""
+    consume(db, code, **options)
+    for first, restart in [(0, False), (10, not db.is_plain)]:
+        publish_numbers(db, range(first, first + 10))
+        await_finding(db, "consumers", problem)
+        assert "consumer_resume()" in db.value("""SELECT hint FROM acemq.doctor() WHERE "check" = 'consumers'""")
+        db.sql("SELECT acemq.consumer_resume('q')" + ", acemq.worker_restart()" * restart)
+        await_clean_doctor(db, 20)
