@@ -61,7 +61,10 @@ identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, 
 		job->expires_at = expiry_of(&properties, job, message->redelivered);
 }
 
-/* For consumer_store_transact(). */
+/*
+ * For consumer_store_transact().  A claim check is not fetched from the directory or the
+ * function here, since a slow one would block the worker.  Its key is then unknown.
+ */
 static void
 look_up_key(void *arg)
 {

@@ -25,7 +25,7 @@ TABLES = ["outbox", "idempotency", "claim_check", "dead_letter", "saga_run", "sc
 MAX_ROWS = 1000  # that a statement may read from one of them: the largest batch
 FILL_ROWS = 1300
 
-# What may read more: a pattern for Scan.origin, and one for the table or index.  limits.md lists these calls too.
+# What may read more: a pattern for Scan.origin, and one for the table or index.  limits.md names the common ones.
 MAY_SCAN = [
     # An index for these would slow down adding, consuming, or every saga run.
     ("^find_.*_find_in_outbox ", "outbox.*"),
