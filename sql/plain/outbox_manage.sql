@@ -17,21 +17,28 @@ CREATE OR REPLACE FUNCTION acemq.outbox_cancel(message_id text) RETURNS boolean
     SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    ids constant bigint[] := acemq._rows_of(message_id);
+    ids bigint[];
+    ids_before bigint[];
     is_out boolean;
 BEGIN
-    -- Look without a lock first.  The relay's report passes over a locked row, which is then sent again.
-    IF EXISTS (SELECT FROM acemq.outbox WHERE id = ANY (ids) AND (properties IS NULL OR mandatory)
-                                          AND coalesce(published_at, leased_until) IS NOT NULL) THEN
-        RETURN false;
-    END IF;
-    WITH gone AS (DELETE FROM acemq.outbox WHERE id = ANY (ids) AND (properties IS NULL OR mandatory) RETURNING *)
-    SELECT bool_or(published_at IS NOT NULL OR leased_until IS NOT NULL) INTO is_out FROM gone;
+    -- Whoever has deleted the rows while we waited may have added the message again.
+    WHILE is_out IS NULL LOOP
+        ids := acemq._rows_of(message_id);
+        -- Look without a lock first.  The relay's report passes over a locked row, which is then sent again.
+        IF ids IS NOT DISTINCT FROM ids_before
+           OR EXISTS (SELECT FROM acemq.outbox WHERE id = ANY (ids) AND (properties IS NULL OR mandatory)
+                                                 AND coalesce(published_at, leased_until) IS NOT NULL) THEN
+            RETURN false;
+        END IF;
+        WITH gone AS (DELETE FROM acemq.outbox WHERE id = ANY (ids) AND (properties IS NULL OR mandatory) RETURNING *)
+        SELECT bool_or(published_at IS NOT NULL OR leased_until IS NOT NULL) INTO is_out FROM gone;
+        ids_before := ids;
+    END LOOP;
     -- A claim has come in between.  The rollback also frees the row locks.
     IF is_out THEN
         RAISE object_in_use;
     END IF;
-    RETURN is_out IS NOT NULL;
+    RETURN true;
 EXCEPTION WHEN object_in_use THEN
     RETURN false;
 END $$;
@@ -55,8 +62,10 @@ AS $$
 BEGIN
     PERFORM acemq._close_to_public();
     PERFORM acemq._warn_without_definitions() FROM acemq._fence() WHERE fenced;
-    DELETE FROM acemq.identity;
+    -- Our own row is updated in place, so that a call that waits for it still finds it.
+    DELETE FROM acemq.identity WHERE (system_identifier, database) NOT IN (SELECT * FROM acemq._own_identity());
     INSERT INTO acemq.identity SELECT *, false FROM acemq._own_identity();
+    UPDATE acemq.identity SET paused = false;
     -- Logical replication copies rows, but not the sequence.
     PERFORM setval('acemq.outbox_id_seq', max(id)) FROM acemq.outbox
     HAVING max(id) > coalesce(pg_sequence_last_value('acemq.outbox_id_seq'), 0);

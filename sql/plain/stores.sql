@@ -77,8 +77,14 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_forget(key text, owner text DEFAULT
 AS $$
 BEGIN
     owner := acemq._idempotency_owner(key, owner);
-    DELETE FROM acemq.idempotency WHERE message_id = key AND state = 'CLAIMED' AND claimed_by = owner;
-    RETURN FOUND;
+    -- The second look finds a key that was forgotten and claimed again while we waited.
+    FOR look IN 1 .. 2 LOOP
+        DELETE FROM acemq.idempotency WHERE message_id = key AND state = 'CLAIMED' AND claimed_by = owner;
+        IF FOUND THEN
+            RETURN true;
+        END IF;
+    END LOOP;
+    RETURN false;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_forget(text, text) IS
     'gives up the claim of this owner on a key, unless it is confirmed. Returns false if there is no such claim';

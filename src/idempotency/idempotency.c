@@ -258,6 +258,9 @@ acemq_idempotency_forget(PG_FUNCTION_ARGS)
 	saved_plan_in_index_order();
 	SPI_connect();
 	(void) saved_plan_run_fresh(&forget_plan, values, NULL, false);
+	/* It may have been forgotten and claimed again while we waited. */
+	if (SPI_processed == 0)
+		(void) saved_plan_run_fresh(&forget_plan, values, NULL, false);
 	forgotten = SPI_processed > 0;
 	SPI_finish();
 	as_owner_end(&save);

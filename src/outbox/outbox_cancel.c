@@ -20,32 +20,27 @@
 PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
 
 /*
- * Each WHERE clause is the predicate of the index that serves the lookup; the
- * last one has none, and is for when the others have found nothing.  A row kept
- * after it was published, or leased to a relay outside the server, can no longer
- * be taken back: `out` says so.  An expired lease counts too, because nobody
- * knows what its holder did before it vanished.
+ * Each condition is the predicate of the index that serves it; the last one has
+ * none, and is for when the others have found nothing.  One snapshot serves them
+ * all.  A row that is gone once we get its lock has nulls behind its id.
+ *
+ * A row kept after it was published, or leased to a relay outside the server, can
+ * no longer be taken back: `out` says so.  An expired lease counts too, because
+ * nobody knows what its holder did before it vanished.
  */
-#define LOOKUP(condition)                                                                                              \
-	"SELECT id, retired_at IS NOT NULL, published_at IS NOT NULL OR leased_until IS NOT NULL, "                        \
-	"next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL "                                                         \
-	"FROM acemq.outbox WHERE message_id = $1 AND " condition " FOR UPDATE"
-
-#define INDEXED "NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)"
-#define WAITING "NOT caller_id AND not_before IS NULL AND retired_at IS NULL AND published_at IS NULL"
+#define IDS(condition) "(SELECT array_agg(id) FROM acemq.outbox WHERE message_id = $1 AND " condition ")"
+#define INDEXED        "NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)"
+#define WAITING        "NOT caller_id AND not_before IS NULL AND retired_at IS NULL AND published_at IS NULL"
+#define ALL_IDS(also)  "coalesce(" IDS("caller_id") " || " IDS(INDEXED also) ", " IDS(WAITING also) ")"
+#define LOOKUP(ids)                                                                                                    \
+	"SELECT * FROM unnest(" ids ") seen LEFT JOIN LATERAL (SELECT retired_at IS NOT NULL, "                            \
+	"published_at IS NOT NULL OR leased_until IS NOT NULL, next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL "   \
+	"FROM acemq.outbox WHERE id = seen FOR UPDATE) locked ON true"
 
 /* A consumer's copy has the id of a message that was published long ago: it is not the caller's to cancel. */
-static SavedPlan lookups[] = {{LOOKUP("caller_id"), 1, {TEXTOID}},
-                              {LOOKUP(INDEXED " AND NOT " OUTBOX_IS_COPY), 1, {TEXTOID}},
-                              {LOOKUP(WAITING " AND NOT " OUTBOX_IS_COPY), 1, {TEXTOID}}};
-
-static SavedPlan lookups_before_update[] = {
-    {LOOKUP("caller_id"), 1, {TEXTOID}}, {LOOKUP(INDEXED), 1, {TEXTOID}}, {LOOKUP(WAITING), 1, {TEXTOID}}};
-
+static SavedPlan lookup = {LOOKUP(ALL_IDS(" AND NOT " OUTBOX_IS_COPY)), 1, {TEXTOID}};
+static SavedPlan lookup_before_update = {LOOKUP(ALL_IDS("")), 1, {TEXTOID}};
 static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
-
-/* Of lookups: reads all that wait. */
-#define DEAR_LOOKUP (lengthof(lookups) - 1)
 
 typedef struct MessageRow
 {
@@ -66,27 +61,37 @@ typedef struct Cancelled
  * that a caller may have given the id of a scheduled message to another one, and
  * that rows written past outbox_add() may share one; then all of them are the
  * message.
+ *
+ * Whoever has deleted a row while we waited may have added the message again, so
+ * look until none is gone.  One that is gone twice is hidden from locks by a policy.
  */
 static List *
 lock_rows(text *message_id)
 {
 	Datum values[] = {PointerGetDatum(message_id)};
-	SavedPlan *plans = outbox_table_has_properties() ? lookups : lookups_before_update;
-	List *rows = NIL;
+	int64 gone = 0;
+	int64 gone_before;
+	List *rows;
 
-	for (int i = 0; i < DEAR_LOOKUP || (i == DEAR_LOOKUP && rows == NIL); i++)
+	do
 	{
-		saved_plan_run_fresh(&plans[i], values, NULL, false);
+		gone_before = gone;
+		rows = NIL;
+		saved_plan_run_fresh(outbox_table_has_properties() ? &lookup : &lookup_before_update, values, NULL, false);
 		for (uint64 n = 0; n < SPI_processed; n++)
 		{
 			MessageRow *row = palloc(sizeof(MessageRow));
+			bool is_gone;
 
+			(void) spi_value(n, 2, &is_gone);
 			*row = (MessageRow){spi_int64(n, 1), spi_bool(n, 2), spi_bool(n, 3), spi_bool(n, 4)};
-			rows = lappend(rows, row);
+			if (is_gone)
+				gone = row->id;
+			else
+				rows = lappend(rows, row);
 			given_back_on_abort(row->id);
 		}
-		SPI_freetuptable(SPI_tuptable);
-	}
+	} while (gone != gone_before);
 	return rows;
 }
 
