@@ -272,6 +272,7 @@ BEGIN
         persistent := o.persistent;
         RETURN NEXT;
     END LOOP;
+    PERFORM acemq._keep_sent_payloads(leased);
 
     -- A message that is due has left the ladder for good, also if it fails at its target.
     PERFORM FROM acemq._on_outbox($q$

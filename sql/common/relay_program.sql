@@ -224,6 +224,7 @@ BEGIN
     -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
     locked := ARRAY(SELECT id FROM acemq.outbox o WHERE id = ANY (published || ids) AND CASE WHEN xmax <> '0' THEN
                         NOT EXISTS (SELECT FROM acemq.outbox WHERE id = o.id FOR UPDATE SKIP LOCKED) END);
+    PERFORM acemq._keep_sent_payloads(published);
     SELECT * INTO s FROM acemq._relay_settings();
     IF s.outbox_retention > '0' THEN
         UPDATE acemq.outbox SET published_at = at, next_attempt_at = NULL, leased_until = NULL, leased_by = NULL

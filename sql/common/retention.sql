@@ -59,13 +59,14 @@ COMMENT ON FUNCTION acemq._purge_dead_letters IS 'internal: deletes a batch of o
 -- ---- claim checks ----
 --
 -- The rule is that of claim_check_purge(): a payload that a dead letter or an unsent message refers to gets the age zero,
--- and the others are deleted by age.  No index finds the messages of a payload, so a pass first reads the dead letters
--- and then the outbox, a batch at a time.  That order follows a message that is retried meanwhile.  Once the pass is at
--- the end of the outbox, each call also deletes a batch.  The position has these keys:
+-- and the others are deleted by age.  After an outage, a message may be sent before a pass has seen it, so the relays reset
+-- the age too.  No index finds the messages of a payload, so a pass first reads the dead letters and then the outbox, a
+-- batch at a time.  That order follows a message that is retried meanwhile.  Once the pass is at the end of the outbox,
+-- each call also deletes a batch.  The position has these keys:
 --
 --   cutoff      payloads up to this time have expired
 --   claim, id   how far the dead letters and the outbox have been read
---   behind      true while the end of the outbox has not been reached
+--   behind      false once the end of the outbox has been reached
 --   read        how many rows have been read
 --   spared      payloads that are needed, but were locked when their age was to be reset
 
@@ -88,6 +89,41 @@ BEGIN
         $q$, arguments) AS r (key text));
 END $$;
 COMMENT ON FUNCTION acemq._keep_payloads IS 'internal: resets the age of payloads, and returns those that are expired all the same';
+
+CREATE OR REPLACE FUNCTION acemq._has_old_payloads(retention interval) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    -- _on_outbox() would run that owner's triggers as the owner of the outbox.
+    IF (SELECT count(DISTINCT relowner) > 1 FROM pg_class WHERE oid IN ('acemq.outbox'::regclass, 'acemq.claim_check'::regclass)) THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'table "acemq.claim_check" has been changed',
+            HINT = 'Give it the owner of acemq.outbox.';
+    END IF;
+    RETURN EXISTS (SELECT FROM acemq._on_outbox($q$
+        SELECT true FROM acemq.claim_check WHERE created_at <= ($1 #>> '{}')::timestamptz ORDER BY created_at LIMIT 1
+        $q$, to_jsonb(now() - retention / 20)) AS r (is_old boolean));
+END $$;
+COMMENT ON FUNCTION acemq._has_old_payloads IS 'internal: whether any payload is old enough to have its age reset';
+
+-- Nothing about the payloads may hold up sending.  The purge runs the same statements, and warns of an error that lasts.
+CREATE OR REPLACE FUNCTION acemq._keep_sent_payloads(ids bigint[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '5ms' AS $$
+DECLARE
+    retention constant interval := (SELECT r.retention FROM acemq._retentions() r WHERE kind = 'claim_check');
+BEGIN
+    IF retention IS NULL OR cardinality(ids) = 0 THEN
+        RETURN;
+    END IF;
+    BEGIN
+        PERFORM acemq._keep_payloads(keys, retention, '-infinity') FROM acemq._on_outbox($q$
+            SELECT array_agg(encode(substr(body, 4), 'escape')) FROM acemq.outbox
+            WHERE id = ANY (($1 #>> '{}')::bigint[])
+              AND CASE WHEN octet_length(body) <= 131 THEN substr(body, 1, 3) = decode('ac0101', 'hex') END
+            $q$, to_jsonb(ids::text)) AS r (keys text[])
+        WHERE CASE WHEN keys IS NOT NULL THEN acemq._has_old_payloads(retention) END;
+    EXCEPTION WHEN OTHERS THEN
+        RAISE DEBUG 'acemq: could not reset the age of payloads: %', SQLERRM;
+    END;
+END $$;
+COMMENT ON FUNCTION acemq._keep_sent_payloads IS 'internal: resets the age of the payloads of messages that are leaving the outbox';
 
 -- Without the directory, the row of a file stays, so that a session that has it can delete both.
 CREATE OR REPLACE FUNCTION acemq._expired_payloads(start timestamptz, cutoff timestamptz, spared text[], OUT keys text[], OUT last timestamptz)
@@ -113,20 +149,15 @@ DECLARE
     batch constant integer := 1000;
     cutoff constant timestamptz := coalesce((place ->> 'cutoff')::timestamptz, now() - retention);
     spared text[] := coalesce(place ->> 'spared', '{}');
-    is_behind constant boolean := place @> '{"behind": true}';
+    is_first constant boolean := NOT jsonb_exists(place, 'behind');
+    is_behind constant boolean := NOT place @> '{"behind": false}';
     expired text[];
     last timestamptz;
     needed text[];
     messages record;
     rows_read bigint := coalesce((place -> 'read')::bigint, 0);
 BEGIN
-    -- _on_outbox() would run that owner's triggers as the owner of the outbox.
-    IF (SELECT count(DISTINCT relowner) > 1 FROM pg_class WHERE oid IN ('acemq.outbox'::regclass, 'acemq.claim_check'::regclass)) THEN
-        RAISE object_not_in_prerequisite_state USING MESSAGE = 'table "acemq.claim_check" has been changed',
-            HINT = 'Give it the owner of acemq.outbox.';
-    ELSIF NOT EXISTS (SELECT FROM acemq._on_outbox($q$
-              SELECT true FROM acemq.claim_check WHERE created_at <= ($1 #>> '{}')::timestamptz ORDER BY created_at LIMIT 1
-              $q$, to_jsonb(now() - retention / 20)) AS r (is_old boolean)) THEN
+    IF NOT acemq._has_old_payloads(retention) THEN
         RETURN acemq._purge_pause('0');
     END IF;
 
@@ -140,6 +171,7 @@ BEGIN
     END IF;
 
     -- The messages are read after the payloads are locked, so that one that was added meanwhile keeps its payload.
+    -- They have also been read before, because a relay that sends one meanwhile passes over its locked payload.
     IF NOT is_behind THEN
         SELECT * INTO expired, last FROM acemq._expired_payloads(coalesce(place ->> 'from', '-infinity')::timestamptz, cutoff, spared);
     END IF;
@@ -157,7 +189,9 @@ BEGIN
     place := place || jsonb_build_object('cutoff', cutoff, 'spared', spared::text, 'read', rows_read + messages.count,
         'behind', messages.count = batch,
         'id', CASE WHEN messages.count = batch OR place ->> 'id' IS NOT NULL THEN coalesce(to_jsonb(messages.last_id), place -> 'id') END);
-    IF is_behind OR messages.count = batch THEN
+    IF is_first AND messages.count < batch THEN
+        RETURN acemq._purge_payloads(retention, place);
+    ELSIF is_behind OR messages.count = batch THEN
         RETURN place;
     ELSIF expired IS NULL THEN
         -- The next pass reads the same rows again, so the pause grows with them.

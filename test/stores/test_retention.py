@@ -10,7 +10,7 @@ import managed
 import processes
 from checks import await_until
 from cluster import fetch
-from consuming import WAIT
+from consuming import WAIT, call, handler, role
 
 DEAD_LETTERS = """
 INSERT INTO acemq.dead_letter (failed_at, attempts, consumer_id, consumer, run_as, queue, kind,
@@ -73,6 +73,67 @@ def test_expired_rows_go_while_paused_and_needed_ones_stay(db):
     # The time for which a payload was needed is not its age.
     assert db.sql("SELECT DISTINCT rtrim(key, '0123456789') FROM acemq.claim_check"
                   " WHERE created_at < now() - interval '1 h'") == [("young",)]
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("outbox_retention", ["0", pytest.param("1h", marks=pytest.mark.long_only)])
+def test_the_age_of_a_payload_counts_from_when_its_message_was_sent(db, outbox_retention):
+    """The relay was down for two days, so no purge has seen these messages.  Now it is restarted again and again."""
+    db.vhost.declare("q")
+    db.sql("SELECT acemq.consumer_create('c', 'q', %s), acemq.consumer_pause('c')", (handler(db),))
+    set_retention(db, claim_check="1d", outbox=outbox_retention)
+    db.restart_worker(WAIT)
+    outage = db.connect()
+    for kind, count in [("sent", 4000), ("retried", 100), ("unused", 1200)]:
+        fetch(outage, PAYLOADS, (kind, "2 days", count))
+    fetch(outage, r"""SELECT acemq.outbox_add('', 'q', '\xac0101' || convert_to(key, 'UTF8'))
+                      FROM acemq.claim_check WHERE key ~ '^sent'""")
+    fetch(outage, DEAD_LETTERS, {"age": "2 days", "count": 100, "claim": "retried", "body": b""})
+    fetch(outage, r"""UPDATE acemq.dead_letter SET properties = '\x0000', body = '\xac0101' || convert_to(claim, 'UTF8');
+                      SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letter""")
+    outage.commit()
+    await_until(lambda: db.value("SELECT count(*) < 3000 FROM acemq.outbox WHERE published_at IS NULL"), WAIT)
+
+    def is_over():
+        db.restart_worker(WAIT)
+        return "unused" not in payloads(db) and not db.value("SELECT count(*) FROM acemq.outbox WHERE published_at IS NULL")
+
+    await_until(is_over, 2 * WAIT, lambda: payloads(db), 0.3)
+    assert payloads(db) == {"sent": 4000, "retried": 100}
+    assert db.sql("SELECT key FROM acemq.claim_check WHERE created_at < now() - interval '1 h'") == []
+
+
+def test_the_worker_resets_the_age_in_tables_of_another_owner(db):
+    """Whose triggers do not get the worker's privileges."""
+    db.vhost.declare("q")
+    set_retention(db, claim_check="1d")
+    with role(db) as owner:
+        db.sql(f"""GRANT USAGE ON SCHEMA acemq TO {owner};
+                   ALTER TABLE acemq.outbox OWNER TO {owner}; ALTER TABLE acemq.claim_check OWNER TO {owner};
+                   CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+                   AS 'BEGIN NEW.payload := convert_to(current_user, ''UTF8''); RETURN NEW; END';
+                   CREATE TRIGGER note BEFORE UPDATE ON acemq.claim_check FOR EACH ROW EXECUTE FUNCTION note()""")
+        db.restart_worker(WAIT)
+        db.sql(PAYLOADS + r"; SELECT acemq.outbox_add('', 'q', '\xac0101'::bytea || 'sent1')", ("sent", "2 days", 1))
+        db.sql("SELECT acemq.outbox_sweep('60 s')")
+        found = db.sql("SELECT convert_from(payload, 'UTF8'), created_at > now() - interval '1 h' FROM acemq.claim_check")
+        db.sql(f"REASSIGN OWNED BY {owner} TO postgres")
+    assert found == [(owner, True)]
+
+
+@pytest.mark.both_installs
+def test_locked_payloads_hold_up_no_message(db):
+    db.vhost.declare("q")
+    set_retention(db, claim_check="1d")
+    db.restart_worker(WAIT)
+    for number, lock in enumerate(["LOCK acemq.claim_check", "SELECT FROM acemq.claim_check FOR UPDATE"]):
+        body = db.value("SELECT acemq.claim_check_encode('1', 0)")
+        locker = db.connect()
+        fetch(locker, "UPDATE acemq.claim_check SET created_at = now() - interval '20 h'; COMMIT; BEGIN;" + lock)
+        call(db, "outbox_add", "", "q", body)
+        await_until(lambda: not db.sql("SELECT FROM acemq.outbox"), WAIT, "it is sent")
+        assert db.vhost.count("q") == number + 1
+        locker.close()
 
 
 def test_the_worker_calls_nothing_unless_a_retention_is_set(db):
@@ -147,6 +208,19 @@ def test_no_needed_payload_is_deleted_while_messages_move(unserved, seed):
     assert db.sql("SELECT claim FROM acemq.dead_letter UNION SELECT acemq.claim_check_key(body) FROM acemq.outbox"
                   " EXCEPT SELECT key FROM acemq.claim_check") == []
     assert payloads(db)["unused"] < 20
+
+
+def test_a_relay_of_the_users_resets_the_age_too(unserved):
+    db, purge = unserved, Purge(unserved)
+    db.sql(PAYLOADS, ("sent", "2 days", 3))
+    db.sql(REFERRING + "; UPDATE acemq.outbox SET not_before = NULL", ("sent", None, None, 3))
+    if db.install == "extension":
+        db.sql(f"ALTER DATABASE {db.name} SET acemq.relay = off")
+        db.restart_worker(WAIT)
+        fetch(purge.session, "SET acemq.relay = off")
+    assert fetch(purge.session, "SELECT acemq.outbox_mark_published(id) FROM acemq.outbox_claim()") == [(True,)] * 3
+    purge.finish()
+    assert payloads(db) == {"sent": 3}
 
 
 def test_a_batch_is_limited_in_bytes(unserved):

@@ -3,7 +3,7 @@
  * outbox_settle.c
  *		Writing to the outbox: what became of a row.
  *
- * A confirmed row is deleted; there is no other write on the happy path.  A
+ * A confirmed row is deleted, and the age of its claim check is reset.  A
  * row that somebody else has locked must not hold up the worker: the plain
  * statement runs into lock_timeout (a few ms, set in worker.c), the turn is
  * skipped, and the next one takes the careful statement, which asks for each
@@ -16,6 +16,7 @@
 #include "outbox_store.h"
 
 #include "catalog/pg_type.h"
+#include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
@@ -54,6 +55,20 @@ store_settle(const int64 *ids, int count, bool *done)
 	return removed;
 }
 
+/* The owner of the outbox may not call our internal functions.  This one uses the tables as that owner. */
+static void
+keep_payloads(Datum *ids)
+{
+	static SavedPlan statement = {"SELECT acemq._keep_sent_payloads($1)", 1, {INT8ARRAYOID}};
+	Oid owner;
+	int context;
+
+	GetUserIdAndSecContext(&owner, &context);
+	SetUserIdAndSecContext(GetSessionUserId(), context);
+	saved_plan_run(&statement, ids, NULL);
+	SetUserIdAndSecContext(owner, context);
+}
+
 static int
 remove_rows(const int64 *ids, int count)
 {
@@ -67,6 +82,8 @@ remove_rows(const int64 *ids, int count)
 	Datum values[] = {ids_array(ids, count)};
 	uint64 removed;
 
+	if (acemq_claim_check_retention >= 0)
+		keep_payloads(values);
 	if (acemq_outbox_retention > 0)
 		removed = saved_plan_run(&mark_rows, values, NULL);
 	else
