@@ -16,13 +16,14 @@ DATA = $(call files,released)
 DATA_built = $(INSTALL_SQL) $(UPDATE_SQL) $(PLAIN_SQL)
 
 $(INSTALL_SQL): sql/script/install_begin.sql $(foreach release,$(RELEASES),$(call extension_migrations,$(release))) \
-		$(call files,extension) $(call files,common) sql/script/install_end.sql
+		$(call files,extension) $(call files,common) sql/script/placeholders.sql sql/script/install_end.sql
 	cat $^ > $@
 
 $(UPDATE_SQL): $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
 	{ cat sql/script/update_begin.sql && \
 	  echo 'DO $$$$ DECLARE is_upgrade constant boolean := true; BEGIN' && cat sql/script/lock.sql && echo 'END $$$$;' && \
-	  cat $(call extension_migrations,$(EXTVERSION)) $(call files,extension) $(call files,common) sql/script/update_end.sql; } > $@
+	  cat $(call extension_migrations,$(EXTVERSION)) $(call files,extension) $(call files,common) \
+	      sql/script/placeholders.sql sql/script/update_end.sql; } > $@
 
 # Drivers that do not know dollar quotes take ?, :name and ${name} for placeholders, even in strings and comments.
 $(PLAIN_SQL): sql/stubs.awk $(wildcard sql/*/*.sql sql/migrations/*/*.sql)

@@ -30,7 +30,8 @@ BEGIN
     END IF;
 
     -- Exactly the tables of a release: a role that was denied one of them gains nothing.  The former owner of
-    -- transferred tables has those of the first release, and is told by its TRIGGER privilege on the outbox.
+    -- transferred tables has those of the first release, and is told by its TRIGGER privilege on the outbox,
+    -- which a role with a grant on ALL TABLES has on the views too.
     FOR role IN
         WITH added (release, tables) AS (VALUES
             (1, '{identity, outbox, outbox_id_seq, idempotency, schema_registry, schema_registry_seq, claim_check}'::name[]),
@@ -44,7 +45,8 @@ BEGIN
         GROUP BY grantee, extconfig
         HAVING count(DISTINCT relname) < cardinality(extconfig) AND array_agg(DISTINCT relname ORDER BY relname) IN (
             SELECT ARRAY(SELECT unnest(tables) FROM added WHERE release <= last.release ORDER BY 1) FROM added last
-            WHERE last.release > 1 OR NOT has_table_privilege(grantee, 'acemq.outbox', 'TRIGGER'))
+            WHERE last.release > 1 OR NOT has_table_privilege(grantee, 'acemq.outbox', 'TRIGGER')
+               OR has_table_privilege(grantee, 'acemq.outbox_pending', 'TRIGGER'))
     LOOP
         EXECUTE format('GRANT SELECT ON %s TO %I', array_to_string(extconfig::regclass[], ', '), role)
         FROM pg_extension WHERE extname = 'acemq';

@@ -100,12 +100,12 @@ BEGIN
     SELECT * INTO latest FROM acemq.saga s WHERE s.name = name ORDER BY s.version DESC LIMIT 1;
     queue := acemq._saga_declare_queue(name);
     IF latest IS NULL THEN
-        PERFORM acemq._consumer_create(caller, 'saga:' || name, queue, 'acemq._saga_handle', jsonb_build_object(
+        PERFORM acemq._consumer_create(caller, 'saga:' || name, queue, 'acemq._saga_handle'::regproc, jsonb_build_object(
             'idempotency_key', 'none', 'run_as', coalesce(run_as, caller), 'mode', 'saga'));
         PERFORM acemq._restore_saga(name);
         SELECT * INTO latest FROM acemq.saga s WHERE s.name = name ORDER BY s.version DESC LIMIT 1;
     ELSIF run_as IS NOT NULL THEN
-        PERFORM acemq._consumer_alter(caller, 'saga:' || name, NULL, jsonb_build_object('run_as', run_as));
+        PERFORM acemq._consumer_alter(caller, 'saga:' || name, NULL::regproc, jsonb_build_object('run_as', run_as));
     END IF;
     -- Not the caller: runs in flight must not gain the rights of a superuser who changes the definition.
     run_as := (acemq._consumer_for_update(caller, 'saga:' || name)).run_as;

@@ -60,7 +60,7 @@ CREATE OR REPLACE FUNCTION acemq._saga_store(r acemq.saga_run) RETURNS boolean
 LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_store';
 COMMENT ON FUNCTION acemq._saga_store IS 'internal: replaces the row of a locked run; false if an UPDATE has to do that';
 
-CREATE OR REPLACE FUNCTION acemq._saga_advance(r acemq.saga_run, steps jsonb, queue text, INOUT in_place boolean = false)
+CREATE OR REPLACE FUNCTION acemq._saga_advance(r acemq.saga_run, steps jsonb, queue text, INOUT in_place boolean)
 LANGUAGE plpgsql AS $$
 BEGIN
     IF r.state = 'running' THEN
@@ -118,7 +118,7 @@ BEGIN
         r.compensation_errors := coalesce(r.compensation_errors, '{}') || jsonb_build_object(step, reason);
     END IF;
     BEGIN
-        PERFORM acemq._saga_advance(r, steps, queue);
+        PERFORM acemq._saga_advance(r, steps, queue, false);
     EXCEPTION WHEN program_limit_exceeded OR data_exception THEN
         -- The data cannot be sent to the next, remote, compensation, which therefore fails too.
         IF r.to_compensate = '{}' THEN
@@ -131,7 +131,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._saga_give_up IS 'internal: the current action or compensation has failed for good';
 
-CREATE OR REPLACE FUNCTION acemq._saga_succeeded(r acemq.saga_run, steps jsonb, queue text, result jsonb, in_place boolean = false)
+CREATE OR REPLACE FUNCTION acemq._saga_succeeded(r acemq.saga_run, steps jsonb, queue text, result jsonb, in_place boolean)
 RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     IF r.problem IS NOT NULL THEN
@@ -215,7 +215,7 @@ BEGIN
         PERFORM acemq._saga_attempt_failed(r, steps, queue, m.headers ->> 'acemq-error');
     ELSE
         -- Whatever its content type: a reply that is neither empty nor JSON raises an error, which fails the step.
-        PERFORM acemq._saga_succeeded(r, steps, queue, coalesce(m.payload, nullif(convert_from(m.body, 'UTF8'), '')::jsonb));
+        PERFORM acemq._saga_succeeded(r, steps, queue, coalesce(m.payload, nullif(convert_from(m.body, 'UTF8'), '')::jsonb), false);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._saga_reply IS 'internal: acts on the reply or the timeout of a remote step';
@@ -252,7 +252,7 @@ DECLARE
 BEGIN
     locked := acemq._saga_lock(token);
     IF locked.steps IS NOT NULL THEN
-        PERFORM acemq._saga_succeeded(locked.run, locked.steps, locked.queue, result);
+        PERFORM acemq._saga_succeeded(locked.run, locked.steps, locked.queue, result, false);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._saga_end_step IS 'internal: records the result of a local call that has changed its own run';

@@ -110,7 +110,7 @@ BEGIN
         r.unresolved := '{}';
         r.compensation_errors := NULL;
         r.finished_at := NULL;
-        PERFORM acemq._saga_advance(r, locked.steps, locked.queue);
+        PERFORM acemq._saga_advance(r, locked.steps, locked.queue, false);
     ELSIF r.finished_at IS NULL THEN
         -- Written, so that saga_wait() can tell that this transaction holds the run, even from a subtransaction.
         UPDATE acemq.saga_run t SET retry_at = NULL WHERE t.id = r.id;

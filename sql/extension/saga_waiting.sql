@@ -60,7 +60,7 @@ BEGIN
     IF clock_timestamp() < r.waits_until THEN
         RETURN;
     ELSIF signal IS NULL THEN
-        PERFORM acemq._saga_succeeded(r, steps, queue, NULL);
+        PERFORM acemq._saga_succeeded(r, steps, queue, NULL, false);
     ELSE
         PERFORM acemq._saga_give_up(r, steps, queue, format('timed out waiting for the signal "%s"', signal));
     END IF;
@@ -94,7 +94,7 @@ BEGIN
         RETURN false;
     ELSIF step_index = r.step_index AND clock_timestamp() < r.waits_until THEN
         PERFORM acemq._saga_withdraw(r);
-        PERFORM acemq._saga_succeeded(r, locked.steps, locked.queue, to_merge);
+        PERFORM acemq._saga_succeeded(r, locked.steps, locked.queue, to_merge, false);
         RETURN true;
     ELSIF step_index > r.step_index AND r.signals -> name IS NULL THEN
         r.signals := coalesce(r.signals, '{}') || jsonb_build_object(name, to_merge);

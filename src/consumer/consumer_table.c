@@ -53,7 +53,7 @@ consumer_table_as_owner(AsOwner *save)
 
 /* The function _NAME beside a public one, a superuser's, with the same result and these argument types; or InvalidOid. */
 static Oid
-find_with_types(Form_pg_proc function, const Oid *types, int count)
+find_implementation(Form_pg_proc function, const Oid *types, int count)
 {
 	HeapTuple tuple =
 	    SearchSysCacheCopy3(PROCNAMEARGSNSP, CStringGetDatum(psprintf("_%s", NameStr(function->proname))),
@@ -62,22 +62,6 @@ find_with_types(Form_pg_proc function, const Oid *types, int count)
 
 	return found != NULL && superuser_arg(found->proowner) && found->prorettype == function->prorettype ? found->oid
 	                                                                                                    : InvalidOid;
-}
-
-/* The same, but this sets types[0].  That is acemq._caller, or name while the SQL objects are of 0.5.0 or earlier. */
-static Oid
-find_implementation(Form_pg_proc function, Oid *types, int count)
-{
-	Oid found;
-
-	types[0] = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum("_caller"),
-	                           ObjectIdGetDatum(function->pronamespace));
-	found = find_with_types(function, types, count);
-	if (OidIsValid(found))
-		return found;
-
-	types[0] = NAMEOID;
-	return find_with_types(function, types, count);
 }
 
 /* The arguments from `first` on that are not null, as a jsonb object of strings. */
@@ -123,6 +107,10 @@ call_implementation(FunctionCallInfo fcinfo)
 	if (!HeapTupleIsValid(function))
 		elog(ERROR, "cache lookup failed for function %u", fcinfo->flinfo->fn_oid);
 	(void) get_func_arg_info(function, &given, &names, &modes);
+	types[0] = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum("_caller"),
+	                           ObjectIdGetDatum(((Form_pg_proc) GETSTRUCT(function))->pronamespace));
+	if (!OidIsValid(types[0]))
+		types[0] = NAMEOID; /* the SQL objects are of 0.5.0 or earlier */
 	memcpy(types + 1, given, last * sizeof(Oid));
 	while (!OidIsValid(found = find_implementation((Form_pg_proc) GETSTRUCT(function), types, last + 1)))
 	{

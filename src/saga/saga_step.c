@@ -314,12 +314,11 @@ run_is_unchanged(const LocalStep *step)
 	return unchanged;
 }
 
-/* A function of sql/extension/saga_engine.sql. */
+/* A function of sql/extension/saga_engine.sql.  A count of -1 finds it by name alone, if it has no overload. */
 static Oid
-engine_function(char *name)
+engine_function(char *name, int count, const Oid *types)
 {
-	/* With -1 arguments the types are not read, but an assertion demands them. */
-	return LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), -1, &(Oid){InvalidOid}, false);
+	return LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), count, types, false);
 }
 
 /* What the step adds inherits the run's correlation id, and not the token of the order. */
@@ -344,6 +343,7 @@ inherit_from_run(const LocalStep *step)
 static void
 run_local_step(const LocalStep *step, Datum token)
 {
+	const Oid types[] = {RelationGetForm(step->runs)->reltype, JSONBOID, TEXTOID, JSONBOID, BOOLOID};
 	Datum result;
 	AsOwner save;
 
@@ -357,11 +357,12 @@ run_local_step(const LocalStep *step, Datum token)
 	(void) set_config_option("enable_seqscan", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	(void) set_config_option("jit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	if (run_is_unchanged(step))
-		current.continues = DatumGetBool(OidFunctionCall5(
-		    engine_function("_saga_succeeded"), heap_copy_tuple_as_datum(step->run, RelationGetDescr(step->runs)),
-		    step->steps, step->queue, result, BoolGetDatum(GetCurrentTimestamp() < current.continue_until)));
+		current.continues = DatumGetBool(
+		    OidFunctionCall5(engine_function("_saga_succeeded", 5, types),
+		                     heap_copy_tuple_as_datum(step->run, RelationGetDescr(step->runs)), step->steps,
+		                     step->queue, result, BoolGetDatum(GetCurrentTimestamp() < current.continue_until)));
 	else
-		OidFunctionCall2(engine_function("_saga_end_step"), token, result);
+		OidFunctionCall2(engine_function("_saga_end_step", 2, (Oid[]){TEXTOID, JSONBOID}), token, result);
 	as_owner_end(&save);
 }
 
@@ -379,7 +380,7 @@ acemq_saga_handle(PG_FUNCTION_ARGS)
 	if (!isnull && find_local_step(&step, TextDatumGetCString(token)))
 		run_local_step(&step, token);
 	else
-		OidFunctionCall1(engine_function("_saga_begin_step"), PG_GETARG_DATUM(0));
+		OidFunctionCall1(engine_function("_saga_begin_step", -1, &(Oid){InvalidOid}), PG_GETARG_DATUM(0));
 	table_close(step.runs, NoLock);
 	PG_RETURN_VOID();
 }
