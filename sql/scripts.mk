@@ -1,12 +1,12 @@
-# The three SQL scripts.  Each is a concatenation of the files in this folder; docs/internals/code.md describes them.
+# The three kinds of SQL script.  Each is a concatenation of the files in this folder; docs/internals/code.md describes them.
 
 INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
-UPDATE_SQL = sql/acemq--$(PREVIOUS_RELEASE)--$(EXTVERSION).sql
+UPDATE_SQL = $(patsubst %,sql/acemq--%--$(EXTVERSION).sql,$(filter-out $(EXTVERSION),$(RELEASES)))
 PLAIN_SQL = sql/acemq-plain.sql
 
 # Each release has a folder of migrations.  The first one stands for the releases before it too.
 RELEASES := $(shell ls -v sql/migrations)
-PREVIOUS_RELEASE := $(lastword $(filter-out $(EXTVERSION),$(RELEASES)))
+releases_after = $(shell ls -v sql/migrations | awk 'is_later; $$0 == "$(1)" { is_later = 1 }')
 
 files = $(sort $(wildcard sql/$(1)/*.sql))
 extension_migrations = $(filter-out %.plain.sql,$(call files,migrations/$(1)))
@@ -19,11 +19,13 @@ $(INSTALL_SQL): sql/script/install_begin.sql $(foreach release,$(RELEASES),$(cal
 		$(call files,extension) $(call files,common) sql/script/placeholders.sql sql/script/install_end.sql
 	cat $^ > $@
 
-$(UPDATE_SQL): $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
+# One script for each release, so that an update which skips releases takes its locks only once.
+$(UPDATE_SQL): sql/acemq--%--$(EXTVERSION).sql: $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
 	{ cat sql/script/update_begin.sql && \
-	  echo 'DO $$$$ DECLARE is_upgrade constant boolean := true; BEGIN' && cat sql/script/lock.sql && echo 'END $$$$;' && \
-	  cat $(call extension_migrations,$(EXTVERSION)) $(call files,extension) $(call files,common) \
-	      sql/script/placeholders.sql sql/script/update_end.sql; } > $@
+	  echo "DO \$$\$$ DECLARE installed_release constant integer[] := string_to_array('$*', '.'); BEGIN" && \
+	  cat sql/script/lock.sql && echo 'END $$$$;' && \
+	  cat $(foreach release,$(call releases_after,$*),$(call extension_migrations,$(release))) \
+	      $(call files,extension) $(call files,common) sql/script/placeholders.sql sql/script/update_end.sql; } > $@
 
 # Drivers that do not know dollar quotes take ?, :name and ${name} for placeholders, even in strings and comments.
 $(PLAIN_SQL): sql/stubs.awk $(wildcard sql/*/*.sql sql/migrations/*/*.sql)

@@ -8,7 +8,6 @@ DECLARE
         pg_catalog.current_setting('search_path'), pg_catalog.current_setting('check_function_bodies'),
         pg_catalog.current_setting('client_min_messages')];
     installed_release integer[] := '{0}';
-    is_upgrade boolean;
     old_objects pg_catalog.text[] := '{}';
     carried_grants pg_catalog.text[] := '{}';
     command pg_catalog.text;
@@ -57,5 +56,4 @@ IF installed_release > string_to_array('@VERSION@', '.')::integer[] THEN
     RAISE object_not_in_prerequisite_state USING HINT = 'Use the script of that version or a later one.',
         MESSAGE = format('acemq %s is installed, and this script is of @VERSION@', array_to_string(installed_release, '.'));
 END IF;
-is_upgrade := installed_release < string_to_array('@VERSION@', '.')::integer[];
 

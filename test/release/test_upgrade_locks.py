@@ -1,34 +1,42 @@
-"""An upgrade does not deadlock with those who read acemq's views."""
+"""An upgrade gets its locks from a busy application, fails none of its transactions, and locks no more than it must."""
 
 import concurrent.futures
+import contextlib
 import itertools
+import pathlib
 import shutil
+import threading
 
 import psycopg2
 import pytest
 
 from checks import await_until
 from cluster import fetch
-from history import PREVIOUS
+from history import COMMITS, PREVIOUS
 from make_dump import HERE
 from managed import OWNER, plain_database, script
+from test_upgrade import this_version
 
-RELEASES = ["0.3.0", PREVIOUS]
+INSTALLS = ["extension", "plain"]
+RELEASES = list(COMMITS)[2:]
+
+# What an application's transaction does before and after it spends time on work of its own.
+STATEMENTS = {"add": "SELECT acemq.outbox_add('e', 'k', '1')", "view": "TABLE acemq.outbox_pending",
+              "runs": "TABLE acemq.saga_run", "letters": "TABLE acemq.dead_letter"}
 
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
     for release in RELEASES:
         shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
-    with server.cluster(preload=None) as cluster:
+    with server.cluster(settings={"acemq.relay": "off", "acemq.scheduler": "off"}) as cluster:
         yield cluster
 
 
-@pytest.fixture(params=[*itertools.product(["extension", "plain"], RELEASES), ("plain", None)], ids=str)
-def upgrade(request, own_cluster):
+@contextlib.contextmanager
+def upgrading(cluster, install, release):
     """A database, a connection to it, and the statement that upgrades it."""
-    install, release = request.param
-    with plain_database(own_cluster, "shop", install=False) as db:
+    with plain_database(cluster, "shop", install=False) as db:
         if install == "extension":
             db.sql("CREATE EXTENSION acemq VERSION %s", (release,))
             yield db, db.connect(True), "ALTER EXTENSION acemq UPDATE"
@@ -36,6 +44,12 @@ def upgrade(request, own_cluster):
             owner = db.connect(True, user=OWNER)
             fetch(owner, (HERE / f"released/acemq-plain--{release}.sql").read_text() if release else script())
             yield db, owner, script()
+
+
+@pytest.fixture(params=[*itertools.product(INSTALLS, ["0.3.0", PREVIOUS]), ("plain", None)], ids=str)
+def upgrade(request, own_cluster):
+    with upgrading(own_cluster, *request.param) as made:
+        yield made
 
 
 def test_a_reader_of_several_views(upgrade):
@@ -57,3 +71,81 @@ def test_the_lock_timeout_ends_the_wait(upgrade):
     fetch(db.connect(), "TABLE acemq.topology")
     with pytest.raises(psycopg2.errors.LockNotAvailable):
         fetch(connection, "SET lock_timeout = '300 ms';" + statement)
+
+
+@contextlib.contextmanager
+def busy(db, transactions, seconds):
+    """Three sessions for each pair of statements, whose transactions overlap.  None of them may fail."""
+    stop = threading.Event()
+
+    def work(first, last, delay):
+        session = db.connect()
+        stop.wait(delay)
+        while not stop.is_set():
+            fetch(session, f"{STATEMENTS[first]}; SELECT pg_sleep({seconds}); {STATEMENTS[last]}")
+            session.commit()
+
+    with concurrent.futures.ThreadPoolExecutor(3 * len(transactions)) as pool:
+        workers = [pool.submit(work, *statements, seconds * n / 3) for statements in transactions for n in range(3)]
+        try:
+            await_until(lambda: db.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+                        == len(workers), 60, "all sessions work")
+            yield
+        finally:
+            stop.set()
+    for worker in workers:
+        worker.result()
+
+
+def long_only(*values):
+    return pytest.param(*values, marks=pytest.mark.long_only)
+
+
+@pytest.mark.parametrize("install, release, transactions, seconds", [
+    ("plain", "0.5.0", [("add", "add")] * 2, 1),
+    ("extension", "0.5.0", [("runs", "add"), ("letters", "add")], 1),
+    ("plain", PREVIOUS, [("view", "add")] * 2, 1),
+    long_only("extension", PREVIOUS, [("view", "add")] * 2, 1),
+    long_only("plain", "0.5.0", [("add", "add")], 5),
+    *(long_only(install, "0.5.0", [order], 1) for install in INSTALLS
+      for order in [("runs", "view"), ("view", "runs"), ("runs", "letters"), ("letters", "runs")]),
+    long_only("plain", "0.5.0", [("add", "view"), ("runs", "view")], 1),
+], ids=str)
+def test_overlapping_transactions(own_cluster, install, release, transactions, seconds):
+    with upgrading(own_cluster, install, release) as (db, connection, statement), busy(db, transactions, seconds):
+        fetch(connection, "SET lock_timeout = '60 s';" + statement)
+
+
+@pytest.mark.parametrize("install", INSTALLS)
+def test_it_does_not_wait_for_producers(own_cluster, install):
+    with upgrading(own_cluster, install, PREVIOUS) as (db, connection, statement):
+        fetch(db.connect(), STATEMENTS["add"] + ", acemq.idempotency_claim('k'), acemq.claim_check_put('1')")
+        fetch(connection, "SET lock_timeout = '10 s';" + statement)
+
+
+def listed_and_altered(cluster, server, install, release):
+    """The tables that an upgrade would lock first, and those that its migrations then close to writers."""
+    def only_telling(text):
+        return text.replace("'LOCK %s'", "'INSERT INTO public.listed VALUES (%L::regclass)'")
+
+    path = pathlib.Path(f"{server.extensions}/acemq--{release}--{this_version()}.sql")
+    update = path.read_text()
+    with upgrading(cluster, install, release) as (db, connection, statement):
+        names = dict(db.sql("SELECT oid, relname FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
+                            " AND relkind = 'r'"))
+        path.write_text(only_telling(update))
+        try:
+            fetch(connection, "BEGIN; CREATE TABLE public.listed (id oid);" + only_telling(statement))
+        finally:
+            path.write_text(update)
+        locks = ("SELECT relation FROM pg_locks WHERE pid = pg_backend_pid()"
+                 " AND mode ~ '^(Share|ShareRowExclusive|Exclusive|AccessExclusive)Lock'")
+        return [{names[table] for (table,) in fetch(connection, query) if table in names}
+                for query in ("TABLE public.listed", locks)]
+
+
+@pytest.mark.parametrize("release", [*map(long_only, RELEASES[:-1]), PREVIOUS])
+def test_exactly_the_altered_tables_are_listed(own_cluster, server, release):
+    """The list in sql/script/lock.sql serves both installs."""
+    listed, altered = zip(*(listed_and_altered(own_cluster, server, install, release) for install in INSTALLS))
+    assert set().union(*listed) == set().union(*altered)
