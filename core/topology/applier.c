@@ -210,10 +210,10 @@ topology_obstacle(void)
 {
 	const Pass *pass = current_pass();
 
-	if (!is_under_way(pass) && applier.urgent.busy == 0 && !declarations_are_all_announced)
-		return pstrdup("messages wait for an unbind, because another relay may still send the bind");
-	if (pass->next == pass->requests.count)
+	if (applier.urgent.busy > 0)
 		return pstrdup("messages wait for declarations, whose tables cannot be read or written");
+	if (pass->next == pass->requests.count)
+		return pstrdup("messages wait for declarations");
 	if (requester_sent_at() == 0 && link_problem(applier.link)[0] != '\0')
 		return psprintf("could not apply declarations: %s", link_problem(applier.link));
 	return psprintf("messages wait for declarations: request %d of %d is about \"%s\"", pass->next + 1,

@@ -96,6 +96,11 @@ BEGIN
         INTO obstacle FROM pg_locks JOIN pg_class c ON c.oid = relation
         WHERE granted AND database = (acemq._own_identity()).database AND relnamespace = 'acemq'::regnamespace AND relkind <> 'i'
           AND (mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') OR relname = '_claim_lock');
+        IF obstacle ~ '^messages wait for declarations($|[:;])' AND EXISTS (
+               SELECT FROM acemq._held_unbinds() JOIN acemq.declaration USING (revision) JOIN acemq.binding_request r USING (name)
+               WHERE reason IS NULL AND r.bound) THEN
+            obstacle := 'messages wait for an unbind, because another relay may still send the bind';
+        END IF;
     ELSIF silent IS NULL THEN
         SELECT format('relay %s has not reported since %s, and its lease lasts until %s', name, seen_at, leased_until) INTO obstacle
         FROM acemq._due_rows(at, 1, '{}', NULL) JOIN acemq.relays ON name = leased_by WHERE seen_at < lately AND leased_until > at;
@@ -189,6 +194,22 @@ CREATE OR REPLACE FUNCTION acemq._busy_relay_hint() RETURNS text LANGUAGE sql AS
 $$;
 COMMENT ON FUNCTION acemq._busy_relay_hint IS 'internal: the advice for a relay that is silent because a call of its has not ended';
 
+-- The texts are those of _relay_problems(), of obstacle() in managed/service.c, and of topology_obstacle().
+CREATE OR REPLACE FUNCTION acemq._obstacle_hint(obstacle text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN obstacle LIKE 'messages wait for an unbind%'
+                THEN 'They flow again when the other relay has its answer from the broker, or 30 s after its request.'
+                WHEN obstacle ~ '^messages wait for declarations($|[:;])'
+                THEN 'The broker is slow to answer, as while its queues recover after a restart.  See its log.  The relay '
+                     'continues by itself.'
+                WHEN obstacle LIKE 'could not apply declarations%'
+                THEN 'The relay opens a second connection for declarations.  See the broker''s log and its limits on connections.'
+                WHEN obstacle LIKE 'relay %'
+                THEN 'That process is frozen, cut off or gone.  Another relay sends its messages when the lease ends.'
+                ELSE 'End the transaction or fix the error that it names.  A claim also stays open while it waits for a '
+                     'synchronous standby.  The relay continues by itself.' END
+$$;
+COMMENT ON FUNCTION acemq._obstacle_hint IS 'internal: the advice for what holds up a connected relay';
+
 CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
      ROWS 20 SET datestyle = ISO SET jit = off
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -216,8 +237,7 @@ BEGIN
           UNION ALL SELECT * FROM acemq._verdict('confirms', facts ->> 'unconfirmed', 'none is overdue',
                         'Check the broker for a network partition, or a queue that is full or has lost its quorum.')
           UNION ALL SELECT * FROM acemq._verdict('access to the outbox', facts ->> 'obstacle', 'no relay is held up',
-                        'End the transaction or fix the error that it names.  A claim also stays open while it waits for a '
-                        'synchronous standby.  The relay continues by itself.')
+                        acemq._obstacle_hint(facts ->> 'obstacle'))
           UNION ALL SELECT * FROM acemq._check_vhosts()
           UNION ALL SELECT * FROM acemq._check_sending(facts)
           UNION ALL SELECT * FROM acemq._check_outbox(facts) WHERE jsonb_exists(facts, 'pending') AND name <> 'access to the outbox'

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 
 import pytest
@@ -56,6 +57,32 @@ def test_waiting_for_a_declaration_is_reported(site):
     await_complaint(site, "sending", 'request 1 of 1 is about "q"')
     site.proxy.link("topology").to_broker.resume()
     await_recovery(site)
+
+
+@pytest.mark.long_only
+def test_the_end_of_an_outage_is_not_blamed_on_tables_or_unbinds(site):
+    """The message is overdue when the relay connects, and the broker is slow to answer the declarations."""
+    site.start()
+    site.sql("SELECT acemq.declare_queue('q', 'classic', false)")
+    site.sql(WAIT)
+    site.proxy.shut()
+    site.proxy.end_links()
+    await_complaint(site, "broker", "")
+    site.sql("SELECT acemq.outbox_add('', 'q', '1')")
+    await_complaint(site, "sending", "")
+    site.proxy.rule("to_broker", "queue.declare", part=0, action="hold", who="topology")
+    site.proxy.open()
+    said = set()
+
+    def has_said(text):
+        said.update(site.sql("SELECT detail, hint FROM acemq.doctor() WHERE NOT ok"))
+        return any(text in detail for detail, _ in said)
+
+    await_until(lambda: has_said('is about "q"'), 60, lambda: said)
+    for link in site.proxy.links:
+        link.to_broker.resume()
+    await_until(lambda: not has_said("never") and not complaints(site), 60, lambda: said)
+    assert not re.search("read or written|unbind|End the transaction or fix", str(said) + site.logged())
 
 
 @pytest.mark.long_only

@@ -51,4 +51,5 @@ def complaints(db):
 
 
 def await_complaint(db, check, text):
-    await_until(lambda: text in complaints(db).get(check, ""), 60, lambda: [complaints(db), db.status()], interval=0.2)
+    await_until(lambda: (found := complaints(db).get(check)) and text in found, 60,
+                lambda: [complaints(db), db.status()], interval=0.2)

@@ -158,6 +158,8 @@ def test_a_late_bind_does_not_break_the_order_of_a_moving_consumer(plain, vhost,
             request.wait(60)
             deploy_ordered_consumer(plain, "new")
             await_until(unbind_is_sent_or_held, 60)
+            hint = plain.value("""SELECT hint FROM acemq.doctor() WHERE "check" = 'access to the outbox'""")
+            assert hint is not None and "other relay" in hint and "transaction" not in hint
 
             # After an unbind, the old queue would miss the first message and get the second.
             publish(1)
