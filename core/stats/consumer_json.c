@@ -68,6 +68,7 @@ put_consumer(StringInfo json, const ConsumerStats *consumer, const char *vhost)
 	put_text(json, "name", consumer->name);
 	put_text(json, "queue", consumer->queue);
 	put_text(json, "state", consumer_state_name(consumer->state));
+	put_time(json, "since", consumer->state_since);
 	put_text(json, "problem", consumer->problem);
 	put_text(json, "last_error", consumer->last_error);
 	put_time(json, "last_error_at", consumer->last_error_at);

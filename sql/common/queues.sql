@@ -73,12 +73,17 @@ CREATE OR REPLACE FUNCTION acemq._check_queues() RETURNS SETOF acemq._check
 AS $$
 BEGIN
     RETURN QUERY SELECT 'queue backlog', count(*) = 0,
-        acemq._findings_text(count(*), 'with a backlog that has not shrunk for five minutes',
-            min(format('consumer "%s" is %s, and queue "%s" holds %s', c.name, c.state, c.queue, d.messages))),
+        acemq._findings_text(count(*), 'with a backlog that has not shrunk for five minutes', min(
+            CASE WHEN d.stalled THEN format('consumer "%s" is %s, and queue "%s" holds %s', c.name, c.state, c.queue, d.messages)
+                 ELSE format('reader "%s" has been paused since %s, and may be behind stream "%s"', c.name, c.since, c.queue) END)),
         'See acemq.queues and acemq.consumers.  Resume a paused consumer with acemq.consumer_resume().  For a slow one, '
         'look for "acemq handler" in pg_stat_activity, or raise its concurrency.'
-    FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS c (name text, queue text, state text)
-    JOIN acemq._recent_queue_depths() d ON d.name = c.queue
-    WHERE d.stalled;
+    FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS c (name text, queue text, state text, since text)
+    LEFT JOIN acemq._recent_queue_depths() d ON d.name = c.queue
+    -- The broker does not tell where a stream ends, so every paused reader counts.
+    WHERE d.stalled OR CASE WHEN c.state = 'paused' AND c.name IN (
+                                SELECT name FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (name text, stream_offset text)
+                                WHERE stream_offset IS NOT NULL)
+                            THEN c.since::timestamptz < clock_timestamp() - interval '5 minutes' END;
 END $$;
 COMMENT ON FUNCTION acemq._check_queues IS 'internal: checks that the consumers keep up with their queues';

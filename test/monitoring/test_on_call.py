@@ -6,6 +6,7 @@ import on_call
 from checks import await_until
 from cluster import Cluster
 from consuming import WAIT, await_consumer, await_effects, call, consume, handler, publish, publish_numbers, role
+from doctor import await_finding, findings
 from on_call import await_queues, found, queue_metric, queues
 from proxy import Proxy
 from wall_clock import WallClock
@@ -104,6 +105,29 @@ def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
             call(db, "consumer_resume", "q")
             await_until(lambda: vhost.count("q") == 0, WAIT)
             assert problem_after(20, 0) is None
+
+
+def test_the_doctor_reports_a_stream_reader_that_stays_paused(broker):
+    clock, cluster, vhost = WallClock(), Cluster(), broker.vhost()
+    cluster.server_environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}
+    cluster.settings.update({"acemq.url": vhost.url(password=broker.password), "acemq.heartbeat": 600})
+    with cluster, cluster.database("clocked") as db:
+        db.vhost = vhost
+        vhost.declare("q", x_queue_type="stream")
+        consume(db, declare=False, stream_offset="first")
+        consume(db, queue="empty")
+        db.sql("SELECT acemq.consumer_pause(name) FROM acemq.consumers")
+        await_consumer(db, state="paused")
+        publish_numbers(db, range(5))
+        clock.set(200)
+        db.restart_worker(WAIT)
+        await_consumer(db, state="paused")
+        assert "queue backlog" not in findings(db)
+        clock.set(310)
+        assert await_finding(db, "queue backlog", 'reader "q" has been paused since', 20).startswith("1 ")
+        call(db, "consumer_resume", "q")
+        await_effects(db, 5)
+        assert "queue backlog" not in findings(db)
 
 
 def test_find_message_in_the_outbox(db):

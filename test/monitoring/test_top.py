@@ -18,7 +18,8 @@ def test_top(db):
     await_consumer(db, "lost", state="stopped")
     with role(db, "operator") as operator:
         psql = [os.path.join(db.cluster.bin, "psql"), "-XqAt", "-v", "ON_ERROR_STOP=1", "-f", TOP_SQL]
-        environment = dict(os.environ, **db.cluster.environment(db.name), PGOPTIONS=f"-c role={operator}")
+        environment = dict(os.environ, **db.cluster.environment(db.name),
+                           PGOPTIONS=f"-c role={operator} -c default_transaction_read_only=on")
         with subprocess.Popen(psql, env=environment, stdout=subprocess.PIPE, text=True) as watching:
             shown = []
             for line in watching.stdout:

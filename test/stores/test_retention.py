@@ -121,7 +121,7 @@ def test_the_worker_resets_the_age_in_tables_of_another_owner(db):
     assert found == [(owner, True)]
 
 
-@pytest.mark.both_installs
+@pytest.mark.both_installs(long=True)
 def test_locked_payloads_hold_up_no_message(db):
     db.vhost.declare("q")
     set_retention(db, claim_check="1d")
