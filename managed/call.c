@@ -37,7 +37,6 @@ enum
 	COL_STATE,
 	COL_PROBLEM,
 	COL_SITE,
-	COL_MET_MIGRATION,
 	COL_OUTDATED_AT
 };
 
@@ -291,17 +290,6 @@ was_raised_in(const PGresult *error, const char *function)
 	return source != NULL && strcmp(source, function) == 0;
 }
 
-/* Is it one of the errors that PL/pgSQL raises if it has kept a plan for a type that has changed or is gone? */
-static bool
-suggests_stale_plan(const PGresult *error)
-{
-	int code = result_sqlerrcode(error);
-
-	return (code == ERRCODE_DATATYPE_MISMATCH || code == ERRCODE_INTERNAL_ERROR || code == ERRCODE_UNDEFINED_OBJECT ||
-	        code == ERRCODE_FEATURE_NOT_SUPPORTED) &&
-	       !was_raised_in(error, "exec_stmt_raise");
-}
-
 /* Has the server refused our statement itself, so that the handler was never called? */
 static bool
 is_about_statement(const PGresult *error)
@@ -469,10 +457,9 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 		FailureFacts facts = facts_of(call, failure);
 
 		facts.session_outdated = result_int(row, 0, COL_OUTDATED_AT, 0) > failure->outdated_at;
-		facts.met_migration = result_int(row, 0, COL_MET_MIGRATION, false);
 
 		/* DDL shows in the catalogs just before other sessions hear of it, and those then fail with an internal error. */
-		facts.met_migration |= facts.sqlerrcode == ERRCODE_INTERNAL_ERROR && facts.overlaps == 0;
+		facts.met_migration = facts.sqlerrcode == ERRCODE_INTERNAL_ERROR && facts.overlaps == 0;
 		return follow_blame(call, failure, &facts, (Findings){.site = result_text(row, 0, COL_SITE)}, report);
 	}
 	return CALL_DECIDED;
@@ -484,15 +471,13 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 {
 	Attempt *attempt = call->attempts[0];
 	const JobHeader *job = &attempt->job->header;
-	Statement statement = {
-	    "SELECT e.*, acemq._consume_met_migration($6::text::pg_snapshot, $7, concat($5, ' ', $8::text)),"
-	    " CASE WHEN $9::int8 <> 0 THEN acemq._consume_outdated_at(true) END"
-	    " FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
-	    9,
-	    {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation), wire_bytes(call->key),
-	     call->content.json, wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT)), wire_bytes(failure->snapshot),
-	     wire_bytes(attempt->consumer->function), wire_bytes(error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY)),
-	     parameter_int(suggests_stale_plan(failure->error))}};
+	Statement statement = {"SELECT e.*, CASE WHEN $6::int8 <> 0 THEN acemq._consume_outdated_at(true) END"
+	                       " FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
+	                       6,
+	                       {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
+	                        wire_bytes(call->key), call->content.json,
+	                        wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT)),
+	                        parameter_int(failure->error != NULL)}};
 	PGresult *row;
 	const char *error;
 	StoreResult result = database_try(&statement, 1, &row, &error);

@@ -30,10 +30,7 @@ typedef struct CallFailure
 	const PGresult *error; /* NULL: the call has no statement */
 	bool blocked;          /* it was mostly seen waiting for a lock, or could not be watched */
 	int64 duration_us;
-
-	/* From acemq._consume_open(), before the call. */
-	const char *snapshot;
-	TimestampTz outdated_at;
+	TimestampTz outdated_at; /* from acemq._consume_open(), before the call */
 } CallFailure;
 
 /*

@@ -49,20 +49,23 @@
 /* Before a job is tried again whose round could not begin, or whose result could not be recorded. */
 #define OUTAGE_PAUSE_MS 250
 
+/* How long it may take to replace an outdated session. */
+#define REPLACEMENT_MS 1000
+
 /* A smaller round is no sign of a backlog, so its statements would seldom be used again. */
 #define MIN_JOBS_TO_PREPARE 8
 
+#define OPEN  "SELECT backend, began_at, outdated_at, is_outdated FROM acemq._consume_open($1, $2::int8 <> 0)"
 #define FLUSH "SELECT pg_backend_pid(), clock_timestamp(), acemq._consume_flush()"
 
 #define STATEMENTS_BEFORE_CALLS 5
 #define STATEMENTS_PER_CALL     3
 
-/* The columns of acemq._consume_open(). */
+/* The columns of OPEN. */
 enum
 {
 	COL_BACKEND,
 	COL_BEGAN_AT,
-	COL_SNAPSHOT,
 	COL_OUTDATED_AT,
 	COL_IS_OUTDATED
 };
@@ -84,7 +87,6 @@ typedef struct Round
 	int backend;
 	TimestampTz began_at;
 	int64 duration_us;
-	const char *snapshot;
 	TimestampTz outdated_at;
 	bool is_outdated; /* the backend is about to end itself */
 
@@ -128,6 +130,12 @@ struct HandlerProcess
 };
 
 static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
+
+/*
+ * After a session has ended as outdated, the catalogs are not checked again until a round has opened.  Otherwise
+ * constant DDL would end each new session before its first call.
+ */
+static TimestampTz replacing_until;
 
 /* ---- the connection ---- */
 
@@ -211,6 +219,8 @@ lose_connection(HandlerProcess *process, const char *reason)
 		for (int i = process->taken; i < process->sent; i++)
 			process->jobs[i]->job.redelivered = true;
 	}
+	if (process->round.is_outdated)
+		replacing_until = after_ms(REPLACEMENT_MS);
 	process->round.running = false;
 	process_dismiss(process);
 }
@@ -268,7 +278,7 @@ judge(HandlerProcess *process)
 	Round *round = &process->round;
 	Call *call = &round->calls[round->committed];
 	CallFailure failure = {round->error, round->error != NULL && was_blocked(round), round->duration_us,
-	                       round->snapshot, round->outdated_at};
+	                       round->outdated_at};
 
 	if (call_judge(call, &failure, &process->report) == CALL_DECIDED)
 	{
@@ -360,7 +370,6 @@ take_opening(Round *round, const PGresult *row)
 {
 	round->backend = (int) result_int(row, 0, COL_BACKEND, 0);
 	round->began_at = result_int(row, 0, COL_BEGAN_AT, 0);
-	round->snapshot = result_text(row, 0, COL_SNAPSHOT);
 	round->outdated_at = result_int(row, 0, COL_OUTDATED_AT, 0);
 	round->is_outdated = result_int(row, 0, COL_IS_OUTDATED, false);
 }
@@ -376,7 +385,10 @@ take_call_result(Round *round, PGresult *result)
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK && round->backend == 0)
 		take_opening(round, result);
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK && index < 0)
+	{
 		round->opened = true;
+		replacing_until = 0;
+	}
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		call_take_row(&round->calls[round->committed], result);
 	else if (PQresultStatus(result) == PGRES_COMMAND_OK && index % STATEMENTS_PER_CALL == STATEMENTS_PER_CALL - 1)
@@ -546,9 +558,9 @@ send_text(PGconn *conn, const char *sql)
 
 /* The flush request makes the server say which backend this is before a slow call begins. */
 static bool
-send_opening(PGconn *conn)
+send_opening(PGconn *conn, bool may_check)
 {
-	Statement open = {"SELECT * FROM acemq._consume_open($1)", 1, {parameter_int(PQbackendPID(conn))}};
+	Statement open = {OPEN, 2, {parameter_int(PQbackendPID(conn)), parameter_int(may_check)}};
 
 	return send_text(conn, "BEGIN ISOLATION LEVEL READ COMMITTED") && statement_send(conn, &open, NULL) &&
 	       send_text(conn, "COMMIT") && send_text(conn, "BEGIN") &&
@@ -584,7 +596,7 @@ send_round(HandlerProcess *process)
 	Statement steps[] = {{psprintf("SET LOCAL statement_timeout = " INT64_FORMAT, timeout_ms)},
 	                     round->calls[0].statement,
 	                     {"COMMIT AND CHAIN"}};
-	bool sent = send_opening(conn);
+	bool sent = send_opening(conn, GetCurrentTimestamp() >= replacing_until);
 
 	round->received = -STATEMENTS_BEFORE_CALLS;
 	round->prepares = process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE;

@@ -347,7 +347,7 @@ process(void *argument)
 	bool called;
 
 	/* A session's first job always runs, so that constant DDL stops no consumer. */
-	if (session_used && schema_needs_new_session())
+	if (session_used && schema_has_changed())
 	{
 		attempt_decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
 		return false;

@@ -24,8 +24,8 @@
 
 extern PGDLLEXPORT void acemq_handler_main(Datum main_arg);
 
-/* Carry out the verdicts of a batch and answer its jobs.  True if they are to be repeated. */
-static bool
+/* Carry out the verdicts of a batch and answer its jobs. */
+static void
 answer(const Batch *batch)
 {
 	int64 duration_us = 0;
@@ -45,13 +45,16 @@ answer(const Batch *batch)
 		if (result.repeated)
 			result.delay_us = batch->yield_us;
 		result.batch_passed = is_first ? batch->passed : 0;
+
+		/* A termination must not come between the commit and its report. */
+		HOLD_INTERRUPTS();
 		if (verdict_is_logged(attempt, &result))
 			ereport(LOG, (errmsg("%s", verdict_log_line(attempt, &result)), errhidestmt(true)));
+		RESUME_INTERRUPTS();
 		job_answer(&result);
 	}
 	process_span_end(batch, &result);
 	job_publish();
-	return ((const Attempt *) linitial(batch->attempts))->verdict == VERDICT_REPEAT;
 }
 
 /* Run a batch.  False if DDL has outdated this session: the receiver sends our other jobs to a new one. */
@@ -63,9 +66,9 @@ run_jobs(const Job *jobs, int njobs)
 	batch_run(&batch, jobs, njobs);
 	if (batch.failed)
 		process_span_end(&batch, NULL);
-	else if (answer(&batch) && !batch.overtaken)
-		return !schema_has_changed();
-	return !schema_needs_new_session();
+	else
+		answer(&batch);
+	return !schema_has_changed();
 }
 
 void

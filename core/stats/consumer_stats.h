@@ -74,13 +74,10 @@ typedef struct ConsumerStats
 
 typedef enum SchemaChangeKind
 {
-	CHANGE_NEW_FUNCTION,
-	CHANGE_CODE, /* a function, operator or cast */
-	CHANGE_NEW_RELATION,
-	CHANGE_RELATION,
-	CHANGE_STORAGE,  /* a relation was truncated, rewritten, attached or detached */
-	CHANGE_TYPE,     /* a row type or array type, or a type that was dropped */
-	CHANGE_UNKNOWN,  /* anything else that a call may have used without a lock: a domain, the name of a schema */
+	CHANGE_RELATION, /* one was created, altered or dropped */
+	CHANGE_STORAGE,  /* a relation was truncated, rewritten, attached or detached; any DDL on a partition */
+	CHANGE_NAME,     /* a name may stand for another object, which does not concern a running call */
+	CHANGE_UNKNOWN,  /* anything that a call may have used without a lock: a function, a domain, a schema's name */
 	CHANGE_PREPARED, /* a transaction with changes has been prepared */
 	CHANGE_DEFAULTS, /* ALTER ROLE or ALTER DATABASE ... SET; the object is the role, or InvalidOid for all */
 	CHANGE_CONSUMERS

@@ -61,10 +61,6 @@ BEGIN
            ORDER BY c.name) INTO consumers
     FROM acemq.consumer c JOIN pg_roles r ON r.rolname = c.run_as LEFT JOIN acemq.consumer_lease l ON l.consumer = c.id
     WHERE c.run_as = session_user;
-    IF consumers IS NOT NULL AND NOT current_setting('transaction_read_only')::boolean
-       AND NOT EXISTS (SELECT FROM acemq.watched_definition WHERE kind = 'role' AND name = session_user) THEN
-        PERFORM acemq._watch_role();
-    END IF;
 
     RETURN jsonb_build_object(
         'consumers', consumers, 'fenced', f.fenced, 'paused', f.paused, 'origin', s.origin, 'max_body_size', s.max_body_size,

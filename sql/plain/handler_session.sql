@@ -33,10 +33,11 @@ $$;
 COMMENT ON FUNCTION acemq._consume_custom_settings IS 'internal: the custom settings of this session that the database''s own code reads';
 
 -- Begins a round of calls, in a transaction of its own.  `client_pid` is what the program was told when it connected,
--- which is this backend unless a pooler is in between.  This function has no SET clause, since it reads the settings.
+-- which is this backend unless a pooler is in between.  Only the program of 0.6.0 reads `snapshot`.  This function has
+-- no SET clause, since it reads the settings.
 CREATE OR REPLACE FUNCTION acemq._consume_open(
-    client_pid bigint, OUT backend integer, OUT began_at timestamptz, OUT snapshot text, OUT outdated_at timestamptz,
-    OUT is_outdated boolean)
+    client_pid bigint, may_check boolean = true,
+    OUT backend integer, OUT began_at timestamptz, OUT snapshot text, OUT outdated_at timestamptz, OUT is_outdated boolean)
     LANGUAGE plpgsql
 AS $$
 DECLARE
@@ -48,7 +49,6 @@ BEGIN
             HINT = 'The consumer resumes when acemq-relay reaches a server that it may write to.';
     END IF;
     backend := pg_backend_pid();
-    snapshot := pg_current_snapshot();
 
     -- A pooler configures a session when it opens it, so the names are searched only once.  The role is set last.
     IF backend <> client_pid THEN
@@ -64,14 +64,13 @@ BEGIN
 
     -- If a crash loses what this records, the next round records it again.
     SET LOCAL synchronous_commit = off;
-    outdated_at := acemq._consume_outdated_at(false);
-    is_outdated := false;
-    IF isfinite(outdated_at) THEN
-        -- A role that the login has switched to may not see the login's sessions.
-        SET LOCAL ROLE NONE;
-        is_outdated := (SELECT backend_start < outdated_at FROM pg_stat_get_activity(backend));
-    END IF;
-    PERFORM set_config('acemq_handler.outdated', CASE WHEN outdated_at = 'infinity' THEN 'unknown' ELSE is_outdated::text END, false);
+    outdated_at := acemq._consume_outdated_at(false, may_check);
+
+    -- A role that the login has switched to may not see the login's sessions.
+    SET LOCAL ROLE NONE;
+    is_outdated := (SELECT backend_start < outdated_at FROM pg_stat_get_activity(backend));
+    PERFORM set_config('acemq_handler.outdated', is_outdated::text, false);
+    snapshot := pg_current_snapshot();
     began_at := clock_timestamp();
 END $$;
 COMMENT ON FUNCTION acemq._consume_open IS 'internal: checks the session before a round of calls, and notes its settings';
@@ -82,9 +81,6 @@ BEGIN
     IF current_setting('acemq_handler.outdated', true) = 'true' THEN
         SET LOCAL ROLE NONE;
         PERFORM pg_terminate_backend(pg_backend_pid());
-    ELSIF current_setting('acemq_handler.outdated', true) = 'unknown' THEN
-        RAISE transaction_rollback USING MESSAGE = 'acemq has not yet read all new functions of the database',
-            HINT = 'acemq-relay repeats the call.';
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._consume_quit_if_outdated IS 'internal: ends this session if _consume_open() has found it outdated';

@@ -30,12 +30,16 @@
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
+#include "catalog/objectaddress.h"
 #include "catalog/pg_cast.h"
+#include "catalog/pg_collation.h"
 #include "catalog/pg_db_role_setting.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
+#include "catalog/pg_ts_config.h"
+#include "catalog/pg_ts_dict.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
@@ -48,14 +52,6 @@
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
-#include "utils/timestamp.h"
-
-/*
- * PostgreSQL follows new tables and replaced functions by itself, with few
- * exceptions.  A session outlives those until it is this old, so that a stream
- * of them does not cost a process per message.
- */
-#define MIN_SESSION_MS 1000
 
 typedef struct PendingChange
 {
@@ -70,9 +66,8 @@ static List *pending; /* the changes of this transaction, in its memory */
 static ConsumerStatsTable *shared;
 static Oid session_role;
 static uint32 changes_read;
-static bool code_changed;  /* since the session began: functions, new tables */
-static bool types_changed; /* anything else that it may have cached */
-static bool has_prepared;  /* a prepared transaction may hold changes */
+static bool is_outdated;  /* since the session began, something has changed that it may have cached */
+static bool has_prepared; /* a prepared transaction may hold changes */
 
 /* Since the present call began. */
 static struct
@@ -125,46 +120,84 @@ has_shared_row_type(Oid id, bool is_new)
 	return result;
 }
 
-/*
- * Note the change of a function.  One with a new name cannot have been called, but
- * an overload may take over the calls of another.  The catalog cache does not
- * show what the current command has written.
- */
-static void
-note_function(Oid id)
+/* A copy of an object's catalog row, or NULL.  The catalog cache does not show what the current command has written. */
+static HeapTuple
+own_row(Relation catalog, Oid id)
 {
-	Relation catalog = table_open(ProcedureRelationId, AccessShareLock);
 	ScanKeyData key;
 	SysScanDesc scan;
 	HeapTuple row;
-	Form_pg_proc function;
 
-	ScanKeyInit(&key, Anum_pg_proc_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
-	scan = systable_beginscan(catalog, ProcedureOidIndexId, true, SnapshotSelf, 1, &key);
-	row = systable_getnext(scan);
-	function = HeapTupleIsValid(row) ? (Form_pg_proc) GETSTRUCT(row) : NULL;
-	if (function != NULL && !isAnyTempNamespace(function->pronamespace))
-	{
-		CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, NameGetDatum(&function->proname));
-		bool is_known = namesakes->n_members > 0 || SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(id));
-
-		ReleaseSysCacheList(namesakes);
-		add_pending(MyDatabaseId, is_known ? CHANGE_CODE : CHANGE_NEW_FUNCTION, InvalidOid);
-	}
+	ScanKeyInit(&key, get_object_attnum_oid(RelationGetRelid(catalog)), BTEqualStrategyNumber, F_OIDEQ,
+	            ObjectIdGetDatum(id));
+	scan = systable_beginscan(catalog, get_object_oid_index(RelationGetRelid(catalog)), true, SnapshotSelf, 1, &key);
+	row = heap_copytuple(systable_getnext(scan));
 	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	return row;
 }
 
-/* Note that a type is altered or dropped.  The row type of a table goes with that table's lock. */
+/* A function with a new name cannot have been called, but an overload may take over the calls of another. */
 static void
-note_type(Oid id, bool is_dropped)
+note_function(Form_pg_proc function)
 {
-	char kind = get_typtype(id);
+	CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, NameGetDatum(&function->proname));
+	bool is_known = namesakes->n_members > 0 || SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(function->oid));
 
-	if (!isAnyTempNamespace(GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace, ObjectIdGetDatum(id))))
-		add_pending(MyDatabaseId,
-		            kind == TYPTYPE_DOMAIN || (kind == TYPTYPE_ENUM && !is_dropped) ? CHANGE_UNKNOWN : CHANGE_TYPE,
-		            InvalidOid);
+	ReleaseSysCacheList(namesakes);
+	add_pending(MyDatabaseId, is_known ? CHANGE_UNKNOWN : CHANGE_NAME, InvalidOid);
+}
+
+/* A row type changes with its relation, and an array type with its element type. */
+static void
+note_type(Form_pg_type type, ObjectAccessType access)
+{
+	bool is_in_use = (type->typtype == TYPTYPE_DOMAIN && access != OAT_POST_CREATE) ||
+	                 (type->typtype == TYPTYPE_ENUM && access == OAT_POST_ALTER);
+
+	if (!OidIsValid(type->typrelid) && !IsTrueArrayType(type))
+		add_pending(MyDatabaseId, is_in_use ? CHANGE_UNKNOWN : CHANGE_NAME, InvalidOid);
+}
+
+/* A cast has no schema, and is temporary if one of its types is. */
+static Oid
+schema_of(Relation catalog, HeapTuple row)
+{
+	Form_pg_cast cast = (Form_pg_cast) GETSTRUCT(row);
+	bool isnull;
+
+	if (RelationGetRelid(catalog) == CastRelationId)
+		return GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace,
+		                       ObjectIdGetDatum(Max(cast->castsource, cast->casttarget)));
+	return DatumGetObjectId(
+	    heap_getattr(row, get_object_attnum_namespace(RelationGetRelid(catalog)), RelationGetDescr(catalog), &isnull));
+}
+
+/* Note the change of an object that an expression can refer to, unless it is temporary. */
+static void
+note_object(ObjectAccessType access, Oid catalog_id, Oid id)
+{
+	Relation catalog = table_open(catalog_id, AccessShareLock);
+	HeapTuple row = own_row(catalog, id);
+	bool is_shared = row != NULL && !isAnyTempNamespace(schema_of(catalog, row));
+
+	table_close(catalog, AccessShareLock);
+	if (!is_shared)
+		return;
+	if (catalog_id == ProcedureRelationId)
+		note_function((Form_pg_proc) GETSTRUCT(row));
+	else if (catalog_id == TypeRelationId)
+		note_type((Form_pg_type) GETSTRUCT(row), access);
+	else if ((catalog_id == CastRelationId || catalog_id == OperatorRelationId) && access != OAT_POST_CREATE)
+		add_pending(MyDatabaseId, CHANGE_UNKNOWN, InvalidOid);
+	else
+		add_pending(MyDatabaseId, CHANGE_NAME, InvalidOid);
+}
+
+/* A partition has the columns of its parent, so its DDL concerns only the calls that have used it. */
+static SchemaChangeKind
+relation_change(Oid id)
+{
+	return get_rel_relispartition(id) ? CHANGE_STORAGE : CHANGE_RELATION;
 }
 
 /* Is this a change that a user has asked for, rather than a step of VACUUM FULL or the like? */
@@ -184,20 +217,16 @@ note_ddl(ObjectAccessType access, Oid catalog, Oid id, int column, const void *d
 {
 	bool is_new = access == OAT_POST_CREATE && column == 0;
 
-	if (catalog == ProcedureRelationId)
-		note_function(id);
+	if (catalog == ProcedureRelationId || catalog == TypeRelationId || catalog == CastRelationId ||
+	    catalog == OperatorRelationId || catalog == CollationRelationId || catalog == TSConfigRelationId ||
+	    catalog == TSDictionaryRelationId)
+		note_object(access, catalog, id);
 	else if (catalog == RelationRelationId && has_shared_row_type(id, is_new))
 		add_pending(MyDatabaseId,
-		            is_new                                          ? CHANGE_NEW_RELATION
+		            is_new                                          ? CHANGE_RELATION
 		            : get_rel_relkind(id) == RELKIND_COMPOSITE_TYPE ? CHANGE_UNKNOWN
-		                                                            : CHANGE_RELATION,
+		                                                            : relation_change(id),
 		            id);
-	else if (catalog == TypeRelationId && !is_new)
-		note_type(id, access == OAT_DROP);
-	else if ((catalog == CastRelationId || catalog == OperatorRelationId) && !is_new &&
-	         (catalog == CastRelationId ||
-	          !isAnyTempNamespace(GetSysCacheOid1(OPEROID, Anum_pg_operator_oprnamespace, ObjectIdGetDatum(id)))))
-		add_pending(MyDatabaseId, CHANGE_CODE, InvalidOid);
 	else if (catalog == NamespaceRelationId && access == OAT_POST_ALTER)
 		add_pending(MyDatabaseId, CHANGE_UNKNOWN, InvalidOid);
 	else if (catalog == DbRoleSettingRelationId && access == OAT_POST_ALTER)
@@ -260,10 +289,27 @@ publish(AcemqSlot *slot)
 	LWLockRelease(&table->lock);
 }
 
+/* A new table becomes a partition only after the hook has seen it. */
+static void
+recognize_partitions(void)
+{
+	ListCell *cell;
+
+	foreach (cell, pending)
+	{
+		SchemaChange *change = &((PendingChange *) lfirst(cell))->change;
+
+		if (change->kind == CHANGE_RELATION)
+			change->kind = relation_change(change->object);
+	}
+}
+
 /* The transaction callback. */
 static void
 announce(XactEvent event, void *argument)
 {
+	if (event == XACT_EVENT_PRE_COMMIT)
+		recognize_partitions();
 	if (pending == NIL || event == XACT_EVENT_PRE_COMMIT)
 		return;
 	if (event == XACT_EVENT_PRE_PREPARE)
@@ -309,7 +355,7 @@ static void
 note_invalidation(Datum marker, Oid relation)
 {
 	if (relation == DatumGetObjectId(marker))
-		types_changed = call.unknown_change = true;
+		is_outdated = call.unknown_change = true;
 	else if (!OidIsValid(relation))
 		call.overflowed = true;
 }
@@ -337,34 +383,24 @@ take_change(SchemaChange change)
 {
 	switch (change.kind)
 	{
-		case CHANGE_NEW_FUNCTION:
-			code_changed = true;
-			break;
-		case CHANGE_CODE:
-			code_changed = call.unknown_change = true;
-			break;
-		case CHANGE_NEW_RELATION:
-			code_changed = true;
-			remember(&call.changed_relations, change.object);
-			break;
 		case CHANGE_RELATION:
-			types_changed = true;
+			is_outdated = true;
 			remember(&call.changed_relations, change.object);
 			break;
 		case CHANGE_STORAGE:
 			remember(&call.changed_storage, change.object);
 			break;
-		case CHANGE_TYPE:
-			types_changed = true;
+		case CHANGE_NAME:
+			is_outdated = true;
 			break;
 		case CHANGE_UNKNOWN:
-			types_changed = call.unknown_change = true;
+			is_outdated = call.unknown_change = true;
 			break;
 		case CHANGE_PREPARED:
 			has_prepared = true;
 			break;
 		case CHANGE_DEFAULTS:
-			types_changed |= !OidIsValid(change.object) || change.object == session_role;
+			is_outdated |= !OidIsValid(change.object) || change.object == session_role;
 			break;
 		case CHANGE_CONSUMERS:
 			call.consumers_changed = true;
@@ -385,7 +421,7 @@ read_list(void)
 	LWLockRelease(&shared->lock);
 
 	if (end - changes_read > SCHEMA_CHANGES_KEPT)
-		types_changed = call.unknown_change = true;
+		is_outdated = call.unknown_change = true;
 	else
 		for (uint32 i = changes_read; i != end; i++)
 			take_change(changes[i % SCHEMA_CHANGES_KEPT]);
@@ -399,27 +435,20 @@ read_changes(void)
 	if (pg_atomic_read_u32(&shared->nchanges) != changes_read)
 		read_list();
 	if (call.overflowed && has_prepared)
-		types_changed = call.unknown_change = true;
+		is_outdated = call.unknown_change = true;
 }
 
 bool
 schema_has_changed(void)
 {
 	read_changes();
-	return types_changed || code_changed;
+	return is_outdated;
 }
 
 bool
 schema_may_explain_failure(void)
 {
 	return schema_has_changed() || call.changed_storage != NIL;
-}
-
-bool
-schema_needs_new_session(void)
-{
-	return schema_has_changed() &&
-	       (types_changed || TimestampDifferenceExceeds(MyStartTimestamp, GetCurrentTimestamp(), MIN_SESSION_MS));
 }
 
 bool

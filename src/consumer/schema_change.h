@@ -25,9 +25,6 @@ extern bool schema_has_changed(void);
 /* The same, or has any table been truncated or rewritten during the call?  A failed call has no locks left to tell. */
 extern bool schema_may_explain_failure(void);
 
-/* Is it time to end this session, although no call has failed? */
-extern bool schema_needs_new_session(void);
-
 /* Before the transaction of a call.  True if something has changed since the previous one began. */
 extern bool schema_change_begin_call(void);
 

@@ -98,13 +98,13 @@ def test_the_pool_keeps_its_backends_and_what_connect_query_has_set(plain, vhost
                    "RESET ROLE", "SET statement_timeout = 0", "SELECT 1 / 0", "SELECT"]
         with pool(plain.cluster, connect_query=f"SET search_path = shop, public; SET statement_timeout = '7min';"
                   f"SET app.tenant = 'a'; SET app.region = 'ü'; SET ROLE {name}") as pooler:
+            plain.sql("SELECT acemq._consume_outdated_at(false)")  # a relay has seen the last migration
             backends = in_each_backend(pooler, plain, "SELECT pg_backend_pid()")
             with relay(plain, **pooler.environment()) as process:
                 for turn in (1, 2):
                     publish_all(plain, [(change, {}) for change in changes])
                     await_consumer(plain, acked=7 * turn, dead_lettered=turn)
-                    plain.sql(f"CREATE TABLE other{turn} (id int); ALTER TABLE other{turn} ALTER id TYPE bigint;"
-                              f"ALTER TABLE invoices ADD note{turn} text")
+                    plain.sql("ANALYZE invoices; TRUNCATE invoices")
                 process.stop()
             expected = (name, "shop, public", "a", "ü", None)
             assert plain.sql("TABLE shop.seen") == 14 * [expected]
@@ -160,18 +160,6 @@ def test_an_immutable_handler_is_not_called_for_a_duplicate(plain, vhost, argume
         publish_numbers(plain, 7 * [1])
         await_consumer(plain, acked=1, duplicates=6)
     assert amounts(plain) == ["1"]
-
-
-@pytest.mark.long_only
-def test_more_functions_than_can_be_read_within_the_roles_timeout(plain, vhost):
-    """Reading a function takes a millisecond or more."""
-    with role(plain, "consumer") as login:
-        plain.sql(f"ALTER ROLE {login} SET statement_timeout = '3 s'")
-        plain.sql("".join(f"CREATE FUNCTION f{n}() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';" for n in range(9000)))
-        define(plain, vhost, run_as=login)
-        with relay(plain, PGUSER=login):
-            publish_numbers(plain, range(3))
-            await_consumer(plain, wait=180, acked=3)
 
 
 def test_a_responder_that_has_switched_roles_still_replies(plain, vhost):
