@@ -48,6 +48,7 @@ SETTINGS = {
 
 SEND = "PERFORM acemq.outbox_add('', split_part(id, '_', 1) || '.out', jsonb_build_object('id', id))"
 TWICE = "INSERT INTO {0} VALUES (id, 1); INSERT INTO {0} VALUES (id, 2)"
+CHILD_FIRST = "INSERT INTO app.children VALUES (id); INSERT INTO app.parents VALUES (id) ON CONFLICT DO NOTHING"
 FOR_A_MOMENT = TWICE + "; DELETE FROM {0} WHERE key = id AND n = 2"
 
 STEPS = {
@@ -93,6 +94,13 @@ STEPS = {
         "CREATE TEMP TABLE own (key text UNIQUE INITIALLY DEFERRED, n int); " + FOR_A_MOMENT.format("own"), alone=True),
     "deferred trigger that sends": Step(f"INSERT INTO app.at_commit VALUES (id, $x${SEND}$x$)"),
     "deferred trigger that fails": Step("INSERT INTO app.at_commit VALUES (id, 'PERFORM 1 / 0')", "22012"),
+    "deferred trigger that adds a child first": Step(
+        f"INSERT INTO app.at_commit VALUES (id, '{CHILD_FIRST}')", alone=True),
+    "deferred trigger that defers the key, and adds a child first": Step(
+        f"INSERT INTO app.at_commit VALUES (id, 'SET CONSTRAINTS app.has_parent DEFERRED; {CHILD_FIRST}')", alone=True),
+    "deferred trigger that defers the key, and adds an orphan": Step(
+        "INSERT INTO app.at_commit VALUES (id, 'SET CONSTRAINTS app.has_parent DEFERRED;"
+        " INSERT INTO app.children VALUES (id)')", "23503", alone=True),
     "deferred trigger that sets": Step("INSERT INTO app.at_commit VALUES (id, 'SET app.tenant = late')"),
     "deferred trigger that reads a setting": Step(
         "SET LOCAL app.region = north;"
@@ -180,6 +188,8 @@ CREATE TABLE app.received (id text, queue text, message jsonb);
 CREATE TABLE app.deferred (key text UNIQUE INITIALLY DEFERRED, n int);
 CREATE TABLE app.deferrable (key text UNIQUE DEFERRABLE, n int);
 CREATE TABLE app.at_commit (id text, code text);
+CREATE TABLE app.parents (id text PRIMARY KEY);
+CREATE TABLE app.children (parent text CONSTRAINT has_parent REFERENCES app.parents INITIALLY DEFERRED);
 CREATE TABLE app.locked ();
 CREATE SEQUENCE app.numbers;
 GRANT USAGE ON SCHEMA app TO {GROUP};

@@ -37,8 +37,9 @@ EXPRESSIONS = [
     *(f"""('{{"(1,3)"}}'::{name}[])[1].amount / 2""" for name in ROW_TYPES),
     *(f"(SELECT amount FROM {name})" for name in ROW_TYPES[:3]),
     f"{VALUE}::price", f"(ARRAY[{VALUE}]::price[])[1]", f"helper({VALUE})", "helper(3)", "upper(span(1, 3)) / 2",
-    "array_position(enum_range(NULL::state), 'paid')", "length('new'::state::text)", "length(enum_last(NULL::state)::text)",
-    "length(concat('new'::state || ''))", "1 + 1.0", """('a' < 'B' COLLATE sorting)::int""",
+    "array_position(enum_range(NULL::state), 'paid')", "length('new'::state::text)",
+    "length(enum_last(NULL::state)::text)", "length(concat('new'::state || ''))", "1 + 1.0",
+    """('a' < 'B' COLLATE sorting)::int""",
     "length(strip(to_tsvector('words', 'the cats'))::text)", "length(current_setting('work_mem'))"]
 
 # How a PL/pgSQL function returns an expression, or takes on its type.

@@ -37,6 +37,7 @@ HELD_CURSOR = "cursor WITH HOLD that fails at the commit"
 READ_ONLY = ("READ ONLY", "READ ONLY after a temporary table")  # these make the reply of a responder fail
 TEXTS = ("error", "error_context", "received")  # a reply or a dead letter in a queue has the text too
 READ_ONLY_SESSIONS = "read-only sessions"
+CHILD_FIRST = "deferred trigger that adds a child first"
 OVERLOAD = "overload with a default"
 
 DIFFERENCES = [
@@ -46,6 +47,7 @@ DIFFERENCES = [
     Difference(IN_CONSUMING, "Sessions", "`RESET ALL`", PLAIN, steps=("RESET ALL, then send",), fields=("received",)),
     Difference(IN_CONSUMING, "Sessions", "`client_encoding`", RELAYS, steps=("error in another encoding",)),
     Difference(IN_CONSUMING, "Sessions", "`WITH HOLD`", RELAYS, steps=(HELD_CURSOR,)),
+    Difference(IN_CONSUMING, "Deferred triggers", "child row", RELAYS, steps=(CHILD_FIRST,)),
     Difference(IN_CONSUMING, "Poolers", "custom setting", POOLS, fields=("app.hidden",)),
     Difference(IN_CONSUMING, "Read-only database", "reconnect", POOLS, steps=(READ_ONLY_SESSIONS,), is_run=False),
     Difference(IN_CONSUMING, "Overloads", "consumer stops", PLAIN, steps=(OVERLOAD,), is_run=False),
@@ -71,6 +73,9 @@ DIFFERENCES = [
     Difference(IN_A_DRAIN, "Transaction", "Nothing commits", DRAINS, steps=("a transaction of its own", HELD_CURSOR)),
     Difference(IN_A_DRAIN, "Transaction", "locks last", DRAINS, fields=("locks of the transaction",)),
     Difference(IN_A_DRAIN, "Constraints", "is immediate", DRAINS, steps=("deferred constraint of its own table",)),
+    Difference(IN_A_DRAIN, "Constraints", "after each handler", DRAINS, steps=(CHILD_FIRST,)),
+    Difference(IN_A_DRAIN, "Constraints", "after each handler", DRAINS, is_run=False,
+               steps=("deferred trigger that defers the key, and adds an orphan",)),
     Difference(IN_A_DRAIN, "Settings", "custom", (PLAIN_DRAIN,), fields=("app.hidden",)),
     Difference(IN_A_DRAIN, "Records", "no error context", DRAINS, fields=("error_context",)),
     Difference(IN_A_DRAIN, "Records", "another text", DRAINS, steps=READ_ONLY, fields=TEXTS),

@@ -101,8 +101,8 @@ class Shop:
         with contextlib.closing(self.db.connect()) as migration:
             self.migrate(text, type, migration)
             message_id = self.send()
-            await_until(lambda: self.effect_of(message_id) or self.db.sql(
-                "SELECT FROM pg_stat_activity WHERE usename = %s AND wait_event_type = 'Lock'", (self.role.name,)), WAIT)
+            waiting = f"SELECT FROM pg_stat_activity WHERE usename = '{self.role.name}' AND wait_event_type = 'Lock'"
+            await_until(lambda: self.effect_of(message_id) or self.db.sql(waiting), WAIT)
             migration.commit()
         self.await_effect(message_id)
 
