@@ -20,8 +20,11 @@
 #include "jobs/job.h"
 #include "subscription.h"
 
-/* With several processes, each is sent about this much work ahead, so that slow jobs are spread evenly. */
-#define WORK_AHEAD_US 10000
+/*
+ * With several processes, each is sent about this much work ahead, so that slow jobs are spread evenly.  It is enough
+ * for two rounds of acemq-relay.  With less, the rounds would shrink until their own cost outweighed the added processes.
+ */
+#define WORK_AHEAD_US 50000
 
 /* Jobs that a process is sent ahead at most, unless that is less than two batches. */
 #define JOBS_AHEAD 256
