@@ -17,12 +17,15 @@ PREVIOUS = list(COMMITS)[-1]
 
 @functools.cache
 def source_of(release):
-    """A directory with that release's files.  Skips the test where there is no history, as in the source archive."""
+    """A directory with that release's files.  Skips the test outside a git checkout, as in the source archive."""
     checkout = os.environ.get("ACEMQ_CHECKOUT", TOP)  # dev/test runs from a copy without the history
     archive = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "archive", COMMITS[release]],
                              capture_output=True)
     if archive.returncode != 0:
-        pytest.skip(f"the source of {release} is only in the project's git history")
+        if not os.path.exists(f"{checkout}/.git"):
+            pytest.skip(f"the source of {release} is only in the project's git history")
+        pytest.fail(f"could not read commit {COMMITS[release]} of {release}; fetch the whole history: "
+                    + archive.stderr.decode())
     tree = processes.new_dir(f"release-{release}")
     subprocess.run(["tar", "-xC", tree], input=archive.stdout, check=True)
     return pathlib.Path(tree)

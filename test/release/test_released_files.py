@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+import history
 from history import COMMITS, PREVIOUS, TOP
 from test_upgrade import released_versions
 
@@ -19,6 +20,21 @@ def migrations(release, left_out):
 
 def test_every_release_has_its_commit():
     assert list(COMMITS) == released_versions()
+
+
+@pytest.mark.parametrize("is_checkout, outcome", [(True, pytest.fail.Exception), (False, pytest.skip.Exception)])
+def test_a_missing_commit_fails_in_a_checkout(tmp_path, monkeypatch, is_checkout, outcome):
+    if is_checkout:
+        subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
+    monkeypatch.setenv("ACEMQ_CHECKOUT", str(tmp_path))
+    with pytest.raises((pytest.fail.Exception, pytest.skip.Exception)) as raised:
+        history.source_of.__wrapped__(PREVIOUS)
+    assert raised.type is outcome
+
+
+@pytest.mark.parametrize("release", COMMITS)
+def test_the_history_has_the_commit_of_a_release(release):
+    assert f"'{release}'" in (history.source_of(release) / "acemq.control").read_text()
 
 
 def test_released_migrations_are_unchanged():
