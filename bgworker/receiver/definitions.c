@@ -9,6 +9,7 @@
 #include "db/saved_plan.h"
 #include "jobs/stream_position.h"
 #include "process/db.h"
+#include "process/fence.h"
 #include "queue_watch.h"
 #include "topology/applier.h"
 
@@ -134,6 +135,14 @@ is_being_edited(void)
 	return false;
 }
 
+/* A restore fences the database in the transaction that brings the consumers, and brings their positions later. */
+static bool
+is_fenced_now(void)
+{
+	fence_read();
+	return fence_state() == FENCE_COPY;
+}
+
 /* For db_run(). */
 static void
 read_rows(void *arg)
@@ -145,7 +154,7 @@ read_rows(void *arg)
 	store_table_as_owner(&consumer_table, AccessShareLock, &save);
 	store_table_check(&store_consumer_position, AccessShareLock);
 	definitions->being_edited = is_being_edited();
-	while (saved_plan_run(&select_consumers, NULL, NULL) > 0 && position_is_missing())
+	while (saved_plan_run(&select_consumers, NULL, NULL) > 0 && !is_fenced_now() && position_is_missing())
 		if (saved_plan_run(&add_positions, NULL, NULL) == 0)
 			elog(ERROR, "could not add the position of a stream reader");
 

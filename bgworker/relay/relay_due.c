@@ -386,11 +386,13 @@ place_row(void *arg, const OutboxRow *row)
 void
 due_place(void)
 {
-	StoreScan scan;
+	StoreScan scan = {0};
 
 	know_behind();
 	PushActiveSnapshot(GetTransactionSnapshot());
-	scan = store_scan_due(due.placed.not_before, due.placed.id, relay.now, RELAY_ROWS_PER_SCAN_MIN, place_row, NULL);
+	fence_read(); /* the snapshot may show a restore that has just committed */
+	if (fence_may_run())
+		scan = store_scan_due(due.placed.not_before, due.placed.id, relay.now, RELAY_ROWS_PER_SCAN_MIN, place_row, NULL);
 	PopActiveSnapshot();
 	due_write_requeued();
 	due.places_missing = !scan.complete;

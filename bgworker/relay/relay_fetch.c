@@ -17,6 +17,7 @@
 #include "config/guc.h"
 #include "host/kill_points.h"
 #include "process/durability.h"
+#include "process/fence.h"
 #include "relay_cursor.h"
 #include "relay_due.h"
 #include "relay_keys.h"
@@ -612,8 +613,9 @@ fetch_rows(void)
 	horizon = durability_horizon();
 	KILL_POINT(RELAY_SNAPSHOT_TAKEN);
 	cursor_snapshot_taken();
-	/* The rows that this snapshot shows may need declarations that it shows too. */
-	if (!topology_is_applied())
+	/* The rows that this snapshot shows may need declarations that it shows too, or come from a restore. */
+	fence_read();
+	if (!fence_may_run() || !topology_is_applied())
 	{
 		PopActiveSnapshot();
 		cursor_want();

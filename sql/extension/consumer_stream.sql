@@ -4,6 +4,9 @@ CREATE OR REPLACE FUNCTION acemq._stream_reader_changed() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    IF TG_OP = 'INSERT' THEN
+        PERFORM acemq._fence_if_restoring();
+    END IF;
     IF TG_OP = 'DELETE' THEN
         DELETE FROM acemq.consumer_position WHERE consumer = OLD.id;
         RETURN OLD;

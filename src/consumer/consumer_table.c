@@ -137,9 +137,11 @@ call_implementation(FunctionCallInfo fcinfo)
 Datum
 acemq_call_with_caller(PG_FUNCTION_ARGS)
 {
-	/* The caller's values would change what the implementation stores. */
-	static const char *const settings[][2] = {
-	    {"quote_all_identifiers", "off"}, {"extra_float_digits", "1"}, {"IntervalStyle", "postgres"}};
+	/* The caller's values would change what the implementation stores, or look like a restore. */
+	static const char *const settings[][2] = {{"quote_all_identifiers", "off"},
+	                                          {"extra_float_digits", "1"},
+	                                          {"IntervalStyle", "postgres"},
+	                                          {"row_security", "on"}};
 	MemoryContext memory = CurrentMemoryContext;
 	int nest_level = NewGUCNestLevel();
 
