@@ -9,8 +9,12 @@ DECLARE
     c acemq.consumer;
 BEGIN
     PERFORM acemq._consumer_require(name IS NOT NULL, 'name', name, 'Give the name of a consumer.');
-    SELECT * INTO c FROM acemq.consumer t WHERE t.name = name FOR UPDATE;
-    IF NOT FOUND THEN
+    -- A statement that has waited for a dropped row misses one that was created in its place.
+    FOR look IN 1 .. 2 LOOP
+        SELECT * INTO c FROM acemq.consumer t WHERE t.name = name FOR UPDATE;
+        EXIT WHEN FOUND;
+    END LOOP;
+    IF c.name IS NULL THEN
         RAISE undefined_object USING MESSAGE = format('consumer "%s" does not exist', name),
             HINT = 'The view acemq.consumers lists the consumers.';
     ELSIF NOT (acemq._may_become(caller, c.run_as)
@@ -166,11 +170,15 @@ DECLARE
     existing acemq.consumer;
 BEGIN
     PERFORM acemq._deploy_note('consumer', name);
-    IF acemq._consumer_insert(c) THEN
-        RETURN;
-    END IF;
+    -- The existing one may be dropped or replaced while this waits for it.
+    FOR look IN 1 .. 2 LOOP
+        IF acemq._consumer_insert(c) THEN
+            RETURN;
+        END IF;
+        SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name FOR SHARE;
+        EXIT WHEN FOUND;
+    END LOOP;
     -- The same definition again changes nothing, so that a migration can be rerun.
-    SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name FOR SHARE;
     existing.dead_letters := c.dead_letters;  -- only consumer_define() has this option
     IF acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM existing THEN
         RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
