@@ -20,7 +20,7 @@ COMMENT ON FUNCTION acemq._without_stand_ins IS 'internal: a declaration as it w
 CREATE OR REPLACE FUNCTION acemq._is_bound(queue text) RETURNS boolean
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT EXISTS (SELECT FROM acemq.declaration WHERE kind = 'binding' AND definition @> jsonb_build_object('queue', queue, 'bound', true))
+    SELECT EXISTS (SELECT FROM acemq.declaration WHERE kind = 'binding' AND definition ->> 'queue' = queue AND definition -> 'bound' = 'true')
 $$;
 COMMENT ON FUNCTION acemq._is_bound IS 'internal: whether a binding is declared for the queue';
 
@@ -102,13 +102,19 @@ BEGIN
         IF (old.name, old.queue) <> (c.name, c.queue) AND old.idempotency_scope <> c.idempotency_scope AND c.idempotency_key <> 'none' THEN
             RETURN NEXT acemq._warn(
                 format('consumer "%s" has another idempotency_scope than "%s", so it may handle a message again', c.name, old.name),
-                format('Give it the option "idempotency_scope": %s.', to_json(old.idempotency_scope)));
+                format('If it replaces that consumer, give it the option "idempotency_scope": %s.', to_json(old.idempotency_scope)));
         ELSIF old.queue <> c.queue AND coalesce(c.stream_offset, old.stream_offset) IS NULL
               AND (c.idempotency_key = 'none' OR c.idempotency_key <> old.idempotency_key) AND acemq._is_bound(c.queue) THEN
             RETURN NEXT acemq._warn(
                 format('consumer "%s" may handle a message again that reaches both "%s" and "%s"', c.name, old.queue, c.queue),
                 'Give it an idempotency_key in an earlier deploy, or stop other senders during this one.');
         END IF;
+
+        RETURN QUERY SELECT acemq._warn(
+            format('consumer "%s" finishes queue "%s" before queue "%s" of the paused consumer "%s", and may handle messages out of order',
+                   c.name, queues[cardinality(queues)], old.queue, old.name),
+            'That is the right order if this deploy rolls back a split.  Otherwise let both consumers catch up before you merge them.')
+        WHERE c.ordered_by IS NOT NULL AND old.ordered_by IS NOT NULL AND old.paused AND old.queue <> queues[cardinality(queues)];
 
         FOREACH earlier IN ARRAY CASE WHEN old.queue = ANY (old.moving_from) THEN old.moving_from ELSE old.moving_from || old.queue END LOOP
             queues := array_remove(queues, earlier);

@@ -176,12 +176,14 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_take IS 'internal: deletes and returns a dead letter that the caller may handle';
 
--- A consumer that was renamed has a successor on the same queue.
+-- A consumer that was renamed has a successor on the same queue.  One whose state is still kept may have lost its name to another.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_destination(caller name, d acemq.dead_letter) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     c record;
 BEGIN
-    SELECT name, queue, run_as, stream_offset INTO c FROM acemq.consumer WHERE name = d.consumer;
+    SELECT name, queue, run_as, stream_offset INTO c FROM acemq.consumer
+    WHERE name = d.consumer
+      AND NOT EXISTS (SELECT FROM acemq.former_consumer f WHERE f.consumer ->> 'id' = d.consumer_id::text AND NOT f.has_successor);
     IF NOT FOUND THEN
         SELECT name, queue, run_as, stream_offset INTO c FROM acemq.consumer WHERE queue = d.queue ORDER BY name LIMIT 1;
     END IF;

@@ -144,7 +144,7 @@ DECLARE
     result constant jsonb := acemq._succeed(ARRAY(SELECT i FROM acemq.deploy_item i WHERE deploy = this AND kind = 'consumer'));
 BEGIN
     -- A wrong file has failed to remove the reader that this one replaces.  It must not repeat the whole stream as well.
-    PERFORM acemq._inherit_position(c.name, p)
+    PERFORM CASE WHEN acemq._inherit_position(c.name, p) THEN acemq._warn_of_position(c.name, twin.name, p) END
     FROM acemq.deploy_item i JOIN acemq.consumer c USING (name)
     JOIN acemq.consumer twin USING (queue, handler, run_as, idempotency_scope) JOIN acemq.consumer_position p ON p.consumer = twin.id
     WHERE i.deploy = this AND kind = 'consumer' AND before IS NULL AND c.stream_offset IS NOT NULL AND c.idempotency_scope <> '';

@@ -2,6 +2,10 @@
 --
 -- A definition belongs to the deploy that last named it.  The deploy that had it before keeps a claim until it runs
 -- again, and gets the definition back if the new owner omits it.
+--
+-- A deploy that has lost everything to another one has probably been renamed, and will not run again to withdraw its
+-- claims.  They are deleted if it had a consumer.  Otherwise two files may be sharing all that it has, so they only
+-- lapse: they count for nothing, but show that the sharing is meant if it does run again.
 
 CREATE OR REPLACE FUNCTION acemq._set_owner(item acemq.deploy_item, deploy text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -26,6 +30,9 @@ DECLARE
     after jsonb;
     taken jsonb := '[]';
     other record;
+    is_first_run constant boolean := NOT EXISTS (SELECT FROM acemq.deploy_item WHERE deploy = this AND NOT is_newcomer)
+                                 AND NOT EXISTS (SELECT FROM acemq.deploy_claim WHERE deploy = this);
+    is_renamed boolean;
 BEGIN
     FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND is_named ORDER BY kind, name LOOP
         SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
@@ -41,21 +48,22 @@ BEGIN
             taken := taken || jsonb_build_object('owner', owner, 'kind', item.kind, 'name', item.name);
         END IF;
         INSERT INTO acemq.deploy_claim (kind, name, deploy, definition) VALUES (item.kind, item.name, owner, item.before)
-        ON CONFLICT ON CONSTRAINT deploy_claim_pkey DO UPDATE SET definition = excluded.definition, taken_at = excluded.taken_at;
+        ON CONFLICT ON CONSTRAINT deploy_claim_pkey
+        DO UPDATE SET definition = excluded.definition, taken_at = excluded.taken_at, has_lapsed = false;
     END LOOP;
 
     FOR other IN SELECT t.owner, bool_or(kind IN ('consumer', 'saga')) AS has_consumer, count(*),
                         array_to_string((array_agg(format('%s "%s"', kind, name) ORDER BY kind = 'binding', kind, name))[1:5], ', ') AS names
                  FROM jsonb_to_recordset(taken) AS t (owner text, kind text, name text) GROUP BY t.owner ORDER BY t.owner LOOP
+        is_renamed := (other.has_consumer OR is_first_run) AND NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = other.owner);
+        DELETE FROM acemq.deploy_claim WHERE deploy = other.owner AND is_renamed AND other.has_consumer;
+        UPDATE acemq.deploy_claim SET has_lapsed = true WHERE deploy = other.owner AND is_renamed;
         PERFORM acemq._warn(
             format('deploy "%s" takes definitions from deploy "%s": %s%s', this, other.owner, other.names,
                    CASE WHEN other.count > 5 THEN format(' and %s more', other.count - 5) END),
             'If you have misspelt the name, run the file under the right name, and then an empty deploy under the wrong one.  '
-            'If two files share a declaration, give it the same values in both.');
-        -- A deploy that has lost its consumers and everything else has been renamed, and will not run again to withdraw its claims.
-        IF other.has_consumer AND NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = other.owner) THEN
-            DELETE FROM acemq.deploy_claim WHERE deploy = other.owner;
-        END IF;
+            'If two files share a declaration, give it the same values in both.',
+            detail => CASE WHEN is_renamed THEN format('Deploy "%s" has nothing left, and counts as renamed until it runs again.', other.owner) END);
     END LOOP;
 END
 $$;
@@ -70,12 +78,15 @@ DECLARE
     claim acemq.deploy_claim;
 BEGIN
     SELECT * INTO claim FROM acemq.deploy_claim
-    WHERE kind = item.kind AND name = item.name AND deploy <> item.deploy
+    WHERE kind = item.kind AND name = item.name AND deploy <> item.deploy AND NOT has_lapsed
       AND (kind <> 'consumer' OR definition -> 'queue' = item.before -> 'queue')
     ORDER BY taken_at DESC LIMIT 1 FOR UPDATE;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
+    PERFORM acemq._warn(format('%s "%s" is kept for deploy "%s", which has nothing else', item.kind, item.name, claim.deploy),
+                        'If that deploy is no longer in use, run an empty deploy under its name.')
+    WHERE NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = claim.deploy);
     DELETE FROM acemq.deploy_claim WHERE (kind, name, deploy) = (claim.kind, claim.name, claim.deploy);
     IF item.kind IN ('exchange', 'queue') AND claim.definition::text <> item.before::text THEN
         PERFORM acemq._store_declaration(item.kind, item.name, claim.definition);

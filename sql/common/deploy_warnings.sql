@@ -7,36 +7,77 @@ CREATE OR REPLACE FUNCTION acemq._share_keys(a acemq.consumer, b acemq.consumer)
 $$;
 COMMENT ON FUNCTION acemq._share_keys IS 'internal: whether a message that reaches two consumers takes effect only once';
 
--- ---- two consumers that do the same ----
+-- ---- two consumers that get the same message ----
 
+-- `groups` maps the names of consumers to any text, and only those with the same text are compared.
+--
 -- A plugin's exchange, such as a consistent-hash one, may give a message to only one of two equal bindings.  One that is
 -- declared elsewhere is recognised by its keys, which are weights.  Two consumers of one queue share its messages.
+CREATE OR REPLACE FUNCTION acemq._overlapping_consumers(groups jsonb) RETURNS TABLE (a acemq.consumer, b acemq.consumer)
+    LANGUAGE sql STABLE STRICT SET search_path = pg_catalog, pg_temp SET jit = off SET enable_nestloop = off
+AS $$
+    WITH RECURSIVE member AS MATERIALIZED (
+        SELECT name, queue, stream_offset, value AS among FROM jsonb_each_text(groups) JOIN acemq.consumer ON name = key),
+    bound AS MATERIALIZED (
+        SELECT meant FROM acemq.declaration, acemq._without_stand_ins(definition) meant
+        WHERE kind = 'binding' AND meant @> '{"bound": true}'
+          AND coalesce(acemq._exchange_type(meant ->> 'exchange') NOT LIKE 'x-%', meant ->> 'routing_key' !~ '^[0-9]+$')),
+    -- Upstream through the bindings between exchanges.  Two sets of demands agree if their order does not matter.
+    route (binding) AS (
+        SELECT meant || jsonb_build_object('among', among, 'consumer', name) FROM bound JOIN member ON queue = meant ->> 'queue'
+        UNION
+        SELECT binding || jsonb_build_object('exchange', meant -> 'exchange', 'demands', own || upstream)
+        FROM route JOIN bound ON meant ->> 'destination' = binding ->> 'exchange',
+             LATERAL (SELECT coalesce(binding -> 'demands', acemq._binding_demands(binding)), acemq._binding_demands(meant)) d (own, upstream)
+        WHERE own || upstream = upstream || own),
+    pair (one, other) AS (
+        SELECT one ->> 'consumer' COLLATE "C", other ->> 'consumer' COLLATE "C"
+        FROM acemq._overlapping(ARRAY(TABLE route), ARRAY(TABLE route)) WHERE one ->> 'queue' <> other ->> 'queue'
+        UNION
+        SELECT x.name, y.name FROM member x JOIN member y USING (among, queue) WHERE x.stream_offset IS NOT NULL)
+    SELECT a, b FROM pair JOIN acemq.consumer a ON a.name = one JOIN acemq.consumer b ON b.name = other WHERE one < other
+$$;
+COMMENT ON FUNCTION acemq._overlapping_consumers IS 'internal: the pairs of consumers that one message could both reach';
+
 CREATE OR REPLACE FUNCTION acemq._duplicate_consumers() RETURNS TABLE (deploys text[], finding text)
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
-    WITH alike AS MATERIALIZED (
-        SELECT a, b FROM acemq.consumer a JOIN acemq.consumer b USING (handler)
-        WHERE a.name < b.name AND a.mode <> 'saga' AND NOT acemq._share_keys(a, b)),
-    routed AS MATERIALIZED (
-        SELECT array_agg(meant) AS bindings FROM acemq.declaration, acemq._without_stand_ins(definition) meant
-        WHERE kind = 'binding' AND meant @> '{"bound": true}'
-          AND meant ->> 'queue' IN (SELECT (a).queue FROM alike UNION SELECT (b).queue FROM alike)
-          AND coalesce(acemq._exchange_type(meant ->> 'exchange') NOT LIKE 'x-%', meant ->> 'routing_key' !~ '^[0-9]+$')),
-    overlap AS MATERIALIZED (
-        SELECT DISTINCT one ->> 'queue', other ->> 'queue' FROM routed, acemq._overlapping(bindings, bindings)
-        WHERE one -> 'queue' <> other -> 'queue')
     SELECT ARRAY[(a).deploy, (b).deploy], format('consumers "%s" and "%s" both call %s for the same messages', (a).name, (b).name, (a).handler)
-    FROM alike
-    WHERE (a).queue = (b).queue AND (a).stream_offset IS NOT NULL OR ((a).queue, (b).queue) IN (TABLE overlap)
+    FROM acemq._overlapping_consumers((
+        SELECT jsonb_object_agg(name, handler) FROM acemq.consumer
+        WHERE handler IN (SELECT handler FROM acemq.consumer WHERE mode <> 'saga' GROUP BY handler
+                          HAVING count(DISTINCT (idempotency_scope, idempotency_key)) > 1 OR count(*) FILTER (WHERE idempotency_key = 'none') > 1)))
+    WHERE NOT acemq._share_keys(a, b)
 $$;
 COMMENT ON FUNCTION acemq._duplicate_consumers IS 'internal: pairs of consumers through which one message takes effect twice';
 
 CREATE OR REPLACE FUNCTION acemq._duplicate_consumers_hint() RETURNS text LANGUAGE sql IMMUTABLE AS $$
     SELECT 'Each message takes effect twice.  If one is left over, run your correct file, and then remove that consumer and its '
-           'bindings: an empty deploy under a misspelt name does that.  If both are wanted, give them one idempotency_scope, '
-           'or a function each.'
+           'bindings: an empty deploy under a misspelt name does that.  If both calls are wanted, give each consumer a function '
+           'of its own.  Otherwise change the bindings so that each message reaches only one.'
 $$;
 COMMENT ON FUNCTION acemq._duplicate_consumers_hint IS 'internal: the cure for _duplicate_consumers()';
+
+-- Different selectors count too, because they can give the same key, as id and correlation_id often do.
+CREATE OR REPLACE FUNCTION acemq._shared_scopes() RETURNS TABLE (deploys text[], finding text)
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH keyed AS (SELECT name, handler, idempotency_scope FROM acemq.consumer WHERE idempotency_key <> 'none')
+    SELECT ARRAY[(a).deploy, (b).deploy],
+           format('consumers "%s" and "%s" share the idempotency_scope "%s", so only one of them handles a message that reaches both',
+                  (a).name, (b).name, (a).idempotency_scope)
+    FROM acemq._overlapping_consumers((
+        SELECT jsonb_object_agg(name, idempotency_scope) FROM keyed
+        WHERE idempotency_scope IN (SELECT idempotency_scope FROM keyed GROUP BY 1 HAVING count(DISTINCT handler) > 1)))
+    WHERE (a).handler <> (b).handler
+$$;
+COMMENT ON FUNCTION acemq._shared_scopes IS 'internal: pairs of consumers with different handlers that skip each other''s messages';
+
+CREATE OR REPLACE FUNCTION acemq._shared_scopes_hint() RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT 'Give each consumer an idempotency_scope of its own.  If the shared one is left from a split, '
+           'docs/how-to/reorganize.md shows how to retire it.'
+$$;
+COMMENT ON FUNCTION acemq._shared_scopes_hint IS 'internal: the cure for _shared_scopes()';
 
 -- ---- bindings that a consumer has lost ----
 
@@ -87,7 +128,8 @@ BEGIN
     LOOP
         PERFORM acemq._warn(
             format('consumer "%s" takes messages over from "%s", and a few may take effect twice', (s.taker).name, (s.giver).name),
-            format('Give both the same idempotency_key, and the option "idempotency_scope": %s.', to_json((s.giver).idempotency_scope)))
+            format('If this is a split, give both the same idempotency_key and, for a while, the option "idempotency_scope": %s.  %s',
+                   to_json((s.giver).idempotency_scope), steps))
         WHERE NOT acemq._share_keys(s.giver, s.taker);
         PERFORM acemq._warn(
             format('consumer "%s" takes messages over from "%s", and may handle them out of order', (s.taker).name, (s.giver).name),
@@ -134,8 +176,8 @@ BEGIN
                         'exchange "' || (binding ->> 'destination') || '"'), missed ->> 'count', missed ->> 'routing_key'),
         format('Keep a binding like "%s" until acemq.outbox_pending no longer has them, or remove them with acemq.outbox_cancel().',
                acemq._binding_name(binding)))
-    FROM unnest(lost) binding, LATERAL (
-        SELECT other FROM acemq._overlapping(ARRAY[binding], waiting)
+    FROM (SELECT one, array_agg(other) FROM acemq._overlapping(lost, waiting) GROUP BY one) AS hit (binding, messages), LATERAL (
+        SELECT other FROM unnest(messages) other
         WHERE CASE WHEN NOT (other @> '{"is_scheduled": true}' OR binding ->> 'reader' IS NOT NULL) THEN false
                    WHEN exchanges ->> (binding ->> 'exchange') = 'headers'
                         AND NOT acemq._headers_match(binding -> 'arguments', other -> 'headers') THEN false
@@ -168,6 +210,43 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._warn_of_misspelt_keys IS 'internal: warns of a binding that the open deploy has replaced by one with nearly the same key';
 
+-- ---- a queue that passes to another consumer ----
+
+CREATE OR REPLACE FUNCTION acemq._warn_of_foreign_messages(consumer text, old_consumer text, queue text) RETURNS text
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._warn(
+        format('consumer "%s" may get messages that were meant for "%s", from queue "%s"', consumer, old_consumer, queue),
+        format('Its handler must accept them, unless that queue is empty.  If "%s" is unrelated, give it a queue, and an '
+               'idempotency_scope, that "%s" did not have.', consumer, old_consumer))
+$$;
+COMMENT ON FUNCTION acemq._warn_of_foreign_messages IS 'internal: warns that a handler may get the backlog of another one';
+
+-- A consumer with another handler is prepared for a queue's messages if it takes over its bindings.  A queue that was
+-- only being finished has none, so there the consumer must be the successor, or have the handler that the queue had last.
+CREATE OR REPLACE FUNCTION acemq._warn_of_taken_queues(deploy text, successions jsonb) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH had AS MATERIALIZED (
+        SELECT old.name, old.handler, q AS queue, q = old.queue AS was_own
+        FROM acemq.deploy_item i, jsonb_populate_record(NULL::acemq.consumer, i.before) old, unnest(old.moving_from || old.queue) q
+        WHERE i.deploy = $1 AND i.kind = 'consumer' AND i.before IS NOT NULL AND old.stream_offset IS NULL),
+    taken AS MATERIALIZED (
+        SELECT c.name, c.queue AS own_queue, c.handler, had.name AS old_name, had.queue, was_own
+        FROM acemq.consumer c, unnest(c.moving_from || c.queue) q JOIN had ON had.queue = q
+        WHERE c.deploy = $1 AND c.handler <> had.handler AND (c.name, q) NOT IN (SELECT name, queue FROM had)),
+    lost AS MATERIALIZED (SELECT binding FROM acemq._lost_bindings($1, successions))
+    SELECT acemq._warn_of_foreign_messages(name, old_name, queue) FROM taken t
+    WHERE CASE WHEN was_own THEN EXISTS (
+                   SELECT FROM lost WHERE binding ->> 'queue' = t.queue AND NOT EXISTS (
+                       SELECT FROM acemq.declaration d
+                       WHERE CASE WHEN d.definition @> jsonb_build_object('queue', own_queue, 'exchange', binding -> 'exchange', 'bound', true)
+                                  THEN acemq._binding_demands(d.definition) <@ acemq._binding_demands(binding) END))
+               ELSE NOT coalesce(successions -> t.name -> 'was', '[]') @> jsonb_build_array(jsonb_build_object('name', old_name))
+                    AND NOT EXISTS (SELECT FROM acemq.former_queue f WHERE f.name = t.queue AND f.last_consumer ->> 'handler' = t.handler) END
+$$;
+COMMENT ON FUNCTION acemq._warn_of_taken_queues IS 'internal: warns of a consumer to which the open deploy gives the backlog of another';
+
 -- ---- removed consumers that a new one may be meant to replace ----
 
 CREATE OR REPLACE FUNCTION acemq._warn_of_new_readers(deploy text, successions jsonb) RETURNS void
@@ -182,23 +261,29 @@ AS $$
 
     SELECT acemq._warn(
         format('consumer "%s" does not finish queue "%s" of the removed consumer "%s"', c.name, f.queue, f.name),
-        format('If it is to replace that consumer, give it the option "idempotency_scope": %s.  The doctor reports messages '
-               'that stay in the queue.', to_json(f.idempotency_scope)))
+        format('If it is to take over the work of "%s", first give both one idempotency_scope, as docs/how-to/reorganize.md '
+               'shows for a merge.  The doctor reports messages that stay in the queue.', f.name))
     FROM acemq._binding_heirs($1, ARRAY(SELECT consumer ->> 'queue' FROM acemq.former_consumer
                                         WHERE removed_at = now() AND consumer ->> 'stream_offset' IS NULL)) h
     JOIN acemq.former_consumers f ON f.queue = h.old_queue JOIN acemq.consumer c ON c.queue = h.queue
-    WHERE newly AND f.deploy = $1 AND f.removed_at = now() AND successions #> ARRAY[c.name, 'was', '0'] IS NULL;
+    WHERE newly AND f.deploy = $1 AND f.removed_at = now()
+      -- The bindings of a consumer that has moved look new too.
+      AND (successions #> ARRAY[c.name, 'was', '0'] IS NULL
+           OR successions #> ARRAY[c.name, 'was'] @> jsonb_build_array(jsonb_build_object('queue', c.queue)));
 $$;
-COMMENT ON FUNCTION acemq._warn_of_new_readers IS 'internal: warns of a new consumer that gets the messages of a removed one, but not its state';
+COMMENT ON FUNCTION acemq._warn_of_new_readers IS 'internal: warns of a consumer that gets the messages of a removed one, but not its state';
 
 CREATE OR REPLACE FUNCTION acemq._warn_of_changes(deploy text, successions jsonb) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = on
 AS $$
 BEGIN
     PERFORM acemq._warn_of_splits(deploy, successions), acemq._warn_of_waiting_messages(deploy, successions),
-            acemq._warn_of_new_readers(deploy, successions), acemq._warn_of_misspelt_keys(deploy);
+            acemq._warn_of_new_readers(deploy, successions), acemq._warn_of_taken_queues(deploy, successions),
+            acemq._warn_of_misspelt_keys(deploy);
     PERFORM acemq._warn(finding, acemq._duplicate_consumers_hint())
     FROM (SELECT finding FROM acemq._duplicate_consumers() WHERE deploy = ANY (deploys) ORDER BY 1 LIMIT 10) d;
+    PERFORM acemq._warn(finding, acemq._shared_scopes_hint())
+    FROM (SELECT finding FROM acemq._shared_scopes() WHERE deploy = ANY (deploys) ORDER BY 1 LIMIT 10) d;
 END
 $$;
 COMMENT ON FUNCTION acemq._warn_of_changes IS 'internal: warns of the dangers in what the open deploy has done';
@@ -212,6 +297,10 @@ BEGIN
     RETURN QUERY SELECT 'duplicate consumers', count = 0, acemq._findings_text(count, 'that handle a message twice', example),
         acemq._duplicate_consumers_hint()
     FROM acemq._find('SELECT finding FROM acemq._duplicate_consumers()', VARIADIC ARRAY['consumer', 'declaration']);
+
+    RETURN QUERY SELECT 'shared scopes', count = 0, acemq._findings_text(count, 'that skip each other''s messages', example),
+        acemq._shared_scopes_hint()
+    FROM acemq._find('SELECT finding FROM acemq._shared_scopes()', VARIADIC ARRAY['consumer', 'declaration']);
 
     RETURN QUERY SELECT 'unfinished deploys', count = 0, acemq._findings_text(count, 'left over for lack of deploy_end()', example),
         'Run the whole file again in one transaction, and end it with acemq.deploy_end().'

@@ -17,7 +17,7 @@ COMMENT ON COLUMN acemq.former_consumers.name IS 'of the consumer';
 COMMENT ON COLUMN acemq.former_consumers.run_as IS 'the role that it ran as; only a consumer of this role gets the state';
 COMMENT ON COLUMN acemq.former_consumers.queue IS 'the queue or stream that it read';
 COMMENT ON COLUMN acemq.former_consumers.handler IS 'the function that it called';
-COMMENT ON COLUMN acemq.former_consumers.idempotency_scope IS 'a new consumer with this scope is its successor';
+COMMENT ON COLUMN acemq.former_consumers.idempotency_scope IS 'the prefix of its idempotency keys';
 COMMENT ON COLUMN acemq.former_consumers.deploy IS 'the deploy that it belonged to';
 COMMENT ON COLUMN acemq.former_consumers.removed_at IS 'when it was removed';
 COMMENT ON COLUMN acemq.former_consumers.paused IS 'whether it was paused';
@@ -54,11 +54,41 @@ BEGIN
     IF (acemq._open_deploy()).is_ending THEN
         PERFORM acemq._keep_state(c, has_successor => false);
     ELSE
-        DELETE FROM acemq.former_consumer WHERE name = c.name AND run_as = c.run_as AND saga_name IS NULL;
+        -- Only its own positions in other streams.  Another row of its name is not its state, or it would have got it.
+        DELETE FROM acemq.former_consumer WHERE name = c.name AND run_as = c.run_as AND has_successor;
     END IF;
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_removed IS 'internal: keeps the state of a consumer that deploy_end() drops, and deletes it otherwise';
+
+CREATE OR REPLACE FUNCTION acemq._warn_of_kept_state(c acemq.consumer) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT CASE WHEN f.run_as <> c.run_as THEN acemq._warn(
+        format('consumer "%s" does not get the state that is kept for role "%s"', c.name, f.run_as),
+        format('To get it, drop the consumer, define it with "run_as": %s, and change the role afterwards.  '
+               'Otherwise delete the state: see acemq.former_consumers.', to_json(f.run_as)))
+    ELSE acemq._warn(
+        format('consumer "%s" does not get the state that is kept for "%s", which had its %s but another queue and handler',
+               c.name, f.name, CASE WHEN f.name = c.name THEN 'name' ELSE 'idempotency_scope' END),
+        format('To get it, drop the consumer, and first define it with queue "%s" or handler %s.  Otherwise delete the state: %s',
+               f.consumer ->> 'queue', f.consumer ->> 'handler', acemq._statement('former_consumer_drop', acemq._literal(f.id::text)))) END
+    FROM acemq.former_consumer f
+    WHERE CASE WHEN f.name <> c.name AND f.consumer ->> 'idempotency_scope' IS DISTINCT FROM nullif(c.idempotency_scope, '') THEN false
+               WHEN f.run_as <> c.run_as THEN NOT EXISTS (SELECT FROM acemq.former_consumer WHERE name = c.name AND run_as = c.run_as)
+               ELSE NOT (f.has_successor OR acemq._is_same_consumer(c, jsonb_populate_record(NULL::acemq.consumer, f.consumer))) END
+$$;
+COMMENT ON FUNCTION acemq._warn_of_kept_state IS 'internal: warns of kept state that shares only a name or a scope with a new consumer';
+
+CREATE OR REPLACE FUNCTION acemq._warn_of_kept_queue(c acemq.consumer) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._warn_of_foreign_messages(c.name, f.name, c.queue) FROM acemq.former_consumer f
+    WHERE CASE WHEN f.consumer ->> 'queue' = c.queue OR jsonb_exists(f.consumer -> 'moving_from', c.queue)
+               THEN c.stream_offset IS NULL AND NOT f.has_successor AND f.consumer ->> 'handler' <> c.handler
+                    AND NOT acemq._is_same_consumer(c, jsonb_populate_record(NULL::acemq.consumer, f.consumer)) END
+$$;
+COMMENT ON FUNCTION acemq._warn_of_kept_queue IS 'internal: warns that a consumer gets the queue of another one that was removed earlier';
 
 CREATE OR REPLACE FUNCTION acemq._consumer_added(c acemq.consumer) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -71,19 +101,13 @@ BEGIN
         PERFORM acemq._rename_kept_runs(f, f.saga_name || ' ' || gen_random_uuid()) WHERE f.run_as <> c.run_as OR f.name <> c.name;
     END LOOP;
 
-    SELECT * INTO f FROM acemq.former_consumer WHERE name = c.name ORDER BY run_as = c.run_as DESC LIMIT 1;
-    IF f.run_as <> c.run_as THEN
-        PERFORM acemq._warn(
-            format('consumer "%s" does not get the state that is kept for role "%s"', c.name, f.run_as),
-            format('To get it, drop the consumer, define it with "run_as": %s, and change the role afterwards.  '
-                   'Otherwise delete the state: see acemq.former_consumers.', to_json(f.run_as)));
-    END IF;
+    PERFORM acemq._warn_of_kept_state(c), acemq._warn_of_kept_queue(c);
     IF c.mode <> 'saga' THEN
         PERFORM acemq._inherit_by_hand(c.name, NULL);
     END IF;
 END
 $$;
-COMMENT ON FUNCTION acemq._consumer_added IS 'internal: gives a new consumer the state that is kept for it, and none of another role';
+COMMENT ON FUNCTION acemq._consumer_added IS 'internal: gives a new consumer the state that is kept for it, and warns of the state of others';
 
 -- ---- sagas ----
 
@@ -110,7 +134,7 @@ BEGIN
     END IF;
     PERFORM acemq._rename_kept_runs(f, saga);
     INSERT INTO acemq.saga SELECT * FROM jsonb_populate_recordset(NULL::acemq.saga, f.saga_versions);
-    UPDATE acemq.consumer SET paused = true WHERE name = f.name AND f.consumer @> '{"paused": true}';
+    PERFORM acemq._inherit_pause(f.name, f.name, is_stated => false) WHERE f.consumer @> '{"paused": true}';
     DELETE FROM acemq.former_consumer WHERE id = f.id;
 END
 $$;

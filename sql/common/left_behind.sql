@@ -47,7 +47,8 @@ BEGIN
                    CASE WHEN last.name IS NULL THEN acemq._literal('YOUR_HANDLER')
                         ELSE acemq._literal(acemq._consumer_signature(last)) || '::regprocedure, ' || acemq._literal(
                             (acemq._changed_options(last) || jsonb_build_object('idempotency_scope', last.idempotency_scope))::text) END),
-               CASE WHEN last.name IS NULL THEN 'If a consumer has handled copies of them, also pass its idempotency_scope.  ' END,
+               CASE WHEN last.name IS NULL THEN 'If that handler has got copies of them from another queue, also pass the '
+                                                'idempotency_scope that it had there.  ' END,
                CASE WHEN is_declared THEN 'remove the queue and its bindings from your definitions, and then delete it in the broker'
                     ELSE 'delete the queue in the broker.  If it belongs to somebody else now, run '
                          || rtrim(acemq._statement('undeclare', '''queue''', acemq._literal(u.name)), ';') END))

@@ -3,27 +3,61 @@
 -- A removed consumer has one successor, which finishes its queues and gets its dead letters, pause and stream position.
 -- A consumer can succeed several, which is a merge.  In a split, the other new consumers get the pause and the position.
 --
--- The name or the idempotency_scope of a new consumer claims the kept state of its own role at any time.  The queue or
--- the handler does so only in the deploy that removes the predecessor.  Only there can state change its role, because
--- the caller has then acted for both roles.
+-- State that an earlier deploy has left returns only to the same consumer.  The deploy that removes a consumer can also
+-- pass its state to another one.  Only there can state change its role, because the caller has then acted for both roles.
 
--- A deploy can compare thousands of bindings, so most pairs are settled by their keys, or by the words before a wildcard.
+-- Each demand is a key of the result: the word at a place of the routing key, counted from either end, whether the key
+-- has so many words, or the value of a header.  Words between two "#" have no fixed place, and are left out.
+CREATE OR REPLACE FUNCTION acemq._binding_demands(binding jsonb) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    match constant text := binding #>> '{arguments, x-match}';
+    type constant text := coalesce(acemq._exchange_type(binding ->> 'exchange'), CASE WHEN match IS NULL THEN 'topic' ELSE 'headers' END);
+    words constant text[] := string_to_array(binding ->> 'routing_key', '.');
+    gaps constant integer[] := CASE type WHEN 'topic' THEN array_positions(words, '#') ELSE '{}' END;
+    least_words constant integer := cardinality(words) - cardinality(gaps);
+    demands text[] := ARRAY[]::text[];  -- keys and values in turn
+BEGIN
+    IF type = 'headers' THEN
+        RETURN coalesce((SELECT jsonb_object_agg('header ' || key, value) FROM jsonb_each(binding -> 'arguments')
+                         WHERE key NOT LIKE 'x-%' AND value <> 'null' HAVING concat(match) NOT LIKE 'any%' OR count(*) = 1), '{}');
+    ELSIF type NOT IN ('direct', 'topic') THEN
+        RETURN '{}'::jsonb;
+    END IF;
+    FOR n IN 1 .. cardinality(words) LOOP
+        CONTINUE WHEN words[n] = '*' AND type = 'topic';
+        demands := demands || CASE WHEN n < ALL (gaps) THEN ARRAY['word ' || n, words[n]] END
+                           || CASE WHEN n > ALL (gaps) THEN ARRAY['word ' || n - cardinality(words) - 1, words[n]] END;
+    END LOOP;
+    FOR n IN 1 .. least_words + (gaps = '{}')::integer LOOP
+        demands := demands || ARRAY['has ' || n, (n <= least_words)::text];
+    END LOOP;
+    RETURN jsonb_object(demands);
+END
+$$;
+COMMENT ON FUNCTION acemq._binding_demands IS 'internal: what a message must have to take a binding';
+
+-- Two bindings overlap if they agree on the demands that both make.  Thousands of bindings have only a few shapes, that
+-- is, sets of demands.  So each is reduced to what it has in common with each shape, and no pair is tried one by one.
+--
+-- A binding may bring its own "demands".  One with the key "among" is compared only with those that have the same value.
 CREATE OR REPLACE FUNCTION acemq._overlapping(some_bindings jsonb[], others jsonb[]) RETURNS TABLE (one jsonb, other jsonb)
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off SET enable_nestloop = off
 AS $$
     WITH binding AS MATERIALIZED (
-        SELECT is_other, b, exchange, routing_key AS key, substring(routing_key FROM '^[^*#]*[.]') AS prefix,
-               routing_key ~ '[*#]' AS has_wildcard,
-               coalesce(acemq._exchange_type(exchange) IN ('direct', 'topic'), routing_key <> '') AS uses_key
+        SELECT is_other, b, jsonb_build_array(b -> 'exchange', b -> 'among') AS source, demands,
+               ARRAY(SELECT jsonb_object_keys(demands)) AS shape,
+               CASE WHEN b -> 'demands' IS NULL THEN b ->> 'routing_key' ~ '#.*#' END AS has_free_words
         FROM (SELECT false, unnest(some_bindings) UNION ALL SELECT true, unnest(others)) AS given (is_other, b),
-             jsonb_to_record(b) AS (exchange text, routing_key text))
-    SELECT x.b, y.b FROM binding x JOIN binding y USING (exchange)
-    WHERE NOT x.is_other AND y.is_other
-      AND CASE WHEN NOT (x.uses_key AND y.uses_key) THEN acemq._bindings_overlap(x.b, y.b)
-               WHEN x.key = y.key THEN true
-               WHEN NOT (x.has_wildcard OR y.has_wildcard) THEN false
-               WHEN NOT (starts_with(x.prefix, y.prefix) OR starts_with(y.prefix, x.prefix)) THEN false
-               ELSE acemq._bindings_overlap(x.b, y.b) END
+             coalesce(b -> 'demands', acemq._binding_demands(b)) demands
+        WHERE some_bindings <> '{}' AND others <> '{}'),
+    reduced AS MATERIALIZED (
+        SELECT x.*, y.shape AS other_shape, demands - ARRAY(SELECT key FROM unnest(x.shape) key WHERE key <> ALL (y.shape)) AS common
+        FROM binding x JOIN (SELECT DISTINCT is_other, source, shape FROM binding) y ON x.source = y.source AND x.is_other <> y.is_other)
+    SELECT x.b, y.b FROM reduced x JOIN reduced y USING (source, common)
+    WHERE NOT x.is_other AND y.is_other AND x.other_shape = y.shape AND y.other_shape = x.shape
+      AND CASE WHEN x.has_free_words <> y.has_free_words THEN acemq._bindings_overlap(x.b, y.b) ELSE true END
 $$;
 COMMENT ON FUNCTION acemq._overlapping IS 'internal: the pairs of bindings from two lists that one message could both take';
 
@@ -41,46 +75,94 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._binding_heirs IS 'internal: the queues of the open deploy that get messages which these got before it';
 
+CREATE OR REPLACE FUNCTION acemq._is_same_consumer(c acemq.consumer, old acemq.consumer) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT c.run_as = old.run_as AND (c.name = old.name OR c.idempotency_scope = old.idempotency_scope AND c.idempotency_scope <> '')
+       AND (c.queue = old.queue OR c.handler = old.handler)
+$$;
+COMMENT ON FUNCTION acemq._is_same_consumer IS 'internal: whether a new consumer is one that an earlier deploy has removed';
+
 -- `items` are the consumers that have been named, and those that the same deploy has removed.  The best pairs come first.
--- `is_merge` says that the pair counts even if the consumer is not new, or has a better predecessor.
+--
+--   is_merge    the pair counts even if the consumer is not new, or has a better predecessor
+--   is_split    the consumer gets the pause and the position even if another one is the successor
+--   is_stated   the file says that this consumer replaces just that one, so nothing is a guess
+--   was_beside  the consumer has been reading the same queue
 CREATE OR REPLACE FUNCTION acemq._succession_pairs(items acemq.deploy_item[])
-RETURNS TABLE (heir text, former acemq.former_consumer, is_new boolean, is_merge boolean, is_split boolean)
+RETURNS TABLE (heir text, former acemq.former_consumer, is_new boolean, is_merge boolean, is_split boolean, is_stated boolean,
+               was_beside boolean)
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     WITH removed AS MATERIALIZED (
         SELECT name, before FROM unnest(items) i
         WHERE NOT is_named AND NOT EXISTS (SELECT FROM acemq.consumer c WHERE c.name = i.name)),
     kept AS MATERIALIZED (
-        SELECT f, removed_at = now() AND NOT has_successor AND name IN (SELECT name FROM removed) AS in_deploy
-        FROM acemq.former_consumer f WHERE saga_name IS NULL
-        UNION ALL
-        -- The file itself has dropped it, so only its queues and dead letters are left.
-        SELECT (md5(name)::uuid, now(), false, name, before ->> 'run_as', before, NULL, NULL, NULL)::acemq.former_consumer, true
-        FROM removed WHERE name NOT IN (SELECT name FROM acemq.former_consumer WHERE removed_at = now() AND NOT has_successor)),
+        SELECT f, (f).id, in_deploy, jsonb_populate_record(NULL::acemq.consumer, (f).consumer) AS old FROM (
+            SELECT f, removed_at = now() AND NOT has_successor AND name IN (SELECT name FROM removed)
+            FROM acemq.former_consumer f WHERE saga_name IS NULL
+            UNION ALL
+            -- The file itself has dropped it, so only its queues and dead letters are left.
+            SELECT (md5(name)::uuid, now(), false, name, before ->> 'run_as', before, NULL, NULL, NULL)::acemq.former_consumer, true
+            FROM removed WHERE name NOT IN (SELECT name FROM acemq.former_consumer WHERE removed_at = now() AND NOT has_successor)
+        ) AS k (f, in_deploy)),
+    named AS MATERIALIZED (
+        SELECT c, i.before ->> 'queue' AS queue_before FROM unnest(items) i JOIN acemq.consumer c USING (name)
+        WHERE i.is_named AND c.mode <> 'saga'),
     pair AS MATERIALIZED (
-        SELECT c.name, f, in_deploy, c.queue, old.queue AS old_queue, same.*,
-               i.before IS NULL OR c.stream_offset IS NOT NULL AND same.stream AND i.before ->> 'queue' <> c.queue AS is_new
-        FROM unnest(items) i JOIN acemq.consumer c USING (name), kept,
-             jsonb_to_record((f).consumer) AS old (queue text, handler text, idempotency_scope text, stream_offset text),
-             LATERAL (VALUES ((f).run_as = c.run_as, (f).name = c.name, old.idempotency_scope = nullif(c.idempotency_scope, '') IS TRUE,
-                              old.handler = c.handler, old.queue = c.queue AND old.stream_offset IS NULL,
-                              old.queue = c.queue AND old.stream_offset IS NOT NULL))
-                 AS same (role, own_name, scope, handler, own_queue, stream)
-        -- A stream has any number of readers, so it does not identify one.
-        WHERE i.is_named AND c.mode <> 'saga' AND (NOT (f).has_successor OR same.stream)
-          AND (same.role AND (same.own_name OR same.scope)
-               OR in_deploy AND (same.scope OR same.own_queue OR same.role AND same.handler))),
-    ranked AS MATERIALIZED (
-        SELECT pair.*, (in_deploy AND (newly OR scope AND newly IS NOT NULL)) IS TRUE AS bindings
-        FROM pair LEFT JOIN acemq._binding_heirs((items[1]).deploy, ARRAY(SELECT before ->> 'queue' FROM removed)) USING (old_queue, queue))
-    SELECT name, f, is_new,
-           in_deploy AND (bindings AND (scope OR handler) OR scope AND (handler OR is_new) OR own_queue),
-           scope AND in_deploy OR handler AND bindings
-    FROM ranked
-    ORDER BY own_name OR scope DESC, own_queue OR stream DESC, handler DESC, bindings DESC, (f).removed_at DESC,
-             own_name DESC, is_new DESC, name, (f).name
+        SELECT (c).name, (c).queue, id, (old).queue AS old_queue, in_deploy, same.*, rule.*,
+               queue_before IS NULL OR same_stream AND (c).stream_offset IS NOT NULL AND queue_before <> (c).queue AS is_new,
+               (same_queue OR same_stream) AND queue_before IS NOT DISTINCT FROM (c).queue AS was_beside
+        FROM named, kept,
+             -- A stream has any number of readers, so it does not identify one.
+             LATERAL (VALUES ((old).run_as = (c).run_as, (old).name = (c).name, (old).handler = (c).handler,
+                              (old).idempotency_scope = (c).idempotency_scope AND (c).idempotency_scope <> '',
+                              (old).queue = (c).queue AND (old).stream_offset IS NULL,
+                              (old).queue = (c).queue AND (old).stream_offset IS NOT NULL))
+                 AS same (same_role, same_name, same_handler, same_scope, same_queue, same_stream),
+             LATERAL (VALUES (in_deploy AND same_scope, in_deploy AND same_queue, in_deploy AND same_role AND same_handler))
+                 AS rule (takes_scope, takes_queue, takes_handler)
+        WHERE takes_scope OR takes_queue OR takes_handler
+           OR acemq._is_same_consumer(c, old) AND (same_stream OR NOT (f).has_successor)),
+    judged AS MATERIALIZED (
+        SELECT pair.*, takes_bindings,
+               takes_queue OR takes_bindings AND (takes_scope OR same_handler) OR takes_scope AND (is_new OR same_handler) AS is_merge,
+               takes_scope OR takes_bindings AND same_handler AS is_split
+        FROM pair LEFT JOIN acemq._binding_heirs((items[1]).deploy, ARRAY(SELECT before ->> 'queue' FROM removed)) USING (old_queue, queue),
+             LATERAL (VALUES ((in_deploy AND (newly OR same_scope AND newly IS NOT NULL)) IS TRUE)) AS rule (takes_bindings))
+    SELECT name, f, is_new, is_merge, is_split,
+           takes_scope AND is_new AND count(*) FILTER (WHERE is_merge) OVER (PARTITION BY name) = 1, was_beside
+    FROM judged JOIN kept USING (id) WHERE is_new OR is_merge
+    ORDER BY same_name OR same_scope DESC, same_queue OR same_stream DESC, same_handler DESC, takes_bindings DESC,
+             (f).removed_at DESC, same_name DESC, is_new DESC, name, (f).name
 $$;
 COMMENT ON FUNCTION acemq._succession_pairs IS 'internal: the consumers that could inherit from removed ones';
+
+CREATE OR REPLACE FUNCTION acemq._inherit_pause(heir text, old_name text, is_stated boolean) RETURNS SETOF text
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    UPDATE acemq.consumer SET paused = true WHERE name = heir AND NOT paused;
+    IF FOUND THEN
+        RETURN NEXT format('it is paused, as "%s" was', old_name);
+        PERFORM acemq._warn(format('consumer "%s" is paused, as "%s" was when it was removed', heir, old_name),
+                            format('If it is to run, call %s', acemq._statement('consumer_resume', acemq._literal(heir))))
+        WHERE NOT is_stated;
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._inherit_pause IS 'internal: pauses a consumer because its predecessor was paused, and returns a note on that';
+
+CREATE OR REPLACE FUNCTION acemq._warn_of_position(heir text, old_name text, p acemq.consumer_position) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._warn(
+        format('consumer "%s" continues %s in stream "%s", at the position of "%s", and does not begin at "%s"', heir,
+               coalesce('after offset ' || p.handled, 'from ' || p.start), queue, old_name, stream_offset),
+        format('If it is to begin anew, as when you rebuild its table, run this once before acemq.deploy_end() or the commit: %s',
+               acemq._statement('consumer_seek', acemq._literal(heir), acemq._literal(stream_offset))))
+    FROM acemq.consumer
+    WHERE name = heir AND (p.handled IS NOT NULL OR p.error IS NOT NULL OR p.start <> acemq._stream_start(stream_offset))
+$$;
+COMMENT ON FUNCTION acemq._warn_of_position IS 'internal: warns that a reader has inherited a position';
 
 -- A position that the consumer has already, or that the file has set with consumer_seek(), stays.
 --
@@ -108,40 +190,44 @@ END
 $$;
 COMMENT ON FUNCTION acemq._inherit_position IS 'internal: lets a reader continue where a removed one stopped; false if it does not';
 
-CREATE OR REPLACE FUNCTION acemq._inherit(heir text, f acemq.former_consumer, is_successor boolean) RETURNS SETOF text
+CREATE OR REPLACE FUNCTION acemq._inherit(heir text, f acemq.former_consumer, is_successor boolean, is_stated boolean)
+RETURNS SETOF text
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     old constant acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, f.consumer);
+    p constant acemq.consumer_position := jsonb_populate_record(NULL::acemq.consumer_position, f.stream_state);
     has_position boolean := false;
     c acemq.consumer;
 BEGIN
     IF EXISTS (SELECT FROM acemq.consumer WHERE name = heir AND queue = old.queue AND stream_offset IS NOT NULL) THEN
-        has_position := acemq._inherit_position(heir, jsonb_populate_record(NULL::acemq.consumer_position, f.stream_state));
+        has_position := acemq._inherit_position(heir, p);
+        PERFORM acemq._warn_of_position(heir, old.name, p) WHERE has_position AND NOT is_stated;
     END IF;
     SELECT * INTO c FROM acemq.consumer WHERE name = heir;
 
     IF is_successor AND old.name <> c.name THEN
         RETURN NEXT format('it replaces consumer "%s"', old.name);
     END IF;
-    IF has_position AND f.stream_state ->> 'handled' IS NOT NULL THEN
-        RETURN NEXT format('it continues after offset %s', f.stream_state ->> 'handled');
-    ELSIF NOT has_position AND f.stream_state IS NOT NULL AND old.queue = c.queue THEN
+    IF has_position AND p.handled IS NOT NULL THEN
+        RETURN NEXT format('it continues after offset %s', p.handled);
+    ELSIF NOT has_position AND p.consumer IS NOT NULL AND old.queue = c.queue
+          -- A position that this transaction has set with consumer_seek() is meant.
+          AND NOT EXISTS (SELECT FROM acemq.consumer_position WHERE consumer = c.id AND handled IS NULL AND epoch >= txid_current()) THEN
         RETURN NEXT acemq._warn(
             format('consumer "%s" keeps its own position in stream "%s", not that of "%s"', c.name, c.queue, old.name),
             'It may repeat or skip messages.  To move it, see acemq.former_consumers and call acemq.consumer_seek().');
     END IF;
-    IF old.paused AND NOT c.paused THEN
-        UPDATE acemq.consumer SET paused = true WHERE name = c.name;
-        RETURN NEXT format('it is paused, as "%s" was', old.name);
-    END IF;
+    RETURN QUERY SELECT acemq._inherit_pause(heir, old.name, is_stated) WHERE old.paused;
     IF NOT is_successor THEN
         RETURN;
     END IF;
 
     UPDATE acemq.dead_letter SET consumer = c.name, consumer_id = c.id
     WHERE NOT f.has_successor AND consumer = old.name AND (consumer_id = old.id OR run_as = old.run_as)
-      AND consumer_id NOT IN (SELECT id FROM acemq.consumer WHERE name <> heir);
+      AND consumer_id NOT IN (SELECT id FROM acemq.consumer WHERE name <> heir
+                              UNION ALL
+                              SELECT (k.consumer ->> 'id')::uuid FROM acemq.former_consumer k WHERE k.id <> f.id AND NOT k.has_successor);
     -- A position is valid only in its own stream, and stays for a rollback.
     IF has_position OR f.stream_state IS NULL THEN
         DELETE FROM acemq.former_consumer WHERE id = f.id;
@@ -150,7 +236,8 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON FUNCTION acemq._inherit IS 'internal: gives a consumer the state of a removed one, and returns notes on that';
+COMMENT ON FUNCTION acemq._inherit(text, acemq.former_consumer, boolean, boolean) IS
+    'internal: gives a consumer the state of a removed one, and returns notes on that';
 
 -- `old` is a consumer's own earlier definition, or a predecessor.  `since` and `rank` say how recent and how close it is.
 CREATE OR REPLACE FUNCTION acemq._choose_successors(items acemq.deploy_item[])
@@ -159,6 +246,7 @@ RETURNS TABLE (heir text, old jsonb, since timestamptz, rank integer, note text)
 AS $$
 DECLARE
     pair record;
+    f acemq.former_consumer;
     inherited uuid[] := '{}';
     heirs text[] := '{}';
     is_first boolean;
@@ -171,16 +259,20 @@ BEGIN
     PERFORM FROM acemq.former_consumer WHERE id IN (SELECT (former).id FROM acemq._succession_pairs(items)) ORDER BY id FOR UPDATE;
 
     FOR pair IN SELECT * FROM acemq._succession_pairs(items) LOOP
+        f := pair.former;
         is_first := pair.is_new AND pair.heir <> ALL (heirs);
-        is_successor := (pair.former).id <> ALL (inherited);
+        is_successor := f.id <> ALL (inherited);
         CONTINUE WHEN NOT CASE WHEN is_successor THEN is_first OR pair.is_merge ELSE is_first AND pair.is_split END;
+        IF pair.was_beside THEN
+            f.consumer := f.consumer || '{"paused": false}';
+        END IF;
         heir := pair.heir;
         heirs := heirs || heir;
-        inherited := inherited || (pair.former).id;
-        old := CASE WHEN is_successor THEN (pair.former).consumer END;
-        since := (pair.former).removed_at;
+        inherited := inherited || f.id;
+        old := CASE WHEN is_successor THEN f.consumer END;
+        since := f.removed_at;
         rank := cardinality(heirs);
-        note := (SELECT string_agg(n, '; ') FROM acemq._inherit(heir, pair.former, is_successor) n);
+        note := (SELECT string_agg(n, '; ') FROM acemq._inherit(heir, f, is_successor, pair.is_stated) n);
         RETURN NEXT;
     END LOOP;
 END
@@ -188,6 +280,9 @@ $$;
 COMMENT ON FUNCTION acemq._choose_successors IS 'internal: hands kept state to its heirs, and returns what each consumer was before';
 
 -- For each consumer, the result has `was`, its predecessors and earlier definition, and `note` for deploy_end().
+--
+-- `was` is in the order of the age of their messages.  An ordered consumer that is split off waits, paused, for the
+-- backlog of the other one.  So when that deploy is rolled back, the paused one has the newest messages.
 CREATE OR REPLACE FUNCTION acemq._succeed(items acemq.deploy_item[]) RETURNS jsonb
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -196,7 +291,8 @@ DECLARE
     result jsonb := '{}';
 BEGIN
     FOR h IN SELECT heir, string_agg(note, '; ' ORDER BY rank) AS note,
-                    jsonb_agg(old ORDER BY since, rank DESC) FILTER (WHERE old IS NOT NULL) AS was
+                    jsonb_agg(old ORDER BY since = now() AND old @> '{"paused": true}' AND old ->> 'ordered_by' IS NOT NULL, since, rank DESC)
+                        FILTER (WHERE old IS NOT NULL) AS was
              FROM acemq._choose_successors(items) GROUP BY heir ORDER BY heir LOOP
         result := result || jsonb_build_object(h.heir, jsonb_build_object('was', coalesce(h.was, '[]'), 'note', concat_ws('; ', h.note, (
             SELECT string_agg(note, '; ') FROM acemq.consumer c, acemq._begin_move(c, h.was) note

@@ -40,7 +40,13 @@ END $$;
 COMMENT ON FUNCTION acemq._check_choice IS 'internal: raises an error unless the value is one of the choices';
 
 CREATE OR REPLACE FUNCTION acemq._store_declaration(kind text, name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    spellings constant text[] := CASE kind WHEN 'binding' THEN acemq._other_spellings(definition, definition @> '{"bound": false}') END;
 BEGIN
+    -- The broker must not get both a bind and an unbind for what is one binding to it.
+    IF spellings <> '{}' THEN
+        DELETE FROM acemq.declaration d WHERE d.kind = 'binding' AND d.name = ANY (spellings);
+    END IF;
     INSERT INTO acemq.declaration AS d (kind, name, definition) VALUES (kind, name, definition)
     ON CONFLICT ON CONSTRAINT declaration_pkey
     DO UPDATE SET definition = excluded.definition, revision = excluded.revision, changed_in = excluded.changed_in,
@@ -141,13 +147,33 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._binding_name IS 'internal: the name of a binding''s declaration';
 
+-- A null argument is not sent, and 1.5 is sent as 1.50 is.  But 1 and 1.0 have different types, although jsonb calls them equal.
+CREATE OR REPLACE FUNCTION acemq._binding_as_sent(definition jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
+    SELECT jsonb_build_array(definition -> 'routing_key', sent, regexp_replace(sent::text, '[.][0-9]+', '.', 'g'))
+    FROM (SELECT jsonb_object_agg(key, value) FROM jsonb_each(definition -> 'arguments') WHERE value <> 'null') AS s (sent)
+$$;
+COMMENT ON FUNCTION acemq._binding_as_sent IS 'internal: equal for the keys and arguments of bindings that the broker cannot tell apart';
+
+-- Their names differ only in the hash at the end.
+CREATE OR REPLACE FUNCTION acemq._other_spellings(binding jsonb, bound boolean) RETURNS text[]
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    own_name constant text := acemq._binding_name(binding);
+    stem constant text := acemq._binding_name(binding || '{"arguments": {}}');
+BEGIN
+    RETURN ARRAY(SELECT name FROM acemq.declaration
+                 WHERE kind = 'binding' AND name >= stem AND name < stem || '!' AND name <> own_name
+                   AND definition -> 'bound' = to_jsonb(bound) AND acemq._binding_as_sent(definition) = acemq._binding_as_sent(binding));
+END $$;
+COMMENT ON FUNCTION acemq._other_spellings IS 'internal: the other binds, or unbinds, that are the same binding to the broker';
+
 CREATE OR REPLACE FUNCTION acemq._declare_binding(
     target text, source text, routing_key text, arguments jsonb, bound boolean, to_exchange boolean
 ) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     target_field constant text := CASE WHEN to_exchange THEN 'destination' ELSE 'queue' END;
-    definition constant jsonb := jsonb_build_object(target_field, target, 'exchange', source, 'bound', bound,
-                                                    'routing_key', coalesce(routing_key, ''), 'arguments', coalesce(arguments, '{}'));
+    binding constant jsonb := jsonb_build_object(target_field, target, 'exchange', source, 'bound', bound,
+                                                 'routing_key', coalesce(routing_key, ''), 'arguments', coalesce(arguments, '{}'));
     -- See consumer_move.sql.  A deploy does this once for all its calls.
     has_stand_in constant boolean := (acemq._open_deploy()).name IS NULL
         AND EXISTS (SELECT FROM acemq.consumer WHERE queue = ANY (moving_from) AND target = ANY (moving_from));
@@ -155,8 +181,13 @@ BEGIN
     PERFORM acemq._check_broker_name(target_field, target),
             acemq._check_broker_name(CASE WHEN to_exchange THEN 'source' ELSE 'exchange' END, source),
             acemq._check_broker_name('routing_key', coalesce(routing_key, ''), may_be_empty => true);
+    IF (acemq._open_deploy()).is_ending AND acemq._other_spellings(binding, bound => true) <> '{}' THEN
+        -- The deploy omits only one spelling of a binding that is still wanted.
+        DELETE FROM acemq.declaration WHERE kind = 'binding' AND name = acemq._binding_name(binding);
+        RETURN;
+    END IF;
     PERFORM acemq._undo_stand_ins() WHERE has_stand_in;
-    PERFORM acemq._declare('binding', acemq._binding_name(definition), definition);
+    PERFORM acemq._declare('binding', acemq._binding_name(binding), binding);
     PERFORM acemq._make_stand_ins() WHERE has_stand_in;
 END $$;
 COMMENT ON FUNCTION acemq._declare_binding IS 'internal: records that a binding is to be added or removed';
@@ -206,6 +237,8 @@ BEGIN
             acemq._check_broker_name('name', name, max_bytes => 2000);
     kind := replace(kind, 'stream', 'queue');
     PERFORM acemq._note_former_queue(name) WHERE kind = 'queue';
+    -- Waits for whoever is replacing the declaration, so that the next statement sees the new row.
+    PERFORM FROM acemq.declaration d WHERE d.kind = undeclare.kind AND d.name = undeclare.name FOR UPDATE;
     -- The bindings that deploy_end() has not removed itself are still wanted, or belong to somebody else.
     IF (acemq._open_deploy()).is_ending THEN
         DELETE FROM acemq.declaration d WHERE d.kind = undeclare.kind AND d.name = undeclare.name;

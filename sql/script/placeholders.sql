@@ -28,6 +28,7 @@ BEGIN
         '_consumer_seek(name, text, text)',
         '_declare_binding(text, text, text, jsonb, boolean)',
         '_deploy_warning(text, text)',
+        '_inherit(text, acemq.former_consumer, boolean)',
         '_predecessor(text, acemq.consumer)',
         '_saga_advance(acemq.saga_run, jsonb, text)',
         '_saga_define(name, text, jsonb, name, name[])',

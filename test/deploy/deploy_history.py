@@ -146,14 +146,17 @@ class History:
         if was_paused:
             self.db.sql("SELECT acemq.consumer_pause(name) FROM acemq.consumer WHERE starts_with(name, 'parts')")
             self.paused.add("parts")
-            self.deploy(parts=2 if self.file["parts"] % 4 != 2 else 3)
+            is_merge = self.file["parts"] % 2 == 1
+            self.deploy(*["parts2.* is paused"] * is_merge, parts=2 if self.file["parts"] % 4 != 2 else 3)
 
     def rename_readers(self):
         self.change(reader=self.file["reader"] + self.generator.randint(1, 5))
 
     def omit_readers(self):
         self.deploy(readers=False)
-        self.deploy(readers=True, reader=self.file["reader"] + self.generator.randint(0, 1))
+        pauses = [f"{name}.* is paused" for name in READERS if name in self.paused]
+        self.deploy(*(f"{name}.* continues" for name in READERS), *pauses,
+                    readers=True, reader=self.file["reader"] + self.generator.randint(0, 1))
 
     def omit_saga(self):
         key = f"key{len(self.runs)}"

@@ -98,7 +98,8 @@ def test_what_starts_a_reader_anew(db):
 def test_a_reader_that_a_wrong_file_leaves_running_is_not_repeated(db):
     deploy(db, *reader())
     advance(db, "r", 10)
-    assert_warns(db, without_end(script(*reader("new", idempotency_scope="r"))), "without", "both call")
+    assert_warns(db, without_end(script(*reader("new", idempotency_scope="r"))), "without", "both call",
+                 '"new" continues after offset 10')
     assert positions(db) == {"r": 10, "new": 10}
 
 
@@ -111,7 +112,7 @@ def test_a_successor_gets_the_pause_the_queues_and_the_dead_letters(db):
     assert_warns(db, script(*service("b", "new", handler="other", idempotency_scope="billing")))
     assert former(db) == [("decoy", "x", False, None)]
     deploy(db)
-    deploy(db, *service("c"), name="elsewhere")
+    deploy(db, *service("c", handler="other"), name="elsewhere")
     row = consumer(db, "billing")
     assert (row["state"], row["moving_from"]) == ("paused", ["a", "b"])
     assert db.sql("SELECT consumer FROM acemq.dead_letters") == [("billing",)]

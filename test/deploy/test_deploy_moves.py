@@ -1,11 +1,14 @@
 """A consumer that a deploy gives another queue finishes the old one first."""
 
+import json
+
 import pytest
 
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, calls, consumer, effects, handler, publish_numbers
 from dead_rows import await_rows
-from deploying import await_moved, broker_bindings, declared, deploy, second_database, send, service
+from deploying import (STRICT, await_moved, broker_bindings, declared, deploy, script, second_database, send, service,
+                       warnings_of)
 from doctor import await_clean_doctor
 
 pytestmark = pytest.mark.both_installs(long=True)
@@ -194,3 +197,59 @@ def test_it_stays_with_an_old_queue_that_does_not_answer(db):
     assert handled(db, 30) == list(range(30))
     await_moved(db)
     await_clean_doctor(db)
+
+
+def test_order_is_kept_when_a_split_is_rolled_back(db):
+    def pay(numbers):
+        db.sql("SELECT acemq.outbox_add('orders', 'paid', jsonb_build_object('n', n), ordering_key => 'k')"
+               " FROM unnest(%s) n", (list(numbers),))
+        call(db, "outbox_sweep", "60 s")
+
+    handler(db)
+    handler(db, name="on_payment")
+    options = {"ordered_by": "routing_key", "idempotency_scope": "billing"}
+    whole = service("a", keys=["placed", "paid"], **options)
+    deploy_paused(db, *whole)
+    pay(range(20))
+    db.sql(STRICT + script(*service("a", **options), *service("b", "payments", ["paid"], "on_payment", **options),
+                           "consumer_pause('payments')"))
+    pay(range(20, 30))
+    [warning] = warnings_of(db, script(*whole))
+    assert 'finishes queue "a" before queue "b"' in warning
+    pay(range(30, 40))
+    call(db, "consumer_resume", "billing")
+    await_moved(db)
+    pay(range(40, 50))
+    assert handled(db, 50) == list(range(50))
+
+
+def test_another_spelling_of_a_binding_loses_no_message(db):
+    def bind(arguments, function="bind"):
+        return f"""{function}('q', 'e', '', '{{"x-match": "all", {arguments}}}')"""
+
+    def count_after(n):
+        call(db, "topology_wait", "60 s")
+        db.sql("SELECT acemq.outbox_add('e', '', '1', headers => %s)", (json.dumps({"n": n}),))
+        call(db, "outbox_sweep", "60 s")
+        return db.vhost.count("q")
+
+    rest = ["declare_exchange('e', 'headers', unroutable => 'drop')", "declare_queue('q', 'classic')"]
+    files = [['"n": 1.5, "a": null'], ['"n": 1.5'], ['"n": 1.50'], ['"n": 1.5, "b": null', '"n": 1.5'],
+             ['"n": 1.5, "b": null'], ['"n": 1.5']]
+    for count, spellings in enumerate(files, 1):
+        deploy(db, *rest, *map(bind, spellings))
+        assert count_after(1.5) == count, spellings
+
+    # By hand, any spelling removes it, and any brings it back while the unbind is pending.
+    db.sql(f"""SELECT acemq.{bind('"n": 1.5, "c": null', "unbind")}""")
+    assert count_after(1.5) == len(files) and declared(db) == {"e", "q"}
+    db.sql(f"""SELECT acemq.{bind('"n": 1.5', "unbind")}, acemq.{bind('"n": 1.5, "c": null')}""")
+    assert count_after(1.5) == len(files) + 1
+
+    # These differ to the broker.
+    deploy(db, *rest, bind('"n": 2'))
+    db.sql("BEGIN")
+    deploy(db, *rest, bind('"n": 2.0'))
+    assert db.value("""SELECT count(*) FROM acemq.topology WHERE definition @> '{"arguments": {"n": 2}}'""") == 2
+    db.sql("COMMIT")
+    assert count_after(2.0) == len(files) + 2

@@ -5,6 +5,8 @@ keeps the order of its keys.  Another retries and postpones messages, which wait
 
 test_random_histories takes the steps of deploy_history.py: changes that must keep state, that concern another deploy
 or database, or that are mistakes.
+
+test_random_leftovers takes those of deploy_leftovers.py, in which a release meets what earlier ones have left.
 """
 
 import contextlib
@@ -26,6 +28,7 @@ from consuming import call
 from deploying import broker_bindings, deploy, second_database, service
 from doctor import await_clean_doctor
 from deploy_history import History
+from deploy_leftovers import Leftovers
 
 pytestmark = pytest.mark.both_installs
 
@@ -204,3 +207,11 @@ def test_random_histories(db, fresh, relay_settings, seed, long_run):
         assert broker_bindings(db) == declared_bindings(db, second)
         for database in db, second:
             await_clean_doctor(database)
+
+
+@pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
+def test_random_leftovers(db, seed, long_run):
+    history = Leftovers(db, random.Random(seed))
+    for step in history.steps(60 if long_run else 16):
+        step()
+    history.check()
