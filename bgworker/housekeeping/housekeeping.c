@@ -252,12 +252,6 @@ static int64 look_after_ms = LOOK_AFTER_MS;
 static TimestampTz purged_upto = DT_NOBEGIN;
 static TimestampTz sweep_at = 0;
 
-static TimestampTz
-ms_after(TimestampTz at, int64 ms)
-{
-	return at + ms * 1000;
-}
-
 TimestampTz
 housekeeping_next_deadline(void)
 {
@@ -308,12 +302,12 @@ housekeeping_step(void)
 	begun = GetCurrentTimestamp();
 
 	/* Further away than we ever put it: the clock has been set back. */
-	if (begun < next_at && next_at <= ms_after(begun, AFTER_TROUBLE_MS))
+	if (begun < next_at && next_at <= TimestampTzPlusMilliseconds(begun, AFTER_TROUBLE_MS))
 		return;
-	if (begun >= sweep_at || sweep_at > ms_after(begun, SWEEP_EVERY_MS))
+	if (begun >= sweep_at || sweep_at > TimestampTzPlusMilliseconds(begun, SWEEP_EVERY_MS))
 	{
 		purged_upto = DT_NOBEGIN;
-		sweep_at = ms_after(begun, SWEEP_EVERY_MS);
+		sweep_at = TimestampTzPlusMilliseconds(begun, SWEEP_EVERY_MS);
 	}
 
 	switch (idempotency_purge_batch(BATCH_ROWS, &purged_upto))
@@ -329,8 +323,8 @@ housekeeping_step(void)
 			look_after_ms = Min(look_after_ms * 2, LOOK_AFTER_MS_MAX);
 			break;
 		case PURGE_FAILED:
-			next_at = ms_after(begun, AFTER_TROUBLE_MS);
+			next_at = TimestampTzPlusMilliseconds(begun, AFTER_TROUBLE_MS);
 			return;
 	}
-	next_at = ms_after(begun, look_after_ms);
+	next_at = TimestampTzPlusMilliseconds(begun, look_after_ms);
 }

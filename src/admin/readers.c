@@ -318,15 +318,7 @@ Datum
 acemq_read_setup(PG_FUNCTION_ARGS)
 {
 	StringInfo json = begin_document();
-	Identity identity;
-	AsOwner save;
-
-	/* Not by way of the outbox: it may be locked, which is what some come to ask about. */
-	store_table_as_owner(&store_identity, AccessShareLock, &save);
-	SPI_connect();
-	identity = identity_read();
-	SPI_finish();
-	as_owner_end(&save);
+	Identity identity = identity_read();
 
 	put_bool(json, "fenced", identity.fenced);
 	put_bool(json, "paused", identity.paused);

@@ -201,9 +201,7 @@ acemq_check_may_claim(PG_FUNCTION_ARGS)
 
 	PreventCommandIfReadOnly("acemq.outbox_claim()");
 	as_owner_begin(&save, RowExclusiveLock);
-	SPI_connect();
 	identity = identity_read();
-	SPI_finish();
 	as_owner_end(&save);
 	if (identity.fenced)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

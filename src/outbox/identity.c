@@ -84,13 +84,16 @@ identity_read(void)
 {
 	Identity identity;
 	Datum values[2];
+	AsOwner save;
 
-	store_table_check(&store_identity, AccessShareLock);
+	store_table_as_owner(&store_identity, AccessShareLock, &save);
+	SPI_connect();
 	own_identity(values);
 	saved_plan_run_fresh(&read_rows, values, NULL, true);
 	identity.fenced = !spi_bool(0, 1);
 	identity.paused = spi_bool(0, 2);
-	SPI_freetuptable(SPI_tuptable);
+	SPI_finish();
+	as_owner_end(&save);
 	return identity;
 }
 

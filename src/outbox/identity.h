@@ -16,7 +16,7 @@ typedef struct Identity
 	bool paused; /* relay_pause() */
 } Identity;
 
-/* SPI is connected, and we are the owner. */
+/* As committed now, whatever the transaction's snapshot.  It does not lock the outbox. */
 extern Identity identity_read(void);
 
 /* Fence this database until relay_resume(), or until a dump of this very database has been restored. */

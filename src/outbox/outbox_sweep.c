@@ -564,17 +564,10 @@ static bool
 table_agrees(void)
 {
 	AcemqState state = acemq_my_state();
-	Identity identity;
-	AsOwner save;
 
-	if (state != ACEMQ_STATE_PAUSED && state != ACEMQ_STATE_FENCED)
-		return false;
-	store_table_as_owner(&store_identity, AccessShareLock, &save);
-	SPI_connect();
-	identity = identity_read();
-	SPI_finish();
-	as_owner_end(&save);
-	return state == ACEMQ_STATE_FENCED ? identity.fenced : identity.paused;
+	if (state == ACEMQ_STATE_FENCED)
+		return identity_read().fenced;
+	return state == ACEMQ_STATE_PAUSED && identity_read().paused;
 }
 
 /* A worker that has not yet followed a change gets a few seconds, but no more than the caller has. */

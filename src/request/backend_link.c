@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 
 #include "catalog/pg_authid.h"
-#include "executor/spi.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/ipc.h"
@@ -24,7 +23,6 @@
 #include "base/server_text.h"
 #include "base/uuid.h"
 #include "config/guc.h"
-#include "db/store_table.h"
 #include "outbox/identity.h"
 
 /* An older connection is replaced: a firewall may have dropped it silently. */
@@ -115,15 +113,7 @@ backend_link_fail(BackendLink *link)
 static void
 check_not_fenced(void)
 {
-	AsOwner save;
-	bool fenced;
-
-	store_table_as_owner(&store_identity, AccessShareLock, &save);
-	SPI_connect();
-	fenced = identity_read().fenced;
-	SPI_finish();
-	as_owner_end(&save);
-	if (fenced)
+	if (identity_read().fenced)
 		ereport(ERROR, (errcode(ERRCODE_ACEMQ_NO_RELAY), errmsg("cannot use the broker from a fenced database"),
 		                errdetail("This database is a copy of another one."),
 		                errhint("If it has replaced the original, call acemq.relay_resume().")));

@@ -64,15 +64,7 @@ is_set_to_relay(void)
 static void
 refuse_if_relaying(const char *function)
 {
-	AsOwner save;
-	bool fenced;
-
-	store_table_as_owner(&store_identity, AccessShareLock, &save);
-	SPI_connect();
-	fenced = identity_read().fenced;
-	SPI_finish();
-	as_owner_end(&save);
-	if (!fenced && is_set_to_relay())
+	if (!identity_read().fenced && is_set_to_relay())
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 		                errmsg("%s cannot be used in a database that relays", function),
 		                errhint("For a test database, run ALTER DATABASE ... SET acemq.url = '', call "
