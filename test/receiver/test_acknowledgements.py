@@ -35,7 +35,7 @@ def test_an_immediate_stop_loses_nothing(broker):
 def test_a_clean_stop_acknowledges_what_has_taken_effect(broker):
     """The keys may expire while the server is off, so this consumer has none.  acemq-relay is stopped first."""
     with own_server(broker) as db:
-        consume(db, "PERFORM pg_sleep(0.0005) WHERE m.id LIKE '%0';", idempotency_key="none", concurrency=2)
+        consume(db, "PERFORM pg_sleep(0.0005) WHERE m.id LIKE '%0';", idempotency_key="none", concurrency=2, log=True)
         for first in range(0, 4000, 1000):
             publish_numbers(db, range(first, first + 1000))
             await_numbers(db, first + 50)

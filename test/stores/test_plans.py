@@ -206,7 +206,7 @@ def test_no_call_reads_a_table_that_it_need_not(server, broker, install, statist
 
 @pytest.mark.both_installs
 def test_a_function_that_turns_off_a_kind_of_plan_turns_off_jit(server, install):
-    """A plan that needs the disabled node costs so much that it is compiled.  That includes those of users' triggers."""
+    """A plan that needs the disabled node costs so much that it is compiled, also in a user's trigger."""
     with (managed.plain_database(server, "jit") if install == "plain" else server.database("jit")) as db:
         functions = db.sql(r"""
             SELECT proname, 'jit=off' = ANY (proconfig) FROM pg_proc
@@ -220,6 +220,7 @@ def test_c_code_that_turns_off_a_kind_of_plan_turns_off_jit():
     """Each top-level definition that names such a setting in a string must also name jit."""
     found = [(path.name, bool(re.search(r'"jit"|\bjit = off', definition)))
              for folder in ["core", "src", "bgworker", "managed"] for path in (HERE.parents[1] / folder).rglob("*.c")
-             for definition in path.read_text().split("\n}") if re.search(r'"enable_\w+"|\benable_\w+ ?= ?off', definition)]
+             for definition in path.read_text().split("\n}")
+             if re.search(r'"enable_\w+"|\benable_\w+ ?= ?off', definition)]
     assert len(found) >= 2
     assert [name for name, without_jit in found if not without_jit] == []

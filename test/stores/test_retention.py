@@ -89,14 +89,16 @@ def test_the_age_of_a_payload_counts_from_when_its_message_was_sent(db, outbox_r
     fetch(outage, r"""SELECT acemq.outbox_add('', 'q', '\xac0101' || convert_to(key, 'UTF8'))
                       FROM acemq.claim_check WHERE key ~ '^sent'""")
     fetch(outage, DEAD_LETTERS, {"age": "2 days", "count": 100, "claim": "retried", "body": b""})
-    fetch(outage, r"""UPDATE acemq.dead_letter SET properties = '\x0000', body = '\xac0101' || convert_to(claim, 'UTF8');
+    fetch(outage, r"""UPDATE acemq.dead_letter
+                      SET properties = '\x0000', body = '\xac0101' || convert_to(claim, 'UTF8');
                       SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letter""")
     outage.commit()
-    await_until(lambda: db.value("SELECT count(*) < 3000 FROM acemq.outbox WHERE published_at IS NULL"), WAIT)
+    unsent = "SELECT count(*) FROM acemq.outbox WHERE published_at IS NULL"
+    await_until(lambda: db.value(unsent) < 3000, WAIT)
 
     def is_over():
         db.restart_worker(WAIT)
-        return "unused" not in payloads(db) and not db.value("SELECT count(*) FROM acemq.outbox WHERE published_at IS NULL")
+        return "unused" not in payloads(db) and not db.value(unsent)
 
     await_until(is_over, 2 * WAIT, lambda: payloads(db), 0.3)
     assert payloads(db) == {"sent": 4000, "retried": 100}
@@ -116,7 +118,8 @@ def test_the_worker_resets_the_age_in_tables_of_another_owner(db):
         db.restart_worker(WAIT)
         db.sql(PAYLOADS + r"; SELECT acemq.outbox_add('', 'q', '\xac0101'::bytea || 'sent1')", ("sent", "2 days", 1))
         db.sql("SELECT acemq.outbox_sweep('60 s')")
-        found = db.sql("SELECT convert_from(payload, 'UTF8'), created_at > now() - interval '1 h' FROM acemq.claim_check")
+        found = db.sql("SELECT convert_from(payload, 'UTF8'), created_at > now() - interval '1 h'"
+                       " FROM acemq.claim_check")
         db.sql(f"REASSIGN OWNED BY {owner} TO postgres")
     assert found == [(owner, True)]
 
