@@ -12,6 +12,9 @@ from make_dump import DUMPS, HERE, client, create_roles, run_script
 from managed import OWNER, plain_database, script
 
 RELEASES = [*(("extension", release) for release in COMMITS), *(("plain", release) for release in list(COMMITS)[2:])]
+restores = pytest.mark.parametrize("old", [
+    pytest.param(each, id="-".join(each), marks=[] if "0.5.0" in each else pytest.mark.long_only) for each in RELEASES
+], indirect=True)
 
 # An extension's dump can have a grant on anything, and a data-only dump names the columns of tables.  The other
 # dumps of the plain install create what they name.
@@ -109,6 +112,7 @@ def test_a_placeholder_makes_no_call_ambiguous(current):
           AND kept.pronargs - kept.pronargdefaults <= gone.pronargs""") == []
 
 
+@restores
 def test_with_blanket_grants(old, empty, tmp_path):
     install, db = old
     client(db, "pg_dump", "--file", tmp_path / "dump.sql")
@@ -121,6 +125,7 @@ def test_with_blanket_grants(old, empty, tmp_path):
                              " FROM acemq.doctor()", dbname=empty.name, user="blanket") == [("new", True)]
 
 
+@restores
 def test_data_only(old, empty, tmp_path):
     install, db = old
     client(db, "pg_dump", "--data-only", "--exclude-table=public.*", "--file", tmp_path / "dump.sql")
