@@ -55,10 +55,11 @@ class Project:
                                 PGHOST="127.0.0.1", PGPORT=str(cluster.port), PGUSER="shop", PGPASSWORD="secret",
                                 DATABASE_URL=url % "shop", TEST_DATABASE_URL=url % "shop_test")
 
-    def run(self, commands):
+    def run(self, commands, succeeds=True):
         done = subprocess.run(["bash", "-ec", commands], cwd=self.directory, env=self.environment, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300)
-        assert done.returncode == 0, done.stdout[-4000:]
+        assert (done.returncode == 0) == succeeds, done.stdout[-4000:]
+        return done.stdout
 
 
 @pytest.fixture(params=["extension", "plain"])
@@ -89,6 +90,22 @@ def assert_receives_all(shop, is_plain):
         assert shop.value("SELECT count(DISTINCT order_id) FROM invoices") == 20
 
 
+def check_warnings(project, shop, deploy):
+    """The tool prints a warning with its hint, or fails with them if the file is strict, as the page suggests."""
+    file = project.directory / "db/acemq_definitions.sql"
+    right = file.read_text()
+    (line,) = re.findall(r"^SELECT acemq.consumer_define.*\n", right, re.M)
+    doubled = right.replace(line, line + line.replace('"max_attempts": 3', '"max_attempts": 4'))
+    (strict,) = re.findall(r"`(SET LOCAL acemq.deploy_strict.*?)`", PAGE.read_text(encoding="utf-8"))
+    for text, succeeds, attempts in (doubled.replace("BEGIN;", "BEGIN;" + strict), False, 3), (doubled, True, 4):
+        file.write_text(text)
+        output = project.run(deploy, succeeds)
+        assert "is defined twice" in output and "Only the last definition counts" in output, output
+        assert shop.value("SELECT max_attempts FROM acemq.consumers") == attempts
+    file.write_text(right)
+    project.run(deploy)
+
+
 @pytest.mark.parametrize("tool", PROJECTS)
 def test_recipe(tool, is_plain, shop, cluster, node_modules, tmp_path):
     project = Project(tool, is_plain, tmp_path, cluster, node_modules)
@@ -99,8 +116,9 @@ def test_recipe(tool, is_plain, shop, cluster, node_modules, tmp_path):
     shop.sql(definitions.replace("SELECT * FROM", "SELECT acemq.declare_queue('not in the file'); SELECT * FROM")
              .replace("SELECT acemq.bind(", "-- "))
     assert call(shop, "definitions") != definitions
-    project.run(deploy)
+    assert "WARNING" not in project.run(deploy)
     assert call(shop, "definitions") == definitions
+    check_warnings(project, shop, deploy)
 
     # Django would drop the database before we can look at it.
     project.run(create_test_database.replace("manage.py test", "manage.py test --keepdb"))
