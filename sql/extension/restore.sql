@@ -65,9 +65,9 @@ BEGIN
     END IF;
     INSERT INTO acemq.identity (system_identifier, database) VALUES (0, 0) ON CONFLICT DO NOTHING;
     IF FOUND THEN
-        RAISE WARNING 'acemq does not relay from this database until acemq.relay_resume() is called'
-            USING DETAIL = 'A consumer is inserted with "row_security" off, as when a dump is restored.',
-                  HINT = 'Call acemq.relay_resume() after the restore if this database is to send and consume messages.';
+        PERFORM acemq._warn('acemq does not relay from this database until acemq.relay_resume() is called',
+                            'Call acemq.relay_resume() after the restore if this database is to send and consume messages.',
+                            'A consumer is inserted with "row_security" off, as when a dump is restored.');
     END IF;
 END
 $$;
