@@ -3,7 +3,7 @@
  *		The counters that the extension and acemq-relay both keep.
  *
  * Each list calls X(name) for its counters.  An entry declares the member of a
- * struct, resets it, and reports it to SQL under that name, in both installs.
+ * struct, and reports it to SQL under that name, in both installs.
  */
 #ifndef ACEMQ_COUNTER_LIST_H
 #define ACEMQ_COUNTER_LIST_H

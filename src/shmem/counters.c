@@ -9,20 +9,6 @@
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 
-void
-series_reset(SeriesTable *table)
-{
-	SpinLockInit(&table->append_mutex);
-	pg_atomic_init_u32(&table->used, 0);
-	for (int i = 0; i < SERIES_MAX; i++)
-	{
-		pg_atomic_init_u64(&table->entries[i].events, 0);
-		pg_atomic_init_u64(&table->entries[i].duration_us, 0);
-		for (int bucket = 0; bucket < DURATION_BUCKETS; bucket++)
-			pg_atomic_init_u64(&table->entries[i].buckets[bucket], 0);
-	}
-}
-
 uint32
 series_count(SeriesTable *table)
 {
@@ -202,23 +188,4 @@ acemq_slot_note_unconfirmed(AcemqSlot *slot, const char *exchange, const char *r
 
 	pg_atomic_fetch_add_u64(&target->unconfirmed[failure], 1);
 	pg_atomic_fetch_add_u64(&target->unconfirmed_us[failure], publish_us);
-}
-
-void
-acemq_slot_forget_targets(AcemqSlot *slot)
-{
-	pg_atomic_init_u32(&slot->by_target.ntargets, 0);
-	memset(slot->by_target.target_index, 0, sizeof(slot->by_target.target_index));
-	for (int i = 0; i <= ACEMQ_TARGETS; i++)
-	{
-		pg_atomic_init_u64(&slot->by_target.targets[i].published, 0);
-		pg_atomic_init_u64(&slot->by_target.targets[i].failed, 0);
-		pg_atomic_init_u64(&slot->by_target.targets[i].lag_us, 0);
-		pg_atomic_init_u64(&slot->by_target.targets[i].publish_us, 0);
-		for (int failure = 0; failure < PUBLISH_FAILURES; failure++)
-		{
-			pg_atomic_init_u64(&slot->by_target.targets[i].unconfirmed[failure], 0);
-			pg_atomic_init_u64(&slot->by_target.targets[i].unconfirmed_us[failure], 0);
-		}
-	}
 }

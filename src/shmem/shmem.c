@@ -113,58 +113,32 @@ first_init(AcemqShared *shared)
 void
 acemq_slot_reset(AcemqSlot *slot)
 {
-	pg_atomic_uint64 *counters[] = {&slot->commits.scan_cursor,
-	                                &slot->state_since,
-	                                &slot->backlog.pending,
-	                                &slot->backlog.retired,
-	                                &slot->backlog.oldest,
-	                                &slot->relay.in_flight,
-	                                &slot->backlog.added,
-	                                &slot->relay.overtaken,
-	                                &slot->relay.login_refused,
-	                                &slot->relay.held_since,
-	                                &slot->housekeeping.claims_purged,
-	                                &slot->housekeeping.outbox_purged,
-	                                &slot->lags.lag_since,
-	                                &slot->scheduler.scheduler_since,
-	                                &slot->scheduler.ladder_seen_at,
-	                                &slot->backlog.changes,
-	                                &slot->relay.failures_written,
-	                                &slot->relay.shut_out_since};
+	/* These parts begin as zeros, as in acemq-relay, so that a new counter or gauge needs no line here. */
+	memset(&slot->backlog, 0, sizeof(slot->backlog));
+	memset(&slot->housekeeping, 0, sizeof(slot->housekeeping));
+	memset(&slot->relay, 0, sizeof(slot->relay));
+	memset(&slot->scheduler, 0, sizeof(slot->scheduler));
+	memset(&slot->lags, 0, sizeof(slot->lags));
+	memset(&slot->by_target, 0, sizeof(slot->by_target));
+	memset(&slot->series, 0, sizeof(slot->series));
+	SpinLockInit(&slot->series.append_mutex);
+	pg_atomic_init_u32(&slot->backlog.pending_approximate, 1);
 
-	for (const SlotCounter *counter = slot_counters; counter->name != NULL; counter++)
-		pg_atomic_init_u64(slot_counter(slot, counter), 0);
-	for (int i = 0; i < lengthof(counters); i++)
-		pg_atomic_init_u64(counters[i], 0);
+	pg_atomic_init_u64(&slot->commits.scan_cursor, 0);
+	pg_atomic_init_u64(&slot->commits.prepared_from, 0);
 	for (int i = 0; i < lengthof(slot->fetch.fetched); i++)
 		pg_atomic_init_u64(&slot->fetch.fetched[i], 0);
-	for (int half = 0; half < 2; half++)
-		for (int i = 0; i < ACEMQ_LAG_BUCKETS; i++)
-			pg_atomic_init_u32(&slot->lags.lag[half][i], 0);
-	acemq_slot_forget_targets(slot);
-	pg_atomic_init_u32(&slot->lags.lag_half, 0);
-	pg_atomic_init_u32(&slot->leave, 0);
-	pg_atomic_init_u64(&slot->commits.prepared_from, 0);
-	pg_atomic_init_u32(&slot->wake, 0);
 	pg_atomic_init_u32(&slot->fetch.fetch_epoch, 0);
+	pg_atomic_init_u32(&slot->leave, 0);
+	pg_atomic_init_u32(&slot->wake, 0);
 	pg_atomic_init_u32(&slot->state, ACEMQ_STATE_STARTING);
-	pg_atomic_init_u32(&slot->backlog.pending_approximate, 1);
+	pg_atomic_init_u64(&slot->state_since, 0);
 	pg_atomic_init_u32(&slot->retry_now, 0);
 	pg_atomic_init_u32(&slot->topology_repeated, 0);
 	pg_atomic_init_u64(&slot->topology_requested, 0);
 	pg_atomic_init_u64(&slot->topology_served, 0);
-	pg_atomic_init_u32(&slot->relay.connect_problem, ACEMQ_CONNECT_FINE);
 	pg_atomic_init_u32(&slot->worker_settings, 0);
-	pg_atomic_init_u32(&slot->scheduler.scheduler_state, ACEMQ_SCHEDULER_OFF);
-	pg_atomic_init_u32(&slot->scheduler.rungs_differ, 0);
-	pg_atomic_init_u64(&slot->relay.unconfirmed_since, 0);
-	pg_atomic_init_u64(&slot->relay.stalled_at, 0);
-	pg_atomic_init_u32(&slot->relay.knows_due, 0);
-	pg_atomic_init_u32(&slot->scheduler.ladder_down, 0);
-	pg_atomic_init_u32(&slot->scheduler.ladder_problems, 0);
 	pg_atomic_init_u32(&slot->worker_url_hash, 0);
-
-	series_reset(&slot->series);
 
 	pg_atomic_init_u32(&slot->consumers.changed, 0);
 	pg_atomic_init_u32(&slot->consumers.nchanges, 0);

@@ -132,7 +132,6 @@ extern void acemq_slot_note_published(AcemqSlot *slot, const char *exchange, con
 extern void acemq_slot_note_failed(AcemqSlot *slot, const char *exchange, const char *routing_key);
 extern void acemq_slot_note_unconfirmed(AcemqSlot *slot, const char *exchange, const char *routing_key,
                                         PublishFailure failure, int64 publish_us);
-extern void acemq_slot_forget_targets(AcemqSlot *slot);
 
 typedef struct SlotTexts
 {
@@ -151,8 +150,6 @@ typedef struct SlotTexts
 extern SlotTexts slot_texts(AcemqSlot *slot);
 
 /* ---- counters.c ---- */
-
-extern void series_reset(SeriesTable *table);
 
 /* Count events of this database and their total duration.  A label may be NULL.  Never raises an error. */
 extern void series_add(SeriesKind kind, const char *label1, const char *label2, const char *outcome, uint64 events,
