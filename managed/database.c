@@ -33,7 +33,12 @@
 #define RETRY_MS          500
 #define LOG_AGAIN_MS      60000
 
+/* How long a further connection for handlers may take to answer, and how long it then is until the next try. */
+#define FURTHER_ANSWER_MS 500
+#define FURTHER_RETRY_MS  10000
+
 #define READ_ONLY_PROBLEM "the database is read-only"
+#define FULL_POOL_PROBLEM "it does not answer; a pooler may have no free connection"
 
 static volatile sig_atomic_t silence_s = SILENCE_S;
 
@@ -50,6 +55,7 @@ static struct
 	bool met_read_only; /* a session has turned out to be read-only, although libpq had accepted it */
 
 	TimestampTz handler_failed_at;
+	TimestampTz pool_full_at;
 	char handler_problem[ACEMQ_ERROR_TEXT];
 } database;
 
@@ -249,28 +255,37 @@ connect_to(const char *application, const Host *host)
 	return connecting.conn;
 }
 
-/* Ask the server.  False also if it does not answer. */
-static bool
-is_writable(PGconn *conn)
+/* Ask the server whether its transactions are read-only.  NULL if it does not answer in time. */
+static const char *
+show_read_only(PGconn *conn, int wait_ms)
 {
 	TimestampTz asked_at = GetCurrentTimestamp();
-	bool writable = false;
+	const char *answer = NULL;
 
 	if (PQstatus(conn) != CONNECTION_OK || !PQsendQuery(conn, "SHOW transaction_read_only"))
-		return false;
+		return NULL;
 	for (;;)
 	{
 		PGresult *result;
 
 		while (PQisBusy(conn))
-			if (await_socket(PQsocket(conn)) ? !PQconsumeInput(conn) : asked_at < after_ms(-silence_s * 1000))
-				return false;
+			if (await_socket(PQsocket(conn)) ? !PQconsumeInput(conn)
+			                                 : asked_at < after_ms(-Min(wait_ms, silence_s * 1000)))
+				return NULL;
 		result = PQgetResult(conn);
 		if (result == NULL)
-			return writable;
-		writable = PQntuples(result) == 1 && strcmp(PQgetvalue(result, 0, 0), "off") == 0;
+			return answer;
+		answer = PQntuples(result) == 1 ? result_text(result, 0, 0) : "";
 		PQclear(result);
 	}
+}
+
+static bool
+is_writable(PGconn *conn)
+{
+	const char *read_only = show_read_only(conn, SILENCE_S * 1000);
+
+	return read_only != NULL && strcmp(read_only, "off") == 0;
 }
 
 /* A copy of a connection's parameter, or NULL. */
@@ -544,19 +559,39 @@ fail_for_handlers(const char *problem)
 	database.handler_failed_at = GetCurrentTimestamp();
 }
 
+/*
+ * A pooler accepts a client although it has no backend for it, and in session mode it frees none while the other
+ * connections are open.  Calls cannot be taken back once they are sent, so a query has to be answered first.
+ */
+static bool
+has_backend(PGconn *conn)
+{
+	if (PQexitPipelineMode(conn) && show_read_only(conn, FURTHER_ANSWER_MS) != NULL && PQenterPipelineMode(conn))
+		return true;
+	if (!is_recent(database.pool_full_at, LOG_AGAIN_MS))
+		log_line("could not open a further connection for handlers: " FULL_POOL_PROBLEM);
+	database.pool_full_at = GetCurrentTimestamp();
+	return false;
+}
+
 /* During an outage, only the other connection tries. */
 PGconn *
-database_connect_handler(void)
+database_connect_handler(bool is_further)
 {
 	PGconn *conn;
 	const char *problem;
 
-	if (database.conn == NULL || is_recent(database.handler_failed_at, RETRY_MS))
+	if (database.conn == NULL || is_recent(database.handler_failed_at, RETRY_MS) ||
+	    (is_further && is_recent(database.pool_full_at, FURTHER_RETRY_MS)))
 		return NULL;
 	conn = open_connection("acemq handler", &problem);
-	if (conn != NULL && PQsetnonblocking(conn, true) == 0)
+	if (conn != NULL && is_further && !has_backend(conn))
+		problem = FULL_POOL_PROBLEM;
+	else if (conn != NULL && PQsetnonblocking(conn, true) == 0)
 		return conn;
-	fail_for_handlers(conn != NULL ? PQerrorMessage(conn) : problem);
+	else if (conn != NULL)
+		problem = PQerrorMessage(conn);
+	fail_for_handlers(problem);
 	PQfinish(conn);
 	return NULL;
 }

@@ -48,8 +48,11 @@ extern void database_try_now(void);
 /* Why and when a call last failed; "" and 0 if none has. */
 extern const char *database_last_problem(TimestampTz *time);
 
-/* A new connection in pipeline mode that does not block.  NULL: see database_connect_problem(). */
-extern PGconn *database_connect_handler(void);
+/*
+ * A new connection in pipeline mode that does not block.  NULL: see database_connect_problem().
+ * With `is_further`, others are open, and this one is given up unless it answers soon.
+ */
+extern PGconn *database_connect_handler(bool is_further);
 extern const char *database_connect_problem(void);
 /* Such a connection has turned out to be read-only.  The next one waits a moment, and looks for a writable server. */
 extern void database_handler_is_read_only(void);

@@ -164,11 +164,20 @@ receive_notice(void *arg, const PGresult *notice)
 		((HandlerProcess *) arg)->round.doubt = "";
 }
 
+static bool
+has_connections(void)
+{
+	for (int i = 0; i < ACEMQ_MAX_HANDLERS; i++)
+		if (by_position[i] != NULL && by_position[i]->conn != NULL)
+			return true;
+	return false;
+}
+
 /* The role is always that of the login.  The program never switches roles, because a handler could switch back. */
 HandlerProcess *
 process_start(Oid role, int position)
 {
-	PGconn *conn = database_connect_handler();
+	PGconn *conn = database_connect_handler(has_connections());
 	HandlerProcess *process;
 
 	if (conn == NULL)
@@ -683,7 +692,9 @@ watch(HandlerProcess *process)
 	round->stood_still |= round->watch_at < after_ms(-STANDSTILL_MS);
 	round->watch_at = after_ms(watch_interval_ms(round));
 	if (round->alive_at < after_ms(-SILENCE_MS))
-		lose_connection(process, "the server does not answer");
+		lose_connection(process, round->backend != 0
+		                             ? "the server does not answer"
+		                             : "the server does not answer, or a pooler has no free connection");
 }
 
 /* A round takes at most about half of the prefetch, so that the broker refills the other half meanwhile. */
