@@ -10,6 +10,8 @@
 #include "process_span.h"
 #include "saga/saga.h"
 
+#include "utils/guc.h"
+
 /* How often the transaction is repeated. */
 #define MAX_CONFLICTS 20
 
@@ -29,13 +31,21 @@ work_and_commit(void *argument)
 	return true;
 }
 
+/* Whatever the role's isolation level, it has to see what another delivery commits while it waits for their key. */
+static const ErrorData *
+transact(Work *work)
+{
+	SetConfigOption("default_transaction_isolation", "read committed", PGC_USERSET, PGC_S_SESSION);
+	return handler_session_transact(work_and_commit, work);
+}
+
 StoreResult
 verdict_store_transact(void (*work)(void *), void *argument, const char **error)
 {
-	const ErrorData *failure = handler_session_transact(work_and_commit, &(Work){work, argument});
+	const ErrorData *failure = transact(&(Work){work, argument});
 
 	for (int i = 0; i < MAX_CONFLICTS && failure != NULL && is_conflict(failure); i++)
-		failure = handler_session_transact(work_and_commit, &(Work){work, argument});
+		failure = transact(&(Work){work, argument});
 	*error = failure != NULL ? failure->message : NULL;
 	return failure != NULL ? STORE_FAILED : STORE_DONE;
 }

@@ -11,7 +11,10 @@
 #include "message/content.h"
 
 #include "access/genam.h"
+#include "access/relscan.h"
 #include "access/table.h"
+#include "access/tableam.h"
+#include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -96,18 +99,28 @@ dead_letter_add(const Copy *letter)
 	return added;
 }
 
-/* Looks into the index directly, because a statement would add a third to the cost of a handler's transaction. */
+/*
+ * Looks into the index directly, because a statement would add a third to the cost of a handler's transaction.
+ * At REPEATABLE READ, SQL cannot delete a row that is newer than the snapshot, so the call has to be repeated.
+ */
 static bool
 has_row_with_key(Relation table, Datum key)
 {
 	Oid index = get_relname_relid("dead_letter_key", RelationGetNamespace(table));
 	ScanKeyData condition;
 	SysScanDesc scan;
-	bool found;
+	bool found = false;
 
 	ScanKeyInit(&condition, get_attnum(RelationGetRelid(table), "key"), BTEqualStrategyNumber, F_TEXTEQ, key);
 	scan = systable_beginscan(table, index, OidIsValid(index), SnapshotSelf, 1, &condition);
-	found = HeapTupleIsValid(systable_getnext(scan));
+	while (HeapTupleIsValid(systable_getnext(scan)))
+	{
+		if (IsolationUsesXactSnapshot() && !table_tuple_satisfies_snapshot(table, scan->slot, GetTransactionSnapshot()))
+			ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+			                errmsg("could not serialize access due to a concurrent dead letter of the same message"),
+			                errhint("acemq repeats the call.")));
+		found = true;
+	}
 	systable_endscan(scan);
 	return found;
 }
@@ -118,8 +131,12 @@ dead_letter_settle(const char *consumer, ArrayBuildState *keys)
 {
 	static SavedPlan statement = {"SELECT acemq._dead_letter_settle($1, $2)", 2, {TEXTOID, TEXTARRAYOID}};
 	Relation table = store_table_open(&dead_letter_table, AccessShareLock);
+	bool may_have_row = keys->nelems > 1 && !IsolationUsesXactSnapshot(); /* one statement serves a batch */
+	int probes = may_have_row ? 0 : keys->nelems;
 
-	if (keys->nelems > 1 || has_row_with_key(table, keys->dvalues[0]))
+	for (int i = 0; i < probes; i++)
+		may_have_row |= has_row_with_key(table, keys->dvalues[i]);
+	if (may_have_row)
 	{
 		Datum values[] = {CStringGetTextDatum(consumer), makeArrayResult(keys, CurrentMemoryContext)};
 		AsOwner save;

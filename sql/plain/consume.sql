@@ -360,6 +360,20 @@ COMMENT ON FUNCTION acemq._consume_examine IS 'internal: whether a consumer can 
 
 -- ---- what a consumer sends ----
 
+-- A call at REPEATABLE READ cannot see a dead letter that commits after its snapshot, and so would not remove it.  But
+-- if the dead letter leaves an expired key, that call gets 40001 when it records the key, and is repeated.
+-- This session may be older than a setting that the handlers' sessions have.
+CREATE OR REPLACE FUNCTION acemq._leave_expired_key(key text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('default_transaction_isolation') <> 'read committed' OR EXISTS (
+        SELECT FROM pg_db_role_setting, unnest(setconfig) setting
+        WHERE starts_with(setting, 'default_transaction_isolation=') AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user)
+          AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) THEN
+        INSERT INTO acemq.idempotency SELECT key, 'CLAIMED', NULL, now(), now() WHERE key IS NOT NULL ON CONFLICT (message_id) DO NOTHING;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._leave_expired_key IS 'internal: makes a call that cannot see a new dead letter with its key fail';
+
 -- `kind` is retry, dead_lettered, parked or reply.  The arguments from `m` on are for the table of dead letters.
 CREATE OR REPLACE FUNCTION acemq._consume_copy(
     id uuid, kind text, message_id text, properties bytea, body bytea, delay_us bigint, reply_to text,
@@ -373,8 +387,9 @@ DECLARE
 BEGIN
     IF kind IN ('dead_lettered', 'parked') AND c.dead_letters = 'table' THEN
         m.payload := (acemq._parse_payload(payload)).payload;
-        IF acemq._dead_letter_add(id, kind, m, error, error_code, error_context, properties, body,
-                                  acemq._scoped_key(c.idempotency_scope, key)) THEN
+        key := acemq._scoped_key(c.idempotency_scope, coalesce(key, CASE c.idempotency_key WHEN 'id' THEN m.id END));
+        IF acemq._dead_letter_add(id, kind, m, error, error_code, error_context, properties, body, key) THEN
+            PERFORM acemq._leave_expired_key(key);
             RETURN;
         END IF;
     ELSIF kind = 'reply' AND c.mode <> 'serve' THEN

@@ -34,12 +34,14 @@ def test_without_a_key_every_delivery_is_a_row(db):
     await_rows(db, 2)
 
 
+@pytest.mark.parametrize("isolation", ["read committed", pytest.param("repeatable read", marks=pytest.mark.long_only)])
 @pytest.mark.parametrize("argument", ["acemq.message", "acemq.message[]"])
-def test_deliveries_that_race_and_fail_by_chance(db, argument):
+def test_deliveries_that_race_and_fail_by_chance(db, argument, isolation):
     """A message's deliveries follow each other in the queue, so they run in different processes at once."""
     rng, count = random.Random(49), 100
     db.vhost.declare("q")
-    db.sql(f"""CREATE TABLE done (id text);
+    db.sql(f"""ALTER DATABASE {db.name} SET default_transaction_isolation = '{isolation}';
+               CREATE TABLE done (id text);
                CREATE FUNCTION handle_q(given {argument}) RETURNS void LANGUAGE plpgsql AS $$
                DECLARE
                    m acemq.message;
