@@ -56,9 +56,9 @@ class Leftovers:
 
     def steps(self, count):
         """The first ones make sure that there are leftovers, whatever the seed."""
-        first = [self.split, self.drop, self.split, self.widen]
+        first = [self.split, self.drop, self.split, self.resume, self.widen]
         rest = [self.split, self.split, self.merge, self.rename, self.retire_scope, self.widen, self.drop, self.drop,
-                self.replace, self.bring_back, self.newcomer, self.pause]
+                self.replace, self.bring_back, self.newcomer, self.pause, self.resume]
         return first + self.generator.choices(rest, k=count - len(first))
 
     # ---- releases ----
@@ -171,6 +171,13 @@ class Leftovers:
         s.paused = True
         self.release("pause")
 
+    def resume(self):
+        self.db.sql("SELECT acemq.consumer_resume(name) FROM acemq.consumer WHERE paused")
+        for s in self.file:
+            s.paused = False
+            await_consumer(self.db, s.name, state="consuming")
+        self.release("resume")
+
     def remove_one(self):
         """It leaves messages in its queue."""
         s = self.generator.choice(self.file[1:])
@@ -217,7 +224,7 @@ class Leftovers:
     # ---- the oracle ----
 
     def check(self):
-        self.db.sql("SELECT acemq.consumer_resume(name) FROM acemq.consumer WHERE paused")
+        self.resume()
         in_use = {s.handler for s in self.file}
 
         def missing():

@@ -228,7 +228,8 @@ def test_another_spelling_of_a_binding_loses_no_message(db):
         return f"""{function}('q', 'e', '', '{{"x-match": "all", {arguments}}}')"""
 
     def count_after(n):
-        call(db, "topology_wait", "60 s")
+        # topology_wait() would send all declarations again, and so repair a lost binding.
+        await_until(lambda: not db.sql("SELECT FROM acemq.topology WHERE state <> 'applied'"), WAIT, "all are applied")
         db.sql("SELECT acemq.outbox_add('e', '', '1', headers => %s)", (json.dumps({"n": n}),))
         call(db, "outbox_sweep", "60 s")
         return db.vhost.count("q")
