@@ -1,13 +1,14 @@
 """The programs of earlier releases serve consumers with this release's plain SQL install."""
 
+import contextlib
 import os
 import subprocess
 
 import pytest
 
 from checks import await_until
-from cluster import bin_dir
-from consuming import WAIT, await_consumer, publish, role
+from cluster import bin_dir, fetch
+from consuming import WAIT, await_consumer, await_lock_wait, publish, role
 from history import source_of
 from managed import Relay, plain_database
 
@@ -69,3 +70,16 @@ def test_it_follows_a_migration(db):
     assert ask(db, 1.25) == b"1"
     db.sql("ALTER TABLE prices ALTER amount TYPE numeric(10, 2)")
     await_until(lambda: ask(db, 1.25) == b"1.25", WAIT, "a new session")
+
+
+def test_a_call_that_fails_on_a_migration_keeps_its_attempt(db):
+    db.sql("CREATE TABLE prices AS SELECT 7 AS old; GRANT SELECT ON prices TO PUBLIC")
+    serve(db, "jsonb", "BEGIN RETURN (SELECT old FROM prices); END")
+    assert ask(db, 1) == b"7"
+    with contextlib.closing(db.connect()) as migration:
+        fetch(migration, "ALTER TABLE prices RENAME old TO new; CREATE OR REPLACE FUNCTION answer(p jsonb)"
+                         " RETURNS jsonb LANGUAGE sql AS 'SELECT to_jsonb(new) FROM prices'")
+        publish(db, 1, reply_to="answers")
+        await_lock_wait(db)
+        migration.commit()
+    assert db.vhost.get("answers", WAIT).body == b"7"
