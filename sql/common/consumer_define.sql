@@ -59,7 +59,7 @@ BEGIN
         c.moving_from := array_remove(array_remove(c.moving_from, c.queue), existing.queue) || existing.queue;
     END IF;
     PERFORM acemq._consumer_update(c);
-    PERFORM acemq._warn_of_kept_queue(c) WHERE c.queue <> existing.queue;
+    PERFORM acemq._warn_of_kept_queue(c, is_new => false) WHERE c.queue <> existing.queue;
 
     -- A position is only valid in the stream that it was reached in.  A deploy keeps it for a rollback.
     IF c.stream_offset IS NULL OR c.queue <> existing.queue THEN

@@ -80,13 +80,13 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._warn_of_kept_state IS 'internal: warns of kept state that shares only a name or a scope with a new consumer';
 
-CREATE OR REPLACE FUNCTION acemq._warn_of_kept_queue(c acemq.consumer) RETURNS void
+CREATE OR REPLACE FUNCTION acemq._warn_of_kept_queue(c acemq.consumer, is_new boolean) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._warn_of_foreign_messages(c.name, f.name, c.queue) FROM acemq.former_consumer f
     WHERE CASE WHEN f.consumer ->> 'queue' = c.queue OR jsonb_exists(f.consumer -> 'moving_from', c.queue)
                THEN c.stream_offset IS NULL AND NOT f.has_successor AND f.consumer ->> 'handler' <> c.handler
-                    AND NOT acemq._is_same_consumer(c, jsonb_populate_record(NULL::acemq.consumer, f.consumer)) END
+                    AND NOT (is_new AND acemq._is_same_consumer(c, jsonb_populate_record(NULL::acemq.consumer, f.consumer))) END
 $$;
 COMMENT ON FUNCTION acemq._warn_of_kept_queue IS 'internal: warns that a consumer gets the queue of another one that was removed earlier';
 
@@ -101,7 +101,7 @@ BEGIN
         PERFORM acemq._rename_kept_runs(f, f.saga_name || ' ' || gen_random_uuid()) WHERE f.run_as <> c.run_as OR f.name <> c.name;
     END LOOP;
 
-    PERFORM acemq._warn_of_kept_state(c), acemq._warn_of_kept_queue(c);
+    PERFORM acemq._warn_of_kept_state(c), acemq._warn_of_kept_queue(c, is_new => true);
     IF c.mode <> 'saga' THEN
         PERFORM acemq._inherit_by_hand(c.name, NULL);
     END IF;

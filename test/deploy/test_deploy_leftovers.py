@@ -106,6 +106,11 @@ def test_a_handler_that_gets_the_backlog_of_another_is_reported(db):
     deploy(db, *moved)
     assert_warns(db, script(*moved, *newcomer), expected)
 
+    # A consumer that has been there all along is not the removed one, whatever their scopes are.
+    deploy(db, *moved, *service("a", "new", ["order.refunded"], "other", idempotency_scope="billing"))
+    deploy(db, *moved)
+    assert_warns(db, script(*service("a", keys=["order.paid"])), '"billing" may get messages that were meant for "new"')
+
 
 @on_both
 def test_a_merge_without_a_shared_scope_is_reported(db):
