@@ -398,8 +398,8 @@ AS $$
 BEGIN
     RETURN QUERY SELECT 'topology', count = 0, acemq._findings_text(count, 'refused', example),
         'See acemq.topology.  Declare the object as the broker has it, or call acemq.undeclare().  If messages are held '
-        'for a queue, bring its node back; acemq.undeclare() lets them go without that queue.  An unbind that is held '
-        'back follows by itself once the binding that it names is applied.'
+        'for a queue, bring its node back; acemq.undeclare() lets them go without that queue, or acemq.unbind() '
+        'on RabbitMQ 4.  An unbind that is held back follows by itself once the binding that it names is applied.'
     FROM acemq._refused_declarations();
 
     RETURN QUERY SELECT 'consumers', count(*) = 0,

@@ -28,6 +28,8 @@ class Node(Broker):
         self.password, self.epmd, self.epmd_port = self.seed.password, self.seed.epmd, self.seed.epmd_port
         self.port, self.dist_port = processes.free_ports(2)
         self.start()
+        # The port opens earlier, and RabbitMQ 4 exits if it is stopped before its boot has ended.
+        await_until(lambda: self.eval("element(1, init:get_status())") == "started", 60, "the node has booted")
         self.stop_app()
         self.ctl("join_cluster", self.seed.name, timeout=180)
         self.start_app()
@@ -45,6 +47,14 @@ class Node(Broker):
     @contextlib.contextmanager
     def killed(self):
         self.kill()
+        try:
+            yield
+        finally:
+            self.start()
+
+    @contextlib.contextmanager
+    def shut_down(self):
+        self.stop(timeout=120)
         try:
             yield
         finally:

@@ -34,11 +34,11 @@ def vhosts(nodes):
 
 
 @contextlib.contextmanager
-def relaying(cluster, vhosts):
+def relaying(cluster, vhosts, max_attempts=10):
     """A database with the URLs of these nodes, connected to the first."""
     settings = {"acemq.url": ",".join(vhost.url() for vhost in vhosts),
                 "acemq.password_file": cluster.secret_file("cluster-password", vhosts[0].broker.password),
-                "acemq.confirm_timeout": "5s", "acemq.max_in_flight": WINDOW}
+                "acemq.confirm_timeout": "5s", "acemq.max_in_flight": WINDOW, "acemq.max_attempts": max_attempts}
     cluster.ensure_running()
     with cluster.database("three_nodes", settings) as db:
         db.await_state("idle", timeout=60)
@@ -145,6 +145,75 @@ def test_dead_letters_wait_for_the_node_of_their_queue(cluster, nodes, vhosts):
         assert vhosts[0].get("events.dlq", timeout=120).properties.message_id == message_id
 
 
+@contextlib.contextmanager
+def fanout_to_a_classic_queue(cluster, nodes, vhosts):
+    """The classic queue "audit" lives on node 1, and the quorum queue "events" gets the same messages."""
+    vhosts[1].declare("audit")
+    with relaying(cluster, vhosts[:1], max_attempts=3) as db:
+        db.sql("""SELECT acemq.declare_exchange('orders', 'fanout'), acemq.declare_queue('events'),
+                         acemq.declare_queue('audit', 'classic', dead_letter => false), acemq.declare_queue('other'),
+                         acemq.bind('events', 'orders', ''), acemq.bind('audit', 'orders', '')""")
+        db.sql("SELECT acemq.topology_wait('60 s')")
+        yield db
+
+
+def is_rabbitmq_3(nodes):
+    return nodes[0].eval("rabbit_misc:version()").startswith('"3.')
+
+
+HELD = "SELECT name FROM acemq.topology WHERE starts_with(error, 'messages are held')"
+ADD = "SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'order')"
+
+
+@pytest.mark.parametrize("trouble", ["shut_down", "killed"])
+def test_messages_for_a_classic_queue_are_held(cluster, nodes, vhosts, trouble):
+    if trouble == "killed" and not is_rabbitmq_3(nodes):
+        pytest.skip("RabbitMQ 4 does not say that the queue is unavailable")
+    with fanout_to_a_classic_queue(cluster, nodes, vhosts) as db:
+        with getattr(nodes[1], trouble)():
+            # RabbitMQ 4 refuses the message, which makes the relay ask.  RabbitMQ 3.10 would confirm it.
+            if is_rabbitmq_3(nodes):
+                db.restart_worker()
+                await_until(lambda: db.sql(HELD), 90, lambda: db.sql("TABLE acemq.topology"))
+            db.sql(ADD)
+            await_until(lambda: db.sql(HELD) and db.sql(
+                "SELECT FROM acemq.outbox_pending WHERE coalesce(next_attempt_at, created_at) < now() - interval '2 s'"
+            ), 90, lambda: db.sql("TABLE acemq.outbox_pending"))
+            attempts = db.value("SELECT attempts FROM acemq.outbox_pending")
+            db.sql("SELECT acemq.outbox_add('', 'other', '1')")
+            assert vhosts[0].get("other", timeout=60)
+            assert db.value("SELECT attempts FROM acemq.outbox_pending WHERE message_id = 'order'") == attempts
+        await_until(lambda: not db.sql("TABLE acemq.outbox"), 120, db.status)
+        assert vhosts[0].get("audit", timeout=60).properties.message_id == "order"
+        assert len(vhosts[0].drain("events", attempts + 1, 60)) == attempts + 1 and vhosts[0].count("events") == 0
+
+
+def test_messages_for_a_crashed_nodes_classic_queue_fail(cluster, nodes, vhosts):
+    """Each attempt leaves a copy in the other queue, but nothing is lost."""
+    if is_rabbitmq_3(nodes):
+        pytest.skip("RabbitMQ 3.10 says that the queue is unavailable")
+    with fanout_to_a_classic_queue(cluster, nodes, vhosts) as db:
+        with nodes[1].killed():
+            db.sql(ADD)
+            await_until(lambda: db.sql("SELECT attempts FROM acemq.outbox_retired") == [(3,)], 90, db.status)
+            assert len(vhosts[0].drain("events", 3, 60)) == 3 and db.sql(HELD) == []
+        await_until(lambda: nodes[1].eval("element(1, init:get_status())") == "started", 60, "the node has booted")
+        assert db.value("SELECT acemq.outbox_release('order')")
+        assert vhosts[0].get("audit", timeout=60).properties.message_id == "order"
+
+
+@pytest.mark.parametrize("trouble", ["shut_down", "killed"])
+def test_unbinding_a_classic_queue_that_is_down(cluster, nodes, vhosts, trouble):
+    """The manual's way to go on without it."""
+    if is_rabbitmq_3(nodes):
+        pytest.skip("RabbitMQ 3.10 needs only undeclare()")
+    with fanout_to_a_classic_queue(cluster, nodes, vhosts) as db, getattr(nodes[1], trouble)():
+        db.sql(ADD)
+        await_until(lambda: db.sql("SELECT FROM acemq.outbox WHERE attempts > 0"), 60, db.status)
+        db.sql("SELECT acemq.unbind('audit', 'orders', ''), acemq.outbox_release_all()")
+        await_until(lambda: not db.sql("TABLE acemq.outbox"), 30, lambda: (db.sql("TABLE acemq.topology"), db.status()))
+
+
 def test_a_single_message_leaves_a_partitioned_node(cluster, nodes, vhosts):
     declare_quorum(nodes, vhosts[1])
     with relaying(cluster, vhosts) as db, nodes[0].partitioned():
@@ -200,7 +269,7 @@ def test_the_manuals_policy_keeps_the_ladder_on_one_node(cluster, nodes, vhosts,
     if with_policy:
         page = (pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/ladder.md").read_text()
         (command,) = re.findall(r"^rabbitmqctl (set_policy .*client-local.*)", page, re.M)
-        if nodes[0].eval("rabbit_misc:version()").startswith('"3.'):
+        if is_rabbitmq_3(nodes):
             command = command.replace("queue-leader-locator", "queue-master-locator")
         nodes[0].ctl(*shlex.split(command.replace("VHOST", vhosts[0].name)))
     with nodes[0].spreading_queues(), relaying(cluster, vhosts) as db:

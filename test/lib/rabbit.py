@@ -26,7 +26,7 @@ import processes
 import wire  # noqa: F401  (makes pika keep exact headers)
 from checks import await_until
 
-_SCRIPTS = "/usr/lib/rabbitmq/bin"
+_SCRIPTS = os.environ.get("ACEMQ_RABBITMQ_SBIN", "/usr/lib/rabbitmq/bin")  # its Erlang must be on the PATH
 _USER = "acemq"
 
 # headers: exact values; kinds: their AMQP kind letters; at: time.monotonic() when it came.

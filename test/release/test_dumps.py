@@ -2,14 +2,17 @@
 
 import contextlib
 import io
+import pathlib
 import re
 import shutil
 
 import pytest
 
-from history import COMMITS
+from history import COMMITS, PREVIOUS
 from make_dump import DUMPS, HERE, client, create_roles, run_script
 from managed import OWNER, plain_database, script
+from test_released_files import migrations
+from test_upgrade import this_version
 
 RELEASES = [*(("extension", release) for release in COMMITS), *(("plain", release) for release in list(COMMITS)[2:])]
 restores = pytest.mark.parametrize("old", [
@@ -110,6 +113,18 @@ def test_a_placeholder_makes_no_call_ambiguous(current):
         SELECT kept.oid::regprocedure::text FROM pg_proc gone JOIN pg_proc kept USING (pronamespace, proname)
         WHERE obj_description(gone.oid, 'pg_proc') ~ 'placeholder' AND kept.pronargs > gone.pronargs
           AND kept.pronargs - kept.pronargdefaults <= gone.pronargs""") == []
+
+
+def test_the_next_update_gets_past_the_placeholders(server, empty):
+    """The function files name functions without their arguments, which an overload would make ambiguous."""
+    extensions = pathlib.Path(server.extensions)
+    update = (extensions / f"acemq--{PREVIOUS}--{this_version()}.sql").read_text()
+    (extensions / f"acemq--{this_version()}--next.sql").write_text(
+        update.replace(migrations(this_version(), ".plain.sql"), ""))
+    empty.sql("CREATE EXTENSION acemq;" + BLANKET_GRANTS)
+    before = set(empty.sql(NAMED, {"extension": True}))
+    empty.sql("ALTER EXTENSION acemq UPDATE TO next")
+    assert set(empty.sql(NAMED, {"extension": True})) == before
 
 
 @restores
