@@ -6,6 +6,7 @@
 #define ACEMQ_RUNTIME_H
 
 #include "base/acemq.h"
+#include "base/backoff.h"
 
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
@@ -22,11 +23,5 @@ extern void log_with_times(void);
 
 /* Write one line to stderr. */
 extern void log_line(const char *format, ...) pg_attribute_printf(1, 2);
-
-static inline TimestampTz
-after_ms(int64 ms)
-{
-	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
-}
 
 #endif /* ACEMQ_RUNTIME_H */

@@ -77,18 +77,6 @@ static struct
 	TimestampTz step_at;
 } poller;
 
-static TimestampTz
-ms_from_now(int64 ms)
-{
-	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
-}
-
-static bool
-has_passed(TimestampTz since, int64 ms)
-{
-	return GetCurrentTimestamp() >= TimestampTzPlusMilliseconds(since, ms);
-}
-
 void
 poller_init(AcemqSlot *slot)
 {
@@ -337,7 +325,7 @@ poller_is_due(void)
 void
 poller_begin_pass(void)
 {
-	poller.pass_at = ms_from_now(PASS_EVERY_MS);
+	poller.pass_at = after_ms(PASS_EVERY_MS);
 	if (link_conn(poller.link) != NULL)
 		(void) collect_answers(link_conn(poller.link)); /* notices a lost connection */
 	if (poller.count > 0 && link_conn(poller.link) == NULL)
@@ -367,12 +355,12 @@ poller_step(void)
 	}
 	if (poller.in_pass && awaited > 0)
 	{
-		poller.step_at = ms_from_now(poller.next < poller.count ? COLLECT_MS : 5 * COLLECT_MS);
+		poller.step_at = after_ms(poller.next < poller.count ? COLLECT_MS : 5 * COLLECT_MS);
 		return NULL;
 	}
 
 	/* Between passes a step only keeps the heartbeat going. */
-	poller.step_at = link_conn(poller.link) != NULL ? ms_from_now(acemq_heartbeat * INT64CONST(500)) : DT_NOEND;
+	poller.step_at = link_conn(poller.link) != NULL ? after_ms(acemq_heartbeat * INT64CONST(500)) : DT_NOEND;
 	if (!poller.in_pass)
 		return NULL;
 	poller.in_pass = false;

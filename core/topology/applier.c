@@ -96,12 +96,6 @@ static struct
 	TimestampTz close_at;
 } applier;
 
-static TimestampTz
-ms_from_now(int64 ms)
-{
-	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
-}
-
 static bool
 is_due(TimestampTz timer)
 {
@@ -257,7 +251,7 @@ take_result(Pass *pass, DeclarationsResult result)
 	if (result == DECLARATIONS_BUSY)
 	{
 		pass->busy = pass == &applier.urgent ? 1 : Min(pass->busy + 1, 30);
-		pass->busy_until = ms_from_now(backoff_delay_ms(pass->busy, BUSY_FIRST_MS, BUSY_MAX_MS));
+		pass->busy_until = after_ms(backoff_delay_ms(pass->busy, BUSY_FIRST_MS, BUSY_MAX_MS));
 		return false;
 	}
 	pass->busy = 0;
@@ -291,7 +285,7 @@ begin_pass(Pass *pass, DeclarationScope scope)
 	}
 	/* An idle worker without declarations has nothing to refresh. */
 	if (scope != SCOPE_ALL || pass->requests.count > 0 || applier.damaged || !declarations_are_all_announced)
-		applier.refresh_at = earlier_deadline(applier.refresh_at, ms_from_now(REFRESH_MS));
+		applier.refresh_at = earlier_deadline(applier.refresh_at, after_ms(REFRESH_MS));
 	if (pass->requests.count == 0)
 		discard_pass(pass);
 	return true;
@@ -393,11 +387,11 @@ finish_pass(Pass *pass)
 	if (refusal != NULL && applier.refused_passes++ == 0)
 		ereport(LOG, (errmsg("acemq: the broker refused a declaration: %s", refusal), errhint("See acemq.topology.")));
 	if (refusal != NULL)
-		applier.retry_at = earlier_deadline(applier.retry_at, ms_from_now(retry_delay_ms()));
+		applier.retry_at = earlier_deadline(applier.retry_at, after_ms(retry_delay_ms()));
 	else if (pass->scope != SCOPE_PENDING && applier.retry_at == 0)
 		applier.refused_passes = 0;
 	applier.generation += applied && (pass->holds_messages || pass->scope == SCOPE_REFUSED);
-	applier.close_at = ms_from_now(LINGER_MS);
+	applier.close_at = after_ms(LINGER_MS);
 	/* An application that repeats a declaration before each message must not keep the other pass from its turn. */
 	applier.yields = pass == &applier.urgent && !pass->holds_messages;
 	discard_pass(pass);
@@ -417,7 +411,7 @@ static bool
 is_to_be_skipped(const Pass *pass, const TopologyRequest *request)
 {
 	return requester_sent_at() == 0 &&
-	       (request->answer != NULL || (is_unbind(request) && pass->began_at < ms_from_now(-UNBIND_MAX_AGE_MS)));
+	       (request->answer != NULL || (is_unbind(request) && pass->began_at < after_ms(-UNBIND_MAX_AGE_MS)));
 }
 
 /* Advance the pass's current request.  False: it waits for the broker. */
@@ -458,7 +452,7 @@ advance(Pass *pass)
 		return false;
 	if (requester_sent_at() == 0 || applier.asking == pass)
 		return apply_next(pass);
-	if (requester_sent_at() > ms_from_now(-PREEMPT_MS))
+	if (requester_sent_at() > after_ms(-PREEMPT_MS))
 		return apply_next(&applier.background);
 	requester_give_up();
 	return true;
@@ -526,9 +520,9 @@ topology_step(void)
 	applier.checking = false;
 	/* Another relay may have found the queue to be unavailable. */
 	if (holds_have_unavailable() && !is_under_way(current_pass()))
-		applier.retry_at = earlier_deadline(applier.retry_at, ms_from_now(HELD_RETRY_MAX_MS));
+		applier.retry_at = earlier_deadline(applier.retry_at, after_ms(HELD_RETRY_MAX_MS));
 	maintain_connection();
-	if (is_under_way(current_pass()) && current_pass()->began_at < ms_from_now(-PASS_MAX_AGE_MS))
+	if (is_under_way(current_pass()) && current_pass()->began_at < after_ms(-PASS_MAX_AGE_MS))
 		restart_passes();
 	if (wants_urgent_pass() && GetCurrentTimestamp() >= applier.urgent.busy_until)
 		begin_urgent_pass();
@@ -563,7 +557,7 @@ topology_next_deadline(void)
 		return 0;
 	/* Often enough for heartbeats, timeouts and attempts to connect. */
 	if (is_under_way(pass))
-		return ms_from_now(PREEMPT_MS);
+		return after_ms(PREEMPT_MS);
 	if (applier.ticket != pg_atomic_read_u64(&applier.slot->topology_requested))
 		at = 1;
 	return earlier_deadline(at != 0 ? Max(at, pass->busy_until) : 0, link_conn(applier.link) ? applier.close_at : 0);

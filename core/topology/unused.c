@@ -13,22 +13,16 @@
  */
 #include "unused.h"
 
+#include "base/backoff.h"
 #include "base/text.h"
 #include "host/encoding.h"
 
 #include "mb/pg_wchar.h"
-#include "utils/timestamp.h"
 
 /* For the subscriptions of the removed consumer to end. */
 #define OURS_END_MS 5000
 /* For an ordered consumer that has waited for them to subscribe. */
 #define TAKEOVER_MS 2500
-
-static bool
-has_passed(TimestampTz since, int ms)
-{
-	return GetCurrentTimestamp() >= TimestampTzPlusMilliseconds(since, ms);
-}
 
 bool
 unused_is_condition_of(const TopologyRequest *request)

@@ -73,7 +73,7 @@ probe_finds_alarm(const Holding *holding, bool first)
 	                             .not_mandatory = true};
 	BackendLink *publisher = backend_link_publisher(holding->link);
 	BrokerConn *conn = backend_link_conn(publisher);
-	TimestampTz deadline = deadline_after_ms(acemq_io_timeout);
+	TimestampTz deadline = after_ms(acemq_io_timeout);
 	BrokerError error;
 
 	/* The connection that holds the messages must not be blocked for a probe. */

@@ -184,12 +184,12 @@ await_counts(QueueReader *reader, int64 messages, int64 consumers)
 		if (deadline == 0 || info.messages > last.messages || info.consumers < last.consumers)
 		{
 			polls = 0;
-			deadline = deadline_after_ms(PATIENCE_MS);
+			deadline = after_ms(PATIENCE_MS);
 		}
 		if (polls >= PATIENCE_POLLS && GetCurrentTimestamp() >= deadline)
 			return false;
 		last = info;
-		(void) backend_link_wait(reader->link, deadline_after_ms(2));
+		(void) backend_link_wait(reader->link, after_ms(2));
 	}
 }
 
@@ -320,7 +320,7 @@ take_delivery(QueueReader *reader)
 BrokerDelivery *
 queue_reader_next(QueueReader *reader, Received *message)
 {
-	TimestampTz deadline = deadline_after_ms(acemq_confirm_timeout);
+	TimestampTz deadline = after_ms(acemq_confirm_timeout);
 	BrokerDelivery *delivery;
 
 	for (;;)

@@ -162,7 +162,7 @@ read_arguments(FunctionCallInfo fcinfo, Replay *replay)
 	selection_read_tests(&replay->selection, fcinfo, ARG_ERROR_LIKE, ARG_FILTER);
 	replay->max_messages = arg_max_messages(fcinfo, ARG_MAX_MESSAGES);
 	replay->deadline =
-	    PG_ARGISNULL(ARG_DEADLINE) ? DT_NOEND : deadline_after_ms(arg_interval_ms(fcinfo, ARG_DEADLINE, "deadline", 1));
+	    PG_ARGISNULL(ARG_DEADLINE) ? DT_NOEND : after_ms(arg_interval_ms(fcinfo, ARG_DEADLINE, "deadline", 1));
 
 	arg_not_null(fcinfo, ARG_RESTART, "restart");
 	arg_not_null(fcinfo, ARG_DRY_RUN, "dry_run");
@@ -179,7 +179,7 @@ report_progress(Replay *replay)
 		return;
 	ereport(NOTICE, (errmsg("replay of queue \"%s\": %lld moved, %lld skipped so far", replay->shown_queue,
 	                        (long long) replay->moved, (long long) replay->skipped)));
-	replay->next_notice = deadline_after_ms(PROGRESS_MS);
+	replay->next_notice = after_ms(PROGRESS_MS);
 }
 
 /* Add to the result and to the metrics. */
@@ -338,8 +338,8 @@ publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
 	else if (copy.properties.data == NULL)
 		copy.properties = delivery->properties;
 
-	result = backend_link_publish(replay->publisher, CHANNEL_REPLAY, &copy, token,
-	                              deadline_after_ms(acemq_confirm_timeout), &error);
+	result =
+	    backend_link_publish(replay->publisher, CHANNEL_REPLAY, &copy, token, after_ms(acemq_confirm_timeout), &error);
 	if (result == BROKER_REFUSED)
 		note_refusal(replay, 0, error.text);
 	else if (result != BROKER_SENT && broker_channel_is_open(backend_link_conn(replay->publisher), CHANNEL_REPLAY))
@@ -398,7 +398,7 @@ publish_batch(Replay *replay, Batch *batch)
 		continue;
 	broker_uncork(conn);
 
-	deadline = deadline_after_ms(acemq_confirm_timeout);
+	deadline = after_ms(acemq_confirm_timeout);
 	while (broker_in_flight(conn, CHANNEL_REPLAY) > 0)
 	{
 		if (!backend_link_wait(replay->publisher, deadline))
@@ -493,9 +493,9 @@ run_pass(BackendLink *link, void *arg)
 static void
 run_replay(Replay *replay)
 {
-	replay->next_notice = deadline_after_ms(PROGRESS_MS);
+	replay->next_notice = after_ms(PROGRESS_MS);
 	replay->per_message = AllocSetContextCreate(CurrentMemoryContext, "acemq replay", ALLOCSET_DEFAULT_SIZES);
-	if (!replay->dry_run && !backend_link_await_unblocked(deadline_after_ms(acemq_io_timeout)))
+	if (!replay->dry_run && !backend_link_await_unblocked(after_ms(acemq_io_timeout)))
 		ereport(ERROR, (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE),
 		                errmsg("could not replay while the broker blocks publishers"),
 		                errhint("The broker is short of memory or disk space.")));

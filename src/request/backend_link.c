@@ -57,12 +57,6 @@ static BackendLink *blocked_link = NULL;
 /* The position in acemq.url to try first. */
 static int next_endpoint = 0;
 
-TimestampTz
-deadline_after_ms(int64 ms)
-{
-	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
-}
-
 /* The time until a deadline, at most `limit_ms`. */
 static int
 ms_until(TimestampTz deadline, int limit_ms)
@@ -185,7 +179,7 @@ connect_link(BackendLink *link, TimestampTz deadline)
 	}
 	if (link->conn == NULL)
 		return count < 0 ? problem : pstrdup(error.text);
-	link->expires_at = deadline_after_ms(MAX_AGE_MS);
+	link->expires_at = after_ms(MAX_AGE_MS);
 	link->settings = MemoryContextStrdup(link->context, current_settings());
 	return NULL;
 }
@@ -274,7 +268,7 @@ give_up(BackendLink *link)
 	if (blocked_link == NULL && link->conn != NULL && broker_is_blocked(link->conn) && !broker_is_lost(link->conn) &&
 	    shutdown(broker_socket(link->conn), SHUT_WR) == 0)
 	{
-		link->expires_at = deadline_after_ms(MAX_BLOCKED_MS);
+		link->expires_at = after_ms(MAX_BLOCKED_MS);
 		blocked_link = link;
 	}
 	else

@@ -6,6 +6,7 @@
 #define ACEMQ_BACKEND_LINK_H
 
 #include "amqp/broker.h"
+#include "base/backoff.h"
 #include "base/compat.h"
 
 #define CHANNEL_REQUEST    1 /* requests and their replies */
@@ -62,8 +63,5 @@ pg_noreturn extern void backend_link_fail(BackendLink *link);
 
 /* In ereport(): the broker's reason as the detail, unless it names the broker user. */
 extern int errdetail_broker(int code, const char *reason);
-
-/* So many milliseconds from now. */
-extern TimestampTz deadline_after_ms(int64 ms);
 
 #endif /* ACEMQ_BACKEND_LINK_H */

@@ -70,7 +70,7 @@ read_arguments(FunctionCallInfo fcinfo, PayloadKind kind)
 	request->id = text_to_cstring(request->message.message_id);
 	request->token = ++requests;
 	request->timeout_ms = PG_ARGISNULL(timeout) ? DEFAULT_TIMEOUT_MS : arg_interval_ms(fcinfo, timeout, "timeout", 1);
-	request->deadline = deadline_after_ms(request->timeout_ms);
+	request->deadline = after_ms(request->timeout_ms);
 	request->outcome = "failed";
 	return request;
 }
