@@ -37,7 +37,6 @@
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "tcop/tcopprot.h"
-#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
@@ -62,7 +61,6 @@ static void report_other_version(AcemqSlot *slot);
 static void serve(AcemqSlot *slot);
 static bool clock_was_set_back(void);
 static void sleep_until_needed(void);
-static bool reload_if_needed(void);
 static bool told_to_leave(AcemqSlot *slot);
 
 void
@@ -74,12 +72,9 @@ acemq_worker_main(Datum arg)
 	if (timer_create(CLOCK_MONOTONIC, &(struct sigevent){.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGUSR2},
 	                 &stop_timer) != 0)
 		elog(ERROR, "could not create a timer: %m");
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, handle_sigterm);
 	pqsignal(SIGUSR2, end_at_once);
-	session_cancel_only_statements();
-	session_reload_first();
-	BackgroundWorkerUnblockSignals();
+	session_handle_signals();
 	link_process_init();
 
 	slot = slot_attach(database);
@@ -160,7 +155,7 @@ find_extension(AcemqSlot *slot)
 	while (!told_to_leave(slot))
 	{
 		CHECK_FOR_INTERRUPTS();
-		(void) reload_if_needed();
+		(void) session_reload_if_needed();
 
 		switch (db_check_extension())
 		{
@@ -214,7 +209,7 @@ serve(AcemqSlot *slot)
 		bool more;
 
 		CHECK_FOR_INTERRUPTS();
-		if (reload_if_needed())
+		if (session_reload_if_needed())
 		{
 			receiver_config_changed();
 			relay_config_changed();
@@ -301,16 +296,6 @@ sleep_until_needed(void)
 	if (scheduled != 0)
 		until = Min(until, scheduled);
 	wait_for_work(sockets, lengthof(sockets), Min(until, receiver_next_deadline()));
-}
-
-static bool
-reload_if_needed(void)
-{
-	if (!ConfigReloadPending)
-		return false;
-	ConfigReloadPending = false;
-	ProcessConfigFile(PGC_SIGHUP);
-	return true;
 }
 
 /* Our successor, if there is to be one, finds out what there is now. */

@@ -16,10 +16,8 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
-#include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "tcop/tcopprot.h"
-#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
@@ -66,10 +64,8 @@ static bool
 serve_signals(void)
 {
 	CHECK_FOR_INTERRUPTS();
-	if (!ConfigReloadPending)
+	if (!session_reload_if_needed())
 		return false;
-	ConfigReloadPending = false;
-	ProcessConfigFile(PGC_SIGHUP);
 	if (!spans_are_exported())
 		proc_exit(0);
 	return true;
@@ -124,11 +120,8 @@ acemq_exporter_main(Datum arg)
 	MemoryContext memory = AllocSetContextCreate(TopMemoryContext, PROCESS_NAME, ALLOCSET_DEFAULT_SIZES);
 	StringInfo request = makeStringInfo();
 
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
-	session_cancel_only_statements();
-	session_reload_first();
-	BackgroundWorkerUnblockSignals();
+	session_handle_signals();
 	if (!span_buffer_attach())
 		proc_exit(0);
 

@@ -42,12 +42,10 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
-#include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
 #include "tcop/tcopprot.h"
-#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -795,11 +793,8 @@ launcher_turn(void)
 void
 acemq_launcher_main(Datum arg)
 {
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
-	session_cancel_only_statements();
-	session_reload_first();
-	BackgroundWorkerUnblockSignals();
+	session_handle_signals();
 
 	announce();
 	BackgroundWorkerInitializeConnection(NULL, NULL, 0);
@@ -809,11 +804,7 @@ acemq_launcher_main(Datum arg)
 	for (;;)
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		(void) session_reload_if_needed();
 		launcher_turn();
 		(void) wait_for_work(NULL, 0, wake_at);
 	}

@@ -36,6 +36,7 @@
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
@@ -303,12 +304,6 @@ static const Setting settings[] = {
     {"enable_memoize", "on"},
 };
 
-void
-session_reload_first(void)
-{
-	ConfigReloadPending = true;
-}
-
 static void
 handle_sigint(SIGNAL_ARGS)
 {
@@ -317,9 +312,22 @@ handle_sigint(SIGNAL_ARGS)
 }
 
 void
-session_cancel_only_statements(void)
+session_handle_signals(void)
 {
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGINT, handle_sigint);
+	ConfigReloadPending = true;
+	BackgroundWorkerUnblockSignals();
+}
+
+bool
+session_reload_if_needed(void)
+{
+	if (!ConfigReloadPending)
+		return false;
+	ConfigReloadPending = false;
+	ProcessConfigFile(PGC_SIGHUP);
+	return true;
 }
 
 /* Not every version of the server knows every one of them. */

@@ -48,17 +48,19 @@ extern const char *db_failure(void);
 /* ---- the session ---- */
 
 /*
+ * Install the handlers of SIGHUP and SIGINT, and unblock signals.  The caller installs its own before.
+ *
  * A reload that comes while the process starts is lost: its signal is ignored
  * until we have a handler.  So the first turn reads the configuration file as if
- * there had been one.  Before signals are unblocked.
- */
-extern void session_reload_first(void);
-
-/*
+ * there had been one.
+ *
  * pg_cancel_backend() ends a statement that runs, as does lock_timeout.  Where none
  * does it would end the process.
  */
-extern void session_cancel_only_statements(void);
+extern void session_handle_signals(void);
+
+/* Read the configuration file if a reload was asked for.  True if it was. */
+extern bool session_reload_if_needed(void);
 
 /* Overrides what ALTER DATABASE, ALTER ROLE or the configuration file says.  After the connection is made. */
 extern void session_fix_settings(void);
