@@ -16,6 +16,7 @@
 
 #include "base/compat.h"
 #include "depths/depths.h"
+#include "depths/poller.h"
 #include "housekeeping/housekeeping.h"
 #include "link/link.h"
 #include "process/db.h"
@@ -75,7 +76,7 @@ acemq_worker_main(Datum arg)
 	pqsignal(SIGTERM, handle_sigterm);
 	pqsignal(SIGUSR2, end_at_once);
 	session_handle_signals();
-	link_process_init();
+	broker_process_init();
 
 	slot = slot_attach(database);
 	if (slot == NULL)
@@ -130,7 +131,7 @@ handle_sigterm(SIGNAL_ARGS)
 static void
 end_at_once(SIGNAL_ARGS)
 {
-	link_kick();
+	broker_kick();
 	if (!leaving)
 		die(COMPAT_SIGNAL_ARGS);
 }
@@ -215,7 +216,7 @@ serve(AcemqSlot *slot)
 			relay_config_changed();
 			scheduler_config_changed();
 			topology_config_changed();
-			depths_config_changed();
+			poller_config_changed();
 		}
 		if (pg_atomic_exchange_u32(&slot->retry_now, 0) != 0)
 		{
@@ -256,7 +257,7 @@ serve(AcemqSlot *slot)
 	relay_shutdown();
 	scheduler_shutdown();
 	topology_shutdown();
-	depths_shutdown();
+	poller_stop();
 }
 
 /*

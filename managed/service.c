@@ -302,7 +302,7 @@ service_init(void)
 	(void) gethostname(host, sizeof(host) - 1);
 	uuid_v4(unique);
 	relay.name = psprintf("%s/%.13s", host, unique);
-	link_process_init();
+	broker_process_init();
 	relay.link = link_create(TopMemoryContext, &slot, LINK_RELAY);
 	relay.publisher = publisher_create(relay.link, PROBES, LOGIN_FRESH_S);
 }

@@ -208,15 +208,3 @@ depths_next_deadline(void)
 {
 	return may_poll() ? poller_next_deadline() : DT_NOEND;
 }
-
-void
-depths_config_changed(void)
-{
-	poller_config_changed();
-}
-
-void
-depths_shutdown(void)
-{
-	poller_stop();
-}

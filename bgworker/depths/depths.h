@@ -9,8 +9,6 @@
 
 extern void depths_init(AcemqSlot *slot);
 extern void depths_step(void);
-extern void depths_config_changed(void);
-extern void depths_shutdown(void);
 
 /* DT_NOEND if there is none. */
 extern TimestampTz depths_next_deadline(void);

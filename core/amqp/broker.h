@@ -236,13 +236,9 @@ typedef struct BrokerDenial
  * it or because it hangs, answers when it can.  One request at a time.
  */
 extern BrokerRequest broker_declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type,
-                                             BrokerDenial *denial);
+                                             const WireTable *arguments, BrokerDenial *denial);
 extern BrokerRequest broker_declare_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments,
                                           BrokerDenial *denial);
-extern BrokerRequest broker_bind_queue(BrokerConn *conn, int channel, const char *queue, const char *exchange,
-                                       const char *routing_key, BrokerDenial *denial);
-extern BrokerRequest broker_declare_exchange_with(BrokerConn *conn, int channel, const char *name, const char *type,
-                                                  const WireTable *arguments, BrokerDenial *denial);
 
 /* As broker_declare_queue(), but it does not wait for an existing queue that hangs or whose node is down. */
 extern BrokerRequest broker_ensure_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments,

@@ -235,14 +235,8 @@ poll_with_arguments(BrokerConn *conn, int channel, const Rpc *rpc, const WireTab
 }
 
 BrokerRequest
-broker_declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type, BrokerDenial *denial)
-{
-	return broker_declare_exchange_with(conn, channel, name, type, NULL, denial);
-}
-
-BrokerRequest
-broker_declare_exchange_with(BrokerConn *conn, int channel, const char *name, const char *type,
-                             const WireTable *arguments, BrokerDenial *denial)
+broker_declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type, const WireTable *arguments,
+                        BrokerDenial *denial)
 {
 	amqp_exchange_declare_t method = {.exchange = rpc_bytes(name), .type = rpc_bytes(type), .durable = 1};
 	const Rpc rpc = {AMQP_EXCHANGE_DECLARE_METHOD, &method, AMQP_EXCHANGE_DECLARE_OK_METHOD, "declare an exchange"};
@@ -288,13 +282,6 @@ broker_ensure_queue(BrokerConn *conn, int channel, const char *name, const WireT
 	if (too_long(name))
 		return rpc_refuse(denial, "queue name is longer than 255 bytes");
 	return poll_with_arguments(conn, channel, &barrier, arguments, &method.arguments, denial);
-}
-
-BrokerRequest
-broker_bind_queue(BrokerConn *conn, int channel, const char *queue, const char *exchange, const char *routing_key,
-                  BrokerDenial *denial)
-{
-	return broker_bind(conn, channel, &(BrokerBinding){queue, exchange, routing_key}, denial);
 }
 
 static BrokerRequest

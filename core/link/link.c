@@ -84,18 +84,6 @@ static void show_problem(Link *link, AcemqConnectProblem problem, const char *te
 static void note_failure(Link *link, const BrokerError *error, int64 took_ms);
 static void note_connected(Link *link, const BrokerEndpoint *endpoint);
 
-void
-link_process_init(void)
-{
-	broker_process_init();
-}
-
-void
-link_kick(void)
-{
-	broker_kick();
-}
-
 Link *
 link_create(MemoryContext parent, AcemqSlot *slot, LinkRole role)
 {
@@ -541,7 +529,7 @@ BrokerRequest
 link_declare_exchange(Link *link, int channel, const char *name, const char *type, BrokerDenial *denial)
 {
 	link_require_no_transaction("declaring an exchange");
-	return broker_declare_exchange(link_conn(link), channel, name, type, denial);
+	return broker_declare_exchange(link_conn(link), channel, name, type, NULL, denial);
 }
 
 BrokerRequest
@@ -556,7 +544,7 @@ link_bind_queue(Link *link, int channel, const char *queue, const char *exchange
                 BrokerDenial *denial)
 {
 	link_require_no_transaction("binding a queue");
-	return broker_bind_queue(link_conn(link), channel, queue, exchange, routing_key, denial);
+	return broker_bind(link_conn(link), channel, &(BrokerBinding){queue, exchange, routing_key}, denial);
 }
 
 BrokerRequest

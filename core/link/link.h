@@ -19,11 +19,6 @@
 
 #include "stats/slot.h"
 
-/* Once in a process, after its signal handlers are installed. */
-extern void link_process_init(void);
-/* From the SIGTERM handler: gets a call that waits for the broker out.  Async-signal-safe. */
-extern void link_kick(void);
-
 typedef struct Link Link;
 
 /* Whose connection it is: its name at the broker, and where its troubles are shown.  The most important comes first. */

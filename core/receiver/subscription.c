@@ -156,12 +156,12 @@ request_step(Subscription *subscription, BrokerDenial *denial)
 		case INSPECT_SOURCE:
 			return inspect(subscription, denial);
 		case DECLARE_EXCHANGE:
-			return broker_declare_exchange(conn, subscription->channel, DEAD_LETTER_EXCHANGE, "direct", denial);
+			return broker_declare_exchange(conn, subscription->channel, DEAD_LETTER_EXCHANGE, "direct", NULL, denial);
 		case DECLARE_DLQ:
 		case DECLARE_PARKED:
 			return broker_ensure_queue(conn, subscription->channel, name, &classic, denial);
 		default:
-			return broker_bind_queue(conn, subscription->channel, name, DEAD_LETTER_EXCHANGE, name, denial);
+			return broker_bind(conn, subscription->channel, &(BrokerBinding){name, DEAD_LETTER_EXCHANGE, name}, denial);
 	}
 }
 

@@ -125,7 +125,7 @@ ask(BrokerConn *conn, const TopologyRequest *request)
 	if (strcmp(request->method, "look") == 0)
 		return look_at_queue(conn, channel, request->name);
 	if (strcmp(request->method, "exchange") == 0)
-		return broker_declare_exchange_with(conn, channel, request->name, request->source, &request->arguments, denial);
+		return broker_declare_exchange(conn, channel, request->name, request->source, &request->arguments, denial);
 	if (strcmp(request->method, "queue") == 0)
 		return broker_ensure_queue(conn, channel, request->name, &request->arguments, denial);
 	return (strcmp(request->method, "bind") == 0 ? broker_bind : broker_unbind)(conn, channel, &binding, denial);

@@ -240,7 +240,7 @@ put_series(StringInfo json, SeriesTable *table)
 }
 
 Datum
-read_counters(void)
+acemq_read_counters(PG_FUNCTION_ARGS)
 {
 	StringInfo json = begin_document();
 	AcemqSlot *slot = acemq_my_slot();
@@ -256,12 +256,6 @@ read_counters(void)
 		put_consumer(json, &consumers[i], "");
 	appendStringInfoChar(json, ']');
 	return end_document(json);
-}
-
-Datum
-acemq_read_counters(PG_FUNCTION_ARGS)
-{
-	return read_counters();
 }
 
 static void

@@ -8,6 +8,5 @@
 #include "base/acemq.h"
 
 extern Datum read_relay(void);
-extern Datum read_counters(void);
 
 #endif /* ACEMQ_READERS_H */

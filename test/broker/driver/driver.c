@@ -148,7 +148,7 @@ declare_exchange(Call *call)
 	BrokerRequest result;
 
 	do
-		result = broker_declare_exchange(conn, number(call, 1), call->words[2], call->words[3], &denial);
+		result = broker_declare_exchange(conn, number(call, 1), call->words[2], call->words[3], NULL, &denial);
 	while (is_pending(result));
 	say_request(call, result, &denial);
 }
@@ -161,7 +161,8 @@ bind_queue(Call *call)
 	BrokerRequest result;
 
 	do
-		result = broker_bind_queue(conn, number(call, 1), call->words[2], call->words[3], call->words[4], &denial);
+		result = broker_bind(conn, number(call, 1), &(BrokerBinding){call->words[2], call->words[3], call->words[4]},
+		                     &denial);
 	while (is_pending(result));
 	say_request(call, result, &denial);
 }
