@@ -12,24 +12,21 @@
  * transaction means that the extension cannot vanish under us: DROP EXTENSION
  * takes AccessExclusiveLock on the same object.
  *
- * May depend on: core/base/compat.h.
+ * May depend on: core/base/compat.h, src/db/our_table.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "db.h"
 
 #include "base/compat.h"
+#include "db/our_table.h"
 
 #ifdef __GLIBC__
 #include <malloc.h>
 #endif
 
-#include "access/htup_details.h"
-#include "access/table.h"
 #include "access/xact.h"
 #include "catalog/namespace.h"
-#include "catalog/objectaddress.h"
-#include "catalog/pg_class.h"
 #include "catalog/pg_extension.h"
 #include "catalog/pg_type.h"
 #include "commands/dbcommands.h"
@@ -40,13 +37,10 @@
 #include "postmaster/interrupt.h"
 #include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
-#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/rel.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 static char failure[ACEMQ_ERROR_TEXT];
 static bool commit_may_be_lost; /* that of the present db_run() */
@@ -59,45 +53,6 @@ is_passing_error(int sqlerrcode)
 	       sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED || sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE;
 }
 
-/*
- * Whose rights our statements run with.  The owner of the table and not of the
- * extension: triggers and index expressions that the owner has put on the table
- * must not get more than the owner has.
- */
-static Oid
-table_owner(Oid table)
-{
-	HeapTuple tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(table));
-	Oid owner;
-
-	if (!HeapTupleIsValid(tuple))
-		return InvalidOid;
-	owner = ((Form_pg_class) GETSTRUCT(tuple))->relowner;
-	ReleaseSysCache(tuple);
-	return owner;
-}
-
-/*
- * pg_extension has no syscache by oid in all supported versions.  The SQL fits when
- * it has the library's own version: releases that accept an older one will widen this test.
- */
-static bool
-read_extension(Oid extension, bool *version_fits)
-{
-	Relation rel = table_open(ExtensionRelationId, AccessShareLock);
-	HeapTuple tuple = get_catalog_object_by_oid(rel, Anum_pg_extension_oid, extension);
-
-	if (HeapTupleIsValid(tuple))
-	{
-		bool isnull;
-		Datum version = heap_getattr(tuple, Anum_pg_extension_extversion, RelationGetDescr(rel), &isnull);
-
-		*version_fits = !isnull && strcmp(TextDatumGetCString(version), ACEMQ_VERSION) == 0;
-	}
-	table_close(rel, AccessShareLock);
-	return HeapTupleIsValid(tuple);
-}
-
 /* Lock the extension and the outbox for this transaction. */
 static DbExtension
 lock_extension(Oid *owner)
@@ -105,7 +60,7 @@ lock_extension(Oid *owner)
 	static Oid extension = InvalidOid;
 	Oid schema;
 	Oid outbox;
-	bool version_fits;
+	const char *version;
 
 	if (!OidIsValid(extension))
 		extension = get_extension_oid(ACEMQ_EXTENSION, true);
@@ -114,12 +69,14 @@ lock_extension(Oid *owner)
 	if (!ConditionalLockDatabaseObject(ExtensionRelationId, extension, 0, AccessShareLock))
 		return DB_BUSY;
 	/* A second look after the lock tells a dropped and recreated extension from the one we found. */
-	if (!read_extension(extension, &version_fits))
+	version = our_extension_version(extension);
+	if (version == NULL)
 	{
 		extension = get_extension_oid(ACEMQ_EXTENSION, true);
 		return OidIsValid(extension) ? DB_BUSY : DB_EXTENSION_ABSENT;
 	}
-	if (!version_fits)
+	/* The SQL fits when it has the library's own version: releases that accept an older one will widen this test. */
+	if (strcmp(version, ACEMQ_VERSION) != 0)
 		return DB_EXTENSION_OTHER_VERSION;
 
 	schema = get_namespace_oid(ACEMQ_SCHEMA, true);
@@ -129,7 +86,12 @@ lock_extension(Oid *owner)
 	/* By now another table may have the name, and another owner. */
 	if (!ConditionalLockRelationOid(outbox, RowExclusiveLock) || get_relname_relid("outbox", schema) != outbox)
 		return DB_BUSY;
-	*owner = table_owner(outbox);
+	/*
+	 * Whose rights our statements run with.  The owner of the table and not of the
+	 * extension: triggers and index expressions that the owner has put on the table
+	 * must not get more than the owner has.
+	 */
+	*owner = our_table_owner(outbox);
 	return OidIsValid(*owner) ? DB_EXTENSION_PRESENT : DB_BUSY;
 }
 

@@ -3,28 +3,22 @@
  * worker_control.c
  *		SQL functions about the processes: restart, version, first start.
  *
- * May depend on: access.h, identity.h, shmem.h, wake.h.
+ * May depend on: access.h, identity.h, our_table.h, shmem.h, wake.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "base/acemq.h"
 
 #include "access.h"
+#include "db/our_table.h"
 #include "outbox/identity.h"
 #include "shmem/shmem.h"
 #include "shmem/wake.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
-#include "access/table.h"
-#include "catalog/indexing.h"
-#include "catalog/pg_extension.h"
 #include "commands/extension.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
-#include "utils/rel.h"
 #include "utils/rls.h"
 
 PG_FUNCTION_INFO_V1(acemq_worker_restart);
@@ -32,7 +26,6 @@ PG_FUNCTION_INFO_V1(acemq_version);
 PG_FUNCTION_INFO_V1(acemq_extension_created);
 
 static bool end_worker(AcemqSlot *slot);
-static char *sql_version(void);
 
 /*
  * acemq.worker_restart() -> boolean
@@ -73,33 +66,9 @@ end_worker(AcemqSlot *slot)
 Datum
 acemq_version(PG_FUNCTION_ARGS)
 {
-	PG_RETURN_TEXT_P(cstring_to_text(psprintf("library %s, SQL %s", ACEMQ_VERSION, sql_version())));
-}
+	const char *sql = our_extension_version(get_extension_oid(ACEMQ_EXTENSION, true));
 
-/* By scan: not every version of the server has a system cache for extensions. */
-static char *
-sql_version(void)
-{
-	Relation rel = table_open(ExtensionRelationId, AccessShareLock);
-	char *version = "none";
-	ScanKeyData key;
-	SysScanDesc scan;
-	HeapTuple tuple;
-
-	ScanKeyInit(&key, Anum_pg_extension_extname, BTEqualStrategyNumber, F_NAMEEQ, CStringGetDatum(ACEMQ_EXTENSION));
-	scan = systable_beginscan(rel, ExtensionNameIndexId, true, NULL, 1, &key);
-	tuple = systable_getnext(scan);
-	if (HeapTupleIsValid(tuple))
-	{
-		bool isnull;
-		Datum value = heap_getattr(tuple, Anum_pg_extension_extversion, RelationGetDescr(rel), &isnull);
-
-		if (!isnull)
-			version = text_to_cstring(DatumGetTextPP(value));
-	}
-	systable_endscan(scan);
-	table_close(rel, AccessShareLock);
-	return version;
+	PG_RETURN_TEXT_P(cstring_to_text(psprintf("library %s, SQL %s", ACEMQ_VERSION, sql != NULL ? sql : "none")));
 }
 
 /*

@@ -8,24 +8,18 @@
 
 #include "our_table.h"
 
-#include "access/htup_details.h"
 #include "access/table.h"
-#include "catalog/pg_class.h"
 #include "miscadmin.h"
 #include "utils/guc.h"
-#include "utils/syscache.h"
 
 /* Three hits in the system caches, so there is nothing to cache here. */
 Oid
 as_owner_role(void)
 {
-	HeapTuple tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(our_table_id("outbox")));
-	Oid owner;
+	Oid owner = our_table_owner(our_table_id("outbox"));
 
-	if (!HeapTupleIsValid(tuple))
+	if (!OidIsValid(owner))
 		our_table_missing("outbox");
-	owner = ((Form_pg_class) GETSTRUCT(tuple))->relowner;
-	ReleaseSysCache(tuple);
 	return owner;
 }
 

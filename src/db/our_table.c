@@ -1,15 +1,20 @@
 /*
  * our_table.c
- *		The extension's tables, by name.
+ *		The extension's tables, by name, and its version.
  *
  * May depend on: acemq.h.
  */
 #include "our_table.h"
 
+#include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_extension.h"
 #include "storage/sinval.h"
+#include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/syscache.h"
 
 void
 our_table_missing(const char *name)
@@ -50,4 +55,32 @@ our_table_open(const char *name, LOCKMODE lock)
 		if (rel != NULL)
 			table_close(rel, lock);
 	}
+}
+
+Oid
+our_table_owner(Oid table)
+{
+	HeapTuple tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(table));
+	Oid owner;
+
+	if (!HeapTupleIsValid(tuple))
+		return InvalidOid;
+	owner = ((Form_pg_class) GETSTRUCT(tuple))->relowner;
+	ReleaseSysCache(tuple);
+	return owner;
+}
+
+/* pg_extension has no syscache by oid in all supported versions. */
+char *
+our_extension_version(Oid extension)
+{
+	Relation rel = table_open(ExtensionRelationId, AccessShareLock);
+	HeapTuple tuple = get_catalog_object_by_oid(rel, Anum_pg_extension_oid, extension);
+	bool isnull = true;
+	Datum version = 0;
+
+	if (HeapTupleIsValid(tuple))
+		version = heap_getattr(tuple, Anum_pg_extension_extversion, RelationGetDescr(rel), &isnull);
+	table_close(rel, AccessShareLock);
+	return isnull ? NULL : TextDatumGetCString(version);
 }

@@ -1,6 +1,6 @@
 /*
  * our_table.h
- *		The extension's tables, by name.
+ *		The extension's tables, by name, and its version.
  *
  * May depend on: compat.h.
  */
@@ -21,5 +21,10 @@ extern Relation our_table_open(const char *name, LOCKMODE lock);
 
 /* The error of both. */
 pg_noreturn extern void our_table_missing(const char *name);
+
+/* InvalidOid if there is no such table. */
+extern Oid our_table_owner(Oid table);
+/* The version of its SQL objects; NULL if there is no such extension. */
+extern char *our_extension_version(Oid extension);
 
 #endif /* ACEMQ_OUR_TABLE_H */
