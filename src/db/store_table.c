@@ -108,3 +108,18 @@ store_table_as_owner(const StoreTable *table, LOCKMODE lockmode, AsOwner *save)
 	as_owner_begin_of(save, rel);
 	table_close(rel, NoLock);
 }
+
+uint64
+store_table_write(const StoreTable *table, SavedPlan *statement, Datum *values)
+{
+	AsOwner save;
+	uint64 rows;
+
+	store_table_as_owner(table, RowExclusiveLock, &save);
+	SPI_connect();
+	(void) saved_plan_run_fresh(statement, values, NULL, false);
+	rows = SPI_processed;
+	SPI_finish();
+	as_owner_end(&save);
+	return rows;
+}

@@ -3,7 +3,7 @@
  *		The tables of the stores, and acemq.identity, checked: what we read by position, and whose
  *		triggers we run, must be what CREATE EXTENSION made.
  *
- * May depend on: as_owner.h, compat.h.
+ * May depend on: as_owner.h, compat.h, saved_plan.h.
  */
 #ifndef ACEMQ_STORE_TABLE_H
 #define ACEMQ_STORE_TABLE_H
@@ -11,6 +11,7 @@
 #include "as_owner.h"
 #include "base/acemq.h"
 #include "base/compat.h"
+#include "saved_plan.h"
 
 #include "storage/lockdefs.h"
 #include "utils/rel.h"
@@ -48,6 +49,9 @@ extern Relation store_table_open(const StoreTable *table, LOCKMODE lockmode);
 extern void store_table_as_owner(const StoreTable *table, LOCKMODE lockmode, AsOwner *save);
 /* The same before statements that name another table too: it has to be of the owner that we have become. */
 extern void store_table_check(const StoreTable *table, LOCKMODE lockmode);
+
+/* Run one statement as its owner, with a fresh snapshot.  Returns how many rows it has written. */
+extern uint64 store_table_write(const StoreTable *table, SavedPlan *statement, Datum *values);
 
 /* The error of a table that is not ours. */
 pg_noreturn extern void store_table_refuse(const StoreTable *table);

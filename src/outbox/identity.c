@@ -101,13 +101,8 @@ void
 identity_mark_copy(void)
 {
 	Datum values[] = {Int64GetDatum(0), ObjectIdGetDatum(InvalidOid), BoolGetDatum(false)};
-	AsOwner save;
 
-	store_table_as_owner(&store_identity, RowExclusiveLock, &save);
-	SPI_connect();
-	saved_plan_run_fresh(&add_row, values, NULL, false);
-	SPI_finish();
-	as_owner_end(&save);
+	(void) store_table_write(&store_identity, &add_row, values);
 }
 
 static void
@@ -173,8 +168,6 @@ acemq_relay_resume(PG_FUNCTION_ARGS)
 static void
 unfence_at_exit(int code, Datum arg)
 {
-	AsOwner save;
-
 	if (code != 0)
 		return;
 	AbortOutOfAnyTransaction();
@@ -182,11 +175,7 @@ unfence_at_exit(int code, Datum arg)
 	PushActiveSnapshot(GetTransactionSnapshot());
 	if (TransactionIdDidCommit(restored_in) && get_extension_oid(ACEMQ_EXTENSION, true) == restored_extension)
 	{
-		store_table_as_owner(&store_identity, RowExclusiveLock, &save);
-		SPI_connect();
-		saved_plan_run_fresh(&remove_mark, NULL, NULL, false);
-		SPI_finish();
-		as_owner_end(&save);
+		(void) store_table_write(&store_identity, &remove_mark, NULL);
 		wake_launcher_at_commit();
 	}
 	PopActiveSnapshot();
@@ -205,7 +194,6 @@ acemq_identity_insert(PG_FUNCTION_ARGS)
 	HeapTuple row;
 	Datum values[3];
 	bool isnull;
-	AsOwner save;
 	uint64 there;
 
 	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_BEFORE(trigger->tg_event) ||
@@ -222,10 +210,7 @@ acemq_identity_insert(PG_FUNCTION_ARGS)
 			return PointerGetDatum(row);
 	}
 
-	store_table_as_owner(&store_identity, RowExclusiveLock, &save);
-	SPI_connect();
-	saved_plan_run_fresh(&pause_too, values, NULL, false);
-	there = SPI_processed;
+	there = store_table_write(&store_identity, &pause_too, values);
 	if (there > 0 && is_own(values))
 	{
 		if (!TransactionIdIsValid(restored_in))
@@ -233,8 +218,6 @@ acemq_identity_insert(PG_FUNCTION_ARGS)
 		restored_in = GetCurrentTransactionId();
 		restored_extension = get_extension_oid(ACEMQ_EXTENSION, true);
 	}
-	SPI_finish();
-	as_owner_end(&save);
 	return PointerGetDatum(there > 0 ? NULL : row);
 }
 

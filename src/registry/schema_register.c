@@ -89,21 +89,6 @@ schema_counter_raise(int32 id)
 	saved_plan_run_fresh(&raise_counter, values, NULL, false);
 }
 
-static bool
-raise_in_place(int32 id)
-{
-	AsOwner save;
-	uint64 there;
-
-	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
-	SPI_connect();
-	schema_counter_raise(id);
-	there = SPI_processed;
-	SPI_finish();
-	as_owner_end(&save);
-	return there > 0;
-}
-
 /*
  * Before a row is inserted.  CREATE EXTENSION makes the row, and a dump that is
  * restored brings another: the higher of the two counts, since neither may hand
@@ -133,7 +118,7 @@ acemq_schema_registry_seq_insert(PG_FUNCTION_ARGS)
 	last_id = heap_getattr(row, 2, desc, &isnull[1]);
 	if (isnull[0] || isnull[1] || DatumGetInt32(only_row) != 1)
 		return PointerGetDatum(row);
-	return PointerGetDatum(raise_in_place(DatumGetInt32(last_id)) ? NULL : row);
+	return PointerGetDatum(store_table_write(&store_schema_registry_seq, &raise_counter, &last_id) > 0 ? NULL : row);
 }
 
 /* After TRUNCATE: the row as CREATE EXTENSION makes it.  schema_next_id() skips ids that are still in use. */
@@ -141,13 +126,8 @@ Datum
 acemq_schema_registry_seq_truncate(PG_FUNCTION_ARGS)
 {
 	static SavedPlan add_counter = {"INSERT INTO acemq.schema_registry_seq (only_row, last_id) VALUES (1, 0)", 0, {0}};
-	AsOwner save;
 
-	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
-	SPI_connect();
-	saved_plan_run_fresh(&add_counter, NULL, NULL, false);
-	SPI_finish();
-	as_owner_end(&save);
+	(void) store_table_write(&store_schema_registry_seq, &add_counter, NULL);
 	return PointerGetDatum(NULL);
 }
 
