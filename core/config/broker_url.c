@@ -42,12 +42,7 @@ span_find(Span span, char wanted)
 static const char *
 span_find_last(Span span, char wanted)
 {
-	for (const char *p = span.end; p > span.start; p--)
-	{
-		if (p[-1] == wanted)
-			return p - 1;
-	}
-	return NULL;
+	return span_is_empty(span) ? NULL : memrchr(span.start, wanted, span.end - span.start);
 }
 
 static Span
@@ -77,18 +72,6 @@ span_take(Span *rest, char delimiter)
 	return taken;
 }
 
-static int
-hex_digit(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	if (c >= 'A' && c <= 'F')
-		return c - 'A' + 10;
-	return -1;
-}
-
 /* Percent-decode into fresh memory; NULL with *problem set if that cannot be done. */
 static char *
 decode(Span span, const char **problem)
@@ -103,23 +86,21 @@ decode(Span span, const char **problem)
 	}
 	for (const char *p = span.start; p < span.end; p++)
 	{
-		int high;
-		int low;
+		bool is_escape;
 
 		if (*p != '%')
 		{
 			*out++ = *p;
 			continue;
 		}
-		high = span.end - p > 2 ? hex_digit(p[1]) : -1;
-		low = high >= 0 ? hex_digit(p[2]) : -1;
-		if (low < 0 || (high == 0 && low == 0))
+		is_escape = span.end - p > 2 && isxdigit((unsigned char) p[1]) && isxdigit((unsigned char) p[2]);
+		if (!is_escape || (p[1] == '0' && p[2] == '0'))
 		{
-			*problem = low < 0 ? "a % is not followed by two hexadecimal digits" : "%00 is not allowed";
+			*problem = !is_escape ? "a % is not followed by two hexadecimal digits" : "%00 is not allowed";
 			pfree(result);
 			return NULL;
 		}
-		*out++ = (char) (high * 16 + low);
+		*out++ = (char) strtol((char[]){p[1], p[2], '\0'}, NULL, 16);
 		p += 2;
 	}
 	*out = '\0';
@@ -404,14 +385,8 @@ parse_one(Span url, BrokerEndpoint *endpoint, const char **problem)
 	if (*problem != NULL)
 		return false;
 	query = url;
-	url = span_take(&query, '?');
-
-	authority.start = url.start;
-	authority.end = span_find(url, '/');
-	if (authority.end == NULL)
-		authority.end = url.end;
-	path.start = authority.end < url.end ? authority.end + 1 : url.end;
-	path.end = url.end;
+	path = span_take(&query, '?');
+	authority = span_take(&path, '/');
 
 	at = span_find_last(authority, '@');
 	if (at == NULL)
