@@ -20,6 +20,7 @@
 #include "access/xact.h"
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
+#include "utils/datum.h"
 #include "utils/timestamp.h"
 
 /* ---- what a message inherits from the one being handled ---- */
@@ -324,13 +325,6 @@ read_text(FunctionCallInfo fcinfo, int first, OutboxArg arg)
 	return value;
 }
 
-static bool
-same_text(const text *a, const text *b)
-{
-	return VARSIZE_ANY_EXHDR(a) == VARSIZE_ANY_EXHDR(b) &&
-	       memcmp(VARDATA_ANY(a), VARDATA_ANY(b), VARSIZE_ANY_EXHDR(a)) == 0;
-}
-
 /* RabbitMQ's internal exchanges, and the name under which its tools show the default exchange. */
 static void
 check_exchange(const text *exchange)
@@ -407,7 +401,7 @@ static bool
 is_default_type(const text *type, const text *routing_key)
 {
 	if (VARSIZE_ANY_EXHDR(routing_key) > 0)
-		return same_text(type, routing_key);
+		return datum_image_eq(PointerGetDatum(type), PointerGetDatum(routing_key), false, -1);
 	return VARSIZE_ANY_EXHDR(type) == strlen(ACEMQ_DEFAULT_TYPE) &&
 	       memcmp(VARDATA_ANY(type), ACEMQ_DEFAULT_TYPE, strlen(ACEMQ_DEFAULT_TYPE)) == 0;
 }

@@ -137,16 +137,6 @@ check_size(Size size)
 }
 
 static bytea *
-bytes(const char *data, int len)
-{
-	bytea *result = (bytea *) palloc(VARHDRSZ + len);
-
-	SET_VARSIZE(result, VARHDRSZ + len);
-	memcpy(VARDATA(result), data, len);
-	return result;
-}
-
-static bytea *
 jsonb_body(Datum payload)
 {
 	Jsonb *jsonb = DatumGetJsonbP(payload);
@@ -158,7 +148,7 @@ jsonb_body(Datum payload)
 	(void) JsonbToCString(&rendered, &jsonb->root, VARSIZE(jsonb));
 	utf8 = utf8_from_server(rendered.data, rendered.len, &len, "payload");
 	check_size(len);
-	return bytes(utf8, len);
+	return cstring_to_text_with_len(utf8, len);
 }
 
 /* Before anything is copied, so that a huge value is refused cheaply. */
@@ -186,7 +176,7 @@ text_body(Datum payload, bool must_be_json)
 		check_json(VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value));
 	if (utf8 == VARDATA_ANY(value))
 		return (bytea *) value;
-	return bytes(utf8, len);
+	return cstring_to_text_with_len(utf8, len);
 }
 
 /* Bytes may come with a frame, and then go on the wire as they are; text never does, being UTF-8. */

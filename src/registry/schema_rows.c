@@ -16,8 +16,6 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/pg_type.h"
-#include "common/cryptohash.h"
-#include "common/sha2.h"
 #include "executor/executor.h"
 #include "funcapi.h"
 #include "utils/builtins.h"
@@ -50,29 +48,17 @@ schema_subject_arg(FunctionCallInfo fcinfo, int n)
 	return arg_short_text(fcinfo, n, "subject", SCHEMA_MAX_SUBJECT, "Use a shorter name.");
 }
 
-static void
-sha256(const char *bytes, int len, uint8 *digest)
-{
-	pg_cryptohash_ctx *context = pg_cryptohash_create(PG_SHA256);
-
-	if (pg_cryptohash_init(context) < 0 || pg_cryptohash_update(context, (const uint8 *) bytes, len) < 0 ||
-	    pg_cryptohash_final(context, digest, PG_SHA256_DIGEST_LENGTH) < 0)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR),
-		                errmsg("could not compute a SHA-256 hash: %s", pg_cryptohash_error(context))));
-	pg_cryptohash_free(context);
-}
-
 text *
 fingerprint_of(const text *definition, const char *argument)
 {
-	uint8 digest[PG_SHA256_DIGEST_LENGTH];
 	text *fingerprint = palloc(VARHDRSZ + FINGERPRINT_LEN);
 	int len;
 	const char *utf8 = utf8_from_server(VARDATA_ANY(definition), VARSIZE_ANY_EXHDR(definition), &len, argument);
+	bytea *bytes = cstring_to_text_with_len(utf8, len);
+	bytea *digest = DatumGetByteaP(DirectFunctionCall1(sha256_bytea, PointerGetDatum(bytes)));
 
-	sha256(utf8, len, digest);
 	SET_VARSIZE(fingerprint, VARHDRSZ + FINGERPRINT_LEN);
-	(void) hex_encode((const char *) digest, sizeof(digest), VARDATA(fingerprint));
+	(void) hex_encode(VARDATA(digest), FINGERPRINT_LEN / 2, VARDATA(fingerprint));
 	return fingerprint;
 }
 
