@@ -65,17 +65,12 @@ add_reserved(const Envelope *envelope, WireTable *table)
 static void
 drop_header(WireTable *table, int from, const char *name)
 {
-	int name_len = strlen(name);
-	int i;
+	const WireField *field = wire_table_find(&(WireTable){table->fields + from, table->count - from}, name);
 
-	for (i = from; i < table->count; i++)
-	{
-		if (table->fields[i].name_len != name_len || memcmp(table->fields[i].name, name, name_len) != 0)
-			continue;
-		memmove(&table->fields[i], &table->fields[i + 1], (table->count - i - 1) * sizeof(WireField));
-		table->count--;
+	if (field == NULL)
 		return;
-	}
+	table->count--;
+	memmove(unconstify(WireField *, field), field + 1, (table->fields + table->count - field) * sizeof(WireField));
 }
 
 void

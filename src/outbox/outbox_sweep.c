@@ -140,10 +140,7 @@ reader_value(OutboxReader *reader, HeapTuple row, AttrNumber column, bool *isnul
 static bool
 reader_is_null(OutboxReader *reader, HeapTuple row, AttrNumber column)
 {
-	bool isnull;
-
-	(void) reader_value(reader, row, column, &isnull);
-	return isnull;
+	return heap_attisnull(row, column, RelationGetDescr(reader->table));
 }
 
 static int64

@@ -11,7 +11,6 @@
 #include "base/server_text.h"
 #include "db/sql_args.h"
 #include "message/content.h"
-#include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(acemq_queue_info);
 PG_FUNCTION_INFO_V1(acemq_peek);
@@ -26,7 +25,7 @@ typedef struct Peek
 {
 	const char *queue;
 	int32 max_messages;
-	Tuplestorestate *rows;
+	FunctionCallInfo fcinfo; /* holds the result */
 } Peek;
 
 static void
@@ -68,10 +67,7 @@ read_messages(BackendLink *link, void *arg)
 	queue_reader_allow(reader, peek->max_messages);
 	while ((delivery = queue_reader_next(reader, &message)) != NULL)
 	{
-		HeapTupleHeader value = DatumGetHeapTupleHeader(message_value(&message, NULL, queue, delivery->redelivered));
-		HeapTupleData row = {.t_len = HeapTupleHeaderGetDatumLength(value), .t_data = value};
-
-		tuplestore_puttuple(peek->rows, &row);
+		result_add_row(peek->fcinfo, message_value(&message, NULL, queue, delivery->redelivered));
 		queue_reader_keep(reader, delivery);
 		MemoryContextReset(per_message);
 	}
@@ -83,7 +79,7 @@ read_messages(BackendLink *link, void *arg)
 Datum
 acemq_peek(PG_FUNCTION_ARGS)
 {
-	Peek peek = {.queue = arg_queue(fcinfo)};
+	Peek peek = {.queue = arg_queue(fcinfo), .fcinfo = fcinfo};
 
 	arg_not_null(fcinfo, 1, "max_messages");
 	peek.max_messages = PG_GETARG_INT32(1);
@@ -92,7 +88,6 @@ acemq_peek(PG_FUNCTION_ARGS)
 		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"max_messages\" must not be negative"),
 		         errhint("To read the whole queue, pass a number above its depth.")));
 	InitMaterializedSRF(fcinfo, 0);
-	peek.rows = ((ReturnSetInfo *) fcinfo->resultinfo)->setResult;
 	backend_link_run(read_messages, &peek, DT_NOEND);
 	return (Datum) 0;
 }
