@@ -368,21 +368,14 @@ outbox_record(const OutboxMessage *message)
 	warn_if_not_preloaded();
 }
 
-/* Text that fits into an index entry. */
-static text *
-clipped_text(const char *string)
-{
-	return cstring_to_text_with_len(string, pg_mbcliplen(string, strlen(string), ACEMQ_MAX_SHORTSTR));
-}
-
-/* An operator must be able to name the copy of a message that has no id. */
+/* An operator must be able to name the copy of a message that has no id.  The name must fit into an index entry. */
 static text *
 row_name(const char *message_id)
 {
 	char generated[UUID_TEXT_LEN + 1];
 
 	if (message_id != NULL && message_id[0] != '\0')
-		return clipped_text(message_id);
+		return cstring_to_text_with_len(message_id, pg_mbcliplen(message_id, strlen(message_id), ACEMQ_MAX_SHORTSTR));
 	uuid_v4(generated);
 	return cstring_to_text(generated);
 }
@@ -397,7 +390,6 @@ outbox_record_encoded(const EncodedMessage *encoded)
 	    .routing_key = cstring_to_text(encoded->routing_key),
 	    .content_type = cstring_to_text(""),
 	    .body = cstring_to_text_with_len(encoded->body ? encoded->body : "", encoded->body_len),
-	    .ordering_key = encoded->ordering_key ? clipped_text(encoded->ordering_key) : NULL,
 	    .version = 1,
 	    .persistent = true,
 	    .priority = -1,

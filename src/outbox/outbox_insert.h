@@ -25,9 +25,8 @@ typedef struct EncodedMessage
 {
 	const char *exchange; /* all text is in the database encoding */
 	const char *routing_key;
-	const char *message_id;   /* shown in views and logs, cut to 255 bytes; NULL: generated */
-	const char *ordering_key; /* NULL: the lane of its destination */
-	const char *step_queue;   /* of a hop: its dead-letter queue takes the hop if it cannot be delivered */
+	const char *message_id; /* shown in views and logs, cut to 255 bytes; NULL: generated */
+	const char *step_queue; /* of a hop: its dead-letter queue takes the hop if it cannot be delivered */
 	const char *properties;
 	Size properties_len;
 	const char *body;
