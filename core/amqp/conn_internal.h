@@ -297,8 +297,6 @@ extern BrokerRequest rpc_refuse(BrokerDenial *denial, const char *problem);
 /* Set the arguments of a method, valid until the next request or publish.  NULL, or why they cannot be sent. */
 extern const char *rpc_arguments(BrokerConn *conn, const WireTable *arguments, amqp_table_t *table);
 
-extern amqp_bytes_t rpc_bytes(const char *text);
-
 /* ---- channel.c ---- */
 
 extern void channel_open_wanted(BrokerConn *conn);

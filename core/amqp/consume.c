@@ -284,8 +284,8 @@ BrokerRequest
 broker_consume(BrokerConn *conn, int channel, const BrokerConsumer *consumer, BrokerDenial *denial)
 {
 	amqp_basic_qos_t qos = {.prefetch_count = consumer->prefetch};
-	amqp_basic_consume_t consume = {.queue = rpc_bytes(consumer->queue),
-	                                .consumer_tag = rpc_bytes(consumer->tag),
+	amqp_basic_consume_t consume = {.queue = amqp_cstring_bytes(consumer->queue),
+	                                .consumer_tag = amqp_cstring_bytes(consumer->tag),
 	                                .no_ack = consumer->no_ack,
 	                                .exclusive = consumer->exclusive};
 	const Rpc limit = {AMQP_BASIC_QOS_METHOD, &qos, AMQP_BASIC_QOS_OK_METHOD, "limit a consumer"};
@@ -313,7 +313,7 @@ broker_consume(BrokerConn *conn, int channel, const BrokerConsumer *consumer, Br
 bool
 broker_cancel_consumer(BrokerConn *conn, int channel, const char *tag)
 {
-	amqp_basic_cancel_t method = {.consumer_tag = rpc_bytes(tag), .nowait = true};
+	amqp_basic_cancel_t method = {.consumer_tag = amqp_cstring_bytes(tag), .nowait = true};
 
 	if (!broker_channel_is_open(conn, channel))
 		return !conn->lost;
@@ -323,7 +323,7 @@ broker_cancel_consumer(BrokerConn *conn, int channel, const char *tag)
 void
 broker_get(BrokerConn *conn, int channel, const char *queue)
 {
-	amqp_basic_get_t method = {.queue = rpc_bytes(queue)};
+	amqp_basic_get_t method = {.queue = amqp_cstring_bytes(queue)};
 	BrokerChannel *ch = conn_channel(conn, channel);
 
 	if (!conn_may_send(conn) || ch == NULL || !ch->open)

@@ -121,7 +121,7 @@ make_room(BrokerConn *conn, BrokerChannel *ch)
 static uint64
 return_key_of(const BrokerMessage *message, WireBytes id)
 {
-	ReturnKey key = return_key_begin(rpc_bytes(message->exchange), rpc_bytes(message->routing_key));
+	ReturnKey key = return_key_begin(amqp_cstring_bytes(message->exchange), amqp_cstring_bytes(message->routing_key));
 
 	return_key_add_name(&key, id.data, id.len);
 	if (message->body_len > 0)

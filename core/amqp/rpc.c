@@ -208,14 +208,6 @@ rpc_arguments(BrokerConn *conn, const WireTable *arguments, amqp_table_t *table)
 	return NULL;
 }
 
-amqp_bytes_t
-rpc_bytes(const char *text)
-{
-	amqp_bytes_t bytes = {strlen(text), unconstify(char *, text)};
-
-	return bytes;
-}
-
 /* ---- exchanges, queues and bindings ---- */
 
 static bool
@@ -238,7 +230,8 @@ BrokerRequest
 broker_declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type, const WireTable *arguments,
                         BrokerDenial *denial)
 {
-	amqp_exchange_declare_t method = {.exchange = rpc_bytes(name), .type = rpc_bytes(type), .durable = 1};
+	amqp_exchange_declare_t method = {
+	    .exchange = amqp_cstring_bytes(name), .type = amqp_cstring_bytes(type), .durable = 1};
 	const Rpc rpc = {AMQP_EXCHANGE_DECLARE_METHOD, &method, AMQP_EXCHANGE_DECLARE_OK_METHOD, "declare an exchange"};
 
 	if (too_long(name) || too_long(type))
@@ -259,7 +252,7 @@ declare_queue(BrokerConn *conn, int channel, amqp_queue_declare_t *method, const
 BrokerRequest
 broker_declare_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments, BrokerDenial *denial)
 {
-	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .durable = 1};
+	amqp_queue_declare_t method = {.queue = amqp_cstring_bytes(name), .durable = 1};
 	const char *problem = rpc_arguments(conn, arguments, &method.arguments);
 
 	if (problem != NULL)
@@ -274,7 +267,7 @@ broker_declare_queue(BrokerConn *conn, int channel, const char *name, const Wire
 BrokerRequest
 broker_ensure_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments, BrokerDenial *denial)
 {
-	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .durable = 1, .nowait = 1};
+	amqp_queue_declare_t method = {.queue = amqp_cstring_bytes(name), .durable = 1, .nowait = 1};
 	amqp_basic_qos_t unlimited = {0};
 	const Rpc declare = {AMQP_QUEUE_DECLARE_METHOD, &method, 0, "declare a queue"};
 	const Rpc barrier = {AMQP_BASIC_QOS_METHOD, &unlimited, AMQP_BASIC_QOS_OK_METHOD, declare.what, &declare};
@@ -297,9 +290,9 @@ poll_binding(BrokerConn *conn, int channel, const Rpc *rpc, const BrokerBinding 
 static BrokerRequest
 poll_exchange_binding(BrokerConn *conn, int channel, const BrokerBinding *binding, bool bound, BrokerDenial *denial)
 {
-	amqp_exchange_bind_t method = {.destination = rpc_bytes(binding->queue),
-	                               .source = rpc_bytes(binding->exchange),
-	                               .routing_key = rpc_bytes(binding->routing_key)};
+	amqp_exchange_bind_t method = {.destination = amqp_cstring_bytes(binding->queue),
+	                               .source = amqp_cstring_bytes(binding->exchange),
+	                               .routing_key = amqp_cstring_bytes(binding->routing_key)};
 	const Rpc bind = {AMQP_EXCHANGE_BIND_METHOD, &method, AMQP_EXCHANGE_BIND_OK_METHOD, "bind an exchange"};
 	const Rpc unbind = {AMQP_EXCHANGE_UNBIND_METHOD, &method, AMQP_EXCHANGE_UNBIND_OK_METHOD, "unbind an exchange"};
 
@@ -309,9 +302,9 @@ poll_exchange_binding(BrokerConn *conn, int channel, const BrokerBinding *bindin
 BrokerRequest
 broker_bind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial)
 {
-	amqp_queue_bind_t method = {.queue = rpc_bytes(binding->queue),
-	                            .exchange = rpc_bytes(binding->exchange),
-	                            .routing_key = rpc_bytes(binding->routing_key)};
+	amqp_queue_bind_t method = {.queue = amqp_cstring_bytes(binding->queue),
+	                            .exchange = amqp_cstring_bytes(binding->exchange),
+	                            .routing_key = amqp_cstring_bytes(binding->routing_key)};
 	const Rpc rpc = {AMQP_QUEUE_BIND_METHOD, &method, AMQP_QUEUE_BIND_OK_METHOD, "bind a queue"};
 
 	if (binding->to_exchange)
@@ -322,9 +315,9 @@ broker_bind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerD
 BrokerRequest
 broker_unbind(BrokerConn *conn, int channel, const BrokerBinding *binding, BrokerDenial *denial)
 {
-	amqp_queue_unbind_t method = {.queue = rpc_bytes(binding->queue),
-	                              .exchange = rpc_bytes(binding->exchange),
-	                              .routing_key = rpc_bytes(binding->routing_key)};
+	amqp_queue_unbind_t method = {.queue = amqp_cstring_bytes(binding->queue),
+	                              .exchange = amqp_cstring_bytes(binding->exchange),
+	                              .routing_key = amqp_cstring_bytes(binding->routing_key)};
 	const Rpc rpc = {AMQP_QUEUE_UNBIND_METHOD, &method, AMQP_QUEUE_UNBIND_OK_METHOD, "unbind a queue"};
 
 	if (binding->to_exchange)
@@ -335,7 +328,7 @@ broker_unbind(BrokerConn *conn, int channel, const BrokerBinding *binding, Broke
 BrokerRequest
 broker_inspect_queue(BrokerConn *conn, int channel, const char *name, uint32 *consumers, BrokerDenial *denial)
 {
-	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .passive = 1};
+	amqp_queue_declare_t method = {.queue = amqp_cstring_bytes(name), .passive = 1};
 	BrokerRequest result = declare_queue(conn, channel, &method, "look at a queue", denial);
 
 	*consumers = result == BROKER_DONE ? question_of(conn, channel)->consumers : 0;
@@ -360,7 +353,7 @@ broker_inspection_is_doubtful(BrokerConn *conn, int channel)
 BrokerRequest
 broker_declare_exclusive_queue(BrokerConn *conn, int channel, const char *name, BrokerDenial *denial)
 {
-	amqp_queue_declare_t method = {.queue = rpc_bytes(name), .exclusive = 1, .auto_delete = 1};
+	amqp_queue_declare_t method = {.queue = amqp_cstring_bytes(name), .exclusive = 1, .auto_delete = 1};
 
 	return declare_queue(conn, channel, &method, "declare a queue", denial);
 }

@@ -194,12 +194,6 @@ rpc_refuse(BrokerDenial *denial, const char *problem)
 	return BROKER_DENIED;
 }
 
-amqp_bytes_t
-rpc_bytes(const char *text)
-{
-	return amqp_cstring_bytes(text);
-}
-
 /* ---- a test ---- */
 
 void
