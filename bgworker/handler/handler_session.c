@@ -10,7 +10,6 @@
 
 #include "consumer/schema_change.h"
 #include "outbox/outbox_args.h"
-#include "verdict/blame.h"
 
 #include "access/xact.h"
 #include "catalog/namespace.h"
@@ -190,10 +189,4 @@ handler_session_transact(bool (*work)(void *), void *argument)
 	reset_session((MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) != 0);
 	MemoryContextSwitchTo(caller);
 	return error;
-}
-
-bool
-is_conflict(const ErrorData *error)
-{
-	return is_conflict_code(error->sqlerrcode);
 }

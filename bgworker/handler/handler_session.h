@@ -18,9 +18,6 @@ extern void handler_session_connect(Oid database, Oid role);
  */
 extern ErrorData *handler_session_transact(bool (*work)(void *), void *argument);
 
-/* Is this error a conflict with another transaction, so that a repetition may succeed? */
-extern bool is_conflict(const ErrorData *error);
-
 /* Cancel the current transaction, with its deferred triggers, after this time. */
 extern void handler_session_limit(int64 microseconds);
 

@@ -9,6 +9,7 @@
 #include "jobs/stream_position.h"
 #include "process_span.h"
 #include "saga/saga.h"
+#include "verdict/blame.h"
 
 #include "utils/guc.h"
 
@@ -44,7 +45,7 @@ verdict_store_transact(void (*work)(void *), void *argument, const char **error)
 {
 	const ErrorData *failure = transact(&(Work){work, argument});
 
-	for (int i = 0; i < MAX_CONFLICTS && failure != NULL && is_conflict(failure); i++)
+	for (int i = 0; i < MAX_CONFLICTS && failure != NULL && is_conflict_code(failure->sqlerrcode); i++)
 		failure = transact(&(Work){work, argument});
 	*error = failure != NULL ? failure->message : NULL;
 	return failure != NULL ? STORE_FAILED : STORE_DONE;

@@ -19,13 +19,13 @@ compare(const void *a, const void *b)
 }
 
 void
-ids_sort(int64 *ids, int count)
+ids_sort(int64 *ids, int64 count)
 {
 	qsort(ids, count, sizeof(int64), compare);
 }
 
 const int64 *
-ids_find(const int64 *ids, int count, int64 id)
+ids_find(const int64 *ids, int64 count, int64 id)
 {
 	return count > 0 ? bsearch(&id, ids, count, sizeof(int64), compare) : NULL;
 }

@@ -127,7 +127,7 @@ envelope_at_most(const OutboxMessage *message)
 	return ENVELOPE_FIXED_SIZE + MAX_UTF8_GROWTH * texts;
 }
 
-static const char *
+const char *
 utf8_or_null(const text *value, const char *argument)
 {
 	return value == NULL ? NULL : utf8_cstring(text_to_cstring(value), argument);

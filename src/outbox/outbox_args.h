@@ -102,6 +102,9 @@ extern void outbox_headers_add_trace(OutboxMessage *message, bool inherit);
 /* Check the application's headers, apart from their size, and append them. */
 extern void outbox_headers_convert(const OutboxMessage *message, WireTable *table);
 
+/* A text of a message in UTF-8.  An error names `argument`. */
+extern const char *utf8_or_null(const text *value, const char *argument);
+
 /* Append the envelope and the application's headers, as they go on the wire. */
 extern void outbox_headers_build(const OutboxMessage *message, WireTable *table);
 

@@ -6,6 +6,7 @@
 #include "outbox_sweep.h"
 
 #include "base/compat.h"
+#include "base/ids.h"
 #include "db/as_owner.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
@@ -78,7 +79,7 @@ typedef struct WaitedRows
 	Tried *tried; /* those that had failed before we came, in order of id */
 	int64 ntried;
 	int64 tried_size;
-	uint64 *moving; /* hashed message ids of those with not_before: see follow_moved() */
+	int64 *moving; /* hashed message ids of those with not_before: see follow_moved() */
 	int64 nmoving;
 	int64 moving_size;
 	char *failed_message;
@@ -176,7 +177,7 @@ reader_is_pending(OutboxReader *reader, HeapTuple row)
 }
 
 /* 64 bits of hash are 8 bytes for an id of any length; two that collide make us wait for one row too many. */
-static uint64
+static int64
 reader_message_hash(OutboxReader *reader, HeapTuple row)
 {
 	bool isnull;
@@ -186,7 +187,8 @@ reader_message_hash(OutboxReader *reader, HeapTuple row)
 	if (isnull) /* its owner has made that possible */
 		return 0;
 	message_id = DatumGetTextPP(value);
-	return hash_bytes_extended((const unsigned char *) VARDATA_ANY(message_id), VARSIZE_ANY_EXHDR(message_id), 0);
+	return (int64) hash_bytes_extended((const unsigned char *) VARDATA_ANY(message_id), VARSIZE_ANY_EXHDR(message_id),
+	                                   0);
 }
 
 /* ---- collecting ---- */
@@ -224,19 +226,10 @@ collect_one(WaitedRows *waited, int64 id, int32 attempts)
 }
 
 static void
-collect_moving(WaitedRows *waited, uint64 hash)
+collect_moving(WaitedRows *waited, int64 hash)
 {
-	waited->moving = room_for_one(waited->moving, waited->nmoving, &waited->moving_size, sizeof(uint64));
+	waited->moving = room_for_one(waited->moving, waited->nmoving, &waited->moving_size, sizeof(int64));
 	waited->moving[waited->nmoving++] = hash;
-}
-
-static int
-compare_hashes(const void *a, const void *b)
-{
-	uint64 x = *(const uint64 *) a;
-	uint64 y = *(const uint64 *) b;
-
-	return (x > y) - (x < y);
 }
 
 static WaitedRows *
@@ -249,7 +242,7 @@ waited_rows_make(void)
 	waited->tried_size = 64;
 	waited->tried = palloc(waited->tried_size * sizeof(Tried));
 	waited->moving_size = 64;
-	waited->moving = palloc(waited->moving_size * sizeof(uint64));
+	waited->moving = palloc(waited->moving_size * sizeof(int64));
 	return waited;
 }
 
@@ -287,7 +280,7 @@ waited_rows_collect(TimestampTz deadline)
 	}
 	reader_close(&reader);
 
-	qsort(waited->moving, waited->nmoving, sizeof(uint64), compare_hashes);
+	ids_sort(waited->moving, waited->nmoving);
 	if (waited->nruns > 0)
 		waited->next = waited->runs[0].lo;
 	return waited;
@@ -382,9 +375,7 @@ look(WaitedRows *waited, OutboxReader *reader, bool all)
 static bool
 is_moving(const WaitedRows *waited, OutboxReader *reader, HeapTuple row)
 {
-	uint64 hash = reader_message_hash(reader, row);
-
-	return bsearch(&hash, waited->moving, waited->nmoving, sizeof(uint64), compare_hashes) != NULL;
+	return ids_find(waited->moving, waited->nmoving, reader_message_hash(reader, row)) != NULL;
 }
 
 /*

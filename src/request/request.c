@@ -7,7 +7,6 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "base/utf8.h"
 #include "config/guc.h"
 #include "db/sql_args.h"
 #include "message/content.h"
@@ -75,12 +74,6 @@ read_arguments(FunctionCallInfo fcinfo, PayloadKind kind)
 	return request;
 }
 
-static const char *
-to_utf8(const text *value, const char *argument)
-{
-	return value != NULL ? utf8_cstring(text_to_cstring(value), argument) : NULL;
-}
-
 /* Text is converted now, because the span may be written while an error is being handled. */
 static void
 begin_span(Request *request)
@@ -91,15 +84,15 @@ begin_span(Request *request)
 	if (!spans_are_exported() || !trace_context_from_json(message->headers, &request->trace_parent) ||
 	    !trace_context_is_sampled(&request->trace_parent))
 		return;
-	envelope.routing_key = to_utf8(message->routing_key, "routing_key");
-	envelope.type = to_utf8(message->type, "type");
+	envelope.routing_key = utf8_or_null(message->routing_key, "routing_key");
+	envelope.type = utf8_or_null(message->type, "type");
 	request->trace = trace_context_child(&request->trace_parent, trace_random_id());
 	request->span = (Span){.kind = SPAN_REQUEST,
 	                       .context = &request->trace,
 	                       .parent = &request->trace_parent,
 	                       .start = message->created_at,
 	                       .destination = envelope.routing_key[0] != '\0' ? envelope.routing_key
-	                                                                      : to_utf8(message->exchange, "exchange"),
+	                                                                      : utf8_or_null(message->exchange, "exchange"),
 	                       .message_id = wire_bytes(request->id),
 	                       .correlation_id = wire_bytes(request->id),
 	                       .type = wire_bytes(envelope_type(&envelope))};
@@ -134,21 +127,21 @@ send_request(BackendLink *link, const Request *request)
 	WireTable headers = {0};
 	Envelope envelope = {
 	    .message_id = request->id,
-	    .routing_key = to_utf8(given->routing_key, "routing_key"),
-	    .type = to_utf8(given->type, "type"),
+	    .routing_key = utf8_or_null(given->routing_key, "routing_key"),
+	    .type = utf8_or_null(given->type, "type"),
 	    .version = given->version,
-	    .causation_id = to_utf8(given->causation_id, "causation_id"),
-	    .origin = to_utf8(given->origin, "acemq.origin"),
+	    .causation_id = utf8_or_null(given->causation_id, "causation_id"),
+	    .origin = utf8_or_null(given->origin, "acemq.origin"),
 	    .reply_to = request->reply_queue,
 	    .first_seen = given->created_at,
 	    .headers = given->headers,
 	};
 	BrokerMessage message = {
-	    .exchange = to_utf8(given->exchange, "exchange"),
+	    .exchange = utf8_or_null(given->exchange, "exchange"),
 	    .routing_key = envelope.routing_key,
 	    .message_id = request->id,
 	    .correlation_id = request->id,
-	    .content_type = to_utf8(given->content_type, "content_type"),
+	    .content_type = utf8_or_null(given->content_type, "content_type"),
 	    .reply_to = request->reply_queue,
 	    .priority = -1,
 	    .persistent = true,
