@@ -53,7 +53,7 @@ consumer_table_as_owner(AsOwner *save)
 
 /* The function _NAME beside a public one, a superuser's, with the same result and these argument types; or InvalidOid. */
 static Oid
-find_implementation(Form_pg_proc function, const Oid *types, int count)
+find_with_types(Form_pg_proc function, const Oid *types, int count)
 {
 	HeapTuple tuple =
 	    SearchSysCacheCopy3(PROCNAMEARGSNSP, CStringGetDatum(psprintf("_%s", NameStr(function->proname))),
@@ -62,6 +62,20 @@ find_implementation(Form_pg_proc function, const Oid *types, int count)
 
 	return found != NULL && superuser_arg(found->proowner) && found->prorettype == function->prorettype ? found->oid
 	                                                                                                    : InvalidOid;
+}
+
+/* The same, for a caller of that type and the function's arguments, of which those from *last on may be one jsonb. */
+static Oid
+find_implementation(Form_pg_proc function, Oid caller_type, int *last)
+{
+	Oid types[FUNC_MAX_ARGS + 1] = {caller_type};
+	Oid found;
+
+	*last = function->pronargs;
+	memcpy(types + 1, function->proargtypes.values, *last * sizeof(Oid));
+	while (!OidIsValid(found = find_with_types(function, types, *last + 1)) && --*last >= 1)
+		types[*last] = JSONBOID;
+	return found;
 }
 
 /* The arguments from `first` on that are not null, as a jsonb object of strings. */
@@ -95,29 +109,26 @@ call_implementation(FunctionCallInfo fcinfo)
 {
 	LOCAL_FCINFO(call, FUNC_MAX_ARGS);
 	HeapTuple function = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(fcinfo->flinfo->fn_oid));
-	Oid types[FUNC_MAX_ARGS + 1];
+	Form_pg_proc form;
+	Oid caller_type;
 	Oid *given;
 	char **names;
 	char *modes;
-	int last = PG_NARGS();
+	int last;
 	Oid found;
 	FmgrInfo implementation;
 	NameData caller;
 
 	if (!HeapTupleIsValid(function))
 		elog(ERROR, "cache lookup failed for function %u", fcinfo->flinfo->fn_oid);
+	form = (Form_pg_proc) GETSTRUCT(function);
 	(void) get_func_arg_info(function, &given, &names, &modes);
-	types[0] = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum("_caller"),
-	                           ObjectIdGetDatum(((Form_pg_proc) GETSTRUCT(function))->pronamespace));
-	if (!OidIsValid(types[0]))
-		types[0] = NAMEOID; /* the SQL objects are of 0.5.0 or earlier */
-	memcpy(types + 1, given, last * sizeof(Oid));
-	while (!OidIsValid(found = find_implementation((Form_pg_proc) GETSTRUCT(function), types, last + 1)))
-	{
-		if (--last < 1)
-			elog(ERROR, "function acemq._%s is missing", get_func_name(fcinfo->flinfo->fn_oid));
-		types[last] = JSONBOID;
-	}
+	caller_type = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum("_caller"),
+	                              ObjectIdGetDatum(form->pronamespace));
+	found = find_implementation(form, caller_type, &last);
+	/* As up to 0.5.0.  Second, because such a function is now a placeholder. */
+	if (!OidIsValid(found) && !OidIsValid(found = find_implementation(form, NAMEOID, &last)))
+		elog(ERROR, "function acemq._%s is missing", NameStr(form->proname));
 	fmgr_info(found, &implementation);
 	namestrcpy(&caller, GetUserNameFromId(GetUserId(), false));
 

@@ -70,7 +70,8 @@ def test_rows_views_and_privileges_are_kept(shop, release):
     sets = PRIVILEGE_SETS + SETS_SINCE_0_2_0
     as_role(shop, OWNER, script())
     dump = (DUMPS / f"plain-{release}.sql").read_text()
-    tables = re.findall(r"^COPY (acemq\.(?!identity|_consumer_call).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
+    # The tables watched_* were a cache, and are placeholders now.
+    tables = re.findall(r"^COPY (acemq\.(?!identity|watched_).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
     assert len([rows for _, rows in tables if rows]) >= 7
     for table, rows in tables:
         stored = io.StringIO()
