@@ -19,6 +19,10 @@ CREATE SEQUENCE acemq.failure_check_due;
 COMMENT ON SEQUENCE acemq.failure_check_due IS 'internal: the same for the check after a failed call';
 
 -- _consume_open and _consume_outdated_at get a second argument, with a default for the program of 0.6.0.
+carried_grants := carried_grants || ARRAY(
+    SELECT format('GRANT EXECUTE ON FUNCTION acemq.%I TO %s', proname, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+    FROM pg_proc, aclexplode(proacl)
+    WHERE pronamespace = 'acemq'::regnamespace AND proname IN ('_consume_open', '_consume_outdated_at') AND grantee <> proowner);
 DROP FUNCTION IF EXISTS acemq._consume_open, acemq._consume_outdated_at, acemq._read_function, acemq._unquoted, acemq._names_in,
     acemq._users_functions, acemq._watched_names, acemq._watch_functions, acemq._watch_types, acemq._watch_value, acemq._watch_role;
 
