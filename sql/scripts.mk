@@ -1,4 +1,4 @@
-# The three kinds of SQL script.  Each is a concatenation of the files in this folder; docs/internals/code.md describes them.
+# The three kinds of SQL script.  Each is a concatenation of the files in this folder; README.md describes them.
 
 INSTALL_SQL = sql/acemq--$(EXTVERSION).sql
 UPDATE_SQL = $(patsubst %,sql/acemq--%--$(EXTVERSION).sql,$(filter-out $(EXTVERSION),$(RELEASES)))
@@ -8,7 +8,11 @@ PLAIN_SQL = sql/acemq-plain.sql
 RELEASES := $(shell ls -v sql/migrations)
 releases_after = $(shell ls -v sql/migrations | awk 'is_later; $$0 == "$(1)" { is_later = 1 }')
 
+# A feature may use those before it.  dev/check-layers reads this line.
+SQL_FEATURES = base wire stores outbox topology consumer request slip saga deploy relay monitoring testing
+
 files = $(sort $(wildcard sql/$(1)/*.sql))
+functions = $(foreach feature,$(SQL_FEATURES),$(call files,$(1)/$(feature)))
 extension_migrations = $(filter-out %.plain.sql,$(call files,migrations/$(1)))
 plain_migrations = $(filter-out %.extension.sql,$(call files,migrations/$(1)))
 
@@ -16,25 +20,25 @@ DATA = $(call files,released)
 DATA_built = $(INSTALL_SQL) $(UPDATE_SQL) $(PLAIN_SQL)
 
 $(INSTALL_SQL): sql/script/install_begin.sql $(foreach release,$(RELEASES),$(call extension_migrations,$(release))) \
-		$(call files,extension) $(call files,common) sql/script/placeholders.sql sql/script/install_end.sql
+		$(call functions,extension) $(call functions,common) sql/script/placeholders.sql sql/script/install_end.sql
 	cat $^ > $@
 
 # One script for each release, so that an update which skips releases takes its locks only once.
-$(UPDATE_SQL): sql/acemq--%--$(EXTVERSION).sql: $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
+$(UPDATE_SQL): sql/acemq--%--$(EXTVERSION).sql: $(wildcard sql/*/*.sql sql/*/*/*.sql)
 	{ cat sql/script/update_begin.sql && \
 	  echo "DO \$$\$$ DECLARE installed_release constant integer[] := string_to_array('$*', '.'); BEGIN" && \
 	  cat sql/script/lock.sql && echo 'END $$$$;' && \
 	  cat $(foreach release,$(call releases_after,$*),$(call extension_migrations,$(release))) \
-	      $(call files,extension) $(call files,common) sql/script/placeholders.sql sql/script/update_end.sql; } > $@
+	      $(call functions,extension) $(call functions,common) sql/script/placeholders.sql sql/script/update_end.sql; } > $@
 
 # Drivers that do not know dollar quotes take ?, :name and ${name} for placeholders, even in strings and comments.
-$(PLAIN_SQL): sql/stubs.awk $(wildcard sql/*/*.sql sql/migrations/*/*.sql)
+$(PLAIN_SQL): sql/stubs.awk $(wildcard sql/*/*.sql sql/*/*/*.sql)
 	{ sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_begin.sql && cat sql/script/lock.sql && \
 	  $(foreach release,$(RELEASES), \
 	      echo "IF installed_release < string_to_array('$(release)', '.')::integer[] THEN" && \
 	      cat /dev/null $(call plain_migrations,$(release)) && echo "END IF;" &&) \
-	  awk -f sql/stubs.awk $(call files,plain) $(call files,extension) && \
-	  cat $(call files,plain) $(call files,common) && sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_end.sql; } > $@
+	  awk -f sql/stubs.awk $(call functions,plain) $(call functions,extension) && \
+	  cat $(call functions,plain) $(call functions,common) && sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_end.sql; } > $@
 	@! grep -nE '[?]|(^|[^:[:alnum:]_]):[[:alnum:]_]|[$$][{]' $@ || \
 	  { echo "$@: a driver would take these for placeholders; for ? use jsonb_exists() or {0,1}" >&2; exit 1; }
 

@@ -74,6 +74,6 @@ def errors_of(path):
 
 
 def checks_of_the_doctor():
-    source = "".join(path.read_text(encoding="utf-8") for path in files("sql/common/doctor*", "sql/extension/doctor*"))
-    everywhere = "".join(path.read_text(encoding="utf-8") for path in files("sql/common/*", "sql/extension/*", "sql/plain/*"))
+    source = "".join(path.read_text(encoding="utf-8") for path in files("sql/common/monitoring/doctor*", "sql/extension/monitoring/doctor*"))
+    everywhere = "".join(path.read_text(encoding="utf-8") for path in files("sql/common/*/*.sql", "sql/extension/*/*.sql", "sql/plain/*/*.sql"))
     return set(re.findall(r"RETURN QUERY SELECT '([^']+)'", source) + re.findall(r"acemq\._verdict\('([^']+)'", everywhere))

@@ -134,9 +134,9 @@ def test_every_metric_is_described(database):
     there = {name for (name,) in database.sql("SELECT name FROM acemq.metrics")}
     assert len(there) > 15 and there <= described, there - described
     # Some have a row only when there is something to tell.
-    sources = "".join(map(text_of, files("sql/*/metrics*.sql")))
+    sources = "".join(map(text_of, files("sql/*/monitoring/metrics.sql")))
     assert set(re.findall(r"'(acemq\.\w+\.[\w.]+)'", sources)) <= described
-    sources = "".join(map(text_of, files("core/**/*.[ch]", "src/**/*.[ch]", "sql/common/*.sql", "sql/extension/*.sql")))
+    sources = "".join(map(text_of, files("core/**/*.[ch]", "src/**/*.[ch]", "sql/common/*/*.sql", "sql/extension/*/*.sql")))
     assert [name for name in described - there if name not in sources] == []
 
 

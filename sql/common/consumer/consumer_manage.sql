@@ -1,0 +1,227 @@
+-- Creating, altering, pausing and dropping consumers.  Each public function calls the internal one of its name with
+-- current_user as an acemq._caller, and the given options as a jsonb object: see consumer_calls.sql of each install.
+
+CREATE OR REPLACE FUNCTION acemq._consumer_for_update(caller name, name text, or_operator boolean = false) RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+    c acemq.consumer;
+BEGIN
+    PERFORM acemq._consumer_require(name IS NOT NULL, 'name', name, 'Give the name of a consumer.');
+    -- A statement that has waited for a dropped row misses one that was created in its place.
+    FOR look IN 1 .. 2 LOOP
+        SELECT * INTO c FROM acemq.consumer t WHERE t.name = name FOR UPDATE;
+        EXIT WHEN FOUND;
+    END LOOP;
+    IF c.name IS NULL THEN
+        RAISE undefined_object USING MESSAGE = format('consumer "%s" does not exist', name),
+            HINT = 'The view acemq.consumers lists the consumers.';
+    ELSIF NOT (acemq._may_become(caller, c.run_as)
+               OR or_operator AND has_function_privilege(caller, 'acemq.relay_pause'::regproc, 'EXECUTE')) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for consumer "%s"', name),
+            HINT = format('You must be able to SET ROLE to "%s", the role that it runs as.', c.run_as);
+    END IF;
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_for_update IS 'internal: locks and returns a consumer that the caller may change';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_with_options(c acemq.consumer, options jsonb) RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    c := jsonb_populate_record(c, options);
+    IF NOT jsonb_exists(options, 'retry_delay_max') THEN
+        c.retry_delay_max := greatest(c.retry_delay_max, c.retry_delay);
+    END IF;
+    c.give_up_after := nullif(c.give_up_after, '0');
+    c.ordered_by := nullif(c.ordered_by, 'none');
+    c.mode := lower(c.mode COLLATE "C");
+    c.pipeline := nullif(c.pipeline, '');
+    c.slip_form := nullif(lower(c.slip_form COLLATE "C"), '');
+    c.on_error := lower(c.on_error COLLATE "C");
+    c.dead_letters := lower(c.dead_letters COLLATE "C");
+    PERFORM acemq._consumer_check_supported(c);
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_new(caller name, name text, queue text, handler regproc, options jsonb)
+RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+    stream_offset constant text := options ->> 'stream_offset';
+    c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, acemq._consumer_defaults(name, stream_offset IS NOT NULL)
+        || jsonb_build_object('name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false, 'run_as', caller,
+                              'prefetch', NULL));
+    is_stream constant boolean :=
+        (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
+BEGIN
+    c.retry_delay := greatest(least(c.retry_delay, (options ->> 'retry_delay_max')::interval), '0');
+    IF stream_offset IS NOT NULL THEN
+        c.stream_offset := acemq._stream_offset(stream_offset);
+    END IF;
+    c := acemq._consumer_checked(caller, acemq._consumer_with_options(c, options - 'stream_offset'), handler);
+
+    -- Read as a queue, a stream would keep no position and grow by every retry.
+    PERFORM acemq._consumer_require(coalesce(is_stream = (stream_offset IS NOT NULL), true), 'stream_offset', stream_offset,
+        CASE WHEN is_stream THEN 'The queue is declared as a stream: say where to start, such as ''first'' or ''next''.'
+             ELSE 'The queue is not declared as a stream.' END);
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_new IS 'internal: the checked row of a new consumer, with defaults for the omitted options';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_insert(c acemq.consumer) RETURNS boolean
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    INSERT INTO acemq.consumer SELECT c.* ON CONFLICT DO NOTHING;
+    IF NOT FOUND THEN
+        RETURN false;
+    ELSIF (SELECT count(*) FROM acemq.consumer) > 256 THEN
+        RAISE program_limit_exceeded USING MESSAGE = 'a database can have at most 256 consumers',
+            HINT = 'Bind several routing keys to one queue, and let its handler tell them apart.';
+    END IF;
+    PERFORM acemq._consumer_added(c);
+    RETURN true;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_insert IS 'internal: adds a consumer; false if one of that name exists';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_update(c acemq.consumer) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    assignments text;
+BEGIN
+    -- Assigning "paused" would resume a stream reader that has stopped at an error.
+    SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
+    EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_update IS 'internal: stores the changed definition of a consumer';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_in_place_of(c acemq.consumer, existing acemq.consumer) RETURNS acemq.consumer
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    c.id := existing.id;
+    c.paused := existing.paused;
+    c.deploy := existing.deploy;
+    c.moving_from := CASE WHEN c.stream_offset IS NULL THEN existing.moving_from END;
+    IF acemq._stream_start(c.stream_offset) = acemq._stream_start(existing.stream_offset) THEN
+        c.stream_offset := existing.stream_offset;  -- it may be written in another time zone
+    END IF;
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_in_place_of IS 'internal: a new definition with the id and state of an existing consumer';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_signature(c acemq.consumer) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT format('%s(%s%s)', c.handler, CASE WHEN c.takes_message THEN 'acemq.message' WHEN c.takes_body THEN 'bytea' ELSE 'jsonb' END,
+                  CASE WHEN c.batch_size IS NOT NULL THEN '[]' END)
+$$;
+COMMENT ON FUNCTION acemq._consumer_signature IS 'internal: the name and argument type of a consumer''s handler';
+
+-- The owner of a plain install may have no access to the handler's schema, which a cast to regprocedure would need.
+CREATE OR REPLACE FUNCTION acemq._consumer_function(c acemq.consumer) RETURNS oid
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    parts constant name[] := parse_ident(c.handler);
+    argument constant regtype := substring(acemq._consumer_signature(c) FROM '[(]([^(]+)[)]$');
+BEGIN
+    RETURN (SELECT p.oid FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+            WHERE nspname = parts[1] AND proname = parts[2] AND pronargs = 1 AND proargtypes[0] = argument);
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_function IS 'internal: the function that is a consumer''s handler; null if it does not exist';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_create(caller acemq._caller, name text, queue text, handler regproc, options jsonb = '{}')
+RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+    c constant acemq.consumer := acemq._consumer_new(caller, name, queue, handler, options);
+    existing acemq.consumer;
+BEGIN
+    PERFORM acemq._deploy_note('consumer', name);
+    -- The existing one may be dropped or replaced while this waits for it.
+    FOR look IN 1 .. 2 LOOP
+        IF acemq._consumer_insert(c) THEN
+            RETURN;
+        END IF;
+        SELECT * INTO existing FROM acemq.consumer t WHERE t.name = name FOR SHARE;
+        EXIT WHEN FOUND;
+    END LOOP;
+    -- The same definition again changes nothing, so that a migration can be rerun.
+    existing.dead_letters := c.dead_letters;  -- only consumer_define() has this option
+    IF acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM existing THEN
+        RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
+            HINT = 'Change it with acemq.consumer_alter(), or replace it with acemq.consumer_define().';
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_create IS 'internal: consumer_create() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_alter(caller acemq._caller, name text, handler regproc, options jsonb) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    stored constant acemq.consumer := acemq._consumer_for_update(caller, name);
+    c acemq.consumer := acemq._consumer_with_options(stored, options);
+BEGIN
+    PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
+                                    c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
+    handler := coalesce(handler::oid, acemq._consumer_function(c));
+    IF handler IS NULL THEN
+        RAISE undefined_function USING MESSAGE = format('function "%s" does not exist', acemq._consumer_signature(c)),
+            HINT = 'Create it, or give another function in argument "handler".';
+    END IF;
+    -- The batch size, and a prefetch that was left at its default, follow a handler of the other kind.
+    IF NOT acemq._takes_array(handler) THEN
+        c.batch_size := NULL;
+    END IF;
+    IF NOT jsonb_exists(options, 'prefetch') THEN
+        c.prefetch := nullif(c.prefetch, (acemq._consumer_defaults(name, false, stored.batch_size) ->> 'prefetch')::int);
+    END IF;
+    PERFORM acemq._consumer_update(acemq._consumer_checked(caller, c, handler));
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_alter IS 'internal: consumer_alter() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_pause(caller acemq._caller, name text) RETURNS void
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._consumer_for_update(caller, name, or_operator => true);
+    UPDATE acemq.consumer SET paused = true WHERE name = $2 COLLATE "C";
+$$;
+COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller acemq._caller, name text) RETURNS void
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._consumer_for_update(caller, name, or_operator => true);
+    UPDATE acemq.consumer SET paused = false WHERE name = $2 COLLATE "C";
+$$;
+COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_drop(caller acemq._caller, name text) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._consumer_for_update(caller, name);
+BEGIN
+    PERFORM acemq._consumer_removed(c);
+    DELETE FROM acemq.consumer t WHERE t.name = c.name;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_drop IS 'internal: consumer_drop() on behalf of the caller';

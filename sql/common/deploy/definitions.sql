@@ -1,0 +1,170 @@
+-- acemq.definitions(): the SQL that recreates this database's topology, schemas, consumers and sagas.
+--
+-- Each helper returns the statements of one deploy, or with NULL those of none, in the order in which they must run.
+-- Defaults are left out.
+
+CREATE OR REPLACE FUNCTION acemq._topology_definitions(of_deploy text) RETURNS SETOF text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH every_declared AS (
+        SELECT kind, CASE kind WHEN 'binding' THEN acemq._binding_name(meant) ELSE name END AS name, deploy,
+               acemq._literal(name) AS quoted, d.*
+        FROM acemq.declaration, acemq._without_stand_ins(definition) meant, jsonb_to_record(meant) AS d (
+            type text, unroutable text, route text, dead_letter boolean, arguments jsonb,
+            exchange text, queue text, destination text, routing_key text, bound boolean)
+        -- An unbind stays only until the broker has done it.  A saga's queue is named after the database.
+        WHERE meant IS NOT NULL AND bound IS NOT FALSE
+          AND (kind, name) NOT IN (SELECT 'queue', c.queue FROM acemq.consumer c WHERE c.mode = 'saga')),
+    declared AS (SELECT * FROM every_declared WHERE deploy IS NOT DISTINCT FROM of_deploy)
+    SELECT statement FROM (
+        SELECT 1, name, acemq._statement('declare_exchange', quoted, acemq._named_argument('type', type, 'topic'),
+                                         acemq._named_argument('arguments', arguments::text, '{}'),
+                                         acemq._named_argument('unroutable', unroutable, 'retry'))
+        FROM declared WHERE kind = 'exchange' AND route IS NULL
+        UNION ALL
+        SELECT 2, name, acemq._statement('declare_pipeline', quoted, acemq._literal(string_to_array(route, ',')::text))
+        FROM declared WHERE route IS NOT NULL
+        UNION ALL
+        -- declare_pipeline() also declares and binds a queue for each step, which may have been removed since.
+        SELECT 3, step_queue,
+               CASE WHEN EXISTS (SELECT FROM every_declared q WHERE q.kind = 'queue' AND q.name = step_queue)
+                    THEN acemq._statement('unbind', acemq._literal(step_queue), quoted, acemq._literal(step))
+                    ELSE acemq._statement('undeclare', acemq._literal('queue'), acemq._literal(step_queue)) END
+        FROM declared p, string_to_table(route, ',') step, concat(name, '.', step) step_queue
+        WHERE NOT EXISTS (SELECT FROM every_declared b WHERE (b.queue, b.exchange, b.routing_key) = (step_queue, p.name, step))
+        UNION ALL
+        SELECT 4, name, acemq._statement('declare_queue', quoted, acemq._named_argument('type', type, 'quorum'),
+                                         CASE WHEN NOT dead_letter THEN 'dead_letter => false' END,
+                                         acemq._named_argument('arguments', (arguments - implied)::text, '{}'))
+        FROM declared, array_append(CASE WHEN dead_letter THEN '{x-dead-letter-exchange, x-dead-letter-routing-key}'::text[] END,
+                                    'x-queue-type') implied
+        WHERE kind = 'queue' AND type <> 'stream'
+        UNION ALL
+        SELECT 4, name, acemq._statement('declare_stream', quoted,
+                                         acemq._named_argument('max_age', lower(arguments ->> 'x-max-age')),
+                                         'max_bytes => ' || (arguments -> 'x-max-length-bytes')::bigint,
+                                         'segment_bytes => ' || (arguments -> 'x-stream-max-segment-size-bytes')::bigint)
+        FROM declared WHERE kind = 'queue' AND type = 'stream'
+        UNION ALL
+        SELECT 5, name, acemq._statement(CASE WHEN queue IS NULL THEN 'bind_exchange' ELSE 'bind' END,
+                                         acemq._literal(coalesce(queue, destination)), acemq._literal(exchange),
+                                         acemq._literal(routing_key), acemq._named_argument('arguments', arguments::text, '{}'))
+        FROM declared WHERE kind = 'binding'
+    ) AS statements (part, name, statement)
+    ORDER BY part, name COLLATE "C", statement COLLATE "C"
+$$;
+COMMENT ON FUNCTION acemq._topology_definitions IS 'internal: the statements that declare exchanges, queues and bindings';
+
+-- The registry's tables may belong to another role, whose index expressions must not run as the extension's owner.
+CREATE OR REPLACE FUNCTION acemq._store_rows(table_name text) RETURNS jsonb
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    result jsonb;
+BEGIN
+    -- _find() skips a table that is locked, so wait for it first.
+    EXECUTE format('LOCK acemq.%I IN ACCESS SHARE MODE', table_name);
+    SELECT example INTO STRICT result
+    FROM acemq._find(format('SELECT jsonb_agg(t)::text FROM acemq.%I t', table_name), VARIADIC ARRAY[table_name]);
+    RETURN result;
+END
+$$;
+COMMENT ON FUNCTION acemq._store_rows IS 'internal: the rows of a table as a JSON array, read as the table''s owner';
+
+CREATE OR REPLACE FUNCTION acemq._schema_definitions() RETURNS SETOF text
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    (SELECT acemq._statement('schema_import', id::text, acemq._literal(subject), acemq._literal(format),
+                             acemq._literal(definition), 'version => ' || schema_version)
+     FROM jsonb_to_recordset(acemq._store_rows('schema_registry'))
+          AS r (id integer, subject text, format text, definition text, schema_version integer)
+     ORDER BY id)
+    UNION ALL
+    (SELECT acemq._statement('schema_set_compatibility', acemq._literal(subject), acemq._literal(level))
+     FROM jsonb_to_recordset(acemq._store_rows('schema_compatibility')) AS r (subject text, level text)
+     ORDER BY subject COLLATE "C")
+$$;
+COMMENT ON FUNCTION acemq._schema_definitions IS 'internal: the statements that import schemas and set compatibility levels';
+
+CREATE OR REPLACE FUNCTION acemq._changed_options(c acemq.consumer) RETURNS jsonb
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT jsonb_object_agg(option, to_jsonb(c) -> option)
+    FROM acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL, c.batch_size) defaults,
+         jsonb_object_keys(defaults) option
+    WHERE to_jsonb(c) -> option <> to_jsonb(jsonb_populate_record(c, defaults)) -> option
+$$;
+COMMENT ON FUNCTION acemq._changed_options IS 'internal: the options of a consumer that differ from their defaults, and run_as';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_definitions(of_deploy text) RETURNS SETOF text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._statement('consumer_define', acemq._literal(name), acemq._literal(queue),
+                            acemq._literal(acemq._consumer_signature(c)) || '::regprocedure',
+                            acemq._literal(acemq._changed_options(c)::text))
+    FROM acemq.consumer c WHERE mode <> 'saga' AND deploy IS NOT DISTINCT FROM of_deploy ORDER BY name
+$$;
+COMMENT ON FUNCTION acemq._consumer_definitions IS 'internal: the statements that define consumers';
+
+-- A step is stored as it was given, except that an interval NAME becomes the number NAME_ms.
+CREATE OR REPLACE FUNCTION acemq._step_as_given(step jsonb) RETURNS jsonb
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT jsonb_object_agg(regexp_replace(key, '_ms$', ''),
+                            CASE WHEN key ~ '_ms$' THEN to_jsonb(value::text || ' ms') ELSE value END)
+    FROM jsonb_each(step)
+$$;
+COMMENT ON FUNCTION acemq._step_as_given IS 'internal: a stored saga step in the form that saga_define() takes';
+
+CREATE OR REPLACE FUNCTION acemq._saga_definitions(of_deploy text) RETURNS SETOF text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT statement
+    FROM (SELECT DISTINCT ON (name) name, steps FROM acemq.saga ORDER BY name, version DESC) s
+    JOIN acemq.consumer c ON c.name = 'saga:' || s.name AND c.deploy IS NOT DISTINCT FROM of_deploy,
+    LATERAL (
+        SELECT 1, acemq._statement('saga_define', acemq._literal(s.name),
+                                   acemq._literal(jsonb_agg(acemq._step_as_given(step) ORDER BY n)::text),
+                                   acemq._named_argument('run_as', c.run_as))
+        FROM jsonb_array_elements(s.steps) WITH ORDINALITY AS e (step, n)
+        UNION ALL
+        SELECT 2, acemq._statement('consumer_alter', acemq._literal(c.name),
+                                   string_agg(acemq._named_argument(key, value), ', ' ORDER BY key COLLATE "C"))
+        FROM jsonb_each_text(acemq._changed_options(c) - '{run_as, mode, idempotency_key}'::text[]) HAVING count(*) > 0
+    ) AS statements (part, statement)
+    ORDER BY s.name, part
+$$;
+COMMENT ON FUNCTION acemq._saga_definitions IS 'internal: the statements that define sagas and change the options of their consumers';
+
+CREATE OR REPLACE FUNCTION acemq.definitions() RETURNS text
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
+AS $$
+    SELECT coalesce(string_agg(statement || E'\n', '' ORDER BY deploy NULLS FIRST, part, n), '')
+    FROM (SELECT deploy FROM acemq.declaration UNION SELECT deploy FROM acemq.consumer UNION SELECT NULL) deploys,
+    LATERAL (
+        SELECT 0, acemq._statement('deploy_begin', acemq._literal(deploy)), 1 WHERE deploy IS NOT NULL
+        UNION ALL SELECT 1, * FROM acemq._topology_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 2, * FROM acemq._schema_definitions() WITH ORDINALITY WHERE deploy IS NULL
+        UNION ALL SELECT 3, * FROM acemq._consumer_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 4, * FROM acemq._saga_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 5, 'SELECT * FROM acemq.deploy_end();', 1 WHERE deploy IS NOT NULL
+    ) AS statements (part, statement, n)
+$$;
+COMMENT ON FUNCTION acemq.definitions IS
+    'returns SQL that recreates the topology, schemas, compatibility levels, consumers and sagas';
+
+CREATE OR REPLACE FUNCTION acemq._warn_without_definitions() RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (TABLE acemq.declaration) OR EXISTS (TABLE acemq.consumer) THEN
+        RETURN;
+    ELSIF acemq.definitions() = '' THEN
+        PERFORM acemq._warn('this restored database has no definitions',
+            detail => 'Exchanges, queues, consumers, sagas and schemas are rows, so a schema-only dump omits them.',
+            hint => 'If the original has any, call acemq.definitions() there and run the result here.');
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._warn_without_definitions IS 'internal: what relay_resume() says after a schema-only dump was loaded';

@@ -1,0 +1,41 @@
+-- What the doctor and the metrics report about the depths of queues.
+
+CREATE OR REPLACE FUNCTION acemq._recent_queue_depths() RETURNS TABLE (name text, messages bigint, stalled boolean)
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT name, messages, stalled FROM acemq._queue_depths() WHERE checked_at > clock_timestamp() - interval '1 minute'
+$$;
+COMMENT ON FUNCTION acemq._recent_queue_depths IS 'internal: the counts that are recent enough for metrics and doctor';
+
+CREATE OR REPLACE FUNCTION acemq._queue_metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT 'acemq.queue.messages', jsonb_build_object('queue', name), messages::float8 FROM acemq._recent_queue_depths()
+    UNION ALL
+    -- The broker does not say why a message is in a responder's dead-letter queue, so all count as refused requests.
+    SELECT 'acemq.queue.refused.messages', jsonb_build_object('queue', name), messages FROM acemq._recent_queue_depths()
+    WHERE name IN (SELECT queue || '.dlq'
+                   FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (queue text, mode text, dead_letters text)
+                   GROUP BY queue HAVING bool_and(mode = 'serve' AND dead_letters = 'queue'))
+$$;
+COMMENT ON FUNCTION acemq._queue_metrics IS 'internal: the metrics of the queues';
+
+CREATE OR REPLACE FUNCTION acemq._check_queues() RETURNS SETOF acemq._check
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY SELECT 'queue backlog', count(*) = 0,
+        acemq._findings_text(count(*), 'with a backlog that has not shrunk for five minutes', min(
+            CASE WHEN d.stalled THEN format('consumer "%s" is %s, and queue "%s" holds %s', c.name, c.state, c.queue, d.messages)
+                 ELSE format('reader "%s" has been paused since %s, and may be behind stream "%s"', c.name, c.since, c.queue) END)),
+        'See acemq.queues and acemq.consumers.  Resume a paused consumer with acemq.consumer_resume().  For a slow one, '
+        'look for "acemq handler" in pg_stat_activity, or raise its concurrency.'
+    FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS c (name text, queue text, state text, since text)
+    LEFT JOIN acemq._recent_queue_depths() d ON d.name = c.queue
+    -- The broker does not tell where a stream ends, so every paused reader counts.
+    WHERE d.stalled OR CASE WHEN c.state = 'paused' AND c.name IN (
+                                SELECT name FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (name text, stream_offset text)
+                                WHERE stream_offset IS NOT NULL)
+                            THEN c.since::timestamptz < clock_timestamp() - interval '5 minutes' END;
+END $$;
+COMMENT ON FUNCTION acemq._check_queues IS 'internal: checks that the consumers keep up with their queues';

@@ -1,0 +1,53 @@
+-- Dropping a message that has failed.
+
+-- acemq.outbox_discard: drop a retired message for good.
+--
+--   reason   why, for the server's log, where the message is recorded at level LOG
+--
+-- A consumer's copy is never retired.  It can be dropped once the broker has refused it, and while it waits for a retry
+-- or is postponed, unless a relay has taken it: it would be sent all the same.
+-- Any other waiting message is cancelled instead.
+--
+--   22023   reason is empty
+CREATE OR REPLACE FUNCTION acemq.outbox_discard(message_id text, reason text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    delayed bigint[];
+    gone record;
+BEGIN
+    PERFORM acemq._require('message_id', message_id), acemq._require_text('reason', btrim(reason, E' \t\r\n'));
+    SELECT acemq._outbox_not_fetched(ids) INTO delayed FROM acemq._on_outbox($q$
+        SELECT ARRAY(SELECT id::bigint FROM acemq.outbox
+                     WHERE message_id = $1 #>> '{}' AND NOT caller_id AND not_before IS NOT NULL AND properties IS NOT NULL
+                       AND mandatory IS NOT TRUE AND published_at IS NULL AND leased_until IS NULL FOR UPDATE)
+        $q$, to_jsonb(message_id)) AS r (ids bigint[]);
+    -- Each of the three subqueries has the condition of one index.
+    FOR gone IN SELECT * FROM acemq._on_outbox($q$
+        DELETE FROM acemq.outbox
+        WHERE id = ANY (($1 ->> 'delayed')::bigint[] || ARRAY(
+                  SELECT id FROM acemq.outbox WHERE message_id = $1 ->> 'id' AND caller_id
+                  UNION ALL
+                  SELECT id FROM acemq.outbox
+                  WHERE message_id = $1 ->> 'id' AND NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)
+                  UNION ALL
+                  SELECT id FROM acemq.outbox
+                  WHERE properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL
+                    AND retired_at IS NULL AND published_at IS NULL AND (message_id = $1 ->> 'id') IS TRUE))
+          AND (id = ANY (($1 ->> 'delayed')::bigint[]) OR retired_at IS NOT NULL
+               OR properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL AND published_at IS NULL) IS TRUE
+        RETURNING id::bigint, retired_at IS NOT NULL, exchange::text, routing_key::text, attempts::integer, last_error::text
+        $q$, jsonb_build_object('id', message_id, 'delayed', delayed::text))
+        AS r (id bigint, retired boolean, exchange text, routing_key text, attempts integer, error text)
+    LOOP
+        PERFORM acemq._outbox_note(ARRAY[gone.id], -(NOT gone.retired)::integer, -gone.retired::integer, false);
+        RAISE LOG 'acemq: role "%" discards % message "%" for exchange "%", routing key "%": %',
+            coalesce(nullif(current_setting('role'), 'none'), session_user),
+            CASE WHEN gone.retired THEN 'retired' WHEN gone.error IS NULL THEN 'delayed' ELSE 'stuck' END,
+            message_id, gone.exchange, gone.routing_key, reason
+            USING DETAIL = format('It had failed %s times; the last error was: %s', gone.attempts, coalesce(gone.error, 'unknown'));
+    END LOOP;
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
+    'deletes a retired message, a stuck follow-up message, or one that a consumer has postponed or will retry, and logs the reason. Returns false if there is none';

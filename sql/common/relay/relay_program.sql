@@ -1,0 +1,350 @@
+-- All that the program acemq-relay calls, in the extension and in the plain SQL install.  They are the batch forms
+-- of outbox_claim() and its reports, use the same leases, and expect READ COMMITTED.
+--
+-- The outbox grows and shrinks faster than its statistics, so the functions that read it fix their plans, and join
+-- nothing to it: a planner that takes it for empty would read all of it for each row of the other side.
+-- Their lock timeout is below the default deadlock_timeout, so that in a deadlock with a migration the relay gives way.
+
+-- A truncate or a failover can set ids back.
+CREATE OR REPLACE FUNCTION acemq._outbox_epoch() RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT concat_ws(' ', pg_relation_filenode('acemq.outbox'), extract(epoch FROM pg_postmaster_start_time()))
+$$;
+COMMENT ON FUNCTION acemq._outbox_epoch IS 'internal: changes when a bookmark becomes invalid';
+
+-- Sent rows stay in the index until a vacuum.  So that claims need not read past them, the relay keeps a bookmark:
+--
+--   start     no message below this id is waiting, can be released, or can still be committed
+--   issued    the sequence's value at some time, and
+--   writers   the transactions that could then have taken an id
+--   settled   the last such value whose writers have all ended
+CREATE OR REPLACE FUNCTION acemq._advance_bookmark(INOUT bookmark jsonb) LANGUAGE plpgsql AS $$
+DECLARE
+    issued constant bigint := pg_sequence_last_value('acemq.outbox_id_seq');
+    writers text[];
+    any_prepared boolean; -- it may be an earlier writer under a new name
+BEGIN
+    SELECT coalesce(array_agg(virtualtransaction), '{}'), bool_or(pid IS NULL) INTO writers, any_prepared
+    FROM pg_locks WHERE relation = 'acemq.outbox'::regclass AND mode = 'RowExclusiveLock';
+    IF bookmark ->> 'epoch' IS DISTINCT FROM acemq._outbox_epoch() THEN
+        bookmark := jsonb_build_object('epoch', acemq._outbox_epoch());
+    END IF;
+    IF (any_prepared OR jsonb_exists_any(bookmark -> 'writers', writers)) IS NOT TRUE THEN
+        bookmark := bookmark || jsonb_build_object('settled', bookmark -> 'issued', 'issued', issued, 'writers', writers);
+    END IF;
+    bookmark := bookmark || jsonb_build_object('start', least(
+        coalesce((bookmark ->> 'settled')::bigint, 0), issued,
+        (SELECT id FROM acemq.outbox WHERE retired_at IS NOT NULL ORDER BY id LIMIT 1),
+        (SELECT id FROM acemq.outbox
+         WHERE (not_before IS NULL OR not_before <= created_at) AND retired_at IS NULL AND published_at IS NULL ORDER BY id LIMIT 1)));
+END $$;
+COMMENT ON FUNCTION acemq._advance_bookmark IS 'internal: finds the id at which claims can start';
+
+-- The first rows in the order of publishing: by id, and a scheduled row as if it had been added when it became due.
+CREATE OR REPLACE FUNCTION acemq._due_rows(at timestamptz, batch integer, except_ids bigint[], except_lanes jsonb, start bigint = NULL)
+RETURNS TABLE (id bigint, ordering_key text, leased_by text, leased_until timestamptz, size integer, maybe_locked boolean)
+LANGUAGE sql STABLE AS $$
+    WITH pending AS NOT MATERIALIZED (
+        SELECT id, ordering_key, leased_by, leased_until, created_at, not_before, xmax <> '0' AS maybe_locked,
+               octet_length(body) + coalesce(pg_column_size(headers), octet_length(properties), 0) AS size
+        FROM acemq.outbox
+        WHERE retired_at IS NULL AND published_at IS NULL AND id NOT IN (SELECT unnest(except_ids))
+          AND (except_lanes IS NULL OR NOT jsonb_exists(except_lanes, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key))))
+    SELECT id, ordering_key, leased_by, leased_until, size, maybe_locked
+    FROM ((SELECT *, max(created_at) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS place FROM pending
+           WHERE (not_before IS NULL OR not_before <= created_at) AND id >= coalesce(start, -9223372036854775807)
+           ORDER BY id LIMIT batch)
+          UNION ALL
+          (SELECT *, not_before FROM pending
+           WHERE not_before > created_at AND not_before <= at ORDER BY not_before, id LIMIT batch)) due
+    ORDER BY place, id LIMIT batch
+$$;
+COMMENT ON FUNCTION acemq._due_rows IS 'internal: the next messages that are due, in order';
+
+-- Unlike outbox_claim() it may return several rows of an ordering key, and it stops at another relay's lease.
+-- Neither a busy key nor a second relay then makes it read the whole backlog.
+--
+--   holding   the rows that the relay has already.  Others with its name are from a claim whose answer was lost
+--   stalled   those of them whose lanes are to be skipped
+--
+-- One row of nulls means that declarations have to be applied first.  managed/sender.c reads the columns by position.
+CREATE OR REPLACE FUNCTION acemq._relay_claim(
+    relay text, lease interval, batch integer, max_bytes bigint, holding bigint[], stalled bigint[], bookmark jsonb)
+RETURNS TABLE (
+    id bigint, lane text, is_strict boolean, doubted boolean, leased_before boolean, now timestamptz,
+    created_at timestamptz, due_at timestamptz, ladder_due_at timestamptz, message_id text, exchange text,
+    routing_key text, content_type text, type text, version integer, correlation_id text, causation_id text, origin text,
+    reply_to text, priority smallint, expiration text, persistent boolean, mandatory boolean, headers jsonb,
+    properties bytea, body bytea)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+#variable_conflict use_column
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    start constant bigint := CASE WHEN bookmark ->> 'epoch' = acemq._outbox_epoch() THEN bookmark ->> 'start' END;
+    held jsonb;
+    wanted integer := CASE WHEN max_bytes > 0 THEN batch ELSE 0 END;
+    locked_lanes text[];
+    bytes bigint;
+    ids bigint[];
+    old_leases timestamptz[];
+    places jsonb; -- the position of each id in those two arrays
+    due record;
+BEGIN
+    PERFORM acemq._relay_check_allowed();
+    IF (SELECT fenced OR paused FROM acemq._fence()) THEN
+        RETURN;
+    END IF;
+    -- It waits, so that a claim that stays open is an error, which the relay reports, and not an empty outbox.
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+    PERFORM acemq._begin_claim();
+    -- The relay has to see the warning of a commit that gave up waiting for a standby.
+    SET LOCAL client_min_messages = warning;
+    -- One that vanishes before the commit must not keep the lock.
+    SET LOCAL tcp_user_timeout = '30s';
+    SET LOCAL tcp_keepalives_idle = '10s';
+
+    SELECT jsonb_object_agg(acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), true) INTO held
+    FROM (SELECT * FROM acemq.outbox WHERE next_attempt_at > at
+          UNION ALL SELECT * FROM acemq.outbox WHERE id = ANY (stalled)) holders;
+    -- Somebody's row lock holds that row and the rest of its ordering key.  If such rows leave the batch short, look
+    -- at four times as many, without the keys whose first row is locked.
+    <<widen>>
+    LOOP
+        ids := NULL;
+        old_leases := NULL;
+        locked_lanes := '{}';
+        bytes := 0;
+        FOR due IN
+            SELECT *, ordering_key IS NOT NULL AND bool_or(locked) OVER of_key AS key_locked, first_value(n) OVER of_key AS first_n
+            FROM (SELECT *, row_number() OVER () AS n, leased_until > at AND leased_by IS DISTINCT FROM relay AS of_another,
+                         CASE WHEN NOT maybe_locked OR leased_until > at AND leased_by IS DISTINCT FROM relay THEN false
+                              ELSE NOT EXISTS (SELECT FROM acemq.outbox WHERE id = d.id FOR UPDATE SKIP LOCKED) END AS locked
+                  FROM acemq._due_rows(at, wanted, holding, held, start) d) probed
+            WINDOW of_key AS (PARTITION BY ordering_key COLLATE "C" ORDER BY n) ORDER BY n
+        LOOP
+            EXIT widen WHEN due.of_another;
+            IF due.key_locked AND due.n = due.first_n THEN
+                locked_lanes := array_append(locked_lanes, acemq._lane(due.ordering_key, NULL, NULL, NULL));
+            END IF;
+            CONTINUE WHEN due.locked OR due.key_locked;
+            ids := array_append(ids, due.id);
+            old_leases := array_append(old_leases, due.leased_until);
+            bytes := bytes + due.size;
+            EXIT widen WHEN cardinality(ids) >= batch OR bytes >= max_bytes;
+        END LOOP;
+        EXIT WHEN NOT FOUND;
+        EXIT WHEN due.n < wanted;
+        wanted := 4 * wanted;
+        held := coalesce(held, '{}') || jsonb_object(locked_lanes, locked_lanes);
+    END LOOP;
+
+    -- After the rows, so that it sees what was committed with them.
+    IF EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)) THEN
+        RETURN NEXT;
+    ELSIF ids IS NOT NULL THEN
+        SELECT jsonb_object_agg(id, place) INTO places FROM unnest(ids) WITH ORDINALITY AS c (id, place);
+        RETURN QUERY
+        WITH leased AS (
+            UPDATE acemq.outbox o SET leased_by = relay, leased_until = (SELECT clock_timestamp() + lease)
+            WHERE o.id = ANY (ids) AND coalesce(retired_at, published_at) IS NULL
+            RETURNING o.*, (places -> o.id::text)::integer AS place)
+        SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
+               next_attempt_at IS NOT NULL OR attempts > 0, old_leases[place] IS NOT NULL, at, created_at,
+               greatest(created_at, not_before), ladder_due_at, message_id, exchange, routing_key, content_type, type, version,
+               correlation_id, causation_id, origin, reply_to, priority, expiration::text, persistent, mandatory,
+               CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object' THEN headers - 'acemq-reply-to' ELSE headers END,
+               properties, body
+        FROM leased ORDER BY place;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._relay_claim IS 'internal: leases a batch of messages to acemq-relay';
+
+-- Ends leases.  The last three arguments describe the rows that were not published, with these outcomes:
+--
+--   failed      costs an attempt.  After the last one a consumer's copy is not retired, but stops holding its lane
+--   timed out   holds its lane for a while, at no cost
+--   unknown     keeps an expired lease, which tells outbox_cancel() that the broker may have it
+--   unsent      is as it was before the claim
+--   postponed   cannot go onto the ladder now, and waits in the table until it is due or twice as old
+CREATE OR REPLACE FUNCTION acemq._relay_report(relay text, published bigint[], ids bigint[], outcomes text[], reasons text[])
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    s record;
+    locked bigint[];
+    row_id bigint;
+    outcome text;
+    reason text;
+BEGIN
+    PERFORM acemq._relay_check_allowed();
+    -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
+    locked := ARRAY(SELECT id FROM acemq.outbox o WHERE id = ANY (published || ids) AND CASE WHEN xmax <> '0' THEN
+                        NOT EXISTS (SELECT FROM acemq.outbox WHERE id = o.id FOR UPDATE SKIP LOCKED) END);
+    PERFORM acemq._keep_sent_payloads(published);
+    SELECT * INTO s FROM acemq._relay_settings();
+    IF s.outbox_retention > '0' THEN
+        UPDATE acemq.outbox SET published_at = at, next_attempt_at = NULL, leased_until = NULL, leased_by = NULL
+        WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
+    ELSE
+        DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
+    END IF;
+    FOR row_id, outcome, reason IN SELECT * FROM unnest(ids, outcomes, reasons) LOOP
+        UPDATE acemq.outbox
+        SET leased_by = NULL,
+            leased_until = CASE WHEN outcome IN ('timed out', 'unknown') THEN at END,
+            attempts = attempts + (outcome = 'failed')::integer,
+            last_error = coalesce(nullif(reason, ''), last_error),
+            -- A consumer's retry, dead letter or reply is never retired.  It only stops holding its lane.
+            (retired_at, next_attempt_at, not_before) = (
+                SELECT CASE WHEN exhausted AND NOT is_copy THEN at END,
+                       CASE WHEN exhausted THEN NULL WHEN outcome IN ('failed', 'timed out') THEN again_at ELSE next_attempt_at END,
+                       CASE WHEN outcome = 'postponed' THEN least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min'))
+                            WHEN exhausted AND is_copy THEN again_at ELSE not_before END
+                FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts, properties IS NOT NULL AND mandatory IS NOT TRUE,
+                             at + make_interval(secs => least(extract(epoch FROM s.retry_delay) * 2 ^ least(attempts, 40),
+                                                              extract(epoch FROM s.retry_delay_max))))
+                     AS verdict (exhausted, is_copy, again_at))
+        WHERE id = row_id AND leased_by = relay AND id <> ALL (locked);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._relay_report IS 'internal: records what became of the messages that acemq-relay has leased';
+
+CREATE OR REPLACE FUNCTION acemq._renew_leases(relay text, lease interval, ids bigint[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+BEGIN
+    -- Another relay may be claiming the rows of an expired lease right now.
+    IF EXISTS (SELECT FROM acemq.outbox WHERE id = ANY (ids) AND leased_by = relay AND leased_until <= at) THEN
+        LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE NOWAIT;
+    END IF;
+    UPDATE acemq.outbox SET leased_until = clock_timestamp() + lease WHERE id = ANY (ARRAY(
+        SELECT id FROM acemq.outbox WHERE id = ANY (ids) AND leased_by = relay AND leased_until < at + lease / 2
+        FOR NO KEY UPDATE SKIP LOCKED));
+    RETURN count(*) = cardinality(ids) FROM acemq.outbox WHERE id = ANY (ids) AND leased_by = relay AND leased_until >= at + lease / 2;
+END $$;
+COMMENT ON FUNCTION acemq._renew_leases IS 'internal: true if the relay holds all these rows for at least half a lease from now';
+
+-- A schema serves the programs of its own and all earlier releases, so the result cannot gain columns.  The answer of
+-- _renew_leases() is therefore the bookmark's key `renewed`, and that of _note_progress() its key `stall`.
+CREATE OR REPLACE FUNCTION acemq._relay_heartbeat(
+    program_version text, relay text, lease interval, holding bigint[], status text[], counters text[],
+    OUT fenced boolean, OUT paused boolean, OUT database oid, INOUT bookmark text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
+SET enable_seqscan = off SET enable_sort = off AS $$
+DECLARE
+    installed constant text := substring(acemq.version() FROM 'SQL ([^ ]+)');
+BEGIN
+    IF (string_to_array(installed, '.'))[1 : 2]::integer[] < (string_to_array(program_version, '.'))[1 : 2]::integer[] THEN
+        RAISE object_not_in_prerequisite_state USING HINT = 'Upgrade the schema.',
+            MESSAGE = format('acemq-relay %s does not fit schema version %s', program_version, installed);
+    END IF;
+    PERFORM acemq._relay_check_allowed();
+    -- What fails here fails in claims or reports too.  The relay says so in its status, which has to be recorded.
+    BEGIN
+        bookmark := acemq._advance_bookmark(bookmark::jsonb) || jsonb_build_object('renewed',
+            CASE WHEN cardinality(holding) > 0 THEN acemq._renew_leases(relay, lease, holding) END);
+        BEGIN
+            bookmark := bookmark::jsonb || jsonb_build_object('stall', CASE WHEN status IS NOT NULL THEN acemq._note_progress() END);
+        EXCEPTION WHEN OTHERS THEN
+            bookmark := bookmark::jsonb - 'stall'; -- the leases stay renewed
+        END;
+    EXCEPTION WHEN OTHERS THEN
+        bookmark := coalesce(bookmark::jsonb, '{}') - 'renewed' - 'stall';
+    END;
+    BEGIN
+        PERFORM acemq._relay_record(relay, jsonb_object(status), jsonb_object(counters)) WHERE status IS NOT NULL;
+    EXCEPTION WHEN lock_not_available THEN
+        NULL; -- sending matters more
+    END;
+    SELECT f.*, own.database INTO fenced, paused, database FROM acemq._fence() f, acemq._own_identity() own;
+END $$;
+COMMENT ON FUNCTION acemq._relay_heartbeat IS 'internal: checks the version of acemq-relay, renews its leases and records its state';
+
+CREATE OR REPLACE FUNCTION acemq._relay_purge() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms'
+SET jit = off
+SET enable_seqscan = off SET enable_sort = off AS $$
+DECLARE
+    batch constant integer := 1000;
+    claims bigint;
+    messages bigint;
+    expired record;
+BEGIN
+    PERFORM acemq._relay_check_allowed();
+    DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM acemq.idempotency WHERE expires_at <= now() ORDER BY expires_at LIMIT batch FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS claims = ROW_COUNT;
+    DELETE FROM acemq.outbox WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM acemq.outbox WHERE published_at < now() - (SELECT outbox_retention FROM acemq._relay_settings())
+        ORDER BY published_at LIMIT batch FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS messages = ROW_COUNT;
+    -- Nothing tells a relay that the binding for which an unbind waits was undeclared.
+    IF EXISTS (SELECT FROM acemq.declaration_result WHERE error IS NOT NULL) THEN
+        PERFORM acemq._update_held_unbinds() WHERE acemq._begin_claim();
+    END IF;
+    -- The session keeps the position.  Behind a pooler each server session has its own, and any of them is valid.
+    expired := acemq._purge_expired(nullif(current_setting('acemq_relay.purge', true), '')::jsonb);
+    PERFORM set_config('acemq_relay.purge', expired.places::text, false) WHERE expired.places IS NOT NULL;
+    RETURN batch IN (claims, messages) OR expired.more;
+END $$;
+COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of each kind of row that has expired; true if there may be more';
+
+-- See sql/common/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
+CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
+RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
+SET enable_seqscan = off AS $$
+    SELECT acemq._relay_check_allowed();
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+    SELECT acemq._update_held_unbinds();
+
+    WITH request AS (
+        SELECT * FROM acemq._declaration_requests(also_applied, ARRAY(
+            SELECT DISTINCT routing_key FROM acemq.outbox
+            WHERE also_applied AND properties IS NOT NULL AND mandatory IS NOT TRUE AND retired_at IS NULL AND published_at IS NULL
+              AND exchange = '' AND routing_key ~ '[.](dlq|parked)$' AND last_error LIKE '%NO_ROUTE%'))),
+    noted AS (
+        INSERT INTO acemq.binding_request (revision, name, bound)
+        SELECT revision, name, definition @> '{"bound": true}' FROM acemq.declaration
+        WHERE kind = 'binding' AND (revision::text IN (SELECT revision FROM request)) IS TRUE)
+    SELECT * FROM request
+$$;
+COMMENT ON FUNCTION acemq._relay_declarations IS 'internal: the requests to the broker that declarations stand for, in order';
+
+CREATE OR REPLACE FUNCTION acemq._relay_declared(revisions uuid[], errors text[]) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off AS $$
+    SELECT acemq._relay_check_allowed();
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+    -- acemq-relay 0.4.0 does not know that the .dlq of a queue may be of any type.
+    SELECT acemq._record_answers(revisions, ARRAY(
+        SELECT CASE WHEN strpos(error, format('''x-queue-type'' for queue ''%s.dlq''', name)) > 0 THEN '' ELSE error END
+        FROM unnest(revisions, errors) WITH ORDINALITY AS a (revision, error, n) LEFT JOIN acemq.declaration USING (revision)
+        ORDER BY n));
+$$;
+COMMENT ON FUNCTION acemq._relay_declared IS 'internal: records the broker''s answers to those requests; an empty error is none';
+
+-- Only acemq-relay 0.3.0 calls this.
+CREATE OR REPLACE FUNCTION acemq._relay_drops(exchange text) RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
+    SELECT definition ->> 'unroutable' = 'drop' FROM acemq.declaration WHERE kind = 'exchange' AND name = exchange
+$$;
+COMMENT ON FUNCTION acemq._relay_drops IS 'internal: whether an exchange was declared to drop unroutable messages';
+
+CREATE OR REPLACE FUNCTION acemq._relay_holds(known text)
+RETURNS TABLE (version text, revision text, name text, exchange text, pattern text, is_topic boolean, since timestamptz)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
+BEGIN
+    RETURN QUERY SELECT * FROM acemq._holds(known);
+END $$;
+COMMENT ON FUNCTION acemq._relay_holds IS 'internal: the routes on which messages have to wait';
+
+CREATE OR REPLACE FUNCTION acemq._relay_take_repeats(wanted uuid[], everything boolean) RETURNS uuid[]
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
+BEGIN
+    PERFORM acemq._relay_check_allowed();
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+    RETURN acemq._take_repeats(wanted, everything);
+END $$;
+COMMENT ON FUNCTION acemq._relay_take_repeats IS 'internal: marks the repeats that a relay is about to send, and returns their ids';

@@ -1,0 +1,186 @@
+-- Deletes the saga runs, dead letters and claim checks whose retention has passed.  The worker and acemq-relay call
+-- _purge_expired() between their other jobs, so each call does one small batch of each kind.
+--
+-- A pass over a table takes many calls.  The caller keeps its position, a JSON object.  Each _purge_ function gets the
+-- position in its own table, and returns the next one.  The position of a pass that has ended has only `resume_at`.
+--
+-- A batch ends after 500 rows or 8 MB, because deleting a large value costs as much as deleting many rows.  Locked rows
+-- are left to the next pass.  The key `from` keeps a batch from reading the index entries of the rows that are gone.
+
+CREATE OR REPLACE FUNCTION acemq._purge_pause(pause interval) RETURNS jsonb LANGUAGE sql AS $$
+    SELECT jsonb_build_object('resume_at', clock_timestamp() + pause)
+$$;
+COMMENT ON FUNCTION acemq._purge_pause IS 'internal: the position of a purge that has ended and begins again after a pause';
+
+-- The rule of saga_purge().
+CREATE OR REPLACE FUNCTION acemq._purge_runs(retention interval, place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+    start constant timestamptz := coalesce(place ->> 'from', '-infinity');
+    ids uuid[];
+    last timestamptz;
+BEGIN
+    SELECT array_agg(id), max(finished_at) INTO ids, last
+    FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
+          FROM (SELECT id, finished_at, pg_column_size(data) AS size FROM acemq.saga_run
+                WHERE finished_at BETWEEN start AND now() - retention AND state <> 'unresolved'
+                ORDER BY finished_at LIMIT 500 FOR UPDATE SKIP LOCKED) expired) batch
+    WHERE bytes_before < 8000000;
+    IF ids IS NOT NULL THEN
+        DELETE FROM acemq.saga_run WHERE id = ANY (ids);
+        IF FOUND THEN
+            RETURN jsonb_build_object('from', last);
+        END IF;
+    END IF;
+    RETURN acemq._purge_pause('0');
+END $$;
+COMMENT ON FUNCTION acemq._purge_runs IS 'internal: deletes a batch of finished saga runs';
+
+CREATE OR REPLACE FUNCTION acemq._purge_dead_letters(retention interval, place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+    start constant timestamptz := coalesce(place ->> 'from', '-infinity');
+    ids bigint[];
+    last timestamptz;
+BEGIN
+    SELECT array_agg(id), max(failed_at) INTO ids, last
+    FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
+          FROM (SELECT id, failed_at, pg_column_size(body) + coalesce(pg_column_size(claimed_body), 0) AS size FROM acemq.dead_letter
+                WHERE failed_at BETWEEN start AND now() - retention ORDER BY failed_at LIMIT 500 FOR UPDATE SKIP LOCKED) expired) batch
+    WHERE bytes_before < 8000000;
+    IF ids IS NOT NULL THEN
+        DELETE FROM acemq.dead_letter WHERE id = ANY (ids);
+        IF FOUND THEN
+            RETURN jsonb_build_object('from', last);
+        END IF;
+    END IF;
+    RETURN acemq._purge_pause('0');
+END $$;
+COMMENT ON FUNCTION acemq._purge_dead_letters IS 'internal: deletes a batch of old dead letters';
+
+-- Without the directory, the row of a file stays, so that a session that has it can delete both.
+CREATE OR REPLACE FUNCTION acemq._expired_payloads(start timestamptz, cutoff timestamptz, spared text[], OUT keys text[], OUT last timestamptz)
+LANGUAGE plpgsql AS $$
+BEGIN
+    SELECT * INTO keys, last FROM acemq._on_outbox($q$
+        SELECT array_agg(key::text), max(created_at::timestamptz)
+        FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
+              FROM (SELECT key, created_at, coalesce(pg_column_size(payload), 100000) AS size FROM acemq.claim_check
+                    WHERE created_at BETWEEN ($1 ->> 'start')::timestamptz AND ($1 ->> 'cutoff')::timestamptz
+                      AND key <> ALL (($1 ->> 'spared')::text[]) AND (payload IS NOT NULL OR ($1 -> 'files')::boolean)
+                    ORDER BY created_at LIMIT 500 FOR UPDATE SKIP LOCKED) expired) batch
+        WHERE bytes_before < 8000000
+        $q$, jsonb_build_object('start', start, 'cutoff', cutoff, 'spared', spared::text, 'files', acemq._has_claim_check_directory()))
+        AS r (keys text[], last timestamptz);
+END $$;
+COMMENT ON FUNCTION acemq._expired_payloads IS 'internal: locks the next batch of old payloads';
+
+-- A row that a policy hides still needs its payload, so that is an error.
+CREATE OR REPLACE FUNCTION acemq._purge_payloads(retention interval, place jsonb) RETURNS jsonb
+LANGUAGE plpgsql SET row_security = off AS $$
+DECLARE
+    batch constant integer := 1000;
+    cutoff constant timestamptz := coalesce((place ->> 'cutoff')::timestamptz, now() - retention);
+    spared text[] := coalesce(place ->> 'spared', '{}');
+    is_first constant boolean := NOT jsonb_exists(place, 'behind');
+    is_behind constant boolean := NOT place @> '{"behind": false}';
+    expired text[];
+    last timestamptz;
+    needed text[];
+    messages record;
+    rows_read bigint := coalesce((place -> 'read')::bigint, 0);
+BEGIN
+    IF NOT acemq._has_old_payloads(retention) THEN
+        RETURN acemq._purge_pause('0');
+    END IF;
+
+    IF NOT jsonb_exists(place, 'id') THEN
+        needed := ARRAY(SELECT claim FROM acemq.dead_letter WHERE claim > coalesce(place ->> 'claim', '') ORDER BY claim LIMIT batch);
+        spared := spared || acemq._keep_payloads(needed, retention, cutoff);
+        rows_read := rows_read + cardinality(needed);
+        IF cardinality(needed) = batch THEN
+            RETURN jsonb_build_object('cutoff', cutoff, 'spared', spared::text, 'read', rows_read, 'claim', needed[batch]);
+        END IF;
+    END IF;
+
+    -- The messages are read after the payloads are locked, so that one that was added meanwhile keeps its payload.
+    -- They have also been read before, because a relay that sends one meanwhile passes over its locked payload.
+    IF NOT is_behind THEN
+        SELECT * INTO expired, last FROM acemq._expired_payloads(coalesce(place ->> 'from', '-infinity')::timestamptz, cutoff, spared);
+    END IF;
+    needed := ARRAY(SELECT claim FROM acemq.dead_letter WHERE claim = ANY (expired));
+    SELECT * INTO messages FROM acemq._on_outbox($q$
+        SELECT count(*), max(id::bigint), array_agg(encode(substr(body, 4), 'escape')) FILTER (WHERE CASE
+                   WHEN published_at IS NULL AND octet_length(body) <= 131 THEN substr(body, 1, 3) = decode('ac0101', 'hex') END)
+        FROM (SELECT id, published_at, body FROM acemq.outbox
+              WHERE id > coalesce(($1 ->> 'after')::bigint, -9223372036854775807) ORDER BY id LIMIT ($1 -> 'batch')::bigint) o
+        $q$, jsonb_build_object('after', place -> 'id', 'batch', batch)) AS r (count bigint, last_id bigint, keys text[]);
+    needed := needed || messages.keys;
+    spared := ARRAY(SELECT DISTINCT unnest(spared || acemq._keep_payloads(needed, retention, cutoff)));
+
+    -- An outbox that fits into one batch is read from its start each time.  That also finds the rows that commit late.
+    place := place || jsonb_build_object('cutoff', cutoff, 'spared', spared::text, 'read', rows_read + messages.count,
+        'behind', messages.count = batch,
+        'id', CASE WHEN messages.count = batch OR place ->> 'id' IS NOT NULL THEN coalesce(to_jsonb(messages.last_id), place -> 'id') END);
+    IF is_first AND messages.count < batch THEN
+        RETURN acemq._purge_payloads(retention, place);
+    ELSIF is_behind OR messages.count = batch THEN
+        RETURN place;
+    ELSIF expired IS NULL THEN
+        -- The next pass reads the same rows again, so the pause grows with them.
+        RETURN acemq._purge_pause((rows_read + messages.count) * interval '100 us');
+    END IF;
+    IF acemq._delete_payloads(ARRAY(SELECT unnest(expired) EXCEPT SELECT unnest(needed))) THEN
+        RETURN place || jsonb_build_object('read', rows_read, 'from', last);
+    END IF;
+    RETURN acemq._purge_pause('0');
+END $$;
+COMMENT ON FUNCTION acemq._purge_payloads IS 'internal: looks at a batch of messages, and deletes a batch of payloads that none needs';
+
+CREATE OR REPLACE FUNCTION acemq._delete_payloads(keys text[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    deleted bigint;
+    files text[];
+BEGIN
+    SELECT count(*), array_agg(key) FILTER (WHERE is_file) INTO deleted, files FROM acemq._on_outbox($q$
+        DELETE FROM acemq.claim_check WHERE key = ANY (($1 #>> '{}')::text[]) RETURNING key::text, payload IS NULL
+        $q$, to_jsonb(keys::text)) AS r (key text, is_file boolean);
+    PERFORM acemq.claim_check_delete(key) FROM unnest(files) key;
+    RETURN deleted = cardinality(keys);
+END $$;
+COMMENT ON FUNCTION acemq._delete_payloads IS 'internal: deletes payloads and their files; false if a trigger has kept some';
+
+-- ---- all kinds ----
+
+-- `more` says that the caller should come again soon.  An error in one table holds up neither the others nor the caller.
+CREATE OR REPLACE FUNCTION acemq._purge_expired(INOUT places jsonb, OUT more boolean)
+LANGUAGE plpgsql SET lock_timeout = '5ms' SET jit = off SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    kind text;
+    retention interval;
+    place jsonb;
+BEGIN
+    more := false;
+    FOR kind, retention IN SELECT * FROM acemq._retentions() r WHERE r.retention IS NOT NULL LOOP
+        -- A copy may be half restored, and may share the directory of payloads with the original.
+        EXIT WHEN (acemq._fence()).fenced;
+        place := CASE WHEN places -> kind -> 'retention' = to_jsonb(retention) THEN places -> kind ELSE '{}' END;
+        CONTINUE WHEN (place ->> 'resume_at')::timestamptz > now();
+        place := place - 'resume_at';
+        BEGIN
+            SET CONSTRAINTS ALL IMMEDIATE;
+            place := CASE kind WHEN 'saga' THEN acemq._purge_runs(retention, place)
+                               WHEN 'dead_letter' THEN acemq._purge_dead_letters(retention, place)
+                               ELSE acemq._purge_payloads(retention, place) END;
+        EXCEPTION
+            WHEN lock_not_available THEN
+                place := acemq._purge_pause('0');
+            WHEN OTHERS THEN
+                RAISE WARNING 'acemq: could not delete the rows that acemq.%_retention has expired: %', kind, SQLERRM
+                    USING HINT = 'Look for a foreign key, trigger or policy on the table.  The purge is tried again in a minute.';
+                place := acemq._purge_pause('1 min');
+        END;
+        more := more OR NOT jsonb_exists(place, 'resume_at');
+        places := coalesce(places, '{}') || jsonb_build_object(kind, place || jsonb_build_object('retention', retention));
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._purge_expired IS 'internal: deletes a batch of each kind of row that has a retention';

@@ -1,0 +1,163 @@
+-- For test_drain() and test_reply(): the outbox stands in for the broker's queues.
+--
+-- A message is marked as published while it is delivered, and deleted afterwards.  What would wait in a queue or in
+-- the receiver is a copy for that queue, which is a row again.  The set tester may call the SECURITY DEFINER functions
+-- directly.  So each refuses a database that relays, and they take the id of a row instead of a message to send.
+
+CREATE OR REPLACE FUNCTION acemq._test_on_outbox(statement text, arguments jsonb) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM FROM acemq._on_outbox(statement || ' RETURNING id', arguments) AS (id bigint);
+END $$;
+COMMENT ON FUNCTION acemq._test_on_outbox IS 'internal: writes the outbox as its owner';
+
+-- Time moves forward by moving everything that waits into the past.  Returns the new present.
+CREATE OR REPLACE FUNCTION acemq._test_advance(advance interval) RETURNS timestamptz
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    seconds float8 := extract(epoch FROM advance);
+    shift interval;
+BEGIN
+    PERFORM acemq._refuse_if_relaying('test_drain'), acemq._require('advance', advance);
+    IF seconds NOT BETWEEN 0 AND 36525 * 86400.0 THEN
+        PERFORM acemq._refuse('22023', 'advance', 'is out of range', 'Pass an interval between 0 and 100 years.');
+    END IF;
+    -- A saga's month has 30 days, and that of schedule_in() follows the calendar.  Both are to be over.
+    seconds := greatest(seconds, extract(epoch FROM now() + advance - now()));
+    shift := make_interval(secs => seconds);
+    IF seconds > 0 THEN
+        PERFORM acemq._test_on_outbox(
+            'UPDATE acemq.outbox SET created_at = created_at - shift, not_before = not_before - shift, '
+            'ladder_due_at = ladder_due_at - shift FROM make_interval(secs => $1::float8) shift', to_jsonb(seconds));
+        UPDATE acemq.saga_run SET waits_until = waits_until - shift, retry_at = retry_at - shift
+        WHERE state IN ('running', 'compensating');
+    END IF;
+    PERFORM acemq._saga_try_due(substr(name, 6), queue, NULL) FROM acemq.consumer WHERE mode = 'saga';
+    RETURN clock_timestamp();
+END $$;
+COMMENT ON FUNCTION acemq._test_advance IS 'internal: lets time pass for scheduled messages and saga runs';
+
+-- Time stands still during a drain, so that its result does not depend on how long the handlers take.
+CREATE OR REPLACE FUNCTION acemq._test_due(present timestamptz, after_id bigint, timers boolean) RETURNS bigint[]
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM acemq._refuse_if_relaying('test_drain');
+    RETURN (SELECT ids FROM acemq._on_outbox($q$
+        SELECT ARRAY(
+            SELECT id FROM acemq.outbox, LATERAL (SELECT greatest(not_before, ladder_due_at)) AS d (due_at)
+            WHERE id > ($1 ->> 1)::bigint AND published_at IS NULL AND retired_at IS NULL
+              AND CASE WHEN ($1 ->> 2)::boolean THEN due_at > created_at AND due_at <= ($1 ->> 0)::timestamptz
+                       ELSE due_at IS NULL OR due_at <= created_at END
+            ORDER BY CASE WHEN due_at > created_at THEN due_at END, id)
+        $q$, jsonb_build_array(present, after_id, timers)) AS (ids bigint[]));
+END $$;
+COMMENT ON FUNCTION acemq._test_due IS 'internal: the rows that had no delay, or else those whose delay is over, in order';
+
+-- As core/message/copy.c.
+CREATE OR REPLACE FUNCTION acemq._test_copy_properties(row_id bigint, attempt integer, more_headers jsonb = '{}') RETURNS bytea
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    original constant record := acemq._test_read(row_id, NULL, false);
+    headers constant jsonb := jsonb_strip_nulls(more_headers || jsonb_build_object(
+        'x-acemq-original-exchange', (original.message).exchange, 'x-acemq-original-routing-key', (original.message).routing_key));
+BEGIN
+    RETURN coalesce(acemq._amqp_edit_headers(
+        original.properties, '{CC, BCC, x-acemq-attempt}'::text[] || ARRAY(SELECT jsonb_object_keys(headers)),
+        acemq._amqp_header('x-acemq-attempt', 'I', int4send(attempt))
+        || (SELECT string_agg(acemq._amqp_header(key, 'S', convert_to(value, 'UTF8')), '') FROM jsonb_each_text(headers))),
+        original.properties);
+END $$;
+COMMENT ON FUNCTION acemq._test_copy_properties IS 'internal: the encoded properties of a retry or dead letter of a row';
+
+-- give_up_after counts from this time, so a copy keeps it as its created_at.
+CREATE OR REPLACE FUNCTION acemq._test_first_due(row_id bigint) RETURNS timestamptz LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT at FROM acemq._on_outbox($q$
+        SELECT CASE WHEN content_type = '' AND mandatory IS NULL THEN created_at ELSE greatest(created_at, not_before, ladder_due_at) END
+        FROM acemq.outbox WHERE id = $1::bigint
+        $q$, to_jsonb(row_id)) AS (at timestamptz));
+END $$;
+COMMENT ON FUNCTION acemq._test_first_due IS 'internal: when the message in a row first fell due';
+
+CREATE OR REPLACE FUNCTION acemq._test_add_copy(row_id bigint, queue text, properties bytea, due_at timestamptz, lane text)
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acemq._test_on_outbox($q$
+        INSERT INTO acemq.outbox (message_id, exchange, routing_key, content_type, body, properties, created_at, not_before, ordering_key)
+        SELECT message_id, '', $1 ->> 1, '', body, decode($1 ->> 2, 'hex'), ($1 ->> 3)::timestamptz, ($1 ->> 4)::timestamptz, $1 ->> 5
+        FROM acemq.outbox WHERE id = ($1 ->> 0)::bigint
+        $q$, jsonb_build_array(row_id, queue, encode(properties, 'hex'), acemq._test_first_due(row_id), due_at, lane));
+END $$;
+COMMENT ON FUNCTION acemq._test_add_copy IS 'internal: adds a copy of a row for one queue';
+
+-- A queue gives a message to one of its consumers, and a stream to all.  A lane names the consumer that holds a copy.
+CREATE OR REPLACE FUNCTION acemq._test_take(row_id bigint) RETURNS SETOF acemq.consumer
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    o record;
+    m acemq.message;
+    reached acemq.consumer[];
+    c acemq.consumer;
+BEGIN
+    PERFORM acemq._refuse_if_relaying('test_drain');
+    SELECT * INTO o FROM acemq._on_outbox(
+        'SELECT exchange, routing_key, ordering_key FROM acemq.outbox WHERE id = $1::bigint AND published_at IS NULL FOR UPDATE',
+        to_jsonb(row_id)) AS (exchange text, routing_key text, lane text);
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    m := (acemq._test_read(row_id, NULL, false)).message;
+    reached := ARRAY(
+        SELECT DISTINCT ON (t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END) t
+        FROM acemq._routed_queues(o.exchange, o.routing_key, m.headers) queues, acemq.consumer t
+        WHERE (t.queue || t.moving_from) && queues
+          AND (t.stream_offset IS NULL OR coalesce(substring(o.lane FROM '^acemq[.]test ([^ ]+)') = t.id::text, true))
+        ORDER BY t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END, t.paused, t.name);
+    IF NOT EXISTS (SELECT FROM unnest(reached) WHERE NOT paused) THEN
+        RETURN;
+    END IF;
+
+    -- Its id is free again, as it is after sending.
+    PERFORM acemq._test_on_outbox('UPDATE acemq.outbox SET published_at = now(), caller_id = false WHERE id = $1::bigint',
+                                  to_jsonb(row_id));
+    FOREACH c IN ARRAY reached LOOP
+        IF c.paused THEN
+            PERFORM acemq._test_add_copy(row_id, c.queue, acemq._test_copy_properties(row_id, m.attempt), NULL,
+                                         'acemq.test ' || c.id || ' paused');
+        ELSE
+            RETURN NEXT c;
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._test_take IS 'internal: the consumers that a row reaches; if there are any, it counts as published';
+
+CREATE OR REPLACE FUNCTION acemq._test_remove(row_id bigint) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM acemq._refuse_if_relaying('test_drain');
+    PERFORM acemq._test_on_outbox('DELETE FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id));
+END $$;
+COMMENT ON FUNCTION acemq._test_remove IS 'internal: deletes a row that has been delivered or answered';
+
+-- As core/verdict/reply.c.  Other clients than AceMQ's ignore the header, and so get the error in the body too.
+CREATE OR REPLACE FUNCTION acemq._test_add_reply(row_id bigint, body bytea, content_type text, error text) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    request constant record := acemq._test_read(row_id, NULL, false);
+    m constant acemq.message := request.message;
+BEGIN
+    IF body IS NULL THEN
+        content_type := 'application/json';
+        body := convert_to(CASE WHEN error IS NULL OR position('x-acemq-id' IN request.properties) > 0 THEN 'null'
+                                ELSE jsonb_build_object('error', error, 'err', error)::text END, 'UTF8');
+    END IF;
+    PERFORM acemq.outbox_add_bytes('', m.reply_to, body, type => m.type, content_type => content_type,
+        correlation_id => m.correlation_id, causation_id => m.id, headers => jsonb_strip_nulls(jsonb_build_object(
+            'acemq-error', error, 'traceparent', m.headers -> 'traceparent', 'tracestate', m.headers -> 'tracestate')));
+END $$;
+COMMENT ON FUNCTION acemq._test_add_reply IS 'internal: adds the reply to the request in a row';

@@ -1,0 +1,28 @@
+-- What sql/common/relay_program.sql needs from the extension.
+
+-- Only the worker counts here, so acemq-relay gets no queues and has nothing to report.
+CREATE OR REPLACE FUNCTION acemq._relay_queues() RETURNS TABLE (name text, optional boolean)
+    LANGUAGE sql AS $$ SELECT NULL::text, NULL::boolean WHERE false $$;
+COMMENT ON FUNCTION acemq._relay_queues IS 'internal: the queues whose depth acemq-relay reports, in the plain SQL install only';
+
+CREATE OR REPLACE FUNCTION acemq._relay_queues_checked(report jsonb) RETURNS void LANGUAGE sql AS $$ SELECT $$;
+COMMENT ON FUNCTION acemq._relay_queues_checked IS 'internal: keeps the report of acemq-relay, in the plain SQL install only';
+
+-- It also loads the library, which defines the settings.
+CREATE OR REPLACE FUNCTION acemq._relay_check_allowed() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- Another owner's triggers would run with the privileges of these functions.
+    IF EXISTS (SELECT FROM pg_class
+               WHERE oid IN ('acemq.outbox'::regclass, 'acemq.identity'::regclass, 'acemq.idempotency'::regclass)
+                 AND NOT pg_has_role(relowner, current_user, 'USAGE')) THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'acemq-relay cannot serve tables that were transferred',
+            HINT = 'Return the tables to the owner of the extension.';
+    ELSIF acemq._read_setup() @> '{"preloaded": true, "relay_on": true}' THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'the relay in the server serves this database',
+            HINT = 'Stop acemq-relay, or turn acemq.relay off for this database and call acemq.worker_restart().';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._relay_check_allowed IS 'internal: raises an error unless acemq-relay may serve this database';
+
+CREATE OR REPLACE FUNCTION acemq._relay_record(relay text, status jsonb, counters jsonb) RETURNS void LANGUAGE sql AS $$ SELECT $$;
+COMMENT ON FUNCTION acemq._relay_record IS 'internal: keeps a heartbeat for acemq.status, in the plain SQL install only';

@@ -1,0 +1,7 @@
+-- Restarting the worker.
+
+CREATE OR REPLACE FUNCTION acemq.worker_restart() RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL RESTRICTED
+    AS 'MODULE_PATHNAME', 'acemq_worker_restart';
+COMMENT ON FUNCTION acemq.worker_restart() IS
+    'restarts the worker of this database, which then sees settings made with ALTER DATABASE. Returns true if a worker was running';

@@ -1,0 +1,86 @@
+-- The settings, which are a row of acemq.settings.  This install has no sagas and no directory of payloads.
+
+CREATE OR REPLACE FUNCTION acemq._max_body_size() RETURNS bigint LANGUAGE sql STABLE AS $$
+    SELECT max_body_size::bigint FROM acemq.settings
+$$;
+COMMENT ON FUNCTION acemq._max_body_size IS 'internal: the setting max_body_size in bytes';
+
+CREATE OR REPLACE FUNCTION acemq._relay_settings(
+    OUT max_attempts integer, OUT retry_delay interval, OUT retry_delay_max interval, OUT outbox_retention interval)
+ STABLE
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    SELECT s.max_attempts, s.retry_delay, s.retry_delay_max, s.outbox_retention
+    INTO max_attempts, retry_delay, retry_delay_max, outbox_retention FROM acemq._settings() s;
+END $$;
+COMMENT ON FUNCTION acemq._relay_settings IS 'internal: the settings for retries and retention';
+
+CREATE OR REPLACE FUNCTION acemq._retentions() RETURNS TABLE (kind text, retention interval) LANGUAGE sql STABLE AS $$
+    SELECT r.* FROM acemq.settings, LATERAL (VALUES ('dead_letter', dead_letter_retention), ('claim_check', claim_check_retention)) r
+$$;
+COMMENT ON FUNCTION acemq._retentions IS 'internal: the retention settings; null keeps everything';
+
+CREATE OR REPLACE FUNCTION acemq._has_claim_check_directory() RETURNS boolean LANGUAGE sql STABLE AS $$ SELECT false $$;
+COMMENT ON FUNCTION acemq._has_claim_check_directory IS 'internal: whether this session can delete payloads that are files';
+
+CREATE OR REPLACE FUNCTION acemq._settings_keep_row() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF TG_OP = 'TRUNCATE' THEN
+        INSERT INTO acemq.settings DEFAULT VALUES;
+    ELSE
+        DELETE FROM acemq.settings;
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION acemq._settings_keep_row IS 'internal: a restored row replaces the settings, and TRUNCATE resets them';
+
+-- As check_retention() in src/config/guc.c.
+CREATE OR REPLACE FUNCTION acemq._settings_warn() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    seconds float8;
+BEGIN
+    FOREACH seconds IN ARRAY ARRAY[extract(epoch FROM nullif(NEW.outbox_retention, OLD.outbox_retention)),
+                                   extract(epoch FROM nullif(NEW.idempotency_retention, OLD.idempotency_retention)),
+                                   extract(epoch FROM nullif(NEW.dead_letter_retention, OLD.dead_letter_retention)),
+                                   extract(epoch FROM nullif(NEW.claim_check_retention, OLD.claim_check_retention))] LOOP
+        IF seconds > 0 AND seconds < 100 THEN
+            PERFORM acemq._warn(format('the retention is only %s s', seconds),
+                format('A number without a unit means seconds.  Write ''%1$sh'' or ''%1$sd'' for hours or days.', seconds));
+        END IF;
+    END LOOP;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._settings_warn IS 'internal: warns of a retention that probably lacks its unit';
+
+-- A schema-only dump, as test frameworks load it, brings no row.
+CREATE OR REPLACE FUNCTION acemq._settings(OUT s acemq.settings) LANGUAGE plpgsql AS $$
+BEGIN
+    SELECT * INTO s FROM acemq.settings;
+    IF NOT FOUND THEN
+        INSERT INTO acemq.settings DEFAULT VALUES ON CONFLICT DO NOTHING;
+        SELECT * INTO STRICT s FROM acemq.settings;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._settings IS 'internal: the row of acemq.settings';
+
+-- A server that preloads the library for another database defines these settings here too.  Their defaults, and the
+-- values of its configuration file, are meant for the extension and must not override acemq.settings.
+CREATE OR REPLACE FUNCTION acemq._session_setting(name text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    value constant text := nullif(current_setting(name, true), '');
+BEGIN
+    -- Without the library a setting is a hidden placeholder, which spares the slow view.
+    IF value IS NULL OR 'NO_SHOW_ALL' = ANY (pg_settings_get_flags(name)) THEN
+        RETURN value;
+    END IF;
+    RETURN (SELECT value FROM pg_settings s WHERE s.name = $1 AND source NOT IN ('default', 'configuration file', 'command line'));
+END $$;
+COMMENT ON FUNCTION acemq._session_setting IS 'internal: a setting that was made for this session, role or database, or NULL';
+
+CREATE OR REPLACE FUNCTION acemq._session_interval(name text, default_unit text) RETURNS interval LANGUAGE sql STABLE AS $$
+    SELECT regexp_replace(acemq._session_setting(name), '^[0-9]+$', E'\\& ' || default_unit)::interval
+$$;
+COMMENT ON FUNCTION acemq._session_interval IS 'internal: a time that the session has SET, or NULL';

@@ -1,0 +1,141 @@
+-- The state and counters of consumers.  Each acemq-relay process reports its own, and the readers combine them into
+-- what the extension reads from shared memory.
+--
+-- A report has the keys that put_consumer() in the library writes, and id, last_error and last_error_at.
+
+-- It adds up whichever numbers the reports have, so that a new counter needs no change here.
+CREATE OR REPLACE FUNCTION acemq._sum_reports(reports jsonb[]) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT coalesce(jsonb_object_agg(key, total), '{}') FROM (
+        SELECT key, to_jsonb(least(sum(value::numeric), 1e18)) FROM unnest(reports) r, jsonb_each(r)
+        WHERE jsonb_typeof(value) = 'number' GROUP BY key
+        UNION ALL
+        SELECT key, acemq._sum_reports(array_agg(value)) FROM unnest(reports) r, jsonb_each(r)
+        WHERE jsonb_typeof(value) = 'object' GROUP BY key
+        UNION ALL
+        (SELECT key, r -> key FROM unnest(reports) r, unnest('{last_error, last_error_at}'::text[]) key
+         WHERE r ->> 'last_error' <> '' ORDER BY (r ->> 'last_error_at')::timestamptz DESC NULLS LAST, r LIMIT 2)) AS t (key, total));
+END $$;
+COMMENT ON FUNCTION acemq._sum_reports IS 'internal: the sums of the counters in these reports, and their latest error';
+
+-- One role's report must not be able to make the readers fail for everybody.  So it is small and flat, except for the
+-- buckets of its histogram, and has a count wherever a reader expects one.
+CREATE OR REPLACE FUNCTION acemq._is_readable_report(report jsonb) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    counters constant jsonb := acemq._empty_report();
+    count_pattern constant text := '^[0-9]{1,16}$';
+BEGIN
+    RETURN pg_column_size(report) <= 65536 AND isfinite((report ->> 'last_error_at')::timestamptz) IS NOT FALSE AND NOT EXISTS (
+        SELECT FROM jsonb_each(report) AS field (key, value), jsonb_typeof(value) kind
+        WHERE CASE WHEN key = 'buckets' AND kind = 'object'
+                   THEN EXISTS (SELECT FROM jsonb_each(value) bucket WHERE bucket.value::text !~ count_pattern)
+                   WHEN key = 'buckets' OR kind IN ('object', 'array') THEN true
+                   WHEN kind = 'number' OR jsonb_exists(counters, key) OR key LIKE '%_not_kept' THEN value::text !~ count_pattern END);
+END $$;
+COMMENT ON FUNCTION acemq._is_readable_report IS 'internal: whether a report has the form that its readers rely on';
+
+CREATE OR REPLACE FUNCTION acemq._consume_report(process text, handlers integer, consumers json) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
+    SET datestyle = ISO
+AS $$
+#variable_conflict use_column
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    r record;
+BEGIN
+    PERFORM acemq._require_text('process', process, 255);
+    FOR r IN
+        SELECT c.id, given.report, old.consumer IS NULL AS is_first
+        -- The time gets a form that every session reads alike.
+        FROM (SELECT e || jsonb_build_object('last_error_at', (e ->> 'last_error_at')::timestamptz)
+              FROM jsonb_array_elements(consumers::jsonb) e) AS given (report)
+        JOIN acemq.consumer c ON c.id = (given.report ->> 'id')::uuid AND c.run_as = session_user
+        LEFT JOIN acemq.consumer_reports old ON old.consumer = c.id AND old.process = $1
+        WHERE (old.report = given.report AND old.handlers = $2 AND old.seen_at > at - interval '3 s') IS NOT TRUE
+    LOOP
+        IF NOT acemq._is_readable_report(r.report) THEN
+            PERFORM acemq._refuse('22023', 'consumers', 'has a malformed report', 'Only acemq-relay calls this function.');
+        END IF;
+        INSERT INTO acemq.consumer_reports (consumer, process, handlers, report) VALUES (r.id, $1, $2, r.report)
+        ON CONFLICT ON CONSTRAINT consumer_reports_pkey
+        DO UPDATE SET seen_at = excluded.seen_at, handlers = excluded.handlers, report = excluded.report;
+        IF r.is_first THEN
+            PERFORM acemq._fold_reports(r.id);
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._consume_report IS 'internal: records the state and counters of the consumers that a process serves';
+
+-- Only a new process adds a row, so that is when old rows go.  A silent process may still return with its counters.
+CREATE OR REPLACE FUNCTION acemq._fold_reports(id uuid) RETURNS void LANGUAGE sql AS $$
+    DELETE FROM acemq.consumer_reports WHERE consumer NOT IN (SELECT c.id FROM acemq.consumer c);
+
+    WITH gone AS (
+        DELETE FROM acemq.consumer_reports
+        WHERE consumer = id AND process <> '' AND seen_at < now() - CASE WHEN handlers < 0 THEN interval '1 min' ELSE '1 day' END
+        RETURNING report)
+    INSERT INTO acemq.consumer_reports AS t (consumer, process, seen_at, handlers, report)
+    SELECT id, '', '-infinity', -1, acemq._sum_reports(array_agg(report)) FROM gone HAVING count(*) > 0
+    ON CONFLICT ON CONSTRAINT consumer_reports_pkey DO UPDATE SET report = acemq._sum_reports(ARRAY[t.report, excluded.report]);
+$$;
+COMMENT ON FUNCTION acemq._fold_reports IS 'internal: merges the reports of a consumer''s former processes into one row';
+
+CREATE OR REPLACE VIEW acemq._live_reports AS
+SELECT * FROM acemq.consumer_reports WHERE handlers >= 0 AND seen_at > clock_timestamp() - interval '10 s';
+COMMENT ON VIEW acemq._live_reports IS 'internal: the reports of the processes that are running';
+
+CREATE OR REPLACE FUNCTION acemq._empty_report() RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
+    SELECT jsonb_object_agg(key, 0)
+    FROM (SELECT outcome || unit
+          FROM unnest('{acked, duplicate, retried, in_progress, rejected, dead_lettered, parked, skipped}'::text[]) outcome,
+               unnest('{"", _us}'::text[]) unit
+          UNION ALL SELECT unnest('{in_flight, attempts, unkeyed, answered, unanswerable, set_aside_failed, crashes, batches, batched,
+                                     absorbed, refused, unordered}'::text[])) AS k (key)
+$$;
+COMMENT ON FUNCTION acemq._empty_report IS 'internal: the counters of a consumer that no process has reported';
+
+-- The state is the best of any process.  A problem of any process counts, since that one may hold messages.
+CREATE OR REPLACE FUNCTION acemq._consumer_reports() RETURNS SETOF jsonb LANGUAGE sql AS $$
+    SELECT acemq._empty_report() || coalesce(best.report, '{}') || totals.report || jsonb_build_object(
+               'id', c.id, 'name', c.name, 'queue', c.queue, 'in_flight', live.in_flight, 'subscriptions', lately.subscriptions,
+               'state', coalesce(best.report ->> 'state', CASE WHEN c.paused THEN 'paused' ELSE 'waiting' END),
+               'problem', CASE WHEN best.report IS NOT NULL OR c.paused THEN coalesce(nullif(best.report ->> 'problem', ''), live.problem, unleased.problem)
+                               ELSE format('no process serves it: run "acemq-relay consume" as role %I', c.run_as) END)
+    FROM acemq.consumer c
+    CROSS JOIN LATERAL (SELECT acemq._sum_reports(array_agg(report)) FROM acemq.consumer_reports WHERE consumer = c.id) AS totals (report)
+    CROSS JOIN LATERAL (SELECT least(coalesce(sum((report -> 'in_flight')::numeric), 0), 1e18) AS in_flight,
+                               min(format('%s: ', process) || nullif(report ->> 'problem', '')) AS problem
+                        FROM acemq._live_reports WHERE consumer = c.id) live
+    -- The broker's last count may include a process that has just ended.  acemq-relay 0.5.0 reports no subscriptions.
+    CROSS JOIN LATERAL (SELECT CASE WHEN count(n) = count(*) THEN sum(n::integer) END AS subscriptions
+                        FROM acemq.consumer_reports, substring(report ->> 'subscriptions' FROM '^[0-9]{1,9}$') n
+                        WHERE consumer = c.id AND seen_at > clock_timestamp() - interval '30 s') lately
+    LEFT JOIN LATERAL (SELECT report FROM acemq._live_reports WHERE consumer = c.id
+                       ORDER BY array_position('{consuming, stopped, paused, waiting}', report ->> 'state'), seen_at DESC LIMIT 1) best ON true
+    -- A process without the lease reports no problem, because it expects another one to have it.
+    LEFT JOIN LATERAL (SELECT 'no process serves it: none has its lease.  A process gives that up while it cannot reach the broker'
+                       WHERE c.ordered_by IS NOT NULL AND NOT c.paused AND best.report ->> 'state' = 'waiting'
+                         AND NOT EXISTS (SELECT FROM acemq.consumer_lease WHERE consumer = c.id AND until > clock_timestamp())
+                      ) AS unleased (problem) ON true
+$$;
+COMMENT ON FUNCTION acemq._consumer_reports IS 'internal: one report for each consumer, made of those of its processes';
+
+CREATE OR REPLACE FUNCTION acemq._read_counters() RETURNS jsonb LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+    SELECT jsonb_build_object(
+        'consumers', ARRAY(SELECT acemq._consumer_reports()),
+        'handlers', (SELECT coalesce(sum(handlers), 0) FROM (SELECT max(handlers) AS handlers FROM acemq._live_reports GROUP BY process) p))
+$$;
+COMMENT ON FUNCTION acemq._read_counters IS 'internal: the counters of the consumers';
+
+CREATE OR REPLACE FUNCTION acemq._consumer_stats() RETURNS TABLE (
+    id uuid, state text, problem text, last_error text, last_error_at timestamptz, in_flight bigint, acked bigint,
+    duplicates bigint, unkeyed bigint, retried bigint, rejected bigint, dead_lettered bigint, parked bigint,
+    skipped bigint, answered bigint, unanswerable bigint)
+    LANGUAGE sql PARALLEL RESTRICTED ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT r.* FROM acemq._consumer_reports() report, jsonb_to_record(report) AS r (
+        id uuid, state text, problem text, last_error text, last_error_at timestamptz, in_flight bigint, acked bigint,
+        duplicate bigint, unkeyed bigint, retried bigint, rejected bigint, dead_lettered bigint, parked bigint,
+        skipped bigint, answered bigint, unanswerable bigint)
+$$;
+COMMENT ON FUNCTION acemq._consumer_stats IS 'internal: the state and counters of the consumers, as their processes report them';

@@ -1,0 +1,16 @@
+-- Emptying acemq's tables between an application's tests.
+
+CREATE OR REPLACE FUNCTION acemq.test_reset() RETURNS void
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._refuse_if_relaying('test_reset');
+    DELETE FROM acemq.outbox;
+    DELETE FROM acemq.idempotency;
+    DELETE FROM acemq.claim_check;
+    DELETE FROM acemq.dead_letter;
+    UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL;
+    DELETE FROM acemq.former_queue;
+    DELETE FROM acemq.former_consumer;
+$$;
+COMMENT ON FUNCTION acemq.test_reset() IS
+    'deletes messages, dead letters, idempotency keys, claim checks and saga runs, but keeps definitions';
