@@ -3,7 +3,7 @@
  *		One call of a handler as one SQL statement, and what is done if that fails.
  *
  * This is to acemq-relay what admit.c and batch.c are to a handler process, and
- * sql/plain/consume.sql is its other half.  An error does not say where in the
+ * sql/plain/consumer/consume.sql is its other half.  An error does not say where in the
  * statement it arose.  So the database examines the message afterwards, which
  * gives blame.c the facts that it decides by.
  */
@@ -99,7 +99,7 @@ put_inherited(StringInfo json, const char *name, WireBytes value)
 		put_text(json, name, header_bytes_to_text(value.data, value.len));
 }
 
-/* What the messages that the handler adds inherit: see sql/plain/inheritance.sql. */
+/* What the messages that the handler adds inherit: see sql/plain/outbox/inheritance.sql. */
 static WireBytes
 inherited(const Received *message)
 {

@@ -2,7 +2,7 @@
  * retention.c
  *		Decides when the worker deletes rows whose retention has passed.
  *
- * sql/common/retention.sql does the deleting, for acemq-relay too.  While it has
+ * sql/common/relay/retention.sql does the deleting, for acemq-relay too.  While it has
  * more to do, it gets a fifth of the worker's time.  With the default settings
  * it is never called.
  */

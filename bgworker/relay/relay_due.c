@@ -392,7 +392,8 @@ due_place(void)
 	PushActiveSnapshot(GetTransactionSnapshot());
 	fence_read(); /* the snapshot may show a restore that has just committed */
 	if (fence_may_run())
-		scan = store_scan_due(due.placed.not_before, due.placed.id, relay.now, RELAY_ROWS_PER_SCAN_MIN, place_row, NULL);
+		scan =
+		    store_scan_due(due.placed.not_before, due.placed.id, relay.now, RELAY_ROWS_PER_SCAN_MIN, place_row, NULL);
 	PopActiveSnapshot();
 	due_write_requeued();
 	due.places_missing = !scan.complete;

@@ -4,7 +4,7 @@
  *
  * Implemented by bgworker/topology/declaration_store.c for the extension,
  * and by managed/declaration_store.c for acemq-relay.
- * Both call the functions of sql/common/applier.sql.
+ * Both call the functions of sql/common/topology/applier.sql.
  */
 #ifndef ACEMQ_DECLARATION_STORE_H
 #define ACEMQ_DECLARATION_STORE_H

@@ -7,7 +7,7 @@
  * connection.  So every process unsubscribes when it finds the queue empty, and
  * subscribes again if a message turns up.  The queue is finished when it has
  * neither messages nor subscriptions, and the database knows of nothing that is
- * on its way there.  sql/common/consumer_move.sql does the rest.
+ * on its way there.  sql/common/consumer/consumer_move.sql does the rest.
  *
  * If a quorum queue does not answer, the broker reports no messages and no
  * subscriptions in its place.  Such an answer proves nothing.  So a process takes

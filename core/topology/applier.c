@@ -3,7 +3,7 @@
  *		Apply the rows of acemq.declaration to the broker, in the worker and in acemq-relay.
  *
  * A pass loads requests, sends them one at a time and records the answers.  The
- * database decides what is sent and in which order: see sql/common/applier.sql.
+ * database decides what is sent and in which order: see sql/common/topology/applier.sql.
  * There are at most two passes:
  *
  * The urgent one has the new and changed declarations, or all of them after the

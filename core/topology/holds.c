@@ -2,7 +2,7 @@
  * holds.c
  *		Decide whether a message has to wait for something on its route.
  *
- * sql/common/routes.sql says when it has to, and works out the routes.  They are
+ * sql/common/topology/routes.sql says when it has to, and works out the routes.  They are
  * kept here, so that the relays need no query for a message, and the scheduler,
  * which has no access to the database, can ask too.
  */

@@ -2,7 +2,7 @@
  * access.c
  *		Privileges on the objects that an extension script has just created.
  *
- * The sets are defined in sql/common/access.sql.  The scripts of 0.1.0 and 0.2.0
+ * The sets are defined in sql/common/base/access.sql.  The scripts of 0.1.0 and 0.2.0
  * call this code too, and have none of the functions of that file.
  */
 #include "access.h"

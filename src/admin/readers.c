@@ -1,6 +1,6 @@
 /*
  * readers.c
- *		What status, metrics and doctor() cannot read in SQL.  See sql/extension/readers.sql.
+ *		What status, metrics and doctor() cannot read in SQL.  See sql/extension/relay/status.sql.
  *
  * The readers report facts and draw no conclusions.  A value that is unknown,
  * an empty text and a time of zero have no key, so SQL sees them as NULL.

@@ -1,6 +1,6 @@
 /*
  * readers.h
- *		Shared memory as jsonb, for status, metrics and doctor().  See sql/extension/readers.sql.
+ *		Shared memory as jsonb, for status, metrics and doctor().  See sql/extension/relay/status.sql.
  */
 #ifndef ACEMQ_READERS_H
 #define ACEMQ_READERS_H

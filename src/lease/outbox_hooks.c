@@ -1,7 +1,7 @@
 /*
  * outbox_hooks.c
  *		What the SQL functions that lease, release, discard and purge messages
- *		need from C.  sql/extension/outbox_hooks.sql describes each function.
+ *		need from C.  sql/extension/outbox/hooks.sql describes each function.
  */
 #include "base/acemq.h"
 

@@ -1,6 +1,6 @@
 /*
  * saga.c
- *		The parts of sagas that PL/pgSQL cannot do.  The logic is in sql/extension/saga_engine.sql.
+ *		The parts of sagas that PL/pgSQL cannot do.  The logic is in sql/extension/saga/saga_engine.sql.
  */
 #include "db/as_owner.h"
 #include "db/saved_plan.h"

@@ -2,7 +2,7 @@
  * saga_step.c
  *		The handler of a saga's consumer, which calls the local steps.
  *
- * It locks and stores runs.  Every transition is in sql/extension/saga_engine.sql.
+ * It locks and stores runs.  Every transition is in sql/extension/saga/saga_engine.sql.
  */
 #include "saga.h"
 #include "stall.h"
@@ -314,7 +314,7 @@ run_is_unchanged(const LocalStep *step)
 	return unchanged;
 }
 
-/* A function of sql/extension/saga_engine.sql.  A count of -1 finds it by name alone, if it has no overload. */
+/* A function of sql/extension/saga/saga_engine.sql.  A count of -1 finds it by name alone, if it has no overload. */
 static Oid
 engine_function(char *name, int count, const Oid *types)
 {

@@ -1,5 +1,5 @@
 -- Creating, altering, pausing and dropping consumers.  Each public function calls the internal one of its name with
--- current_user as an acemq._caller, and the given options as a jsonb object: see consumer_calls.sql of each install.
+-- current_user as an acemq._caller, and the given options as a jsonb object: see consumer_manage.sql of each install.
 
 CREATE OR REPLACE FUNCTION acemq._consumer_for_update(caller name, name text, or_operator boolean = false) RETURNS acemq.consumer
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -1,7 +1,7 @@
 -- acemq.doctor(): one row per check, with a hint if it is not ok.
 --
 -- A check is one RETURN QUERY in one of the functions below.  Their argument holds the facts that the readers
--- (sql/extension/readers.sql) report.  The doctor never uses the network: it says what the worker last saw, and when.
+-- (sql/extension/relay/status.sql) report.  The doctor never uses the network: it says what the worker last saw, and when.
 --
 -- It runs as a superuser and must not wait for locks, so a check reads acemq's tables only through acemq._find().
 

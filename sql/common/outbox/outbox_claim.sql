@@ -5,7 +5,7 @@
 -- All times are the server's.  The in-server relay respects leases that have
 -- not run out, whenever it runs.
 --
--- Every statement on the table goes through _on_outbox() or _settle_leased(): see sql/extension/outbox_hooks.sql.
+-- Every statement on the table goes through _on_outbox() or _settle_leased(): see sql/extension/outbox/hooks.sql.
 
 CREATE OR REPLACE FUNCTION acemq._lane(ordering_key text, on_ladder boolean, exchange text, routing_key text) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$

@@ -1,5 +1,5 @@
 -- Putting messages that have failed back into their lanes.
--- Every statement on the table goes through _on_outbox(): see sql/extension/outbox_hooks.sql.
+-- Every statement on the table goes through _on_outbox(): see sql/extension/outbox/hooks.sql.
 
 -- A stuck copy has its back-off in not_before too.
 CREATE OR REPLACE FUNCTION acemq._release(condition text, argument text) RETURNS bigint LANGUAGE plpgsql AS $$

@@ -291,7 +291,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of each kind of row that has expired; true if there may be more';
 
--- See sql/common/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
+-- See sql/common/topology/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
 CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off

@@ -1,7 +1,7 @@
 -- acemq.test_drain(): delivers the outbox to this database's consumers, in the caller's transaction.
 --
 -- The functions here call users' code, so they are not SECURITY DEFINER.  What needs the owner's privileges is in
--- test_outbox.sql and test_verdicts.sql, and each install has its own part in testing.sql.
+-- test_outbox.sql and test_verdicts.sql, and each install has its own part in hooks.sql.
 -- A restored dump grants the set tester only the functions of its own release, so none of these may call a newer one.
 
 -- Each call ends with SET CONSTRAINTS ALL IMMEDIATE in place of a commit, and no command undoes that.  A name that

@@ -1,4 +1,4 @@
--- The extension's part of sql/common/definitions.sql.
+-- The extension's part of sql/common/deploy/definitions.sql.
 
 CREATE OR REPLACE FUNCTION acemq._restore_resumed() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

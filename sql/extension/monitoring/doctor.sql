@@ -1,4 +1,4 @@
--- The extension's doctor().  Most of its checks are in sql/common/doctor.sql.
+-- The extension's doctor().  Most of its checks are in sql/common/monitoring/doctor.sql.
 
 CREATE OR REPLACE FUNCTION acemq._check_spans(facts jsonb) RETURNS SETOF acemq._check
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -1,4 +1,4 @@
--- The rows of acemq.metrics in the extension.  See sql/common/metrics.sql.
+-- The rows of acemq.metrics in the extension.  See sql/common/monitoring/metrics.sql.
 
 CREATE OR REPLACE FUNCTION acemq._metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
     LANGUAGE plpgsql ROWS 50 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off

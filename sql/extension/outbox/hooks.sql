@@ -1,4 +1,4 @@
--- What sql/common/outbox_claim.sql and outbox_retired.sql need from the extension.
+-- What sql/common/outbox/outbox_claim.sql and its neighbours need from the extension.
 
 CREATE OR REPLACE FUNCTION acemq._outbox_changed() RETURNS trigger
     LANGUAGE c VOLATILE PARALLEL UNSAFE

@@ -1,4 +1,4 @@
--- The extension's side of sql/common/progress.sql.  bgworker/relay/relay_progress.c supplies the facts.
+-- The extension's side of sql/common/relay/progress.sql.  bgworker/relay/relay_progress.c supplies the facts.
 
 CREATE OR REPLACE FUNCTION acemq._stall(facts jsonb) RETURNS text LANGUAGE sql AS $$
     SELECT coalesce('a message that is due since ' || (facts ->> 'oldest') || ' is not being sent', 'the worker takes no messages')

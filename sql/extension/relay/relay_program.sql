@@ -1,4 +1,4 @@
--- What sql/common/relay_program.sql needs from the extension.
+-- What sql/common/relay/relay_program.sql needs from the extension.
 
 -- Only the worker counts here, so acemq-relay gets no queues and has nothing to report.
 CREATE OR REPLACE FUNCTION acemq._relay_queues() RETURNS TABLE (name text, optional boolean)

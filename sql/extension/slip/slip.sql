@@ -1,4 +1,4 @@
--- The part of sql/common/slip.sql that is written in C.
+-- The part of sql/common/slip/slip.sql that is written in C.
 
 CREATE OR REPLACE FUNCTION acemq._pipeline_add(
     route text, exchange text, routing_key text, payload jsonb, type text, headers jsonb, message_id text,

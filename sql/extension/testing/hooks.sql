@@ -1,4 +1,4 @@
--- The rest is what sql/common/test_*.sql needs from the extension.
+-- What sql/common/testing needs from the extension.
 
 CREATE OR REPLACE FUNCTION acemq._refuse_if_relaying(function_name text) RETURNS void
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_refuse_if_relaying';

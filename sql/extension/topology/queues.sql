@@ -1,4 +1,4 @@
--- The extension's side of acemq.queues.  See sql/common/queues.sql.
+-- The extension's side of acemq.queues.  See sql/common/topology/queues.sql.
 
 -- bgworker/depths/depths.c writes the file.  There is none without a worker, and a power failure may leave a damaged one.
 CREATE OR REPLACE FUNCTION acemq._queue_report() RETURNS jsonb

@@ -1,4 +1,4 @@
--- The parts of sql/common/topology.sql that are written in C.
+-- The parts of sql/common/topology/topology.sql that are written in C.
 
 CREATE OR REPLACE FUNCTION acemq._declaration_changed() RETURNS trigger
 LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_declaration_changed';

@@ -1,4 +1,4 @@
--- The public functions of sql/common/consumer_manage.sql, and who may use them.
+-- The public functions of sql/common/consumer/consumer_manage.sql, and who may use them.
 
 -- Each public function runs as its caller, and passes current_user to this one as an acemq._caller.
 -- The caller's values of the last three settings would change what is stored.

@@ -1,4 +1,4 @@
--- The plain install's doctor().  Most of its checks are in sql/common/doctor.sql.
+-- The plain install's doctor().  Most of its checks are in sql/common/monitoring/doctor.sql.
 
 -- A process reports CLUSTER/VHOST, with an empty cluster until it has connected.  A cluster that was never named has a
 -- different name on each node, like rabbit@host, so such a name tells nothing.  Up to 0.5.0 there is only a relay's URL,

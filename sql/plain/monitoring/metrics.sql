@@ -1,4 +1,4 @@
--- The rows of acemq.metrics in the plain SQL install.  See sql/common/metrics.sql.
+-- The rows of acemq.metrics in the plain SQL install.  See sql/common/monitoring/metrics.sql.
 
 CREATE OR REPLACE FUNCTION acemq._metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
      ROWS 50 SET jit = off

@@ -1,4 +1,4 @@
--- The functions of sql/extension/dead_letter_hooks.sql, without C.
+-- The functions of sql/extension/outbox/copies.sql, without C.
 
 -- The id of the row only names it for an operator, and must fit into an index entry.
 CREATE OR REPLACE FUNCTION acemq._outbox_add_copy(queue text, message_id text, properties bytea, body bytea) RETURNS void

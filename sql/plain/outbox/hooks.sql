@@ -1,4 +1,4 @@
--- The functions of sql/extension/outbox_hooks.sql, for a database with one owner and no background worker.
+-- The functions of sql/extension/outbox/hooks.sql, for a database with one owner and no background worker.
 
 CREATE OR REPLACE FUNCTION acemq._on_outbox(query text, arguments jsonb) RETURNS SETOF record LANGUAGE plpgsql STRICT AS $$
 BEGIN

@@ -1,4 +1,4 @@
--- The plain install's side of sql/common/progress.sql.
+-- The plain install's side of sql/common/relay/progress.sql.
 --
 -- Sending makes progress while the first due message keeps changing.  Each heartbeat notes which one that is.  The table
 -- keeps that over a restart of the relay, and is not written while messages leave at once.

@@ -1,4 +1,4 @@
--- What sql/common/relay_program.sql needs from the plain SQL install.
+-- What sql/common/relay/relay_program.sql needs from the plain SQL install.
 
 -- Without pg_read_all_stats a role cannot see when another role's transaction began, so the relays note when they
 -- first saw it.  A virtual transaction id names a transaction until the server restarts.

@@ -1,4 +1,4 @@
--- What sql/common/slip.sql needs from the plain SQL install.
+-- What sql/common/slip/slip.sql needs from the plain SQL install.
 
 CREATE OR REPLACE FUNCTION acemq._pipeline_add(
     route text, exchange text, routing_key text, payload jsonb, type text, headers jsonb, message_id text,

@@ -9,7 +9,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._refuse_if_relaying IS 'internal: raises an error if acemq-relay has served this database';
 
--- The rest is what sql/common/test_*.sql needs from the plain SQL install.
+-- What sql/common/testing needs from the plain SQL install.
 
 CREATE OR REPLACE FUNCTION acemq._test_read(row_id bigint, queue text, with_content boolean,
     OUT message acemq.message, OUT properties bytea, OUT problem text, OUT undecodable boolean)

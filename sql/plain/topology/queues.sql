@@ -1,4 +1,4 @@
--- The plain install's side of acemq.queues: acemq-relay keeps its report in a table.  See sql/common/queues.sql.
+-- The plain install's side of acemq.queues: acemq-relay keeps its report in a table.  See sql/common/topology/queues.sql.
 
 CREATE OR REPLACE FUNCTION acemq._queue_report() RETURNS jsonb
     LANGUAGE sql SET search_path = pg_catalog, pg_temp

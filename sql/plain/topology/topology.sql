@@ -1,4 +1,4 @@
--- What sql/common/topology.sql needs from the plain SQL install.
+-- What sql/common/topology/topology.sql needs from the plain SQL install.
 
 -- Both concern only the background worker.
 CREATE OR REPLACE FUNCTION acemq._declaration_repeated() RETURNS void

@@ -1,5 +1,5 @@
 -- Messages of outbox_add_raw() and pipeline_start() have their headers only in encoded form.  The next three functions
--- read what wire.sql writes.
+-- read what amqp_write.sql writes.
 
 CREATE OR REPLACE FUNCTION acemq._amqp_read_integer(encoded bytea, start integer, size integer) RETURNS bigint
 LANGUAGE sql IMMUTABLE AS $$
