@@ -264,7 +264,8 @@ def test_the_readme_is_short():
 # ---- names in the code ----
 
 
-@pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md", TOP / "core/README.md"],
+@pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md", TOP / "core/README.md",
+                                  TOP / "sql/README.md"],
                          ids=name_of)
 def test_files_and_functions_that_it_names(page):
     """A path is there; a function is in one of the files that its line names."""

@@ -11,7 +11,7 @@ TOP = pathlib.Path(__file__).resolve().parents[2]
 
 @pytest.fixture
 def tree(tmp_path):
-    for name in ("core", "src", "bgworker", "managed", "dev"):
+    for name in ("core", "src", "bgworker", "managed", "dev", "sql"):
         shutil.copytree(TOP / name, tmp_path / name, ignore=shutil.ignore_patterns("*.o", "*.bc"))
     for name in (".clang-format", ".clang-tidy", "setup.cfg"):
         shutil.copy(TOP / name, tmp_path)
@@ -64,6 +64,22 @@ def test_moved_folder(tree):
     assert "core/timer is missing from the table" in said
     for pattern in ("scheduler", "core/scheduler", "core/scheduler/"):
         assert f"\n{pattern} in dev/check-layers matches no file" in said
+
+
+def test_layers_of_the_sql(tree):
+    def plant(name, text):
+        (tree / "sql" / name).write_text(text)
+
+    plant("common/outbox/up.sql", "SELECT acemq.consumer_pause('c'), acemq._open_deploy();\n")
+    plant("common/outbox/hint.sql", "-- acemq.doctor() isn't\nSELECT 'See acemq.doctor().', acemq._require();\n")
+    plant("plain/stores/twin.sql", "CREATE OR REPLACE FUNCTION acemq.avro_bundle() RETURNS void;\n")
+    plant("common/stray.sql", "")
+    said = complaints(tree, "dev/check-layers")
+    assert "up.sql: outbox may not use consumer_pause of consumer" in said
+    assert "up.sql: outbox may not use _open_deploy of deploy" in said
+    assert "twin.sql: avro_bundle must have the same relative path as in sql/extension/stores/avro.sql" in said
+    assert "stray.sql: no script has this file" in said
+    assert said.endswith(", 4 problems\n")
 
 
 def build_only(tree, calls):

@@ -1,0 +1,60 @@
+"""The rules for the SQL function files, for dev/check-layers.  sql/README.md describes the layout.
+
+A call is any use of acemq.NAME outside comments and single quotes, because hints name functions too.
+"""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+PARTS = ("common", "extension", "plain")
+
+# The calls to a later feature that moving a function cannot remove: the callee, and the features that may call it.
+# A function that defines something must tell the open deploy, and deploy_end() calls such functions in turn.
+UPWARD_CALLS = {
+    "_open_deploy": "topology consumer saga",
+    "_deploy_note": "topology consumer saga",
+}
+
+DEFINITION = re.compile(r"^CREATE OR REPLACE (?:FUNCTION|VIEW) acemq\.(\w+)", re.M)
+NOT_CODE = re.compile(r"--.*|'[^']*'")
+
+
+def features() -> list[str]:
+    """In the order of the scripts."""
+    return re.findall(r"^SQL_FEATURES = (.*)", Path("sql/scripts.mk").read_text(), re.M)[0].split()
+
+
+def misplaced_twins(defined: dict[Path, set[str]]) -> Iterator[str]:
+    in_extension = {name: path for path, names in defined.items() if path.parts[1] == "extension" for name in names}
+    for path, names in defined.items():
+        for name in sorted(names & in_extension.keys()):
+            if path.parts[1] == "plain" and path.parts[2:] != in_extension[name].parts[2:]:
+                yield f"{path}: {name} must have the same relative path as in {in_extension[name]}"
+
+
+def upward_calls(sources: dict[Path, str], defined: dict[Path, set[str]]) -> Iterator[str]:
+    order = features()
+    feature_of = {name: path.parent.name for path, names in defined.items() for name in names}
+    allowed = {(caller, name) for name, callers in UPWARD_CALLS.items() for caller in callers.split()}
+    used = set()
+    for path, text in sources.items():
+        caller = path.parent.name
+        for name in sorted(set(re.findall(r"\bacemq\.(\w+)", NOT_CODE.sub("", text))) & feature_of.keys()):
+            if order.index(feature_of[name]) > order.index(caller):
+                used.add((caller, name))
+                if (caller, name) not in allowed:
+                    yield f"{path}: {caller} may not use {name} of {feature_of[name]}"
+    for caller, name in sorted(allowed - used):
+        yield f"{caller} no longer uses {name}, so remove that from UPWARD_CALLS"
+
+
+def sql_problems() -> Iterator[str]:
+    sources = {path: path.read_text() for part in PARTS for path in sorted(Path("sql", part).rglob("*.sql"))}
+    for path in list(sources):
+        if len(path.parts) != 4 or path.parent.name not in features():
+            del sources[path]
+            yield f"{path}: no script has this file, because its folder is not in SQL_FEATURES"
+    defined = {path: set(DEFINITION.findall(text)) for path, text in sources.items()}
+    yield from misplaced_twins(defined)
+    yield from upward_calls(sources, defined)
