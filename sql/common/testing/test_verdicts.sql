@@ -1,5 +1,5 @@
--- For test_drain(): what happens to a message before and after its handler, as in admit.c and verdict.c of
--- bgworker/handler.  That code needs transactions of its own, so it cannot run here.  test_drain_twins.py compares the two.
+-- For test_drain(): what happens to a message before and after its handler, as in bgworker/handler/admit.c and
+-- core/verdict.  That code needs transactions of its own, so it cannot run here.  test_drain_twins.py compares the two.
 
 -- As core/message/selector.c.  Null if a part is missing; a header counts only if it is a string or an integer.
 CREATE OR REPLACE FUNCTION acemq._test_key(selector text, m acemq.message) RETURNS text LANGUAGE plpgsql STABLE STRICT AS $$
