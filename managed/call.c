@@ -25,7 +25,8 @@
 #define OUTAGE_PAUSE_US  250000
 #define CHANGED_PAUSE_US 20000
 
-#define BEGIN_CALL "acemq._consume_begin($2, $3, $4, $5, $6)"
+#define BEGIN_BATCH  "acemq._consume_begin($2, $3, $4, $5, '')"
+#define BEGIN_SINGLE "acemq._consume_begin_single($2, $3, $4, $5, $6, $7)"
 
 /* Arguments are evaluated in order, so the settings are read before the handler can change them. */
 #define FINISH_CALL(result)                                                                                            \
@@ -123,8 +124,8 @@ serve(Statement *statement, const Attempt *attempt, const char *handler)
 
 	(void) properties_read(reply.properties.data, reply.properties.len, &as_bytes);
 	as_bytes.content_type = wire_bytes("application/octet-stream");
-	statement->sql = psprintf("SELECT coalesce(" BEGIN_CALL
-	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $7, $8, $9, $10)") ")::text",
+	statement->sql = psprintf("SELECT coalesce(" BEGIN_SINGLE
+	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $8, $9, $10, $11)") ")::text",
 	                          handler);
 	statement->values[statement->count++] = reply.id;
 	statement->values[statement->count++] = attempt->message.reply_to;
@@ -158,18 +159,19 @@ make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not
 
 	call->statement =
 	    (Statement){NULL,
-	                6,
+	                consumer->takes_array ? 5 : 7,
 	                {parameter_of(argument), (WireBytes){(const char *) &first->job->header.consumer, UUID_LEN},
-	                 parameter_int(first->job->header.generation), parameter_of(keys),
-	                 not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT,
-	                 consumer->takes_array ? wire_bytes("") : inherited(&first->message)}};
+	                 parameter_int(first->job->header.generation),
+	                 consumer->takes_array ? parameter_of(keys) : wire_bytes(call->key),
+	                 not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT, inherited(&first->message),
+	                 parameter_interval(consumers_setup()->retention_us)}};
 	if (consumer->takes_array)
 		call->statement.sql =
-		    psprintf("SELECT coalesce(" FINISH_CALL("%s") ", d)::text FROM " BEGIN_CALL " d", handler);
+		    psprintf("SELECT coalesce(" FINISH_CALL("%s") ", d)::text FROM " BEGIN_BATCH " d", handler);
 	else if (consumer->mode == MODE_SERVE)
 		serve(&call->statement, first, handler);
 	else
-		call->statement.sql = psprintf("SELECT coalesce(" BEGIN_CALL ", " FINISH_CALL("%s") ")::text", handler);
+		call->statement.sql = psprintf("SELECT coalesce(" BEGIN_SINGLE ", " FINISH_CALL("%s") ")::text", handler);
 }
 
 /* A copy that outlives the next poll, without the selector. */

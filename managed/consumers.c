@@ -163,11 +163,11 @@ read_result(const PGresult *result)
 	caller = MemoryContextSwitchTo(consumers.memory);
 	consumers.digest = (WireBytes){result_text(result, 0, 1), PQgetlength(result, 0, 1)};
 	(void) result_fields(result, 0, 0, &all);
-	consumers.setup =
-	    (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
-	                    : int_of(&all, "paused") ? FENCE_PAUSED
-	                                             : FENCE_OPEN,
-	                    int_of(&all, "declaring"), (Oid) int_of(&all, "message_type"), text_of(&all, "origin")};
+	consumers.setup = (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
+	                                  : int_of(&all, "paused") ? FENCE_PAUSED
+	                                                           : FENCE_OPEN,
+	                                  int_of(&all, "declaring"), (Oid) int_of(&all, "message_type"),
+	                                  text_of(&all, "origin"), int_of(&all, "retention")};
 	MyDatabaseId = (Oid) int_of(&all, "database");
 	acemq_max_body_size = (int) (int_of(&all, "max_body_size") / 1024);
 

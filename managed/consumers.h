@@ -16,6 +16,7 @@ typedef struct ConsumerSetup
 	bool declaring; /* declarations are pending, perhaps those of a new consumer's queue */
 	Oid message_type;
 	const char *origin;
+	int64 retention_us; /* of idempotency keys */
 } ConsumerSetup;
 
 /* `name` holds the leases.  If `required`, a role or an install that cannot consume is an error to log. */

@@ -43,6 +43,18 @@ parameter_append_int(StringInfo out, int64 value, int width)
 	out->len += width;
 }
 
+/* An interval is its microseconds, days and months. */
+static inline WireBytes
+parameter_interval(int64 microseconds)
+{
+	StringInfo out = makeStringInfo();
+
+	parameter_append_int(out, microseconds, 8);
+	parameter_append_int(out, 0, 4);
+	parameter_append_int(out, 0, 4);
+	return parameter_of(out);
+}
+
 /* A value with its length, as in a row or an array. */
 static inline void
 parameter_append(StringInfo out, WireBytes value)

@@ -93,6 +93,15 @@ def test_duplicates_and_unusable_messages_are_left_out(db):
     assert db.value("SELECT count(*) FROM acemq.idempotency") == 6
 
 
+def test_a_batch_takes_over_expired_keys_and_records_each_key_once(db):
+    db.sql("""INSERT INTO acemq.idempotency VALUES ('q:m1', 'CONFIRMED', NULL, now() - interval '2 h', now()),
+                                                   ('q:m3', 'CONFIRMED', NULL, now(), now() + interval '1 h')""")
+    consume_at_once(db, numbered(range(8)), batch_size=4)
+    await_consumer(db, acked=8, duplicates=1, in_flight=0)
+    assert batches(db) == [[0, 1, 2], [4, 5, 6, 7]]
+    assert db.value("SELECT count(*) FROM acemq.idempotency WHERE expires_at > now() + interval '23 h'") == 8
+
+
 def test_a_key_that_somebody_else_holds_waits_alone(db):
     db.sql("SELECT acemq.idempotency_claim('q:m2')")
     consume_at_once(db, numbered(range(5)))

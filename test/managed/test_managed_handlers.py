@@ -4,6 +4,7 @@ test/both_installs.txt lists the tests of consumers that both installs share.
 """
 
 import contextlib
+import itertools
 import json
 import os
 import random
@@ -240,6 +241,20 @@ def test_sessions_are_replaced_when_a_column_changes_its_type(plain, vhost, pool
             eventually(lambda: publish(plain, {"n": 0}) or plain.value("SELECT amount::text FROM account") == "1.2345")
 
 
+def test_a_running_process_follows_the_retention_of_keys(plain, vhost):
+    def newest_key_lasts(retention):
+        publish(plain, {"n": 0}, message_id=f"m{next(numbers_of_ids)}")
+        return plain.sql("SELECT expires_at = recorded_at + %s::interval FROM acemq.idempotency"
+                         " ORDER BY recorded_at DESC LIMIT 1", (retention,)) == [(True,)]
+
+    numbers_of_ids = itertools.count()
+    define(plain, vhost)
+    with relay(plain, "consume"):
+        for retention in ("90.5 min", "1 year 1 mon 2 days", "3660 days"):
+            plain.sql("UPDATE acemq.settings SET idempotency_retention = %s", (retention,))
+            eventually(lambda retention=retention: newest_key_lasts(retention))
+
+
 def test_a_role_can_neither_serve_nor_act_for_the_consumer_of_another(plain, vhost):
     define(plain, vhost, run_as="postgres")
     ((identity, generation),) = plain.sql("SELECT id, xmin::text::bigint FROM acemq.consumer")
@@ -247,8 +262,9 @@ def test_a_role_can_neither_serve_nor_act_for_the_consumer_of_another(plain, vho
     with relay(plain, "consume") as process, contextlib.closing(session):
         process.await_log("connected to database")
         assert fetch(session, "SELECT acemq._consume_definitions('x', '1 s', 'take') -> 'consumers'") == [(None,)]
-        with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState):
-            fetch(session, "SELECT acemq._consume_begin(%s, %s, '{k}', NULL, '')", (identity, generation))
+        for begin in ("_consume_begin(%s, %s, '{k}', NULL, '')", "_consume_begin_single(%s, %s, 'k', NULL, '', '1h')"):
+            with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState):
+                fetch(session, f"SELECT acemq.{begin}", (identity, generation))
         with pytest.raises(psycopg2.errors.InsufficientPrivilege):
             fetch(session, "SELECT acemq._consume_copy(%s, 'retry', 'm', '', '', 0, NULL)", (identity,))
         assert handlers(plain) == [] and consumer(plain)["state"] == "waiting"

@@ -26,7 +26,7 @@ AS $$
             _consume_definitions, _consume_begin, _consume_end, _consume_without, _consume_answer, _consume_flush,
             _consume_schema, _consume_examine, _consume_copy, _consume_claim, _consume_field,
             _consume_open, _consume_outdated_at, _consume_custom_settings, _consume_quit_if_outdated, _consume_finish,
-            _consume_met_migration, _consume_renew_reports,
+            _consume_met_migration, _consume_renew_reports, _consume_begin_single,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             former_consumer_drop, _former_consumer_drop,
             accept, retry, postpone, reject, park, make_message, version}'),

@@ -1,6 +1,6 @@
 -- What acemq-relay calls to serve consumers.  managed/call.c builds one statement for each call of a handler:
 --
---     SELECT coalesce(acemq._consume_begin(...), acemq._consume_finish(..., handler((SELECT $1))::text))
+--     SELECT coalesce(acemq._consume_begin_single(...), acemq._consume_finish(..., handler((SELECT $1))::text))
 --
 -- The handler is named there, so it runs as the login role and never inside a SECURITY DEFINER function.  The
 -- program sends the COMMIT ahead, so the only way to roll a call back is an error.  Those that are no failure carry
@@ -65,6 +65,7 @@ BEGIN
     RETURN jsonb_build_object(
         'consumers', consumers, 'fenced', f.fenced, 'paused', f.paused, 'origin', s.origin, 'max_body_size', s.max_body_size,
         'database', (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
+        'retention', acemq._microseconds(now() + s.idempotency_retention - now()),
         'message_type', 'acemq.message'::regtype::oid::bigint,
         'declaring', consumers IS NOT NULL
             AND EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)))
@@ -134,36 +135,43 @@ RETURNS integer[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
+BEGIN
+    PERFORM set_config('synchronous_commit', 'off', true), set_config('acemq_handler.message', inherited, true);
+    RETURN acemq._consume_keys(id, generation, keys, not_after);
+END $$;
+COMMENT ON FUNCTION acemq._consume_begin IS 'internal: records the idempotency keys of one call of a handler, and finds the duplicates';
+
+-- Starting a statement costs more than running it, and each table and function in it adds to that.  So one small
+-- statement serves the usual message, with the retention that _consume_definitions() has told the program.
+CREATE OR REPLACE FUNCTION acemq._consume_begin_single(
+    id uuid, generation bigint, key text, not_after timestamptz, inherited text, retention interval) RETURNS integer[]
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
 DECLARE
     stored_key text;
     ignored text;  -- an assignment is faster than PERFORM, which starts the executor
 BEGIN
-    IF current_setting('transaction_read_only') = 'on' THEN
-        RAISE object_not_in_prerequisite_state USING DATATYPE = 'acemq.consumer', HINT = 'acemq-relay repeats the call.',
-            MESSAGE = 'the transaction is read-only';
-    END IF;
-    ignored := set_config('synchronous_commit', 'off', true);
-    ignored := set_config('acemq_handler.message', inherited, true);
-
-    -- Starting a statement costs more than running it, so one small statement serves the usual single message.
-    IF cardinality(keys) = 1 AND octet_length(keys[1]) <= 127 AND (clock_timestamp() > not_after) IS NOT TRUE THEN
+    ignored := set_config('synchronous_commit', 'off', true) || set_config('acemq_handler.message', inherited, true);
+    IF octet_length(key) <= 127 AND (clock_timestamp() > not_after) IS NOT TRUE
+       AND current_setting('transaction_read_only') = 'off' THEN
         INSERT INTO acemq.idempotency
-        SELECT c.idempotency_scope || ':' || keys[1], 'CONFIRMED', NULL, now(), now() + s.idempotency_retention
-        FROM acemq.consumer c, acemq.settings s
+        SELECT c.idempotency_scope || ':' || key, 'CONFIRMED', NULL, CURRENT_TIMESTAMP, CURRENT_TIMESTAMP + retention
+        FROM acemq.consumer c
         WHERE c.id = $1 AND c.run_as = session_user AND c.xmin::text::bigint = generation AND c.idempotency_scope <> ''
         ON CONFLICT (message_id) DO NOTHING RETURNING message_id INTO stored_key;
         IF FOUND THEN
             -- This needs a snapshot of its own, because the INSERT may have waited for a dead letter with this key.
-            IF EXISTS (SELECT FROM acemq.dead_letter WHERE key = stored_key) THEN
+            IF EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = stored_key) THEN
                 PERFORM acemq._dead_letter_settle(c.name, ARRAY[stored_key])
                 FROM acemq.consumer c WHERE c.id = $1 AND c.dead_letters = 'table';
             END IF;
             RETURN NULL;
         END IF;
     END IF;
-    RETURN acemq._consume_keys(id, generation, keys, not_after);
+    RETURN acemq._consume_keys(id, generation, ARRAY[key], not_after);
 END $$;
-COMMENT ON FUNCTION acemq._consume_begin IS 'internal: records the idempotency keys of one call of a handler, and finds the duplicates';
+COMMENT ON FUNCTION acemq._consume_begin_single IS 'internal: _consume_begin() for a handler of single messages';
 
 CREATE OR REPLACE FUNCTION acemq._consume_keys(id uuid, generation bigint, keys text[], not_after timestamptz) RETURNS integer[]
     LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan
@@ -177,6 +185,10 @@ DECLARE
     keeps_rows text; -- the name of a consumer that has its dead letters in the table
     duplicates integer[];
 BEGIN
+    IF current_setting('transaction_read_only') = 'on' THEN
+        RAISE object_not_in_prerequisite_state USING DATATYPE = 'acemq.consumer', HINT = 'acemq-relay repeats the call.',
+            MESSAGE = 'the transaction is read-only';
+    END IF;
     SELECT c.idempotency_scope, at + coalesce((SELECT idempotency_retention FROM acemq.settings), '24 h'),
            CASE c.dead_letters WHEN 'table' THEN c.name END INTO scope, until, keeps_rows
     FROM acemq.consumer c WHERE c.id = $1 AND c.run_as = session_user AND c.xmin::text::bigint = generation;
@@ -186,9 +198,21 @@ BEGIN
     END IF;
 
     stored := ARRAY(SELECT acemq._scoped_key(scope, key) FROM unnest(keys) key);
-    INSERT INTO acemq.idempotency SELECT unnest(array_remove(stored, NULL)), 'CONFIRMED', NULL, at, until
-    ON CONFLICT (message_id) DO NOTHING;
-    GET DIAGNOSTICS added = ROW_COUNT;
+
+    -- ON CONFLICT searches the index twice for each key, and most batches have no duplicate.
+    IF cardinality(keys) > 1 THEN
+        BEGIN
+            INSERT INTO acemq.idempotency SELECT unnest(array_remove(stored, NULL)), 'CONFIRMED', NULL, at, until;
+            GET DIAGNOSTICS added = ROW_COUNT;
+        EXCEPTION WHEN unique_violation THEN
+            added := NULL;
+        END;
+    END IF;
+    IF added IS NULL THEN
+        INSERT INTO acemq.idempotency SELECT unnest(array_remove(stored, NULL)), 'CONFIRMED', NULL, at, until
+        ON CONFLICT (message_id) DO NOTHING;
+        GET DIAGNOSTICS added = ROW_COUNT;
+    END IF;
     IF added < cardinality(array_remove(stored, NULL)) THEN
         duplicates := acemq._consume_duplicates(scope, keys, at, until);
     END IF;
@@ -198,7 +222,7 @@ BEGIN
     END IF;
     RETURN duplicates;
 END $$;
-COMMENT ON FUNCTION acemq._consume_keys IS 'internal: _consume_begin() for any keys and any consumer';
+COMMENT ON FUNCTION acemq._consume_keys IS 'internal: records any keys of any consumer, for _consume_begin()';
 
 -- The rows that this call has written are known by their time and their transaction.
 CREATE OR REPLACE FUNCTION acemq._consume_duplicates(scope text, keys text[], at timestamptz, until timestamptz) RETURNS integer[]
@@ -293,7 +317,8 @@ BEGIN
     ELSIF NOT (SELECT bool_and(has_function_privilege(caller, oid, 'EXECUTE')) FROM pg_proc
                WHERE pronamespace = 'acemq'::regnamespace
                  AND proname IN ('_consume_open', '_consume_outdated_at', '_consume_custom_settings', '_consume_quit_if_outdated',
-                                 '_consume_begin', '_consume_finish', '_consume_without', '_consume_answer')) THEN
+                                 '_consume_begin', '_consume_begin_single', '_consume_finish', '_consume_without',
+                                 '_consume_answer')) THEN
         RAISE insufficient_privilege USING MESSAGE = format('role "%s" lacks a part of the privilege set consumer', caller),
             HINT = 'Call acemq.grant_access() for it again.';
     END IF;
