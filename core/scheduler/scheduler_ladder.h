@@ -1,6 +1,9 @@
 /*
  * scheduler_ladder.h
  *		The ladder at the broker, and the consumer of its control queue.
+ *
+ * One queue with a TTL per message would not do: RabbitMQ expires messages only at the
+ * head of a queue.  On a rung, the head is always the next to expire.
  */
 #ifndef ACEMQ_SCHEDULER_LADDER_H
 #define ACEMQ_SCHEDULER_LADDER_H

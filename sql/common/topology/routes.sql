@@ -62,7 +62,8 @@ COMMENT ON FUNCTION acemq._bindings_overlap IS 'internal: whether one message co
 -- ---- routes ----
 
 -- It goes from each declaration upstream, through bindings between exchanges and through alternate exchanges.  A message
--- keeps its routing key on the way, so the first pattern that restricts the key stays.
+-- keeps its routing key on the way, so the first pattern that restricts the key stays.  A message can therefore wait
+-- although an earlier exchange would not have passed it on.  One with the header CC or BCC could take any binding.
 CREATE OR REPLACE FUNCTION acemq._routes_to(revisions uuid[])
 RETURNS TABLE (revision uuid, exchange text, pattern text, is_topic boolean) LANGUAGE sql STABLE AS $$
     WITH RECURSIVE wanted AS MATERIALIZED (
@@ -98,7 +99,8 @@ COMMENT ON FUNCTION acemq._routes_to IS 'internal: the exchanges and routing key
 -- Deleting a queue or an exchange deletes its bindings, so these count as repeated with it.  A binding needs its queue.
 --
 -- A repeat that no relay has taken yet serves for a later one too, because the declaration is still to be sent.  An old
--- snapshot cannot tell that, and looking would make serializable transactions conflict.
+-- snapshot cannot tell that, and looking would make serializable transactions conflict.  A read-only transaction cannot
+-- record a repeat, so no message waits for one that is made there.
 CREATE OR REPLACE FUNCTION acemq._note_repeat(kind text, name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
 DECLARE

@@ -80,6 +80,8 @@ CREATE OR REPLACE FUNCTION acemq._fold_reports(id uuid) RETURNS void LANGUAGE sq
 $$;
 COMMENT ON FUNCTION acemq._fold_reports IS 'internal: merges the reports of a consumer''s former processes into one row';
 
+-- A process that was killed counts as running until its report is old.  Each process judges its own problems, so the
+-- failed messages in a row of several processes do not add up.
 CREATE OR REPLACE VIEW acemq._live_reports AS
 SELECT * FROM acemq.consumer_reports WHERE handlers >= 0 AND seen_at > clock_timestamp() - interval '10 s';
 COMMENT ON VIEW acemq._live_reports IS 'internal: the reports of the processes that are running';

@@ -7,6 +7,7 @@
 -- PostgreSQL does not list custom settings such as app.tenant.  So this takes the string constants of whatever calls
 -- current_setting(), whose OIDs are 2077 and 3294.  Stored expressions are read as they are, because pg_get_expr()
 -- would wait for locks.  There a string is its four bytes of length and its characters, all as numbers.
+-- Behind a pooler that resets the session after every transaction, this search runs again for each round of calls.
 CREATE OR REPLACE FUNCTION acemq._consume_custom_settings() RETURNS SETOF text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$

@@ -13,6 +13,7 @@ END $$;
 COMMENT ON FUNCTION acemq._idempotency_owner IS 'internal: checks a call, and returns the owner or its default';
 
 -- An INSERT would wait for an open transaction that has inserted the key.  The advisory lock shows one without waiting.
+-- A transaction that inserts the key directly takes no such lock, so the call does wait for that one.
 CREATE OR REPLACE FUNCTION acemq.idempotency_claim(key text, lease interval DEFAULT NULL, owner text DEFAULT NULL) RETURNS acemq.claim
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
