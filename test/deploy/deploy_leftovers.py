@@ -94,13 +94,13 @@ class Leftovers:
                 or any(s.name == o.name or s.scope == o.scope or s.queue == o.queue for s in services for o in others)
                 or any(a.scope == b.scope and a.kinds & b.kinds for a, b in itertools.combinations(self.file, 2)))
 
-    def release(self, step, *recipe_for):
+    def release(self, step, *recipe_for, calls=()):
         is_strict = bool(recipe_for) and not self.meets_leftovers(*recipe_for)
         self.log.append((step, "strict" * is_strict, [(s.name, s.queue, s.scope, s.handler, *sorted(s.kinds))
                                                       for s in self.file]))
         lines = [line for s in self.file
                  for line in service(s.queue, s.name, sorted(s.kinds), s.handler, idempotency_scope=s.scope)]
-        warnings = warnings_of(self.db, STRICT * is_strict + script(*lines))
+        warnings = warnings_of(self.db, STRICT * is_strict + script(*lines, *calls))
         self.log.append([w.splitlines()[0] for w in warnings])
         call(self.db, "topology_wait", "60 s")
         numbers = range(len(self.sent), len(self.sent) + len(KINDS))
@@ -138,17 +138,25 @@ class Leftovers:
             giver.kinds = giver.kinds - {kind}
             self.release("split", self.add(name, self.free_queue(name), giver.scope, {kind}))
 
+    def change_scope(self, s, scope):
+        """Pause it and copy its keys.  Returns the calls that end the pause."""
+        call(self.db, "consumer_pause", s.name)
+        await_consumer(self.db, s.name, state="paused", in_flight=0)
+        self.db.sql("INSERT INTO acemq.idempotency SELECT %(new)s || substr(message_id, length(%(old)s) + 1), state,"
+                    " claimed_by, recorded_at, expires_at FROM acemq.idempotency WHERE starts_with(message_id, %(old)s)"
+                    " ON CONFLICT DO NOTHING", {"old": f"{s.scope}:", "new": f"{scope}:"})
+        s.scope = scope
+        return [] if s.paused else [f"consumer_resume('{s.name}')"]
+
     def retire_scope(self):
         s = self.generator.choice(self.file)
-        s.scope = s.name
-        self.release("retire a scope", s)
+        self.release("retire a scope", s, calls=self.change_scope(s, s.name))
 
     def merge(self):
         if len(self.file) > 1:
             heir, gone = self.generator.sample(self.file, 2)
             if gone.kinds - heir.kinds:
-                gone.scope = heir.scope
-                self.release("prepare a merge", heir, gone)
+                self.release("prepare a merge", heir, gone, calls=self.change_scope(gone, heir.scope))
                 self.file.remove(gone)
                 gone.merged_into, heir.kinds = heir, heir.kinds | gone.kinds
                 heir.ever_bound |= gone.ever_bound

@@ -335,3 +335,10 @@ def test_a_routing_key_that_seems_misspelt(db):
             assert f'"{before + slip + after}", and no longer with "{right}"' in warning
     for meant in ("order.paid", "order.*", "order.placed2", right):
         assert change_to(meant) == []
+
+
+@on_both
+def test_a_misspelt_queue_of_a_consumer(db):
+    deploy(db, *service("invoices"))
+    misspelt = script(*service("invoices")[:-1], "consumer_define('billing', 'invoces', 'handle')")
+    assert_warns(db, misspelt, 'HINT:  Check the spelling of queue "invoces"')

@@ -35,6 +35,7 @@ def test_a_shared_scope_is_retired_without_repeating_or_skipping_a_message(db):
     await_events(1)
     run(pause)
     await_consumer(db, "payments", state="paused", in_flight=0)
+    assert "may handle a message again" in "".join(warnings_of(db, retired.replace("COMMIT", "ROLLBACK")))
     send("order.paid", 1)
     send("order.paid", 2)
     run(retire, retired)
@@ -44,7 +45,12 @@ def test_a_shared_scope_is_retired_without_repeating_or_skipping_a_message(db):
     send("order.placed", 3)
     await_events(1, 2, 3, 3)
 
-    run(retired, share, merge)
+    copy_back = retire[:retire.index(";")].replace("'^orders:', 'payments:'", "'^payments:', 'orders:'")
+    run(retired, pause)
+    await_consumer(db, "payments", state="paused", in_flight=0)
+    run(copy_back.replace("message_id, 'orders:'", "message_id, 'payments:'"), share,
+        "SELECT acemq.consumer_resume('payments')", merge)
+    send("order.paid", 2)
     send("order.paid", 4)
     await_events(1, 2, 3, 3, 4)
     assert db.sql("SELECT name FROM acemq.consumers") == [("orders",)]

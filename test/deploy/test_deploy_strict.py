@@ -75,3 +75,12 @@ def test_the_values_of_the_setting(db):
             with pytest.raises(psycopg2.errors.InvalidParameterValue, match='"acemq.deploy_strict" requires a Boolean'):
                 db.sql(f"SET acemq.deploy_strict = {value}; SELECT acemq.deploy_begin()")
         deploy(db)
+
+
+def test_the_hint_overrides_the_setting_in_the_file(db):
+    lines = STRICT + without_end(script(*service("a") * 2))
+    with pytest.raises(REFUSED) as error:
+        db.sql(lines + "SELECT acemq.deploy_end()")
+    cure = re.search(r"put (SET .*) just before acemq\.deploy_end", error.value.diag.message_hint)[1]
+    db.sql(f"{lines} {cure}; SELECT acemq.deploy_end()")
+    assert db.sql("SELECT name FROM acemq.consumer") == [("billing",)]

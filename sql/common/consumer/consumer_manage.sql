@@ -99,6 +99,7 @@ AS $$
 DECLARE
     assignments text;
 BEGIN
+    PERFORM acemq._warn_of_changed_keys(c, old) FROM acemq.consumer old WHERE old.name = c.name;
     -- Assigning "paused" would resume a stream reader that has stopped at an error.
     SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
     EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;

@@ -25,6 +25,16 @@ COMMENT ON FUNCTION acemq._consumer_moved_back IS 'internal: the trigger moved_b
 
 -- ---- beginning a move ----
 
+-- Only the broker knows whether the queues are empty, and that can change until the commit.
+CREATE OR REPLACE FUNCTION acemq._warn_of_order(message text) RETURNS text
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._warn(message,
+        'Before this deploy, stop the senders and let the queues drain, the one with the older messages first.  Send again '
+        'when acemq.topology_wait() has returned.  That is safe, although this warning still appears.')
+$$;
+COMMENT ON FUNCTION acemq._warn_of_order IS 'internal: warns that a deploy can change the order of the messages that wait in queues';
+
 -- `was` has the consumer's predecessors and its own earlier definition, the most recent one last.
 CREATE OR REPLACE FUNCTION acemq._begin_move(c acemq.consumer, was jsonb) RETURNS SETOF text
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -44,13 +54,17 @@ BEGIN
             RETURN NEXT acemq._warn(
                 format('consumer "%s" may handle a message again that reaches both "%s" and "%s"', c.name, old.queue, c.queue),
                 'Give it an idempotency_key in an earlier deploy, or stop other senders during this one.');
+        ELSIF old.id IS NOT NULL THEN
+            -- A predecessor.  The consumer's own earlier definition has no id, and was compared when it was replaced.
+            PERFORM acemq._warn_of_changed_keys(c, old);
         END IF;
 
-        RETURN QUERY SELECT acemq._warn(
-            format('consumer "%s" finishes queue "%s" before queue "%s" of the paused consumer "%s", and may handle messages out of order',
-                   c.name, queues[cardinality(queues)], old.queue, old.name),
-            'That is the right order if this deploy rolls back a split.  Otherwise let both consumers catch up before you merge them.')
-        WHERE c.ordered_by IS NOT NULL AND old.ordered_by IS NOT NULL AND old.paused AND old.queue <> queues[cardinality(queues)];
+        -- A merge.  Each queue may have messages that are older than some in the other.
+        RETURN QUERY SELECT acemq._warn_of_order(
+            format('consumer "%s" finishes queue "%s" before queue "%s", and may handle messages out of order',
+                   c.name, queues[cardinality(queues)], old.queue))
+        WHERE c.ordered_by IS NOT NULL AND coalesce(c.stream_offset, old.stream_offset) IS NULL
+          AND old.queue <> queues[cardinality(queues)];
 
         FOREACH earlier IN ARRAY CASE WHEN old.queue = ANY (old.moving_from) THEN old.moving_from ELSE old.moving_from || old.queue END LOOP
             queues := array_remove(queues, earlier);
@@ -61,11 +75,16 @@ BEGIN
                     'A consumer switches to or from a stream at once.  Let it catch up before such a deploy.');
             ELSIF EXISTS (SELECT FROM acemq.consumer WHERE queue = earlier) THEN
                 RETURN NEXT format('it leaves the messages of queue "%s" to the consumer that reads it now', earlier);
+                RETURN QUERY SELECT acemq._warn_of_order(
+                    format('consumer "%s" leaves queue "%s" unfinished to "%s", so they may handle messages out of order',
+                           c.name, earlier, min(name)))
+                FROM acemq.consumer WHERE queue = earlier HAVING coalesce(c.ordered_by, min(ordered_by)) IS NOT NULL;
             ELSE
                 queues := queues || earlier;
                 RETURN QUERY SELECT acemq._warn(
                     format('queue "%s" is still bound, and will have no consumer once "%s" has caught up', earlier, c.name),
-                    'Remove its bindings from the file.  Call acemq.unbind() for those that belong to no deploy.')
+                    format('Check the spelling of queue "%s" in the definition of the consumer.  If it is right, remove the bindings '
+                           'of "%s" from the file, and call acemq.unbind() for those that belong to no deploy.', c.queue, earlier))
                 WHERE earlier = old.queue AND acemq._is_bound(earlier);
                 -- AMQP removes one binding at a time.  In between, the old queue misses some messages and gets later ones.
                 RETURN QUERY SELECT acemq._warn(

@@ -99,7 +99,8 @@ BEGIN
     IF FOUND THEN
         RETURN NEXT format('it is paused, as "%s" was', old_name);
         PERFORM acemq._warn(format('consumer "%s" is paused, as "%s" was when it was removed', heir, old_name),
-                            format('If it is to run, call %s', acemq._statement('consumer_resume', acemq._literal(heir))))
+                            format('If it is to run, call this after the commit: %s',
+                                   acemq._statement('consumer_resume', acemq._literal(heir))))
         WHERE NOT is_stated;
     END IF;
 END

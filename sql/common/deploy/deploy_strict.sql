@@ -29,8 +29,8 @@ BEGIN
         RAISE object_not_in_prerequisite_state USING
             MESSAGE = format('deploy "%s" has warnings, and acemq.deploy_strict is on:%s', deploy, warnings),
             DETAIL = 'The deploy has changed nothing.',
-            HINT = 'Do what the warnings say, and run the file again.  To accept them, run it once with '
-                   'SET acemq.deploy_strict = off.';
+            HINT = 'Do what the warnings say, and run the file again.  To accept them for one run, put '
+                   'SET LOCAL acemq.deploy_strict = off just before acemq.deploy_end().';
     END IF;
 END
 $$;

@@ -131,10 +131,12 @@ BEGIN
             format('If this is a split, give both the same idempotency_key and, for a while, the option "idempotency_scope": %s.  %s',
                    to_json((s.giver).idempotency_scope), steps))
         WHERE NOT acemq._share_keys(s.giver, s.taker);
-        PERFORM acemq._warn(
-            format('consumer "%s" takes messages over from "%s", and may handle them out of order', (s.taker).name, (s.giver).name),
-            format('Keep "%s" paused until "%s" has handled the older ones: %s', (s.taker).name, (s.giver).name, steps))
-        WHERE (s.taker).ordered_by IS NOT NULL AND NOT (s.taker).paused;
+        -- A pause helps only if each ordering key moves as a whole, and the taker has no older messages itself.
+        PERFORM acemq._warn_of_order(
+            format('consumer "%s" takes messages over from "%s", and may handle them out of order', (s.taker).name, (s.giver).name))
+        WHERE (s.taker).ordered_by IS NOT NULL
+          AND NOT ((s.taker).paused AND (s.taker).ordered_by = 'routing_key'
+                   AND successions #> ARRAY[(s.taker).name, 'was', '0'] IS NULL);
         PERFORM acemq._warn(
             format('consumer "%s" has a new handler, but queue "%s" may still have messages for "%s"',
                    (s.giver).name, s.queue, (s.taker).name),

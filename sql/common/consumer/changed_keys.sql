@@ -1,0 +1,60 @@
+-- A consumer that gets another idempotency_scope or idempotency_key no longer recognises the messages that it has handled.
+
+-- The consumer's row is locked meanwhile, so only the scope's first 10,000 keys, and those among the table's latest
+-- 10,000, are compared.  A null `new_scope` lacks every key.  Keys that were written after the transaction `until` do
+-- not count, and neither do those of another scope that begins with this one.
+CREATE OR REPLACE FUNCTION acemq._lacks_keys(old_scope text, new_scope text, until xid) RETURNS boolean
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off
+AS $$
+DECLARE
+    prefix constant text := acemq._scoped_key(old_scope, '');
+    longer constant text[] := ARRAY(
+        SELECT scope || ':' FROM (SELECT idempotency_scope FROM acemq.consumer UNION SELECT new_scope) AS s (scope)
+        WHERE starts_with(scope, prefix) AND scope <> '');
+BEGIN
+    PERFORM FROM acemq._on_outbox($q$
+        SELECT true FROM (
+            (SELECT message_id, state, expires_at, xmin FROM acemq.idempotency
+             WHERE message_id COLLATE "C" >= $1 ->> 'old' ORDER BY message_id COLLATE "C" LIMIT 10000)
+            UNION ALL
+            (SELECT message_id, state, expires_at, xmin FROM acemq.idempotency ORDER BY expires_at DESC LIMIT 10000)
+        ) AS k, substr(k.message_id, length($1 ->> 'old') + 1) AS key
+        WHERE starts_with(k.message_id, $1 ->> 'old') AND NOT k.message_id ^@ ANY (($1 ->> 'longer')::text[])
+          AND k.state = 'CONFIRMED' AND k.expires_at > now() AND (age(k.xmin) < age(($1 ->> 'until')::xid)) IS NOT TRUE
+          AND (SELECT n.expires_at > now() FROM acemq.idempotency n WHERE n.message_id = ($1 ->> 'new') || key) IS NOT TRUE
+        LIMIT 1
+        $q$, jsonb_build_object('old', prefix, 'new', acemq._scoped_key(new_scope, ''), 'longer', longer::text, 'until', until::text))
+        AS r (is_lacking boolean);
+    RETURN FOUND;
+END
+$$;
+COMMENT ON FUNCTION acemq._lacks_keys IS 'internal: whether one scope has unexpired idempotency keys that another lacks';
+
+-- When a shared scope is retired, the other consumer goes on adding keys after they were copied.  So for a paused
+-- consumer only the keys from before the pause count, which is the last change of its row or an earlier one.
+CREATE OR REPLACE FUNCTION acemq._warn_of_changed_keys(c acemq.consumer, old acemq.consumer) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF old.idempotency_key = 'none' THEN
+        RETURN;
+    ELSIF c.idempotency_key <> old.idempotency_key THEN
+        PERFORM acemq._warn(
+            format('consumer "%s" has another idempotency_key than before, so it may handle a message again', c.name),
+            format('Keep the option "idempotency_key": %s for as long as a message that it has handled may be sent again.',
+                   to_json(old.idempotency_key)))
+        WHERE acemq._lacks_keys(old.idempotency_scope, NULL, NULL);
+    ELSIF c.idempotency_scope <> old.idempotency_scope THEN
+        PERFORM acemq._warn(
+            format('idempotency_scope "%s" lacks keys of "%s", so consumer "%s" may handle a message again',
+                   c.idempotency_scope, old.idempotency_scope, c.name),
+            format('Keep the option "idempotency_scope": %s, or first pause the consumer and copy the keys, as '
+                   'docs/how-to/reorganize.md shows for a split.', to_json(old.idempotency_scope)))
+        WHERE acemq._lacks_keys(old.idempotency_scope, c.idempotency_scope, (
+            SELECT t.xmin FROM acemq.consumer t
+            WHERE t.name = c.name AND t.paused AND t.idempotency_scope = old.idempotency_scope
+              AND EXISTS (SELECT FROM acemq.consumer o WHERE o.name <> t.name AND o.idempotency_scope = t.idempotency_scope)));
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._warn_of_changed_keys IS 'internal: warns that a new definition does not find the keys that the old one has stored';
