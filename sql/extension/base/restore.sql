@@ -58,11 +58,8 @@ COMMENT ON FUNCTION acemq._restore_backup_access IS 'internal: completes the set
 -- A data-only dump has no CREATE EXTENSION that would fence the database, and its row of acemq.identity comes after the
 -- consumers.  They would start without their stream positions and idempotency keys.  The functions that create a consumer
 -- turn row_security on, so only a restore inserts one without it.  The row is that of identity_mark_copy().
-CREATE OR REPLACE FUNCTION acemq._fence_if_restoring() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION acemq._fence_for_restore() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    IF current_setting('row_security')::boolean THEN
-        RETURN;
-    END IF;
     INSERT INTO acemq.identity (system_identifier, database) VALUES (0, 0) ON CONFLICT DO NOTHING;
     IF FOUND THEN
         PERFORM acemq._warn('acemq does not relay from this database until acemq.relay_resume() is called',
@@ -71,4 +68,4 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON FUNCTION acemq._fence_if_restoring IS 'internal: fences the database when a dump brings a consumer';
+COMMENT ON FUNCTION acemq._fence_for_restore IS 'internal: fences the database when a dump brings a consumer';

@@ -4,8 +4,8 @@ CREATE OR REPLACE FUNCTION acemq._stream_reader_changed() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF TG_OP = 'INSERT' THEN
-        PERFORM acemq._fence_if_restoring();
+    IF TG_OP = 'INSERT' AND NOT current_setting('row_security')::boolean THEN
+        PERFORM acemq._fence_for_restore();
     END IF;
     IF TG_OP = 'DELETE' THEN
         DELETE FROM acemq.consumer_position WHERE consumer = OLD.id;
