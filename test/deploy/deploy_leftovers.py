@@ -120,7 +120,7 @@ class Leftovers:
                 is_stated = step == "replace" and s is self.file[-1]
                 assert s.name not in paused or s.paused or is_stated or warned("NAME is paused"), self.story(s.name)
                 s.paused = s.name in paused
-            if warned("NAME.* share the idempotency_scope|were meant for NAME"):
+            if warned("NAME.* share the idempotency_scope|NAME gets the idempotency_scope|were meant for NAME"):
                 for merged in self.everyone:
                     if s.handler in merged.handlers():
                         merged.owed.clear()

@@ -3,7 +3,7 @@
 import pytest
 
 import test_deploy_files
-from consuming import call
+from consuming import call, handler
 from deploying import STRICT, deploy, script, service
 from test_deploy_history import assert_warns
 
@@ -63,6 +63,15 @@ def test_a_consumer_that_comes_back_with_another_scope(db):
     store(db, "old:", 1)
     deploy(db)
     assert_warns(db, script(*service("a")), AGAIN)
+
+
+def test_a_scope_with_the_keys_of_a_removed_consumer(db):
+    handler(db, name="other")
+    deploy(db, *service("a"), *service("b", "audit", handler="other"))
+    deploy(db, *service("a"))
+    assert_each_way_warns(db, "idempotency_scope", "audit")
+    store(db, "audit:", 1)
+    assert_each_way_warns(db, "idempotency_scope", "audit", "skips the messages")
 
 
 def test_a_scope_is_retired_while_the_other_consumer_adds_keys(db):

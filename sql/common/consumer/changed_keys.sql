@@ -36,6 +36,16 @@ CREATE OR REPLACE FUNCTION acemq._warn_of_changed_keys(c acemq.consumer, old ace
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    PERFORM acemq._warn(
+        format('consumer "%s" gets the idempotency_scope of the removed consumer "%s", and skips the messages that it has handled',
+               c.name, min(f.name)),
+        'If both were bound to the same messages, choose another scope, or let the consumer catch up before this change.')
+    FROM acemq.former_consumers f
+    WHERE c.idempotency_scope <> old.idempotency_scope AND c.idempotency_key <> 'none'
+      AND f.idempotency_scope = c.idempotency_scope AND f.handler <> c.handler
+      AND NOT EXISTS (SELECT FROM acemq.consumer o WHERE o.idempotency_scope = c.idempotency_scope)
+    HAVING CASE WHEN count(*) > 0 THEN acemq._lacks_keys(c.idempotency_scope, old.idempotency_scope, NULL) END;
+
     IF old.idempotency_key = 'none' THEN
         RETURN;
     ELSIF c.idempotency_key <> old.idempotency_key THEN
@@ -57,4 +67,4 @@ BEGIN
     END IF;
 END
 $$;
-COMMENT ON FUNCTION acemq._warn_of_changed_keys IS 'internal: warns that a new definition does not find the keys that the old one has stored';
+COMMENT ON FUNCTION acemq._warn_of_changed_keys IS 'internal: warns that a new definition does not find the keys that the old one has stored, or finds those of another';
