@@ -22,6 +22,8 @@ FINDINGS = """
     WHERE p.pronamespace = 'acemq'::regnamespace AND p.proname <> ALL (%s)
       -- The placeholder of a function that is gone, or that needs the extension, uses none of its parameters.
       AND p.prosrc !~ '^\\s*BEGIN\\s+RAISE [^;]*;\\s+END\\s*$'
+      -- Hot paths assign a result to this variable, because PERFORM would start the executor.
+      AND c.message <> 'never read variable "ignored"'
     ORDER BY 1"""
 
 
