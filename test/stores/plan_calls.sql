@@ -149,6 +149,9 @@ SELECT acemq.declare_exchange('x'), acemq.declare_exchange('y'), acemq.declare_q
 -- == consumers
 SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_alter('c', prefetch => 5), acemq.consumer_pause('c'),
        acemq.consumer_resume('c'), acemq.consumer_drop('c');
+-- == consumer_scope
+INSERT INTO acemq.idempotency SELECT scope || ':' || 1, 'CONFIRMED', NULL, now(), 'infinity' FROM unnest('{c, other}'::text[]) scope;
+SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_alter('c', idempotency_scope => 'other');
 -- == deploy
 SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('q'); SELECT acemq.consumer_define('rows', 'q', 'work'); SELECT acemq.deploy_end();
 -- == deploy_rename

@@ -41,6 +41,8 @@ MAY_SCAN = [
     (" _dead_letter_metrics ", "dead_letter.*"),
     (" _schema_definitions ", "schema_registry.*"),
     ("^deploy.* UPDATE acemq.dead_letter ", "dead_letter_consumer"),
+    # A change of scope compares the first 10,000 keys of each of two indexes.
+    ("^consumer_scope .*_lacks_keys ", "idempotency_(pkey|expiry)"),
     # The worker passes over the outbox in ranges of ids, which are limited but larger than MAX_ROWS.
     (r"id OPERATOR\(pg_catalog.>=\) \$. AND id OPERATOR\(pg_catalog.<=\) \$", "outbox_pkey"),
 ]
