@@ -106,7 +106,9 @@ def test_a_silent_broker_and_silent_relays_are_named(plain, vhost, broker):
 def test_the_doctor_sees_an_old_transaction_of_another_role(db):
     session = db.connect()
     ((pid,),) = fetch(session, "SELECT pg_backend_pid() FROM pg_current_xact_id()")
-    age = f"""UPDATE acemq.relays SET transactions = jsonb_build_object(key, now() - interval '6 min')
+    # Without the lock, a heartbeat that has already read the row would write the old time back.
+    age = f"""LOCK acemq.relays;
+              UPDATE acemq.relays SET transactions = jsonb_build_object(key, now() - interval '6 min')
               FROM jsonb_object_keys((SELECT transactions FROM acemq.relays)) key
               WHERE key LIKE '{pid} %' RETURNING seen_at"""
     assert "old snapshots" not in complaints(db)
