@@ -27,7 +27,8 @@ BEGIN
         began_at := clock_timestamp();
         BEGIN
             FOREACH wanted IN ARRAY relations LOOP
-                -- A holder that already waits for this script could find the deadlock first.
+                -- A holder that already waits for this script could find the deadlock first.  One that begins to wait
+                -- between this test and the request for the lock still can, and no pause would keep the script's place.
                 IF wanted <> relations[1] AND pg_backend_pid() IN (
                     WITH RECURSIVE awaited (pid) AS (
                         SELECT unnest(pg_blocking_pids(l.pid)) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
