@@ -4,7 +4,7 @@
 -- 10,000, are compared.  A null `new_scope` lacks every key.  Keys that were written after the transaction `until` do
 -- not count, and neither do those of another scope that begins with this one.
 CREATE OR REPLACE FUNCTION acemq._lacks_keys(old_scope text, new_scope text, until xid) RETURNS boolean
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off SET enable_sort = off
 AS $$
 DECLARE
     prefix constant text := acemq._scoped_key(old_scope, '');
