@@ -127,12 +127,13 @@ def test_another_version_of_the_sql_objects(cluster, shop):
     """The worker of a version it does not know relays nothing, and says so once."""
     before = await_worker(cluster, shop)
     mark = cluster.log_mark()
+    [(version,)] = cluster.sql("SELECT extversion FROM pg_extension WHERE extname = 'acemq'", dbname=shop)
     cluster.sql("UPDATE pg_extension SET extversion = '0.0.1' WHERE extname = 'acemq'", dbname=shop)
     cluster.sql("SELECT acemq.worker_restart()", dbname=shop)
     await_worker(cluster, shop, other_than={before})
     await_until(lambda: cluster.sql("SELECT state FROM acemq.status", dbname=shop) == [("needs restart",)])
     await_until(lambda: "do not fit the library" in cluster.log_since(mark), what="the log says so")
-    cluster.sql("UPDATE pg_extension SET extversion = '0.7.0' WHERE extname = 'acemq'", dbname=shop)
+    cluster.sql(f"UPDATE pg_extension SET extversion = '{version}' WHERE extname = 'acemq'", dbname=shop)
     await_until(lambda: cluster.sql("SELECT state FROM acemq.status", dbname=shop) == [("disconnected",)])
     assert cluster.log_since(mark).count("do not fit the library") == 1
 
