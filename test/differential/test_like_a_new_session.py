@@ -71,18 +71,12 @@ class Shop:
         updates = any("UPDATE" in body for _, body in self.uses)
         self.migrate(f"{OBJECTS}; {TRIGGER if updates else ''} {more}", type)
 
-    def await_quiet(self):
-        """Until acemq-relay has time to check before a call.  Other tests show what a busy one does."""
-        if self.db.value("SELECT to_regclass('acemq.round_check_due')"):
-            await_until(lambda: self.db.value("SELECT last_value <= extract(epoch FROM now()) * 1e6"
-                                              " FROM acemq.round_check_due"), WAIT)
-
     def effect_of(self, message_id):
         return self.db.sql("SELECT attempt, state FROM app.effects WHERE id = %s", (message_id,))
 
     def send(self, uses=True):
         message_id = f"m{next(_numbers)}"
-        self.await_quiet()
+        self.host.await_quiet()
         self.host.publish(self.role.name, [{"id": message_id, "uses": uses}])
         return message_id
 
