@@ -23,7 +23,9 @@ def connection_limit(site, limit):
 
 @contextlib.contextmanager
 def channel_limit(site, limit):
+    """The limit is one of the user, whom all tests share, so it allows for the channels that others have left open."""
     broker = site.vhost.broker
+    limit += int(broker.eval('rabbit_channel_tracking:count_tracked_items_in({user, <<"acemq">>})'))
     broker.eval(f'rabbit_auth_backend_internal:set_user_limits(<<"acemq">>, #{{<<"max-channels">> => {limit}}}, <<>>)')
     try:
         yield
