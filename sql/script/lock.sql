@@ -9,7 +9,8 @@ DECLARE
             ('{0, 4, 0}', '{consumer, identity, relays, saga_run}'),
             ('{0, 5, 0}', '{consumer, declaration, saga_run}'),
             ('{0, 6, 0}', '{_consumer_call, dead_letter, deploy, deploy_item, saga_run, settings}'),
-            ('{0, 7, 0}', '{deploy_claim}')
+            ('{0, 7, 0}', '{deploy_claim}'),
+            ('{0, 8, 0}', '{}')
         ) AS migrations (release, tables) WHERE release::integer[] > installed_release);
     relations oid[] := ARRAY(
         SELECT oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace AND (relkind = 'v' OR relname = ANY (altered))
