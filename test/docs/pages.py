@@ -20,12 +20,13 @@ def files(*patterns):
     return found
 
 
-PAGES = files("README.md", "CONTRIBUTING.md", "docs/**/*.md", "[a-z]*/README.md")
+PAGES = files("README.md", "CONTRIBUTING.md", "docs/**/*.md", "[a-z]*/README.md", "examples/*/README.md")
 
 # info: what is behind the opening fence; line: number of the first line of text.
 Block = collections.namedtuple("Block", "info line lines end")
 
 REFERENCE = TOP / "docs/reference"
+SHOP = TOP / "examples/shop"
 
 
 def name_of(page):

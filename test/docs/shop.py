@@ -1,4 +1,4 @@
-"""The guide's finished shop in production, made from the text of its pages.
+"""The guide's finished shop in production, made from its pages and examples/shop.
 
 A plan is a list of parts, each of which is SQL for psql or a command line of acemq-relay.  The hosts and paths in it
 are the guide's, and Shop replaces them with those of the test's own servers.
@@ -13,7 +13,7 @@ import signal
 
 from cluster import Database
 from managed import Relay, script
-from pages import blocks, files
+from pages import SHOP, blocks, files, text_of
 from psql import Psql
 
 # kind: "code" (tables and functions), "setup", "definitions" or "command".
@@ -48,6 +48,10 @@ def block_with(text, page=""):
     return [block for block in found if text in block][-1]
 
 
+def shop_file(name):
+    return text_of(SHOP / name)
+
+
 def replaced(text, old, new):
     assert old in text, f"{old!r} is not in {text}"
     return text.replace(old, new)
@@ -61,9 +65,9 @@ def in_production(definitions, **options):
 
 def plan_of(install, **options):
     """Billing also gets the options that the guide's table and checklist recommend."""
-    definitions = replaced(block_with("-- db/definitions.sql"), '"max_attempts": 3',
+    definitions = replaced(shop_file("db/definitions.sql"), '"max_attempts": 3',
                            '"max_attempts": 3, "retry_delay": "200 ms", "ordered_by": "payload:customer"')
-    shop = [Part("code", block_with("-- db/1_orders.sql")), Part("code", block_with("-- db/2_billing.sql") + PROBE),
+    shop = [Part("code", shop_file("db/1_orders.sql")), Part("code", shop_file("db/2_billing.sql") + PROBE),
             Part("setup", block_with("CREATE ROLE shop_app")), in_production(definitions, **options)]
     if install == "plain":
         commands = [block_with("acemq-relay run", "02"), block_with("acemq-relay consume", "10")]
@@ -72,12 +76,12 @@ def plan_of(install, **options):
         return [*shop, Part("setup", block_with("UPDATE acemq.settings")), *(Part("command", c) for c in commands)]
 
     connect = "\n".join(line for line in block_with("acemq.password_file", "02").splitlines() if "ALTER" in line)
-    stand_in, begin, payments = block_with("deploy_begin('payments')").partition("\nBEGIN;")
+    stand_in, begin, payments = shop_file("db/payment_service.sql").partition("\nBEGIN;")
     return [Part("setup", replaced(connect, "@localhost", "@localhost/production")),
             Part("setup", block_with("acemq.outbox_retention")), *shop,
-            Part("code", block_with("-- db/4_checkout.sql") + "\n" + stand_in),
+            Part("code", shop_file("db/4_checkout.sql") + "\n" + stand_in),
             in_production(begin + payments, **options),
-            Part("definitions", block_with("-- db/checkout_definitions.sql"))]
+            Part("definitions", shop_file("db/checkout_definitions.sql"))]
 
 
 class Shop(Database):

@@ -1,17 +1,18 @@
 """The guide builds its shop on both installs, page by page in one psql session.
 
 Its blocks have the markers of test_examples.py, and ```sql extension or ```sql plain for one install. A block whose
-first line is "-- db/NAME" is a file to save.
+first line is "-- db/NAME" quotes that file of examples/shop.
 """
 
 import contextlib
 import re
+import shutil
 
 import pytest
 
 from cluster import Cluster, Database
 from managed import Relay, script
-from pages import TOP, blocks, files, is_run, text_of
+from pages import SHOP, TOP, blocks, files, is_run, text_of
 from psql import Psql
 from test_examples import run_block
 
@@ -33,7 +34,7 @@ def test_it_is_short_and_leads_from_page_to_page():
 def test_the_shop(broker, tmp_path, kind):
     broker.ensure_running()
     vhost = broker.vhost()
-    (tmp_path / "db").mkdir()
+    shutil.copytree(SHOP, tmp_path, dirs_exist_ok=True)
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(Cluster(preload="acemq" if kind == "extension" else None))
         session = stack.enter_context(contextlib.closing(Psql(Database(cluster, "postgres"))))
@@ -57,6 +58,7 @@ def test_the_shop(broker, tmp_path, kind):
                 if block.info == f"sql {kind}":
                     block = block._replace(info="sql")
                 if is_run(block) and text.startswith("-- db/"):
-                    (tmp_path / block.lines[0].removeprefix("-- ")).write_text(text)
+                    name, _, quoted = text.removeprefix("-- ").partition("\n")
+                    assert quoted in text_of(SHOP / name), f"{page.name} misquotes {name}"
                 elif is_run(block):
                     run_block(session, page, block, text)

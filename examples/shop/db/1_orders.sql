@@ -1,0 +1,12 @@
+-- An order commits together with its event.
+
+CREATE TABLE orders (id bigint PRIMARY KEY, customer text NOT NULL, total numeric NOT NULL, currency text NOT NULL);
+
+CREATE FUNCTION place_order(id bigint, customer text, total numeric, currency text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    placed orders;
+BEGIN
+    INSERT INTO orders VALUES (id, customer, total, currency) RETURNING * INTO placed;
+    PERFORM acemq.outbox_add('shop', 'order.placed', to_jsonb(placed),
+                             message_id => 'placed-' || id, correlation_id => 'order-' || id);
+END $$;

@@ -1,0 +1,20 @@
+-- The handlers that write an invoice and queue its mail.
+
+CREATE TABLE rates (currency text PRIMARY KEY, in_euros numeric NOT NULL);
+INSERT INTO rates VALUES ('EUR', 1);
+CREATE TABLE invoices (order_id bigint PRIMARY KEY, euros numeric NOT NULL);
+CREATE TABLE mails (recipient text, subject text);
+
+CREATE FUNCTION bill(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    rate numeric := (SELECT in_euros FROM rates WHERE currency = m.payload ->> 'currency');
+BEGIN
+    IF rate IS NULL THEN
+        RAISE 'no rate for %', m.payload ->> 'currency';
+    END IF;
+    INSERT INTO invoices VALUES ((m.payload ->> 'id')::bigint, (m.payload ->> 'total')::numeric * rate);
+    PERFORM acemq.outbox_add('shop', 'invoice.written', m.payload);
+END $$;
+
+CREATE FUNCTION queue_mail(o jsonb) RETURNS void LANGUAGE sql
+AS $$ INSERT INTO mails VALUES (o ->> 'customer', 'Your invoice for order ' || (o ->> 'id')) $$;

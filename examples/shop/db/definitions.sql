@@ -1,0 +1,16 @@
+-- The shop's topology and consumers. Every release runs this file after its migrations.
+
+BEGIN;
+SELECT acemq.deploy_begin('shop');
+SELECT acemq.declare_exchange('shop');
+
+SELECT acemq.declare_queue('billing');
+SELECT acemq.bind('billing', 'shop', 'order.placed');
+SELECT acemq.consumer_define('billing', 'billing', 'bill', '{"max_attempts": 3, "dead_letters": "table"}');
+
+SELECT acemq.declare_queue('mail');
+SELECT acemq.bind('mail', 'shop', 'invoice.*');
+SELECT acemq.consumer_define('mail', 'mail', 'queue_mail', '{"dead_letters": "table"}');
+
+SELECT * FROM acemq.deploy_end();
+COMMIT;

@@ -1,0 +1,16 @@
+-- The next version of definitions.sql, which renames a queue and allows more attempts.
+
+BEGIN;
+SELECT acemq.deploy_begin('shop');
+SELECT acemq.declare_exchange('shop');
+
+SELECT acemq.declare_queue('invoicing');
+SELECT acemq.bind('invoicing', 'shop', 'order.placed');
+SELECT acemq.consumer_define('billing', 'invoicing', 'bill', '{"max_attempts": 5, "dead_letters": "table"}');
+
+SELECT acemq.declare_queue('mail');
+SELECT acemq.bind('mail', 'shop', 'invoice.*');
+SELECT acemq.consumer_define('mail', 'mail', 'queue_mail', '{"dead_letters": "table"}');
+
+SELECT * FROM acemq.deploy_end();
+COMMIT;

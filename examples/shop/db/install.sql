@@ -1,0 +1,3 @@
+-- On a managed server, replace this file with the output of "acemq-relay sql".
+
+CREATE EXTENSION IF NOT EXISTS acemq;

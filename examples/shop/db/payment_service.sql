@@ -1,0 +1,18 @@
+-- A stand-in for the service that answers the saga's requests.
+
+CREATE FUNCTION charge_card(o jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+BEGIN
+    IF (o ->> 'total')::numeric > 100 THEN
+        RAISE 'card declined';
+    END IF;
+    RETURN '{"paid": true}';
+END $$;
+CREATE FUNCTION refund_card(o jsonb) RETURNS jsonb LANGUAGE sql RETURN '{"paid": false}'::jsonb;
+
+BEGIN;
+SELECT acemq.deploy_begin('payments');
+SELECT acemq.declare_queue('charge'), acemq.declare_queue('refund');
+SELECT acemq.consumer_define('charge', 'charge', 'charge_card', '{"mode": "serve", "dead_letters": "table"}');
+SELECT acemq.consumer_define('refund', 'refund', 'refund_card', '{"mode": "serve", "dead_letters": "table"}');
+SELECT * FROM acemq.deploy_end();
+COMMIT;
