@@ -5,7 +5,7 @@
     db        a fresh database with the extension, relaying to a virtual host
               of its own (db.vhost); both servers are healthy when it is handed out
 
-lib/installs.py runs a test on the plain SQL install too.
+lib/sizes.py selects the tests of a run, and lib/installs.py runs a test on the plain SQL install too.
 
 A test that needs servers with other settings makes its own with the context
 managers Cluster(...) and Broker(...).
@@ -21,20 +21,14 @@ import pytest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
 
-import long_list  # noqa: E402
 import processes  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
-pytest_plugins = ["repeats", "installs", "either_relay"]
+pytest_plugins = ["repeats", "sizes", "installs", "either_relay"]
 
 _numbers = itertools.count(1)
 _sessions_servers = []
-
-
-def pytest_addoption(parser):
-    parser.addoption("--long", action="store_true", help="full size for what runs small by default")
-    parser.addoption("--slow", action="store_true", help="also the tests of long.txt, at their small sizes")
 
 
 def pytest_configure(config):
@@ -43,24 +37,8 @@ def pytest_configure(config):
     if threading.current_thread() is threading.main_thread():
         for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
             signal.signal(number, signal.default_int_handler)
-    config.addinivalue_line("markers", "long_only: with --long")
     if not config.getoption("--long"):
         processes.keep_data_in_memory()
-
-
-def pytest_collection_modifyitems(config, items):
-    if config.getoption("--long"):
-        return
-    slow = set() if config.getoption("--slow") else long_list.entries()
-    left_out = [item for item in items if item.get_closest_marker("long_only") or slow & long_list.names_of(item)]
-    config.hook.pytest_deselected(items=left_out)
-    items[:] = [item for item in items if item not in set(left_out)]
-
-
-@pytest.fixture(scope="session")
-def long_run(request):
-    """True with --long: same code, bigger numbers."""
-    return request.config.getoption("--long")
 
 
 @pytest.fixture(scope="session")

@@ -76,6 +76,7 @@ def results(db, settings):
     return rows
 
 
+@pytest.mark.long_only
 def test_functions_give_the_same_results(db):
     db.sql(SHADOW)
     db.vhost.declare("q")

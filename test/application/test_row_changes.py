@@ -139,6 +139,7 @@ def write_randomly(session, seed, count, truncate):
             session.cursor().execute("TRUNCATE t")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("truncate", [False, True])
 def test_a_consumer_rebuilds_the_table_in_another_database(db, cluster, relay_settings, long_run, truncate):
     db.vhost.declare("q", exchange="changes")

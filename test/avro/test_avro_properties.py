@@ -232,6 +232,7 @@ def test_decoding_and_encoding_again_keeps_value_and_record(database, long_run):
     assert min(seen[True], seen[False]) >= 10, seen
 
 
+@pytest.mark.long_only
 def test_a_reader_that_a_level_accepts_gets_the_value(database, long_run):
     seen = collections.Counter()
     for seed in range(10_000 if long_run else 1000):

@@ -11,6 +11,7 @@ def queue(db):
     return db.vhost.declare("events", exchange="orders", binding="#")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("size", [0, 1, 255, 131064, 131072, 1_000_003, 10_000_000])
 def test_binary_bodies(db, queue, size):
     """Around the frame size too: 131064 is what one frame holds."""
@@ -28,6 +29,7 @@ def test_empty_text(db, queue):
     assert db.vhost.get(queue).body == b""
 
 
+@pytest.mark.long_only
 def test_many_large_bodies(db, queue):
     """200 MB of backlog goes through a budget of 8 MB."""
     db.sql("SELECT acemq.outbox_add('orders', 'k', convert_to(repeat(n::text || ' ', 500000), 'UTF8'))"
@@ -65,6 +67,7 @@ def test_large_body_beside_a_hanging_queue(db, broker, queue):
         assert [len(db.vhost.get(queue, 15).body) for _ in range(3)] == [1, 12000000, 1]
 
 
+@pytest.mark.long_only
 def test_memory_with_large_headers(db, queue):
     """What headers take counts like what bodies take."""
     db.sql("SELECT acemq.relay_pause()")

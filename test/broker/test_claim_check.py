@@ -89,6 +89,7 @@ def test_rolled_back(db, queue, producer):
     assert db.value("SELECT count(*) FROM acemq.claim_check") == 1
 
 
+@pytest.mark.long_only
 def test_larger_than_a_message_may_be(db, queue, producer):
     """acemq.max_body_size and the broker's own limit are for what travels."""
     payload = os.urandom(20_000_000)

@@ -125,6 +125,7 @@ def put(vhost, queue, body=b"x", properties=None):
 # -- connecting ----------------------------------------------------------------
 
 
+@pytest.mark.long_only
 def test_a_name_whose_first_addresses_are_dead(client):
     """One that refuses costs nothing, one that is silent its share of the time; the next has the broker."""
     port = client.vhost.broker.port
@@ -334,6 +335,7 @@ def captured_headers(client, queues):
     return found
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("kind", [b"F", b"A"])
 def test_headers_nested_as_deep_as_a_frame_can_hold(client, kind):
     """Deeper than we read: it is delivered as such, costs no process its stack, and the next one is fine."""

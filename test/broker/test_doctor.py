@@ -44,6 +44,7 @@ def test_all_is_well(db, queue):
     assert [check for check, (ok, _, _) in report(db).items() if not ok] == []
 
 
+@pytest.mark.long_only
 def test_the_scheduler(db, queue, broker):
     """Consuming, without a broker, switched off.  (A rung that differs: test_scheduler.py.)"""
     ok, detail, _ = report(db)["scheduler"]
@@ -64,6 +65,7 @@ def test_the_scheduler(db, queue, broker):
     assert report(db)["scheduler"][0] and report(db)["ladder"][0]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("line, words", [
     ("acemq.url = 'amqq://user:hush@host'", "acemq.url cannot be used: it does not begin with amqp"),
     ("acemq.poll_interval = 'hush'", "acemq.poll_interval"),
@@ -139,6 +141,7 @@ def test_a_lock_that_waits(db, queue):
             thread.join()
 
 
+@pytest.mark.long_only
 def test_a_trigger_that_refuses(db, queue):
     """What was published cannot be deleted: the check names the error, and is well again when the trigger is gone."""
     db.sql("CREATE FUNCTION public.refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'it stays'; END$$")
@@ -185,6 +188,7 @@ def test_unreachable(db, queue, broker):
     db.await_state("idle", "relaying")
 
 
+@pytest.mark.long_only
 def test_a_token_as_the_password(db, queue, broker, cluster):
     """Those of OAuth 2 are thousands of characters long; what is longer than any is said to be."""
     token = "t" * 3000
@@ -265,6 +269,7 @@ def test_nobody_is_told_of_a_row_that_is_sent(db, queue):
     assert report(db)["backlog"][:2] == (True, "0 messages are waiting")
 
 
+@pytest.mark.long_only
 def test_rows_that_came_past_outbox_add(db, queue):
     """As pg_restore brings them, while relaying is paused: they are counted all the same."""
     db.sql("SELECT acemq.relay_pause()")
@@ -274,6 +279,7 @@ def test_rows_that_came_past_outbox_add(db, queue):
     await_until(lambda: (db.status()["pending"], db.status()["pending_approximate"]) == (7, False), 40, lambda: str(db.status()))
 
 
+@pytest.mark.long_only
 def test_no_rights_to_the_ladder(db, queue, broker):
     """Told once, with what to do; not for each of its objects."""
     broker.ctl("add_user", "plain", "pass")

@@ -238,6 +238,7 @@ WAYS_OUT = {
 }
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("way", WAYS_OUT)
 def test_a_lane_goes_on_without_its_failed_message(patient, way):
     """At the commit if acemq was asked, with the next poll if it was done by hand; and nothing keeps naming the message."""
@@ -257,6 +258,7 @@ def test_a_lane_goes_on_without_its_failed_message(patient, way):
     assert db.value("SELECT ok FROM acemq.doctor() WHERE \"check\" = 'held lanes'")
 
 
+@pytest.mark.long_only
 def test_a_cancel_that_is_rolled_back_frees_nothing(patient):
     queue = patient.vhost.declare("events", exchange="orders", binding="#")
     failed, behind = held_lane(patient, ordering_key="k")
@@ -318,6 +320,7 @@ def test_a_late_commit_before_a_locked_message(db):
     assert ids(db.vhost.drain(queue, 1)) == [locked]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("options", [{"ordering_key": "k"}, {}])
 def test_a_failed_message_that_is_locked_is_not_overtaken(quick, options):
     """Its back-off runs out while somebody is about to release it, and thinks better of it."""
@@ -341,6 +344,7 @@ def test_a_failed_message_that_is_locked_is_not_overtaken(quick, options):
     assert ids(db.vhost.drain(queue, 2)) == [failed, behind]
 
 
+@pytest.mark.long_only
 def test_the_next_failed_message_holds_its_lane(patient):
     """Two that back off in one pipelined lane: without the first the second holds it."""
     db = patient
@@ -358,6 +362,7 @@ def test_the_next_failed_message_holds_its_lane(patient):
     assert ids(db.vhost.drain(queue, 1, timeout=20)) == [good]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("report", ["outbox_mark_published(id, 'other')", "outbox_mark_failed(id, 'broken', 'other')"])
 def test_a_lane_goes_on_after_a_lease(db, report):
     """A relay outside the server settles what it had leased long before the lease ends."""
@@ -379,6 +384,7 @@ def test_a_lane_goes_on_after_a_lease(db, report):
     await_until(lambda: held_by(db) == "", 20, "status names nobody")
 
 
+@pytest.mark.long_only
 def test_sweep_tells_of_a_held_lane(patient):
     """The broker takes everything: it is the failed message that has to be seen to."""
     failed, _ = held_lane(patient, ordering_key="k")
@@ -430,6 +436,7 @@ def test_a_record_that_ends_the_connection(quick):
     in_order([int(message.body) for message in collector.messages])
 
 
+@pytest.mark.long_only
 def test_many_keys_to_a_deleted_exchange(db):
     """An exchange that was there and is deleted: 300 keys to it leave room for the lane that is well."""
     vhost = db.vhost
@@ -448,6 +455,7 @@ def test_many_keys_to_a_deleted_exchange(db):
     assert db.value("SELECT count(*) FROM acemq.outbox WHERE exchange = 'orders' AND attempts > 0") == 0
 
 
+@pytest.mark.long_only
 def test_retries_leave_the_window_to_others(db):
     """A new message finds a short queue in front of it (lanes.c); one that fails again and again needs none."""
     db.vhost.declare_exchange("lonely")
@@ -488,6 +496,7 @@ def test_truncate_restart_identity(db, broker):
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "the outbox is empty")
 
 
+@pytest.mark.long_only
 def test_rewritten_under_load(db):
     """VACUUM FULL, CLUSTER and an added column between batches: nothing is lost."""
     queue = db.vhost.declare("events", exchange="orders", binding="#")

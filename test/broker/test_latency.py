@@ -9,6 +9,8 @@ import pytest
 from checks import await_until
 from processes import times_slept
 
+pytestmark = pytest.mark.long_only
+
 COMMITS = 1000
 
 

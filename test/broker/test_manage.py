@@ -167,6 +167,7 @@ def test_sweep_raises_when_paused_while_it_waits(db, queue):
     timer.join()
 
 
+@pytest.mark.long_only
 def test_sweep_times_out_without_a_broker(db, queue, broker):
     broker.stop_app()
     try:
@@ -182,6 +183,7 @@ def test_sweep_times_out_without_a_broker(db, queue, broker):
     assert ids(db.vhost.drain(queue)) == ["waiting"]
 
 
+@pytest.mark.long_only
 def test_sweep_waits_out_a_lost_connection(db, queue, broker):
     broker.stop_app()
     db.await_state("disconnected")
@@ -230,6 +232,7 @@ def test_sweep_after_a_setting_was_mended(db, queue, cluster, broker):
     assert db.vhost.count(queue) == 3
 
 
+@pytest.mark.long_only
 def test_sweep_counts_what_is_left(db, queue):
     """Of a backlog of which all but one message goes out."""
     restart_worker(db, {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"})
@@ -256,6 +259,7 @@ def test_a_harmless_reload_is_no_error(db, queue, cluster):
     assert "settings of the connection have changed" in cluster.log_since(mark)
 
 
+@pytest.mark.long_only
 def test_sweep_looks_at_its_timeout_while_it_reads(db, queue):
     db.sql("INSERT INTO acemq.outbox (exchange, routing_key, body, not_before)"
            " SELECT 'orders', 'k', '1', now() + interval '1 day' FROM generate_series(1, 50000)")
@@ -287,6 +291,7 @@ def test_cancelled_is_never_sent(db, queue):
     assert not db.value("SELECT acemq.outbox_cancel('yes')")
 
 
+@pytest.mark.long_only
 def test_a_cancel_that_rolls_back_does_not_delay(db, queue):
     """The relay passes over the row while the cancel is open; afterwards it comes at once."""
     restart_worker(db, {"acemq.poll_interval": "60s"})
@@ -389,6 +394,7 @@ def test_retired_messages_are_counted_after_a_start(db):
         add(db, "later", not_before=db.value("SELECT now() + interval '1 day'"))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("call", ["outbox_release('first')", "outbox_release_all('late')", "outbox_release_all()"])
 @pytest.mark.parametrize("options", [{}, {"ordering_key": "customer"}])
 def test_a_mended_message_can_be_tried_now(db, queue, call, options):

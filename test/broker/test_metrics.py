@@ -83,6 +83,7 @@ def test_lag(db, queue):
     await_metric(db, "acemq.outbox.oldest.age", lambda age: age == 0)
 
 
+@pytest.mark.long_only
 def test_oldest_age_under_constant_load(db, queue):
     """A lane that is never empty has no old row: the age is that of what waits, not of the time since it was empty."""
     for name, value in (("max_in_flight", "4"), ("max_in_flight_bytes", "64kB")):
@@ -160,6 +161,7 @@ def test_what_housekeeping_removed(db, queue):
     await_metric(db, "acemq.outbox.purged.total", lambda count: count == 7)
 
 
+@pytest.mark.long_only
 def test_purging_while_a_snapshot_is_held(db, queue):
     """What has been purged is still in the index then: it is not gone through again each time."""
     read = ("SELECT idx_tup_read FROM pg_stat_all_indexes WHERE indexrelid = 'acemq.outbox_published_idx'::regclass",)

@@ -86,6 +86,7 @@ def test_broker_stopped_under_load(db, broker, queue, long_run, capsys):
         assert away_memory <= 64 * 1024 and worker_memory(db) <= 64 * 1024
 
 
+@pytest.mark.long_only
 def test_application_restarted_again_and_again(db, broker, queue, long_run):
     """stop_app and start_app in the middle of a backlog: the set is complete, duplicates stay under the bound."""
     ledger, times = Ledger(), 5 if long_run else 2
@@ -101,6 +102,7 @@ def test_application_restarted_again_and_again(db, broker, queue, long_run):
     ledger.check(collector.ids, duplicates=times * 1000)
 
 
+@pytest.mark.long_only
 def test_connection_closed_by_the_broker(db, broker, queue):
     """Closed ten times while rows flow: nothing lost, no attempt charged."""
     ledger = Ledger()
@@ -162,6 +164,7 @@ def test_worker_terminated(db, queue):
     ledger.check(collector.ids, duplicates=5 * 1000)
 
 
+@pytest.mark.long_only
 def test_one_queue_that_never_confirms(db, broker, queue):
     """
     A queue whose process hangs: the broker's flow control stops the whole
@@ -187,6 +190,7 @@ def test_one_queue_that_never_confirms(db, broker, queue):
     assert set(collector.ids) == slow
 
 
+@pytest.mark.long_only
 def test_many_keys_to_a_queue_that_never_confirms(db, broker, queue):
     """
     Each of 200 ordering keys is a lane of its own: together they keep no more

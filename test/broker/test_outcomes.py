@@ -95,6 +95,7 @@ def oauth(broker):
                        " application:stop(rabbitmq_auth_backend_oauth2).")
 
 
+@pytest.mark.long_only
 def test_an_expired_token_costs_no_attempt(oauth, db):
     queue = db.vhost.declare("events", exchange="orders")
     expires_at = int(time.time()) + 8
@@ -137,6 +138,7 @@ def counts(db):
     return None if status["pending_approximate"] else (status["pending"], status["retired"])
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("statement, expected", [
     ("DELETE FROM acemq.outbox", (0, 0)),
     ("DELETE FROM acemq.outbox WHERE id > 15", (15, 0)),

@@ -125,6 +125,7 @@ def test_every_option_on_a_rung(db, ladder):
     assert {name: message.headers.get(name) for name in expected} == expected
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("delay, rung", [("15 s", "10s"), ("5 min", "1m"), ("30 min", "10m"), ("4 h", "1h"),
                                          ("2 years", "1h")])
 def test_the_longest_rung_that_fits(db, ladder, queue, delay, rung):

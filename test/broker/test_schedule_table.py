@@ -49,6 +49,7 @@ def quantile(values, q):
     return values[min(int(len(values) * q), len(values) - 1)]
 
 
+@pytest.mark.long_only
 def test_firing_error(db, queue, long_run, capsys):
     """Received when it is due: never before, and by a deadline, not by polling.  The figures are printed."""
     count, span = (10_000, 60) if long_run else (1_500, 10)
@@ -67,6 +68,7 @@ def test_firing_error(db, queue, long_run, capsys):
     assert errors[-1] < 30
 
 
+@pytest.mark.long_only
 def test_survives_a_restart_of_the_server(db, queue, long_run):
     """All arrive once, none early, those that were cancelled never; what was due meanwhile comes at once."""
     count, span = (10_000, 60) if long_run else (1_500, 10)
@@ -123,6 +125,7 @@ def test_order_of_what_became_due_in_a_pause(db, queue):
         assert [int(message.body) for message in messages if message.routing_key == routing_key] == list(range(300))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("key", [None, "acme"])
 def test_order_among_messages_without_a_time(db, queue, key):
     """After a pause, too, what has become due meanwhile goes where it would have gone if it had been added then."""
@@ -138,6 +141,7 @@ def test_order_among_messages_without_a_time(db, queue, key):
     assert [message.body for message in db.vhost.drain(queue, 3)] == [b'"before"', b'"due"', b'"after"']
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("restart", [False, True])
 def test_due_behind_a_large_backlog(db, queue, restart):
     """The relay has not come to its id yet, but it is due, and another exchange is its target."""
@@ -158,6 +162,7 @@ def shuffled_dues(db, due, count, key):
            " FROM unnest(%s::int[]) due", (key, dues))
 
 
+@pytest.mark.long_only
 def test_order_of_due_messages_over_lost_connections(db, broker, queue):
     """More of them than one scan reads, and than fit into memory."""
     shuffled_dues(db, "now() - interval '1 h'", 3000, "acme")
@@ -169,6 +174,7 @@ def test_order_of_due_messages_over_lost_connections(db, broker, queue):
         in_order([int(message.body) for message in collector.messages])
 
 
+@pytest.mark.long_only
 def test_order_of_due_messages_behind_a_failed_one(db):
     """They become due while the lane is held; how long they have waited counts from then."""
     db.vhost.declare_exchange("mail")
@@ -182,6 +188,7 @@ def test_order_of_due_messages_behind_a_failed_one(db):
     assert db.value("SELECT lag_p99 < 3600 FROM acemq.status")
 
 
+@pytest.mark.long_only
 def test_order_of_messages_due_at_the_same_moment(db):
     """Many more than one scan reads; the first fails while they are still being read."""
     db.vhost.declare_exchange("mail")

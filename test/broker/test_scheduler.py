@@ -61,6 +61,7 @@ def test_another_client_declares_the_same(db, queue):
     assert consumers(db) == 1
 
 
+@pytest.mark.long_only
 def test_a_rung_that_differs(db, queue, broker):
     """Reported by status and doctor; the other rungs and the relay go on; mended, it is used again."""
     db.sql(f'ALTER DATABASE "{db.name}" SET acemq.scheduler = off')
@@ -162,6 +163,7 @@ def test_what_is_missing_may_be_missing(db, queue):
     assert (message.exchange, message.routing_key) == ("", queue)
 
 
+@pytest.mark.long_only
 def test_hops_and_a_detour(db, queue, long_run):
     """12 s: ten, then one and one.  Targets that are not there meanwhile, and one beside them that is."""
     started = time.monotonic()
@@ -193,6 +195,7 @@ def test_hops_and_a_detour(db, queue, long_run):
         assert db.vhost.get(queue, 40).properties.message_id == "thirty"
 
 
+@pytest.mark.long_only
 def test_many_at_once(db, queue, long_run):
     """More than are ever unsettled, all due now; the relay goes on beside them."""
     count = 100_000 if long_run else 2_000
@@ -287,6 +290,7 @@ def test_headers_that_fit_no_frame(db, queue):
 # -- when it runs -------------------------------------------------------------------
 
 
+@pytest.mark.long_only
 def test_switched_off(db, queue, broker):
     assert "acemq scheduler, database" in connection_names(broker)
     db.sql(f'ALTER DATABASE "{db.name}" SET acemq.scheduler = off')
@@ -356,6 +360,7 @@ def test_a_copy_keeps_away(db, queue, cluster, relay_settings):
         copy.drop()
 
 
+@pytest.mark.long_only
 def test_two_databases_share_the_control_queue(db, queue, cluster, relay_settings):
     with cluster.database(f"{db.name}_too", relay_settings(db.vhost)) as other:
         await_consuming(other)

@@ -52,6 +52,7 @@ def test_the_control_queue_is_deleted(db, queue, cluster):
     assert "cancelled the consumer" in db.status()["scheduler_problem"]  # still told when it is over
 
 
+@pytest.mark.long_only
 def test_a_rung_and_the_exchange_are_deleted(db, queue, long_run):
     """A hop finds that out first: it waits until they are there again, and is not lost."""
     db.vhost.delete("acemq.schedule.1s")
@@ -109,6 +110,7 @@ def test_one_bad_exchange_harms_nobody_else(db, queue, cluster):
     assert db.status()["scheduler"] == "consuming" and db.status()["state"] in ("idle", "relaying")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("target, reason", [({"exchange": "orders", "routing_key": "nobody"}, "312 NO_ROUTE"),
                                             ({"exchange": "missing"}, "NOT_FOUND"),
                                             ({"exchange": "", "routing_key": "full"}, "basic.nack")])
@@ -131,6 +133,7 @@ def test_a_target_that_does_not_take_it_is_told_of(db, broker, cluster, target, 
     assert cluster.log_since(mark).count("is not taken by its target") == 1
 
 
+@pytest.mark.long_only
 def test_one_queue_of_two_refuses(db, queue, long_run):
     """The one that is well has a copy for each try, and the next try is not in ten seconds but in a minute."""
     db.vhost.declare("full", exchange="orders", binding="#", x_max_length=1, x_overflow="reject-publish")
@@ -210,6 +213,7 @@ def test_connections_cut_between_publish_and_ack(db, queue, broker, long_run):
     print(f"{sum(copies.values()) - 60} copies after {cuts} cuts")
 
 
+@pytest.mark.long_only
 def test_a_target_that_does_not_answer(db, queue, broker, cluster):
     """Its messages take the prefetch for a few seconds at most; then they go around and the others go on."""
     silent = db.vhost.declare("silent", exchange="hush", binding="#")
@@ -225,6 +229,7 @@ def test_a_target_that_does_not_answer(db, queue, broker, cluster):
     assert "confirm" in (db.status()["scheduler_problem"] or "")  # the timeout, or that others have none yet
 
 
+@pytest.mark.long_only
 def test_memory_alarm(db, queue, broker, cluster):
     """What it has in hand waits for the end of the alarm, asleep; then all goes on by itself."""
     cluster.configure(acemq__scheduler="off")
@@ -247,6 +252,7 @@ def test_memory_alarm(db, queue, broker, cluster):
     assert "blocked" in db.status()["scheduler_problem"]  # still told when it is over
 
 
+@pytest.mark.long_only
 def test_longer_than_the_broker_takes(db, queue, broker, cluster):
     """Neither its target nor a rung would take it: it is kept, told of, and goes when the limit is higher."""
     cluster.configure(acemq__scheduler="off")
@@ -267,6 +273,7 @@ def test_longer_than_the_broker_takes(db, queue, broker, cluster):
     await_until(lambda: counters(db) == (0, 2, 0), what=lambda: counters(db))
 
 
+@pytest.mark.long_only
 def test_fast_stop(broker):
     """With a broker that does not answer the server stops in ten seconds."""
     broker.ensure_running()

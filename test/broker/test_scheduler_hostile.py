@@ -58,6 +58,7 @@ def test_the_moment_that_is_zero(db, queue):
     assert len(db.vhost.drain(late, 4)) == 4
 
 
+@pytest.mark.long_only
 def test_a_rung_that_does_not_answer(db, queue, broker):
     """It is left out: the relay goes on, also while the answer is waited for, and so does what is due."""
     with broker.suspended_queue(db.vhost, "acemq.schedule.1h"):
@@ -82,6 +83,7 @@ def test_a_rung_that_does_not_answer(db, queue, broker):
         assert broker.log_text().count("accepting AMQP connection") - reconnects < 60
 
 
+@pytest.mark.long_only
 def test_a_right_that_is_missing_for_one_routing_key(db, queue, broker):
     """Nobody else of the exchange is held up by it."""
     broker.ctl("set_topic_permissions", "-p", db.vhost.name, "acemq", "orders", "^good.*", ".*")
@@ -95,6 +97,7 @@ def test_a_right_that_is_missing_for_one_routing_key(db, queue, broker):
         broker.ctl("clear_topic_permissions", "-p", db.vhost.name, "acemq")
 
 
+@pytest.mark.long_only
 def test_no_right_to_the_default_exchange(db, queue, broker, cluster):
     """A message for a queue closes the channel that the others share once, and no more when it comes back."""
     broker.ctl("set_permissions", "-p", db.vhost.name, "acemq", ".*", "^(?!amq\\.default$)", ".*")
@@ -125,6 +128,7 @@ def connections_made(cluster, mark):
     return cluster.log_since(mark).count("acemq: scheduler: connected to")
 
 
+@pytest.mark.long_only
 def test_a_message_that_ends_the_connection(db, queue, cluster, long_run):
     """
     The broker answers a malformed direct reply-to address with an internal

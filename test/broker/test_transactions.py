@@ -79,6 +79,7 @@ def test_one_late_commit(db, queue):
     assert db.vhost.get(queue).properties.message_id == late_id
 
 
+@pytest.mark.long_only
 def test_wide_late_transaction(db, queue):
     """A long transaction that added rows between everybody else's reports all of them."""
     late = db.connect()
@@ -160,6 +161,7 @@ def test_prepared_transactions(broker):
             assert vhost.get(queue, 30).properties.message_id == quick
 
 
+@pytest.mark.long_only
 def test_prepared_transactions_are_counted(db, queue):
     """`pending` does not sink below what waits, however many were committed by COMMIT PREPARED; one rolled back is taken off."""
     db.await_state("idle", "relaying")

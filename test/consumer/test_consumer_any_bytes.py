@@ -12,6 +12,8 @@ from cluster import Database
 from consuming import WAIT, await_consumer, await_effects, consume, consumer, publish
 from doctor import await_clean_doctor
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 TEXTS = [b"", b"a", b"7", b"\x00", b"a\x00b", b"\xff\xfe", b"\xc3", "é".encode(), "日本😀".encode(), b"\xed\xa0\x80",
          b"'; --%s%n\n", b"-9223372036854775808", b"x" * 255, b"\xff" * 255]
 BODIES = TEXTS + [b"{}", b'{"k": 1}', b'{"k": {"a": [1e131071]}}', b'{"k": "\\u0000"}', b'"\\ud800"', b'"\\u65e5"',
@@ -103,6 +105,8 @@ def set_aside(db, queue, messages):
     return [int(copy.headers[-6:]) for copy in copies]
 
 
+@pytest.mark.extension_only("the plain install needs UTF-8", cases=["LATIN1", "SQL_ASCII", "EUC_JP"])
+@pytest.mark.both_installs
 @pytest.mark.parametrize("encoded_db", ["UTF8", "LATIN1", "SQL_ASCII", "EUC_JP"], indirect=True)
 def test_random_deliveries(encoded_db, undecoded, long_run):
     db, rng = encoded_db, random.Random("plain" if encoded_db.is_plain else encoded_db.name)
@@ -139,6 +143,7 @@ def test_headers_that_fill_a_frame(db, undecoded):
     assert sorted(set_aside(db, "q", messages)) == list(range(6))
 
 
+@pytest.mark.extension_only("the plain install needs UTF-8")
 @pytest.mark.parametrize("encoded_db", ["LATIN1"], indirect=True)
 def test_text_is_converted_both_ways(encoded_db):
     db = encoded_db

@@ -12,6 +12,8 @@ from consuming import (WAIT, assert_clean, await_consumer, await_effects, await_
                        handler, publish, publish_all, publish_numbers)
 from receiving import eventually, own_server
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 BAD = "EXISTS (SELECT FROM unnest(messages) WHERE (payload ->> 'n')::int IN ({}))"
 
 
@@ -83,6 +85,7 @@ def test_what_has_arrived_comes_in_order_and_in_batches(db):
             for m in db.vhost.drain("out", 4, WAIT)} == {(True, None)}
 
 
+@pytest.mark.both_installs
 def test_duplicates_and_unusable_messages_are_left_out(db):
     broken = (b"{", {"content_type": "application/json", "message_id": "broken"})
     keyless = ({"other": 1}, {})
@@ -109,6 +112,7 @@ def test_a_key_that_somebody_else_holds_waits_alone(db):
     assert handled(db) == [0, 1, 3, 4]
 
 
+@pytest.mark.both_installs
 @pytest.mark.parametrize("failure, options, error", [
     ("RAISE 'bad';", {}, "bad"), ("INSERT INTO child VALUES (1);", {}, "child_id_fkey"),
     ("PERFORM pg_sleep(60);", {"timeout": "1 s"}, "statement timeout")], ids=["error", "at commit", "timeout"])
@@ -135,6 +139,7 @@ def test_when_every_message_fails_few_calls_are_wasted(db):
     assert calls(db) < 720
 
 
+@pytest.mark.both_installs
 def test_order_by_key_holds_through_retries(db):
     db.vhost.declare("q")
     code = "ASSERT NOT EXISTS (SELECT FROM unnest(messages) WHERE attempt = 1 AND (payload ->> 'n')::int % 97 = 5);"
@@ -149,6 +154,7 @@ def test_order_by_key_holds_through_retries(db):
     assert_clean(db)
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_stream_stops_at_the_bad_message_and_goes_on_from_it(db):
     db.sql("CREATE TABLE broken AS SELECT")
     consume_at_once(db, numbered(range(100)),
@@ -160,6 +166,7 @@ def test_a_stream_stops_at_the_bad_message_and_goes_on_from_it(db):
     assert handled(db) == list(range(100))
 
 
+@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_only_the_message_that_ends_the_process_is_parked(db):
     consume_at_once(db, numbered(range(40)), f"IF {BAD.format(17)} THEN PERFORM pg_terminate_backend(pg_backend_pid());"
                                              " PERFORM pg_sleep(60); END IF;")
@@ -168,6 +175,7 @@ def test_only_the_message_that_ends_the_process_is_parked(db):
     assert set_aside(db, "q.parked", 1) == ([17], "could not be handled: it ended the handler process 5 times")
 
 
+@pytest.mark.extension_only("acemq-relay does not repeat a call that has succeeded during a migration")
 def test_a_migration_repeats_the_whole_batch(db):
     db.sql("CREATE TABLE account (amount int)")
     code = """IF cardinality(messages) > 1 THEN
@@ -213,6 +221,7 @@ def test_payloads_and_changing_between_one_and_many(db):
     assert await_effects(db, 1)[0]["payload"] == {"n": 2}
 
 
+@pytest.mark.extension_only("streams need the extension", cases=["options4"])
 @pytest.mark.parametrize("function, options, sqlstate", [
     ("many", {"batch_size": 0}, "22023"), ("many", {"batch_size": 10_001}, "22023"),
     ("one", {"batch_size": 5}, "22023"), ("many", {"mode": "serve"}, "42P13"), ("many", {"mode": "step"}, "42P13"),
@@ -227,6 +236,7 @@ def test_a_wrong_definition_is_refused(db, function, options, sqlstate):
     assert raised.value.pgcode == sqlstate and raised.value.diag.message_hint
 
 
+@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 @pytest.mark.long_only
 def test_a_batch_that_ends_the_server_comes_back_one_by_one(broker):
     with own_server(broker, fsync="off") as db:

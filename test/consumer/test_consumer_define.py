@@ -8,6 +8,8 @@ import pytest
 
 from consuming import await_consumer, await_effects, await_lock_wait, call, consumer, handler, publish_numbers, role
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 
 def define(db, queue="q", function="handle", **options):
     call(db, "consumer_define", "q", queue, function, json.dumps(options))
@@ -17,6 +19,7 @@ def stored(db):
     return db.value("SELECT to_jsonb(c) || jsonb_build_object('xmin', xmin) FROM acemq.consumer c")
 
 
+@pytest.mark.both_installs
 def test_replacing_keeps_the_pause_and_the_counters(db):
     db.vhost.declare("q")
     db.vhost.declare("other")
@@ -39,6 +42,7 @@ def test_replacing_keeps_the_pause_and_the_counters(db):
     await_consumer(db, acked=2, queue="other")
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_position_is_kept_in_the_same_stream_only(db):
     handler(db)
     for stream, numbers in (("q", [1, 2]), ("other", [3])):
@@ -78,6 +82,7 @@ def test_bad_options_name_their_cause_and_change_nothing(db):
     assert stored(db) == before
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_it_replaces_neither_another_roles_consumer_nor_a_sagas(db):
     handler(db)
     define(db)

@@ -7,6 +7,8 @@ from cluster import fetch
 from consuming import (WAIT, assert_clean, await_consumer, await_lock_wait, calls, consume, effects,
                        publish_numbers, role)
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 ACCOUNT = """CREATE TABLE account (id int, amount numeric(10, 2)); INSERT INTO account VALUES (1, 0);
              GRANT ALL ON account TO PUBLIC;"""
 
@@ -23,6 +25,7 @@ def assert_undisturbed(db, count):
     assert_clean(db)
 
 
+@pytest.mark.both_installs
 def test_a_record_follows_a_columns_new_type(db):
     db.sql(ACCOUNT)
     consume(db, "DECLARE rec record; BEGIN SELECT * INTO rec FROM account; PERFORM pg_sleep(rec.id / 1e3); END;",
@@ -35,6 +38,8 @@ def test_a_record_follows_a_columns_new_type(db):
     assert [effect["payload"]["n"] for effect in effects(db)] == list(range(300))
 
 
+@pytest.mark.extension_only("acemq-relay replaces its sessions a moment later: see test_managed_handlers.py")
+@pytest.mark.long_only
 @pytest.mark.parametrize("statements", [
     ["ALTER TABLE account ALTER amount TYPE numeric(12, 4)"],
     ["BEGIN; ALTER TABLE account ALTER amount TYPE numeric(12, 4); PREPARE TRANSACTION 'p'", "COMMIT PREPARED 'p'"],
@@ -67,6 +72,7 @@ def test_temporary_tables_and_maintenance_replace_no_process(db):
         assert db.value("SELECT count(DISTINCT pid) FROM pids") == 1, statement
 
 
+@pytest.mark.both_installs
 @pytest.mark.parametrize("ending, migration", [
     ("", "ALTER TABLE account RENAME id TO number; {replace}"),
     ("EXCEPTION WHEN OTHERS THEN RETURN acemq.reject(SQLERRM);", "ALTER TABLE account RENAME id TO number; {replace}"),
@@ -100,6 +106,7 @@ ROWS_TO_CENTS = "LOCK account; UPDATE account SET amount = amount * 100;"
 PRICE = "CREATE OR REPLACE FUNCTION price() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN {}; END';"
 
 
+@pytest.mark.extension_only("acemq-relay does not repeat a call that has succeeded during a migration")
 @pytest.mark.parametrize("migration, waits", [
     (TO_CENTS + "{replace}", True), (TO_CENTS + "{replace}", False), (ROWS_TO_CENTS + "{replace}", False),
     (ROWS_TO_CENTS + PRICE.format(3000), False), (ROWS_TO_CENTS + "SELECT acemq.consumer_alter('q', 'v2')", False),
@@ -153,6 +160,7 @@ def test_ddl_that_no_handler_can_see_repeats_no_failed_call(db):
     assert calls(db) == 1
 
 
+@pytest.mark.extension_only("acemq-relay does not repeat a call that has succeeded during a migration")
 def test_an_old_snapshot_does_not_miss_a_rewritten_table(db):
     db.sql(ACCOUNT + f"ALTER DATABASE {db.name} SET default_transaction_isolation = 'repeatable read'")
     consume(db, "UPDATE account SET amount = amount + 1;")
@@ -164,6 +172,7 @@ def test_an_old_snapshot_does_not_miss_a_rewritten_table(db):
     assert db.value("SELECT amount FROM account") == 1
 
 
+@pytest.mark.both_installs
 @pytest.mark.parametrize("lock_timeout, timeout, migration", [
     ("100 ms", "30 s", "CREATE INDEX ON account (id)"), ("0", "1 s", "UPDATE account SET id = 2")])
 def test_a_lock_wait_costs_no_attempt(db, lock_timeout, timeout, migration):
@@ -188,6 +197,7 @@ def test_a_failing_message_ends_although_every_call_overlaps_ddl(db):
     assert calls(db) == 21
 
 
+@pytest.mark.both_installs
 def test_a_roles_new_setting_applies_from_the_next_message(db):
     with role(db) as name:
         consume(db, "ASSERT current_setting('work_mem') = (m.payload ->> 'n') || 'MB';", run_as=name)

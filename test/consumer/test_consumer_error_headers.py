@@ -1,7 +1,11 @@
 """A dead letter says where and when it failed."""
 
+import pytest
+
 from consuming import WAIT, await_effects, call, consume, handler, publish
 from checks import await_until
+
+pytestmark = pytest.mark.both_installs(long=True)
 
 HEADERS = ("acemq-error-code", "acemq-error-context")
 
@@ -32,6 +36,7 @@ def test_the_context_has_functions_and_lines_but_no_values(db):
     assert failure(db) == ("22012", '"Run it" line 3, wrap, handle_q line 4')
 
 
+@pytest.mark.extension_only("replay needs the extension")
 def test_the_headers_are_those_of_the_last_failure_until_a_replay_restarts(db):
     consume(db, "RAISE SQLSTATE 'AQ100';", returns="acemq.ack")
     publish(db, {}, message_id="m1")

@@ -10,6 +10,8 @@ from checks import await_until
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, publish,
                        publish_all, publish_numbers)
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 ENVELOPE = {"x-acemq-id": "m1", "x-acemq-type": "order.placed", "x-acemq-version": 2, "x-acemq-correlation": "corr",
             "x-acemq-causation": "cause", "x-acemq-attempt": 1, "x-acemq-first-seen": 1767323045678,
             "x-acemq-origin": "orders@host-7", "x-tenant": "acme", "x-acemq-future": "kept"}
@@ -30,6 +32,7 @@ def await_refused_copy(db):
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 0"), WAIT, "a copy is refused")
 
 
+@pytest.mark.both_installs
 @pytest.mark.parametrize("attempts, error", [(3, "exhausted 3 attempts: boom"), (None, "exhausted 1 attempt: boom")],
                          ids=["RETRY-002", "RETRY-004"])
 def test_the_last_failure_is_dead_lettered(db, attempts, error):
@@ -86,6 +89,7 @@ def test_a_message_without_a_date_ages_from_its_first_attempt(db):
     assert "maximum message age" in db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"]
 
 
+@pytest.mark.both_installs
 def test_an_undecodable_body_is_parked(db):
     """PARK-001, while the parked queue refuses at first as in PARK-002."""
     consume(db, max_attempts=3)
@@ -103,6 +107,7 @@ def test_an_undecodable_body_is_parked(db):
     assert_clean(db)
 
 
+@pytest.mark.both_installs
 def test_only_an_accept_commits(db):
     consume(db, """IF m.id = 'm7' THEN RAISE SQLSTATE 'AQ100' USING MESSAGE = 'never'; END IF;
                    RETURN (ARRAY[acemq.accept(), NULL, acemq.retry('later'), acemq.reject(),
@@ -130,6 +135,7 @@ def test_a_copy_has_nothing_that_the_broker_would_act_on_again(db):
     assert db.vhost.count("cc") == 1
 
 
+@pytest.mark.both_installs
 def test_a_message_stays_queued_while_its_copy_cannot_be_written(db):
     consume(db, "RAISE 'boom';")
     db.sql("ALTER TABLE acemq.outbox ADD CONSTRAINT refuse CHECK (false)")
@@ -158,6 +164,8 @@ def test_a_copy_is_exempt_from_the_outbox_size_limit_and_claim_check(db):
     assert dead.body == body
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
+@pytest.mark.long_only
 def test_no_outcome_leaks_memory(db):
     db.sql("""CREATE TABLE memory (pid int, bytes bigint);
               CREATE FUNCTION divide(jsonb) RETURNS acemq.ack LANGUAGE sql AS $$

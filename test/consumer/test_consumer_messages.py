@@ -3,14 +3,19 @@
 import hashlib
 import re
 
+import pytest
+
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, publish,
                        publish_all, publish_numbers)
+
+pytestmark = pytest.mark.both_installs(long=True)
 
 
 def assert_has(row, **expected):
     assert {name: row[name] for name in expected} == expected
 
 
+@pytest.mark.both_installs
 def test_the_envelope_and_its_fallbacks(db):
     db.vhost.declare("q", "orders")
     db.sql("SET TimeZone = 'UTC'")
@@ -54,6 +59,7 @@ def test_a_sql_handler_of_jsonb_gets_json_only(db):
     assert db.sql("TABLE seen") == [(1,)] * 6
 
 
+@pytest.mark.both_installs
 def test_claim_checks_are_redeemed(db):
     """CLAIM-002, with the table as the store."""
     consume(db, "IF m.payload = '3' THEN RAISE 'no'; END IF;")
@@ -69,6 +75,7 @@ def test_claim_checks_are_redeemed(db):
     await_consumer(db, duplicates=1, parked=1)
 
 
+@pytest.mark.both_installs
 def test_added_messages_inherit_the_context(db):
     db.vhost.declare("out")
     consume(db, "PERFORM acemq.outbox_add('', 'out', m.payload, correlation_id => m.payload ->> 'own');")
@@ -81,6 +88,7 @@ def test_added_messages_inherit_the_context(db):
     assert not {"traceparent", "x-acemq-causation"} & third.keys()
 
 
+@pytest.mark.both_installs
 def test_duplicates_are_acknowledged_and_logged(db):
     """IDEM-001."""
     mark = db.cluster.log_mark()
@@ -97,6 +105,7 @@ def test_duplicates_are_acknowledged_and_logged(db):
     await_consumer(db, acked=3, duplicates=3)
 
 
+@pytest.mark.both_installs
 def test_copies_handled_at_once_have_one_effect(db):
     consume(db, "PERFORM pg_sleep(0.01);", concurrency=3, prefetch=1)
     publish_numbers(db, [n // 3 for n in range(90)])
@@ -111,6 +120,7 @@ def test_each_queue_of_a_fan_out_has_its_own_keys(db):
     assert sorted(effect["queue"] for effect in await_effects(db, 2)) == ["a", "b"]
 
 
+@pytest.mark.both_installs
 def test_selectors(db):
     selectors = {"c": "correlation_id", "r": "routing_key", "h": "header:kéy", "p": "payload:a.0.b", "n": "none"}
     for queue, selector in selectors.items():

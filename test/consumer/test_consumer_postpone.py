@@ -9,6 +9,8 @@ from consuming import (WAIT, assert_clean, await_consumer, call, calls, consume,
                        publish, publish_all, publish_numbers, role)
 from receiving import await_numbers, eventually, numbers
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 KINDS = {"unordered": {}, "ordered": {"ordered_by": "header:key"},
          "stream": {"stream_offset": "first", "on_error": "dead_letter"}}
 UNTIL_READY = "RETURN CASE WHEN m.id = 'm0' AND NOT EXISTS (SELECT FROM ready) THEN acemq.postpone('50 ms') END;"
@@ -26,6 +28,8 @@ def postponements(db):
                     " AND labels ->> 'outcome' = 'in_progress'")
 
 
+@pytest.mark.extension_only("streams need the extension", cases=["stream"])
+@pytest.mark.both_installs
 @pytest.mark.parametrize("kind, meanwhile, in_the_end", [("unordered", [1, 2], [1, 2, 0]), ("ordered", [2], [2, 0, 1]),
                                                          ("stream", [], [0, 1, 2])])
 def test_it_waits_for_a_row_without_spending_its_only_attempt(db, kind, meanwhile, in_the_end):
@@ -64,6 +68,7 @@ def test_a_long_delay_waits_in_the_outbox_and_survives_a_crash(db):
     assert eventually(lambda: db.sql(due)) == [(6 + 366 * 24 - 1,)]
 
 
+@pytest.mark.extension_only("streams need the extension", cases=["stream"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_give_up_after_ends_it(db, kind):
     """The message does not say how old it is, so its age counts from its arrival."""
@@ -81,6 +86,7 @@ def test_its_expiration_ends_it(db):
         "it would expire before its next attempt: the handler postponed it")
 
 
+@pytest.mark.extension_only("streams need the extension", cases=["stream"])
 @pytest.mark.parametrize("kind", ["ordered", "stream"])
 def test_a_message_is_held_for_ten_minutes_at_most(db, kind):
     start(db, kind, """RETURN CASE currval('calls') WHEN 1 THEN acemq.postpone('1 s')
@@ -91,6 +97,7 @@ def test_a_message_is_held_for_ten_minutes_at_most(db, kind):
     assert await_numbers(db, 1) == [1] and calls(db) == 3
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_stream_reader_stops_at_that_limit_by_default(db):
     start(db, "stream", UNTIL_READY.replace("50 ms", "1 h"), on_error=None)
     publish_numbers(db, [0, 1])
@@ -100,6 +107,7 @@ def test_a_stream_reader_stops_at_that_limit_by_default(db):
     assert await_numbers(db, 2) == [0, 1]
 
 
+@pytest.mark.extension_only("streams need the extension", cases=["stream"])
 @pytest.mark.long_only
 @pytest.mark.parametrize("kind", ["ordered", "stream"])
 def test_a_postponed_message_that_holds_up_all_others_is_reported(db, kind):

@@ -8,12 +8,15 @@ import pytest
 from checks import await_until
 from consuming import WAIT, assert_clean, await_consumer, calls, consume, effects, publish, publish_all
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 
 def serve(db, code, returns="jsonb", **options):
     db.vhost.declare("replies")
     consume(db, code, returns=returns, mode="serve", **options)
 
 
+@pytest.mark.both_installs
 def test_a_reply_is_matched_by_property_or_header(db):
     """The responder of RR-001."""
     serve(db, "RETURN m.payload -> 'echo';")
@@ -40,6 +43,7 @@ def test_other_result_types_keep_their_bytes(db, returns, literal, body, content
     assert (reply.body, reply.properties.content_type) == (body, content_type)
 
 
+@pytest.mark.both_installs
 def test_the_last_failure_is_answered_and_rejected(db):
     """The responder of RR-004."""
     serve(db, "RAISE 'out of stock';", max_attempts=2, retry_delay="0")

@@ -2,10 +2,14 @@
 
 import os
 
+import pytest
+
 from checks import await_until
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, handler,
                        publish, publish_all, publish_numbers, role)
 from processes import new_dir
+
+pytestmark = pytest.mark.both_installs(long=True)
 
 RUN_PAYLOAD = "EXECUTE m.payload #>> '{}';"
 
@@ -26,6 +30,7 @@ def at_commit(db, code):
                    FOR EACH ROW EXECUTE FUNCTION at_commit()""")
 
 
+@pytest.mark.both_installs
 def test_a_handler_has_its_roles_rights_and_settings(db):
     db.sql("CREATE TABLE seen (who name DEFAULT current_user, memory text DEFAULT current_setting('work_mem'));"
            "GRANT ALL ON seen TO PUBLIC")
@@ -41,6 +46,7 @@ def test_a_handler_has_its_roles_rights_and_settings(db):
         assert db.sql("TABLE seen") == [(name, "7MB")] * 3
 
 
+@pytest.mark.both_installs
 def test_nothing_is_left_behind_for_the_next_message(db):
     db.sql("""CREATE VIEW state AS SELECT pg_backend_pid(), current_user, session_user,
                   current_setting('search_path') AS path, current_setting('synchronous_commit') AS sync,
@@ -62,6 +68,7 @@ def test_nothing_is_left_behind_for_the_next_message(db):
         ("postgres", "postgres", '"$user", public', "off", None, None, 0, 0, 0)]
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_sequence_values_are_forgotten_and_listen_is_refused(db):
     db.sql("CREATE SEQUENCE s")
     consume(db, RUN_PAYLOAD)
@@ -85,6 +92,7 @@ def test_ordinary_sql_works_and_an_error_at_commit_fails_one_message(db):
     await_until(lambda: listener.poll() or listener.notifies, WAIT, "the notification arrives")
 
 
+@pytest.mark.both_installs
 def test_a_timeout_is_a_failed_attempt_and_the_process_lives_on(db):
     at_commit(db, "PERFORM pg_sleep(600);")
     db.sql("CREATE TABLE pids (pid int DEFAULT pg_backend_pid()); SELECT pg_advisory_lock(1)")
@@ -125,6 +133,7 @@ def test_repeats_are_bounded(db):
     assert errors(db, 1) == ["serialization_failure"] and calls(db) > 1
 
 
+@pytest.mark.both_installs
 def test_a_broken_consumer_stops_and_recovers_by_itself(db):
     with role(db) as name:
         consume(db, run_as=name)
@@ -147,6 +156,7 @@ def test_a_broken_consumer_stops_and_recovers_by_itself(db):
         assert_clean(db)
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_read_only_database_stops_the_consumer_until_it_is_writable(db):
     db.sql(f"ALTER DATABASE {db.name} SET default_transaction_read_only = on")
     call(db, "consumer_create", "q", db.vhost.declare("q"), handler(db))
@@ -170,6 +180,7 @@ def test_the_handler_is_replaced_under_load(db):
     assert errors(db, 1) == ["new code"]
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_restored_consumer_goes_on_after_relay_resume(db, cluster, relay_settings):
     dump = os.path.join(new_dir("dump", cluster.user), "dump")
     server = ["-h", cluster.sockets, "-p", str(cluster.port)]

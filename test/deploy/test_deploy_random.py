@@ -190,6 +190,7 @@ def declared_bindings(*databases):
         "SELECT definition ->> 'queue', definition ->> 'routing_key' FROM acemq.topology WHERE kind = 'binding'"))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
 def test_random_histories(db, fresh, relay_settings, seed, long_run):
     with second_database(db, relay_settings) as second:

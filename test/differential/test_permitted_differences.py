@@ -1,16 +1,19 @@
 """The list of permitted differences and the manual say the same."""
 
+import pathlib
+
 import pytest
 
 from handler_cases import LANGUAGES, ODDITIES, STEPS
 from handler_events import EVENTS
-from long_list import TESTS
 from permitted_differences import DIFFERENCES, IN_A_DRAIN, IN_CONSUMING
+
+TOP = pathlib.Path(__file__).resolve().parents[2]
 
 
 def rows(table):
     page, heading = table
-    section = (TESTS.parent / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = (TOP / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return dict(line[2:].split(" | ", 1) for line in section.splitlines() if line.startswith("| ")
                 and not line.startswith("| Topic |"))
 

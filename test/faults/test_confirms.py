@@ -154,6 +154,7 @@ def test_the_age_of_what_waits_while_publishing_is_blocked(faked, load):
     await_until(lambda: faked.status()["oldest_age"] is None, 20, lambda: str(faked.status()))
 
 
+@pytest.mark.long_only
 def test_a_failed_row_that_somebody_has_locked(faked, load):
     """Its attempt is written down once the lock is gone; until then the worker waits, and does not spin."""
     with faked.connect() as locker, locker.cursor() as cursor:

@@ -111,7 +111,7 @@ FRAMES = {
 }
 
 
-@pytest.mark.thin(5)
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("redelivered", [False, True])
 @pytest.mark.parametrize("what", HEADERS)
 def test_headers(scheduling, conn, what, redelivered):
@@ -125,7 +125,7 @@ def test_headers(scheduling, conn, what, redelivered):
     assert not any(one.conn is conn and one.tag == tag and one.requeue for one in list(scheduling.fake.settled))
 
 
-@pytest.mark.thin(3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("what", FRAMES)
 def test_frames(scheduling, conn, what):
     pid, mark = worker_pid(scheduling), scheduling.cluster.log_mark()

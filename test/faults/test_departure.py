@@ -68,7 +68,7 @@ def patient(make_database):
         yield database
 
 
-@pytest.mark.thin(2)
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("state", STATES)
 def test_asked_to_leave(patient, state):
     """By our own launcher: it goes at once, and no FATAL is left behind that would be an alarm somewhere."""
@@ -84,7 +84,7 @@ def test_asked_to_leave(patient, state):
     assert "FATAL:" not in patient.cluster.log_since(mark)
 
 
-@pytest.mark.thin(3)
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("state", STATES)
 def test_the_server_stops(patient, state):
     """pg_ctl stop -m fast, without waiting for any timeout; afterwards everything goes out."""

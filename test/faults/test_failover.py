@@ -106,6 +106,7 @@ def test_a_forbidden_message_is_still_retired_and_duplicates_no_other(make_datab
         assert db.value("SELECT acemq.outbox_cancel(%s)", (forbidden,))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("how", ["cancelled", "disconnected", "restarted"])
 def test_rows_stay_off_the_ladder_while_the_control_queue_is_down(make_database, fake, how):
     with make_database({"acemq.url": fake.url(), **SCHEDULING}) as db:
@@ -131,6 +132,7 @@ def test_rows_stay_off_the_ladder_while_the_control_queue_is_down(make_database,
         assert sorted(one.id for one in fake.published if one.routing_key == "acemq.schedule.1h") == sorted(later)
 
 
+@pytest.mark.long_only
 def test_an_idle_scheduler_renews_a_login_that_has_lost_its_rights(make_database, fake):
     with make_database({"acemq.url": fake.url(), **SCHEDULING}) as db:
         first = consumer_of(fake)

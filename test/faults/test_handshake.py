@@ -60,7 +60,7 @@ def is_through_again(db):
     return not pending(db)
 
 
-@pytest.mark.thin(2)
+@pytest.mark.long_only
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_step_goes_wrong(shared_fake, fault):
     """Told of in status; nobody charged, no connection storm, nothing held in the database; then it flows."""

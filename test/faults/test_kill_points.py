@@ -120,7 +120,7 @@ def add_failing(db, exchange):
     return db.value("SELECT acemq.outbox_add(%s, 'k', '{}', ordering_key => 'failing')", (exchange,))
 
 
-@pytest.mark.thin(5)
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("way", ["kill", "error"])
 @pytest.mark.parametrize("point", RELAY_POINTS + LATER)
 def test_the_relay_dies(database, point, way):
@@ -161,7 +161,7 @@ def check_relay(db, load, queue, failing, lonely):
     load.await_empty()
 
 
-@pytest.mark.thin(5)
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("way", ["kill", "error"])
 @pytest.mark.parametrize("point", SCHEDULER_POINTS)
 def test_the_scheduler_dies(database, point, way):
@@ -229,6 +229,7 @@ def test_a_plain_insert_after_the_snapshot(make_killable):
         assert {message.body for message in db.vhost.drain(queue, 2, 20)} == {b"1", b"2"}
 
 
+@pytest.mark.long_only
 def test_more_keys_than_lanes(make_killable):
     """Messages to an exchange that is missing wait, those of a key in order; those of other keys do not wait with them."""
     with make_killable() as db:

@@ -71,6 +71,7 @@ def deny(fake, queue, code, text):
     fake.on_method, fake.on_publish = on_method, on_publish
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("code, text, told", [
     (404, "NOT_FOUND - home node 'rabbit@gone' of durable queue is down or inaccessible", "could not be declared"),
     (403, "ACCESS_REFUSED - configure access refused", "a rung of the ladder returns messages, others are taken")])
@@ -112,6 +113,7 @@ def do_not_answer(fake, *queues):
     return asked
 
 
+@pytest.mark.long_only
 def test_two_rungs_that_do_not_answer(scheduling):
     """Each costs the connection once; then both are left out, and what waits takes the next one."""
     db, fake = scheduling, scheduling.fake
@@ -127,6 +129,7 @@ def test_two_rungs_that_do_not_answer(scheduling):
     assert len(asked) == 2
 
 
+@pytest.mark.long_only
 def test_a_control_queue_that_does_not_answer(scheduling):
     """It is not asked for deliveries, where the relay would wait for the answer; it is consumed once it answers."""
     db, fake = scheduling, scheduling.fake
@@ -201,6 +204,7 @@ def test_an_exchange_that_does_not_answer(scheduling):
     assert len([one for one in list(fake.published) if one.exchange == "hush"]) == tried
 
 
+@pytest.mark.long_only
 def test_many_messages_that_end_the_connection(scheduling):
     """Each is found on a connection of its own; that does not take longer with each of them."""
     db, fake = scheduling, scheduling.fake
@@ -262,6 +266,7 @@ def take_none_longer_than(fake, size):
     return refused
 
 
+@pytest.mark.long_only
 def test_more_than_are_delivered_at_once_that_nobody_takes(patient):
     """They keep neither memory nor places: what comes behind them arrives, and they do when they are taken."""
     db, fake = patient, patient.fake
@@ -278,6 +283,7 @@ def test_more_than_are_delivered_at_once_that_nobody_takes(patient):
     assert conn.alive
 
 
+@pytest.mark.long_only
 def test_what_nobody_takes_closes_the_shared_channel_once(patient):
     """It comes back alone, due or not, with an id or without; the others have shown meanwhile that all is well."""
     db, fake = patient, patient.fake

@@ -44,7 +44,7 @@ def test_small_frames(limited):
         assert db.fake.accepted == 1
 
 
-@pytest.mark.thin(3)
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("channels", [1, 2, 6])
 def test_too_few_channels(limited, channels):
     """It says what it needs instead of being thrown out over and over."""
@@ -56,6 +56,7 @@ def test_too_few_channels(limited, channels):
         assert pending(db) == dict.fromkeys(ids, 0) and fake.accepted <= 2 and fake.published == []
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("heartbeat", [0, 3])
 def test_heartbeats_of_the_brokers_choice(limited, heartbeat, long_run):
     """
@@ -86,6 +87,7 @@ def test_a_broker_whose_heartbeats_stop(limited):
         load.check_uncharged()
 
 
+@pytest.mark.long_only
 def test_blocked_for_good(faked):
     """State and reason are shown, adding goes on, nothing is sent or charged, and a worker that is told to leave leaves."""
     load, conn = Load(faked), faked.fake.conn()
@@ -107,6 +109,7 @@ def test_blocked_for_good(faked):
     load.check(faked.fake.ids)
 
 
+@pytest.mark.long_only
 def test_blocked_with_messages_in_flight(faked):
     """Their confirms are waited for as long as it lasts, and they are not sent again."""
     load, held = Load(faked), []
@@ -160,7 +163,7 @@ def test_paused_while_the_socket_is_full(limited):
         load.check(fake.ids)
 
 
-@pytest.mark.thin(2)
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("code, charged", [(320, 0), (501, 1), (541, 1)])
 def test_closed_in_the_middle_of_a_frame(faked, code, charged):
     """

@@ -33,7 +33,7 @@ PLACES = [
 ]
 
 
-@pytest.mark.thin(3)
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: "{} {} {} at {}".format(*place))
 @pytest.mark.parametrize("way", ["cut", "reset"])
 def test_a_line_that_breaks(proxied, way, place):
@@ -51,6 +51,7 @@ def test_a_line_that_breaks(proxied, way, place):
     assert worker_pid(proxied) == pid
 
 
+@pytest.mark.long_only
 def test_a_line_that_breaks_again_and_again(proxied, long_run):
     """At a random frame of either direction, many times under load."""
     load, proxy = Load(proxied), proxied.proxy
@@ -74,7 +75,7 @@ HALF_OPEN = {"no confirm comes back": ["to_worker"], "nothing gets there": ["to_
              "neither": ["to_worker", "to_broker"]}
 
 
-@pytest.mark.thin(3)
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("what", HALF_OPEN)
 def test_half_open_under_load(proxied, what):
     """Nobody says that the line is gone: acemq.confirm_timeout finds out, and until then nothing is held in the database."""
@@ -162,6 +163,7 @@ def test_a_broker_that_stops_reading(proxied):
 # -- slow -------------------------------------------------------------------------
 
 
+@pytest.mark.long_only
 def test_a_slow_line_is_no_stall(proxied, with_timeouts):
     """
     10 MB that take three times acemq.io_timeout and several heartbeats: each
@@ -179,7 +181,7 @@ def test_a_slow_line_is_no_stall(proxied, with_timeouts):
     assert proxy.accepted == before and link.alive
 
 
-@pytest.mark.thin(2)
+@pytest.mark.long_only
 @pytest.mark.parametrize("slow", ["relay", "scheduler"])
 def test_a_slow_line_beside_another(make_database, broker, relay_settings, slow):
     """
@@ -206,7 +208,7 @@ def test_a_slow_line_beside_another(make_database, broker, relay_settings, slow)
             assert proxy.accepted == before and all(link.alive for link in links)
 
 
-@pytest.mark.thin(2)
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("direction", ["to_broker", "to_worker"])
 def test_one_byte_at_a_time(proxied, direction):
     """Every frame arrives in as many pieces as it has bytes."""
@@ -235,6 +237,7 @@ def test_noise_on_the_line(proxied):
 # -- the broker is short of memory --------------------------------------------------
 
 
+@pytest.mark.long_only
 def test_an_alarm_while_a_body_is_half_sent(proxied, broker):
     """A blocked broker does not read: the body stands still, nobody is charged, and all goes out afterwards."""
     load, proxy = Load(proxied), proxied.proxy

@@ -99,7 +99,7 @@ BYTES = {
 }
 
 
-@pytest.mark.thin(2)
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("what", BYTES)
 def test_bytes_in_the_middle(shared_fake, load, what):
     """Among confirms that wait: whatever follows, all messages are confirmed in the end and nobody is charged."""

@@ -61,6 +61,7 @@ def test_large_messages_of_a_key_of_which_one_is_scheduled(make_database):
         assert [one for one in fake.ids if one not in ("small", "marker")] == ["first", "scheduled", "third", "fourth"]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("key", [None, "a"])
 def test_what_becomes_due_in_an_outage(proxied, key):
     """It leaves between what was added before it was due and what was added after that, however much that is."""
@@ -76,6 +77,7 @@ def test_what_becomes_due_in_an_outage(proxied, key):
     assert [int(message.body) for message in proxied.vhost.drain(proxied.queue, 3200, 120)] == list(range(3200))
 
 
+@pytest.mark.long_only
 def test_what_is_committed_late_in_an_outage(proxied):
     """It is due before others that have their places already, and still leaves before all that is added afterwards."""
     proxied.proxy.shut()
@@ -93,6 +95,7 @@ def test_what_is_committed_late_in_an_outage(proxied):
     assert [int(message.body) for message in proxied.vhost.drain(proxied.queue, 3001, 120)] == list(range(3001))
 
 
+@pytest.mark.long_only
 def test_what_becomes_due_behind_a_backlog(proxied):
     """Of its ordering key something was added before that, which the relay comes to seconds later."""
     proxied.sql("SELECT acemq.outbox_add('orders', 'k', to_jsonb(n), ordering_key => n::text) FROM generate_series(1, 29998) n")
@@ -131,6 +134,7 @@ def test_what_is_leased_keeps_its_id(proxied):
     assert [message.body for message in proxied.vhost.drain(proxied.queue, 1)] == [b"2"]
 
 
+@pytest.mark.long_only
 def test_due_at_once_before_a_younger_one(proxied):
     """Both are far from what the relay is reading."""
     proxied.sql("SELECT acemq.outbox_add('orders', 'other', '0')")

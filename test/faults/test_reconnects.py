@@ -3,6 +3,8 @@
 import os
 import time
 
+import pytest
+
 from checks import await_until, timing_sensitive
 from fake_broker import FakeBroker
 from load import Load, worker_pid
@@ -18,6 +20,7 @@ def private_memory(pid):
         return sum(int(line.split()[1]) for line in rollup if line.startswith(("Private_Clean", "Private_Dirty")))
 
 
+@pytest.mark.long_only
 def test_memory_and_descriptors_stay(faked, capsys, long_run):
     """Two hundred connections, each with messages in flight when it ends; in every way of ending."""
     load, fake, pid = Load(faked), faked.fake, worker_pid(faked)
@@ -62,6 +65,7 @@ def seconds_to_come_again(fake):
     return time.monotonic() - begun
 
 
+@pytest.mark.long_only
 def test_a_connection_that_is_reset_by_each_message(faked):
     """A few are made at once, then there are longer and longer pauses; the next one that is of use ends that."""
     load, fake = Load(faked), faked.fake

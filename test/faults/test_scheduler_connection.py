@@ -15,6 +15,7 @@ def fake():
         yield broker
 
 
+@pytest.mark.long_only
 def test_a_broker_that_takes_no_second_connection(make_database, fake):
     """While the scheduler tries to connect the relay waits: it tries rarely."""
     fake.on_login = lambda conn: conn.tune() if conn.who == "relay" else None

@@ -61,6 +61,7 @@ def await_standstill(db, exchange):
     await_until(still, 15, "no more of them comes")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("size, count", [(5_000_000, 3), (200_000, 200), (8_000, 3000)])
 def test_a_silent_queue_and_its_large_messages(room, size, count):
     """It has some of the room for bytes; small messages go out beside it, and messages as large as its own."""
@@ -88,6 +89,7 @@ def test_a_silent_queue_and_a_small_window(room, window):
         assert db.fake.accepted == 1 and 1 < len(sent_to(db, "heavy")) <= window
 
 
+@pytest.mark.long_only
 def test_a_silent_queue_that_is_probed_with_large_messages(room):
     """While it is waited whether the probe is confirmed, nobody waits with it."""
     with room({"acemq.confirm_timeout": "5s"}) as db:
@@ -115,6 +117,7 @@ def test_a_message_behind_a_backlog_of_large_ones(room):
         assert db.fake.ids.index(single) < 250
 
 
+@pytest.mark.long_only
 def test_large_messages_behind_a_backlog_of_large_ones(room):
     """Of many keys and many sizes, more than there is room for: all come, each lane in order."""
     with room() as db:
@@ -126,6 +129,7 @@ def test_large_messages_behind_a_backlog_of_large_ones(room):
             load.check([message.id for message in sent_to(db, load.exchange)])
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("backlog", [0, 3000])
 def test_many_messages_that_are_due_at_once(room, backlog):
     """

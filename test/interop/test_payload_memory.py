@@ -31,6 +31,7 @@ def peek(db, queue):
     return db.cluster.sql("SELECT length(body), payload, error FROM acemq.peek(%s)", (queue,), dbname=db.name)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("queue, content_type, ordered_by", [
     ("labelled", "application/json", "none"), ("ordered", None, "payload:k")])
 def test_json_that_exhausts_the_memory_is_parked_once(capped, queue, content_type, ordered_by):

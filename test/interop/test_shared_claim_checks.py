@@ -51,6 +51,7 @@ def assert_40_mb_arrive(sender, db, **options):
     assert db.sql("TABLE digests") == [(sent,)]
 
 
+@pytest.mark.long_only
 def test_two_databases_share_a_directory(db, sender, directory):
     configure(sender, "claim_check_directory", directory)
     assert_40_mb_arrive(sender, db)
@@ -61,6 +62,7 @@ def test_two_databases_share_a_directory(db, sender, directory):
     assert not file.exists()
 
 
+@pytest.mark.long_only
 def test_two_databases_share_a_table_through_postgres_fdw(db, sender):
     address = sender.cluster.environment()
     db.sql("""CREATE EXTENSION postgres_fdw;

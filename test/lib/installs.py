@@ -1,53 +1,41 @@
 """A pytest plugin that runs a test on both installs, the extension and the plain SQL install with acemq-relay.
 
-    @pytest.mark.both_installs              the plain run is in the gate
-    @pytest.mark.both_installs(long=True)   the plain run needs --long or --slow
-
-test/both_installs.txt does the same for whole files.  The fixture `db` and the helpers of consuming.py and
-receiving.py then follow the install, and `db.is_plain` tells which it is.
+test/README.md explains the markers.  That of a function takes precedence over that of its file.  The fixture `db` and
+the helpers of consuming.py and receiving.py follow the install, and `db.is_plain` tells which it is.
 """
 
-import functools
 import itertools
 
 import pytest
 
 import managed
 from cluster import Cluster
-from long_list import TESTS
 
 _numbers = itertools.count(1)
 
 
-@functools.cache
-def listed():
-    """The lines of both_installs.txt, as sets by their first word."""
-    lines = [line.split() for line in (TESTS / "both_installs.txt").read_text().splitlines()]
-    return {kind: {line[1] for line in lines if line[:1] == [kind]} for kind in ("file", "gate", "extension")}
-
-
 def pytest_configure(config):
     config.addinivalue_line("markers", "both_installs(long=False): also on the plain SQL install")
+    config.addinivalue_line("markers", "extension_only(reason, cases=None): an exception to both_installs")
 
 
 def pytest_generate_tests(metafunc):
-    test = metafunc.definition
-    marker = test.get_closest_marker("both_installs")
-    if marker:
-        is_long = marker.kwargs.get("long", False)
-    elif f"{test.path.parent.name}/{test.path.name}" in listed()["file"] and test.name not in listed()["extension"]:
-        is_long = test.name not in listed()["gate"]
-    else:
+    both = metafunc.definition.get_closest_marker("both_installs")
+    exception = metafunc.definition.get_closest_marker("extension_only")
+    if not both or (exception and "cases" not in exception.kwargs):
         return
-    marks = [pytest.mark.long_only] if is_long and not metafunc.config.getoption("--slow") else []
+    marks = [pytest.mark.long_only] if both.kwargs.get("long") else []
     metafunc.parametrize("install", ["extension", pytest.param("plain", marks=marks)], indirect=True)
 
 
+def is_excepted(item):
+    """Whether this is a plain run that has one of the `cases` of extension_only in its id."""
+    words = [word for marker in item.iter_markers("extension_only") for word in marker.kwargs.get("cases", [])]
+    return any(item.callspec.params["install"] == "plain" and word in item.callspec.id for word in words)
+
+
 def pytest_collection_modifyitems(items):
-    """An entry NAME[WORD] leaves out the plain runs that have the word in their id."""
-    cases = [entry.rstrip("]").split("[") for entry in listed()["extension"] if "[" in entry]
-    items[:] = [item for item in items if not any(
-        item.name.startswith(name + "[plain-") and word in item.callspec.id for name, word in cases)]
+    items[:] = [item for item in items if not is_excepted(item)]
 
 
 @pytest.fixture(autouse=True)

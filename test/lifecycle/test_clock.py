@@ -69,6 +69,7 @@ def test_the_clock_is_set_back(shifted, clock, broker):
         assert vhost.count(queue) == 0
 
 
+@pytest.mark.long_only
 def test_set_back_in_the_middle_of_a_message(shifted, clock, broker):
     """The broker reads no more: the connection is given up after io_timeout, whatever the clock says by then."""
     with relaying(shifted, broker, io_timeout="5s") as (db, proxy, vhost, queue):
@@ -79,6 +80,7 @@ def test_set_back_in_the_middle_of_a_message(shifted, clock, broker):
         assert len(vhost.get(queue, 60).body) == 15_000_000
 
 
+@pytest.mark.long_only
 def test_a_transaction_that_is_open_for_an_hour(shifted, clock):
     """Also one that has only written and has no snapshot any more holds vacuum back."""
     look = "SELECT ok, detail FROM acemq.doctor() WHERE \"check\" = 'old snapshots'"
@@ -90,6 +92,7 @@ def test_a_transaction_that_is_open_for_an_hour(shifted, clock):
         assert not ok and f"process {session.get_backend_pid()} (client backend)" in detail
 
 
+@pytest.mark.long_only
 def test_the_clock_is_set_forward(shifted, clock):
     """What is on the wire has not waited for its confirm since then: no connection is given up, nothing sent again."""
     with FakeBroker() as fake, shifted.database("ahead", {"acemq.url": fake.url()}) as db:

@@ -3,6 +3,8 @@
 import contextlib
 import time
 
+import pytest
+
 import ladder
 from checks import await_until
 from ladder import await_consuming, put
@@ -24,6 +26,7 @@ def test_exclusive_consumer(db, queue, broker):
     assert put(db.vhost) == db.vhost.get(queue, 20).properties.message_id
 
 
+@pytest.mark.long_only
 def test_user_deleted(cluster, broker):
     """The broker closes the connections of a user that is deleted; messages wait, and go when the user is there again."""
     cluster.ensure_running()

@@ -75,6 +75,7 @@ def resumed_sends(cluster, dbname, vhost):
     assert vhost.drain("events") == []
 
 
+@pytest.mark.long_only
 def test_pg_upgrade(broker):
     """From this version to the same one, which goes the whole way: dump and restore of the schema, files handed over.
 
@@ -258,6 +259,7 @@ def test_a_dump_restored_into_its_own_database(db, cluster):
     assert db.vhost.get("events", 20).body == b"1"
 
 
+@pytest.mark.long_only
 def test_copies_keep_no_process(broker):
     """More of them than there are background workers or slots.  Each shows its state and can be resumed."""
     broker.ensure_running()

@@ -4,6 +4,7 @@ import contextlib
 import threading
 
 import psycopg2
+import pytest
 
 from checks import Ledger, await_until
 
@@ -51,6 +52,7 @@ def drop_extension(db, how):
     raise AssertionError("deadlocks only")
 
 
+@pytest.mark.long_only
 def test_drop_and_create_under_load(db, queue, long_run):
     """What is in the outbox goes with it, what is added to the new one is sent; nobody meets an internal error or hangs."""
     rounds = 30 if long_run else 4
@@ -80,6 +82,7 @@ def test_drop_and_create_under_load(db, queue, long_run):
     assert "terminating any other active server processes" not in log and "TRAP" not in log
 
 
+@pytest.mark.long_only
 def test_databases_come_and_go_under_load(db, queue, long_run):
     """Made, used, renamed, copied and dropped beside a database that relays, which misses nothing."""
     ledger = Ledger()

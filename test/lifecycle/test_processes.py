@@ -220,6 +220,7 @@ def test_what_a_session_may_not_do_to_its_own_database(cluster, shop):
     assert workers(cluster, shop) == {before}
 
 
+@pytest.mark.long_only
 def test_a_broker_that_says_nothing(cluster, shop):
     """The worker sits in the handshake: its own database can be dropped at once, another one within the guard's time."""
     before = await_worker(cluster, shop)
@@ -297,6 +298,7 @@ def test_worker_restart_reads_database_settings(cluster, shop):
     await_until(lambda: cluster.sql("SELECT state FROM acemq.status", dbname=shop) == [("paused",)])
 
 
+@pytest.mark.long_only
 def test_a_reload_while_the_worker_starts(cluster, shop):
     """Its signal finds no handler yet, so what it changed has to be read all the same."""
     before = await_worker(cluster, shop)
@@ -333,6 +335,7 @@ def test_crash_of_a_backend(cluster, shop):
     await_worker(cluster, shop, other_than={before})
 
 
+@pytest.mark.long_only
 def test_a_worker_outlives_its_launcher(cluster, shop):
     """Meanwhile a database can still be dropped; the next launcher knows the worker that went on."""
     launcher, = cluster.backends("acemq launcher")
@@ -351,6 +354,7 @@ def test_a_worker_outlives_its_launcher(cluster, shop):
     cluster.sql("DROP DATABASE shop")
 
 
+@pytest.mark.long_only
 def test_all_sessions_are_ended(cluster, shop):
     """By an administrator, and ours with them: the next launcher, after 5 s, does not wait for a worker that is gone."""
     before = await_worker(cluster, shop)
@@ -449,6 +453,7 @@ def departs_quietly(cluster, db, name):
     return not re.search("acemq worker.*exit code", cluster.log_since(mark))
 
 
+@pytest.mark.long_only
 def test_a_requested_departure_is_quiet(cluster, db):
     """Connected or not: no FATAL, which would be an alarm somewhere, and a goodbye to the broker."""
     with throwaway(cluster, "shop"):
@@ -472,6 +477,7 @@ def test_a_departure_while_the_broker_does_not_answer(db, broker):
     assert "FATAL" not in db.cluster.log_since(mark)
 
 
+@pytest.mark.long_only
 def test_why_the_broker_closed_the_connection(db, broker):
     """Its own words, with their code, whether the worker is idle or in the middle of sending."""
     db.vhost.declare("events", exchange="orders", binding="#")
@@ -490,6 +496,7 @@ def test_why_the_broker_closed_the_connection(db, broker):
 # -- limits ------------------------------------------------------------------
 
 
+@pytest.mark.long_only
 def test_background_workers_used_up():
     """Logical replication has one, our launcher one: one is left for two databases."""
     with Cluster({"max_worker_processes": 3}) as own, throwaway(own, "one", "two"):
@@ -514,6 +521,7 @@ def test_background_workers_used_up():
         assert said() == (begun, begun)
 
 
+@pytest.mark.long_only
 def test_more_databases_than_max_databases():
     with Cluster({"acemq.max_databases": 1}) as own, throwaway(own, "one", "two", "empty"):
         own.sql("CREATE EXTENSION acemq", dbname="one")
@@ -527,6 +535,7 @@ def test_more_databases_than_max_databases():
         assert own.log_since().count("acemq.max_databases") == 2    # message and hint
 
 
+@pytest.mark.long_only
 def test_many_databases_are_looked_through():
     """A start with more databases than slots: those without the extension keep none."""
     names = [f"empty{i}" for i in range(6)]

@@ -89,6 +89,7 @@ WRITING = ["outbox_add('orders', 'k', '1'::text)", "schedule_in('1 h', 'orders',
            "claim_check_put('x')", "claim_check_delete('key')", "claim_check_encode('x', 0)", "claim_check_purge('1 h')"]
 
 
+@pytest.mark.long_only
 def test_nothing_is_written(broker):
     """Whatever writes says so in the words of the server, 25006, also where there would be nothing to do; read-only sessions too."""
     with pair(broker) as (primary, standby, _):
@@ -109,6 +110,7 @@ def sqlstate(session, call):
     return None
 
 
+@pytest.mark.long_only
 def test_synchronous_standby_lost_and_back(broker):
     """A commit that waits for it is not published, nor one whose wait was cancelled; when it is back, both are."""
     with pair(broker) as (primary, standby, vhost):

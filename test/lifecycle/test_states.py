@@ -177,6 +177,7 @@ def report(capsys, what, seconds):
         print("\n  %s: DROP DATABASE %.2f s, commit %.3f s, stop %.2f s (longest)" % (what, *seconds), end="")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("state", STATES, ids=lambda state: state.__name__)
 def test_state(db, broker, queue, state, long_run, capsys):
     check_state(db, broker, queue, state, "fast", 6 if long_run else 1, capsys)
@@ -188,6 +189,7 @@ OTHER_STOPS = [pytest.param(state, mode, marks=() if (state, mode) in ((frozen, 
                for state in STATES for mode in ("smart", "immediate") if (state, mode) != (table_locked, "smart")]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("state, mode", OTHER_STOPS, ids=lambda value: getattr(value, "__name__", value))
 def test_other_stops(db, broker, queue, state, mode, capsys):
     check_state(db, broker, queue, state, mode, 1, capsys)
@@ -223,6 +225,7 @@ def test_frozen_in_the_first_request_of_the_scheduler(db, broker, queue, long_ru
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "everything came")
 
 
+@pytest.mark.long_only
 def test_frozen_at_every_step_of_connecting(db, broker, queue, long_run):
     """Before the broker's first byte, in the login, at the first channel, at the first message: the server stops."""
     steps = {"greeting": b"AMQP\0", "login": b"PLAIN", "open": b"\0\x0a\0\x28", "confirm": b"\0\x55\0\x0a",
@@ -271,6 +274,7 @@ def own_resolver(address):
         os.unlink(file)
 
 
+@pytest.mark.long_only
 def test_name_that_does_not_resolve(capsys):
     """The name server takes the question and says nothing: 1 s for each attempt to connect, and the worker waits between them."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as name_server, own_resolver("127.53.53.53"):
@@ -304,6 +308,7 @@ def test_worker_ended_how_soon_it_relays_again(db, queue, long_run, capsys):
     timing_sensitive(statistics.median(took), 2.0)
 
 
+@pytest.mark.long_only
 def test_broker_back_how_soon_the_first_confirm(db, broker, queue, long_run, capsys):
     """From the moment the port answers; it was away long enough for the longest wait between attempts."""
     took = []

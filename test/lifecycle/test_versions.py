@@ -130,6 +130,7 @@ def test_library_newer_than_the_sql(shop, server):
         all_came(shop, collector, ledger)
 
 
+@pytest.mark.long_only
 def test_library_older_than_the_sql(shop, server):
     """Files are replaced under a running server and the extension updated: messages wait for its restart."""
     ledger = Ledger()

@@ -2,6 +2,8 @@
 
 import contextlib
 
+import pytest
+
 from cluster import Cluster
 from managed import Relay, plain_database
 
@@ -13,6 +15,13 @@ def database(cluster, name, settings=None):
             stack.enter_context(Relay(made, None, "--poll-interval=10ms", "--lease=1s", ACEMQ_URL=settings["acemq.url"],
                                       ACEMQ_PASSWORD_FILE=settings["acemq.password_file"]))
         yield made
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """The slow tests run too, at the small sizes."""
+    for item in items:
+        item.own_markers[:] = [marker for marker in item.own_markers if marker.name != "long_only"]
 
 
 Cluster.database = database

@@ -1,6 +1,6 @@
 """What only acemq-relay has to get right when it calls handlers: outages, poolers, slow calls and DDL.
 
-test/both_installs.txt lists the tests of consumers that both installs share.
+The tests of consumers that both installs share have the marker both_installs.
 """
 
 import contextlib

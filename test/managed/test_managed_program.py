@@ -173,6 +173,7 @@ def test_sigterm_settles_what_is_in_flight_and_the_doctor_misses_the_relay(db, v
     assert db.status()["published"] == 3000
 
 
+@pytest.mark.long_only
 def test_a_killed_relay_does_not_stand_in_for_its_stopped_successor(db):
     db.await_state("idle", timeout=60)
     db.relay.stop(signal.SIGKILL)
@@ -205,6 +206,7 @@ def test_pause_ladder_and_purges(plain, vhost):
         assert plain.sql("SELECT message_id FROM acemq.idempotency") == [("new",)]
 
 
+@pytest.mark.long_only
 def test_a_queue_that_does_not_confirm_costs_no_attempt_and_lets_others_pass(plain, vhost, broker):
     vhost.declare("q")
     vhost.declare("hung")

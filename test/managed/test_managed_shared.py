@@ -84,7 +84,7 @@ LEFT_OUT = {
 
 def run_on_plain_install(path, wanted):
     tests = pathlib.Path(__file__).parents[1]
-    subprocess.run([sys.executable, "-m", "pytest", "-q", "--slow", "--tb=short", "-p", "no:cacheprovider", "-p",
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "-p",
                     "on_plain_install", f"--rootdir={tests}", "-k", wanted, tests / path],
                    env={**os.environ, "PYTHONPATH": f"{tests}/managed:{tests}/lib"}, check=True)
 

@@ -135,6 +135,7 @@ def test_random_calls(both, functions, threshold, long_run):
         fetch(plain, table)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("via", ["outbox", "ladder"])
 def test_every_odd_header(both, via):
     for headers in HEADERS[1]:
@@ -183,6 +184,7 @@ def test_no_function_depends_on_standard_conforming_strings(plain):
         WHERE pronamespace = 'acemq'::regnamespace AND token[1] ~ $$^'.*\\$$""") == []
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("call", [
     "outbox_add('e', 'k', '1', reply_to => 'r', headers => %s)", "outbox_add_raw('e', 'k', '', NULL, %s)",
     "schedule_in('1 h', 'e', 'k', '1', via => 'ladder', headers => %s)", "declare_exchange('e', arguments => %s)"])

@@ -79,6 +79,7 @@ def test_every_metric_is_exported(shop, prometheus):
     await_same_as_view(shop, prometheus)
 
 
+@pytest.mark.long_only
 def test_sql_exporter(shop, source):
     """With the relabelling that the page gives; an alert covers the stale values after a failed query."""
     (job,) = yaml.safe_load(re.search(r"```yaml\n(.*?)```", read("README.md"), re.S)[1])["scrape_configs"]

@@ -77,6 +77,7 @@ def test_lost_orders_and_timeouts_are_sent_again(db):
     assert journals(db) == {1: "undo_a", 2: "a b"}
 
 
+@pytest.mark.long_only
 def test_runs_continue_after_point_in_time_recovery(broker):
     vhost = broker.vhost()
     with Cluster() as original:

@@ -11,7 +11,10 @@ from consuming import assert_clean, await_consumer, consume, consumer, publish_n
 from proxy import Proxy
 from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, kill_worker, numbers, own_server
 
+pytestmark = pytest.mark.both_installs(long=True)
 
+
+@pytest.mark.both_installs
 def test_an_immediate_stop_loses_nothing(broker):
     """Only the receiver flushes the WAL here."""
     with own_server(broker, synchronous_commit="off", wal_writer_delay="10s", wal_writer_flush_after="1GB") as db:
@@ -50,6 +53,7 @@ def test_a_clean_stop_acknowledges_what_has_taken_effect(broker):
         assert sorted(numbers(db)) == list(range(4000))
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_silent_broker_does_not_hold_up_a_stop_with_running_handlers(broker):
     """G7: the worker is inside a call to the broker when its time for acknowledging ends."""
     with Proxy(broker.port) as proxy, own_server(broker, **{"acemq.connect_timeout": "60s"}) as db:
@@ -77,6 +81,7 @@ def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
     assert_clean(db)
 
 
+@pytest.mark.extension_only("acemq-relay keeps its deliveries meanwhile: see test_managed_serving.py")
 def test_acknowledgements_wait_for_the_synchronous_standby(broker):
     """So the standby, once promoted, gets again what it has missed, duplicates included."""
     standby = Cluster()
@@ -102,6 +107,8 @@ def test_acknowledgements_wait_for_the_synchronous_standby(broker):
         assert numbers(promoted) == list(range(302))
 
 
+@pytest.mark.extension_only("acemq-relay keeps its deliveries meanwhile: see test_managed_serving.py")
+@pytest.mark.long_only
 @pytest.mark.parametrize("fault, code", [("stopped", ""), ("frozen", "SET LOCAL synchronous_commit = on;")])
 def test_without_its_standby_a_server_returns_its_deliveries_once(broker, fault, code):
     """It may have been deposed, and the new primary needs them."""

@@ -14,6 +14,8 @@ from consuming import (WAIT, assert_clean, await_consumer, call, calls, consume,
 from receiving import (AT_GATE, await_at_gate, await_numbers, close_connections, closed_gate, eventually, numbers,
                        set_for_database)
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 
 def limited_queue(db, count=0, name="q", limit=20):
     db.vhost.declare(name, x_queue_type="quorum", x_delivery_limit=limit)
@@ -71,6 +73,7 @@ def test_more_subscriptions_than_channels(db, broker):
     consume(db, queue="late")
 
 
+@pytest.mark.long_only
 def test_a_channel_limit_of_the_broker_user(db, broker):
     """The broker does not announce it, and closes the connection that exceeds it."""
     limited_queue(db, 20)
@@ -82,6 +85,7 @@ def test_a_channel_limit_of_the_broker_user(db, broker):
         broker.ctl("clear_user_limits", "acemq", "all")
 
 
+@pytest.mark.long_only
 def test_one_message_cannot_be_written_while_others_can(db):
     limited_queue(db, 1, limit=2)
     db.sql("CREATE SEQUENCE failures")
@@ -99,6 +103,8 @@ def test_one_message_cannot_be_written_while_others_can(db):
     await_consumer(db, state="consuming", problem=None)
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
+@pytest.mark.long_only
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_temporary_files_cannot_be_written(db, ordered_by):
     directory = pathlib.Path(db.cluster.data, "base", "pgsql_tmp")
@@ -165,6 +171,7 @@ def test_pauses_and_changes(db, interruption, ordered_by):
     assert (sorted(numbers(db)) if ordered_by == "none" else handled) == list(range(100))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("interruption", [pause, pause_relay, restart, reconnect])
 def test_many_interruptions(db, interruption):
     limited_queue(db, 100)
@@ -182,6 +189,7 @@ def lose_connections(db, count, times):
                 eventually(lambda: channel.basic_get("q")[0])
 
 
+@pytest.mark.both_installs
 def test_a_copy_replaces_a_message_whose_handler_is_busy(db):
     limited_queue(db, 3)
     lose_connections(db, 3, 20)
@@ -236,6 +244,7 @@ def test_it_stays_away_if_it_can_neither_handle_nor_copy(db):
     assert sorted(await_numbers(db, 3)) == [0, 1, 2]
 
 
+@pytest.mark.long_only
 def test_a_queue_that_is_slow_to_confirm_a_subscription(db, broker):
     """The busy handler process keeps the new consumer between its declarations and its subscription."""
     set_for_database(db, "acemq.max_handlers", "1")

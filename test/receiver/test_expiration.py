@@ -8,6 +8,8 @@ from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, 
                        handler, publish, publish_all, publish_numbers)
 from receiving import AT_GATE, await_at_gate, closed_gate, eventually
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 EXPIRED = "could not be handled: it has expired"
 
 # The message "first" fails and is held in place, and with it the later ones of an ordered consumer.
@@ -20,6 +22,7 @@ def outlast(seconds, since):
     time.sleep(max(since + seconds + 0.2 - time.monotonic(), 0))
 
 
+@pytest.mark.both_installs
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_it_expires_behind_a_slow_handler(db, ordered_by):
     with closed_gate(db):
@@ -72,6 +75,7 @@ def test_no_retry_is_planned_beyond_the_expiration(db, ordered_by):
     assert dead.properties.expiration is None and "x-acemq-expires-at" not in dead.headers
 
 
+@pytest.mark.extension_only("replay needs the extension")
 @pytest.mark.long_only
 def test_a_retry_expires_in_the_queue_and_a_replay_revives_it(db):
     consume(db, "IF m.attempt = 1 AND m.headers -> 'acemq-replay-count' IS NULL THEN RAISE 'once'; END IF;",
@@ -131,6 +135,7 @@ def test_a_redelivery_does_not_renew_the_expiration(db):
     assert [effect["id"] for effect in effects(db)] == ["first"]
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_stream_ignores_the_expiration(db):
     call(db, "declare_stream", "q")
     with closed_gate(db):

@@ -10,6 +10,8 @@ from doctor import await_clean_doctor
 from receiving import (AT_GATE, await_numbers, close_connections, closed_gate, eventually, handlers, kill_worker,
                        numbers, set_for_database)
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 
 def publish_keyed(db, count, keys):
     publish_all(db, [({"n": n, "key": n % keys}, {"message_id": f"m{n}"}) for n in range(count)])
@@ -20,6 +22,7 @@ def assert_keys_ascend(handled, count, keys):
         assert [n for n in handled if n % keys == key] == list(range(key, count, keys))
 
 
+@pytest.mark.both_installs
 def test_order_across_processes_and_retries(db, long_run):
     count = 10000 if long_run else 3000
     db.vhost.declare("q", x_queue_type="quorum")
@@ -46,6 +49,7 @@ def test_order_across_faults(db):
     assert_keys_ascend(await_numbers(db, 1500), 1500, 7)
 
 
+@pytest.mark.long_only
 def test_order_across_a_broker_crash(db, broker, long_run):
     """The worker is made to reconnect the moment the broker listens, before the queue has recovered."""
     db.vhost.declare("q", x_queue_type="quorum")
@@ -153,6 +157,7 @@ def test_random_work_on_a_small_pool(db, long_run):
         assert_keys_ascend(handled, rounds * 40, 5)
 
 
+@pytest.mark.extension_only("acemq-relay cannot take back calls sent ahead: see test_managed_handlers.py")
 @pytest.mark.parametrize("ordered_by, held", [("none", [300]), ("payload:key", [300, 350])])
 def test_short_messages_do_not_wait_behind_a_long_one(db, ordered_by, held):
     consume(db, f"IF m.id = 'm300' THEN {AT_GATE} END IF;", concurrency=4, ordered_by=ordered_by,
@@ -164,6 +169,7 @@ def test_short_messages_do_not_wait_behind_a_long_one(db, ordered_by, held):
     assert sorted(numbers(db)) == list(range(400))
 
 
+@pytest.mark.long_only
 def test_a_failing_key_that_fills_the_prefetch_is_reported(db):
     consume(db, "RAISE 'later';", ordered_by="payload:key", max_attempts=500, retry_delay="0.5 s", retry_backoff=1)
     publish_keyed(db, 101, 1)

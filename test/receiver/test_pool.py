@@ -5,12 +5,15 @@ import hashlib
 import random
 import re
 
+import pytest
+
 from cluster import Database
 from consuming import await_consumer, call, calls, consume, consumer, handler, publish_all, publish_numbers, role
 from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, handlers, numbers, own_server,
                        set_for_database)
 
 
+@pytest.mark.long_only
 def test_fifty_consumers_under_three_roles(broker):
     """With the default max_worker_processes.  A fast stop then cancels a running handler."""
     with own_server(broker, max_worker_processes=8) as db:
@@ -34,6 +37,7 @@ def test_fifty_consumers_under_three_roles(broker):
         assert await_numbers(db, 5001)[5000:] == [100]
 
 
+@pytest.mark.long_only
 def test_a_slow_handler_holds_up_nothing_else(db, long_run):
     """It keeps its connection through many heartbeats.  Meanwhile the other process is idle, and exits."""
     set_for_database(db, "acemq.heartbeat", "2")
@@ -65,6 +69,7 @@ def test_a_backlog_does_not_starve_another_role(db):
         eventually(lambda: consumer(db, "busy")["acked"] > done)
 
 
+@pytest.mark.long_only
 def test_too_few_background_workers(broker):
     """With none to spare the view says so; with one, consumers of two roles share it."""
     with own_server(broker, max_worker_processes=2, max_logical_replication_workers=0) as db:
@@ -79,6 +84,7 @@ def test_too_few_background_workers(broker):
         assert len(await_numbers(db, 400)) == 400
 
 
+@pytest.mark.long_only
 def test_busy_handlers_make_room_for_the_worker_of_another_database(broker):
     with own_server(broker, max_worker_processes=4, max_logical_replication_workers=0) as db:
         consume(db, "PERFORM pg_sleep(0.2);", concurrency=2)
@@ -90,6 +96,7 @@ def test_busy_handlers_make_room_for_the_worker_of_another_database(broker):
             await_numbers(db, done + 2)
 
 
+@pytest.mark.long_only
 def test_large_messages_wait_on_disk(db):
     bodies = [random.Random(n).randbytes(2_000_000) for n in range(50)]
     db.sql(f"CREATE TABLE digests (n serial, digest text); CREATE FUNCTION digest(m acemq.message) RETURNS void"

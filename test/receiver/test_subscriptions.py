@@ -13,6 +13,8 @@ from proxy import Proxy
 from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, own_server, prefetches,
                        set_for_database)
 
+pytestmark = pytest.mark.both_installs(long=True)
+
 
 def test_a_group_is_that_many_subscriptions(db):
     """CONSUME-001"""
@@ -75,6 +77,7 @@ def test_a_dead_letter_queue_of_another_type_is_used(db):
     assert db.vhost.get("q.parked").body == b"bound"
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_role_that_cannot_connect(db):
     with role(db, "consumer") as name:
         consume(db, run_as=name)
@@ -89,6 +92,7 @@ def test_a_role_that_cannot_connect(db):
         assert await_numbers(db, 1) == [1]
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_database_that_does_not_relay_consumes_nothing(db):
     consume(db)
     call(db, "relay_pause")
@@ -201,6 +205,7 @@ def test_a_hung_queue_for_copies_delays_neither_declaring_nor_consuming(db, brok
         assert await_numbers(db, 1) == [1]
 
 
+@pytest.mark.long_only
 def test_refused_access_is_tried_on_one_new_connection(db, broker):
     """The login may have expired.  After that the other consumers are left alone."""
     def allow(read):
@@ -221,6 +226,8 @@ def test_refused_access_is_tried_on_one_new_connection(db, broker):
     assert db.cluster.log_since(mark).count("receiver: connected") == 1
 
 
+@pytest.mark.extension_only("it tests the worker's own process or settings")
+@pytest.mark.long_only
 @pytest.mark.parametrize("declared_again", [False, True])
 def test_a_subscription_that_the_broker_forgets_to_cancel(broker, declared_again):
     """That happens to a queue which is deleted as a consumer subscribes.  Here the proxy hides the basic.cancel."""

@@ -12,6 +12,10 @@ import pytest
 INTERNAL_NAME = re.compile(r"acemq\._[a-z]")
 
 
+def pytest_configure(config):
+    config.option.slow = True  # up to 0.7.0, a list names further slow tests
+
+
 def is_public(item):
     return not INTERNAL_NAME.search(inspect.getsource(item.function))
 

@@ -95,6 +95,7 @@ def test_only_what_is_committed(server, archive, repository):
     assert os.stat(archive).st_mtime_ns == before
 
 
+@pytest.mark.long_only
 def test_builds_installs_and_checks_from_itself(server, archive, meta):
     """With nothing of this tree: no object files, no installed library."""
     work = processes.new_dir("unpacked", mode=0o755)

@@ -68,7 +68,7 @@ def test_python(folder):
     tests = source_of(PREVIOUS) / "test"
     shutil.copy(HERE / "previous_suite_plugin.py", tests)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
-    options = ["-q", "--tb=short", "--rootdir=.", "-p", "previous_suite_plugin", "--slow",
+    options = ["-q", "--tb=short", "--rootdir=.", "-p", "previous_suite_plugin",
                *(f"--ignore={path}" for path in NOT_OF_THE_INTERFACE),
                *shlex.split(os.environ.get("ACEMQ_PREVIOUS_OPTIONS", ""))]
     done = subprocess.run([sys.executable, "-m", "pytest", *options, folder], cwd=tests, capture_output=True, text=True,

@@ -114,6 +114,7 @@ def test_equal_and_complete(installation, made_up):
                      "index", "sequence", "schema", "rights at first", "dependency"}
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("right, wrong", FAULTS, ids=range(len(FAULTS)))
 def test_a_fault_is_seen(installation, made_up, right, wrong):
     assert right in ADDITIONS

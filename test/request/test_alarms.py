@@ -10,6 +10,7 @@ from test_discard import discard
 from test_replay import dead_letters, numbers, replay
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("statement_timeout, timeout, sqlstate", [("0", "200 ms", "AQ007"), ("200", "60 s", "57014")])
 def test_failed_requests_leave_no_pile_of_connections(db, broker, statement_timeout, timeout, sqlstate):
     session = db.connect(autocommit=True)
@@ -28,6 +29,7 @@ def test_failed_requests_leave_no_pile_of_connections(db, broker, statement_time
         assert ask(session, 2) == 2
 
 
+@pytest.mark.long_only
 def test_a_blocked_replay_lets_go_of_its_messages_when_the_alarm_ends(db, broker):
     db.vhost.declare("q")
     db.vhost.declare("q.dlq")

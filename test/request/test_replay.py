@@ -136,6 +136,7 @@ def test_unreadable_headers_and_large_bodies_are_moved_whole(db):
     assert [copy.body for copy in copies] == bodies and copies[0].headers["deep"] == deep
 
 
+@pytest.mark.long_only
 def test_limit_deadline_and_progress(db):
     dead_letters(db, 200)
     assert replay(db, filter=where(db, "n > 5"), max_messages=3) == (3, 5, "limit")
@@ -203,6 +204,7 @@ def test_the_filter_runs_as_the_caller_and_may_use_the_broker(db):
         assert replay(db, filter="chosen") == (50, 0, "drained")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("end", ["1 / (n - 700) = 0", "pg_terminate_backend(pg_backend_pid())"])
 def test_a_replay_that_ends_in_its_filter_says_how_far_it_came(db, end):
     dead_letters(db, 1000)

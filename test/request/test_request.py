@@ -94,6 +94,7 @@ def test_32_sessions_each_get_their_own_answer(db):
     assert answers == [[[n, i] for i in range(5)] for n in range(32)]
 
 
+@pytest.mark.long_only
 def test_a_session_can_ask_again_after_idling_and_after_losing_its_connection(db, session):
     fetch(session, "SET acemq.heartbeat = '1s'")
     with server(db) as seen:

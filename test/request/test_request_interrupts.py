@@ -16,6 +16,7 @@ CALLS = ["request('', 'q', '1')", "request_bytes('', 'q', convert_to(repeat('x',
          "queue_info('q.dlq')", "peek('q.dlq')", "replay('q.dlq')"]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("how", ["cancel", "statement_timeout"])
 def test_with_the_broker_frozen(db, how):
     db.vhost.declare("q.dlq")
@@ -46,6 +47,7 @@ def test_with_the_broker_frozen(db, how):
         assert ask(sessions[0], 2) == 2
 
 
+@pytest.mark.long_only
 def test_cancelled_calls_leak_nothing(db, long_run):
     db.vhost.declare("q")
     session = db.connect(autocommit=True)

@@ -19,6 +19,7 @@ def tenants(broker, count, slots):
             yield [first, *others]
 
 
+@pytest.mark.long_only
 def test_a_busy_database_does_not_starve_another(broker):
     """With the default max_worker_processes.  The backlog would last longer than the test waits."""
     with tenants(broker, 2, 8) as (busy, quiet):
@@ -45,6 +46,7 @@ def test_one_slot_serves_every_role_of_every_database(broker):
             eventually(lambda: db.value("SELECT count(DISTINCT queue) FROM effects WHERE n > %s", (goal,)) == 2)
 
 
+@pytest.mark.long_only
 def test_the_last_handler_makes_room_for_a_worker(broker):
     with own_server(broker, max_worker_processes=4) as db:
         consume(db, "PERFORM pg_sleep(0.2);")

@@ -46,6 +46,7 @@ def run(db, statements):
         session.commit()
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("what", OUTBOX)
 def test_the_worker_reads_an_altered_outbox(db, queue, what):
     alter, said, put_back = OUTBOX[what]
@@ -116,6 +117,7 @@ IDENTITY = {
 }
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("what", IDENTITY)
 def test_an_altered_identity(db, queue, what):
     """Who may not be asked whether he may send does not send."""

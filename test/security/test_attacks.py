@@ -282,6 +282,7 @@ USES = {
 }
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("duty", USES)
 def test_duties_where_the_tables_were_given_away(given_away, duty):
     """Functions and schema have another owner: each right is granted all the same, and taken back, or the role could not go."""

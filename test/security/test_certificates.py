@@ -252,11 +252,13 @@ def test_acemq_relay_sends_with_a_client_certificate(cluster, strict_broker, aut
         assert vhost.get("q", 60).body == b"x" * 300_000
 
 
+@pytest.mark.long_only
 def test_a_client_key_that_others_can_read(shop, strict, authority):
     said = strict(*authority.sign("shared", "shop", usage="clientAuth"), private=False)
     await_until(lambda: "must be one that others cannot read" in said()[0], 15, lambda: said()[0])
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("what, words", [("missing", "certificate required"), ("expired", "certificate expired"),
                                          ("of a stranger", "unknown ca"), ("key of another", "key values mismatch"),
                                          ("without its key", "go together"), ("no such file", "No such file"),

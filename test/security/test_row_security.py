@@ -111,6 +111,7 @@ def test_a_deferred_trigger_is_refused_at_the_call(given_away, queue):
     assert db.value("SELECT count(*) FROM acemq.outbox") == 0
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("body, words", (("RAISE EXCEPTION ''no'';", "no"),
                                          ("RAISE EXCEPTION ''no'' USING ERRCODE = ''internal_error'';", "no"),
                                          ("RAISE EXCEPTION ''no'' USING ERRCODE = ''undefined_file'';", "no"),

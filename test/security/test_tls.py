@@ -9,6 +9,8 @@ import processes
 from checks import await_until
 from rabbit import Broker
 
+pytestmark = pytest.mark.long_only
+
 
 def openssl(*arguments):
     subprocess.run(["openssl", *arguments], check=True, capture_output=True)

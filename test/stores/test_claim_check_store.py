@@ -132,6 +132,7 @@ def test_too_large_a_payload(store):
     assert store.value("SELECT count(*) FROM acemq.claim_check") == 0
 
 
+@pytest.mark.long_only
 def test_many(store):
     """Keys of many sessions are all different, and a purge in bulk leaves what waiting messages refer to."""
     # Plans made while the tables are empty, and known to be, must not be used for what comes later: that takes minutes.

@@ -146,6 +146,7 @@ def test_an_owner_that_is_no_text_here(cluster, db):
     assert db.sql("SELECT count(*) FROM acemq.idempotency") == [(0,)]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("owner, accepted", [
     ("\U00010348".encode() * 64, True), ("\U00010348".encode() * 65, False), (b"x" * 65, False),
     (b"\xf4xxx" * 16 + b"\xf4x", False), (b"x" * 64 + b"\xf4", False), (b"x" * 63 + b"\xf4", True)],
@@ -189,6 +190,7 @@ def test_a_session_keeps_its_name_and_no_other_has_it(db):
     assert ask(two, "SELECT acemq.idempotency_confirm('k')") == (False,)
 
 
+@pytest.mark.long_only
 def test_a_hundred_thousand_claims_in_one_transaction(db):
     """They take no place in the lock table."""
     session = db.connect()
@@ -198,6 +200,7 @@ def test_a_hundred_thousand_claims_in_one_transaction(db):
     assert db.value("SELECT acemq.idempotency_claim('k1')::text") == "in_progress"
 
 
+@pytest.mark.long_only
 def test_on_a_standby(cluster, db):
     db.sql("SELECT acemq.idempotency_confirm('done')")
     standby = Cluster()
@@ -409,6 +412,7 @@ def test_the_worker_removes_what_has_expired(cluster, db, state):
     assert db.value(LEFT, ("live %",)) == 20
 
 
+@pytest.mark.long_only
 def test_a_hundred_thousand_expired_rows_go_in_batches(cluster, db):
     """And meanwhile keys are claimed, expired ones among them."""
     db.sql(PUT, ("old ", -1, 100000))

@@ -180,6 +180,7 @@ def test_of_a_restored_database(cluster, source, target):
         cluster.sql(f'DROP DATABASE "{name}" WITH (FORCE)')
 
 
+@pytest.mark.long_only
 def test_into_another_server(cluster, source):
     with Cluster() as other:
         other.sql("CREATE DATABASE target TEMPLATE template0")

@@ -96,6 +96,7 @@ def wanted_by(number, count):
     return wanted
 
 
+@pytest.mark.long_only
 def test_many_sessions(roomy, long_run):
     """One id for one definition, whoever asks; no version is left out, no id is given twice, not even a deleted one."""
     count = 200 if long_run else 16
@@ -191,6 +192,7 @@ def test_not_utf8(roomy):
         roomy.sql("DROP DATABASE bytes WITH (FORCE)")
 
 
+@pytest.mark.long_only
 def test_standby(roomy):
     """A standby answers for what is known, and takes nothing new."""
     with roomy.database("primary") as db:
@@ -242,6 +244,7 @@ TABLES = ["-t", "acemq.schema_registry", "-t", "acemq.schema_registry_seq"]
 
 
 # `later`: how many ids were given out where the dump is restored; a whole dump goes into a database without the extension.
+@pytest.mark.long_only
 @pytest.mark.parametrize("options, later", [("-Fp", 0), ("-Fc", 0), ("-Fp --inserts", 0), ("-Fp --data-only", 0),
                                             ("-Fp --data-only", 10), ("-Fc --data-only", 0), ("-Fc --data-only", 10)])
 def test_dump_and_restore(roomy, dumped, options, later):

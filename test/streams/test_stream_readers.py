@@ -152,6 +152,7 @@ def test_two_readers_beside_an_old_snapshot(db):
     assert sorted(await_numbers(db, 502)) == sorted([*range(301), *range(100, 301)])
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("length", [2, 10])
 def test_a_replaced_stream_is_reported(db, length):
     declare(db)
@@ -180,6 +181,7 @@ def test_a_reader_of_an_empty_stream_misses_nothing_while_it_is_away(db, stream_
     assert numbers(db) == list(range(3 if stream_offset == "3" else 0, 10))
 
 
+@pytest.mark.long_only
 def test_a_start_beyond_the_end_is_waited_for(db):
     declare(db)
     read(db, stream_offset="3")

@@ -1,13 +1,14 @@
 """The gate gives a wrong result no second chance."""
 
+import pathlib
 import subprocess
 import sys
 
 import pytest
 
-from long_list import TESTS
 from repeats import VERDICT
 
+TESTS = pathlib.Path(__file__).resolve().parents[1]
 LATE = "timing_sensitive(2, 1)"
 
 

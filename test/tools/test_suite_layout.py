@@ -1,15 +1,9 @@
 """What the gate's single pytest run relies on."""
 
 import collections
+import pathlib
 
-from long_list import TESTS, entries
-
-
-def test_every_entry_of_the_long_list_matches():
-    for entry in entries():
-        file, _, function = entry.partition("::")
-        assert (TESTS / file).is_file(), entry
-        assert not function or f"\ndef {function}(" in (TESTS / file).read_text(), entry
+TESTS = pathlib.Path(__file__).resolve().parents[1]
 
 
 def test_module_names_are_unique():
