@@ -242,7 +242,9 @@ def test_a_renamed_deploy_keeps_no_claims(db):
     topology = ["declare_exchange('e')", "declare_queue('q')", "bind('q', 'e', 'a')", "bind('q', 'e', 'b')"]
     for n, rest in enumerate([[], ["consumer_define('c', 'q', 'handle')"]]):
         deploy(db, *topology, *rest, name=f"old{n}")
-        assert_warns(db, script(*topology, *rest, name=f"new{n}"), "counts as renamed")
+        assert_warns(db, script(*topology, *rest, name=f"new{n}"), "counts as renamed" if rest else "takes definitions")
+        if not rest:
+            deploy(db, name=f"old{n}")
         assert changes(deploy(db, *topology[:-1], *rest, name=f"new{n}")) == [("removed", "binding", "e -> q (b)")]
         deploy(db, name=f"new{n}")
         assert declared(db) == set()
@@ -253,3 +255,19 @@ def test_a_renamed_deploy_keeps_no_claims(db):
     assert_warns(db, script(*topology[:-1], name="old"), 'is kept for deploy "new"')
     deploy(db, name="new")
     assert declared(db) == {"e", "q", "e -> q (a)"}
+
+
+@pytest.mark.both_installs
+def test_a_new_deploy_does_not_unbind_the_queue_of_a_program(db):
+    subscriber = ["declare_exchange('orders')", "declare_queue('mail')", "bind('mail', 'orders', 'placed')"]
+    for is_stored_by_0_7_0 in False, True:
+        deploy(db, *subscriber, name="mail")
+        deploy(db, *subscriber, *service("a"))
+        if is_stored_by_0_7_0:
+            db.sql("UPDATE acemq.deploy_claim SET has_lapsed = true")
+        with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match='is kept for deploy "mail"'):
+            db.sql(STRICT + script(*service("a")))
+        assert changes(deploy(db, *service("a"))) == [
+            ("kept", "queue", "mail"), ("kept", "binding", "orders -> mail (placed)")]
+        deploy(db)
+        assert declared(db) == {"orders", "mail", "orders -> mail (placed)"}

@@ -3,9 +3,9 @@
 -- A definition belongs to the deploy that last named it.  The deploy that had it before keeps a claim until it runs
 -- again, and gets the definition back if the new owner omits it.
 --
--- A deploy that has lost everything to another one has probably been renamed, and will not run again to withdraw its
--- claims.  They are deleted if it had a consumer.  Otherwise two files may be sharing all that it has, so they only
--- lapse: they count for nothing, but show that the sharing is meant if it does run again.
+-- A deploy that has lost its consumers and everything else has been renamed, and will not run again
+-- to withdraw its claims, so they are deleted.  One without consumers keeps them, because a program
+-- may read its queues, and a binding that stays too long loses no message.
 
 CREATE OR REPLACE FUNCTION acemq._set_owner(item acemq.deploy_item, deploy text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -30,8 +30,6 @@ DECLARE
     after jsonb;
     taken jsonb := '[]';
     other record;
-    is_first_run constant boolean := NOT EXISTS (SELECT FROM acemq.deploy_item WHERE deploy = this AND NOT is_newcomer)
-                                 AND NOT EXISTS (SELECT FROM acemq.deploy_claim WHERE deploy = this);
     is_renamed boolean;
 BEGIN
     FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND is_named ORDER BY kind, name LOOP
@@ -49,15 +47,14 @@ BEGIN
         END IF;
         INSERT INTO acemq.deploy_claim (kind, name, deploy, definition) VALUES (item.kind, item.name, owner, item.before)
         ON CONFLICT ON CONSTRAINT deploy_claim_pkey
-        DO UPDATE SET definition = excluded.definition, taken_at = excluded.taken_at, has_lapsed = false;
+        DO UPDATE SET definition = excluded.definition, taken_at = excluded.taken_at;
     END LOOP;
 
     FOR other IN SELECT t.owner, bool_or(kind IN ('consumer', 'saga')) AS has_consumer, count(*),
                         array_to_string((array_agg(format('%s "%s"', kind, name) ORDER BY kind = 'binding', kind, name))[1:5], ', ') AS names
                  FROM jsonb_to_recordset(taken) AS t (owner text, kind text, name text) GROUP BY t.owner ORDER BY t.owner LOOP
-        is_renamed := (other.has_consumer OR is_first_run) AND NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = other.owner);
-        DELETE FROM acemq.deploy_claim WHERE deploy = other.owner AND is_renamed AND other.has_consumer;
-        UPDATE acemq.deploy_claim SET has_lapsed = true WHERE deploy = other.owner AND is_renamed;
+        is_renamed := other.has_consumer AND NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = other.owner);
+        DELETE FROM acemq.deploy_claim WHERE deploy = other.owner AND is_renamed;
         PERFORM acemq._warn(
             format('deploy "%s" takes definitions from deploy "%s": %s%s', this, other.owner, other.names,
                    CASE WHEN other.count > 5 THEN format(' and %s more', other.count - 5) END),
@@ -78,7 +75,7 @@ DECLARE
     claim acemq.deploy_claim;
 BEGIN
     SELECT * INTO claim FROM acemq.deploy_claim
-    WHERE kind = item.kind AND name = item.name AND deploy <> item.deploy AND NOT has_lapsed
+    WHERE kind = item.kind AND name = item.name AND deploy <> item.deploy
       AND (kind <> 'consumer' OR definition -> 'queue' = item.before -> 'queue')
     ORDER BY taken_at DESC LIMIT 1 FOR UPDATE;
     IF NOT FOUND THEN
