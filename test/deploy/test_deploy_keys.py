@@ -4,7 +4,7 @@ import pytest
 
 import test_deploy_files
 from consuming import call, handler
-from deploying import STRICT, deploy, script, service
+from deploying import STRICT, deploy, script, service, warnings_of
 from test_deploy_history import assert_warns
 
 db, new_db = test_deploy_files.db, test_deploy_files.new_db
@@ -88,3 +88,18 @@ def test_a_scope_is_retired_while_the_other_consumer_adds_keys(db):
 
     store(db, "payments:", 4)
     assert_warns(db, shared, AGAIN)
+
+
+def test_the_hints_on_a_shared_scope_agree(db):
+    def file(scope):
+        return script(*service("a"), *service("b", "mail", handler="other", idempotency_scope=scope))
+
+    handler(db, name="other")
+    (shared,) = warnings_of(db, file("billing"))
+    store(db, "billing:", 1)
+    (changed,) = warnings_of(db, f"BEGIN; {file('mail')}; ROLLBACK")
+    assert "keep the option" not in changed.lower()
+    assert "copy the keys" in shared and "copy the keys" in changed
+    store(db, "mail:", 1)
+    assert_warns(db, file("mail"))
+    assert_warns(db, file("third"), 'keep the option "idempotency_scope": "mail"')

@@ -58,8 +58,14 @@ BEGIN
         PERFORM acemq._warn(
             format('idempotency_scope "%s" lacks keys of "%s", so consumer "%s" may handle a message again',
                    c.idempotency_scope, old.idempotency_scope, c.name),
-            format('Keep the option "idempotency_scope": %s, or first pause the consumer and copy the keys, as '
-                   'docs/how-to/reorganize.md shows for a split.', to_json(old.idempotency_scope)))
+            concat('First pause the consumer and copy the keys, as docs/how-to/reorganize.md '
+                   'shows for a split.',
+                   -- _shared_scopes() warns of keeping a scope that another handler has.
+                   (SELECT format('  Or keep the option "idempotency_scope": %s.',
+                                  to_json(old.idempotency_scope))
+                    WHERE NOT EXISTS (SELECT FROM acemq.consumer o
+                                      WHERE o.name <> c.name AND o.handler <> c.handler
+                                        AND o.idempotency_scope = old.idempotency_scope))))
         WHERE acemq._lacks_keys(old.idempotency_scope, c.idempotency_scope, (
             SELECT t.xmin FROM acemq.consumer t
             WHERE t.name = c.name AND t.paused AND t.idempotency_scope = old.idempotency_scope

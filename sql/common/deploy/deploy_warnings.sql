@@ -74,8 +74,8 @@ $$;
 COMMENT ON FUNCTION acemq._shared_scopes IS 'internal: pairs of consumers with different handlers that skip each other''s messages';
 
 CREATE OR REPLACE FUNCTION acemq._shared_scopes_hint() RETURNS text LANGUAGE sql IMMUTABLE AS $$
-    SELECT 'Give each consumer an idempotency_scope of its own.  If the shared one is left from a split, '
-           'docs/how-to/reorganize.md shows how to retire it.'
+    SELECT 'Give each consumer an idempotency_scope of its own.  First pause the one that changes '
+           'and copy the keys, as docs/how-to/reorganize.md shows for a split.'
 $$;
 COMMENT ON FUNCTION acemq._shared_scopes_hint IS 'internal: the cure for _shared_scopes()';
 
