@@ -38,6 +38,10 @@ FOREACH command IN ARRAY carried_grants LOOP
     EXECUTE command;
 END LOOP;
 
+FOR command IN SELECT acemq._missing_program_grants() LOOP
+    EXECUTE command;
+END LOOP;
+
 PERFORM set_config(name, value, true)
 FROM unnest('{search_path, check_function_bodies, client_min_messages}'::text[], caller_settings) AS s (name, value);
 END

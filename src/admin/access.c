@@ -90,12 +90,18 @@ access_close(void)
 	run_each(close_new_objects, PointerGetDatum(construct_empty_array(TEXTOID)));
 }
 
+/* The released update scripts lack the functions of later releases. */
+static bool
+has_function(char *name)
+{
+	return OidIsValid(LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), 0, NULL, true));
+}
+
 /* acemq._extension_updated(old_objects text[]), which exists only during an update script. */
 Datum
 acemq_extension_updated(PG_FUNCTION_ARGS)
 {
-	bool has_sets =
-	    OidIsValid(LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString("_privilege_sets")), 0, NULL, true));
+	bool has_sets = has_function("_privilege_sets");
 
 	if (!creating_extension)
 		elog(ERROR, "function can only be called from an extension script");
@@ -110,6 +116,8 @@ acemq_extension_updated(PG_FUNCTION_ARGS)
 	run_each(
 	    psprintf(", sets AS (%s) %s", has_sets ? "SELECT * FROM acemq._privilege_sets()" : sets_of_0_2_0, extend_sets),
 	    PG_GETARG_DATUM(0));
+	if (has_function("_missing_program_grants"))
+		run_each("SELECT acemq._missing_program_grants()", PG_GETARG_DATUM(0));
 	creating_extension = true;
 	PG_RETURN_VOID();
 }

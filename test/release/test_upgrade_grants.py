@@ -1,10 +1,14 @@
 """An update keeps the grants on single functions, also where a migration drops one to change its arguments."""
 
+import re
+
 import pytest
 
 from cluster import fetch
-from history import PREVIOUS
-from test_upgrade_locks import INSTALLS, own_cluster, upgrading  # noqa: F401
+from history import PREVIOUS, TOP
+from make_dump import client, run_script
+from managed import plain_database
+from test_upgrade_locks import INSTALLS, RELEASES, long_only, own_cluster, upgrading  # noqa: F401
 
 # Without a marker the role holds no set, so the update does not complete one for it.
 MEMBERS = """
@@ -23,3 +27,72 @@ def test_grants_by_hand_are_kept(own_cluster, install):  # noqa: F811
         fetch(connection, statement)
         lost = {name for name, _, may in db.sql(MEMBERS) if not may} & {name for name, _, _ in before}
         assert len(before) > 100 and lost == set()
+
+
+def needed_by_the_program(db):
+    """The functions that its source names, and those that they call with the caller's privileges."""
+    bodies = dict(db.sql("SELECT proname, string_agg(CASE WHEN prosecdef THEN '' ELSE pg_get_functiondef(oid) END, '')"
+                         " FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace GROUP BY 1"))
+    members = {name for (name,) in db.sql("SELECT member FROM acemq._privilege_sets()")} & set(bodies)
+    text = "".join(path.read_text() for path in TOP.glob("managed/*.c"))
+    needed = set()
+    while new := set(re.findall(r"acemq\.(_\w+|version)\b", text)) & members - needed:
+        needed |= new
+        text = "".join(bodies[name] for name in new)
+    return needed
+
+
+def executable(db, role):
+    return {name for (name,) in db.sql(
+        "SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace"
+        " AND has_function_privilege(%s, oid, 'EXECUTE')", (role,))}
+
+
+def grant_parts_of_sets(db):
+    """The first three roles can run acemq-relay."""
+    for role in "nearly", "all_functions", "inherits", "no_purge", "manager":
+        db.sql(f"DROP ROLE IF EXISTS {role}; CREATE ROLE {role}")
+    for name, access in db.sql("SELECT oid::regprocedure::text, access FROM pg_proc JOIN acemq._privilege_sets()"
+                               " ON member = proname WHERE pronamespace = 'acemq'::regnamespace"
+                               " AND access IN ('operator', 'consumer')"):
+        db.sql(f"GRANT EXECUTE ON FUNCTION {name} TO nearly" + ", no_purge" * (access == "operator"))
+    db.sql("""REVOKE EXECUTE ON FUNCTION acemq.consumer_drop, acemq.relay_pause FROM nearly;
+              GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA acemq TO all_functions;
+              GRANT all_functions TO inherits;
+              REVOKE EXECUTE ON FUNCTION acemq._relay_purge FROM no_purge;
+              GRANT EXECUTE ON FUNCTION acemq.consumer_create TO manager""")
+
+
+def check_parts_of_sets(db, could_consume):
+    needed = {name for name in needed_by_the_program(db) if could_consume or not name.startswith("_consume")}
+    assert "_relay_holds" in needed
+    for role in "nearly", "all_functions", "inherits":
+        assert needed - executable(db, role) == set(), role
+        assert db.value("SELECT has_table_privilege(%s, 'acemq.topology', 'SELECT')", (role,))
+    assert not executable(db, "nearly") & {"consumer_drop", "relay_pause"}
+    assert not executable(db, "no_purge") & {"_relay_purge", "_consume_begin_single"}
+    assert executable(db, "manager") == {"consumer_create"}
+
+
+@pytest.mark.parametrize("install", INSTALLS)
+@pytest.mark.parametrize("release", [release if release == "0.5.0" else long_only(release) for release in RELEASES])
+def test_who_could_run_the_program_still_can(own_cluster, install, release, tmp_path):  # noqa: F811
+    could_consume = install == "plain" and release not in ("0.3.0", "0.4.0")
+    with upgrading(own_cluster, install, release) as (db, connection, statement):
+        grant_parts_of_sets(db)
+        client(db, "pg_dump", "--file", tmp_path / "dump.sql")
+        fetch(connection, statement)
+        check_parts_of_sets(db, could_consume)
+        assert re.search("_relay_holds.* TO nearly", client(db, "pg_dump"))
+    if install == "extension":  # the dump of a plain install restores its own release
+        with plain_database(own_cluster, "copy", install=False) as copy:
+            run_script(copy, tmp_path / "dump.sql")
+            check_parts_of_sets(copy, could_consume)
+
+
+def test_a_role_that_0_7_0_left_out_is_repaired(own_cluster):  # noqa: F811
+    with upgrading(own_cluster, "plain", "0.7.0") as (db, connection, statement):
+        grant_parts_of_sets(db)
+        db.sql("REVOKE EXECUTE ON FUNCTION acemq._consume_begin_single FROM nearly, all_functions")
+        fetch(connection, statement)
+        check_parts_of_sets(db, could_consume=True)

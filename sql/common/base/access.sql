@@ -103,6 +103,37 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._grantable_objects IS 'internal: the schema and its objects, as GRANT names them';
 
+-- Whoever could run acemq-relay of an earlier release must be able to run this one, also with only a
+-- part of a set, or with grants on single functions.  So what the program has come to need since it
+-- first sent (0.3.0) or consumed (0.5.0) follows the grants on a function that it has always called.
+--
+-- A new function needs no entry here.  List it in its set, and name it _relay_* or _consume_*.
+CREATE OR REPLACE FUNCTION acemq._missing_program_grants() RETURNS SETOF text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH jobs (access, pattern, always_called, first_members) AS (VALUES
+        ('operator', '^_relay_|^(version|topology)$', '_relay_claim', '{
+            _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations,
+            _relay_declared, _relay_drops}'::text[]),
+        ('consumer', '^_consume_|^version$', '_consume_definitions', '{
+            _consume_definitions, _consume_report, _consume_begin, _consume_end, _consume_without,
+            _consume_answer, _consume_flush, _consume_schema, _consume_examine, _consume_copy,
+            _consume_claim, _consume_field}')),
+    objects AS (SELECT * FROM acemq._grantable_objects())
+    SELECT format('GRANT %s ON %s %s TO %s', privilege, needed.kind,
+                  string_agg(DISTINCT needed.name, ', '),
+                  CASE runner.grantee WHEN 0 THEN 'PUBLIC' ELSE runner.grantee::regrole::text END)
+    FROM jobs JOIN acemq._privilege_sets() USING (access) JOIN objects needed USING (member)
+    JOIN objects called ON called.member = always_called, aclexplode(called.acl) runner
+    WHERE needed.member ~ pattern AND needed.member <> ALL (first_members)
+      AND runner.grantee <> needed.owner
+      AND NOT EXISTS (SELECT FROM aclexplode(needed.acl) held
+                      WHERE held.grantee = runner.grantee AND held.privilege_type = privilege)
+    GROUP BY runner.grantee, privilege, needed.kind
+$$;
+COMMENT ON FUNCTION acemq._missing_program_grants IS
+    'internal: the GRANT statements that let the roles of an earlier acemq-relay run this one';
+
 -- A restore of the plain SQL install with --no-acl recreates the functions with PostgreSQL's default, EXECUTE for
 -- PUBLIC.  Only the missing USAGE on the schema protects them then, so they are closed before that is granted.
 CREATE OR REPLACE FUNCTION acemq._is_open_to_public() RETURNS boolean LANGUAGE sql AS $$

@@ -8,6 +8,7 @@ CREATE OR REPLACE FUNCTION acemq._restore_backup_access() RETURNS event_trigger
 AS $$
 DECLARE
     role name;
+    command text;
 BEGIN
     -- Every script of pg_dump and every session of pg_restore sets row_security off.  Only a superuser may update a
     -- catalog; this asks without reading pg_roles, which may be hidden from the role.
@@ -18,13 +19,14 @@ BEGIN
         PERFORM pg_advisory_xact_lock('pg_namespace'::regclass::int, 'acemq'::regnamespace::int);
         RETURN;
     END IF;
-    FOR role IN
-        SELECT pg_get_userbyid(grantee) FROM pg_proc, aclexplode(proacl)
-        WHERE pronamespace = 'acemq'::regnamespace AND proname = '_relay_claim' AND grantee <> 0
-          AND NOT has_function_privilege(grantee, to_regprocedure('acemq._relay_holds(text)'), 'EXECUTE')
-    LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION acemq._relay_holds, acemq._relay_take_repeats TO %I', role);
-    END LOOP;
+    -- The event does not say which function was granted, so ask whether this transaction has changed
+    -- the one that counts.  The grants below say ROUTINE or TABLE, and do not come here again.
+    IF EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE object_type = 'FUNCTION')
+       AND EXISTS (SELECT FROM pg_proc WHERE proname = '_relay_claim' AND age(xmin) <= 0) THEN
+        FOR command IN SELECT acemq._missing_program_grants() LOOP
+            EXECUTE command;
+        END LOOP;
+    END IF;
     IF NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE object_type IN ('TABLE', 'SEQUENCE')) THEN
         RETURN;
     END IF;
