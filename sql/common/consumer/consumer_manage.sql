@@ -7,6 +7,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     c acemq.consumer;
+    owner name;
 BEGIN
     PERFORM acemq._consumer_require(name IS NOT NULL, 'name', name, 'Give the name of a consumer.');
     -- A statement that has waited for a dropped row misses one that was created in its place.
@@ -17,11 +18,19 @@ BEGIN
     IF c.name IS NULL THEN
         RAISE undefined_object USING MESSAGE = format('consumer "%s" does not exist', name),
             HINT = 'The view acemq.consumers lists the consumers.';
-    ELSIF NOT (acemq._may_become(caller, c.run_as)
-               OR or_operator AND has_function_privilege(caller, 'acemq.relay_pause'::regproc, 'EXECUTE')) THEN
-        RAISE insufficient_privilege USING MESSAGE = format('permission denied for consumer "%s"', name),
-            HINT = format('You must be able to SET ROLE to "%s", the role that it runs as.', c.run_as);
     END IF;
+    owner := acemq._consumer_owner(c);
+    IF (or_operator OR owner IS NULL) AND acemq._is_operator(caller) THEN
+        RETURN c;
+    ELSIF NOT acemq._may_become(caller, owner) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for consumer "%s"', name),
+            HINT = CASE WHEN owner IS NULL
+                THEN format('Its role "%s" does not exist, so you need the privilege set operator.', c.run_as)
+                ELSE format('You must be able to SET ROLE to "%s", the role that it runs as.', owner) END;
+    ELSIF owner <> c.run_as THEN
+        RETURN acemq._consumer_follow_role(c, owner);
+    END IF;
+    PERFORM acemq._consumer_note_role(c);  -- it may have come from a dump
     RETURN c;
 END
 $$;
@@ -87,6 +96,7 @@ BEGIN
         RAISE program_limit_exceeded USING MESSAGE = 'a database can have at most 256 consumers',
             HINT = 'Bind several routing keys to one queue, and let its handler tell them apart.';
     END IF;
+    PERFORM acemq._consumer_note_role(c);
     PERFORM acemq._consumer_added(c);
     RETURN true;
 END
@@ -103,6 +113,7 @@ BEGIN
     -- Assigning "paused" would resume a stream reader that has stopped at an error.
     SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
     EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
+    PERFORM acemq._consumer_note_role(c);
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_update IS 'internal: stores the changed definition of a consumer';
@@ -223,6 +234,7 @@ DECLARE
 BEGIN
     PERFORM acemq._consumer_removed(c);
     DELETE FROM acemq.consumer t WHERE t.name = c.name;
+    DELETE FROM acemq.consumer_role WHERE consumer = c.id;
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_drop IS 'internal: consumer_drop() on behalf of the caller';
