@@ -4,6 +4,8 @@ COMMENT ON SCHEMA acemq IS 'acemq: transactional messaging with RabbitMQ';
 CREATE OR REPLACE VIEW acemq.installation AS SELECT text '@VERSION@' AS version;
 COMMENT ON VIEW acemq.installation IS 'the version of the plain SQL install';
 
+DROP FUNCTION acemq._changes_view;
+
 -- New objects are closed by default: this revokes what PUBLIC has and what ALTER DEFAULT PRIVILEGES has granted.
 FOR command IN
     SELECT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, name, grantee)

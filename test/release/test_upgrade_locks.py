@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import itertools
 import pathlib
+import re
 import shutil
 import threading
 
@@ -52,8 +53,13 @@ def upgrade(request, own_cluster):
         yield made
 
 
+def change_views(db, *views):
+    db.sql("".join(f"ALTER VIEW acemq.{view} SET (security_invoker);" for view in views))
+
+
 def test_a_reader_of_several_views(upgrade):
     db, connection, statement = upgrade
+    change_views(db, "topology", "consumers", "sagas", "status")
     reader = db.connect()
     fetch(reader, "TABLE acemq.topology")
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -64,13 +70,59 @@ def test_a_reader_of_several_views(upgrade):
         finally:
             reader.rollback()
         running.result()
+    assert db.sql("SELECT relname FROM pg_class WHERE reloptions::text ~ 'security_invoker'") == []
 
 
 def test_the_lock_timeout_ends_the_wait(upgrade):
     db, connection, statement = upgrade
+    change_views(db, "topology")
     fetch(db.connect(), "TABLE acemq.topology")
     with pytest.raises(psycopg2.errors.LockNotAvailable):
         fetch(connection, "SET lock_timeout = '300 ms';" + statement)
+
+
+@pytest.mark.parametrize("install, release", [("extension", "0.6.0"), ("plain", "0.6.0"), ("plain", None)])
+def test_only_the_views_that_change_are_locked(own_cluster, install, release):
+    views = ("SELECT relname, pg_get_viewdef(oid) FROM pg_class"
+             " WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'v'")
+    with upgrading(own_cluster, install, release) as (db, connection, statement):
+        db.sql("CREATE OR REPLACE VIEW acemq.metrics AS SELECT * FROM acemq._metrics() LIMIT 0")
+        before = db.sql(views)
+        fetch(db.connect(), "LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE")  # as a relay's claim does
+        fetch(connection, "BEGIN; SET lock_timeout = '5 s';" + statement)
+        locked = db.sql("SELECT relname FROM pg_locks JOIN pg_class c ON c.oid = relation"
+                        " WHERE relkind = 'v' AND mode = 'AccessExclusiveLock'")
+        changed = dict(set(before) - set(fetch(connection, views)))
+        assert "metrics" in changed and {name for (name,) in locked} == set(changed)
+
+
+@pytest.mark.parametrize("install", INSTALLS)
+def test_two_transactions_that_update_one_row(own_cluster, install):
+    """The upgrade gets one table and waits for another, whose reader then waits for a reader of the first."""
+    def await_wait(session, seconds):
+        await_until(lambda: running.done() or db.sql(
+            "SELECT FROM pg_locks WHERE pid = %s AND waitstart < now() - %s * interval '1 s'",
+            (session.get_backend_pid(), seconds)), 60)
+
+    update = "UPDATE counter SET n = n + 1"
+    with concurrent.futures.ThreadPoolExecutor() as pool, \
+            upgrading(own_cluster, install, "0.5.0") as (db, connection, statement):
+        db.sql("CREATE TABLE counter AS SELECT 0 AS n")
+        holder, first, second = db.connect(), db.connect(), db.connect()
+        fetch(holder, STATEMENTS["letters"])
+        fetch(first, update)
+        fetch(second, STATEMENTS["runs"])
+        running = pool.submit(fetch, connection, statement)
+        await_wait(connection, 0.3)  # its second attempt
+        reading = pool.submit(fetch, first, STATEMENTS["letters"] + "; COMMIT")
+        await_wait(connection, 0.6)
+        holder.rollback()
+        await_until(lambda: db.sql("SELECT FROM pg_locks WHERE relation = 'acemq.saga_run'::regclass"
+                                   " AND NOT granted"), 60)
+        fetch(second, update + "; COMMIT")
+        reading.result()
+        running.result()
+        assert db.value("TABLE counter") == 2
 
 
 @contextlib.contextmanager
@@ -112,8 +164,10 @@ def long_only(*values):
     long_only("plain", "0.5.0", [("add", "view"), ("runs", "view")], 1),
 ], ids=str)
 def test_overlapping_transactions(own_cluster, install, release, transactions, seconds):
-    with upgrading(own_cluster, install, release) as (db, connection, statement), busy(db, transactions, seconds):
-        fetch(connection, "SET lock_timeout = '60 s';" + statement)
+    with upgrading(own_cluster, install, release) as (db, connection, statement):
+        change_views(db, "outbox_pending")
+        with busy(db, transactions, seconds):
+            fetch(connection, "SET lock_timeout = '60 s';" + statement)
 
 
 @pytest.mark.parametrize("install", INSTALLS)
@@ -124,15 +178,15 @@ def test_it_does_not_wait_for_producers(own_cluster, install):
 
 
 def listed_and_altered(cluster, server, install, release):
-    """The tables that an upgrade would lock first, and those that its migrations then close to writers."""
+    """The relations that an upgrade would lock first, and those that it then closes to writers."""
     def only_telling(text):
-        return text.replace("'LOCK %s'", "'INSERT INTO public.listed VALUES (%L::regclass)'")
+        return re.sub("'(LOCK|ALTER VIEW) %s.*?'", "'INSERT INTO public.listed VALUES (%L::regclass)'", text)
 
     path = pathlib.Path(f"{server.extensions}/acemq--{release}--{this_version()}.sql")
     update = path.read_text()
     with upgrading(cluster, install, release) as (db, connection, statement):
         names = dict(db.sql("SELECT oid, relname FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
-                            " AND relkind = 'r'"))
+                            " AND relkind IN ('r', 'v')"))
         path.write_text(only_telling(update))
         try:
             fetch(connection, "BEGIN; CREATE TABLE public.listed (id oid);" + only_telling(statement))

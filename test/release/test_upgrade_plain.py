@@ -169,6 +169,9 @@ def test_running_it_again_repairs_functions(empty):
     as_role(empty, OWNER, """
         CREATE OR REPLACE FUNCTION acemq._add(o acemq.outbox) RETURNS text LANGUAGE sql AS $$ SELECT 'lost' $$;
         ALTER FUNCTION acemq.outbox_add_raw SECURITY INVOKER;
+        CREATE OR REPLACE VIEW acemq.status AS SELECT * FROM acemq._status() LIMIT 0;
+        ALTER VIEW acemq.dead_letters RESET (security_barrier);
+        DROP VIEW acemq._watched_queues, acemq._claim_lock CASCADE;
         DROP FUNCTION acemq.outbox_cancel, acemq._privilege_sets""")
     as_role(empty, OWNER, script())
     assert catalog(empty) == before

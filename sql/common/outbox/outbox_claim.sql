@@ -20,7 +20,14 @@ COMMENT ON FUNCTION acemq._lane IS 'internal: the name of a message''s lane';
 -- ANALYZE and VACUUM would take the same lock on a table, and any role can take an advisory lock.  The mode needs no
 -- transaction id, so an idle poll writes nothing.
 CREATE OR REPLACE VIEW acemq._claim_lock AS SELECT;
-COMMENT ON VIEW acemq._claim_lock IS 'internal: locked by the one transaction that claims messages or declarations';
+-- COMMENT takes the same lock, and an upgrade must not wait for a claim while it holds other locks.
+DO $$
+BEGIN
+    IF obj_description('acemq._claim_lock'::regclass, 'pg_class') IS NULL THEN
+        COMMENT ON VIEW acemq._claim_lock IS 'internal: locked by the one transaction that claims messages or declarations';
+    END IF;
+END
+$$;
 
 CREATE OR REPLACE FUNCTION acemq._begin_claim() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
