@@ -109,6 +109,30 @@ def test_a_schema_only_dump_takes_messages(plain):
         assert copy.sql("SELECT state, pending FROM acemq.status") == [("fenced", 1)]
 
 
+def test_a_schema_only_dump_loses_no_update_of_the_settings(plain):
+    update = "UPDATE acemq.settings SET idempotency_retention = '30d'"
+    upsert = ("INSERT INTO acemq.settings (idempotency_retention) VALUES ('30d')"
+              " ON CONFLICT (only_row) DO UPDATE SET idempotency_retention = '30d'")
+    kept_for = "SELECT acemq.idempotency_confirm('k'); SELECT (expires_at - recorded_at)::text FROM acemq.idempotency"
+
+    def tables_with_rows(db):
+        tables = db.sql("SELECT tablename FROM pg_tables WHERE schemaname = 'acemq'")
+        return {table for (table,) in tables if db.sql(f"SELECT FROM acemq.{table}")}
+
+    with plain_database(plain.cluster, "for_tests", install=False) as copy:
+        psql(copy, client(plain, "pg_dump", "--schema-only"))
+        owner = copy.connect(user=OWNER)
+        with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState) as raised:
+            fetch(owner, update)
+        cure = raised.value.diag.message_hint.removeprefix("First run ").rstrip(".")
+        for statements in f"{cure}; {update}; {cure}", upsert, f"SELECT acemq.relay_resume(); {update}":
+            owner.rollback()
+            assert fetch(owner, f"SET timezone = 'UTC'; {statements}; {kept_for}") == [("30 days",)]
+        owner.rollback()
+        copy.sql("SELECT acemq.relay_resume()")
+        assert tables_with_rows(copy) == tables_with_rows(plain) >= {"settings", "identity", "schema_registry_seq"}
+
+
 def test_a_restore_without_privileges_is_closed_again(plain):
     public = ("SELECT count(*) > 0, (SELECT ok FROM acemq.doctor() WHERE \"check\" = 'privileges') FROM pg_proc"
               " WHERE pronamespace = 'acemq'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE')")

@@ -66,6 +66,19 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._settings IS 'internal: the row of acemq.settings';
 
+-- A trigger cannot supply the row, because the UPDATE would not see it.
+CREATE OR REPLACE FUNCTION acemq._settings_require_row() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF NOT EXISTS (TABLE acemq.settings) THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'table "acemq.settings" has no row',
+            DETAIL = 'A schema-only dump does not contain the settings.',
+            HINT = 'First run INSERT INTO acemq.settings SELECT WHERE NOT EXISTS (TABLE acemq.settings).';
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._settings_require_row IS 'internal: keeps an UPDATE of the settings from being lost';
+
 -- A server that preloads the library for another database defines these settings here too.  Their defaults, and the
 -- values of its configuration file, are meant for the extension and must not override acemq.settings.
 CREATE OR REPLACE FUNCTION acemq._session_setting(name text) RETURNS text LANGUAGE plpgsql STABLE AS $$

@@ -19,6 +19,11 @@ BEGIN
     DELETE FROM acemq.identity WHERE (system_identifier, database) NOT IN (SELECT * FROM acemq._own_identity());
     INSERT INTO acemq.identity SELECT *, false FROM acemq._own_identity();
     UPDATE acemq.identity SET paused = false;
+    -- A schema-only dump lacks these two rows as well.
+    PERFORM acemq._settings();
+    INSERT INTO acemq.schema_registry_seq SELECT 1, 0
+    WHERE NOT EXISTS (TABLE acemq.schema_registry_seq) AND NOT EXISTS (TABLE acemq.schema_registry)
+    ON CONFLICT DO NOTHING;
     -- Logical replication copies rows, but not the sequence.
     PERFORM setval('acemq.outbox_id_seq', max(id)) FROM acemq.outbox
     HAVING max(id) > coalesce(pg_sequence_last_value('acemq.outbox_id_seq'), 0);
