@@ -1,84 +1,208 @@
--- It runs as the writer, because rendering a row can call a cast that anybody has defined.
+-- Row changes as messages, as src/outbox/outbox_trigger.c adds them.
+--
+-- The function runs as the writer, because rendering a row can call a cast that anybody has
+-- defined.  For the same reason it is in one piece: a writer may have been granted nothing but
+-- outbox_add().
+--
+-- Nothing is kept from one row to the next, so DDL can outdate nothing.  A query costs as much as
+-- dozens of PL/pgSQL's simple expressions, and EXECUTE as much as many queries.  So the usual row
+-- takes a few index lookups, is rendered whole, and has its key and its omitted columns taken from
+-- that text.  Where this could fail or give another result, EXECUTE selects the columns instead.
 CREATE OR REPLACE FUNCTION acemq.outbox_trigger() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
     SET timezone = 'UTC' SET datestyle = 'ISO' SET intervalstyle = 'postgres'
-SET extra_float_digits = 1 SET bytea_output = 'hex'
+    SET extra_float_digits = 1 SET bytea_output = 'hex'
 AS $$
 DECLARE
-    column_name constant text := E'"(([^"]|"")*)"|([^\\s,"]+)';
-    fired pg_trigger;
-    source record;
-    key_columns text;
-    sent_columns text;
+    column_pattern constant text := E'"(([^"]|"")*)"|([^\\s,"]+)';
+    words text[] := '{}';
+    word text;
+    omitted text[] := '{}';
+    column_name text;
+    column_number smallint;
+    column_type oid;
+    -- Searching the text of a large row costs more than EXECUTE.
+    must_select boolean := greatest(pg_column_size(OLD), pg_column_size(NEW), 0) > 4096;
+
+    fired record;
+    source_oid oid := TG_RELID;
+    source_schema text := TG_TABLE_SCHEMA;
+    source_table text := TG_TABLE_NAME;
+    one_lane boolean;
+    key_numbers smallint[];
+    key_names text[] := '{}';
+
     row_keys jsonb[]; -- of the old and the new row
     row_images text[];
-    omitted text[] := '{}';
-    word text;
-    event record;
+    image json;
+    member json;
+    members text;
+    parts text[];
+    key_columns text;
+    sent_columns text;
+    selected record;
+
+    operation text;
+    lane text;
+    added_id text;
 BEGIN
     IF TG_WHEN <> 'AFTER' OR TG_LEVEL <> 'ROW' AND TG_OP <> 'TRUNCATE' THEN
-        RAISE trigger_protocol_violated USING MESSAGE = 'acemq.outbox_trigger() must be fired after each row or after TRUNCATE',
+        RAISE trigger_protocol_violated USING
+            MESSAGE = 'acemq.outbox_trigger() must be fired after each row or after TRUNCATE',
             HINT = 'Use AFTER INSERT OR UPDATE OR DELETE ... FOR EACH ROW, or AFTER TRUNCATE.';
-    ELSIF TG_NARGS NOT BETWEEN 1 AND 3 OR regexp_replace(TG_ARGV[2], column_name, 'c', 'g') !~ E'^\\s*(c\\s*(,\\s*c\\s*)*){0,1}$' THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('trigger "%s" has invalid arguments', TG_NAME),
+    ELSIF TG_NARGS = 3 AND TG_ARGV[2] ~ '^[A-Za-z0-9_]+(, *[A-Za-z0-9_]+)*$' THEN
+        words := string_to_array(replace(TG_ARGV[2], ' ', ''), ',');
+    ELSIF TG_NARGS = 3 AND regexp_replace(TG_ARGV[2], column_pattern, 'c', 'g')
+                           ~ E'^\\s*(c\\s*(,\\s*c\\s*)*){0,1}$' THEN
+        words := ARRAY(SELECT coalesce(replace(m[1], '""', '"'), m[3])
+                       FROM regexp_matches(TG_ARGV[2], column_pattern, 'g') m);
+    ELSIF TG_NARGS NOT IN (1, 2) THEN
+        RAISE invalid_parameter_value USING
+            MESSAGE = format('trigger "%s" has invalid arguments', TG_NAME),
             HINT = 'Use acemq.outbox_trigger(''exchange'' [, ''prefix'' [, ''columns,to,omit'']]).';
     END IF;
+
     -- A misspelt or renamed secret must not be published.
-    FOR word IN SELECT coalesce(replace(m[1], '""', '"'), m[3]) FROM regexp_matches(TG_ARGV[2], column_name, 'g') m LOOP
-        SELECT omitted || attname::text INTO omitted FROM pg_attribute
-        WHERE attrelid = TG_RELID AND attnum > 0 AND attname IN (word, lower(word COLLATE "C")) ORDER BY attname <> word LIMIT 1;
-        IF NOT FOUND THEN
-            RAISE undefined_column USING MESSAGE = format('column "%s", which trigger "%s" omits, does not exist', word, TG_NAME),
+    FOREACH word IN ARRAY words LOOP
+        FOREACH column_name IN ARRAY ARRAY[word, lower(word COLLATE "C")] LOOP
+            SELECT atttypid INTO column_type FROM pg_attribute
+            WHERE attrelid = TG_RELID AND attname = column_name::name AND attnum > 0;
+            EXIT WHEN FOUND;
+        END LOOP;
+        IF column_type IS NULL THEN
+            RAISE undefined_column USING
+                MESSAGE = format('column "%s", which trigger "%s" omits, does not exist',
+                                 word, TG_NAME),
                 HINT = 'Correct the third argument with CREATE OR REPLACE TRIGGER.';
         END IF;
+        omitted := omitted || column_name::name::text;
+        -- A user's type can have a cast to json, which must not run for an omitted column.
+        must_select := must_select OR column_type >= 16384;
     END LOOP;
+    -- A trigger sees no value for a virtual generated column.
+    IF current_setting('server_version_num')::integer >= 180000 THEN
+        FOR column_name IN
+            SELECT attname FROM pg_attribute
+            WHERE attrelid = TG_RELID AND attnum > 0 AND attgenerated = 'v'
+        LOOP
+            omitted := omitted || column_name;
+        END LOOP;
+    END IF;
 
     -- A partition publishes under the name of the table on which the trigger was created.
-    SELECT * INTO fired FROM pg_trigger WHERE tgrelid = TG_RELID AND tgname = TG_NAME;
+    SELECT tgrelid, tgparentid, tgfoid INTO fired FROM pg_trigger
+    WHERE tgrelid = TG_RELID AND tgname = TG_NAME;
     WHILE fired.tgparentid <> 0 LOOP
-        SELECT * INTO fired FROM pg_trigger WHERE oid = fired.tgparentid;
+        SELECT tgrelid, tgparentid, tgfoid INTO fired FROM pg_trigger WHERE oid = fired.tgparentid;
+        source_oid := fired.tgrelid;
     END LOOP;
     -- So does a chunk of a TimescaleDB hypertable, whose copy of the trigger is not marked as one.
     IF TG_TABLE_NAME ~ '[0-9]_chunk$' OR TG_TABLE_SCHEMA = '_timescaledb_internal' THEN
-        fired := coalesce((SELECT t FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid JOIN pg_trigger t ON tgrelid = inhparent
-                           WHERE inhrelid = TG_RELID AND inhseqno = 1 AND NOT relispartition
-                             AND tgname = TG_NAME AND tgfoid = fired.tgfoid), fired);
+        source_oid := coalesce((
+            SELECT inhparent
+            FROM pg_inherits
+            JOIN pg_class c ON c.oid = inhrelid
+            JOIN pg_trigger ON tgrelid = inhparent
+            WHERE inhrelid = TG_RELID AND inhseqno = 1 AND NOT relispartition
+              AND tgname = TG_NAME AND tgfoid = fired.tgfoid), source_oid);
     END IF;
-    SELECT current_database() AS db, nspname AS schema, relname AS table INTO STRICT source
-    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = coalesce(fired.tgrelid, TG_RELID);
-    SELECT string_agg(format('(r.whole).%I', attname), ', ') FILTER (WHERE attnum = ANY (conkey)),
-           string_agg(format('(r.whole).%I', attname), ', ' ORDER BY attnum) FILTER (WHERE attname <> ALL (omitted) AND attgenerated <> 'v')
-    INTO key_columns, sent_columns
-    FROM pg_attribute LEFT JOIN pg_constraint ON conrelid = TG_RELID AND contype = 'p' AND NOT condeferrable
-    WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped;
-
-    -- The columns are selected, because the functions that take JSON apart refuse some that a json column can hold.
-    IF TG_OP <> 'TRUNCATE' THEN
-        EXECUTE format('SELECT array_agg(nullif(to_jsonb(k.*), ''{}'') ORDER BY r.n), array_agg(row_to_json(s.*)::text ORDER BY r.n)
-                        FROM (VALUES (1, $1), (2, $2)) AS r (n, whole), LATERAL (SELECT %s) k, LATERAL (SELECT %s) s',
-                       key_columns, sent_columns)
-        INTO row_keys, row_images USING OLD, NEW;
+    IF source_oid <> TG_RELID THEN
+        SELECT (parse_ident(relnamespace::regnamespace::text))[1], relname
+        INTO STRICT source_schema, source_table FROM pg_class WHERE oid = source_oid;
     END IF;
 
-    -- A changed key is a delete and an insert.  A table that publishes TRUNCATE (bit 32) has one lane.
-    FOR event IN
-        WITH images AS (
-            SELECT 'delete' AS side, row_keys[1] AS row_key, row_images[1] AS image WHERE TG_OP IN ('UPDATE', 'DELETE')
-            UNION ALL SELECT 'insert', row_keys[2], row_images[2] WHERE TG_OP IN ('INSERT', 'UPDATE')
-            UNION ALL SELECT 'truncate', NULL, NULL WHERE TG_OP = 'TRUNCATE')
-        SELECT CASE count(*) WHEN 2 THEN 'update' ELSE min(side) END AS operation,
-               min(image) FILTER (WHERE side = 'delete') AS before, min(image) FILTER (WHERE side = 'insert') AS after,
-               concat(source.schema, '.', source.table,
-                      CASE WHEN NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = fired.tgrelid AND tgfoid = fired.tgfoid AND tgtype & 32 <> 0)
-                           THEN ':' || lpad(to_hex(jsonb_hash(row_key)), 8, '0') END) AS lane
-        FROM images GROUP BY row_key ORDER BY operation
+    -- A table that publishes TRUNCATE (bit 32) has one lane.
+    PERFORM FROM pg_trigger
+    WHERE tgrelid = source_oid AND tgfoid = fired.tgfoid AND tgtype & 32 <> 0;
+    one_lane := FOUND;
+    SELECT conkey INTO key_numbers FROM pg_constraint
+    WHERE conrelid = TG_RELID AND contype = 'p' AND NOT condeferrable;
+    FOREACH column_number IN ARRAY coalesce(key_numbers, '{}') LOOP
+        key_names := key_names || (pg_identify_object_as_address(
+            'pg_class'::regclass, TG_RELID, column_number)).object_names[3];
+    END LOOP;
+
+    -- Render the old and the new row whole, unless one of them turns out to need EXECUTE.
+    <<rendering>>
+    FOR side IN 1..2 LOOP
+        EXIT WHEN must_select;
+        image := CASE side WHEN 1 THEN row_to_json(OLD) ELSE row_to_json(NEW) END;
+        CONTINUE WHEN image IS NULL;
+        row_images[side] := image;
+        -- The operator -> refuses some Unicode escapes that a json column can hold.
+        must_select := strpos(row_images[side], E'\\u') > 0;
+        EXIT WHEN must_select;
+
+        FOREACH column_name IN ARRAY key_names LOOP
+            row_keys[side] := coalesce(row_keys[side], '{}')
+                              || jsonb_build_object(column_name, image -> column_name);
+        END LOOP;
+        CONTINUE WHEN omitted = '{}';
+
+        -- With commas in place of the braces, the first and the last member are like the others.
+        members := ',' || substr(left(row_images[side], -1), 2) || ',';
+        FOREACH column_name IN ARRAY omitted LOOP
+            member := image -> column_name;
+            parts := string_to_array(members, ',' || to_json(column_name)::text || ':');
+            -- A nested object can have a member of the same name, and a json value outer blanks.
+            must_select := (cardinality(parts) = 2
+                            AND starts_with(parts[2], member::text || ',')) IS NOT TRUE;
+            EXIT rendering WHEN must_select;
+            members := parts[1] || substr(parts[2], length(member::text) + 1);
+        END LOOP;
+        row_images[side] := '{' || btrim(members, ',') || '}';
+    END LOOP;
+
+    IF must_select AND TG_OP <> 'TRUNCATE' THEN
+        SELECT string_agg(format('(r.whole).%I', attname), ', ')
+                   FILTER (WHERE attnum = ANY (key_numbers)),
+               string_agg(format('(r.whole).%I', attname), ', ' ORDER BY attnum)
+                   FILTER (WHERE attname <> ALL (omitted) AND NOT attisdropped),
+               coalesce(max(attnum), 0)
+        INTO key_columns, sent_columns, column_number
+        FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0;
+        -- At REPEATABLE READ that query misses columns that are newer than the snapshot.  These
+        -- functions see them, and the second returns null for one that was dropped again.
+        LOOP
+            column_number := column_number + 1;
+            column_name := (pg_identify_object_as_address(
+                'pg_class'::regclass, TG_RELID, column_number)).object_names[3];
+            EXIT WHEN column_name IS NULL;
+            CONTINUE WHEN has_column_privilege(TG_RELID, column_number, 'SELECT') IS NULL
+                          OR column_name = ANY (omitted);
+            sent_columns := concat_ws(', ', sent_columns, format('(r.whole).%I', column_name));
+        END LOOP;
+        FOR selected IN EXECUTE format(
+            'SELECT r.side, to_jsonb(k.*) AS key, row_to_json(s.*)::text AS image
+             FROM (VALUES (1, $1), (2, $2)) AS r (side, whole),
+                  LATERAL (SELECT %s) k, LATERAL (SELECT %s) s', key_columns, sent_columns)
+            USING OLD, NEW
+        LOOP
+            row_keys[selected.side] := nullif(selected.key, '{}');
+            row_images[selected.side] := selected.image;
+        END LOOP;
+    END IF;
+
+    -- A changed key is a delete and an insert, each in the lane of its key.
+    FOREACH operation IN ARRAY
+        CASE WHEN TG_OP = 'UPDATE' AND row_keys[1] <> row_keys[2] THEN '{delete,insert}'
+             ELSE ARRAY[lower(TG_OP COLLATE "C")] END
     LOOP
-        PERFORM acemq.outbox_add(TG_ARGV[0],
-            coalesce(nullif(TG_ARGV[1], ''), source.schema || '.' || source.table) || '.' || event.operation,
-            format('{"before":%s,"after":%s,"op":"%s","ts_ms":%s,"source":%s}', coalesce(event.before, 'null'),
-                   coalesce(event.after, 'null'), translate(left(event.operation, 1), 'i', 'c'),
-                   floor(extract(epoch FROM clock_timestamp()) * 1000), row_to_json(source))::json,
-            headers => jsonb_build_object('ordering-key', event.lane), ordering_key => event.lane);
+        lane := concat(source_schema, '.', source_table, CASE WHEN NOT one_lane THEN
+            ':' || lpad(to_hex(jsonb_hash(row_keys[CASE operation WHEN 'delete' THEN 1 ELSE 2 END])),
+                        8, '0') END);
+        -- An assignment is a simple expression, while PERFORM would be a query.
+        added_id := acemq.outbox_add(
+            TG_ARGV[0],
+            coalesce(nullif(TG_ARGV[1], ''), source_schema || '.' || source_table) || '.' || operation,
+            format('{"before":%s,"after":%s,"op":"%s","ts_ms":%s,'
+                   '"source":{"db":%s,"schema":%s,"table":%s}}',
+                   CASE WHEN operation IN ('update', 'delete') THEN row_images[1] ELSE 'null' END,
+                   CASE WHEN operation IN ('update', 'insert') THEN row_images[2] ELSE 'null' END,
+                   translate(left(operation, 1), 'i', 'c'),
+                   floor(extract(epoch FROM clock_timestamp()) * 1000),
+                   to_json(current_database()), to_json(source_schema), to_json(source_table))::json,
+            headers => jsonb_build_object('ordering-key', lane), ordering_key => lane);
     END LOOP;
     RETURN NULL;
 END $$;
