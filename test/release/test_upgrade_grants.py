@@ -5,6 +5,7 @@ import re
 import pytest
 
 from cluster import fetch
+from consuming import handler
 from history import PREVIOUS, TOP
 from make_dump import client, run_script
 from managed import plain_database
@@ -96,3 +97,17 @@ def test_a_role_that_0_7_0_left_out_is_repaired(own_cluster):  # noqa: F811
         db.sql("REVOKE EXECUTE ON FUNCTION acemq._consume_begin_single FROM nearly, all_functions")
         fetch(connection, statement)
         check_parts_of_sets(db, could_consume=True)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("install", INSTALLS)
+def test_the_role_of_an_older_consumer_can_be_renamed(own_cluster, install):  # noqa: F811
+    own_cluster.sql("DROP ROLE IF EXISTS old_name, new_name; CREATE ROLE old_name LOGIN")
+    with upgrading(own_cluster, install, "0.7.0") as (db, connection, statement):
+        define = f"SELECT acemq.consumer_define('c', 'q', '{handler(db)}')"
+        db.sql("SELECT acemq.grant_access('old_name', 'consumer')")
+        fetch(db.connect(True, user="old_name"), define)
+        fetch(connection, statement)
+        db.sql("ALTER ROLE old_name RENAME TO new_name")
+        fetch(db.connect(True, user="new_name"), define)
+        assert db.value("SELECT run_as FROM acemq.consumers") == "new_name"
