@@ -1,22 +1,33 @@
 # acemq: PGXS build of the library from core/, src/ and bgworker/.  core/README.md explains the folders.
 
+# To build in another directory, run `make -f SOURCE/Makefile` there.  PGXS sets srcdir too late for the lists below.
+SOURCE := $(patsubst %/,%,$(dir $(lastword $(MAKEFILE_LIST))))
+sources = $(sort $(patsubst $(SOURCE)/%,%,$(wildcard $(addprefix $(SOURCE)/,$(1)))))
+
 EXTENSION = acemq
-EXTVERSION := $(shell sed -n "s/^default_version *= *'\(.*\)'/\1/p" acemq.control)
+EXTVERSION := $(shell sed -n "s/^default_version *= *'\(.*\)'/\1/p" $(SOURCE)/acemq.control)
 
 MODULE_big = acemq
-CORE_OBJS = $(patsubst %.c,%.o,$(sort $(wildcard core/*/*.c)))
-OBJS = $(CORE_OBJS) $(patsubst %.c,%.o,$(sort $(wildcard src/*.c src/*/*.c bgworker/*.c bgworker/*/*.c bgworker/*/*/*.c)))
+CORE_OBJS = $(patsubst %.c,%.o,$(call sources,core/*/*.c))
+OBJS = $(CORE_OBJS) $(patsubst %.c,%.o,$(call sources,src/*.c src/*/*.c bgworker/*.c bgworker/*/*.c bgworker/*/*/*.c))
 
 # This file has rules, so it must not decide what `make` builds.
 .DEFAULT_GOAL = all
-include sql/scripts.mk
+include $(SOURCE)/sql/scripts.mk
 
-REGRESS = $(sort $(notdir $(basename $(wildcard test/sql/*.sql))))
-REGRESS_OPTS = --inputdir=test --load-extension=acemq
-ISOLATION = $(sort $(notdir $(basename $(wildcard test/specs/*.spec))))
-ISOLATION_OPTS = --inputdir=test --load-extension=acemq
+# `make installcheck` starts a temporary server, because the tests need the library preloaded.  With TEMP_INSTANCE=no
+# it uses the running one.  That is the default for root, who cannot start a server.
+TEMP_INSTANCE ?= $(if $(filter 0,$(shell id -u)),no,yes)
+REGRESS = $(notdir $(basename $(call sources,test/sql/*.sql)))
+REGRESS_OPTS = $(CHECK_OPTS)
+ISOLATION = $(notdir $(basename $(call sources,test/specs/*.spec)))
+ISOLATION_OPTS = $(CHECK_OPTS)
+CHECK_OPTS = --inputdir=$(SOURCE)/test --load-extension=acemq --encoding=UTF8 --no-locale
+ifeq ($(TEMP_INSTANCE),yes)
+CHECK_OPTS += --temp-instance=tmp_check --temp-config=$(SOURCE)/test/installcheck.conf
+endif
 
-EXTRA_CLEAN = acemq.exports acemq-*.zip $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
+EXTRA_CLEAN = acemq.exports acemq-*.zip $(OBJS:.o=.d) $(OBJS:.o=.gcno) $(OBJS:.o=.gcda)
 
 PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that dev/test can make our own warnings errors (COPT=-Werror).
@@ -31,7 +42,11 @@ override with_llvm = no
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
-include managed/managed.mk
+include $(SOURCE)/managed/managed.mk
+
+ifneq ($(SOURCE),.)
+$(shell mkdir -p $(sort $(dir $(OBJS) $(RELAY_OBJS))))
+endif
 
 # Export only what the server looks up: any other name could collide with one of the server or of another extension.
 $(shlib): acemq.exports
@@ -46,12 +61,13 @@ remove-bitcode:
 	$(call uninstall_llvm_module,acemq)
 
 # A header change rebuilds everything: the tree is small and stale objects in a server are not worth the seconds.
-$(OBJS): $(wildcard $(addsuffix *.h,$(sort $(dir $(OBJS)))) core/*/*.h)
+$(OBJS): $(call sources,$(addsuffix *.h,$(sort $(dir $(OBJS)))) core/*/*.h)
 
 # The archive that PGXN takes: the last commit, with the install script that is made of sql/ beside its parts.
 DIST = acemq-$(EXTVERSION)
 .PHONY: dist
 dist: $(INSTALL_SQL)
+	@test -e .git || { echo "make dist: this is not the top of a git checkout, and git makes the archive" >&2; exit 1; }
 	@git diff --quiet HEAD || { echo "make dist: commit first, the archive holds what is committed" >&2; exit 1; }
 	git archive --format=zip -o $(DIST).zip --prefix=$(DIST)/sql/ --add-file=$(INSTALL_SQL) --prefix=$(DIST)/ HEAD
 

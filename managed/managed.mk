@@ -1,17 +1,17 @@
 # acemq-relay, and the plain SQL script that it prints.  The Makefile includes this after PGXS.
 
 RELAY = managed/acemq-relay
-RELAY_OBJS = $(patsubst %.c,%.o,$(wildcard managed/*.c)) sql/plain_script.o
+RELAY_OBJS = $(patsubst %.c,%.o,$(call sources,managed/*.c)) sql/plain_script.o
 
 RELAY_BINDIR ?= $(bindir)
-EXTRA_CLEAN += $(RELAY) $(RELAY_OBJS) sql/plain_script.c
+EXTRA_CLEAN += $(RELAY) $(RELAY_OBJS) $(RELAY_OBJS:.o=.d) sql/plain_script.c
 
 all: $(RELAY)
 install: install-relay
 uninstall: uninstall-relay
 
 $(RELAY_OBJS): override CPPFLAGS += -isystem $(includedir)
-$(RELAY_OBJS): $(wildcard managed/*.h core/*/*.h)
+$(RELAY_OBJS): $(call sources,managed/*.h core/*/*.h)
 
 # An undefined symbol means that a file of core/ calls the server where it needs an interface of core/host.
 $(RELAY): $(RELAY_OBJS) $(CORE_OBJS)

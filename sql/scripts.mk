@@ -5,13 +5,13 @@ UPDATE_SQL = $(patsubst %,sql/acemq--%--$(EXTVERSION).sql,$(filter-out $(EXTVERS
 PLAIN_SQL = sql/acemq-plain.sql
 
 # Each release has a folder of migrations.  The first one stands for the releases before it too.
-RELEASES := $(shell ls -v sql/migrations)
-releases_after = $(shell ls -v sql/migrations | awk 'is_later; $$0 == "$(1)" { is_later = 1 }')
+RELEASES := $(shell ls -v $(SOURCE)/sql/migrations)
+releases_after = $(shell ls -v $(SOURCE)/sql/migrations | awk 'is_later; $$0 == "$(1)" { is_later = 1 }')
 
 # A feature may use those before it.  dev/check-layers reads this line.
 SQL_FEATURES = base wire stores outbox topology consumer request slip saga deploy relay monitoring testing
 
-files = $(sort $(wildcard sql/$(1)/*.sql))
+files = $(call sources,sql/$(1)/*.sql)
 functions = $(foreach feature,$(SQL_FEATURES),$(call files,$(1)/$(feature)))
 extension_migrations = $(filter-out %.plain.sql,$(call files,migrations/$(1)))
 plain_migrations = $(filter-out %.extension.sql,$(call files,migrations/$(1)))
@@ -24,23 +24,23 @@ $(INSTALL_SQL): sql/script/install_begin.sql $(foreach release,$(RELEASES),$(cal
 	cat $^ > $@
 
 # One script for each release, so that an update which skips releases takes its locks only once.
-$(UPDATE_SQL): sql/acemq--%--$(EXTVERSION).sql: sql/views.awk $(wildcard sql/*/*.sql sql/*/*/*.sql)
-	{ cat sql/script/update_begin.sql && \
+$(UPDATE_SQL): sql/acemq--%--$(EXTVERSION).sql: sql/views.awk $(call sources,sql/*/*.sql sql/*/*/*.sql)
+	( cd $(SOURCE) && cat sql/script/update_begin.sql && \
 	  echo "DO \$$\$$ DECLARE installed_release constant integer[] := string_to_array('$*', '.'); BEGIN" && \
 	  cat sql/script/lock.sql && echo 'END $$$$;' && \
 	  cat $(foreach release,$(call releases_after,$*),$(call extension_migrations,$(release))) \
-	      $(call functions,extension) $(call functions,common) sql/script/placeholders.sql sql/script/update_end.sql; } > $@
-	awk -f sql/views.awk $@
+	      $(call functions,extension) $(call functions,common) sql/script/placeholders.sql sql/script/update_end.sql ) > $@
+	awk -f $(SOURCE)/sql/views.awk $@
 
 # Drivers that do not know dollar quotes take ?, :name and ${name} for placeholders, even in strings and comments.
-$(PLAIN_SQL): sql/stubs.awk sql/views.awk $(wildcard sql/*/*.sql sql/*/*/*.sql)
-	{ sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_begin.sql && cat sql/script/lock.sql && \
+$(PLAIN_SQL): sql/stubs.awk sql/views.awk $(call sources,sql/*/*.sql sql/*/*/*.sql)
+	( cd $(SOURCE) && sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_begin.sql && cat sql/script/lock.sql && \
 	  $(foreach release,$(RELEASES), \
 	      echo "IF installed_release < string_to_array('$(release)', '.')::integer[] THEN" && \
 	      cat /dev/null $(call plain_migrations,$(release)) && echo "END IF;" &&) \
 	  awk -f sql/stubs.awk $(call functions,plain) $(call functions,extension) && \
-	  cat $(call functions,plain) $(call functions,common) && sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_end.sql; } > $@
-	awk -f sql/views.awk $@
+	  cat $(call functions,plain) $(call functions,common) && sed 's/@VERSION@/$(EXTVERSION)/' sql/script/plain_end.sql ) > $@
+	awk -f $(SOURCE)/sql/views.awk $@
 	@! grep -nE '[?]|(^|[^:[:alnum:]_]):[[:alnum:]_]|[$$][{]' $@ || \
 	  { echo "$@: a driver would take these for placeholders; for ? use jsonb_exists() or {0,1}" >&2; exit 1; }
 
