@@ -4,7 +4,6 @@ Generated writes and DDL alternate in one session, so anything that the trigger 
 """
 
 import collections
-import pathlib
 import random
 import re
 
@@ -12,9 +11,9 @@ import psycopg2
 import pytest
 
 from cluster import fetch
+from history import plain_script
 from managed import plain_database
 
-RELEASED = pathlib.Path(__file__).parents[1] / "release/released/acemq-plain--0.7.0.sql"
 
 TYPES = """
     CREATE SCHEMA "an ""odd"".schema";
@@ -156,7 +155,7 @@ def new_session(database):
 def test_generated_writes_and_migrations(bare_cluster, plain, long_run):
     seen = collections.Counter()
     with bare_cluster.database("extension") as extension, plain_database(bare_cluster, "old", install=False) as old:
-        old.sql(RELEASED.read_text())
+        old.sql(plain_script("0.7.0").read_text())
         sessions = [new_session(database) for database in (plain, old, extension)]
         for seed in range(300 if long_run else 15):
             for statement in Table(random.Random(seed), sessions[0].server_version).statements():

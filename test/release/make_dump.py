@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 """Keep what the installed release stores, for the upgrade tests of later ones.  Run once per release.
 
-dumps/VERSION.sql is a database with returns.sql, billing.sql and shop.sql, and dumps/plain-VERSION.sql one with
-returns.sql and managed_shop.sql.
+dumps/VERSION.sql is a database with returns.sql, billing.sql and shop.sql, and dumps/plain-VERSION.sql.gz one with
+returns.sql and managed_shop.sql.  The latter is compressed, because it holds the text of every function.
 """
 
+import gzip
 import os
 import pathlib
 import subprocess
@@ -13,6 +14,7 @@ import sys
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 
+import processes  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from managed import OWNER, Relay, plain_database, script  # noqa: E402
 from rabbit import Broker  # noqa: E402
@@ -39,11 +41,18 @@ def create_roles(cluster):
         cluster.sql(f"CREATE ROLE had_{access} LOGIN")
 
 
-def write_dump(db, name):
+def plain_dump(release):
+    """The path of an unpacked copy of that release's dump of the plain install."""
+    path = pathlib.Path(processes.new_dir("dump"), f"plain-{release}.sql")
+    path.write_bytes(gzip.decompress((DUMPS / f"{path.name}.gz").read_bytes()))
+    return path
+
+
+def dump_of(db):
     # Older minor releases of psql do not know \restrict.
     lines = [line for line in client(db, "pg_dump").splitlines(keepends=True)
              if not line.startswith(("\\restrict", "\\unrestrict", "--", "\n"))]
-    (DUMPS / name).write_text("".join(lines))
+    return "".join(lines).encode()
 
 
 def main():
@@ -55,7 +64,7 @@ def main():
             run_script(db, DUMPS / "billing.sql")
             run_script(db, DUMPS / "shop.sql")
             version = db.value("SELECT extversion FROM pg_extension WHERE extname = 'acemq'")
-            write_dump(db, f"{version}.sql")
+            (DUMPS / f"{version}.sql").write_bytes(dump_of(db))
         with plain_database(cluster, "shop", install=False) as db:
             cluster.sql(script(), dbname=db.name, user=OWNER)
             db.sql("SELECT acemq.grant_access('had_operator', 'operator'),"
@@ -64,7 +73,7 @@ def main():
             with Relay(db, vhost, PGUSER="had_operator"), Relay(db, vhost, command="consume", PGUSER="had_consumer"):
                 client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / "returns.sql")
             client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / "managed_shop.sql")
-            write_dump(db, f"plain-{version}.sql")
+            (DUMPS / f"plain-{version}.sql.gz").write_bytes(gzip.compress(dump_of(db), mtime=0))
 
 
 if __name__ == "__main__":

@@ -71,16 +71,22 @@ def test_the_check_of_the_spec_sees_faults(meta, path, value):
 
 
 def test_what_is_in_the_archive(archive, meta, repository):
-    """One directory with the name that PGXN wants, every committed file, and those that META.json names."""
+    """One directory with the name that PGXN wants, every committed file but the dumps, and those that META.json names."""
     top = f"{meta['name']}-{meta['version']}/"
     with zipfile.ZipFile(archive) as opened:
         assert opened.testzip() is None
         names = {name for name in opened.namelist() if not name.endswith("/")}
     assert all(name.startswith(top) for name in names)
-    committed = {top + name for name in run("git", "ls-files", cwd=repository, **GIT).splitlines()}
+    committed = {top + name for name in run("git", "ls-files", cwd=repository, **GIT).splitlines()
+                 if not name.startswith("test/release/dumps/")}
     provided = meta["provides"]["acemq"]
     assert names == committed | {top + provided["file"]}
     assert {top + "META.json", top + "README.md", top + "LICENSE", top + provided["docfile"]} <= names
+
+
+def test_no_archive_without_a_checkout(archive, meta, tmp_path):
+    run("unzip", "-q", archive, cwd=tmp_path)
+    assert "git checkout" in run("make", "dist", cwd=tmp_path / f"acemq-{meta['version']}", code=2)
 
 
 def test_only_what_is_committed(server, archive, repository):

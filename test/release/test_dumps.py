@@ -8,8 +8,8 @@ import shutil
 
 import pytest
 
-from history import COMMITS, PREVIOUS
-from make_dump import DUMPS, HERE, client, create_roles, run_script
+from history import COMMITS, PREVIOUS, extension_script
+from make_dump import DUMPS, client, create_roles, plain_dump, run_script
 from managed import OWNER, plain_database, script
 from test_released_files import migrations
 from test_upgrade import this_version
@@ -40,7 +40,7 @@ BLANKET_GRANTS = """
 @pytest.fixture(scope="module")
 def own_cluster(server):
     for release in COMMITS:
-        shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
+        shutil.copy(extension_script(release), server.extensions)
     with server.cluster(settings={"timezone": "UTC"}) as cluster:
         create_roles(cluster)
         cluster.sql("CREATE ROLE blanket LOGIN")
@@ -65,7 +65,7 @@ def old(request, own_cluster):
     install, release = request.param
     with plain_database(own_cluster, "shop", install=False) as db:
         if install == "plain":
-            load(db, install, DUMPS / f"plain-{release}.sql")
+            load(db, install, plain_dump(release))
         else:
             db.sql("CREATE EXTENSION acemq VERSION %s", (release,))
             run_script(db, DUMPS / f"{release}.sql")

@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from cluster import major_version
-from history import COMMITS, PREVIOUS, TOP, source_of
+from history import COMMITS, PREVIOUS, TOP, extension_script, source_of
 from make_dump import HERE
 
 pytestmark = pytest.mark.skipif(major_version() > 18, reason=f"{PREVIOUS} and its tests do not run on this server")
@@ -37,7 +37,7 @@ def may_differ():
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(HERE / f"released/acemq--{PREVIOUS}.sql", server.extensions)
+    shutil.copy(extension_script(PREVIOUS), server.extensions)
     with server.cluster() as cluster:
         yield cluster
 

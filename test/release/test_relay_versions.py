@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import pathlib
 import shutil
 import subprocess
 
@@ -11,10 +10,9 @@ import pytest
 from checks import await_until
 from cluster import bin_dir
 from consuming import await_consumer, handler, publish_numbers
-from history import PREVIOUS, source_of
+from history import PREVIOUS, extension_script, plain_script, source_of
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
 
-HERE = pathlib.Path(__file__).parent
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
 
 
@@ -28,7 +26,7 @@ def old_program():
 
 @pytest.fixture(scope="module")
 def bare_cluster(server):
-    shutil.copy(HERE / f"released/acemq--{PREVIOUS}.sql", server.extensions)
+    shutil.copy(extension_script(PREVIOUS), server.extensions)
     with server.cluster(preload=None) as cluster:
         create_roles(cluster)
         yield cluster
@@ -43,7 +41,7 @@ def db(request, bare_cluster, broker):
         stack.callback(broker.delete_vhost, db.vhost)
         db.vhost.declare("q")
         if request.param == "plain":
-            bare_cluster.sql((HERE / f"released/acemq-plain--{PREVIOUS}.sql").read_text(), dbname="old", user=OWNER)
+            bare_cluster.sql(plain_script(PREVIOUS).read_text(), dbname="old", user=OWNER)
             db.command = "acemq-relay sql | psql"
             db.upgrade = lambda: bare_cluster.sql(script(), dbname="old", user=OWNER)
         else:

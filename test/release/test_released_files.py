@@ -6,10 +6,9 @@ import subprocess
 import pytest
 
 import history
-from history import COMMITS, PREVIOUS, TOP
+from history import COMMITS, PREVIOUS, TOP, extension_script, plain_script
 from test_upgrade import released_versions
 
-RELEASED = TOP / "test/release/released"
 FOLDERS = [release for release in COMMITS if (TOP / "sql/migrations" / release).is_dir()]
 
 
@@ -34,24 +33,24 @@ def test_a_missing_commit_fails_in_a_checkout(tmp_path, monkeypatch, is_checkout
 
 @pytest.mark.parametrize("release", COMMITS)
 def test_the_history_has_the_commit_of_a_release(release):
-    assert f"'{release}'" in (history.source_of(release) / "acemq.control").read_text()
+    assert f"'{release}'" in (history.source_of(release, "acemq.control") / "acemq.control").read_text()
 
 
 def test_released_migrations_are_unchanged():
     """A database that has run them would never get the change.  The released scripts hold them as they were."""
-    plain = (RELEASED / f"acemq-plain--{PREVIOUS}.sql").read_text()
+    plain = plain_script(PREVIOUS).read_text()
     assert re.findall(r"^IF installed_release < string_to_array\('(.*?)'", plain, re.M) == FOLDERS
     for release in FOLDERS:
         block = f"'{release}', '.')::integer[] THEN\n{migrations(release, '.extension.sql')}END IF;\n"
         unchanged = block in plain
         assert unchanged, f"sql/migrations/{release} has changed; put the change into the newest folder"
-    script = (RELEASED / f"acemq--{PREVIOUS}.sql").read_text()
+    script = extension_script(PREVIOUS).read_text()
     unchanged = "".join(migrations(release, ".plain.sql") for release in FOLDERS) in script
     assert unchanged, "a released *.extension.sql has changed; put the change into the newest folder"
 
 
 @pytest.mark.parametrize("release", COMMITS)
 def test_the_library_has_the_symbols_of_a_release(server, release):
-    named = set(re.findall(r"'MODULE_PATHNAME',\s*'(\w+)'", (RELEASED / f"acemq--{release}.sql").read_text()))
+    named = set(re.findall(r"'MODULE_PATHNAME',\s*'(\w+)'", extension_script(release).read_text()))
     exported = subprocess.check_output(["nm", "--dynamic", "--defined-only", server.library], text=True).split()
     assert len(named) > 30 and named - set(exported) == set()

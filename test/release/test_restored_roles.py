@@ -5,16 +5,17 @@ import shutil
 import psycopg2
 import pytest
 
-from make_dump import DUMPS, HERE, client, create_roles, run_script
+from history import COMMITS, extension_script
+from make_dump import DUMPS, client, create_roles, run_script
 from test_upgrade_data import GRANTS, as_role
 
-RELEASES = sorted(path.stem for path in DUMPS.glob("[0-9]*.sql"))
+RELEASES = list(COMMITS)
 
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
     for release in RELEASES:
-        shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
+        shutil.copy(extension_script(release), server.extensions)
     with server.cluster() as cluster:
         create_roles(cluster)
         yield cluster

@@ -5,15 +5,15 @@ import shutil
 
 import pytest
 
-from history import TOP
-from make_dump import HERE, client
+from history import TOP, extension_script
+from make_dump import client
 
 STORED = "SELECT (run).name, (run).state, (run).problem, (run).version FROM archive"
 
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(HERE / "released/acemq--0.4.0.sql", server.extensions)
+    shutil.copy(extension_script("0.4.0"), server.extensions)
     with server.cluster() as cluster:
         yield cluster
 

@@ -1,7 +1,7 @@
 """However a database came to this version, its catalogs are those of a fresh one.
 
-released/ keeps the install scripts of versions that were released, as they
-were.  Each is installed and updated to this version.  That the comparison sees
+The install scripts of the released versions are rebuilt from the history.
+Each is installed and updated to this version.  That the comparison sees
 a difference is shown with a pair of versions that is made up here.
 """
 
@@ -12,10 +12,10 @@ import shutil
 import pytest
 
 from catalog import differences, facts
+from history import checksums, extension_script
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "../..")
-RELEASED = os.path.join(HERE, "released")
 MADE_UP = "9999.0.0"
 
 ADDITIONS = """
@@ -61,9 +61,7 @@ def this_version():
 
 
 def released_versions():
-    if not os.path.isdir(RELEASED):
-        return []
-    return sorted(re.findall(r"acemq--(\S*)\.sql", " ".join(os.listdir(RELEASED))))
+    return sorted(re.findall(r"acemq--(\S*)\.sql", " ".join(checksums())))
 
 
 class Installation:
@@ -123,7 +121,7 @@ def test_a_fault_is_seen(installation, made_up, right, wrong):
 
 
 def test_every_release_is_kept():
-    """A version that CHANGELOG.md lists below the present one was released, so its install script is here and a way from it."""
+    """A version that CHANGELOG.md lists below the present one was released, so its script's checksum is here and a way from it."""
     with open(os.path.join(TOP, "CHANGELOG.md"), encoding="utf-8") as changes:
         versions = re.findall(r"^## (\S+)", changes.read(), re.M)
     assert versions[0] == this_version()
@@ -135,5 +133,5 @@ def test_from_every_release(installation):
     fresh = installation.facts(this_version())
     assert ("extension", "acemq", this_version()) in {fact[:3] for fact in fresh}
     for version in released_versions():
-        shutil.copy(f"{RELEASED}/acemq--{version}.sql", installation.server.extensions)
+        shutil.copy(extension_script(version), installation.server.extensions)
         assert differences(fresh, installation.facts(version, this_version())) == [], f"from {version}"

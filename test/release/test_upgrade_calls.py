@@ -12,8 +12,8 @@ import psycopg2
 import pytest
 
 from cluster import fetch
-from history import PREVIOUS
-from make_dump import DUMPS, HERE, client, create_roles, run_script
+from history import PREVIOUS, extension_script
+from make_dump import DUMPS, client, create_roles, plain_dump, run_script
 from managed import OWNER, plain_database, script
 from test_upgrade_data import connect_to
 
@@ -160,7 +160,7 @@ def check(db, calls):
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(HERE / f"released/acemq--{PREVIOUS}.sql", server.extensions)
+    shutil.copy(extension_script(PREVIOUS), server.extensions)
     with server.cluster(settings={"acemq.relay": "off", "acemq.max_attempts": 1}) as cluster:
         create_roles(cluster)
         yield cluster
@@ -196,7 +196,7 @@ def test_the_extension(own_cluster, broker, stage):
 @pytest.mark.parametrize("stage", ["not updated yet", "updated"])
 def test_the_plain_install(own_cluster, stage):
     with plain_database(own_cluster, "shop", install=False) as db:
-        client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / f"plain-{PREVIOUS}.sql")
+        client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", plain_dump(PREVIOUS))
         db.sql("DELETE FROM acemq.relays")  # or test_reset() refuses
         if stage == "updated":
             own_cluster.sql(script(), dbname=db.name, user=OWNER)

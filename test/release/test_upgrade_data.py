@@ -11,7 +11,8 @@ import psycopg2
 import pytest
 
 from checks import await_until
-from make_dump import DUMPS, HERE, PRIVILEGE_SETS, client, create_roles, run_script
+from history import extension_script
+from make_dump import DUMPS, PRIVILEGE_SETS, client, create_roles, run_script
 
 DUMP = DUMPS / "0.1.0.sql"
 DUE = {"order-1", "all-options", "checked", "due", "ladder"}
@@ -26,7 +27,7 @@ GRANTS = """
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(HERE / "released/acemq--0.1.0.sql", server.extensions)
+    shutil.copy(extension_script("0.1.0"), server.extensions)
     with server.cluster(settings={"timezone": "UTC"}) as cluster:
         create_roles(cluster)
         yield cluster

@@ -13,8 +13,7 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
-from history import COMMITS, PREVIOUS
-from make_dump import HERE
+from history import COMMITS, PREVIOUS, extension_script, plain_script
 from managed import OWNER, plain_database, script
 from test_upgrade import this_version
 
@@ -29,7 +28,7 @@ STATEMENTS = {"add": "SELECT acemq.outbox_add('e', 'k', '1')", "view": "TABLE ac
 @pytest.fixture(scope="module")
 def own_cluster(server):
     for release in RELEASES:
-        shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
+        shutil.copy(extension_script(release), server.extensions)
     with server.cluster(settings={"acemq.relay": "off", "acemq.scheduler": "off"}) as cluster:
         yield cluster
 
@@ -43,7 +42,7 @@ def upgrading(cluster, install, release):
             yield db, db.connect(True), "ALTER EXTENSION acemq UPDATE"
         else:
             owner = db.connect(True, user=OWNER)
-            fetch(owner, (HERE / f"released/acemq-plain--{release}.sql").read_text() if release else script())
+            fetch(owner, plain_script(release).read_text() if release else script())
             yield db, owner, script()
 
 

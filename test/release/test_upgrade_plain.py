@@ -1,6 +1,6 @@
 """The plain SQL script upgrades what earlier releases of it have stored, and repairs its own release.
 
-dumps/plain-VERSION.sql was written by that release's script and pg_dump (make_dump.py).
+dumps/plain-VERSION.sql.gz was written by that release's script and pg_dump (make_dump.py).
 """
 
 import concurrent.futures
@@ -13,12 +13,13 @@ import pytest
 
 from checks import await_until
 from cluster import Cluster, fetch
-from make_dump import DUMPS, HERE, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles
+from history import COMMITS, plain_script
+from make_dump import PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, plain_dump
 from managed import OWNER, Relay, plain_database, script
 from test_upgrade_data import GRANTS, as_role, check_stores
 from test_upgrade_receiving import check_consumer_roles, check_returns
 
-RELEASES = sorted(path.stem.removeprefix("plain-") for path in DUMPS.glob("plain-*.sql"))
+RELEASES = list(COMMITS)[2:]
 
 
 @pytest.fixture(scope="module")
@@ -42,12 +43,12 @@ def release(request):
 @pytest.fixture
 def shop(empty, release):
     """A dump holds the whole schema, so a restore gives the objects of that release."""
-    client(empty, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", DUMPS / f"plain-{release}.sql")
+    client(empty, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", plain_dump(release))
     return empty
 
 
 def released_script(release):
-    return (HERE / f"released/acemq-plain--{release}.sql").read_text()
+    return plain_script(release).read_text()
 
 
 def catalog(db, *options):
@@ -69,7 +70,7 @@ def test_the_catalog_is_that_of_a_fresh_install(shop, release):
 def test_rows_views_and_privileges_are_kept(shop, release):
     sets = PRIVILEGE_SETS + SETS_SINCE_0_2_0
     as_role(shop, OWNER, script())
-    dump = (DUMPS / f"plain-{release}.sql").read_text()
+    dump = plain_dump(release).read_text()
     # The tables watched_* were a cache, and are placeholders now.
     tables = re.findall(r"^COPY (acemq\.(?!identity|watched_).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
     assert len([rows for _, rows in tables if rows]) >= 7

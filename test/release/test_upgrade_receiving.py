@@ -12,16 +12,17 @@ import psycopg2
 import pytest
 
 from checks import await_until
-from make_dump import DUMPS, HERE, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
+from history import COMMITS, extension_script
+from make_dump import DUMPS, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
 from test_upgrade_data import DUE, GRANTS, as_role, check_stores, connect_to, received
 
-RELEASES = sorted(path.stem for path in DUMPS.glob("[0-9]*.sql") if path.stem != "0.1.0")
+RELEASES = list(COMMITS)[1:]
 
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
     for release in RELEASES:
-        shutil.copy(HERE / f"released/acemq--{release}.sql", server.extensions)
+        shutil.copy(extension_script(release), server.extensions)
     with server.cluster(settings={"timezone": "UTC"}) as cluster:
         create_roles(cluster)
         yield cluster

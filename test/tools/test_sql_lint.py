@@ -1,14 +1,13 @@
 """plpgsql_check finds nothing in the PL/pgSQL functions of either install.  Those that 0.6.0 had are exempt."""
 
-import pathlib
 import re
 
 import pytest
 
 import managed
+from history import extension_script, plain_script
 
-RELEASED = pathlib.Path(__file__).resolve().parents[1] / "release/released"
-SCRIPTS = {"extension": "acemq--0.6.0.sql", "plain": "acemq-plain--0.6.0.sql"}
+SCRIPTS = {"extension": extension_script, "plain": plain_script}
 
 # A trigger function is checked for each table that has it, and with a table of no columns if none does.
 FINDINGS = """
@@ -32,7 +31,7 @@ def checked(request, cluster):
     """A database with the install, and the names of the exempt functions."""
     if not cluster.sql("SELECT 1 FROM pg_available_extensions WHERE name = 'plpgsql_check'"):
         pytest.skip("Debian has no plpgsql_check for this server")
-    exempt = re.findall(r"FUNCTION acemq\.(\w+)", (RELEASED / SCRIPTS[request.param]).read_text())
+    exempt = re.findall(r"FUNCTION acemq\.(\w+)", SCRIPTS[request.param]("0.6.0").read_text())
     with managed.plain_database(cluster, "linted") if request.param == "plain" else cluster.database("linted") as db:
         db.sql("CREATE EXTENSION plpgsql_check; CREATE TABLE no_columns ()")
         yield db, exempt

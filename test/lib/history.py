@@ -1,0 +1,58 @@
+"""The earlier releases: their versions, and their source and scripts from the project's git history."""
+
+import functools
+import hashlib
+import os
+import pathlib
+import subprocess
+
+import pytest
+
+import processes
+
+TOP = pathlib.Path(__file__).resolve().parents[2]
+COMMITS = {"0.1.0": "527b016", "0.2.0": "814d83a", "0.3.0": "a4bef08", "0.4.0": "4b7eb17", "0.5.0": "c3c3bb2",
+           "0.6.0": "5e26546", "0.7.0": "89995db"}
+PREVIOUS = list(COMMITS)[-1]
+
+
+@functools.cache
+def source_of(release, *pathspecs):
+    """A directory with that release's files.  Skips the test outside a git checkout, as in the source archive."""
+    checkout = os.environ.get("ACEMQ_CHECKOUT", TOP)  # dev/test runs from a copy without the history
+    archive = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "archive", COMMITS[release],
+                              *pathspecs], capture_output=True)
+    if archive.returncode != 0:
+        if not os.path.exists(f"{checkout}/.git"):
+            pytest.skip(f"the source of {release} is only in the project's git history")
+        pytest.fail(f"could not read commit {COMMITS[release]} of {release}; fetch the whole history: "
+                    + archive.stderr.decode())
+    tree = processes.new_dir(f"release-{release}")
+    subprocess.run(["tar", "-xC", tree], input=archive.stdout, check=True)
+    return pathlib.Path(tree)
+
+
+def checksums():
+    """Those of the scripts that the releases shipped, by name."""
+    lines = (TOP / "test/release/released.sha256").read_text().splitlines()
+    return {name: checksum for checksum, name in map(str.split, lines)}
+
+
+@functools.cache
+def _rebuild(release, target, name):
+    tree = source_of(release, ":!test", ":!docs", ":!*.c", ":!*.h")
+    subprocess.run(["make", "-s", "-C", tree, target], check=True)
+    checksum = hashlib.sha256((tree / target).read_bytes()).hexdigest()
+    assert checksum == checksums()[name], f"{name}, rebuilt from the history, is not the script that was released"
+    return tree / target
+
+
+def extension_script(release):
+    """The path of that release's script for CREATE EXTENSION."""
+    return _rebuild(release, f"sql/acemq--{release}.sql", f"acemq--{release}.sql")
+
+
+def plain_script(release):
+    """The path of that release's script for the plain SQL install."""
+    target = "sql/acemq-managed.sql" if release == "0.3.0" else "sql/acemq-plain.sql"
+    return _rebuild(release, target, f"acemq-plain--{release}.sql")
