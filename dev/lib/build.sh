@@ -1,4 +1,4 @@
-# Packages, and builds from a copy of the checkout, so that the checkout stays as it is.
+# Packages, and builds from a copy of the checkout into a copy of the server, so that both stay as they are.
 #
 # Needs common.sh, packages.sh, postgres.sh.
 # shellcheck shell=bash
@@ -16,17 +16,30 @@ export PATH=/usr/lib/ccache:$PATH CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
 copy_tree() {
 	mkdir "$1"
 	tar -C "$top" --exclude=./.git --exclude='*.o' --exclude='*.bc' --exclude='*.so' --exclude=__pycache__ \
-		--exclude=./results --exclude=./output_iso --exclude=./tmp_check -cf - . |
+		--exclude=./results --exclude=./output_iso --exclude='./tmp_check*' --exclude='./sql/acemq-*.sql' \
+		--exclude=./sql/plain_script.c --exclude=./managed/acemq-relay --exclude=./acemq.exports -cf - . |
 		tar -C "$1" --no-same-owner -xf -
+}
+
+# copy_server DIRECTORY: copies the server of PG_CONFIG without acemq, and prints the path of the copy's pg_config.
+copy_server() {
+	"$python" "$top/test/lib/private_server.py" "$1"
+}
+
+# From here on, PG_CONFIG names a copy of the chosen server.  Builds still read the
+# original's headers, whose path is the same in every run.
+use_private_server() {
+	build_config=$PG_CONFIG
+	PG_CONFIG=$(copy_server "$run_dir/server")
+	export CCACHE_BASEDIR=$run_dir # for the tests that compile against the copy
 }
 
 # build_tree DIRECTORY [MAKE-ARGUMENT...]
 build_tree() {
-	local dir=$1
-	shift
-	make -s -C "$dir" -j"$(nproc)" PG_CONFIG="$PG_CONFIG" PROFILE=-MD "$@"
+	make -s -C "$1" -j"$(nproc)" PG_CONFIG="$build_config" PROFILE=-MD "${@:2}"
 }
 
+# install_tree DIRECTORY [MAKE-ARGUMENT...]: builds, and installs into the private server.
 install_tree() {
-	as_root "install the extension" make -s -C "$1" install PG_CONFIG="$PG_CONFIG"
+	build_tree "$@" DESTDIR="$run_dir/server" install
 }

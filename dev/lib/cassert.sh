@@ -37,6 +37,5 @@ make_cassert_server() {
 	cassert_config=$prefix/bin/pg_config
 	[ -e "$prefix/complete" ] || build_cassert_server "$prefix" || return
 	copy_tree "$build"
-	PG_CONFIG=$cassert_config build_tree "$build" COPT=-Werror &&
-		make -s -C "$build" install PG_CONFIG="$cassert_config"
+	build_tree "$build" PG_CONFIG="$cassert_config" COPT=-Werror install
 }

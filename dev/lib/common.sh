@@ -109,6 +109,7 @@ remove_run_dir() {
 }
 
 make_run_dir() {
+	umask 022 # under root, the servers' users must read what is put there
 	# Not under $TMPDIR: a per-user one cannot be entered by the servers' users.
 	run_dir=$(mktemp -d /tmp/acemq.XXXXXX)
 	chmod 755 "$run_dir"

@@ -49,24 +49,23 @@ extension_package() {
 	[ -z "${pg_packages[*]}" ] || apt-cache pkgnames "postgresql-$pg_version-$1" | grep -Fx "postgresql-$pg_version-$1" || :
 }
 
-# The linter for PL/pgSQL, where Debian has it for the chosen server.
-install_plpgsql_check() {
-	[ ! -e "$("$PG_CONFIG" --sharedir)/extension/plpgsql_check.control" ] || return 0
-	refresh_apt_lists
-	[ -z "$(extension_package plpgsql-check)" ] || install_missing "$(extension_package plpgsql-check)"
+has_extension() {
+	[ -e "$("$PG_CONFIG" --sharedir)/extension/$1.control" ]
 }
 
-# pgTAP is plain SQL, so a server for which Debian has no package gets the files of another version's.
-install_pgtap() {
-	local extensions
-	extensions=$("$PG_CONFIG" --sharedir)/extension
-	[ ! -e "$extensions/pgtap.control" ] || return 0
+# install_extension NAME: where Debian has it for the chosen server.
+install_extension() {
+	local package
+	! has_extension "$1" && [ -n "${pg_packages[*]}" ] || return 0
 	refresh_apt_lists
-	if [ -n "$(extension_package pgtap)" ]; then
-		install_missing "$(extension_package pgtap)"
-		return
-	fi
+	package=$(extension_package "${1//_/-}")
+	[ -z "$package" ] || install_missing "$package"
+}
+
+# pgTAP is plain SQL, so the private copy of a server for which Debian has no package gets another version's files.
+borrow_pgtap() {
+	[ -n "$(apt-cache madison postgresql)" ] || refresh_apt_lists
 	(cd "$run_dir" && apt-get -qq -o APT::Sandbox::User=root download "postgresql-$(offered_version)-pgtap")
 	dpkg-deb -x "$run_dir"/postgresql-*-pgtap_*.deb "$run_dir/pgtap-files"
-	cp "$run_dir"/pgtap-files/usr/share/postgresql/*/extension/pgtap* "$extensions"
+	cp "$run_dir"/pgtap-files/usr/share/postgresql/*/extension/pgtap* "$("$PG_CONFIG" --sharedir)/extension"
 }

@@ -12,19 +12,6 @@
 # Needs common.sh, build.sh.
 # shellcheck shell=bash
 
-# Paths of the server that programs find relative to their own place.
-sanitized_paths=(--bindir --pkglibdir --sharedir --includedir-server)
-
-# copy_server DIRECTORY: the chosen server below DIRECTORY; its programs find each other there.
-copy_server() {
-	local option path
-	for option in "${sanitized_paths[@]}"; do
-		path=$("$PG_CONFIG" "$option")
-		mkdir -p "$1$(dirname "$path")"
-		cp -a "$path" "$1$(dirname "$path")"
-	done
-}
-
 # wrap_server BIN-DIRECTORY REPORTS: `postgres` there loads the runtime, except when initdb runs it.
 wrap_server() {
 	local runtime
@@ -51,9 +38,7 @@ make_sanitized_server() {
 	sanitized_reports=$run_dir/sanitizer-reports
 	mkdir "$sanitized_reports"
 	chmod 1777 "$sanitized_reports"
-	mkdir "$prefix"
-	copy_server "$prefix"
-	sanitized_config=$prefix$("$PG_CONFIG" --bindir)/pg_config
+	sanitized_config=$(copy_server "$prefix") || return
 	wrap_server "$(dirname "$sanitized_config")" "$sanitized_reports"
 	copy_tree "$build"
 	build_tree "$build" \

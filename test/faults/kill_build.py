@@ -1,12 +1,9 @@
 """A server of its own whose library has kill points (core/host/kill_points.h).
 
 The library is built with -DACEMQ_KILL_POINTS, and so that few ordering keys are
-many (bgworker/relay/relay_keys.c), and installed beside links to the
-files of the chosen server; the programs themselves are copies, because a
-server finds its files relative to where its program really is.  Nothing that is
-installed is touched.
+many (bgworker/relay/relay_keys.c), and installed into a copy of the chosen server.
 
-May depend on: test/lib/checks.py, test/lib/cluster.py, test/lib/processes.py.
+May depend on: test/lib/checks.py, test/lib/cluster.py, test/lib/private_server.py, test/lib/processes.py.
 """
 
 import contextlib
@@ -19,10 +16,10 @@ import subprocess
 import processes
 from checks import await_until
 from cluster import Cluster
+from private_server import PrivateServer
 
 _TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 _PG_CONFIG = os.environ.get("PG_CONFIG", "pg_config")
-_PROGRAMS = ("initdb", "postgres")
 REACHED, GO_ON = "acemq_kill_point.reached", "acemq_kill_point.go_on"
 
 
@@ -30,22 +27,6 @@ def names():
     """Of all kill points."""
     with open(os.path.join(_TOP, "core", "host", "kill_points.h"), encoding="ascii") as header:
         return re.findall(r"^\tX\(\w+, \"(\w+)\"\)", header.read(), re.M)
-
-
-def _pg_config(what):
-    return subprocess.run([_PG_CONFIG, what], check=True, capture_output=True, text=True).stdout.strip()
-
-
-def _link_all(source, target):
-    """What is in the directory, linked, except for what we install ourselves."""
-    os.makedirs(target, exist_ok=True)
-    for name in os.listdir(source):
-        if name.startswith("acemq"):
-            continue
-        if name == "extension":
-            _link_all(os.path.join(source, name), os.path.join(target, name))
-        elif name != "bitcode":
-            os.symlink(os.path.join(source, name), os.path.join(target, name))
 
 
 def _build(directory):
@@ -65,18 +46,10 @@ def _build(directory):
 
 def make_server():
     """The directory of its programs."""
-    root, tree = processes.new_dir("killable"), processes.new_dir("killable-build")
+    server, tree = PrivateServer(), processes.new_dir("killable-build")
     _build(tree)
-    bin_dir, library_dir, share_dir = (_pg_config(what) for what in ("--bindir", "--pkglibdir", "--sharedir"))
-    os.makedirs(root + bin_dir)
-    for program in _PROGRAMS:
-        shutil.copy2(os.path.join(bin_dir, program), root + bin_dir)
-    _link_all(library_dir, root + library_dir)
-    _link_all(share_dir, root + share_dir)
-    subprocess.run(["make", "-s", "-C", tree, "install", f"PG_CONFIG={_PG_CONFIG}",
-                    "--assume-old=managed/acemq-relay", "--assume-old=install-relay",  # it has no kill points
-                    f"DESTDIR={root}"], check=True)
-    return root + bin_dir
+    shutil.copy(os.path.join(tree, "acemq.so"), server.library)
+    return server.bin
 
 
 class KillableCluster(Cluster):

@@ -6,14 +6,13 @@ is compiled in, its SQL objects in the number of the extension.
 
 import os
 import re
-import shutil
 import subprocess
 
 import pytest
 
-import processes
 from checks import Ledger, await_until
 from cluster import Cluster, bin_dir
+from private_server import PrivateServer
 from test_crash import Orders
 
 THIS = re.search(rb'#define ACEMQ_VERSION\s+"(.*)"', open(  # noqa: SIM115
@@ -27,21 +26,8 @@ def pg_config(what):
     return subprocess.run([program, what], check=True, capture_output=True, text=True).stdout.strip()
 
 
-class Server:
+class Server(PrivateServer):
     """A copy of the server's files, in which our own may be exchanged while it runs."""
-
-    def __init__(self):
-        self.prefix = processes.new_dir("tree")
-        for what in ("--bindir", "--sharedir", "--pkglibdir"):
-            source = pg_config(what)
-            if not os.path.exists(self.prefix + source):
-                shutil.copytree(source, self.prefix + source, symlinks=True,
-                                ignore=shutil.ignore_patterns("bitcode", "locale", "man", "tsearch_data", "include"))
-        self.bin = self.prefix + pg_config("--bindir")
-        self.library = self.prefix + pg_config("--pkglibdir") + "/acemq.so"
-        self.share = self.prefix + pg_config("--sharedir") + "/extension"
-        shutil.copytree(pg_config("--sharedir") + "/tsearch_data",
-                        self.prefix + pg_config("--sharedir") + "/tsearch_data", dirs_exist_ok=True)
 
     def install(self, version):
         """Library and control file of that version, and the way there, as `make install` does: never in place."""
@@ -51,13 +37,13 @@ class Server:
             library.write(made)
         os.chmod(self.library + ".new", 0o755)
         os.rename(self.library + ".new", self.library)
-        with open(f"{self.share}/acemq.control", "r+", encoding="utf-8") as control:
+        with open(f"{self.extensions}/acemq.control", "r+", encoding="utf-8") as control:
             text = re.sub("default_version *=.*", f"default_version = '{version}'", control.read())
             control.seek(0)
             control.truncate()
             control.write(text)
         for path in ((THIS, OTHER), (OTHER, THIS)):
-            open(f"{self.share}/acemq--{path[0]}--{path[1]}.sql", "w", encoding="utf-8").close()
+            open(f"{self.extensions}/acemq--{path[0]}--{path[1]}.sql", "w", encoding="utf-8").close()
 
 
 @pytest.fixture(scope="module")

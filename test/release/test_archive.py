@@ -11,6 +11,7 @@ import pytest
 
 import processes
 from pgxn_meta import faults_of
+from private_server import PrivateServer
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "../.."))
 # A repository of a nobody, whatever git is told on this machine.
@@ -102,12 +103,12 @@ def test_only_what_is_committed(server, archive, repository):
 
 
 @pytest.mark.long_only
-def test_builds_installs_and_checks_from_itself(server, archive, meta):
+def test_builds_installs_and_checks_from_itself(archive, meta):
     """With nothing of this tree: no object files, no installed library."""
     work = processes.new_dir("unpacked", mode=0o755)
     run("unzip", "-q", archive, cwd=work)
     source = f"{work}/{meta['name']}-{meta['version']}"
-    server.remove_acemq()
+    server = PrivateServer(with_acemq=False)
     run("make", "-s", "-j2", "with_llvm=no", f"PG_CONFIG={server.pg_config}", cwd=source)
     run("make", "-s", "install", "with_llvm=no", f"PG_CONFIG={server.pg_config}", cwd=source)
     assert os.path.exists(server.library) and os.path.exists(f"{server.extensions}/acemq--{meta['version']}.sql")
