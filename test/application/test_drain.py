@@ -354,7 +354,8 @@ def test_a_moving_consumer_gets_both_queues_until_a_reset(app):
 def test_a_database_that_sends_is_refused(db):
     with role(db, "tester") as tester:
         db.sql(f"SET ROLE {tester}")
-        for statement in ("test_drain()", "test_reply('m')", "_test_advance('1 s')", "_test_due(now(), 0, true)",
+        for statement in ("test_queue('q')", "_test_arrivals('q')",
+                          "test_drain()", "test_reply('m')", "_test_advance('1 s')", "_test_due(now(), 0, true)",
                           "_test_take(1)", "_test_remove(1)", "_test_read(1, 'q', true)", "_test_prepare('a', 'q')",
                           "_test_hold(1, 'q', NULL)", "_test_admit(1, 'q', NULL, '', false)",
                           "_test_forward(1, 'q', '', 'void')", "_test_fail(1, 'q', NULL, now(), '', '', '', '')"):

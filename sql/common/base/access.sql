@@ -67,7 +67,7 @@ AS $$
         ('tester', 'EXECUTE', 'test_messages', '{
             test_messages, test_reset, test_drain, test_reply, _test_drain, _test_advance, _test_due, _test_take, _test_deliver,
             _test_read, _test_prepare, _test_hold, _test_admit, _test_execute, _test_run_as, _test_defer_again, _test_forward,
-            _test_fail, _test_saga_failed, _test_remove, _test_saga_handle,
+            _test_fail, _test_saga_failed, _test_remove, _test_saga_handle, test_queue, _test_arrivals,
             accept, retry, postpone, reject, park, make_message, version}'),
 
         ('tables', 'INSERT, UPDATE, DELETE', 'idempotency', '{idempotency, schema_registry, schema_registry_seq}'),

@@ -99,6 +99,7 @@ AS $$
 DECLARE
     o record;
     m acemq.message;
+    routed text[];
     reached acemq.consumer[];
     c acemq.consumer;
 BEGIN
@@ -110,10 +111,11 @@ BEGIN
         RETURN;
     END IF;
     m := (acemq._test_read(row_id, NULL, false)).message;
+    routed := acemq._routed_queues(o.exchange, o.routing_key, m.headers);
     reached := ARRAY(
         SELECT DISTINCT ON (t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END) t
-        FROM acemq._routed_queues(o.exchange, o.routing_key, m.headers) queues, acemq.consumer t
-        WHERE (t.queue || t.moving_from) && queues
+        FROM acemq.consumer t
+        WHERE (t.queue || t.moving_from) && routed
           AND (t.stream_offset IS NULL OR coalesce(substring(o.lane FROM '^acemq[.]test ([^ ]+)') = t.id::text, true))
         ORDER BY t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END, t.paused, t.name);
     IF NOT EXISTS (SELECT FROM unnest(reached) WHERE NOT paused) THEN
@@ -123,6 +125,9 @@ BEGIN
     -- Its id is free again, as it is after sending.
     PERFORM acemq._test_on_outbox('UPDATE acemq.outbox SET published_at = now(), caller_id = false WHERE id = $1::bigint',
                                   to_jsonb(row_id));
+    -- _test_hold() adds the message.  An id recurs if a test library has restarted the sequence.
+    INSERT INTO acemq.test_arrival SELECT row_id, routed WHERE NOT acemq._test_is_held(o.lane)
+    ON CONFLICT ON CONSTRAINT test_arrival_pkey DO UPDATE SET queues = excluded.queues;
     FOREACH c IN ARRAY reached LOOP
         IF c.paused THEN
             PERFORM acemq._test_add_copy(row_id, c.queue, acemq._test_copy_properties(row_id, m.attempt), NULL,

@@ -54,6 +54,8 @@ DECLARE
     lane constant text := acemq._test_lane(c, m);
     held_until timestamptz;
 BEGIN
+    -- For test_queue().  _test_take() runs as the owner, and so may not read the content itself.
+    UPDATE acemq.test_arrival a SET message = m WHERE a.row_id = _test_hold.row_id;
     IF lane IS NOT NULL THEN
         SELECT due_at INTO held_until FROM acemq._on_outbox($q$
             SELECT max(other.not_before) FROM acemq.outbox other, acemq.outbox own

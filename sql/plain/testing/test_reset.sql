@@ -11,6 +11,7 @@ AS $$
     UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL;
     DELETE FROM acemq.former_queue;
     DELETE FROM acemq.former_consumer;
+    DELETE FROM acemq.test_arrival;
 $$;
 COMMENT ON FUNCTION acemq.test_reset() IS
     'deletes messages, dead letters, idempotency keys, claim checks and saga runs, but keeps definitions';
