@@ -98,8 +98,8 @@ groups:
         annotations:
           summary: "{{ $value }} messages wait in queue {{ $labels.queue }} of {{ $labels.datname }}, no fewer than five minutes ago"
           description: >-
-            Its consumers are paused, absent or too slow. acemq.queues shows whether it has any. If the consumer
-            belongs to this database, acemq.doctor() names it and acemq.consumers shows its state.
+            Its consumers are paused, absent, stuck or too slow. acemq.queues shows whether it has any, and
+            acemq.doctor() says what to do. If an application consumes the queue, look at its log.
 
       # This alert and the next leave out the requests that a responder has refused: their callers have had an answer.
       - alert: AcemqDeadLettersWaiting
@@ -116,8 +116,10 @@ groups:
           description: >-
             {{ if $labels.consumer }}That view shows them with their errors. Fix the cause and check acemq.doctor(). Then
             call acemq.dead_letter_retry() or acemq.dead_letter_discard().{{ else }}acemq.peek() shows them with their
-            errors. Fix the cause and check acemq.doctor(). Then send them back with acemq.replay() or acemq.resend(), or
-            remove them with acemq.discard().{{ end }}
+            errors. Never send back a saga's request, whose reply_to begins with "acemq.saga.", because its run may have
+            been compensated. Remove those with acemq.discard(), as docs/reference/sagas.md shows. For the others, fix the
+            cause and check acemq.doctor(). Then send them back with acemq.replay() or acemq.resend(), or discard them.
+            For the plain SQL install, see docs/how-to/dead-letters.md.{{ end }}
 
       - record: acemq:messages_set_aside:total
         expr: >-
@@ -135,7 +137,8 @@ groups:
           summary: "Consumer {{ $labels.consumer }} of {{ $labels.datname }} has set messages aside: {{ $labels.outcome }}"
           description: >-
             They are in acemq.dead_letters, or in {{ $labels.queue }}.dlq or {{ $labels.queue }}.parked, which
-            acemq.peek() shows. Fix the cause, check acemq.doctor(), and call acemq.dead_letter_retry() or acemq.replay().
+            acemq.peek() shows. Never send back a saga's request, whose reply_to begins with "acemq.saga.". For the
+            others, fix the cause, check acemq.doctor(), and call acemq.dead_letter_retry() or acemq.replay().
 
       - alert: AcemqDeclarationRefused
         expr: acemq_topology_refused > 0

@@ -1,10 +1,14 @@
-"""A saga's request that its responder has dead-lettered."""
+"""A saga's request that its responder or the broker has dead-lettered."""
 
 import json
+import re
+from pathlib import Path
 
 from checks import await_until
-from consuming import WAIT, await_effects, call, publish
+from consuming import WAIT, await_consumer, await_effects, call, publish
 from dead_rows import await_rows, consume_to_table, rows
+
+ROOT = Path(__file__).parents[2]
 
 
 def test_a_bulk_retry_runs_no_step_of_a_compensated_run(db):
@@ -22,3 +26,26 @@ def test_a_bulk_retry_runs_no_step_of_a_compensated_run(db):
         cursor.execute("SELECT acemq.dead_letter_retry(id) FROM (SELECT id FROM acemq.dead_letters ORDER BY id) d")
         assert cursor.fetchall() == [(False,), (True,)] and "request of a saga" in connection.notices[0]
     assert [effect["id"] for effect in await_effects(db, 1)] == ["other"] and rows(db) == [of_the_saga]
+
+
+def test_the_manual_replays_everything_but_a_request_that_has_timed_out(db):
+    call(db, "declare_queue", "charge", "classic")
+    call(db, "topology_wait", "60 s")
+    call(db, "saga_define", "s", json.dumps([{"name": "pay", "action": {"routing_key": "charge"}, "timeout": "1 s"}]))
+    await_consumer(db, "saga:s", state="consuming")
+    call(db, "saga_start", "s", "{}")
+    publish(db, {}, "charge", message_id="event", expiration="1")
+    publish(db, {}, "charge", message_id="request", expiration="1", reply_to="out")
+    await_until(lambda: db.value("SELECT state FROM acemq.sagas") == "compensated", WAIT)
+    await_until(lambda: db.vhost.count("charge.dlq") == 3, WAIT)
+
+    page = (ROOT / "docs/reference/sagas.md").read_text(encoding="utf-8")
+    db.sql(re.search(r"### Dead-lettered requests.*?```sql not-run(.*?)```", page, re.S)[1])
+    assert db.sql("SELECT id FROM acemq.peek('charge', 9)") == [("event",), ("request",)]
+    assert db.vhost.count("charge.dlq") == 0
+
+
+def test_no_alert_advises_a_replay_before_it_warns_of_sagas():
+    alerts = (ROOT / "monitoring/alerts.yaml").read_text(encoding="utf-8").split("- alert:")
+    advice = [alert.partition("acemq.replay()")[0] for alert in alerts if "acemq.replay()" in alert]
+    assert advice and all("Never send back a saga's request" in text for text in advice)
