@@ -81,13 +81,28 @@ def shop(cluster, broker, relay_settings, is_plain):
     broker.delete_vhost(vhost)
 
 
-def assert_receives_all(shop, is_plain):
-    """Twenty messages that the development database sends reach its consumer."""
+@pytest.fixture
+def relay(shop, is_plain):
+    """It starts before the first migration, and waits for that."""
     with managed.Relay(shop, shop.vhost, PGUSER="shop") if is_plain else contextlib.nullcontext():
-        shop.sql("SELECT acemq.outbox_add('orders', 'order.placed', jsonb_build_object('id', n))"
-                 " FROM generate_series(1, 20) n")
-        await_consumer(shop, "billing", acked=20, max_attempts=3)
-        assert shop.value("SELECT count(DISTINCT order_id) FROM invoices") == 20
+        yield
+
+
+def assert_receives_all(shop):
+    """Twenty messages that the development database sends reach its consumer."""
+    shop.sql("SELECT acemq.outbox_add('orders', 'order.placed', jsonb_build_object('id', n))"
+             " FROM generate_series(1, 20) n")
+    await_consumer(shop, "billing", acked=20, max_attempts=3)
+    assert shop.value("SELECT count(DISTINCT order_id) FROM invoices") == 20
+
+
+def check_refusal(project, deploy):
+    """The deploy fails if it changes the arguments of a queue that the broker has."""
+    file = project.directory / "db/acemq_definitions.sql"
+    right = file.read_text()
+    file.write_text(right.replace("queue('billing'", """queue('billing', arguments => '{"x-max-length": 5}'"""))
+    assert "inequivalent arg 'x-max-length'" in project.run(deploy, succeeds=False)
+    file.write_text(right)
 
 
 def check_warnings(project, shop, deploy):
@@ -107,7 +122,7 @@ def check_warnings(project, shop, deploy):
 
 
 @pytest.mark.parametrize("tool", PROJECTS)
-def test_recipe(tool, is_plain, shop, cluster, node_modules, tmp_path):
+def test_recipe(tool, is_plain, shop, relay, cluster, node_modules, tmp_path):
     project = Project(tool, is_plain, tmp_path, cluster, node_modules)
     *preparation, deploy, create_test_database = blocks(tool, "sh")
     project.run("".join(preparation) + deploy)
@@ -118,6 +133,7 @@ def test_recipe(tool, is_plain, shop, cluster, node_modules, tmp_path):
     assert call(shop, "definitions") != definitions
     assert "WARNING" not in project.run(deploy)
     assert call(shop, "definitions") == definitions
+    check_refusal(project, deploy)
     check_warnings(project, shop, deploy)
 
     # Django would drop the database before we can look at it.
@@ -125,7 +141,7 @@ def test_recipe(tool, is_plain, shop, cluster, node_modules, tmp_path):
     test = Database(cluster, "shop_test")
     assert call(test, "definitions") == definitions
     call(test, "outbox_add", "orders", "order.placed", '{"id": 99}')
-    assert_receives_all(shop, is_plain)
+    assert_receives_all(shop)
 
     assert test.sql("SELECT payload FROM acemq.test_messages()") == [({"id": 99},)]
     assert test.value("SELECT id FROM acemq.schema_register('order', 'text', 'one')") == 1
