@@ -50,6 +50,11 @@ def service(queue, name="billing", keys=("placed",), handler="handle", type="cla
             f"consumer_define('{name}', '{queue}', '{handler}', '{json.dumps(options)}')"]
 
 
+def application(queue):
+    """The same without the consumer, for a queue that an application reads."""
+    return service(queue)[:-1]
+
+
 def send(db, numbers):
     """For each number N, a message {"n": N} with the id mN.  Waits until the broker has them."""
     db.sql("SELECT acemq.outbox_add('orders', 'placed', jsonb_build_object('n', n), message_id => 'm' || n)"

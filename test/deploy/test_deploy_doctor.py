@@ -2,13 +2,14 @@
 
 import re
 
+import psycopg2
 import pytest
 
 import managed
 from checks import await_until
 from cluster import Cluster
-from consuming import WAIT, await_effects, call, handler, publish_numbers
-from deploying import deploy, service
+from consuming import WAIT, await_consumer, await_effects, call, handler, publish_numbers
+from deploying import STRICT, application, deploy, script, service, warnings_of
 from wall_clock import WallClock
 
 pytestmark = pytest.mark.both_installs
@@ -99,3 +100,85 @@ def test_two_handlers_on_one_queue(db):
     assert """queue "q" has the consumers "old 'one'", "billing", "helper\"""" in detail
     db.sql(cure)
     assert finding(db, "competing consumers") is None
+
+
+def test_an_application_stalls_and_its_queue_is_renamed(clocked):
+    db = clocked
+    db.vhost.declare("wake")
+    rest = ["declare_queue('quorum')", "declare_queue('shrinks', 'classic')", "declare_stream('stream')"]
+    deploy(db, *rest, *application("old"), "declare_queue('empty', 'classic')")
+    call(db, "topology_wait", "60 s")
+    queues = ["old", "old.dlq", "quorum", "shrinks"]
+    with db.vhost.channel() as channel:
+        channel.basic_qos(prefetch_count=1)
+        for queue in [*queues, "stream"]:
+            channel.basic_consume(queue, lambda *_: None)
+            publish_numbers(db, range(4), queue)
+        for seconds in 20, 220:
+            count_at(db, seconds, queues)
+            assert finding(db, "queue backlog") is None
+        db.vhost.get("shrinks")
+        count_at(db, 340, queues)
+        detail, _ = finding(db, "queue backlog")
+        assert detail.startswith("3 with a backlog") and 'holds 3, although an application consumes it' in detail
+        [warning] = warnings_of(db, script(*rest, *application("new")))
+        assert '"old" is removed, but messages remain for it: 3 in the broker' in warning and "shovel" in warning
+
+    await_until(lambda: db.vhost.count("old") == 4, WAIT)
+    count_at(db, 360, queues)
+    assert finding(db, "queue backlog") is None
+    hint = db.value("""SELECT hint FROM acemq.doctor() WHERE "check" = 'unread queues'""")
+    move = re.search(r"SELECT \* FROM acemq.replay.*;", warning)[0]
+    assert hint.startswith("If an application should read") and move in hint
+    if not db.is_plain:
+        call(db, "topology_wait", "60 s")
+        db.sql(move.replace("NEW_QUEUE", "new"))
+        assert (db.vhost.count("old"), db.vhost.count("new")) == (0, 4)
+
+
+def test_topology_wait_fails_after_a_deploy_that_the_broker_refuses(db):
+    deploy(db, "declare_queue('q', 'classic')")
+    call(db, "topology_wait", "60 s")
+    db.sql(STRICT + script("""declare_queue('q', 'classic', arguments => '{"x-max-length": 5}')"""))
+    with pytest.raises(psycopg2.Error, match="x-max-length") as error:
+        call(db, "topology_wait", "60 s")
+    assert error.value.pgcode == "AQ006"
+    deploy(db, "declare_queue('q', 'classic')")
+    call(db, "topology_wait", "60 s")
+
+
+@pytest.mark.parametrize("change", [
+    pytest.param(script(*service("q", "new", idempotency_scope="old")), id="renamed"),
+    pytest.param(script(*service("q", "stays")), id="one of two removed", marks=pytest.mark.long_only),
+    pytest.param("SELECT acemq.consumer_drop('old'), acemq.consumer_define('new', 'q', 'handle')",
+                 id="replaced by hand", marks=pytest.mark.long_only)])
+def test_the_subscriptions_of_a_removed_consumer_are_not_another_client(db, change):
+    def subscriptions():
+        assert finding(db, "shared queues") is None
+        return db.value("SELECT consumers FROM acemq.queues WHERE name = 'q'")
+
+    handler(db)
+    deploy(db, *service("q", "old", concurrency=2), *service("q", "stays"))
+    await_until(lambda: subscriptions() == 3, WAIT, interval=0.5)
+    db.sql(change)
+    for (name,) in db.sql("SELECT name FROM acemq.consumers"):
+        await_consumer(db, name, state="consuming")
+    await_until(lambda: subscriptions() < 3, WAIT, interval=0.5)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("cure", ["bind('q', 'orders', 'unwanted')", "declare_exchange('orders', unroutable => 'drop')",
+                                  "ordering_key"])
+def test_the_guides_cures_for_an_event_that_has_lost_its_binding(db, cure):
+    deploy(db, *application("q"), "bind('q', 'orders', 'unwanted')")
+    call(db, "topology_wait", "60 s")
+    deploy(db, *application("q"))
+    call(db, "topology_wait", "60 s")
+    call(db, "outbox_add", "orders", "unwanted", "1", ordering_key="own" if cure == "ordering_key" else None)
+    await_until(lambda: db.value("SELECT attempts FROM acemq.outbox_pending"), WAIT)
+    call(db, "outbox_add", "orders", "placed", "2")
+    if cure != "ordering_key":
+        deploy(db, *application("q"), cure)
+    left = [("unwanted",)] if cure == "ordering_key" else []
+    await_until(lambda: db.sql("SELECT routing_key FROM acemq.outbox_pending") == left, WAIT)
+    assert db.vhost.count("q") == (2 if cure.startswith("bind") else 1)

@@ -157,6 +157,11 @@ SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('q'); SELECT acemq.consu
 -- == deploy_rename
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('first', 'sink', 'work'); SELECT acemq.deploy_end();
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('second', 'sink', 'work'); SELECT acemq.deploy_end();
+-- == abandoned_queue
+SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('abandoned'); SELECT acemq.deploy_end();
+SELECT acemq.deploy_begin(); SELECT acemq.deploy_end();
+-- == outdated_runs extension
+SELECT acemq._outdated_runs(jsonb_object_agg(name, '')) FROM acemq.saga;
 -- == former_consumers
 TABLE acemq.former_consumers;
 INSERT INTO acemq.former_consumer (name, run_as, consumer) VALUES ('old', 'postgres', '{}');

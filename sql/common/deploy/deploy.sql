@@ -166,6 +166,7 @@ DECLARE
     item acemq.deploy_item;
     owner text;
     after jsonb;
+    outdated_runs jsonb;
 BEGIN
     PERFORM acemq._spare_bindings(this);
     PERFORM acemq._warn_of_changes(this, successions);
@@ -187,6 +188,12 @@ BEGIN
             UPDATE acemq.former_queue SET last_consumer = item.before WHERE name = item.before ->> 'queue' AND since = now();
         ELSIF action = 'removed' AND kind IN ('exchange', 'queue') THEN
             detail := 'it stays in the broker';
+        ELSIF (action, kind) IN (('changed', 'saga'), ('removed', 'binding')) THEN
+            -- The saga of any deploy may send through the binding.
+            outdated_runs := coalesce(outdated_runs, acemq._outdated_runs(kept));
+            SELECT nullif(concat_ws('; ', detail, string_agg(note, '; ' ORDER BY saga)), '') INTO detail
+            FROM jsonb_each_text(outdated_runs) AS r (saga, note)
+            WHERE item.kind = 'binding' OR saga = item.name;
         END IF;
         IF action IS NOT NULL THEN
             RETURN NEXT;

@@ -271,7 +271,7 @@ AS $$
 BEGIN
     PERFORM acemq._warn_of_splits(deploy, successions), acemq._warn_of_waiting_messages(deploy, successions),
             acemq._warn_of_new_readers(deploy, successions), acemq._warn_of_taken_queues(deploy, successions),
-            acemq._warn_of_misspelt_keys(deploy);
+            acemq._warn_of_misspelt_keys(deploy), acemq._warn_of_abandoned_messages(deploy);
     PERFORM acemq._warn(finding, acemq._duplicate_consumers_hint())
     FROM (SELECT finding FROM acemq._duplicate_consumers() WHERE deploy = ANY (deploys) ORDER BY 1 LIMIT 10) d;
     PERFORM acemq._warn(finding, acemq._shared_scopes_hint())

@@ -377,18 +377,26 @@ COMMENT ON FUNCTION acemq._check_scheduler IS 'internal: checks of the scheduler
 
 -- The broker counts the subscriptions of all clients.  core/receiver/status.c says why ours are those of the last 30 s.
 -- An empty scope is the way to share a queue, and its idempotency keys, with a library's consumer.
+--
+-- A removed consumer reports nothing, but an earlier count includes its subscriptions.  So the count must be later than
+-- the last deploy and the start of the queue's consumers, by enough for every process to have read the new definitions.
 CREATE OR REPLACE FUNCTION acemq._shared_queues() RETURNS text
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT string_agg(format('queue "%s" has %s subscriptions, of which this database has %s', queue, d.consumers, ours.subscriptions),
                       '; ' ORDER BY queue)
-    FROM (SELECT c.queue, sum(c.subscriptions) AS subscriptions
-          FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS c (name text, queue text, state text, subscriptions bigint)
+    FROM (SELECT c.queue, sum(c.subscriptions) AS subscriptions,
+                 max(c.since) FILTER (WHERE c.state = 'consuming') AS started_at
+          FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers')
+               AS c (name text, queue text, state text, since timestamptz, subscriptions bigint)
           JOIN jsonb_to_recordset(acemq._rows_now('consumer')) AS defined (name text, idempotency_scope text) USING (name)
           GROUP BY c.queue
           HAVING bool_or(c.state = 'consuming' AND idempotency_scope <> '') AND count(c.subscriptions) = count(*)) ours
     JOIN acemq._queue_depths() d ON d.name = ours.queue
     WHERE d.consumers > ours.subscriptions AND d.checked_at > clock_timestamp() - interval '25 s'
+      AND d.checked_at - interval '3 s' > (
+          SELECT greatest(ours.started_at, max(began_at), '-infinity')
+          FROM jsonb_to_recordset(acemq._rows_now('deploy')) AS (began_at timestamptz))
 $$;
 COMMENT ON FUNCTION acemq._shared_queues IS 'internal: describes the queues that this database consumes together with another client';
 

@@ -35,7 +35,9 @@ BEGIN
         (SELECT format('Consumer "%s" reads it after "%s": see acemq.consumers.  If that queue never runs empty, stop what '
                        'still sends to it.', c.name, moving_from[1])
          FROM consumer c WHERE u.name = ANY (moving_from || queue) LIMIT 1),
-        format('To handle the messages, run %s  %sIf nobody needs them, %s.',
+        format('If an application should read the queue, start it, and check which queue it names.  %s  '
+               'To handle them in SQL, run %s  %sIf nobody needs them, %s.',
+               acemq._move_messages_hint(u.name),
                acemq._statement('consumer_define', acemq._literal('drain ' || left(u.name, 30)), acemq._literal(u.name),
                    CASE WHEN last.name IS NULL THEN acemq._literal('YOUR_HANDLER')
                         ELSE acemq._literal(acemq._consumer_signature(last)) || '::regprocedure, ' || acemq._literal(

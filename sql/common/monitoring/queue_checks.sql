@@ -24,18 +24,35 @@ CREATE OR REPLACE FUNCTION acemq._check_queues() RETURNS SETOF acemq._check
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RETURN QUERY SELECT 'queue backlog', count(*) = 0,
-        acemq._findings_text(count(*), 'with a backlog that has not shrunk for five minutes', min(
-            CASE WHEN d.stalled THEN format('consumer "%s" is %s, and queue "%s" holds %s', c.name, c.state, c.queue, d.messages)
-                 ELSE format('reader "%s" has been paused since %s, and may be behind stream "%s"', c.name, c.since, c.queue) END)),
-        'See acemq.queues and acemq.consumers.  Resume a paused consumer with acemq.consumer_resume().  For a slow one, '
-        'look for "acemq handler" in pg_stat_activity, or raise its concurrency.'
-    FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS c (name text, queue text, state text, since text)
-    LEFT JOIN acemq._recent_queue_depths() d ON d.name = c.queue
-    -- The broker does not tell where a stream ends, so every paused reader counts.
-    WHERE d.stalled OR CASE WHEN c.state = 'paused' AND c.name IN (
-                                SELECT name FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (name text, stream_offset text)
-                                WHERE stream_offset IS NOT NULL)
-                            THEN c.since::timestamptz < clock_timestamp() - interval '5 minutes' END;
+    RETURN QUERY
+    WITH ours AS (
+        SELECT * FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers')
+                      AS (name text, queue text, state text, since text)),
+    backlog (finding, cure) AS (
+        SELECT CASE WHEN d.stalled THEN format('consumer "%s" is %s, and queue "%s" holds %s', c.name, c.state, c.queue, d.messages)
+                    ELSE format('reader "%s" has been paused since %s, and may be behind stream "%s"', c.name, c.since, c.queue) END,
+               'See acemq.queues and acemq.consumers.  Resume a paused consumer with acemq.consumer_resume().  For a slow one, '
+               'look for "acemq handler" in pg_stat_activity, or raise its concurrency.'
+        FROM ours c LEFT JOIN acemq._recent_queue_depths() d ON d.name = c.queue
+        -- The broker does not tell where a stream ends, so every paused reader counts.
+        WHERE d.stalled OR CASE WHEN c.state = 'paused' AND c.name IN (
+                                    SELECT name FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (name text, stream_offset text)
+                                    WHERE stream_offset IS NOT NULL)
+                                THEN c.since::timestamptz < clock_timestamp() - interval '5 minutes' END
+        UNION ALL
+        -- Streams are not counted, and "unread queues" reports a queue without a subscription.
+        SELECT format('queue "%s" holds %s, although an application consumes it', name, messages),
+               'See acemq.queues and the log of that application.  It may be repeating a message that '
+               'always fails, or be too slow.  "rabbitmqctl list_consumers" shows its subscriptions.'
+        FROM acemq._queue_depths()
+        WHERE stalled AND consumers > 0 AND checked_at > clock_timestamp() - interval '1 minute'
+          AND name NOT IN (SELECT queue FROM ours)
+          AND name IN (SELECT unnest(ARRAY[name, name || '.dlq', name || '.parked'])
+                       FROM jsonb_to_recordset(acemq._rows_now('declaration')) AS (kind text, name text)
+                       WHERE kind = 'queue'))
+    SELECT 'queue backlog', count(*) = 0,
+           acemq._findings_text(count(*), 'with a backlog that has not shrunk for five minutes', min(finding)),
+           (array_agg(cure ORDER BY finding))[1]
+    FROM backlog;
 END $$;
 COMMENT ON FUNCTION acemq._check_queues IS 'internal: checks that the consumers keep up with their queues';

@@ -46,8 +46,9 @@ BEGIN
     PERFORM acemq._require_text('process', process, 255);
     FOR r IN
         SELECT c.id, given.report, old.consumer IS NULL AS is_first
-        -- The time gets a form that every session reads alike.
-        FROM (SELECT e || jsonb_build_object('last_error_at', (e ->> 'last_error_at')::timestamptz)
+        -- The times get a form that every session reads alike.
+        FROM (SELECT e || jsonb_build_object('last_error_at', (e ->> 'last_error_at')::timestamptz,
+                                             'since', (e ->> 'since')::timestamptz)
               FROM jsonb_array_elements(consumers::jsonb) e) AS given (report)
         JOIN acemq.consumer c ON c.id = (given.report ->> 'id')::uuid AND c.run_as = session_user
         LEFT JOIN acemq.consumer_reports old ON old.consumer = c.id AND old.process = $1
