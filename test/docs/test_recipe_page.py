@@ -7,6 +7,7 @@ import re
 import shlex
 import subprocess
 
+import pika
 import pytest
 
 from checks import await_until
@@ -138,9 +139,32 @@ def test_an_applications_dead_letter_is_kept_and_sent_again(db):
             delivery = await_until(lambda: channel.basic_get("thumbnails")[0], 60)
             channel.basic_reject(delivery.delivery_tag, requeue=False)
         await_until(lambda: db.sql("SELECT payload FROM failed_thumbnails") == [({"n": 7},)], 60)
-        db.sql(block_with("WITH retried", "dead-letters"))
+        db.sql("SELECT acemq.outbox_sweep('1 min')")
+        assert db.sql(block_with("WITH held", "dead-letters")) == []
+        db.sql(block_with("DELETE FROM acemq.outbox", "dead-letters"))
+        assert db.sql(block_with("WITH held", "dead-letters")) == [("own",)]
     again = db.vhost.get("thumbnails", 60)
     properties = again.properties
+    assert properties.message_id == "own"
     assert (again.body, again.headers["x-acemq-type"], properties.correlation_id) == (b'{"n": 7}', "resize", "c")
     assert (properties.priority, properties.reply_to, properties.content_type) == (3, "r", "application/json")
     assert (again.headers["x-acemq-version"], again.headers["x-acemq-causation"]) == (2, "a")
+
+
+@pytest.mark.both_installs
+def test_resending_loses_no_dead_letter_with_a_shared_or_missing_id(db):
+    db.sql(block_with("CREATE FUNCTION keep", "dead-letters"))
+    db.sql("SELECT acemq.topology_wait('1 min')")
+    ids = ["same", "same", None, None, "", "scheduled"]
+    db.sql("SELECT acemq.schedule_in('1 day', '', 'thumbnails', '0', message_id => 'scheduled')")
+    with db.vhost.channel() as channel:
+        for number, message_id in enumerate(ids):
+            channel.basic_publish("", "thumbnails.dlq", str(number), pika.BasicProperties(message_id=message_id))
+    await_until(lambda: db.value("SELECT count(*) FROM failed_thumbnails") == len(ids), 60)
+
+    def resend():
+        db.sql(block_with("WITH held", "dead-letters"))
+        return db.sql("SELECT id FROM failed_thumbnails")
+
+    await_until(lambda: resend() == [("scheduled",)], 60)
+    assert sorted(int(message.body) for message in db.vhost.drain("thumbnails", 5, 60)) == [0, 1, 2, 3, 4]

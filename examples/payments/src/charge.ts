@@ -1,0 +1,48 @@
+// Charges an order once: claim its key, call the provider, and then confirm or forget the key.
+
+import { randomUUID } from "node:crypto";
+import { setTimeout } from "node:timers/promises";
+import { sql } from "kysely";
+import { db } from "./database.js";
+import { beginCharging, settleOrder } from "./orders.js";
+import type { Order } from "./payload.js";
+import { providerTimeoutMs, requestCharge } from "./provider.js";
+
+// The lease must outlast the call. If this worker dies, others wait that long.
+const lease = `${3 * providerTimeoutMs} ms`;
+
+/** Returns false if the work is done. Waits while another worker has the key, as it may fail. */
+async function claim(key: string, owner: string): Promise<boolean> {
+  for (;;) {
+    const { rows } = await sql<{ result: "claimed" | "duplicate" | "in_progress" }>`
+      SELECT acemq.idempotency_claim(${key}, lease => ${lease}, owner => ${owner}) AS result
+    `.execute(db);
+    const result = rows[0]?.result;
+    if (result !== "in_progress") return result === "claimed";
+    await setTimeout(1000);
+  }
+}
+
+export async function chargeOrder(order: Order): Promise<void> {
+  // The key names the order and not the message, so it is the same however the message is repeated.
+  const key = `charge:${order.id}`;
+  // The default owner is the database session, which a pool changes between statements.
+  const owner = randomUUID();
+  if (!(await claim(key, owner))) return;
+
+  try {
+    const isDue = await beginCharging(order);
+    // No transaction is open during the call.
+    const outcome = isDue ? await requestCharge(key, order) : undefined;
+    await db.transaction().execute(async (tx) => {
+      if (outcome) await settleOrder(tx, order, outcome);
+      await sql`SELECT acemq.idempotency_confirm(${key}, owner => ${owner})`.execute(tx);
+    });
+  } catch (error) {
+    // If this fails too, the next attempt waits for the lease to expire.
+    await sql`SELECT acemq.idempotency_forget(${key}, owner => ${owner})`
+      .execute(db)
+      .catch(console.error);
+    throw error;
+  }
+}

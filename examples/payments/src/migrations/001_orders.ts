@@ -1,0 +1,12 @@
+import { type Kysely, sql } from "kysely";
+
+export async function up(db: Kysely<unknown>): Promise<void> {
+  await sql`
+    CREATE TABLE orders (
+      id uuid PRIMARY KEY,
+      customer text NOT NULL,
+      cents integer NOT NULL CHECK (cents > 0),
+      status text NOT NULL DEFAULT 'placed'
+        CHECK (status IN ('placed', 'charging', 'paid', 'declined', 'expired'))
+    )`.execute(db);
+}

@@ -1,0 +1,68 @@
+// The states of an order: placed, and then either expired, or charging and then paid or declined.
+
+import { sql, type Transaction } from "kysely";
+import { db, type Tables } from "./database.js";
+import { type Order, ORDER_VERSION } from "./payload.js";
+import { setting } from "./settings.js";
+
+const expiresAfter = setting("ORDER_EXPIRES_AFTER", "15 min");
+
+function expiryId(order: Order): string {
+  return `overdue-${order.id}`;
+}
+
+/** Commits the order together with its event and its expiry. Returns false if its id is taken. */
+export async function placeOrder(order: Order): Promise<boolean> {
+  return db.transaction().execute(async (tx) => {
+    const inserted = await tx
+      .insertInto("orders")
+      .values(order)
+      .onConflict((conflict) => conflict.column("id").doNothing())
+      .returning("id")
+      .executeTakeFirst();
+    if (!inserted) return false;
+
+    const payload = JSON.stringify(order);
+    await sql`
+      SELECT acemq.outbox_add('orders', 'order.placed', ${payload}::jsonb,
+                              version => ${ORDER_VERSION}, correlation_id => ${order.id})
+    `.execute(tx);
+    await sql`
+      SELECT acemq.schedule_in(${expiresAfter}, 'orders', 'order.overdue', ${payload}::jsonb,
+                               version => ${ORDER_VERSION}, correlation_id => ${order.id},
+                               message_id => ${expiryId(order)})
+    `.execute(tx);
+    return true;
+  });
+}
+
+/** An order that is charging must not expire, because the provider may have taken the money. */
+export async function expireOrder(order: Order): Promise<void> {
+  await db
+    .updateTable("orders")
+    .set({ status: "expired" })
+    .where("id", "=", order.id)
+    .where("status", "=", "placed")
+    .execute();
+}
+
+/** Returns false if the order has expired or is settled, and so must not be charged. */
+export async function beginCharging(order: Order): Promise<boolean> {
+  const { status } = await db
+    .updateTable("orders")
+    .set({ status: sql`CASE status WHEN 'placed' THEN 'charging' ELSE status END` })
+    .where("id", "=", order.id)
+    .returning("status")
+    .executeTakeFirstOrThrow(() => new Error(`order ${order.id} does not exist`));
+  return status === "charging";
+}
+
+export async function settleOrder(
+  tx: Transaction<Tables>,
+  order: Order,
+  status: "paid" | "declined",
+): Promise<void> {
+  await tx.updateTable("orders").set({ status }).where("id", "=", order.id).execute();
+  // If it is too late to cancel the expiry, expireOrder() ignores it.
+  await sql`SELECT acemq.outbox_cancel(${expiryId(order)})`.execute(tx);
+}

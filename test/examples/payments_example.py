@@ -1,0 +1,146 @@
+"""Builds and runs examples/payments, with a payment provider on loopback.  dev/demo uses this too."""
+
+import contextlib
+import http.client
+import http.server
+import json
+import os
+import pathlib
+import shutil
+import signal
+import threading
+import uuid
+
+import processes
+from checks import await_until
+
+EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
+CREDIT_LIMIT = 10000
+
+
+def npm(directory, *arguments):
+    return processes.run_as(None, ["npm", "--no-update-notifier", *arguments], cwd=directory, timeout=600)
+
+
+def build(directory):
+    """Compiles a copy, so that nothing is written into the checkout.  A type error fails the build."""
+    shutil.copytree(EXAMPLES / "payments", directory, dirs_exist_ok=True,
+                    ignore=shutil.ignore_patterns("node_modules", "dist"))
+    npm(directory, "ci", "--prefer-offline", "--no-audit", "--no-fund")
+    npm(directory, "run", "build")
+
+
+class Provider(http.server.HTTPServer):
+    """Charges once for each key, and each time for a request without one."""
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), ChargeRequest)
+        self.calls = []  # customers
+        self.charges = []  # (customer, cents)
+        self.keys = set()
+        self.fails_after_charging = False
+
+    def __enter__(self):
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        return self
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    def charge(self, key, customer, cents):
+        """Returns the HTTP status."""
+        self.calls.append(customer)
+        if cents > CREDIT_LIMIT:
+            return 402
+        if key is None or key not in self.keys:
+            self.keys.add(key)
+            self.charges.append((customer, cents))
+        return 503 if self.fails_after_charging else 201
+
+
+class ChargeRequest(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(self.server.charge(self.headers["Idempotency-Key"], **json.loads(body)))
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+class Payments(contextlib.ExitStack):
+    """The service in one database, with only the privileges that its README names.  Its processes end with it."""
+
+    def __init__(self, directory, db, vhost):
+        super().__init__()
+        self.directory, self.db, self.vhost = directory, db, vhost
+        self.owner, self.role = f"{db.name}_owner", f"{db.name}_service"
+        self.provider = self.enter_context(Provider())
+        self.port = None
+        self.environment = {
+            "PATH": os.environ["PATH"], **db.cluster.environment(db.name),
+            "PGHOST": "127.0.0.1", "PGUSER": self.role, "PGPASSWORD": uuid.uuid4().hex,
+            "AMQP_URL": vhost.url(password=vhost.broker.password),
+            "PROVIDER_URL": f"http://127.0.0.1:{self.provider.server_port}/charges",
+            "MAX_ATTEMPTS": "3", "RETRY_DELAY_MS": "10"}
+
+    def install(self):
+        """Returns what the first deploy prints."""
+        for role in (self.owner, self.role):
+            self.db.sql(f"CREATE ROLE {role} LOGIN PASSWORD %s", (self.environment["PGPASSWORD"],))
+            self.callback(self.db.sql, f"DROP OWNED BY {role} CASCADE; DROP ROLE {role}")
+        self.db.sql(f"""GRANT CREATE ON SCHEMA public TO {self.owner};
+                        SELECT acemq.grant_access('{self.owner}', 'admin'),
+                               acemq.grant_access('{self.role}', 'producer'),
+                               acemq.grant_access('{self.role}', 'stores')""")
+        printed = self.deploy()
+        self.db.sql(f"GRANT SELECT, INSERT, UPDATE ON orders TO {self.role}")
+        return printed
+
+    def deploy(self):
+        return processes.run_as(None, ["node", "dist/deploy.js"], self.directory,
+                                {**self.environment, "PGUSER": self.owner})
+
+    def start(self, program, **settings):
+        log = os.path.join(processes.new_dir(program), "log")
+        process = processes.spawn(["node", f"dist/{program}.js"], None, self.directory, log,
+                                  {**self.environment, **settings}, signal.SIGKILL)
+        self.callback(kill, process)
+        await_until(lambda: "ready " in processes.tail(log, 1000), 60, lambda: processes.tail(log))
+        return process
+
+    def start_api(self, **settings):
+        (self.port,) = processes.free_ports(1)
+        self.start("api", PORT=str(self.port), **settings)
+
+    def post(self, body):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
+            connection.request("POST", "/orders", body)
+            return connection.getresponse().status
+
+    def order(self, customer, cents=1990):
+        order = {"id": str(uuid.uuid4()), "customer": customer, "cents": cents}
+        assert self.post(json.dumps(order)) == 201
+        return order
+
+    def status(self, order):
+        return self.db.value("SELECT status FROM orders WHERE id = %s", (order["id"],))
+
+    def await_status(self, order, status):
+        await_until(lambda: self.status(order) == status, 60, lambda: f"{order} is {status}, not {self.status(order)}")
+
+    def await_dead_letters(self, count):
+        await_until(lambda: self.vhost.count("charges.dlq") == count, 60, f"{count} dead letters", 0.1)
+
+    @contextlib.contextmanager
+    def recording_fails(self):
+        self.db.sql("ALTER TABLE orders ADD CONSTRAINT mistake CHECK (status <> 'paid') NOT VALID")
+        yield
+        self.db.sql("ALTER TABLE orders DROP CONSTRAINT mistake")
+
+
+def kill(process):
+    process.kill()
+    process.wait()

@@ -1,0 +1,61 @@
+"""No error makes the programs of application-consumer.md retry for ever.  They wait 1 ms here instead of 1 s."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from checks import await_until
+from pages import TOP, blocks
+
+AROUND_THE_PYTHON = """
+import json, logging, os, pika, psycopg2.pool
+pool = psycopg2.pool.SimpleConnectionPool(1, 1, "")
+{}
+channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()
+channel.basic_consume("billing", handle)
+channel.start_consuming()
+"""
+
+# An invoice's number is the SQLSTATE with which it fails.
+TABLES = """
+CREATE TABLE invoices (id int);
+CREATE SEQUENCE attempts;
+CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql
+AS $$ BEGIN PERFORM nextval('attempts'); RAISE USING ERRCODE = NEW.id::text; END $$;
+CREATE TRIGGER fail BEFORE INSERT ON invoices FOR EACH ROW WHEN (NEW.id > 1) EXECUTE FUNCTION fail();
+SELECT acemq.declare_queue('billing');
+"""
+PERMISSION_DENIED, STATEMENT_TIMEOUT = 42501, 57014
+
+
+def command_for(language):
+    (text,) = ["\n".join(block.lines) for block in blocks(TOP / "docs/how-to/application-consumer.md")
+               if block.info == language]
+    if language == "js":
+        return ["node", "--input-type=module", "-e", text.replace("setTimeout(1000)", "setTimeout(1)")]
+    return [sys.executable, "-c", AROUND_THE_PYTHON.format(text.replace("call_later(1,", "call_later(0.001,"))]
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("language", ["js", "python"])
+def test_a_lasting_error_ends_in_a_dead_letter(built_example, db, language):
+    def send(number):
+        db.sql("SELECT acemq.outbox_add('', 'billing', jsonb_build_object('id', %s))", (number,))
+
+    db.sql(TABLES)
+    db.sql("SELECT acemq.topology_wait('1 min')")
+    environment = dict(os.environ, **db.cluster.environment(db.name),
+                       AMQP_URL=db.vhost.url(password=db.vhost.broker.password))
+    with subprocess.Popen(command_for(language), cwd=built_example, env=environment) as consumer:
+        try:
+            for sqlstate, attempts in ((PERMISSION_DENIED, 1), (STATEMENT_TIMEOUT, 60)):
+                db.sql("ALTER SEQUENCE attempts RESTART")
+                send(sqlstate)
+                db.vhost.get("billing.dlq", 60)
+                assert db.value("SELECT last_value FROM attempts") == attempts
+            send(1)
+            await_until(lambda: db.sql("TABLE invoices") == [(1,)], 60)
+        finally:
+            consumer.kill()
