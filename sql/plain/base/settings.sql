@@ -30,7 +30,7 @@ BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         INSERT INTO acemq.settings DEFAULT VALUES;
     ELSE
-        DELETE FROM acemq.settings;
+        DELETE FROM acemq.settings WHERE true;  -- pg-safeupdate demands a WHERE
     END IF;
     RETURN NEW;
 END $$;

@@ -18,7 +18,7 @@ BEGIN
     -- Our own row is updated in place, so that a call that waits for it still finds it.
     DELETE FROM acemq.identity WHERE (system_identifier, database) NOT IN (SELECT * FROM acemq._own_identity());
     INSERT INTO acemq.identity SELECT *, false FROM acemq._own_identity();
-    UPDATE acemq.identity SET paused = false;
+    UPDATE acemq.identity SET paused = false WHERE true;  -- pg-safeupdate demands a WHERE
     -- A schema-only dump lacks these two rows as well.
     PERFORM acemq._settings();
     INSERT INTO acemq.schema_registry_seq SELECT 1, 0
