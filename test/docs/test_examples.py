@@ -43,6 +43,8 @@ BEFORE["docs/how-to/from-a-library.md"] = """
     CREATE TABLE go_outbox (id varchar(255) PRIMARY KEY, exchange varchar(255) NOT NULL, routing_key varchar(255) NOT NULL,
         body bytea NOT NULL, content_type varchar(255) NOT NULL, headers text NOT NULL, created_at timestamp NOT NULL,
         attempts integer NOT NULL DEFAULT 0, last_error text);
+    CREATE TABLE acemq_idempotency (message_id varchar(255) PRIMARY KEY, state varchar(16) NOT NULL,
+        claimed_by varchar(64), recorded_at timestamptz NOT NULL, expires_at timestamptz NOT NULL);
     INSERT INTO ruby_outbox SELECT 'ruby-' || n, 'orders', 'k', CASE n WHEN 3 THEN 'rAEC' ELSE '{"n": 1}' END,
         CASE n WHEN 3 THEN 'base64' ELSE 'utf-8' END, CASE n WHEN 3 THEN 'application/octet-stream' ELSE 'application/json' END,
         format(HEADERS, 'ruby-' || n), now() + n * interval '1 s', CASE n WHEN 1 THEN now() END, CASE n WHEN 2 THEN 10 ELSE 0 END,
