@@ -33,4 +33,4 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: dev/test --on ${{ matrix.postgres }}
+      - run: dev/test --full --on ${{ matrix.postgres }}

@@ -11,13 +11,14 @@ base_packages=(gcc make libc6-dev libpq-dev librabbitmq-dev libssl-dev zlib1g-de
 # ccache, where it is installed, makes a second run quicker.  Each run builds in another directory.
 # In depend mode, which needs -MD, a cache miss does not run the preprocessor twice.
 export PATH=/usr/lib/ccache:$PATH CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+[ -n "${CCACHE_DIR:-}" ] || [ -w ~ ] || export CCACHE_DISABLE=1
 
 # copy_tree DIRECTORY: the checkout without what git or a build left in it.
 copy_tree() {
-	mkdir "$1"
+	mkdir -p "$1"
 	tar -C "$top" --exclude=./.git --exclude='*.o' --exclude='*.bc' --exclude='*.so' --exclude=__pycache__ \
 		--exclude=./results --exclude=./output_iso --exclude='./tmp_check*' --exclude='./sql/acemq-*.sql' \
-		--exclude=./sql/plain_script.c --exclude=./managed/acemq-relay --exclude=./acemq.exports -cf - . |
+		--exclude=./sql/plain_script.c --exclude=./managed/acemq-relay --exclude=./acemq.exports --mode=a+rX -cf - . |
 		tar -C "$1" --no-same-owner -xf -
 }
 

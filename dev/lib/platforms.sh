@@ -20,7 +20,7 @@ prepare_chroot() {
 	[ ! -d "$top/.git" ] || cp -a "$top/.git" "$chroot_dir/root/acemq"
 	run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages "postgresql-$1"
 	# Debian has TimescaleDB for this version only.
-	if [ "$1" = 18 ] && [ "$long" != no ]; then
+	if [ "$1" = 18 ] && [ "$size" = long ]; then
 		run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages postgresql-18-timescaledb
 	fi
 }
@@ -55,7 +55,7 @@ platform_chroot() {
 
 # run_on PLATFORM ARGUMENT...: those of dev/test, which prints its table itself.
 run_on() {
-	local platform=$1 log=$run_dir/$1.log begun=$SECONDS code=0 passed failed runner=platform_here
+	local platform=$1 runner=platform_here
 	shift
 	say "=== $platform"
 	if [ "$platform" != here ]; then
@@ -67,32 +67,19 @@ run_on() {
 			prepare_chroot "$platform"
 		fi
 	fi
-	run_child logged "$log" "$runner" "$@" || code=$?
-	count_closing_line "$log"
-	if [ "$code" != 0 ] && [ "$failed" = 0 ]; then
-		failed=1 # ended before it could count
-	fi
-	record "$platform" "$passed" "$failed" "$((SECONDS - begun))" "$(grep -m 1 -oE '^PostgreSQL [0-9]+, RabbitMQ [0-9.]+' "$log" || :)"
-	say
+	record_run "$platform" "$runner" "$@"
 	# Several of them take room, and what is left of this one is of no use.
 	if [ "$platform" != here ] && [ -z "${ACEMQ_CHROOTS:-}" ]; then
 		rm -rf --one-file-system "$chroot_dir"
 	fi
 }
 
-# logged FILE COMMAND...: its output goes there too.
-logged() {
-	local file=$1
-	shift
-	"$@" 2>&1 | tee "$file"
-}
-
 # Sets the exit code, as for one platform.
 run_platforms() {
 	local platform options=()
-	[ "$long" = no ] || options+=(--long)
+	[ "$size" = quick ] || options+=("--$size")
 	for platform in "${platforms[@]}"; do
-		if [ "$platform" = here ] || [ "${#tiers[@]}" -gt 0 ]; then
+		if [ "$platform" = here ] || [ "$size" = quick ] || [ "${#tiers[@]}" -gt 0 ]; then
 			run_on "$platform" "${options[@]}" "${tiers[@]}"
 		else
 			run_on "$platform" "${options[@]}" "${platform_tiers[@]}"

@@ -66,3 +66,20 @@ count_pytest() {
 	errors=$(say "$line" | grep -oE '[0-9]+ error' | grep -oE '[0-9]+' || say 0)
 	failed=$((failed + errors))
 }
+
+# logged FILE COMMAND...: its output goes there too.
+logged() {
+	"${@:2}" 2>&1 | tee "$1"
+}
+
+# record_run NAME COMMAND...: a whole run of dev/test, which prints its own table, becomes one row of ours.
+record_run() {
+	local log=$run_dir/$1.log begun=$SECONDS code=0 passed failed
+	run_child logged "$log" "${@:2}" || code=$?
+	count_closing_line "$log"
+	if [ "$code" != 0 ] && [ "$failed" = 0 ]; then
+		failed=1 # ended before it could count
+	fi
+	record "$1" "$passed" "$failed" "$((SECONDS - begun))" "$(grep -m 1 -oE '^PostgreSQL [0-9]+, RabbitMQ [0-9.]+' "$log" || :)"
+	say
+}

@@ -2,17 +2,34 @@
 # and returns their verdict; count_of says how that output is counted.
 #
 # Needs common.sh, build.sh, results.sh.  `tree` is the copy that was built with
-# gcc and installed; nothing is written into the checkout.
+# gcc and installed into the private server; nothing is written into the checkout.
 # shellcheck shell=bash
 
 mapfile -t pytest_tiers < <(find "$top/test" -mindepth 2 -maxdepth 2 -name 'test_*.py' -printf '%P\n' | cut -d/ -f1 | sort -u)
+quick_tiers=(gcc unit regress pgtap)
 # What another release of Debian may change.
 platform_tiers=(gcc clang unit regress pgtap "${pytest_tiers[@]}")
 gate_tiers=(lint layers fuzz sanitize "${platform_tiers[@]}")
-# shellcheck disable=SC2034
 all_tiers=("${gate_tiers[@]}" cassert)
 # The folders of test/ that run on the server with assertions.
 cassert_folders=(avro consumer patterns receiver request streams)
+
+# Prints the files below test/ that have quick tests.  The others may import packages that only --full installs.
+quick_files() {
+	(cd "$top/test" && grep -l 'pytest\.mark\.quick' -- */test_*.py)
+}
+
+choose_tiers_by_size() {
+	case $size in
+		quick)
+			mapfile -t tiers < <(quick_files | cut -d/ -f1)
+			tiers+=("${quick_tiers[@]}")
+			;;
+		rest) mapfile -t tiers < <(printf '%s\n' "${gate_tiers[@]}" | grep -vx "${quick_tiers[@]/#/-e}") ;;
+		full) tiers=("${gate_tiers[@]}") ;;
+		long) tiers=("${all_tiers[@]}") ;;
+	esac
+}
 
 # chosen TIER...: prints those that this run includes.
 chosen() {
@@ -26,13 +43,13 @@ chosen() {
 packages_of_tiers() {
 	local tier lists
 	printf '%s\n' python3-pytest python3-pytest-timeout python3-pytest-xdist libtap-parser-sourcehandler-pgtap-perl
-	[ "$long" = no ] || [ -z "$(chosen docs)" ] || extension_package cron
+	[ "$size" != long ] || [ -z "$(chosen docs)" ] || extension_package cron
 	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy flake8 libpq-dev mypy shellcheck
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
 	for tier in "${tiers[@]}" $([ -z "$(chosen cassert)" ] || say "${cassert_folders[*]}"); do
 		lists=("$top/test/$tier/packages.txt")
-		[ "$long" = no ] || lists+=("$top/test/$tier/packages-long.txt")
+		[ "$size" != long ] || lists+=("$top/test/$tier/packages-long.txt")
 		grep -hso '^[^# ]\+' "${lists[@]}" || :
 	done
 }
@@ -41,6 +58,7 @@ count_of() {
 	case $1 in
 		regress) say count_regress ;;
 		pgtap) say count_tap ;;
+		root) say count_pytest ;;
 		*) say count_closing_line ;;
 	esac
 }
@@ -97,11 +115,14 @@ tier_gcc() {
 	close_checks
 }
 
+# This is also the test of a VPATH build.
 tier_clang() {
-	copy_tree "$run_dir/clang"
+	copy_tree "$run_dir/clang-source"
+	mkdir "$run_dir/clang"
 	# The server was configured for gcc: clang is told to pass over flags it does not know.
 	# Its warnings do not depend on optimization.
-	check "clang without a warning" build_tree "$run_dir/clang" CC=clang \
+	check "clang without a warning" build_tree "$run_dir/clang" -f ../clang-source/Makefile CC=clang \
+		install DESTDIR="$run_dir/clang/installed" \
 		COPT="-Werror -O0 -g0 -Wno-unknown-warning-option -Wno-ignored-attributes -Wno-ignored-optimization-argument -Wno-unused-command-line-argument"
 	close_checks
 }
@@ -113,13 +134,13 @@ tier_unit() {
 # A second a target, two minutes with --long.
 tier_fuzz() {
 	local seconds=1
-	[ "$long" = no ] || seconds=120
+	[ "$size" != long ] || seconds=120
 	"$tree/test/fuzz/run" --seconds "$seconds"
 }
 
 # regress_on PG_CONFIG BUILD-DIRECTORY
 regress_on() {
-	PG_CONFIG=$1 "$python" "$tree/test/lib/serve.py" make -C "$2" installcheck PG_CONFIG="$1"
+	PG_CONFIG=$1 "$python" "$tree/test/lib/serve.py" make -C "$2" installcheck PG_CONFIG="$1" TEMP_INSTANCE=no
 }
 
 # pgtap_on PG_CONFIG
@@ -134,7 +155,7 @@ sanitized_broker() {
 		broker/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
 		broker/test_scheduler.py::test_{what_arrives,malformed_messages}
 		consumer/test_consumer_any_bytes.py)
-	[ "$long" = no ] || tests=(broker consumer patterns request streams topology)
+	[ "$size" != long ] || tests=(broker consumer patterns request streams topology)
 	PG_CONFIG=$sanitized_config run_pytest sanitize "${tests[@]/#/$tree/test/}"
 }
 
@@ -166,10 +187,16 @@ tier_cassert() {
 	close_checks
 }
 
-# The databases that pg_regress makes are on a cluster with the library preloaded, as in real life.
+# As a packager runs it, on a temporary server.  Root cannot start one.
 tier_regress() {
-	"$python" "$tree/test/lib/serve.py" make -C "$tree" installcheck PG_CONFIG="$PG_CONFIG" && return
-	cat "$tree"/regression.diffs "$tree"/output_iso/regression.diffs 2>/dev/null
+	local output=$run_dir/regress as_user=()
+	mkdir "$output"
+	if is_root; then
+		chown postgres "$output"
+		as_user=(setpriv --reuid=postgres --regid=postgres --init-groups env -u TMPDIR)
+	fi
+	"${as_user[@]}" make -C "$output" -f "$tree/Makefile" installcheck && return
+	cat "$output"/{,output_iso/}{regression.diffs,log/postmaster.log} 2>/dev/null
 	return 1
 }
 
@@ -184,7 +211,7 @@ tier_pgtap() {
 run_pytest() {
 	local log=$run_dir/$1.pytest passed failed passed_first=0 failed_first code=0
 	local pytest=("$python" -m pytest -o "cache_dir=$log.cache" -p no:logging --rootdir="$tree/test" -q -ra --tb=short)
-	[ "$long" = yes ] || pytest+=(--timeout=300)
+	[ "$size" = long ] || pytest+=(--timeout=300)
 	"${pytest[@]}" "${@:2}" | tee "$log" || code=$?
 	count_pytest "$log"
 	if [ "$code" = 1 ] && grep -qx 'The failed tests may be repeated.' "$log"; then
@@ -200,16 +227,49 @@ run_pytest() {
 # Five files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
 # Full sizes need more of the machine.
 tier_pytest() {
-	local options=(-n 5)
-	[ "$long" = no ] || options=(-n 2 --long)
-	run_pytest tiers --dist loadfile --durations=10 "${options[@]}" "${directories[@]/#/$tree/test/}"
+	local options=(-n 5) paths=("${directories[@]}")
+	case $size in
+		quick)
+			options=(-n 4 -m quick)
+			mapfile -t paths < <(quick_files)
+			;;
+		rest) options+=(-m 'not quick') ;;
+		long) options=(-n 2 --long) ;;
+	esac
+	paths=("${paths[@]/#/$tree/test/}")
+	# This compiles the files once for all workers, and lists the tests that an ordinary user's run will skip.
+	PYTHONDONTWRITEBYTECODE='' "$python" -m pytest -p no:cacheprovider --rootdir="$tree/test" -qq --collect-only \
+		"${options[@]}" -m needs_root "${paths[@]}" | sed -n 's/^\(.*\.py\): [0-9]*$/\1/p' >"$run_dir/need-root" || :
+	run_pytest tiers --dist loadfile --durations=10 --progress-fd=3 "${options[@]}" "${paths[@]}"
 }
 
-# run_tier NAME: leaves its output, exit code and time in the run directory.
+# Its servers get a run directory of their own, because we could not remove root's files from ours.
+tier_root() {
+	local files options=()
+	mapfile -t files <"$run_dir/need-root"
+	[ "$size" != long ] || options=(--long)
+	sudo env -u ACEMQ_RUN_DIR LC_ALL="$LC_ALL" PYTHONDONTWRITEBYTECODE=1 PG_CONFIG="$PG_CONFIG" \
+		"$python" -m pytest -p no:cacheprovider -q --tb=short -m needs_root "${options[@]}" "${files[@]/#/$tree/test/}"
+}
+
+# In the foreground, where sudo can ask for a password.
+run_tests_that_need_root() {
+	[ "$size" != quick ] && [ -s "$run_dir/need-root" ] || return 0
+	if command -v sudo >/dev/null && announce_sudo "run the tests marked needs_root" && sudo true; then
+		run_tier root
+		report_tier root
+	else
+		say "Without sudo, the tests marked needs_root were skipped in: $(xargs <"$run_dir/need-root")"
+	fi
+}
+
+# run_tier NAME: leaves its output, exit code and time in the run directory.  It can show progress on descriptor 3.
 run_tier() {
-	local begun=$SECONDS code=0
-	"tier_$1" >"$run_dir/$1.log" 2>&1 || code=$?
+	local begun=$SECONDS code=0 verdict=passed
+	"tier_$1" 3>&1 >"$run_dir/$1.log" 2>&1 || code=$?
 	say "$code $((SECONDS - begun))" >"$run_dir/$1.result"
+	[ "$code" = 0 ] || verdict=FAILED
+	say "    $1 $verdict after $((SECONDS - begun)) s"
 }
 
 side_by_side() {
@@ -231,7 +291,6 @@ report_tier() {
 	fi
 	note=$(sed -n 's/^note: \(.* repeated alone\)$/\1/p' "$log")
 	record "$tier" "$passed" "$failed" "$seconds" "$note"
-	printf '%-12s %s\n' "$tier" "$passed passed, $failed failed"
 	if [ "$failed" != 0 ] || [ "$passed" = 0 ] || [ -n "$note" ]; then
 		say "--- output of tier $tier ---"
 		tail -n 3000 "$log"
@@ -243,6 +302,8 @@ report_tier() {
 run_tiers() {
 	local tier stage
 	mapfile -t stage < <(chosen "$@")
+	[ "${#stage[@]}" -gt 0 ] || return 0
+	say "Running: ${stage[*]}"
 	run_child side_by_side "${stage[@]}"
 	for tier in "${stage[@]}"; do
 		report_tier "$tier"

@@ -55,6 +55,7 @@ def sqlstate(db, statement):
     return caught.value.pgcode
 
 
+@pytest.mark.quick
 def test_a_chain_of_handlers_inherits_and_leaves_what_goes_elsewhere(app):
     app.sql("SELECT acemq.declare_exchange('e'), acemq.bind('a', 'e', 'order.*'), acemq.bind('remote', 'e', '#')")
     consume(app, "PERFORM acemq.outbox_add('', 'b', m.payload, message_id => 'second');", "a")

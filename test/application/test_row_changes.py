@@ -23,6 +23,7 @@ def added(db, expression):
     return [value for (value,) in db.sql(f"SELECT {expression} FROM acemq.test_messages()")]
 
 
+@pytest.mark.quick
 def test_events_on_the_wire_from_a_role_without_privileges(db):
     db.vhost.declare("q", exchange="changes")
     db.sql("CREATE TABLE t (id int PRIMARY KEY, v text); GRANT ALL ON t TO PUBLIC")

@@ -3,6 +3,8 @@
 import gzip
 import json
 
+import pytest
+
 from avro_support import Schema, array, record, varint
 from checks import await_until
 from consuming import await_effects, call, consume, publish, publish_all, role
@@ -57,6 +59,7 @@ def test_a_message_whose_jsonb_exceeds_the_body_limit_arrives(db):
     assert db.sql("SELECT size > 15 * 2 ^ 20, lines, last FROM got") == [(True, 160_000, line)]
 
 
+@pytest.mark.quick
 def test_selectors_read_avro_fields(db):
     frame = Schema(db, record(k="int", n="int")).frame
     consume(db, "PERFORM pg_advisory_xact_lock((m.payload->>'n')::int);", concurrency=2,

@@ -32,6 +32,7 @@ def add(connection, expression, *params, **options):
         return cursor.fetchone()[0]
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("expression, payload, content_type, stored", [
     pytest.param("%s", '{"b":  "%s"}' % ("x" * 200), "application/json", ('{"b":  "%s"}' % ("x" * 200)).encode(), id="text"),
     pytest.param("%s::json", '["\u00fc",  "%s"]' % ("x" * 200), "application/json", ('["\u00fc",  "%s"]' % ("x" * 200)).encode(), id="json"),

@@ -42,6 +42,7 @@ def ids(messages):
     return [message.properties.message_id for message in messages]
 
 
+@pytest.mark.quick
 def test_bad_among_good(db, broker):
     """
     A missing exchange, an unbound key, a body over the broker's limit and a bad
@@ -100,6 +101,7 @@ def test_bad_among_good(db, broker):
         broker.set_max_message_size(134_217_728)
 
 
+@pytest.mark.quick
 def test_retire_release_discard(quick):
     """The last attempt retires the record; later rows of its lane go on; it comes back or goes by hand."""
     db, vhost = quick, quick.vhost
@@ -131,6 +133,7 @@ def test_release_all_of_an_exchange(quick):
     assert ids(vhost.drain(queue, 3)) == lost
 
 
+@pytest.mark.quick
 def test_ordering_key_is_strict(db):
     """A failed row holds its key and not the others; order within each key is kept through failures and retirement."""
     vhost = db.vhost
@@ -154,6 +157,7 @@ def test_ordering_key_is_strict(db):
     assert len(set(ids(messages))) == 300
 
 
+@pytest.mark.quick
 def test_pipelined_lane_keeps_order(db):
     """Without failures a lane of thousands of rows arrives in the order it was added."""
     queue = db.vhost.declare("events", exchange="orders", binding="#")

@@ -50,6 +50,7 @@ class Load(threading.Thread):
         return times
 
 
+@pytest.mark.quick
 def test_broker_stopped_under_load(db, broker, queue, long_run, capsys):
     """Stopped for five minutes with --long, for fifteen seconds otherwise."""
     ledger = Ledger()

@@ -93,6 +93,7 @@ def test_survives_a_restart_of_the_server(db, queue, long_run):
     assert errors_of(messages, due, clock_offset())[0] >= -0.001
 
 
+@pytest.mark.quick
 def test_order_of_a_lane_is_that_of_the_due_times(db, queue):
     """Whatever the order of adding, with and without an ordering key."""
     dues = [5000 + 5 * number for number in range(60)]

@@ -110,6 +110,7 @@ KEPT = (header("x-acemq-correlation", b"S", "basket-7") + header("x-acemq-first-
         + header("table", b"F", header("deep", b"A", b"V" + b"t\x01")))
 
 
+@pytest.mark.quick
 def test_what_arrives(db, queue):
     """Content type, id, reply-to, priority and the headers, byte for byte; nothing of the ladder."""
     # A broker that lets a message expire writes its headers anew (3.10: L as l): that much is not our doing.

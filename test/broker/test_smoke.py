@@ -7,6 +7,8 @@ import pytest
 
 from wire import properties_set
 
+pytestmark = pytest.mark.quick
+
 JSON = "application/json"
 BYTES = bytes(range(256)) + b"\x00\xff"
 

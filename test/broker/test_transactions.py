@@ -11,6 +11,8 @@ from checks import Ledger, await_until
 from cluster import Cluster
 from doctor import await_clean_doctor
 
+pytestmark = pytest.mark.quick
+
 WRITERS = 20
 MESSAGES = 5000
 

@@ -85,6 +85,7 @@ def test_what_has_arrived_comes_in_order_and_in_batches(db):
             for m in db.vhost.drain("out", 4, WAIT)} == {(True, None)}
 
 
+@pytest.mark.quick
 @pytest.mark.both_installs
 def test_duplicates_and_unusable_messages_are_left_out(db):
     broken = (b"{", {"content_type": "application/json", "message_id": "broken"})

@@ -10,6 +10,8 @@ import processes
 from checks import await_until
 from consuming import WAIT, assert_clean, await_effects, consume, consumer, publish_numbers
 
+pytestmark = pytest.mark.needs_root
+
 
 @pytest.fixture
 def small_disk(cluster):

@@ -16,6 +16,7 @@ def serve(db, code, returns="jsonb", **options):
     consume(db, code, returns=returns, mode="serve", **options)
 
 
+@pytest.mark.quick
 @pytest.mark.both_installs
 def test_a_reply_is_matched_by_property_or_header(db):
     """The responder of RR-001."""

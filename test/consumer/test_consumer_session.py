@@ -30,6 +30,7 @@ def at_commit(db, code):
                    FOR EACH ROW EXECUTE FUNCTION at_commit()""")
 
 
+@pytest.mark.quick
 @pytest.mark.both_installs
 def test_a_handler_has_its_roles_rights_and_settings(db):
     db.sql("CREATE TABLE seen (who name DEFAULT current_user, memory text DEFAULT current_setting('work_mem'));"
@@ -46,6 +47,7 @@ def test_a_handler_has_its_roles_rights_and_settings(db):
         assert db.sql("TABLE seen") == [(name, "7MB")] * 3
 
 
+@pytest.mark.quick
 @pytest.mark.both_installs
 def test_nothing_is_left_behind_for_the_next_message(db):
     db.sql("""CREATE VIEW state AS SELECT pg_backend_pid(), current_user, session_user,

@@ -59,6 +59,7 @@ def test_an_expired_message_is_a_row_and_its_retry_does_not_expire(db):
     assert "expiration" not in await_effects(db, 1)[0]["properties"]
 
 
+@pytest.mark.quick
 @pytest.mark.both_installs
 def test_a_retry_can_be_rolled_back_and_starts_again(db):
     consume_to_table(db, "IF m.payload ->> 'n' <> '0' THEN RAISE 'no %', m.payload ->> 'n'; END IF;",

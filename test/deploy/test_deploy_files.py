@@ -40,6 +40,7 @@ def db(new_db):
     return new_db()
 
 
+@pytest.mark.quick
 @on_both
 def test_one_row_for_each_change(db):
     assert changes(deploy(db, *service("a"))) == [

@@ -27,6 +27,7 @@ def deploy_paused(db, *lines):
     db.sql("SELECT acemq.consumer_pause('billing'); COMMIT")
 
 
+@pytest.mark.quick
 def test_backlog_retries_and_postponed_messages_follow(db):
     db.sql("CREATE TABLE ready ()")
     handler(db, returns="acemq.ack", code="""

@@ -30,6 +30,7 @@ def test_it_is_short_and_leads_from_page_to_page():
         assert following.name in text_of(page).partition("\nNext: ")[2]
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("kind", ["extension", "plain"])
 def test_the_shop(broker, tmp_path, kind):
     broker.ensure_running()

@@ -41,6 +41,7 @@ def test_what_cannot_be_decrypted_is_parked_at_once(db, argument, bodies):
     await_effects(db, 3)
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("ordered_by", [None, "routing_key"])
 def test_without_the_key_file_the_messages_wait(db, ordered_by):
     db.vhost.declare("q", x_queue_type="quorum", x_delivery_limit=2)
@@ -68,6 +69,7 @@ def test_an_encrypted_reply_is_labelled_like_its_request(db):
     assert (plain.body, plain.properties.content_type) == (b"no", "application/octet-stream")
 
 
+@pytest.mark.quick
 def test_a_claim_check_in_either_order(db):
     consume(db, "ASSERT acemq.claim_check_decode(acemq.decrypt(m.body)) = 'large';")
     db.sql("""SET acemq.key_file = %s;

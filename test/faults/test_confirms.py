@@ -15,6 +15,8 @@ from fake_broker import method_frame, spec
 from load import Load, pending, worker_pid
 from pgbench import cpu_seconds
 
+pytestmark = pytest.mark.quick
+
 ONE_HOUR = {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"}
 
 

@@ -12,6 +12,8 @@ from checks import await_until
 from fake_broker import content_header, frame, method_frame, raw_properties, spec
 from load import Load, worker_pid
 
+pytestmark = pytest.mark.quick
+
 HELD = 20
 
 

@@ -22,8 +22,8 @@ from pages import blocks, is_run  # noqa: E402
 from psql import Psql  # noqa: E402
 from test_examples import creates_extension, run_block  # noqa: E402
 
-pytestmark = [pytest.mark.long_only, pytest.mark.skipif(
-    os.geteuid() != 0 or os.path.exists("/acemq-is-whole"), reason="needs root, outside the chroots of dev/test --on")]
+pytestmark = [pytest.mark.long_only, pytest.mark.needs_root, pytest.mark.skipif(
+    os.path.exists("/acemq-is-whole"), reason="cannot run in the chroots of dev/test --on")]
 
 # With everything that a URL, a shell or printf could misread.
 AWKWARD_PASSWORD = "p@:/%41\\n'\" $x é"

@@ -235,7 +235,7 @@ class Cluster:
     def run(self, program, *arguments, timeout=120):
         """One of the server's programs, as the server's user; its output."""
         return processes.run_as(self.user, [os.path.join(self.bin, program), *arguments], self.directory,
-                                timeout=timeout)
+                                env=dict(os.environ, PGUSER="postgres"), timeout=timeout)
 
     def configure(self, **settings):
         """ALTER SYSTEM and reload; a dot in a name is written as two underscores, None resets."""

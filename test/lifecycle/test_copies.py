@@ -136,6 +136,7 @@ def from_template(cluster, source, name):
     cluster.sql(f'CREATE DATABASE "{name}" TEMPLATE "{source}"')
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("copy", [restored, from_template], ids=lambda copy: copy.__name__)
 def test_a_copy_in_the_same_cluster(db, cluster, relay_settings, copy):
     """Fenced over restarts of its worker and when paused; the original goes on."""

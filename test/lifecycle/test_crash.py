@@ -9,6 +9,8 @@ import pytest
 
 from checks import Ledger, await_until
 
+pytestmark = pytest.mark.quick
+
 WINDOW = 1000
 
 ORDER = ("WITH o AS (INSERT INTO public.orders VALUES (%s) RETURNING id)"

@@ -3,8 +3,12 @@
 import threading
 import time
 
+import pytest
+
 from checks import await_until
 from cluster import Cluster
+
+pytestmark = pytest.mark.quick
 
 
 def add_and_cancel_the_wait(db, body):

@@ -274,6 +274,7 @@ def own_resolver(address):
         os.unlink(file)
 
 
+@pytest.mark.needs_root
 @pytest.mark.long_only
 def test_name_that_does_not_resolve(capsys):
     """The name server takes the question and says nothing: 1 s for each attempt to connect, and the worker waits between them."""

@@ -93,6 +93,7 @@ def faults(database, broker, link, pool, proxy, relays, rng):
         yield from rng.sample(2 * quick + [broker.restart, database.cluster.restart, quick[0], proxy.end_links], 24)
 
 
+@pytest.mark.quick
 @pytest.mark.timeout(1200)
 def test_random_faults(plain, vhost, broker, long_run):
     rng = random.Random(1)

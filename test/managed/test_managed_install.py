@@ -36,6 +36,7 @@ def sqlstate(connection, query):
     return error.value.pgcode
 
 
+@pytest.mark.quick
 def test_the_script_is_closed_by_default_and_can_be_repeated(bare_cluster):
     with plain_database(bare_cluster, "fresh", install=False) as db:
         owner = db.connect(True, user=OWNER)

@@ -12,6 +12,8 @@ from cluster import fetch
 from managed import OPERATOR, Relay, create_roles, plain_database
 from wire import properties_set
 
+pytestmark = pytest.mark.quick
+
 SWEEP = "SELECT acemq.outbox_sweep('60 s')"
 EVERY_KIND = r"""
     SET acemq.origin = 'here';

@@ -25,6 +25,7 @@ def consuming(db, name, **environment):
             print(process.logged())
 
 
+@pytest.mark.quick
 def test_the_readme_runs_as_the_owner(plain, vhost):
     example, consumer, invoices, more, counters, dead = re.findall(r"^```sql.*?\n(.*?)^```", README, re.S | re.M)[:6]
     owner = plain.connect(True, user=OWNER)
@@ -117,6 +118,7 @@ def test_an_ordered_consumer_has_one_process_at_a_time(db, fault):
             assert await_numbers(db, 300) == list(range(300))
 
 
+@pytest.mark.quick
 def test_nothing_is_acknowledged_that_a_failover_loses(vhost):
     """The process outlives the primary, and repeats on the new one what the standby has missed."""
     standby = Cluster(preload=None)

@@ -53,6 +53,7 @@ def plain(request):
         yield database
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("name", DIFFERENT)
 def test_pgtap(plain, name):
     server = plain.cluster

@@ -246,8 +246,12 @@ GROUPS = {
 }
 
 
+def marks(obstacle, chosen):
+    size = [] if obstacle is chosen else [pytest.mark.long_only]
+    return [*size, pytest.mark.needs_root] if "full disk" in obstacle.name else size
+
+
 def cases(group):
     """The obstacles of a group.  Without --long, only a seeded choice of one runs."""
     chosen = random.Random(f"{SEED} {group}").choice(GROUPS[group])
-    return [pytest.param(obstacle, id=obstacle.name, marks=[] if obstacle is chosen else [pytest.mark.long_only])
-            for obstacle in GROUPS[group]]
+    return [pytest.param(obstacle, id=obstacle.name, marks=marks(obstacle, chosen)) for obstacle in GROUPS[group]]

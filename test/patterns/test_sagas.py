@@ -25,6 +25,7 @@ def sqlstate(db, statement, params=None):
     return caught.value.pgcode
 
 
+@pytest.mark.quick
 def test_a_run_completes_through_local_and_served_steps(db):
     define(db, local(db, "a"), remote(db, "b"), local(db, "c"))
     call(db, "consumer_create", "b", "b", "b", mode="serve")
@@ -37,6 +38,7 @@ def test_a_run_completes_through_local_and_served_steps(db):
     await_until(lambda: not db.sql("SELECT 1 FROM acemq.outbox"), WAIT, "the timeouts are withdrawn")
 
 
+@pytest.mark.quick
 def test_every_kind_of_local_failure_is_compensated(db):
     db.sql("CREATE TABLE once (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
     define(db, local(db, "a"), local(db, "b", compensation=None), local(db, "c"), local(db, "d", timeout="2 s"))

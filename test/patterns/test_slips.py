@@ -53,6 +53,7 @@ def assert_hop(hop, cause):
     assert hop.properties.delivery_mode == 2
 
 
+@pytest.mark.quick
 def test_a_route_is_followed(db):
     """SLIP-001, SLIP-004, SLIP-006, SLIP-008."""
     pipeline(db)

@@ -14,6 +14,7 @@ from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventu
 pytestmark = pytest.mark.both_installs(long=True)
 
 
+@pytest.mark.quick
 @pytest.mark.both_installs
 def test_an_immediate_stop_loses_nothing(broker):
     """Only the receiver flushes the WAL here."""
@@ -81,6 +82,7 @@ def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
     assert_clean(db)
 
 
+@pytest.mark.quick
 @pytest.mark.extension_only("acemq-relay keeps its deliveries meanwhile: see test_managed_serving.py")
 def test_acknowledgements_wait_for_the_synchronous_standby(broker):
     """So the standby, once promoted, gets again what it has missed, duplicates included."""

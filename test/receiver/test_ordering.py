@@ -22,6 +22,7 @@ def assert_keys_ascend(handled, count, keys):
         assert [n for n in handled if n % keys == key] == list(range(key, count, keys))
 
 
+@pytest.mark.quick
 @pytest.mark.both_installs
 def test_order_across_processes_and_retries(db, long_run):
     count = 10000 if long_run else 3000

@@ -16,7 +16,7 @@ def test_control_is_made_of_its_template():
         assert template.read().replace("PGVERSION", "15") == control.read()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.needs_root
 def test_the_user_is_added_while_the_dynamic_one_of_0_3_0_exists(tmp_path):
     """The maintainer script runs twice, in a mount namespace whose /etc is a copy."""
     subprocess.run(["gcc", "-shared", "-fPIC", "-o", tmp_path / "libnss_dynamic.so.2",
@@ -36,6 +36,7 @@ def test_the_user_is_added_while_the_dynamic_one_of_0_3_0_exists(tmp_path):
     assert int(dynamic) == 61234 and int(fixed) < 1000
 
 
+@pytest.mark.needs_root
 @pytest.mark.long_only
 def test_package():
     """A clean bookworm builds it, installs it and passes the tier regress and the demo's round trip with it."""

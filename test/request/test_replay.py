@@ -43,6 +43,7 @@ def where(db, condition):
     return "chosen"
 
 
+@pytest.mark.quick
 def test_peek_leaves_the_messages_in_place(db):
     dead_letters(db, 100)
     assert db.sql("SELECT id, queue FROM acemq.peek('q.dlq')") == [(f"m{n}", "q.dlq") for n in range(1, 11)]
@@ -86,6 +87,7 @@ def test_replay_001_what_the_filter_declines_is_ready_on_return(db, count):
                   "ORDER BY 1") == [("moved", result[0]), ("skipped", result[1])]
 
 
+@pytest.mark.quick
 def test_replay_002_only_the_stamps_change(db):
     dead_letters(db, 0)
     kept = {"x-acemq-id": "r1", "x-acemq-first-seen": 1700000000000, "x-acemq-origin": "orders@host-7",

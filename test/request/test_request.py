@@ -16,6 +16,7 @@ def session(db):
     return db.connect(autocommit=True)
 
 
+@pytest.mark.quick
 def test_rr_001_a_plain_server_answers(db, session):
     with server(db, lambda channel, request, _: reply(channel, request, b'{"price": 42}')) as seen:
         assert fetch(session, """SELECT acemq.request('', 'q', '{}', type => 'quote', headers => '{"tenant": 7}')""") \

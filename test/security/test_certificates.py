@@ -15,6 +15,8 @@ from checks import await_until
 from managed import Relay, plain_database
 from rabbit import Broker
 
+pytestmark = pytest.mark.quick
+
 LONG_AGO, PAST, NOW, FUTURE, FAR = "20200101000000Z", "20200201000000Z", "20240101000000Z", "20990101000000Z", "20991231000000Z"
 
 

@@ -8,7 +8,7 @@ import pytest
 from cluster import fetch
 from consuming import role
 
-pytestmark = pytest.mark.both_installs
+pytestmark = [pytest.mark.both_installs, pytest.mark.quick]
 
 
 def test_a_definer_function_takes_only_built_in_types_and_acemqs_own(db):

@@ -5,6 +5,8 @@ import contextlib
 import psycopg2
 import pytest
 
+pytestmark = pytest.mark.quick
+
 DUTIES = ("producer", "stores", "operator", "tables", "backup", "consumer", "topology", "requester", "tester")
 
 # Whoever has no duty, has a duty, and owns the database without being a superuser.

@@ -39,6 +39,7 @@ def rebuild(db, stream_offset):
     db.sql("SELECT acemq.consumer_seek('q', %s); TRUNCATE effects", (stream_offset,))
 
 
+@pytest.mark.quick
 def test_it_goes_on_after_a_lost_connection(db):
     """STREAM-001"""
     declare(db)

@@ -87,6 +87,7 @@ def test_exchanges_are_bound_to_exchanges(db):
     assert set(states(db)) == {"in", "h", "e"}
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("commit", ["COMMIT", "PREPARE TRANSACTION 'topology'"])
 def test_a_message_never_overtakes_its_binding(db, commit):
     db.sql(SHOP)

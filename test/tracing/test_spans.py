@@ -75,6 +75,7 @@ def test_request_spans(db, collector):
     assert db.vhost.get("silent", WAIT).headers["traceparent"] == header_of(spans[1])
 
 
+@pytest.mark.quick
 def test_what_a_handler_adds_is_a_child_of_its_span(db, collector):
     db.vhost.declare("out")
     consume(db, "PERFORM acemq.outbox_add('', 'out', '1'), acemq.outbox_add_raw('', 'out', '1'); RETURN '1';",
