@@ -80,6 +80,7 @@ def test_a_refused_url_names_the_cause(cluster, url, cause):
     assert cause in str(refused.value) and "ret" not in str(refused.value)
 
 
+@pytest.mark.needs_root
 def test_a_password_file_of_root_may_be_readable_by_its_group(db, broker):
     for mode in (0o440, 0o640):
         use_password_file(db, broker.password.encode(), mode, owner=0)
@@ -99,6 +100,7 @@ def test_fsgroup_may_open_the_password_file_in_the_data_directory(db, broker):
         os.chmod(db.cluster.data, 0o700)
 
 
+@pytest.mark.needs_root
 @pytest.mark.parametrize("mode, owner", [(0o644, 0), (0o660, 0), (0o640, -1)])
 def test_a_more_open_password_file_is_refused(db, broker, mode, owner):
     use_password_file(db, broker.password.encode(), mode, owner)

@@ -24,7 +24,7 @@ def test_the_list_of_functions_is_current(cluster):
         there = database.sql("SELECT DISTINCT proname FROM pg_proc"
                              " WHERE pronamespace = 'acemq'::regnamespace AND proname !~ '^_'")
     page = text_of(PAGE)
-    assert page == written, "run: test/lib/serve.py --database reference dev/make-reference"
+    assert page == written, "run: dev/run test/lib/serve.py --database reference dev/make-reference"
     assert sorted(re.findall(r"^### (\w+)$", page, re.M)) == sorted(name for (name,) in there)
 
 

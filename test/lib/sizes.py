@@ -13,7 +13,7 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     config.addinivalue_line("markers", "quick: also in dev/test without --full")
     config.addinivalue_line("markers", "long_only(except_every=None): needs --long, except for every n-th case")
-    config.addinivalue_line("markers", "needs_root: mounts a file system, or makes a namespace or a chroot")
+    config.addinivalue_line("markers", "needs_root: needs a mount, a namespace, a chroot or a file of root")
 
 
 def needs_long(item, case_number):
