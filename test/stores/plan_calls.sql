@@ -162,6 +162,9 @@ SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('abandoned'); SELECT ace
 SELECT acemq.deploy_begin(); SELECT acemq.deploy_end();
 -- == outdated_runs extension
 SELECT acemq._outdated_runs(jsonb_object_agg(name, '')) FROM acemq.saga;
+-- == renamed_role
+CREATE ROLE old_name LOGIN; SELECT acemq.consumer_create('of_role', 'sink', 'work', run_as => 'old_name');
+ALTER ROLE old_name RENAME TO new_name; SELECT acemq.consumer_drop('of_role'); DROP ROLE new_name;
 -- == former_consumers
 TABLE acemq.former_consumers;
 INSERT INTO acemq.former_consumer (name, run_as, consumer) VALUES ('old', 'postgres', '{}');

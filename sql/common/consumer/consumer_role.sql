@@ -32,9 +32,10 @@ COMMENT ON FUNCTION acemq._consumer_owner IS
 
 CREATE OR REPLACE FUNCTION acemq._consumer_follow_role(c acemq.consumer, new_name name)
 RETURNS acemq.consumer
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
-    UPDATE acemq.dead_letter SET run_as = new_name WHERE consumer_id = c.id AND run_as = c.run_as;
+    UPDATE acemq.dead_letter SET run_as = new_name
+    WHERE consumer = c.name AND consumer_id = c.id AND run_as = c.run_as;
     UPDATE acemq.consumer_role SET run_as = new_name WHERE consumer = c.id;
     UPDATE acemq.consumer SET run_as = new_name WHERE name = c.name RETURNING *;
 $$;
