@@ -42,7 +42,7 @@ make_sanitized_server() {
 	wrap_server "$(dirname "$sanitized_config")" "$sanitized_reports"
 	copy_tree "$build"
 	build_tree "$build" \
-		COPT="-Werror -O0 -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer" &&
+		COPT="-Werror -Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer" &&
 		make -s -C "$build" install PG_CONFIG="$sanitized_config"
 }
 
