@@ -11,6 +11,8 @@ import pathlib
 import subprocess
 import sys
 
+import pytest
+
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 
@@ -43,6 +45,8 @@ def create_roles(cluster):
 
 def plain_dump(release):
     """The path of an unpacked copy of that release's dump of the plain install."""
+    if not DUMPS.exists():
+        pytest.skip("the source archive has no dumps")
     path = pathlib.Path(processes.new_dir("dump"), f"plain-{release}.sql")
     path.write_bytes(gzip.decompress((DUMPS / f"{path.name}.gz").read_bytes()))
     return path
