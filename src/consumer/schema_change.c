@@ -57,6 +57,7 @@ typedef struct PendingChange
 {
 	Oid database; /* InvalidOid: all */
 	SchemaChange change;
+	bool creates; /* the relation */
 } PendingChange;
 
 static object_access_hook_type next_hook;
@@ -81,6 +82,12 @@ static struct
 
 /* ---- in the session that runs DDL ---- */
 
+static bool
+is_same_change(const PendingChange *a, const PendingChange *b)
+{
+	return a->database == b->database && a->change.kind == b->change.kind && a->change.object == b->change.object;
+}
+
 /* Announce a change if this transaction commits. */
 static void
 add_pending(Oid database, SchemaChangeKind kind, Oid object)
@@ -88,7 +95,7 @@ add_pending(Oid database, SchemaChangeKind kind, Oid object)
 	PendingChange entry = {database, {kind, object}};
 	MemoryContext caller;
 
-	if (pending != NIL && memcmp(llast(pending), &entry, sizeof(entry)) == 0)
+	if (pending != NIL && is_same_change(llast(pending), &entry))
 		return;
 	caller = MemoryContextSwitchTo(TopTransactionContext);
 	pending = lappend(pending, memcpy(palloc(sizeof(entry)), &entry, sizeof(entry)));
@@ -193,11 +200,13 @@ note_object(ObjectAccessType access, Oid catalog_id, Oid id)
 		add_pending(MyDatabaseId, CHANGE_NAME, InvalidOid);
 }
 
-/* A partition has the columns of its parent, so its DDL concerns only the calls that have used it. */
+/* What it means to alter or drop a relation.  Dropping a partition concerns only the calls that have used it. */
 static SchemaChangeKind
-relation_change(Oid id)
+relation_change(ObjectAccessType access, Oid id)
 {
-	return get_rel_relispartition(id) ? CHANGE_STORAGE : CHANGE_RELATION;
+	if (get_rel_relkind(id) == RELKIND_COMPOSITE_TYPE)
+		return CHANGE_UNKNOWN;
+	return access == OAT_DROP && get_rel_relispartition(id) ? CHANGE_STORAGE : CHANGE_RELATION;
 }
 
 /* Is this a change that a user has asked for, rather than a step of VACUUM FULL or the like? */
@@ -222,11 +231,11 @@ note_ddl(ObjectAccessType access, Oid catalog, Oid id, int column, const void *d
 	    catalog == TSDictionaryRelationId)
 		note_object(access, catalog, id);
 	else if (catalog == RelationRelationId && has_shared_row_type(id, is_new))
-		add_pending(MyDatabaseId,
-		            is_new                                          ? CHANGE_RELATION
-		            : get_rel_relkind(id) == RELKIND_COMPOSITE_TYPE ? CHANGE_UNKNOWN
-		                                                            : relation_change(id),
-		            id);
+	{
+		add_pending(MyDatabaseId, is_new ? CHANGE_RELATION : relation_change(access, id), id);
+		if (is_new)
+			((PendingChange *) llast(pending))->creates = true;
+	}
 	else if (catalog == NamespaceRelationId && access == OAT_POST_ALTER)
 		add_pending(MyDatabaseId, CHANGE_UNKNOWN, InvalidOid);
 	else if (catalog == DbRoleSettingRelationId && access == OAT_POST_ALTER)
@@ -289,19 +298,26 @@ publish(AcemqSlot *slot)
 	LWLockRelease(&table->lock);
 }
 
-/* A new table becomes a partition only after the hook has seen it. */
+/*
+ * A new partition has only ever had the columns of its parent, unlike an older table that is attached.
+ * But it becomes a partition only after the hook has seen it.
+ */
 static void
 recognize_partitions(void)
 {
+	List *new_partitions = NIL;
 	ListCell *cell;
 
 	foreach (cell, pending)
 	{
-		SchemaChange *change = &((PendingChange *) lfirst(cell))->change;
+		PendingChange *entry = lfirst(cell);
 
-		if (change->kind == CHANGE_RELATION)
-			change->kind = relation_change(change->object);
+		if (entry->creates && get_rel_relispartition(entry->change.object))
+			new_partitions = lappend_oid(new_partitions, entry->change.object);
+		if (entry->change.kind == CHANGE_RELATION && list_member_oid(new_partitions, entry->change.object))
+			entry->change.kind = CHANGE_STORAGE;
 	}
+	list_free(new_partitions);
 }
 
 /* The transaction callback. */
@@ -492,7 +508,7 @@ has_replaced_storage(Oid relation)
 	ListCell *cell;
 
 	foreach (cell, pending)
-		if (memcmp(lfirst(cell), &own, sizeof(own)) == 0)
+		if (is_same_change(lfirst(cell), &own))
 			return true;
 	return false;
 }
