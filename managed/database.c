@@ -585,6 +585,13 @@ database_connect_handler(bool is_further)
 	    (is_further && is_recent(database.pool_full_at, FURTHER_RETRY_MS)))
 		return NULL;
 	conn = open_connection("acemq handler", &problem);
+
+	/* The first must get its backend before further ones take the rest.  If there is none, it waits in the pooler. */
+	if (conn != NULL && !is_further && !has_backend(conn))
+	{
+		PQfinish(conn);
+		conn = open_connection("acemq handler", &problem);
+	}
 	if (conn != NULL && is_further && !has_backend(conn))
 		problem = FULL_POOL_PROBLEM;
 	else if (conn != NULL && PQsetnonblocking(conn, true) == 0)
