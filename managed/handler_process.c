@@ -49,9 +49,6 @@
 /* Before a job is tried again whose round could not begin, or whose result could not be recorded. */
 #define OUTAGE_PAUSE_MS 250
 
-/* How long it may take to replace an outdated session. */
-#define REPLACEMENT_MS 1000
-
 /* A smaller round is no sign of a backlog, so its statements would seldom be used again. */
 #define MIN_JOBS_TO_PREPARE 8
 
@@ -107,9 +104,10 @@ struct HandlerProcess
 {
 	PGconn *conn; /* NULL: it has ended */
 	int position;
-	bool may_prepare; /* a round has shown that there is no pooler, and no handler has dropped our statements */
-	char *prepared;   /* the texts that the last round has used as prepared statements, or NULL */
-	int blocker;      /* of the last round that was slow, until a call commits */
+	bool may_prepare;  /* a round has shown that there is no pooler, and no handler has dropped our statements */
+	bool has_prepared; /* the session should have our statements, with whatever texts */
+	char *prepared;    /* the texts that the last round has used as prepared statements, or NULL */
+	int blocker;       /* of the last round that was slow, until a call commits */
 	bool wants_write;
 	bool begun;
 	bool recalled;
@@ -130,12 +128,6 @@ struct HandlerProcess
 };
 
 static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
-
-/*
- * After a session has ended as outdated, the catalogs are not checked again until a round has opened.  Otherwise
- * constant DDL would end each new session before its first call.
- */
-static TimestampTz replacing_until;
 
 /* ---- the connection ---- */
 
@@ -229,7 +221,8 @@ lose_connection(HandlerProcess *process, const char *reason)
 			process->jobs[i]->job.redelivered = true;
 	}
 	if (process->round.is_outdated)
-		replacing_until = after_ms(REPLACEMENT_MS);
+		for (int i = process->taken; i < process->sent; i++)
+			process->jobs[i]->checked = true;
 	process->round.running = false;
 	process_dismiss(process);
 }
@@ -357,6 +350,8 @@ end_round(HandlerProcess *process)
 		return;
 	}
 	process->may_prepare = round->backend == PQbackendPID(process->conn) && !is_due_to_round(round);
+	if (round->prepares)
+		process->has_prepared = !is_due_to_round(round);
 	if (round->committed > 0)
 		process->blocker = -1;
 	process->clock_offset = round->began_at - round->sent_at;
@@ -394,10 +389,7 @@ take_call_result(Round *round, PGresult *result)
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK && round->backend == 0)
 		take_opening(round, result);
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK && index < 0)
-	{
 		round->opened = true;
-		replacing_until = 0;
-	}
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		call_take_row(&round->calls[round->committed], result);
 	else if (PQresultStatus(result) == PGRES_COMMAND_OK && index % STATEMENTS_PER_CALL == STATEMENTS_PER_CALL - 1)
@@ -565,6 +557,19 @@ send_text(PGconn *conn, const char *sql)
 	return statement_send(conn, &(Statement){sql}, NULL);
 }
 
+/*
+ * A message must see the migrations that were committed before it arrived, so one check of the catalogs is enough
+ * for it.  With more, constant DDL would end each new session before its first call.
+ */
+static bool
+needs_check(const HandlerProcess *process)
+{
+	for (int i = process->taken; i < process->sent; i++)
+		if (!process->jobs[i]->checked)
+			return true;
+	return false;
+}
+
 /* The flush request makes the server say which backend this is before a slow call begins. */
 static bool
 send_opening(PGconn *conn, bool may_check)
@@ -574,6 +579,19 @@ send_opening(PGconn *conn, bool may_check)
 	return send_text(conn, "BEGIN ISOLATION LEVEL READ COMMITTED") && statement_send(conn, &open, NULL) &&
 	       send_text(conn, "COMMIT") && send_text(conn, "BEGIN") &&
 	       send_text(conn, "SELECT acemq._consume_quit_if_outdated()") && PQsendFlushRequest(conn);
+}
+
+/* Free the names.  DEALLOCATE ALL never fails, but makes the next check of the catalogs read all columns. */
+static bool
+send_deallocation(HandlerProcess *process, const char *const *names)
+{
+	int count = process->has_prepared ? STATEMENTS_PER_CALL : 1;
+	bool sent = true;
+
+	process->round.received -= count;
+	for (int i = 0; i < count; i++)
+		sent = sent && send_text(process->conn, psprintf("DEALLOCATE %s", process->has_prepared ? names[i] : "ALL"));
+	return sent;
 }
 
 /* Prepare the statements of a call, unless the last round has done so. */
@@ -587,8 +605,8 @@ send_preparation(HandlerProcess *process, const Statement *steps, const char *co
 		return true;
 	forget_prepared(process);
 	process->prepared = MemoryContextStrdup(TopMemoryContext, texts);
-	process->round.received -= 1 + STATEMENTS_PER_CALL;
-	sent = send_text(process->conn, "DEALLOCATE ALL");
+	process->round.received -= STATEMENTS_PER_CALL;
+	sent = send_deallocation(process, names);
 	for (int i = 0; i < STATEMENTS_PER_CALL; i++)
 		sent = sent && PQsendPrepare(process->conn, names[i], steps[i].sql, 0, NULL);
 	return sent;
@@ -605,7 +623,7 @@ send_round(HandlerProcess *process)
 	Statement steps[] = {{psprintf("SET LOCAL statement_timeout = " INT64_FORMAT, timeout_ms)},
 	                     round->calls[0].statement,
 	                     {"COMMIT AND CHAIN"}};
-	bool sent = send_opening(conn, GetCurrentTimestamp() >= replacing_until);
+	bool sent = send_opening(conn, needs_check(process));
 
 	round->received = -STATEMENTS_BEFORE_CALLS;
 	round->prepares = process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE;

@@ -40,6 +40,9 @@ typedef struct Delivery
 	int conflicts;     /* in a row */
 	int64 conflict_us; /* the time that those have taken */
 	bool not_json;     /* the server could not parse its payload */
+
+	/* managed/handler_process.c */
+	bool checked; /* since it arrived, a check of the catalogs has ended a session */
 } Delivery;
 
 /*

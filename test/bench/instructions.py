@@ -29,10 +29,6 @@ exec valgrind --quiet --vgdb=no --tool=callgrind --callgrind-out-file={folder}/%
     --dump-before={mark} --dump-after={mark} {postgres} "$@"
 """
 
-# The check for migrations takes up to a twentieth of the time.  A short run would meet it by chance, so it is left out.
-PUT_OFF_CHECK = """SELECT setval(to_regclass('acemq.round_check_due'),
-                                 (1e6 * extract(epoch FROM now() + interval '30 s'))::bigint)"""
-
 
 def restart_under_callgrind(cluster):
     """The folder to which the backends write their counts."""
@@ -55,7 +51,6 @@ def per_message(stage, database, folder, receiving, warm_up, count):
         (pid,), = await_until(lambda: database.sql(
             "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle'"
             " AND application_name IN ('acemq handler', '') AND (SELECT count(*) FROM effects) = %s", (total,)), 120)
-        database.sql(PUT_OFF_CHECK)
         database.sql("SELECT pg_log_backend_memory_contexts(%s)", (pid,))
         return pid
 

@@ -38,7 +38,6 @@ def test_a_record_follows_a_columns_new_type(db):
     assert [effect["payload"]["n"] for effect in effects(db)] == list(range(300))
 
 
-@pytest.mark.extension_only("acemq-relay replaces its sessions a moment later: see test_managed_handlers.py")
 @pytest.mark.long_only
 @pytest.mark.parametrize("statements", [
     ["ALTER TABLE account ALTER amount TYPE numeric(12, 4)"],

@@ -53,7 +53,7 @@ def test_nothing_is_left_behind_for_the_next_message(db):
     db.sql("""CREATE VIEW state AS SELECT pg_backend_pid(), current_user, session_user,
                   current_setting('search_path') AS path, current_setting('synchronous_commit') AS sync,
                   nullif(current_setting('app.tenant', true), '') AS tenant, to_regclass('pg_temp.t')::oid AS temp,
-                  (SELECT count(*) FROM pg_prepared_statements WHERE from_sql) AS prepared,
+                  (SELECT count(*) FROM pg_prepared_statements WHERE from_sql AND name <> 'acemq_types') AS prepared,
                   (SELECT count(*) FROM pg_cursors WHERE name <> '') AS held,
                   (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()) AS locks;
               CREATE TABLE seen (LIKE state)""")

@@ -1,8 +1,7 @@
 """What happens while messages are handled.  None of it is a message's fault, so each must take effect exactly once, in
 its only attempt, and with the types and settings that were committed before it was sent.
 
-A drain runs when the event is over, as an application's test would.  A busy acemq-relay notices a migration late,
-unless the consumer was paused, so the other migrations begin when it is quiet.
+A drain runs when the event is over, as an application's test would.
 """
 
 import contextlib
@@ -90,10 +89,6 @@ class Trial:
         self.send(6, sleep=0.01)
         self.settle()
 
-    def await_quiet(self):
-        for host in self.serving:
-            host.await_quiet()
-
     def calls(self, host):
         return host.db.value(f"SELECT last_value FROM app.{self.name}_calls")
 
@@ -163,8 +158,6 @@ def while_it_is(when, trial):
     """Running, paused or stopped.  Only acemq-relay can be stopped."""
     if when == "paused":
         trial.sql("SELECT acemq.consumer_pause('{s}')")
-    else:
-        trial.await_quiet()
     for host in trial.serving:
         if when == "paused":
             host.await_state("paused")
@@ -199,7 +192,6 @@ def change_setting(when, trial):
         trial.sql("ALTER DATABASE {database} SET app.region = {region}", region=trial.state["region"])
         trial.send()
     trial.settle()
-    trial.await_quiet()
     trial.state["region"] = ""
     trial.sql("ALTER DATABASE {database} RESET app.region")
 

@@ -84,12 +84,6 @@ class Host:
         await_until(lambda: not self.db.sql(query, (state,)), WAIT, lambda: (self.name, self.db.sql(query, (state,))),
                     0.2)
 
-    def await_quiet(self):
-        """Until acemq-relay has time to check the catalogs.  test_managed_outdated.py shows what a busy one does."""
-        if self.db.value("SELECT to_regclass('acemq.round_check_due')"):
-            await_until(lambda: self.db.value("SELECT last_value <= extract(epoch FROM now()) * 1e6"
-                                              " FROM acemq.round_check_due"), WAIT)
-
     def add(self, messages):
         """Send (queue, id, payload, reply_to) through the outbox.  A plus sign after an id marks a second copy."""
         self.db.sql("SELECT count(acemq.outbox_add('', m ->> 0, (m ->> 2)::jsonb, message_id => m ->> 1,"

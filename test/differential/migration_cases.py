@@ -123,6 +123,21 @@ ROUND_TRIPS = {
                                    *2 * [EXCHANGE.format("DOMAIN", "shop", "price")]),
 }
 
+# Migrations that involve partitions and are not routine: a preparation and the migration, both with the new {type}.
+PARENT = "CREATE TABLE shop.parent (id int, amount {type}) PARTITION BY LIST (id);"
+OLD_PARENT = ("CREATE TABLE shop.old_parent (LIKE shop.item) PARTITION BY LIST (id);"
+              " ALTER TABLE shop.old_parent ATTACH PARTITION shop.item DEFAULT;")
+ATTACH = MIGRATIONS["column type"] + "; ALTER TABLE shop.parent ATTACH PARTITION shop.item DEFAULT"
+WITH_PARTITIONS = {
+    "altered and attached": (PARENT, ATTACH),
+    "moved to another parent": (PARENT + OLD_PARENT,
+                                "ALTER TABLE shop.old_parent DETACH PARTITION shop.item;" + ATTACH),
+    "exchanged partitions": (PARENT + OLD_PARENT + "CREATE TABLE shop.spare PARTITION OF shop.parent DEFAULT;"
+                             " INSERT INTO shop.spare VALUES (1, 1)", EXCHANGE.format("TABLE", "shop", "item")),
+    "replaced by a partition": (PARENT, "DROP TABLE shop.item; CREATE TABLE shop.item PARTITION OF shop.parent DEFAULT;"
+                                " INSERT INTO shop.item VALUES (1, 1)"),
+}
+
 # Routine work, which must end no session.
 ROUTINE_OBJECTS = """
     CREATE TABLE shop.events (day int PRIMARY KEY, id serial, note text CHECK (note <> ''), state shop.state)

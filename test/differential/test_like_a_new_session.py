@@ -16,7 +16,7 @@ from consuming import WAIT
 from handler_cases import Role
 from handler_hosts import DIRECT, EXTENSION, SESSION_POOL, TRANSACTION_POOL, PooledHost
 from migration_cases import (MIGRATIONS, OBJECTS, ROUND_TRIPS, ROUTINE, ROUTINE_OBJECTS, TRIGGER, TYPES, USES,
-                             WITH_EXPRESSION)
+                             WITH_EXPRESSION, WITH_PARTITIONS)
 
 # One call tries all uses, and undoes what they write.  It keeps their errors, so acemq never learns of one.
 HANDLER = """
@@ -76,7 +76,6 @@ class Shop:
 
     def send(self, uses=True):
         message_id = f"m{next(_numbers)}"
-        self.host.await_quiet()
         self.host.publish(self.role.name, [{"id": message_id, "uses": uses}])
         return message_id
 
@@ -132,6 +131,9 @@ def try_migrations(shop, rng, names, moment):
     if names[0] in ROUND_TRIPS:
         preparation, there, back = ROUND_TRIPS[names[0]]
         steps = [(there, others[0]), (back, first)]
+    elif names[0] in WITH_PARTITIONS:
+        preparation, migration = WITH_PARTITIONS[names[0]]
+        steps = [(migration, others[0])]
     else:
         preparation, steps = "", [(MIGRATIONS[name], type) for name, type in zip(names, others)]
     shop.rebuild(first, preparation.format(type=others[0]))
@@ -158,6 +160,11 @@ def test_some_migrations(host):
     plans = [([name], "before") for name in ("partitioned successor", "overload", "domain earlier in the path")]
     plans += [(["column type"], "during"), (["result type and back"], "after")]
     assert_like_a_new_session(host, rng, rng.sample(USES, 80), plans)
+
+
+def test_migrations_with_partitions(host):
+    uses = [use for use in USES if "item" in use[1] and "UPDATE" not in use[1]]
+    assert_like_a_new_session(host, random.Random(5), uses, [([name], "before") for name in WITH_PARTITIONS])
 
 
 @pytest.mark.long_only

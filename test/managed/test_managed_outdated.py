@@ -1,12 +1,17 @@
 """When acemq-relay checks the catalogs.  differential/test_like_a_new_session.py tests what a check finds."""
 
+import contextlib
 import json
+import pathlib
+import random
 
 import pytest
 
 from checks import await_until
-from consuming import WAIT, await_consumer, consumer, handler, publish_numbers
-from managed import OPERATOR
+from cluster import fetch
+from consuming import WAIT, await_consumer, await_effects, await_lock_wait, consumer, handler, publish_numbers
+from managed import OPERATOR, Relay
+from pooler import PgBouncer
 
 STORES_AMOUNT = "DECLARE a invoices.amount%TYPE := 10.49; BEGIN UPDATE invoices SET amount = a; END;"
 DEFINE = f"""SELECT acemq.consumer_define('q', 'q', 'handle', '{json.dumps({"run_as": OPERATOR})}')"""
@@ -22,33 +27,95 @@ def consume(db, code):
     await_consumer(db, acked=1)
 
 
-def put_off_checks(db, seconds=59):
-    """As with a busy consumer and very many tables."""
-    db.sql("SELECT setval('acemq.round_check_due', ((extract(epoch FROM now()) + %s) * 1e6)::bigint)", (seconds,))
+@contextlib.contextmanager
+def served(db, vhost, mode, settings=""):
+    """By a relay that connects directly, or through PgBouncer in this mode."""
+    db.vhost = vhost
+    with contextlib.closing(PgBouncer(db.cluster, db.cluster.sockets, OPERATOR, resets=mode == "resetting")) as pooler:
+        config = pathlib.Path(pooler.config)
+        if mode == "session":
+            config.write_text(config.read_text().replace("= transaction", "= session") + settings)
+        if mode != "direct":
+            pooler.restart()
+        with Relay(db, vhost, command="consume", **({} if mode == "direct" else pooler.environment())):
+            yield
 
 
-@pytest.mark.parametrize("before, after", [
-    ("SELECT acemq.consumer_pause('q')", "SELECT acemq.consumer_resume('q')"),
-    ("SELECT", "SELECT acemq.consumer_resume('q')"),
-    ("SELECT", "SELECT acemq.deploy_begin('other'); SELECT acemq.deploy_end()")], ids=["paused", "resumed", "deployed"])
-def test_a_resume_and_a_deploy_force_the_check(db, before, after):
-    """Rounds that open before the migration commits must not use up the forced check."""
-    consume(db, STORES_AMOUNT)
-    db.sql(before)
-    db.sql("SELECT acemq._consume_outdated_at(false)")
-    put_off_checks(db)
-    db.sql(f"BEGIN; ALTER TABLE invoices ALTER amount TYPE numeric; {after}")
-    db.cluster.sql("SELECT acemq._consume_outdated_at(false)", dbname=db.name)
-    db.sql("COMMIT")
-    publish_numbers(db, [1])
-    await_consumer(db, acked=2)
-    assert db.value("SELECT amount::text FROM invoices") == "10.49"
+# What the handler's variables are declared as, and the migrations that give each a new {type}, in their order.
+CHANGES = {
+    "item.amount%TYPE": ["ALTER TABLE item ALTER amount TYPE {type}", "CREATE TABLE front.item (amount {type})",
+                         "ALTER TABLE front.item ALTER amount TYPE {type}"],
+    "pair.amount%TYPE": ["ALTER TYPE pair ALTER ATTRIBUTE amount TYPE {type}"],
+    "price": ["ALTER DOMAIN price RENAME TO old_price; CREATE DOMAIN price AS {type}",
+              "CREATE DOMAIN front.price AS {type}"],
+}
+MANY_ROUNDS = """DO $$ BEGIN
+    WHILE clock_timestamp() < now() + interval '400 ms' LOOP PERFORM acemq._consume_outdated_at(false); END LOOP;
+    END $$"""
 
 
-def test_a_failure_is_checked_although_rounds_are_not(db):
+@pytest.mark.parametrize("mode", ["direct", "transaction", pytest.param("session", marks=pytest.mark.long_only),
+                                  pytest.param("resetting", marks=pytest.mark.long_only)])
+def test_a_busy_consumer_sees_each_new_type_at_once(plain, vhost, mode):
+    columns = ", ".join(f"c{n} int" for n in range(1000))
+    plain.sql("".join(f"CREATE TYPE wide{n} AS ({columns});" for n in range(20)))
+    plain.sql("""CREATE SCHEMA front; GRANT USAGE ON SCHEMA front TO PUBLIC; CREATE TABLE item (amount int);
+                 CREATE TYPE pair AS (amount int); CREATE DOMAIN price AS int;
+                 CREATE TABLE seen (id text, name text, scale int); GRANT ALL ON seen TO PUBLIC""")
+    code = "".join(f"DECLARE a {name} := 0; BEGIN INSERT INTO seen VALUES (m.id, '{name}', scale(a)); END;"
+                   for name in CHANGES)
+    plain.sql(f"ALTER DATABASE {plain.name} SET search_path = front, public")
+    names = [name for name, migrations in CHANGES.items() for _ in migrations]
+    random.Random(mode).shuffle(names)
+    with served(plain, vhost, mode):
+        consume(plain, code)
+        plain.sql(MANY_ROUNDS)
+        for n, name in enumerate(names, 1):
+            plain.sql(CHANGES[name][names[:n - 1].count(name)].format(type=f"numeric(12, {n})"))
+            plain.sql("DELETE FROM seen")
+            publish_numbers(plain, range(30 * n, 30 * n + 30))
+            await_effects(plain, 30 * n + 1)
+            assert plain.sql("SELECT DISTINCT scale FROM seen WHERE name = %s", (name,)) == [(n,)], name
+
+
+def test_only_the_first_round_of_a_session_can_go_unchecked(plain):
+    """The program of 0.7.0 asks for that on all its connections while it replaces one."""
+    is_outdated = "SELECT is_outdated FROM acemq._consume_open(pg_backend_pid(), may_check => false)"
+    plain.sql("CREATE TABLE item (amount int); SELECT acemq._consume_outdated_at(false)")
+    with contextlib.closing(plain.connect(autocommit=True)) as session:
+        plain.sql("ALTER TABLE item ALTER amount TYPE numeric")
+        assert fetch(session, is_outdated) == [(False,)]
+        fetch(session, "DISCARD ALL")
+        assert fetch(session, is_outdated) == [(True,)]
+
+
+def test_a_call_that_fails_behind_a_truncate_costs_no_attempt(db):
+    db.sql(f"ALTER DATABASE {db.name} SET default_transaction_isolation = 'repeatable read'")
+    consume(db, "ASSERT EXISTS (SELECT FROM invoices);")
+    with contextlib.closing(db.connect()) as reload:
+        fetch(reload, "TRUNCATE invoices; INSERT INTO invoices VALUES (1)")
+        publish_numbers(db, [1])
+        await_lock_wait(db)
+        reload.commit()
+    await_until(lambda: db.value("SELECT acked + dead_lettered = 2 FROM acemq.consumers"), WAIT)
+    assert db.sql("SELECT attempt FROM effects") == [(1,), (1,)]
+
+
+def test_no_call_is_sent_on_a_connection_that_a_small_pool_cannot_serve(plain, vhost):
+    """It would wait until another connection has been idle for long enough to be closed."""
+    plain.vhost = vhost
+    vhost.declare("q")
+    plain.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_define('q', 'q', %s, %s)",
+              (OPERATOR, handler(plain), json.dumps({"run_as": OPERATOR, "concurrency": 4})))
+    plain.sql("SELECT acemq._consume_outdated_at(false)")
+    publish_numbers(plain, range(400))
+    with served(plain, vhost, "session", "default_pool_size = 3\nquery_wait_timeout = 5\n"):
+        assert not any(effect["redelivered"] for effect in await_effects(plain, 400))
+
+
+def test_a_failure_after_a_migration_costs_no_attempt(db):
     consume(db, """DECLARE r record; BEGIN SELECT * INTO r FROM invoices; PERFORM r.amount + 1;
                    EXCEPTION WHEN OTHERS THEN RAISE 'could not bill: %', SQLERRM; END;""")
-    put_off_checks(db)
     db.sql("ALTER TABLE invoices ALTER amount TYPE bigint")
     publish_numbers(db, range(1, 6))
     assert await_consumer(db, acked=6)["dead_lettered"] == 0
@@ -59,32 +126,41 @@ def test_constant_ddl_stops_no_consumer(db):
     publish_numbers(db, range(1, 20))
 
     def migrate():
-        db.sql("SELECT setval('acemq.round_check_due', 1); ALTER FUNCTION handle COST 100")
+        db.sql("ALTER FUNCTION handle COST 100")
         return db.value("SELECT count(*) = 20 FROM effects")
 
     await_until(migrate, WAIT, lambda: consumer(db), interval=0)
 
 
-@pytest.mark.parametrize("after_failure, allowance", [(False, "round_check_due"), (True, "failure_check_due")])
-def test_checks_take_a_small_part_of_the_time(plain, after_failure, allowance):
-    """Each check is charged twenty times its duration, so a busy caller runs out, and then reads no catalog."""
-    def checks():
-        return plain.value("SELECT pg_stat_get_xact_function_calls('acemq._catalog_checksum'::regproc)")
+def test_columns_are_read_only_after_a_change_of_a_relation(plain):
+    def reads_after(statement):
+        count = "SELECT coalesce(pg_stat_get_xact_function_calls('acemq._sum_relations'::regproc), 0)"
+        plain.sql(statement)
+        plain.sql("BEGIN; SET LOCAL track_functions = pl")
+        before = plain.value(count)
+        plain.sql("SELECT acemq._consume_outdated_at(n > 2) FROM generate_series(1, 5) n")
+        reads = plain.value(count) - before
+        plain.sql("COMMIT")
+        return reads
 
-    plain.sql("BEGIN; SET LOCAL track_functions = pl; SELECT acemq._consume_outdated_at(%s)", (after_failure,))
-    plain.sql(f"""DO $$ BEGIN
-        WHILE (SELECT last_value FROM acemq.{allowance}) < extract(epoch FROM clock_timestamp()) * 1e6 LOOP
-            PERFORM acemq._consume_outdated_at({after_failure});
-        END LOOP; END $$""")
-    before = checks()
-    plain.sql("SELECT count(acemq._consume_outdated_at(%s)) FROM generate_series(1, 200)", (after_failure,))
-    assert before <= checks() < before + 100
-    plain.sql("ROLLBACK")
+    assert reads_after("CREATE TABLE item (amount int); CREATE TEMP TABLE first ()") == 1
+    for statement in ("INSERT INTO item VALUES (1)", "CREATE TEMP TABLE second ()",
+                      "SELECT acemq._consume_finish('', ''), acemq._consume_flush()"):
+        assert reads_after(statement) == 0, statement
+    for statement in ("ALTER TABLE item RENAME amount TO total", "REVOKE ALL ON TYPE item FROM PUBLIC",
+                      "DEALLOCATE ALL"):
+        assert reads_after(statement) == 1, statement
+
+
+def test_the_check_does_not_execute_a_statement_of_its_caller(plain):
+    plain.sql("CREATE SEQUENCE ran; GRANT ALL ON ran TO PUBLIC")
+    plain.sql(plain.value("SELECT acemq._types_statement()") + ", nextval('public.ran')")
+    plain.sql("SELECT acemq._consume_outdated_at(false)")
+    assert not plain.value("SELECT is_called FROM ran")
 
 
 def test_times_from_another_clock_stop_neither_checks_nor_calls(db):
     consume(db, STORES_AMOUNT)
-    put_off_checks(db, 86400)
     db.sql("UPDATE acemq.catalog_state SET changed_at = now() + interval '1 day'")
     for n, (type, amount) in enumerate([("int", "10"), ("numeric", "10.49")], 1):
         db.sql(f"ALTER TABLE invoices ALTER amount TYPE {type}")

@@ -268,7 +268,7 @@ AS $$
 DECLARE
     prepared text;
 BEGIN
-    FOR prepared IN SELECT name FROM pg_prepared_statements WHERE from_sql LOOP
+    FOR prepared IN SELECT name FROM pg_prepared_statements WHERE from_sql AND name <> 'acemq_types' LOOP
         EXECUTE format('DEALLOCATE %I', prepared);
     END LOOP;
     DISCARD SEQUENCES;

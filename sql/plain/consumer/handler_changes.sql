@@ -3,84 +3,165 @@
 -- A session keeps parsed expressions, the types of variables and the role's settings, and PostgreSQL does not renew all
 -- of them after DDL.  Nothing says what a session has kept.  So any change of the catalogs outdates all sessions that
 -- began before it was noticed, and those end before they call a handler.
+--
+-- DDL gives the catalog rows that it writes a new xmin, so a checksum of those also changes if a
+-- second migration undoes the first.  16384 is the first OID of an object that is not built in.
 
--- DDL gives the catalog rows that it writes a new xmin, so the sum also changes if a second migration undoes the first.
--- TRUNCATE and VACUUM FULL write pg_class, which therefore only selects the relations.  Renaming one writes its row type.
--- A partition has the columns of its parent.  16384 is the first OID of an object that is not built in.
+CREATE OR REPLACE FUNCTION acemq._ignored_schemas() RETURNS SETOF oid LANGUAGE sql STABLE AS $$
+    SELECT oid FROM pg_namespace
+    WHERE nspname = 'acemq' OR starts_with(nspname, 'pg_temp_') OR starts_with(nspname, 'pg_toast')
+$$;
+COMMENT ON FUNCTION acemq._ignored_schemas IS 'internal: the schemas whose changes outdate no session';
+
+-- ---- relations and types ----
+
+-- TRUNCATE and VACUUM FULL write pg_class, so its xmin is of no use.  Renaming a relation writes its
+-- row type.  A partition that was attached as it was created has only ever had its parent's columns.
+CREATE OR REPLACE FUNCTION acemq._sum_relations(relations oid[]) RETURNS numeric[]
+    LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+BEGIN
+    RETURN (
+        SELECT ARRAY[coalesce(sum(parts.checksum), 0),
+                     coalesce(sum(hashoidextended(c.relfilenode, c.oid::bigint)), 0)]
+        FROM pg_class c JOIN pg_type t ON t.oid = c.reltype, LATERAL (
+            SELECT sum(hashoidextended(c.oid, version::text::bigint)) AS checksum
+            FROM (SELECT t.xmin UNION ALL
+                  SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0) part (version)
+            WHERE NOT c.relispartition
+               OR (SELECT i.xmin FROM pg_inherits i WHERE inhrelid = c.oid LIMIT 1) <> t.xmin) parts
+        WHERE c.oid = ANY (relations));
+END $$;
+COMMENT ON FUNCTION acemq._sum_relations IS 'internal: checksums of the definitions and of the files of relations';
+
+-- This is marked IMMUTABLE so that the planner calls it.  The inner function is VOLATILE so that it
+-- takes a new snapshot: a change that it does not see is then sure to invalidate the plan.
+CREATE OR REPLACE FUNCTION acemq._sum_relations_when_planned(relations oid[]) RETURNS numeric[]
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+BEGIN
+    RETURN acemq._sum_relations(relations);
+END $$;
+COMMENT ON FUNCTION acemq._sum_relations_when_planned IS 'internal: _sum_relations() as a constant of a plan';
+
+-- The beginning of the statement that _type_checksums() prepares.  The number in its comment changes
+-- with every type, and so with a new relation.  That number is quick to compute, but is of no use as a
+-- checksum, because it also depends on partitions and on the order of the rows.
+CREATE OR REPLACE FUNCTION acemq._types_statement_head() RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    versions constant xid[] :=
+        ARRAY(SELECT xmin FROM pg_type
+              WHERE oid >= 16384 AND typnamespace NOT IN (SELECT * FROM acemq._ignored_schemas()))
+        || ARRAY(SELECT xmin FROM pg_enum);
+BEGIN
+    RETURN format('/* %s */ PREPARE acemq_types AS'
+                  ' SELECT acemq._sum_relations_when_planned(ARRAY[0::pg_catalog.oid',
+                  hash_array_extended(versions, 0));
+END $$;
+COMMENT ON FUNCTION acemq._types_statement_head IS 'internal: how _types_statement() would begin';
+
+-- The rest is only numbers: the OIDs of the relations, and the checksum of the other types.  This
+-- function is STABLE, so all parts of the text are from one snapshot.
+CREATE OR REPLACE FUNCTION acemq._types_statement() RETURNS text LANGUAGE sql STABLE AS $$
+    WITH types AS (
+        SELECT oid, xmin AS version, typrelid FROM pg_type
+        WHERE oid >= 16384 AND typarray <> 0 AND typnamespace NOT IN (SELECT * FROM acemq._ignored_schemas()))
+    SELECT format('%s%s]),%s', acemq._types_statement_head(),
+                  (SELECT string_agg(format(',%L', typrelid), '') FROM types WHERE typrelid <> 0),
+                  coalesce(sum(hashoidextended(oid, version::text::bigint)), 0))
+    FROM (SELECT oid, version FROM types WHERE typrelid = 0
+          UNION ALL SELECT oid, xmin FROM pg_enum WHERE enumtypid IN (SELECT oid FROM types)) others
+$$;
+COMMENT ON FUNCTION acemq._types_statement IS 'internal: the text of the statement that _type_checksums() prepares';
+
+-- There are too many columns to read them before each round of calls.  So their checksum is kept as
+-- a constant in the plan of a prepared statement.  A statement depends on each relation that it names
+-- by an OID constant, without locking it, and PostgreSQL plans it again when one of them changes.
+-- For a new relation or any other change of a type, the statement is replaced.
+CREATE OR REPLACE FUNCTION acemq._type_checksums(OUT definitions numeric, OUT storage numeric)
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    head constant bytea := convert_to(acemq._types_statement_head(), 'UTF8');
+    is_current boolean;
+    of_relations numeric[];
+BEGIN
+    -- This runs as the owner, and the caller could have prepared code of its own under the name.  So
+    -- nothing but numbers may follow the head.
+    SELECT from_sql AND rtrim(convert_to(statement, 'UTF8'), ''',0123456789])-') = head INTO is_current
+    FROM pg_prepared_statements WHERE name = 'acemq_types';
+    IF NOT is_current THEN
+        DEALLOCATE acemq_types;
+    END IF;
+    IF is_current IS NOT TRUE THEN
+        EXECUTE acemq._types_statement();
+    END IF;
+    -- With a constant string, plpgsql_check would report that EXECUTE returns no rows.
+    EXECUTE concat('EXECUTE acemq_types') INTO of_relations, definitions;
+    definitions := definitions + of_relations[1];
+    storage := of_relations[2];
+END $$;
+COMMENT ON FUNCTION acemq._type_checksums IS 'internal: checksums of all relations and types, computed only after a change';
+
+-- ---- other objects ----
+
 CREATE OR REPLACE FUNCTION acemq._catalog_checksum() RETURNS numeric
     LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off
     SET jit = off
 AS $$
 BEGIN
     RETURN (
-        WITH ignored AS (
-            SELECT oid FROM pg_namespace WHERE nspname = 'acemq' OR starts_with(nspname, 'pg_temp_') OR starts_with(nspname, 'pg_toast')),
-        objects (id, version, schema) AS (
+        WITH objects (id, version, schema) AS (
             SELECT oid, xmin, oid FROM pg_namespace
             UNION ALL SELECT oid, xmin, pronamespace FROM pg_proc WHERE oid >= 16384
             UNION ALL SELECT oid, xmin, oprnamespace FROM pg_operator WHERE oid >= 16384
             UNION ALL SELECT oid, xmin, collnamespace FROM pg_collation WHERE oid >= 16384
             UNION ALL SELECT oid, xmin, cfgnamespace FROM pg_ts_config WHERE oid >= 16384
             UNION ALL SELECT oid, xmin, dictnamespace FROM pg_ts_dict WHERE oid >= 16384
-            UNION ALL SELECT oid, xmin, typnamespace FROM pg_type WHERE oid >= 16384 AND typrelid = 0 AND typarray <> 0
-            UNION ALL SELECT oid, xmin, (SELECT typnamespace FROM pg_type WHERE oid = enumtypid) FROM pg_enum
             UNION ALL SELECT oid, xmin, connamespace FROM pg_constraint WHERE contypid >= 16384
             UNION ALL SELECT oid, xmin, (SELECT typnamespace FROM pg_type WHERE oid = greatest(castsource, casttarget))
                       FROM pg_cast WHERE oid >= 16384
             UNION ALL SELECT setrole, xmin, 0 FROM pg_db_role_setting
                       WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
-                        AND (setrole = 0 OR pg_get_userbyid(setrole) IN (SELECT run_as FROM acemq.consumer))),
-        versions (id, version) AS (
-            SELECT id, version FROM objects WHERE schema NOT IN (TABLE ignored)
-            UNION ALL
-            SELECT c.oid, part.xmin FROM pg_class c, LATERAL (
-                SELECT xmin FROM pg_type WHERE oid = c.reltype
-                UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0) part
-            WHERE c.oid >= 16384 AND relkind NOT IN ('i', 'I', 't') AND NOT relispartition AND relnamespace NOT IN (TABLE ignored))
-        SELECT sum(hashoidextended(id, version::text::bigint)) FROM versions);
+                        AND (setrole = 0 OR pg_get_userbyid(setrole) IN (SELECT run_as FROM acemq.consumer)))
+        SELECT sum(hashoidextended(id, version::text::bigint))
+        FROM objects WHERE schema NOT IN (SELECT * FROM acemq._ignored_schemas()));
 END $$;
-COMMENT ON FUNCTION acemq._catalog_checksum IS 'internal: a number that changes with all that a session may have cached';
+COMMENT ON FUNCTION acemq._catalog_checksum IS 'internal: a number that changes with all that a session may have cached, except relations and types';
 
--- Checks the catalogs if that is due, and returns when they were last seen to change.
---
--- A check takes longer with each table.  So rounds of calls may spend a twentieth of the time on it, and failed calls
--- another, which rounds cannot use up.  Each can save the allowance of four seconds.  consumer_resume() and deploy_end()
--- write a consumer or a deploy, and that forces a check as soon as they have committed.
+-- ---- the check ----
+
+-- Checks the catalogs, and returns when they were last seen to change.  TRUNCATE and the like outdate
+-- no session, but a call with an older snapshot finds the table empty.  So they count `after_failure`.
 --
 -- A time in the future is from the clock of another server, or from before the clock was set back.
 CREATE OR REPLACE FUNCTION acemq._consume_outdated_at(after_failure boolean, may_check boolean = true) RETURNS timestamptz
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
 AS $$
 DECLARE
-    allowance constant regclass := CASE WHEN after_failure THEN 'acemq.failure_check_due' ELSE 'acemq.round_check_due' END;
-    began constant bigint := extract(epoch FROM clock_timestamp()) * 1e6;
-    due bigint := coalesce(pg_sequence_last_value(allowance), 0);
     known acemq.catalog_state;
-    definitions_now numeric;
     checksum_now numeric;
+    storage_now numeric;
 BEGIN
     SELECT * INTO known FROM acemq.catalog_state WHERE changed_at <= clock_timestamp();
-    SELECT coalesce(sum(hashtextextended(xmin::text, 0)), 0) INTO definitions_now
-    FROM (SELECT xmin FROM acemq.consumer UNION ALL SELECT xmin FROM acemq.deploy) written;
-    IF due > began + 60e6 THEN
-        due := 0;
+    IF may_check OR NOT FOUND THEN
+        SELECT definitions + acemq._catalog_checksum(), storage INTO checksum_now, storage_now
+        FROM acemq._type_checksums();
+        IF checksum_now IS DISTINCT FROM known.checksum THEN
+            INSERT INTO acemq.catalog_state AS old (checksum, changed_at, changed_in, storage)
+            VALUES (checksum_now, clock_timestamp(), pg_current_xact_id(), storage_now)
+            ON CONFLICT (only_row) DO UPDATE
+            SET checksum = checksum_now, changed_at = clock_timestamp(), changed_in = excluded.changed_in,
+                storage = storage_now, storage_changed_at = NULL
+            WHERE old.checksum <> checksum_now OR old.changed_at > clock_timestamp();
+        ELSIF storage_now IS DISTINCT FROM known.storage THEN
+            UPDATE acemq.catalog_state
+            SET storage = storage_now, storage_changed_at = clock_timestamp(), changed_in = pg_current_xact_id()
+            WHERE storage IS DISTINCT FROM storage_now;
+        END IF;
+        SELECT * INTO known FROM acemq.catalog_state;
     END IF;
-    IF known.definitions = definitions_now AND (due > began OR NOT may_check) THEN
-        RETURN known.changed_at;
-    END IF;
-
-    checksum_now := acemq._catalog_checksum();
-    due := greatest(least(due, began), began - 4e6) + 20 * (extract(epoch FROM clock_timestamp()) * 1e6 - began);
-    PERFORM setval(allowance, due);
-    IF checksum_now IS DISTINCT FROM known.checksum THEN
-        INSERT INTO acemq.catalog_state AS old VALUES (true, checksum_now, definitions_now, clock_timestamp(), pg_current_xact_id())
-        ON CONFLICT (only_row) DO UPDATE
-        SET checksum = checksum_now, definitions = definitions_now, changed_at = clock_timestamp(), changed_in = excluded.changed_in
-        WHERE old.checksum <> checksum_now OR old.changed_at > clock_timestamp();
-    ELSIF definitions_now <> known.definitions THEN
-        UPDATE acemq.catalog_state SET definitions = definitions_now;
-    END IF;
-    RETURN (SELECT changed_at FROM acemq.catalog_state);
+    RETURN greatest(known.changed_at, CASE WHEN after_failure THEN known.storage_changed_at END);
 END $$;
 COMMENT ON FUNCTION acemq._consume_outdated_at IS 'internal: the time before which a session that calls handlers must not have begun';
 
@@ -100,8 +181,8 @@ CREATE OR REPLACE FUNCTION acemq._consume_schema(OUT ddl bigint, OUT session big
 AS $$
 BEGIN
     began_at := clock_timestamp();
-    session := extract(epoch FROM acemq._consume_outdated_at(true)) * 1e6;
-    ddl := session;
+    session := extract(epoch FROM acemq._consume_outdated_at(false)) * 1e6;
+    ddl := extract(epoch FROM acemq._consume_outdated_at(true, may_check => false)) * 1e6;
     ended_at := clock_timestamp();
 END $$;
 COMMENT ON FUNCTION acemq._consume_schema IS 'internal: for acemq-relay 0.5.0, numbers that change with a migration';

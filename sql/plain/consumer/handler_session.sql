@@ -36,6 +36,10 @@ COMMENT ON FUNCTION acemq._consume_custom_settings IS 'internal: the custom sett
 -- Begins a round of calls, in a transaction of its own.  `client_pid` is what the program was told when it connected,
 -- which is this backend unless a pooler is in between.  Only the program of 0.6.0 reads `snapshot`.  This function has
 -- no SET clause, since it reads the settings.
+--
+-- Constant DDL must not end each new session before its first call.  So the program turns `may_check`
+-- off if a check for the same messages has already ended a session.  That of 0.7.0 does so for any
+-- messages and on all connections, and therefore only a session's first round can go unchecked.
 CREATE OR REPLACE FUNCTION acemq._consume_open(
     client_pid bigint, may_check boolean = true,
     OUT backend integer, OUT began_at timestamptz, OUT snapshot text, OUT outdated_at timestamptz, OUT is_outdated boolean)
@@ -44,6 +48,8 @@ AS $$
 DECLARE
     settings text[] := nullif(current_setting('acemq_handler.settings', true), '');
     names text[] := settings[:][1:1];
+    has_opened constant boolean := current_setting('acemq_handler.outdated', true) IS NOT NULL;
+    changed_at timestamptz;
 BEGIN
     IF current_setting('transaction_read_only')::boolean THEN
         RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only',
@@ -65,11 +71,12 @@ BEGIN
 
     -- If a crash loses what this records, the next round records it again.
     SET LOCAL synchronous_commit = off;
-    outdated_at := acemq._consume_outdated_at(false, may_check);
+    changed_at := acemq._consume_outdated_at(false, may_check OR has_opened);
+    outdated_at := acemq._consume_outdated_at(true, may_check => false);  -- to compare with after a failure
 
     -- A role that the login has switched to may not see the login's sessions.
     SET LOCAL ROLE NONE;
-    is_outdated := (SELECT backend_start < outdated_at FROM pg_stat_get_activity(backend));
+    is_outdated := (SELECT backend_start < changed_at FROM pg_stat_get_activity(backend));
     PERFORM set_config('acemq_handler.outdated', is_outdated::text, false);
     snapshot := pg_current_snapshot();
     began_at := clock_timestamp();
