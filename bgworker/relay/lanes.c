@@ -163,6 +163,13 @@ lane_moves(const Lane *lane)
 	return (lane->nwaiting == 0 && lane->on_wire == 0) || relay.now - lane->last_progress < RELAY_STALLED_MS * 1000;
 }
 
+/* It needs no further row in memory, and there may be as many such lanes as the window has rows. */
+bool
+lane_is_stalled_key(const Lane *lane)
+{
+	return lane->kind == LANE_ORDERING_KEY && lane->on_wire > 0 && !lane_moves(lane);
+}
+
 /* One row at a time, or no outcome for a while. */
 bool
 lane_lags(const Lane *lane)
@@ -179,9 +186,10 @@ lane_update_left_list(Lane *lane)
 	if (lane->in_left_list)
 		dlist_delete(&lane->left);
 	lane->in_left_list = lane->left_from != 0 && !lane->held;
-	lane->awaits_route &= lane->in_left_list;
-	if (lane->awaits_route)
-		dlist_push_tail(&table.awaiting_routes, &lane->left);
+	if (!lane->in_left_list)
+		lane->waits_in = NULL;
+	if (lane->waits_in != NULL)
+		dlist_push_tail(lane->waits_in, &lane->left);
 	else if (lane->in_left_list)
 		dlist_push_tail(lane->probe_backlog ? &table.probe_backlog : &table.left, &lane->left);
 }
@@ -211,7 +219,7 @@ lane_leave_from(Lane *lane, int64 id, TimestampTz since)
 		/* These are of the row that was the first one before. */
 		lane->left_size = 0;
 		lane->locked_until = 0;
-		lane->awaits_route = false;
+		lane->waits_in = NULL;
 	}
 	lane_update_left_list(lane);
 }
@@ -303,22 +311,29 @@ lanes_wait_for_probes(void)
 }
 
 void
+lane_wait_in(Lane *lane, dlist_head *list)
+{
+	lane->waits_in = list;
+	lane_update_left_list(lane);
+}
+
+void
+lanes_resume_from(dlist_head *list, int count)
+{
+	while (count-- > 0 && !dlist_is_empty(list))
+		lane_wait_in(dlist_head_element(Lane, left, list), NULL);
+}
+
+void
 lane_wait_for_route(Lane *lane)
 {
-	lane->awaits_route = true;
-	lane_update_left_list(lane);
+	lane_wait_in(lane, &table.awaiting_routes);
 }
 
 void
 lanes_resume_routes(int count)
 {
-	while (count-- > 0 && lanes_wait_for_routes())
-	{
-		Lane *lane = dlist_head_element(Lane, left, &table.awaiting_routes);
-
-		lane->awaits_route = false;
-		lane_update_left_list(lane);
-	}
+	lanes_resume_from(&table.awaiting_routes, count);
 }
 
 bool

@@ -19,6 +19,11 @@
 #include "lib/pairingheap.h"
 #include "utils/hsearch.h"
 
+/* About 40 MB.  A build for tests has its own limit. */
+#ifndef RELAY_LANES_MAX
+#define RELAY_LANES_MAX 100000
+#endif
+
 /* A lane's text is up to 255 bytes and there may be 100,000 failed ones: the table is keyed by a 128-bit hash instead. */
 typedef struct LaneKey
 {
@@ -86,7 +91,7 @@ struct Lane
 	bool in_left_list;
 	/* Its next row wants a probe channel and many others do too: it is not in lanes_left() meanwhile. */
 	bool probe_backlog;
-	bool awaits_route;        /* the same because of a hold on that row's route: see holds.h */
+	dlist_head *waits_in;     /* the same because of that row's route: see holds.h and relay_routes.c */
 	uint64 probe_of;          /* where that row goes: relay_trust.c */
 	Size left_size;           /* of the next row left, if there was no room for it; else 0 */
 	TimestampTz locked_until; /* somebody has the first row left locked: not read before; 0: not known to be */
@@ -114,6 +119,7 @@ extern void lane_suspect(Lane *lane);
 extern bool lane_confirmed(Lane *lane, const OutboxRow *row);
 extern void lane_timed_out(Lane *lane, const OutboxRow *row);
 extern bool lane_moves(const Lane *lane);
+extern bool lane_is_stalled_key(const Lane *lane);
 extern bool lane_lags(const Lane *lane);
 
 /* ---- rows left in the table ---- */
@@ -146,6 +152,10 @@ extern bool lanes_wait_for_probes(void);
 extern void lane_wait_for_route(Lane *lane);
 extern void lanes_resume_routes(int count);
 extern bool lanes_wait_for_routes(void);
+
+/* The same in a list of the caller's. */
+extern void lane_wait_in(Lane *lane, dlist_head *list);
+extern void lanes_resume_from(dlist_head *list, int count);
 
 /* ---- holds ---- */
 

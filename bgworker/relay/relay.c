@@ -15,6 +15,7 @@
  *		relay_due.c      rows with a due time
  *		relay_memory.c   the rows in memory
  *		relay_trust.c    which rows need a probe channel
+ *		relay_routes.c   the share of many ordering keys on one route
  *		relay_holders.c  lanes whose failed row is gone
  *		relay_cursor.c   which ids are still to be read
  *		lanes.c          the lanes
@@ -42,6 +43,7 @@
 #include "relay_memory.h"
 #include "relay_progress.h"
 #include "relay_publish.h"
+#include "relay_routes.h"
 #include "relay_settle.h"
 #include "relay_trust.h"
 #include "relay_upkeep.h"
@@ -72,6 +74,7 @@ static void
 reset_modules(void)
 {
 	lanes_reset();
+	routes_reset();
 	cursor_reset();
 	due_reset();
 	keys_reset();
@@ -260,6 +263,7 @@ relay_step(void)
 	keep_connection();
 	lanes_release();
 	trust_resume_probes();
+	routes_check();
 	if (!relay_may_send())
 		due_falls_behind(!fence_may_run());
 	fetch_make_room();
@@ -288,6 +292,7 @@ relay_next_deadline(void)
 	{
 		at = earlier_deadline(at, lanes_next_release_at());
 		at = earlier_deadline(at, trust_resume_at());
+		at = earlier_deadline(at, routes_check_at());
 		at = earlier_deadline(at, fetch_next_deadline());
 	}
 	at = earlier_deadline(at, progress_next_deadline());

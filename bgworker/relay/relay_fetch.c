@@ -42,8 +42,9 @@ typedef enum FetchSource
 typedef struct FetchState
 {
 	FetchSource source;
-	Lane *lane; /* SOURCE_LANE: the lane being read */
-	bool full;  /* memory is full: no more reading in this turn */
+	Lane *lane;             /* SOURCE_LANE: the lane being read */
+	bool full;              /* memory is full: no more reading in this turn */
+	bool lanes_have_filled; /* with rows that were left; the later scans get a little more room */
 	int offered;
 	int kept;
 	TimestampTz lane_since; /* SOURCE_LANE: of the last row dealt with */
@@ -82,8 +83,8 @@ has_room(void)
 static bool
 lane_wants_rows(const Lane *lane)
 {
-	return lane->locked_until <= relay.now && lane->nwaiting <= memory_lane_share(lane) / 2 &&
-	       lane->bytes <= memory_lane_share_bytes(lane) / 4 * 3 &&
+	return lane->locked_until <= relay.now && !lane_is_stalled_key(lane) &&
+	       lane->nwaiting <= memory_lane_share(lane) / 2 && lane->bytes <= memory_lane_share_bytes(lane) / 4 * 3 &&
 	       (lane->left_size == 0 || memory_has_bytes_for(lane, lane->left_size));
 }
 
@@ -224,7 +225,8 @@ stays_in_table(FetchState *state, Lane *lane, const OutboxRow *row)
 
 	if (!lane->held && (lane->left_from == 0 || reading_lane))
 	{
-		bool has_room = lane->nwaiting < RELAY_STRICT_ROWS && lane->bytes < memory_lane_share_bytes(lane);
+		int share = memory_waiting() < acemq_max_in_flight / 2 ? RELAY_STRICT_ROWS : 1;
+		bool has_room = lane->nwaiting < share && lane->bytes < memory_lane_share_bytes(lane);
 
 		/* To wait for room with a row of an ordering key would cost its place: the next ones are read by ids. */
 		if (lane->kind != LANE_ORDERING_KEY || reading_lane || has_room)
@@ -295,7 +297,9 @@ stops_for_room(FetchState *state, const Lane *lane, const OutboxRow *row)
 static int
 most_waiting(const FetchState *state)
 {
-	return state->source == SOURCE_KEYS ? Max(acemq_max_in_flight / 4 * 3, 1) : acemq_max_in_flight;
+	if (state->source == SOURCE_KEYS)
+		return Max(acemq_max_in_flight / 4 * 3, 1);
+	return acemq_max_in_flight + (state->lanes_have_filled ? acemq_max_in_flight / 8 : 0);
 }
 
 /* True: dealt with (in memory, or to be found again later); false: no room, stop before this row. */
@@ -540,6 +544,9 @@ fetch_lanes(FetchState *state)
 		if ((lane->left_from < cursor_next_id() || cursor_caught_up()) && lane_wants_rows(lane))
 			fetch_lane(state, lane);
 	}
+	/* Many long lanes would fill memory each time, and no scan would reach a new message. */
+	state->lanes_have_filled = state->full;
+	state->full = false;
 }
 
 static void

@@ -16,12 +16,8 @@
 #include "relay/table/outbox_store.h"
 #include "relay_cursor.h"
 #include "relay_memory.h"
+#include "relay_routes.h"
 #include "relay_trust.h"
-
-/* About 40 MB.  A build for tests has its own limit. */
-#ifndef RELAY_LANES_MAX
-#define RELAY_LANES_MAX 100000
-#endif
 
 /* Rows of a key looked at, to find one that waits. */
 #define EARLIER_MAX 100
@@ -50,7 +46,7 @@ keys_reset(void)
 static bool
 is_taken(const OutboxRow *row)
 {
-	return (trust_shares_channel(row) || trust_allows_probe(row)) && !outbox_row_is_held(row);
+	return (trust_shares_channel(row) || trust_allows_probe(row)) && !outbox_row_is_held(row) && !routes_is_silent(row);
 }
 
 /*

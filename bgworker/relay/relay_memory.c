@@ -301,7 +301,7 @@ memory_relieve(void)
 		Lane *lane = lanes[i];
 		bool has_many = lane->nwaiting > memory_stalled_rows() || lane->bytes > memory_lane_share_bytes(lane);
 
-		if (has_many && !lane_moves(lane))
+		if ((has_many && !lane_moves(lane)) || lane_is_stalled_key(lane))
 		{
 			memory_give_back(lane);
 			lane_unmark_ready(lane);

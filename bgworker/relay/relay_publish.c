@@ -20,6 +20,7 @@
 #include "relay_fetch.h"
 #include "relay_keys.h"
 #include "relay_memory.h"
+#include "relay_routes.h"
 #include "relay_settle.h"
 #include "relay_trace.h"
 #include "relay_trust.h"
@@ -149,6 +150,8 @@ take_outcome(OutboxRow *row, const Outcome *outcome)
 		losses = 0;
 	if (outcome->kind <= OUTCOME_NACKED && trust_note_answer(row, outcome->newly_proven))
 		keys_try_again();
+	if (routes_note_outcome(row, outcome))
+		keys_try_again();
 
 	switch (outcome->kind)
 	{
@@ -271,7 +274,7 @@ typedef enum SendResult
 {
 	SEND_DONE,
 	SEND_LANE_WAITS, /* until an outcome or a release marks the lane ready again */
-	SEND_NOT_YET,    /* probe channels busy or row not durable: stays on the ready list */
+	SEND_NOT_YET,    /* probe channels or route busy, or row not durable: stays on the ready list */
 	SEND_STOP        /* socket full, connection lost, window full */
 } SendResult;
 
@@ -374,6 +377,7 @@ send_row(OutboxRow *row, int channel)
 	if (row->was_sent)
 		pg_atomic_fetch_add_u64(&relay.slot->relay.resent, 1);
 	memory_note_sent(row);
+	routes_note_sent(row);
 	pace_sent(row->lane, row);
 	return SEND_DONE;
 }
@@ -452,6 +456,17 @@ postpone_ladder_row(OutboxRow *row)
 	return true;
 }
 
+/* Without a list the route is only busy, and will soon have room. */
+static SendResult
+wait_for_route(Lane *lane, dlist_head *list)
+{
+	if (list == NULL)
+		return SEND_NOT_YET;
+	memory_give_back(lane);
+	lane_wait_in(lane, list);
+	return SEND_LANE_WAITS;
+}
+
 static SendResult
 send_next(Lane *lane)
 {
@@ -477,6 +492,8 @@ send_next(Lane *lane)
 	row_choose_rung(row, pg_atomic_read_u32(&relay.slot->scheduler.rungs_differ));
 	if (postpone_ladder_row(row))
 		return SEND_DONE;
+	if (!routes_have_room(row))
+		return wait_for_route(lane, routes_waiting_list(row));
 	if (trust_needs_probe(lane, row))
 	{
 		if (lane->on_wire > 0)

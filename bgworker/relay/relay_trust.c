@@ -40,6 +40,8 @@ struct Trust
 	int nprobes;                  /* rows in memory that want a probe channel to it */
 	int silences;                 /* acemq.confirm_timeout ran out, times in a row, and nothing came through */
 	TimestampTz silent_until;     /* not tried before */
+	uint32 probed_key;            /* the routing key of the first of those rows, or of the silence */
+	bool all_silent;              /* another routing key has met silence too */
 };
 
 static struct
@@ -72,6 +74,14 @@ trust_destination(const OutboxRow *row)
 	const char *name = to_queue(row) ? row_wire_routing_key(row) : row_wire_exchange(row);
 
 	return hash_bytes_extended((const unsigned char *) name, (int) strlen(name), to_queue(row));
+}
+
+static uint32
+key_of(const OutboxRow *row)
+{
+	const char *key = row_wire_routing_key(row);
+
+	return hash_bytes((const unsigned char *) key, (int) strlen(key));
 }
 
 /* Remove the entries that say nothing any more. */
@@ -124,6 +134,9 @@ trust_allows_probe(const OutboxRow *row)
 
 	if (trust == NULL)
 		return true;
+	/* The silence may be that of one queue, and an answer for another routing key would prove the exchange. */
+	if (!trust->all_silent && trust->probed_key != key_of(row) && trust->nprobes <= PROBE_ROWS_OTHERS)
+		return true;
 	if (trust->silent_until > relay.now)
 		return false;
 	return trust->nprobes < (trust_shares_channel(row) ? PROBE_ROWS_TRUSTED : PROBE_ROWS_OTHERS);
@@ -151,7 +164,8 @@ trust_row_enters(const Lane *lane, OutboxRow *row)
 	if (!trust_needs_probe(lane, row))
 		return;
 	row->probe = (RowProbe){find_trust(row, HASH_ENTER), .slow = lane->slow, .wanted = !lane->slow};
-	row->probe.destination->nprobes++;
+	if (row->probe.destination->nprobes++ == 0 && row->probe.destination->silences == 0)
+		row->probe.destination->probed_key = key_of(row);
 	probes.nslow += row->probe.slow;
 	probes.nwanted += row->probe.wanted;
 }
@@ -187,6 +201,7 @@ trust_note_answer(const OutboxRow *row, bool newly_proven)
 	if (trust == NULL)
 		return news;
 	trust->silences = 0;
+	trust->all_silent = false;
 	if (trust->distrusted_until > relay.now)
 		return false;
 	/* Distrust that is over ends with the first message taken since. */
@@ -211,8 +226,10 @@ trust_note_silent(const OutboxRow *row)
 {
 	Trust *trust = find_trust(row, HASH_ENTER);
 
-	if ((!to_queue(row) && publisher_is_proven(relay.publisher, row_wire_exchange(row))) ||
-	    trust->silent_until > relay.now)
+	if (!to_queue(row) && publisher_is_proven(relay.publisher, row_wire_exchange(row)))
+		return;
+	trust->all_silent |= trust->probed_key != key_of(row);
+	if (trust->silent_until > relay.now)
 		return;
 	trust->silences = Min(trust->silences + 1, 30);
 	trust->silent_until =

@@ -24,6 +24,8 @@
 /* After a publish the broker either answers within so long, or is busy. */
 #define FIRST_ANSWER_US INT64CONST(50000)
 #define PROVEN_MAX      10000
+/* For the first probes of other destinations. */
+#define PROBES_KEPT_FREE 3
 /* Rounds of refusals, with no confirm in between, after which the next URL is tried. */
 #define REFUSALS_MAX 3
 /* If that does not help either, as with a full queue, it is done less and less often. */
@@ -139,23 +141,34 @@ publisher_create(Link *link, int nprobes, int login_fresh_s)
 
 /* ---- sending ---- */
 
-/* A doubtful destination (an exchange, or a queue of the default one) gets one probe channel, never all of them. */
+/*
+ * A doubtful destination (an exchange, or a queue of the default one) gets one probe channel.  That
+ * message may wait for a silent queue, so other routing keys get one too if there are channels to spare.
+ */
 static int
 free_probe_channel(const Publisher *publisher, const char *exchange, const char *routing_key, Doubt doubt)
 {
 	int found = 0;
+	int nfree = 0;
+	bool has_probe = false;
 
 	for (int channel = BROKER_CHANNEL_PROBE; channel < BROKER_CHANNEL_PROBE + publisher->nprobes; channel++)
 	{
 		const Publish *other = publisher->session.probes[channel];
 
 		if (other == NULL)
+		{
 			found = channel;
-		else if (doubt == DOUBT_DESTINATION && strcmp(other->exchange, exchange) == 0 &&
-		         (exchange[0] != '\0' || strcmp(other->routing_key, routing_key) == 0))
-			return 0;
+			nfree++;
+		}
+		else if (doubt == DOUBT_DESTINATION && strcmp(other->exchange, exchange) == 0)
+		{
+			if (strcmp(other->routing_key, routing_key) == 0)
+				return 0;
+			has_probe = exchange[0] != '\0';
+		}
 	}
-	return found;
+	return has_probe && nfree <= PROBES_KEPT_FREE ? 0 : found;
 }
 
 int

@@ -68,7 +68,7 @@ typedef enum Doubt
 {
 	DOUBT_NONE,
 	DOUBT_MESSAGE,
-	DOUBT_DESTINATION /* and only one message to that destination is in flight */
+	DOUBT_DESTINATION /* and only one message with its exchange and routing key is in flight */
 } Doubt;
 
 /*
