@@ -33,6 +33,7 @@ PG_FUNCTION_INFO_V1(acemq_on_outbox);
 PG_FUNCTION_INFO_V1(acemq_outbox_add_copy);
 PG_FUNCTION_INFO_V1(acemq_settle_leased);
 PG_FUNCTION_INFO_V1(acemq_outbox_note);
+PG_FUNCTION_INFO_V1(acemq_may_hold_lanes);
 PG_FUNCTION_INFO_V1(acemq_outbox_not_fetched);
 PG_FUNCTION_INFO_V1(acemq_check_may_claim);
 PG_FUNCTION_INFO_V1(acemq_check_stored_headers);
@@ -159,6 +160,14 @@ acemq_outbox_note(PG_FUNCTION_ARGS)
 	}
 	wake_note_change(PG_GETARG_INT64(1), PG_GETARG_INT64(2));
 	PG_RETURN_VOID();
+}
+
+Datum
+acemq_may_hold_lanes(PG_FUNCTION_ARGS)
+{
+	AcemqSlot *slot = acemq_my_slot();
+
+	PG_RETURN_BOOL(slot == NULL || !acemq_relay || pg_atomic_read_u64(&slot->relay.held_since) != 0);
 }
 
 Datum

@@ -109,10 +109,14 @@ CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]
         SELECT revision FROM acemq.declaration d JOIN answered USING (name)
         WHERE kind = 'binding' AND definition -> 'bound' <> to_jsonb(bound) FOR UPDATE OF d SKIP LOCKED));
 
-    INSERT INTO acemq.declaration_result (revision, error)
-    SELECT * FROM acemq._declaration_errors(revisions, errors) EXCEPT SELECT revision, error FROM acemq.declaration_result
-    ON CONFLICT (revision) DO UPDATE SET error = excluded.error;
-    DELETE FROM acemq.declaration_repeat WHERE id IN (SELECT unnest(revisions));
+    WITH changed AS (
+        INSERT INTO acemq.declaration_result (revision, error)
+        SELECT * FROM acemq._declaration_errors(revisions, errors) EXCEPT SELECT revision, error FROM acemq.declaration_result
+        ON CONFLICT (revision) DO UPDATE SET error = excluded.error RETURNING *),
+    repeated AS (DELETE FROM acemq.declaration_repeat WHERE id IN (SELECT unnest(revisions)) RETURNING *)
+    -- A repeat that messages have waited for can come with every transaction, which is too often for this.
+    SELECT acemq._retry_early(ARRAY(SELECT revision FROM changed WHERE error IS NULL),
+                              ARRAY(SELECT revision FROM repeated WHERE NOT awaited));
 
     -- An unbind stays, and is repeated every minute, while a relay may still send the bind or has died over it.
     -- One that the relay has spared (core/topology/unused.c) is never repeated.

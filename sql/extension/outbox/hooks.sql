@@ -28,6 +28,10 @@ CREATE OR REPLACE FUNCTION acemq._outbox_not_fetched(locked bigint[]) RETURNS bi
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_outbox_not_fetched';
 COMMENT ON FUNCTION acemq._outbox_not_fetched IS 'internal: those of the locked rows that the worker does not hold in memory';
 
+CREATE OR REPLACE FUNCTION acemq._may_hold_lanes() RETURNS boolean
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_may_hold_lanes';
+COMMENT ON FUNCTION acemq._may_hold_lanes IS 'internal: false if the worker knew of no held lane a second ago';
+
 CREATE OR REPLACE FUNCTION acemq._check_may_claim() RETURNS void
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_check_may_claim';
 COMMENT ON FUNCTION acemq._check_may_claim IS 'internal: raises an error unless outbox_claim() may lease messages';

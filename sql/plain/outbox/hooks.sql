@@ -31,6 +31,9 @@ COMMENT ON FUNCTION acemq._outbox_note IS 'internal: does nothing, because there
 CREATE OR REPLACE FUNCTION acemq._outbox_not_fetched(locked bigint[]) RETURNS bigint[] LANGUAGE sql STRICT AS $$ SELECT locked $$;
 COMMENT ON FUNCTION acemq._outbox_not_fetched IS 'internal: all of the locked rows, because no worker holds any';
 
+CREATE OR REPLACE FUNCTION acemq._may_hold_lanes() RETURNS boolean LANGUAGE sql AS $$ SELECT true $$;
+COMMENT ON FUNCTION acemq._may_hold_lanes IS 'internal: true, because there is no worker that could rule it out';
+
 CREATE OR REPLACE FUNCTION acemq._check_may_claim() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     IF (acemq._fence()).fenced THEN
