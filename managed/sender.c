@@ -9,6 +9,9 @@
  * before the next claim.  So the table alone decides what is sent next, and
  * another relay can take over at any moment.
  *
+ * The relay offers each claim all the room in its window, and the database shares
+ * that out among the lanes (sql/plain/relay/choose_messages.sql).
+ *
  * A row is published only while its lease is known to last.  The database says
  * how long that is, and we count it from before the call, so that a relay that
  * was frozen at any point errs on the safe side.
@@ -110,13 +113,16 @@ static struct
 	HTAB *lanes;
 	uint64 claims;
 	uint64 rounds;
-	int alone;    /* so many go one at a time, to find the one that ends the connection */
-	int losses;   /* connections lost in a row without a confirm */
-	int pause_ms; /* after the last claim */
+	int alone;         /* so many go one at a time, to find the one that ends the connection */
+	int losses;        /* connections lost in a row without a confirm */
+	int pause_ms;      /* after the last claim */
+	int last_claimed;  /* messages that the last claim has brought */
+	int last_finished; /* those of them with an outcome */
 	bool active;
 	bool may_claim;
-	TimestampTz claim_at;  /* not before */
-	TimestampTz report_at; /* not after; 0: nothing to report */
+	TimestampTz claim_at;   /* not before */
+	TimestampTz rest_until; /* progress can move claim_at forward to this time */
+	TimestampTz report_at;  /* not after; 0: nothing to report */
 	TimestampTz stuck_since;
 	StringInfoData held;     /* ids of the rows that were released because of a hold, each after a comma */
 	uint64 holds_generation; /* of those holds */
@@ -187,17 +193,17 @@ sender_unconfirmed(int ms)
 	return publisher_is_overdue(options.publisher, oldest, ms) ? ((Message *) oldest->token)->wire.message_id : NULL;
 }
 
-/* A batch is half the window, so that the broker has work during a claim. */
-static int
-batch_rows(void)
+static Size
+window_bytes(void)
 {
-	return Max(acemq_max_in_flight / 2, 1);
+	return (Size) acemq_max_in_flight_bytes * 1024;
 }
 
+/* A large message can fill the window alone.  Other lanes then still get a little: see has_room(). */
 static Size
-batch_bytes(void)
+free_bytes(void)
 {
-	return (Size) acemq_max_in_flight_bytes * 1024 / 2;
+	return Max((int64) window_bytes() - (int64) sender.bytes, (int64) window_bytes() / 16);
 }
 
 /* ---- claiming ---- */
@@ -339,8 +345,8 @@ claim(const char *stalled, const char *bookmark)
 {
 	const char *values[] = {options.name,
 	                        options.lease,
-	                        psprintf("%d", Min(batch_rows(), acemq_max_in_flight - sender.count)),
-	                        psprintf("%zu", Min(batch_bytes(), 2 * batch_bytes() - sender.bytes)),
+	                        psprintf("%d", acemq_max_in_flight - sender.count),
+	                        psprintf("%zu", free_bytes()),
 	                        sender_ids(),
 	                        rows_to_skip(stalled),
 	                        bookmark,
@@ -379,7 +385,9 @@ claim(const char *stalled, const char *bookmark)
 	note_stuck(failed || topology_is_pending());
 	PQclear(rows);
 	sender.pause_ms = messages > 0 ? 0 : Min(2 * sender.pause_ms + 1, options.poll_ms);
-	sender.claim_at = after_ms(sender.pause_ms);
+	sender.claim_at = after_ms(messages > 0 ? options.poll_ms : sender.pause_ms);
+	sender.last_claimed = messages;
+	sender.last_finished = 0;
 
 	/*
 	 * A claim that reads far for nothing must not keep a core of the server busy.  After one that has
@@ -387,6 +395,7 @@ claim(const char *stalled, const char *bookmark)
 	 */
 	if (messages == 0)
 		sender.claim_at += Min(GetCurrentTimestamp() - began, USECS_PER_SEC) * (failed ? 2 : 1);
+	sender.rest_until = failed ? sender.claim_at : began;
 	return count > 0;
 }
 
@@ -400,6 +409,14 @@ finish(Message *message, const char *outcome, const char *reason)
 	sender.finished_bytes += message->size;
 	if (sender.finished++ == 0)
 		sender.report_at = after_ms(options.poll_ms);
+
+	/*
+	 * Nothing is published during a claim, so it waits for the next poll, or until half of the
+	 * work is done.  Older messages may be stuck, so half of the last claim is enough.
+	 */
+	if (2 * sender.finished >= sender.count ||
+	    (message->claim == sender.claims && 2 * ++sender.last_finished >= sender.last_claimed))
+		sender.claim_at = Min(sender.claim_at, sender.rest_until);
 }
 
 /* Finish a message that has to be sent again before the rest of its lane. */
@@ -727,21 +744,32 @@ report(void)
 	else
 	{
 		COUNT(relay.skipped_turns);
-		sender.report_at = sender.claim_at = after_ms(options.poll_ms);
+		sender.report_at = sender.claim_at = sender.rest_until = after_ms(options.poll_ms);
 	}
 	PQclear(result);
 }
 
 /* ---- the step ---- */
 
-/* Would a report make room for a batch?  Stalled lanes may never leave that much. */
+/* Would there be room after a report?  One message of any size does not count. */
 static bool
-has_room(bool stalled)
+has_room(void)
 {
-	int rows = acemq_max_in_flight - (sender.count - sender.finished);
 	Size used = sender.bytes - sender.finished_bytes;
+	dlist_iter iter;
 
-	return stalled ? rows > 0 && used < 2 * batch_bytes() : rows >= batch_rows() && used <= batch_bytes();
+	if (sender.count - sender.finished >= acemq_max_in_flight)
+		return false;
+	if (used < window_bytes())
+		return true;
+	dlist_foreach (iter, &sender.messages)
+	{
+		Message *message = dlist_container(Message, node, iter.cur);
+
+		if (message->outcome == NULL && used - message->size < window_bytes())
+			return true;
+	}
+	return false;
 }
 
 bool
@@ -762,9 +790,11 @@ sender_step(bool active, const char *bookmark)
 
 	if (sender.finished == 0 && (!active || topology_is_pending()))
 		note_stuck(active);
-	sender.may_claim = active && !topology_is_pending() && has_room(strcmp(stalled->data, "{}") != 0);
+	sender.may_claim = active && !topology_is_pending() && has_room();
 	claim_due = sender.may_claim && GetCurrentTimestamp() >= sender.claim_at;
-	if (sender.finished > 0 && (claim_due || !active || GetCurrentTimestamp() >= sender.report_at))
+	/* A pending declaration may be the cure for a failure, and has to find it in the table. */
+	if (sender.finished > 0 &&
+	    (claim_due || !active || topology_is_pending() || GetCurrentTimestamp() >= sender.report_at))
 		report();
 	return claim_due && sender.finished == 0 && claim(stalled->data, bookmark);
 }

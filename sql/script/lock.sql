@@ -37,8 +37,9 @@ DECLARE
                 ('{0, 5, 0}', false, '{consumer, declaration, saga_run}'),
                 ('{0, 6, 0}', false, '{_consumer_call, dead_letter, deploy, deploy_item, saga_run, settings}'),
                 ('{0, 7, 0}', false, '{deploy_claim}'),
-                ('{0, 8, 0}', false, '{catalog_state}'),
-                ('{0, 8, 0}', true, '{settings}')
+                -- Only the plain install has settings, and only its outbox gets indexes.
+                ('{0, 8, 0}', true, CASE WHEN to_regclass('acemq.settings') IS NOT NULL THEN '{outbox, settings}' END),
+                ('{0, 8, 0}', false, '{catalog_state}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(

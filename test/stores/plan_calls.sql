@@ -58,6 +58,14 @@ SELECT :add; SELECT acemq.outbox_claim(10);
 
 -- == relay_claim
 SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], NULL);
+SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], '{"oldest_first": true}');
+SELECT acemq.outbox_add('', 'q', '1', ordering_key => n::text) FROM generate_series(1, 3) n;
+SELECT acemq._relay_claim('r', '1 min', 1, 1000, '{}', '{}', NULL);
+-- == retry_early
+SELECT acemq.declare_queue('late');
+INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, next_attempt_at, last_error)
+VALUES ('', 'late', '', 1, now() + interval '1 h', 'NO_ROUTE');
+SELECT acemq._relay_declared(ARRAY[revision], '{""}') FROM acemq.declaration WHERE name = 'late';
 -- == relay_report
 :leased; SELECT acemq._relay_report('r', '{0}', ARRAY[:row], '{failed}', '{test}');
 :keep_for_a_day; SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');

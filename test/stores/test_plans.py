@@ -52,6 +52,7 @@ MAY_SCAN = [
 MAY_SCAN_IN_EXTENSION = [
     ("^outbox_claim .*WITH waiting", "outbox_pkey"),
     ("^relay_claim .*(_due_rows|next_attempt_at > at)", "outbox(_pkey)?"),
+    (" _retry_early .*next_attempt_at > ", "outbox(_pkey)?"),
     ("^relay_heartbeat _advance_bookmark", "outbox_pkey"),
 ]
 
@@ -167,6 +168,9 @@ def unreached(install, objects, log):
     """The statements in functions and C files that have not run."""
     ran = "\n".join(log.statements)
     # A function in SQL may be inlined, and then only its caller is logged.
+    for _ in range(2):
+        ran += "".join(squeeze(text) for name, text, language in objects
+                       if language == "sql" and f"acemq.{name}(" in ran)
     sources = [(name, text) for name, text, language in objects if language != "sql" or f"acemq.{name}(" not in ran]
     if install == "plain":
         sources = [(name, text) for name, text in sources if not re.search("saga|_runs", name)]  # it has none

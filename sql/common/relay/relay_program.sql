@@ -39,32 +39,11 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._advance_bookmark IS 'internal: finds the id at which claims can start';
 
--- The first rows in the order of publishing: by id, and a scheduled row as if it had been added when it became due.
-CREATE OR REPLACE FUNCTION acemq._due_rows(at timestamptz, batch integer, except_ids bigint[], except_lanes jsonb, start bigint = NULL)
-RETURNS TABLE (id bigint, ordering_key text, leased_by text, leased_until timestamptz, size integer, maybe_locked boolean)
-LANGUAGE sql STABLE AS $$
-    WITH pending AS NOT MATERIALIZED (
-        SELECT id, ordering_key, leased_by, leased_until, created_at, not_before, xmax <> '0' AS maybe_locked,
-               octet_length(body) + coalesce(pg_column_size(headers), octet_length(properties), 0) AS size
-        FROM acemq.outbox
-        WHERE retired_at IS NULL AND published_at IS NULL AND id NOT IN (SELECT unnest(except_ids))
-          AND (except_lanes IS NULL OR NOT jsonb_exists(except_lanes, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key))))
-    SELECT id, ordering_key, leased_by, leased_until, size, maybe_locked
-    FROM ((SELECT *, max(created_at) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS place FROM pending
-           WHERE (not_before IS NULL OR not_before <= created_at) AND id >= coalesce(start, -9223372036854775807)
-           ORDER BY id LIMIT batch)
-          UNION ALL
-          (SELECT *, not_before FROM pending
-           WHERE not_before > created_at AND not_before <= at ORDER BY not_before, id LIMIT batch)) due
-    ORDER BY place, id LIMIT batch
-$$;
-COMMENT ON FUNCTION acemq._due_rows IS 'internal: the next messages that are due, in order';
-
--- Unlike outbox_claim() it may return several rows of an ordering key, and it stops at another relay's lease.
--- Neither a busy key nor a second relay then makes it read the whole backlog.
+-- Unlike outbox_claim() it may return several rows of an ordering key.  Each install's choose_messages.sql selects them.
 --
+--   batch     the free room in the relay's window, as is max_bytes
 --   holding   the rows that the relay has already.  Others with its name are from a claim whose answer was lost
---   stalled   those of them whose lanes are to be skipped
+--   stalled   those of them that get no confirm, and rows that it has released because of a hold on their route
 --
 -- One row of nulls means that declarations have to be applied first.  managed/sender.c reads the columns by position.
 CREATE OR REPLACE FUNCTION acemq._relay_claim(
@@ -82,14 +61,9 @@ SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
     start constant bigint := CASE WHEN bookmark ->> 'epoch' = acemq._outbox_epoch() THEN bookmark ->> 'start' END;
-    held jsonb;
-    wanted integer := CASE WHEN max_bytes > 0 THEN batch ELSE 0 END;
-    locked_lanes text[];
-    bytes bigint;
     ids bigint[];
     old_leases timestamptz[];
     places jsonb; -- the position of each id in those two arrays
-    due record;
 BEGIN
     PERFORM acemq._relay_check_allowed();
     IF (SELECT fenced OR paused FROM acemq._fence()) THEN
@@ -104,40 +78,13 @@ BEGIN
     SET LOCAL tcp_user_timeout = '30s';
     SET LOCAL tcp_keepalives_idle = '10s';
 
-    SELECT jsonb_object_agg(acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), true) INTO held
-    FROM (SELECT * FROM acemq.outbox WHERE next_attempt_at > at
-          UNION ALL SELECT * FROM acemq.outbox WHERE id = ANY (stalled)) holders;
-    -- Somebody's row lock holds that row and the rest of its ordering key.  If such rows leave the batch short, look
-    -- at four times as many, without the keys whose first row is locked.
-    <<widen>>
-    LOOP
-        ids := NULL;
-        old_leases := NULL;
-        locked_lanes := '{}';
-        bytes := 0;
-        FOR due IN
-            SELECT *, ordering_key IS NOT NULL AND bool_or(locked) OVER of_key AS key_locked, first_value(n) OVER of_key AS first_n
-            FROM (SELECT *, row_number() OVER () AS n, leased_until > at AND leased_by IS DISTINCT FROM relay AS of_another,
-                         CASE WHEN NOT maybe_locked OR leased_until > at AND leased_by IS DISTINCT FROM relay THEN false
-                              ELSE NOT EXISTS (SELECT FROM acemq.outbox WHERE id = d.id FOR UPDATE SKIP LOCKED) END AS locked
-                  FROM acemq._due_rows(at, wanted, holding, held, start) d) probed
-            WINDOW of_key AS (PARTITION BY ordering_key COLLATE "C" ORDER BY n) ORDER BY n
-        LOOP
-            EXIT widen WHEN due.of_another;
-            IF due.key_locked AND due.n = due.first_n THEN
-                locked_lanes := array_append(locked_lanes, acemq._lane(due.ordering_key, NULL, NULL, NULL));
-            END IF;
-            CONTINUE WHEN due.locked OR due.key_locked;
-            ids := array_append(ids, due.id);
-            old_leases := array_append(old_leases, due.leased_until);
-            bytes := bytes + due.size;
-            EXIT widen WHEN cardinality(ids) >= batch OR bytes >= max_bytes;
-        END LOOP;
-        EXIT WHEN NOT FOUND;
-        EXIT WHEN due.n < wanted;
-        wanted := 4 * wanted;
-        held := coalesce(held, '{}') || jsonb_object(locked_lanes, locked_lanes);
-    END LOOP;
+    IF bookmark @> '{"oldest_first": true}' THEN
+        SELECT * INTO ids, old_leases
+        FROM acemq._oldest_messages(at, relay, batch, max_bytes, holding, stalled, start);
+    ELSE
+        SELECT * INTO ids, old_leases
+        FROM acemq._choose_messages(at, relay, batch, max_bytes, holding, stalled, start);
+    END IF;
 
     -- After the rows, so that it sees what was committed with them.
     IF EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)) THEN
@@ -227,7 +174,8 @@ END $$;
 COMMENT ON FUNCTION acemq._renew_leases IS 'internal: true if the relay holds all these rows for at least half a lease from now';
 
 -- A schema serves the programs of its own and all earlier releases, so the result cannot gain columns.  The answer of
--- _renew_leases() is therefore the bookmark's key `renewed`, and that of _note_progress() its key `stall`.
+-- _renew_leases() is therefore the bookmark's key `renewed`, and that of _note_progress() its key `stall`.  The key
+-- `oldest_first` tells claims which kind of program is calling.
 CREATE OR REPLACE FUNCTION acemq._relay_heartbeat(
     program_version text, relay text, lease interval, holding bigint[], status text[], counters text[],
     OUT fenced boolean, OUT paused boolean, OUT database oid, INOUT bookmark text)
@@ -244,7 +192,8 @@ BEGIN
     -- What fails here fails in claims or reports too.  The relay says so in its status, which has to be recorded.
     BEGIN
         bookmark := acemq._advance_bookmark(bookmark::jsonb) || jsonb_build_object('renewed',
-            CASE WHEN cardinality(holding) > 0 THEN acemq._renew_leases(relay, lease, holding) END);
+            CASE WHEN cardinality(holding) > 0 THEN acemq._renew_leases(relay, lease, holding) END,
+            'oldest_first', string_to_array(program_version, '.')::integer[] < '{0, 8}');
         BEGIN
             bookmark := bookmark::jsonb || jsonb_build_object('stall', CASE WHEN status IS NOT NULL THEN acemq._note_progress() END);
         EXCEPTION WHEN OTHERS THEN

@@ -130,10 +130,15 @@ COMMENT ON FUNCTION acemq._warn_unless_repeated IS 'internal: warns if another m
 
 CREATE OR REPLACE FUNCTION acemq._add(o acemq.outbox) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    s constant acemq.settings := acemq._settings();
+    s record;
     handling constant boolean := current_setting('acemq_handler.message', true) <> '';
     checked_in boolean;
 BEGIN
+    -- This takes half the time of _settings(), which also restores a missing row.
+    SELECT origin, max_headers_size, max_body_size, claim_check_threshold INTO s FROM acemq.settings;
+    IF NOT FOUND THEN
+        SELECT origin, max_headers_size, max_body_size, claim_check_threshold INTO s FROM acemq._settings();
+    END IF;
     IF o.properties IS NULL THEN
         IF handling THEN
             o := acemq._with_inherited_ids(o);
@@ -165,7 +170,12 @@ BEGIN
                                   'Set claim_check_threshold, or raise max_body_size, in acemq.settings.');
         END IF;
     END IF;
-    INSERT INTO acemq.outbox OVERRIDING USER VALUE VALUES (o.*) ON CONFLICT (message_id) WHERE caller_id DO NOTHING;
+    IF o.caller_id THEN
+        INSERT INTO acemq.outbox OVERRIDING USER VALUE VALUES (o.*) ON CONFLICT (message_id) WHERE caller_id DO NOTHING;
+    ELSE
+        -- A generated id cannot conflict, and ON CONFLICT costs as much as an index.
+        INSERT INTO acemq.outbox OVERRIDING USER VALUE VALUES (o.*);
+    END IF;
     IF NOT FOUND THEN
         PERFORM acemq._warn_unless_repeated(o);
         PERFORM acemq.claim_check_delete(acemq._framed_key(o.body)) WHERE checked_in;

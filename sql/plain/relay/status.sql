@@ -29,13 +29,16 @@ BEGIN
              least((SELECT created_at FROM unscheduled ORDER BY id LIMIT 1),
                    (SELECT min(not_before) FROM scheduled WHERE not_before <= at)) oldest
         LEFT JOIN (SELECT greatest(created_at, not_before) AS held_since,
-                          format('%s is held by message "%s" until %s: %s', acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key),
-                                 message_id, next_attempt_at, last_error) AS held_by
+                          concat((SELECT nullif(count(DISTINCT acemq._lane_hash(o, at)), 1) || ' lanes are held, the longest: '
+                                  FROM acemq.outbox o WHERE next_attempt_at IS NOT NULL),
+                                 format('%s is held by message "%s" until %s: %s',
+                                        acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key),
+                                        message_id, next_attempt_at, last_error)) AS held_by
                    FROM acemq.outbox WHERE next_attempt_at IS NOT NULL ORDER BY held_since LIMIT 1) held ON true) backlog;
 EXCEPTION WHEN lock_not_available THEN
     RETURN '{}';
 END $$;
-COMMENT ON FUNCTION acemq._backlog IS 'internal: how many messages wait or are retired, and which lane is held';
+COMMENT ON FUNCTION acemq._backlog IS 'internal: how many messages wait or are retired, and which lanes are held';
 
 -- Any relay's obstacle counts, since the others wait for the messages that it holds.
 CREATE OR REPLACE FUNCTION acemq._relay_problems(OUT silent text, OUT obstacle text, OUT unconfirmed text)

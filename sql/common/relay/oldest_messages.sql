@@ -1,0 +1,73 @@
+-- A claim's choice without regard to fairness.  It needs no index on lanes, which the extension
+-- lacks.  Programs before 0.8.0 get it too, because they claim without a pause until they are full.
+
+-- The first rows in the order of publishing: by id, and a scheduled row as if it had been added when it became due.
+CREATE OR REPLACE FUNCTION acemq._due_rows(at timestamptz, batch integer, except_ids bigint[], except_lanes jsonb, start bigint = NULL)
+RETURNS TABLE (id bigint, ordering_key text, leased_by text, leased_until timestamptz, size integer, maybe_locked boolean)
+LANGUAGE sql STABLE AS $$
+    WITH pending AS NOT MATERIALIZED (
+        SELECT id, ordering_key, leased_by, leased_until, created_at, not_before, xmax <> '0' AS maybe_locked,
+               octet_length(body) + coalesce(pg_column_size(headers), octet_length(properties), 0) AS size
+        FROM acemq.outbox
+        WHERE retired_at IS NULL AND published_at IS NULL AND id NOT IN (SELECT unnest(except_ids))
+          AND (except_lanes IS NULL OR NOT jsonb_exists(except_lanes, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key))))
+    SELECT id, ordering_key, leased_by, leased_until, size, maybe_locked
+    FROM ((SELECT *, max(created_at) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS place FROM pending
+           WHERE (not_before IS NULL OR not_before <= created_at) AND id >= coalesce(start, -9223372036854775807)
+           ORDER BY id LIMIT batch)
+          UNION ALL
+          (SELECT *, not_before FROM pending
+           WHERE not_before > created_at AND not_before <= at ORDER BY not_before, id LIMIT batch)) due
+    ORDER BY place, id LIMIT batch
+$$;
+COMMENT ON FUNCTION acemq._due_rows IS 'internal: the next messages that are due, in order';
+
+-- It stops at another relay's lease, so that a second relay does not read the whole backlog.
+CREATE OR REPLACE FUNCTION acemq._oldest_messages(
+    at timestamptz, relay text, batch integer, max_bytes bigint, holding bigint[], stalled bigint[],
+    start bigint, OUT ids bigint[], OUT old_leases timestamptz[])
+LANGUAGE plpgsql AS $$
+DECLARE
+    held jsonb;
+    wanted integer := CASE WHEN max_bytes > 0 THEN batch ELSE 0 END;
+    locked_lanes text[];
+    bytes bigint;
+    due record;
+BEGIN
+    SELECT jsonb_object_agg(acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), true) INTO held
+    FROM (SELECT * FROM acemq.outbox WHERE next_attempt_at > at
+          UNION ALL SELECT * FROM acemq.outbox WHERE id = ANY (stalled)) holders;
+    -- Somebody's row lock holds that row and the rest of its ordering key.  If such rows leave the batch short, look
+    -- at four times as many, without the keys whose first row is locked.
+    <<widen>>
+    LOOP
+        ids := NULL;
+        old_leases := NULL;
+        locked_lanes := '{}';
+        bytes := 0;
+        FOR due IN
+            SELECT *, ordering_key IS NOT NULL AND bool_or(locked) OVER of_key AS key_locked, first_value(n) OVER of_key AS first_n
+            FROM (SELECT *, row_number() OVER () AS n, leased_until > at AND leased_by IS DISTINCT FROM relay AS of_another,
+                         CASE WHEN NOT maybe_locked OR leased_until > at AND leased_by IS DISTINCT FROM relay THEN false
+                              ELSE NOT EXISTS (SELECT FROM acemq.outbox WHERE id = d.id FOR UPDATE SKIP LOCKED) END AS locked
+                  FROM acemq._due_rows(at, wanted, holding, held, start) d) probed
+            WINDOW of_key AS (PARTITION BY ordering_key COLLATE "C" ORDER BY n) ORDER BY n
+        LOOP
+            EXIT widen WHEN due.of_another;
+            IF due.key_locked AND due.n = due.first_n THEN
+                locked_lanes := array_append(locked_lanes, acemq._lane(due.ordering_key, NULL, NULL, NULL));
+            END IF;
+            CONTINUE WHEN due.locked OR due.key_locked;
+            ids := array_append(ids, due.id);
+            old_leases := array_append(old_leases, due.leased_until);
+            bytes := bytes + due.size;
+            EXIT widen WHEN cardinality(ids) >= batch OR bytes >= max_bytes;
+        END LOOP;
+        EXIT WHEN NOT FOUND;
+        EXIT WHEN due.n < wanted;
+        wanted := 4 * wanted;
+        held := coalesce(held, '{}') || jsonb_object(locked_lanes, locked_lanes);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._oldest_messages IS
+    'internal: the oldest messages that can be sent, in order, and their expired leases';

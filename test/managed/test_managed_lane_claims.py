@@ -1,0 +1,75 @@
+"""Generated outboxes, emptied by the claims of two relays that are slow in random ways.  No broker is needed."""
+
+import collections
+import random
+
+import pytest
+
+from cluster import fetch
+
+WINDOW = 24
+CLAIM = "SELECT id FROM acemq._relay_claim(%s, '1 hour', %s, 20000, %s::bigint[], '{}', NULL)"
+REPORT = "SELECT acemq._relay_report(%s, %s::bigint[], %s::bigint[], %s::text[], '{}')"
+
+
+def fill(db, draw):
+    """The ids of each lane in order.  Keys, exchanges and queues have the same names, and a key has many routes."""
+    rows, lanes = [], collections.defaultdict(list)
+    while len(rows) < 400:
+        keys = draw.choice([[None], ["a"], ["a", "b", None], [f"k{n}" for n in range(60)]])
+        for _ in range(draw.choice([1, 5, 80])):
+            due = len(rows) + draw.choice([-50, 0, 0, 0, 1, 90])
+            rows.append((len(rows), due, draw.choice(["", "a", "b"]), draw.choice("ab"), draw.choice(keys),
+                         draw.choice([1] * 30 + [3000, 30000])))
+    db.sql("INSERT INTO acemq.outbox (id, created_at, not_before, exchange, routing_key, ordering_key, body)"
+           " SELECT id, to_timestamp(id), to_timestamp(nullif(due, id)), e, r, k, repeat('x', size)::bytea"
+           " FROM unnest(%s, %s, %s, %s, %s, %s) AS m (id, due, e, r, k, size)", [list(c) for c in zip(*rows)])
+    for id, _, exchange, routing_key, key, _ in sorted(rows, key=lambda row: (max(row[:2]), row[0])):
+        lanes[key or (exchange, not exchange and routing_key)].append(id)
+    return list(lanes.values())
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(1, 12))])
+def test_a_relay_always_has_the_beginning_of_a_lane(plain, seed):
+    draw = random.Random(seed)
+    lanes = fill(plain, draw)
+    holding, failed = {"first": [], "second": []}, set()
+    for step in range(2000):
+        if not any(lanes):
+            break
+        relay, held = draw.choice(list(holding.items()))
+        held += [id for id, in plain.sql(CLAIM, (relay, WINDOW - len(held), held))]
+        assert len(held) <= WINDOW and not failed & set(held)
+
+        published, outcomes = [], {}
+        for lane in lanes:
+            mine = [id for id in held if id in lane]
+            assert mine == lane[:len(mine)]
+            sent = draw.randint(0, len(mine))
+            published += mine[:sent]
+            del lane[:sent]
+            if mine[sent:] and draw.random() < 0.2:
+                outcomes.update(dict.fromkeys(mine[sent:], "unsent") | {mine[sent]: "timed out"})
+                failed.add(mine[sent])
+        plain.sql("UPDATE acemq.settings SET retry_delay = '5 min';" + REPORT,
+                  (relay, published, list(outcomes), list(outcomes.values())))
+        held[:] = [id for id in held if id not in published and id not in outcomes]
+        assert not set(holding["first"]) & set(holding["second"])
+        if step % 10 == 0:
+            plain.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE next_attempt_at > now()")
+            failed.clear()
+    assert plain.sql("SELECT FROM acemq.outbox") == []
+
+
+@pytest.mark.parametrize("key", ["NULL", "'import'", "n"])
+@pytest.mark.parametrize("due_at", ["NULL", "to_timestamp(n + 1)"], ids=["immediate", "scheduled"])
+def test_one_claim_finds_a_message_inside_a_backlog_without_reading_it(plain, key, due_at):
+    session = plain.connect()
+    fetch(session, f"""
+        INSERT INTO acemq.outbox (id, created_at, not_before, exchange, routing_key, ordering_key, body)
+        SELECT n, to_timestamp(n), {due_at}, 'e', CASE n WHEN 3000 THEN 'live' ELSE 'bulk' END,
+               CASE n WHEN 3000 THEN 'live' ELSE {key}::text END, '' FROM generate_series(1, 6000) n""")
+    assert (3000,) in fetch(session, CLAIM, ("relay", WINDOW, []))
+    read, = fetch(session, "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables"
+                           " WHERE relname = 'outbox'")[0]
+    assert read < 500
