@@ -1,0 +1,83 @@
+"""The delay of live traffic beside a backlog of other lanes, with two instances of acemq-relay at a distance.
+
+Each backlog is also measured at ten times its size, where neither the delay nor the relays' memory should grow.
+"""
+
+import concurrent.futures
+import contextlib
+import random
+import statistics
+import time
+
+import distance
+from checks import await_until
+from figures import figure
+from managed import Relay
+from stage import BODY, EXCHANGE, MB, QUEUE, ROUTING_KEY, json_body, private_memory
+
+RATE = 50  # live messages a second
+SECONDS = 10  # from the backlog's commit or repair
+
+# The size, exchange and ordering key of each backlog, and whether its missing exchange gets declared.
+BACKLOGS = {
+    "keys wait for a missing exchange": (5_000, "missing", "'order' || n", False),
+    "messages of one key are sent": (30_000, EXCHANGE, "'import'", False),
+    "messages without keys drain": (100_000, "repaired", "NULL", True),
+}
+
+
+def live_delays(stage, database, event):
+    """Milliseconds from commit to delivery, from just before the event until SECONDS after it."""
+    draw, committed = random.Random(1), []
+    with stage.vhost.collect("live") as collector, concurrent.futures.ThreadPoolExecutor() as pool:
+        ended = pool.submit(lambda: (event(), time.sleep(stage.size(SECONDS))))
+        next_at = time.monotonic()
+        while not ended.done():
+            database.sql("SELECT acemq.outbox_add(%s, 'live', %s, ordering_key => %s)",
+                         (EXCHANGE, str(len(committed)), f"tenant{draw.randrange(200)}"))
+            committed.append(time.monotonic())
+            next_at += draw.expovariate(RATE)
+            time.sleep(max(0, next_at - time.monotonic()))
+        ended.result()
+        return [1000 * (message.at - committed[int(message.body)]) for message in collector.wait(len(committed), 600)]
+
+
+def run(stage, way, size, exchange, key, is_repaired):
+    """The live traffic's p99, and the megabytes of the larger relay."""
+    stage.begin_log()
+    for queue, binding in ("live", "live"), ("bulk", ROUTING_KEY):
+        stage.vhost.declare(queue, EXCHANGE, binding, x_queue_type="quorum")
+    with distance.slow_commits(stage) as database, contextlib.ExitStack() as stack:
+        relays = [stack.enter_context(Relay(database, stage.vhost, **way.program)) for _ in range(2)]
+        bulk = database.connect()
+        bulk.cursor().execute(f"SELECT count(acemq.outbox_add(%s, %s, %s, ordering_key => {key}))"
+                              " FROM generate_series(1, %s) n", (exchange, ROUTING_KEY, json_body(BODY), size))
+        if is_repaired:
+            bulk.commit()
+            await_until(lambda: database.sql("SELECT FROM acemq.outbox WHERE next_attempt_at IS NOT NULL"), 60)
+            bulk.cursor().execute("SELECT acemq.declare_exchange(%s), acemq.bind('bulk', %s, '#')", (exchange,) * 2)
+        database.sql("CHECKPOINT")
+        stage.await_quiet()
+        delays = live_delays(stage, database, bulk.commit)
+        memory = max(private_memory(relay.process.pid) for relay in relays) / MB
+    with stage.vhost.channel() as channel:
+        channel.exchange_delete("repaired")
+        channel.queue_delete("live")
+        channel.queue_delete("bulk")
+    return statistics.quantiles(delays, n=100, method="inclusive")[-1], memory
+
+
+def measure(stage):
+    stage.vhost.delete(QUEUE)
+    with distance.route(stage, 1) as way:
+        def rounds(size, *backlog):
+            return zip(*(run(stage, way, stage.size(size), *backlog) for _ in range(stage.rounds)))
+
+        quiet, _ = rounds(0, EXCHANGE, "NULL", False)
+        yield figure("No backlog", "ms", quiet)
+        for name, (size, *backlog) in BACKLOGS.items():
+            delay, memory = rounds(size, *backlog)
+            yield figure(f"{size:,} {name}", "ms", delay, quiet)
+            larger_delay, larger_memory = rounds(10 * size, *backlog)
+            yield figure(f"{10 * size:,} {name}", "ms", larger_delay, quiet)
+            yield figure(f"Memory, {10 * size:,} against {size:,}", "MB", larger_memory, memory)
