@@ -43,6 +43,7 @@ typedef struct Session
 	bool socket_full;
 	TimestampTz unanswered_at; /* of the last publish, unless an outcome has come since */
 	TimestampTz channel_at;    /* a message waits until then for its channel to be opened */
+	uint32 wanted_channels;    /* a bit for each channel that a message has waited for */
 	TimestampTz check_at;      /* for timeouts */
 	uint64 bytes_taken;        /* by the broker, at the last check */
 	TimestampTz first_used_at;
@@ -193,9 +194,25 @@ publisher_choose_channel(Publisher *publisher, const char *exchange, const char 
 	    GetCurrentTimestamp() < session->unanswered_at + FIRST_ANSWER_US)
 	{
 		session->channel_at = session->unanswered_at + FIRST_ANSWER_US;
+		session->wanted_channels |= 1U << channel;
 		return 0;
 	}
 	return channel;
+}
+
+/* A busy lane publishes after each answer, so the moment before that is the only one to open another lane's channel. */
+static bool
+open_wanted_channels(Publisher *publisher)
+{
+	Session *session = &publisher->session;
+
+	for (int channel = 0; session->wanted_channels != 0 && session->unanswered_at == 0; channel++)
+	{
+		if ((session->wanted_channels & 1U << channel) != 0 && !link_open_channel(publisher->link, channel))
+			return false;
+		session->wanted_channels &= ~(1U << channel);
+	}
+	return true;
 }
 
 BrokerPublish
@@ -206,7 +223,7 @@ publisher_send(Publisher *publisher, int channel, const BrokerMessage *message, 
 	Publish *publish;
 	BrokerPublish result;
 
-	if (broker_is_lost(conn) || !link_open_channel(publisher->link, channel))
+	if (broker_is_lost(conn) || !open_wanted_channels(publisher) || !link_open_channel(publisher->link, channel))
 		return BROKER_LOST;
 	publish = MemoryContextAlloc(publisher->context, sizeof(Publish));
 	result = link_publish(publisher->link, channel, message, (uint64) (uintptr_t) publish, error);
@@ -469,6 +486,16 @@ take_end(Publisher *publisher, BrokerConn *conn, Outcome *outcome)
 	reset_session(publisher);
 }
 
+/* A message to a silent queue is not worth a pause of all lanes. */
+static bool
+expects_answers(Publisher *publisher)
+{
+	dlist_head *publishes = &publisher->session.publishes;
+
+	return !dlist_is_empty(publishes) &&
+	       !publisher_is_overdue(publisher, dlist_tail_element(Publish, node, publishes), DRAIN_US / 1000);
+}
+
 /* With all events taken: is there a reason to end the connection? */
 static void
 check_connection(Publisher *publisher, BrokerConn *conn)
@@ -480,7 +507,7 @@ check_connection(Publisher *publisher, BrokerConn *conn)
 		session->cause_found = session->in_flight == 1 && broker_blames_us(broker_lost_code(conn));
 		publisher_hang_up(publisher, broker_lost_reason(conn));
 	}
-	else if (session->leave_at != 0 && (session->in_flight == 0 || publisher->now >= session->leave_at))
+	else if (session->leave_at != 0 && (!expects_answers(publisher) || publisher->now >= session->leave_at))
 		publisher_hang_up(publisher, NULL);
 	else if (session->in_flight > 0 && publisher->now >= session->check_at && !broker_is_blocked(conn))
 		check_timeouts(publisher, conn);

@@ -12,7 +12,7 @@ import pytest
 
 import proxy
 from checks import await_until
-from lane_mixes import SHARED, broken, generate
+from lane_mixes import SHARED, Pile, broken, generate
 from managed import Relay
 
 WINDOW = 64
@@ -22,9 +22,10 @@ MOST_PUBLISHES = 4 * WINDOW  # for which a healthy message may wait
 class Wire:
     """The bodies that are published, each with its connection."""
 
-    def __init__(self, monkeypatch):
+    def __init__(self, monkeypatch, relays):
         self.published = []
         self.places = {}
+        self.handovers = []  # where a relay has hung up, and left its messages to the other one
         note = proxy.Link.note
 
         def record(link, pipe, frame):
@@ -32,6 +33,8 @@ class Wire:
             if (pipe.direction, frame.name) == ("to_broker", "body"):
                 self.published.append(link)
                 self.places.setdefault(json.loads(frame.data[7:-1]), len(self.published) - 1)
+            elif (link.who, frame.name) == ("relay", "connection.close") and relays > 1:
+                self.handovers.append(len(self.published))
 
         monkeypatch.setattr(proxy.Link, "note", record)
 
@@ -39,6 +42,7 @@ class Wire:
         """What another relay publishes meanwhile does not delay it."""
         await_until(lambda: body in self.places, 30, f"{body} is published")
         place = self.places[body]
+        since = max([since, *(handover for handover in self.handovers if handover <= place)])
         return self.published[since:place].count(self.published[place])
 
 
@@ -81,7 +85,7 @@ def cases():
 def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):
     piles = generate(seed, 8 * WINDOW)
     print(*piles, sep="\n")
-    wire, numbers, waits = Wire(monkeypatch), itertools.count(1), {}
+    wire, numbers, waits = Wire(monkeypatch, relays), itertools.count(1), {}
     site.vhost.declare("live", SHARED, "live")
     with contextlib.ExitStack() as running:
         start(site, relays, running)
@@ -100,6 +104,7 @@ def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):
             waits.update((body, wire.waited_for(body, 0)) for body in buried)
 
             for key in ("", "buried", "new") * 3:
+                await_until(lambda: not site.sql("SELECT FROM acemq.outbox WHERE routing_key = 'live'"), 30)
                 body, add = healthy(key, next(numbers))
                 site.sql(add)
                 waits[body] = wire.waited_for(body, len(wire.published))
@@ -112,3 +117,16 @@ def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):
     check_queue(site.vhost, "live", len(waits), True)
     for pile in piles:
         check_queue(site.vhost, pile.name, pile.size, pile.keeps_order)
+
+
+@pytest.mark.parametrize("fault, shape", [
+    ("none", "one key"), pytest.param("no exchange", "a key each", marks=pytest.mark.long_only)])
+def test_a_busy_lane_lets_another_one_open_its_channel(site, fault, shape, monkeypatch):
+    """The first message to an exchange needs a channel of its own."""
+    wire, pile = Wire(monkeypatch, 1), Pile("pile", fault, shape, "immediate", "" if fault == "none" else "pile", 240)
+    site.vhost.declare("live", SHARED, "live")
+    with broken(site, pile):
+        body, add = healthy("", 1)
+        site.sql(pile.add(None) + add)
+        site.start()
+        assert wire.waited_for(body, 0) < 100
