@@ -18,7 +18,7 @@ COMMENT ON FUNCTION acemq._ignored_schemas IS 'internal: the schemas whose chang
 -- TRUNCATE and VACUUM FULL write pg_class, so its xmin is of no use.  Renaming a relation writes its
 -- row type.  A partition that was attached as it was created has only ever had its parent's columns.
 CREATE OR REPLACE FUNCTION acemq._sum_relations(relations oid[]) RETURNS numeric[]
-    LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off
+    LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$
 BEGIN
     RETURN (
