@@ -169,7 +169,9 @@ take_outcome(OutboxRow *row, const Outcome *outcome)
 			fail(row, PUBLISH_FAILED, "the broker refused the message (basic.nack)");
 			break;
 		case OUTCOME_CLOSED_CHANNEL:
-			trust_note_closed(row);
+			/* The publisher itself probes a missing exchange, and only until it is there. */
+			if (outcome->code != BROKER_REPLY_NOT_FOUND)
+				trust_note_closed(row);
 			if (row->address_split && (outcome->code == BROKER_REPLY_NOT_FOUND || row->attempts >= acemq_max_attempts))
 				drop(row, outcome); /* it may as well have been a queue whose requester has gone */
 			else

@@ -16,6 +16,8 @@
 #include "topology/applier.h"
 
 #define STALLED_US (RELAY_STALLED_MS * 1000)
+/* Resumed lanes queue up with all others to be read. */
+#define RESUMED_PER_CHECK 64
 
 /* It exists while it has rows in flight or lanes that wait, and until the next check. */
 typedef struct Route
@@ -155,7 +157,7 @@ routes_check(void)
 		if (route->in_flight == 0 && dlist_is_empty(&route->lanes))
 			(void) hash_search(routes, &route->hash, HASH_REMOVE, NULL);
 		else
-			lanes_resume_from(&route->lanes, share_of(route) - route->in_flight);
+			lanes_resume_from(&route->lanes, Min(share_of(route) - route->in_flight, RESUMED_PER_CHECK));
 	}
 }
 

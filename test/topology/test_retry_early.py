@@ -19,10 +19,10 @@ def patient(site):
     return site
 
 
-def await_failures(db, count, error):
+def await_failures(db, count, error, timeout=30):
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_pending WHERE attempts = 1"
                                  " AND next_attempt_at > now() AND last_error ~ %s", (error,)) == count,
-                30, lambda: db.sql("SELECT attempts, last_error FROM acemq.outbox"))
+                timeout, lambda: db.sql("SELECT attempts, last_error FROM acemq.outbox"))
 
 
 def test_each_step_of_a_repair(patient):
@@ -57,3 +57,26 @@ def test_other_cures_in_a_large_outbox(patient, exchange, cure, delivered):
     patient.sql(f"SELECT {cure}")
     await_until(lambda: not patient.sql("SELECT FROM acemq.outbox WHERE routing_key = 'q'"), 30)
     assert not delivered or patient.vhost.count("q") == 1
+
+
+@pytest.mark.long_only
+def test_many_keys_drain_together_and_by_index(patient):
+    """The statistics are those of one long key, for which the primary key seems as good as the index on lanes."""
+    keys = 300
+    patient.sql("ALTER TABLE acemq.outbox SET (autovacuum_enabled = off);"
+                "SELECT acemq.schedule_in('1 day', 'e', 'k', '1', ordering_key => 'one') FROM generate_series(1, 500);"
+                "ANALYZE acemq.outbox; DELETE FROM acemq.outbox")
+    patient.sql("SELECT acemq.outbox_add('e', 'k', n::text, ordering_key => mod(n, %s)::text)"
+                " FROM generate_series(1, 3 * %s) n", (keys, keys))
+    await_failures(patient, keys, "NOT_FOUND", 120)
+
+    confirms = patient.proxy.rule("to_worker", "basic.ack", nth=5, action="hold", who="relay")
+    patient.sql(f"SELECT acemq.declare_exchange('e'), {QUEUE}, acemq.bind('q', 'e', 'k')")
+    confirms.wait(60)
+    await_until(lambda: patient.status()["in_flight"] > 10, 20, patient.status)
+    patient.proxy.link("relay").to_worker.resume()
+    assert len(patient.vhost.drain("q", 3 * keys, 60)) == 3 * keys
+
+    if patient.built_in:
+        patient.restart_worker(60)  # which reports its statistics
+        assert patient.value("SELECT pg_stat_get_tuples_returned('acemq.outbox_pkey'::regclass)") < 200 * keys

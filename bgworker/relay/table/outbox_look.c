@@ -115,11 +115,10 @@ int
 store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, int max)
 {
 	static SavedPlan statement = {
-	    "SELECT id FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL"
-	    " AND ordering_key OPERATOR(pg_catalog.=) $1"
+	    "SELECT id FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL" STORE_OF_KEY
 	    " AND id OPERATOR(pg_catalog.>=) $2 AND id OPERATOR(pg_catalog.<) $3"
 	    " AND (not_before IS NULL OR not_before OPERATOR(pg_catalog.<=) pg_catalog.clock_timestamp())"
-	    " ORDER BY id LIMIT $4",
+	    " ORDER BY ordering_key, id LIMIT $4",
 	    4,
 	    {TEXTOID, INT8OID, INT8OID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)), Int64GetDatum(from), Int64GetDatum(before),
@@ -133,8 +132,8 @@ store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, in
 }
 
 #define SINCE_OF_KEY(direction)                                                                                        \
-	"SELECT " SINCE " FROM (SELECT * FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL"              \
-	" AND ordering_key OPERATOR(pg_catalog.=) $1 AND id OPERATOR(pg_catalog.>=) $2 ORDER BY id " direction             \
+	"SELECT " SINCE " FROM (SELECT * FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL" STORE_OF_KEY \
+	" AND id OPERATOR(pg_catalog.>=) $2 ORDER BY ordering_key " direction ", id " direction                            \
 	" LIMIT 200) few WHERE not_before IS NULL ORDER BY id " direction " LIMIT 1"
 
 TimestampTz

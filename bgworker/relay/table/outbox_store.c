@@ -83,10 +83,9 @@ StoreScan
 store_scan_key(const char *ordering_key, int64 from, int64 upto, const DuePlace *due, int limit, StoreReader reader,
                void *arg)
 {
-	static SavedPlan statement = {ROW_SELECT
-	                              " AND ordering_key OPERATOR(pg_catalog.=) $1"
+	static SavedPlan statement = {ROW_SELECT STORE_OF_KEY
 	                              " AND id OPERATOR(pg_catalog.>=) $2 AND id OPERATOR(pg_catalog.<=) $3" WAS_DUE_AT(
-	                                  "$4", "$5") " ORDER BY id LIMIT $6",
+	                                  "$4", "$5") " ORDER BY ordering_key, id LIMIT $6",
 	                              6,
 	                              {TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)),

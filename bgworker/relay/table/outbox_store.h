@@ -13,6 +13,12 @@
 #include "process/db.h"
 
 /*
+ * With this condition, only the index on lanes gives ORDER BY ordering_key, id.  With a plain
+ * equality the primary key does too, and after one long key the statistics would favour it.
+ */
+#define STORE_OF_KEY " AND ordering_key OPERATOR(pg_catalog.=) ANY (ARRAY[$1])"
+
+/*
  * What a reader is called with for each row, in order.  The row is a
  * temporary one without headers and body, but with their size; the reader returns false to stop.  To keep a
  * row it calls store_keep_row(), which copies it and fetches the body.

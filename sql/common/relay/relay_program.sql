@@ -97,7 +97,12 @@ BEGIN
             WHERE o.id = ANY (ids) AND coalesce(retired_at, published_at) IS NULL
             RETURNING o.*, (places -> o.id::text)::integer AS place)
         SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
-               next_attempt_at IS NOT NULL OR attempts > 0, old_leases[place] IS NOT NULL, at, created_at,
+               -- A doubted message goes alone.  After these errors that would only slow down many keys: they
+               -- close no channel, or the relay probes the exchange anyway.
+               CASE WHEN next_attempt_at IS NULL AND attempts = 0 THEN false
+                    ELSE (ordering_key IS NOT NULL AND last_error ~
+                          '^(returned by|the broker refused|channel closed by the broker. NOT_FOUND)') IS NOT TRUE END,
+               old_leases[place] IS NOT NULL, at, created_at,
                greatest(created_at, not_before), ladder_due_at, message_id, exchange, routing_key, content_type, type, version,
                correlation_id, causation_id, origin, reply_to, priority, expiration::text, persistent, mandatory,
                CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object' THEN headers - 'acemq-reply-to' ELSE headers END,
