@@ -81,7 +81,7 @@ def cases():
             yield pytest.param(host, relays, seed, marks=[] if in_gate else [pytest.mark.long_only])
 
 
-@pytest.mark.parametrize("site, relays, seed", cases(), indirect=["site"])
+@pytest.mark.parametrize("site, relays, seed", list(cases()), indirect=["site"])
 def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):
     piles = generate(seed, 8 * WINDOW)
     print(*piles, sep="\n")
