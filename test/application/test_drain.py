@@ -239,6 +239,8 @@ def test_a_handler_that_forgets_its_tenant_does_not_get_that_of_another(database
 
 
 def test_the_work_for_a_message_does_not_grow_with_the_drain(app):
+    """Tests roll back, so after autovacuum the planner takes every table for empty."""
+    app.sql("ROLLBACK"), app.sql("VACUUM ANALYZE"), app.sql("BEGIN")
     consume(app)
     rows = """SELECT sum(seq_tup_read + coalesce(idx_tup_fetch, 0)), sum(n_tup_ins) FILTER (WHERE relname = 'pg_proc')
               FROM pg_stat_xact_all_tables"""

@@ -3,6 +3,9 @@
 -- A message is marked as published while it is delivered, and deleted afterwards.  What would wait in a queue or in
 -- the receiver is a copy for that queue, which is a row again.  The set tester may call the SECURITY DEFINER functions
 -- directly.  So each refuses a database that relays, and they take the id of a row instead of a message to send.
+--
+-- Tests roll back, so the planner takes the tables for empty.  What runs for each message therefore
+-- forbids sequential scans.  _test_drain() cannot do so for all, because handlers would inherit it.
 
 CREATE OR REPLACE FUNCTION acemq._test_on_outbox(statement text, arguments jsonb) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -40,6 +43,7 @@ COMMENT ON FUNCTION acemq._test_advance IS 'internal: lets time pass for schedul
 -- Time stands still during a drain, so that its result does not depend on how long the handlers take.
 CREATE OR REPLACE FUNCTION acemq._test_due(present timestamptz, after_id bigint, timers boolean) RETURNS bigint[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._refuse_if_relaying('test_drain');
@@ -95,6 +99,7 @@ COMMENT ON FUNCTION acemq._test_add_copy IS 'internal: adds a copy of a row for 
 -- A queue gives a message to one of its consumers, and a stream to all.  A lane names the consumer that holds a copy.
 CREATE OR REPLACE FUNCTION acemq._test_take(row_id bigint) RETURNS SETOF acemq.consumer
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     o record;
@@ -141,6 +146,7 @@ COMMENT ON FUNCTION acemq._test_take IS 'internal: the consumers that a row reac
 
 CREATE OR REPLACE FUNCTION acemq._test_remove(row_id bigint) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
     PERFORM acemq._refuse_if_relaying('test_drain');

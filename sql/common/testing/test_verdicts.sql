@@ -48,6 +48,7 @@ COMMENT ON FUNCTION acemq._test_consumer IS 'internal: a consumer of a database 
 -- Behind a message that waits for its retry, the later ones of its lane become copies that are due at the same time.
 CREATE OR REPLACE FUNCTION acemq._test_hold(row_id bigint, consumer text, m acemq.message) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);

@@ -7,7 +7,7 @@ COMMENT ON FUNCTION acemq._refuse_if_relaying IS 'internal: raises an error if t
 -- A shared claim-check store runs users' code, so a SECURITY DEFINER function must not ask for the content.
 CREATE OR REPLACE FUNCTION acemq._test_read(row_id bigint, queue text, with_content boolean,
     OUT message acemq.message, OUT properties bytea, OUT problem text, OUT undecodable boolean)
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_test_read';
+    LANGUAGE c SET enable_seqscan = off SET jit = off AS 'MODULE_PATHNAME', 'acemq_test_read';
 COMMENT ON FUNCTION acemq._test_read IS 'internal: a row of the outbox as it would be received, and why it has no payload';
 
 CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim LANGUAGE plpgsql AS $$

@@ -14,6 +14,7 @@ COMMENT ON FUNCTION acemq._refuse_if_relaying IS 'internal: raises an error if a
 CREATE OR REPLACE FUNCTION acemq._test_read(row_id bigint, queue text, with_content boolean,
     OUT message acemq.message, OUT properties bytea, OUT problem text, OUT undecodable boolean)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     o acemq.outbox;
