@@ -98,6 +98,8 @@ def test_the_age_of_a_payload_counts_from_when_its_message_was_sent(db, outbox_r
 
     def is_over():
         db.restart_worker(WAIT)
+        left = db.value(unsent)
+        await_until(lambda: db.value(unsent) < max(left, 1), WAIT, "this relay has sent something")
         return "unused" not in payloads(db) and not db.value(unsent)
 
     await_until(is_over, 2 * WAIT, lambda: payloads(db), 0.3)
