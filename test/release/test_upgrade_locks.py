@@ -14,7 +14,8 @@ import pytest
 from checks import await_until
 from cluster import fetch
 from history import COMMITS, PREVIOUS, extension_script, plain_script
-from managed import OWNER, plain_database, script
+from managed import OWNER, create_roles, script
+from prepared import prepared_database
 from test_upgrade import this_version
 
 INSTALLS = ["extension", "plain"]
@@ -30,20 +31,24 @@ def own_cluster(server):
     for release in RELEASES:
         shutil.copy(extension_script(release), server.extensions)
     with server.cluster(settings={"acemq.relay": "off", "acemq.scheduler": "off"}) as cluster:
+        create_roles(cluster)
         yield cluster
 
 
 @contextlib.contextmanager
 def upgrading(cluster, install, release):
     """A database, a connection to it, and the statement that upgrades it."""
-    with plain_database(cluster, "shop", install=False) as db:
+    def prepare(db):
         if install == "extension":
             db.sql("CREATE EXTENSION acemq VERSION %s", (release,))
+        else:
+            fetch(db.connect(True, user=OWNER), plain_script(release).read_text() if release else script())
+
+    with prepared_database(cluster, "shop", f"{install} {release}", prepare, OWNER) as db:
+        if install == "extension":
             yield db, db.connect(True), "ALTER EXTENSION acemq UPDATE"
         else:
-            owner = db.connect(True, user=OWNER)
-            fetch(owner, plain_script(release).read_text() if release else script())
-            yield db, owner, script()
+            yield db, db.connect(True, user=OWNER), script()
 
 
 @pytest.fixture(params=[*itertools.product(INSTALLS, ["0.3.0", PREVIOUS]), ("plain", None)], ids=str)

@@ -11,11 +11,13 @@ import subprocess
 import psycopg2
 import pytest
 
+import managed
 from checks import await_until
 from cluster import Cluster, fetch
 from history import COMMITS, plain_script
 from make_dump import PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, plain_dump
 from managed import OWNER, Relay, plain_database, script
+from prepared import prepared_database
 from test_upgrade_data import GRANTS, as_role, check_stores
 from test_upgrade_receiving import check_consumer_roles, check_returns
 
@@ -26,6 +28,7 @@ RELEASES = list(COMMITS)[2:]
 def own_cluster():
     with Cluster({"timezone": "UTC"}, preload=None) as cluster:
         create_roles(cluster)
+        managed.create_roles(cluster)
         yield cluster
 
 
@@ -40,11 +43,40 @@ def release(request):
     return request.param
 
 
-@pytest.fixture
-def shop(empty, release):
+def restored(cluster, release, upgraded):
     """A dump holds the whole schema, so a restore gives the objects of that release."""
-    client(empty, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", plain_dump(release))
-    return empty
+    def prepare(db):
+        client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", plain_dump(release))
+        if upgraded:
+            as_role(db, OWNER, script())
+
+    return prepared_database(cluster, "shop", f"{release} {upgraded}", prepare, OWNER)
+
+
+@pytest.fixture
+def old(own_cluster, release):
+    with restored(own_cluster, release, upgraded=False) as db:
+        yield db
+
+
+@pytest.fixture
+def shop(own_cluster, release):
+    with restored(own_cluster, release, upgraded=True) as db:
+        yield db
+
+
+@pytest.fixture
+def fresh(own_cluster):
+    with prepared_database(own_cluster, "fresh", "installed", lambda db: as_role(db, OWNER, script()), OWNER) as db:
+        yield db
+
+
+@pytest.fixture(scope="module")
+def fresh_catalogs(own_cluster):
+    """With and without privileges."""
+    with plain_database(own_cluster, "model", install=False) as db:
+        as_role(db, OWNER, script())
+        return catalog(db), catalog(db, "--no-acl")
 
 
 def released_script(release):
@@ -56,20 +88,16 @@ def catalog(db, *options):
     return [line for line in dump.splitlines() if "restrict " not in line]
 
 
-def test_the_catalog_is_that_of_a_fresh_install(shop, release):
-    with plain_database(shop.cluster, "fresh", install=False) as fresh, \
-            plain_database(shop.cluster, "in_place", install=False) as in_place:
-        as_role(fresh, OWNER, script())
+def test_the_catalog_is_that_of_a_fresh_install(shop, release, fresh_catalogs):
+    with plain_database(shop.cluster, "in_place", install=False) as in_place:
         as_role(in_place, OWNER, released_script(release))
         as_role(in_place, OWNER, f"ALTER DEFAULT PRIVILEGES GRANT ALL ON ROUTINES TO had_tester; {script()}")
-        as_role(shop, OWNER, script())
-        assert catalog(in_place) == catalog(fresh)
-        assert catalog(shop, "--no-acl") == catalog(fresh, "--no-acl")
+        assert catalog(in_place) == fresh_catalogs[0]
+    assert catalog(shop, "--no-acl") == fresh_catalogs[1]
 
 
 def test_rows_views_and_privileges_are_kept(shop, release):
     sets = PRIVILEGE_SETS + SETS_SINCE_0_2_0
-    as_role(shop, OWNER, script())
     dump = plain_dump(release).read_text()
     # The tables watched_* were a cache, and are placeholders now.
     tables = re.findall(r"^COPY (acemq\.(?!identity|watched_).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
@@ -89,7 +117,6 @@ def test_rows_views_and_privileges_are_kept(shop, release):
 
 
 def test_waiting_messages_are_sent(shop, broker):
-    as_role(shop, OWNER, script())
     as_role(shop, "had_operator", "SELECT acemq.relay_resume(), acemq.outbox_release('retired')")
     as_role(shop, "had_producer", "INSERT INTO orders VALUES (2); SELECT remind(2)")
     broker.ensure_running()
@@ -102,7 +129,6 @@ def test_waiting_messages_are_sent(shop, broker):
 
 @pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
 def test_a_dead_letter_and_a_move_go_on(shop, broker):
-    as_role(shop, OWNER, script())
     as_role(shop, "had_operator", "SELECT acemq.relay_resume()")
     broker.ensure_running()
     vhost = broker.vhost()
@@ -111,57 +137,54 @@ def test_a_dead_letter_and_a_move_go_on(shop, broker):
 
 
 @pytest.mark.parametrize("release", ["0.5.0"])
-def test_a_part_of_a_set_keeps_working(shop):
+def test_a_part_of_a_set_keeps_working(old):
     """In 0.5.0, managing a consumer also took INSERT on a table that is gone."""
-    shop.sql("""DROP ROLE IF EXISTS pauser, writer, bystander;
-                CREATE ROLE pauser LOGIN; CREATE ROLE writer LOGIN IN ROLE pg_write_all_data;
-                CREATE ROLE bystander LOGIN;
-                GRANT USAGE ON SCHEMA acemq TO pauser, writer, bystander;
-                GRANT EXECUTE ON FUNCTION acemq.consumer_pause, acemq.relay_pause TO pauser, writer, bystander;
-                GRANT INSERT ON acemq._consumer_call TO pauser""")
+    old.sql("""DROP ROLE IF EXISTS pauser, writer, bystander;
+               CREATE ROLE pauser LOGIN; CREATE ROLE writer LOGIN IN ROLE pg_write_all_data;
+               CREATE ROLE bystander LOGIN;
+               GRANT USAGE ON SCHEMA acemq TO pauser, writer, bystander;
+               GRANT EXECUTE ON FUNCTION acemq.consumer_pause, acemq.relay_pause TO pauser, writer, bystander;
+               GRANT INSERT ON acemq._consumer_call TO pauser""")
     for upgrade in ("SELECT", script()):
-        as_role(shop, OWNER, upgrade)
+        as_role(old, OWNER, upgrade)
         for role in ("pauser", "writer"):
-            as_role(shop, "had_consumer", "SELECT acemq.consumer_resume('audit')")
-            as_role(shop, role, "SELECT acemq.consumer_pause('audit')")
-            assert shop.value("SELECT paused FROM acemq.consumer WHERE name = 'audit'")
+            as_role(old, "had_consumer", "SELECT acemq.consumer_resume('audit')")
+            as_role(old, role, "SELECT acemq.consumer_pause('audit')")
+            assert old.value("SELECT paused FROM acemq.consumer WHERE name = 'audit'")
         for role, call in (("bystander", "consumer_pause"), ("pauser", "consumer_drop")):
             with pytest.raises(psycopg2.errors.InsufficientPrivilege):
-                as_role(shop, role, f"SELECT acemq.{call}('audit')")
+                as_role(old, role, f"SELECT acemq.{call}('audit')")
 
 
 @pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
 def test_roles_manage_consumers_as_before(shop):
-    as_role(shop, OWNER, script())
     check_consumer_roles(shop)
 
 
-def test_every_table_has_a_primary_key(empty):
+def test_every_table_has_a_primary_key(fresh):
     """Tools for blue/green upgrades demand it.  test/pgtap/catalog.sql asks the same of the extension."""
-    as_role(empty, OWNER, script())
-    has_key = dict(empty.sql("""
+    has_key = dict(fresh.sql("""
         SELECT relname, EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)
         FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'p')"""))
     assert "outbox" in has_key and [table for table in has_key if not has_key[table]] == []
 
 
-def test_a_failed_upgrade_changes_nothing(shop):
-    before = catalog(shop)
+def test_a_failed_upgrade_changes_nothing(old):
+    before = catalog(old)
     with pytest.raises(psycopg2.errors.DivisionByZero):
-        as_role(shop, OWNER, script().replace("END\n$acemq$", "PERFORM 1 / 0; END\n$acemq$"))
-    assert catalog(shop) == before
+        as_role(old, OWNER, script().replace("END\n$acemq$", "PERFORM 1 / 0; END\n$acemq$"))
+    assert catalog(old) == before
 
 
-def test_instances_migrate_at_once(shop):
+def test_instances_migrate_at_once(old):
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda _: as_role(shop, OWNER, script()), range(3)))
-    check_stores(shop)
+        list(pool.map(lambda _: as_role(old, OWNER, script()), range(3)))
+    check_stores(old)
 
 
-def test_an_older_script_refuses(empty, release):
-    as_role(empty, OWNER, script())
+def test_an_older_script_refuses(fresh, release):
     with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="is installed"):
-        as_role(empty, OWNER, released_script(release))
+        as_role(fresh, OWNER, released_script(release))
 
 
 def test_running_it_again_repairs_functions(empty):
@@ -178,10 +201,9 @@ def test_running_it_again_repairs_functions(empty):
     assert catalog(empty) == before
 
 
-def test_running_it_again_does_not_wait_for_the_application(empty):
-    as_role(empty, OWNER, script())
-    fetch(empty.connect(user=OWNER), "SELECT acemq.outbox_add('e', 'k', '1'), acemq.idempotency_claim('k')")
-    as_role(empty, OWNER, "SET lock_timeout = '1 ms';" + script())
+def test_running_it_again_does_not_wait_for_the_application(fresh):
+    fetch(fresh.connect(user=OWNER), "SELECT acemq.outbox_add('e', 'k', '1'), acemq.idempotency_claim('k')")
+    as_role(fresh, OWNER, "SET lock_timeout = '1 ms';" + script())
 
 
 def test_a_driver_finds_no_placeholder(empty):

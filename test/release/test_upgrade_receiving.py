@@ -14,6 +14,7 @@ import pytest
 from checks import await_until
 from history import COMMITS, extension_script
 from make_dump import DUMPS, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
+from prepared import prepared_database
 from test_upgrade_data import DUE, GRANTS, as_role, check_stores, connect_to, received
 
 RELEASES = list(COMMITS)[1:]
@@ -36,12 +37,14 @@ def release(request):
 @pytest.fixture
 def shop(own_cluster, release, how):
     """Fenced in every case, since the rows come from the dump."""
-    with own_cluster.database("shop", extensions=()) as db:
+    def prepare(db):
         if how != "restored":
             db.sql("CREATE EXTENSION acemq VERSION %s", (release,))
         run_script(db, DUMPS / f"{release}.sql")
         if how == "updated":
             db.sql("ALTER EXTENSION acemq UPDATE")
+
+    with prepared_database(own_cluster, "shop", f"{release} {how}", prepare) as db:
         yield db
 
 
