@@ -20,7 +20,7 @@ SELECT acemq.schedule_in('1 d', 'orders', 'k', '1', message_id => 'later');
 SELECT acemq.idempotency_claim('claimed', '1 d', 'me'), acemq.idempotency_claim('done'), acemq.idempotency_confirm('done');
 SELECT acemq.schema_register('s', 'avro', '"' || n || '"') FROM generate_series(1, 3) n;
 SELECT acemq.claim_check_put('\\x01');
-SELECT acemq.grant_access('shop_app', 'producer'), acemq.grant_access('shop_ops', 'operator');
+SELECT acemq.grant_access('copy_app', 'producer'), acemq.grant_access('copy_ops', 'operator');
 """
 
 KEPT = {
@@ -44,7 +44,7 @@ def kept(cluster, dbname):
 
 
 def fill(cluster, dbname):
-    for role in ("shop_app", "shop_ops"):
+    for role in ("copy_app", "copy_ops"):
         cluster.sql(f"DO $$BEGIN CREATE ROLE {role}; EXCEPTION WHEN duplicate_object THEN NULL; END$$")
     for statement in FILL.strip().split(";\n"):
         cluster.sql(statement, dbname=dbname)

@@ -421,7 +421,7 @@ def test_a_worker_names_its_database(cluster, shop):
         await_worker(cluster, "store", other_than={pid})
     finally:
         cluster.sql("ALTER DATABASE store RENAME TO shop")
-    said = re.search(rf"\[{pid}\] acemq worker  FATAL: .*\n(?:.*DETAIL: .*\n)?.*CONTEXT:  (.*(?:\n\t.*)*)", cluster.log_since(mark))
+    said = re.search(rf"\[{pid}\] acemq worker  FATAL: .*\n(?:.*(?:DETAIL|QUERY): .*\n|\t.*\n)*.*CONTEXT:  (.*(?:\n\t.*)*)", cluster.log_since(mark))
     assert said.group(1).split("\n\t")[-1] == 'acemq worker of database "store"'
 
 
