@@ -10,7 +10,6 @@ May depend on: nothing of ours.
 
 import atexit
 import contextlib
-import ctypes
 import glob
 import itertools
 import os
@@ -23,9 +22,7 @@ import subprocess
 import tempfile
 import time
 
-_PR_SET_PDEATHSIG = 1
 _PORT_SHARES = 8
-_libc = ctypes.CDLL(None, use_errno=True)
 _numbers = itertools.count(1)
 _MEMORY = "/dev/shm"
 _MEMORY_NEEDED = 8 << 30
@@ -161,34 +158,30 @@ def group_states(group):
     return states
 
 
-def credentials(user):
-    """Keyword arguments that make subprocess run a command as `user`."""
-    if user is None:
-        return {}
-    entry = pwd.getpwnam(user)
-    groups = os.getgrouplist(user, entry.pw_gid)
-    return {"user": entry.pw_uid, "group": entry.pw_gid, "extra_groups": groups}
+def command_as(user, argv, *options):
+    """The command that runs `argv` as `user`, with further options of setpriv.
+
+    Asked to change the user itself, subprocess would use fork() instead of vfork(), which is slow in a large process.
+    """
+    if user is not None:
+        options += (f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--init-groups")
+    return ["/usr/bin/setpriv", *options, "--", *argv] if options else argv
 
 
 def spawn(argv, user, cwd, log, env=None, death_signal=signal.SIGTERM):
     """Start a server in a session of its own, its output appended to the file `log`."""
-
-    def in_child():
-        # A script started with & hands down an ignored SIGINT.
-        signal.signal(signal.SIGINT, signal.SIG_DFL)
-        _libc.prctl(_PR_SET_PDEATHSIG, int(death_signal))
-
+    # A script started with & hands down an ignored SIGINT.
+    command = command_as(user, ["/usr/bin/env", "--default-signal=INT", *argv], f"--pdeathsig={death_signal.name}")
     with open(log, "ab") as out:
         return subprocess.Popen(
-            argv, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-            start_new_session=True, preexec_fn=in_child, **credentials(user))
+            command, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True)
 
 
 def run_as(user, argv, cwd="/", env=None, timeout=120, stdin=""):
     """Run a short command as `user`; its output, or RuntimeError with it."""
     done = subprocess.run(
-        argv, cwd=cwd, env=env, input=stdin.encode(), stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT, timeout=timeout, check=False, **credentials(user))
+        command_as(user, argv), cwd=cwd, env=env, input=stdin.encode(), stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT, timeout=timeout, check=False)
     text = done.stdout.decode("utf-8", "replace")
     if done.returncode != 0:
         raise RuntimeError(f"{' '.join(argv)} failed ({done.returncode}):\n{text}")

@@ -38,9 +38,8 @@ class Control:
                 "{127,0,0,1}", "-eval", " ".join(_LOOP.replace("NODE", node).split())]
         with open(self._broker.log, "ab") as log:
             self._process = subprocess.Popen(
-                argv, cwd=self._broker.directory, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                stderr=log, text=True, bufsize=1, start_new_session=True,
-                **processes.credentials(self._broker.user))
+                processes.command_as(self._broker.user, argv), cwd=self._broker.directory, env=environment,
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, bufsize=1, start_new_session=True)
         return self
 
     def __exit__(self, *_):
