@@ -30,6 +30,11 @@ chroots_dir() {
 carry_settings() {
 	cp /etc/resolv.conf /etc/hosts "$1/etc/"
 	cp -r /etc/apt/apt.conf.d "$1/etc/apt/"
+	# Behind such a proxy, npm needs the certificates that it trusts here.
+	if [ -n "${NODE_EXTRA_CA_CERTS:-}" ]; then
+		cat "$NODE_EXTRA_CA_CERTS" /etc/ssl/certs/ca-certificates.crt >"$1/root/npm-ca.crt"
+		say cafile=/root/npm-ca.crt >"$1/root/.npmrc"
+	fi
 }
 
 # bootstrap PLATFORM DIRECTORY
