@@ -224,10 +224,12 @@ run_pytest() {
 	return "$code"
 }
 
-# Five files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
+# Six files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
 # Full sizes need more of the machine.
 tier_pytest() {
-	local options=(-n 5) paths=("${directories[@]}")
+	local options=(-n 6) paths
+	# In reverse, the run ends with folders of short files that keep the cores busy.
+	mapfile -t paths < <(printf '%s\n' "${directories[@]}" | sort -r)
 	case $size in
 		quick)
 			options=(-n 4 -m quick)
