@@ -15,9 +15,9 @@ def descriptors(pid):
 
 
 def private_memory(pid):
-    """In kB: what is not shared with other processes."""
+    """In kB: heap and stack.  Private_Clean would grow whenever the other users of a library end."""
     with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as rollup:
-        return sum(int(line.split()[1]) for line in rollup if line.startswith(("Private_Clean", "Private_Dirty")))
+        return sum(int(line.split()[1]) for line in rollup if line.startswith("Anonymous:"))
 
 
 @pytest.mark.long_only
