@@ -7,6 +7,7 @@ import time
 import pytest
 
 from checks import Ledger, await_until
+from processes import private_memory
 
 
 @pytest.fixture
@@ -17,12 +18,7 @@ def queue(db):
 def worker_memory(db):
     """Private memory of the worker in kB: what is not shared with other processes."""
     (pid,) = db.cluster.backends("acemq worker", db.name)
-    private = 0
-    with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as rollup:
-        for line in rollup:
-            if line.startswith(("Private_Clean", "Private_Dirty")):
-                private += int(line.split()[1])
-    return private
+    return private_memory(pid)
 
 
 class Load(threading.Thread):

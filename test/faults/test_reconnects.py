@@ -8,16 +8,11 @@ import pytest
 from checks import await_until, timing_sensitive
 from fake_broker import FakeBroker
 from load import Load, worker_pid
+from processes import private_memory
 
 
 def descriptors(pid):
     return len(os.listdir(f"/proc/{pid}/fd"))
-
-
-def private_memory(pid):
-    """In kB: heap and stack.  Private_Clean would grow whenever the other users of a library end."""
-    with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as rollup:
-        return sum(int(line.split()[1]) for line in rollup if line.startswith("Anonymous:"))
 
 
 @pytest.mark.long_only

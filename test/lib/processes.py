@@ -147,6 +147,12 @@ def times_slept(pid):
         return next(int(line.split()[1]) for line in status if line.startswith("voluntary_ctxt_switches"))
 
 
+def private_memory(pid):
+    """Heap and stack in kB.  Private_Clean would grow whenever the other users of a library end."""
+    with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as rollup:
+        return next(int(line.split()[1]) for line in rollup if line.startswith("Anonymous:"))
+
+
 def group_states(group):
     """The states of all threads of a process group, as in ps: R, S, T ..."""
     states = set()
