@@ -184,13 +184,8 @@ class Stage:
 
 
 def private_memory(pid):
-    """Bytes of a process that are its own: anonymous pages.
-
-    Pages of shared memory that no other process has touched yet count as
-    "private" in smaps, but are not.
-    """
-    with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as rollup:
-        return next(int(line.split()[1]) * 1024 for line in rollup if line.startswith("Anonymous:"))
+    """In bytes."""
+    return processes.private_memory(pid) * 1024
 
 
 class MemoryWatch:

@@ -11,6 +11,7 @@ import ladder
 from checks import await_until
 from cluster import Database
 from ladder import await_consuming, counters, header, in_ms, put
+from processes import private_memory
 from wire import properties_set
 
 
@@ -25,12 +26,6 @@ def consumers(db):
     with db.vhost.channel() as channel:
         # pika leaves the count in the answer of a passive declare.
         return channel.queue_declare(ladder.DUE, passive=True).method.consumer_count
-
-
-def private_memory(pid):
-    """In kB."""
-    with open(f"/proc/{pid}/status", encoding="ascii") as status:
-        return next(int(line.split()[1]) for line in status if line.startswith("RssAnon"))
 
 
 def connection_names(broker):
