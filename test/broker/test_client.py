@@ -207,6 +207,7 @@ def test_a_batch_does_not_hold_back_the_opening_of_a_channel(client):
 def test_prefetch_ack_and_reject(client):
     client.vhost.declare("q")
     with client.vhost.channel() as channel:
+        channel.confirm_delivery()
         for i in range(60):
             channel.basic_publish("", "q", b"%d" % i)
     assert client.consume("q") == "done"

@@ -240,6 +240,7 @@ def test_malformed_messages(db, queue, broker, cluster):
     for raw in zoo:
         ladder.put_raw(db.vhost, raw)
     with db.vhost.channel() as channel:  # no headers at all
+        channel.confirm_delivery()
         channel.basic_publish("", ladder.DUE, b"x")
     put(db.vhost, message_id="good")
     # A client library that limits nesting itself loses the connection over such a message, twice.

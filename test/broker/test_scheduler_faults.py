@@ -119,6 +119,7 @@ def test_a_target_that_does_not_take_it_is_told_of(db, broker, cluster, target, 
     db.vhost.declare("events", exchange="orders", binding="order.due")
     db.vhost.declare("full", x_max_length=1, x_overflow="reject-publish")
     with db.vhost.channel() as channel:
+        channel.confirm_delivery()
         channel.basic_publish("", "full", b"")
     await_consuming(db)
     mark = cluster.log_mark()

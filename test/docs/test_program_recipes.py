@@ -64,6 +64,7 @@ def test_the_consumer_for_node_loses_nothing(db, tmp_path):
 
     def publish(*messages):
         with db.vhost.channel() as channel:
+            channel.confirm_delivery()
             for message_id, number in messages:
                 channel.basic_publish("", "billing", json.dumps({"id": number}),
                                       pika.BasicProperties(message_id=message_id))

@@ -158,6 +158,7 @@ def test_resending_loses_no_dead_letter_with_a_shared_or_missing_id(db):
     ids = ["same", "same", None, None, "", "scheduled"]
     db.sql("SELECT acemq.schedule_in('1 day', '', 'thumbnails', '0', message_id => 'scheduled')")
     with db.vhost.channel() as channel:
+        channel.confirm_delivery()
         for number, message_id in enumerate(ids):
             channel.basic_publish("", "thumbnails.dlq", str(number), pika.BasicProperties(message_id=message_id))
     await_until(lambda: db.value("SELECT count(*) FROM failed_thumbnails") == len(ids), 60)

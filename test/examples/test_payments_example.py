@@ -228,6 +228,7 @@ def test_a_silent_provider_and_a_missing_dead_letter_queue(service):
     service.db.restart_worker()
     service.vhost.delete("charges.dlq")
     with service.vhost.channel() as channel:
+        channel.confirm_delivery()
         channel.basic_publish("", "charges", "bad")
     assert worker.wait(60) == 1
     assert service.vhost.get("charges", 60).body == b"bad"

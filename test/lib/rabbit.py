@@ -283,6 +283,7 @@ class Vhost:
 
     @contextlib.contextmanager
     def channel(self):
+        """Publish with confirm_delivery(): a busy broker can drop unconfirmed messages at the close."""
         connection = self.broker.connection(self.name)
         try:
             yield connection.channel()
