@@ -148,7 +148,7 @@ def times_slept(pid):
 
 
 def private_memory(pid):
-    """Heap and stack in kB.  Private_Clean would grow whenever the other users of a library end."""
+    """Heap and stack in kB.  The "Private" lines also count shared pages that no other process maps."""
     with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as rollup:
         return next(int(line.split()[1]) for line in rollup if line.startswith("Anonymous:"))
 
