@@ -12,6 +12,7 @@ from cluster import fetch
 from either_relay import SWEEP, WAIT, await_complaint, complaints
 
 SEND = "SELECT acemq.outbox_add('', 'q', '1')"
+SOON = "now() + interval '1 s'"
 
 
 def await_recovery(site):
@@ -110,14 +111,17 @@ def test_a_relay_that_hangs_is_reported(site):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("due", ["NULL", "now() + interval '100 ms'"], ids=["added", "due together"])
-def test_a_backlog_that_drains_slowly_is_no_stall(site, due):
+@pytest.mark.parametrize("due, later", [("NULL", SOON), (SOON, "NULL")], ids=["added", "due together"])
+def test_a_backlog_that_drains_slowly_is_no_stall(site, due, later):
+    """Nor is a later message that waits its turn, although it is the first one with, or without, a due time."""
     site.vhost.declare("q")
     site.start(max_in_flight="2")
     site.await_state("idle", timeout=60)
     site.proxy.link("relay").to_broker.slow(bytes_per_second=10_000)
     site.sql(f"SELECT acemq.outbox_add('', 'q', to_jsonb(repeat('x', 1000)), not_before => {due})"
-             " FROM generate_series(1, 110)")
+             " FROM generate_series(1, 130)")
+    await_until(lambda: site.vhost.count("q") > 0, 60)
+    site.sql(f"SELECT acemq.outbox_add('', 'q', '1', not_before => {later})")
 
     def drained():
         assert "sending" not in complaints(site)

@@ -16,3 +16,5 @@ CREATE TYPE acemq._claim AS (
     times       tstzmultirange
 );
 COMMENT ON TYPE acemq._claim IS 'internal: what the steps of one claim of acemq-relay share';
+
+COMMENT ON TABLE acemq.outbox_head IS 'the oldest due message, and when a relay first saw it there';

@@ -5,12 +5,16 @@
 
 CREATE OR REPLACE FUNCTION acemq._first_due(at timestamptz, ids int8multirange, times tstzmultirange)
 RETURNS TABLE (scheduled boolean, id bigint) LANGUAGE sql STABLE AS $$
-    SELECT false, id FROM (SELECT * FROM acemq._due_ids(ids, '{}', at) id LIMIT 1) first
-    WHERE (SELECT created_at FROM acemq.outbox WHERE id = first.id) <= at
-    UNION ALL
-    (SELECT true, id FROM acemq._due_ids('{}', times, at) id LIMIT 1)
+    WITH first (scheduled, id) AS (
+        (SELECT false, id FROM acemq._due_ids(ids, '{}', at) id LIMIT 1)
+        UNION ALL
+        (SELECT true, id FROM acemq._due_ids('{}', times, at) id LIMIT 1))
+    SELECT scheduled, id FROM (
+        SELECT *, (SELECT greatest(created_at, not_before) FROM acemq.outbox WHERE id = first.id) AS due
+        FROM first) f
+    WHERE due <= at ORDER BY due, id LIMIT 1
 $$;
-COMMENT ON FUNCTION acemq._first_due IS 'internal: the first message without and with a due time, if it was due at that time';
+COMMENT ON FUNCTION acemq._first_due IS 'internal: the oldest due message, if it was due at that time';
 
 -- A consumer's copy that has used up its attempts gets a new due time at each failure, and is never the first for long.
 CREATE OR REPLACE FUNCTION acemq._stalled_messages()
@@ -46,7 +50,7 @@ BEGIN
                           '; ' || acemq._outbox_lockers((SELECT jsonb_object_agg(pid, since) FROM acemq._open_transactions())))
             FROM acemq._stalled_messages() WHERE last_error IS NULL LIMIT 1);
 END $$;
-COMMENT ON FUNCTION acemq._note_progress IS 'internal: notes the first due messages, and describes a stall that has left no error';
+COMMENT ON FUNCTION acemq._note_progress IS 'internal: notes the oldest due message, and describes a stall that has left no error';
 
 -- A relay that is silent, or cannot get at the outbox, notes nothing.
 CREATE OR REPLACE FUNCTION acemq._stall(facts jsonb) RETURNS text LANGUAGE plpgsql
