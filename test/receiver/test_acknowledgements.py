@@ -9,7 +9,7 @@ import pytest
 from cluster import Cluster, Database
 from consuming import assert_clean, await_consumer, consume, consumer, publish_numbers
 from proxy import Proxy
-from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, kill_worker, numbers, own_server
+from receiving import await_numbers, eventually, kill_worker, numbers, own_server
 
 pytestmark = pytest.mark.both_installs(long=True)
 
@@ -59,14 +59,14 @@ def test_a_silent_broker_does_not_hold_up_a_stop_with_running_handlers(broker):
     """G7: the worker is inside a call to the broker when its time for acknowledging ends."""
     with Proxy(broker.port) as proxy, own_server(broker, **{"acemq.connect_timeout": "60s"}) as db:
         db.cluster.configure(**{"acemq.url": db.vhost.url(password=broker.password, port=proxy.port)})
-        consume(db, AT_GATE, timeout="10 min")
-        with closed_gate(db):
-            publish_numbers(db, [1])
-            await_at_gate(db)
-            greeting = proxy.rule("to_worker", "connection.start", action="hold")
-            proxy.link("relay", 60).reset()
-            greeting.wait(60)
-            assert db.cluster.stop("fast") < 10
+        # The shutdown would end a session that holds a gate, and so let the handler finish.
+        consume(db, "PERFORM pg_sleep(500) WHERE NOT m.redelivered;", timeout="10 min")
+        publish_numbers(db, [1])
+        eventually(lambda: db.sql("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
+        greeting = proxy.rule("to_worker", "connection.start", action="hold")
+        proxy.link("relay", 60).reset()
+        greeting.wait(60)
+        assert db.cluster.stop("fast") < 10
         db.cluster.start()
         await_consumer(db, acked=1, parked=0, in_flight=0)
         assert numbers(db) == [1]
