@@ -35,6 +35,8 @@ class PlanLog:
             for index, table, rows, loops, details in _NODE.findall(entry):
                 if table not in self.tables:
                     continue
+                bitmap = re.search(rf"Heap Scan on {table}\b.*\n{re.escape(details)}.*Index Scan on (\w+)", entry)
+                index = index or (bitmap[1] if bitmap else "")
                 removed = sum(map(int, re.findall(r"Rows Removed by .*: (\d+)", details)))
                 rows = (float(rows) + removed) * int(loops)
                 # EXPLAIN does not count the entries that such a condition skips, and that may be all of them.

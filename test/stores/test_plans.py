@@ -60,6 +60,9 @@ MAY_SCAN_IN_EXTENSION = [
     (" _retry_early .*next_attempt_at > ", "outbox(_pkey)?"),
     ("^relay_(heartbeat _advance_bookmark|has_work) ", "outbox_pkey"),
 ]
+# If the statistics say that a good part of the outbox is retired, the primary key seems as good for
+# finding those messages as their own index.  limits.md states this.
+MAY_SCAN_WITH_TINY_STATISTICS = [("_advance_bookmark .*_occupied_ids", "outbox_pkey")]
 
 # Public functions and views that are left out.
 NOT_CALLED = [
@@ -72,7 +75,6 @@ NOT_CALLED = [
 # Statements that never run: a pattern for the name of the function or C file, followed by the statement.
 NOT_REACHED = [
     "_?test_|testing.c",
-    "_due_after ",  # the extension has no sweep
     # They run once, when a restored database is resumed, and are about all its runs and messages.
     "_saga_adopt|saga.c UPDATE",
     # The others go by the primary key, with sequential scans turned off.  They follow logical replication, a table
@@ -193,8 +195,9 @@ def uncalled(objects):
             if not re.search(rf"acemq\.{name}\b", work) and not re.fullmatch("|".join(["_.*", *NOT_CALLED]), name)}
 
 
-def may_scan(install, scan):
-    allowed = MAY_SCAN + (MAY_SCAN_IN_EXTENSION if install == "extension" else [])
+def may_scan(install, statistics, scan):
+    allowed = (MAY_SCAN + (MAY_SCAN_IN_EXTENSION if install == "extension" else [])
+               + (MAY_SCAN_WITH_TINY_STATISTICS if statistics == "tiny" else []))
     # The session without a name only sets up and watches.
     return scan.origin.startswith("[unknown]") or any(
         re.search(origin, scan.origin) and re.fullmatch(where, scan.index or scan.table) for origin, where in allowed)
@@ -211,7 +214,7 @@ def test_no_call_reads_a_table_that_it_need_not(server, broker, install, statist
     broker.delete_vhost(vhost)
 
     scans = {f"reads all of {scan.index or scan.table}: {scan.origin[:250]}": plan
-             for scan, plan in log.scans.items() if scan.rows > MAX_ROWS and not may_scan(install, scan)}
+             for scan, plan in log.scans.items() if scan.rows > MAX_ROWS and not may_scan(install, statistics, scan)}
     print(*scans.values(), sep="\n")
     problems = [*scans, *(f"never called: acemq.{name}" for name in uncalled(objects)),
                 *(f"never run: {statement}" for statement in unreached(install, objects, log))]
