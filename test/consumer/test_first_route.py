@@ -95,9 +95,15 @@ def test_a_handler_of_the_dead_letter_queue(db):
 def test_a_shovel_and_headers_that_were_passed_on(db):
     declare(db)
     send(db, "shovelled twice")
+    reject(db)
+    send(db, "shovelled once")
+    shovel(db, "q.dlq", "q")
     for _ in range(2):
         reject(db)
+    for _ in range(2):
         shovel(db, "q.dlq", "q")
+    # RabbitMQ 4 replaces an x-death that a client has published, so the first route is no longer on the wire.
+    twice = FIRST if db.vhost.broker.version() < (4, 0) else ("", "q")
     elsewhere = {"x-death": [death("other", "old", "old.key")]}
     send(db, "inherited", "mail.next", headers={"x-death": [death("q", "old", "old.key")]})
     send(db, "inherited, direct", "q", "", headers=elsewhere)
@@ -107,8 +113,9 @@ def test_a_shovel_and_headers_that_were_passed_on(db):
     for n, header in enumerate(malformed):
         send(db, f"malformed {n}", "q", "", headers={"x-death": header})
     consume(db, declare=False)
-    assert routes(db, 4 + len(malformed)) == {
-        "shovelled twice": FIRST, "inherited": ("mail", "mail.next"), "inherited, direct": ("", "q"),
+    assert routes(db, 5 + len(malformed)) == {
+        "shovelled once": FIRST, "shovelled twice": twice,
+        "inherited": ("mail", "mail.next"), "inherited, direct": ("", "q"),
         "delayed": ("mail", "mail.due"), **{f"malformed {n}": ("", "q") for n in range(len(malformed))}}
 
 

@@ -191,6 +191,10 @@ class Broker:
         return processes.run_as(self.user, [f"{_SCRIPTS}/rabbitmqctl", "-q", *arguments], self.directory,
                                 self._environment(), timeout)
 
+    def version(self):
+        """Its major and minor version."""
+        return tuple(map(int, self.eval("rabbit_misc:version()").strip('"').split(".")[:2]))
+
     def eval(self, expressions, timeout=60):
         """Evaluate Erlang in the node and return the value as text.  Far cheaper than ctl(), which boots a VM."""
         said = processes.run_as(self.user, ["erl_call", "-address", f"127.0.0.1:{self.dist_port}", "-R", "-e"],

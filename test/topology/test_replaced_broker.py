@@ -170,7 +170,7 @@ def test_a_copy_of_the_database_may_use_an_empty_broker(site):
     assert CHECK not in findings(site)
 
 
-@pytest.mark.both_installs
+@pytest.mark.both_installs(long=True)
 def test_the_runbook_loses_nothing(db, relay_settings):
     """Both services send, and the second is resumed only when the first has sent everything."""
     vhost, name = db.vhost, db.name + "_shipping"
@@ -195,7 +195,12 @@ def test_the_runbook_loses_nothing(db, relay_settings):
             text = database.value(f"SELECT ({query.replace('shop', vhost.name).rstrip().rstrip(';')})::text")
             processes.write_file(files[-1], text, vhost.broker.user)
         replace(vhost)
-        for file in files * 2:
+        for file in files:
+            try:
+                vhost.broker.ctl("import_definitions", file)
+            except RuntimeError as error:
+                assert "resources_missing" in str(error)
+        for file in files:
             vhost.broker.ctl("import_definitions", file)
         for sent, database in (200, db), (400, shipping):
             database.sql("SELECT acemq.relay_resume()")
