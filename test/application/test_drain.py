@@ -262,6 +262,7 @@ def test_a_responder_and_test_reply_answer_alike(app):
                                       "RETURN acemq.postpone('0');",
                                       "PERFORM acemq.outbox_add('', 'q', '1') FROM (VALUES (1), (2)) v; RETURN NULL;"])
                                   ])
+@pytest.mark.both_installs(long=True)
 def test_an_endless_loop_ends_with_an_error(app, code):
     consume(app, code, returns="acemq.ack")
     add(app)

@@ -78,7 +78,7 @@ def kill_at_each_step(service, **settings):
         service.db.sql("UPDATE acemq.idempotency SET expires_at = now() WHERE state = 'CLAIMED'")
 
 
-@pytest.mark.both_installs
+@pytest.mark.both_installs(long=True)
 def test_a_kill_at_each_step_of_a_charge(service):
     steps = kill_at_each_step(service)
     for step in (b"idempotency_claim", b"POST /charges", b"outbox_cancel", b"idempotency_confirm", b"commit"):
@@ -213,6 +213,7 @@ def test_the_deadline_decides_whichever_message_comes_first(service):
     assert service.provider.calls == ["extended"]
 
 
+@pytest.mark.long_only
 def test_a_rollback_deploys_and_takes_orders(service, tmp_path):
     ours, later = service.directory, tmp_path / "later"
     shutil.copytree(ours, later, ignore=shutil.ignore_patterns("node_modules"))

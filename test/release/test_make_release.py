@@ -60,6 +60,7 @@ def test_the_files(checkout, tmp_path):
         assert (made / name).read_bytes() == (tmp_path / "again" / name).read_bytes(), name
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("mistake, complaint", [
     ("echo >> README.md", "M README.md"),
     ("touch sql/common/base/new.sql", "sql/common/base/new.sql"),
@@ -71,6 +72,7 @@ def test_it_refuses(checkout, mistake, complaint):
     assert complaint in make_release(checkout, "files", code=1)
 
 
+@pytest.mark.long_only
 def test_a_failed_build_leaves_no_partial_release(checkout, tmp_path):
     make_release(checkout, "files", code=1, BROKEN_PLATFORM="trixie")
     assert os.listdir(tmp_path / "files") == []
