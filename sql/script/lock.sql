@@ -49,11 +49,13 @@ DECLARE
         SELECT to_regclass(split_part(statement, ' ', 5)) FROM unnest(ARRAY[
             @VIEWS@
         ]) statement WHERE acemq._changes_view(statement));
+    -- Tables come first.  Otherwise a view and its table can take turns at failing, and the attempts
+    -- never reach the table at which the view's readers begin their transactions.
     relations oid[] := ARRAY(
         SELECT oid FROM pg_class
         WHERE relnamespace = 'acemq'::regnamespace
           AND (oid = ANY (changed_views) OR jsonb_exists(is_readable, relname))
-        ORDER BY relkind DESC, relname);
+        ORDER BY relkind, relname);
     caller_timeout constant text := current_setting('lock_timeout');
     deadline constant timestamptz := clock_timestamp() + nullif(caller_timeout::interval, '0');
     check_after constant interval := current_setting('deadlock_timeout');
