@@ -158,7 +158,7 @@ def fanout_to_a_classic_queue(cluster, nodes, vhosts):
 
 
 def is_rabbitmq_3(nodes):
-    return nodes[0].eval("rabbit_misc:version()").startswith('"3.')
+    return nodes[0].version() < (4, 0)
 
 
 HELD = "SELECT name FROM acemq.topology WHERE starts_with(error, 'messages are held')"

@@ -35,6 +35,7 @@ class PlanLog:
             for index, table, rows, loops, details in _NODE.findall(entry):
                 if table not in self.tables:
                     continue
+                # A bitmap scan names its index in the next node.
                 bitmap = re.search(rf"Heap Scan on {table}\b.*\n{re.escape(details)}.*Index Scan on (\w+)", entry)
                 index = index or (bitmap[1] if bitmap else "")
                 removed = sum(map(int, re.findall(r"Rows Removed by .*: (\d+)", details)))
