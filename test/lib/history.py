@@ -13,7 +13,7 @@ import processes
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
 COMMITS = {"0.1.0": "527b016", "0.2.0": "814d83a", "0.3.0": "a4bef08", "0.4.0": "4b7eb17", "0.5.0": "c3c3bb2",
-           "0.6.0": "5e26546", "0.7.0": "89995db", "0.8.0": "d0795b7"}
+           "0.6.0": "5e26546", "0.7.0": "89995db", "0.8.0": "d0795b7", "0.9.0": "4ba8dea"}
 PREVIOUS = list(COMMITS)[-1]
 
 

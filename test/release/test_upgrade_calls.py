@@ -47,6 +47,7 @@ acemq.outbox_release_all('other') -> 0
 acemq.outbox_discard('json', 'not wanted') -> true
 acemq.outbox_purge('1 day') -> 0
 count(*) <= 1 FROM acemq.outbox_sent -> true
+acemq.outbox_add_many('e', 'k', '{1, 2}', message_ids => '{a, b}') -> {a,b}
 acemq.partition('k', 1) -> 0
 acemq.partitioned_routing_key('base', 'k', 1) -> base.0
 acemq.idempotency_claim('k', '1 min', 'me') -> claimed
@@ -91,6 +92,7 @@ acemq.consumer_create('c', 'q', 'take_back', max_attempts => 2) ->
 acemq.consumer_alter('c', prefetch => 7) ->
 acemq.consumer_pause('c') ->
 acemq.consumer_resume('c') ->
+acemq.consumer_skip('c') -> 55000
 prefetch FROM acemq.consumers WHERE name = 'c' -> 7
 acemq.consumer_drop('c') ->
 acemq.test_reset() ->

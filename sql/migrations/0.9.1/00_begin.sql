@@ -1,0 +1,1 @@
+-- The tables of 0.9.1 begin as those of 0.9.0.
