@@ -188,7 +188,7 @@ write_span(const Batch *batch, const JobResult *result)
 	const Attempt *first = linitial(batch->attempts);
 	bool is_single = list_length(batch->attempts) == 1;
 	bool takes_array = !is_single || (first->consumer != NULL && first->consumer->takes_array);
-	bool failed = result == NULL || result->status == JOB_STOP || result->status == JOB_HALT;
+	bool failed = result == NULL || result->status == JOB_CANNOT_WORK || result->status == JOB_STOP_AT_MESSAGE;
 	Span span = {.kind = SPAN_PROCESS,
 	             .context = &current.context,
 	             .start = current.start,

@@ -58,7 +58,7 @@ verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome 
 	const Definition *consumer = attempt->consumer;
 
 	process_span_note_cause(attempt, cause);
-	if (consumer->is_stream && result->status == JOB_HALT)
+	if (consumer->is_stream && result->status == JOB_STOP_AT_MESSAGE)
 		stream_position_halt(&attempt->job->header, error);
 	else if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
 		result->outcome = CONSUME_DUPLICATE;

@@ -308,7 +308,7 @@ result_after_end(HandlerProcess *process, JobResult *result)
 	if (ShutdownRequestPending)
 		return;
 	if (!pipe->connected)
-		result->status = JOB_STOP;
+		result->status = JOB_CANNOT_WORK;
 	else if (position == 0 && running > 0)
 		result->status = JOB_CRASHED;
 	if (position < running && running > 1)

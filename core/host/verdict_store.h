@@ -17,7 +17,7 @@ extern StoreResult verdict_store_transact(void (*work)(void *), void *argument, 
 /*
  * In that transaction: the message gets no further attempt.  Tell its span, its stream
  * reader and its saga.  True if one of those has dealt with it, and may have changed the
- * result.  With JOB_HALT, a stream reader stops before the message.
+ * result.  With JOB_STOP_AT_MESSAGE, a stream reader stops before the message.
  */
 extern bool verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause,
                                   const char *error);

@@ -28,7 +28,7 @@
 
 typedef enum JobKind
 {
-	JOB_CHECK,  /* no message: can this consumer work?  JOB_DONE or JOB_STOP */
+	JOB_CHECK,  /* no message: can this consumer work?  JOB_DONE or JOB_CANNOT_WORK */
 	JOB_HANDLE, /* run the handler */
 	JOB_PARK    /* it has ended its process JOB_MAX_CRASHES times: set it aside without reading the body */
 } JobKind;
@@ -77,12 +77,12 @@ job_unpack(Job *job, const JobHeader *header, const char *content)
 
 typedef enum JobStatus
 {
-	JOB_DONE,    /* committed, with its copy if it needs one: acknowledge it when that is durable */
-	JOB_RETRY,   /* rolled back: hold it and the later ones of its key, and send it again after delay_us */
-	JOB_STOP,    /* rolled back, no attempt spent: the consumer cannot work until a JOB_CHECK succeeds */
-	JOB_HALT,    /* rolled back after its last attempt: the definitions say whether the consumer has stopped */
-	JOB_NOT_RUN, /* recalled, or queued behind a job that was not done; job_next() answers these itself */
-	JOB_CRASHED  /* the process ended in the middle of it; the receiver's pool answers these */
+	JOB_DONE,            /* committed, with its copy if it needs one: acknowledge it when that is durable */
+	JOB_RETRY,           /* rolled back: hold it and the later ones of its key, and send it again after delay_us */
+	JOB_CANNOT_WORK,     /* rolled back, no attempt spent: the consumer waits until a JOB_CHECK succeeds */
+	JOB_STOP_AT_MESSAGE, /* rolled back after its last attempt: the definitions say if the consumer has stopped */
+	JOB_NOT_RUN,         /* recalled, or queued behind a job that was not done; job_next() answers these itself */
+	JOB_CRASHED          /* the process ended in the middle of it; the receiver's pool answers these */
 } JobStatus;
 
 typedef struct JobResult
@@ -96,7 +96,7 @@ typedef struct JobResult
 	bool answered;
 	bool unanswerable;
 	bool refused;          /* a responder has raised an error that is no fault of its code or server */
-	bool set_aside_failed; /* with JOB_STOP; `outcome` is what the copy was for */
+	bool set_aside_failed; /* with JOB_CANNOT_WORK; `outcome` is what the copy was for */
 	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
 	bool nears_stop;       /* with JOB_DONE: it counts toward stop_after, so the jobs behind it need a new `failures` */
 	bool used_skip;        /* with JOB_DONE: it has changed the consumer's row, so they need a new `generation` */

@@ -34,7 +34,7 @@ extern void backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stam
 
 extern Size backlog_bytes(const Backlog *backlog);
 
-/* Count a JOB_STOP of this delivery; how many it has had. */
+/* Count a JOB_CANNOT_WORK of this delivery; how many it has had. */
 extern int backlog_count_stop(Backlog *backlog, Delivery *delivery);
 extern bool backlog_has_stopped(const Backlog *backlog);
 

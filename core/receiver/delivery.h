@@ -33,7 +33,7 @@ typedef struct Delivery
 	struct OrderingKey *key;        /* NULL: not ordered */
 	struct HandlerProcess *process; /* NULL: waiting for one */
 	TimestampTz not_before;
-	int stops;                  /* results of JOB_STOP */
+	int stops;                  /* results of JOB_CANNOT_WORK */
 	TimestampTz repeated_since; /* since then its calls have been repeated without a verdict; 0: they have not */
 
 	/* managed/call.c */

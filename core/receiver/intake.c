@@ -328,7 +328,7 @@ note_attempt(Intake *intake)
 
 /* A handler process cannot work.  Returns when to try this delivery again. */
 static TimestampTz
-take_stop(Intake *intake, Delivery *delivery, const JobResult *result, StepClock *clock)
+take_cannot_work(Intake *intake, Delivery *delivery, const JobResult *result, StepClock *clock)
 {
 	if (intake->phase == PHASE_DRAINING)
 		return 0;
@@ -344,7 +344,7 @@ take_stop(Intake *intake, Delivery *delivery, const JobResult *result, StepClock
 
 /* The message has used up its attempts, and gets them anew after a resume. */
 static void
-take_halt(Intake *intake, Delivery *delivery, StepClock *clock)
+take_stop_at_message(Intake *intake, Delivery *delivery, StepClock *clock)
 {
 	JobHeader *job = &delivery->job;
 
@@ -422,16 +422,16 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 			if (delivery->job.held_since == 0)
 				delivery->job.held_since = clock->now;
 			break;
-		case JOB_STOP:
-			not_before = take_stop(intake, delivery, result, clock);
+		case JOB_CANNOT_WORK:
+			not_before = take_cannot_work(intake, delivery, result, clock);
 			break;
-		case JOB_HALT:
-			take_halt(intake, delivery, clock);
+		case JOB_STOP_AT_MESSAGE:
+			take_stop_at_message(intake, delivery, clock);
 			break;
 		case JOB_CRASHED:
 			delivery->job.redelivered = true;
 			if (delivery->job.kind != JOB_HANDLE)
-				not_before = take_stop(intake, delivery, result, clock);
+				not_before = take_cannot_work(intake, delivery, result, clock);
 			else if (result->batch_limit == 0)
 				crashes_add(delivery->job.fingerprint);
 			break;

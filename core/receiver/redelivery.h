@@ -11,7 +11,7 @@
 /* Of one consumer; starts as zeros.  Only redelivery.c uses the fields. */
 typedef struct Redelivery
 {
-	bool requeued;          /* it has returned its messages for a JOB_STOP */
+	bool requeued;          /* it has returned its messages for a JOB_CANNOT_WORK */
 	TimestampTz paused_at;  /* or halted */
 	bool has_halted;        /* the consumer, by parking messages of the present subscription */
 	bool busy;              /* the last step made copies, and more may be due */

@@ -175,7 +175,7 @@ status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResul
 	}
 	if (result->status == JOB_DONE && job->kind != JOB_CHECK)
 		note_progress(status, clock);
-	counters->set_aside_failed[result->outcome] += result->status == JOB_STOP && result->set_aside_failed;
+	counters->set_aside_failed[result->outcome] += result->status == JOB_CANNOT_WORK && result->set_aside_failed;
 	counters->crashes += result->status == JOB_CRASHED;
 }
 

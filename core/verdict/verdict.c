@@ -114,12 +114,12 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	set_error(result, error);
 	result->outcome = consumer->on_error == ON_ERROR_SKIP ? CONSUME_SKIPPED : outcome;
 	if (counts_toward_stop(attempt) && attempt->job->header.failures + 1 >= consumer->stop_after)
-		result->status = JOB_HALT;
+		result->status = JOB_STOP_AT_MESSAGE;
 	else
 		result->nears_stop = counts_toward_stop(attempt);
 	if (verdict_store_give_up(attempt, result, outcome, cause, error))
 		return;
-	if (result->status == JOB_HALT)
+	if (result->status == JOB_STOP_AT_MESSAGE)
 	{
 		stop_record(attempt, error);
 		return;
@@ -280,7 +280,7 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 			result->repeated = attempt->verdict == VERDICT_REPEAT;
 			break;
 		case VERDICT_STOP:
-			result->status = JOB_STOP;
+			result->status = JOB_CANNOT_WORK;
 			set_error(result, attempt->reason);
 			break;
 		default:
@@ -289,7 +289,7 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 				*result = (JobResult){.status = JOB_NOT_RUN};
 			else if (stored == STORE_FAILED)
 			{
-				*result = (JobResult){.status = JOB_STOP, .outcome = result->outcome, .set_aside_failed = true};
+				*result = (JobResult){.status = JOB_CANNOT_WORK, .outcome = result->outcome, .set_aside_failed = true};
 				set_error(result, psprintf("could not keep a copy of a failed message: %s", error));
 			}
 	}
@@ -305,7 +305,7 @@ verdict_is_logged(const Attempt *attempt, const JobResult *result)
 char *
 verdict_log_line(const Attempt *attempt, const JobResult *result)
 {
-	bool stopped = result->status == JOB_STOP || result->status == JOB_HALT;
+	bool stopped = result->status == JOB_CANNOT_WORK || result->status == JOB_STOP_AT_MESSAGE;
 
 	return psprintf("acemq consumer \"%s\": id=%s type=%s attempt=%d outcome=%s duration=%.3f ms",
 	                attempt->consumer->name, log_text_quote(attempt->message.id), log_text_quote(attempt->message.type),
