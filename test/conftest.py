@@ -2,10 +2,10 @@
 
     cluster   one PostgreSQL cluster for the session, extension preloaded
     broker    one RabbitMQ node for the session
-    db        a fresh database with the extension, relaying to a virtual host
+    db        a fresh database on either install, relaying to a virtual host
               of its own (db.vhost); both servers are healthy when it is handed out
 
-lib/sizes.py selects the tests of a run, and lib/installs.py runs a test on the plain SQL install too.
+lib/sizes.py selects the tests of a run, and lib/install_rule.py runs each on both installs.
 
 A test that needs servers with other settings makes its own with the context
 managers Cluster(...) and Broker(...).
@@ -25,7 +25,7 @@ import processes  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
-pytest_plugins = ["progress", "repeats", "sizes", "installs", "either_relay"]
+pytest_plugins = ["progress", "repeats", "sizes", "install_rule", "installs", "either_relay"]
 
 _numbers = itertools.count(1)
 _sessions_servers = []

@@ -32,6 +32,10 @@ DEFAULTS = {
 # What an install adds most rows to.
 _FILLED_CATALOGS = "pg_attribute, pg_class, pg_constraint, pg_depend, pg_description, pg_proc, pg_rewrite, pg_type"
 
+_WHICH_INSTALL = """SET search_path = pg_catalog;
+    SELECT CASE WHEN EXISTS (SELECT FROM pg_extension WHERE extname = 'acemq') THEN 'extension' ELSE 'plain' END
+    FROM pg_proc WHERE proname = 'outbox_add' LIMIT 1"""
+
 _STOP_SIGNALS = {"smart": signal.SIGTERM, "fast": signal.SIGINT, "immediate": signal.SIGQUIT}
 
 
@@ -51,6 +55,10 @@ class Cluster:
 
     With use_templates, acemq is installed once, and new databases are copies of that template.
     """
+
+    # For install_rule.py: the running test's (cluster, database name), and the installs that were found in them.
+    used = set()
+    installs_used = set()
 
     def __init__(self, settings=None, preload="acemq", use_templates=False):
         self.user = processes.server_user("postgres")
@@ -188,6 +196,7 @@ class Cluster:
     def destroy(self):
         """Stop by all means and delete the data; the log goes with the run directory."""
         if self.running:
+            self.note_installs()
             with contextlib.suppress(TimeoutError):
                 self.stop("immediate", 10)
         self.kill()
@@ -218,6 +227,7 @@ class Cluster:
 
     def connect(self, dbname="postgres", autocommit=True, **more):
         """A psycopg2 connection as superuser over the socket."""
+        self.used.add((self, dbname))
         connection = psycopg2.connect(host=self.sockets, port=self.port, dbname=dbname,
                                       **dict({"user": "postgres"}, **more))
         connection.autocommit = autocommit
@@ -230,6 +240,7 @@ class Cluster:
 
     def environment(self, dbname="postgres"):
         """What libpq programs need to find this cluster."""
+        self.used.add((self, dbname))
         return {"PGHOST": self.sockets, "PGPORT": str(self.port), "PGUSER": "postgres", "PGDATABASE": dbname}
 
     def run(self, program, *arguments, timeout=120):
@@ -259,6 +270,14 @@ class Cluster:
         rows = self.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = %s"
                         " AND (%s::text IS NULL OR datname = %s)", (backend_type, dbname, dbname))
         return [pid for (pid,) in rows]
+
+    def note_installs(self, only=None):
+        """Add to installs_used what the used databases have, or only one of them, before that is gone."""
+        for name in [name for cluster, name in list(self.used) if cluster is self and only in (None, name)]:
+            with contextlib.suppress(psycopg2.OperationalError):  # the test has dropped, locked or stopped it
+                rows = self.sql(_WHICH_INSTALL, dbname=name, connect_timeout=2, options="-c lock_timeout=100")
+                self.installs_used.update(install for (install,) in rows)
+            self.used.discard((self, name))
 
     def log_mark(self):
         """A position in the server log, for log_since()."""
@@ -340,6 +359,7 @@ class Cluster:
                 cursor.execute("CREATE EXTENSION acemq")
                 yield cursor
         finally:
+            self.note_installs(name)
             self.sql(f"DROP DATABASE {name} WITH (FORCE)")
 
 
@@ -363,6 +383,7 @@ class Database:
 
     def sql(self, query, params=None):
         """One statement, committed; its rows."""
+        self.cluster.used.add((self.cluster, self.name))
         server = self.cluster.process
         if self._connection is None or self._connection.closed or self._server is not server:
             self._connection = self.cluster.connect(self.name)
@@ -399,6 +420,34 @@ class Database:
         status = self.status()
         return status["worker_pid"] != before and status["state"] != "starting" and status["worker_pid"]
 
+    def configure(self, **settings):
+        """Change settings, named without "acemq.", for the relay, sql() and new sessions.  None resets one."""
+        self._set_for_sessions(settings)
+        self.restart_worker(60)
+
+    def _set_for_sessions(self, settings):
+        for name, value in settings.items():
+            self.sql(f'ALTER DATABASE "{self.name}" SET acemq.{name} = ' + ("DEFAULT" if value is None else "%(value)s"),
+                     {"value": str(value)})
+        if settings:
+            self._connection.close()
+
+    @contextlib.contextmanager
+    def relay_stopped(self):
+        """Nothing is sent, declared or consumed in this block."""
+        self.configure(relay="off")
+        yield
+        self.configure(relay=None)
+
+    def relay_pid(self):
+        return await_until(lambda: self.status()["worker_pid"], 60, "a worker has begun")
+
+    def kill_relay(self):
+        """End the relay in the middle of its work, and wait for the next.  SIGKILL would restart the server."""
+        before = self.relay_pid()
+        self.sql("SELECT pg_terminate_backend(%s)", (before,))
+        await_until(lambda: self._begun(before), 60, "another worker has begun")
+
     def close(self):
         """End the connections; the next statement makes a new one."""
         for connection in [self._connection, *self._lent]:
@@ -410,6 +459,7 @@ class Database:
         self.cluster.ensure_running()
         for (gid,) in self.cluster.sql("SELECT gid FROM pg_prepared_xacts WHERE database = %s", (self.name,)):
             self.cluster.sql("ROLLBACK PREPARED %s", (gid,), dbname=self.name)
+        self.cluster.note_installs(self.name)
         self.cluster.sql(f'DROP DATABASE IF EXISTS "{self.name}" WITH (FORCE)')
 
 

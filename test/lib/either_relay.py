@@ -38,7 +38,7 @@ def site(both_installs, cluster, broker):
                 db.restart_worker(60)
                 db.logged = lambda mark=cluster.log_mark(): cluster.log_since(mark)
             else:
-                environment = {"ACEMQ_" + setting.upper(): value for setting, value in settings.items()}
+                environment = {"ACEMQ_" + key.upper(): str(value) for key, value in db.store_settings(settings).items()}
                 db.relay = stack.enter_context(Relay(db, vhost, "--poll-interval=20ms", **environment))
                 db.logged = db.relay.logged
 

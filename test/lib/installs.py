@@ -1,14 +1,8 @@
-"""A pytest plugin that runs a test on both installs, the extension and the plain SQL install with acemq-relay.
-
-test/README.md explains the markers.  That of a function takes precedence over that of its file.  The fixture `db` and
-the helpers of consuming.py and receiving.py follow the install, and `db.is_plain` tells which it is.  A fixture cannot
-have a marker, so one that takes all its tests to both installs requests the fixture `both_installs`.
-"""
+"""Fixtures that follow the install of the running case, which install_rule.py chooses."""
 
 import contextlib
 import functools
 import itertools
-import re
 
 import pytest
 
@@ -18,47 +12,9 @@ from cluster import Cluster
 _numbers = itertools.count(1)
 
 
-def pytest_configure(config):
-    config.addinivalue_line("markers", "both_installs(long=False): also on the plain SQL install")
-    config.addinivalue_line("markers", "extension_only(reason, cases=None): an exception to both_installs")
-
-
-def lists_its_installs(test):
-    """Whether the test has a table of cases with a column `install`."""
-    return any("install" in re.split(r"\W+", str(marker.args[0])) for marker in test.iter_markers("parametrize"))
-
-
-def pytest_generate_tests(metafunc):
-    implied = pytest.mark.both_installs if "both_installs" in metafunc.fixturenames else None
-    both = metafunc.definition.get_closest_marker("both_installs", implied)
-    exception = metafunc.definition.get_closest_marker("extension_only")
-    if not both or (exception and "cases" not in exception.kwargs) or lists_its_installs(metafunc.definition):
-        return
-    marks = [pytest.mark.long_only] if both.kwargs.get("long") else []
-    metafunc.parametrize("install", ["extension", pytest.param("plain", marks=marks)], indirect=True)
-
-
-def is_excepted(item):
-    """Whether this is a plain run that has one of the `cases` of extension_only in its id."""
-    words = [word for marker in item.iter_markers("extension_only") for word in marker.kwargs.get("cases", [])]
-    return any(item.callspec.params["install"] == "plain" and word in item.callspec.id for word in words)
-
-
-def pytest_collection_modifyitems(items):
-    items[:] = [item for item in items if not is_excepted(item)]
-
-
-@pytest.fixture(autouse=True)
-def install(request, monkeypatch):
-    """Either "extension" or "plain"."""
-    name = getattr(request, "param", "extension")
-    monkeypatch.setattr(managed, "install", name)
-    return name
-
-
 @pytest.fixture
 def both_installs(install):
-    """The same, for a fixture whose tests all run on both installs."""
+    """`install`, for a fixture that gives all its tests the marker both_installs."""
     return install
 
 
@@ -81,6 +37,14 @@ def bare_cluster(long_run):
     """A server without the library."""
     with Cluster(preload=None, use_templates=not long_run) as server:
         yield server
+
+
+@pytest.fixture
+def install_cluster(install, cluster, request):
+    """The session's server for this install, on which `db` is."""
+    server = request.getfixturevalue("bare_cluster") if install == "plain" else cluster
+    server.ensure_running()
+    return server
 
 
 @pytest.fixture

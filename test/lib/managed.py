@@ -8,12 +8,13 @@ import subprocess
 
 import processes
 from checks import await_until
-from cluster import Database, bin_dir
+from cluster import Cluster, Database, bin_dir
 
 OWNER = "plain_owner"
 OPERATOR = "plain_relay"
+SESSION_SETTINGS = ("owner", "deploy_strict", "traceparent", "tracestate")
 
-install = "extension"  # of the running test: see installs.py
+install = "extension"  # of the running test: see install_rule.py
 
 
 @functools.cache
@@ -28,6 +29,11 @@ def script():
     return subprocess.check_output([program(), "sql"], text=True)
 
 
+@functools.cache
+def usage():
+    return subprocess.check_output([program(), "--help"], text=True)
+
+
 def create_roles(cluster):
     for role in (OWNER, OPERATOR):
         if not cluster.sql("SELECT 1 FROM pg_roles WHERE rolname = %s", (role,)):
@@ -38,8 +44,34 @@ def _install_script():
     return script() + f"SELECT acemq.grant_access('{OPERATOR}', 'operator')"
 
 
+class PlainDatabase(Database):
+    """A plain SQL install.  If it needs a relay, the test starts one."""
+
+    is_plain = True
+
+    def serve(self, role):
+        """Only a ServedDatabase starts a process for the role's consumers."""
+
+    def configure(self, **settings):
+        left = self.store_settings(settings)
+        assert not left, f"there is no relay to take {left}"
+
+    def store_settings(self, settings):
+        """Make the settings that the database holds, and return those of the program.  Give values their units."""
+        columns = self.value("SELECT to_jsonb(s) FROM acemq.settings s")
+        stored = {name: value for name, value in settings.items() if name in columns}
+        assignments = []
+        for name, value in stored.items():
+            given = f"pg_size_bytes(%({name})s)" if name.endswith(("_size", "_threshold")) else f"%({name})s"
+            assignments.append(f"{name} = {'DEFAULT' if value in (None, -1, '-1') else given}")
+        if stored:
+            self.sql("UPDATE acemq.settings SET " + ", ".join(assignments), {key: str(stored[key]) for key in stored})
+        self._set_for_sessions({name: value for name, value in settings.items() if name in SESSION_SETTINGS})
+        return {name: value for name, value in settings.items() if name not in (*stored, *SESSION_SETTINGS)}
+
+
 @contextlib.contextmanager
-def plain_database(cluster, name, install=True, kind=Database):
+def plain_database(cluster, name, install=True, kind=PlainDatabase):
     """A database of OWNER, who has run the script in it."""
     create_roles(cluster)
     database = kind(cluster, name)
@@ -113,16 +145,15 @@ class Relay:
                               timeout=60)
 
 
-class ServedDatabase(Database):
+class ServedDatabase(PlainDatabase):
     """A plain SQL install with the processes that take the worker's place.  They write to the server's log."""
-
-    is_plain = True
 
     def __init__(self, cluster, name):
         super().__init__(cluster, name)
         self.vhost = None
         self.relays = {}  # by role
         self.environment = {}
+        self.options = {}  # the settings that are not environment variables
 
     def serve(self, role):
         """Have a process for this role's consumers.  The first one also sends."""
@@ -130,11 +161,9 @@ class ServedDatabase(Database):
             return
         if self.relays:
             self.cluster.sql("SELECT acemq.grant_access(%s, 'consumer')", (role,), self.name)
-        arguments, command = ([], "consume") if self.relays else (["--poll-interval=20ms", "--lease=1s"], "run")
-        relay = self.relays[role] = Relay(self, self.vhost, *arguments, command=command, PGUSER=role,
-                                          **self.environment)
+        relay = self.relays[role] = Relay(self, self.vhost, command="consume" if self.relays else "run", PGUSER=role)
         relay.log = self.cluster.log
-        relay.start()
+        self._start(relay)
 
     def restart_worker(self, timeout=15):
         """Kill and start the processes.  As in the extension, that cancels the running handlers."""
@@ -144,9 +173,44 @@ class ServedDatabase(Database):
                  " WHERE datname = current_database() AND starts_with(application_name, 'acemq');"
                  "UPDATE acemq.consumer_reports SET handlers = -1; DELETE FROM acemq.relays")
         for relay in self.relays.values():
-            relay.environment.update(self.environment)
-            relay.start()
+            self._start(relay)
         await_until(lambda: self.status()["state"] != "starting", timeout, "another relay has begun")
+
+    def configure(self, **settings):
+        for relay in self.relays.values():
+            relay.stop()
+        for name, value in self.store_settings(settings).items():
+            if name in ("relay", "poll_interval"):
+                self.options[name] = value
+            else:
+                variable = "ACEMQ_" + name.upper()
+                assert variable in usage(), f"the plain SQL install has no setting {name}"
+                self.environment[variable] = "" if value is None else str(value)
+        self._start_again()
+
+    def _start(self, relay):
+        relay.environment.update(self.environment)
+        if relay.environment["ACEMQ_URL"] and self.options.get("relay") != "off":
+            if relay.argv[1] == "run":
+                relay.argv[2:] = [f"--poll-interval={self.options.get('poll_interval') or '20ms'}", "--lease=1s"]
+            relay.start()
+
+    def _start_again(self):
+        before = self.value("SELECT ARRAY(SELECT name FROM acemq.relays)")
+        for relay in self.relays.values():
+            self._start(relay)
+        if any(relay.process for relay in self.relays.values()):
+            begun = "SELECT 1 FROM acemq.relays WHERE name <> ALL (%s) AND status ->> 'state' <> 'starting'"
+            await_until(lambda: self.sql(begun, (before,)), 60, "another relay has begun")
+
+    def relay_pid(self):
+        return next(iter(self.relays.values())).process.pid
+
+    def kill_relay(self):
+        """Unlike restart_worker(), this leaves the leases and reports of the dead processes."""
+        for relay in self.relays.values():
+            relay.stop(signal.SIGKILL)
+        self._start_again()
 
     def drop(self):
         with contextlib.ExitStack() as stack:
@@ -156,9 +220,32 @@ class ServedDatabase(Database):
 
 
 @contextlib.contextmanager
-def served_database(cluster, name, vhost):
+def served_database(cluster, name, vhost, **settings):
     """Consumers run as the superuser unless they name a role, as with the extension's `db`."""
     with plain_database(cluster, name, kind=ServedDatabase) as database:
         database.vhost = vhost
+        if settings:
+            database.configure(**settings)
         database.serve("postgres")
+        yield database
+
+
+def new_cluster(settings=None):
+    """A Cluster for the install of the running test."""
+    return Cluster(settings, preload=None if install == "plain" else "acemq")
+
+
+@contextlib.contextmanager
+def relaying_database(cluster, name, vhost=None, on=None, **settings):
+    """Like the fixture `db`, with settings as for configure().  Without a virtual host or a `url`, nothing relays.
+
+    A fixture that several tests share must name the install, as `on`.
+    """
+    settings = {setting.removeprefix("acemq."): value for setting, value in settings.items()}
+    if vhost:
+        secret = cluster.secret_file("broker-password", vhost.broker.password + "\n")
+        settings = {"url": vhost.url(), "password_file": secret, **settings}
+    with (served_database(cluster, name, vhost, **settings) if (on or install) == "plain" else
+          cluster.database(name, {f"acemq.{setting}": value for setting, value in settings.items()})) as database:
+        database.vhost = vhost
         yield database
