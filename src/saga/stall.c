@@ -9,6 +9,8 @@
  */
 #include "stall.h"
 
+#include "common/string.h"
+
 typedef enum Outcome
 {
 	FAILS,
@@ -20,7 +22,7 @@ typedef struct Rule
 	const char *sqlstate; /* or a class, or "" for any */
 	Outcome outcome;
 	const char *sources; /* names of C functions and files, separated by spaces; NULL: any */
-	const char *message; /* a part of it; NULL: any */
+	const char *message; /* as the server spells it for translation; NULL: any */
 } Rule;
 
 /* The first rule that matches decides.  An error that matches none fails the step. */
@@ -56,7 +58,7 @@ static const Rule rules[] = {
     {"42P17", FAILS, "partbounds.c"},
 
     /* The role of SET ROLE, or a key, is missing. */
-    {"22023", STALLS, "call_string_check_hook", "role \""},
+    {"22023", STALLS, "call_string_check_hook", "role \"%s\" does not exist"},
     {"AQ010", STALLS, "report_missing_key"},
     {"AQ011", STALLS},
 
@@ -88,6 +90,18 @@ is_listed(const char *name, const char *list)
 	return name != NULL && strstr(psprintf(" %s ", list), psprintf(" %s ", name)) != NULL;
 }
 
+/* Only a whole format has a translation.  It may have one %s, which stands for any text. */
+static bool
+says(const char *message, const char *format)
+{
+	const char *translated = _(format);
+	const char *gap = strstr(translated, "%s");
+
+	if (gap == NULL)
+		return strstr(message, translated) != NULL;
+	return strncmp(message, translated, gap - translated) == 0 && pg_str_endswith(message, gap + strlen("%s"));
+}
+
 static bool
 matches(const Rule *rule, const ErrorData *error)
 {
@@ -96,7 +110,7 @@ matches(const Rule *rule, const ErrorData *error)
 	if (rule->sources != NULL && !is_listed(error->funcname, rule->sources) &&
 	    !is_listed(error->filename, rule->sources))
 		return false;
-	return rule->message == NULL || (error->message != NULL && strstr(error->message, _(rule->message)) != NULL);
+	return rule->message == NULL || (error->message != NULL && says(error->message, rule->message));
 }
 
 bool

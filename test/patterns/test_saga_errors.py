@@ -7,7 +7,11 @@ import subprocess
 import psycopg2
 import pytest
 
-from cluster import bin_dir
+import processes
+from checks import await_until
+from cluster import bin_dir, major_version
+from consuming import WAIT
+from private_server import PrivateServer, ask
 from saga_steps import define, local, start
 
 STALLING_CLASSES = "0A 0Z 26 2D 2F 34 3F 42 53 58 F0 XX".split()
@@ -60,6 +64,7 @@ OF_THE_DATA = [
     ("0A000", "SELECT polygon(circle '<(0,0),0>')"),
     ("0A000", "SELECT array_position('{{1}}'::int[], 1)"),
     ("0A000", "SELECT array_remove('{{1}}'::int[], 1)"),
+    ("22023", """SET LOCAL timezone = 'role "x"'"""),
     ("42704", "SELECT lo_get(1)"),
     ("42704", "SELECT lo_unlink(1)"),
     ("42P17", "CREATE TABLE overlapping PARTITION OF parts FOR VALUES FROM (5) TO (20)"),
@@ -148,6 +153,38 @@ def test_the_source_tells_the_data_from_the_code(app):
     expected = {case[1]: case in OF_THE_CODE for case in OF_THE_DATA + OF_THE_CODE}
     assert stalls(app, expected) == expected
     assert dict(app.sql("SELECT data ->> 'a', coalesce(problem, failure) FROM acemq.sagas")) == messages
+
+
+@pytest.mark.long_only
+def test_the_language_of_the_messages_does_not_matter(broker):
+    """With the worker, because a step cannot set its role in test_drain()."""
+    translations = pathlib.Path("/usr/share/locale")
+    languages = sorted(path.parts[-3] for path in translations.glob(f"*/LC_MESSAGES/postgres-{major_version()}.mo"))
+    if not languages:
+        pytest.skip("this server has no translations")
+    server = PrivateServer()
+    pathlib.Path(ask(server.pg_config, "--localedir")).symlink_to(translations)
+    # gettext goes by the locale's name, so no locale has to be generated.
+    locales = processes.new_dir("locales")
+    for language in languages:
+        pathlib.Path(locales, f"{language}.utf8").symlink_to("/usr/lib/locale/C.utf8")
+    cluster = server.cluster(settings={"acemq.url": broker.vhost().url(password=broker.password)})
+    cluster.server_environment["LOCPATH"] = locales
+
+    expected = {case[1]: case in OF_THE_CODE for case in OF_THE_DATA + OF_THE_CODE} | {"SET LOCAL ROLE missing": True}
+    problems = set()
+    with cluster:
+        for language in languages:
+            with cluster.database(f"in_{language.lower()}", {"lc_messages": f"{language}.utf8"}) as db:
+                db.sql(SETUP)
+                define(db, local(db, "a"))
+                for statement in expected:
+                    start(db, a=statement)
+                await_until(lambda: not db.sql("SELECT FROM acemq.sagas WHERE finished_at IS NULL AND problem IS NULL"),
+                            WAIT)
+                assert dict(db.sql("SELECT data ->> 'a', state = 'running' FROM acemq.sagas")) == expected, language
+                problems |= {problem for (problem,) in db.sql("SELECT problem FROM acemq.sagas")}
+    assert "Rolle »missing« existiert nicht" in problems
 
 
 def test_a_malformed_value_of_an_extensions_type_fails_the_step(app):
