@@ -41,6 +41,7 @@ payload_default_content_type(PayloadKind kind)
 static const char *const json_types[] = {"application/json", "text/json", "?*+json", NULL};
 static const char *const binary_types[] = {"application/octet-stream",
                                            "application/pdf",
+                                           "application/vnd.acemq.encrypted",
                                            "avro/binary",
                                            "*protobuf",
                                            "*+proto",

@@ -58,11 +58,12 @@ def test_an_untyped_parameter_of_outbox_add_bytes_is_bytea(db):
 
 def test_text_under_a_binary_content_type_warns(offline):
     add = "SELECT acemq.outbox_add('e', 'k', '1', content_type => %s)"
-    for binary in ("application/x-protobuf", " Application/Octet-Stream; a=b", "avro/binary", "application/x+cbor"):
+    for binary in ("application/x-protobuf", " Application/Octet-Stream; a=b", "avro/binary", "application/x+cbor",
+                   "application/vnd.acemq.avro", "application/vnd.acemq.encrypted"):
         assert "bytea" in warnings(offline, add, (binary,)), binary
     for textual in ("text/plain", "image/svg+xml", "application/avro+json", None):
         assert not warnings(offline, add, (textual,)), textual
-    assert offline.value("SELECT count(*) FROM acemq.outbox") == 8
+    assert offline.value("SELECT count(*) FROM acemq.outbox") == 10
 
 
 @pytest.mark.parametrize("claim_check_threshold", [-1, 0])

@@ -7,7 +7,8 @@ CREATE OR REPLACE FUNCTION acemq._body(payload text, content_type text) RETURNS 
 BEGIN
     IF content_type NOT IN ('', 'application/json') THEN
         content_type := lower(btrim(split_part(content_type, ';', 1), E' \t') COLLATE "C");
-        IF content_type ~ '^application/(octet-stream|pdf)$|^avro/binary$|^image/(png|jpeg|gif|webp)$|^(audio|video)/'
+        IF content_type ~ '^application/(octet-stream|pdf|vnd[.]acemq[.]encrypted)$'
+           OR content_type ~ '^avro/binary$|^image/(png|jpeg|gif|webp)$|^(audio|video)/'
            OR content_type ~ '(protobuf|[+]proto|avro|msgpack|cbor|bson|thrift|zip|zstd)$' THEN
             PERFORM acemq._warn(format('argument "payload" is text, not bytea, but content type "%s" is binary', content_type),
                                 'Call acemq.outbox_add_bytes(), or cast the payload to bytea.');
