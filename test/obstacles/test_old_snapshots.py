@@ -97,6 +97,16 @@ def test_the_bookmark_hides_no_message(db, seed):
         pass_time(db, claims, draw.randint(1, 3))
 
 
+def test_a_writer_in_a_copy_of_the_database_does_not_hold_the_bookmark(db):
+    with plain_database(db.cluster, "copy") as copy:
+        assert len({each.value("SELECT 'acemq.outbox'::regclass::oid") for each in (db, copy)}) == 1
+        fetch(copy.connect(), "SELECT acemq.outbox_add('e', '', '1')")
+        claims = Claims(db)
+        db.sql("SELECT setval('acemq.outbox_id_seq', 5000)")
+        pass_time(db, claims)
+        assert claims.bookmark["settled"] == 5000
+
+
 @pytest.mark.parametrize("due", ["NULL", "'2020-02-02'"], ids=["immediate", "scheduled"])
 def test_a_row_with_an_old_id_of_its_own_is_found(db, due):
     claims = Claims(db)

@@ -103,7 +103,8 @@ DECLARE
 BEGIN
     SELECT coalesce(array_agg(virtualtransaction), '{}'), bool_or(pid IS NULL)
     INTO writers, any_prepared
-    FROM pg_locks WHERE relation = 'acemq.outbox'::regclass AND mode = 'RowExclusiveLock';
+    FROM pg_locks WHERE relation = 'acemq.outbox'::regclass AND mode = 'RowExclusiveLock'
+      AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
     IF (bookmark ->> 'epoch' = acemq._outbox_epoch()
         AND (bookmark ->> 'issued_at')::timestamptz <= at) IS NOT TRUE THEN
         bookmark := jsonb_build_object('epoch', acemq._outbox_epoch(), 'issued_at', at);
