@@ -85,7 +85,7 @@ typedef struct Message
 	bool strict;
 	Doubt doubt;
 	bool in_flight;
-	bool maybe_sent;
+	bool maybe_sent;           /* an attempt that is over may have put it into a queue */
 	TimestampTz leased_until;  /* by our clock, at least */
 	TimestampTz due_at;        /* by our clock */
 	TimestampTz ladder_due_at; /* by our clock; 0: not for the ladder */
@@ -516,7 +516,7 @@ split_address(Message *message)
 	message->wire.exchange = message->wire.routing_key;
 	message->wire.routing_key = key;
 	message->wire.not_mandatory = message->split = true;
-	message->ambiguous = message->maybe_sent = false;
+	message->ambiguous = false;
 }
 
 /* Only what is pinned on the message itself costs an attempt. */
@@ -538,6 +538,7 @@ take_outcome(Message *message, const Outcome *outcome)
 			break;
 		case OUTCOME_NACKED:
 			COUNT(relay.nacked);
+			message->maybe_sent = true; /* other queues may have taken it */
 			failed(message, "the broker refused the message (basic.nack)");
 			break;
 		case OUTCOME_CLOSED_CHANNEL:
@@ -552,6 +553,10 @@ take_outcome(Message *message, const Outcome *outcome)
 			break;
 		case OUTCOME_SUSPECT:
 			message->doubt = DOUBT_MESSAGE;
+			message->maybe_sent = true;
+			break;
+		case OUTCOME_STALE_LOGIN:
+			interrupt(message, message->maybe_sent ? "unknown" : "unsent", NULL);
 			break;
 		case OUTCOME_TIMED_OUT:
 			interrupt(message, "timed out", outcome->text);
@@ -623,7 +628,7 @@ send_message(Message *message)
 		return false;
 	if (message->maybe_sent)
 		COUNT(relay.resent);
-	message->in_flight = message->maybe_sent = true;
+	message->in_flight = true;
 	message->lane->in_flight++;
 	message->lane->exclusive = exclusive;
 	sender.alone -= sender.alone > 0;
@@ -761,6 +766,13 @@ report(void)
 			array_add_int(ids, message->id);
 			array_add_text(outcomes, message->outcome);
 			array_add_text(reasons, message->reason);
+			/* The second entry keeps it from being cancelled. */
+			if (message->maybe_sent && strcmp(message->outcome, "unknown") != 0)
+			{
+				array_add_int(ids, message->id);
+				array_add_text(outcomes, "unknown");
+				array_add_text(reasons, "");
+			}
 		}
 	}
 	result = database_call("SELECT acemq._relay_report($1, $2, $3, $4, $5)" NO_FLUSH, 5,

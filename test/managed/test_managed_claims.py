@@ -95,3 +95,33 @@ def test_nor_is_that_of_a_stuck_copy(either):
                    FROM (VALUES ('a retry', 0), ('stuck', 10)) AS copies (queue, attempts);
                    SELECT acemq._relay_purge()""")
     assert either.sql(PROGRAM) == [(2,)]
+
+
+def test_the_nack_that_an_older_program_reports_prevents_a_cancel(two_rows):
+    two_rows.sql("UPDATE acemq.outbox SET leased_by = 'program', leased_until = 'infinity';"
+                 "SELECT acemq._relay_report('program', '{}', '{1,2}', '{failed,failed}',"
+                 " '{the broker refused the message (basic.nack),returned by the broker}')")
+    assert two_rows.sql("SELECT acemq.outbox_cancel(message_id) FROM acemq.outbox ORDER BY id") == [(False,), (True,)]
+
+
+@pytest.mark.parametrize("timing", ["", "INITIALLY DEFERRED"])
+@pytest.mark.parametrize("table, key", [("idempotency", "message_id"), ("outbox", "id")])
+def test_a_foreign_key_stops_only_the_purge_of_its_table(either, table, key, timing):
+    either.sql(f"""
+        INSERT INTO acemq.idempotency VALUES ('old', 'CONFIRMED', NULL, '2020-01-01', '2020-01-02');
+        INSERT INTO acemq.outbox (exchange, routing_key, body, published_at) VALUES ('e', '', '', '2020-01-01');
+        CREATE TABLE mine AS SELECT {key} FROM acemq.{table};
+        ALTER TABLE mine ADD FOREIGN KEY ({key}) REFERENCES acemq.{table} {timing}""")
+    session = either.connect(True)
+    assert [fetch(session, "SELECT acemq._relay_purge()") for _ in range(2)] == [[(False,)]] * 2
+    assert [name for name in ("idempotency", "outbox") if either.sql(f"SELECT FROM acemq.{name}")] == [table]
+    assert [f"acemq.{table}_retention" in notice for notice in session.notices] == [True]
+
+
+def test_an_error_in_the_bookmark_is_reported_and_leases_are_renewed(two_rows):
+    two_rows.sql(PROGRAM)
+    two_rows.sql("ALTER FUNCTION acemq._occupied_ids RENAME TO missing")
+    answer = two_rows.value(
+        "SELECT bookmark::jsonb FROM acemq._relay_heartbeat('0.8.0', 'program', '1 h', '{1}', NULL, '{}', NULL)")
+    assert answer["renewed"] and answer["oldest_first"] and "_occupied_ids" in answer["stall"]
+    assert two_rows.value("SELECT leased_until > now() + interval '50 min' FROM acemq.outbox WHERE id = 1")

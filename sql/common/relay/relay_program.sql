@@ -113,6 +113,10 @@ COMMENT ON FUNCTION acemq._relay_claim IS 'internal: leases a batch of messages 
 --   unknown     keeps an expired lease, which tells outbox_cancel() that the broker may have it
 --   unsent      is as it was before the claim
 --   postponed   cannot go onto the ladder now, and waits in the table until it is due or twice as old
+--
+-- A failed or postponed message may be in a queue too, after a nack or from an earlier attempt.  The
+-- program then lists it again as unknown, which the schema of 0.9.0 ignores.  Programs before 0.9.1
+-- show a nack only by its reason.
 CREATE OR REPLACE FUNCTION acemq._relay_report(relay text, published bigint[], ids bigint[], outcomes text[], reasons text[])
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -123,6 +127,7 @@ DECLARE
     row_id bigint;
     outcome text;
     reason text;
+    may_have_arrived boolean;
 BEGIN
     PERFORM acemq._relay_check_allowed();
     -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
@@ -136,10 +141,16 @@ BEGIN
     ELSE
         DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     END IF;
-    FOR row_id, outcome, reason IN SELECT * FROM unnest(ids, outcomes, reasons) LOOP
+    FOR row_id, outcome, reason, may_have_arrived IN
+        SELECT r.id, r.outcome, r.reason,
+               r.outcome IN ('timed out', 'unknown') OR r.id = lead(r.id) OVER ()
+               OR r.reason = 'the broker refused the message (basic.nack)'
+        FROM unnest(ids, outcomes, reasons) AS r (id, outcome, reason)
+    LOOP
         UPDATE acemq.outbox
         SET leased_by = NULL,
-            leased_until = CASE WHEN outcome IN ('timed out', 'unknown') THEN at END,
+            -- This lease stays expired if the clock is set back.
+            leased_until = CASE WHEN may_have_arrived THEN timestamptz 'epoch' END,
             attempts = CASE WHEN attempts >= 0 THEN attempts + (outcome = 'failed')::integer
                             WHEN outcome IN ('failed', 'timed out') AND last_error IS NOT NULL THEN -attempts
                             ELSE attempts END,
@@ -174,7 +185,7 @@ END $$;
 COMMENT ON FUNCTION acemq._renew_leases IS 'internal: true if the relay holds all these rows for at least half a lease from now';
 
 -- A schema serves the programs of its own and all earlier releases, so the result cannot gain columns.  The answer of
--- _renew_leases() is therefore the bookmark's key `renewed`, and that of _note_progress() its key `stall`.  The key
+-- _renew_leases() is therefore the bookmark's key `renewed`, and a problem to log is its key `stall`.  The key
 -- `oldest_first` tells claims which kind of program is calling.
 CREATE OR REPLACE FUNCTION acemq._relay_heartbeat(
     program_version text, relay text, lease interval, holding bigint[], status text[], counters text[],
@@ -183,31 +194,44 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off AS $$
 DECLARE
     installed constant text := split_part(split_part(acemq.version(), 'SQL ', 2), ' ', 1);
-    mark jsonb := coalesce(bookmark::jsonb, '{}') - 'renewed' - 'stall';
+    mark jsonb := coalesce(bookmark::jsonb, '{}');
+    renewed boolean;
+    stall text;
 BEGIN
     IF (string_to_array(installed, '.'))[1 : 2]::integer[] < (string_to_array(program_version, '.'))[1 : 2]::integer[] THEN
         RAISE object_not_in_prerequisite_state USING HINT = 'Upgrade the schema.',
             MESSAGE = format('acemq-relay %s does not fit schema version %s', program_version, installed);
     END IF;
     PERFORM acemq._relay_check_allowed();
-    -- What fails here fails in claims or reports too.  The relay says so in its status, which has to be recorded.
+    -- No error may keep the status from being recorded.  A lock stops claims too, which report it.
     BEGIN
-        mark := acemq._advance_bookmark(mark) || jsonb_build_object(
-            'oldest_first', string_to_array(program_version, '.')::integer[] < '{0, 9}');
+        BEGIN
+            mark := acemq._advance_bookmark(mark);
+        EXCEPTION
+            WHEN lock_not_available THEN
+                RAISE; -- the next steps would wait for it again
+            WHEN OTHERS THEN
+                stall := 'could not advance the position in the outbox: ' || SQLERRM;
+        END;
         IF cardinality(holding) > 0 THEN
-            mark := mark || jsonb_build_object('renewed', acemq._renew_leases(relay, lease, holding));
+            renewed := acemq._renew_leases(relay, lease, holding);
         END IF;
         BEGIN
             IF status IS NOT NULL THEN
-                mark := mark || jsonb_build_object('stall', acemq._note_progress(mark));
+                stall := coalesce(acemq._note_progress(mark), stall);
             END IF;
         EXCEPTION WHEN OTHERS THEN
             NULL; -- the leases stay renewed
         END;
-    EXCEPTION WHEN OTHERS THEN
-        NULL;
+    EXCEPTION
+        WHEN lock_not_available THEN
+            NULL;
+        WHEN OTHERS THEN
+            stall := 'could not renew the leases: ' || SQLERRM;
     END;
-    bookmark := mark;
+    bookmark := mark || jsonb_build_object(
+        'renewed', renewed, 'stall', stall,
+        'oldest_first', string_to_array(program_version, '.')::integer[] < '{0, 9}');
     BEGIN
         PERFORM acemq._relay_record(relay, jsonb_object(status), jsonb_object(counters)) WHERE status IS NOT NULL;
     EXCEPTION WHEN lock_not_available THEN
@@ -217,24 +241,59 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._relay_heartbeat IS 'internal: checks the version of acemq-relay, renews its leases and records its state';
 
+-- Like _purge_expired(), for the two tables that the built-in relay purges in C.
+CREATE OR REPLACE FUNCTION acemq._purge_keys_and_messages(
+    batch integer, INOUT places jsonb, OUT more boolean)
+LANGUAGE plpgsql SET lock_timeout = '5ms' AS $$
+DECLARE
+    kind text;
+    deleted bigint;
+BEGIN
+    more := false;
+    FOREACH kind IN ARRAY ARRAY['idempotency', 'outbox'] LOOP
+        CONTINUE WHEN (places -> kind ->> 'resume_at')::timestamptz > now();
+        BEGIN
+            SET CONSTRAINTS ALL IMMEDIATE;
+            IF kind = 'idempotency' THEN
+                DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
+                    SELECT ctid FROM acemq.idempotency WHERE expires_at <= now()
+                    ORDER BY expires_at LIMIT batch FOR UPDATE SKIP LOCKED));
+            ELSE
+                DELETE FROM acemq.outbox WHERE ctid = ANY (ARRAY(
+                    SELECT ctid FROM acemq.outbox
+                    WHERE published_at < now() - (SELECT outbox_retention FROM acemq._relay_settings())
+                    ORDER BY published_at LIMIT batch FOR UPDATE SKIP LOCKED));
+            END IF;
+            GET DIAGNOSTICS deleted = ROW_COUNT;
+            more := more OR deleted = batch;
+        EXCEPTION
+            WHEN lock_not_available THEN
+                NULL;
+            WHEN OTHERS THEN
+                RAISE WARNING 'acemq: could not delete the rows that acemq.%_retention has expired: %',
+                    kind, SQLERRM USING HINT = 'Look for a foreign key, trigger or policy on the table.  '
+                                               'The purge is tried again in a minute.';
+                places := coalesce(places, '{}') || jsonb_build_object(kind, acemq._purge_pause('1 min'));
+        END;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._purge_keys_and_messages IS
+    'internal: deletes a batch of expired idempotency keys, and one of sent messages';
+
 CREATE OR REPLACE FUNCTION acemq._relay_purge() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms'
 SET jit = off
 SET enable_seqscan = off SET enable_sort = off AS $$
 DECLARE
     batch constant integer := 1000;
-    claims bigint;
-    messages bigint;
+    -- The session keeps the position.  Behind a pooler each server session has its own, and any of
+    -- them is valid.
+    places constant jsonb := nullif(current_setting('acemq_relay.purge', true), '')::jsonb;
+    own record;
     expired record;
 BEGIN
     PERFORM acemq._relay_check_allowed();
-    DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
-        SELECT ctid FROM acemq.idempotency WHERE expires_at <= now() ORDER BY expires_at LIMIT batch FOR UPDATE SKIP LOCKED));
-    GET DIAGNOSTICS claims = ROW_COUNT;
-    DELETE FROM acemq.outbox WHERE ctid = ANY (ARRAY(
-        SELECT ctid FROM acemq.outbox WHERE published_at < now() - (SELECT outbox_retention FROM acemq._relay_settings())
-        ORDER BY published_at LIMIT batch FOR UPDATE SKIP LOCKED));
-    GET DIAGNOSTICS messages = ROW_COUNT;
+    own := acemq._purge_keys_and_messages(batch, places);
     -- A stuck copy has its back-off in not_before, which is too far ahead if the clock was set back.
     UPDATE acemq.outbox SET not_before = now(), next_attempt_at = NULL WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM acemq.outbox
@@ -247,10 +306,9 @@ BEGIN
     IF EXISTS (SELECT FROM acemq.declaration_result WHERE error IS NOT NULL) THEN
         PERFORM acemq._update_held_unbinds() WHERE acemq._begin_claim();
     END IF;
-    -- The session keeps the position.  Behind a pooler each server session has its own, and any of them is valid.
-    expired := acemq._purge_expired(nullif(current_setting('acemq_relay.purge', true), '')::jsonb);
+    expired := acemq._purge_expired(own.places);
     PERFORM set_config('acemq_relay.purge', expired.places::text, false) WHERE expired.places IS NOT NULL;
-    RETURN batch IN (claims, messages) OR expired.more;
+    RETURN own.more OR expired.more;
 END $$;
 COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of each kind of row that has expired; true if there may be more';
 

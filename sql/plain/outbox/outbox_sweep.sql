@@ -11,12 +11,15 @@ DECLARE
     total bigint;
     failure text;
 BEGIN
+    -- A stuck copy was due, and has its back-off in not_before.
     SELECT array_agg(id), count(*) INTO ids, total FROM acemq.outbox
-    WHERE retired_at IS NULL AND published_at IS NULL AND (not_before IS NULL OR not_before <= began)
+    WHERE retired_at IS NULL AND published_at IS NULL
+      AND (not_before IS NULL OR not_before <= began OR attempts > 0)
       AND (pg_current_xact_id_if_assigned() IS NULL OR NOT acemq._is_uncommitted(xmin));
     LOOP
         SELECT array_agg(id), min(format('message "%s" could not be delivered: %s', message_id, last_error))
-                              FILTER (WHERE retired_at IS NOT NULL OR attempts > 0 AND next_attempt_at > clock_timestamp())
+            FILTER (WHERE retired_at IS NOT NULL
+                       OR attempts > 0 AND greatest(next_attempt_at, not_before) > clock_timestamp())
         INTO ids, failure FROM acemq.outbox WHERE id = ANY (ids) AND published_at IS NULL;
         IF failure IS NOT NULL THEN
             RAISE SQLSTATE 'AQ005' USING MESSAGE = failure,
