@@ -355,7 +355,7 @@ charge_message(Attempt *attempt, const PGresult *error, const char *site)
 			return;
 		code = ERRCODE_INVALID_PARAMETER_VALUE;
 	}
-	attempt_take_error(attempt, code, message, site);
+	attempt_take_error(attempt, code, message, site, PQresultErrorField(error, PG_DIAG_SOURCE_FUNCTION));
 	log_line("acemq consumer \"%s\" failed on message %s, attempt %d: %s", attempt->consumer->name,
 	         log_text_quote(attempt->message.id), attempt->message.attempt, attempt->reason);
 }

@@ -453,7 +453,7 @@ take_error(const Run *run, const ErrorData *error, int conflicts, int64 conflict
 			attempt_decide(attempt, VERDICT_STOP, NULL, problem != NULL ? problem->message : error->message);
 			break;
 		case BLAME_MESSAGE:
-			attempt_take_error(attempt, error->sqlerrcode, error->message, error->context);
+			attempt_take_error(attempt, error->sqlerrcode, error->message, error->context, error->funcname);
 			log_error(attempt, error);
 			process_span_note_error(error);
 			break;

@@ -96,6 +96,7 @@ typedef struct JobResult
 	bool answered;
 	bool unanswerable;
 	bool refused;          /* a responder has raised an error that is no fault of its code or server */
+	bool is_deliberate;    /* the handler has raised its error itself */
 	bool set_aside_failed; /* with JOB_CANNOT_WORK; `outcome` is what the copy was for */
 	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
 	bool nears_stop;       /* with JOB_DONE: it counts toward stop_after, so the jobs behind it need a new `failures` */

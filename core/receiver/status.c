@@ -106,6 +106,8 @@ static void
 count_attempt(ConsumerStatus *status, const JobResult *result, StepClock *clock)
 {
 	ConsumerCounters *counters = &status->stats.counters;
+	/* A bad value or a violated constraint refuses one request.  Many in a row show that the responder is broken. */
+	bool is_business = result->refused && result->is_deliberate;
 
 	counters->outcomes[result->outcome]++;
 	counters->duration_us[result->outcome] += result->duration_us;
@@ -123,7 +125,7 @@ count_attempt(ConsumerStatus *status, const JobResult *result, StepClock *clock)
 		status->failing_since = 0;
 		forget_failures(status);
 	}
-	else if (result->outcome != CONSUME_DUPLICATE && result->outcome != CONSUME_IN_PROGRESS && !result->refused)
+	else if (result->outcome != CONSUME_DUPLICATE && result->outcome != CONSUME_IN_PROGRESS && !is_business)
 	{
 		if (status->stats.failed_in_a_row++ == 0)
 			status->stats.first_failed_at = clock->now;

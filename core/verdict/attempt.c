@@ -138,7 +138,7 @@ attempt_take_ack(Attempt *attempt, const char *kind, const char *reason)
 }
 
 void
-attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context)
+attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context, const char *source)
 {
 	if (sqlerrcode == ERRCODE_ACEMQ_UNDECRYPTABLE)
 		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, message);
@@ -147,4 +147,6 @@ attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const 
 		               message);
 	attempt->sqlerrcode = sqlerrcode;
 	attempt->context = context;
+	attempt->is_deliberate =
+	    sqlerrcode == ERRCODE_ACEMQ_REJECT || (source != NULL && strcmp(source, "exec_stmt_raise") == 0);
 }

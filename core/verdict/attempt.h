@@ -47,6 +47,7 @@ typedef struct Attempt
 	int64 delay_us;      /* of VERDICT_POSTPONE */
 	int sqlerrcode;      /* of the error that failed it; 0 if there was none */
 	const char *context; /* of that error, or NULL; it may hold row values */
+	bool is_deliberate;  /* the handler has raised that error itself */
 	text *key;           /* as acemq.idempotency holds it, once it was written; else NULL */
 	bool unkeyed;
 	const struct Skip *skip; /* of VERDICT_SKIP */
@@ -68,8 +69,9 @@ extern const char *attempt_key(const Attempt *attempt, const Content *content);
 /* Take the attributes of the acemq.ack that a handler has returned.  Returns NULL, or what is wrong with them. */
 extern const char *attempt_take_ack(Attempt *attempt, const char *kind, const char *reason);
 
-/* The handler has raised an error that is the message's fault. */
-extern void attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context);
+/* The handler has raised an error that is the message's fault.  `source` is the server's C function, or NULL. */
+extern void attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context,
+                               const char *source);
 
 /* Why this request cannot be answered, or NULL if it can. */
 extern const char *reply_obstacle(const Received *request);

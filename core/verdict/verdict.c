@@ -264,6 +264,7 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 	StoreResult stored;
 
 	*result = (JobResult){.status = JOB_DONE, .attempt = attempt->message.attempt};
+	result->is_deliberate = attempt->is_deliberate;
 	switch (attempt->verdict)
 	{
 		case VERDICT_ACCEPT:
