@@ -399,7 +399,7 @@ follow_blame(Call *call, const CallFailure *failure, const FailureFacts *facts, 
 			absorb(report, message, 0);
 			break;
 		case BLAME_CONSUMER:
-			attempt_decide(attempt, VERDICT_STOP, NULL, findings.broken != NULL ? findings.broken : message);
+			attempt_decide(attempt, VERDICT_CANNOT_WORK, NULL, findings.broken != NULL ? findings.broken : message);
 			break;
 		case BLAME_MESSAGE:
 			charge_message(attempt, failure->error, findings.site);

@@ -450,7 +450,7 @@ take_error(const Run *run, const ErrorData *error, int conflicts, int64 conflict
 			absorb(error->message, (JobResult){0});
 			break;
 		case BLAME_CONSUMER:
-			attempt_decide(attempt, VERDICT_STOP, NULL, problem != NULL ? problem->message : error->message);
+			attempt_decide(attempt, VERDICT_CANNOT_WORK, NULL, problem != NULL ? problem->message : error->message);
 			break;
 		case BLAME_MESSAGE:
 			attempt_take_error(attempt, error->sqlerrcode, error->message, error->context, error->funcname);
@@ -518,7 +518,7 @@ batch_run(Batch *batch, const Job *jobs, int njobs)
 		if (error != NULL && schema_has_changed() && count_overlaps(batch) < MAX_OVERLAPS)
 			repeat_later(batch);
 		else if (error != NULL)
-			attempt_decide(first, VERDICT_STOP, NULL, error->message);
+			attempt_decide(first, VERDICT_CANNOT_WORK, NULL, error->message);
 		return;
 	}
 	run_to_verdict(batch);

@@ -29,10 +29,10 @@ typedef enum Verdict
 	VERDICT_REJECT,
 	VERDICT_PARK,
 	VERDICT_EXPIRED,
-	VERDICT_SKIP,    /* by consumer_skip() */
-	VERDICT_NOT_RUN, /* this session is outdated */
-	VERDICT_REPEAT,  /* it overlapped a migration: the receiver is to send it again */
-	VERDICT_STOP     /* not the message's fault: the consumer cannot work */
+	VERDICT_SKIP,       /* by consumer_skip() */
+	VERDICT_NOT_RUN,    /* this session is outdated */
+	VERDICT_REPEAT,     /* it overlapped a migration: the receiver is to send it again */
+	VERDICT_CANNOT_WORK /* not the message's fault: the consumer cannot work */
 } Verdict;
 
 typedef struct Attempt

@@ -280,7 +280,7 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 			result->status = JOB_NOT_RUN;
 			result->repeated = attempt->verdict == VERDICT_REPEAT;
 			break;
-		case VERDICT_STOP:
+		case VERDICT_CANNOT_WORK:
 			result->status = JOB_CANNOT_WORK;
 			set_error(result, attempt->reason);
 			break;
