@@ -79,7 +79,9 @@ run_platforms() {
 	local platform options=()
 	[ "$size" = quick ] || options+=("--$size")
 	for platform in "${platforms[@]}"; do
-		if [ "$platform" = here ] || [ "$size" = quick ] || [ "${#tiers[@]}" -gt 0 ]; then
+		if [ -n "$part" ]; then
+			run_on "$platform" --part "$part"
+		elif [ "$platform" = here ] || [ "$size" = quick ] || [ "${#tiers[@]}" -gt 0 ]; then
 			run_on "$platform" "${options[@]}" "${tiers[@]}"
 		else
 			run_on "$platform" "${options[@]}" "${platform_tiers[@]}"

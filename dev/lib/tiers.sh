@@ -19,7 +19,20 @@ quick_files() {
 	(cd "$top/test" && grep -l 'pytest\.mark\.quick' -- */test_*.py)
 }
 
+# Prints the tiers and files of the chosen part.
+part_items() {
+	awk -v part="$part" '/^[a-z]/ && $1 == part { for (i = 2; i <= NF; i++) print $i }' "$top/test/parts.txt"
+}
+
+files_of_other_parts() {
+	grep -v -e '^#' -e "^$part " "$top/test/parts.txt" | grep -o '[^ ]*\.py'
+}
+
 choose_tiers_by_size() {
+	if [ -n "$part" ]; then
+		mapfile -t tiers < <(part_items | cut -d/ -f1)
+		return
+	fi
 	case $size in
 		quick)
 			mapfile -t tiers < <(quick_files | cut -d/ -f1)
@@ -227,7 +240,7 @@ run_pytest() {
 # Six files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
 # Full sizes need more of the machine.
 tier_pytest() {
-	local options=(-n 6) paths
+	local options=(-n 6) paths left_out
 	# In reverse, the run ends with folders of short files that keep the cores busy.
 	mapfile -t paths < <(printf '%s\n' "${directories[@]}" | sort -r)
 	case $size in
@@ -238,6 +251,12 @@ tier_pytest() {
 		rest) options+=(-m 'not quick') ;;
 		long) options=(-n 2 --long) ;;
 	esac
+	if [ -n "$part" ]; then
+		mapfile -t paths < <(part_items | grep -x -e '.*\.py' "${directories[@]/#/-e}")
+		mapfile -t left_out < <(files_of_other_parts)
+		options+=("${left_out[@]/#/--ignore=$tree/test/}")
+		[[ ${paths[*]} != *.py ]] || options+=(--dist load) # one file would keep one worker busy
+	fi
 	paths=("${paths[@]/#/$tree/test/}")
 	# This compiles the files once for all workers, and lists the tests that an ordinary user's run will skip.
 	PYTHONDONTWRITEBYTECODE='' "$python" -m pytest -p no:cacheprovider --rootdir="$tree/test" -qq --collect-only \
