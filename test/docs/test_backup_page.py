@@ -3,20 +3,24 @@
 import contextlib
 import json
 import os
+import random
+import subprocess
 
+import psycopg2
 import pytest
 
 import managed
 import processes
 from checks import await_until
 from cluster import Cluster
-from consuming import WAIT, call
-from pages import TOP, blocks
+from consuming import WAIT, await_consumer, await_effects, call, handler, publish_all
+from pages import TOP, blocks, program
 from psql import Psql
 
 PAGE = TOP / "docs/how-to/backups.md"
-SET_URL, LIST_RUNS, CLOSE, SIGNAL, LIST_MESSAGES, DELETE, RESUME = [
-    "\n".join(block.lines) for block in blocks(PAGE) if block.info == "sql"]
+SET_URL, SKIP_IDS, LIST_RUNS, CLOSE, SIGNAL, LIST_MESSAGES, DELETE, RESUME = [
+    "\n".join(block.lines) for block in blocks(PAGE) if block.info.startswith("sql")]
+COPY_STORES = program(PAGE.name, "sh")
 
 ORDER = [{"name": "charge", "action": "charge", "compensation": "refund"},
          {"name": "ship", "wait": "shipped", "timeout": "2 h"}]
@@ -62,9 +66,104 @@ def old_backup(db):
         yield copy
 
 
-def pause(db):
+def pause(db, queues=()):
     call(db, "relay_pause")
     db.await_state("paused", timeout=WAIT)
+    with db.vhost.channel() as channel:
+        await_until(lambda: not any(channel.queue_declare(q, passive=True).method.consumer_count for q in queues), WAIT)
+
+
+@contextlib.contextmanager
+def resumed(copy, db, relay_settings):
+    """The copy takes the place of the original."""
+    follow(copy, "" if db.is_plain else set_url(relay_settings(db.vhost)), RESUME)
+    with managed.Relay(copy, db.vhost, PGUSER="postgres") if db.is_plain else contextlib.nullcontext():
+        yield
+
+
+def deploy(db, queue):
+    db.sql("""SELECT acemq.deploy_begin('ledger'); SELECT acemq.declare_exchange('entries');
+              SELECT acemq.declare_queue(%(queue)s); SELECT acemq.bind(%(queue)s, 'entries', 'entry');
+              SELECT acemq.consumer_define('ledger', %(queue)s, 'handle', '{"ordered_by": "routing_key"}');
+              SELECT acemq.deploy_end()""", {"queue": queue})
+
+
+@pytest.mark.long_only(except_every=5)
+@pytest.mark.parametrize("releases, has_moved", [("ab", True), ("abc", True), ("aba", True), ("abc", False),
+                                                 ("aba", False)])
+def test_messages_keep_their_order_after_a_renamed_queue(db, relay_settings, releases, has_moved):
+    """Each letter is a release's queue.  The backup has the first, and another service goes on sending."""
+    sent = []
+
+    def send():
+        ids = [str(len(sent) + n) for n in range(20)]
+        publish_all(db, [({}, {"message_id": id}) for id in ids], "entry", "entries")
+        sent.extend(ids)
+
+    handler(db)
+    deploy(db, releases[0])
+    call(db, "topology_wait", "1 min")
+    with old_backup(db) as copy:
+        if not has_moved:
+            call(db, "consumer_pause", "ledger")
+            await_consumer(db, "ledger", state="paused")
+        for queue in releases[1:]:
+            if not has_moved:
+                send()
+            deploy(db, queue)
+            call(db, "topology_wait", "1 min")
+            if has_moved:
+                await_consumer(db, "ledger", moving_from=None)
+        pause(db, releases)
+        send()
+
+        for queue in releases[-1] if has_moved else releases[1:]:
+            deploy(copy, queue)
+        with resumed(copy, db, relay_settings):
+            send()
+            call(copy, "topology_wait", "1 min")
+            send()
+            assert [effect["id"] for effect in await_effects(copy, len(sent))] == sent
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("is_readable", [pytest.param(True, marks=pytest.mark.long_only), False])
+def test_a_schema_id_or_claim_check_never_means_something_else(db, relay_settings, is_readable):
+    def register(database, name):
+        schema = json.dumps({"type": "record", "name": name, "fields": [{"name": name, "type": "int"}]})
+        return database.value("SELECT id FROM acemq.schema_register(%s, 'avro', %s)", (name, schema))
+
+    def address(database):
+        return f"host={db.cluster.sockets} port={db.cluster.port} user=postgres dbname={database.name}"
+
+    register(db, "old")
+    call(db, "claim_check_put", b"old")
+    call(db, "declare_queue", "q")
+    call(db, "consumer_define", "q", "q", handler(db), '{"dead_letters": "table"}')
+    call(db, "topology_wait", "1 min")
+    pause(db, ["q"])
+    with old_backup(db) as copy:
+        ids = {name: register(db, name) for name in [f"s{n}" for n in range(20)]}
+        publish_all(db, [(bytes(call(db, "claim_check_encode", b"7", 0)), {"content_type": "application/json"})])
+        if is_readable:
+            subprocess.run(["bash", "-o", "pipefail", "-c", COPY_STORES], check=True, env={
+                "PATH": db.cluster.bin + ":/bin", "DATABASE_URL": address(db), "NEW_DATABASE_URL": address(copy)})
+        follow(copy, SKIP_IDS)
+        for name in ["newer", *random.Random(1).sample(list(ids), len(ids))]:
+            register(copy, name)
+
+        for name, id in ids.items():
+            if not is_readable:
+                with pytest.raises(psycopg2.Error, match=f"no schema has the id {id}"):
+                    call(copy, "schema_by_id", id)
+                copy.sql("SELECT acemq.schema_import(%s, 'lost', format, definition) FROM acemq.schema_latest(%s)",
+                         (id, name))
+            assert copy.value("SELECT definition::json ->> 'name' FROM acemq.schema_by_id(%s)", (id,)) == name
+        with resumed(copy, db, relay_settings):
+            if is_readable:
+                assert await_effects(copy, 1)[0]["payload"] == 7
+            else:
+                await_consumer(copy, parked=1)
 
 
 @pytest.mark.both_installs
@@ -83,6 +182,7 @@ def test_cancelled_reminders_are_not_sent(db, relay_settings):
         assert [m.properties.message_id for m in db.vhost.drain("reminders")] == ["reminder-3"]
 
 
+@pytest.mark.extension_only("sagas")
 @pytest.mark.parametrize("is_settled", [True, pytest.param(False, marks=pytest.mark.long_only)])
 def test_shipped_orders_are_not_refunded(db, relay_settings, is_settled):
     """Orders 1 and 2 have finished since the backup, 3 has been shipped, and 4 still waits."""
@@ -121,6 +221,7 @@ def test_shipped_orders_are_not_refunded(db, relay_settings, is_settled):
         assert copy.sql("""SELECT * FROM acemq.doctor() WHERE "check" LIKE '%%saga%%' AND ok IS FALSE""") == []
 
 
+@pytest.mark.extension_only("the URL belongs to acemq-relay, and is in no dump")
 def test_a_staging_copy_gets_its_own_broker(db, broker, relay_settings):
     staging = broker.vhost()
     for vhost in db.vhost, staging:
