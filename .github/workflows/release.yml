@@ -1,5 +1,5 @@
 # A tag vVERSION publishes the files of dev/make-release, and the images relay and postgres, for x86-64 and arm64.
-# See docs/internals/code.md#publish-a-release.
+# See dev/README.md#publish-a-release.
 name: release
 
 on:
