@@ -5,7 +5,7 @@ import re
 
 from checks import await_until
 from managed import OWNER, create_roles, plain_database
-from pages import blocks, is_run, name_of
+from pages import blocks, blocks_for, name_of
 from psql import Psql
 
 UUID = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
@@ -23,6 +23,8 @@ def comparable(lines):
 
 def shown_output(page, block):
     """What the page says that the block prints."""
+    if result := re.search(r"--> (.*)$", block.lines[-1]):
+        return comparable(["--", result[1]])  # the only row, under the line that psql draws
     following = (b for b in blocks(page) if b.info in ("", "mermaid") and b.line == block.end + 2)
     return next((comparable(b.lines) for b in following), [])
 
@@ -79,7 +81,7 @@ def run_page(page, database, vhost, settings):
                  "amqp://shop@broker.example/shop": vhost.url(),
                  "/etc/postgresql/acemq.password": settings["acemq.password_file"],
                  "/etc/postgresql/acemq.keys": database.cluster.secret_file("keys", key_file_of(page))}
-    found = [block for block in blocks(page) if is_run(block)]
+    found = blocks_for(page, "extension")
     with contextlib.closing(Psql(database)) as session:
         for block in sorted(found, key=lambda block: block is not next(filter(creates_extension, found), None)):
             text = "\n".join(block.lines)

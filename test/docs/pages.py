@@ -20,7 +20,7 @@ def files(*patterns):
     return found
 
 
-PAGES = files("README.md", "CONTRIBUTING.md", "docs/**/*.md", "[a-z]*/README.md", "examples/*/README.md")
+PAGES = files("README.md", "CONTRIBUTING.md", "[a-z]*/*.md", "[a-z]*/[a-z]*/*.md")
 
 # info: what is behind the opening fence; line: number of the first line of text.
 Block = collections.namedtuple("Block", "info line lines end")
@@ -57,6 +57,27 @@ def blocks(page):
 
 def is_run(block):
     return block.info in ("sql", "sql wait", "sql fails")
+
+
+def is_for_managed_servers(page):
+    return not re.search(r"^\*Managed servers: no\b", text_of(page), re.M)
+
+
+def is_in_extension_section(page, block):
+    """Whether the block's section, or one around it, begins with *Extension only."""
+    above = "\n".join(text_of(page).splitlines()[:block.line])
+    around = {}
+    for level, mark in re.findall(r"^(##+) .*\n\n(\*Extension only)?", above, re.M):
+        around = {outer: around[outer] for outer in around if len(outer) < len(level)} | {level: mark}
+    return any(around.values())
+
+
+def blocks_for(page, install):
+    """The SQL blocks that a reader with this install runs, without the install's name in their info."""
+    found = [block._replace(info=block.info.removesuffix(f" {install}")) for block in blocks(page)]
+    if install == "plain":
+        found = [block for block in found if is_for_managed_servers(page) and not is_in_extension_section(page, block)]
+    return [block for block in found if is_run(block)]
 
 
 def prose(page):

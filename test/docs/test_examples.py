@@ -3,26 +3,30 @@
 The SQL blocks of a page run in order, in one session, in a fresh database that relays to a real broker; a block that
 creates the extension comes first. Where plain output follows a block, it is what the block has to print. A block
 marked ```sql wait is repeated until it prints that, ```sql fails must fail with it, and ```sql not-run is skipped.
+
+A page also runs on the plain SQL install, as an owner who is no superuser, unless it says "*Managed servers: no". That
+leaves out the sections that begin with "*Extension only". A block whose marker ends in `extension` or `plain` runs on that
+install alone.
 """
 
+import contextlib
 import re
 
 import pytest
 
 from checks import await_until
 from library_tables import LIBRARY_TABLES
-from page_runner import creates_extension, left_as_it_was, run_page
-from pages import PAGES, blocks, is_run, name_of, text_of
+from managed import OWNER, Relay
+from page_runner import creates_extension, left_as_it_was, owners_database, run_block, run_page
+from pages import PAGES, blocks, blocks_for, name_of, text_of
 
 EXCHANGES = ("orders", "shop", "mail", "reports")
 
 # What is there before a page begins.
-BEFORE = {}
+BEFORE = {"from-a-library": LIBRARY_TABLES}
 
 # That page is about a test database, which does not send.
-BEFORE["docs/how-to/tenants.md"] = "ALTER DATABASE docs_page SET acemq.url = ''; SELECT acemq.worker_restart()"
-
-BEFORE["docs/how-to/from-a-library.md"] = LIBRARY_TABLES
+NOT_SENDING = "tenants"
 
 
 def move_the_rows_of_go(page, database):
@@ -49,10 +53,12 @@ def check_moved(vhost):
     assert [m.headers.get("x-region") for m in messages[2:6]] == ["eu", "eu", None, None]
 
 
+def has_own_test(page):
+    return name_of(page).startswith(("README.md", "docs/guide/", "docs/reference/functions.md"))
+
+
 def pages_with(kind):
-    """test_guide.py runs the guide, whose pages build on each other, and test_reference.py the list of functions."""
-    return [page for page in PAGES
-            if page.parent.name != "guide" and page.stem != "functions" and any(kind(block) for block in blocks(page))]
+    return [page for page in PAGES if not has_own_test(page) and any(kind(block) for block in blocks(page))]
 
 
 @pytest.fixture
@@ -79,25 +85,50 @@ def settings(relay_settings, virtual_host):
 def check_sent(database):
     """No message that a reader is told to add is refused by the broker."""
     if database.value("SELECT to_regclass('acemq.outbox')") is None:
-        return  # The page ends with DROP EXTENSION.
+        return  # The page ends by uninstalling.
     await_until(lambda: database.value("SELECT count(*) FROM acemq.outbox_pending WHERE not_before IS NULL") == 0, 20,
                 lambda: f"all is sent: {database.sql('SELECT * FROM acemq.outbox_pending')}; {database.status()}")
     assert database.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 0") == 0
 
 
-@pytest.mark.parametrize("page", pages_with(is_run), ids=name_of)
-def test_page(cluster, virtual_host, settings, page):
+@contextlib.contextmanager
+def read_with_extension(page, cluster, vhost, settings):
     makes_it = any(creates_extension(block) for block in blocks(page))
-    with left_as_it_was(cluster):
-        with cluster.database("docs_page", {} if makes_it else settings,
-                              () if makes_it else ("acemq",)) as database:
-            if name_of(page) in BEFORE:
-                database.sql(BEFORE[name_of(page)])
-            run_page(page, database, virtual_host, settings)
-            if name_of(page) == "docs/how-to/from-a-library.md":
-                move_the_rows_of_go(page, database)
-                check_moved(virtual_host)
-            check_sent(database)
+    given = {} if makes_it or page.stem == NOT_SENDING else settings
+    with left_as_it_was(cluster), cluster.database("docs_page", given, () if makes_it else ("acemq",)) as database:
+        if page.stem in BEFORE:
+            database.sql(BEFORE[page.stem])
+        run_page(page, database, vhost, settings)
+        yield database
+
+
+@contextlib.contextmanager
+def read_with_plain_install(page, cluster, vhost):
+    with owners_database(cluster) as (database, session), contextlib.ExitStack() as serving:
+        if page.stem in BEFORE:
+            cluster.sql(BEFORE[page.stem], dbname=database.name, user=OWNER)
+        if page.stem != NOT_SENDING:
+            serving.enter_context(Relay(database, vhost, PGUSER=OWNER))
+            database.await_state("idle", timeout=60)
+        for block in blocks_for(page, "plain"):
+            text = "\n".join(block.lines)
+            if text.startswith("DROP SCHEMA acemq"):
+                serving.close()
+            run_block(session, page, block, text)
+        yield database
+
+
+@pytest.mark.parametrize("page, install", [
+    pytest.param(page, install, id=f"{name_of(page)}-{install}", marks=marks)
+    for page in pages_with(lambda block: block.info.startswith("sql"))
+    for install, marks in (("extension", ()), ("plain", pytest.mark.long_only)) if blocks_for(page, install)])
+def test_page(install_cluster, virtual_host, settings, page, install):
+    with (read_with_plain_install(page, install_cluster, virtual_host) if install == "plain"
+          else read_with_extension(page, install_cluster, virtual_host, settings)) as database:
+        if page.stem == "from-a-library":
+            move_the_rows_of_go(page, database)
+            check_moved(virtual_host)
+        check_sent(database)
 
 
 @pytest.mark.parametrize("page", pages_with(lambda block: block.info == "python"), ids=name_of)
@@ -110,11 +141,12 @@ def test_python_compiles(page):
 def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []
-    # by the tiers managed, frameworks and scaling, and by test_recipe_page.py and test_managed_page.py
-    run_elsewhere = ("plain-install", "move-to-extension", "own-relay", "frameworks", "scaling", "citus", "recipes", "managed")
-    for page in (page for page in PAGES if page.stem not in run_elsewhere and page.parent.name != "guide"):
+    # by the tiers managed, frameworks and scaling, and by test_recipe_page.py
+    run_elsewhere = ("plain-install", "move-to-extension", "own-relay", "frameworks", "scaling", "citus", "recipes")
+    for page in (page for page in PAGES if page.stem not in run_elsewhere and not has_own_test(page)):
+        run = {block.line for install in ("extension", "plain") for block in blocks_for(page, install)}
         for block in blocks(page):
-            if not is_run(block) and re.match(r"\s*(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|BEGIN|WITH)\b", "\n".join(block.lines)):
+            if block.line not in run and re.match(r"\s*(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|BEGIN|WITH)\b", "\n".join(block.lines)):
                 assert block.info == "sql not-run", f"{name_of(page)}, line {block.line}"
                 left_out.append((name_of(page), block.line))
-    assert len(left_out) <= 6, left_out
+    assert len(left_out) <= 4, left_out

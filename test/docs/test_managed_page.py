@@ -9,17 +9,25 @@ import pytest
 from checks import await_until
 from managed import OPERATOR, OWNER, Relay
 from page_runner import owners_database, run_block
-from pages import TOP, blocks, is_run, program
+from pages import TOP, blocks_for, program
+
+pytestmark = pytest.mark.plain_only("these passages are about the plain SQL install")
+
+APPLICATION = """
+    CREATE TABLE users (id bigint PRIMARY KEY);
+    CREATE TRIGGER publish AFTER INSERT ON users FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('changes');
+    CREATE ROLE shop_app LOGIN;
+    CREATE ROLE on_call LOGIN;
+    GRANT INSERT ON users TO shop_app;
+    SELECT acemq.grant_access('shop_app', 'producer'), acemq.grant_access('on_call', 'operator')"""
 
 
 @pytest.fixture
 def shop(cluster):
     with owners_database(cluster) as (database, session):
         def read(page):
-            for block in blocks(TOP / page):
-                if is_run(block) or block.info == "sql plain":
-                    block = block._replace(info=block.info.removesuffix(" plain"))
-                    run_block(session, TOP / page, block, "\n".join(block.lines))
+            for block in blocks_for(TOP / page, "plain"):
+                run_block(session, TOP / page, block, "\n".join(block.lines))
 
         database.read = read
         database.run = lambda role, query: cluster.sql(query, dbname=database.name, user=role)
@@ -27,7 +35,7 @@ def shop(cluster):
 
 
 def test_a_writer_needs_the_set_producer(shop):
-    shop.read("docs/how-to/managed.md")
+    shop.run(OWNER, APPLICATION)
     shop.run("shop_app", "INSERT INTO users VALUES (1)")
     assert shop.sql("SELECT routing_key FROM acemq.outbox_pending") == [("public.users.insert",)]
     shop.run(OWNER, "SELECT acemq.revoke_access('shop_app', 'producer')")
@@ -36,7 +44,7 @@ def test_a_writer_needs_the_set_producer(shop):
 
 
 def test_monitoring(shop, broker):
-    shop.read("docs/how-to/managed.md")
+    shop.run(OWNER, APPLICATION)
     shop.read("monitoring/README.md")
     shop.run(OWNER, "SELECT acemq.declare_queue('billing', 'classic', dead_letter => false)")
     vhost = broker.vhost()
@@ -45,6 +53,7 @@ def test_monitoring(shop, broker):
     with Relay(shop, vhost):
         await_until(lambda: shop.run("on_call", "SELECT messages FROM acemq.queues WHERE name = 'billing'") == [(0,)],
                     60, "the relay has counted the queue")
+        assert shop.run("on_call", "SELECT * FROM acemq.doctor()")
         connected = "SELECT value FROM acemq.metrics WHERE name = 'acemq.relay.connected'"
         await_until(lambda: shop.run("prometheus", connected) == [(1,)], 60, "the exporter's role sees the relay")
 
@@ -52,13 +61,13 @@ def test_monitoring(shop, broker):
 @pytest.mark.parametrize("role", [OWNER, "backups"])
 def test_backup_and_restore(cluster, shop, tmp_path, role):
     """The copy belongs to another role, as it may on another server."""
-    shop.read("docs/how-to/managed.md")
+    shop.run(OWNER, APPLICATION)
     shop.run(OWNER, "CREATE ROLE backups LOGIN; SELECT acemq.grant_access('backups', 'backup');"
                     " GRANT SELECT ON users TO backups; INSERT INTO users VALUES (1)")
     cluster.sql("CREATE ROLE new_owner LOGIN")
     cluster.sql("CREATE DATABASE restored OWNER new_owner")
     environment = dict(cluster.environment(), PATH=cluster.bin + os.pathsep + os.environ["PATH"],
-                       DATABASE_URL=f"dbname=shop user={role}", NEW_DATABASE_URL="dbname=restored user=new_owner")
+                       DIRECT_URL=f"dbname=shop user={role}", NEW_DIRECT_URL="dbname=restored user=new_owner")
 
     def is_fenced_after(commands):
         subprocess.run(["sh", "-ec", commands], env=environment, cwd=tmp_path, check=True, timeout=120)
@@ -72,7 +81,7 @@ def test_backup_and_restore(cluster, shop, tmp_path, role):
 
 
 def test_handling_messages_again(shop, broker):
-    """test_examples.py runs the page with the extension.  Here the outbox also keeps its sent messages."""
+    """test_examples.py runs the page too.  Here the outbox keeps its sent messages."""
     shop.run(OWNER, "UPDATE acemq.settings SET outbox_retention = '1d'")
     with Relay(shop, broker.vhost(), PGUSER=OWNER):
         shop.read("docs/how-to/idempotency.md")
