@@ -36,6 +36,7 @@ def listed_as_only_in(install):
 @pytest.mark.parametrize("options, idle", [({"timeout": '"2 s"'}, 14),
                                            pytest.param({}, LONGEST_TIMEOUT, marks=pytest.mark.long_only)],
                          ids=["short", "long"])
+@pytest.mark.compares_installs
 @pytest.mark.timeout(600)
 def test_the_doctor_is_clean_after_an_idle_spell(broker, options, idle):
     """Both installs at once, so that they share the wait."""

@@ -12,6 +12,7 @@ import pytest
 from checks import await_until
 from cluster import Cluster, bin_dir
 from consuming import publish_all
+from managed import relaying_database
 from pages import TOP, blocks
 from rabbit import Broker
 
@@ -24,12 +25,6 @@ def block_with(text, page="recipes"):
 def replaced(text, written, real):
     assert written in text
     return text.replace(written, real)
-
-
-def connected(server, vhost):
-    """The settings of a database that relays to it."""
-    secret = server.secret_file("recipe-password", vhost.broker.password)
-    return {"acemq.url": vhost.url(), "acemq.password_file": secret}
 
 
 def test_debouncing_misses_no_change(db):
@@ -61,6 +56,7 @@ def test_a_routing_key_is_computed_from_the_row(db):
         (1, "ticket.urgent"), (2, "ticket.urgent")]
 
 
+@pytest.mark.extension_only("sagas")
 def test_only_a_failed_saga_is_announced(db):
     db.sql(replaced(block_with("announce_failure"), "1 day", "1 s"))
     db.sql("""SELECT acemq.saga_signal(acemq.saga_start('checkout', '{"order": 1}'), 'approved'),
@@ -71,15 +67,17 @@ def test_only_a_failed_saga_is_announced(db):
 
 
 @pytest.mark.long_only
-def test_pg_cron_sends_the_message(broker):
+def test_pg_cron_sends_the_message(broker, install):
     share = subprocess.check_output([f"{bin_dir()}/pg_config", "--sharedir"], text=True).strip()
     if not pathlib.Path(share, "extension", "pg_cron.control").exists():
         pytest.skip("pg_cron is not installed")
     settings = dict(re.findall(r"^(\S+) = '?([^'\n]*)", block_with("cron.database_name"), re.M))
     preload = settings.pop("shared_preload_libraries")
+    if install == "plain":
+        preload = replaced(preload, "acemq, ", "")
     vhost = broker.vhost()
     with Cluster(settings, preload) as server:
-        with server.database("shop", connected(server, vhost)) as shop:
+        with relaying_database(server, "shop", vhost) as shop:
             shop.sql(replaced(block_with("cron.schedule"), "0 2 * * *", "* * * * *"))
             shop.sql("SELECT acemq.topology_wait('1 min')")
             message = vhost.get("reports", timeout=150)
@@ -90,7 +88,7 @@ def test_pg_cron_sends_the_message(broker):
 
 
 @pytest.mark.long_only
-def test_a_shovel_reaches_a_broker_that_was_down(cluster, broker):
+def test_a_shovel_reaches_a_broker_that_was_down(install_cluster, broker):
     enable, command = block_with("set_parameter").split("\n", 1)
     partner = broker.vhost()
     partner.declare("shipments", "orders", "order.shipped")
@@ -99,7 +97,7 @@ def test_a_shovel_reaches_a_broker_that_was_down(cluster, broker):
         command = replaced(command, "amqp://shop:password@partner.example/inbound",
                            partner.url(password=broker.password))
         command = replaced(replaced(command, "-p shop", f"-p {vhost.name}"), "amqp:///shop", f"amqp:///{vhost.name}")
-        with cluster.database("shovelled", connected(cluster, vhost)) as db:
+        with relaying_database(install_cluster, "shovelled", vhost) as db:
             def ship(name):
                 db.sql("""SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 1}', message_id => %s,
                                                   headers => '{"tenant": "acme"}')""", (name,))
@@ -125,11 +123,7 @@ def test_a_shovel_reaches_a_broker_that_was_down(cluster, broker):
 @pytest.mark.both_installs
 def test_an_applications_dead_letter_is_kept_and_sent_again(db):
     """Also while the outbox still has the original, whose id it would skip."""
-    if db.is_plain:
-        db.sql("UPDATE acemq.settings SET outbox_retention = '1d'")
-    else:
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1d'")
-        db.restart_worker()
+    db.configure(outbox_retention="1d")
     db.sql(block_with("CREATE FUNCTION keep", "dead-letters"))
     db.sql("""SELECT acemq.outbox_add('', 'thumbnails', '{"n": 7}', message_id => 'own', type => 'resize', version => 2,
                                       correlation_id => 'c', causation_id => 'a', priority => 3, reply_to => 'r')""")

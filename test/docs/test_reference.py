@@ -15,6 +15,7 @@ from psql import Psql
 PAGE = REFERENCE / "functions.md"
 
 
+@pytest.mark.extension_only("the page is made from the catalog of the extension, which has every feature")
 def test_the_list_of_functions_is_current(cluster):
     with cluster.database("reference") as database:
         environment = dict(os.environ, **cluster.environment(database.name), PYTHONIOENCODING="utf-8")

@@ -99,13 +99,13 @@ def verdict(shop):
     return shop.complaints()[0]
 
 
-@pytest.mark.parametrize("kind, slip", cases())
-def test_a_slip_is_harmless_or_named(server, broker, kind, slip):
-    plan = plan_of(kind)
-    with Shop(server, broker, kind) as shop:
+@pytest.mark.parametrize("install, slip", cases())
+def test_a_slip_is_harmless_or_named(server, broker, install, slip):
+    plan = plan_of(install)
+    with Shop(server, broker, install) as shop:
         build(shop, plan, slip or Slip("none", 0, plan[0].text))
         if slip is None:
             await_until(lambda: shop.results() == shop.right_results(), 60, shop.results, 0.2)
             assert not shop.complaints()
         else:
-            print(f"\n{kind} {slip.name} => {verdict(shop)}")
+            print(f"\n{install} {slip.name} => {verdict(shop)}")
