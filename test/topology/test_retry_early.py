@@ -99,6 +99,28 @@ def test_declarations_change_nothing_about_when_a_message_is_retired(patient):
     assert patient.vhost.count("q") == 0
 
 
+def test_a_message_that_an_early_try_has_sent_keeps_its_attempts(site):
+    site.start(retry_delay="1h", retry_delay_max="1h", outbox_retention="1h")
+    site.sql("SELECT acemq.outbox_add('', 'q', '1')")
+    await_failures(site, 1, "NO_ROUTE")
+    site.sql(f"SELECT {QUEUE}")
+    sent = await_until(lambda: site.sql("SELECT attempts FROM acemq.outbox WHERE published_at IS NOT NULL"), 30)
+    assert sent == [(1,)]
+
+
+@pytest.mark.parametrize("declarations", [1, 3])
+def test_an_own_relay_gets_the_early_tries(site, declarations):
+    """One more failed attempt would retire the message."""
+    site.sql(f"SELECT {QUEUE}; INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, next_attempt_at,"
+             " last_error) VALUES ('', 'q', '', 9, now() + interval '4 min', 'NO_ROUTE')")
+    site.sql("SELECT acemq.relay_pause()")
+    before = site.sql("TABLE acemq.outbox_pending")
+    site.sql("SELECT acemq._retry_early(ARRAY(SELECT revision FROM acemq.declaration), '{}');" * declarations)
+    fail = "SELECT attempts, acemq.outbox_mark_failed(id, 'NO_ROUTE') FROM acemq.outbox_claim()"
+    assert sum((site.sql(fail) for _ in range(3)), []) == [(9, True)] * min(declarations, 2)
+    assert site.sql("TABLE acemq.outbox_pending") == before
+
+
 @pytest.mark.long_only
 def test_the_work_does_not_grow_with_routing_keys_times_bindings(site):
     """No function is called for each message or each pair."""
@@ -111,7 +133,7 @@ def test_the_work_does_not_grow_with_routing_keys_times_bindings(site):
         with site.connect() as session:
             fetch(session, "SET track_functions = 'all';"
                            "SELECT acemq._retry_early(ARRAY(SELECT revision FROM acemq.declaration), '{}')")
-            assert fetch(session, "SELECT count(*) FROM acemq.outbox WHERE attempts < 0") == [(keys,)]
+            assert fetch(session, "SELECT count(*) FROM acemq.outbox WHERE early_tries = 1") == [(keys,)]
             return fetch(session, "SELECT sum(calls) FROM pg_stat_xact_user_functions")[0][0]
 
     few = calls(200, 50)

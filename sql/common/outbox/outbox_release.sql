@@ -10,11 +10,12 @@ BEGIN
         WITH failed AS (
             SELECT id, retired_at IS NOT NULL AS was_retired FROM acemq.outbox
             WHERE id = ANY (ARRAY(SELECT id FROM acemq.outbox WHERE %s))
-              AND (published_at IS NULL AND (retired_at IS NOT NULL OR attempts <> 0 AND next_attempt_at > clock_timestamp())) IS TRUE
+              AND (published_at IS NULL AND (retired_at IS NOT NULL OR attempts > 0 AND next_attempt_at > clock_timestamp())) IS TRUE
             ORDER BY id FOR NO KEY UPDATE),
         changed AS (
             UPDATE acemq.outbox
-            SET attempts = 0, last_error = NULL, retired_at = NULL, next_attempt_at = NULL, not_before = nullif(not_before, next_attempt_at)
+            SET attempts = 0, early_tries = NULL, last_error = NULL, retired_at = NULL,
+                next_attempt_at = NULL, not_before = nullif(not_before, next_attempt_at)
             WHERE id = ANY (ARRAY(SELECT id FROM failed)) RETURNING id)
         SELECT array_agg(id::bigint), count(*), count(*) FILTER (WHERE id IN (SELECT id FROM failed WHERE was_retired)) FROM changed
         $q$, condition), to_jsonb(argument)) AS r (ids bigint[], total bigint, retired bigint);

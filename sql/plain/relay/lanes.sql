@@ -14,7 +14,7 @@ LANGUAGE sql STABLE AS $$
            hashtext(o.exchange), hashtextextended(o.routing_key, hashtext(o.exchange)),
            octet_length(o.body) + coalesce(pg_column_size(o.headers), octet_length(o.properties), 0),
            o.ordering_key IS NOT NULL, o.next_attempt_at IS NOT NULL,
-           (o.next_attempt_at IS NOT NULL AND o.attempts >= 0
+           (o.next_attempt_at IS NOT NULL AND o.early_tries IS NULL
             AND o.next_attempt_at > c.at AND o.next_attempt_at <= c.latest
             OR o.leased_until > c.at AND o.leased_by IS DISTINCT FROM c.relay) IS TRUE
 $$;
