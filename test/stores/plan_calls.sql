@@ -90,6 +90,7 @@ SELECT acemq._relay_purge();
 SELECT acemq.relay_pause(), acemq.relay_resume();
 
 -- == idempotency
+INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());
 SELECT acemq.idempotency_claim('k'), acemq.idempotency_first_time('k'), acemq.idempotency_forget('k'),
        acemq.idempotency_confirm('k'), acemq.idempotency_confirmed('k'), acemq.idempotency_claim('k');
 -- == idempotency_purge

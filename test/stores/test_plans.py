@@ -6,7 +6,7 @@ have their plans.  Then the tables are filled, and everything runs again, in tho
 auto_explain reports the rows that each statement has read, in every process.
 
 The test also fails if a public function is never called, or a statement on one of the tables never runs.  Add a call
-for it to plan_calls.sql.  docs/internals/code.md says how to write a statement that passes.
+for it to plan_calls.sql.  CONTRIBUTING.md says how to write a statement that passes.
 """
 
 import contextlib

@@ -7,7 +7,9 @@ RETURNS TABLE (id bigint, ordering_key text, leased_by text, leased_until timest
 LANGUAGE sql STABLE AS $$
     WITH pending AS NOT MATERIALIZED (
         SELECT id, ordering_key, leased_by, leased_until, created_at, not_before, xmax <> '0' AS maybe_locked,
-               octet_length(body) + coalesce(pg_column_size(headers), octet_length(properties), 0) AS size
+               octet_length(body) + coalesce(
+                   CASE WHEN pg_column_compression(headers) IS NULL THEN pg_column_size(headers)
+                        ELSE octet_length(headers::text) END, octet_length(properties), 0) AS size
         FROM acemq.outbox
         WHERE retired_at IS NULL AND published_at IS NULL AND id NOT IN (SELECT unnest(except_ids))
           AND (except_lanes IS NULL OR NOT jsonb_exists(except_lanes, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key))))

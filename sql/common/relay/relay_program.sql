@@ -128,6 +128,7 @@ DECLARE
     outcome text;
     reason text;
     may_have_arrived boolean;
+    settled bigint;
 BEGIN
     PERFORM acemq._relay_check_allowed();
     -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
@@ -141,6 +142,7 @@ BEGIN
     ELSE
         DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     END IF;
+    GET DIAGNOSTICS settled = ROW_COUNT;
     FOR row_id, outcome, reason, may_have_arrived IN
         SELECT r.id, r.outcome, r.reason,
                r.outcome IN ('timed out', 'unknown') OR r.id = lead(r.id) OVER ()
@@ -166,7 +168,18 @@ BEGIN
                                                  at, s.retry_delay, s.retry_delay_max))
                      AS verdict (exhausted, is_copy, again_at))
         WHERE id = row_id AND leased_by = relay AND id <> ALL (locked);
+        settled := settled + FOUND::integer;
     END LOOP;
+    -- A row that keeps its lease would be claimed and sent again without end.
+    IF settled < cardinality(published || ids) THEN
+        IF EXISTS (SELECT FROM acemq.outbox
+                   WHERE id = ANY (published || ids) AND leased_by = relay AND id <> ALL (locked)
+                     AND coalesce(retired_at, published_at) IS NULL) THEN
+            RAISE triggered_data_change_violation USING
+                MESSAGE = 'a trigger on table acemq.outbox has kept a message from being changed or removed',
+                HINT = 'Look at what has been put on table acemq.outbox.';
+        END IF;
+    END IF;
 END $$;
 COMMENT ON FUNCTION acemq._relay_report IS 'internal: records what became of the messages that acemq-relay has leased';
 

@@ -12,7 +12,9 @@ LANGUAGE sql STABLE AS $$
                 WHEN o.exchange <> '' THEN hashtextextended(o.exchange, 2)
                 ELSE hashtextextended(o.routing_key, 3) END,
            hashtext(o.exchange), hashtextextended(o.routing_key, hashtext(o.exchange)),
-           octet_length(o.body) + coalesce(pg_column_size(o.headers), octet_length(o.properties), 0),
+           octet_length(o.body) + coalesce(
+               CASE WHEN pg_column_compression(o.headers) IS NULL THEN pg_column_size(o.headers)
+                    ELSE octet_length(o.headers::text) END, octet_length(o.properties), 0),
            o.ordering_key IS NOT NULL, o.next_attempt_at IS NOT NULL,
            (o.next_attempt_at IS NOT NULL AND o.early_tries IS NULL
             AND o.next_attempt_at > c.at AND o.next_attempt_at <= c.latest
