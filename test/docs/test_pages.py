@@ -229,7 +229,7 @@ def anchors(page):
     return {anchor(heading) for heading in re.findall(r"^#{1,6} (.*)$", prose(page), re.M)}
 
 
-@pytest.mark.parametrize("page", PAGES, ids=name_of)
+@pytest.mark.parametrize("page", [*PAGES, TOP / "CHANGELOG.md"], ids=name_of)
 def test_links(page):
     wrong = []
     for target in re.findall(r"\]\(([^)\s]+)\)", prose(page)):
@@ -279,7 +279,7 @@ def test_no_table_cell_is_a_paragraph():
 
 
 @pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md", TOP / "core/README.md",
-                                  TOP / "sql/README.md"],
+                                  TOP / "sql/README.md", TOP / "CONTRIBUTING.md", TOP / "dev/README.md"],
                          ids=name_of)
 def test_files_and_functions_that_it_names(page):
     """A path is there; a function is in one of the files that its line names."""
