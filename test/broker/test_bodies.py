@@ -72,7 +72,7 @@ def test_memory_with_large_headers(db, queue):
     """What headers take counts like what bodies take."""
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
-    (pid,) = db.cluster.backends("acemq worker", db.name)
+    pid = db.relay_pid()
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1', headers => jsonb_build_object('h', repeat(n::text, 15000)))"
            " FROM generate_series(1000, 2499) n")
     db.sql("SELECT acemq.relay_resume()")

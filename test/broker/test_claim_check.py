@@ -18,11 +18,8 @@ def queue(db):
 
 @pytest.fixture
 def producer(db):
-    connection = db.connect()
-    with connection.cursor() as cursor:
-        cursor.execute("SET acemq.claim_check_threshold = '100B'")
-    connection.commit()
-    return connection
+    db.configure(claim_check_threshold=100)
+    return db.connect()
 
 
 def add(connection, expression, *params, **options):
@@ -76,7 +73,6 @@ def test_rolled_back(db, queue, producer):
     add(producer, "%s::bytea", b"x" * 200)
     producer.rollback()
     with producer.cursor() as cursor:
-        cursor.execute("SET acemq.claim_check_threshold = '100B'")
         cursor.execute("SAVEPOINT part")
     add(producer, "%s::bytea", b"y" * 200)
     with producer.cursor() as cursor:

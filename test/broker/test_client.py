@@ -13,6 +13,8 @@ import processes
 from checks import await_until
 from cluster import Cluster, fetch
 
+pytestmark = pytest.mark.extension_only("it installs nothing: a backend hosts the client that both installs share")
+
 _TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 _FRAME_MAX = 131072
 CONSUME = "6"

@@ -18,9 +18,7 @@ def add_copies(db, exchange, routing_key, count=1, mandatory=None, **properties)
 @pytest.fixture
 def quick(db):
     """Retries soon."""
-    for name, value in {"retry_delay": "100ms", "retry_delay_max": "100ms", "max_attempts": "2"}.items():
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.{name} = '{value}'")
-    db.restart_worker()
+    db.configure(retry_delay="100ms", retry_delay_max="100ms", max_attempts=2)
     return db
 
 
@@ -42,16 +40,17 @@ def test_equal_ids_are_pipelined(quick, broker, message_id):
     assert [int(message.body) for message in quick.vhost.drain(queue, 200, 30)] == list(range(1, 201))
 
 
-def test_each_destination_is_a_lane(quick):
-    quick.sql(f"ALTER DATABASE {quick.name} SET acemq.max_attempts = 100000")
-    quick.restart_worker()
-    queue = quick.vhost.declare("a.dlq", exchange="dlx", binding="a")
-    add_copies(quick, "dlx", "b", 100)
+@pytest.mark.extension_only("the consumers of the plain install use only the default exchange", cases=["dlx"])
+@pytest.mark.parametrize("exchange", ["dlx", pytest.param("", id="default", marks=pytest.mark.long_only)])
+def test_each_destination_is_a_lane(quick, exchange):
+    quick.configure(max_attempts=100000)
+    queue = quick.vhost.declare("a", exchange="dlx", binding="a")
+    add_copies(quick, exchange, "b", 100)
     await_until(lambda: quick.status()["returned"], 30, "the first copy is returned")
-    add_copies(quick, "dlx", "a", 100)
-    quick.sql("SELECT acemq.outbox_add('dlx', 'a', '0')")
+    add_copies(quick, exchange, "a", 100)
+    quick.sql("SELECT acemq.outbox_add(%s, 'a', '0')", (exchange,))
     assert len(quick.vhost.drain(queue, 101, 30)) == 101
-    late = quick.vhost.declare("b.dlq", exchange="dlx", binding="b")
+    late = quick.vhost.declare("b", exchange="dlx", binding="b")
     assert [int(message.body) for message in quick.vhost.drain(late, 100, 30)] == list(range(1, 101))
 
 

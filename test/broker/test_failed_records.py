@@ -6,21 +6,20 @@ import pytest
 
 from bad_reply_address import skip_if_harmless
 from checks import await_until, in_order
-
-QUICK_RETRIES = {"acemq.retry_delay": "100ms", "acemq.retry_delay_max": "200ms", "acemq.max_attempts": "3"}
+from doctor import findings
 
 
 @pytest.fixture
 def quick(db):
     """The database with retries that a test can wait for."""
-    for name, value in QUICK_RETRIES.items():
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET {name} = '{value}'")
-    restart_worker(db)
+    restart_worker(db, retry_delay="100ms", retry_delay_max="200ms", max_attempts=3)
     return db
 
 
-def restart_worker(db):
-    db.restart_worker()
+def restart_worker(db, **settings):
+    if db.is_plain:
+        settings.pop("poll_interval", None)  # no commit wakes acemq-relay
+    db.configure(**settings)
     db.await_state("idle", "relaying")
 
 
@@ -122,6 +121,39 @@ def test_retire_release_discard(quick):
     assert db.status()["retired"] == 0
 
 
+@pytest.mark.quick
+@pytest.mark.both_installs
+def test_a_failed_message_holds_only_its_lane(db):
+    vhost = db.vhost
+    vhost.declare("q")
+    db.configure(retry_delay="1h", max_attempts=2)
+    db.sql("""
+        SELECT acemq.declare_exchange('events', unroutable => 'drop'), acemq.outbox_add('events', 'k', '0');
+        SELECT acemq.outbox_add('', 'missing', '0', message_id => 'returned', ordering_key => 'a'),
+               acemq.outbox_add('', 'q', '2', message_id => 'behind', ordering_key => 'a'),
+               acemq.outbox_add('', 'q', '3', message_id => 'unwanted', ordering_key => 'a'),
+               acemq.outbox_add('nowhere', 'k', '0', message_id => 'no exchange'),
+               acemq.outbox_add_raw('', 'x', '', '{"message_id": "closes channel", "user_id": "somebody else"}'),
+               acemq.outbox_add('', 'q', '1');
+        INSERT INTO acemq.outbox (message_id, exchange, routing_key, body, headers)
+        VALUES ('by hand', '', 'y', '', '{"x-acemq-id": 1}')""")
+    expected = {"returned": 1, "behind": 0, "unwanted": 0, "no exchange": 1, "closes channel": 1, "by hand": 1}
+    await_until(lambda: dict(db.sql("SELECT message_id, attempts FROM acemq.outbox")) == expected, 60)
+    assert {m.body for m in vhost.drain("q")} == {b"1"}
+    await_until(lambda: "held lanes" in findings(db), what="the doctor reports the lanes")
+    with pytest.raises(Exception) as raised:
+        db.sql("SELECT acemq.outbox_sweep('0')")
+    assert raised.value.pgcode == ("AQ005" if db.is_plain else "AQ004")
+    assert db.value("SELECT acemq.outbox_cancel('unwanted')")
+
+    db.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE attempts > 0")
+    await_until(lambda: db.value("SELECT (retired, pending, failed) = (4, 0, 8) FROM acemq.status"), 60, db.status)
+    assert [m.body for m in vhost.drain("q")] == [b"2"]
+    db.sql("SELECT acemq.declare_queue('missing'), acemq.outbox_release('returned')")
+    db.sql("SELECT acemq.outbox_sweep('60 s')")
+    assert vhost.get("missing").properties.message_id == "returned"
+
+
 def test_release_all_of_an_exchange(quick):
     """What a deploy in the wrong order has retired is sent with one call."""
     db, vhost = quick, quick.vhost
@@ -137,9 +169,7 @@ def test_release_all_of_an_exchange(quick):
 def test_ordering_key_is_strict(db):
     """A failed row holds its key and not the others; order within each key is kept through failures and retirement."""
     vhost = db.vhost
-    for name, value in (("retry_delay", "5s"), ("retry_delay_max", "5s"), ("max_attempts", "3")):
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.{name} = '{value}'")
-    restart_worker(db)
+    restart_worker(db, retry_delay="5s", retry_delay_max="5s", max_attempts=3)
     queue = vhost.declare("events", exchange="orders", binding="ok")
     first = add(db, "orders", "nowhere", '"A"', ordering_key="key-7")
     others = []
@@ -205,15 +235,10 @@ def test_cancel(db):
     assert ids(vhost.drain(queue, 3, timeout=60)) == [bad, waiting[0], waiting[2]]
 
 
-PATIENCE = {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h", "acemq.poll_interval": "60s"}
-
-
 @pytest.fixture
 def patient(db):
     """The database with a back-off that no test waits for, and where the worker finds nothing by polling."""
-    for name, value in PATIENCE.items():
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET {name} = '{value}'")
-    restart_worker(db)
+    restart_worker(db, retry_delay="1h", retry_delay_max="1h", poll_interval="60s")
     return db
 
 
@@ -250,8 +275,7 @@ def test_a_lane_goes_on_without_its_failed_message(patient, way):
     queue = db.vhost.declare("events", exchange="orders", binding="#")
     failed, behind = held_lane(db, ordering_key="k")
     if "hand" in way or "longer" in way:
-        db.sql(f'ALTER DATABASE "{db.name}" RESET acemq.poll_interval')
-        restart_worker(db)
+        restart_worker(db, poll_interval=None)
         await_until(lambda: failed in held_by(db), 15, "the lane is held")
     with db.connect() as connection, connection.cursor() as cursor:
         for statement in WAYS_OUT[way]:
@@ -285,8 +309,7 @@ def test_a_cancel_that_is_rolled_back_frees_nothing(patient):
 @pytest.mark.parametrize("poll", ["100ms", "60s"])
 def test_a_locked_message_is_not_overtaken(db, end, poll):
     """One that is being cancelled keeps its place until that is decided, and then its key goes on at once, also without a poll."""
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.poll_interval = '{poll}'")
-    restart_worker(db)
+    restart_worker(db, poll_interval=poll)
     queue = db.vhost.declare("events", exchange="orders", binding="#")
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
@@ -305,8 +328,7 @@ def test_a_locked_message_is_not_overtaken(db, end, poll):
 
 def test_a_late_commit_before_a_locked_message(db):
     """It was added earlier, so it does not wait for the lock, nor for the next poll."""
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.poll_interval = '60s'")
-    restart_worker(db)
+    restart_worker(db, poll_interval="60s")
     queue = db.vhost.declare("events", exchange="orders", binding="#")
     with db.connect() as late, db.connect() as cancelling, late.cursor() as adds, cancelling.cursor() as cancels:
         adds.execute("SELECT acemq.outbox_add('orders', 'k', '1', ordering_key => 'k')")
@@ -329,9 +351,7 @@ def test_a_late_commit_before_a_locked_message(db):
 def test_a_failed_message_that_is_locked_is_not_overtaken(quick, options):
     """Its back-off runs out while somebody is about to release it, and thinks better of it."""
     db = quick
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.retry_delay = \'2s\'')
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.retry_delay_max = \'2s\'')
-    restart_worker(db)
+    restart_worker(db, retry_delay="2s", retry_delay_max="2s")
     failed = add(db, "orders", "k", **options)
     await_until(lambda: failed in held_by(db), 10, "the lane is held")
     behind = add(db, "orders", "k", **options)
@@ -340,7 +360,8 @@ def test_a_failed_message_that_is_locked_is_not_overtaken(quick, options):
         assert cursor.fetchone() == (True,)
         queue = db.vhost.declare("events", exchange="orders", binding="#")
         other_queue = db.vhost.declare("others", exchange="others", binding="#")
-        await_until(lambda: held_by(db) == "", 10, "the back-off has run out")
+        await_until(lambda: db.value("SELECT max(next_attempt_at) < now() FROM acemq.outbox"), 10, "the back-off has run out")
+        await_until(lambda: failed in held_by(db) if db.is_plain else held_by(db) == "", 10, lambda: held_by(db))
         marker = add(db, "others", "k", ordering_key="marker")
         assert ids(db.vhost.drain(other_queue, 1)) == [marker]
         assert db.vhost.drain(queue) == []
@@ -372,15 +393,15 @@ def test_a_lane_goes_on_after_a_lease(db, report):
     """A relay outside the server settles what it had leased long before the lease ends."""
     queue = db.vhost.declare("events", exchange="orders", binding="#")
     # One attempt, so that the second report retires the message: for a session that begins afterwards.
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.max_attempts = 1")
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.poll_interval = '60 s'")
-    restart_worker(db)
+    restart_worker(db, max_attempts=1, poll_interval="60 s")
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
     leased, behind = (add(db, "orders", "k", ordering_key="k") for _ in range(2))
     (claimed,) = db.sql("SELECT id FROM acemq.outbox_claim(1, '1 hour', 'other')")
     db.sql("SELECT acemq.relay_resume()")
-    await_until(lambda: leased in held_by(db), 15, lambda: f"the lane is held: {held_by(db)}")
+    marker = add(db, "orders", "k", ordering_key="marker")
+    assert ids(db.vhost.drain(queue, 1)) == [marker]
+    await_until(lambda: held_by(db) == "" if db.is_plain else leased in held_by(db), 15, lambda: held_by(db))
     with db.connect() as connection, connection.cursor() as cursor:
         cursor.execute(f"SELECT acemq.{report} FROM (SELECT %s::bigint AS id) one", claimed)
         assert cursor.fetchone()[0]
@@ -394,8 +415,11 @@ def test_sweep_tells_of_a_held_lane(patient):
     failed, _ = held_lane(patient, ordering_key="k")
     with pytest.raises(Exception) as raised:
         patient.sql("SELECT acemq.outbox_sweep('1 s')")
-    assert raised.value.pgcode == "AQ004"
-    assert f'lane "k", message {failed}, until ' in raised.value.diag.message_detail
+    if patient.is_plain:
+        assert raised.value.pgcode == "AQ005" and failed in raised.value.diag.message_primary
+    else:
+        assert raised.value.pgcode == "AQ004"
+        assert f'lane "k", message {failed}, until ' in raised.value.diag.message_detail
     assert "outbox_pending" in raised.value.diag.message_hint and "outbox_release" in raised.value.diag.message_hint
 
 
@@ -464,9 +488,7 @@ def test_retries_leave_the_window_to_others(db):
     """A new message finds a short queue in front of it (lanes.c); one that fails again and again needs none."""
     db.vhost.declare_exchange("lonely")
     queue = db.vhost.declare("events", exchange="orders", binding="#")
-    for name, value in {"retry_delay": "20ms", "retry_delay_max": "20ms", "max_attempts": "1000000"}.items():
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.{name} = '{value}'")
-    restart_worker(db)
+    restart_worker(db, retry_delay="20ms", retry_delay_max="20ms", max_attempts=1000000)
     add(db, "lonely", "k")
     # Its first attempt was that of a new message, for which there is room for ten seconds.
     await_until(lambda: db.value("SELECT attempts > 5 AND clock_timestamp() > created_at + interval '11 s' FROM acemq.outbox"), 40,

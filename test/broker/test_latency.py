@@ -36,6 +36,7 @@ def test_single_commits(db, queue, capsys):
 
 
 @pytest.mark.parametrize("away", ["no broker", "paused"])
+@pytest.mark.extension_only("no commit wakes acemq-relay")
 def test_commits_that_nobody_can_send_wake_nobody(db, queue, away):
     """A signal for each of them would cost the committing backend more than adding the row."""
     if away == "paused":
@@ -45,7 +46,7 @@ def test_commits_that_nobody_can_send_wake_nobody(db, queue, away):
         db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.url = 'amqp://nobody@127.0.0.1:1'")
         db.restart_worker()
         db.await_state("disconnected")
-    (pid,) = db.cluster.backends("acemq worker", db.name)
+    pid = db.relay_pid()
     before, begun = times_slept(pid), time.monotonic()
     with contextlib.closing(db.connect(autocommit=True)) as connection, connection.cursor() as cursor:
         for _ in range(COMMITS):
@@ -87,6 +88,7 @@ def cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / 100
 
 
+@pytest.mark.extension_only("acemq-relay polls: see test_managed_idle.py")
 def test_idle_cost(cluster, broker, long_run, capsys):
     """What an idle worker does: transactions, WAL and CPU, over a minute with --long, ten seconds otherwise."""
     vhost = broker.vhost()

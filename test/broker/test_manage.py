@@ -9,10 +9,11 @@ from psycopg2 import errorcodes
 
 import pika
 from checks import Ledger, await_until, timing_sensitive
+from cluster import fetch
 from doctor import await_clean_doctor
 from fake_broker import FakeBroker
 
-RETRY = {"acemq.retry_delay": "100ms", "acemq.retry_delay_max": "100ms", "acemq.max_attempts": "2"}
+RETRY = {"retry_delay": "100ms", "retry_delay_max": "100ms", "max_attempts": "2"}
 
 
 @pytest.fixture
@@ -33,9 +34,7 @@ def ids(messages):
 
 
 def restart_worker(db, settings):
-    for name, value in settings.items():
-        db.sql(f'ALTER DATABASE "{db.name}" SET {name} = %s', (str(value),))
-    db.restart_worker()
+    db.configure(**settings)
     db.await_state("idle", "relaying")
 
 
@@ -50,6 +49,17 @@ def raises(connection, query, sqlstate, within=15.0):
 
 
 # -- sweep -------------------------------------------------------------------
+
+
+def add_unsendable(db):
+    """A message for which a sweep waits in vain.  In the plain install a failed one ends the sweep, so it is leased."""
+    if db.is_plain:
+        db.sql("INSERT INTO acemq.outbox (exchange, routing_key, body, leased_by, leased_until)"
+               " VALUES ('nowhere', 'k', '1', 'outside', now() + interval '1 h')")
+        return
+    restart_worker(db, {"retry_delay": "1h", "retry_delay_max": "1h"})
+    add(db, "stuck", exchange="nowhere")
+    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
 
 
 def test_sweep_returns_when_all_is_sent(db, queue):
@@ -82,10 +92,15 @@ def test_sweep_looks_with_fresh_snapshots(db, queue, isolation):
         cursor.execute(f"SET TRANSACTION ISOLATION LEVEL {isolation}")
         cursor.execute("SELECT count(*) FROM acemq.outbox")
         cursor.execute("SELECT acemq.outbox_add('orders', 'k', '1')")
-        add(db, "other")
-        cursor.execute("SELECT acemq.outbox_sweep()")
-        assert cursor.fetchone()[0] in (0, 1)
-        assert ids(db.vhost.drain(queue)) == ["other"]
+        if db.is_plain and isolation != "READ COMMITTED":  # SQL cannot look past its snapshot
+            add_unsendable(db)
+            assert fetch(connection, "SELECT acemq.outbox_sweep()") == [(0,)]
+            raises(db.connect(), f"SET TRANSACTION ISOLATION LEVEL {isolation}; SELECT acemq.outbox_sweep()", "0A000")
+        else:
+            add(db, "other")
+            cursor.execute("SELECT acemq.outbox_sweep()")
+            assert cursor.fetchone()[0] in (0, 1)
+            assert ids(db.vhost.drain(queue)) == ["other"]
     connection.rollback()
 
 
@@ -105,6 +120,9 @@ def test_sweep_raises_for_a_failed_message(db, queue):
 def test_sweep_raises_when_nothing_relays(db, queue):
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
+    if db.is_plain:
+        assert db.value("SELECT acemq.outbox_sweep()") == 0
+        add(db)
     assert "relay_resume" in raises(db.connect(), "SELECT acemq.outbox_sweep('30 s')", "AQ003")
 
 
@@ -119,6 +137,7 @@ def test_sweep_follows_a_resume(db, queue):
         assert db.vhost.count(queue) == number + 1
 
 
+@pytest.mark.extension_only("acemq-relay has no setting acemq.relay")
 def test_sweep_follows_a_setting(db, queue):
     """Also the other switch: it goes to the worker by a reload."""
     try:
@@ -139,6 +158,7 @@ def test_sweep_follows_a_setting(db, queue):
         db.cluster.configure(acemq__relay=None)
 
 
+@pytest.mark.extension_only("acemq-relay has no setting acemq.relay")
 def test_resume_says_that_the_other_switch_is_off(db, queue):
     def notices():
         connection = db.connect(autocommit=True)
@@ -157,10 +177,7 @@ def test_resume_says_that_the_other_switch_is_off(db, queue):
 
 def test_sweep_raises_when_paused_while_it_waits(db, queue):
     add(db, "held", exchange="orders", not_before=db.value("SELECT clock_timestamp() + interval '300 ms'"))
-    db.vhost.declare_exchange("empty")
-    restart_worker(db, {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"})
-    add(db, "stuck", exchange="empty")
-    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
+    add_unsendable(db)
     timer = threading.Timer(0.5, lambda: db.cluster.sql("SELECT acemq.relay_pause()", dbname=db.name))
     timer.start()
     raises(db.connect(), "SELECT acemq.outbox_sweep('30 s')", "AQ003")
@@ -197,20 +214,21 @@ def test_sweep_waits_out_a_lost_connection(db, queue, broker):
 
 def test_sweep_raises_when_the_login_is_refused(db, queue, cluster, broker):
     wrong = cluster.secret_file("wrong-password", "wrong\n")
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.password_file = %s', (wrong,))
-    db.restart_worker()
+    db.configure(password_file=wrong)
     add(db, "locked-out", not_before=db.value("SELECT clock_timestamp() + interval '500 ms'"))
     await_until(lambda: db.value("SELECT coalesce(not_before < clock_timestamp(), true) FROM acemq.outbox"), 5, "the message is due")
-    message = raises(db.connect(), "SELECT acemq.outbox_sweep('30 s')", "AQ004")
+    timeout = "3 s" if db.is_plain else "30 s"  # the plain install waits for all of it
+    message = raises(db.connect(), f"SELECT acemq.outbox_sweep('{timeout}')", "AQ004")
     assert "wrong" not in message.replace("wrong-password", "")
     assert "ACCESS_REFUSED" in message
 
-    # Corrected in the file only: nothing but the next sweep tells the worker.
+    # Corrected in the file only: nothing but the next sweep tells the worker.  acemq-relay tries again by itself.
     cluster.secret_file("wrong-password", broker.password + "\n")
-    assert db.value("SELECT acemq.outbox_sweep()") == 1
+    assert db.value("SELECT acemq.outbox_sweep(%s)", ("60 s" if db.is_plain else "10 s",)) == 1
     assert ids(db.vhost.drain(queue)) == ["locked-out"]
 
 
+@pytest.mark.extension_only("acemq-relay does not reload its settings")
 def test_sweep_after_a_setting_was_mended(db, queue, cluster, broker):
     """A reload, and the sweep before the worker has heard of it: the refusal of before is not the answer."""
     good = cluster.secret_file("good-password", broker.password + "\n")
@@ -235,15 +253,14 @@ def test_sweep_after_a_setting_was_mended(db, queue, cluster, broker):
 @pytest.mark.long_only
 def test_sweep_counts_what_is_left(db, queue):
     """Of a backlog of which all but one message goes out."""
-    restart_worker(db, {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"})
-    add(db, "stuck", exchange="nowhere")
-    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
+    add_unsendable(db)
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1') FROM generate_series(1, 2000)")
     message = raises(db.connect(), "SELECT acemq.outbox_sweep('10 s')", "AQ004", within=20)
     assert ": 1 of " in message
-    assert 'lane "nowhere", message stuck' in message and "NOT_FOUND" not in message
+    assert ("doctor()" if db.is_plain else 'lane "nowhere", message stuck') in message and "NOT_FOUND" not in message
 
 
+@pytest.mark.extension_only("acemq-relay does not reload its settings")
 def test_a_harmless_reload_is_no_error(db, queue, cluster):
     """The worker connects again with other settings; the log says why, and status has no error to show."""
     add(db)
@@ -263,14 +280,15 @@ def test_a_harmless_reload_is_no_error(db, queue, cluster):
 def test_sweep_looks_at_its_timeout_while_it_reads(db, queue):
     db.sql("INSERT INTO acemq.outbox (exchange, routing_key, body, not_before)"
            " SELECT 'orders', 'k', '1', now() + interval '1 day' FROM generate_series(1, 50000)")
-    assert "too large" in raises(db.connect(), "SELECT acemq.outbox_sweep('1 ms')", "AQ004")
+    if db.is_plain:  # it reads in one statement
+        assert db.value("SELECT acemq.outbox_sweep('1 ms')") == 0
+    else:
+        assert "too large" in raises(db.connect(), "SELECT acemq.outbox_sweep('1 ms')", "AQ004")
     assert db.value("SELECT acemq.outbox_sweep('0')") == 0  # one look, however long it takes
 
 
 def test_sweep_can_be_cancelled(db, queue):
-    restart_worker(db, {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"})
-    add(db, "stuck", exchange="nowhere")
-    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
+    add_unsendable(db)
     connection = db.connect()
     with connection.cursor() as cursor:
         cursor.execute("SET statement_timeout = '500ms'")
@@ -294,7 +312,7 @@ def test_cancelled_is_never_sent(db, queue):
 @pytest.mark.long_only
 def test_a_cancel_that_rolls_back_does_not_delay(db, queue):
     """The relay passes over the row while the cancel is open; afterwards it comes at once."""
-    restart_worker(db, {"acemq.poll_interval": "60s"})
+    restart_worker(db, {} if db.is_plain else {"poll_interval": "60s"})  # no commit wakes acemq-relay
     due = db.value("SELECT clock_timestamp() + interval '5 s'")
     add(db, "back", not_before=due)
     connection = db.connect()
@@ -310,7 +328,7 @@ def test_a_cancel_that_rolls_back_does_not_delay(db, queue):
 
 def test_a_failed_message_can_be_cancelled(db, queue):
     """It is not on its way while it waits for the next attempt."""
-    restart_worker(db, {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"})
+    restart_worker(db, {"retry_delay": "1h", "retry_delay_max": "1h"})
     add(db, "failed", exchange="nowhere")
     await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
     await_until(lambda: db.value("SELECT acemq.outbox_cancel('failed')"), 20, "the relay has let go of it")
@@ -320,7 +338,7 @@ def test_a_failed_message_can_be_cancelled(db, queue):
 
 def test_a_lease_that_ran_out_bars_the_cancel_until_the_relay_has_tried(db, queue):
     """Nobody knows what the relay outside did with it; once ours has had it back from the broker, we do."""
-    restart_worker(db, {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"})
+    restart_worker(db, {"retry_delay": "1h", "retry_delay_max": "1h"})
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
     add(db, "leased", exchange="nowhere")
@@ -399,7 +417,7 @@ def test_retired_messages_are_counted_after_a_start(db):
 @pytest.mark.parametrize("options", [{}, {"ordering_key": "customer"}])
 def test_a_mended_message_can_be_tried_now(db, queue, call, options):
     """It backs off for an hour, and so does what waits behind it; released, all goes out at once and in order."""
-    restart_worker(db, {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"})
+    restart_worker(db, {"retry_delay": "1h", "retry_delay_max": "1h"})
     add(db, "first", exchange="late", **options)
     await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
     add(db, "second", exchange="late", **options)
@@ -455,12 +473,16 @@ def test_two_relays_take_turns(db, queue):
             assert db.value("SELECT acemq.outbox_mark_published(%s, 'outside')", (row[0],))
     db.sql("SELECT acemq.relay_resume()")
     db.await_state("relaying", "idle")
-    assert psycopg_error(db, "SELECT * FROM acemq.outbox_claim()") == "55000"
+    if db.is_plain:  # relays may run side by side
+        assert len(db.sql("SELECT * FROM acemq.outbox_claim(1, '1 s')")) <= 1
+    else:
+        assert psycopg_error(db, "SELECT * FROM acemq.outbox_claim()") == "55000"
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 20, "the leases have run out and all is sent")
     ledger.check(ids(db.vhost.drain(queue)))
     assert not db.value("SELECT acemq.outbox_mark_published(%s, 'outside')", (rows[6][0],))
 
 
+@pytest.mark.extension_only("acemq-relay has no setting acemq.relay")
 def test_the_workers_setting_counts_for_a_relay_outside(db):
     """That of the database has changed, but the worker has not been started again: it still relays."""
     db.await_state("idle", "relaying")
@@ -474,7 +496,7 @@ def test_the_workers_setting_counts_for_a_relay_outside(db):
 def test_a_relay_outside_takes_over_what_was_on_the_wire(db):
     """From one in the server that was paused then, and from its successor that has never sent anything."""
     with FakeBroker() as fake:
-        restart_worker(db, {"acemq.url": fake.url(), "acemq.confirm_timeout": "1h"})
+        restart_worker(db, {"url": fake.url(), "confirm_timeout": "1h"})
         fake.on_publish = lambda conn, message: None
         for number in range(3):
             add(db, f"m{number}")

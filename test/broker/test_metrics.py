@@ -30,12 +30,6 @@ def await_metric(db, name, holds, timeout=20):
     return await_until(lambda: holds(metric(db, name)), timeout, lambda: f"{name} is {metric(db, name)}")
 
 
-def restart(db, **settings):
-    for name, value in settings.items():
-        db.sql(f'ALTER DATABASE "{db.name}" SET acemq.{name} = %s', (value,))
-    db.restart_worker()
-
-
 @pytest.fixture
 def queue(db):
     queue = db.vhost.declare("events", exchange="orders", binding="order.*")
@@ -48,22 +42,25 @@ def test_outcomes_by_destination(db, queue):
     db.sql("SELECT acemq.outbox_add('orders', 'order.' || n % 3, '1') FROM generate_series(1, 30) n")
     db.sql("SELECT acemq.outbox_add('', 'events', '1')")
     db.sql("SELECT acemq.outbox_sweep()")
-    restart(db, max_attempts="2", retry_delay="10ms")
+    db.configure(max_attempts="2", retry_delay="10ms")
     db.sql("SELECT acemq.outbox_add('orders', 'no queue', '1')")
     await_metric(db, "acemq.outbox.retired", lambda value: value == 1)
 
-    assert [outcomes(db, "orders", f"order.{n}") for n in range(3)] == [[10, 0]] * 3
-    assert outcomes(db, "", "events") == [1, 0]
-    assert outcomes(db, "orders", "no queue") == [0, 2]
+    if db.is_plain:
+        await_until(lambda: outcomes(db, "(other)", "(other)") == [31, 2], what="the relay has reported")
+    else:
+        assert [outcomes(db, "orders", f"order.{n}") for n in range(3)] == [[10, 0]] * 3
+        assert outcomes(db, "", "events") == [1, 0]
+        assert outcomes(db, "orders", "no queue") == [0, 2]
     status = db.status()
     total = metrics(db, "acemq.outbox.total")
     assert status["published"] == 31 == sum(value for labels, value in total.items() if ("outcome", "published") in labels)
     assert status["failed"] == 2 == sum(value for labels, value in total.items() if ("outcome", "failed") in labels)
     assert metric(db, "acemq.outbox.returned.total") == 2 == status["returned"]
-    assert metric(db, "acemq.outbox.added.total") == 32
+    assert metric(db, "acemq.outbox.added.total") == (None if db.is_plain else 32)
     db.sql("SELECT acemq.outbox_release((SELECT message_id FROM acemq.outbox_retired))")
     await_metric(db, "acemq.outbox.retired", lambda value: value == 1)
-    assert metric(db, "acemq.outbox.added.total") == 32  # released, not added
+    assert metric(db, "acemq.outbox.added.total") == (None if db.is_plain else 32)  # released, not added
     assert metric(db, "acemq.outbox.pending") == 0 == metric(db, "acemq.outbox.in.flight")
     assert db.vhost.count(queue) == 31
 
@@ -76,8 +73,12 @@ def test_lag(db, queue):
     db.sql("SELECT acemq.relay_resume()")
     db.sql("SELECT acemq.outbox_sweep()")
     labels = {"exchange": "orders", "routing__key": "order.late", "outcome": "published"}
-    assert metric(db, "acemq.outbox.lag.count", **labels) == 1
-    assert 1 < metric(db, "acemq.outbox.lag.sum", **labels) < 60
+    if db.is_plain:
+        await_metric(db, "acemq.outbox.lag.p50", bool)
+        assert metrics(db, "acemq.outbox.lag.count") == metrics(db, "acemq.outbox.lag.sum") == {}
+    else:
+        assert metric(db, "acemq.outbox.lag.count", **labels) == 1
+        assert 1 < metric(db, "acemq.outbox.lag.sum", **labels) < 60
     for quantile in ("p50", "p95", "p99"):
         assert 1 < metric(db, f"acemq.outbox.lag.{quantile}") < 60
     await_metric(db, "acemq.outbox.oldest.age", lambda age: age == 0)
@@ -86,9 +87,7 @@ def test_lag(db, queue):
 @pytest.mark.long_only
 def test_oldest_age_under_constant_load(db, queue):
     """A lane that is never empty has no old row: the age is that of what waits, not of the time since it was empty."""
-    for name, value in (("max_in_flight", "4"), ("max_in_flight_bytes", "64kB")):
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.{name} = '{value}'")
-    db.restart_worker()
+    db.configure(max_in_flight=4, max_in_flight_bytes="64kB")
     db.await_state("idle", "relaying")
     begun, wrong = time.monotonic(), []
     added, gap = begun, 0
@@ -104,6 +103,7 @@ def test_oldest_age_under_constant_load(db, queue):
     assert db.status()["published"] > 200 and not wrong, wrong[-3:]
 
 
+@pytest.mark.extension_only("the plain install does not count by destination")
 def test_more_destinations_than_there_is_room_for(db, queue):
     """An id in the routing key does not make more than so many rows; nothing is left out of the sum."""
     db.vhost.declare("all", exchange="wide", binding="#")
@@ -121,13 +121,17 @@ def test_counters_outlive_the_worker(db, queue):
     db.sql("SELECT acemq.outbox_add('orders', 'order.1', '1')")
     db.sql("SELECT acemq.outbox_sweep()")
     before = metric(db, "acemq.relay.reconnects.total")
-    restart(db)
+    db.configure()
     db.sql("SELECT acemq.outbox_add('orders', 'order.1', '1')")
     db.sql("SELECT acemq.outbox_sweep()")
-    assert outcomes(db, "orders", "order.1") == [2, 0]
+    if db.is_plain:
+        await_until(lambda: outcomes(db, "(other)", "(other)") == [2, 0], what="the relay has reported")
+    else:
+        assert outcomes(db, "orders", "order.1") == [2, 0]
     assert metric(db, "acemq.relay.reconnects.total") > before
 
 
+@pytest.mark.extension_only("the plain install lacks this metric")
 def test_blocked_seconds(db, queue, broker):
     assert metric(db, "acemq.relay.blocked.seconds.total") == 0
     with broker.memory_alarm():
@@ -152,20 +156,38 @@ def test_held_lane(db, queue):
     await_metric(db, "acemq.outbox.held.age", lambda age: age == 0)
 
 
+@pytest.mark.both_installs
+def test_housekeeping_keeps_what_has_not_expired(db, queue):
+    db.configure(outbox_retention="1h")
+    db.sql("SELECT acemq.idempotency_claim('old', '1 ms'), acemq.idempotency_claim('new'),"
+           " acemq.outbox_add('orders', 'order.1', '1', message_id => 'sent');"
+           "INSERT INTO acemq.outbox (exchange, routing_key, body, published_at) VALUES ('', 'q', '', '2020-01-01')")
+    db.sql("SELECT acemq.outbox_sweep('60 s')")
+    db.restart_worker()  # a new one purges at once
+    left = "SELECT message_id FROM acemq.idempotency UNION ALL SELECT message_id FROM acemq.outbox_sent"
+    await_until(lambda: db.sql(left) == [("new",), ("sent",)], 60, lambda: db.sql(left))
+
+
+def await_purged(db, table, count, timeout=20):
+    await_until(lambda: not db.sql(f"SELECT 1 FROM acemq.{table}"), timeout, "the table is empty")
+    await_metric(db, f"acemq.{table}.purged.total", lambda total: total == (None if db.is_plain else count))
+
+
 def test_what_housekeeping_removed(db, queue):
     db.sql("SELECT acemq.idempotency_claim('key ' || n, '1 ms') FROM generate_series(1, 700) n")
-    restart(db, outbox_retention="1s")
-    await_metric(db, "acemq.idempotency.purged.total", lambda count: count == 700)
+    db.configure(outbox_retention="1s")
+    await_purged(db, "idempotency", 700)
     db.sql("SELECT acemq.outbox_add('orders', 'order.1', '1') FROM generate_series(1, 7)")
     db.sql("SELECT acemq.outbox_sweep()")
-    await_metric(db, "acemq.outbox.purged.total", lambda count: count == 7)
+    await_purged(db, "outbox", 7)
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("the plain install does not count what it purges")
 def test_purging_while_a_snapshot_is_held(db, queue):
     """What has been purged is still in the index then: it is not gone through again each time."""
     read = ("SELECT idx_tup_read FROM pg_stat_all_indexes WHERE indexrelid = 'acemq.outbox_published_idx'::regclass",)
-    restart(db, outbox_retention="1s")
+    db.configure(outbox_retention="1s")
     with contextlib.closing(db.connect()) as session:
         session.set_session(isolation_level="REPEATABLE READ")
         session.cursor().execute("SELECT 1")
@@ -189,9 +211,8 @@ def test_expired_claims_among_many_that_are_gone(db):
         db.sql("DELETE FROM acemq.idempotency")
         for late in ("2 h", "1 h", "3590 s", "1 min"):
             db.sql("INSERT INTO acemq.idempotency VALUES (%s, 'CONFIRMED', NULL, now(), now() - %s::interval)", (late, late))
-        db.sql("SELECT acemq.worker_restart()")
-        await_metric(db, "acemq.idempotency.purged.total", lambda count: count == 4, 60)
-        assert db.sql("SELECT * FROM acemq.idempotency") == []
+        db.restart_worker()
+        await_purged(db, "idempotency", 4, 60)
 
 
 def test_the_ladder(db, queue):
@@ -222,6 +243,7 @@ def counts_by_key(cursor, outcome):
     return cursor.fetchall()
 
 
+@pytest.mark.extension_only("the plain install needs UTF-8")
 def test_names_beyond_ascii(cluster, broker, relay_settings):
     """A database in another encoding shows its own characters."""
     vhost = broker.vhost()
@@ -233,6 +255,7 @@ def test_names_beyond_ascii(cluster, broker, relay_settings):
 
 
 @pytest.mark.parametrize("encoding", ["EUC_JP", "SQL_ASCII"])
+@pytest.mark.extension_only("the plain install needs UTF-8")
 def test_headers_beyond_ascii(cluster, broker, relay_settings, encoding):
     """A row put in by hand whose headers cannot be sent: the error names the one that is to blame."""
     with other_encoding(cluster, relay_settings(broker.vhost()), encoding) as cursor:
@@ -247,6 +270,7 @@ def test_headers_beyond_ascii(cluster, broker, relay_settings, encoding):
         await_until(lambda: errors() == [(shown,)], 20, lambda: f"errors: {errors()}")
 
 
+@pytest.mark.extension_only("the plain install needs UTF-8")
 def test_names_that_are_no_text(cluster, broker, relay_settings):
     """Rows put in by hand, where nothing is known of the bytes: the metrics of everything else are there still."""
     with other_encoding(cluster, relay_settings(broker.vhost()), "SQL_ASCII") as cursor:
@@ -263,6 +287,7 @@ def test_names_that_are_no_text(cluster, broker, relay_settings):
 
 
 @pytest.mark.parametrize("encoding, key", [("LATIN1", "schl\u00fcssel"), ("EUC_JP", "\u65e5\u672c"), ("SQL_ASCII", "schl\u00fcssel")])
+@pytest.mark.extension_only("the plain install needs UTF-8")
 def test_errors_beyond_ascii(cluster, broker, relay_settings, encoding, key):
     """What is written down of a failed attempt has the characters of the names in it, in the encoding of the database."""
     with other_encoding(cluster, relay_settings(broker.vhost()), encoding) as cursor:

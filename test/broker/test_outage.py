@@ -17,7 +17,7 @@ def queue(db):
 
 def worker_memory(db):
     """Private memory of the worker in kB: what is not shared with other processes."""
-    (pid,) = db.cluster.backends("acemq worker", db.name)
+    pid = db.relay_pid()
     return private_memory(pid) // 1024
 
 
@@ -116,16 +116,18 @@ def test_connection_closed_by_the_broker(db, broker, queue):
 
 def test_frozen_broker(db, broker, queue):
     """A broker that holds the connection and says nothing: no attempt, no open transaction; it goes on when thawed."""
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.confirm_timeout = '2s'")
-    db.restart_worker()
+    db.configure(confirm_timeout="2s")
     db.await_state("idle")
     broker.freeze()
     try:
         sent = [row[0] for row in db.sql(
             "SELECT acemq.outbox_add('orders', 'k', n::text) FROM generate_series(1, 100) n")]
         db.await_state("disconnected", timeout=30)
-        assert db.sql("SELECT 1 FROM pg_stat_activity WHERE backend_type = 'acemq worker' AND datname = %s"
-                      " AND (backend_xmin IS NOT NULL OR xact_start IS NOT NULL)", (db.name,)) == []
+        in_transaction = ("SELECT 1 FROM pg_stat_activity WHERE datname = current_database()"
+                          " AND (backend_type = 'acemq worker' OR starts_with(application_name, 'acemq'))"
+                          " AND (backend_xmin IS NOT NULL OR xact_start IS NOT NULL)")
+        # acemq-relay goes on reporting its state.
+        await_until(lambda: not db.sql(in_transaction), 1 if db.is_plain else 0, "no transaction is open")
         assert db.value("SELECT max(attempts) FROM acemq.outbox") == 0
     finally:
         broker.thaw()
@@ -148,13 +150,12 @@ def test_memory_alarm(db, broker, queue):
 
 
 def test_worker_terminated(db, queue):
-    """pg_terminate_backend in the middle of a backlog, five times: a new worker takes over, nothing is lost."""
+    """Killed in the middle of a backlog, five times: a new worker takes over, nothing is lost."""
     ledger = Ledger()
     for _ in range(5):
         ledger.commit(*(row[0] for row in db.sql(
             "SELECT acemq.outbox_add('orders', 'k', n::text) FROM generate_series(1, 2000) n")))
-        for pid in db.cluster.backends("acemq worker", db.name):
-            db.sql("SELECT pg_terminate_backend(%s)", (pid,))
+        db.kill_relay()
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 60, "the outbox is empty")
     with db.vhost.collect(queue) as collector:
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "every message came")
@@ -162,14 +163,14 @@ def test_worker_terminated(db, queue):
 
 
 @pytest.mark.long_only
-def test_one_queue_that_never_confirms(db, broker, queue):
+@pytest.mark.parametrize("window", [1000, 20])
+def test_one_queue_that_never_confirms(db, broker, queue, window):
     """
     A queue whose process hangs: the broker's flow control stops the whole
     connection until acemq.confirm_timeout ends it.  From then on the lane is
     probed with one row, and keeps neither window nor memory from the others.
     """
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.confirm_timeout = '3s'")
-    db.restart_worker()
+    db.configure(confirm_timeout="3s", max_in_flight=window)
     stuck = db.vhost.declare("stuck", exchange="stuck", binding="#")
     db.sql("SELECT acemq.outbox_add('stuck', 'k', '0')")
     db.vhost.get(stuck)
@@ -194,8 +195,7 @@ def test_many_keys_to_a_queue_that_never_confirms(db, broker, queue):
     from the others than one would, and cost no more connections.  Half of them
     go through an exchange, half to the queue by its name.
     """
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.confirm_timeout = '6s'")
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.retry_delay = '15s'")
+    db.configure(confirm_timeout="6s", retry_delay="15s")
     stuck = db.vhost.declare("stuck", exchange="stuck", binding="#")
     with broker.suspended_queue(db.vhost, stuck):
         db.sql("SELECT acemq.relay_pause()")

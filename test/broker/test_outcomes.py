@@ -11,6 +11,7 @@ import pytest
 
 import ladder
 from checks import await_until
+from managed import relaying_database
 
 SIGNING_KEY = "signing-key-of-the-test"
 
@@ -99,9 +100,7 @@ def oauth(broker):
 def test_an_expired_token_costs_no_attempt(oauth, db):
     queue = db.vhost.declare("events", exchange="orders")
     expires_at = int(time.time()) + 8
-    db.sql(f"ALTER DATABASE {db.name} SET acemq.password_file = %s",
-           (db.cluster.secret_file("token", token(expires_at)),))
-    db.restart_worker()
+    db.configure(password_file=db.cluster.secret_file("token", token(expires_at)))
     db.await_state("idle")
     ladder.await_consuming(db)
     db.cluster.secret_file("token", token(expires_at + 3600))
@@ -145,8 +144,8 @@ def counts(db):
     ("TRUNCATE acemq.outbox", (0, 0)),
     ("UPDATE acemq.outbox SET retired_at = now() WHERE id > 15", (15, 5)),
     ("INSERT INTO acemq.outbox (exchange, routing_key, body) VALUES ('orders', 'k', '1')", (21, 0))])
-def test_counts_follow_changes_by_hand(cluster, statement, expected):
-    with cluster.database("by_hand") as db:
+def test_counts_follow_changes_by_hand(install_cluster, statement, expected):
+    with relaying_database(install_cluster, "by_hand") as db:
         await_until(lambda: counts(db) == (0, 0), 30, "the empty table is counted")
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1') FROM generate_series(1, 20)")
         assert counts(db) == (20, 0)

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from checks import await_until
+from managed import relaying_database
 from wire import properties_set
 
 RUNGS = {"1h": 3600000, "10m": 600000, "1m": 60000, "10s": 10000, "1s": 1000}
@@ -18,13 +19,10 @@ _numbers = itertools.count(1)
 
 
 @pytest.fixture
-def db(cluster, broker, relay_settings):
+def db(install_cluster, broker):
     broker.ensure_running()
-    vhost = broker.vhost()
-    settings = {**relay_settings(vhost), "acemq.scheduler": "off", "acemq.retry_delay": "1h",
-                "acemq.retry_delay_max": "1h"}
-    with cluster.database(f"ladder{next(_numbers)}", settings) as database:
-        database.vhost = vhost
+    with relaying_database(install_cluster, f"ladder{next(_numbers)}", broker.vhost(), scheduler="off",
+                           retry_delay="1h", retry_delay_max="1h") as database:
         database.await_state("idle", "relaying")
         yield database
 
@@ -76,6 +74,7 @@ def last_error(db, message_id):
                        what="an attempt has failed")
 
 
+@pytest.mark.both_installs
 def test_what_lies_on_a_rung(db, ladder, queue):
     """To the byte: envelope, application headers, the four of the ladder, and the properties."""
     db.sql("SELECT acemq.relay_pause()")
@@ -175,7 +174,7 @@ def test_a_missing_ladder_holds_nobody_else(db, queue):
     """Neither its exchange nor its rungs are there: the error says who makes them, and other messages pass."""
     waits = schedule(db, "5 min", message_id="waits")
     error = last_error(db, "waits")
-    assert "acemq.schedule" in error and "acemq.scheduler" in error
+    assert "acemq.schedule" in error and ("acemq.scheduler" in error) != db.is_plain
     other = db.value("SELECT acemq.outbox_add('mail', 'letter.sent', '{}')")
     assert db.vhost.get(queue).properties.message_id == other
 
@@ -184,7 +183,8 @@ def test_a_missing_ladder_holds_nobody_else(db, queue):
     db.sql("SELECT acemq.outbox_release('waits')")
     await_until(lambda: "NO_ROUTE" in last_error(db, "waits"), what="returned, as the rung is not there")
     error = last_error(db, "waits")
-    assert '"acemq.schedule.1m"' in error and "acemq.scheduler" in error and "scheduler_problem in acemq.status" in error
+    assert '"acemq.schedule.1m"' in error
+    assert ("acemq.scheduler" in error and "scheduler_problem in acemq.status" in error) != db.is_plain
     assert counters(db) == [0, 0, 0, 0]
 
     declare_ladder(db.vhost)
@@ -203,7 +203,7 @@ def test_a_missing_target_holds_the_target_only(db, ladder, queue):
     assert db.vhost.get(queue).properties.message_id == straight
     db.sql("SELECT acemq.outbox_add('late', 'k', '{}', message_id => 'second')")
     assert db.value("SELECT count(*) FROM acemq.outbox_pending WHERE message_id IN ('first', 'second')"
-                    " AND ladder_due_at IS NULL") == 2
+                    " AND ladder_due_at IS NULL") == (1 if db.is_plain else 2)
 
     bound = db.vhost.declare("late-letters", exchange="late")
     assert db.value("SELECT acemq.outbox_release('first')")
@@ -254,8 +254,8 @@ def test_many_at_once(db, ladder):
 
 def test_a_big_body_is_checked_in(db, ladder):
     """As by outbox_add: what lies on the rung refers to the body."""
+    db.configure(claim_check_threshold=1000)
     with db.connect(autocommit=True).cursor() as cursor:
-        cursor.execute("SET acemq.claim_check_threshold = 1000")
         cursor.execute("SELECT acemq.schedule_in('5 min', 'mail', 'k', to_jsonb(repeat('x', 5000)), via => 'ladder')")
         message = db.vhost.get("acemq.schedule.1m")
         assert len(message.body) < 1000

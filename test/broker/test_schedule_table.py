@@ -10,8 +10,6 @@ import pytest
 from checks import Ledger, await_until, in_order
 from doctor import await_clean_doctor
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 @pytest.fixture
 def queue(db):
@@ -51,13 +49,12 @@ def quantile(values, q):
     return values[min(int(len(values) * q), len(values) - 1)]
 
 
-@pytest.mark.extension_only("it tests the worker's own process or settings")
 @pytest.mark.long_only
 def test_firing_error(db, queue, long_run, capsys):
     """Received when it is due: never before, and by a deadline, not by polling.  The figures are printed."""
     count, span = (10_000, 60) if long_run else (1_500, 10)
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.poll_interval = \'60 s\'')
-    db.restart_worker()
+    if not db.is_plain:  # acemq-relay does poll
+        db.configure(poll_interval="60 s")
     db.await_state("idle", "relaying")
     due = schedule_many(db, count, 2, 2 + span)
     with db.vhost.collect(queue) as collector:
@@ -194,18 +191,16 @@ def test_order_of_due_messages_behind_a_failed_one(db):
     assert db.value("SELECT lag_p99 < 3600 FROM acemq.status")
 
 
-@pytest.mark.extension_only("it tests the worker's own process or settings")
 @pytest.mark.long_only
 def test_order_of_messages_due_at_the_same_moment(db):
     """Many more than one scan reads; the first fails while they are still being read."""
     db.vhost.declare_exchange("mail")
-    for name, value in (("retry_delay", "10 ms"), ("retry_delay_max", "1 s"), ("max_attempts", "1000000")):
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.{name} = '{value}'")
-    db.restart_worker()
+    db.configure(retry_delay="10 ms", retry_delay_max="1 s", max_attempts=1000000)
     db.sql("SELECT acemq.schedule_at(now() - interval '1 h', 'mail', 'k', to_jsonb(n), ordering_key => 'acme')"
            " FROM generate_series(0, 19999) n")
     await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox") >= 1, what="one has failed")
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox WHERE not_before IS NOT NULL") < 100, 60, "all have been read")
+    if not db.is_plain:
+        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox WHERE not_before IS NOT NULL") < 100, 60, "all have been read")
     queue = db.vhost.declare("letters", exchange="mail", binding="#")
     with db.vhost.collect(queue) as collector:
         await_until(lambda: len(collector.messages) >= 300, 60, "some have come")

@@ -9,9 +9,10 @@ import pytest
 
 import ladder
 from checks import await_until
-from cluster import Database
 from consuming import publish
+from copies import restored_copy
 from ladder import await_consuming, counters, header, in_ms, put
+from managed import relaying_database
 from processes import private_memory
 from wire import properties_set
 
@@ -60,16 +61,14 @@ def test_another_client_declares_the_same(db, queue):
 @pytest.mark.long_only
 def test_a_rung_that_differs(db, queue, broker):
     """Reported by status and doctor; the other rungs and the relay go on; mended, it is used again."""
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.scheduler = off')
-    db.restart_worker()
+    db.configure(scheduler="off")
     await_until(lambda: db.status()["scheduler"] == "off", what="the scheduler is off")
     rung = "acemq.schedule.10s"
     db.vhost.delete(rung)
     with db.vhost.channel() as channel:
         channel.queue_declare(rung, durable=True)
         channel.queue_bind(rung, ladder.EXCHANGE, rung)
-    db.sql(f'ALTER DATABASE "{db.name}" RESET acemq.scheduler')
-    db.restart_worker()
+    db.configure(scheduler=None)
     await_consuming(db)
 
     problem = await_until(lambda: db.status()["scheduler_problem"], what="status tells of it")
@@ -107,6 +106,7 @@ KEPT = (header("x-acemq-correlation", b"S", "basket-7") + header("x-acemq-first-
 
 
 @pytest.mark.quick
+@pytest.mark.both_installs
 def test_what_arrives(db, queue):
     """Content type, id, reply-to, priority and the headers, byte for byte; nothing of the ladder."""
     # A broker that lets a message expire writes its headers anew (3.10: L as l): that much is not our doing.
@@ -219,10 +219,10 @@ def nested(levels, kind=b"A"):
                                for i in range(levels))
 
 
-def test_malformed_messages(db, queue, broker, cluster):
+def test_malformed_messages(db, queue, broker):
     """Dropped and counted; nothing of it reaches anybody, and no process ends."""
-    started = cluster.sql("SELECT pg_postmaster_start_time()")
-    worker = db.status()["worker_pid"]
+    started = db.cluster.sql("SELECT pg_postmaster_start_time()")
+    worker = db.relay_pid()
     four = ladder.schedule_headers
     now = in_ms(0)
     zoo = [
@@ -237,7 +237,7 @@ def test_malformed_messages(db, queue, broker, cluster):
         four("orders", "k", now) + nested(33), four("orders", "k", now) + nested(20_000),
         four("orders", "k", now) + nested(15_000, b"F"),
     ]
-    mark, begun = cluster.log_mark(), time.monotonic()
+    mark, begun = db.cluster.log_mark(), time.monotonic()
     for raw in zoo:
         ladder.put_raw(db.vhost, raw)
     publish(db, b"x", ladder.DUE)  # no headers at all
@@ -246,18 +246,17 @@ def test_malformed_messages(db, queue, broker, cluster):
     assert db.vhost.get(queue, timeout=90).properties.message_id == "good"
     await_until(lambda: counters(db)[1] == 1 and counters(db)[2] >= len(zoo) + 1, what=lambda: counters(db))
     # What was dropped just before a connection was lost may come, and be counted, once more.
-    lost = cluster.log_since(mark).count("scheduler: connected to")
+    lost = db.cluster.log_since(mark).count("scheduler: connected to")
     assert counters(db)[0] == 0 and counters(db)[2] <= (len(zoo) + 1) * (1 + lost)
     assert db.vhost.count(ladder.DUE) == 0 and db.vhost.count(queue) == 0
-    assert 1 <= cluster.log_since(mark).count("malformed") <= 1 + (time.monotonic() - begun) // 60
-    assert cluster.sql("SELECT pg_postmaster_start_time()") == started and db.status()["worker_pid"] == worker
+    assert 1 <= db.cluster.log_since(mark).count("malformed") <= 1 + (time.monotonic() - begun) // 60
+    assert db.cluster.sql("SELECT pg_postmaster_start_time()") == started and db.relay_pid() == worker
     assert db.status()["scheduler"] == "consuming"
 
 
-def test_bodies(db, queue, cluster):
+def test_bodies(db, queue):
     """Of others, for whom acemq.max_body_size is not meant; more than fit into memory together, among small ones."""
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.max_body_size = \'1MB\'')
-    db.restart_worker()
+    db.configure(max_body_size="1MB")
     await_until(lambda: consumers(db) == 1, what="the new worker consumes")
     await_consuming(db)
     sizes = [megabytes * 1024 * 1024 for megabytes in (14, 14, 6, 14, 6, 6, 14)] + [1] * 40
@@ -269,7 +268,7 @@ def test_bodies(db, queue, cluster):
         assert message.body == bytes([65 + number]) * sizes[number]
     await_until(lambda: counters(db)[1:] == (len(sizes), 0), what=lambda: counters(db))
     if not db.cluster.sanitized:
-        await_until(lambda: private_memory(db.status()["worker_pid"]) < 32 * 1024 * 1024, what="the memory is given back")
+        await_until(lambda: private_memory(db.relay_pid()) < 32 * 1024 * 1024, what="the memory is given back")
 
 
 def test_headers_that_fit_no_frame(db, queue):
@@ -289,8 +288,7 @@ def test_headers_that_fit_no_frame(db, queue):
 @pytest.mark.long_only
 def test_switched_off(db, queue, broker):
     assert "acemq scheduler, database" in connection_names(broker)
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.scheduler = off')
-    db.restart_worker()
+    db.configure(scheduler="off")
     await_until(lambda: consumers(db) == 0, what="nobody consumes")
     db.await_state("idle", "relaying")
     status = await_until(lambda: db.status()["scheduler"] == "off" and db.status(), what="it is off")
@@ -304,9 +302,10 @@ def test_switched_off(db, queue, broker):
     assert db.vhost.count(ladder.DUE) == 1
 
 
+@pytest.mark.extension_only("acemq-relay does not reload its settings")
 def test_reload_switches_it(db, queue, cluster):
     """No restart of the worker is needed."""
-    worker = db.status()["worker_pid"]
+    worker = db.relay_pid()
     cluster.configure(acemq__scheduler="off")
     try:
         await_until(lambda: db.status()["scheduler"] == "off", what="it is off")
@@ -316,7 +315,7 @@ def test_reload_switches_it(db, queue, cluster):
     await_consuming(db)
     put(db.vhost, message_id="on again")
     assert db.vhost.get(queue).properties.message_id == "on again"
-    assert db.status()["worker_pid"] == worker
+    assert db.relay_pid() == worker
 
 
 def test_a_paused_relay_and_a_locked_table(db, queue):
@@ -334,31 +333,20 @@ def test_a_paused_relay_and_a_locked_table(db, queue):
         assert db.status()["scheduler"] == "consuming"
 
 
-def test_a_copy_keeps_away(db, queue, cluster, relay_settings):
+def test_a_copy_keeps_away(db, queue, relay_settings):
     """A database whose identity is another's has no connection at all, until it is told that it may."""
-    dump = cluster.run("pg_dump", "-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres", "-Fp", db.name)
-    name = f"{db.name}_copy"
-    cluster.sql(f'CREATE DATABASE "{name}" TEMPLATE template0')
-    for setting, value in relay_settings(db.vhost).items():
-        cluster.sql(f'ALTER DATABASE "{name}" SET {setting} = %s', (str(value),))
-    path = cluster.secret_file("dump.sql", dump)
-    cluster.run("psql", "-X", "-q", "-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres", "-d", name, "-f", path)
-    copy = Database(cluster, name)
-    try:
-        copy.await_state("fenced")
+    with restored_copy(db, relay_settings(db.vhost)) as copy:
         status = await_until(lambda: copy.status()["scheduler_problem"] and copy.status(), what="it says why")
         assert status["scheduler"] == "off" and "copy" in status["scheduler_problem"]
         assert consumers(db) == 1
         copy.sql("SELECT acemq.relay_resume()")
         await_consuming(copy)
         assert consumers(db) == 2
-    finally:
-        copy.drop()
 
 
 @pytest.mark.long_only
-def test_two_databases_share_the_control_queue(db, queue, cluster, relay_settings):
-    with cluster.database(f"{db.name}_too", relay_settings(db.vhost)) as other:
+def test_two_databases_share_the_control_queue(db, queue):
+    with relaying_database(db.cluster, f"{db.name}_too", db.vhost) as other:
         await_consuming(other)
         assert consumers(db) == 2
         ids = ladder.put_all(db.vhost, [{"seconds": 1.1} for _ in range(200)])

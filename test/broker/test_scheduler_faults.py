@@ -41,15 +41,15 @@ def await_problem(db, words):
                        lambda: f"status tells of \"{words}\": {db.status()['scheduler_problem']}")
 
 
-def test_the_control_queue_is_deleted(db, queue, cluster):
+def test_the_control_queue_is_deleted(db, queue):
     """And once more while the first time is still being shown."""
-    mark = cluster.log_mark()
+    mark = db.cluster.log_mark()
     for name in ("deleted", "deleted again"):
         db.vhost.delete(ladder.DUE)
         await_problem(db, "cancelled the consumer")
         await_flowing(db, queue, name)
     await_consuming(db)
-    assert "cancelled the consumer" in cluster.log_since(mark)
+    assert "cancelled the consumer" in db.cluster.log_since(mark)
     assert "cancelled the consumer" in db.status()["scheduler_problem"]  # still told when it is over
 
 
@@ -98,7 +98,7 @@ def good_ones_come(db, queue, number):
     return took < 8
 
 
-def test_one_bad_exchange_harms_nobody_else(db, queue, cluster):
+def test_one_bad_exchange_harms_nobody_else(db, queue):
     """Many to exchanges that are missing or may not be published to, among many good ones of several exchanges."""
     with db.vhost.channel() as channel:
         channel.exchange_declare("inside", "topic", durable=True, internal=True)
@@ -115,13 +115,13 @@ def test_one_bad_exchange_harms_nobody_else(db, queue, cluster):
 @pytest.mark.parametrize("target, reason", [({"exchange": "orders", "routing_key": "nobody"}, "312 NO_ROUTE"),
                                             ({"exchange": "missing"}, "NOT_FOUND"),
                                             ({"exchange": "", "routing_key": "full"}, "basic.nack")])
-def test_a_target_that_does_not_take_it_is_told_of(db, broker, cluster, target, reason):
+def test_a_target_that_does_not_take_it_is_told_of(db, broker, target, reason):
     """Who is to look for a message that circles finds it in status, doctor and (once a minute) the log."""
     db.vhost.declare("events", exchange="orders", binding="order.due")
     db.vhost.declare("full", x_max_length=1, x_overflow="reject-publish")
     publish(db, b"", "full")
     await_consuming(db)
-    mark = cluster.log_mark()
+    mark = db.cluster.log_mark()
     ladder.put_all(db.vhost, [target for _ in range(20)])
     await_problem(db, reason)
     problem = db.status()["scheduler_problem"]
@@ -130,7 +130,7 @@ def test_a_target_that_does_not_take_it_is_told_of(db, broker, cluster, target, 
     ok, detail = db.sql("SELECT ok, detail FROM acemq.doctor() WHERE \"check\" = 'scheduler'")[0]
     assert ok and reason in detail
     await_until(lambda: counters(db)[0] >= 20, what=lambda: counters(db))
-    assert cluster.log_since(mark).count("is not taken by its target") == 1
+    assert db.cluster.log_since(mark).count("is not taken by its target") == 1
 
 
 @pytest.mark.long_only
@@ -167,14 +167,14 @@ def test_an_exchange_that_goes_while_it_is_trusted(db, queue):
     await_until(lambda: counters(db) == (1, 2 + 29, 0), what=lambda: counters(db))
 
 
-def test_the_broker_restarts(db, queue, broker, cluster):
+def test_the_broker_restarts(db, queue, broker):
     """What was in the control queue arrives, and what is put there afterwards."""
-    cluster.configure(acemq__scheduler="off")
+    db.reload(scheduler="off")
     try:
         await_until(lambda: db.status()["scheduler"] == "off", what="nobody consumes")
         ids = ladder.put_all(db.vhost, [{} for _ in range(200)])
     finally:
-        cluster.configure(acemq__scheduler=None)
+        db.reload(scheduler=None)
         broker.stop_app()
         try:
             await_until(lambda: db.status()["scheduler"] == "disconnected", 15, lambda: db.status())
@@ -214,10 +214,10 @@ def test_connections_cut_between_publish_and_ack(db, queue, broker, long_run):
 
 
 @pytest.mark.long_only
-def test_a_target_that_does_not_answer(db, queue, broker, cluster):
+def test_a_target_that_does_not_answer(db, queue, broker):
     """Its messages take the prefetch for a few seconds at most; then they go around and the others go on."""
     silent = db.vhost.declare("silent", exchange="hush", binding="#")
-    cluster.configure(acemq__confirm_timeout="3s")
+    db.reload(confirm_timeout="3s")
     try:
         with broker.suspended_queue(db.vhost, silent):
             ladder.put_all(db.vhost, [{"exchange": "hush", "message_id": f"s{i}"} for i in range(60)])
@@ -225,27 +225,27 @@ def test_a_target_that_does_not_answer(db, queue, broker, cluster):
             with db.vhost.collect(queue) as collector:
                 collector.wait(1, FLOWS_AGAIN)
     finally:
-        cluster.configure(acemq__confirm_timeout=None)
+        db.reload(confirm_timeout=None)
     assert "confirm" in (db.status()["scheduler_problem"] or "")  # the timeout, or that others have none yet
 
 
 @pytest.mark.long_only
-def test_memory_alarm(db, queue, broker, cluster):
+def test_memory_alarm(db, queue, broker):
     """What it has in hand waits for the end of the alarm, asleep; then all goes on by itself."""
-    cluster.configure(acemq__scheduler="off")
+    db.reload(scheduler="off")
     try:
         await_until(lambda: db.status()["scheduler"] == "off", what="nobody consumes")
         ids = ladder.put_all(db.vhost, [{} for _ in range(100)])
         with broker.memory_alarm():
-            cluster.configure(acemq__scheduler=None)
+            db.reload(scheduler=None)
             await_until(lambda: db.status()["scheduler"] == "blocked", FLOWS_AGAIN, lambda: db.status())
             assert "blocked" in db.status()["scheduler_problem"]
-            (pid,) = cluster.backends("acemq worker", db.name)
+            pid = db.relay_pid()
             before = times_slept(pid)
             time.sleep(2)  # what is counted is how often it wakes up meanwhile
             assert times_slept(pid) - before < 100
     finally:
-        cluster.configure(acemq__scheduler=None)
+        db.reload(scheduler=None)
     with db.vhost.collect(queue) as collector:
         await_until(lambda: set(collector.ids) == set(ids), FLOWS_AGAIN, lambda: f"{len(set(collector.ids))} of 100")
     await_consuming(db)
@@ -253,15 +253,15 @@ def test_memory_alarm(db, queue, broker, cluster):
 
 
 @pytest.mark.long_only
-def test_longer_than_the_broker_takes(db, queue, broker, cluster):
+def test_longer_than_the_broker_takes(db, queue, broker):
     """Neither its target nor a rung would take it: it is kept, told of, and goes when the limit is higher."""
-    cluster.configure(acemq__scheduler="off")
+    db.reload(scheduler="off")
     try:
         await_until(lambda: db.status()["scheduler"] == "off", what="nobody consumes")
         put(db.vhost, body=b"b" * 200_000, message_id="kept")
         broker.set_max_message_size(100_000)
     finally:
-        cluster.configure(acemq__scheduler=None)
+        db.reload(scheduler=None)
     try:
         await_problem(db, "cannot be passed on")
         beside = put(db.vhost, message_id="beside")
@@ -274,6 +274,7 @@ def test_longer_than_the_broker_takes(db, queue, broker, cluster):
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("the server does not wait for acemq-relay")
 def test_fast_stop(broker):
     """With a broker that does not answer the server stops in ten seconds."""
     broker.ensure_running()

@@ -35,15 +35,15 @@ def test_copies_at_every_hop(db, queue, name):
                (f'{{"{name}": ["{ladder.DUE}"]}}',))
 
 
-def test_names_that_are_no_text(db, queue, cluster):
+def test_names_that_are_no_text(db, queue):
     """Bytes of a stranger's header, in a target that does not take its message: status, doctor and log show them as text."""
-    log = os.path.getsize(cluster.log)
+    log = os.path.getsize(db.cluster.log)
     db.vhost.declare("none", exchange="elsewhere", binding="other")
     ladder.put_raw(db.vhost, ladder.schedule_headers("elsewhere", b"k\xff\xe4\xb6\n\x1b[2J", in_ms(0)))
     shown = 'routing key "k???  [2J"): 312 NO_ROUTE'
     await_until(lambda: shown in (db.status()["scheduler_problem"] or ""), what=lambda: db.status()["scheduler_problem"])
     assert all(detail for (detail,) in db.sql("SELECT detail FROM acemq.doctor()"))
-    with open(cluster.log, "rb") as lines:
+    with open(db.cluster.log, "rb") as lines:
         lines.seek(log)
         assert shown in next(line.decode() for line in lines if b"is not taken by its target" in line)
 
@@ -98,16 +98,16 @@ def test_a_right_that_is_missing_for_one_routing_key(db, queue, broker):
 
 
 @pytest.mark.long_only
-def test_no_right_to_the_default_exchange(db, queue, broker, cluster):
+def test_no_right_to_the_default_exchange(db, queue, broker):
     """A message for a queue closes the channel that the others share once, and no more when it comes back."""
     broker.ctl("set_permissions", "-p", db.vhost.name, "acemq", ".*", "^(?!amq\\.default$)", ".*")
     try:
-        mark = cluster.log_mark()
+        mark = db.cluster.log_mark()
         db.sql("SELECT acemq.schedule_in('2 s', '', 'inbox', '{}', via => 'ladder')")
         await_until(lambda: "ACCESS_REFUSED" in (db.status()["scheduler_problem"] or ""), what="it was refused")
         hops = counters(db)[0]
         await_until(lambda: counters(db)[0] >= hops + 2, 30, "it has been back")
-        assert cluster.log_since(mark).count("scheduler: channel closed by the broker") == 1
+        assert db.cluster.log_since(mark).count("scheduler: channel closed by the broker") == 1
     finally:
         broker.ctl("set_permissions", "-p", db.vhost.name, "acemq", ".*", ".*", ".*")
 
@@ -129,22 +129,22 @@ def connections_made(cluster, mark):
 
 
 @pytest.mark.long_only
-def test_a_message_that_ends_the_connection(db, queue, cluster, long_run):
+def test_a_message_that_ends_the_connection(db, queue, long_run):
     """
     The broker answers a malformed direct reply-to address with an internal
     error that ends the whole connection.
     The message is found, and circles; those around it arrive, hardly any twice.
     """
     skip_if_harmless(db)
-    cluster.configure(acemq__scheduler="off")
+    db.reload(scheduler="off")
     try:
         await_until(lambda: db.status()["scheduler"] == "off", what="nobody consumes")
-        mark = cluster.log_mark()
+        mark = db.cluster.log_mark()
         ids = ladder.put_all(db.vhost, [{} for _ in range(20)])
         put(db.vhost, exchange="", routing_key="amq.rabbitmq.reply-to.!!!.k")
         ids += ladder.put_all(db.vhost, [{} for _ in range(80)])
     finally:
-        cluster.configure(acemq__scheduler=None)
+        db.reload(scheduler=None)
     with db.vhost.collect(queue) as collector:
         await_until(lambda: set(ids) <= set(collector.ids), 20, lambda: f"{len(set(collector.ids))} of 100")
         await_until(lambda: db.vhost.count("acemq.schedule.10s") == 1, 10, "the one that is bad circles")
@@ -154,7 +154,7 @@ def test_a_message_that_ends_the_connection(db, queue, cluster, long_run):
         ok, detail = db.sql("SELECT ok, detail FROM acemq.doctor() WHERE \"check\" = 'scheduler'")[0]
         assert ok and "amq.rabbitmq.reply-to.!!!.k" in detail
         # One for the loss with others on the wire, one for the loss that tells.
-        made = connections_made(cluster, mark)
+        made = connections_made(db.cluster, mark)
         assert made <= 3
         hops = counters(db)[0]
         tried_again = long_run and "INTERNAL_ERROR" in problem
@@ -162,13 +162,13 @@ def test_a_message_that_ends_the_connection(db, queue, cluster, long_run):
         def goes_on():
             ids.append(put(db.vhost))
             await_until(lambda: ids[-1] in collector.ids, 5, "the next one arrives")
-            return connections_made(cluster, mark) > made if tried_again else counters(db)[0] > hops
+            return connections_made(db.cluster, mark) > made if tried_again else counters(db)[0] > hops
 
         # It comes back after ten seconds, and is tried again after two minutes.
         await_until(goes_on, 150 if tried_again else 20, "it circles", interval=0.2)
         await_until(lambda: db.vhost.count("acemq.schedule.10s") == 1, 30, "it circles on")
         await_until(lambda: set(ids) <= set(collector.ids), 10, "all others arrive")
         copies = len(collector.ids) - len(ids)
-    print(f"{copies} copies, {connections_made(cluster, mark)} connections")
+    print(f"{copies} copies, {connections_made(db.cluster, mark)} connections")
     assert set(collector.ids) == set(ids) and copies <= 50
-    assert connections_made(cluster, mark) <= made + bool(tried_again)
+    assert connections_made(db.cluster, mark) <= made + bool(tried_again)

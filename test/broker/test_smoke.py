@@ -7,7 +7,7 @@ import pytest
 
 from wire import properties_set
 
-pytestmark = [pytest.mark.quick, pytest.mark.both_installs(long=True)]
+pytestmark = pytest.mark.quick
 
 JSON = "application/json"
 BYTES = bytes(range(256)) + b"\x00\xff"

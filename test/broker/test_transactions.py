@@ -8,10 +8,10 @@ import psycopg2
 import pytest
 
 from checks import Ledger, await_until
-from cluster import Cluster
 from doctor import await_clean_doctor
+from managed import new_cluster, relaying_database
 
-pytestmark = [pytest.mark.quick, pytest.mark.both_installs(long=True)]
+pytestmark = pytest.mark.quick
 
 WRITERS = 20
 MESSAGES = 5000
@@ -128,13 +128,11 @@ def test_asynchronous_commits(db, queue):
     assert len(db.vhost.drain(queue, 50)) == 50
 
 
-@pytest.mark.extension_only("it makes a server of its own with the extension")
 def test_prepared_transactions(broker):
     """Prepared, the server restarted, committed by another session: sent once.  Rolled back: never."""
     vhost = broker.vhost()
-    with Cluster({"max_prepared_transactions": 5}) as cluster:
-        secret = cluster.secret_file("broker-password", broker.password + "\n")
-        with cluster.database("shop", {"acemq.url": vhost.url(), "acemq.password_file": secret}) as db:
+    with new_cluster({"max_prepared_transactions": 5}) as cluster:
+        with relaying_database(cluster, "shop", vhost) as db:
             queue = vhost.declare("events", exchange="orders", binding="#")
             ids = {}
             for gid in ("keep", "undo"):
@@ -164,7 +162,7 @@ def test_prepared_transactions(broker):
             assert vhost.get(queue, 30).properties.message_id == quick
 
 
-@pytest.mark.extension_only("it tests the worker's own process or settings")
+@pytest.mark.extension_only("the plain install keeps no count, but reads the table")
 @pytest.mark.long_only
 def test_prepared_transactions_are_counted(db, queue):
     """`pending` does not sink below what waits, however many were committed by COMMIT PREPARED; one rolled back is taken off."""

@@ -425,6 +425,10 @@ class Database:
         self._set_for_sessions(settings)
         self.restart_worker(60)
 
+    def reload(self, **settings):
+        """Like configure(), but the extension keeps its worker.  That affects the whole server, so reset them."""
+        self.cluster.configure(**{f"acemq__{name}": value for name, value in settings.items()})
+
     def _set_for_sessions(self, settings):
         for name, value in settings.items():
             self.sql(f'ALTER DATABASE "{self.name}" SET acemq.{name} = ' + ("DEFAULT" if value is None else "%(value)s"),

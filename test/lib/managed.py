@@ -188,6 +188,8 @@ class ServedDatabase(PlainDatabase):
                 self.environment[variable] = "" if value is None else str(value)
         self._start_again()
 
+    reload = configure
+
     def _start(self, relay):
         relay.environment.update(self.environment)
         if relay.environment["ACEMQ_URL"] and self.options.get("relay") != "off":

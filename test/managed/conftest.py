@@ -6,6 +6,8 @@ from cluster import fetch
 from managed import OWNER, Relay, plain_database, script
 from unusual import SHADOW, UNUSUAL
 
+pytestmark = pytest.mark.plain_only("it tests acemq-relay, or the script and tables of the plain SQL install")
+
 
 @pytest.fixture
 def plain(bare_cluster):

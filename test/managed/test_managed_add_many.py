@@ -60,6 +60,7 @@ def compare(session, arguments, context=""):
     return expected
 
 
+@pytest.mark.compares_installs
 def test_random_calls(both, long_run):
     thresholds = "SET LOCAL acemq.claim_check_threshold = {}", "UPDATE acemq.settings SET claim_check_threshold = {}"
     for session, set_threshold in zip(both, thresholds):
@@ -73,6 +74,7 @@ def test_random_calls(both, long_run):
         assert any("its id is in use" in outcome for outcome in outcomes)
 
 
+@pytest.mark.compares_installs
 def test_limits_apply_to_each_element(both):
     """The longest message id decides whether the headers fit."""
     route = [("exchange", "text", "e"), ("routing_key", "text", "k")]
@@ -87,6 +89,7 @@ def test_limits_apply_to_each_element(both):
         assert not refused[0] and refused[-1]
 
 
+@pytest.mark.compares_installs
 def test_the_shapes_of_the_arrays(both):
     add = "SELECT acemq.outbox_add_many('e', 'k', {})"
     for session in both:

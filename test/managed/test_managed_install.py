@@ -73,6 +73,7 @@ def test_the_script_needs_only_an_empty_schema_of_its_own(bare_cluster):
         assert db.value("SELECT count(*) FROM acemq.outbox_pending") == 1
 
 
+@pytest.mark.compares_installs
 def test_the_script_refuses_other_encodings_and_the_extension(bare_cluster):
     for encoding, state in (("LATIN1", "0A000"), ("UTF8", "42710")):
         with bare_cluster.encoded_database("other", encoding) as cursor:
@@ -168,6 +169,7 @@ def test_a_restore_without_privileges_is_closed_again(plain):
         copy.sql(MOVE)
 
 
+@pytest.mark.compares_installs
 def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_settings):
     psql(plain, """
         CREATE TABLE t (id int PRIMARY KEY);

@@ -1,8 +1,7 @@
-"""acemq-relay: its commands, what it puts on the wire, and what it does when messages fail."""
+"""acemq-relay: its commands, what it puts on the wire, and how it stops."""
 
 import json
 import signal
-import time
 
 import psycopg2
 import pytest
@@ -14,7 +13,6 @@ from wire import properties_set
 
 pytestmark = pytest.mark.quick
 
-SWEEP = "SELECT acemq.outbox_sweep('60 s')"
 EVERY_KIND = r"""
     SET acemq.origin = 'here';
     SELECT acemq.declare_exchange('e'), acemq.declare_exchange('f', 'fanout'), acemq.bind_exchange('f', 'e', '#'),
@@ -53,6 +51,7 @@ def on_the_wire(database, vhost):
             for m in vhost.drain("q")}
 
 
+@pytest.mark.compares_installs
 def test_both_installs_send_what_the_built_in_relay_sends(db, cluster, bare_cluster, vhost, relay_settings):
     from_plain = on_the_wire(db, vhost)
     create_roles(cluster)
@@ -100,36 +99,6 @@ def test_check_says_what_is_wrong_and_never_shows_a_password(plain, vhost):
         relay.await_log("starts")
         with open(f"/proc/{relay.process.pid}/cmdline", encoding="utf-8") as arguments:
             assert "s3cret" not in arguments.read()
-
-
-def test_a_failed_message_holds_only_its_lane(db, vhost):
-    vhost.declare("q")
-    db.sql("""
-        UPDATE acemq.settings SET retry_delay = '1 h', max_attempts = 2;
-        SELECT acemq.declare_exchange('events', unroutable => 'drop'), acemq.outbox_add('events', 'k', '0');
-        SELECT acemq.outbox_add('', 'missing', '0', message_id => 'returned', ordering_key => 'a'),
-               acemq.outbox_add('', 'q', '2', message_id => 'behind', ordering_key => 'a'),
-               acemq.outbox_add('', 'q', '3', message_id => 'unwanted', ordering_key => 'a'),
-               acemq.outbox_add('nowhere', 'k', '0', message_id => 'no exchange'),
-               acemq.outbox_add_raw('', 'x', '', '{"message_id": "closes channel", "user_id": "somebody else"}'),
-               acemq.outbox_add('', 'q', '1');
-        INSERT INTO acemq.outbox (message_id, exchange, routing_key, body, headers)
-        VALUES ('by hand', '', 'y', '', '{"x-acemq-id": 1}')""")
-    attempts = {"returned": 1, "behind": 0, "unwanted": 0, "no exchange": 1, "closes channel": 1, "by hand": 1}
-    await_until(lambda: dict(db.sql("SELECT message_id, attempts FROM acemq.outbox")) == attempts, 60)
-    assert {m.body for m in vhost.drain("q")} == {b"1"}
-    assert "held lanes" in complaints(db)
-    with pytest.raises(psycopg2.Error) as error:
-        db.sql(SWEEP)
-    assert error.value.pgcode == "AQ005"
-    assert db.value("SELECT acemq.outbox_cancel('unwanted')")
-
-    db.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE attempts > 0")
-    wait_for(db, "SELECT (retired, pending, failed) = (4, 0, 8) FROM acemq.status")
-    assert [m.body for m in vhost.drain("q")] == [b"2"]
-    db.sql("SELECT acemq.declare_queue('missing'), acemq.outbox_release('returned')")
-    db.sql(SWEEP)
-    assert vhost.get("missing").properties.message_id == "returned"
 
 
 def test_open_transactions_are_neither_skipped_nor_waited_for(plain, vhost):
@@ -185,41 +154,6 @@ def test_a_killed_relay_does_not_stand_in_for_its_stopped_successor(db):
     add(db, "q", 1)
     with pytest.raises(psycopg2.Error, match="no relay is running"):
         db.sql("SELECT acemq.outbox_sweep('2.1 s')")
-
-
-def test_pause_ladder_and_purges(plain, vhost):
-    vhost.declare("q")
-    plain.sql("""
-        SELECT acemq.relay_pause(), acemq.idempotency_claim('old', '1 ms'), acemq.idempotency_claim('new');
-        UPDATE acemq.settings SET outbox_retention = '1 h';
-        INSERT INTO acemq.outbox (exchange, routing_key, body, published_at) VALUES ('', 'q', '', '2020-01-01');
-        SELECT acemq.schedule_in('2 h', '', 'q', '2', via => 'ladder'), acemq.outbox_add('', 'q', '0')""")
-    with Relay(plain, vhost, "--lease=1s"):
-        wait_for(plain, "SELECT (state, scheduler) = ('paused', 'consuming') FROM acemq.status")
-        assert vhost.count("q") == 0
-        plain.sql("SELECT acemq.relay_resume()")
-        assert vhost.get("q", 60).body == b"0"
-        began = time.monotonic()
-        plain.sql("SELECT acemq.schedule_in('1.5 s', '', 'q', '1', via => 'ladder')")
-        message = vhost.get("q", 60)
-        assert message.at - began >= 1.5 and message.properties.content_type == "application/json"
-        assert vhost.get("acemq.schedule.1h", 60).headers["x-schedule-routing-key"] == "q"
-        wait_for(plain, "SELECT (count(*), count(published_at)) = (3, 3) FROM acemq.outbox")
-        assert plain.sql("SELECT message_id FROM acemq.idempotency") == [("new",)]
-
-
-@pytest.mark.long_only
-def test_a_queue_that_does_not_confirm_costs_no_attempt_and_lets_others_pass(plain, vhost, broker):
-    vhost.declare("q")
-    vhost.declare("hung")
-    with Relay(plain, vhost, ACEMQ_CONFIRM_TIMEOUT="3s", ACEMQ_MAX_IN_FLIGHT="20"):
-        with broker.suspended_queue(vhost, "hung"):
-            add(plain, "hung", 100)
-            add(plain, "q", 100)
-            vhost.drain("q", 100, 60)
-            assert plain.value("SELECT max(attempts) FROM acemq.outbox") == 0
-        plain.sql(SWEEP)
-    assert {int(m.body) for m in vhost.drain("hung")} == set(range(1, 101))
 
 
 def test_nothing_is_sent_before_a_synchronous_standby_has_it(bare_cluster, vhost):

@@ -153,6 +153,7 @@ def new_session(database):
     return session
 
 
+@pytest.mark.compares_installs
 def test_generated_writes_and_migrations(bare_cluster, plain, long_run):
     seen = collections.Counter()
     with bare_cluster.database("extension") as extension, plain_database(bare_cluster, "old", install=False) as old:

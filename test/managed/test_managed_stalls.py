@@ -120,6 +120,7 @@ def test_the_doctor_sees_an_old_transaction_of_another_role(db):
     assert "old snapshots" not in complaints(db)
 
 
+@pytest.mark.extension_only("only the extension has a built-in relay")
 def test_an_operator_cannot_answer_for_the_built_in_relay(cluster):
     create_roles(cluster)
     with cluster.database("built_in") as db:

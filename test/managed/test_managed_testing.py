@@ -43,6 +43,7 @@ def test_both_are_refused_once_a_relay_has_served_the_database(db):
     assert db.sql("SELECT id FROM acemq.test_messages()") == [(sent,)]
 
 
+@pytest.mark.compares_installs
 def test_the_messages_are_those_of_the_extension(both):  # noqa: F811
     extension, plain = both
     fetch(extension, "SET synchronous_commit = off; SET acemq.claim_check_threshold = 2000")

@@ -24,6 +24,7 @@ TABLES = [
     ("^(outbox_add|claim_check_)", 2000),
     ("^(idempotency_|partition|schema_(register|import|latest|by_id|versions))", -1)],
     ids=["outbox", "checks", "stores"])
+@pytest.mark.compares_installs
 def test_random_calls(both, functions, threshold, long_run):
     extension, plain = both
     fetch(extension, f"SET synchronous_commit = off; SET acemq.claim_check_threshold = {threshold}")
@@ -45,12 +46,14 @@ def test_random_calls(both, functions, threshold, long_run):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("via", ["outbox", "ladder"])
+@pytest.mark.compares_installs
 def test_every_odd_header(both, via):
     for headers in HEADERS[1]:
         call = "SELECT acemq.schedule_in('1 h', 'e', 'k', '1', headers => %s, via => %s)", (headers, via)
         assert outcome(both[1], *call) == outcome(both[0], *call), headers
 
 
+@pytest.mark.compares_installs
 def test_row_changes(both):
     changes = """
         SET timezone = 'Asia/Tokyo'; SET datestyle = 'SQL, DMY';
@@ -70,6 +73,7 @@ def test_row_changes(both):
     assert len(expected) == 10 and fetch(both[1], changes) == expected
 
 
+@pytest.mark.compares_installs
 def test_row_changes_of_odd_tables(both):
     changes = r"""
         CREATE TABLE public.t (whole json, gone int, "k%s" int, n text, s int GENERATED ALWAYS AS (7) STORED);
@@ -96,6 +100,7 @@ def test_no_function_depends_on_standard_conforming_strings(plain):
 @pytest.mark.parametrize("call", [
     "outbox_add('e', 'k', '1', reply_to => 'r', headers => %s)", "outbox_add_raw('e', 'k', '', NULL, %s)",
     "schedule_in('1 h', 'e', 'k', '1', via => 'ladder', headers => %s)", "declare_exchange('e', arguments => %s)"])
+@pytest.mark.compares_installs
 def test_size_limits_agree_to_the_byte(both, call):
     def largest(connection):
         low, high = 0, 70000
@@ -108,6 +113,7 @@ def test_size_limits_agree_to_the_byte(both, call):
     assert 4000 < largest(both[0]) == largest(both[1]) < 65536
 
 
+@pytest.mark.compares_installs
 def test_every_function_and_column_of_the_extension_exists(both):
     objects = """
         SELECT concat_ws(' ', proname, pg_get_function_arguments(oid), pg_get_function_result(oid), provolatile)
