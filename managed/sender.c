@@ -582,7 +582,12 @@ take_outcomes(void)
 		else if (outcome.kind != OUTCOME_EVENT)
 			take_outcome(outcome.token, &outcome);
 		else if (outcome.event.kind == BROKER_EVENT_BLOCKED)
-			log_line("the broker has blocked publishing: %s", outcome.text);
+		{
+			char *problem = psprintf("the broker has blocked publishing: %s", outcome.text);
+
+			acemq_slot_set_error(options.slot, problem);
+			log_line("%s", problem);
+		}
 		else if (outcome.event.kind == BROKER_EVENT_CHANNEL_CLOSED && outcome.event.channel == BROKER_CHANNEL_MAIN)
 		{
 			char *problem = psprintf("channel closed by the broker: %s", outcome.text);
