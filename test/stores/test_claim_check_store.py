@@ -9,13 +9,14 @@ import pytest
 
 from checks import await_until
 from cluster import Cluster
+from managed import installed_database
 
 UUID = r"^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$"
 
 
 @pytest.fixture
-def store(cluster):
-    with cluster.database("claim_check") as database:
+def store(install_cluster, install):
+    with installed_database(install_cluster, "claim_check", install) as database:
         yield database
 
 
@@ -25,6 +26,7 @@ def answer(cursor, query, params=None):
     return bytes(value) if isinstance(value, memoryview) else value
 
 
+@pytest.mark.extension_only("the plain install needs a database in UTF-8")
 @pytest.mark.parametrize("encoding", ["LATIN1", "EUC_JP", "SQL_ASCII"])
 def test_other_encodings(cluster, encoding):
     """Bytes come back as they are; a body counts, and is stored, in UTF-8."""
@@ -50,9 +52,9 @@ def test_other_encodings(cluster, encoding):
 @pytest.mark.parametrize("end, held", [("COMMIT PREPARED", b"payload"), ("ROLLBACK PREPARED", None)])
 def test_two_phases(store, end, held):
     """Message and payload come, or do not come, together, also after a restart."""
+    store.configure(claim_check_threshold=0)
     writer = store.connect(autocommit=True)
     with contextlib.closing(writer), writer.cursor() as cursor:
-        cursor.execute("SET acemq.claim_check_threshold = 0")
         cursor.execute("BEGIN")
         key = answer(cursor, "SELECT acemq.claim_check_put('payload')")
         cursor.execute("SELECT acemq.outbox_add('e', 'k', '1')")
@@ -97,7 +99,8 @@ def test_standby_that_lags(store):
             cursor.execute("SELECT pg_wal_replay_pause()")
             await_until(lambda: answer(cursor, "SELECT pg_get_wal_replay_pause_state()") == "paused", what="the standby stands still")
             body = bytes(store.value("SELECT acemq.claim_check_encode('late', 0)"))
-            with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="this standby has no payload"):
+            with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState,
+                               match="on this standby" if store.is_plain else "this standby has no payload"):
                 answer(cursor, "SELECT acemq.claim_check_decode(%s)", (body,))
             with pytest.raises(psycopg2.Error) as damaged:
                 answer(cursor, "SELECT acemq.claim_check_decode(%s)", (b"\xac\x01\x01",))
@@ -113,7 +116,7 @@ def test_large_payload(store, long_run):
     """Over every limit of a message; more of it with --long."""
     size = 200_000_000 if long_run else 40_000_000
     digest = store.value("SELECT sha256(convert_to(repeat('0123456789', %s), 'UTF8'))", (size // 10,))
-    store.sql("SET acemq.claim_check_threshold = '1MB'")
+    store.configure(claim_check_threshold="1MB")
     for payload in ("convert_to({}, 'UTF8')", "to_json({})"):
         store.sql(f"SELECT acemq.outbox_add('e', 'k', {payload.format('repeat(%s, %s)')})", ("0123456789", size // 10))
     assert store.sql("SELECT length(body), sha256(acemq.claim_check_decode(body)) = %s FROM acemq.outbox ORDER BY id",
@@ -135,6 +138,7 @@ def test_too_large_a_payload(store):
 @pytest.mark.long_only
 def test_many(store):
     """Keys of many sessions are all different, and a purge in bulk leaves what waiting messages refer to."""
+    store.configure(claim_check_threshold=10)
     # Plans made while the tables are empty, and known to be, must not be used for what comes later: that takes minutes.
     for table in ("outbox", "claim_check"):
         store.sql(f"VACUUM ANALYZE acemq.{table}")
@@ -143,7 +147,6 @@ def test_many(store):
     sessions = [store.connect(autocommit=True) for _ in range(4)]
     for number, session in enumerate(sessions):
         with session.cursor() as cursor:
-            cursor.execute("SET acemq.claim_check_threshold = 10")
             cursor.execute("SELECT acemq.outbox_add('e', n::text, to_json(repeat('x', n))), acemq.claim_check_put(%s)"
                            " FROM generate_series(10, 5009) n", (str(number).encode(),))
     assert store.value("SELECT count(DISTINCT acemq.claim_check_key(body)) FROM acemq.outbox") == 20000

@@ -18,8 +18,6 @@ from checks import await_until, timing_sensitive
 from cluster import Cluster
 from managed import installed_database
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 _names = itertools.count(1)
 
 
@@ -142,7 +140,7 @@ def test_a_unique_index_that_compares_otherwise(db):
                 ask(session, f"SELECT acemq.idempotency_{call}('KEY')")
 
 
-@pytest.mark.extension_only("it tests the worker's own process or settings")
+@pytest.mark.extension_only("only the library checks the setting acemq.owner")
 def test_an_owner_that_is_no_text_here(cluster, db):
     """A setting may come from a file, or from a database of another encoding: such a name would make a dump that cannot be restored."""
     environment = {**os.environ, **cluster.environment(db.name), "PGOPTIONS": os.fsdecode(b"-c acemq.owner=Z\xfcrich")}
@@ -153,6 +151,7 @@ def test_an_owner_that_is_no_text_here(cluster, db):
     assert db.sql("SELECT count(*) FROM acemq.idempotency") == [(0,)]
 
 
+@pytest.mark.extension_only("only the library checks the setting acemq.owner")
 @pytest.mark.long_only
 @pytest.mark.parametrize("owner, accepted", [
     ("\U00010348".encode() * 64, True), ("\U00010348".encode() * 65, False), (b"x" * 65, False),
@@ -379,10 +378,9 @@ def claimed_though_confirmed(sessions, key):
     return found
 
 
-@pytest.mark.parametrize("install, level", [
-    ("extension", "READ COMMITTED"), ("extension", "REPEATABLE READ"), ("extension", "SERIALIZABLE"),
-    ("plain", "READ COMMITTED"), pytest.param("plain", "REPEATABLE READ", marks=pytest.mark.long_only),
-    pytest.param("plain", "SERIALIZABLE", marks=pytest.mark.long_only)], indirect=["install"])
+@pytest.mark.both_installs
+@pytest.mark.parametrize("level", ["READ COMMITTED", pytest.param("REPEATABLE READ", marks=pytest.mark.long_only),
+                                   pytest.param("SERIALIZABLE", marks=pytest.mark.long_only)])
 def test_never_two_owners(db, install, level, long_run, capsys):
     """32 owners, ten keys, short leases, rollbacks and late confirms; at each isolation level, 5 s.
 

@@ -6,6 +6,7 @@ import os
 import pytest
 
 from cluster import Cluster
+from managed import create_roles, script
 from processes import new_dir
 
 _numbers = itertools.count(1)
@@ -53,11 +54,15 @@ def fill(database):
         database.sql(statement)
 
 
-@pytest.fixture(scope="module")
-def source(cluster):
-    with cluster.database("dump_source") as database:
-        fill(database)
-        yield database
+def install_script(install):
+    return script() if install == "plain" else "CREATE EXTENSION acemq"
+
+
+@pytest.fixture
+def source(module_db):
+    if not module_db.sql("SELECT FROM acemq.outbox"):
+        fill(module_db)
+    return module_db
 
 
 @pytest.fixture
@@ -108,6 +113,7 @@ def test_plain(cluster, source, target):
     check_same(cluster, source, target)
 
 
+@pytest.mark.long_only
 def test_plain_with_inserts(cluster, source, target):
     restore_plain(cluster, target, dump(cluster, source.name, "--inserts"))
     check_same(cluster, source, target)
@@ -118,28 +124,31 @@ def test_custom(cluster, source, target):
     check_same(cluster, source, target)
 
 
+@pytest.mark.long_only
 def test_directory_by_four_jobs(cluster, source, target):
     restore(cluster, target, dump(cluster, source.name, "-Fd", "-j", "4", suffix="dir"), "-j", "4")
     check_same(cluster, source, target)
 
 
-def test_data_only_into_a_new_extension(cluster, source, target):
-    cluster.sql("CREATE EXTENSION acemq", dbname=target)
+def test_data_only_into_a_new_install(cluster, install, source, target):
+    cluster.sql(install_script(install), dbname=target)
     restore_plain(cluster, target, dump(cluster, source.name, "--data-only"))
     check_same(cluster, source, target)
 
 
-def test_schema_only_is_an_empty_extension(cluster, source, target):
+def test_schema_only_is_an_empty_install(cluster, source, target):
+    """The plain install adds the row of the counter when it is first needed."""
     restore_plain(cluster, target, dump(cluster, source.name, "--schema-only"))
     assert cluster.sql("SELECT (SELECT count(*) FROM acemq.outbox), (SELECT last_id FROM acemq.schema_registry_seq)",
-                       dbname=target) == [(0, 0)]
+                       dbname=target) == [(0, None if source.is_plain else 0)]
+    assert cluster.sql("SELECT id FROM acemq.schema_register('s', 'text', 'x')", dbname=target) == [(1,)]
 
 
-def test_made_by_another_superuser(cluster, target):
+def test_made_by_another_superuser(cluster, install, target):
     """Who restores need not be who has made the extension; what was granted comes along."""
     cluster.sql("CREATE ROLE first_admin SUPERUSER LOGIN; CREATE ROLE dumped_app")
     with cluster.database("of_another", extensions=()) as database:
-        cluster.sql("CREATE EXTENSION acemq", dbname=database.name, user="first_admin")
+        cluster.sql(install_script(install), dbname=database.name, user="first_admin")
         database.sql("SELECT acemq.grant_access('dumped_app', 'producer')")
         fill(database)
         restore_plain(cluster, target, dump(cluster, database.name))
@@ -168,6 +177,7 @@ def test_by_an_owner_without_superuser(cluster, source, target):
         cluster.sql("DROP ROLE dumper")
 
 
+@pytest.mark.long_only
 def test_of_a_restored_database(cluster, source, target):
     """And once more: what came by a restore is dumped like anything else."""
     restore(cluster, target, dump(cluster, source.name, "-Fc"))
@@ -183,6 +193,7 @@ def test_of_a_restored_database(cluster, source, target):
 @pytest.mark.long_only
 def test_into_another_server(cluster, source):
     with Cluster() as other:
+        create_roles(other)
         other.sql("CREATE DATABASE target TEMPLATE template0")
         restore_plain(other, "target", dump(cluster, source.name))
         assert answers(other, "target") == answers(cluster, source.name)

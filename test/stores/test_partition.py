@@ -17,10 +17,12 @@ def partition(key, partitions):
     return value % partitions
 
 
+@pytest.mark.extension_only("the plain install needs a database in UTF-8", cases=["LATIN1", "EUC_JP", "SQL_ASCII"])
 @pytest.mark.parametrize("encoding", LETTERS)
-def test_keys_outside_ascii(cluster, encoding):
+def test_keys_outside_ascii(cluster, module_db, encoding):
     dice = random.Random(7)
-    with cluster.encoded_database("partition_encoding", encoding) as cursor:
+    with (module_db.connect(autocommit=True).cursor() if encoding == "UTF8" else
+          cluster.encoded_database("partition_encoding", encoding)) as cursor:
         for _ in range(300):
             key = "".join(dice.choice(LETTERS[encoding]) for _ in range(dice.randrange(20)))
             partitions = dice.choice([1, 2, 3, 7, 8, 10, 16, 1000, 2**31 - 1])
@@ -30,6 +32,7 @@ def test_keys_outside_ascii(cluster, encoding):
             assert cursor.fetchall() == [(number, f"{key}.{number}")]
 
 
+@pytest.mark.extension_only("the plain install needs a database in UTF-8")
 def test_what_has_no_utf8(cluster):
     with cluster.encoded_database("partition_encoding", "SQL_ASCII") as cursor, pytest.raises(psycopg2.errors.CharacterNotInRepertoire):
         cursor.execute(r"SELECT acemq.partition(E'\xe9', 4)")

@@ -59,14 +59,16 @@ def test_expired_rows_go_while_paused_and_needed_ones_stay(db):
         db.sql(RUNS, run)
     set_retention(db, dead_letter="1d", claim_check="1d", **({} if db.is_plain else {"saga": "1d"}))
     db.sql("INSERT INTO acemq.idempotency VALUES ('expired', 'CONFIRMED', NULL, now(), now())")
+    db.sql("SELECT acemq.idempotency_claim('held', '10 min'), acemq.idempotency_confirm('done', '10 min')")
     db.restart_worker(WAIT)
 
     def left():
         tables = "dead_letter", "saga_run", "idempotency"
         return [payloads(db), *(db.value(f"SELECT count(*) FROM acemq.{table}") for table in tables)]
 
-    expected = [{"young": 3, "dead": 1100, "waiting": 1100, "retired": 3}, 1100, 1205 if db.is_plain else 4, 0]
+    expected = [{"young": 3, "dead": 1100, "waiting": 1100, "retired": 3}, 1100, 1205 if db.is_plain else 4, 2]
     await_until(lambda: left() == expected, WAIT, left, 0.1)
+    assert sorted(db.sql("SELECT message_id FROM acemq.idempotency")) == [("done",), ("held",)]
     assert db.is_plain or sorted(db.sql("SELECT state FROM acemq.saga_run")) == [
         ("compensating",), ("complete",), ("running",), ("unresolved",)]
     # The time for which a payload was needed is not its age.
@@ -106,6 +108,7 @@ def test_the_age_of_a_payload_counts_from_when_its_message_was_sent(db, outbox_r
     assert db.sql("SELECT key FROM acemq.claim_check WHERE created_at < now() - interval '1 h'") == []
 
 
+@pytest.mark.extension_only("only the extension's tables can have another owner than its functions")
 def test_the_worker_resets_the_age_in_tables_of_another_owner(db):
     """Whose triggers do not get the worker's privileges."""
     db.vhost.declare("q")
@@ -125,7 +128,6 @@ def test_the_worker_resets_the_age_in_tables_of_another_owner(db):
     assert found == [(owner, True)]
 
 
-@pytest.mark.both_installs(long=True)
 def test_locked_payloads_hold_up_no_message(db):
     db.vhost.declare("q")
     set_retention(db, claim_check="1d")
@@ -140,6 +142,7 @@ def test_locked_payloads_hold_up_no_message(db):
         locker.close()
 
 
+@pytest.mark.extension_only("it tests the worker's own process")
 def test_the_worker_calls_nothing_unless_a_retention_is_set(db):
     db.sql("ALTER FUNCTION acemq._purge_expired RENAME TO missing")
     db.sql("INSERT INTO acemq.idempotency VALUES ('expired', 'CONFIRMED', NULL, now(), now())")
@@ -263,6 +266,7 @@ def test_nothing_is_deleted_by_default_or_in_a_copy(unserved):
     assert payloads(db) == {"unused": 1} and db.value("SELECT count(*) FROM acemq.dead_letter") == 1
 
 
+@pytest.mark.extension_only("the plain install keeps no payloads in a directory")
 def test_files_go_with_their_rows(cluster):
     directory = pathlib.Path(processes.make_dir(f"{cluster.directory}/expiring", cluster.user, 0o700))
     with cluster.database("expiring_files", {"acemq.claim_check_directory": directory}) as db:

@@ -11,6 +11,7 @@ import psycopg2
 import pytest
 
 from cluster import Cluster, fetch
+from managed import installed_database, script
 from processes import new_dir
 
 SESSIONS = 64
@@ -34,7 +35,7 @@ def fingerprint(definition):
 @pytest.fixture(scope="module")
 def roomy():
     """A cluster that takes all the sessions."""
-    with Cluster(ROOMY) as cluster:
+    with Cluster(ROOMY, use_templates=True) as cluster:
         yield cluster
 
 
@@ -97,10 +98,11 @@ def wanted_by(number, count):
 
 
 @pytest.mark.long_only
-def test_many_sessions(roomy, long_run):
+def test_many_sessions(roomy, install, long_run):
     """One id for one definition, whoever asks; no version is left out, no id is given twice, not even a deleted one."""
     count = 200 if long_run else 16
-    with roomy.database("many", {"synchronous_commit": "off"}) as db:
+    with installed_database(roomy, "many", install) as db:
+        db.sql("ALTER DATABASE many SET synchronous_commit = off")
         sessions = [Session(db.connect(autocommit=True), number, wanted_by(number, count)) for number in range(SESSIONS)]
         for session in sessions:
             session.start()
@@ -129,11 +131,11 @@ def test_many_sessions(roomy, long_run):
         assert db.sql(REGISTER, (subject, definition))[0][0] == total + 1
 
 
-def test_library_beside(roomy):
+def test_library_beside(roomy, install):
     """An AceMQ library that writes the tables and the functions agree on ids, one after the other and at once."""
     roomy.sql("CREATE ROLE library LOGIN")
     try:
-        with roomy.database("beside") as db:
+        with installed_database(roomy, "beside", install) as db:
             db.sql("SELECT acemq.grant_access('library', 'tables')")
             library = db.connect(autocommit=True, user="library", options="-c search_path=acemq")
 
@@ -160,16 +162,17 @@ def test_library_beside(roomy):
         roomy.sql("DROP ROLE library")
 
 
-def other_encoding(cluster, name, encoding):
+def other_encoding(cluster, name, encoding, install="extension"):
     cluster.sql(f"CREATE DATABASE {name} TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'")
-    cluster.sql("CREATE EXTENSION acemq", dbname=name)
+    cluster.sql(script() if install == "plain" else "CREATE EXTENSION acemq", dbname=name)
 
 
+@pytest.mark.extension_only("the plain install needs a database in UTF-8", cases=["LATIN1", "EUC_JP", "SQL_ASCII"])
 @pytest.mark.parametrize("encoding", ["UTF8", "LATIN1", "EUC_JP", "SQL_ASCII"])
-def test_encodings(roomy, encoding):
+def test_encodings(roomy, install, encoding):
     """The fingerprint is that of the UTF-8 form, whatever the encoding of the database."""
     name = f"in_{encoding.lower()}"
-    other_encoding(roomy, name, encoding)
+    other_encoding(roomy, name, encoding, install)
     try:
         definition = '{"doc": "é 日本"}' if encoding != "LATIN1" else '{"doc": "für é"}'
         ((id, found, kept),) = roomy.sql("SELECT id, fingerprint, convert_to(definition, 'UTF8') FROM"
@@ -182,6 +185,7 @@ def test_encodings(roomy, encoding):
         roomy.sql(f"DROP DATABASE {name} WITH (FORCE)")
 
 
+@pytest.mark.extension_only("the plain install needs a database in UTF-8")
 def test_not_utf8(roomy):
     """Where bytes have no meaning they have to be UTF-8 for there to be a fingerprint."""
     other_encoding(roomy, "bytes", "SQL_ASCII")
@@ -193,28 +197,29 @@ def test_not_utf8(roomy):
 
 
 @pytest.mark.long_only
-def test_standby(roomy):
+def test_standby(roomy, install):
     """A standby answers for what is known, and takes nothing new."""
-    with roomy.database("primary") as db:
+    with installed_database(roomy, "on_primary", install) as db:
         db.sql(REGISTER, ("s", "known"))
         standby = Cluster(ROOMY)
         try:
             standby.copy_of(roomy)
-            assert standby.sql(REGISTER, ("s", "known"), dbname="primary") == [(1, 1)]
-            assert standby.sql("SELECT id FROM acemq.schema_latest('s')", dbname="primary") == [(1,)]
+            assert standby.sql(REGISTER, ("s", "known"), dbname="on_primary") == [(1, 1)]
+            assert standby.sql("SELECT id FROM acemq.schema_latest('s')", dbname="on_primary") == [(1,)]
             with pytest.raises(psycopg2.errors.ReadOnlySqlTransaction):
-                standby.sql(REGISTER, ("s", "new"), dbname="primary")
+                standby.sql(REGISTER, ("s", "new"), dbname="on_primary")
             # It may be on its way: no consumer must give up for that.
             for unknown in ("schema_by_id(2)", "schema_latest('later')"):
-                with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="this standby has no schema"):
-                    standby.sql(f"SELECT acemq.{unknown}", dbname="primary")
+                with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState,
+                                   match="on this standby" if db.is_plain else "this standby has no schema"):
+                    standby.sql(f"SELECT acemq.{unknown}", dbname="on_primary")
         finally:
             standby.destroy()
 
 
-def test_raced_from_outside(roomy):
+def test_raced_from_outside(roomy, install):
     """Whoever always puts a row in the way is told about, not waited for without end."""
-    with roomy.database("in_the_way") as db:
+    with installed_database(roomy, "in_the_way", install) as db:
         db.sql("CREATE FUNCTION swallow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'")
         db.sql("CREATE TRIGGER swallow BEFORE INSERT ON acemq.schema_registry FOR EACH ROW EXECUTE FUNCTION swallow()")
         with pytest.raises(psycopg2.errors.SerializationFailure, match="could not add a schema of subject"):
@@ -230,10 +235,10 @@ def where(cluster, dbname):
     return ["-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres", "-d", dbname]
 
 
-@pytest.fixture(scope="module")
-def dumped(roomy):
+@pytest.fixture
+def dumped(roomy, install):
     """Four schemas, of which the last was deleted: the counter is above all ids."""
-    with roomy.database("dumped") as db:
+    with installed_database(roomy, "dumped", install) as db:
         for definition in ["a", "b", "c" * 10_000, "gone"]:
             db.sql(REGISTER, ("s", definition))
         db.sql("DELETE FROM acemq.schema_registry WHERE definition = 'gone'")
@@ -247,14 +252,14 @@ TABLES = ["-t", "acemq.schema_registry", "-t", "acemq.schema_registry_seq"]
 @pytest.mark.long_only
 @pytest.mark.parametrize("options, later", [("-Fp", 0), ("-Fc", 0), ("-Fp --inserts", 0), ("-Fp --data-only", 0),
                                             ("-Fp --data-only", 10), ("-Fc --data-only", 0), ("-Fc --data-only", 10)])
-def test_dump_and_restore(roomy, dumped, options, later):
+def test_dump_and_restore(roomy, install, dumped, options, later):
     """Ids and versions come back, and the next id is above every one that was ever given out, there or here."""
     options = options.split()
     whole = "--data-only" not in options
     options += [] if whole else TABLES
     file = os.path.join(new_dir("dump", roomy.user), "registry")
     assert roomy.run("pg_dump", *where(roomy, dumped.name), "-f", file, *options) == ""
-    with roomy.database("restored", extensions=[] if whole else ["acemq"]) as db:
+    with roomy.database("restored", extensions=[]) if whole else installed_database(roomy, "restored", install) as db:
         if later:
             db.sql("UPDATE acemq.schema_registry_seq SET last_id = %s", (later,))
         if "-Fc" in options:
@@ -270,9 +275,9 @@ def test_dump_and_restore(roomy, dumped, options, later):
         assert db.sql("SELECT count(*), max(last_id) FROM acemq.schema_registry_seq") == [(1, max(4, later) + 1)]
 
 
-def test_export_and_import(roomy, dumped):
+def test_export_and_import(roomy, install, dumped):
     """What schema_import() is for: the same ids in a registry that was set up again."""
-    with roomy.database("imported") as db:
+    with installed_database(roomy, "imported", install) as db:
         for row in dumped.sql("SELECT id, subject, format, definition, schema_version, registered_at"
                               " FROM acemq.schema_registry ORDER BY id DESC"):
             assert db.sql("SELECT id, schema_version FROM acemq.schema_import(%s, %s, %s, %s, %s, %s)", row) == [(row[0], row[4])]

@@ -94,7 +94,49 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._session_setting IS 'internal: a setting that was made for this session, role or database, or NULL';
 
-CREATE OR REPLACE FUNCTION acemq._session_interval(name text, default_unit text) RETURNS interval LANGUAGE sql STABLE AS $$
-    SELECT regexp_replace(acemq._session_setting(name), '^[0-9]+$', E'\\& ' || default_unit)::interval
-$$;
+-- A number without a unit has the setting's unit, as in the extension.  A cast would take seconds.
+CREATE OR REPLACE FUNCTION acemq._session_interval(name text, default_unit text) RETURNS interval
+    LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    value constant text := acemq._session_setting(name);
+BEGIN
+    IF value ~* E'^\\s*[+-]{0,1}([0-9]+[.]{0,1}[0-9]*|[.][0-9]+)(e[+-]{0,1}[0-9]+){0,1}\\s*$' THEN
+        RETURN (value::numeric || ' ' || default_unit)::interval;
+    END IF;
+    RETURN value::interval;
+END $$;
 COMMENT ON FUNCTION acemq._session_interval IS 'internal: a time that the session has SET, or NULL';
+
+CREATE OR REPLACE FUNCTION acemq._interval_setting(name text, default_unit text, stored interval)
+    RETURNS interval LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    value constant text := current_setting(name, true);
+BEGIN
+    IF value IS NULL OR value = '' THEN
+        RETURN stored;
+    END IF;
+    -- This is how a preloaded library shows a time.  If the table has the same, as it does by
+    -- default, we need not ask the slow pg_settings who has set it.
+    IF value ~ '^[0-9]+(ms|s|min|h|d)$' THEN
+        IF value::interval = stored THEN
+            RETURN stored;
+        END IF;
+    END IF;
+    RETURN coalesce(acemq._session_interval(name, default_unit), stored);
+END $$;
+COMMENT ON FUNCTION acemq._interval_setting IS
+    'internal: the time that the session has SET, or else the stored one';
+
+-- A shortcut for _duration(_interval_setting()), which the planner inlines.  The table's
+-- constraints have checked the range.
+CREATE OR REPLACE FUNCTION acemq._stored_duration(name text, stored interval) RETURNS interval
+    LANGUAGE sql STABLE
+AS $$
+    SELECT CASE WHEN coalesce(current_setting(name, true), '') = ''
+                 AND floor(date_part('epoch', stored)) * interval '1 s' = stored
+                THEN date_part('epoch', stored) * interval '1 s' END
+$$;
+COMMENT ON FUNCTION acemq._stored_duration IS
+    'internal: a stored time in seconds, or NULL if it needs rounding or the session may override it';

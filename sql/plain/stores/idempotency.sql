@@ -1,37 +1,84 @@
 -- The idempotency store.
+--
+-- PL/pgSQL sets up each expression that it reaches anew in every transaction, and PERFORM starts
+-- the executor.  So what a call rarely needs stands behind an IF.  test/bench/stores.py measures it.
 
-CREATE OR REPLACE FUNCTION acemq._idempotency_owner(key text, owner text) RETURNS text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._idempotency_check(key text, owner text) RETURNS text
+    LANGUAGE plpgsql
+AS $$
 BEGIN
-    owner := coalesce(owner, nullif(current_setting('acemq.owner', true), ''), acemq._session_name());
-    PERFORM acemq._require_text('key', key, 255), acemq._require_text('owner', owner, 64);
+    owner := coalesce(owner, nullif(current_setting('acemq.owner', true), ''));
+    IF key IS NULL OR key = '' OR length(key) > 255 OR owner = '' OR length(owner) > 64 THEN
+        PERFORM acemq._require_text('key', key, 255), acemq._require_text('owner', owner, 64);
+    END IF;
     IF current_setting('transaction_read_only')::boolean THEN
         RAISE read_only_sql_transaction USING MESSAGE = 'cannot change the idempotency store in a read-only transaction',
             HINT = 'Call it on the primary, in a read-write transaction.';
     END IF;
     RETURN owner;
 END $$;
+COMMENT ON FUNCTION acemq._idempotency_check IS
+    'internal: checks a call, and returns the owner that it or acemq.owner names, or NULL';
+
+CREATE OR REPLACE FUNCTION acemq._idempotency_owner(key text, owner text) RETURNS text
+    LANGUAGE sql
+AS $$
+    SELECT coalesce(acemq._idempotency_check(key, owner), acemq._session_name())
+$$;
 COMMENT ON FUNCTION acemq._idempotency_owner IS 'internal: checks a call, and returns the owner or its default';
 
 -- An INSERT would wait for an open transaction that has inserted the key.  The advisory lock shows one without waiting.
--- A transaction that inserts the key directly takes no such lock, so the call does wait for that one.
+-- A consumer or a library that inserts the key takes no such lock, so the call does wait for that one.
+-- A lock_timeout would avoid it, but at the price of a subtransaction for each claim.
 CREATE OR REPLACE FUNCTION acemq.idempotency_claim(key text, lease interval DEFAULT NULL, owner text DEFAULT NULL) RETURNS acemq.claim
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
-    s constant acemq.settings := acemq._settings();
+    known_state text;
+    known_until timestamptz;
+    stored_lease interval;
+    seed bigint;
+    at timestamptz;
+    is_ours boolean := false;
 BEGIN
-    owner := acemq._idempotency_owner(key, owner);
-    lease := acemq._duration('lease', coalesce(lease, acemq._session_interval('acemq.idempotency_lease', 'ms'), s.idempotency_lease), 1);
-    IF EXISTS (SELECT FROM acemq.idempotency WHERE message_id = key) THEN
+    owner := acemq._idempotency_check(key, owner);
+    IF lease IS NOT NULL THEN
+        lease := acemq._duration('lease', lease, 1);
+    END IF;
+    SELECT state, expires_at INTO known_state, known_until
+    FROM acemq.idempotency WHERE message_id = key;
+    IF known_until > clock_timestamp() THEN
+        RETURN CASE known_state WHEN 'CONFIRMED' THEN acemq.claim 'duplicate' ELSE 'in_progress' END;
+    END IF;
+
+    SELECT idempotency_lease, lock_seed INTO stored_lease, seed FROM acemq.settings;
+    IF NOT FOUND THEN
+        SELECT idempotency_lease, lock_seed INTO stored_lease, seed FROM acemq._settings();
+    END IF;
+    lease := coalesce(lease, acemq._stored_duration('acemq.idempotency_lease', stored_lease));
+    IF lease IS NULL THEN
+        lease := acemq._duration('lease',
+            acemq._interval_setting('acemq.idempotency_lease', 'ms', stored_lease), 1);
+    END IF;
+    IF owner IS NULL THEN
+        owner := acemq._session_name();
+    END IF;
+
+    at := clock_timestamp();
+    IF known_state IS NOT NULL THEN
         UPDATE acemq.idempotency SET state = 'CLAIMED', claimed_by = owner, recorded_at = at, expires_at = at + lease
-        FROM clock_timestamp() at
         WHERE message_id = (SELECT message_id FROM acemq.idempotency WHERE message_id = key AND expires_at <= clock_timestamp()
                             FOR UPDATE SKIP LOCKED);
-    ELSIF pg_try_advisory_xact_lock(hashtextextended(key, s.lock_seed)) THEN
-        INSERT INTO acemq.idempotency SELECT key, 'CLAIMED', owner, at, at + lease FROM clock_timestamp() at
+        is_ours := FOUND;
+    ELSIF pg_try_advisory_xact_lock(hashtextextended(key, seed)) THEN
+        INSERT INTO acemq.idempotency VALUES (key, 'CLAIMED', owner, at, at + lease)
         ON CONFLICT (message_id) DO NOTHING;
+        is_ours := FOUND;
     END IF;
-    RETURN CASE WHEN FOUND THEN 'claimed' WHEN acemq.idempotency_confirmed(key) THEN 'duplicate' ELSE 'in_progress' END;
+    IF is_ours THEN
+        RETURN acemq.claim 'claimed';
+    END IF;
+    RETURN CASE WHEN acemq.idempotency_confirmed(key) THEN 'duplicate' ELSE 'in_progress' END;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_claim(text, interval, text) IS
     'claims a key, and returns claimed (do the work), duplicate (the work is done) or in_progress (somebody else is doing it)';
@@ -49,18 +96,36 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_confirm(key text, retention interva
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
-    s constant acemq.settings := acemq._settings();
+    kept_for interval;
     held boolean;
+    at timestamptz;
 BEGIN
     owner := acemq._idempotency_owner(key, owner);
-    retention := acemq._duration('retention',
-        coalesce(retention, acemq._session_interval('acemq.idempotency_retention', 's'), s.idempotency_retention), 1);
+    IF retention IS NULL THEN
+        SELECT idempotency_retention INTO kept_for FROM acemq.settings;
+        kept_for := acemq._stored_duration('acemq.idempotency_retention', kept_for);
+    END IF;
+    IF kept_for IS NULL THEN
+        kept_for := acemq._duration('retention', coalesce(retention, acemq._interval_setting(
+            'acemq.idempotency_retention', 's', (acemq._settings()).idempotency_retention)), 1);
+    END IF;
+
+    -- The usual case.  A row with an xmax may be locked, and the retention must begin after the wait.
+    at := clock_timestamp();
+    UPDATE acemq.idempotency
+    SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = at, expires_at = at + kept_for
+    WHERE message_id = key AND state = 'CLAIMED' AND claimed_by = owner AND xmax = 0;
+    IF FOUND THEN
+        RETURN true;
+    END IF;
+
     SELECT state = 'CLAIMED' AND claimed_by = owner INTO held FROM acemq.idempotency WHERE message_id = key FOR UPDATE;
     IF NOT FOUND THEN
-        PERFORM pg_advisory_xact_lock(hashtextextended(key, s.lock_seed));
+        PERFORM pg_advisory_xact_lock(hashtextextended(key, (acemq._settings()).lock_seed));
         SELECT state = 'CLAIMED' AND claimed_by = owner INTO held FROM acemq.idempotency WHERE message_id = key FOR UPDATE;
     END IF;
-    INSERT INTO acemq.idempotency SELECT key, 'CONFIRMED', NULL, at, at + retention FROM clock_timestamp() at
+    at := clock_timestamp();
+    INSERT INTO acemq.idempotency VALUES (key, 'CONFIRMED', NULL, at, at + kept_for)
     ON CONFLICT (message_id) DO UPDATE
     SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = excluded.recorded_at, expires_at = excluded.expires_at;
     RETURN held IS TRUE;

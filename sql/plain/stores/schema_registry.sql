@@ -5,6 +5,8 @@ CREATE OR REPLACE FUNCTION acemq._not_found(state text, message text, hint text)
 BEGIN
     IF pg_is_in_recovery() THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = message || ' on this standby', HINT = 'Try again later, or ask the primary.';
+    ELSIF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        hint := 'If it is newer than your snapshot, try again in a new transaction.  ' || hint;
     END IF;
     RAISE USING ERRCODE = state, MESSAGE = message, HINT = hint;
 END $$;
@@ -22,6 +24,51 @@ BEGIN
                clock_timestamp())::acemq.schema_registry;
 END $$;
 COMMENT ON FUNCTION acemq._schema_entry IS 'internal: checked arguments as a row without id and version';
+
+-- What jsonb cannot read, such as a definition with comments, is compared without its line ends.
+CREATE OR REPLACE FUNCTION acemq._schema_content(definition text) RETURNS jsonb
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+DECLARE
+    byte_order_mark constant text := chr(65279);
+BEGIN
+    definition := replace(ltrim(definition, byte_order_mark), E'\r', '');
+    RETURN definition::jsonb;
+EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+    RETURN to_jsonb(replace(definition, E'\n', ''));
+END $$;
+COMMENT ON FUNCTION acemq._schema_content IS 'internal: an Avro definition without its layout';
+
+-- As schema_reverted_version() in src/registry/schema_compatibility.c.  It does not use _warn(),
+-- because a strict deploy that has always passed in this install would then fail.
+CREATE OR REPLACE FUNCTION acemq._schema_warn_if_reverted(entry acemq.schema_registry, version bigint)
+    RETURNS void LANGUAGE plpgsql
+AS $$
+DECLARE
+    versions_compared constant integer := 20;
+    content jsonb;
+    older record;
+    was_latest boolean := true;
+BEGIN
+    FOR older IN
+        SELECT schema_version, definition FROM acemq.schema_registry
+        WHERE subject = entry.subject AND schema_version < version AND lower(entry.format) = 'avro'
+        ORDER BY schema_version DESC, id DESC LIMIT versions_compared
+    LOOP
+        content := coalesce(content, acemq._schema_content(entry.definition));
+        IF acemq._schema_content(older.definition) = content THEN
+            EXIT WHEN was_latest;
+            RAISE WARNING 'the new latest version of subject "%" differs from version % only in layout',
+                entry.subject, older.schema_version
+                USING HINT = 'If that is not intended, roll back, or register the wanted definition '
+                             'with a space appended.';
+            EXIT;
+        END IF;
+        was_latest := false;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._schema_warn_if_reverted IS
+    'internal: warns if a new Avro version is an older one in another layout';
 
 -- The lock on the counter makes ids follow the order of commits.  Another round is needed if somebody writes without it.
 CREATE OR REPLACE FUNCTION acemq._schema_add(entry acemq.schema_registry, OUT stored acemq.schema_registry) LANGUAGE plpgsql AS $$
@@ -61,6 +108,9 @@ BEGIN
         INSERT INTO acemq.schema_registry
         VALUES (next_id, entry.subject, next_version, entry.format, entry.definition, entry.fingerprint, entry.registered_at)
         ON CONFLICT DO NOTHING;
+        IF FOUND AND entry.id IS NULL THEN
+            PERFORM acemq._schema_warn_if_reverted(entry, next_version);
+        END IF;
     END LOOP;
     RAISE serialization_failure USING MESSAGE = format('could not add a schema of subject "%s"', entry.subject), HINT = 'Try again.';
 END $$;

@@ -1,0 +1,263 @@
+"""A model of the idempotency store and the schema registry, and sessions that are checked against it.
+
+One thread takes turns between the sessions, so a seed decides the whole history.  No call is made that would wait for
+another session: test_claim_race.py and test_schema_registry.py have the real races.  A lease or retention is either an
+hour, or a millisecond that has passed before the next step.
+"""
+
+import collections
+import dataclasses
+import random
+
+import psycopg2
+
+from checks import await_until
+from cluster import fetch
+
+KEYS = ["a", "A", "a ", "é", "e"]
+OWNERS = ["ann", "bob"]
+SUBJECTS = ["orders", "parcels"]
+SESSIONS = 3
+CONFLICT = "40001"
+
+# The step tells two writes with the same content apart.  A confirmed key has no owner.
+Key = collections.namedtuple("Key", "owner in_force step")
+Schema = collections.namedtuple("Schema", "id subject version definition")
+SCHEMA_COLUMNS = "id, subject, schema_version, definition"
+
+
+class WrongAnswer(AssertionError):
+    """The database and the model disagree."""
+
+
+class Aborted(Exception):
+    """A call has failed as the model allows, which ends its transaction."""
+
+
+@dataclasses.dataclass(frozen=True)
+class State:
+    """The contents of the stores, or a transaction's changes to them.  A deleted key is None."""
+
+    keys: dict = dataclasses.field(default_factory=dict)
+    schemas: tuple = ()
+    messages: tuple = ()
+
+    def __add__(self, changes):
+        return State(self.keys | changes.keys, self.schemas + changes.schemas, self.messages + changes.messages)
+
+
+def answer_to_claim(row):
+    if row is None or not row.in_force:
+        return "claimed"
+    return "in_progress" if row.owner else "duplicate"
+
+
+class Session:
+    def __init__(self, model, number):
+        self.model, self.number, self.rng = model, number, model.rng
+        self.connection = self.connect()
+        self.snapshot, self.changes, self.savepoints = None, State(), []
+
+    def connect(self):
+        return self.model.db.connect(autocommit=True, options="-c lock_timeout=20s -c synchronous_commit=off")
+
+    # What the session should see.
+
+    @property
+    def latest(self):
+        return self.model.committed + self.changes
+
+    @property
+    def visible(self):
+        """The plain install cannot look past the transaction's snapshot."""
+        is_bound = self.model.db.is_plain and self.model.level != "READ COMMITTED"
+        return self.snapshot + self.changes if is_bound else self.latest
+
+    def is_stale(self, key):
+        return (self.model.level != "READ COMMITTED" and key not in self.changes.keys
+                and self.snapshot.keys.get(key) != self.model.committed.keys.get(key))
+
+    def uncommitted_elsewhere(self):
+        return sum((other.changes for other in self.model.sessions if other is not self), State())
+
+    def expect(self, query, arguments, answers, may_conflict=False):
+        """Run the query and return its answer, which is a value, a row or a SQLSTATE."""
+        failed = False
+        try:
+            row = (fetch(self.connection, query, arguments) or [(None,)])[0]
+            answer = row[0] if len(row) == 1 else row
+        except psycopg2.Error as error:
+            answer, failed = error.pgcode, True
+        self.model.history.append(f"{self.number}: {query} {arguments} -> {answer}")
+        if may_conflict or self.model.level == "SERIALIZABLE":
+            answers = [*answers, CONFLICT]
+        self.model.require(answer in answers, f"expected one of {answers}")
+        if failed:
+            raise Aborted
+        return answer
+
+    def execute(self, statement):
+        self.expect(statement, (), [None])
+
+    # The idempotency store.
+
+    def write(self, key, owner, span):
+        self.changes += State({key: Key(owner, span == "1 h", len(self.model.history))})
+        if span != "1 h":
+            fetch(self.connection, "SELECT pg_sleep(0.002)")
+
+    def arguments(self):
+        return self.rng.choice(KEYS), self.rng.choice(["1 h", "1 ms", "1 ms"]), self.rng.choice(OWNERS)
+
+    def claim(self):
+        key, lease, owner = self.arguments()
+        answer = answer_to_claim(self.visible.keys.get(key))
+        is_busy = key in self.uncommitted_elsewhere().keys
+        is_stale = self.model.db.is_plain and self.is_stale(key)
+        if answer == "claimed" and (is_busy or is_stale and self.latest.keys.get(key)):
+            answer = "in_progress"
+        if is_stale and is_busy and self.visible.keys.get(key) is None:
+            return  # its INSERT could wait for the other session
+        answers = [answer, "in_progress"] if is_busy else [answer]
+        answer = self.expect("SELECT acemq.idempotency_claim(%s, %s, %s)", (key, lease, owner), answers, is_stale)
+        self.model.seen[answer] += 1
+        if answer == "claimed":
+            self.model.seen["takeover"] += self.latest.keys.get(key) is not None
+            self.write(key, owner, lease)
+
+    def holds(self, key, owner):
+        row = self.visible.keys.get(key)
+        return row is not None and row.owner == owner
+
+    def confirm(self):
+        key, retention, owner = self.arguments()
+        if key not in self.uncommitted_elsewhere().keys:
+            held = self.expect("SELECT acemq.idempotency_confirm(%s, %s, %s)", (key, retention, owner),
+                               [self.holds(key, owner)], self.model.db.is_plain and self.is_stale(key))
+            self.model.seen[f"confirm {held}"] += 1
+            self.write(key, None, retention)
+
+    def forget(self):
+        key, _, owner = self.arguments()
+        if key not in self.uncommitted_elsewhere().keys and self.expect(
+                "SELECT acemq.idempotency_forget(%s, %s)", (key, owner), [self.holds(key, owner)], self.is_stale(key)):
+            self.model.seen["forget"] += 1
+            self.changes += State({key: None})
+
+    def ask_if_confirmed(self):
+        key = self.rng.choice(KEYS)
+        self.expect("SELECT acemq.idempotency_confirmed(%s)", (key,),
+                    [answer_to_claim(self.visible.keys.get(key)) == "duplicate"])
+
+    def purge(self):
+        busy = self.uncommitted_elsewhere().keys
+        expired = [key for key, row in self.visible.keys.items() if row and not row.in_force and key not in busy]
+        self.model.seen["purge"] += self.expect("SELECT acemq.idempotency_purge()", (), [len(expired)],
+                                                any(map(self.is_stale, KEYS)))
+        self.changes += State(dict.fromkeys(expired))
+
+    # The registry, and a message that must share the fate of the rest.
+
+    def register(self):
+        subject = self.rng.choice(SUBJECTS)
+        definition = f"{len(self.latest.schemas) // 4 + self.rng.randrange(2)}" + self.rng.choice(["", " ", "\r\né"])
+        query = f"SELECT {SCHEMA_COLUMNS} FROM acemq.schema_register(%s, 'text', %s)"
+        versions = [schema for schema in self.visible.schemas if schema.subject == subject]
+        if known := [schema for schema in versions if schema.definition == definition]:
+            self.expect(query, (subject, definition), known)
+            self.model.seen["known schema"] += 1
+        elif not self.uncommitted_elsewhere().schemas:
+            new = Schema(len(self.latest.schemas) + 1, subject, len(versions) + 1, definition)
+            self.expect(query, (subject, definition), [new if self.visible.schemas == self.latest.schemas else CONFLICT])
+            self.changes += State(schemas=(new,))
+
+    def look_up(self):
+        number = max(len(self.latest.schemas) + 1 - self.rng.randrange(6), 1)
+        self.expect(f"SELECT {SCHEMA_COLUMNS} FROM acemq.schema_by_id(%s)", (number,),
+                    [schema for schema in self.visible.schemas if schema.id == number] or ["AQ001"])
+
+    def schedule(self):
+        name = f"m{len(self.model.history)}"
+        self.expect("SELECT acemq.schedule_in('1 day', '', 'q', '1', message_id => %s)", (name,), [name])
+        self.changes += State(messages=(name,))
+
+    # Transactions.
+
+    def savepoint(self):
+        self.execute("SAVEPOINT s")
+        self.savepoints.append(self.changes)
+
+    def end_savepoint(self):
+        if self.savepoints:
+            before = self.savepoints.pop()
+            if self.rng.random() < 0.7:
+                self.execute("ROLLBACK TO s")
+                self.model.seen["undone by a savepoint"] += self.changes != before
+                self.changes = before
+            self.execute("RELEASE s")
+
+    def commit(self):
+        self.execute("COMMIT")
+        self.model.committed = self.latest
+        self.end()
+
+    def roll_back(self):
+        self.execute("ROLLBACK")
+        self.model.seen["schema rolled back"] += len(self.changes.schemas)
+        self.end()
+
+    def die(self):
+        db, pid = self.model.db, self.connection.get_backend_pid()
+        db.sql("SELECT pg_terminate_backend(%s)", (pid,))
+        await_until(lambda: not db.sql("SELECT FROM pg_stat_activity WHERE pid = %s", (pid,)), 60, interval=0.002)
+        self.model.history.append(f"{self.number}: killed")
+        self.model.seen["killed with changes"] += self.changes != State()
+        self.connection.close()
+        self.connection = self.connect()
+        self.end()
+
+    def end(self):
+        self.snapshot, self.changes, self.savepoints = None, State(), []
+        self.model.compare_tables()
+
+    def step(self):
+        if self.snapshot is None:
+            self.execute(f"BEGIN ISOLATION LEVEL {self.model.level}; SELECT NULL")
+            self.snapshot = self.model.committed
+        weights = {self.claim: 22, self.confirm: 12, self.forget: 12, self.ask_if_confirmed: 4, self.purge: 3,
+                   self.register: 9, self.look_up: 3, self.schedule: 1, self.savepoint: 6, self.end_savepoint: 10,
+                   self.commit: 14, self.roll_back: 3, self.die: 1}
+        (action,) = self.rng.choices(list(weights), list(weights.values()))
+        try:
+            action()
+        except Aborted:
+            self.roll_back()
+
+
+class Model:
+    """The stores of the database must be empty, and nothing else may purge them."""
+
+    def __init__(self, db, level, seed):
+        self.db, self.level, self.rng = db, level, random.Random(seed)
+        self.committed = State()
+        self.history = []
+        self.seen = collections.Counter()
+        self.sessions = [Session(self, number) for number in range(SESSIONS)]
+
+    def require(self, condition, text):
+        if not condition:
+            raise WrongAnswer("\n".join([*self.history[-40:], text]))
+
+    def compare_tables(self):
+        keys = [(key, "CLAIMED" if row.owner else "CONFIRMED", row.owner, row.in_force)
+                for key, row in self.committed.keys.items() if row]
+        for query, expected in [
+                ("SELECT message_id, state, claimed_by, expires_at > now() FROM acemq.idempotency", keys),
+                (f"SELECT {SCHEMA_COLUMNS} FROM acemq.schema_registry", self.committed.schemas),
+                ("SELECT message_id FROM acemq.outbox", [(name,) for name in self.committed.messages])]:
+            found = self.db.sql(query)
+            self.require(sorted(found) == sorted(expected), f"{query} differs in {set(found) ^ set(expected)}")
+
+    def run(self, steps):
+        for _ in range(steps):
+            self.rng.choice(self.sessions).step()
