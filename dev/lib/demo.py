@@ -21,7 +21,7 @@ sys.path.insert(0, os.path.join(TOP, "test", "lib"))
 
 from checks import await_until  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from rabbit import Broker  # noqa: E402
+from rabbit import Broker, Vhost  # noqa: E402
 from wire import properties_set  # noqa: E402
 
 COMMITS = 200
@@ -51,6 +51,7 @@ class Shop:
                               env={**os.environ, **self.cluster.environment("shop"), "PGUSER": self.user})
         print(textwrap.indent(done.stdout.rstrip("\n"), "    "), flush=True)
         expect(done.returncode == 0, "psql failed")
+        return done.stdout
 
     def value(self, query):
         return self.cluster.sql(query, dbname="shop")[0][0]
@@ -68,29 +69,23 @@ def set_up(cluster, vhost):
         ALTER DATABASE shop SET acemq.url = '{vhost.url()}';
         ALTER DATABASE shop SET acemq.password_file = '{password_file}';
         CREATE EXTENSION acemq;
-        CREATE TABLE orders (id int PRIMARY KEY, customer text NOT NULL, total numeric NOT NULL);
     """)
     await_until(lambda: shop.value("SELECT state FROM acemq.status") in ("idle", "relaying"), 15,
                 lambda: f"the worker relays; status is {cluster.sql('SELECT * FROM acemq.status', dbname='shop')}")
-    shop.run("""
-        SELECT acemq.declare_exchange('orders'), acemq.declare_queue('order-events'),
-               acemq.bind('order-events', 'orders', 'order.#');
-        SELECT acemq.topology_wait('60 s');
-        SELECT state, broker FROM acemq.status;
-    """)
+    shop.run("SELECT state, broker FROM acemq.status;")
     return shop
 
 
-def commit(shop):
-    heading("1. An order and its message, committed together")
+def webhook(shop: Shop) -> None:
+    heading("1. A webhook arrives twice: its key, its row and its message commit together, once")
+    shop.run(readme_block("FUNCTION receive_sale"))
     shop.run("""
-        BEGIN;
-        INSERT INTO orders VALUES (1, 'acme', 99.50);
-        SELECT acemq.outbox_add('orders', 'order.placed', '{"id": 1, "total": 99.50}',
-                                headers => '{"x-tenant": "acme", "x-items": 3}');
-        COMMIT;
-        SELECT acemq.outbox_sweep();
+        SELECT acemq.declare_queue('order-events'), acemq.bind('order-events', 'orders', 'order.#');
+        SELECT acemq.topology_wait('60 s');
     """)
+    answers = re.findall(r"^ (claimed|duplicate)$", shop.run(readme_block("SELECT receive_sale")), re.M)
+    expect(answers == ["claimed", "duplicate"], f"the deliveries got {answers}")
+    shop.run("SELECT acemq.outbox_sweep('60 s');")
 
 
 def read_back(vhost):
@@ -106,33 +101,46 @@ def read_back(vhost):
     for name, value in sorted(message.headers.items()):
         print(f"        {name:24} {value!r}")
     expect(json.loads(message.body) == {"id": 1, "total": 99.5}, "the body changed on the way")
-    expect(message.headers["x-tenant"] == "acme" and message.headers["x-items"] == 3, "headers are missing")
+    expect(message.headers["x-acemq-version"] == 1, "the schema's version is missing")
     expect(message.headers["x-acemq-id"] == message.properties.message_id, "two different message ids")
 
 
 def roll_back(shop, vhost):
-    heading("3. An order that is rolled back sends nothing")
+    heading("3. A rollback undoes the schema, the key, the row and the message")
     shop.run("""
         BEGIN;
-        INSERT INTO orders VALUES (2, 'acme', 12.00);
-        SELECT acemq.outbox_add('orders', 'order.placed', '{"id": 2, "total": 12.00}');
+        SELECT schema_version FROM acemq.schema_register('order.placed', 'json-schema', '{"required": ["id"]}');
+        SELECT receive_sale('event-2', '{"id": 2, "total": 12.00}');
         ROLLBACK;
-        SELECT acemq.outbox_sweep();
-        SELECT * FROM orders;
+        SELECT acemq.outbox_sweep('60 s');
     """)
+    left = ("SELECT schema_version, acemq.idempotency_confirmed('webhook:event-2') AS key_is_known,\n"
+            "       (SELECT count(*) FROM sales) AS sales FROM acemq.schema_latest('order.placed');")
+    shop.run(left)
+    expect(shop.cluster.sql(left, dbname="shop") == [(1, False, 1)], "the rollback left something behind")
     waiting = vhost.count("order-events")
     print(f"\n    messages in order-events: {waiting}")
     expect(waiting == 0, "a rolled-back message was sent")
 
 
+def schedule(shop: Shop, vhost: Vhost) -> None:
+    heading("4. A scheduled message arrives when it is due")
+    with vhost.collect("order-events") as consumer:
+        begun = time.monotonic()
+        shop.run("""SELECT acemq.schedule_in('2 s', 'orders', 'order.reminder', '{"id": 1}');""")
+        (message,) = consumer.wait(1, 60)
+    print(f"\n    {message.routing_key} arrived after {message.at - begun:.2f} s")
+    expect(message.at - begun >= 2, "it came early")
+
+
 def latency(shop, vhost):
-    heading(f"4. From COMMIT to the consumer, {COMMITS} commits one after the other")
+    heading(f"8. From COMMIT to the consumer, {COMMITS} commits one after the other")
     delays, commits = [], []
     connection = shop.cluster.connect("shop", autocommit=False)
     with vhost.collect("order-events") as consumer, connection.cursor() as cursor:
         for number in range(COMMITS):
-            cursor.execute("INSERT INTO orders VALUES (%s, 'acme', 1)", (number + 1000,))
-            cursor.execute("SELECT acemq.outbox_add('orders', 'order.placed', %s)", (json.dumps({"id": number}),))
+            cursor.execute("INSERT INTO sales VALUES (%s, 1)", (number + 1000,))
+            cursor.execute("SELECT acemq.outbox_add('orders', 'order.timed', %s)", (json.dumps({"id": number}),))
             begun = time.monotonic()
             connection.commit()
             commits.append(time.monotonic() - begun)
@@ -146,27 +154,33 @@ def latency(shop, vhost):
         print(f"    {label:38} {statistics.median(values) * 1000:6.2f}  {p99 * 1000:6.2f}  ms")
 
 
-def readme_block(number):
-    """One of the README's SQL blocks."""
+def readme_block(text):
+    """The README's SQL block that has this text."""
     with open(os.path.join(TOP, "README.md"), encoding="utf-8") as readme:
-        return re.findall(r"^```sql.*?\n(.*?)^```", readme.read(), re.S | re.M)[number]
+        (block,) = [block for block in re.findall(r"^```sql.*?\n(.*?)^```", readme.read(), re.S | re.M) if text in block]
+    return block
 
 
 def consume(shop):
-    heading("5. The README's example: a SQL function handles a queue")
-    shop.run(readme_block(0))
-    shop.run(readme_block(1))
+    heading("5. A SQL function handles a queue")
+    shop.run(readme_block("consumer_define"))
     shop.wait_for("SELECT count(*) = 1 FROM invoices WHERE (order_id, total) = (1, 99.50)")
-    shop.run(readme_block(2))
+    shop.run("SELECT * FROM invoices;")
 
 
 def duplicate_and_dead_letter(shop):
-    heading("6. A duplicate is skipped, and a bad order is retried and then kept as a dead letter")
-    shop.run(readme_block(3))
+    heading("6. It skips a duplicate, and a bad sale is retried and then kept as a dead letter")
+    shop.run("""
+        SELECT acemq.outbox_add('', 'billing', '{"id": 1, "total": 99.50}', message_id => 'event-1');
+        SELECT acemq.outbox_add('', 'billing', '{"id": 2, "total": -5}', message_id => 'event-2');
+    """)
     shop.wait_for("SELECT (duplicates, retried, dead_lettered) = (1, 2, 1) FROM acemq.consumers")
-    shop.run(readme_block(4) + readme_block(5))
+    shop.run("""
+        SELECT duplicates, retried, dead_lettered FROM acemq.consumers;
+        SELECT message_id, payload, error_code FROM acemq.dead_letters;
+    """)
     expect(shop.value("SELECT count(*) FROM invoices") == 1, "a duplicate or a failed handler left a row")
-    expect(shop.value("SELECT array_agg(message_id) FROM acemq.dead_letters") == ["order-2"], "no dead letter")
+    expect(shop.value("SELECT array_agg(message_id) FROM acemq.dead_letters") == ["event-2"], "no dead letter")
 
 
 def retry(shop):
@@ -177,11 +191,21 @@ def retry(shop):
 
 
 def health(shop):
-    heading("8. Status")
+    heading("9. Status")
     shop.run("""
         SELECT published, failed, returned, pending FROM acemq.status;
         SELECT "check", ok, detail FROM acemq.doctor();
     """)
+
+
+def on_either_install(shop: Shop, vhost: Vhost) -> None:
+    webhook(shop)
+    read_back(vhost)
+    roll_back(shop, vhost)
+    schedule(shop, vhost)
+    consume(shop)
+    duplicate_and_dead_letter(shop)
+    retry(shop)
 
 
 def main():
@@ -190,13 +214,8 @@ def main():
     with Cluster() as cluster, Broker() as broker:
         vhost = broker.vhost()
         shop = set_up(cluster, vhost)
-        commit(shop)
-        read_back(vhost)
-        roll_back(shop, vhost)
+        on_either_install(shop, vhost)
         latency(shop, vhost)
-        consume(shop)
-        duplicate_and_dead_letter(shop)
-        retry(shop)
         health(shop)
         print("\nDone: both servers are being stopped.", flush=True)
 

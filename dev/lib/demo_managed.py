@@ -10,7 +10,7 @@ from rabbit import Broker, Vhost
 
 
 def outage(shop: demo.Shop, relay: Relay, vhost: Vhost) -> None:
-    demo.heading("4. While no relay runs, messages wait and the doctor says so")
+    demo.heading("8. While no relay runs, messages wait and the doctor says so")
     demo.expect(relay.stop() == 0, "the relay did not stop cleanly")
     shop.run("""SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 1}', message_id => 'shipped-1');""")
     shop.run('SELECT "check", detail, hint FROM acemq.doctor() WHERE NOT ok \\gx')
@@ -30,20 +30,9 @@ def main() -> None:
         demo.heading("Setting up")
         print("    $ acemq-relay sql | psql\n    $ acemq-relay run &")
         with Relay(database, vhost, PGUSER=OWNER) as relay:
-            shop.run("""
-                SELECT current_user, current_setting('is_superuser') AS is_superuser, acemq.version();
-                CREATE TABLE orders (id int PRIMARY KEY, customer text NOT NULL, total numeric NOT NULL);
-                SELECT acemq.declare_exchange('orders'), acemq.declare_queue('order-events'),
-                       acemq.bind('order-events', 'orders', 'order.#');
-                SELECT acemq.topology_wait('60 s');
-            """)
-            demo.commit(shop)
-            demo.read_back(vhost)
-            demo.roll_back(shop, vhost)
+            shop.run("SELECT current_user, current_setting('is_superuser') AS is_superuser, acemq.version();")
+            demo.on_either_install(shop, vhost)
             outage(shop, relay, vhost)
-            demo.consume(shop)
-            demo.duplicate_and_dead_letter(shop)
-            demo.retry(shop)
             demo.health(shop)
         print("\nDone: the relay and both servers are being stopped.", flush=True)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Compare runs of test/bench/run, and write their figures into docs/reference/performance.md.
+"""Compare runs of test/bench/run, and write their figures into docs/reference/performance.md and README.md here.
 
     test/bench/page.py first.json second.json
 
@@ -14,7 +14,8 @@ import pathlib
 import re
 import statistics
 
-PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/reference/performance.md"
+TOP = pathlib.Path(__file__).resolve().parents[2]
+PAGES = [TOP / "docs/reference/performance.md", TOP / "test/bench/README.md"]
 AGREEMENT = 1.15
 
 
@@ -29,9 +30,15 @@ def ratio_cell(ratios):
     return f"{rounded(statistics.mean(ratios))} x"
 
 
+def replace_row(page: pathlib.Path, name: str, cells: list[str]) -> bool:
+    text, found = re.subn(rf"^\| {re.escape(name)} \|([^|\n]*\|){{{len(cells)}}}",
+                          f"| {name} | {' | '.join(cells)} |", page.read_text(), flags=re.M)
+    page.write_text(text)
+    return found > 0
+
+
 def write(runs):
     """Replace the value and the ratios of each row that the runs have measured, and print the runs' ratios."""
-    text = PAGE.read_text()
     by_name = collections.defaultdict(list)
     for run in runs:
         for figure in run["figures"]:
@@ -41,12 +48,10 @@ def write(runs):
         columns = list(zip(*(figure["ratios"] for figure in figures)))
         value = rounded(statistics.mean(figure["value"] for figure in figures), 3 if unit == "instructions" else 2)
         cells = [f"{value} {unit}", *map(ratio_cell, columns)]
-        text, found = re.subn(rf"^\| {re.escape(name)} \|([^|]*\|){{{len(cells)}}}",
-                              f"| {name} | {' | '.join(cells)} |", text, flags=re.M)
+        found = any(replace_row(page, name, cells) for page in PAGES)
         compared = "".join(f"  {' '.join(f'{r:5.2f}' for r in ratios)} ({max(ratios) / min(ratios) - 1:3.0%} apart)"
                            for ratios in columns)
         print(f"{name:52}{compared}{'' if found else '  not on the page'}")
-    PAGE.write_text(text)
 
 
 def main():

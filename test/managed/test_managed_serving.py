@@ -1,8 +1,6 @@
 """acemq-relay serving the consumers of ordinary roles, with several processes."""
 
 import contextlib
-import pathlib
-import re
 import signal
 
 import pytest
@@ -13,8 +11,6 @@ from managed import OWNER, Relay, plain_database
 from pooler import PgBouncer
 from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers
 
-README = (pathlib.Path(__file__).parents[2] / "README.md").read_text()
-
 
 @contextlib.contextmanager
 def consuming(db, name, **environment):
@@ -23,23 +19,6 @@ def consuming(db, name, **environment):
             yield process
         finally:
             print(process.logged())
-
-
-@pytest.mark.quick
-def test_the_readme_runs_as_the_owner(plain, vhost):
-    example, consumer, invoices, more, counters, dead = re.findall(r"^```sql.*?\n(.*?)^```", README, re.S | re.M)[:6]
-    owner = plain.connect(True, user=OWNER)
-    with Relay(plain, vhost, PGUSER=OWNER):
-        fetch(owner, example)
-        fetch(owner, consumer)
-        eventually(lambda: fetch(owner, invoices))
-        for statement in more.replace("sweep()", "sweep('60 s')").splitlines():
-            fetch(owner, statement)
-        eventually(lambda: fetch(owner, counters) == [(1, 2, 1)])
-        assert fetch(owner, invoices) == [(1, 99.5)]
-        assert fetch(owner, dead) == [("order-2", {"id": 2, "total": -5}, "23514")]
-        eventually(lambda: {check for check, *_ in fetch(owner, "SELECT * FROM acemq.doctor() WHERE NOT ok")}
-                   <= {"dead letters"})
 
 
 def test_the_set_consumer_is_enough_behind_a_pooler(db):

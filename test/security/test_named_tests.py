@@ -1,4 +1,4 @@
-"""docs/internals/reliability.md names the tests behind each guarantee: they exist."""
+"""test/RELIABILITY.md names the tests behind each guarantee: they exist."""
 
 import pathlib
 import re
@@ -7,7 +7,7 @@ TOP = pathlib.Path(__file__).parents[2]
 
 
 def test_the_tests_it_names():
-    text = (TOP / "docs/internals/reliability.md").read_text(encoding="utf-8")
+    text = (TOP / "test/RELIABILITY.md").read_text(encoding="utf-8")
     named = re.findall(r"`((?:test/\w+/)?\w+\.(?:py|sql))(?:::(\w+))?`", text)
     assert len(named) > 20
     for file, function in named:
@@ -17,6 +17,12 @@ def test_the_tests_it_names():
 
 
 def test_every_file_of_this_tier_is_named():
-    page = (TOP / "docs/internals/reliability.md").read_text(encoding="utf-8")
+    page = (TOP / "test/RELIABILITY.md").read_text(encoding="utf-8")
     for path in pathlib.Path(__file__).parent.glob("test_*.py"):
         assert path.name in page or path.name == "test_named_tests.py", path.name
+
+
+def test_every_guarantee_has_a_test():
+    promised = re.findall(r"^- \*\*(G\d+) ", (TOP / "docs/reference/guarantees.md").read_text(encoding="utf-8"), re.M)
+    rows = re.findall(r"^\| (G[^|]*) \| `test/", (TOP / "test/RELIABILITY.md").read_text(encoding="utf-8"), re.M)
+    assert promised and set(promised) == set(", ".join(rows).split(", "))

@@ -10,3 +10,15 @@ BEGIN
     PERFORM acemq.outbox_add('shop', 'order.placed', to_jsonb(placed),
                              message_id => 'placed-' || id, correlation_id => 'order-' || id);
 END $$;
+
+-- A webhook that is delivered twice places one order.
+CREATE FUNCTION receive_order(event_id text, o jsonb) RETURNS acemq.claim LANGUAGE plpgsql AS $$
+DECLARE
+    claim acemq.claim := acemq.idempotency_claim('webhook:' || event_id);
+BEGIN
+    IF claim = 'claimed' THEN
+        PERFORM place_order(o['id']::bigint, o ->> 'customer', o['total']::numeric, o ->> 'currency');
+        PERFORM acemq.idempotency_confirm('webhook:' || event_id, retention => '7 days');
+    END IF;
+    RETURN claim;
+END $$;

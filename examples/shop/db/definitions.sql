@@ -2,6 +2,8 @@
 
 BEGIN;
 SELECT acemq.deploy_begin('shop');
+SELECT id FROM acemq.schema_register('order.placed', 'json-schema',
+                                     '{"required": ["id", "customer", "total", "currency"]}');
 SELECT acemq.declare_exchange('shop');
 
 SELECT acemq.declare_queue('billing');
