@@ -168,7 +168,8 @@ class Session:
             self.model.seen["known schema"] += 1
         elif not self.uncommitted_elsewhere().schemas:
             new = Schema(len(self.latest.schemas) + 1, subject, len(versions) + 1, definition)
-            self.expect(query, (subject, definition), [new if self.visible.schemas == self.latest.schemas else CONFLICT])
+            sees_all = self.visible.schemas == self.latest.schemas
+            self.expect(query, (subject, definition), [new if sees_all else CONFLICT])
             self.changes += State(schemas=(new,))
 
     def look_up(self):
