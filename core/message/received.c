@@ -207,7 +207,6 @@ read_expires_at(const Received *message, const char *exchange)
 typedef struct Death
 {
 	WireBytes queue;
-	WireBytes reason;
 	WireBytes exchange;
 	WireBytes routing_key;
 } Death;
@@ -240,7 +239,6 @@ read_death(const Received *message, int position, Death *death)
 		return false;
 
 	death->queue = received_field_text(wire_table_find(&fields, "queue"));
-	death->reason = received_field_text(wire_table_find(&fields, "reason"));
 	death->exchange = received_field_text(wire_table_find(&fields, "exchange"));
 	death->routing_key = received_field_text(&keys->value.list.items[0]); /* the others are those of CC */
 	return death->queue.len > 0 && death->routing_key.len <= ACEMQ_MAX_SHORTSTR;
@@ -276,26 +274,15 @@ follow_copy(Received *message)
 }
 
 static void
-follow_records(Received *message, int first_death)
+follow_records(Received *message)
 {
 	Death death;
 
-	for (int i = first_death; !follow_copy(message) && read_death(message, i, &death); i++)
+	for (int i = 0; !follow_copy(message) && read_death(message, i, &death); i++)
 	{
 		if (explains_route(&death, message))
 			set_route(message, death.exchange, death.routing_key);
 	}
-}
-
-void
-received_as_dead_letter(Received *message)
-{
-	Death death;
-
-	if (message->is_rerouted || !read_death(message, 0, &death) || wire_bytes_equal(death.reason, "expired"))
-		return;
-	set_route(message, death.exchange, death.routing_key);
-	follow_records(message, 1);
 }
 
 /* ---- the whole message ---- */
@@ -313,7 +300,7 @@ received_read(Received *message, const char *exchange, const char *routing_key, 
 	message->exchange = wire_bytes(exchange);
 	message->routing_key = wire_bytes(routing_key);
 	message->is_rerouted = false;
-	follow_records(message, 0);
+	follow_records(message);
 
 	/* The libraries write the two equal.  If they differ, the headers were copied from another message. */
 	message->id = either(basic->message_id, received_text(message, HEADER_ID));

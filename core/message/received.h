@@ -62,13 +62,6 @@ typedef struct Received
 extern void received_read(Received *message, const char *exchange, const char *routing_key, WireBytes properties,
                           WireBytes body);
 
-/*
- * For a caller that knows it to be a dead letter, by whatever exchange it has come:
- * take the first route from x-death.  An expiry does not count here, because it is
- * also a common way to delay a message.
- */
-extern void received_as_dead_letter(Received *message);
-
 /* A header as text: a string, a byte array or an integer.  Absent if it is missing, empty or of another kind. */
 extern WireBytes received_text(const Received *message, const char *header);
 extern WireBytes received_field_text(const WireField *field);

@@ -221,7 +221,6 @@ choose_batch(Replay *replay, Batch *batch)
 	{
 		bool late;
 
-		received_as_dead_letter(&message);
 		if (batch->count == wanted)
 			broker_delivery_free(backend_link_conn(replay->link), delivery); /* it was only read ahead */
 		else if (selection_matches(&replay->selection, &message, replay->shown_queue, delivery->redelivered))
@@ -340,7 +339,6 @@ publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
 	Received message;
 
 	received_read(&message, delivery->exchange, delivery->routing_key, delivery->properties, WIRE_ABSENT);
-	received_as_dead_letter(&message);
 	if (copy.routing_key == NULL)
 		copy.routing_key = pnstrdup(message.routing_key.data, message.routing_key.len);
 	copy.properties = copy_properties(replay, &message);

@@ -157,14 +157,18 @@ def test_peek_replay_and_resend(db):
 
 
 @pytest.mark.extension_only("replay")
-def test_replay_from_a_dead_letter_exchange_of_ones_own(db):
+@pytest.mark.parametrize("key", ["q", pytest.param("failed", marks=pytest.mark.long_only)])
+def test_replay_goes_by_the_key_that_peek_shows_behind_a_dead_letter_exchange_of_ones_own(db, key):
     db.vhost.declare("dead", "own.dlx")
-    db.vhost.declare("q", "mail", "mail.*", x_dead_letter_exchange="own.dlx", x_dead_letter_routing_key="failed")
+    db.vhost.declare("q", "mail", "mail.*", x_dead_letter_exchange="own.dlx", x_dead_letter_routing_key=key)
+    db.vhost.declare("again", "retries", key)
+    db.sql(f"CREATE FUNCTION has_key(m acemq.message) RETURNS boolean RETURN (m).routing_key = '{key}'")
     send(db, "m")
     reject(db)
     await_depth(db, "dead", 1)
-    db.sql("SELECT * FROM acemq.replay('dead', exchange => 'mail')")
-    assert db.vhost.get("q", WAIT).routing_key == KEY
+    assert db.sql("SELECT exchange, routing_key FROM acemq.peek('dead')") == [("own.dlx", key)]
+    assert db.value("SELECT moved FROM acemq.replay('dead', exchange => 'retries', filter => 'has_key')") == 1
+    assert db.vhost.get("again", WAIT).routing_key == key
 
 
 @pytest.mark.extension_only("replay")
