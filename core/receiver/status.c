@@ -15,6 +15,8 @@
 #include "config/settings.h"
 #include "stream.h"
 
+#include "lib/stringinfo.h"
+
 #define REPORT_AFTER_MS 5000 /* a wait this long is shown as a problem */
 #define REPORT_FAILED   10   /* and so are this many failed calls in a row */
 
@@ -62,6 +64,23 @@ status_define(ConsumerStatus *status, const ConsumerSpec *definition)
 	strlcpy(status->stats.queue, definition->queue, sizeof(status->stats.queue));
 }
 
+/* An error or a problem can quote a message, whose sender must not be able to forge lines of the log. */
+static char *
+escape_controls(const char *text)
+{
+	StringInfoData escaped;
+
+	initStringInfo(&escaped);
+	for (; *text != '\0'; text++)
+	{
+		if ((unsigned char) *text < ' ' || *text == '\x7f')
+			appendStringInfo(&escaped, "\\x%02x", *text);
+		else
+			appendStringInfoChar(&escaped, *text);
+	}
+	return escaped.data;
+}
+
 /* ---- counting ---- */
 
 void
@@ -80,10 +99,11 @@ status_count_absorbed(ConsumerStatus *status, const JobResult *report, StepClock
 	if (clock->now < status->log_at)
 		return;
 	status->log_at = TimestampTzPlusMilliseconds(clock->now, LOG_EVERY_MS);
-	ereport(LOG, (errmsg("acemq: consumer \"%s\" absorbed an error: %s", status->stats.name, report->error),
-	              errdetail("It has cost no message an attempt.  Such errors so far: %lld.",
-	                        (long long) status->stats.counters.absorbed),
-	              errhint("They are logged once a minute at most.")));
+	ereport(LOG,
+	        (errmsg("acemq: consumer \"%s\" absorbed an error: %s", status->stats.name, escape_controls(report->error)),
+	         errdetail("It has cost no message an attempt.  Such errors so far: %lld.",
+	                   (long long) status->stats.counters.absorbed),
+	         errhint("They are logged once a minute at most.")));
 }
 
 /* Start to measure the time without progress anew. */
@@ -269,7 +289,7 @@ why_stalled(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 	                   entirely ? "" : " with one of its messages", blocked_by(status, activity->borrower, clock),
 	                   shows_error ? "; last error: " : "", shows_error ? status->stats.last_error : "");
 	if (!status->stalled)
-		ereport(LOG, (errmsg("acemq: consumer \"%s\" has made %s", status->stats.name, problem),
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" has made %s", status->stats.name, escape_controls(problem)),
 		              errhint("See acemq.consumers, and its handler in pg_stat_activity.")));
 	status->stalled = status->problem_logged = true;
 	return problem;
@@ -373,7 +393,7 @@ change_state(ConsumerStatus *status, ConsumerState state, const char *problem, S
 	ConsumerStats *stats = &status->stats;
 
 	if (state == CONSUMER_STOPPED)
-		ereport(LOG, (errmsg("acemq: consumer \"%s\" is stopped: %s", stats->name, problem),
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" is stopped: %s", stats->name, escape_controls(problem)),
 		              errhint("Its messages stay in queue \"%s\".", stats->queue)));
 	status->problem_logged |= state == CONSUMER_STOPPED;
 	if (state != stats->state)
@@ -405,7 +425,7 @@ log_problem(ConsumerStatus *status, const Conditions *conditions, StepClock *clo
 	else if (!status->problem_logged && status->problem_since != 0 &&
 	         step_elapsed(clock, status->problem_since, LOG_AFTER_MS))
 	{
-		ereport(LOG, (errmsg("acemq: consumer \"%s\" has a problem: %s", stats->name, stats->problem),
+		ereport(LOG, (errmsg("acemq: consumer \"%s\" has a problem: %s", stats->name, escape_controls(stats->problem)),
 		              errhint("See acemq.consumers and acemq.doctor().")));
 		status->problem_logged = true;
 	}
