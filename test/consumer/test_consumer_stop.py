@@ -1,6 +1,7 @@
 """A queue's consumer with on_error "stop": stop_after, consumer_resume, consumer_skip and the delivery limit."""
 
 import json
+import pathlib
 
 import psycopg2
 import pytest
@@ -186,6 +187,37 @@ def test_a_stop_waits_for_an_open_deploy(db):
     session.close()
     await_stop(db, 1)
     assert numbers(db) == []
+
+
+@pytest.mark.both_installs(long=True)
+def test_the_log_gets_no_control_character_of_a_message(db):
+    prepare(db, 0, [], "RAISE 'cannot book %', m.payload #>> '{}';")
+    publish(db, "it\nLOG:  of the body", message_id="m1\r\nLOG:  of the id\x1b[2J")
+    define(db)
+    eventually(lambda: r'failed at message "m1\x0d\x0aLOG:  of the id\x1b[2J": exhausted 1 attempt: '
+                       r"cannot book it\x0aLOG:  of the body" in pathlib.Path(db.cluster.log).read_text("latin-1"))
+
+
+@pytest.mark.both_installs(long=True)
+def test_a_low_delivery_limit_warns_when_it_meets_an_ordered_consumer_that_stops(db):
+    def warnings(*statements):
+        session = db.connect()
+        for statement in statements:
+            session.cursor().execute(f"SELECT acemq.{statement}")
+        session.close()
+        return sum('"c" can lose its order' in notice for notice in session.notices)
+
+    def defined(**options):
+        return f"consumer_define('c', 'q', 'handle', '{json.dumps(options)}')"
+
+    handler(db)
+    both = defined(on_error="stop", **ORDERED)
+    for limit, expected in {0: 1, 3: 1, 19: 1, 20: 0, 100: 0, -1: 0}.items():
+        queue = f"""declare_queue('q', arguments => '{{"x-delivery-limit": {limit}}}')"""
+        assert warnings(queue, both, queue, both, "consumer_alter('c', prefetch => 5)") == expected
+        assert warnings(both, queue) == expected
+        assert warnings(queue, defined(**ORDERED), "consumer_alter('c', on_error => 'stop')") == expected
+        assert warnings(queue, defined(on_error="stop"), defined(**ORDERED)) == 0
 
 
 def test_a_successor_stays_stopped(db):

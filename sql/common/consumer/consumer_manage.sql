@@ -98,6 +98,7 @@ BEGIN
     END IF;
     PERFORM acemq._consumer_note_role(c);
     PERFORM acemq._consumer_added(c);
+    PERFORM acemq._warn_of_delivery_limit(c.queue);
     RETURN true;
 END
 $$;
@@ -107,13 +108,16 @@ CREATE OR REPLACE FUNCTION acemq._consumer_update(c acemq.consumer) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+    old constant acemq.consumer := (SELECT t FROM acemq.consumer t WHERE t.name = c.name);
     assignments text;
 BEGIN
-    PERFORM acemq._warn_of_changed_keys(c, old) FROM acemq.consumer old WHERE old.name = c.name;
+    PERFORM acemq._warn_of_changed_keys(c, old);
     -- Assigning "paused" would resume a stream reader that has stopped at an error.
     SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
     EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
     PERFORM acemq._consumer_note_role(c);
+    PERFORM acemq._warn_of_delivery_limit(c.queue)
+    WHERE (c.queue, c.ordered_by, c.on_error) IS DISTINCT FROM (old.queue, old.ordered_by, old.on_error);
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_update IS 'internal: stores the changed definition of a consumer';

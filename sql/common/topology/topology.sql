@@ -71,6 +71,9 @@ COMMENT ON FUNCTION acemq.declare_exchange IS 'declares a durable exchange when 
 
 CREATE OR REPLACE FUNCTION acemq.declare_queue(name text, type text = 'quorum', dead_letter boolean = true, arguments jsonb = NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    old_limit constant jsonb := (SELECT d.definition #> '{arguments, x-delivery-limit}'
+                                 FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = $1);
 BEGIN
     type := lower(coalesce(type, 'quorum') COLLATE "C");
     dead_letter := coalesce(dead_letter, true);
@@ -91,6 +94,9 @@ BEGIN
     END IF;
     PERFORM acemq._declare('queue', name,
         jsonb_build_object('type', type, 'dead_letter', dead_letter, 'arguments', arguments));
+    IF arguments -> 'x-delivery-limit' IS DISTINCT FROM old_limit THEN
+        PERFORM acemq._warn_of_delivery_limit(name);
+    END IF;
 END $$;
 COMMENT ON FUNCTION acemq.declare_queue IS
     'declares a durable queue, by default with a dead-letter queue, when this transaction commits';
