@@ -104,7 +104,7 @@ acemq_worker_main(Datum arg)
 /*
  * A handled message that is not acknowledged takes effect twice if its key
  * expires while the server is off.  So a worker with handler processes leaves
- * in order, unless it has had its chance.  The postmaster sends the signal twice.
+ * in order.  The postmaster sends the signal twice.
  */
 static void
 handle_sigterm(SIGNAL_ARGS)
@@ -114,7 +114,7 @@ handle_sigterm(SIGNAL_ARGS)
 	slot_note_request();
 	if (ShutdownRequestPending)
 		return;
-	if (own_slot != NULL && !told_to_leave(own_slot) && pg_atomic_read_u32(&own_slot->consumers.handlers) > 0 &&
+	if (own_slot != NULL && pg_atomic_read_u32(&own_slot->consumers.handlers) > 0 &&
 	    timer_settime(stop_timer, 0, &(struct itimerspec){.it_value.tv_sec = STOP_S}, NULL) == 0)
 		SignalHandlerForShutdownRequest(COMPAT_SIGNAL_ARGS);
 	else
@@ -247,9 +247,8 @@ serve(AcemqSlot *slot)
 		sleep_until_needed();
 	}
 	leaving = true;
-	/* Give running handlers a moment. */
-	deadline =
-	    TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ShutdownRequestPending ? STOP_S * 1000 : ACEMQ_LEAVE_MS / 2);
+	/* Running handlers may finish until SIGTERM cancels them, which follows a request to leave after ACEMQ_LEAVE_MS. */
+	deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), STOP_S * 1000);
 	while (receiver_leave() && GetCurrentTimestamp() < deadline)
 		if (!receiver_step())
 			wait_for_work(NULL, 0, Min(receiver_next_deadline(), deadline));

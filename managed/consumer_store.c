@@ -36,6 +36,23 @@ move_store_advance(const ConsumerSpec *definition, bool finish)
 	return may_leave;
 }
 
+StoreResult
+consumer_store_prefetch(const ConsumerSpec *definition, int most_requeued, int *chosen, const char **error)
+{
+	Statement statement = {"SELECT acemq._consume_prefetch($1, $2, $3)" NO_FLUSH,
+	                       3,
+	                       {{(const char *) &definition->id, UUID_LEN},
+	                        parameter_int(definition->generation),
+	                        parameter_int(most_requeued)}};
+	PGresult *rows = NULL;
+	StoreResult result = database_try(&statement, 1, &rows, error);
+
+	if (result == STORE_DONE)
+		*chosen = (int) result_int(rows, 0, 0, 0);
+	PQclear(rows);
+	return result;
+}
+
 /* The plain SQL install has no stream readers. */
 bool
 consumer_store_pin(const JobHeader *job, const char *start)

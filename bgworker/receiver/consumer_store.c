@@ -8,11 +8,13 @@
  */
 #include "host/consumer_store.h"
 
+#include "consumer/consumer_table.h"
 #include "jobs/stream_position.h"
 #include "process/db.h"
 #include "process/durability.h"
 #include "queue_watch.h"
 
+#include "catalog/pg_type.h"
 #include "storage/fd.h"
 #include "utils/wait_event.h"
 
@@ -21,6 +23,12 @@ typedef struct Start
 	const JobHeader *job;
 	const char *start;
 } Start;
+
+typedef struct PrefetchCall
+{
+	Datum arguments[3];
+	int chosen;
+} PrefetchCall;
 
 StoreResult
 consumer_store_transact(void (*work)(void *), void *argument, const char *activity, const char **error)
@@ -44,6 +52,31 @@ bool
 consumer_store_pin(const JobHeader *job, const char *start)
 {
 	return db_run(write_start, &(Start){job, start}, "starting a stream reader") == DB_DONE;
+}
+
+/* For db_run(). */
+static void
+call_prefetch(void *arg)
+{
+	static SavedPlan select = {"SELECT acemq._consumer_prefetch($1, $2, $3)::bigint", 3, {UUIDOID, INT8OID, INT8OID}};
+	PrefetchCall *call = arg;
+	AsOwner save;
+
+	consumer_table_as_owner(&save);
+	(void) saved_plan_run(&select, call->arguments, NULL);
+	call->chosen = (int) spi_int64(0, 1);
+	as_owner_end(&save);
+}
+
+StoreResult
+consumer_store_prefetch(const ConsumerSpec *definition, int most_requeued, int *chosen, const char **error)
+{
+	PrefetchCall call = {
+	    {PointerGetDatum(&definition->id), Int64GetDatum(definition->generation), Int64GetDatum(most_requeued)}};
+	StoreResult result = consumer_store_transact(call_prefetch, &call, "starting an ordered consumer", error);
+
+	*chosen = call.chosen;
+	return result;
 }
 
 XLogRecPtr

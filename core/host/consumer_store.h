@@ -12,6 +12,7 @@
 
 #include "amqp/broker.h"
 #include "copy_store.h"
+#include "definitions.h"
 #include "jobs/job.h"
 
 #include "access/xlogdefs.h"
@@ -22,6 +23,10 @@ extern StoreResult consumer_store_transact(void (*work)(void *), void *argument,
 
 /* Replace a stream reader's relative starting point.  False if that could not be written. */
 extern bool consumer_store_pin(const JobHeader *job, const char *start);
+
+/* Call acemq._consumer_prefetch().  With STORE_DONE, *chosen is its result. */
+extern StoreResult consumer_store_prefetch(const ConsumerSpec *definition, int most_requeued, int *chosen,
+                                           const char **error);
 
 /* Flush the commits of all results so far, and return a position past them. */
 extern XLogRecPtr consumer_store_flush(void);

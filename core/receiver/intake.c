@@ -25,6 +25,7 @@
 #include "identify.h"
 #include "move.h"
 #include "pacing.h"
+#include "prefetch.h"
 #include "redelivery.h"
 #include "repeats.h"
 #include "status.h"
@@ -82,7 +83,8 @@ struct Intake
 	Backlog *backlog;
 	Borrower borrower;
 	Pacing pacing;
-	int prefetch; /* of the present subscriptions */
+	int prefetch; /* that was wanted for the present subscriptions */
+	int granted;  /* that they have, or 0 until it is chosen; see prefetch.c */
 	int nsubscriptions;
 	Subscription *subscriptions[ACEMQ_MAX_HANDLERS];
 	bool attaching;              /* a stream reader that has not got its first message */
@@ -91,6 +93,7 @@ struct Intake
 	TimestampTz renewing_since;  /* 0: it is not renewing its subscription */
 
 	Redelivery redelivery;
+	Prefetch lowering;
 	Move move;
 	ConsumerStatus status;
 };
@@ -186,6 +189,9 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 {
 	intake->dropped = definition == NULL;
 	intake->outdated = false;
+	if (definition != NULL && definition->keeps_order)
+		for (int i = 0; i < intake->nsubscriptions; i++)
+			subscription_keep_order(intake->subscriptions[i]);
 	if (definition == NULL || definition->shape != intake->definition.shape)
 		drain(intake, clock);
 	if (definition == NULL)
@@ -297,6 +303,7 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 	delivery = delivery_create(&job, message, may_spill, &error);
 	pacing_limit(&intake->pacing, &intake->definition, &delivery->job);
 	subscription_add(subscription, delivery);
+	prefetch_take_delivery(&intake->lowering, subscription, clock);
 	intake->renew_at = TimestampTzPlusMilliseconds(clock->now, STREAM_IDLE_MS);
 
 	/* Files are tried again only after the messages that their failure has returned. */
@@ -547,6 +554,7 @@ begin_check(Intake *intake, StepClock *clock)
 	intake->borrower =
 	    (Borrower){.owner = intake, .role = intake->definition.role, .max_processes = intake->definition.concurrency};
 	intake->prefetch = wanted_prefetch(intake);
+	intake->granted = intake->definition.ordered_by != NULL && intake->no_spill_until == 0 ? 0 : intake->prefetch;
 	pacing_begin(&intake->pacing);
 	intake->backlog = backlog_create();
 	intake->check = delivery_create(&job, &nothing, false, NULL);
@@ -620,7 +628,11 @@ subscribe(Intake *intake, Subscription *subscription, BrokerDenial *denial, Step
 		                       ? TimestampTzPlusMilliseconds(clock->now, STREAM_IDLE_MS)
 		                       : DT_NOEND;
 	}
-	return subscription_consume(subscription, intake->prefetch, &arguments, denial, clock);
+	if (intake->granted == 0)
+		intake->granted = prefetch_choose(&intake->lowering, definition, subscription, &intake->status, clock);
+	if (intake->granted == 0)
+		return BROKER_DENIED;
+	return subscription_consume(subscription, intake->granted, &arguments, denial, clock);
 }
 
 /* Start the subscriptions one by one.  Any of them feeds all processes, so the consumer works with those it gets. */
@@ -688,6 +700,17 @@ owes_since(const Intake *intake)
 	return since;
 }
 
+/* Ask every subscription, so that they all wait at the same time. */
+static bool
+may_close(Intake *intake, StepClock *clock)
+{
+	bool all = true;
+
+	for (int i = 0; i < intake->nsubscriptions; i++)
+		all &= subscription_may_close(intake->subscriptions[i], clock);
+	return all;
+}
+
 /* Close the subscriptions once the running jobs have ended and are acknowledged. */
 static void
 advance_draining(Intake *intake, StepClock *clock)
@@ -696,9 +719,13 @@ advance_draining(Intake *intake, StepClock *clock)
 		return;
 	if (owes_since(intake) != DT_NOEND && !step_elapsed(clock, owes_since(intake), DRAIN_TIMEOUT_MS))
 		return;
+	if (!may_close(intake, clock))
+		return;
 
 	if (!redelivery_release(&intake->redelivery, intake->backlog))
 		stop_until_resumed(intake, "messages near the queue's delivery limit could not be copied to the outbox", clock);
+	if (intake->nsubscriptions > 0)
+		prefetch_end(&intake->lowering, intake->subscriptions[0]);
 	while (intake->nsubscriptions > 0)
 		subscription_close(intake->subscriptions[--intake->nsubscriptions]);
 	if (intake->backlog != NULL)
@@ -821,6 +848,8 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 	switch (intake->phase)
 	{
 		case PHASE_IDLE:
+			if (intake->definition.standby)
+				prefetch_forget(&intake->lowering);
 			if (may_start(intake, conditions, clock))
 				enter(intake, PHASE_REREADING, clock);
 			break;
@@ -836,6 +865,8 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 		case PHASE_CONSUMING:
 			if (subscription_is_forgotten(intake->subscriptions[0], clock))
 				intake_lose_subscription(intake->subscriptions[0], "the queue has lost the subscription", clock);
+			else if (prefetch_may_fall(&intake->lowering, intake->subscriptions[0], clock))
+				drain(intake, clock);
 			else
 				renew_if_idle(intake, clock);
 			break;

@@ -10,6 +10,7 @@
  *		delivery.c         its content, in memory or in a file
  *		backlog.c          order by key, retry in place
  *		redelivery.c       the delivery limit: when to keep messages, and when to copy them
+ *		prefetch.c         keeping the order when the prefetch is lowered
  *		move.c             when it has finished the queue that it moves from
  *		pool.c             sharing the handler processes
  *
@@ -35,6 +36,7 @@
 #define READ_AGAIN_MS  250
 #define PUMP_EVERY_MS  500 /* half of the shortest heartbeat */
 #define BYTES_PER_PUMP ((Size) 1024 * 1024)
+#define RECONNECT_MS   2000 /* for running handlers, when the settings of the connection have changed */
 #define SHORT_LIVED_MS 5000 /* connections that are lost this soon are retried with growing delay */
 
 static struct
@@ -54,9 +56,10 @@ static struct
 	uint64 topology_seen;
 
 	Link *link;
-	int losses;             /* short-lived connections in a row */
-	bool interrupted;       /* consumers were at work when the last connection, or worker, ended */
-	TimestampTz resumed_at; /* see Conditions */
+	int losses;               /* short-lived connections in a row */
+	bool interrupted;         /* consumers were at work when the last connection, or worker, ended */
+	TimestampTz resumed_at;   /* see Conditions */
+	TimestampTz reconnect_by; /* 0 unless the connection has outdated settings */
 } receiver;
 
 void
@@ -211,7 +214,7 @@ disconnect(const char *reason)
 static bool
 may_run(void)
 {
-	return fence_may_run() && !receiver.leaving;
+	return fence_may_run() && !receiver.leaving && receiver.reconnect_by == 0;
 }
 
 /* For any_intake(). */
@@ -238,6 +241,17 @@ follow_relay(void)
 {
 	if (may_run() && !any_intake(holds_messages) && link_follow_relay(receiver.link))
 		disconnect("the relay has moved to another node");
+}
+
+/* Leave a connection with outdated settings once the consumers have acknowledged what they have handled. */
+static void
+follow_settings(void)
+{
+	if (receiver.reconnect_by == 0 || (any_intake(is_busy) && !step_reached(&receiver.clock, receiver.reconnect_by)))
+		return;
+	receiver.reconnect_by = 0;
+	disconnect(NULL);
+	link_reread_settings(receiver.link);
 }
 
 /* Be connected while a consumer needs it.  Connecting blocks the worker, so let the relay find the broker first. */
@@ -377,6 +391,7 @@ receiver_step(void)
 	receiver.clock = (StepClock){.now = GetCurrentTimestamp(), .next = DT_NOEND};
 	if (!receiver.leaving && (fence_state() == FENCE_OPEN || fence_state() == FENCE_PAUSED))
 		refresh_definitions();
+	follow_settings();
 	follow_relay();
 	keep_connection();
 	if (link_conn(receiver.link) != NULL)
@@ -395,9 +410,10 @@ receiver_step(void)
 void
 receiver_config_changed(void)
 {
-	if (link_settings_changed(receiver.link))
-		disconnect(NULL);
-	link_reread_settings(receiver.link);
+	if (link_conn(receiver.link) == NULL || !link_settings_changed(receiver.link))
+		link_reread_settings(receiver.link);
+	else if (receiver.reconnect_by == 0)
+		receiver.reconnect_by = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), RECONNECT_MS);
 }
 
 void

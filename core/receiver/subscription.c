@@ -4,6 +4,11 @@
  *
  * Handlers commit without waiting for the disk.  Before it acknowledges a batch,
  * the receiver has those commits flushed, and waits until they are durable.
+ *
+ * RabbitMQ confirms no acknowledgement.  While a quorum queue has 32 commands of a
+ * channel to write, the channel holds further ones back, and loses them if it is
+ * closed.  No request waits for them without taking or requeueing a message.  So
+ * a subscription stays open for a moment after the queue was seen to respond.
  */
 #include "subscription.h"
 
@@ -22,6 +27,11 @@
 
 /* If a quorum queue takes longer to answer, as while it replays its log, the broker reports no consumers. */
 #define QUORUM_STAT_TIMEOUT_MS 250
+
+/* See subscription_may_close(). */
+#define ACKS_NEVER_HELD_BACK 32
+#define LINGER_MS            250
+#define MAX_LINGER_MS        5000
 
 #define DEAD_LETTER_EXCHANGE "acemq.dlx"
 
@@ -53,6 +63,7 @@ struct Subscription
 	TimestampTz asked_at;
 	uint32 consumers;      /* that the queue had when it was last inspected */
 	bool doubtful;         /* the broker may have made that number up */
+	uint32 messages;       /* that were ready at the preflight */
 	bool proven;           /* a delivery has arrived */
 	TimestampTz verify_at; /* see subscription_is_forgotten() */
 	bool type_asked;       /* see subscription_may_count_returns() */
@@ -63,6 +74,10 @@ struct Subscription
 	int in_flight;         /* both lists */
 	int unflushed;         /* at the end of `finished` */
 	TimestampTz owes_since;
+
+	int64 acks;               /* commands sent, each for one delivery or for many */
+	TimestampTz acked_at;     /* the latest */
+	TimestampTz responded_at; /* the queue, since then; 0: not yet */
 };
 
 static Subscription *by_channel[MAX_CHANNEL + 1];
@@ -183,6 +198,9 @@ subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClo
 		BrokerDenial answer = {0};
 		BrokerRequest result = track(subscription, request_step(subscription, &answer), clock);
 
+		if (result == BROKER_DONE && subscription->preflight == INSPECT_SOURCE)
+			subscription->messages = broker_inspected_messages(subscription->conn, subscription->channel);
+
 		/* A denial closes the channel. */
 		if (result == BROKER_DENIED && is_harmless(&answer, subscription->preflight))
 			(void) broker_open_independent_channel(subscription->conn, subscription->channel);
@@ -193,6 +211,12 @@ subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClo
 		}
 	}
 	return BROKER_DONE;
+}
+
+QueueCounts
+subscription_preflight_counts(const Subscription *subscription)
+{
+	return (QueueCounts){subscription->messages, subscription->consumers, subscription->doubtful};
 }
 
 BrokerRequest
@@ -301,13 +325,47 @@ subscription_may_count_returns(Subscription *subscription)
 
 /* ---- ending ---- */
 
+void
+subscription_take_no_more(Subscription *subscription)
+{
+	if (subscription->conn != NULL)
+		(void) broker_cancel_consumer(subscription->conn, subscription->channel, subscription->tag);
+}
+
+void
+subscription_keep_order(Subscription *subscription)
+{
+	subscription->keeps_order = true;
+}
+
 /* After a basic.cancel, the next single active consumer would overtake the messages that we still hold. */
 void
 subscription_cancel(Subscription *subscription)
 {
-	if (subscription->conn != NULL && !subscription->keeps_order)
-		(void) broker_cancel_consumer(subscription->conn, subscription->channel, subscription->tag);
+	if (!subscription->keeps_order)
+		subscription_take_no_more(subscription);
 	subscription->consuming = false;
+}
+
+/* The answer to an inspection shows that the channel has read the acknowledgements, and that the queue is at work. */
+bool
+subscription_may_close(Subscription *subscription, StepClock *clock)
+{
+	BrokerDenial denial;
+
+	if (subscription->conn == NULL || subscription->is_stream || subscription->acks < ACKS_NEVER_HELD_BACK ||
+	    step_elapsed(clock, subscription->acked_at, MAX_LINGER_MS))
+		return true;
+	while (subscription->responded_at == 0)
+	{
+		BrokerRequest result = track(subscription, inspect(subscription, &denial), clock);
+
+		if (result != BROKER_DONE)
+			return result != BROKER_PENDING;
+		if (!subscription->doubtful)
+			subscription->responded_at = GetCurrentTimestamp();
+	}
+	return step_elapsed(clock, subscription->responded_at, LINGER_MS);
 }
 
 void
@@ -456,13 +514,17 @@ acknowledge_durable(Subscription *subscription, XLogRecPtr durable)
 		{
 			broker_cork(subscription->conn);
 			(void) broker_ack(subscription->conn, subscription->channel, delivery->tag);
+			subscription->acks++;
 		}
 		dlist_delete(iter.cur);
 		delivery_free(delivery);
 		subscription->in_flight--;
 	}
 	if (through != 0)
+	{
 		(void) broker_ack_through(subscription->conn, subscription->channel, through);
+		subscription->acks++;
+	}
 	broker_uncork(subscription->conn);
 }
 
@@ -489,7 +551,8 @@ subscription_acknowledge(Subscription *subscription, bool more_to_come, StepCloc
 	if (delivery_at(dlist_head_node(&subscription->finished))->commit_lsn <= durable)
 	{
 		acknowledge_durable(subscription, durable);
-		subscription->owes_since = clock->now;
+		subscription->owes_since = subscription->acked_at = clock->now;
+		subscription->responded_at = 0;
 	}
 
 	/* Nothing wakes us when a standby confirms, which a healthy one does very soon. */

@@ -31,6 +31,8 @@ extern BrokerRequest subscription_consume(Subscription *subscription, int prefet
 /* The same for the queue's counts, on one that does not consume. */
 extern BrokerRequest subscription_count(Subscription *subscription, QueueCounts *counts, BrokerDenial *denial,
                                         StepClock *clock);
+/* The counts that the preflight has found. */
+extern QueueCounts subscription_preflight_counts(const Subscription *subscription);
 /* Since when a request is pending; 0 if none is. */
 extern TimestampTz subscription_asked_at(const Subscription *subscription);
 /* After the preflight or a count: why somebody else may hold earlier messages of the queue, or NULL. */
@@ -43,8 +45,14 @@ extern bool subscription_is_forgotten(Subscription *subscription, StepClock *clo
  */
 extern bool subscription_may_count_returns(Subscription *subscription);
 
+/* Ask for no more messages.  Those that it has can still be acknowledged. */
+extern void subscription_take_no_more(Subscription *subscription);
+/* Its consumer has become an ordered one, so its messages must go back to the head of the queue. */
+extern void subscription_keep_order(Subscription *subscription);
 /* It is about to be closed: ask for no more messages, where that cannot break their order. */
 extern void subscription_cancel(Subscription *subscription);
+/* Call it in each step after the last acknowledgement.  False while closing could make the broker lose one. */
+extern bool subscription_may_close(Subscription *subscription, StepClock *clock);
 /* Return what is unacknowledged to the queue, and free it with all its deliveries. */
 extern void subscription_close(Subscription *subscription);
 /* Its channel, or the connection, is of no more use: nothing more will be acknowledged. */

@@ -1,0 +1,119 @@
+"""The orderly end of a subscription loses no acknowledgement, and the next one keeps the order."""
+
+import threading
+
+import pytest
+
+from consuming import assert_clean, await_consumer, call, consume, handler, publish_all, publish_numbers
+from receiving import AT_GATE, await_numbers, closed_gate, eventually, numbers, prefetches
+
+FAIL_BAD = "ASSERT m.id NOT IN (TABLE public.bad);"
+STOPS = {"ordered_by": "routing_key", "on_error": "stop", "idempotency_key": "none"}
+
+
+def pause(db):
+    call(db, "consumer_pause", "q")
+    await_consumer(db, in_flight=0)
+    call(db, "consumer_resume", "q")
+
+
+def pause_database(db):
+    call(db, "relay_pause")
+    eventually(lambda: not prefetches(db))
+    call(db, "relay_resume")
+
+
+def redefine(db):
+    call(db, "consumer_alter", "q", concurrency=2)
+
+
+def restart(db):
+    db.configure()
+
+
+def reload_settings(db):
+    db.cluster.configure(**{"acemq.heartbeat": "17s"})
+    try:
+        await_numbers(db, 200)
+    finally:
+        db.cluster.configure(**{"acemq.heartbeat": None})
+
+
+@pytest.mark.parametrize("end", [
+    restart, *(pytest.param(end, marks=pytest.mark.long_only) for end in (pause, pause_database, redefine)),
+    pytest.param(reload_settings, marks=[pytest.mark.long_only, pytest.mark.extension_only("a reload is the server's")])])
+def test_a_slow_queue_gets_every_acknowledgement(db, broker, end):
+    """The first message waits for its retry, so the others are acknowledged one by one."""
+    db.vhost.declare("q", x_queue_type="quorum")
+    consume(db, f"{AT_GATE} ASSERT m.id <> 'm0' OR m.redelivered;", declare=False, ordered_by="id", prefetch=200,
+            idempotency_key="none", max_attempts=2, retry_delay="4 min")
+    suspension = broker.suspended_queue(db.vhost, "q")
+    with closed_gate(db):
+        publish_numbers(db, range(200))
+        await_consumer(db, in_flight=200)
+        suspension.__enter__()
+    await_numbers(db, 199)
+    recovery = threading.Timer(1, suspension.__exit__, (None, None, None))
+    recovery.start()
+    end(db)
+    recovery.join()
+
+    eventually(lambda: 0 in numbers(db))
+    publish_numbers(db, [200])
+    eventually(lambda: 200 in numbers(db))
+    assert sorted(numbers(db)) == list(range(201))
+
+
+def await_requeue(db, waiting):
+    eventually(lambda: db.value("SELECT stopped FROM acemq.consumer") and db.vhost.count("q") == waiting)
+
+
+@pytest.mark.parametrize("count, way", [
+    pytest.param(600, "alter", marks=pytest.mark.both_installs),
+    *(pytest.param(*case, marks=pytest.mark.long_only) for case in ((2500, "restart"), (150, "replace")))])
+def test_a_lower_prefetch_keeps_the_order_through_further_stops(db, count, way):
+    db.vhost.declare("q", x_queue_type="quorum")
+    publish_numbers(db, range(count))
+    db.sql("CREATE TABLE bad AS SELECT text 'm10' AS id")
+    function = handler(db, FAIL_BAD)
+    call(db, "consumer_create", "q", "q", function, prefetch=1000, **STOPS)
+    await_requeue(db, count - 10)
+
+    if way == "replace":
+        call(db, "consumer_drop", "q")
+        call(db, "consumer_create", "q", "q", function, prefetch=100, **STOPS)
+    else:
+        call(db, "consumer_alter", "q", prefetch=100)
+        if way == "restart":
+            restart(db)
+        call(db, "consumer_resume", "q")
+    await_requeue(db, count - 10)
+
+    db.sql("DELETE FROM bad; SELECT acemq.consumer_resume('q')")
+    assert await_numbers(db, count) == list(range(count))
+    eventually(lambda: prefetches(db) == [100])
+    assert_clean(db)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("queue_type, handled_first", [("quorum", 150), ("classic", 50)])
+def test_a_lower_prefetch_applies_before_the_backlog_ends(db, queue_type, handled_first):
+    """It is the cure for a slow handler that runs into the broker's consumer_timeout."""
+    db.vhost.declare("q", x_queue_type=queue_type)
+    consume(db, f"ASSERT (m.payload ->> 'n')::int < {handled_first} AND (m.redelivered OR m.payload <> '{{\"n\": 0}}');",
+            declare=False, ordered_by="routing_key", max_attempts=2, retry_delay="4 min")
+    publish_all(db, [({"n": n}, {}) for n in range(500)])
+    await_consumer(db, in_flight=100, retried=1)
+    call(db, "consumer_alter", "q", prefetch=5)
+    await_consumer(db, acked=handled_first, in_flight=5)
+    assert numbers(db) == list(range(handled_first))
+
+
+@pytest.mark.long_only
+def test_a_consumer_that_becomes_ordered_leaves_its_messages_in_their_places(db):
+    db.vhost.declare("q", x_queue_type="quorum")
+    publish_numbers(db, range(400))
+    consume(db, "PERFORM pg_sleep(0.02) FROM acemq.consumer WHERE ordered_by IS NULL;", declare=False)
+    await_numbers(db, 1)
+    call(db, "consumer_alter", "q", ordered_by="routing_key")
+    assert await_numbers(db, 400) == list(range(400))
