@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import subprocess
 import time
 
 import psycopg2
@@ -98,7 +99,9 @@ def test_the_pool_keeps_its_backends_and_what_connect_query_has_set(plain, vhost
                    "RESET ROLE", "SET statement_timeout = 0", "SELECT 1 / 0", "SELECT"]
         with pool(plain.cluster, connect_query=f"SET search_path = shop, public; SET statement_timeout = '7min';"
                   f"SET app.tenant = 'a'; SET app.region = 'ü'; SET ROLE {name}") as pooler:
-            plain.sql("SELECT acemq._consume_outdated_at(false)")  # a relay has seen the last migration
+            # A relay has seen the last migration, and the pooler's settings.
+            in_each_backend(pooler, plain, "SELECT acemq._consume_open(0)", 1)
+            pooler.restart()
             backends = in_each_backend(pooler, plain, "SELECT pg_backend_pid()")
             with relay(plain, **pooler.environment()) as process:
                 for turn in (1, 2):
@@ -110,6 +113,54 @@ def test_the_pool_keeps_its_backends_and_what_connect_query_has_set(plain, vhost
             assert plain.sql("TABLE shop.seen") == 14 * [expected]
             after = in_each_backend(pooler, plain, f"{state}, current_setting('statement_timeout'), pg_backend_pid()")
             assert sorted(after) == [(*expected, "7min", pid) for (pid,) in sorted(backends)]
+
+
+@pytest.mark.parametrize("connect_query", [None, pytest.param("SET search_path = public; SET app.tenant = 'a'",
+                                                              marks=pytest.mark.long_only)])
+def test_a_handler_gets_no_setting_that_another_client_has_left(plain, vhost, connect_query):
+    """Each is left twice: on backends that handlers have used, and on new ones."""
+    def leave(statement):
+        if statement == "pg_dump":
+            in_each_backend(pooler, plain, "SELECT", 1)
+            subprocess.run(["pg_dump", "--schema-only", "--table=seen"], env=process.environment, check=True,
+                           stdout=subprocess.DEVNULL)
+        else:
+            in_each_backend(pooler, plain, f"{statement}; SELECT", 2)
+
+    def handle_some():
+        handled = len(effects(plain))
+        publish_numbers(plain, range(handled, handled + 4))
+        eventually(lambda: plain.sql("TABLE acemq.dead_letters") or len(effects(plain)) == handled + 4)
+        assert plain.sql("SELECT error FROM acemq.dead_letters") == []
+
+    with role(plain, "consumer") as other, pool(plain.cluster, connect_query=connect_query) as pooler:
+        plain.sql(f"""CREATE TABLE seen (who text, tenant text, settings jsonb); GRANT ALL ON seen TO PUBLIC;
+                      GRANT {other} TO {OPERATOR}; ALTER DATABASE {plain.name} SET work_mem = '7MB'""")
+        define(plain, vhost, """INSERT INTO seen SELECT current_user, nullif(current_setting('app.tenant', true), ''),
+                                                        jsonb_object_agg(name, setting) FROM pg_settings;""")
+        with relay(plain, **pooler.environment()) as process:
+            handle_some()
+            for statement in ("pg_dump", "pg_dump", "SET search_path = nowhere", "SET app.tenant = 'b'",
+                              f"SET ROLE {other}", "SET work_mem = '1MB'; SET TimeZone = 'Asia/Tokyo'"):
+                leave(statement)
+                handle_some()
+                process.stop()
+                pooler.restart()
+                leave(statement)
+                process.start()
+                handle_some()
+    assert plain.sql("SELECT DISTINCT who, tenant, settings ->> 'work_mem' FROM seen") == [
+        (OPERATOR, connect_query and "a", "7168")]
+    assert plain.sql("SELECT key FROM seen, jsonb_each(settings) GROUP BY key HAVING count(DISTINCT value) > 1") == []
+
+
+@pytest.mark.long_only
+def test_a_pooler_may_give_each_backend_other_settings(plain, vhost):
+    define(plain, vhost, "ASSERT current_setting('app.backend')::int = pg_backend_pid();", concurrency=3)
+    with pool(plain.cluster, connect_query="SELECT set_config('app.backend', pg_backend_pid()::text, false)") as pooler:
+        with relay(plain, **pooler.environment()):
+            publish_numbers(plain, range(1000))
+            await_consumer(plain, acked=1000)
 
 
 def test_a_timeout_behind_a_lock_costs_no_attempt_with_slow_commits_and_another_role(plain, vhost):

@@ -3,6 +3,10 @@
 -- RESET ALL undoes what a handler has set.  But behind a pooler the session belongs to the application too, and the
 -- pooler may have configured it with SET, as PgBouncer's connect_query does.  So the settings that a round of calls
 -- finds are kept in acemq_handler.settings, as pairs of name and value, and are set again after each call.
+--
+-- Another client may have left settings too, as pg_dump leaves an empty search_path.  In a session that handlers have
+-- used before, they are reset.  In any other, nothing tells them from the pooler's, except that the pooler makes its own
+-- in each new session.  So a session with unfamiliar settings is ended, and they count only if a newer one has them too.
 
 -- PostgreSQL does not list custom settings such as app.tenant.  So this takes the string constants of whatever calls
 -- current_setting(), whose OIDs are 2077 and 3294.  Stored expressions are read as they are, because pg_get_expr()
@@ -33,6 +37,30 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consume_custom_settings IS 'internal: the custom settings of this session that the database''s own code reads';
 
+-- Records the settings of a pooled session, and returns since when sessions have had these.  If each
+-- new session has other settings, one must be accepted in the end, which `may_check` ensures.
+CREATE OR REPLACE FUNCTION acemq._consume_settings_since(settings text, may_check boolean)
+RETURNS timestamptz
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms'
+AS $$
+DECLARE
+    checksum_now constant bigint := hashtextextended(settings, 0);
+    known acemq.pool_settings;
+BEGIN
+    SELECT * INTO known FROM acemq.pool_settings
+    WHERE login = session_user AND since <= clock_timestamp();
+    IF known.checksum = checksum_now THEN
+        RETURN known.since;
+    ELSIF NOT FOUND OR may_check IS NOT FALSE OR known.since < clock_timestamp() - interval '10 s' THEN
+        known.since := clock_timestamp();
+    END IF;
+    INSERT INTO acemq.pool_settings VALUES (session_user, checksum_now, known.since)
+    ON CONFLICT (login) DO UPDATE SET checksum = excluded.checksum, since = excluded.since;
+    RETURN known.since;
+END $$;
+COMMENT ON FUNCTION acemq._consume_settings_since IS
+    'internal: the time before which a pooled session with these settings must not have begun';
+
 -- Begins a round of calls, in a transaction of its own.  `client_pid` is what the program was told when it connected,
 -- which is this backend unless a pooler is in between.  Only the program of 0.6.0 reads `snapshot`.  This function has
 -- no SET clause, since it reads the settings.
@@ -50,6 +78,9 @@ DECLARE
     settings text[] := nullif(current_setting('acemq_handler.settings', true), '');
     names text[] := settings[:][1:1];
     has_opened constant boolean := current_setting('acemq_handler.outdated', true) IS NOT NULL;
+    is_familiar boolean;
+    unusual text;  -- the settings that not every client of a pooler gets
+    settings_since timestamptz;
     changed_at timestamptz;
 BEGIN
     IF current_setting('transaction_read_only')::boolean THEN
@@ -60,14 +91,22 @@ BEGIN
 
     -- A pooler configures a session when it opens it, so the names are searched only once.  The role is set last.
     IF backend <> client_pid THEN
-        IF names IS NULL THEN
+        is_familiar := settings IS NOT DISTINCT FROM
+                       ARRAY(SELECT ARRAY[name, current_setting(name)] FROM unnest(names) name);
+        IF is_familiar THEN
+            PERFORM acemq._consume_finish(settings::text, NULL);
+        ELSE
             names := ARRAY(SELECT name FROM pg_settings
-                           WHERE source = 'session' AND 'NO_RESET_ALL' <> ALL (pg_settings_get_flags(name))
+                           WHERE source = 'session' AND setting IS DISTINCT FROM reset_val
+                             AND 'NO_RESET_ALL' <> ALL (pg_settings_get_flags(name))
                              AND (context = 'user' OR has_parameter_privilege(session_user, name, 'SET')))
                      || ARRAY(SELECT acemq._consume_custom_settings()) || '{session_authorization, role}'::text[];
+            settings := ARRAY(SELECT ARRAY[name, current_setting(name)] FROM unnest(names) name);
         END IF;
-        settings := ARRAY(SELECT ARRAY[name, current_setting(name)] FROM unnest(names) name);
-        PERFORM set_config('acemq_handler.settings', settings::text, false);
+        unusual := ARRAY(SELECT ARRAY[name, current_setting(name)] FROM unnest(names) name
+                         WHERE name NOT IN ('application_name', 'client_encoding', 'session_authorization')
+                           AND (name, current_setting(name)) <> ('role', 'none') ORDER BY name);
+        settings_since := acemq._consume_settings_since(unusual, may_check);
     END IF;
 
     -- If a crash loses what this records, the next round records it again.
@@ -77,7 +116,13 @@ BEGIN
 
     -- A role that the login has switched to may not see the login's sessions.
     SET LOCAL ROLE NONE;
+    IF NOT is_familiar AND unusual <> '{}' THEN
+        changed_at := greatest(changed_at, settings_since);
+    END IF;
     is_outdated := (SELECT backend_start < changed_at FROM pg_stat_get_activity(backend));
+    IF NOT is_familiar AND is_outdated IS NOT TRUE THEN
+        PERFORM set_config('acemq_handler.settings', settings::text, false);
+    END IF;
     PERFORM set_config('acemq_handler.outdated', is_outdated::text, false);
     snapshot := pg_current_snapshot();
     began_at := clock_timestamp();
