@@ -10,8 +10,6 @@ from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, consume, consumer, publish
 from doctor import await_clean_doctor
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 NAMES += [b"acemq-reply-to", b"traceparent", b"tracestate", b"", b"\xff", b"a\x00", "😀".encode(), b"n" * 255]
 
 

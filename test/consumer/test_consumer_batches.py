@@ -12,8 +12,6 @@ from consuming import (WAIT, assert_clean, await_consumer, await_effects, await_
                        handler, publish, publish_all, publish_numbers)
 from receiving import eventually, own_server
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 BAD = "EXISTS (SELECT FROM unnest(messages) WHERE (payload ->> 'n')::int IN ({}))"
 
 

@@ -8,8 +8,6 @@ import pytest
 
 from consuming import await_consumer, await_effects, await_lock_wait, call, consumer, handler, publish_numbers, role
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def define(db, queue="q", function="handle", **options):
     call(db, "consumer_define", "q", queue, function, json.dumps(options))

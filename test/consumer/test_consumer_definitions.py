@@ -23,17 +23,12 @@ REVOKE ALL ON FUNCTION closed FROM PUBLIC;
 """
 
 
-@pytest.fixture(scope="module")
-def database(cluster):
-    with cluster.database("consumer_definitions") as made:
-        made.sql(FUNCTIONS)
-        yield made
-
-
 @pytest.fixture
-def db(database):
-    database.sql("RESET ROLE; DELETE FROM acemq.consumer")
-    return database
+def db(module_db):
+    module_db.sql("RESET ROLE; DELETE FROM acemq.consumer")
+    if not module_db.value("SELECT to_regproc('f')"):
+        module_db.sql(FUNCTIONS)
+    return module_db
 
 
 def refusal(db, function, *arguments, **options):
@@ -61,9 +56,12 @@ def test_alter_changes_only_what_is_given(db):
     changes = {"concurrency": 3, "max_attempts": 2, "retry_delay": "00:06:00", "retry_backoff": 1.5, "log": True,
                "give_up_after": "1 day", "timeout": "00:00:02", "idempotency_key": "payload:a.b", "pipeline": "p",
                "idempotency_scope": "", "ordered_by": "header:x y", "slip_form": "route"}
-    call(db, "consumer_alter", "c", "answer", mode="Step", **changes)
-    assert definition(db) == {**before, **changes, "handler": "public.answer", "takes_message": False, "mode": "step",
-                              "retry_delay_max": "00:06:00"}
+    mode = "Serve" if db.is_plain else "Step"
+    if db.is_plain:  # it has no steps
+        del changes["pipeline"], changes["slip_form"]
+    call(db, "consumer_alter", "c", "answer", mode=mode, **changes)
+    assert definition(db) == {**before, **changes, "handler": "public.answer", "takes_message": False,
+                              "mode": mode.lower(), "retry_delay_max": "00:06:00"}
     call(db, "consumer_alter", "c", ordered_by="none", give_up_after="0", pipeline="", slip_form="")
     assert definition(db).keys() == before.keys()
 
@@ -78,6 +76,7 @@ def test_alter_changes_only_what_is_given(db):
     {"on_error": "skip"}, {"on_error": "ignore", "stream_offset": "first"}, {"handler": "pg_temp.fleeting"},
     {"concurrency": 2, "stream_offset": "first"}, {"ordered_by": "id", "stream_offset": "first"}, {"handler": "0"},
 ], ids=lambda options: str(options)[:50])
+@pytest.mark.extension_only("streams, sagas and steps need the extension", cases=["stream", "saga", "step"])
 def test_an_invalid_argument_is_named(db, options):
     error = refusal(db, "consumer_create", **{"name": "c", "queue": "q", "handler": "f", **options})
     assert error.sqlstate == "22023" and error.message_hint
@@ -100,6 +99,7 @@ def test_waits_in_place_are_limited_to_ten_minutes(db):
     call(db, "consumer_alter", "c", ordered_by="id", retry_delay="1 min", retry_backoff=1)
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_declared_stream_needs_an_offset_and_a_declared_queue_takes_none(db):
     db.sql("SELECT acemq.declare_stream('log'), acemq.declare_queue('work')")
     assert "is declared as a stream" in refusal(db, "consumer_create", "c", "log", "f").message_hint
@@ -109,6 +109,7 @@ def test_a_declared_stream_needs_an_offset_and_a_declared_queue_takes_none(db):
 
 
 @pytest.mark.parametrize("offset", [None, "First", "2026-01-01 12:00"])
+@pytest.mark.extension_only("streams need the extension", cases=["First", "2026"])
 def test_the_same_create_again_changes_nothing(db, offset):
     call(db, "consumer_create", "c", "q", "f", max_attempts=3, stream_offset=offset)
     call(db, "consumer_pause", "c")
@@ -152,6 +153,7 @@ def test_only_who_may_become_the_role_controls_its_consumer(db):
         call(db, "consumer_drop", "c")
 
 
+@pytest.mark.extension_only("only the extension's handlers get their role from the table, and not from a login")
 def test_a_right_on_the_table_is_not_enough(db):
     call(db, "consumer_create", "c", "q", "f")
     with role(db) as writer:
@@ -169,6 +171,7 @@ def test_make_message_has_the_defaults_of_a_delivery(db):
     assert [made[name] for name in ("type", "attempt", "headers", "body")] == ["order.placed", 2, {}, "\\x7b7d"]
 
 
+@pytest.mark.extension_only("the errors of the plain SQL install have the context of its PL/pgSQL functions")
 def test_a_refusal_has_only_the_callers_context(db):
     assert refusal(db, "consumer_create", "c", "q", "f", prefetch=0).context is None
     assert refusal(db, "saga_define", "s", '[{"name": "a"}]').context is None
@@ -184,13 +187,16 @@ def test_a_refusal_has_only_the_callers_context(db):
     "bytea_output = escape", "plan_cache_mode = force_generic_plan"])
 def test_the_callers_settings_change_no_definition(db, setting):
     steps = json.dumps([{"name": "a", "action": "public.answer( jsonb )", "timeout": "-1 25:00:00"}])
+    offset = "NULL" if db.is_plain else "'2026-03-01 12:00Z'"
     migration = f"""
         SELECT acemq.consumer_create('c', 'q', 'public.f', retry_backoff => 1.2345678, idempotency_key => 'header:k',
-                                     give_up_after => '1 mon -1 day', stream_offset => '2026-03-01 12:00Z');
-        SELECT acemq.consumer_alter('c', prefetch => 100), acemq.consumer_seek('c', '2026-03-05 12:00Z');
-        SELECT acemq.consumer_pause('c'), acemq.consumer_resume('c'), acemq.saga_define('s', '{steps}');
-        SELECT acemq.saga_retry(id), acemq.saga_cancel(id), acemq.saga_purge('1 day')
-        FROM acemq.saga_start('s', '{{}}', 'key') id;"""
+                                     give_up_after => '1 mon -1 day', stream_offset => {offset});
+        SELECT acemq.consumer_alter('c', prefetch => 100), acemq.consumer_pause('c'), acemq.consumer_resume('c');"""
+    if not db.is_plain:
+        migration += f"""
+            SELECT acemq.consumer_seek('c', '2026-03-05 12:00Z'), acemq.saga_define('s', '{steps}');
+            SELECT acemq.saga_retry(id), acemq.saga_cancel(id), acemq.saga_purge('1 day')
+            FROM acemq.saga_start('s', '{{}}', 'key') id;"""
     session = db.connect()
     try:
         fetch(session, f"SET {setting}")
@@ -198,6 +204,6 @@ def test_the_callers_settings_change_no_definition(db, setting):
         fetch(session, migration)
         assert fetch(session, "SELECT handler, retry_backoff FROM acemq.consumer WHERE name = 'c'") == [
             ("public.f", 1.2345678)]
-        assert fetch(session, "SELECT steps -> 0 -> 'timeout_ms' FROM acemq.saga") == [(3600000,)]
+        assert db.is_plain or fetch(session, "SELECT steps -> 0 -> 'timeout_ms' FROM acemq.saga") == [(3600000,)]
     finally:
         session.close()

@@ -7,8 +7,6 @@ from cluster import fetch
 from consuming import (WAIT, absorbed, assert_clean, await_consumer, await_lock_wait, calls, consume, effects,
                        publish_numbers, role)
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 ACCOUNT = """CREATE TABLE account (id int, amount numeric(10, 2)); INSERT INTO account VALUES (1, 0);
              GRANT ALL ON account TO PUBLIC;"""
 

@@ -5,8 +5,6 @@ import pytest
 from consuming import WAIT, await_effects, call, consume, handler, publish
 from checks import await_until
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 HEADERS = ("acemq-error-code", "acemq-error-context")
 
 

@@ -10,7 +10,7 @@ from checks import await_until
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, publish,
                        publish_all, publish_numbers)
 
-pytestmark = [pytest.mark.both_installs(long=True), pytest.mark.quick]
+pytestmark = pytest.mark.quick
 
 ENVELOPE = {"x-acemq-id": "m1", "x-acemq-type": "order.placed", "x-acemq-version": 2, "x-acemq-correlation": "corr",
             "x-acemq-causation": "cause", "x-acemq-attempt": 1, "x-acemq-first-seen": 1767323045678,

@@ -8,8 +8,6 @@ import pytest
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, publish,
                        publish_all, publish_numbers)
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def assert_has(row, **expected):
     assert {name: row[name] for name in expected} == expected

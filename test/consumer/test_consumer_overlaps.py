@@ -15,6 +15,8 @@ from cluster import fetch
 from consuming import WAIT, await_consumer, await_lock_wait, call, calls, consume, publish_numbers
 from doctor import await_clean_doctor
 
+pytestmark = pytest.mark.extension_only("acemq-relay does not repeat a call that has succeeded during a migration")
+
 SEED = 1
 SAMPLE = 2  # combinations per way to reach it, without --long
 

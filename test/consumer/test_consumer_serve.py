@@ -8,8 +8,6 @@ import pytest
 from checks import await_until
 from consuming import WAIT, assert_clean, await_consumer, calls, consume, effects, publish, publish_all
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def serve(db, code, returns="jsonb", **options):
     db.vhost.declare("replies")

@@ -9,8 +9,6 @@ from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, 
                        publish, publish_all, publish_numbers, role)
 from processes import new_dir
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 RUN_PAYLOAD = "EXECUTE m.payload #>> '{}';"
 
 

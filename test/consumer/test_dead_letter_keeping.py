@@ -53,6 +53,7 @@ def by_number(db, queue, count):
 
 
 @pytest.mark.parametrize("encoded_db", ["UTF8", "LATIN1"], indirect=True)
+@pytest.mark.extension_only("replay needs the extension")
 def test_a_retry_sends_what_a_replay_sends(encoded_db, undecoded):  # noqa: F811
     db, rng = encoded_db, random.Random(49)
     for queue in ("queued", "stored"):
@@ -180,7 +181,6 @@ def test_rows_are_dumped_and_a_test_reset_removes_them(db):
         copy.drop()
 
 
-@pytest.mark.both_installs(long=True)
 def test_a_sequence_that_was_not_copied_catches_up(db):
     consume_to_table(db)
     publish_numbers(db, [1, 2])
@@ -190,7 +190,6 @@ def test_a_sequence_that_was_not_copied_catches_up(db):
     assert [row["id"] for row in await_rows(db, 3)] == [1, 2, 3]
 
 
-@pytest.mark.both_installs(long=True)
 def test_a_message_stays_in_its_queue_while_its_row_cannot_be_written(db):
     consume_to_table(db)
     db.sql("""CREATE FUNCTION swallow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';

@@ -49,7 +49,6 @@ def test_each_way_of_giving_up_is_one_row(db):
     assert_clean(db)
 
 
-@pytest.mark.both_installs(long=True)
 def test_an_expired_message_is_a_row_and_its_retry_does_not_expire(db):
     consume_to_table(db, max_attempts=5, retry_delay="1 h")
     publish(db, {}, message_id="m1", expiration="60000")
@@ -84,7 +83,6 @@ def test_a_retry_can_be_rolled_back_and_starts_again(db):
     assert_clean(db)
 
 
-@pytest.mark.both_installs(long=True)
 def test_bad_arguments_leave_the_row(db):
     consume_to_table(db)
     publish_numbers(db, [1])
@@ -97,7 +95,6 @@ def test_bad_arguments_leave_the_row(db):
     assert rows(db) == before
 
 
-@pytest.mark.both_installs(long=True)
 def test_only_consumer_define_changes_the_option(db):
     consume_to_table(db)
     call(db, "consumer_create", "q", "q", "handle_q")
@@ -109,7 +106,6 @@ def test_only_consumer_define_changes_the_option(db):
     assert db.vhost.get("q.dlq", WAIT).properties.message_id == "m1" and rows(db) == []
 
 
-@pytest.mark.both_installs(long=True)
 def test_a_row_outlives_its_consumer_and_follows_it(db):
     consume_to_table(db)
     publish_numbers(db, [1, 2])
@@ -127,7 +123,6 @@ def test_a_row_outlives_its_consumer_and_follows_it(db):
     assert await_effects(db, 2)[1]["queue"] == "q.v2"
 
 
-@pytest.mark.both_installs(long=True)
 def test_two_operators_retry_a_row_once(db):
     consume_to_table(db)
     publish_numbers(db, [1])
@@ -192,7 +187,6 @@ def test_a_role_has_the_rows_of_its_consumers_only(db):
         call(db, "consumer_drop", "q")
 
 
-@pytest.mark.both_installs(long=True)
 def test_lookups_use_indexes_and_a_bulk_retry_keeps_its_memory(db, long_run):
     count = 1_000_000 if long_run else 12_000
     consume_to_table(db)
@@ -217,6 +211,7 @@ def test_lookups_use_indexes_and_a_bulk_retry_keeps_its_memory(db, long_run):
     assert used[-1] - used[1] < 100_000 and scans < 100
 
 
+@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_a_message_that_ends_its_process_is_a_row(db):
     consume_to_table(db, "PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9);")
     publish_numbers(db, [1])
@@ -237,6 +232,7 @@ def test_a_message_that_the_queue_would_drop_next_is_a_row(db):
     assert db.value(RETRY_ALL) == 1 and await_effects(db, 1)[0]["id"] == "m1"
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_stream_readers_row_is_not_appended_to_the_stream(db):
     call(db, "declare_stream", "q")
     consume_to_table(db, declare=False, stream_offset="first", on_error="dead_letter")
@@ -245,7 +241,6 @@ def test_a_stream_readers_row_is_not_appended_to_the_stream(db):
     assert refusal(db, RETRY_ALL) == "22023" and call(db, "dead_letter_discard", row["id"])
 
 
-@pytest.mark.both_installs(long=True)
 def test_a_retry_during_a_move_goes_to_the_new_queue(db):
     def deploy(queue):
         db.sql(f"""BEGIN; SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('{queue}', 'classic');

@@ -26,6 +26,7 @@ def fill(db):
     return set(map(str, range(n)))
 
 
+@pytest.mark.extension_only("only the worker sends without writing a lease")
 def test_the_extension_sends_without_retention(small_disk, db):
     db.vhost.declare("q")
     db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1d'")
@@ -41,6 +42,7 @@ def test_the_extension_sends_without_retention(small_disk, db):
     assert {message.properties.message_id for message in db.vhost.drain("q")} == ids
 
 
+@pytest.mark.plain_only("acemq-relay must write a lease before it sends")
 def test_the_program_sends_once_there_is_some_space(small_disk, db):
     db.vhost.declare("q")
     with plain_database(db.cluster, "full_disk") as plain:

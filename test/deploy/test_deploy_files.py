@@ -61,6 +61,7 @@ def test_it_leaves_what_is_not_its_own(db):
     assert "schema_import" in call(db, "definitions")
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_a_saga_is_kept_while_it_has_unfinished_runs(db):
     saga = """saga_define('s', '[{"name": "a", "action": {"routing_key": "%s"}}]')"""
     assert changes(deploy(db, saga % "k")) == [("added", "saga", "s")]

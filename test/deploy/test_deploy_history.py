@@ -11,11 +11,11 @@ from deploying import (SAGA, add_dead_letter, advance, assert_warns, behind, cha
 from doctor import findings
 
 db = db_without_broker
-on_both = pytest.mark.both_installs(long=True)  # the installs share this SQL
 
 
 # ---- state outlives its definition ----
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_position_follows_renames_removals_and_changes_of_stream(db):
     handler(db, name="other")
     deploy(db, *reader())
@@ -39,12 +39,14 @@ def test_a_position_follows_renames_removals_and_changes_of_stream(db):
     assert positions(db) == {"left": 20, "right": 20}
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_unbinding_a_stream_with_its_reader_is_reported(db):
     for prelude, expected in ("", ["loses binding"]), ("SELECT acemq.undeclare('stream', 's');", []):
         deploy(db, *reader(), "bind('s', 'orders')")
         assert_warns(db, prelude + script(), *expected)
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_what_starts_a_reader_anew(db):
     handler(db, name="other")
     deploy(db, *reader())
@@ -63,6 +65,7 @@ def test_what_starts_a_reader_anew(db):
     assert positions(db) == {"r": None}
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_reader_that_a_wrong_file_leaves_running_is_not_repeated(db):
     deploy(db, *reader())
     advance(db, "r", 10)
@@ -71,7 +74,6 @@ def test_a_reader_that_a_wrong_file_leaves_running_is_not_repeated(db):
     assert positions(db) == {"r": 10, "new": 10}
 
 
-@on_both
 def test_a_successor_gets_the_pause_the_queues_and_the_dead_letters(db):
     handler(db, name="other")
     deploy(db, *service("a", dead_letters="table"), *service("x", "decoy", ["k"], "other"))
@@ -86,7 +88,6 @@ def test_a_successor_gets_the_pause_the_queues_and_the_dead_letters(db):
     assert db.sql("SELECT consumer FROM acemq.dead_letters") == [("billing",)]
 
 
-@on_both
 def test_a_merge_finishes_every_queue(db):
     parts = [*service("a", "one", ["a"], idempotency_scope="s"), *service("b", "two", ["b"], idempotency_scope="s")]
     deploy(db, *parts)
@@ -101,6 +102,7 @@ def test_a_merge_finishes_every_queue(db):
     assert sorted(consumer(db, "both")["moving_from"]) == ["a", "b"]
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_a_saga_keeps_its_runs_and_its_pause(db):
     deploy(db, SAGA.replace('"k"', '"old"'))
     deploy(db, SAGA)
@@ -118,6 +120,7 @@ def test_a_saga_keeps_its_runs_and_its_pause(db):
     assert db.sql("TABLE acemq.sagas") == former(db) == []
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_a_run_that_starts_during_the_removal_is_not_orphaned(db):
     deploy(db, SAGA)
     db.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT")
@@ -127,7 +130,6 @@ def test_a_run_that_starts_during_the_removal_is_not_orphaned(db):
     db.sql("ROLLBACK")
 
 
-@on_both
 def test_a_dump_has_the_kept_state_and_the_claims(db, new_db, cluster):
     deploy(db, *service("a"), name="first")
     deploy(db, "declare_exchange('orders')")
@@ -168,6 +170,7 @@ def test_no_role_inherits_or_deletes_the_state_of_another(db):
         assert [call(db, "former_consumer_drop", kept) for _ in range(2)] == [True, False]
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_another_role_can_reuse_the_name_of_a_removed_saga(db):
     with role(db, "producer", "consumer") as first, role(db, "producer", "consumer") as second:
         runs = {}
@@ -196,7 +199,6 @@ def test_a_shared_declaration_stays_until_no_deploy_names_it(db):
     assert declared(db) == set()
 
 
-@on_both
 def test_taking_a_consumer_from_another_deploy_can_be_rolled_back(db):
     deploy(db, *service("a"), "declare_queue('rest')")
     before = call(db, "definitions")
@@ -205,7 +207,6 @@ def test_taking_a_consumer_from_another_deploy_can_be_rolled_back(db):
     assert call(db, "definitions") == before
 
 
-@on_both
 def test_state_passes_between_concurrent_deploys(db):
     deploy(db, *service("a"))
     call(db, "consumer_pause", "billing")
@@ -215,7 +216,6 @@ def test_state_passes_between_concurrent_deploys(db):
 
 # ---- what cannot be made safe is said ----
 
-@on_both
 @pytest.mark.parametrize("slip", ["no deploy_end", "misspelt"])
 def test_a_wrong_file_is_reported_and_either_file_puts_it_right(db, slip):
     old, new = service("a"), service("b", "new")
@@ -235,7 +235,6 @@ def test_a_wrong_file_is_reported_and_either_file_puts_it_right(db, slip):
         assert not {"duplicate consumers", "unfinished deploys"} & set(findings(db))
 
 
-@on_both
 def test_checking_constraints_early_does_not_end_a_deploy(db):
     deploy(db, *service("a"))
     assert_warns(db, "SET CONSTRAINTS ALL IMMEDIATE;" + script(*service("b")) + "; TRUNCATE acemq.deploy")
@@ -243,7 +242,6 @@ def test_checking_constraints_early_does_not_end_a_deploy(db):
     assert consumer(db, "billing")["moving_from"] == ["a", "b"] and len(declared(db)) == 3
 
 
-@on_both
 def test_which_consumers_are_duplicates(db):
     for type, keys, options, expected in [
             ("topic", ("a.*", "*.b"), {}, True), ("topic", ("a.*", "b.*"), {}, False), ("fanout", ("a", "b"), {}, True),
@@ -257,7 +255,6 @@ def test_which_consumers_are_duplicates(db):
         db.sql("ROLLBACK")
 
 
-@on_both
 def test_the_dangers_of_a_split(db):
     handler(db, name="other")
     deploy(db, *service("a", keys=["order.*"]))
@@ -271,7 +268,6 @@ def test_the_dangers_of_a_split(db):
     assert_warns(db, script(*service("b", keys=["order.*"]), *service("c", "unrelated", ["order.paid"], "other")))
 
 
-@on_both
 def test_scheduled_messages_that_lose_their_binding(db):
     deploy(db, *service("a", keys=["due", "unused"]))
     db.sql("SELECT acemq.schedule_in('1 hour', 'orders', 'due', '{}') FROM generate_series(1, 3)")
@@ -280,7 +276,6 @@ def test_scheduled_messages_that_lose_their_binding(db):
     assert_warns(db, script(*service("c", keys=["other"])), 'will miss consumer "billing": 3 with routing key "due"')
 
 
-@on_both
 def test_other_changes_that_are_reported(db):
     handler(db, name="other")
     assert_warns(db, script(*service("a"), *service("a", max_attempts=2)), 'consumer "billing" is defined twice')
@@ -288,7 +283,6 @@ def test_other_changes_that_are_reported(db):
     assert_warns(db, script(*service("c", "new", handler="other")), 'does not finish queue "b"')
 
 
-@on_both
 def test_a_routing_key_that_seems_misspelt(db):
     right, generator = "order.placed", random.Random(1)
 
@@ -305,7 +299,6 @@ def test_a_routing_key_that_seems_misspelt(db):
         assert change_to(meant) == []
 
 
-@on_both
 def test_a_misspelt_queue_of_a_consumer(db):
     deploy(db, *service("invoices"))
     misspelt = script(*service("invoices")[:-1], "consumer_define('billing', 'invoces', 'handle')")

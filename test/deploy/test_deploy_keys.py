@@ -6,7 +6,6 @@ from consuming import call, handler
 from deploying import STRICT, assert_warns, db_without_broker, deploy, script, service, warnings_of
 
 db = db_without_broker
-pytestmark = pytest.mark.both_installs(long=True)  # the installs share this SQL
 AGAIN = "may handle a message again"
 
 

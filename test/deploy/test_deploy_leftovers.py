@@ -13,8 +13,6 @@ from deploying import (SAGA, STRICT, add_dead_letter, advance, assert_warns, cha
                        positions, reader, script, service, try_out, warnings_of)
 from doctor import findings
 
-on_both = pytest.mark.both_installs(long=True)  # the installs share this SQL
-
 
 @pytest.fixture
 def db(new_db):
@@ -51,7 +49,6 @@ def test_who_gets_the_state_that_an_earlier_deploy_has_left(db):
             assert ("were meant for" in text) == (not is_alike and queue == "q" and function == "other"), statements
 
 
-@on_both
 def test_the_state_stays_kept_while_another_consumer_has_the_name(db):
     deploy(db, *service("a", dead_letters="table"))
     add_dead_letter(db, "billing", "billing:1")
@@ -68,7 +65,6 @@ def test_the_state_stays_kept_while_another_consumer_has_the_name(db):
     assert db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters") == [(True,)]
 
 
-@on_both
 def test_another_role_with_the_scope_gets_nothing(db):
     deploy(db, *service("a"))
     deploy(db)
@@ -78,7 +74,6 @@ def test_another_role_with_the_scope_gets_nothing(db):
         deploy(db)
 
 
-@on_both
 def test_a_handler_that_gets_the_backlog_of_another_is_reported(db):
     deploy(db, *service("a", keys=["order.paid"]))
     for queue, keys, function, warns in [("b", ["order.refunded"], "other", True), ("a", ["order.x"], "other", True),
@@ -100,7 +95,6 @@ def test_a_handler_that_gets_the_backlog_of_another_is_reported(db):
     assert_warns(db, script(*service("a", keys=["order.paid"])), '"billing" may get messages that were meant for "new"')
 
 
-@on_both
 def test_a_merge_without_a_shared_scope_is_reported(db):
     deploy(db, *service("a"), *service("b", "payments", ["paid"], "other"))
     assert_warns(db, script(*service("a", keys=["placed", "paid"])), '"billing" does not finish queue "b"')
@@ -108,6 +102,7 @@ def test_a_merge_without_a_shared_scope_is_reported(db):
 
 # ---- what is inherited by a guess ----
 
+@pytest.mark.extension_only("streams need the extension")
 def test_a_position_is_inherited_quietly_only_if_the_file_says_so(db):
     deploy(db, *reader("v1"))
     advance(db, "v1", 10)
@@ -124,6 +119,7 @@ def test_a_position_is_inherited_quietly_only_if_the_file_says_so(db):
     assert positions(db) == {"v1": 10}
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_a_saga_that_comes_back_paused_is_reported(db):
     for again in script(SAGA), f"SELECT acemq.{SAGA}":
         deploy(db, SAGA)
@@ -153,7 +149,6 @@ def test_who_inherits_a_pause(db):
         assert (rows, '"new" is paused' in "".join(warnings)) == ([(is_paused,)], warns), (before, after)
 
 
-@on_both
 def test_the_ordinary_recipes_pass_a_strict_deploy(db):
     one = service("a", keys=["placed", "paid"])
     split = service("a") + service("b", "payments", ["paid"], "other", idempotency_scope="billing")
@@ -193,13 +188,13 @@ def test_which_consumers_must_not_share_a_scope(db):
     assert "shared scopes" in findings(db)
 
 
+@pytest.mark.extension_only("streams need the extension")
 def test_readers_of_a_stream_share_a_scope_only_if_they_have_keys(db):
     for key, expected in ("none", []), ("id", ["share the idempotency_scope"]):
         options = {"idempotency_scope": "s", "idempotency_key": key}
         assert_warns(db, script(*reader("one", **options), *reader("two", handler="other", **options)), *expected)
 
 
-@on_both
 def test_overlaps_are_found_without_trying_each_pair(db, long_run):
     generator = random.Random(1)
     types = ["topic", "direct", "fanout", "headers"]

@@ -11,8 +11,6 @@ from deploying import (STRICT, await_moved, broker_bindings, declared, deploy, s
                        warnings_of)
 from doctor import await_clean_doctor
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 HEARTBEAT = 10  # seconds; the default
 
 

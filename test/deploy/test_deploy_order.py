@@ -8,7 +8,6 @@ import pytest
 from consuming import await_consumer, await_effects, call, handler
 from deploying import STRICT, await_moved, deploy, script, service, try_out, warnings_of
 
-pytestmark = pytest.mark.both_installs(long=True)  # the installs share this SQL
 CURE = "stop the senders and let the queues drain"
 
 

@@ -3,8 +3,6 @@
 import pathlib
 import re
 
-import pytest
-
 from checks import await_until
 from consuming import WAIT, await_consumer, call
 from deploying import warnings_of
@@ -12,7 +10,6 @@ from deploying import warnings_of
 PAGE = pathlib.Path(__file__).parents[2] / "docs/how-to/reorganize.md"
 
 
-@pytest.mark.both_installs(long=True)
 def test_a_shared_scope_is_retired_without_repeating_or_skipping_a_message(db):
     begin, split, pause, retire, share, merge = re.findall(r"```sql\n(.*?)```", PAGE.read_text(), re.S)
     retired = split.replace(""", '{"idempotency_scope": "orders"}'""", "")

@@ -55,6 +55,7 @@ def test_only_an_abandoned_queue_with_messages_warns(db):
     assert [len(warnings_of(db, script(*application("new")))) for _ in range(2)] == [1, 0]
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_the_result_names_unfinished_runs_with_other_steps(db):
     def saga(*signals):
         return f"saga_define('s', '{json.dumps([{'name': signal, 'wait': signal} for signal in signals])}')"

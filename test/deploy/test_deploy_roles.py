@@ -74,7 +74,6 @@ def test_an_operator_takes_over_from_a_dropped_role(db):
         assert fetch(db.connect(True, user=other), LETTERS) == [(0,)]
 
 
-@pytest.mark.both_installs(long=True)
 def test_the_oid_from_another_server_does_not_count(db):
     with role(db, *SETS) as app, role(db, *SETS) as other:
         deploy_as(db, app)
@@ -86,6 +85,7 @@ def test_the_oid_from_another_server_does_not_count(db):
             assert_manages(db, new_name)
 
 
+@pytest.mark.extension_only("sagas need the extension")
 def test_a_renamed_role_keeps_its_saga(db):
     define = """SELECT acemq.saga_define('s', '[{"name": "one", "wait": "signal"}]')"""
     with role(db, *SETS) as app:

@@ -4,6 +4,8 @@ import pytest
 
 from handler_hosts import all_hosts
 
+pytestmark = pytest.mark.compares_installs
+
 
 @pytest.fixture(scope="module")
 def idle_hosts(cluster, bare_cluster, broker):

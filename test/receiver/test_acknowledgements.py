@@ -11,8 +11,6 @@ from consuming import assert_clean, await_consumer, consume, consumer, publish_n
 from proxy import Proxy
 from receiving import await_numbers, eventually, kill_worker, numbers, own_server
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 @pytest.mark.quick
 @pytest.mark.both_installs

@@ -14,8 +14,6 @@ from consuming import (WAIT, assert_clean, await_consumer, call, calls, consume,
 from receiving import (AT_GATE, await_at_gate, await_numbers, close_connections, closed_gate, eventually, numbers,
                        set_for_database)
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def limited_queue(db, count=0, name="q", limit=20):
     db.vhost.declare(name, x_queue_type="quorum", x_delivery_limit=limit)

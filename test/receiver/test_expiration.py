@@ -8,8 +8,6 @@ from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, 
                        handler, publish, publish_all, publish_numbers)
 from receiving import AT_GATE, await_at_gate, closed_gate, eventually
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 EXPIRED = "could not be handled: it has expired"
 
 # The message "first" fails and is held in place, and with it the later ones of an ordered consumer.

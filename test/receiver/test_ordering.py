@@ -10,8 +10,6 @@ from doctor import await_clean_doctor
 from receiving import (AT_GATE, await_numbers, close_connections, closed_gate, eventually, handlers, kill_worker,
                        numbers, set_for_database)
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def publish_keyed(db, count, keys):
     publish_all(db, [({"n": n, "key": n % keys}, {"message_id": f"m{n}"}) for n in range(count)])

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from consuming import assert_clean, await_consumer, call, consume, handler, publish_all, publish_numbers
+from consuming import assert_clean, await_consumer, call, consume, handler, publish_numbers
 from receiving import AT_GATE, await_numbers, closed_gate, eventually, numbers, prefetches
 
 FAIL_BAD = "ASSERT m.id NOT IN (TABLE public.bad);"
@@ -41,7 +41,8 @@ def reload_settings(db):
 
 @pytest.mark.parametrize("end", [
     restart, *(pytest.param(end, marks=pytest.mark.long_only) for end in (pause, pause_database, redefine)),
-    pytest.param(reload_settings, marks=[pytest.mark.long_only, pytest.mark.extension_only("a reload is the server's")])])
+    pytest.param(reload_settings,
+                 marks=[pytest.mark.long_only, pytest.mark.extension_only("only the worker reloads")])])
 def test_a_slow_queue_gets_every_acknowledgement(db, broker, end):
     """The first message waits for its retry, so the others are acknowledged one by one."""
     db.vhost.declare("q", x_queue_type="quorum")
@@ -100,9 +101,9 @@ def test_a_lower_prefetch_keeps_the_order_through_further_stops(db, count, way):
 def test_a_lower_prefetch_applies_before_the_backlog_ends(db, queue_type, handled_first):
     """It is the cure for a slow handler that runs into the broker's consumer_timeout."""
     db.vhost.declare("q", x_queue_type=queue_type)
-    consume(db, f"ASSERT (m.payload ->> 'n')::int < {handled_first} AND (m.redelivered OR m.payload <> '{{\"n\": 0}}');",
+    consume(db, f"ASSERT (m.payload ->> 'n')::int < {handled_first} AND (m.redelivered OR m.id <> 'm0');",
             declare=False, ordered_by="routing_key", max_attempts=2, retry_delay="4 min")
-    publish_all(db, [({"n": n}, {}) for n in range(500)])
+    publish_numbers(db, range(500))
     await_consumer(db, in_flight=100, retried=1)
     call(db, "consumer_alter", "q", prefetch=5)
     await_consumer(db, acked=handled_first, in_flight=5)

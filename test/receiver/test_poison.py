@@ -3,10 +3,13 @@
 import os
 import signal
 
+import pytest
+
 from consuming import await_consumer, calls, consume, consumer, handler, publish_numbers
 from receiving import await_numbers, eventually, own_server
 
 
+@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_a_message_that_ends_its_process(db):
     consume(db, "IF m.id = 'm50' THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); END IF;",
             idempotency_key="none")
@@ -23,6 +26,7 @@ def test_a_message_that_ends_its_process(db):
     await_consumer(db, acked=100, parked=1, in_flight=0)
 
 
+@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_a_message_that_ends_the_server(broker):
     """Its process is killed as by the OOM killer, each time beside the same innocent message."""
     def sleeping(db):

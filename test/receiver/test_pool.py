@@ -2,6 +2,7 @@
 
 import contextlib
 import hashlib
+import pathlib
 import random
 import re
 
@@ -14,6 +15,7 @@ from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, event
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("only the extension runs handlers in background workers, which all roles share")
 def test_fifty_consumers_under_three_roles(broker):
     """With the default max_worker_processes.  A fast stop then cancels a running handler."""
     with own_server(broker, max_worker_processes=8) as db:
@@ -55,6 +57,7 @@ def test_a_slow_handler_holds_up_nothing_else(db, long_run):
     assert calls(db) == 301 and not re.search("given up|FATAL", db.cluster.log_since(mark))
 
 
+@pytest.mark.extension_only("only the extension runs handlers in background workers, which all roles share")
 def test_a_backlog_does_not_starve_another_role(db):
     set_for_database(db, "acemq.max_handlers", "1")
     with role(db, "consumer") as name:
@@ -70,6 +73,7 @@ def test_a_backlog_does_not_starve_another_role(db):
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("only the extension runs handlers in background workers, which all roles share")
 def test_too_few_background_workers(broker):
     """With none to spare the view says so; with one, consumers of two roles share it."""
     with own_server(broker, max_worker_processes=2, max_logical_replication_workers=0) as db:
@@ -85,6 +89,7 @@ def test_too_few_background_workers(broker):
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("only the extension runs handlers in background workers, which all roles share")
 def test_busy_handlers_make_room_for_the_worker_of_another_database(broker):
     with own_server(broker, max_worker_processes=4, max_logical_replication_workers=0) as db:
         consume(db, "PERFORM pg_sleep(0.2);", concurrency=2)
@@ -94,6 +99,18 @@ def test_busy_handlers_make_room_for_the_worker_of_another_database(broker):
             second.await_state("idle", timeout=60)
             done = len(numbers(db))
             await_numbers(db, done + 2)
+
+
+def temporary_files(db):
+    """Their sizes.  acemq-relay unlinks its files as soon as it has opened them."""
+    if not db.is_plain:
+        return [size for (size,) in db.sql("SELECT size FROM pg_ls_tmpdir()")]
+    sizes = []
+    for file in pathlib.Path(f"/proc/{db.relay_pid()}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            if file.readlink().name.endswith("(deleted)"):
+                sizes.append(file.stat().st_size)
+    return sizes
 
 
 @pytest.mark.long_only
@@ -106,14 +123,15 @@ def test_large_messages_wait_on_disk(db):
     with closed_gate(db):
         publish_all(db, [(body, {"content_type": "application/octet-stream"}) for body in bodies], "large")
         await_consumer(db, "large", in_flight=50)
-        assert db.value("SELECT sum(size) FROM pg_ls_tmpdir()") > 80_000_000
+        assert sum(temporary_files(db)) > 80_000_000
         publish_numbers(db, [1])
         await_numbers(db, 1)
     await_consumer(db, "large", acked=50, in_flight=0)
     assert db.sql("SELECT digest FROM digests ORDER BY n") == [(hashlib.md5(body).hexdigest(),) for body in bodies]
-    assert db.sql("SELECT 1 FROM pg_ls_tmpdir()") == []
+    assert temporary_files(db) == []
 
 
+@pytest.mark.extension_only("only the extension runs handlers in background workers, which all roles share")
 def test_a_running_handler_makes_room_for_ddl(db, cluster):
     def await_running():
         eventually(lambda: cluster.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = %s",

@@ -13,8 +13,6 @@ from consuming import (WAIT, absorbed, await_consumer, await_lock_wait, call, ca
                        publish, publish_all, publish_numbers)
 from receiving import eventually
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def define_batches(db, code, **options):
     db.sql(f"""CREATE SEQUENCE calls; CREATE FUNCTION many(payloads jsonb[]) RETURNS void LANGUAGE plpgsql

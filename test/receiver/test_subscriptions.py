@@ -13,8 +13,6 @@ from proxy import Proxy
 from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, own_server, prefetches,
                        set_for_database)
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def test_a_group_is_that_many_subscriptions(db):
     """CONSUME-001"""
