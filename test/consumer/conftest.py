@@ -35,8 +35,9 @@ def encoded_db(request, install, cluster, broker, relay_settings):
 
 
 @pytest.fixture
-def small_disk(cluster):
+def small_disk(install_cluster):
     """The tablespace "small" on a file system of its own.  The WAL stays outside."""
+    cluster = install_cluster
     path = processes.new_dir("disk", cluster.user)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16m", "tmpfs", path], check=True)
     try:

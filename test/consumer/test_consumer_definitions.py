@@ -76,7 +76,8 @@ def test_alter_changes_only_what_is_given(db):
     {"on_error": "skip"}, {"on_error": "ignore", "stream_offset": "first"}, {"handler": "pg_temp.fleeting"},
     {"concurrency": 2, "stream_offset": "first"}, {"ordered_by": "id", "stream_offset": "first"}, {"handler": "0"},
 ], ids=lambda options: str(options)[:50])
-@pytest.mark.extension_only("streams, sagas and steps need the extension", cases=["stream", "saga", "step"])
+@pytest.mark.extension_only("streams, sagas and steps need the extension",
+                            cases=["stream", "skip", "saga", "step", "pipeline"])
 def test_an_invalid_argument_is_named(db, options):
     error = refusal(db, "consumer_create", **{"name": "c", "queue": "q", "handler": "f", **options})
     assert error.sqlstate == "22023" and error.message_hint

@@ -54,7 +54,10 @@ def test_a_slow_handler_holds_up_nothing_else(db, long_run):
         await_consumer(db, acked=300, in_flight=0)
         eventually(lambda: handlers(db) == await_at_gate(db))
     await_consumer(db, "slow", acked=1, in_flight=0)
-    assert calls(db) == 301 and not re.search("given up|FATAL", db.cluster.log_since(mark))
+    log = db.cluster.log_since(mark)
+    assert calls(db) == 301 and "given up" not in log
+    # acemq-relay ends the sessions that are older than the handlers.
+    assert log.count("FATAL") == log.count("function acemq._consume_quit_if_outdated()")
 
 
 @pytest.mark.extension_only("only the extension runs handlers in background workers, which all roles share")
