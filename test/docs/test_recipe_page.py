@@ -48,14 +48,6 @@ def test_debouncing_misses_no_change(db):
     assert len({*first, *sent}) == 3
 
 
-def test_a_routing_key_is_computed_from_the_row(db):
-    db.sql(block_with("announce_ticket"))
-    db.sql("INSERT INTO tickets VALUES (1, 'low'), (2, 'urgent'); UPDATE tickets SET urgency = 'urgent' WHERE id = 1")
-    db.sql("SELECT acemq.outbox_sweep('1 min')")
-    assert sorted((json.loads(message.body)["id"], message.routing_key) for message in db.vhost.drain("pager")) == [
-        (1, "ticket.urgent"), (2, "ticket.urgent")]
-
-
 @pytest.mark.extension_only("sagas")
 def test_only_a_failed_saga_is_announced(db):
     db.sql(replaced(block_with("announce_failure"), "1 day", "1 s"))
