@@ -137,6 +137,7 @@ def assert_all_in_cents(outcomes):
 
 
 @pytest.mark.parametrize("reach", FUNCTIONS)
+@pytest.mark.long_only(except_every=3)
 def test_a_function_changes(db, reach, long_run):
     definition, others, statement = FUNCTIONS[reach]
     old, new = definition.format(price=30), definition.format(price=3000)
@@ -151,6 +152,7 @@ def test_a_function_changes(db, reach, long_run):
 
 
 @pytest.mark.parametrize("reach", TABLES)
+@pytest.mark.long_only(except_every=3)
 def test_a_table_changes(db, reach, long_run):
     others, statement = TABLES[reach]
     db.vhost.declare("q")

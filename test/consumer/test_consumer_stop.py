@@ -135,6 +135,7 @@ def test_an_expired_message_stops_nothing(db):
 
 
 @pytest.mark.parametrize("options", [pytest.param({}, marks=pytest.mark.long_only), ORDERED], ids=str)
+@pytest.mark.both_installs(long=True)
 def test_many_resumes_do_not_reach_the_delivery_limit(db, options):
     prepare(db, 5, [2], **QUORUM)
     define(db, **options)
