@@ -6,6 +6,8 @@
 `db` is anything whose method sql(query) returns rows.
 """
 
+import pathlib
+import re
 import time
 
 import psycopg2
@@ -51,3 +53,20 @@ def await_finding(db, check, text="", wait=60):
         return found is not None and text in found and found
 
     return await_until(detail, wait, lambda: f"{check!r} fails with {text!r}; the doctor says {findings(db)}", 0.2)
+
+
+def hint(db, check):
+    return db.sql('SELECT hint FROM acemq.doctor() WHERE "check" = %s', (check,))[0][0]
+
+
+def statements(db, check):
+    """What the hint says to run, as it is printed; nothing if the check passes."""
+    return re.findall(r"run (SELECT .*?[;.])(?=  |$)", hint(db, check) or "")
+
+
+def documented(heading):
+    """The checks that the manual lists under "Pages" or "Tickets", each with its cell of rules."""
+    page = (pathlib.Path(__file__).parents[2] / "docs/reference/doctor.md").read_text()
+    table = page.split(f"## {heading}\n")[1].split("\n## ")[0]
+    return {check: rules for checks, rules in re.findall(r"^\| (`.*?) \| .* \| (.*) \|$", table, re.M)
+            for check in re.findall("`(.*?)`", checks)}

@@ -2,9 +2,10 @@
 
 import pytest
 
-from consuming import call
-from doctor import await_clean_doctor, findings
-from saga_steps import FAIL, await_all_finished, define, local, start
+from checks import await_until
+from consuming import WAIT, await_consumer, call, consume
+from doctor import await_clean_doctor, findings, hint, statements
+from saga_steps import FAIL, await_all_finished, define, finished, local, remote, start
 
 CHECK = "failing sagas"
 SOLD_OUT = "DO $$ BEGIN RAISE check_violation USING MESSAGE = 'sold out'; END $$"
@@ -46,10 +47,15 @@ def test_a_new_column_that_the_last_step_does_not_fill(db):
     assert "step 'ship' of 's': null value in column \"carrier\"" in findings(db)[CHECK]
     assert db.value("SELECT value FROM acemq.metrics WHERE name = 'acemq.saga.failing'") == 1
 
-    call(db, "consumer_pause", "saga:s")
+    pause, resume = statements(db, CHECK)
+    db.sql(pause)
+    await_consumer(db, "saga:s", state="paused")
+    held = start(db, ship=ship)
+    call(db, "outbox_sweep", "60 s")
     assert is_reported(db)
     db.sql("ALTER TABLE parcels ALTER carrier SET DEFAULT 'post'")
-    call(db, "consumer_resume", "saga:s")
+    db.sql(resume)
+    assert finished(db, held)["state"] == "complete"
     await_clean_doctor(db)
 
 
@@ -87,17 +93,53 @@ def test_remote_steps(app, end, reported):
     assert is_reported(app) == reported
 
 
-@pytest.mark.parametrize("is_early", [False, True])
-def test_a_signal_ends_a_row_of_timeouts(app, is_early):
-    define(app, local(app, "a"), {"name": "ok", "wait": "ok", "timeout": "1 day"})
-    for n in range(10):
-        start(app, n)
-    drain(app)
+@pytest.mark.parametrize("paid", [0, 190])
+def test_a_wait_that_times_out_is_an_outcome(app, paid):
+    define(app, {"name": "paid", "wait": "paid", "timeout": "1 day"})
+    for run in [start(app, n) for n in range(paid + 10)][:paid]:
+        assert call(app, "saga_signal", run, "paid")
     drain(app, "2 days")
-    assert is_reported(app)
-    run = start(app)
-    if not is_early:
-        drain(app)
-    assert call(app, "saga_signal", run, "ok")
-    drain(app)
+    assert app.value("SELECT count(*) FROM acemq.sagas WHERE state = 'compensated'") == 10
     assert not is_reported(app)
+
+
+@pytest.mark.long_only
+def test_a_pause_does_not_hold_a_first_step_that_is_remote(db):
+    define(db, remote(db, "pay", timeout="300 ms"))
+    call(db, "topology_wait", "60 s")
+    call(db, "consumer_pause", "saga:s")
+    await_consumer(db, "saga:s", state="paused")
+    runs = [start(db, n) for n in range(10)]
+    await_until(lambda: not db.sql("TABLE acemq.outbox_pending"), WAIT)
+    call(db, "consumer_resume", "saga:s")
+    assert {finished(db, run)["state"] for run in runs} == {"compensated"}
+    assert "Start no more runs" in hint(db, CHECK)
+
+    [resume] = statements(db, CHECK)
+    consume(db, "RETURN '{}';", "pay", "jsonb", mode="serve")
+    define(db, remote(db, "pay"))
+    db.sql(resume)
+    assert not is_reported(db) and finished(db, start(db))["state"] == "complete"
+
+
+@pytest.mark.parametrize("by", ["age", "id", pytest.param("retention", marks=pytest.mark.long_only)])
+def test_an_error_is_erased_with_its_run(app, by):
+    def errors():
+        return app.value("SELECT string_agg(error, '') FROM acemq.saga_failure")
+
+    define(app, local(app, "a"))
+    runs = [start(app, n, a="SELECT 'old secret'::int") for n in range(9)]
+    drain(app)
+    app.sql("UPDATE acemq.saga_run SET finished_at = now() - interval '2 days'")
+    start(app, a="SELECT 'recent'::int")
+    drain(app)
+    assert "old secret" in findings(app)[CHECK]
+    if by == "retention":
+        app.configure(saga_retention="1d")
+    else:
+        for run in runs if by == "id" else [None]:
+            call(app, "saga_purge", "1 day", run)
+    await_until(lambda: len(app.sql("TABLE acemq.sagas")) == 1, WAIT)
+    assert "old secret" not in errors() and "recent" in findings(app)[CHECK]
+    call(app, "saga_purge", "0")
+    assert errors() == "" and "its runs have been purged" in findings(app)[CHECK]

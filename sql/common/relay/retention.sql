@@ -28,6 +28,7 @@ BEGIN
     IF ids IS NOT NULL THEN
         DELETE FROM acemq.saga_run WHERE id = ANY (ids);
         IF FOUND THEN
+            PERFORM acemq._saga_erase_errors();
             RETURN jsonb_build_object('from', last);
         END IF;
     END IF;

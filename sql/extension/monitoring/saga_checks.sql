@@ -31,15 +31,36 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._missing_saga_functions IS 'internal: counts the functions that unfinished runs need and that do not exist';
 
+-- The example is a JSON object, because the hint needs its parts.
 CREATE OR REPLACE FUNCTION acemq._failing_sagas() RETURNS TABLE (count bigint, example text)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT * FROM acemq._find($q$
-        SELECT format('step %L of %L: %s', step, saga, mode() WITHIN GROUP (ORDER BY error))
-        FROM acemq.saga_failure GROUP BY saga, step HAVING count(*) >= 10
-        $q$, VARIADIC ARRAY['saga_failure'])
+        SELECT jsonb_build_object(
+            'saga', saga, 'step', step, 'error', mode() WITHIN GROUP (ORDER BY nullif(error, '')),
+            'is_remote', EXISTS (
+                SELECT FROM acemq.saga s WHERE s.name = f.saga
+                AND steps @> jsonb_build_array(jsonb_build_object('name', step, 'action', jsonb '{}'))))
+        FROM acemq.saga_failure f GROUP BY saga, step HAVING count(*) >= 10
+        $q$, VARIADIC ARRAY['saga_failure', 'saga'])
 $$;
 COMMENT ON FUNCTION acemq._failing_sagas IS 'internal: counts the steps at which ten runs in a row have failed';
+
+-- saga_start() and saga_signal() send a request themselves, whether or not the consumer is paused.
+CREATE OR REPLACE FUNCTION acemq._failing_saga_hint(saga text, is_remote boolean) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT concat(
+        'Every run that reaches the step is compensated: see failed_at and failure in acemq.sagas.  ',
+        CASE WHEN is_remote
+             THEN 'Start no more runs until its service answers again.  acemq.consumer_pause() stops no '
+                  'timeout, and does not hold back the request of a first step or of one after a signal.'
+             ELSE 'To hold the runs before that step, run ' || acemq._statement('consumer_pause', consumer)
+        END,
+        '  Once you have fixed the cause, run ', acemq._statement('consumer_resume', consumer))
+    FROM acemq._literal('saga:' || saga) AS consumer
+$$;
+COMMENT ON FUNCTION acemq._failing_saga_hint IS 'internal: the advice for a step at which run after run fails';
 
 CREATE OR REPLACE FUNCTION acemq._unresolved_sagas_hint() RETURNS text
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
@@ -67,11 +88,12 @@ BEGIN
         CASE WHEN count > 0 THEN acemq._unresolved_sagas_hint() END
     FROM acemq._unresolved_sagas();
 
-    RETURN QUERY SELECT 'failing sagas', count = 0, acemq._findings_text(count, 'with ten failed runs in a row', example),
-        'Every run that reaches the step is compensated: see failed_at and failure in acemq.sagas.  '
-        'acemq.consumer_pause(''saga:NAME'') holds the runs while you fix the cause.  The check passes again when a run '
-        'gets past the step, or after acemq.consumer_resume(''saga:NAME'').'
-    FROM acemq._failing_sagas();
+    RETURN QUERY SELECT 'failing sagas', count = 0,
+        acemq._findings_text(count, 'with ten failed runs in a row',
+            format('step %L of %L: %s', step, saga, coalesce(error, 'its runs have been purged'))),
+        CASE WHEN count > 0 THEN acemq._failing_saga_hint(saga, is_remote) END
+    FROM acemq._failing_sagas(), jsonb_to_record(coalesce(example, '{}')::jsonb)
+         AS (saga text, step text, error text, is_remote boolean);
 
     RETURN QUERY SELECT 'stalled sagas', count = 0, acemq._findings_text(count, 'stalled', example),
         'Fix what column problem of acemq.sagas names.  The runs then go on by themselves.'

@@ -2,7 +2,8 @@
 --
 -- A violated constraint or a timeout may concern one run, so it fails the step.  If that happens to
 -- every run, the code or a service is broken, and the doctor says so.  A refusal, such as "sold
--- out", neither counts nor shows that the step works.
+-- out", neither counts nor shows that the step works.  Nor does a wait that times out count: the
+-- signals of a batch of runs come early, and all its timeouts at the end.
 --
 -- Each failure is a row of its own, so that no run waits for another to update a counter.
 

@@ -143,6 +143,7 @@ BEGIN
         DELETE FROM acemq.saga_run r WHERE r.id = saga_purge.id AND r.finished_at <= cutoff;
     END IF;
     GET DIAGNOSTICS purged = ROW_COUNT;
+    PERFORM acemq._saga_erase_errors();
     RETURN purged;
 END $$;
 COMMENT ON FUNCTION acemq.saga_purge IS

@@ -44,7 +44,6 @@ BEGIN
         r.data := r.data || (r.signals -> signal);
         r.signals := r.signals - signal;
         r.completed := r.completed || (steps -> r.step_index ->> 'name');
-        PERFORM acemq._saga_forget_failures(r.name, steps -> r.step_index ->> 'name');
         r.step_index := nullif(r.step_index + 1, jsonb_array_length(steps));
         signal := steps -> r.step_index ->> 'wait';
     END LOOP;
@@ -64,7 +63,6 @@ BEGIN
     ELSIF signal IS NULL THEN
         PERFORM acemq._saga_succeeded(r, steps, queue, NULL, false);
     ELSE
-        PERFORM acemq._saga_note_failure(r, steps, reason);
         PERFORM acemq._saga_give_up(r, steps, queue, reason);
     END IF;
 END $$;
