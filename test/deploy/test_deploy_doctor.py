@@ -5,12 +5,10 @@ import re
 import psycopg2
 import pytest
 
-import managed
 from checks import await_until
-from cluster import Cluster
 from consuming import WAIT, await_consumer, await_effects, call, handler, publish_numbers
-from deploying import STRICT, application, deploy, script, service, warnings_of
-from wall_clock import WallClock
+from deploying import STRICT, application, await_moved, deploy, script, send, service, warnings_of
+from wall_clock import clocked_database
 
 pytestmark = pytest.mark.both_installs
 
@@ -22,23 +20,9 @@ def finding(db, check):
 
 
 @pytest.fixture
-def clocked(install, broker):
-    """Like `db`, and db.advance(seconds) sets the clocks of the server and the relay forward."""
-    clock, vhost = WallClock(), broker.vhost()
-    environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}
-    cluster = Cluster(preload=None) if install == "plain" else Cluster()
-    cluster.server_environment = environment
-    with cluster:
-        secret = cluster.secret_file("broker-password", broker.password + "\n")
-        settings = {"acemq.url": vhost.url(), "acemq.password_file": secret, "acemq.heartbeat": 600}
-        with (managed.plain_database(cluster, "clocked", kind=managed.ServedDatabase) if install == "plain"
-              else cluster.database("clocked", settings)) as db:
-            db.vhost, db.clock = vhost, clock
-            if install == "plain":
-                db.environment = {**environment, "ACEMQ_HEARTBEAT": "600"}
-                db.serve("postgres")
-            yield db
-    broker.delete_vhost(vhost)
+def clocked(broker):
+    with clocked_database(broker) as db:
+        yield db
 
 
 def count_at(db, seconds, queues):
@@ -90,6 +74,30 @@ def test_queues_that_nobody_reads(clocked):
     assert sorted(effect["queue"] for effect in await_effects(db, 4)) == ["declared"] * 2 + ["former"] * 2
 
 
+@pytest.mark.long_only
+@pytest.mark.parametrize("is_rolled_back", [False, True])
+@pytest.mark.parametrize("release", [service("new"), service("q", "renamed", idempotency_scope="billing"),
+                                     service("q", handler="other"), []], ids=["queue", "name", "handler", "removal"])
+def test_the_backlog_of_a_paused_consumer_after_a_deploy(clocked, release, is_rolled_back):
+    db = clocked
+    db.vhost.declare("wake")
+    handler(db)
+    handler(db, name="other")
+    deploy(db, *service("q"))
+    call(db, "consumer_pause", "billing")
+    await_consumer(db, "billing", state="paused")
+    send(db, range(5))
+    for calls in [release, service("q")][:1 + is_rolled_back]:
+        deploy(db, *calls)
+        call(db, "topology_wait", "60 s")
+    for seconds in 20, 220, 340:
+        count_at(db, seconds, ["q"])
+    db.sql(finding(db, "unread queues")[1][0])
+    await_moved(db, db.value("SELECT name FROM acemq.consumers"))
+    assert [effect["payload"]["n"] for effect in await_effects(db, 5)] == list(range(5))
+    await_until(lambda: finding(db, "unread queues") is None, WAIT, interval=0.3)
+
+
 def test_two_handlers_on_one_queue(db):
     handler(db)
     handler(db, name="other")
@@ -134,6 +142,7 @@ def test_an_application_stalls_and_its_queue_is_renamed(clocked):
         call(db, "topology_wait", "60 s")
         db.sql(move.replace("NEW_QUEUE", "new"))
         assert (db.vhost.count("old"), db.vhost.count("new")) == (0, 4)
+        await_until(lambda: '"old"' not in str(finding(db, "unread queues")), WAIT, interval=0.3)
 
 
 def test_topology_wait_fails_after_a_deploy_that_the_broker_refuses(db):

@@ -1,9 +1,11 @@
 """A clock that a test can set."""
 
+import contextlib
 import os
 import struct
 import subprocess
 
+import managed
 import processes
 
 
@@ -26,3 +28,17 @@ class WallClock:
         """So far from the real one."""
         with open(self.path, "r+b") as file:
             file.write(struct.pack("q", seconds * 10 ** 6))
+
+
+@contextlib.contextmanager
+def clocked_database(broker):
+    """Like the fixture `db`, and db.clock is the clock of the server and of the relays."""
+    clock, vhost, cluster = WallClock(), broker.vhost(), managed.new_cluster()
+    cluster.server_environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}
+    with cluster, managed.relaying_database(cluster, "clocked", vhost, heartbeat=600) as db:
+        db.clock = clock
+        if db.is_plain:
+            db.environment.update(cluster.server_environment)
+            db.restart_worker(60)
+        yield db
+    broker.delete_vhost(vhost)

@@ -160,6 +160,8 @@ INSERT INTO acemq.idempotency SELECT n, 'CONFIRMED', NULL, now(), 'infinity' FRO
 SELECT acemq.find_message('m');
 -- == doctor
 SELECT acemq.doctor();
+-- == locked_message
+SELECT :add, acemq._first_messages_xmax();
 -- == status
 TABLE acemq.status;
 -- == metrics

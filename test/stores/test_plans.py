@@ -55,6 +55,7 @@ MAY_SCAN = [
 ]
 # The extension lacks two indexes that only a relay outside the server needs: see docs/how-to/own-relay.md.
 MAY_SCAN_IN_EXTENSION = [
+    ("^locked_message ", "outbox_pkey"),  # the doctor, only during a stall
     ("^outbox_claim .*WITH waiting", "outbox_pkey"),
     ("^relay_claim .*(_due_rows|next_attempt_at > at)", "outbox(_pkey)?"),
     (" _retry_early .*next_attempt_at > ", "outbox(_pkey)?"),

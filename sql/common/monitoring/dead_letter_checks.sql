@@ -1,9 +1,20 @@
 -- The doctor's check for dead and parked messages.  Like the alert AcemqDeadLettersWaiting, it
--- leaves out the requests that a responder has refused, because their callers have had an answer.
+-- leaves out the requests that a responder has refused, because their callers have had an answer,
+-- and those that are known to have expired, because their callers have had a timeout.
 
--- Reads at most 1000 entries of an index for each consumer.  Returns no row while a table is locked.
+-- The text is that of core/verdict/attempt.c.
+CREATE OR REPLACE FUNCTION acemq._is_expired_step(error text, headers jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT (error = 'could not be handled: it has expired'
+            AND starts_with(headers ->> 'acemq-reply-to', 'acemq.saga.')) IS TRUE
+$$;
+COMMENT ON FUNCTION acemq._is_expired_step IS
+    'internal: whether a dead letter is a request that its saga has repeated or compensated after a timeout';
+
+-- Counts up to 1000 for each consumer, where a bitmap scan would not stop.
+-- Returns no row while a table is locked.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_counts() RETURNS SETOF jsonb
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_bitmapscan = off SET jit = off
 AS $$
     SELECT example::jsonb FROM acemq._find($q$
         WITH RECURSIVE names (name) AS (
@@ -18,6 +29,7 @@ AS $$
                           SELECT FROM acemq.dead_letter
                           WHERE CASE WHEN (kind = 'dead_lettered' AND acemq._is_refusal(error_code))
                                           IS NOT TRUE THEN consumer END = name
+                            AND NOT acemq._is_expired_step(error, headers)
                           LIMIT 1000) faults)
                 ELSE (SELECT count(*) FROM (
                           SELECT FROM acemq.dead_letter WHERE consumer = name LIMIT 1000) letters)
@@ -48,19 +60,48 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._dead_rows_hint IS 'internal: the advice for dead letters in the table';
 
+-- By default replay() sends to the queue that the messages came from, which a deploy may have left unread.
+-- If no single consumer has succeeded that queue's, the user has to name the new queue.
+CREATE OR REPLACE FUNCTION acemq._replay_target(dead_queue text) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH consumer AS MATERIALIZED (
+        SELECT * FROM jsonb_to_recordset(acemq._rows_now('consumer'))
+                      AS (name text, queue text, moving_from text[], handler text, idempotency_scope text))
+    SELECT coalesce((SELECT min(queue) FROM consumer c
+                     WHERE source = ANY (moving_from)
+                        OR idempotency_scope = last_consumer ->> 'idempotency_scope'
+                           AND (c.name = last_consumer ->> 'name' OR handler = last_consumer ->> 'handler')
+                     HAVING count(DISTINCT queue) = 1),
+                    CASE WHEN by_deploy THEN 'NEW_QUEUE' END)
+    FROM regexp_replace(dead_queue, '[.](dlq|parked)$', '') AS source
+    LEFT JOIN jsonb_to_recordset(acemq._rows_now('former_queue'))
+              AS former (name text, last_consumer jsonb, by_deploy boolean) ON name = source
+    WHERE source NOT IN (SELECT queue FROM consumer)
+$$;
+COMMENT ON FUNCTION acemq._replay_target IS
+    'internal: the queue that has replaced the one of these dead letters; null if none has';
+
+-- Searching a long queue is costly, so that is not advised if its consumer is known to serve no requests.
 CREATE OR REPLACE FUNCTION acemq._dead_queue_hint(queue text) RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT 'Never send back a saga''s request, whose reply_to begins with "acemq.saga.", because its '
-           'run may have been compensated.  ' || CASE
+           'run has repeated or compensated the step.  ' || CASE
         WHEN to_regclass('acemq.installation') IS NOT NULL THEN format(
-            'Let a consumer of queue "%s" copy the messages into a table, fix the cause, and send them '
-            'again under their old ids, as docs/how-to/dead-letters.md shows.  A RabbitMQ shovel can '
-            'also move them back.', queue)
-        ELSE format(
+            'Let a consumer of queue "%s" copy the messages into a table, and delete the rows with such '
+            'a reply_to.  Fix the cause of the others, and send them again under their old ids.  See '
+            'docs/how-to/dead-letters.md#keep-an-applications-dead-letters-as-rows.', queue)
+        ELSE format(concat(
+            CASE WHEN NOT EXISTS (
+                SELECT FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS c (queue text, mode text)
+                WHERE $1 IN (c.queue || '.dlq', c.queue || '.parked') AND mode <> 'serve')
+            THEN 'To discard just those, run SELECT count(*) FROM (SELECT array_agg(id) AS ids '
+                 'FROM acemq.peek(%1$s, 1000000) WHERE starts_with(reply_to, ''acemq.saga.'') '
+                 'HAVING count(*) > 0) requests, acemq.discard(%1$s, ids);  ' END,
             'acemq.peek(%1$s) shows the messages with their errors.  Remove those that must not take '
-            'effect with acemq.discard(), and fix the cause.  Then run SELECT * FROM acemq.replay(%1$s);',
-            acemq._literal(queue)) END
+            'effect with acemq.discard(), and fix the cause.  Then run SELECT * FROM acemq.replay(%1$s%2$s);'),
+            acemq._literal(queue), ', routing_key => ' || acemq._literal(acemq._replay_target(queue))) END
 $$;
 COMMENT ON FUNCTION acemq._dead_queue_hint IS 'internal: the advice for dead letters in a queue';
 
@@ -75,21 +116,22 @@ BEGIN
         RETURN;
     END IF;
     RETURN QUERY
-    WITH waiting (finding, cure) AS (
+    WITH waiting (finding, rows_hint, queue) AS (
         SELECT format('consumer "%s" has %s%s in acemq.dead_letters',
                       name, CASE WHEN letters = 1000 THEN 'at least ' END, letters),
-               acemq._dead_rows_hint(name, mode, ordered_by IS NOT NULL, stream_offset IS NOT NULL)
+               acemq._dead_rows_hint(name, mode, ordered_by IS NOT NULL, stream_offset IS NOT NULL), NULL
         FROM jsonb_to_recordset(counts)
              AS (name text, mode text, ordered_by text, stream_offset text, letters integer)
         WHERE letters > 0
         UNION ALL
-        SELECT format('queue "%s" holds %s', queue, max(value)), acemq._dead_queue_hint(queue)
+        SELECT format('queue "%s" holds %s', queue, max(value)), NULL, queue
         FROM acemq._queue_metrics(), jsonb_extract_path_text(labels, 'queue') AS queue
         WHERE queue ~ '.[.](dlq|parked)$' AND value > 0
         GROUP BY queue HAVING NOT bool_or(name = 'acemq.queue.refused.messages'))
     SELECT 'dead letters', count(*) = 0,
            acemq._findings_text(count(*), 'with dead or parked messages', min(finding)),
-           (array_agg(cure ORDER BY finding))[1]
+           (SELECT coalesce(rows_hint, acemq._dead_queue_hint(queue))
+            FROM (TABLE waiting ORDER BY finding LIMIT 1) example)
     FROM waiting;
 END $$;
 COMMENT ON FUNCTION acemq._check_dead_letters IS 'internal: checks that no dead or parked message waits';

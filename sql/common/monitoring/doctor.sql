@@ -194,7 +194,8 @@ BEGIN
             SELECT format('replication slot %I is %s transactions behind', slot_name, age(xmin))
             FROM pg_replication_slots WHERE age(xmin) > 1000000) AS holders (held)),
         'no session or replication slot holds vacuum back',
-        'End that transaction: dead rows of the outbox cannot be removed, and reading it gets slower.');
+        'Messages are still sent, but dead rows of the outbox cannot be removed, so reading it gets slower.  Let a dump '
+        'or an import finish.  End a transaction only if it was forgotten, and drop a slot only if nothing uses it.');
 
     RETURN QUERY SELECT * FROM acemq._verdict('prepared transactions',
         (SELECT string_agg(format('%L, prepared %s', gid, prepared), '; ')
@@ -420,17 +421,7 @@ BEGIN
         'queue never gets them.  An unbind that is held back follows by itself once the binding that it names is applied.'
     FROM acemq._refused_declarations();
     RETURN QUERY SELECT * FROM acemq._check_broker_loss();
-
-    RETURN QUERY SELECT 'consumers', count(*) = 0,
-        acemq._findings_text(count(*), 'with a problem', min(format('"%s" is %s: %s', name, state, problem))),
-        'See columns problem and last_error of acemq.consumers.  A stopped consumer leaves its messages in their queue.  '
-        'If messages lack their key, check the spelling in ordered_by.  Once you have dealt with the cause, '
-        'acemq.consumer_resume() clears a report of failed or keyless messages.  If the consumer has stopped at a message, '
-        'it tries that again; acemq.consumer_skip() makes it a dead letter instead, and later messages then take effect '
-        'before it.'
-    FROM jsonb_to_recordset(acemq._read_counters() -> 'consumers') AS (name text, state text, problem text)
-    WHERE problem IS NOT NULL;
-
+    RETURN QUERY SELECT * FROM acemq._check_consumers();
     RETURN QUERY SELECT * FROM acemq._check_dead_letters();
 
     RETURN QUERY SELECT * FROM acemq._verdict('shared queues',
@@ -453,13 +444,16 @@ CREATE OR REPLACE FUNCTION acemq._check_sending(facts jsonb) RETURNS SETOF acemq
 AS $$
 DECLARE
     stall text := CASE WHEN facts ->> 'state' NOT IN ('paused', 'fenced', 'needs restart') THEN acemq._stall(facts) END;
+    lockers text;
 BEGIN
     IF stall IS NOT NULL THEN
-        stall := concat_ws('; ', stall, 'the relay is ' || (facts ->> 'state'), acemq._outbox_lockers(facts -> 'transactions'),
+        lockers := acemq._outbox_lockers(facts -> 'transactions');
+        stall := concat_ws('; ', stall, 'the relay is ' || (facts ->> 'state'), lockers,
                            'last error, at ' || (facts ->> 'last_error_at') || ': ' || (facts ->> 'last_error'));
     END IF;
     RETURN QUERY SELECT * FROM acemq._verdict('sending', stall, 'no due message is stuck',
-        'See the other checks that fail, and the first rows of acemq.outbox_pending.  If a process is named, end its '
-        'transaction; pg_terminate_backend() ends a process.  The relay continues by itself.');
+        'See the other checks that fail, and the first rows of acemq.outbox_pending.  The relay continues by '
+        'itself when the cause is gone.' || CASE WHEN lockers IS NULL THEN '' ELSE
+        '  Let the named transaction finish, or end it; pg_terminate_backend() rolls its work back.' END);
 END $$;
 COMMENT ON FUNCTION acemq._check_sending IS 'internal: checks that sending makes progress';

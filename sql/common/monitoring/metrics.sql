@@ -1,11 +1,11 @@
 -- acemq.metrics: one row per name and labels, under the names that the AceMQ libraries use.
 -- docs/reference/metrics.md lists them.
 --
--- It never reads the outbox, so it costs the same however many rows wait.  An unknown number has no row: without a
--- slot in shared memory only the states are there.
+-- The extension never counts the outbox, so it costs the same however many rows wait.  An unknown number has no row:
+-- without a slot in shared memory only the states and the doctor's checks are there.
 --
 -- Rows of one name must differ in a label that the sql_exporter configuration of 0.2.0 lists, or its whole scrape
--- fails.  That is why `le` and `target` are repeated as `step`.
+-- fails.  That is why `le`, `target` and `check` are repeated as `step`.
 
 -- Through _find(), so that in the extension a scrape does not wait for a lock on the table.  The alert subtracts the
 -- refused requests from all rows, so one snapshot counts both.
@@ -16,7 +16,8 @@ AS $$
     FROM acemq._find($q$
              SELECT jsonb_agg(c)::text FROM (
                  SELECT *, CASE WHEN kind = 'dead_lettered' AND consumer IN (SELECT name FROM acemq.consumer WHERE mode = 'serve')
-                                THEN (SELECT count(*) FROM acemq.dead_letter d WHERE acemq._is_refusal(error_code)
+                                THEN (SELECT count(*) FROM acemq.dead_letter d
+                                      WHERE (acemq._is_refusal(error_code) OR acemq._is_expired_step(error, headers))
                                       AND (d.consumer, d.queue, d.kind) = (g.consumer, g.queue, g.kind)) END AS refused
                  FROM (SELECT consumer, queue, kind, count(*) FROM acemq.dead_letter GROUP BY 1, 2, 3) g) c
              $q$, VARIADIC ARRAY['dead_letter', 'consumer']) AS f (found, counts),

@@ -13,10 +13,18 @@ AS $$
     SELECT 'acemq.queue.messages', jsonb_build_object('queue', name), messages::float8 FROM acemq._recent_queue_depths()
     UNION ALL
     -- The broker does not say why a message is in a responder's dead-letter queue, so all count as refused requests.
-    SELECT 'acemq.queue.refused.messages', jsonb_build_object('queue', name), messages FROM acemq._recent_queue_depths()
-    WHERE name IN (SELECT queue || '.dlq'
-                   FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (queue text, mode text, dead_letters text)
-                   GROUP BY queue HAVING bool_and(mode = 'serve' AND dead_letters = 'queue'))
+    -- If the responder uses the table, they have expired, unless its queue may drop messages for another reason.
+    SELECT 'acemq.queue.refused.messages', jsonb_build_object('queue', name), messages
+    FROM acemq._recent_queue_depths()
+    JOIN (SELECT queue, bool_and(dead_letters = 'queue') AS has_refusals
+          FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS (queue text, mode text, dead_letters text)
+          GROUP BY queue HAVING bool_and(mode = 'serve')) responders ON name = queue || '.dlq'
+    WHERE has_refusals OR messages > 0 AND queue IN (
+        SELECT name
+        FROM jsonb_to_recordset(acemq._rows_now('declaration')) AS (kind text, name text, definition jsonb)
+        WHERE kind = 'queue' AND NOT jsonb_exists_any(
+            jsonb_strip_nulls(definition -> 'arguments'),
+            '{x-max-length, x-max-length-bytes, x-message-ttl, x-delivery-limit}'))
 $$;
 COMMENT ON FUNCTION acemq._queue_metrics IS 'internal: the metrics of the queues';
 

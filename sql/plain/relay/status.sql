@@ -31,11 +31,13 @@ BEGIN
         LEFT JOIN (SELECT greatest(created_at, not_before) AS held_since,
                           concat((SELECT nullif(count(DISTINCT acemq._lane(
                                              ordering_key, ladder_due_at > at, exchange, routing_key)), 1) || ' lanes are held, the longest: '
-                                  FROM acemq.outbox WHERE next_attempt_at IS NOT NULL),
+                                  FROM acemq.outbox
+                                  WHERE next_attempt_at IS NOT NULL AND coalesce(retired_at, published_at) IS NULL),
                                  format('%s is held by message "%s" until %s: %s',
                                         acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key),
                                         message_id, next_attempt_at, last_error)) AS held_by
-                   FROM acemq.outbox WHERE next_attempt_at IS NOT NULL ORDER BY held_since LIMIT 1) held ON true) backlog;
+                   FROM acemq.outbox WHERE next_attempt_at IS NOT NULL AND coalesce(retired_at, published_at) IS NULL
+                   ORDER BY held_since LIMIT 1) held ON true) backlog;
 EXCEPTION WHEN lock_not_available THEN
     RETURN '{}';
 END $$;
