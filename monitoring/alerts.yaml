@@ -2,6 +2,7 @@
 # the metrics of queries.yaml.  `promtool check rules alerts.yaml` reads them.
 #
 # Times are for a shop that can bear five minutes; change them to yours.
+# Route the severity critical to a pager, and warning to tickets.
 
 groups:
   - name: acemq
@@ -168,8 +169,8 @@ groups:
         annotations:
           summary: "Run after run fails at {{ $value }} saga steps of {{ $labels.datname }}, and is compensated"
           description: >-
-            acemq.doctor() names the step and its error. acemq.consumer_pause('saga:NAME') holds the runs while you
-            fix the cause.
+            acemq.doctor() names the step and its error. acemq.consumer_pause('saga:NAME') holds the runs before a local
+            step, but stops no timeout of a remote one. If a service is down, start no more runs.
 
       - alert: AcemqSagaUnresolved
         expr: acemq_saga_unresolved > 0
@@ -180,3 +181,96 @@ groups:
           description: >-
             acemq.sagas has the runs and their errors. A compensation that timed out may have taken effect, so read the
             hint of acemq.doctor() before you call acemq.saga_retry().
+
+      # ---- the doctor's checks that the rules above do not cover: see docs/reference/doctor.md ----
+
+      - alert: AcemqBrokerReplaced
+        expr: >-
+          acemq_doctor_failing{check="replaced broker"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The broker of {{ $labels.datname }} has lost its queues, and the messages in them"
+          description: >-
+            Sending goes on, but services have missed events. acemq.doctor() gives the time and the steps.
+
+      - alert: AcemqMessagesAstray
+        expr: >-
+          acemq_doctor_failing{check=~"shared queues|competing consumers|duplicate consumers"} == 1
+          or acemq_doctor_failing{check=~"shared scopes|virtual hosts|subscription"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Messages of {{ $labels.datname }} miss their handler or take effect twice: '{{ $labels.check }}' fails"
+          description: >-
+            The damage grows with each message. acemq.doctor() names the cause and the cure.
+
+      # AcemqNotRelaying and AcemqConsumerNotConsuming report what this leaves out.
+      - alert: AcemqConsumerFailing
+        expr: >-
+          acemq_doctor_failing{check="consumers"} == 1
+          unless on (instance, server, datname) acemq_relay_in_state{state!~"relaying|idle"} == 1
+          unless on (instance, server, datname) acemq_consumer_in_state{state=~"stopped|waiting"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A consumer of {{ $labels.datname }} keeps failing, makes no progress, or gets no ordering keys"
+          description: >-
+            acemq.doctor() and column problem of acemq.consumers name it, and say what to do.
+
+      # These checks mostly explain another alert, and then need none of their own.
+      - alert: AcemqMessagesHeldUp
+        expr: >-
+          (acemq_doctor_failing{check=~"sending|confirms|locks|access to the outbox"} == 1
+          or acemq_doctor_failing{check=~"scheduler|ladder|queue backlog|unread queues"} == 1)
+          unless on (instance, server, datname) acemq_relay_in_state{state!~"relaying|idle"} == 1
+          unless on (instance, server, datname) ALERTS{alertname=~"Acemq(MessageTooOld|LaneHeld|.+NotConsuming|BacklogNotShrinking)"}
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Messages of {{ $labels.datname }} are held up: '{{ $labels.check }}' fails"
+          description: >-
+            acemq.doctor() names the cause and the cure.
+
+      - alert: AcemqCheckFailing
+        expr: >-
+          acemq_doctor_failing{check=~"launcher|background worker slots|versions|not paused|span export"} == 1
+          or acemq_doctor_failing{check=~"configuration file|setting names|privileges|permanent tables"} == 1
+          or acemq_doctor_failing{check=~"publication|prepared transactions|unfinished deploys|saga functions"} == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The check '{{ $labels.check }}' of {{ $labels.datname }} has failed for an hour"
+          description: >-
+            acemq.doctor() names the cause and the cure.
+
+      # Make this longer than your longest dump.
+      - alert: AcemqVacuumHeldBack
+        expr: >-
+          acemq_doctor_failing{check="old snapshots"} == 1
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Vacuum has been held back in {{ $labels.datname }} for six hours"
+          description: >-
+            The outbox grows, and sending gets slower. acemq.doctor() names the transaction or replication slot.
+
+      # Each state has a series, whatever its value, so this is one for each database.
+      - alert: AcemqDoctorSilent
+        expr: >-
+          acemq_relay_in_state{state="idle"}
+          unless on (instance, server, datname) acemq_doctor_failing{check!=""}
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The doctor's checks of {{ $labels.datname }} are not exported, so their alerts cannot fire"
+          description: >-
+            Call acemq.doctor() to see whether it fails or waits for a lock. If it works, update acemq in that
+            database, and give the exporter the configuration that came with these rules.

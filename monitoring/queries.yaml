@@ -5,7 +5,8 @@
 # Every metric has the label datname: one server may relay from several databases.
 #
 # The setting acemq_scrape.parts makes the view compute only the parts that a query needs:
-# relay, problems, events, consumers, queues or dead_letters.  Without it, every query would count the dead letters.
+# relay, problems, events, consumers, queues, dead_letters or doctor.  Without it, every query would
+# count the dead letters and run the doctor.
 
 # ---- by destination, under the names that the AceMQ libraries use ----
 
@@ -513,3 +514,13 @@ acemq_saga_run:
     - total: {usage: COUNTER, description: "Finished runs"}
     - duration_count: {usage: COUNTER, description: "Finished runs whose duration is in the sum"}
     - duration_sum: {usage: COUNTER, description: "Their seconds"}
+
+acemq_doctor:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'check' AS "check", value AS failing
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'doctor', true)) IS NOT NULL
+    AND name = 'acemq.doctor.failing'
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - check: {usage: LABEL, description: "Check of acemq.doctor()"}
+    - failing: {usage: GAUGE, description: "1 while the check fails"}

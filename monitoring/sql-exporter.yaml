@@ -9,7 +9,7 @@ jobs:
     queries:
       - name: acemq
         help: The rows of acemq.metrics
-        labels: [metric, datname, consumer, exchange, le, message_type, outcome, pipeline, queue, routing_key, saga, state, step, target]
+        labels: [metric, datname, check, consumer, exchange, le, message_type, outcome, pipeline, queue, routing_key, saga, state, step, target]
         values: [value]
         allow_zero_rows: true  # a standby has none
         query: >-
@@ -19,6 +19,6 @@ jobs:
           concat(labels->>'pipeline') AS pipeline, concat(labels->>'queue') AS queue,
           concat(labels->>'routing.key') AS routing_key, concat(labels->>'saga') AS saga,
           concat(labels->>'state') AS state, concat(labels->>'le') AS le,
-          concat(labels->>'target') AS target,
-          concat(nullif(labels->>'step', coalesce(labels->>'le', labels->>'target'))) AS step
+          concat(labels->>'target') AS target, concat(labels->>'check') AS "check",
+          concat(nullif(labels->>'step', coalesce(labels->>'le', labels->>'target', labels->>'check'))) AS step
           FROM acemq.metrics WHERE NOT pg_is_in_recovery()

@@ -24,14 +24,14 @@ def test_a_scrape_counts_the_dead_letters_once(db):
               INSERT INTO acemq.dead_letter (attempts, consumer_id, consumer, run_as, queue, kind,
                                              headers, properties, body)
               SELECT 1, gen_random_uuid(), 'rows', 'postgres', 'rows', 'parked', '{}', '', ''
-              FROM generate_series(1, 1000)""")
+              FROM generate_series(1, 5000)""")
     db.await_state("idle", "relaying")
     session = db.connect()
     for query in QUERIES:
         fetch(session, query)
     ((rows_read,),) = fetch(session, "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class"
                                      " WHERE relnamespace = 'acemq'::regnamespace AND relname ~ '^dead_letter'")
-    assert 1000 <= rows_read < 2000
+    assert 5000 <= rows_read < 6100, "the doctor reads up to 1000 more"
 
     def differing():
         return [query for query in QUERIES

@@ -128,7 +128,8 @@ def impatient(rules):
     groups = yaml.safe_load(rules)
     for group in groups["groups"]:
         for rule in (rule for rule in group["rules"] if "alert" in rule):
-            rule["for"] = "0s"
+            if not rule.get("for", "").endswith("h"):  # those allow for routine work, such as a pause
+                rule["for"] = "0s"
             rule["expr"] = re.sub(r"> \d{2,}$", "> 1", rule["expr"])
             rule["expr"] = re.sub(r"(\[|offset )1?5m", r"\g<1>5s", rule["expr"])
     return yaml.safe_dump(groups)

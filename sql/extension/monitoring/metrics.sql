@@ -18,6 +18,7 @@ BEGIN
         RETURN QUERY SELECT 'acemq.saga.stalled', '{}'::jsonb, count::float8 FROM acemq._stalled_sagas();
         RETURN QUERY SELECT 'acemq.saga.failing', '{}'::jsonb, count::float8 FROM acemq._failing_sagas();
     END IF;
+    RETURN QUERY SELECT * FROM acemq._doctor_metrics() WHERE acemq._is_scraped('doctor');
 END
 $$;
 COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';

@@ -25,5 +25,6 @@ BEGIN
                                       ('acemq.publish.total', 'unroutable', returned),
                                       ('acemq.publish.total', 'failed', failed - (returned - dropped))) AS m (name, outcome, value)
                  WHERE acemq._is_scraped('events');
+    RETURN QUERY SELECT * FROM acemq._doctor_metrics() WHERE acemq._is_scraped('doctor');
 END $$;
 COMMENT ON FUNCTION acemq._metrics() IS 'internal: the rows of acemq.metrics';

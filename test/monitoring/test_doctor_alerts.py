@@ -1,0 +1,125 @@
+"""Every check of the doctor reaches the alerts, through a gauge that cannot break a scrape."""
+
+import pathlib
+import re
+import subprocess
+
+import pytest
+import yaml
+
+from cluster import fetch
+from consuming import call, role
+from doctor import await_clean_doctor, documented
+from managed import installed_database, new_cluster
+from watchers import MONITORING, TOP, read
+
+RULES = {rule["alert"]: rule for rule in yaml.safe_load(read("alerts.yaml"))["groups"][0]["rules"] if "alert" in rule}
+PAGES, TICKETS = documented("Pages"), documented("Tickets")
+GAUGE = "SELECT labels ->> 'check', value FROM acemq.metrics WHERE name = 'acemq.doctor.failing'"
+IDLE = 'acemq_relay_in_state{state="idle"}'
+DISCONNECTED = 'acemq_relay_in_state{state="disconnected"}'
+
+# The checks whose rule reads another metric, which has this value during the incident.
+OTHER_METRICS = {
+    **dict.fromkeys(["library preloaded", "worker", "relay"], {'acemq_relay_in_state{state="starting"}': 1}),
+    "identity": {'acemq_relay_in_state{state="fenced"}': 1}, "broker": {DISCONNECTED: 1},
+    "backlog": {"acemq_outbox_oldest_age": 400}, "held lanes": {"acemq_outbox_held_age": 200},
+    "retired messages": {"acemq_outbox_retired": 1}, "dead letters": {"acemq_dead_letters": 1},
+    "topology": {"acemq_topology_refused": 1}, "sagas": {"acemq_saga_unresolved": 1},
+    "stalled sagas": {"acemq_saga_stalled": 1}, "failing sagas": {"acemq_saga_failing": 1}}
+
+
+def failing(*checks):
+    return {f'acemq_doctor_failing{{check="{check}"}}': 1 for check in checks}
+
+
+def incident(series, minutes, *alerts):
+    """A case for promtool: after so long, one alert fires whose name is among `alerts`, or none."""
+    def count(pattern):
+        return {"expr": f'count(ALERTS{{alertstate="firing", alertname=~"{pattern}"}})', "eval_time": f"{minutes}m",
+                "exp_samples": [{"labels": "{}", "value": 1}] if alerts else []}
+
+    return {"name": str(series), "interval": "1m", "promql_expr_test": [count(".+"), count("|".join(alerts))],
+            "input_series": [{"series": name, "values": f"{value}x{minutes}"}
+                             for name, value in {IDLE: 0, **series}.items()]}
+
+
+def evaluate(directory, cases):
+    path = directory / "cases.yaml"
+    path.write_text(yaml.safe_dump({"rule_files": [f"{MONITORING}/alerts.yaml"], "tests": cases}))
+    result = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+def checks_in_the_source():
+    """Some have a row only under a condition."""
+    source = "".join(path.read_text() for path in pathlib.Path(TOP).glob("sql/*/monitoring/*.sql"))
+    functions = re.findall(r"(?:RETURNS SETOF acemq._check|FUNCTION acemq.doctor\(\) RETURNS).*?\$\$;", source, re.S)
+    return set(re.findall(r"(?:SELECT |_verdict\()'([\w ]+)'", "".join(functions)))
+
+
+def test_every_check_has_a_rule_or_a_reason(tmp_path):
+    assert sorted([*PAGES, *TICKETS]) == sorted(checks_in_the_source())
+    cases = []
+    for check, cell in (PAGES | TICKETS).items():
+        alerts = re.findall(r"`(\w+)`", cell)
+        assert alerts or (check in TICKETS and cell.startswith("none, because ")), check
+        for alert in alerts:
+            assert RULES[alert]["labels"]["severity"] == ("critical" if check in PAGES else "warning"), check
+        minutes = 6 if check in PAGES else 361 if check == "old snapshots" else 61
+        cases.append(incident(failing(check) | OTHER_METRICS.get(check, {}), minutes, *alerts))
+    evaluate(tmp_path, cases)
+    assert [alert for alert in RULES if alert not in read("README.md")] == []
+
+
+def test_an_incident_has_one_alert_and_routine_has_none(tmp_path):
+    stopped, paused = 'acemq_consumer_in_state{state="stopped"}', 'acemq_relay_in_state{state="paused"}'
+    evaluate(tmp_path, [
+        incident(failing("broker", "consumers", "scheduler", "sending") | {DISCONNECTED: 1}, 30, "AcemqNotRelaying"),
+        incident(failing("consumers", "queue backlog") | {stopped: 1}, 30, "AcemqConsumerNotConsuming"),
+        incident(failing("backlog", "locks", "sending") | OTHER_METRICS["backlog"], 30, "AcemqMessageTooOld"),
+        incident(failing("not paused", "broker", "consumers", "scheduler") | {paused: 1}, 30),
+        incident(failing("old snapshots"), 180),
+        incident({}, 20, "AcemqDoctorSilent"),
+        incident({'acemq_doctor_failing{step="broker"}': 0}, 20, "AcemqDoctorSilent")])
+
+
+def grant_metrics(db, name):
+    db.sql("".join(re.findall("GRANT .*", read("README.md"))).replace("prometheus", name))
+
+
+@pytest.mark.both_installs
+def test_the_gauge_follows_the_doctor_and_costs_no_other_metric(db):
+    def names():
+        return {name for (name,) in fetch(scraper, "SELECT name FROM acemq.metrics")}
+
+    await_clean_doctor(db)
+    with role(db) as name:
+        grant_metrics(db, name)
+        scraper = db.connect(True, user=name, options="-c statement_timeout=30s -c default_transaction_read_only=on")
+        gauge = fetch(scraper, GAUGE)
+        assert gauge == db.sql('SELECT "check", 0 FROM acemq.doctor()')
+        assert dict(gauge).keys() <= checks_in_the_source()
+        call(db, "relay_pause")
+        assert dict(fetch(scraper, GAUGE))["not paused"] == 1
+
+        others = names() - {"acemq.doctor.failing"}
+        db.sql("SELECT pg_advisory_lock(1)")
+        for fault in "1 / 0", "pg_advisory_lock(1)":
+            db.sql("CREATE OR REPLACE FUNCTION acemq._check_deploys() RETURNS SETOF acemq._check"
+                   f" LANGUAGE plpgsql AS 'BEGIN PERFORM {fault}; END'")
+            assert names() == others
+
+
+@pytest.mark.long_only
+def test_a_standby_has_the_other_metrics(install):
+    with new_cluster() as primary, installed_database(primary, "shop", install) as db:
+        db.sql("CREATE ROLE watcher LOGIN")
+        grant_metrics(db, "watcher")
+        standby = new_cluster()
+        try:
+            standby.copy_of(primary)
+            names = {name for (name,) in standby.sql("SELECT name FROM acemq.metrics", dbname="shop", user="watcher")}
+        finally:
+            standby.destroy()
+    assert "acemq.relay.in.state" in names and "acemq.doctor.failing" not in names
