@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import threading
 
 import pytest
@@ -9,6 +10,8 @@ import pytest
 import ladder
 from checks import await_until
 from cluster import Cluster
+
+of_the_worker = pytest.mark.extension_only("the worker and the server's settings, which the plain SQL install does not have")
 
 
 @pytest.fixture
@@ -48,21 +51,19 @@ def test_all_is_well(db, queue):
 def test_the_scheduler(db, queue, broker):
     """Consuming, without a broker, switched off.  (A rung that differs: test_scheduler.py.)"""
     ok, detail, _ = report(db)["scheduler"]
-    assert ok and detail.startswith("consuming since")
-    ok, detail, _ = report(db)["ladder"]
-    assert ok and "as they should be" in detail
+    assert ok and detail.startswith("consuming" if db.is_plain else "consuming since")
+    assert "ladder" not in report(db) if db.is_plain else "are as they should be" in report(db)["ladder"][1]
     broker.stop_app()
     try:
         await_until(lambda: db.status()["scheduler"] == "disconnected", 15, lambda: db.status())
         ok, detail, hint = report(db)["scheduler"]
-        assert not ok and detail.startswith("disconnected since") and "by itself" in hint
+        assert not ok and detail.startswith("disconnected") and ("log" if db.is_plain else "by itself") in hint
     finally:
         broker.start_app()
     ladder.await_consuming(db)
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.scheduler = off')
-    db.restart_worker()
-    await_until(lambda: "acemq.scheduler is off" in report(db).get("scheduler", ("", ""))[1], 15, "the doctor says so")
-    assert report(db)["scheduler"][0] and report(db)["ladder"][0]
+    db.configure(scheduler="off")
+    await_until(lambda: report(db).get("scheduler", ("", ""))[1].startswith("off"), 15, "the doctor says so")
+    assert report(db)["scheduler"][0] and (db.is_plain or report(db)["ladder"][0])
 
 
 @pytest.mark.long_only
@@ -72,6 +73,7 @@ def test_the_scheduler(db, queue, broker):
     ("acemq.pol_interval = 'hush'", "acemq.pol_interval"),
     ("acemq.url = hush: 'x", "a line that cannot be read"),
 ])
+@of_the_worker
 def test_a_refused_line_of_the_configuration_file(db, queue, cluster, line, words):
     try:
         write_conf(cluster, line)
@@ -83,6 +85,7 @@ def test_a_refused_line_of_the_configuration_file(db, queue, cluster, line, word
     assert report(db)["configuration file"][0]
 
 
+@of_the_worker
 def test_a_database_setting_the_worker_has_not(db, queue):
     db.sql(f'ALTER DATABASE "{db.name}" SET acemq.url = %s', ("amqp://somebody@localhost/else",))
     ok, detail, hint = report(db)["broker URL"]
@@ -90,8 +93,13 @@ def test_a_database_setting_the_worker_has_not(db, queue):
     db.sql(f'ALTER DATABASE "{db.name}" SET acemq.relay = off')
     ok, detail, hint = report(db)["relay on"]
     assert not ok and "on in the worker" in detail and "worker_restart" in hint
+    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.url = %s', (db.vhost.url(),))
+    db.sql("SELECT " + re.search(r"acemq\.\w+\(\)", hint)[0])
+    db.await_state("paused")
+    await_until(lambda: report(db)["relay on"][0] and report(db)["broker URL"][0], 15, lambda: str(report(db)))
 
 
+@of_the_worker
 def test_the_worker_counts_and_not_the_session(db, queue):
     """The worker has no URL; a session that has one does not make it better."""
     url = db.vhost.url()
@@ -109,7 +117,7 @@ def test_paused(db, queue):
     fail_one(db)
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
-    ok, detail, hint = report(db)["broker"]
+    ok, detail, hint = report(db)["not paused" if db.is_plain else "broker"]
     assert not ok and "paused" in detail and "relay_resume" in hint
     assert "nowhere" not in detail
 
@@ -148,12 +156,13 @@ def test_a_trigger_that_refuses(db, queue):
     db.sql("CREATE TRIGGER refuse BEFORE DELETE ON acemq.outbox FOR EACH ROW EXECUTE FUNCTION public.refuse()")
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
     await_until(lambda: not report(db)["access to the outbox"][0], 30, lambda: str(report(db)["access to the outbox"]))
-    assert "table acemq.outbox: it stays" in report(db)["access to the outbox"][1]
+    assert ("it stays" if db.is_plain else "table acemq.outbox: it stays") in report(db)["access to the outbox"][1]
     db.sql("DROP FUNCTION public.refuse CASCADE")
     db.sql("SELECT acemq.outbox_sweep('20 s')")
     await_until(lambda: report(db)["access to the outbox"][0], 60, lambda: str(report(db)["access to the outbox"]))
 
 
+@of_the_worker
 def test_only_the_stores_are_used(db, queue):
     """Nothing is wrong with a database that is not to relay, until a message waits."""
     for setting in ("relay", "scheduler"):
@@ -170,7 +179,7 @@ def test_blocked(db, queue, broker):
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
         db.await_state("blocked")
         ok, detail, hint = report(db)["broker"]
-    assert not ok and "blocked publishing" in detail and "memory" in hint
+    assert not ok and "blocked" in detail and ("alarms" if db.is_plain else "memory") in hint
     assert "nowhere" not in detail
 
 
@@ -179,9 +188,9 @@ def test_unreachable(db, queue, broker):
     broker.stop_app()
     try:
         db.await_state("disconnected")
-        await_until(lambda: "cannot be reached" in report(db)["broker"][1], what="it has tried to connect")
+        await_until(lambda: ("connect to" if db.is_plain else "cannot be reached") in report(db)["broker"][1], what="it has tried to connect")
         ok, detail, hint = report(db)["broker"]
-        assert not ok and "nowhere" not in detail and "runs" in hint
+        assert not ok and "nowhere" not in detail and ("ACEMQ_URL" if db.is_plain else "runs") in hint
         assert "nowhere" not in db.status()["last_error"]
     finally:
         broker.start_app()
@@ -192,12 +201,11 @@ def test_unreachable(db, queue, broker):
 def test_a_token_as_the_password(db, queue, broker, cluster):
     """Those of OAuth 2 are thousands of characters long; what is longer than any is said to be."""
     token = "t" * 3000
-    broker.ctl("add_user", "by-token", token)
-    broker.ctl("set_permissions", "-p", db.vhost.name, "by-token", ".*", ".*", ".*")
+    user = f"token-{db.name}"
+    broker.ctl("add_user", user, token)
+    broker.ctl("set_permissions", "-p", db.vhost.name, user, ".*", ".*", ".*")
     path = cluster.secret_file("token", token + "\n")
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.password_file = %s', (path,))
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.url = %s', (db.vhost.url(user="by-token"),))
-    db.restart_worker()
+    db.configure(password_file=path, url=db.vhost.url(user=user))
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
     assert db.vhost.get(queue).body == b"1"
     cluster.secret_file("token", token * 6)
@@ -212,8 +220,9 @@ def test_a_token_as_the_password(db, queue, broker, cluster):
 def test_login(db, queue, cluster, mode, words, hint_words):
     path = cluster.secret_file("bad-password", "hush\n")
     os.chmod(path, mode)
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.password_file = %s', (path,))
-    db.restart_worker()
+    db.configure(password_file=path, url=db.vhost.url())
+    if db.is_plain:
+        words, hint_words = "ACCESS_REFUSED" if mode == 0o600 else words, "ACEMQ_URL"
     await_until(lambda: words in report(db)["broker"][1], 15, lambda: str(report(db)["broker"]))
     ok, detail, hint = report(db)["broker"]
     assert not ok and hint_words in hint and "hush" not in detail
@@ -221,9 +230,7 @@ def test_login(db, queue, cluster, mode, words, hint_words):
 
 def test_held_lane(db, queue):
     """The lane and the message that holds it, in status too; and where to see all of them."""
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.retry_delay = \'1h\'')
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.retry_delay_max = \'1h\'')
-    db.restart_worker()
+    db.configure(retry_delay="1h", retry_delay_max="1h")
     db.await_state("idle", "relaying")
     fail_one(db)
     held = await_until(lambda: db.status()["held_by"], what="status names it")
@@ -234,14 +241,13 @@ def test_held_lane(db, queue):
 
 
 def test_two_held_lanes(db, queue):
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.retry_delay = \'1h\'')
-    db.sql(f'ALTER DATABASE "{db.name}" SET acemq.retry_delay_max = \'1h\'')
-    db.restart_worker()
+    db.configure(retry_delay="1h", retry_delay_max="1h")
     db.await_state("idle", "relaying")
     db.sql("SELECT acemq.outbox_add(exchange, 'k', '1') FROM (VALUES ('nowhere'), ('elsewhere')) v (exchange)")
     await_until(lambda: "2 lanes are held" in report(db)["held lanes"][1], 15, lambda: str(report(db)["held lanes"]))
 
 
+@of_the_worker
 def test_a_file_is_mended(db, queue, cluster, broker):
     """outbox_sweep() has both connections tried again: neither waits for the half minute that a bad setting costs."""
     path = cluster.secret_file("mended", broker.password + "\n")
@@ -285,9 +291,11 @@ def test_no_rights_to_the_ladder(db, queue, broker):
     broker.ctl("add_user", "plain", "pass")
     try:
         broker.ctl("set_permissions", "-p", db.vhost.name, "plain", "", ".*", "")
-        db.sql(f'ALTER DATABASE "{db.name}" SET acemq.password_file = %s', (db.cluster.secret_file("plain", "pass\n"),))
-        db.sql(f'ALTER DATABASE "{db.name}" SET acemq.url = \'amqp://plain@127.0.0.1:{broker.port}/{db.vhost.name}\'')
-        db.restart_worker()
+        db.configure(password_file=db.cluster.secret_file("plain", "pass\n"), url=db.vhost.url(user="plain"))
+        if db.is_plain:
+            await_until(lambda: "ACCESS_REFUSED" in report(db)["scheduler"][1], 15, lambda: str(report(db)))
+            assert "ACEMQ_SCHEDULER=off" in report(db)["scheduler"][2]
+            return
         await_until(lambda: "; and " in report(db).get("ladder", ("", ""))[1], 15, lambda: str(report(db)))
         findings = report(db)
         assert "acemq.scheduler = off" in findings["ladder"][2] and findings["ladder"][1].count("ACCESS_REFUSED") <= 3
@@ -296,6 +304,7 @@ def test_no_rights_to_the_ladder(db, queue, broker):
         broker.ctl("delete_user", "plain")
 
 
+@of_the_worker
 def test_right_after_create_extension(cluster):
     """Until the worker has come there is no time since when anything is as it is; and nothing is off that is not."""
     with cluster.database("new", extensions=()) as new:
@@ -306,6 +315,7 @@ def test_right_after_create_extension(cluster):
         assert [detail for detail in seen if "2000-01-01" in detail or "acemq.scheduler is off" in detail] == []
 
 
+@of_the_worker
 def test_the_limit_of_databases():
     with Cluster({"acemq.max_databases": 1}) as cluster, cluster.database("first") as first:
         await_until(lambda: first.status()["worker_pid"], what="the first one is served")

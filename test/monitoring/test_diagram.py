@@ -34,21 +34,27 @@ def read_diagram(db):
 def test_patterns_and_their_problems(db):
     assert read_diagram(db) == (set(), set(), set())
     use_every_pattern(db)
-    assert read_diagram(db)[1:] == ({
+    consumers = {
         ("queue echo", "", "consumer echo"), ("consumer echo", "", "function public.echo"),
         ("exchange line", "only", "queue line.only"), ("queue line.only", "", "consumer only"),
         ("consumer only", "", "function public.echo"),
-        ("queue rows", "", "consumer rows"), ("consumer rows", "", "function public.fail"),
+        ("queue rows", "", "consumer rows"),
+        ("consumer rows", "", "function public.fail")}
+    saga = {
         ("saga trip", "", "step hotel"), ("step hotel", "", "step flight"),
         ("step hotel", "action", "function public.work"), ("step hotel", "compensation", "function public.undo"),
-        ("step flight", "action", "function public.fail")}, set())
+        ("step flight", "action", "function public.fail")}
+    assert read_diagram(db)[1:] == (consumers if db.is_plain else consumers | saga, set())
 
     db.vhost.declare_exchange("orders")
     db.sql("""SELECT acemq.consumer_create('lost', 'missing', 'work'), acemq.declare_exchange('orders', 'fanout'),
-                     acemq.bind('echo', 'nowhere', 'a.#'), acemq.consumer_pause('only'), acemq.saga_start('trip', '{}');
+                     acemq.bind('echo', 'nowhere', 'a.#'), acemq.consumer_pause('only');
               INSERT INTO broken VALUES (true)""")
-    problems = {"consumer lost / stopped", "exchange orders / refused", "saga trip / 1 unresolved",
+    problems = {"consumer lost / stopped", "exchange orders / refused",
                 ("exchange nowhere", "a.# / refused", "queue echo")}
+    if not db.is_plain:
+        call(db, "saga_start", "trip", "{}")
+        problems.add("saga trip / 1 unresolved")
     await_until(lambda: read_diagram(db)[2] == problems, 60, lambda: str(read_diagram(db)), 0.1)
     assert "consumer only / paused" in read_diagram(db)[0]
 

@@ -1,9 +1,6 @@
 """find_message() with many matches and many consumers."""
 
-import pytest
 
-
-@pytest.mark.both_installs(long=True)
 def test_memory_does_not_grow_with_matches_times_consumers(db, long_run):
     count = 10_000 if long_run else 2_000
     db.sql("""BEGIN;

@@ -4,19 +4,20 @@ import pytest
 
 import on_call
 from checks import await_until
-from cluster import Cluster
 from consuming import WAIT, await_consumer, await_effects, call, consume, handler, publish, publish_numbers, role
 from doctor import await_finding, findings
 from on_call import await_queues, found, queue_metric, queues
 from proxy import Proxy
-from wall_clock import WallClock
+from wall_clock import clocked_database
 
 
+@pytest.mark.both_installs
 def test_declared_queues(db):
     with role(db, "operator") as operator:
         on_call.check_declared_queues(db, operator, db.restart_worker)
 
 
+@pytest.mark.long_only
 def test_a_missing_or_hung_queue_disturbs_nothing(db):
     consume(db)
     hung = [db.vhost.declare(f"hung{n}") for n in range(2)]
@@ -35,8 +36,7 @@ def test_a_missing_or_hung_queue_disturbs_nothing(db):
 @pytest.mark.long_only
 def test_counts_go_on_after_a_lost_connection_and_write_no_wal(db):
     with Proxy(db.vhost.broker.port) as proxy:
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.url = %s", (db.vhost.url(port=proxy.port),))
-        db.restart_worker()
+        db.configure(url=db.vhost.url(password=db.vhost.broker.password, port=proxy.port))
         call(db, "declare_queue", "q", "classic")
         await_queues(db, {"q": (0, 0), "q.dlq": (0, 0)})
         proxy.end_links()
@@ -49,7 +49,7 @@ def test_counts_go_on_after_a_lost_connection_and_write_no_wal(db):
             before = db.value(next_xid)
             publish_numbers(db, [2])
             await_queues(db, {"q": (2, 0), "q.dlq": (0, 0)})
-            assert db.value(next_xid) == before
+            assert db.value(next_xid) == before or db.is_plain, "only acemq-relay reports into a table"
         finally:
             db.cluster.configure(autovacuum=None)
 
@@ -65,8 +65,6 @@ def test_the_queues_of_256_consumers(db):
 
 
 def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
-    clock, cluster, vhost = WallClock(), Cluster(), broker.vhost()
-    cluster.server_environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}
     now = 0
 
     def problem_after(seconds, count):
@@ -85,34 +83,29 @@ def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
         return db.value("""SELECT CASE WHEN NOT ok THEN detail END FROM acemq.doctor()
                            WHERE "check" = 'queue backlog'""")
 
-    with cluster:
-        secret = cluster.secret_file("broker-password", broker.password + "\n")
-        settings = {"acemq.url": vhost.url(), "acemq.password_file": secret, "acemq.heartbeat": 600}
-        with cluster.database("clocked", settings) as db:
-            db.vhost = vhost
-            vhost.declare("other")
-            consume(db)
-            call(db, "consumer_pause", "q")
-            await_consumer(db, state="paused")
-            publish_numbers(db, range(5))
-            assert problem_after(20, 5) is None
-            assert problem_after(200, 5) is None
-            assert 'consumer "q" is paused, and queue "q" holds 5' in problem_after(110, 5)
-            vhost.get("q")
-            assert problem_after(20, 4) is None, "it shrinks"
-            publish_numbers(db, range(2))
-            assert problem_after(20, 6) is not None
-            call(db, "consumer_resume", "q")
-            await_until(lambda: vhost.count("q") == 0, WAIT)
-            assert problem_after(20, 0) is None
+    with clocked_database(broker) as db:
+        clock, vhost = db.clock, db.vhost
+        vhost.declare("other")
+        consume(db)
+        call(db, "consumer_pause", "q")
+        await_consumer(db, state="paused")
+        publish_numbers(db, range(5))
+        assert problem_after(20, 5) is None
+        assert problem_after(200, 5) is None
+        assert 'consumer "q" is paused, and queue "q" holds 5' in problem_after(110, 5)
+        vhost.get("q")
+        assert problem_after(20, 4) is None, "it shrinks"
+        publish_numbers(db, range(2))
+        assert problem_after(20, 6) is not None
+        call(db, "consumer_resume", "q")
+        await_until(lambda: vhost.count("q") == 0, WAIT)
+        assert problem_after(20, 0) is None
 
 
+@pytest.mark.extension_only("the plain SQL install has no stream readers")
 def test_the_doctor_reports_a_stream_reader_that_stays_paused(broker):
-    clock, cluster, vhost = WallClock(), Cluster(), broker.vhost()
-    cluster.server_environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}
-    cluster.settings.update({"acemq.url": vhost.url(password=broker.password), "acemq.heartbeat": 600})
-    with cluster, cluster.database("clocked") as db:
-        db.vhost = vhost
+    with clocked_database(broker) as db:
+        clock, vhost = db.clock, db.vhost
         vhost.declare("q", x_queue_type="stream")
         consume(db, declare=False, stream_offset="first")
         consume(db, queue="empty")
@@ -130,10 +123,9 @@ def test_the_doctor_reports_a_stream_reader_that_stays_paused(broker):
         assert "queue backlog" not in findings(db)
 
 
+@pytest.mark.both_installs
 def test_find_message_in_the_outbox(db):
-    db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1h'; "
-           f"ALTER DATABASE {db.name} SET acemq.max_attempts = 1")
-    db.restart_worker()
+    db.configure(outbox_retention="1h", max_attempts=1)
     with role(db, "operator") as operator:
         on_call.check_find_message(db, operator)
 

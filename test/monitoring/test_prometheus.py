@@ -14,6 +14,7 @@ import yaml
 
 import consuming
 import ladder
+import managed
 import processes
 from checks import await_until
 from watchers import MONITORING, Exporter, Prometheus, SqlExporter, get, impatient, read
@@ -22,6 +23,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 # These go on changing when nothing happens.
 MOVING = re.compile(r"\.(age|lag|lag\.p\d+|processes)$|skipped\.")
+NOT_IN_PLAIN = re.compile(r"acemq_(saga|request|replay|pipeline)_|lag_sum|(added|overtaken|purged|blocked_seconds)_total")
 
 
 def prometheus_name(name):
@@ -75,7 +77,7 @@ def test_every_metric_is_exported(shop, prometheus):
         lags = [await_until(lambda p=p: prometheus.value(f"acemq_outbox_lag_{p}"), 30, p) for p in ("p50", "p95", "p99")]
     assert 0 < lags[0] <= 60 and lags == sorted(lags)
     shop.sql("SELECT acemq.outbox_sweep('60 s')")
-    assert shop.status()["published"] - before == shop.vhost.count(shop.queue)
+    await_until(lambda: shop.status()["published"] - before == shop.vhost.count(shop.queue), 30, shop.status)
     await_same_as_view(shop, prometheus)
 
 
@@ -105,7 +107,7 @@ def await_same_as_view(shop, prometheus):
     def differences():
         found = []
         for name, labels, value in shop.sql("SELECT name, labels, value FROM acemq.metrics"):
-            if "le" in labels:
+            if "le" in labels or "check" in labels:
                 labels["step"] = ""  # the exporters drop it
             labels = ",".join(f'{prometheus_name(key)}={json.dumps(text)}' for key, text in labels.items())
             shown = prometheus.value(f'{prometheus_name(name)}{{datname="shop",{labels}}}')
@@ -116,10 +118,10 @@ def await_same_as_view(shop, prometheus):
     await_until(lambda: not differences(), 30, lambda: f"the same in Prometheus as in the view: {differences()}", 0.5)
 
 
-def test_more_databases_of_one_server(cluster, source):
+def test_more_databases_of_one_server(install_cluster, install, source):
     """With the options that the page gives; and what it warns of is as it says."""
     line = re.search(r"ARGS='.*(--auto-discover-databases) (--include-databases=)billing,stock'", read("README.md"))
-    with cluster.database("billing") as billing:
+    with managed.installed_database(install_cluster, "billing", install) as billing:
         for statements in re.findall(r"```sql\n(.*?)```", read("README.md"), re.S):
             billing.sql(statements)
         with Exporter(source, line[1], line[2] + "billing") as exporter:
@@ -149,7 +151,10 @@ def test_every_query_of_the_dashboard_has_data(shop, prometheus):
     for query in queries:
         query = query.replace("$__rate_interval", "10s").replace("$instance", ".*").replace("$datname", "shop")
         assert "$" not in query
-        await_until(lambda query=query: prometheus.query(query), 20, f"data for {query}")
+        if shop.is_plain and NOT_IN_PLAIN.search(query):
+            assert not prometheus.query(query), query
+        else:
+            await_until(lambda query=query: prometheus.query(query), 20, f"data for {query}")
 
 
 def test_old_message(shop, prometheus):
@@ -168,19 +173,18 @@ def test_held_lane_and_retired_message(shop, prometheus):
     shop.sql("SELECT acemq.outbox_add('orders', 'no queue', '1', message_id => 'bad')")
     prometheus.await_firing("AcemqLaneHeld")
     assert "AcemqMessagesRetired" not in prometheus.firing()
-    shop.sql("ALTER DATABASE shop SET acemq.max_attempts = 1")
-    shop.restart_worker()
+    shop.configure(max_attempts=1)
     try:
         alert = prometheus.await_firing("AcemqMessagesRetired", 60)
         assert alert["annotations"]["summary"].startswith("1 messages of shop")
         shop.sql("SELECT acemq.outbox_discard('bad', 'test')")
         prometheus.await_quiet()
     finally:
-        shop.sql("ALTER DATABASE shop RESET acemq.max_attempts")
-        shop.restart_worker()
+        shop.configure(max_attempts=None)
     shop.await_state("idle", "relaying")
 
 
+@pytest.mark.long_only
 def test_scheduler_not_consuming(shop, prometheus):
     ladder.await_consuming(shop)
     prometheus.await_quiet()
@@ -198,7 +202,7 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     consuming.publish(shop, b"not JSON", "echo", content_type="application/json")
     assert prometheus.await_firing("AcemqMessagesSetAside")["labels"]["outcome"] == "parked"
     assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["queue"] == "echo.parked"
-    shop.sql("SELECT acemq.discard('echo.parked', error_like => '%')")
+    shop.vhost.drain("echo.parked")
     # A scrape that times out ends the alert too, but only until the next one.
     await_until(lambda: prometheus.value('acemq_queue_messages{queue="echo.parked"}') == 0, 60, "the queue is empty")
     prometheus.await_quiet("AcemqDeadLettersWaiting")
@@ -206,33 +210,40 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["consumer"] == "rows"
     shop.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
     shop.sql("""SELECT acemq.consumer_create('lost', 'no such queue', 'work'), acemq.declare_exchange('orders', 'fanout');
-                INSERT INTO broken VALUES (true)""")
+                SELECT acemq.consumer_define('stray', 'rows', 'work')""")
+    alerts = ("AcemqConsumerNotConsuming", "AcemqDeclarationRefused", "AcemqMessagesAstray")
+    for alert in alerts:
+        prometheus.await_firing(alert, 60)
+    shop.sql("SELECT acemq.consumer_drop('lost'), acemq.consumer_drop('stray'), acemq.undeclare('exchange', 'orders')")
+    prometheus.await_quiet("AcemqMessagesSetAside", "AcemqDeadLettersWaiting", *alerts)
+
+
+@pytest.mark.extension_only("the plain SQL install has no sagas")
+def test_alerts_of_sagas(shop, prometheus):
+    shop.sql("INSERT INTO broken VALUES (true)")
     run = shop.value("SELECT acemq.saga_start('trip', '{}')")
     shop.sql("""CREATE FUNCTION stall(jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM FROM fixed; END';
                 SELECT acemq.saga_define('bug', '[{"name": "a", "action": "stall"}]'), acemq.saga_start('bug', '{}')""")
     shop.sql("""CREATE FUNCTION divide(jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM 1 / 0; END';
                 SELECT acemq.saga_define('zero', '[{"name": "a", "action": "divide"}]');
                 SELECT acemq.saga_start('zero', '{}') FROM generate_series(1, 10)""")
-    alerts = ("AcemqConsumerNotConsuming", "AcemqDeclarationRefused", "AcemqSagaUnresolved", "AcemqSagaStalled",
-              "AcemqSagaFailing")
+    alerts = ("AcemqSagaUnresolved", "AcemqSagaStalled", "AcemqSagaFailing")
     for alert in alerts:
         prometheus.await_firing(alert, 60)
     shop.sql("DELETE FROM broken; CREATE TABLE fixed (); SELECT acemq.consumer_resume('saga:zero')")
-    shop.sql("SELECT acemq.consumer_drop('lost'), acemq.undeclare('exchange', 'orders'), acemq.saga_retry(%s)", (run,))
-    prometheus.await_quiet("AcemqMessagesSetAside", "AcemqDeadLettersWaiting", *alerts)
+    shop.sql("SELECT acemq.saga_retry(%s)", (run,))
+    prometheus.await_quiet(*alerts)
 
 
 def test_not_relaying(shop, prometheus):
     """No broker where the relay looks for it."""
-    shop.sql("ALTER DATABASE shop SET acemq.url = %s", (shop.vhost.url(port=processes.free_ports(1)[0]),))
-    shop.restart_worker()
+    shop.configure(url=shop.vhost.url(port=processes.free_ports(1)[0]))
     shop.await_state("disconnected")
     alert = prometheus.await_firing("AcemqNotRelaying")
     await_until(lambda: "disconnected" in prometheus.firing()["AcemqNotRelaying"]["annotations"]["summary"], 30, lambda: str(alert),
                 ignoring=(KeyError,))
     assert "AcemqSchedulerNotConsuming" not in prometheus.firing()
-    shop.sql("ALTER DATABASE shop SET acemq.url = %s", (shop.vhost.url(),))
-    shop.restart_worker()
+    shop.configure(url=shop.vhost.url())
     shop.await_state("idle", "relaying")
     prometheus.await_quiet("AcemqNotRelaying")
 

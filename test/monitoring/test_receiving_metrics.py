@@ -12,6 +12,8 @@ from every_pattern import use_every_pattern
 
 def metric(db, name, **labels):
     labels = {label.replace("_", "."): value for label, value in labels.items()}
+    if db.is_plain and name == "outbox.total":  # acemq-relay does not count by destination
+        labels["routing.key"] = "(other)"
     return db.value("SELECT sum(value) FROM acemq.metrics WHERE name = %s AND labels @> %s",
                     (f"acemq.{name}", json.dumps(labels)))
 
@@ -68,6 +70,7 @@ def test_every_delivery_has_one_outcome(db):
     assert metric(db, "messages.dead.lettered.total", outcome="dead_lettered") == 2
 
 
+@pytest.mark.extension_only("the plain SQL install has no sagas, request() or replay()")
 def test_patterns_and_their_problems(db):
     use_every_pattern(db)
     assert metric(db, "request.total", routing_key="echo", message_type="ping", outcome="answered") == 1
@@ -91,6 +94,7 @@ def test_patterns_and_their_problems(db):
     assert metric(db, "saga.unresolved") is None and metric(db, "topology.refused") is None
 
 
+@pytest.mark.extension_only("the plain SQL install has no request()")
 def test_label_sets_are_bounded(db):
     db.await_state("idle", timeout=60)
     for number in range(260):
@@ -103,9 +107,12 @@ def test_label_sets_are_bounded(db):
 
 def test_duration_histograms(db):
     consume(db, "PERFORM pg_sleep(m.payload::float8); RETURN '1';", returns="jsonb", mode="serve")
-    durations = {"consume": [], "request": []}
+    durations = {"consume": []} if db.is_plain else {"consume": [], "request": []}
     for count, seconds in enumerate(("0", "0", "0.03", "0.3"), start=1):
-        db.sql("SELECT acemq.request('', 'q', %s)", (seconds,))
+        if db.is_plain:
+            publish(db, float(seconds), reply_to=db.vhost.declare("out"))
+        else:
+            db.sql("SELECT acemq.request('', 'q', %s)", (seconds,))
         await_consumer(db, acked=count)
         for family, seen in durations.items():
             seen.append(round(metric(db, f"{family}.duration.sum") - sum(seen), 6))
