@@ -5,15 +5,16 @@ callgrind slows the server, so the rounds are as large as on a fast machine.
 """
 
 import contextlib
+import json
 
 import consume
 from callgrind import Counter
 from checks import await_until
-from cluster import Cluster
+from cluster import Cluster, fetch
 from figures import figure
 from managed import plain_database
 from pgbench import QUIET_SETTINGS
-from stage import QUEUE, WINDOW, build
+from stage import BODY, EXCHANGE, QUEUE, ROUTING_KEY, WINDOW, build, json_body
 
 EFFECTS = "SELECT count(*) FROM effects"
 DEAD_LETTERS = "SELECT count(*) FROM acemq.dead_letter WHERE consumer = 'bench'"
@@ -45,6 +46,50 @@ def per_message(stage, database, receiving, warm_up, count, application="acemq h
     with receiving:
         handle(warm_up, warm_up)
         return [handle(count, warm_up + count) / count]
+
+
+def add_backlog(database, count, key):
+    database.sql("INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body)"
+                 f" SELECT %s, %s, {key}, %s FROM generate_series(1, %s) n",
+                 (EXCHANGE, ROUTING_KEY, json_body(BODY), count))
+
+
+def per_sent_message(counter, database):
+    """The calls of a relay that has half of its messages confirmed every 60 ms, until the outbox is empty.
+
+    The program itself would make many more heartbeats and polls for each message under callgrind.
+    """
+    session = database.connect(True, application_name="sender")
+    fetch(session, "PREPARE claim AS SELECT id, lane, length(record_send(c)) FROM acemq._relay_claim("
+                   "'relay', '1 h', $1, 16000000, $2, '{}', $3::jsonb || jsonb_build_object("
+                   "'sweep', $4::jsonb || jsonb_build_object('at', clock_timestamp() - interval '60 ms'))) c")
+    bookmark = json.dumps({"settled": database.value("SELECT max(id) FROM acemq.outbox")})
+    holding, sweep, sent = [], None, 0
+
+    def array(ids):
+        return "{" + ",".join(map(str, ids)) + "}"
+
+    def claim(room):
+        return fetch(session, "EXECUTE claim (%s, %s, %s, %s)", (room, array(holding), bookmark, sweep))
+
+    claim(1)  # which makes the plans
+    counter.read("sender")
+    while (rows := claim(WINDOW - len(holding))) or holding:
+        sweep = next((state for id, state, _ in rows if id is None), None)
+        holding += [id for id, _, _ in rows if id is not None]
+        confirmed = (len(holding) + 1) // 2 if rows else len(holding)
+        fetch(session, "SELECT acemq._relay_report('relay', %s, '{}', '{}', '{}')", (array(holding[:confirmed]),))
+        del holding[:confirmed]
+        sent += confirmed
+    return [counter.read("sender") / sent]
+
+
+def sending(stage):
+    with counted_database() as database:
+        for name, key in ("A message sent from a backlog", "NULL"), ("The same with an ordering key each", "n"):
+            database.sql("TRUNCATE acemq.outbox")
+            add_backlog(database, stage.size(10_000), key)
+            yield figure(name, "instructions", per_sent_message(database.counter, database))
 
 
 def single_messages(stage):

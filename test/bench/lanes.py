@@ -69,15 +69,16 @@ def run(stage, way, size, exchange, key, is_repaired):
     return statistics.quantiles(delays, n=100, method="inclusive")[-1], memory
 
 
-def hide(database, held):
-    """Adds held messages with two for each ordering key, and 20 healthy ones in their middle."""
+def hide(database, held, behind):
+    """Adds held messages with two for each ordering key, and 20 healthy ones before the last `behind`."""
     insert = ("INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body, attempts, next_attempt_at)"
               f" SELECT '{EXCHANGE}', 'live', {{}} || n, convert_to(%(body)s, 'UTF8'), {{}}"
               " FROM generate_series(1, {}) n;")
     database.sql("UPDATE acemq.settings SET retry_delay_max = '1 h';"
                  + insert.format("'held'", "1, now() + interval '1 h'", held // 2)
+                 + insert.format("'held'", "0, NULL", held // 2 - behind)
                  + insert.format("'healthy'", "0, NULL", 20)
-                 + insert.format("'held'", "0, NULL", held // 2), {"body": json_body(BODY)})
+                 + insert.format("'held'", "0, NULL", behind), {"body": json_body(BODY)})
 
 
 def server_cpu(database):
@@ -86,13 +87,13 @@ def server_cpu(database):
     return sum(int(pathlib.Path(f"/proc/{pid}/schedstat").read_text().split()[0]) for pid, in pids) / 1e9
 
 
-def beside_held(stage, way, held):
+def beside_held(stage, way, held, behind=0.5):
     """Milliseconds until the healthy messages are delivered, and the percentage of a core that the idle relay uses."""
     stage.vhost.declare("live", EXCHANGE, "live", x_queue_type="quorum")
     with distance.slow_commits(stage) as database, Relay(database, stage.vhost, **way.program):
         database.sql("SELECT acemq.topology_wait('60 s')")
         with stage.vhost.collect("live") as collector:
-            hide(database, held)
+            hide(database, held, int(held * behind))
             committed = time.monotonic()
             delay = 1000 * (max(message.at for message in collector.wait(20, 600)) - committed)
         time.sleep(stage.size(15))  # the sweep's last rounds at full speed
@@ -108,6 +109,8 @@ def held_backlog(stage):
     with distance.route(stage, 1) as way:
         delays, _ = zip(*(beside_held(stage, way, stage.size(200_000)) for _ in range(stage.rounds)))
         yield figure("20 messages in the middle of 200,000 held ones, all of them", "ms", delays)
+        delays, _ = zip(*(beside_held(stage, way, stage.size(200_000), 0.01) for _ in range(stage.rounds)))
+        yield figure("The same near their far end", "ms", delays)
         _, idle = zip(*(beside_held(stage, way, stage.size(100_000)) for _ in range(stage.rounds)))
         yield figure("An idle relay beside 100,000 held messages", "% of a core", idle)
 

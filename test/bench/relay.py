@@ -6,6 +6,7 @@ and without a consumer, and begins when the broker has finished with the last on
 May depend on: stage.py, figures.py, test/lib.
 """
 
+import concurrent.futures
 import time
 
 from checks import await_until
@@ -67,6 +68,38 @@ def program_rate(stage, database, count, ordering_key=None, **environment):
         rate = drain_rate(database, "acemq.outbox", count)
         relay.stop()
     return rate
+
+
+def keyed_rate(stage, database, count, live_rate):
+    """That of acemq-relay on a backlog with a key for each message, while so many others are added each second."""
+    database.sql("TRUNCATE acemq.outbox")
+    database.sql("INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body) SELECT %s, %s, n, %s"
+                 " FROM generate_series(1, %s) n", (EXCHANGE, ROUTING_KEY, json_body(BODY), count))
+    database.sql("CHECKPOINT")
+    stage.fresh_queue("quorum")
+    adding = database.connect(True).cursor()
+
+    def reached(messages):
+        await_until(lambda: stage.vhost.count(QUEUE) >= messages, 600, interval=0.05)
+        return time.monotonic()
+
+    with Relay(database, stage.vhost), concurrent.futures.ThreadPoolExecutor(1) as pool:
+        began, ended = pool.submit(reached, count // 10), pool.submit(reached, count)
+        while live_rate and not ended.done():
+            adding.execute("SELECT acemq.outbox_add('', 'others', '1')")
+            time.sleep(1 / live_rate)
+        return count * 0.9 / (ended.result() - began.result())
+
+
+def beside_live_traffic(stage):
+    count = stage.size(30_000)
+    stage.vhost.declare("others")
+    with plain_database(stage.cluster, "plain") as plain:
+        runs = alternate(stage.rounds, {"live": lambda: keyed_rate(stage, plain, count, 10),
+                                        "alone": lambda: keyed_rate(stage, plain, count, 0)})
+    stage.vhost.delete("others")
+    yield figure("`acemq-relay`, a key each, beside 10 other messages a second", "messages/s",
+                 runs["live"], runs["alone"])
 
 
 def publisher_rate(stage, count, window):

@@ -37,9 +37,10 @@ class Pile:
             FROM generate_series(1, {self.size}) n;"""
 
     @property
-    def is_fast(self):
-        """It leaves at the broker's full speed, so it is neither failing, held nor slow."""
-        return self.fault == "none" and self.shape in ("no key", "a key each")
+    def may_go_first(self):
+        """As limits.md says, the built-in relay reads a fast backlog, and due scheduled keys, before newer messages."""
+        is_fast = self.fault == "none" and self.shape in ("no key", "a key each")
+        return is_fast or (self.timing, self.shape) == ("scheduled", "a key each")
 
     @property
     def keeps_order(self):

@@ -8,19 +8,13 @@ from cluster import fetch
 from history import plain_script
 from managed import OWNER, plain_database, script
 
+pytestmark = pytest.mark.plain_only("these are the claims of acemq-relay")
+
 MESSAGES_PER_POLL = 5000  # the manual's second for each 50,000, at ten polls a second
 
 
 def seeds(in_gate):
     return [pytest.param(seed, marks=[] if seed in in_gate else [pytest.mark.long_only]) for seed in range(len(SHAPES))]
-
-
-@pytest.fixture
-def plain(bare_cluster):
-    bare_cluster.ensure_running()
-    with plain_database(bare_cluster, "backlog") as db:
-        db.sql("UPDATE acemq.settings SET retry_delay_max = '1 h'")
-        yield db
 
 
 def check_claims(db, backlog):
@@ -39,21 +33,20 @@ def check_claims(db, backlog):
     return rows_read
 
 
-@pytest.mark.parametrize("seed", seeds({0, 1}))
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", seeds({0}))
 def test_both_installs_send_what_a_held_backlog_hides(site, seed):
     backlog = generate(seed)
     print(backlog)
     site.vhost.declare("all", "events", "#")
-    if not site.built_in:
-        site.sql("UPDATE acemq.settings SET retry_delay_max = '1 h'")
     expected = backlog.add(site)
-    site.start(**({"retry_delay_max": "1h"} if site.built_in else {}))
+    site.start(retry_delay_max="1h")
     left = backlog.size - len(backlog.healthy())
     await_until(lambda: site.value("SELECT count(*) FROM acemq.outbox") <= left, 60, site.status, interval=0.3)
     assert backlog.by_tenant(int(message.body) for message in site.vhost.drain("all")) == expected
 
 
-@pytest.mark.parametrize("seed", seeds({0, 1, 2}))
+@pytest.mark.parametrize("seed", seeds({1, 2}))
 def test_claims_find_what_a_held_backlog_hides(plain, seed):
     check_claims(plain, generate(seed))
 

@@ -64,12 +64,8 @@ def check_queue(vhost, queue, count, keeps_order):
 
 
 def start(site, relays, stack):
-    settings = {"max_in_flight": str(WINDOW), "confirm_timeout": "5min", "scheduler": "off"}
-    if site.built_in:
-        settings.update(max_attempts="1000", retry_delay_max="2s")
-    else:
-        site.sql("UPDATE acemq.settings SET max_attempts = 1000, retry_delay_max = '2s'")
-    site.start(**settings)
+    site.start(max_in_flight=str(WINDOW), confirm_timeout="5min", scheduler="off", max_attempts="1000",
+               retry_delay_max="2s")
     for _ in range(relays - 1):
         stack.enter_context(Relay(site, site.vhost, "--poll-interval=20ms", **site.relay.environment))
 
@@ -109,8 +105,7 @@ def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):
                 site.sql(add)
                 waits[body] = wire.waited_for(body, len(wire.published))
         print(waits)
-        # The built-in relay may send a fast backlog in the order of adding.
-        in_order = sum(pile.size for pile in piles if pile.is_fast and site.built_in)
+        in_order = sum(pile.size for pile in piles if pile.may_go_first and site.built_in)
         assert max(waits.values()) <= MOST_PUBLISHES + in_order
         await_until(lambda: not site.sql("SELECT FROM acemq.outbox LIMIT 1"), 120, site.status, interval=0.2)
 

@@ -12,7 +12,6 @@ def test_locks(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)
 
 
-@pytest.mark.both_installs(long=True)
 @pytest.mark.parametrize("obstacle", cases("faults"))
 def test_faults(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)

@@ -12,7 +12,6 @@ def test_outbox(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)
 
 
-@pytest.mark.both_installs(long=True)
 @pytest.mark.parametrize("obstacle", cases("broker"))
 def test_broker(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)

@@ -10,6 +10,8 @@ from cluster import Cluster, fetch
 from managed import plain_database
 from wall_clock import WallClock
 
+pytestmark = pytest.mark.plain_only("the bookmark is that of acemq-relay")
+
 # What is left in the outbox before each burst: how many messages, and what is wrong with the first.
 LEFT = {"nothing": (0, "NULL, NULL"), "retired": (1, "now(), NULL"), "held": (40, "NULL, now() + interval '1 h'")}
 

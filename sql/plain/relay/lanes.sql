@@ -1,4 +1,4 @@
--- How a claim reads lanes and finds the free ones.  choose_messages.sql explains the whole claim.
+-- Step 2 of a claim (choose_messages.sql): reading lanes.  The planner inlines these functions.
 
 -- `entry` and `due` are the first two columns of the index outbox_by_lane.
 CREATE OR REPLACE FUNCTION acemq._facts(o acemq.outbox, c acemq._claim)
@@ -48,40 +48,43 @@ LANGUAGE sql STABLE AS $$
 $$;
 COMMENT ON FUNCTION acemq._lane_messages IS 'internal: the next due messages of a lane, in order';
 
--- It reads `most_rows` messages after `place`, which is NULL at the beginning and at the end.  Each
--- exchange and route gets its turn.  A lane is named by the last of its messages that was seen, and
--- one that is not remembered as long is listed once for each of them.
-CREATE OR REPLACE FUNCTION acemq._free_lanes(
-    c acemq._claim, most_rows integer, most_lanes integer, INOUT place jsonb,
-    INOUT long_lanes bigint[], OUT short_lanes bigint[])
-LANGUAGE plpgsql AS $$
-BEGIN
-    WITH seen AS MATERIALIZED (
-        SELECT o.id, entry, due, lane, f.exchange, route, waits
-        FROM acemq._due_after(c.ids, c.times, c.at, place) o, acemq._facts(o, c) f
-        WHERE o.id NOT IN (SELECT unnest(c.holding)) LIMIT most_rows),
-    lane AS (
-        SELECT entry, lane, max(id) AS id, min(exchange) AS exchange, min(route) AS route,
-               least(sum(n), greatest(16, most_lanes))::integer AS n
-        FROM (SELECT id, entry, lane, exchange, route, 1 AS n FROM seen WHERE NOT waits
-              UNION ALL
-              SELECT o.id, entry, lane, f.exchange, route, 16
-              FROM acemq.outbox o, acemq._facts(o, c) f WHERE o.id = ANY (long_lanes)) m
-        GROUP BY lane, entry),
-    free AS MATERIALIZED (
-        SELECT id, n FROM (
-            SELECT * FROM lane ORDER BY n < 16,
-                row_number() OVER (PARTITION BY exchange, route ORDER BY id)
-                + dense_rank() OVER (PARTITION BY exchange ORDER BY route), id OFFSET 0) l
-        WHERE EXISTS (
-            SELECT FROM acemq._lane_messages(c, entry, lane, 1) head
-            WHERE CASE WHEN waits THEN false
-                       ELSE NOT (is_strict AND locker <> '0' AND acemq._is_locked(head.id)) END)
-        LIMIT most_lanes + 16)
-    SELECT (SELECT jsonb_build_array(due, id) FROM seen OFFSET most_rows - 1),
-           ARRAY(SELECT id FROM free WHERE n >= 16 LIMIT 16),
-           ARRAY(SELECT unnest(array_fill(id, ARRAY[n])) FROM free
-                 WHERE id NOT IN (SELECT id FROM free WHERE n >= 16 LIMIT 16))
-    INTO place, long_lanes, short_lanes;
-END $$;
-COMMENT ON FUNCTION acemq._free_lanes IS 'internal: the lanes in a part of the outbox that can send';
+-- The first messages of the lanes that were found, in the order in which step 3 is to take them.
+-- Before them come rows without an id, which sum up what the relay has already.  Lanes, routes and
+-- exchanges are numbered from 1.  `room` is 1 for a message, or more for a large one.
+CREATE OR REPLACE FUNCTION acemq._read_lanes(
+    c acemq._claim, max_bytes bigint, immediate acemq._found, scheduled acemq._found)
+RETURNS TABLE (id bigint, lane bigint, route bigint, exchange bigint, room float8, is_strict boolean,
+               has_failed boolean, waits boolean, lease timestamptz, locker xid)
+LANGUAGE sql STABLE AS $$
+    -- The long lanes share a budget of further messages.  An ordering key gets a quarter at most.
+    WITH list (row_ids, budget) AS (VALUES
+        (immediate.swept[1 : c.batch + 64], 0), (immediate.scouted, 0), (immediate.newest, 0),
+        (scheduled.swept[1 : c.batch + 64], 0), (scheduled.scouted, 0), (scheduled.newest, 0),
+        (immediate.long || scheduled.long, c.batch)),
+    found AS MATERIALIZED (
+        SELECT entry, lane, min(turn) AS turn,
+               least(sum(1 + budget / cardinality(row_ids)),
+                     CASE WHEN is_strict THEN 1 + c.batch / 4 ELSE c.batch END) AS wanted
+        FROM list, unnest(row_ids) WITH ORDINALITY AS l (row_id, turn), LATERAL (
+            SELECT f.* FROM acemq.outbox o, acemq._facts(o, c) f WHERE o.id = row_id LIMIT 1) f
+        WHERE NOT waits GROUP BY lane, entry, is_strict),
+    -- A lane without a key counts as one route.
+    message AS (
+        SELECT lane, exchange, CASE WHEN is_strict THEN route ELSE lane END AS route, is_strict,
+               has_failed, greatest(1, size::float8 * c.batch / max_bytes) AS room,
+               turn, id, place, waits, locker, lease
+        FROM found, acemq._lane_messages(c, entry, lane, wanted)
+        UNION ALL
+        SELECT CASE WHEN lane IN (SELECT lane FROM found) THEN lane END, f.exchange,
+               CASE WHEN is_strict THEN route ELSE lane END, is_strict,
+               bool_or(has_failed), sum(greatest(1, size::float8 * c.batch / max_bytes)),
+               0, NULL, NULL, NULL, NULL, NULL
+        FROM acemq.outbox o, acemq._facts(o, c) f WHERE o.id = ANY (c.holding) GROUP BY 1, 2, 3, 4)
+    SELECT id, dense_rank() OVER (ORDER BY lane), dense_rank() OVER (ORDER BY exchange, route),
+           dense_rank() OVER (ORDER BY exchange), room, is_strict, has_failed, waits, lease, locker
+    FROM message WINDOW so_far AS (PARTITION BY lane ORDER BY place NULLS FIRST, id ROWS UNBOUNDED PRECEDING)
+    -- Without a sweep there are few messages, and the oldest comes first.
+    ORDER BY CASE WHEN coalesce(immediate.state, scheduled.state) IS NOT NULL
+                  THEN count(id) OVER so_far << 32 | turn END, place NULLS FIRST, id
+$$;
+COMMENT ON FUNCTION acemq._read_lanes IS 'internal: the messages among which a claim chooses, in order';

@@ -87,7 +87,8 @@ BEGIN
           AND ((early_tries > 0 OR last_error ~ 'NO_ROUTE|NOT_FOUND') AND exchange IN (
               SELECT exchange FROM acemq._routes_to(pending) WHERE exchange <> '')) IS TRUE;
     END IF;
-    -- A lane without a key is leased from its failed message on.  Other keys may be at their first try.
+    -- A lane without a key is leased from its failed message on.  Other keys may be at their first try,
+    -- so this reads all due messages.
     IF has_keys AND is_leased IS NOT TRUE THEN
         is_leased := EXISTS (
             SELECT FROM acemq._due_after(acemq._bookmarked_ids(NULL), acemq._bookmarked_times(NULL), now(), NULL)
