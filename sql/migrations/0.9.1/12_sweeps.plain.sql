@@ -11,5 +11,8 @@ CREATE TYPE acemq._found AS (
 );
 COMMENT ON TYPE acemq._found IS 'internal: the lanes that a claim of acemq-relay has found';
 
+CREATE TYPE acemq._search AS (immediate acemq._found, scheduled acemq._found, state jsonb);
+COMMENT ON TYPE acemq._search IS 'internal: those lanes for both kinds of message';
+
 COMMENT ON COLUMN acemq.outbox_head.scheduled IS
     'only the key of the one row; it stays because data-only dumps name it';

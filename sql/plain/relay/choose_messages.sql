@@ -33,7 +33,7 @@ DECLARE
     lane_share constant float8 := 3;
     route_share constant float8 := 0.1;
     exchange_share constant float8 := 0.025;
-    closed constant float8 := 'Infinity';
+    closed constant float8 := 'Infinity'::float8;
     of_lane float8[];
     of_route float8[];
     of_exchange float8[];
@@ -78,7 +78,7 @@ DECLARE
         acemq._bookmarked_times(bookmark) * multirange(tstzrange(NULL, at + '1 us')));
     immediate acemq._found;
     scheduled acemq._found;
-    search record;
+    search acemq._search;
     taken record;
 BEGIN
     SELECT ARRAY(SELECT id FROM acemq._due_ids(c.ids, '{}', at) id

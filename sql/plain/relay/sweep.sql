@@ -151,8 +151,8 @@ COMMENT ON FUNCTION acemq._after_claim IS 'internal: ends the drain of a sweep u
 -- a message was added, committed or released, a hold or a back-off has ended, or a message fell due.
 CREATE OR REPLACE FUNCTION acemq._find_lanes(
     c acemq._claim, many integer, settled bigint,
-    INOUT state jsonb, INOUT immediate acemq._found, INOUT scheduled acemq._found)
-LANGUAGE plpgsql AS $$
+    state jsonb, immediate acemq._found, scheduled acemq._found)
+RETURNS acemq._search LANGUAGE plpgsql AS $$
 DECLARE
     newer_share constant integer := 1 + c.batch / 8;
     last_at constant timestamptz := (state ->> 'at')::timestamptz;
@@ -183,5 +183,6 @@ BEGIN
         END IF;
     END IF;
     state := jsonb_build_object('at', c.at, 'issued', issued, 'counts', counts);
+    RETURN ROW(immediate, scheduled, state);
 END $$;
 COMMENT ON FUNCTION acemq._find_lanes IS 'internal: searches a backlog for the lanes of one claim';
