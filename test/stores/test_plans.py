@@ -46,7 +46,7 @@ MAY_SCAN = [
     # A change of scope compares the first 10,000 keys of each of two indexes.
     ("^consumer_scope .*_lacks_keys ", "idempotency_(pkey|expiry)"),
     # The sweep of acemq-relay reads up to 10,000 messages, and its heartbeat the due times of retired ones.
-    ("_free_lanes ", "outbox_(unscheduled|due|pkey)"),
+    ("_(free_lanes|just_added) ", "outbox_(unscheduled|due|pkey)"),
     ("_advance_bookmark .*retired_at IS NOT NULL AND not_before", "outbox_retired_idx"),
     # Only a new declaration for an exchange whose messages have failed looks for leases.
     ("_declarations_that_wait ", "outbox.*"),
