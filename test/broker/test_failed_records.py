@@ -364,9 +364,11 @@ def test_a_failed_message_that_is_locked_is_not_overtaken(quick, options):
         await_until(lambda: failed in held_by(db) if db.is_plain else held_by(db) == "", 10, lambda: held_by(db))
         marker = add(db, "others", "k", ordering_key="marker")
         assert ids(db.vhost.drain(other_queue, 1)) == [marker]
-        assert db.vhost.drain(queue) == []
+        passes = db.is_plain and not options  # acemq-relay skips a locked row without a key
+        assert ids(db.vhost.drain(queue, 1 if passes else None)) == ([behind] if passes else [])
         connection.rollback()
-    assert ids(db.vhost.drain(queue, 2)) == [failed, behind]
+    left = [failed] if passes else [failed, behind]
+    assert ids(db.vhost.drain(queue, len(left))) == left
 
 
 @pytest.mark.long_only

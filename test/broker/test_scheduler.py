@@ -30,6 +30,10 @@ def consumers(db):
         return channel.queue_declare(ladder.DUE, passive=True).method.consumer_count
 
 
+def ladder_check(db):
+    return "scheduler" if db.is_plain else "ladder"
+
+
 def connection_names(broker):
     return broker.ctl("list_connections", "client_properties")
 
@@ -73,8 +77,8 @@ def test_a_rung_that_differs(db, queue, broker):
 
     problem = await_until(lambda: db.status()["scheduler_problem"], what="status tells of it")
     assert f"queue {rung} is not as it should be: 406" in problem
-    ok, detail, hint = db.sql("SELECT ok, detail, hint FROM acemq.doctor() WHERE \"check\" = 'ladder'")[0]
-    assert not ok and rung in detail and "Delete" in hint
+    ok, detail, hint = db.sql("SELECT ok, detail, hint FROM acemq.doctor() WHERE \"check\" = %s", (ladder_check(db),))[0]
+    assert not ok and rung in detail and ("acemq-relay" if db.is_plain else "Delete") in hint
     message_id = db.value("SELECT acemq.outbox_add('orders', 'k', '{}')")
     assert db.vhost.get(queue).properties.message_id == message_id
 
@@ -85,12 +89,13 @@ def test_a_rung_that_differs(db, queue, broker):
     await_until(lambda: counters(db)[0] >= hops + 4 and db.status()["ladder_scheduled"] == 1, what="hops through the shorter rung")
     db.sql("SELECT acemq.relay_pause()")
     db.value("SELECT acemq.schedule_in('11 s', 'orders', 'k', '{}', via => 'ladder', message_id => 'outside')")
-    assert db.sql("SELECT routing_key, acemq.outbox_mark_published(id) FROM acemq.outbox_claim()") == [("acemq.schedule.1s", True)]
+    assert db.sql("SELECT routing_key, acemq.outbox_mark_published(id) FROM acemq.outbox_claim()") == [
+        (rung if db.is_plain else "acemq.schedule.1s", True)]
     db.sql("SELECT acemq.relay_resume()")
     assert db.vhost.count(rung) == 0
     db.vhost.delete(rung)
     await_until(lambda: db.status()["scheduler_problem"] is None, 90, "the rung is declared again")
-    assert db.value("SELECT ok FROM acemq.doctor() WHERE \"check\" = 'ladder'")
+    assert db.value("SELECT ok FROM acemq.doctor() WHERE \"check\" = %s", (ladder_check(db),))
     assert {message.properties.message_id for message in db.vhost.drain(queue, 2, 20)} == {message_id, ours}
 
 
@@ -298,7 +303,7 @@ def test_switched_off(db, queue, broker):
     assert f"acemq relay, database {oid}" in names and f"acemq scheduler, database {oid}" not in names
     put(db.vhost, message_id="waits")
     report = {check: ok for check, ok in db.sql('SELECT "check", ok FROM acemq.doctor()')}
-    assert report["scheduler"] and report["ladder"]
+    assert report["scheduler"] and report[ladder_check(db)]
     assert db.vhost.count(ladder.DUE) == 1
 
 

@@ -198,9 +198,10 @@ def test_connections_cut_between_publish_and_ack(db, queue, broker, long_run):
         ids = ladder.put_all(db.vhost, [{"exchange": "hush", "message_id": f"cut-{i}"} for i in range(60)])
         for _ in range(cuts):
             await_until(lambda: db.vhost.count(ladder.DUE) <= 10, 10, "fifty are on the wire")
-            since = db.status()["scheduler_since"]
+            since, mark = db.status()["scheduler_since"], db.cluster.log_mark()
             broker.close_connections()
-            await_until(lambda: db.status()["scheduler_since"] != since, 10, "it has noticed")
+            await_until(lambda: "scheduler: connected to" in db.cluster.log_since(mark) if db.is_plain
+                        else db.status()["scheduler_since"] != since, 10, "it has noticed")
             await_consuming(db)
             # Nobody can be asked whether the fifty have come again but the queue itself.
             await_until(lambda: db.vhost.count(ladder.DUE) <= 10, 10, "fifty are on the wire again")
@@ -224,14 +225,15 @@ def test_a_target_that_does_not_answer(db, queue, broker):
             put(db.vhost, message_id="beside")
             with db.vhost.collect(queue) as collector:
                 collector.wait(1, FLOWS_AGAIN)
+        await_problem(db, "confirm")  # the timeout, or that others have none yet
     finally:
         db.reload(confirm_timeout=None)
-    assert "confirm" in (db.status()["scheduler_problem"] or "")  # the timeout, or that others have none yet
 
 
 @pytest.mark.long_only
 def test_memory_alarm(db, queue, broker):
     """What it has in hand waits for the end of the alarm, asleep; then all goes on by itself."""
+    db.configure(poll_interval="1s")
     db.reload(scheduler="off")
     try:
         await_until(lambda: db.status()["scheduler"] == "off", what="nobody consumes")

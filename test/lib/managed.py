@@ -202,7 +202,8 @@ class ServedDatabase(PlainDatabase):
         for relay in self.relays.values():
             self._start(relay)
         if any(relay.process for relay in self.relays.values()):
-            begun = "SELECT 1 FROM acemq.relays WHERE name <> ALL (%s) AND status ->> 'state' <> 'starting'"
+            begun = ("SELECT 1 FROM acemq.relays, acemq._fence() WHERE name <> ALL (%s)"
+                     " AND (status ->> 'state' <> 'starting' OR paused OR fenced)")
             await_until(lambda: self.sql(begun, (before,)), 60, "another relay has begun")
 
     def relay_pid(self):
