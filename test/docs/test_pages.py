@@ -302,3 +302,15 @@ def test_every_folder_is_named():
 
 def test_blocks_are_closed():
     assert all(blocks(page) is not None for page in PAGES)
+
+
+def test_every_how_to_page_says_which_install_it_is_for():
+    """test_examples.py holds the page's SQL to that answer."""
+    beginning = r"# .+\n\n\*Managed servers: (yes|no|in part)\b[^*]*\.\*\n"
+    assert [name_of(page) for page in files("docs/how-to/*.md") if not re.match(beginning, text_of(page))] == []
+
+
+def test_no_example_casts_a_parameter_straight_to_json():
+    """Postgres.js would encode its string again, as test/drivers shows."""
+    assert [(name_of(page), block.line) for page in PAGES for block in blocks(page)
+            if re.search(r"\$(\d+|\{.*?\})::json", "\n".join(block.lines))] == []

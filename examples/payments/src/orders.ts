@@ -32,11 +32,11 @@ export async function placeOrder(order: Order): Promise<"placed" | "repeated" | 
 
     const payload = JSON.stringify(order);
     await sql`
-      SELECT acemq.outbox_add('orders', 'order.placed', ${payload}::jsonb,
+      SELECT acemq.outbox_add('orders', 'order.placed', ${payload}::text::jsonb,
                               version => ${ORDER_VERSION}, correlation_id => ${order.id})
     `.execute(tx);
     await sql`
-      SELECT acemq.schedule_at(expires_at, 'orders', 'order.overdue', ${payload}::jsonb,
+      SELECT acemq.schedule_at(expires_at, 'orders', 'order.overdue', ${payload}::text::jsonb,
                                version => ${ORDER_VERSION}, correlation_id => ${order.id},
                                message_id => ${expiryId(order)})
       FROM orders WHERE id = ${order.id}
