@@ -147,7 +147,7 @@ def test_a_schema_id_or_claim_check_never_means_something_else(db, relay_setting
         publish_all(db, [(bytes(call(db, "claim_check_encode", b"7", 0)), {"content_type": "application/json"})])
         if is_readable:
             subprocess.run(["bash", "-o", "pipefail", "-c", COPY_STORES], check=True, env={
-                "PATH": db.cluster.bin + ":/bin", "DATABASE_URL": address(db), "NEW_DATABASE_URL": address(copy)})
+                "PATH": db.cluster.bin + ":/bin", "DIRECT_URL": address(db), "NEW_DIRECT_URL": address(copy)})
         follow(copy, SKIP_IDS)
         for name in ["newer", *random.Random(1).sample(list(ids), len(ids))]:
             register(copy, name)
