@@ -410,15 +410,26 @@ follow_blame(Call *call, const CallFailure *failure, const FailureFacts *facts, 
 	return CALL_DECIDED;
 }
 
-/* The payload is not JSON.  The message is parked, unless the handler can take it without a payload. */
+/* Has the server refused the payload for its size?  A request for more than 1 GB is an internal error. */
+static bool
+is_too_large(const Call *call, const CallFailure *failure)
+{
+	int code = failure->error != NULL ? result_sqlerrcode(failure->error) : 0;
+
+	return (code == ERRCODE_OUT_OF_MEMORY || code == ERRCODE_PROGRAM_LIMIT_EXCEEDED ||
+	        code == ERRCODE_INTERNAL_ERROR) &&
+	       content_resembles_json(call->content.json);
+}
+
+/* The server cannot parse the payload.  The message is parked, unless it is not JSON and the handler needs none. */
 static CallOutcome
-take_unreadable_payload(Call *call, const char *problem)
+take_unreadable_payload(Call *call, const CallFailure *failure, const char *problem)
 {
 	Attempt *attempt = call->attempts[0];
 	const char *cause = decode_diagnose(&attempt->message, call->content.json);
-	Content failed = {.problem = cause != NULL ? cause : problem};
+	Content failed = {.problem = cause != NULL ? cause : problem, .too_large = is_too_large(call, failure)};
 
-	if (!needs_payload(attempt))
+	if (!needs_payload(attempt) && !failed.too_large)
 	{
 		call->deliveries[0]->not_json = true;
 		return CALL_AGAIN;
@@ -454,7 +465,7 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 	else if (strcmp(state, "in_progress") == 0)
 		attempt_decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
 	else if (problem != NULL && attempt->verdict != VERDICT_EXPIRED && (needs_payload(attempt) || sent_payload))
-		return take_unreadable_payload(call, problem);
+		return take_unreadable_payload(call, failure, problem);
 	else if (failure->error != NULL)
 	{
 		FailureFacts facts = facts_of(call, failure);

@@ -9,7 +9,6 @@ import pytest
 
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, effects, handler,
                        publish, publish_all)
-from receiving import set_for_database
 
 JSON = "application/json"
 TEXT = '{"city": "Málaga"}'
@@ -84,16 +83,23 @@ def test_a_park_reason_names_the_cause(db):
     assert calls(db) == 0
 
 
-def test_the_size_limits_are_exact(db):
-    db.sql(f"ALTER DATABASE {db.name} SET acemq.max_body_size = '8kB'")
-    set_for_database(db, "acemq.max_payload_size", "16kB")
+def test_the_limit_on_an_expanded_body_is_exact(db):
+    db.configure(max_body_size="8kB")
     consume(db, ordered_by="payload:k")
     publish_all(db, [(gzip.compress(b"[1]".ljust(size)), label(JSON, "gzip")) for size in (8192, 8193)]
-                + [(b"[2]".ljust(size), label("text/plain")) for size in (16384, 16385)]
+                + [(b"[2]".ljust(16384), label("text/plain"))])
+    assert [effect["payload"] for effect in await_effects(db, 2)] == [[1], [2]]
+    assert "acemq.max_body_size" in db.vhost.get("q.parked", WAIT).headers["x-acemq-error"]
+
+
+@pytest.mark.extension_only("the plain install has no setting max_payload_size")
+def test_the_limit_on_a_parsed_body_is_exact(db):
+    db.configure(max_payload_size="16kB")
+    consume(db, ordered_by="payload:k")
+    publish_all(db, [(b"[2]".ljust(size), label("text/plain")) for size in (16384, 16385)]
                 + [(b"%PDF".ljust(20000), label("application/octet-stream"))])
-    assert [effect["payload"] for effect in await_effects(db, 3)] == [[1], [2], None]
-    expanded, large = (parked.headers["x-acemq-error"] for parked in db.vhost.drain("q.parked", 2, WAIT))
-    assert "acemq.max_body_size" in expanded and "acemq.max_payload_size" in large
+    assert [effect["payload"] for effect in await_effects(db, 2)] == [[2], None]
+    assert "acemq.max_payload_size" in db.vhost.get("q.parked", WAIT).headers["x-acemq-error"]
 
 
 def test_a_handler_of_bytea_gets_any_body_as_received(db):
@@ -169,6 +175,7 @@ def test_a_reply_address_with_a_slash_is_a_queue_or_else_an_exchange_and_key(db)
         assert sorted(reply.routing_key for reply in db.vhost.drain(queue)) == sorted(keys * 10)
 
 
+@pytest.mark.extension_only("the plain install has no steps of routing slips")
 def test_a_step_does_not_label_its_result_as_compressed(db):
     consume(db, "RETURN m.payload;", returns="jsonb", mode="step")
     slip = json.dumps({"steps": [{"routingKey": "q"}, {"routingKey": db.vhost.declare("next")}]})

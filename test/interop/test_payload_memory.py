@@ -6,13 +6,13 @@ import resource
 import pytest
 
 from checks import await_until
-from consuming import WAIT, await_consumer, consume, publish, publish_all
+from consuming import WAIT, await_consumer, calls, consume, publish, publish_all
 from receiving import own_server
 
 MB = 1024 * 1024
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def capped(broker):
     """A database whose new processes have 250 MB more address space than the postmaster."""
     with own_server(broker) as db:
@@ -25,23 +25,28 @@ def capped(broker):
         yield db
 
 
-def peek(db, queue):
-    """In a new session, which has the limit."""
+def parked(db, queue):
+    """Where there is peek(), it reads the message in a new session, which has the limit."""
+    if db.is_plain:
+        message = db.vhost.get(queue, WAIT)
+        return [(len(message.body), None, message.headers["x-acemq-error"])]
     await_until(lambda: db.vhost.count(queue) > 0, WAIT, "the message is parked")
     return db.cluster.sql("SELECT length(body), payload, error FROM acemq.peek(%s)", (queue,), dbname=db.name)
 
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("queue, content_type, ordered_by", [
-    ("labelled", "application/json", "none"), ("ordered", None, "payload:k")])
+    ("labelled", "application/json", "none"), ("ordered", None, "payload:k"), ("generic", "text/plain", "none")])
 def test_json_that_exhausts_the_memory_is_parked_once(capped, queue, content_type, ordered_by):
     consume(capped, queue=queue, ordered_by=ordered_by)
     mark = capped.cluster.log_mark()
     body = b"[" + b'{"a":1,"b":2},' * (15 * MB // 14 - 1) + b"0]"
     publish_all(capped, [(body, {"content_type": content_type}), ({}, {})], queue)
     await_consumer(capped, queue, parked=1, acked=1)
-    assert peek(capped, f"{queue}.parked") == [
-        (len(body), None, f"could not be decoded: out of memory while parsing a body of {len(body)} bytes")]
+    ((size, payload, error),) = parked(capped, f"{queue}.parked")
+    assert (size, payload, calls(capped)) == (len(body), None, 1)
+    detail = ": Failed on request" if capped.is_plain else f" while parsing a body of {len(body)} bytes"
+    assert error.startswith("could not be decoded: out of memory" + detail)
     assert "exited with" not in capped.cluster.log_since(mark)
 
 
@@ -49,5 +54,5 @@ def test_a_body_that_expands_to_a_gigabyte_is_parked(capped):
     consume(capped)
     bomb = gzip.compress(b" " * 32 * MB) * 32
     publish(capped, bomb, content_type="application/json", content_encoding="gzip")
-    assert peek(capped, "q.parked") == [
+    assert parked(capped, "q.parked") == [
         (len(bomb), None, "could not be decoded: the compressed body expands beyond acemq.max_body_size (15360 kB)")]

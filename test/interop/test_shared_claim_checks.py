@@ -12,6 +12,8 @@ from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_consumer, await_effects, call, consume, publish, publish_all, role
 
+pytestmark = pytest.mark.extension_only("the plain install keeps payloads only in its own table")
+
 CHECKED = b"\xac\x01\x01"
 
 
