@@ -11,7 +11,7 @@
 CREATE OR REPLACE FUNCTION acemq.outbox_trigger() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
     SET timezone = 'UTC' SET datestyle = 'ISO' SET intervalstyle = 'postgres'
-    SET extra_float_digits = 1 SET bytea_output = 'hex'
+    SET extra_float_digits = 1 SET bytea_output = 'hex' SET quote_all_identifiers = off
 AS $$
 DECLARE
     column_pattern constant text := E'"(([^"]|"")*)"|([^\\s,"]+)';
