@@ -18,7 +18,9 @@ import pytest
 from checks import await_until
 from fake_broker import FakeBroker
 from load import SETTINGS
+from managed import relaying_database
 from proxy import Proxy
+from sharing import once_per_install  # noqa: F401
 
 _numbers = itertools.count(1)
 
@@ -26,10 +28,10 @@ _numbers = itertools.count(1)
 @pytest.fixture(autouse=True)
 def unharmed(request):
     """Whatever is done to the worker's connections: the server does not restart because of us."""
-    if "cluster" not in request.fixturenames:
+    if "install_cluster" not in request.fixturenames:
         yield
         return
-    server = request.getfixturevalue("cluster")
+    server = request.getfixturevalue("install_cluster")
     server.ensure_running()
     started, mark = server.sql("SELECT pg_postmaster_start_time()"), server.log_mark()
     process = server.process
@@ -43,13 +45,13 @@ def unharmed(request):
         assert "reinitializing" not in said
 
 
-@pytest.fixture(scope="session")
-def make_database(cluster):
+@pytest.fixture
+def make_database(install_cluster):
     """Function of settings: a context manager of a fresh database with those of above, and these."""
 
-    def make(settings):
-        cluster.ensure_running()
-        return cluster.database(f"fault{next(_numbers)}", {**SETTINGS, **settings})
+    def make(settings, vhost=None):
+        install_cluster.ensure_running()
+        return relaying_database(install_cluster, f"fault{next(_numbers)}", vhost, **{**SETTINGS, **settings})
 
     return make
 
@@ -60,11 +62,14 @@ def await_connected(database, connections):
     await_until(lambda: connections() == 1, 15, "no other connection is left")
 
 
-@pytest.fixture(scope="module")
-def shared_fake(make_database):
-    with FakeBroker() as fake, make_database({"acemq.url": fake.url()}) as database:
-        database.fake = fake
-        yield database
+@pytest.fixture
+def shared_fake(once_per_install, make_database):
+    def make():
+        with FakeBroker() as fake, make_database({"acemq.url": fake.url()}) as database:
+            database.fake = fake
+            yield database
+
+    return once_per_install(make)
 
 
 @pytest.fixture
@@ -80,16 +85,16 @@ def faked(shared_fake):
     database.sql("DELETE FROM acemq.outbox")
 
 
-@pytest.fixture(scope="module")
-def shared_proxy(cluster, broker, make_database):
-    broker.ensure_running()
-    vhost = broker.vhost()
-    with Proxy(broker.port) as proxy:
-        secret = cluster.secret_file("broker-password", broker.password + "\n")
-        settings = {"acemq.url": vhost.url(port=proxy.port), "acemq.password_file": secret}
-        with make_database(settings) as database:
-            database.vhost, database.proxy = vhost, proxy
+@pytest.fixture
+def shared_proxy(once_per_install, broker, make_database):
+    def make():
+        broker.ensure_running()
+        vhost = broker.vhost()
+        with Proxy(broker.port) as proxy, make_database({"acemq.url": vhost.url(port=proxy.port)}, vhost) as database:
+            database.proxy = proxy
             yield database
+
+    return once_per_install(make)
 
 
 @pytest.fixture
@@ -107,8 +112,11 @@ def proxied(shared_proxy):
     database.sql("DELETE FROM acemq.outbox")
 
 
-@pytest.fixture(scope="module")
-def scheduling(make_database):
-    with FakeBroker() as fake, make_database({"acemq.url": fake.url(), "acemq.scheduler": "on"}) as database:
-        database.fake = fake
-        yield database
+@pytest.fixture
+def scheduling(once_per_install, make_database):
+    def make():
+        with FakeBroker() as fake, make_database({"acemq.url": fake.url(), "acemq.scheduler": "on"}) as database:
+            database.fake = fake
+            yield database
+
+    return once_per_install(make)

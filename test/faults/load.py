@@ -57,7 +57,7 @@ class Load:
     def check_uncharged(self):
         """Nothing of it was any message's fault."""
         assert self.db.value("SELECT coalesce(max(attempts), 0) FROM acemq.outbox") == 0
-        assert self.db.status()["failed"] == self.failed_before
+        assert current_status(self.db)["failed"] == self.failed_before
 
     def finish(self, queue, losses=0, timeout=60):
         """All of them come out of the queue of the real broker, as check() wants it."""
@@ -71,18 +71,29 @@ class Load:
         self.check_uncharged()
 
 
+def current_status(db):
+    """acemq.status, with all that the relay has done so far.  The next report of acemq-relay may be on its way already."""
+    for _ in range(2 if db.is_plain else 0):
+        now = db.value("SELECT clock_timestamp()")
+        await_until(lambda: db.sql("SELECT 1 FROM acemq.relays WHERE seen_at > %s", (now,)), 30, "the relay reports")
+    return db.status()
+
+
 def pending(db):
     """Ids in the outbox with their attempts."""
     return dict(db.sql("SELECT message_id, attempts FROM acemq.outbox"))
 
 
 def worker_pid(db, timeout=15):
+    if db.is_plain:
+        assert all(relay.process.poll() is None for relay in db.relays.values()), "acemq-relay has ended"
+        return db.relay_pid()
     return await_until(lambda: (db.cluster.backends("acemq worker", db.name) or [None])[0], timeout, "a worker")
 
 
 def holds_nothing(db):
     """No transaction, no snapshot and no lock of the worker of this database."""
     rows = db.sql("SELECT a.backend_xmin, a.backend_xid, a.xact_start, (SELECT count(*) FROM pg_locks l"
-                  " WHERE l.pid = a.pid) FROM pg_stat_activity a WHERE a.backend_type = 'acemq worker'"
-                  " AND a.datname = current_database()")
+                  " WHERE l.pid = a.pid) FROM pg_stat_activity a WHERE a.datname = current_database()"
+                  " AND (a.backend_type = 'acemq worker' OR a.application_name = 'acemq-relay')")
     return rows == [(None, None, None, 0)]

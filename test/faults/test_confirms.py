@@ -12,12 +12,12 @@ import pytest
 
 from checks import await_until
 from fake_broker import method_frame, spec
-from load import Load, pending, worker_pid
+from load import SETTINGS, Load, current_status, pending, worker_pid
 from pgbench import cpu_seconds
 
 pytestmark = pytest.mark.quick
 
-ONE_HOUR = {"acemq.retry_delay": "1h", "acemq.retry_delay_max": "1h"}
+ONE_HOUR = {"retry_delay": "1h", "retry_delay_max": "1h"}
 
 
 @pytest.fixture
@@ -36,14 +36,11 @@ def trusted_load(db):
 @contextlib.contextmanager
 def settings_of(db, settings):
     """In force for a worker that begins now."""
-    for name, value in settings.items():
-        db.cluster.sql(f"ALTER DATABASE {db.name} SET {name} = '{value}'")
-    db.restart_worker()
+    db.configure(**settings)
     try:
         yield trusted_load(db)
     finally:
-        for name in settings:
-            db.cluster.sql(f"ALTER DATABASE {db.name} RESET {name}")
+        db.configure(**{name: SETTINGS.get(f"acemq.{name}") for name in settings})
 
 
 class Holder:
@@ -138,7 +135,7 @@ def test_the_outcome_of_one_row_is_written_to_no_other(faked):
         ids = Load(faked).add(10, keys=0)
         left = {ids[3]: 1, ids[6]: 1}
         await_until(lambda: pending(faked) == left, what=lambda: f"two are left, with an attempt each: {pending(faked)}")
-        after = faked.status()
+        after = current_status(faked)
         assert [after[name] - before[name] for name in ("returned", "nacked", "failed")] == [1, 1, 2]
         errors = dict(faked.sql("SELECT message_id, last_error FROM acemq.outbox"))
         assert "312 NO_ROUTE" in errors[ids[3]] and "nack" in errors[ids[6]]
@@ -189,7 +186,7 @@ def test_several_refused_at_once(faked, load):
     before = faked.status()["nacked"]
     ids = load.add(10, keys=0)
     load.await_empty()
-    assert faked.status()["nacked"] - before == 5
+    assert current_status(faked)["nacked"] - before == 5
     sent = [one for one in faked.fake.ids if one in set(ids)]
     assert sent[:10] == ids and sent[10:] == ids[:5]
 
@@ -201,7 +198,7 @@ def test_returned_and_then_confirmed(faked):
             conn.give_back(message)
         conn.ack(message.tag, channel=message.channel)
 
-    with settings_of(faked, {"acemq.max_attempts": "3"}) as load:
+    with settings_of(faked, {"max_attempts": "3"}) as load:
         faked.fake.on_publish = nobody_wants_it
         faked.sql("SELECT acemq.outbox_add('orders', 'k', '{}', message_id => 'bad')")
         good = load.add(5, keys=0)
@@ -274,7 +271,7 @@ def test_one_poisoned_message_among_many(faked, load, confirmed_before):
     assert set(stored) == {f"n{n}" for n in range(41) if n != 20}
     # It goes on being tried meanwhile, and what is counted is written down a little later.
     tried = pending(faked)["bad"]
-    charged = faked.status()["failed"] - load.failed_before
+    charged = current_status(faked)["failed"] - load.failed_before
     assert tried <= charged <= pending(faked)["bad"] + 1
     assert "NOT_FOUND" in faked.value("SELECT last_error FROM acemq.outbox")
     # Confirms that never come end the connection sooner or later.

@@ -70,6 +70,7 @@ def patient(make_database):
 
 @pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("state", STATES)
+@pytest.mark.extension_only("only the extension's launcher asks a worker to leave")
 def test_asked_to_leave(patient, state):
     """By our own launcher: it goes at once, and no FATAL is left behind that would be an alarm somewhere."""
     load = bring_about(patient, state)
@@ -92,6 +93,8 @@ def test_the_server_stops(patient, state):
     patient.close()
     seconds = patient.cluster.stop("fast")
     patient.fake.behave()
+    for conn in list(patient.fake.conns):  # that of acemq-relay outlives the server
+        conn.reset()
     patient.cluster.start()
     load.failed_before = 0
     load.await_empty()
@@ -108,8 +111,9 @@ def is_being_called(port):
 
 
 @pytest.mark.parametrize("scheme", ["amqp", "amqps"])
-def test_a_host_that_does_not_answer(make_database, cluster, scheme):
+def test_a_host_that_does_not_answer(make_database, install_cluster, scheme):
     """Neither DROP DATABASE of another database nor the server's end waits for the connect."""
+    cluster = install_cluster
     (port,) = processes.free_ports(1)
     settings = {"acemq.url": f"{scheme}://guest@127.0.0.2:{port}/", **PATIENCE}
     with processes.nobody_answers_at("127.0.0.2", port), cluster.database("bystander", extensions=()) as bystander, \

@@ -8,7 +8,7 @@ import pytest
 import ladder
 from checks import await_until
 from fake_broker import FakeBroker, spec
-from load import Load, pending
+from load import Load, current_status, pending
 
 QUEUE_DOWN = "NOT_FOUND - home node 'rabbit@gone' of durable queue is down or inaccessible"
 SCHEDULING = {"acemq.scheduler": "on"}
@@ -59,7 +59,7 @@ def test_the_relay_leaves_a_node_that_confirms_nothing(make_database, fake, othe
         load.add(20, keys=0)
         load.await_empty(20)
         load.check(other.ids)
-        assert db.status()["failed"] == (3 if answer is nack else 0)
+        assert current_status(db)["failed"] == (3 if answer is nack else 0)
 
 
 def test_the_scheduler_leaves_a_node_that_confirms_nothing(make_database, fake, other, two_nodes):
@@ -81,6 +81,8 @@ def test_the_doctor_says_that_nothing_is_confirmed(make_database, fake):
     with make_database({"acemq.url": fake.url(), "acemq.max_attempts": "1000"}) as db:
         load = Load(db)
         load.add(1)
+        if db.is_plain:  # there, a nack is an answer to the check "confirms"
+            alarms = "SELECT count(*) FROM acemq.doctor() WHERE NOT ok AND detail LIKE '%basic.nack%'"
         await_until(lambda: db.value(alarms), 15, "doctor() tells")
         assert fake.accepted == 1, "there is no other node to go to"
         fake.behave()
@@ -145,4 +147,4 @@ def test_an_idle_scheduler_renews_a_login_that_has_lost_its_rights(make_database
 
         fake.on_method = expired
         await_until(lambda: consumer_of(fake) is not first, 25, "it logs in again")
-        assert db.status()["scheduler_problem"] is None
+        assert current_status(db)["scheduler_problem"] is None

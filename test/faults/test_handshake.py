@@ -81,7 +81,8 @@ def test_a_step_goes_wrong(shared_fake, fault):
     attempts, seconds = fake.accepted - before, time.monotonic() - begun
     assert attempts <= 6 + 10 * seconds, f"{attempts} connections in {seconds} s"
     fake.behave()
-    await_until(lambda: is_through_again(db), 15, lambda: f"all are sent; {db.status()}", interval=0.2)
+    wait = 45 if db.is_plain else 15  # no reload shortens the 30 s of acemq-relay
+    await_until(lambda: is_through_again(db), wait, lambda: f"all are sent; {db.status()}", interval=0.2)
     load.check(fake.ids)
     load.check_uncharged()
     assert worker_pid(db) == pid

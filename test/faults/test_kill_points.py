@@ -19,6 +19,8 @@ from kill_build import KillableCluster, names
 from load import SETTINGS, Load, pending, worker_pid
 from proxy import Proxy
 
+pytestmark = pytest.mark.extension_only("only the extension's worker can be built with kill points")
+
 PREFETCH = 50  # of the scheduler: the bound on its copies
 
 # How a point is reached other than by messages that go out.

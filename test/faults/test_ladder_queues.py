@@ -14,6 +14,7 @@ import pytest
 import ladder
 from checks import await_until
 from fake_broker import FakeBroker, spec
+from load import current_status
 
 PREFETCH = 50
 SHARED_CHANNEL = 1  # of the messages that nothing speaks against
@@ -134,8 +135,7 @@ def test_two_rungs_that_do_not_answer(scheduling):
 def test_a_control_queue_that_does_not_answer(scheduling):
     """It is not asked for deliveries, where the relay would wait for the answer; it is consumed once it answers."""
     db, fake = scheduling, scheduling.fake
-    db.cluster.sql(f"ALTER DATABASE {db.name} SET acemq.io_timeout = '4s'")
-    db.restart_worker()
+    db.configure(io_timeout="4s")
     db.await_state("idle")
     consuming(db)
     asked = do_not_answer(fake, ladder.DUE)
@@ -186,15 +186,13 @@ def test_an_exchange_that_does_not_answer(scheduling):
             conn.ack(message.tag, channel=message.channel)
 
     fake.on_publish = on_publish
-    db.cluster.sql(f"ALTER DATABASE {db.name} SET acemq.confirm_timeout = '20s'")
-    db.restart_worker()
+    db.configure(confirm_timeout="20s")
     conn = consuming(db)
     for number in range(PREFETCH):
         deliver(conn, 0, exchange="hush", routing_key=f"key.{number}")
     await_until(lambda: acknowledged(db) == PREFETCH - 1, 10, lambda: f"{acknowledged(db)} of the others go around")
     assert conn.alive and len([one for one in list(fake.published) if one.exchange == "hush"]) == 1
-    db.cluster.sql(f"ALTER DATABASE {db.name} SET acemq.confirm_timeout = '3s'")
-    db.restart_worker()
+    db.configure(confirm_timeout="3s")
     conn = consuming(db)
     deliver(conn, 0, exchange="hush", routing_key="first")
     await_until(lambda: not conn.alive and "confirm_timeout" in problem(db), 15, lambda: problem(db))
@@ -279,7 +277,7 @@ def test_more_than_are_delivered_at_once_that_nobody_takes(patient):
     await_until(lambda: consumed, 20, "as many others may come")
     (due,) = deliver(conn, 0)
     await_until(lambda: went_to(db, due) == ["order.due"], 20, "what is due arrives")
-    assert "cannot be passed on" in problem(db)
+    assert "cannot be passed on" in current_status(db)["scheduler_problem"]
     await_until(lambda: rejected(db) >= 1, 20, "one goes back into the queue")
     assert conn.alive
 

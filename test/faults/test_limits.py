@@ -10,7 +10,7 @@ import pytest
 
 from checks import await_until
 from fake_broker import FakeBroker, method_frame, spec
-from load import Load, pending, worker_pid
+from load import Load, current_status, pending, worker_pid
 from pgbench import cpu_seconds
 
 
@@ -49,8 +49,7 @@ def test_small_frames(limited):
 def test_too_few_channels(limited, channels):
     """It says what it needs instead of being thrown out over and over."""
     with FakeBroker(channel_max=channels) as fake, limited(channel_max=7) as db:
-        db.cluster.sql(f"ALTER DATABASE {db.name} SET acemq.url = '{fake.url()}'")
-        db.restart_worker()
+        db.configure(url=fake.url())
         await_until(lambda: "channels it needs" in (db.status()["last_error"] or ""), 15, lambda: db.status())
         ids = Load(db).add(3)
         assert pending(db) == dict.fromkeys(ids, 0) and fake.accepted <= 2 and fake.published == []
@@ -102,9 +101,7 @@ def test_blocked_for_good(faked):
         time.sleep(0.2)
     assert faked.status()["state"] == "blocked" and faked.fake.published == [] and conn.alive
     assert pending(faked) == dict.fromkeys(ids, 0)
-    pid = worker_pid(faked)
-    faked.sql("SELECT pg_terminate_backend(%s)", (pid,))
-    await_until(lambda: worker_pid(faked) != pid, 15, "another worker has taken its place")
+    faked.kill_relay()
     load.await_empty()
     load.check(faked.fake.ids)
 
@@ -142,14 +139,14 @@ def test_paused_while_the_socket_is_full(limited):
         load.add(400, keys=0, body="x" * 60_000)
 
         def is_stuck():
-            before = db.status()["in_flight"]
+            before = current_status(db)["in_flight"]
             time.sleep(0.3)
             return before > 1 and db.status()["in_flight"] == before
 
         await_until(is_stuck, 30, "no more goes into the socket")
         db.sql("SELECT acemq.relay_pause()")
         db.await_state("paused")
-        in_flight = db.status()["in_flight"]
+        in_flight = current_status(db)["in_flight"]
         assert in_flight < 400
         reading.set()
         await_until(lambda: len(held) == in_flight, 30, "all that was sent has come")
@@ -189,7 +186,7 @@ def test_closed_in_the_middle_of_a_frame(faked, code, charged):
     await_until(lambda: faked.fake.accepted == 2, 15, "it has come again")
     load.await_empty()
     load.check(faked.fake.ids, losses=1)
-    assert faked.status()["failed"] - load.failed_before == charged
+    assert current_status(faked)["failed"] - load.failed_before == charged
     assert f"{code} said the broker" in faked.status()["last_error"]
 
 
@@ -217,5 +214,5 @@ def test_closed_with_many_in_flight(faked):
     assert "502 SYNTAX_ERROR" in faked.value("SELECT last_error FROM acemq.outbox")
     # It goes on being tried meanwhile, and what is counted is written down a little later.
     tried = pending(faked)["bad"]
-    charged = faked.status()["failed"] - load.failed_before
+    charged = current_status(faked)["failed"] - load.failed_before
     assert tried <= charged <= pending(faked)["bad"] + 1

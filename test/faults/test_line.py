@@ -10,7 +10,7 @@ import pytest
 
 import ladder
 from checks import await_until
-from load import Load, holds_nothing, pending, worker_pid
+from load import SETTINGS, Load, holds_nothing, pending, worker_pid
 from proxy import Proxy
 
 # Where a line may break: direction, frame, the how many-th, and how much of it is through.
@@ -99,15 +99,12 @@ def with_timeouts(proxied):
     before = {}
 
     def change(settings):
-        for name, value in settings.items():
-            proxied.cluster.sql(f"ALTER DATABASE {proxied.name} SET {name} = '{value}'")
-        proxied.restart_worker()
+        proxied.configure(**settings)
         proxied.await_state("idle")
         await_until(lambda: len(proxied.proxy.links) == 1, 15, "only the new worker is connected")
 
     def set_to(**settings):
-        settings = {f"acemq.{name}": value for name, value in settings.items()}
-        before.update({name: proxied.value(f"SHOW {name}") for name in settings})
+        before.update({name: SETTINGS[f"acemq.{name}"] for name in settings})
         change(settings)
 
     yield set_to
@@ -183,7 +180,7 @@ def test_a_slow_line_is_no_stall(proxied, with_timeouts):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("slow", ["relay", "scheduler"])
-def test_a_slow_line_beside_another(make_database, broker, relay_settings, slow):
+def test_a_slow_line_beside_another(make_database, broker, slow):
     """
     10 MB on one of the worker's two connections, for longer than the broker waits
     for a heartbeat: both live on.
@@ -194,7 +191,7 @@ def test_a_slow_line_beside_another(make_database, broker, relay_settings, slow)
     with Proxy(broker.port) as proxy:
         settings = {"acemq.url": vhost.url(port=proxy.port), "acemq.scheduler": "on", "acemq.heartbeat": "3s",
                     "acemq.io_timeout": "30s"}
-        with make_database({**relay_settings(vhost), **settings}) as db:
+        with make_database(settings, vhost) as db:
             ladder.await_consuming(db)
             links, before = [proxy.link("relay"), proxy.link("scheduler")], proxy.accepted
             proxy.link(slow).to_broker.slow(bytes_per_second=1_000_000)
@@ -291,14 +288,13 @@ def test_a_port_where_nobody_answers(proxied):
 
 
 @pytest.mark.parametrize("first", ["amqp://acemq@no-such-host.invalid:5672", "amqp://acemq@127.0.0.1:1"])
-def test_the_next_of_the_list(make_database, broker, relay_settings, first):
+def test_the_next_of_the_list(make_database, broker, first):
     """A name that does not resolve, a port that is closed: the next URL gets its turn at once."""
     broker.ensure_running()
     vhost = broker.vhost()
     queue = vhost.declare("events", exchange="orders", binding="#")
     url = f"{first}/{vhost.name}, {vhost.url()}"
-    with make_database({**relay_settings(vhost), "acemq.url": url}) as db:
-        db.vhost = vhost
+    with make_database({"acemq.url": url}, vhost) as db:
         load = Load(db)
         load.add(20)
         load.finish(queue)
@@ -312,6 +308,6 @@ def test_a_name_that_does_not_resolve(make_database):
         await_until(lambda: "no-such-host.invalid" in (db.status()["last_error"] or ""), 20, lambda: db.status())
         assert pending(db) == dict.fromkeys(ids, 0)
         pid, begun = worker_pid(db), time.monotonic()
-        db.sql("SELECT acemq.worker_restart()")
+        db.restart_worker(8)
         await_until(lambda: worker_pid(db) != pid, 8, "the worker has left")
         print(f"left after {time.monotonic() - begun:.2f} s")

@@ -6,6 +6,12 @@ from checks import await_until
 from fake_broker import FakeBroker
 
 
+def await_placed(db):
+    """Until all scheduled messages are due.  The extension then gives each its place by a new id, and clears its time."""
+    waiting = "not_before > now()" if db.is_plain else "not_before IS NOT NULL"
+    await_until(lambda: not db.sql(f"SELECT 1 FROM acemq.outbox WHERE {waiting}"), 15, "all are due and have their place")
+
+
 @pytest.mark.parametrize("frame", ["connection.tune", "connection.open-ok", "channel.open-ok"])
 def test_a_late_commit_and_what_came_after_it(proxied, frame):
     """Both are committed while the relay connects.  The ids of the first one were passed over before, and still it goes first."""
@@ -72,7 +78,7 @@ def test_what_becomes_due_in_an_outage(proxied, key):
         proxied.sql("SELECT acemq.schedule_in('300 ms', 'orders', 'k', to_jsonb(%s), ordering_key => %s);"
                     " SELECT acemq.outbox_add('orders', 'k', to_jsonb(n), ordering_key => %s) FROM generate_series(%s, %s) n",
                     (first + 799, key, key, first, first + 798))
-        await_until(lambda: proxied.value("SELECT count(not_before) FROM acemq.outbox") == 0, 15, "it is due and has its place")
+        await_placed(proxied)
     proxied.proxy.open()
     assert [int(message.body) for message in proxied.vhost.drain(proxied.queue, 3200, 120)] == list(range(3200))
 
@@ -83,16 +89,16 @@ def test_what_is_committed_late_in_an_outage(proxied):
     proxied.proxy.shut()
     proxied.proxy.end_links()
     proxied.await_state("disconnected")
-    placed = "SELECT count(not_before) FROM acemq.outbox"
     with proxied.connect() as late, late.cursor() as cursor:
         cursor.execute("SELECT acemq.schedule_in('200 ms', 'orders', 'k', '1', ordering_key => 'a')")
         proxied.sql("SELECT acemq.schedule_in('400 ms', 'orders', 'k', '0', ordering_key => 'a')")
-        await_until(lambda: proxied.value(placed) == 0, 15, "one has its place")
+        await_placed(proxied)
         late.commit()
-    await_until(lambda: proxied.value(placed) == 0, 15, "the other one too")
+    await_placed(proxied)
     proxied.sql("SELECT acemq.outbox_add('orders', 'k', to_jsonb(n), ordering_key => 'a') FROM generate_series(2, 3000) n")
     proxied.proxy.open()
-    assert [int(message.body) for message in proxied.vhost.drain(proxied.queue, 3001, 120)] == list(range(3001))
+    first = [1, 0] if proxied.is_plain else [0, 1]  # acemq-relay goes by the due times alone
+    assert [int(message.body) for message in proxied.vhost.drain(proxied.queue, 3001, 120)] == [*first, *range(2, 3001)]
 
 
 @pytest.mark.long_only
@@ -113,11 +119,12 @@ def test_due_between_two_of_its_key_after_a_start(proxied):
                 " acemq.outbox_add('orders', 'k', '1', ordering_key => 'a')")
     await_until(lambda: proxied.value("SELECT coalesce(max(not_before) < clock_timestamp(), true) FROM acemq.outbox"), 15, "it is due")
     proxied.sql("SELECT acemq.outbox_add('orders', 'k', '3', ordering_key => 'a')")
-    proxied.sql("SELECT acemq.worker_restart()")
+    proxied.restart_worker()
     proxied.sql("SELECT acemq.relay_resume()")
     assert [message.body for message in proxied.vhost.drain(proxied.queue, 3)] == [b"1", b"2", b"3"]
 
 
+@pytest.mark.extension_only("only the extension gives a due message a new id")
 def test_what_is_leased_keeps_its_id(proxied):
     """It is due, and something older of its key has not been read; whoever has leased it still names it by the id that he knows."""
     proxied.sql("SELECT acemq.relay_pause()")

@@ -30,9 +30,11 @@ def test_a_broker_that_takes_no_second_connection(make_database, fake):
         assert fake.accepted <= tried + 1  # the first time the relay may not have been connected yet
 
 
-def test_switched_off_with_a_message_on_the_wire(cluster, fake):
+@pytest.mark.extension_only("only the extension reloads its settings")
+def test_switched_off_with_a_message_on_the_wire(install_cluster, fake):
     """Its confirm is waited for, and then nothing else is."""
-    with cluster.database("switched", {"acemq.url": fake.url(), "acemq.heartbeat": "60s", "acemq.poll_interval": "60s"}) as db:
+    settings = {"acemq.url": fake.url(), "acemq.heartbeat": "60s", "acemq.poll_interval": "60s"}
+    with install_cluster.database("switched", settings) as db:
         held = []
         fake.on_publish = lambda conn, message: held.append(message)
         conn = fake.conn("scheduler")

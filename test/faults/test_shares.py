@@ -77,9 +77,10 @@ def test_a_silent_queue_and_its_large_messages(room, size, count):
 
 
 @pytest.mark.parametrize("window", [2, 4, 8, 16])
-def test_a_silent_queue_and_a_small_window(room, window):
+def test_a_silent_queue_and_a_small_window(room, install, window):
     """It has some of the window, whatever that is, and the others are not kept for a poll or longer."""
-    with room({"acemq.max_in_flight": str(window), "acemq.poll_interval": "10s"}) as db:
+    poll = "1s" if install == "plain" else "10s"  # acemq-relay needs one poll to find the others
+    with room({"acemq.max_in_flight": str(window), "acemq.poll_interval": poll}) as db:
         Load(db, "heavy").add(100, keys=0)
         await_standstill(db, "heavy")
         others = Load(db, "others")

@@ -4,6 +4,30 @@ import contextlib
 import os
 
 import processes
+from cluster import Database
+from managed import ServedDatabase
+
+
+@contextlib.contextmanager
+def second_database(db, settings, template="template0"):
+    """A database beside `db`, with these settings for its relay.  Fill it, and call await_fenced()."""
+    copy = (ServedDatabase if db.is_plain else Database)(db.cluster, db.name + "_copy")
+    db.cluster.sql(f'CREATE DATABASE "{copy.name}" TEMPLATE "{template}"')
+    try:
+        for name, value in settings.items():
+            if db.is_plain:
+                copy.environment[name.upper().replace(".", "_")] = str(value)
+            else:
+                db.cluster.sql(f'ALTER DATABASE "{copy.name}" SET {name} = %s', (str(value),))
+        yield copy
+    finally:
+        copy.drop()
+
+
+def await_fenced(copy):
+    if copy.is_plain:
+        copy.serve("postgres")
+    copy.await_state("fenced", timeout=60)
 
 
 @contextlib.contextmanager
@@ -13,9 +37,9 @@ def restored_copy(db, settings):
     options = ["-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres"]
     dump = os.path.join(processes.new_dir("dump", cluster.user), "dump")
     cluster.run("pg_dump", *options, "-Fc", "-d", db.name, "-f", dump)
-    with cluster.database(db.name + "_copy", settings, extensions=()) as copy:
+    with second_database(db, settings) as copy:
         cluster.run("pg_restore", *options, "--exit-on-error", "-d", copy.name, dump)
-        copy.await_state("fenced", timeout=60)
+        await_fenced(copy)
         yield copy
 
 

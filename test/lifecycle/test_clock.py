@@ -8,8 +8,8 @@ import pytest
 
 import ladder
 from checks import await_until
-from cluster import Cluster
 from fake_broker import FakeBroker
+from managed import OWNER, new_cluster, relaying_database
 from proxy import Proxy
 from wall_clock import WallClock
 
@@ -23,7 +23,8 @@ def clock():
 
 @pytest.fixture
 def shifted(clock):
-    cluster = Cluster()
+    """Only the server has this clock.  acemq-relay keeps the real one, as on another machine."""
+    cluster = new_cluster()
     cluster.server_environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}
     with cluster:
         yield cluster
@@ -36,10 +37,7 @@ def relaying(cluster, broker, **settings):
     vhost = broker.vhost()
     queue = vhost.declare("events", exchange="orders", binding="#")
     with Proxy(broker.port) as proxy:
-        secret = cluster.secret_file("broker-password", broker.password + "\n")
-        settings = {f"acemq.{name}": value for name, value in settings.items()}
-        settings.update({"acemq.url": vhost.url(port=proxy.port), "acemq.password_file": secret})
-        with cluster.database("clocked", settings) as db:
+        with relaying_database(cluster, "clocked", vhost, url=vhost.url(port=proxy.port), **settings) as db:
             db.await_state("idle")
             yield db, proxy, vhost, queue
 
@@ -84,7 +82,9 @@ def test_set_back_in_the_middle_of_a_message(shifted, clock, broker):
 def test_a_transaction_that_is_open_for_an_hour(shifted, clock):
     """Also one that has only written and has no snapshot any more holds vacuum back."""
     look = "SELECT ok, detail FROM acemq.doctor() WHERE \"check\" = 'old snapshots'"
-    with shifted.database("held") as db, contextlib.closing(db.connect()) as session:
+    with relaying_database(shifted, "held") as db, contextlib.closing(db.connect()) as session:
+        if db.is_plain:  # without a relay, the check needs this
+            db.sql(f"GRANT pg_read_all_stats TO {OWNER}")
         session.cursor().execute("SELECT acemq.outbox_add('orders', 'k', '1')")
         assert db.sql(look) == [(True, "no session or replication slot holds vacuum back")]
         clock.set(HOUR)
@@ -95,7 +95,7 @@ def test_a_transaction_that_is_open_for_an_hour(shifted, clock):
 @pytest.mark.long_only
 def test_the_clock_is_set_forward(shifted, clock):
     """What is on the wire has not waited for its confirm since then: no connection is given up, nothing sent again."""
-    with FakeBroker() as fake, shifted.database("ahead", {"acemq.url": fake.url()}) as db:
+    with FakeBroker() as fake, relaying_database(shifted, "ahead", url=fake.url()) as db:
         held = []
         fake.on_publish = lambda conn, message: held.append(message)
         conns = [fake.conn("relay"), fake.conn("scheduler")]

@@ -8,6 +8,7 @@ import pytest
 import ladder
 from checks import await_until
 from ladder import await_consuming, put
+from managed import relaying_database
 
 
 def test_exclusive_consumer(db, queue, broker):
@@ -27,9 +28,9 @@ def test_exclusive_consumer(db, queue, broker):
 
 
 @pytest.mark.long_only
-def test_user_deleted(cluster, broker):
+def test_user_deleted(install_cluster, broker):
     """The broker closes the connections of a user that is deleted; messages wait, and go when the user is there again."""
-    cluster.ensure_running()
+    cluster = install_cluster
     broker.ensure_running()
     vhost = broker.vhost()
     queue = vhost.declare("events", exchange="orders", binding="#")
@@ -40,7 +41,7 @@ def test_user_deleted(cluster, broker):
 
     make_user()
     settings = {"acemq.url": vhost.url(user="shop"), "acemq.password_file": cluster.secret_file("shop-password", "sesame\n")}
-    with cluster.database("user_deleted", settings) as db:
+    with relaying_database(cluster, "user_deleted", **settings) as db:
         await_consuming(db)
         mark = cluster.log_mark()
         broker.ctl("delete_user", "shop")
@@ -49,7 +50,7 @@ def test_user_deleted(cluster, broker):
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
         assert db.status()["state"] == "disconnected" and db.status()["scheduler"] == "disconnected"
         ok, detail = db.sql("SELECT ok, detail FROM acemq.doctor() WHERE \"check\" = 'broker'")[0]
-        assert not ok and "login" in detail
+        assert not ok and ("could not log in" if db.is_plain else "login") in detail
         assert db.value("SELECT max(attempts) FROM acemq.outbox") == 0
         begun = time.monotonic()
         make_user()

@@ -7,10 +7,11 @@ import socket
 import psycopg2
 import pytest
 
+import managed
 import processes
 from checks import await_until
-from cluster import Cluster, Database
-from copies import pg_upgrade
+from cluster import Cluster
+from copies import await_fenced, pg_upgrade, restored_copy, second_database
 
 FILL = """
 SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'waits-' || n) FROM generate_series(1, 3) n;
@@ -60,7 +61,8 @@ def is_fenced_and_silent(cluster, dbname, vhost, mark):
     said = await_until(lambda: (now := status(cluster, dbname))["state"] == "fenced" and now["scheduler"] == "off" and now, 30,
                        lambda: status(cluster, dbname))
     assert said["reconnects"] == 0 and said["published"] == 0
-    assert "WARNING:  acemq: this database is a copy of another one" in cluster.log_since(mark)
+    speaker = "acemq-relay" if managed.install == "plain" else "WARNING:  acemq"
+    await_until(lambda: f"{speaker}: this database is a copy of another one" in cluster.log_since(mark))
     ok, hint = cluster.sql("SELECT ok, hint FROM acemq.doctor() WHERE \"check\" = 'identity'", dbname=dbname)[0]
     assert not ok and "relay_resume" in hint
     assert vhost.drain("events") == []
@@ -76,6 +78,7 @@ def resumed_sends(cluster, dbname, vhost):
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("pg_upgrade treats an extension specially; test_managed_providers.py has the plain install")
 def test_pg_upgrade(broker):
     """From this version to the same one, which goes the whole way: dump and restore of the schema, files handed over.
 
@@ -125,101 +128,76 @@ def dumped(cluster, source, *options):
     return file
 
 
-def restored(cluster, source, name):
-    """A copy made by dump and restore."""
-    file = dumped(cluster, source, "-Fc")
-    cluster.run("pg_restore", *options_of(cluster), "--exit-on-error", "-d", name, file)
+@contextlib.contextmanager
+def from_template(db, settings):
+    """The extension's worker leaves a template by itself, and acemq-relay has to be stopped."""
+    if db.is_plain:
+        db.relays["postgres"].stop()
+    db.close()
+    with second_database(db, settings, db.name) as copy:
+        restart(db if db.is_plain else copy)  # the copy's worker may have begun before its settings were made
+        await_fenced(copy)
+        yield copy
 
 
-def from_template(cluster, source, name):
-    cluster.sql(f'DROP DATABASE "{name}"')
-    cluster.sql(f'CREATE DATABASE "{name}" TEMPLATE "{source}"')
+def restart(copy):
+    """A fenced copy of the extension keeps no worker that restart_worker() could wait for."""
+    if copy.is_plain:
+        copy.restart_worker()
+    else:
+        copy.sql("SELECT acemq.worker_restart()")
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("copy", [restored, from_template], ids=lambda copy: copy.__name__)
-def test_a_copy_in_the_same_cluster(db, cluster, relay_settings, copy):
+@pytest.mark.parametrize("copy", [restored_copy, from_template], ids=["restored", "from_template"])
+def test_a_copy_in_the_same_cluster(db, relay_settings, copy):
     """Fenced over restarts of its worker and when paused; the original goes on."""
+    cluster, mark = db.cluster, db.cluster.log_mark()
     db.vhost.declare("events", exchange="orders", binding="#")
     db.sql("SELECT acemq.relay_pause()")
     fill(cluster, db.name)
-    with contextlib.ExitStack() as stack:
-        name = f"{db.name}_copy"
-        cluster.sql(f'CREATE DATABASE "{name}" TEMPLATE template0')
-        stack.callback(lambda: cluster.sql(f'DROP DATABASE "{name}" WITH (FORCE)'))
-        mark = cluster.log_mark()
-        db.close()
-        copy(cluster, db.name, name)
-        for setting, value in relay_settings(db.vhost).items():
-            cluster.sql(f'ALTER DATABASE "{name}" SET {setting} = \'{value}\'')
-        copied = Database(cluster, name)
-        stack.callback(copied.close)
-        copied.sql("SELECT acemq.worker_restart()")
-        is_fenced_and_silent(cluster, name, db.vhost, mark)
-        cluster.sql("SELECT acemq.relay_pause()", dbname=name)
-        copied.sql("SELECT acemq.worker_restart()")
-        is_fenced_and_silent(cluster, name, db.vhost, mark)
+    with copy(db, relay_settings(db.vhost)) as copied:
+        is_fenced_and_silent(cluster, copied.name, db.vhost, mark)
+        copied.sql("SELECT acemq.relay_pause()")
+        restart(copied)
+        is_fenced_and_silent(cluster, copied.name, db.vhost, mark)
         db.await_state("paused")
-        resumed_sends(cluster, name, db.vhost)
+        resumed_sends(cluster, copied.name, db.vhost)
     resumed_sends(cluster, db.name, db.vhost)
 
 
-@contextlib.contextmanager
-def empty_database(cluster, name):
-    cluster.sql(f'CREATE DATABASE "{name}" TEMPLATE template0')
-    try:
-        yield name
-    finally:
-        cluster.sql(f'DROP DATABASE "{name}" WITH (FORCE)')
-
-
-def test_a_copy_that_sends_nothing_old(db, cluster, relay_settings):
+def test_a_copy_that_sends_nothing_old(db, relay_settings):
     """What waits in it is deleted while it is fenced, as docs/how-to/backups.md says; what is added afterwards goes out."""
     db.vhost.declare("events", exchange="orders", binding="#")
     db.sql("SELECT acemq.relay_pause()")
-    fill(cluster, db.name)
-    db.close()
-    with empty_database(cluster, f"{db.name}_copy") as name:
-        from_template(cluster, db.name, name)
-        for setting, value in relay_settings(db.vhost).items():
-            cluster.sql(f'ALTER DATABASE "{name}" SET {setting} = \'{value}\'')
-        with contextlib.closing(Database(cluster, name)) as copied:
-            copied.sql("SELECT acemq.worker_restart()")
-            copied.await_state("fenced")
-            copied.sql("DELETE FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL")
-            copied.sql("SELECT acemq.relay_resume()")
-            copied.sql("SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'new')")
-            copied.sql("SELECT acemq.outbox_sweep('20 s')")
-            assert [message.properties.message_id for message in db.vhost.drain("events")] == ["new"]
-            assert copied.sql("SELECT message_id FROM acemq.outbox") == [("retired",)]
-
-
-@contextlib.contextmanager
-def url_of_nobody(cluster):
-    """In the configuration file, so that a worker has it from its first moment: a port that counts who comes."""
-    with contextlib.closing(socket.create_server(("127.0.0.1", 0))) as listener:
-        listener.setblocking(False)
-        cluster.configure(acemq__url=f"amqp://nobody:x@127.0.0.1:{listener.getsockname()[1]}")
-        try:
-            yield listener
-        finally:
-            cluster.configure(acemq__url=None)
+    fill(db.cluster, db.name)
+    with from_template(db, relay_settings(db.vhost)) as copied:
+        copied.sql("DELETE FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL")
+        copied.sql("SELECT acemq.relay_resume()")
+        copied.sql("SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'new')")
+        copied.sql("SELECT acemq.outbox_sweep('20 s')")
+        assert [message.properties.message_id for message in db.vhost.drain("events")] == ["new"]
+        assert copied.sql("SELECT message_id FROM acemq.outbox") == [("retired",)]
 
 
 @pytest.mark.parametrize("jobs", ["1", "4"])
-def test_nothing_is_sent_while_a_dump_is_restored(cluster, jobs):
-    """By several jobs the largest tables come first and the identity last; the extension is there before any of them."""
-    cluster.ensure_running()
-    with cluster.database("restored_from", {"acemq.relay": "off", "acemq.scheduler": "off"}) as source:
+def test_nothing_is_sent_while_a_dump_is_restored(install_cluster, install, jobs):
+    """By several jobs the largest tables come first and the identity last; the relay is there before any of them."""
+    cluster = install_cluster
+    with managed.installed_database(cluster, "source", install) as source, socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
         source.sql("SELECT acemq.outbox_add('orders', 'k', repeat('x', 1000), content_type => 'text/plain')"
                    " FROM generate_series(1, 2000)")
         for n in range(6):
             source.sql(f"CREATE TABLE large{n} AS SELECT n, repeat('x', 100) AS filler FROM generate_series(1, 60000) n")
         file = dumped(cluster, source.name, "-Fd", "-j", jobs, "-Z", "0")
-        with empty_database(cluster, "restored_to") as name, url_of_nobody(cluster) as listener:
-            mark = cluster.log_mark()
+        with second_database(source, {"acemq.url": f"amqp://nobody@127.0.0.1:{listener.getsockname()[1]}"}) as copy:
+            name, mark = copy.name, cluster.log_mark()
+            if copy.is_plain:
+                copy.serve("postgres")
             cluster.run("pg_restore", *options_of(cluster), "--exit-on-error", "-j", jobs, "-d", name, file)
-            assert "does not relay from this database until acemq.relay_resume() is called" in cluster.log_since(mark)
+            said = "nothing is sent" if copy.is_plain else "does not relay from this database"
+            await_until(lambda: f"{said} until acemq.relay_resume() is called" in cluster.log_since(mark), 30)
             await_until(lambda: status(cluster, name)["state"] == "fenced", 30, lambda: status(cluster, name))
             with pytest.raises(BlockingIOError):
                 listener.accept()
@@ -230,16 +208,17 @@ def test_nothing_is_sent_while_a_dump_is_restored(cluster, jobs):
             await_until(lambda: listener.accept()[0].close() is None, 20, "it connects", ignoring=(BlockingIOError,))
 
 
-def test_a_structure_without_data(db, cluster, relay_settings):
+def test_a_structure_without_data(db, relay_settings):
     """What a framework loads for development: fenced too, and CREATE EXTENSION and the doctor say what to do."""
     db.vhost.declare("events", exchange="orders", binding="#")
+    cluster = db.cluster
     file = dumped(cluster, db.name, "--schema-only")
-    with empty_database(cluster, f"{db.name}_copy") as name:
-        for setting, value in relay_settings(db.vhost).items():
-            cluster.sql(f'ALTER DATABASE "{name}" SET {setting} = \'{value}\'')
-        mark = cluster.log_mark()
+    with second_database(db, relay_settings(db.vhost)) as copy:
+        name, mark = copy.name, cluster.log_mark()
         said = cluster.run("psql", *options_of(cluster), "-X", "-q", "-v", "ON_ERROR_STOP=1", "-d", name, "-f", file)
-        assert "WARNING" in said and "Call acemq.relay_resume() if this database is to send messages" in said
+        if not db.is_plain:
+            assert "WARNING" in said and "Call acemq.relay_resume() if this database is to send messages" in said
+        await_fenced(copy)
         cluster.sql("SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'waits-' || n) FROM generate_series(1, 3) n",
                     dbname=name)
         is_fenced_and_silent(cluster, name, db.vhost, mark)
@@ -247,8 +226,9 @@ def test_a_structure_without_data(db, cluster, relay_settings):
         assert [m.properties.message_id for m in db.vhost.drain("events", 3, 30)] == ["waits-1", "waits-2", "waits-3"]
 
 
-def test_a_dump_restored_into_its_own_database(db, cluster):
+def test_a_dump_restored_into_its_own_database(db):
     """That is no copy: it goes on when the restore is over."""
+    cluster = db.cluster
     db.vhost.declare("events", exchange="orders", binding="#")
     db.await_state("idle")
     file = dumped(cluster, db.name, "-Fc")
@@ -261,6 +241,7 @@ def test_a_dump_restored_into_its_own_database(db, cluster):
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("it tests the extension's workers")
 def test_copies_keep_no_process(broker):
     """More of them than there are background workers or slots.  Each shows its state and can be resumed."""
     broker.ensure_running()

@@ -55,6 +55,7 @@ def test_asynchronous_commit_and_immediate_stop(db, queue, long_run, capsys):
 
 
 @pytest.mark.parametrize("victim", ["worker", "launcher", "backend", "postmaster"])
+@pytest.mark.extension_only("only the extension has a launcher", cases=["launcher"])
 def test_killed(db, queue, victim, long_run):
     """SIGKILL in the middle of a stream, several times: all that was committed is sent, with the window's worth of copies."""
     db.sql("CREATE TABLE public.orders (id text PRIMARY KEY)")
@@ -81,6 +82,9 @@ def kill(db, victim):
     if victim == "postmaster":
         db.cluster.crash()
         db.cluster.start()
+        return
+    if victim == "worker" and db.is_plain:
+        db.kill_relay()
         return
     if victim == "backend":
         pid = db.connect().get_backend_pid()

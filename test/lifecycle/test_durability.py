@@ -5,7 +5,7 @@ import time
 import pytest
 
 from checks import await_until
-from cluster import Cluster
+from managed import new_cluster, relaying_database
 from producers import add_and_cancel_the_wait
 
 pytestmark = pytest.mark.quick
@@ -14,9 +14,8 @@ pytestmark = pytest.mark.quick
 def test_held_for_a_missing_standby(broker):
     """What is visible here and not on the synchronous standby stays, until the standby has it or none is asked for."""
     vhost = broker.vhost()
-    with Cluster() as cluster:
-        secret = cluster.secret_file("broker-password", broker.password + "\n")
-        with cluster.database("shop", {"acemq.url": vhost.url(), "acemq.password_file": secret}) as db:
+    with new_cluster() as cluster:
+        with relaying_database(cluster, "shop", vhost) as db:
             queue = vhost.declare("events", exchange="orders", binding="#")
             db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
             assert vhost.get(queue).body == b"1"
@@ -38,9 +37,9 @@ def test_held_for_a_missing_standby(broker):
 
 def test_a_claim_is_on_disk_with_what_it_hands_out():
     """Whatever synchronous_commit says; the WAL writer, which would flush later, sleeps."""
-    with Cluster() as cluster:
+    with new_cluster() as cluster:
         cluster.configure(wal_writer_delay="10s")
-        with cluster.database("shop") as db:
+        with relaying_database(cluster, "shop") as db:
             db.sql("SELECT acemq.relay_pause()")
             cursor = db.connect(autocommit=True).cursor()
             cursor.execute("SET synchronous_commit = off")
@@ -56,13 +55,12 @@ def test_a_claim_is_on_disk_with_what_it_hands_out():
 def test_sent_when_the_standby_has_it(broker):
     """With a synchronous standby that answers, messages flow."""
     vhost = broker.vhost()
-    standby = Cluster()
-    with Cluster() as primary:
+    standby = new_cluster()
+    with new_cluster() as primary:
         try:
             standby.copy_of(primary)
             primary.configure(synchronous_standby_names="*")
-            secret = primary.secret_file("broker-password", broker.password + "\n")
-            with primary.database("shop", {"acemq.url": vhost.url(), "acemq.password_file": secret}) as db:
+            with relaying_database(primary, "shop", vhost) as db:
                 queue = vhost.declare("events", exchange="orders", binding="#")
                 for number in range(20):
                     db.sql("SELECT acemq.outbox_add('orders', 'k', %s::text)", (str(number),))

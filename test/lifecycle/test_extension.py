@@ -8,6 +8,8 @@ import pytest
 
 from checks import Ledger, await_until
 
+pytestmark = pytest.mark.extension_only("it tests how the extension's processes follow DDL")
+
 GONE = (psycopg2.errors.UndefinedFunction, psycopg2.errors.InvalidSchemaName, psycopg2.errors.UndefinedTable,
         psycopg2.errors.DeadlockDetected, psycopg2.errors.InternalError_)
 

@@ -43,6 +43,7 @@ def await_seen(db, count):
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("it moves sagas and a stream reader; test_managed_providers.py moves the plain install")
 def test_move_by_logical_replication(broker):
     with (own_server(broker, wal_level="logical") as old,
           Cluster({"acemq.url": old.cluster.settings["acemq.url"]}) as server,

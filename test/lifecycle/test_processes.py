@@ -16,7 +16,9 @@ import pytest
 
 from checks import await_until, timing_sensitive
 from cluster import Cluster
-from processes import children_of, give, make_dir
+from processes import children_of, make_dir
+
+pytestmark = pytest.mark.extension_only("it tests the extension's launcher, workers and settings")
 
 RELAYING_AGAIN = 2.0
 STOPPED = 10.0
@@ -377,40 +379,6 @@ def test_shutdown(mode):
 # -- what the log says -------------------------------------------------------
 
 
-def last_error(cluster, dbname, setting, value):
-    """What the worker says with this setting."""
-    cluster.sql(f"ALTER DATABASE {dbname} SET {setting} = '{value}'")
-    cluster.sql("SELECT acemq.worker_restart()", dbname=dbname)
-    return lambda: cluster.sql("SELECT last_error FROM acemq.status", dbname=dbname)[0][0] or ""
-
-
-def test_a_password_file_that_cannot_be_read_is_named(cluster, shop):
-    cluster.sql("ALTER DATABASE shop SET acemq.url = 'amqp://user@127.0.0.1:1'")
-    path = cluster.secret_file("no-password", "")
-    for name, words in (("/nowhere/at/all", "No such file"), (path, "is empty"), (cluster.log, "mode 0600")):
-        said = last_error(cluster, shop, "acemq.password_file", name)
-        await_until(lambda: words in said() and f'"{name}"' in said(), 10, said)
-
-
-@pytest.mark.parametrize("url, setting, words", [("amqp://user@127.0.0.1:{}", "acemq.password_file", "regular file"),
-                                                  ("amqps://user@127.0.0.1:{}", "acemq.tls_ca_file", "regular file")])
-def test_a_fifo_in_place_of_a_file(cluster, shop, broker, url, setting, words):
-    """Nobody waits for its other end."""
-    cluster.sql(f"ALTER DATABASE shop SET acemq.url = '{url.format(broker.port)}'")
-    path = cluster.secret_file(f"fifo-{setting}", "")
-    os.unlink(path)
-    os.mkfifo(path, 0o600)
-    give(path, cluster.user)
-    said = last_error(cluster, shop, setting, path)
-    await_until(lambda: words in said(), 10, said)
-    await_worker(cluster, shop)
-
-
-def test_tls_on_a_port_without(cluster, shop, broker):
-    said = last_error(cluster, shop, "acemq.url", f"amqps://user:@127.0.0.1:{broker.port}")
-    await_until(lambda: "does not speak TLS on this port" in said(), 10, said)
-
-
 def test_a_worker_names_its_database(cluster, shop):
     """Under its present name."""
     mark = cluster.log_mark()
@@ -477,22 +445,6 @@ def test_a_departure_while_the_broker_does_not_answer(db, broker):
     assert "FATAL" not in db.cluster.log_since(mark)
 
 
-@pytest.mark.long_only
-def test_why_the_broker_closed_the_connection(db, broker):
-    """Its own words, with their code, whether the worker is idle or in the middle of sending."""
-    db.vhost.declare("events", exchange="orders", binding="#")
-    for backlog in (0, 20000):
-        broker.ensure_running()
-        db.await_state("idle")
-        mark = db.cluster.log_mark()
-        db.sql("SELECT count(acemq.outbox_add('orders', 'k', n::text)) FROM generate_series(1, %s) n", (backlog,))
-        broker.stop()
-        db.await_state("disconnected")
-        reasons = re.findall(r"(?:given up|connection to the broker lost): (.*)", db.cluster.log_since(mark))
-        assert reasons and "320 CONNECTION_FORCED" in reasons[0]
-        assert "could not answer" not in db.cluster.log_since(mark)
-
-
 # -- limits ------------------------------------------------------------------
 
 
@@ -548,23 +500,28 @@ def test_many_databases_are_looked_through():
 # -- settings ----------------------------------------------------------------
 
 
-def test_settings_of_others_do_not_reach_the_worker(cluster, db):
+@pytest.mark.both_installs(long=True)
+def test_settings_of_others_do_not_reach_the_worker(db):
     """Every one of them would stop a worker that took it over, or make it wrong."""
     queue = db.vhost.declare("events", exchange="orders", binding="#")
-    before = await_worker(cluster, db.name)
-    session = db.connect(autocommit=True)
+    cluster = db.cluster
+    db.await_state("idle")  # this session keeps the usual settings
     for name, value in {"default_transaction_read_only": "on", "statement_timeout": "1ms", "lock_timeout": "1ms",
                         "search_path": "nowhere", "TimeZone": "Asia/Kolkata", "enable_indexscan": "off",
                         "default_transaction_isolation": "serializable", "session_replication_role": "replica",
                         "plan_cache_mode": "force_custom_plan", "idle_in_transaction_session_timeout": "1ms"}.items():
         cluster.sql(f"ALTER DATABASE {db.name} SET {name} = '{value}'")
     mark = cluster.log_mark()
-    session.cursor().execute("SELECT acemq.worker_restart()")
-    pid = await_until(lambda: workers(cluster, db.name) - {before}).pop()
+    if db.is_plain:  # these two apply to acemq-relay, as to any client
+        db.environment["PGOPTIONS"] = "-c default_transaction_read_only=off -c statement_timeout=0"
+    db.configure()
+    backend = ("SELECT max(pid) FROM pg_stat_activity WHERE datname = current_database()"
+               " AND (backend_type = 'acemq worker' OR application_name = 'acemq-relay')")
+    pid = db.value(backend)
 
-    session.cursor().execute("SELECT acemq.outbox_add('orders', 'a.b', '{}')")
+    db.sql("SELECT acemq.outbox_add('orders', 'a.b', '{}')")
     assert db.vhost.get(queue).body == b"{}"
-    assert workers(cluster, db.name) == {pid}
+    assert pid and db.value(backend) == pid
     assert not re.search(rf"\[{pid}\] .*(ERROR|FATAL|WARNING)", cluster.log_since(mark))
 
 

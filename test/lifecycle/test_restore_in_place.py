@@ -9,6 +9,8 @@ import processes
 from consuming import WAIT, await_consumer, publish_numbers
 from receiving import AT_GATE, await_at_gate, closed_gate, eventually
 
+pytestmark = pytest.mark.extension_only("only the extension is fenced during such a restore")
+
 # Loading table `slow`, which comes after acemq's tables and before the sequences, waits at the gate.
 APPLICATION = f"""
     CREATE FUNCTION pass_gate() RETURNS boolean LANGUAGE plpgsql AS 'BEGIN {AT_GATE} RETURN true; END';

@@ -6,8 +6,9 @@ import time
 import psycopg2
 import pytest
 
+import managed
 from checks import Ledger, await_until
-from cluster import Cluster, fetch
+from cluster import fetch
 from producers import add_and_cancel_the_wait
 
 ADD = "SELECT acemq.outbox_add('orders', 'k', %s::text)"
@@ -19,17 +20,16 @@ def pair(broker):
     broker.ensure_running()
     vhost = broker.vhost()
     vhost.declare("events", exchange="orders", binding="#", x_queue_type="quorum")
-    standby = Cluster()
-    with Cluster({"wal_keep_size": "256MB"}) as primary:
-        try:
-            primary.configure(acemq__url=vhost.url(),
-                              acemq__password_file=primary.secret_file("broker-password", broker.password + "\n"))
-            primary.sql("CREATE DATABASE shop TEMPLATE template0")
-            standby.copy_of(primary)
-            primary.sql("CREATE EXTENSION acemq", dbname="shop")
-            yield primary, standby, vhost
-        finally:
-            standby.destroy()
+    standby = managed.new_cluster()
+    with managed.new_cluster({"wal_keep_size": "256MB"}) as primary, contextlib.ExitStack() as stack:
+        stack.callback(standby.destroy)
+        db = stack.enter_context(managed.relaying_database(primary, "shop", vhost))
+        stack.callback(lambda: primary.running and primary.configure(synchronous_standby_names=None))
+        standby.copy_of(primary)
+        if db.is_plain:
+            db.environment.update(PGHOST=f"{primary.sockets},{standby.sockets}", PGPORT=f"{primary.port},{standby.port}")
+            db.configure()
+        yield primary, standby, vhost
 
 
 def shop(cluster, query, params=None):
@@ -42,7 +42,7 @@ def caught_up(primary, standby):
                 "the standby has it all")
 
 
-def test_promotion(broker, long_run):
+def test_promotion(install, broker, long_run):
     """With a backlog that the primary had begun to send, one that it had not, and messages due later.
 
     The standby serves nobody before; as soon as it is promoted it sends what is left, without being told to.
@@ -62,13 +62,15 @@ def test_promotion(broker, long_run):
         assert standby.backends("acemq launcher") == [] and standby.backends("acemq worker") == []
         with pytest.raises(psycopg2.errors.ReadOnlySqlTransaction):
             shop(standby, ADD, ("3",))
-        assert shop(standby, "SELECT state, worker_pid FROM acemq.status") == [("starting", None)]
-        processes = shop(standby, "SELECT ok, detail FROM acemq.doctor() WHERE \"check\" IN ('launcher', 'worker')")
-        assert len(processes) == 2 and all(ok and "standby" in detail for ok, detail in processes)
+        if install == "extension":
+            assert shop(standby, "SELECT state, worker_pid FROM acemq.status") == [("starting", None)]
+            processes = shop(standby, "SELECT ok, detail FROM acemq.doctor() WHERE \"check\" IN ('launcher', 'worker')")
+            assert len(processes) == 2 and all(ok and "standby" in detail for ok, detail in processes)
 
         primary.crash()
         standby.promote()
-        await_until(lambda: standby.backends("acemq worker", "shop"), 20, "the promoted one has a worker")
+        if install == "extension":
+            await_until(lambda: standby.backends("acemq worker", "shop"), 20, "the promoted one has a worker")
         ledger.commit(shop(standby, ADD, ("4",))[0][0])
         with vhost.collect("events") as collector:
             await_until(lambda: ledger.committed <= set(collector.ids), 90,
@@ -90,10 +92,13 @@ WRITING = ["outbox_add('orders', 'k', '1'::text)", "schedule_in('1 h', 'orders',
 
 
 @pytest.mark.long_only
-def test_nothing_is_written(broker):
+def test_nothing_is_written(install, broker):
     """Whatever writes says so in the words of the server, 25006, also where there would be nothing to do; read-only sessions too."""
     with pair(broker) as (primary, standby, _):
         shop(primary, ADD, ("1",))
+        if install == "plain":  # its outbox_cancel() fails only if it has something to delete
+            assert shop(primary, "SET TRANSACTION READ ONLY; SELECT acemq.outbox_cancel('m')") == [(False,)]
+            shop(primary, "SELECT acemq.schedule_in('1 h', 'orders', 'k', '1', message_id => 'm')")
         caught_up(primary, standby)
         problems = []
         for server, options in ((standby, ""), (primary, "-c default_transaction_read_only=on")):
@@ -111,7 +116,7 @@ def sqlstate(session, call):
 
 
 @pytest.mark.long_only
-def test_synchronous_standby_lost_and_back(broker):
+def test_synchronous_standby_lost_and_back(install, broker):
     """A commit that waits for it is not published, nor one whose wait was cancelled; when it is back, both are."""
     with pair(broker) as (primary, standby, vhost):
         primary.configure(synchronous_standby_names="*")
@@ -130,14 +135,15 @@ def test_synchronous_standby_lost_and_back(broker):
             time.sleep(2)  # that nothing comes is what is tested
             assert vhost.drain("events") == []
             cursor.execute("SELECT state, pending FROM acemq.status")
-            assert cursor.fetchall() == [("relaying", 1)]
+            state, pending = cursor.fetchone()
+            # acemq-relay waits for the standby in its claim, so its last report stands.
+            assert pending == 1 and state in (("idle", "relaying") if install == "plain" else ("relaying",))
             db.close()
 
         standby.start()
         assert vhost.get("events", 30).body == b"2"
         shop(primary, ADD, ("3",))
         assert vhost.get("events", 30).body == b"3"
-        primary.configure(synchronous_standby_names=None)
 
 
 class _Shop:

@@ -8,6 +8,7 @@ trouble is over, what was committed arrives.
 import contextlib
 import ctypes
 import os
+import re
 import socket
 import statistics
 import time
@@ -43,6 +44,15 @@ def add(db, ledger, count, body="1", *settings):
             took.append(time.monotonic() - begun)
             ledger.commit(cursor.fetchone()[0])
     return took
+
+
+def use_url(db, url):
+    """The extension's worker is not waited for: the test is to go on while that hangs in its first attempt to connect."""
+    if db.is_plain:
+        db.configure(url=url)
+    else:
+        db.sql(f"ALTER DATABASE {db.name} SET acemq.url = %s", (url,))
+        db.sql("SELECT acemq.worker_restart()")
 
 
 # -- the states --------------------------------------------------------------
@@ -142,7 +152,8 @@ def nothing_of_ours_holds_a_snapshot(cluster):
     """None of our processes has an xmin from before, now or soon: transactions are short, and none waits for anybody."""
     then = cluster.sql("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint")[0][0]
     await_until(lambda: cluster.sql(
-        "SELECT 1 FROM pg_stat_activity WHERE backend_type LIKE 'acemq %%' AND (age(backend_xmin) > 0"
+        "SELECT 1 FROM pg_stat_activity WHERE (backend_type LIKE 'acemq %%' OR application_name ^@ 'acemq')"
+        " AND (age(backend_xmin) > 0"
         " AND backend_xmin::text::bigint < %s OR xact_start < clock_timestamp() - interval '1 s')",
         (then % 2 ** 32,)) == [], 5, "no snapshot of ours is old")
 
@@ -191,6 +202,7 @@ OTHER_STOPS = [pytest.param(state, mode, marks=() if (state, mode) in ((frozen, 
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("state, mode", OTHER_STOPS, ids=lambda value: getattr(value, "__name__", value))
+@pytest.mark.extension_only("a smart stop waits for the session of acemq-relay, as for any client", cases=["smart"])
 def test_other_stops(db, broker, queue, state, mode, capsys):
     check_state(db, broker, queue, state, mode, 1, capsys)
 
@@ -213,14 +225,12 @@ def test_frozen_in_the_first_request_of_the_scheduler(db, broker, queue, long_ru
     """It has sent a declaration and waits for the answer, while the relay's connection is well."""
     ledger = Ledger()
     with Line(broker.port, silent_after=b"acemq.schedule") as line:
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.url = '{db.vhost.url(port=line.port)}'")
-        db.sql("SELECT acemq.worker_restart()")
+        use_url(db, db.vhost.url(port=line.port))
         assert line.silent.wait(15), "the scheduler has begun to declare"
         seconds = check_everything(db, ledger, idle, 6 if long_run else 1)
     report(capsys, "first request of the scheduler", seconds)
     db.cluster.start()
-    db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.url = '{db.vhost.url()}'")
-    db.sql("SELECT acemq.worker_restart()")
+    use_url(db, db.vhost.url())
     with db.vhost.collect(queue) as collector:
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "everything came")
 
@@ -235,8 +245,7 @@ def test_frozen_at_every_step_of_connecting(db, broker, queue, long_run):
             continue
         db.cluster.ensure_running()
         with Line(broker.port, silent_after=request) as line:
-            db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.url = '{db.vhost.url(port=line.port)}'")
-            db.sql("SELECT acemq.worker_restart()")
+            use_url(db, db.vhost.url(port=line.port))
             db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
             assert line.silent.wait(15), name
             assert drop_another_database(db.cluster) < DROPPED, name
@@ -276,6 +285,7 @@ def own_resolver(address):
 
 @pytest.mark.needs_root
 @pytest.mark.long_only
+@pytest.mark.extension_only("only the extension resolves names inside the server")
 def test_name_that_does_not_resolve(capsys):
     """The name server takes the question and says nothing: 1 s for each attempt to connect, and the worker waits between them."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as name_server, own_resolver("127.53.53.53"):
@@ -293,14 +303,29 @@ def test_name_that_does_not_resolve(capsys):
 # -- the worker itself -------------------------------------------------------
 
 
+@pytest.mark.long_only
+def test_why_the_broker_closed_the_connection(db, broker):
+    """Its own words, with their code, whether the worker is idle or in the middle of sending."""
+    db.vhost.declare("events", exchange="orders", binding="#")
+    for backlog in (0, 20000):
+        broker.ensure_running()
+        db.await_state("idle")
+        mark = db.cluster.log_mark()
+        db.sql("SELECT count(acemq.outbox_add('orders', 'k', n::text)) FROM generate_series(1, %s) n", (backlog,))
+        broker.stop()
+        db.await_state("disconnected")
+        reasons = re.findall(r"(?:given up|connection to the broker lost): (.*)", db.cluster.log_since(mark))
+        assert reasons and "320 CONNECTION_FORCED" in reasons[0]
+        assert "could not answer" not in db.cluster.log_since(mark)
+
+
 def test_worker_ended_how_soon_it_relays_again(db, queue, long_run, capsys):
     """From the end of the worker to the arrival of a message that was committed right after it."""
     took = []
     for _ in range(20 if long_run else 5):
         db.await_state("idle")
-        (pid,) = db.cluster.backends("acemq worker", db.name)
         begun = time.monotonic()
-        db.sql("SELECT pg_terminate_backend(%s)", (pid,))
+        db.kill_relay()
         db.sql(ADD, ("1",))
         db.vhost.get(queue)
         took.append(time.monotonic() - begun)
@@ -314,8 +339,7 @@ def test_broker_back_how_soon_the_first_confirm(db, broker, queue, long_run, cap
     """From the moment the port answers; it was away long enough for the longest wait between attempts."""
     took = []
     with Line(broker.port) as line:
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.url = '{db.vhost.url(port=line.port)}'")
-        db.restart_worker()
+        db.configure(url=db.vhost.url(port=line.port))
         for _ in range(10 if long_run else 2):
             db.await_state("idle")
             line.down()

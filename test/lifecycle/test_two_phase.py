@@ -2,13 +2,13 @@
 
 from consuming import WAIT
 from copies import restored_copy
-from receiving import set_for_database
 
 ADD = "SELECT acemq.outbox_add('orders', 'k', %s, ordering_key => %s)"
 
 
 def test_a_prepared_message_is_not_overtaken_after_its_commit(db, queue):
-    set_for_database(db, "acemq.poll_interval", "60 s")
+    if not db.is_plain:  # acemq-relay is told of no commit, and has to poll
+        db.configure(poll_interval="60 s")
     db.sql(f"BEGIN; {ADD}; PREPARE TRANSACTION 'first'", ("1", "a"))
     db.sql(ADD, ("0", "b"))
     assert db.vhost.get(queue, WAIT).body == b"0"  # the relay has read past the prepared row

@@ -15,6 +15,8 @@ from cluster import Cluster, bin_dir
 from private_server import PrivateServer
 from producers import Orders
 
+pytestmark = pytest.mark.extension_only("only the extension has a library")
+
 THIS = re.search(rb'#define ACEMQ_VERSION\s+"(.*)"', open(  # noqa: SIM115
     os.path.join(os.path.dirname(__file__), "../../core/base/acemq.h"), "rb").read()).group(1).decode()
 # As long as the present one, because it takes its place in the library.

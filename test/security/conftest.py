@@ -2,6 +2,9 @@
 
 import pytest
 
+from managed import OWNER
+from sharing import once_per_install  # noqa: F401
+
 
 @pytest.fixture
 def queue(db):
@@ -10,7 +13,11 @@ def queue(db):
 
 @pytest.fixture
 def given_away(db, queue):
-    """The outbox belongs to a role without any rights."""
+    """The outbox belongs to a role without any rights, db.owner.  In the plain install it always does."""
+    db.owner = OWNER if db.is_plain else "table_owner"
+    if db.is_plain:
+        yield db
+        return
     db.sql("CREATE ROLE table_owner LOGIN")
     db.sql("GRANT USAGE ON SCHEMA acemq, public TO table_owner")
     db.sql("GRANT CREATE ON SCHEMA acemq TO table_owner")  # for an index

@@ -7,6 +7,8 @@ import pytest
 
 from checks import await_until
 
+pytestmark = pytest.mark.extension_only("only the extension reads its tables in C, which an altered column could crash")
+
 # What is done to the outbox, what is said of it, and how it is put back.
 OUTBOX = {
     "another type": (

@@ -79,7 +79,9 @@ def test_shadows_of_everything(db, queue):
         made = db.value("SELECT count(*) FROM pg_proc WHERE pronamespace = 'evil'::regnamespace")
         assert made > 1000
         db.sql(f'ALTER DATABASE "{db.name}" SET search_path = evil, pg_catalog')
-        db.sql("SELECT acemq.worker_restart()")
+        if db.is_plain:  # the statements of acemq-relay itself need pg_catalog first
+            db.environment["PGOPTIONS"] = "-c search_path=evil"
+        db.restart_worker()
         mark = db.cluster.log_mark()
 
         for user in ("attacker", "postgres"):
@@ -89,7 +91,7 @@ def test_shadows_of_everything(db, queue):
                 with pytest.raises(psycopg2.Error, match="evil"):
                     cursor.execute("SELECT length('x'::text)")
                 for call in CALLS:
-                    if user == "attacker" and "grant_access" in call:
+                    if (user == "attacker" and "grant_access" in call) or (db.is_plain and "saga" in call):
                         continue
                     cursor.execute(call)
         with contextlib.closing(db.connect(autocommit=True, options="-c search_path=pg_catalog")) as session:
@@ -133,6 +135,7 @@ PUT_ON = {
 }
 
 
+@pytest.mark.extension_only("only the extension watches DDL")
 def test_nobody_else_ends_the_worker(db, queue):
     """Statements that would drop or alter the extension, by somebody who may not: the same worker goes on."""
     db.sql("CREATE ROLE nuisance LOGIN")
@@ -154,10 +157,14 @@ def test_nobody_else_ends_the_worker(db, queue):
 def test_runs_as_the_owner(given_away, queue, what):
     """Called by a superuser and by the worker: it is the owner all the same, and cannot make itself more."""
     db = given_away
-    db.sql(WHO_RUNS_IT)
-    with contextlib.closing(db.connect(autocommit=True, user="table_owner")) as session:
+    db.sql(WHO_RUNS_IT.replace("table_owner", db.owner))
+    with contextlib.closing(db.connect(autocommit=True, user=db.owner)) as session:
         session.cursor().execute("SET client_min_messages = warning; " + PUT_ON[what])
     db.sql("TRUNCATE public.seen")
+    if db.is_plain and what == "default":  # its outbox can have no further column
+        with pytest.raises(psycopg2.errors.CannotCoerce):
+            db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
+        return
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
     db.sql("SELECT acemq.outbox_add('missing', 'k', '1', message_id => 'fails')")
     assert db.vhost.get(queue).body == b"1"
@@ -170,8 +177,8 @@ def test_runs_as_the_owner(given_away, queue, what):
     db.sql("SELECT acemq.outbox_sweep('5 s'), acemq.outbox_purge('1 s'), acemq.outbox_cancel('x'), acemq.outbox_release_all()")
     seen = db.sql("SELECT DISTINCT who, problem, query FROM public.seen")
     assert seen, "nothing ran: the test has shown nothing"
-    assert {(who, problem) for who, problem, _ in seen} == {("table_owner", "42501")}, seen
-    assert db.value("SELECT rolsuper FROM pg_roles WHERE rolname = 'table_owner'") is False
+    assert {(who, problem) for who, problem, _ in seen} == {(db.owner, "42501")}, seen
+    assert db.value("SELECT rolsuper FROM pg_roles WHERE rolname = %s", (db.owner,)) is False
 
 
 # Once in the middle of an outbox_add(), in a session that asks for it.
@@ -190,9 +197,9 @@ END$f$
 def test_an_index_that_adds_a_message(given_away, queue):
     """It does so while the caller's own message waits for a look at the table: both find their way."""
     db = given_away
-    db.sql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA acemq TO table_owner")
+    db.sql(f"GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA acemq TO {db.owner}")
     db.sql(ADDS_A_MESSAGE)
-    with contextlib.closing(db.connect(autocommit=True, user="table_owner")) as session:
+    with contextlib.closing(db.connect(autocommit=True, user=db.owner)) as session:
         session.cursor().execute("CREATE INDEX ON acemq.outbox (id) WHERE public.add_one()")
     with contextlib.closing(db.connect(autocommit=True, options="-c my.inside=n")) as session, session.cursor() as cursor:
         for body in ('"first"', '"second"'):
@@ -207,10 +214,10 @@ STORES = {"idempotency": "message_id", "schema_registry": "subject", "claim_chec
 def test_the_stores_run_it_as_the_owner_too(given_away):
     """Triggers, checks, defaults and indexes on the tables of the stores, and a superuser who calls every function of theirs."""
     db = given_away
-    db.sql(WHO_RUNS_IT)
+    db.sql(WHO_RUNS_IT.replace("table_owner", db.owner))
     for table, column in {**STORES, "schema_registry_seq": "last_id", "identity": "system_identifier"}.items():
-        db.sql(f"ALTER TABLE acemq.{table} OWNER TO table_owner")
-        with contextlib.closing(db.connect(autocommit=True, user="table_owner")) as session:
+        db.sql(f"ALTER TABLE acemq.{table} OWNER TO {db.owner}")
+        with contextlib.closing(db.connect(autocommit=True, user=db.owner)) as session:
             session.cursor().execute(f"""
                 CREATE INDEX ON acemq.{table} (public.note('{table} index'));
                 CREATE INDEX ON acemq.{table} ({column}) WHERE public.note('{table} predicate');
@@ -220,19 +227,21 @@ def test_the_stores_run_it_as_the_owner_too(given_away):
                 CREATE TRIGGER "{table} trigger" BEFORE INSERT OR UPDATE OR DELETE ON acemq.{table} FOR EACH ROW
                 EXECUTE FUNCTION public.note_trigger()""")
     # So that every session reads them anew.
-    db.sql("ALTER ROLE table_owner NOSUPERUSER; TRUNCATE public.seen")
+    db.sql(f"ALTER ROLE {db.owner} NOSUPERUSER; TRUNCATE public.seen")
     with contextlib.closing(db.connect(autocommit=True)) as session, session.cursor() as cursor:
         for call in CALLS:
             if any(store in call for store in ("idempotency", "schema_", "claim_check", "relay_")):
                 cursor.execute(call)
-        cursor.execute("SET acemq.claim_check_threshold = 10")
+        cursor.execute("UPDATE acemq.settings SET claim_check_threshold = 10" if db.is_plain else
+                       "SET acemq.claim_check_threshold = 10")
         cursor.execute("SELECT acemq.outbox_add('orders', 'k', '\"a body of more than ten bytes\"')")
         cursor.execute("SELECT acemq.idempotency_claim('soon', '1 ms')")
-        cursor.execute("SELECT acemq.worker_restart()")  # a new one purges at once
-    await_until(lambda: db.value("SELECT rolsuper FROM pg_roles WHERE rolname = 'table_owner'") or
-                db.sql("SELECT 1 FROM public.seen WHERE query IS NULL"), 30, "the worker has purged")
+    db.restart_worker()  # a new one purges at once
+    await_until(lambda: db.value("SELECT rolsuper FROM pg_roles WHERE rolname = %s", (db.owner,)) or
+                db.sql("SELECT 1 FROM public.seen WHERE query IS NULL OR query ~ '_relay_purge'"), 30,
+                "the worker has purged")
     seen = db.sql("SELECT DISTINCT what, who, problem, query FROM public.seen")
-    assert {(who, problem) for _, who, problem, _ in seen} == {("table_owner", "42501")}, seen
+    assert {(who, problem) for _, who, problem, _ in seen} == {(db.owner, "42501")}, seen
     assert {what.split()[0] for what, _, _, _ in seen} >= {*STORES, "identity"}
 
 
@@ -248,6 +257,7 @@ USES = {
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("duty", USES)
+@pytest.mark.extension_only("the tables of the plain install cannot be transferred")
 def test_duties_where_the_tables_were_given_away(given_away, duty):
     """Functions and schema have another owner: each right is granted all the same, and taken back, or the role could not go."""
     db = given_away
@@ -267,13 +277,14 @@ def test_duties_where_the_tables_were_given_away(given_away, duty):
 def test_an_owner_keeps_its_rights(given_away, duty):
     """Whatever duty is taken from it: our statements run in its place."""
     db = given_away
-    db.sql("SELECT acemq.grant_access('table_owner', %s)", (duty,))
-    db.sql("SELECT acemq.revoke_access('table_owner', %s)", (duty,))
-    assert db.value("SELECT has_schema_privilege('table_owner', 'acemq', 'USAGE')")
-    assert db.value("SELECT bool_and(has_table_privilege('table_owner', oid, 'INSERT')) FROM pg_class"
-                    " WHERE relowner = 'table_owner'::regrole AND relkind = 'r'")
+    db.sql("SELECT acemq.grant_access(%s, %s)", (db.owner, duty))
+    db.sql("SELECT acemq.revoke_access(%s, %s)", (db.owner, duty))
+    assert db.value("SELECT has_schema_privilege(%s, 'acemq', 'USAGE')", (db.owner,))
+    assert db.value("SELECT bool_and(has_table_privilege(relowner, oid, 'INSERT')) FROM pg_class"
+                    " WHERE relowner = %s::regrole AND relkind = 'r'", (db.owner,))
 
 
+@pytest.mark.extension_only("the tables of the plain install cannot be transferred")
 def test_an_identity_of_somebody_else(db):
     """The one table whose owner is not the outbox's: what is on it does not run with the outbox's owner's rights."""
     db.sql("CREATE ROLE table_owner LOGIN")

@@ -12,7 +12,7 @@ import pytest
 import ladder
 import processes
 from checks import await_until
-from managed import Relay, plain_database
+from managed import relaying_database
 from rabbit import Broker
 
 pytestmark = pytest.mark.quick
@@ -111,19 +111,19 @@ def presenting(certificate, key, chain=None, asked=None):
             thread.join(10)
 
 
-@pytest.fixture(scope="module")
-def shop(cluster):
-    cluster.ensure_running()
-    with cluster.database("certificates") as db:
-        yield db
+@pytest.fixture
+def shop(once_per_install, install_cluster):
+    def make():
+        with relaying_database(install_cluster, "certificates") as db:
+            yield db
+
+    return once_per_install(make)
 
 
 def said_with(db, **settings):
     """What the worker says why it is not connected, with these settings."""
-    for name, value in settings.items():
-        db.sql(f"ALTER DATABASE \"{db.name}\" SET acemq.{name} = '{value}'")
     mark = db.cluster.log_mark()
-    db.restart_worker()
+    db.configure(**settings)
     return lambda: (db.status()["last_error"] or "", db.cluster.log_since(mark))
 
 
@@ -226,32 +226,19 @@ def strict(shop, strict_broker, authority):
     return connect
 
 
+@pytest.mark.both_installs
 def test_right_client_certificate(shop, strict, authority):
     """The relay publishes and the scheduler consumes, both over TLS, both with the certificate."""
     queue = strict.vhost.declare("events", exchange="orders", binding="#")
     strict(*authority.sign("client", "shop", usage="clientAuth"))
     ladder.await_consuming(shop)
-    shop.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
-    assert strict.vhost.get(queue).body == b"1"
     body = b"x" * 300_000  # many records of TLS, several frames
+    shop.sql("SELECT acemq.outbox_add('orders', 'k', %s)", (body,))
+    assert strict.vhost.get(queue, 60).body == body
     ids = [ladder.put(strict.vhost, body=body), ladder.put(strict.vhost, 1.2)]
     found = strict.vhost.drain(queue, 2, 20)
     assert [message.properties.message_id for message in found] == ids and found[0].body == body
     assert shop.status()["broker"].startswith("amqps://localhost:")
-
-
-def test_acemq_relay_sends_with_a_client_certificate(cluster, strict_broker, authority):
-    vhost = strict_broker.vhost()
-    vhost.declare("q")
-    certificate, key = authority.sign("program", "shop", usage="clientAuth")
-    os.chmod(key, 0o600)
-    password = processes.write_file(authority.path("password"), strict_broker.password + "\n", mode=0o600)
-    with plain_database(cluster, "plain_tls") as db, Relay(
-            db, None, ACEMQ_URL=vhost.url(scheme="amqps", host="localhost", port=strict_broker.tls_port),
-            ACEMQ_PASSWORD_FILE=password, ACEMQ_TLS_CA_FILE=authority.certificate, ACEMQ_TLS_CERT_FILE=certificate,
-            ACEMQ_TLS_KEY_FILE=key):
-        db.sql("SELECT acemq.outbox_add('', 'q', convert_to(repeat('x', 300000), 'UTF8'))")
-        assert vhost.get("q", 60).body == b"x" * 300_000
 
 
 @pytest.mark.long_only

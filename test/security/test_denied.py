@@ -5,6 +5,8 @@ import contextlib
 import psycopg2
 import pytest
 
+from managed import installed_database
+
 pytestmark = pytest.mark.quick
 
 DUTIES = ("producer", "stores", "operator", "tables", "backup", "consumer", "topology", "requester", "tester")
@@ -13,11 +15,14 @@ DUTIES = ("producer", "stores", "operator", "tables", "backup", "consumer", "top
 ROLES = {"stranger": None, "usage": "usage", "owner_of_the_database": "database", **{duty: duty for duty in DUTIES}}
 
 
-@pytest.fixture(scope="module")
-def shop(cluster):
+@pytest.fixture
+def shop(once_per_install, install_cluster, install):
+    return once_per_install(lambda: with_roles(install_cluster, install))
+
+
+def with_roles(cluster, install):
     """A database with a role for each duty and some that have none."""
-    cluster.ensure_running()
-    with cluster.database("denied") as db:
+    with installed_database(cluster, "denied", install) as db:
         for role, right in ROLES.items():
             db.sql(f"CREATE ROLE denied_{role} LOGIN")
             if right in DUTIES:
@@ -87,8 +92,12 @@ def test_every_relation(shop, role):
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
                            "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue",
                            "former_consumer", "deploy_claim"}}.get(role, set())
-    for name, kind in shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
-                               " AND relkind IN ('r', 'v', 'S')"):
+    relations = dict(shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
+                              " AND relkind IN ('r', 'v', 'S')"))
+    if shop.is_plain:  # pg_dump reads all its tables, and needs the role that installed it or the set backup
+        readable = {"backup": {name for name in relations if relations[name] != "v"},
+                    "owner_of_the_database": set()}.get(role, readable)
+    for name, kind in relations.items():
         assert (refusal(shop, role, f"SELECT * FROM acemq.{name} LIMIT 0") is None) == (name in readable), name
         refused = ["DROP {k} acemq.{n}", "ALTER {k} acemq.{n} RENAME TO mine", "ALTER {k} acemq.{n} OWNER TO CURRENT_USER",
                    "COMMENT ON {k} acemq.{n} IS 'mine'", "GRANT ALL ON acemq.{n} TO PUBLIC"]
@@ -123,9 +132,12 @@ def test_the_extension_and_the_schema(shop, role):
                       "ALTER FUNCTION acemq.version() SECURITY DEFINER", "DROP FUNCTION acemq.version()",
                       "CREATE FUNCTION public.stolen(text) RETURNS void LANGUAGE c AS '$libdir/acemq', 'acemq_relay_pause'",
                       "ALTER TYPE acemq.claim ADD VALUE 'mine'", "SELECT pg_read_file('postgresql.conf')"):
+        if shop.is_plain and "EXTENSION" in statement:
+            continue
         assert refusal(shop, role, statement) == "42501", f"{statement} as {role}"
 
 
+@pytest.mark.extension_only("it tests CREATE EXTENSION")
 def test_default_privileges_open_nothing(cluster):
     """What whoever creates the extension gives away of all that he makes, he does not mean of this."""
     cluster.ensure_running()
@@ -149,6 +161,7 @@ def test_default_privileges_open_nothing(cluster):
     cluster.sql('DROP ROLE "an App"')
 
 
+@pytest.mark.extension_only("it tests CREATE EXTENSION")
 def test_only_a_superuser_creates_the_extension(cluster):
     """Not the owner of a database either: the extension is not a trusted one."""
     cluster.ensure_running()

@@ -8,6 +8,8 @@ from cluster import Cluster
 from consuming import WAIT, await_consumer, call, consume, publish_numbers, role
 from ownership import TABLES
 
+pytestmark = pytest.mark.extension_only("only the extension switches to the role that a row names; acemq-relay logs in")
+
 # With a column to update.
 GUARDED = {"consumer": "handler", "consumer_position": "start", "saga": "name", "saga_run": "state"}
 SAGA = """CREATE FUNCTION a(jsonb) RETURNS jsonb RETURN $1;

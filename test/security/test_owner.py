@@ -7,6 +7,8 @@ import pytest
 from checks import await_until
 from ownership import TABLES, WHO_RUNS_IT
 
+pytestmark = pytest.mark.extension_only("the tables of the plain install cannot be transferred")
+
 
 def test_trigger_of_a_plain_owner(db):
     """A trigger of a role without superuser that fires when the relay deletes a row stays that role."""

@@ -1,6 +1,7 @@
 """Row security, and triggers that fail or come too late: what callers may see does not matter to us, the owner's own rules do, nothing is lost."""
 
 import contextlib
+import re
 
 import psycopg2
 import pytest
@@ -9,8 +10,17 @@ from checks import await_until
 
 
 def as_owner(db, statement):
-    with contextlib.closing(db.connect(autocommit=True, user="table_owner")) as session:
+    with contextlib.closing(db.connect(autocommit=True, user=db.owner)) as session:
         session.cursor().execute("SET client_min_messages = warning; " + statement)
+
+
+def await_error(db, words):
+    """The plain install has one text for all that a trigger keeps from happening."""
+    if db.is_plain:
+        pattern = "a trigger on table acemq.outbox has kept" if "trigger" in words else rf"^database: .*\b{words}\b"
+    else:
+        pattern = f"^table acemq.outbox: {words}"
+    await_until(lambda: re.search(pattern, db.status()["last_error"] or ""), 20, db.status)
 
 
 def test_row_security_does_not_concern_callers(db, queue):
@@ -74,16 +84,17 @@ def test_rows_of_a_table_that_inherits(given_away, queue):
     assert db.vhost.get(queue).body == b"2"
 
 
+@pytest.mark.extension_only("the tables of the plain install cannot be transferred")
 def test_an_owner_who_may_not_look_into_the_schema(given_away, queue):
     """Nothing is sent that could not be deleted afterwards."""
     db = given_away
     db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
     assert db.vhost.get(queue).body == b"1"
-    db.sql("REVOKE USAGE ON SCHEMA acemq FROM table_owner")
+    db.sql(f"REVOKE USAGE ON SCHEMA acemq FROM {db.owner}")
     db.sql("SELECT acemq.outbox_add('orders', 'k', '2')")
     await_until(lambda: "permission denied for schema acemq" in (db.status()["last_error"] or ""), 20, db.status)
     assert db.vhost.count(queue) == 0
-    db.sql("GRANT USAGE ON SCHEMA acemq TO table_owner")
+    db.sql(f"GRANT USAGE ON SCHEMA acemq TO {db.owner}")
     assert db.vhost.get(queue).body == b"2"
 
 
@@ -99,12 +110,16 @@ def test_a_trigger_that_changes_settings(given_away, queue):
         await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "the row is gone")
 
 
-def test_a_deferred_trigger_is_refused_at_the_call(given_away, queue):
+def test_a_deferred_trigger_is_refused_by_the_extension(given_away, queue):
     """It would run at the end of the transaction, with the rights of whoever ends it: of a superuser, say."""
     db = given_away
     db.sql("CREATE FUNCTION public.late() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'")
     as_owner(db, "CREATE CONSTRAINT TRIGGER late AFTER INSERT ON acemq.outbox DEFERRABLE INITIALLY DEFERRED"
                  " FOR EACH ROW EXECUTE FUNCTION public.late()")
+    if db.is_plain:
+        db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
+        assert db.vhost.get(queue).body == b"1"
+        return
     with pytest.raises(psycopg2.errors.InsufficientPrivilege, match="security-restricted"):
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
     assert db.value("SELECT count(*) FROM acemq.outbox") == 0
@@ -122,10 +137,9 @@ def test_a_trigger_that_fails(given_away, queue, body, words):
     as_owner(db, "CREATE TRIGGER fail BEFORE DELETE ON acemq.outbox FOR EACH ROW EXECUTE FUNCTION public.fail()")
     mark = db.cluster.log_mark()
     ids = {db.value("SELECT acemq.outbox_add('orders', 'k', '1')")}
-    await_until(lambda: (db.status()["last_error"] or "").startswith(f"table acemq.outbox: {words}"), 20,
-                "the relay has met the trigger")
-    await_until(lambda: db.cluster.log_since(mark).count(f"can neither be read nor removed: {words}") >= 2, 20,
-                "it has met it again")
+    await_error(db, words)
+    logged = "ERROR:" if db.is_plain else f"can neither be read nor removed: {words}"
+    await_until(lambda: db.cluster.log_since(mark).count(logged) >= 2, 20, "it has met it again")
     ids.add(db.value("SELECT acemq.outbox_add('orders', 'k', '2')"))
     as_owner(db, "DROP TRIGGER fail ON acemq.outbox")
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 60, "the rows are gone")
@@ -138,7 +152,7 @@ def test_a_trigger_that_fails(given_away, queue, body, words):
 def test_a_trigger_that_swallows(given_away):
     """What a call was to remove or to change is not said to be removed or changed."""
     db = given_away
-    db.sql("ALTER TABLE acemq.identity OWNER TO table_owner")  # where relaying is paused
+    db.sql(f"ALTER TABLE acemq.identity OWNER TO {db.owner}")  # where relaying is paused
     db.sql("SELECT acemq.relay_pause()")
     cancel, first, second = (db.value("SELECT acemq.outbox_add('nowhere', 'k', '1')") for _ in range(3))
     claimed = [number for (number,) in db.sql("SELECT id FROM acemq.outbox_claim(2, '1 h', 'me') ORDER BY id")]
@@ -147,6 +161,9 @@ def test_a_trigger_that_swallows(given_away):
     pending = db.status()["pending"]
     for call in (f"acemq.outbox_cancel('{second}')", f"acemq.outbox_mark_published({claimed[0]}, 'me')",
                  f"acemq.outbox_mark_failed({claimed[0]}, 'no', 'me')"):
+        if db.is_plain and "cancel" in call:
+            assert db.value(f"SELECT {call}") is False
+            continue
         with pytest.raises(psycopg2.errors.TriggeredDataChangeViolation):
             db.sql(f"SELECT {call}")
     assert db.status()["pending"] == pending == 3
@@ -159,9 +176,9 @@ def test_a_trigger_that_swallows_an_attempt(given_away):
     """Without the attempt written down it would be tried again and again, at once and for ever."""
     db = given_away
     db.sql("CREATE FUNCTION public.swallow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'")
-    as_owner(db, "CREATE TRIGGER swallow BEFORE UPDATE ON acemq.outbox FOR EACH ROW EXECUTE FUNCTION public.swallow()")
+    as_owner(db, "CREATE TRIGGER swallow BEFORE UPDATE ON acemq.outbox FOR EACH ROW WHEN (NEW.attempts > 0)"
+                 " EXECUTE FUNCTION public.swallow()")
     db.sql("SELECT acemq.outbox_add('nowhere', 'k', '1')")
-    await_until(lambda: (db.status()["last_error"] or "").startswith("table acemq.outbox: a trigger has kept the failed attempt"),
-                20, "the relay has met the trigger")
+    await_error(db, "a trigger has kept the failed attempt")
     as_owner(db, "DROP TRIGGER swallow ON acemq.outbox")
     await_until(lambda: db.value("SELECT max(attempts) >= 1 FROM acemq.outbox"), 60, "the attempt is written down")

@@ -2,22 +2,28 @@
 
 import contextlib
 import os
+import re
 import secrets
 
 import psycopg2
 import pytest
 
 from checks import await_until
-from cluster import Cluster
+from managed import new_cluster, relaying_database
 
-@pytest.fixture(scope="module")
-def server(broker):
-    """A cluster that logs all it can, and a plain role, an operator, one that reads settings and statistics."""
+
+@pytest.fixture
+def server(once_per_install, broker):
     broker.ensure_running()
-    with Cluster({"log_min_messages": "debug1", "log_error_verbosity": "verbose"}) as own:
+    return once_per_install(verbose_server)
+
+
+def verbose_server():
+    """A cluster that logs all it can, and a plain role, an operator, one that reads settings and statistics."""
+    with new_cluster({"log_min_messages": "debug1", "log_error_verbosity": "verbose"}) as own:
         own.sql("CREATE ROLE plain LOGIN; CREATE ROLE operator LOGIN;"
                 " CREATE ROLE monitor LOGIN; GRANT pg_monitor, pg_read_all_settings, pg_read_all_stats TO monitor")
-        with own.database("shop") as db:
+        with relaying_database(own, "shop") as db:
             db.sql("SELECT acemq.grant_access('operator', 'operator')")
             yield db
 
@@ -48,7 +54,8 @@ def everything_shown(db, user):
 def in_url(db, broker, secret):
     """In the configuration file, where a password in the URL is at least read by the server only."""
     vhost = broker.vhost()
-    return {"acemq.url": f"amqp://shop:{secret}@127.0.0.1:{broker.port}/{vhost.name},amqps://shop:{secret}@nowhere.invalid"}
+    return {"acemq.url": f"amqp://shop:{secret}@127.0.0.1:{broker.port}/{vhost.name},"
+                         f"amqps://shop:{secret}@127.0.0.1:{broker.port}"}
 
 
 def in_password_file(db, broker, secret):
@@ -67,11 +74,16 @@ def in_key_file(db, broker, secret):
             "acemq.tls_cert_file": certificate}
 
 
-@pytest.mark.parametrize("place", [in_url, in_password_file, in_key_file], ids=lambda place: place.__name__)
-def test_a_secret_that_does_not_work(server, broker, place):
-    """Refused by the broker or of no use: the attempt is told of, with everything but the secret."""
-    secret = secrets.token_hex(16)
+@contextlib.contextmanager
+def configured(server, broker, place, secret):
+    """Yields where the log stood before the relay got the secret."""
     settings = place(server, broker, secret)
+    if server.is_plain:
+        mark = server.cluster.log_mark()
+        server.configure(**{name.removeprefix("acemq."): value for name, value in settings.items()})
+        yield mark
+        server.configure(**{name.removeprefix("acemq."): None for name in settings})
+        return
     conf = os.path.join(server.cluster.data, "throwaway.conf")
     with open(conf, encoding="utf-8") as file:
         before = file.read()
@@ -87,23 +99,7 @@ def test_a_secret_that_does_not_work(server, broker, place):
             server.cluster.start()
         else:
             server.sql("SELECT pg_reload_conf()")
-        await_until(lambda: server.cluster.log_since(mark).count("acemq: could not") > 0, 20, lambda: server.status())
-        problem = await_until(lambda: server.status()["last_error"], 20, lambda: server.status())
-        await_until(lambda: server.status()["scheduler_problem"], 20, lambda: server.status())
-        server.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
-        with pytest.raises(psycopg2.Error) as swept:
-            server.sql("SELECT acemq.outbox_sweep('1 s')")
-        for user in ("plain", "operator", "monitor"):
-            assert secret not in everything_shown(server, user), f"shown to {user}"
-        assert secret not in str(swept.value) and secret not in problem
-        assert secret not in server.cluster.log_since(mark)
-        # Nor do our own views tell a superuser.
-        for query in ("SELECT s::text FROM acemq.status s", "SELECT string_agg(d::text, '') FROM acemq.doctor() d", "SHOW acemq.url",
-                      "SELECT string_agg(s::text, '') FROM pg_settings s", "SELECT string_agg(a::text, '') FROM pg_stat_activity a"):
-            assert secret not in server.value(query), query
-        for pid in server.cluster.backends("acemq worker") + server.cluster.backends("acemq launcher"):
-            with open(f"/proc/{pid}/cmdline", encoding="utf-8", errors="replace") as line:
-                assert secret not in line.read()
+        yield mark
     finally:
         with open(conf, "w", encoding="utf-8") as file:
             file.write(before)
@@ -114,6 +110,32 @@ def test_a_secret_that_does_not_work(server, broker, place):
         server.sql("SELECT pg_reload_conf()")
 
 
+@pytest.mark.parametrize("place", [in_url, in_password_file, in_key_file], ids=lambda place: place.__name__)
+def test_a_secret_that_does_not_work(server, broker, place):
+    """Refused by the broker or of no use: the attempt is told of, with everything but the secret."""
+    secret = secrets.token_hex(16)
+    with configured(server, broker, place, secret) as mark:
+        await_until(lambda: re.search("acemq(-relay)?: could not", server.cluster.log_since(mark)), 20, lambda: server.status())
+        problem = await_until(lambda: server.status()["last_error"], 20, lambda: server.status())
+        await_until(lambda: server.status()["scheduler_problem"], 20, lambda: server.status())
+        server.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
+        with pytest.raises(psycopg2.Error) as swept:
+            server.sql("SELECT acemq.outbox_sweep('1 s')")
+        for user in ("plain", "operator", "monitor"):
+            assert secret not in everything_shown(server, user), f"shown to {user}"
+        assert secret not in str(swept.value) and secret not in problem
+        assert secret not in server.cluster.log_since(mark)
+        # Nor do our own views tell a superuser.
+        for query in ("SELECT s::text FROM acemq.status s", "SELECT string_agg(d::text, '') FROM acemq.doctor() d",
+                      "SELECT concat(current_setting('acemq.url', true))",
+                      "SELECT string_agg(s::text, '') FROM pg_settings s", "SELECT string_agg(a::text, '') FROM pg_stat_activity a"):
+            assert secret not in server.value(query), query
+        for pid in [server.relay_pid()] + server.cluster.backends("acemq launcher"):
+            with open(f"/proc/{pid}/cmdline", encoding="utf-8", errors="replace") as line:
+                assert secret not in line.read()
+
+
+@pytest.mark.extension_only("acemq-relay does not take its URL from SQL")
 def test_a_refused_url_is_not_repeated(server):
     """By SET, ALTER SYSTEM, in the catalogs: the error does not say the password.  (The client that sent it knows it.)"""
     for statement in ("SET acemq.url = 'amqp://u:sesame@'", "SET acemq.url = 'http://u:sesame@host'",
@@ -136,8 +158,7 @@ def test_files_that_others_can_read_or_change(server, broker):
     """A password file that is readable by group or others, or is no regular file, is not used."""
     vhost = broker.vhost()
     path = server.cluster.secret_file("readable", broker.password + "\n")
-    server.sql(f"ALTER DATABASE \"{server.name}\" SET acemq.url = '{vhost.url()}'")
-    server.sql(f"ALTER DATABASE \"{server.name}\" SET acemq.password_file = '{path}'")
+    server.configure(url=vhost.url(), password_file=path)
     for mode in (0o640, 0o604, 0o620, 0o602):
         os.chmod(path, mode)
         server.restart_worker()

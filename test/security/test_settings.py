@@ -9,6 +9,8 @@ import pytest
 
 from cluster import Cluster
 
+pytestmark = pytest.mark.extension_only("the plain install has a table instead of these settings")
+
 PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/settings.md"
 # What tells where the broker and the collector are, and whom we trust.
 HIDDEN = {"acemq.url", "acemq.password_file", "acemq.tls_ca_file", "acemq.tls_cert_file", "acemq.tls_key_file",

@@ -8,6 +8,7 @@ import pytest
 import processes
 from checks import await_until
 from consuming import publish
+from managed import relaying_database
 from rabbit import Broker
 
 pytestmark = pytest.mark.long_only
@@ -50,19 +51,16 @@ def tls_broker():
 
 
 @pytest.fixture
-def relay(cluster, tls_broker):
+def relay(install_cluster, tls_broker):
     """Function: a database whose worker connects with amqps to that host, with these settings."""
     made = []
 
     def make(host, query="", **settings):
         vhost = tls_broker.vhost()
-        values = {"acemq.url": vhost.url(scheme="amqps", host=host, port=tls_broker.tls_port) + query,
-                  "acemq.password_file": cluster.secret_file("tls-password", tls_broker.password + "\n")}
-        values.update({f"acemq.{name}": value for name, value in settings.items()})
-        context = cluster.database(f"tls{len(made)}", values)
+        url = vhost.url(scheme="amqps", host=host, port=tls_broker.tls_port) + query
+        context = relaying_database(install_cluster, f"tls{len(made)}", vhost, url=url, **settings)
         db = context.__enter__()
         made.append(context)
-        db.vhost = vhost
         return db
 
     yield make
@@ -113,6 +111,7 @@ def test_parameters_of_the_url(relay, tls_broker):
         await_until(lambda: cause in (db.status()["last_error"] or ""), 60, db.status)
 
 
+@pytest.mark.extension_only("the plain install has no replay()")
 def test_large_messages_are_received_and_sent_by_a_backend(relay, tls_broker):
     db = relay("localhost", tls_ca_file=tls_broker.ca_file)
     db.vhost.declare("q")
