@@ -12,6 +12,8 @@ from history import COMMITS, PREVIOUS, extension_script, migrations, this_versio
 from make_dump import DUMPS, client, create_roles, plain_dump, run_script
 from managed import OWNER, plain_database, script
 
+pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
+
 RELEASES = [*(("extension", release) for release in COMMITS), *(("plain", release) for release in list(COMMITS)[2:])]
 restores = pytest.mark.parametrize("old", [
     pytest.param(each, id="-".join(each), marks=[] if "0.5.0" in each else pytest.mark.long_only) for each in RELEASES

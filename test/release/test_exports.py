@@ -2,6 +2,10 @@
 
 import subprocess
 
+import pytest
+
+pytestmark = pytest.mark.extension_only("only the extension has a library")
+
 ENTRY_POINTS = {"_PG_init", "Pg_magic_func", "acemq_launcher_main", "acemq_worker_main", "acemq_handler_main",
                 "acemq_exporter_main"}
 

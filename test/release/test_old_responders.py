@@ -12,7 +12,8 @@ from consuming import WAIT, await_consumer, await_lock_wait, publish, role
 from history import source_of
 from managed import Relay, plain_database
 
-pytestmark = [pytest.mark.long_only, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long_only, pytest.mark.timeout(600),
+              pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")]
 
 
 @pytest.fixture(scope="module", params=["0.5.0", "0.6.0"])

@@ -9,11 +9,8 @@ import sys
 
 import pytest
 
-from cluster import major_version
 from history import COMMITS, PREVIOUS, TOP, extension_script, source_of
 from make_dump import HERE
-
-pytestmark = pytest.mark.skipif(major_version() > 18, reason=f"{PREVIOUS} and its tests do not run on this server")
 
 # These test the previous release's own files, or build its source.
 NOT_OF_THE_INTERFACE = ["docs", "images", "release", "tools", "broker/test_client.py", "faults/test_kill_points.py",
@@ -54,6 +51,7 @@ def failed_pgtap_tests(db):
 
 
 @pytest.mark.parametrize("stage", ["not updated yet", pytest.param("updated", marks=pytest.mark.long_only)])
+@pytest.mark.extension_only("it runs the new library on the old SQL objects")
 def test_pgtap(own_cluster, stage):
     with own_cluster.database("pgtap", extensions=[f"acemq VERSION '{PREVIOUS}'", "pgtap"]) as db:
         if stage == "updated":

@@ -16,9 +16,14 @@ from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
 
 
-@pytest.fixture(scope="module")
-def old_program():
-    tree = source_of(PREVIOUS)
+@pytest.fixture
+def release():
+    return PREVIOUS
+
+
+@pytest.fixture
+def old_program(release):
+    tree = source_of(release)
     subprocess.run(["make", "-s", "-j2", "-C", tree, f"PG_CONFIG={os.path.join(bin_dir(), 'pg_config')}",
                     "COPT=-O0 -g0 -w -MD", "managed/acemq-relay"], check=True)
     return os.path.join(tree, "managed/acemq-relay")
@@ -26,14 +31,15 @@ def old_program():
 
 @pytest.fixture(scope="module")
 def bare_cluster(server):
-    shutil.copy(extension_script(PREVIOUS), server.extensions)
+    for release in (PREVIOUS, "0.8.0"):
+        shutil.copy(extension_script(release), server.extensions)
     with server.cluster(preload=None) as cluster:
         create_roles(cluster)
         yield cluster
 
 
 @pytest.fixture
-def db(both_installs, bare_cluster, broker):
+def db(both_installs, bare_cluster, broker, release):
     """The old release, with a function `upgrade` and the words of the command that does it."""
     with contextlib.ExitStack() as stack:
         db = stack.enter_context(plain_database(bare_cluster, "old", install=False))
@@ -41,11 +47,11 @@ def db(both_installs, bare_cluster, broker):
         stack.callback(broker.delete_vhost, db.vhost)
         db.vhost.declare("q")
         if both_installs == "plain":
-            bare_cluster.sql(plain_script(PREVIOUS).read_text(), dbname="old", user=OWNER)
+            bare_cluster.sql(plain_script(release).read_text(), dbname="old", user=OWNER)
             db.command = "acemq-relay sql | psql"
             db.upgrade = lambda: bare_cluster.sql(script(), dbname="old", user=OWNER)
         else:
-            db.sql(f"CREATE EXTENSION acemq VERSION '{PREVIOUS}'")
+            db.sql(f"CREATE EXTENSION acemq VERSION '{release}'")
             db.command = "ALTER EXTENSION acemq UPDATE"
             db.upgrade = lambda: db.sql(db.command)
         db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'operator')")
@@ -57,9 +63,9 @@ def await_empty_outbox(db, relay):
 
 
 @pytest.mark.timeout(600)
-def test_a_running_old_relay_keeps_sending(db, old_program):
+def test_a_running_old_relay_keeps_sending(db, old_program, release):
     with Relay(db, db.vhost, executable=old_program) as relay:
-        assert PREVIOUS in relay.call("--version").stdout
+        assert release in relay.call("--version").stdout
         db.sql(ADD, (1, 1000))
         await_until(lambda: db.vhost.count("q"), 60)
         db.upgrade()
@@ -71,7 +77,7 @@ def test_a_running_old_relay_keeps_sending(db, old_program):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("install", ["plain"], indirect=True)
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
 def test_a_running_old_relay_keeps_consuming(db, old_program):
     options = f'{{"run_as": "{OPERATOR}", "dead_letters": "table"}}'
     db.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_define('q', 'q', %s, %s)",
@@ -85,8 +91,10 @@ def test_a_running_old_relay_keeps_consuming(db, old_program):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("install", ["plain"], indirect=True)
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
 @pytest.mark.parametrize("order", ["none", "routing_key"])
+@pytest.mark.long_only
+@pytest.mark.parametrize("release", ["0.8.0"])
 def test_an_old_relay_leaves_a_consumer_that_stops_to_a_new_one(db, old_program, order):
     db.upgrade()
     db.sql("SELECT acemq.grant_access(%s, 'consumer'),"
@@ -102,12 +110,24 @@ def test_an_old_relay_leaves_a_consumer_that_stops_to_a_new_one(db, old_program,
             await_consumer(db, in_flight=0, acked=1, dead_lettered=0)
 
 
-def test_a_new_relay_waits_for_the_upgrade(db):
+@pytest.mark.parametrize("release", ["0.8.0"])
+def test_a_new_relay_waits_for_the_upgrade(db, release):
     db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:
         relay.await_log(db.command)
-        assert f"schema version {PREVIOUS}" in relay.logged()
+        assert f"schema version {release}" in relay.logged()
         assert (relay.call("check").returncode, relay.call("alive").returncode, db.vhost.count("q")) == (1, 0, 0)
         db.upgrade()
         await_empty_outbox(db, relay)
     assert [m.body for m in db.vhost.drain("q")] == [b"1", b"2", b"3"]
+
+
+@pytest.mark.parametrize("release", ["0.9.0"])
+def test_a_new_relay_serves_an_earlier_schema_of_its_minor_version(db):
+    with Relay(db, db.vhost) as relay:
+        db.sql(ADD, (1, 3))
+        await_empty_outbox(db, relay)
+        db.upgrade()
+        db.sql(ADD, (4, 6))
+        await_empty_outbox(db, relay)
+    assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 7))

@@ -44,6 +44,7 @@ def test_released_migrations_are_unchanged():
 
 
 @pytest.mark.parametrize("release", COMMITS)
+@pytest.mark.extension_only("only the extension has a library")
 def test_the_library_has_the_symbols_of_a_release(server, release):
     named = set(re.findall(r"'MODULE_PATHNAME',\s*'(\w+)'", extension_script(release).read_text()))
     exported = subprocess.check_output(["nm", "--dynamic", "--defined-only", server.library], text=True).split()

@@ -9,6 +9,8 @@ from history import COMMITS, extension_script
 from make_dump import DUMPS, client, create_roles, run_script
 from upgraded import GRANTS, as_role
 
+pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
+
 RELEASES = list(COMMITS)
 
 

@@ -8,6 +8,8 @@ import pytest
 from history import TOP, extension_script
 from make_dump import client
 
+pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
+
 STORED = "SELECT (run).name, (run).state, (run).problem, (run).version FROM archive"
 
 

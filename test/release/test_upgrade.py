@@ -14,6 +14,8 @@ import pytest
 from catalog import differences, facts
 from history import extension_script, released_versions, this_version
 
+pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "../..")
 MADE_UP = "9999.0.0"

@@ -169,6 +169,7 @@ def own_cluster(server):
         yield cluster
 
 
+@pytest.mark.extension_only("the extension has every public name")
 def test_everything_public_is_called(own_cluster):
     with own_cluster.database("shop", extensions=()) as db:
         db.sql("CREATE EXTENSION acemq VERSION %s", (PREVIOUS,))
@@ -179,6 +180,7 @@ def test_everything_public_is_called(own_cluster):
 
 
 @pytest.mark.parametrize("stage", ["not updated yet", "updated", "restored"])
+@pytest.mark.extension_only("it updates the extension")
 def test_the_extension(own_cluster, broker, stage):
     with own_cluster.database("shop", extensions=()) as db:
         if stage != "restored":
@@ -194,6 +196,7 @@ def test_the_extension(own_cluster, broker, stage):
 
 
 @pytest.mark.parametrize("stage", ["not updated yet", "updated"])
+@pytest.mark.plain_only("it runs the plain script")
 def test_the_plain_install(own_cluster, stage):
     with plain_database(own_cluster, "shop", install=False) as db:
         client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", plain_dump(PREVIOUS))

@@ -15,6 +15,8 @@ from history import extension_script
 from make_dump import DUMPS, PRIVILEGE_SETS, client, create_roles, run_script
 from upgraded import DUE, GRANTS, as_role, check_stores, connect_to, received
 
+pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
+
 DUMP = DUMPS / "0.1.0.sql"
 
 

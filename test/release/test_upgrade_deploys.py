@@ -3,7 +3,7 @@
 import pytest
 
 from cluster import fetch
-from upgrades import INSTALLS, upgrading
+from upgrades import upgrading
 
 TOPOLOGY = ["declare_exchange('e')", "declare_queue('q')", "bind('q', 'e', 'a')", "bind('q', 'e', 'b')"]
 CONSUMER = "consumer_define('c', 'q', 'handle')"
@@ -14,9 +14,9 @@ def deploy(name, *calls):
         "SELECT action, name FROM acemq.deploy_end();"
 
 
-@pytest.mark.parametrize("kind", INSTALLS)
-def test_a_deploy_that_0_7_0_took_for_renamed_gets_nothing_back(own_cluster, kind):
-    with upgrading(own_cluster, kind, "0.7.0") as (db, connection, upgrade):
+@pytest.mark.both_installs
+def test_a_deploy_that_0_7_0_took_for_renamed_gets_nothing_back(own_cluster, install):
+    with upgrading(own_cluster, install, "0.7.0") as (db, connection, upgrade):
         db.sql("CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS ''")
         for name in "oldest", "old", "new":
             db.sql(deploy(name, *TOPOLOGY))

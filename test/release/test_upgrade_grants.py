@@ -91,6 +91,7 @@ def test_who_could_run_the_program_still_can(own_cluster, install, release, tmp_
             check_parts_of_sets(copy, could_consume)
 
 
+@pytest.mark.plain_only("only the plain script of 0.7.0 left it out")
 def test_a_role_that_0_7_0_left_out_is_repaired(own_cluster):
     with upgrading(own_cluster, "plain", "0.7.0") as (db, connection, statement):
         grant_parts_of_sets(db)

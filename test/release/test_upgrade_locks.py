@@ -20,9 +20,13 @@ STATEMENTS = {"add": "SELECT acemq.outbox_add('e', 'k', '1')", "view": "TABLE ac
               "runs": "TABLE acemq.saga_run", "letters": "TABLE acemq.dead_letter"}
 
 
-@pytest.fixture(params=[*itertools.product(INSTALLS, ["0.3.0", PREVIOUS]), ("plain", None)], ids=str)
-def upgrade(request, own_cluster):
-    with upgrading(own_cluster, *request.param) as made:
+upgrades = pytest.mark.parametrize("install, release",
+                                   [*itertools.product(INSTALLS, ["0.3.0", PREVIOUS]), ("plain", None)])
+
+
+@pytest.fixture
+def upgrade(own_cluster, install, release):
+    with upgrading(own_cluster, install, release) as made:
         yield made
 
 
@@ -30,6 +34,7 @@ def change_views(db, *views):
     db.sql("".join(f"ALTER VIEW acemq.{view} SET (security_invoker);" for view in views))
 
 
+@upgrades
 def test_a_reader_of_several_views(upgrade):
     db, connection, statement = upgrade
     change_views(db, "topology", "consumers", "sagas", "status")
@@ -46,6 +51,7 @@ def test_a_reader_of_several_views(upgrade):
     assert db.sql("SELECT relname FROM pg_class WHERE reloptions::text ~ 'security_invoker'") == []
 
 
+@upgrades
 def test_the_lock_timeout_ends_the_wait(upgrade):
     db, connection, statement = upgrade
     change_views(db, "topology")
@@ -140,9 +146,9 @@ def test_overlapping_transactions(own_cluster, install, release, transactions, s
 
 
 @pytest.mark.parametrize("install, release, work", [
-    ("extension", PREVIOUS, STATEMENTS["add"]), ("plain", None, STATEMENTS["add"]), ("plain", "0.7.0", "SELECT 1")])
+    ("extension", PREVIOUS, "SELECT 1"), ("plain", None, STATEMENTS["add"]), ("plain", "0.7.0", "SELECT 1")])
 def test_it_does_not_wait_for_producers(own_cluster, install, release, work):
-    """Only a change of the outbox's indexes has to, and that still lets the stores be used."""
+    """Only a change of the outbox's columns or indexes has to, and that still lets the stores be used."""
     with upgrading(own_cluster, install, release) as (db, connection, statement):
         fetch(db.connect(), work + ", acemq.idempotency_claim('k'), acemq.claim_check_put('1')")
         fetch(connection, "SET lock_timeout = '10 s';" + statement)
@@ -170,6 +176,7 @@ def listed_and_altered(cluster, server, install, release):
 
 
 @pytest.mark.parametrize("release", [*map(long_only, RELEASES[:-1]), PREVIOUS])
+@pytest.mark.compares_installs
 def test_exactly_the_altered_tables_are_listed(own_cluster, server, release):
     """The list in sql/script/lock.sql serves both installs."""
     listed, altered = zip(*(listed_and_altered(own_cluster, server, install, release) for install in INSTALLS))

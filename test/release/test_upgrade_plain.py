@@ -20,6 +20,8 @@ from managed import OWNER, Relay, plain_database, script
 from prepared import prepared_database
 from upgraded import GRANTS, as_role, check_consumer_roles, check_returns, check_stores
 
+pytestmark = pytest.mark.plain_only("it tests the plain script")
+
 RELEASES = list(COMMITS)[2:]
 
 

@@ -17,6 +17,8 @@ from make_dump import DUMPS, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_ro
 from prepared import prepared_database
 from upgraded import DUE, GRANTS, as_role, check_consumer_roles, check_returns, check_stores, connect_to, received
 
+pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
+
 RELEASES = list(COMMITS)[1:]
 
 
