@@ -17,7 +17,6 @@ def offline(cluster, install):
 
 @pytest.fixture
 def database(module_db, both_installs):
-    module_db.is_plain = both_installs == "plain"
     return module_db
 
 

@@ -10,20 +10,26 @@ import pytest
 import processes
 from checks import await_until
 from consuming import WAIT
+from managed import Relay, relaying_database
 from rabbit import Vhost
 
 
-def use(db, setting, value):
-    db.sql(f"ALTER DATABASE {db.name} SET acemq.{setting} = %s", (value,))
-    db.restart_worker(WAIT)
+@pytest.fixture
+def db(install_cluster, broker):
+    """On both installs, the password is in a file and not in the URL."""
+    broker.ensure_running()
+    vhost = broker.vhost()
+    with relaying_database(install_cluster, "login", vhost) as database:
+        yield database
+    broker.delete_vhost(vhost)
 
 
 def use_password_file(db, content, mode=0o600, owner=-1):
-    path = db.cluster.secret_file(f"password-{db.name}", "")
+    path = db.cluster.secret_file(f"password-{db.vhost.name}", "")
     pathlib.Path(path).write_bytes(content)
     os.chown(path, owner, -1)
     os.chmod(path, mode)
-    use(db, "password_file", path)
+    db.configure(password_file=path)
 
 
 def assert_relays(db, vhost):
@@ -39,7 +45,7 @@ def await_error(db, text, wait=WAIT):
 
 
 def test_heartbeat_parameter_and_trailing_newline(db, broker):
-    use(db, "url", db.vhost.url() + "?heartbeat=30&connection_timeout=5000\n")
+    db.configure(url=db.vhost.url() + "?heartbeat=30&connection_timeout=5000\n")
     assert_relays(db, db.vhost)
     await_until(lambda: broker.eval(
         f'list_to_tuple(lists:usort([T || [{{vhost, <<"{db.vhost.name}">>}}, {{timeout, T}}]'
@@ -48,8 +54,8 @@ def test_heartbeat_parameter_and_trailing_newline(db, broker):
 
 def test_connection_timeout_parameter(db):
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.connect_timeout = '60 s'")
-        use(db, "url", db.vhost.url(port=silent.getsockname()[1]) + "?connection_timeout=1000")
+        url = db.vhost.url(port=silent.getsockname()[1])
+        db.configure(connect_timeout="60s", url=url + "?connection_timeout=1000")
         silent.settimeout(30)
         with silent.accept()[0] as peer:
             peer.settimeout(30)
@@ -58,7 +64,7 @@ def test_connection_timeout_parameter(db):
 
 def test_two_slashes_are_the_default_virtual_host(db, broker):
     default = Vhost(broker, "/")
-    use(db, "url", default.url().replace("%2F", "/"))
+    db.configure(url=default.url().replace("%2F", "/"))
     assert_relays(db, default)
 
 
@@ -73,11 +79,16 @@ def test_two_slashes_are_the_default_virtual_host(db, broker):
     ("amqps://u@h?verify=verify_none", "acemq.tls_verify"),
     ("amqps://u@h?server_name_indication=disable", '"server_name_indication" is not supported'),
 ])
-def test_a_refused_url_names_the_cause(cluster, url, cause):
-    cluster.ensure_running()
-    with pytest.raises(psycopg2.errors.InvalidParameterValue) as refused:
-        cluster.sql("SET acemq.url = %s", (url,))
-    assert cause in str(refused.value) and "ret" not in str(refused.value)
+def test_a_refused_url_names_the_cause(module_db, url, cause):
+    if module_db.is_plain:
+        done = Relay(module_db, None, ACEMQ_URL=url).call("check")
+        assert done.returncode == 2
+        said = done.stderr
+    else:
+        with pytest.raises(psycopg2.errors.InvalidParameterValue) as refused:
+            module_db.sql("SET acemq.url = %s", (url,))
+        said = str(refused.value)
+    assert cause in said and "ret" not in said
 
 
 @pytest.mark.needs_root
@@ -87,10 +98,11 @@ def test_a_password_file_of_root_may_be_readable_by_its_group(db, broker):
         assert_relays(db, db.vhost)
 
 
+@pytest.mark.extension_only("acemq-relay has no data directory")
 def test_fsgroup_may_open_the_password_file_in_the_data_directory(db, broker):
     """The image keeps it there.  Kubernetes adds the group's bits at each start, and the image closes the directory."""
     path = processes.write_file(f"{db.cluster.data}/acemq.password", broker.password, db.cluster.user, 0o660)
-    use(db, "password_file", path)
+    db.configure(password_file=path)
     assert_relays(db, db.vhost)
     os.chmod(db.cluster.data, 0o750)
     try:
@@ -116,3 +128,27 @@ def test_password_files_from_editors(db, broker):
         use_password_file(db, content)
         await_error(db, cause)
         assert broker.password not in db.status()["last_error"]
+
+
+def test_a_password_file_that_cannot_be_read_is_named(db):
+    empty = db.cluster.secret_file("no-password", "")
+    for path, cause in (("/nowhere/at/all", "No such file"), (empty, "is empty"), (db.cluster.log, "mode 0600")):
+        db.configure(password_file=path)
+        await_error(db, cause)
+        await_error(db, f'"{path}"')
+
+
+@pytest.mark.parametrize("scheme, setting", [("amqp", "password_file"), ("amqps", "tls_ca_file")])
+def test_a_fifo_in_place_of_a_file(db, scheme, setting):
+    """Nobody waits for its other end."""
+    path = os.path.join(db.cluster.directory, f"fifo-{setting}")
+    os.mkfifo(path, 0o600)
+    processes.give(path, db.cluster.user)
+    db.configure(url=db.vhost.url(scheme=scheme), **{setting: path})
+    await_error(db, "regular file")
+    db.await_state("disconnected")
+
+
+def test_tls_on_a_port_without(db):
+    db.configure(url=db.vhost.url(scheme="amqps"))
+    await_error(db, "does not speak TLS on this port")

@@ -10,8 +10,6 @@ import pytest
 from checks import await_until
 from consuming import WAIT, call, role
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def warnings(db, statement, params=None):
     session = db.connect(autocommit=True)
@@ -68,7 +66,7 @@ def test_text_under_a_binary_content_type_warns(offline):
 
 @pytest.mark.parametrize("claim_check_threshold", [-1, 0])
 def test_a_different_message_under_a_used_id_warns(offline, claim_check_threshold):
-    offline.sql(f"ALTER DATABASE {offline.name} SET acemq.claim_check_threshold = {claim_check_threshold}")
+    offline.configure(claim_check_threshold=claim_check_threshold)
     plain, hour = "outbox_add('e', 'k', '1'", "schedule_in('1 h', 'e', 'k', '1'"
     past, future = (f"schedule_at('{year}-01-01', 'e', 'k', '1'" for year in (2020, 2090))
     cases = [(plain, plain, None), (hour, hour, None), (past, past, None), (future, future, None),

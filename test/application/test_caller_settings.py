@@ -1,6 +1,7 @@
 """A caller's settings change no result."""
 
 import json
+import re
 
 import pytest
 
@@ -53,6 +54,7 @@ CALLS = [
     "acemq.diagram(), acemq.version()",
     "acemq.relay_pause(), acemq.relay_resume()",
 ]
+NOT_IN_PLAIN = "schema_set_compatibility|schema_check|avro_decode|peek|replay"
 
 
 def session_with(db, settings):
@@ -67,11 +69,12 @@ def session_with(db, settings):
 def results(db, settings):
     """The rows of each call, rendered under the default settings."""
     session = session_with(db, settings)
-    for n, query in enumerate(CALLS):
+    calls = [query for query in CALLS if not (db.is_plain and re.search(NOT_IN_PLAIN, query))]
+    for n, query in enumerate(calls):
         fetch(session, f"DECLARE c{n} SCROLL CURSOR FOR WITH r AS MATERIALIZED (SELECT {query}) SELECT r FROM r;"
                        f"MOVE ALL c{n}; MOVE ABSOLUTE 0 c{n}")
     fetch(session, "RESET ALL")
-    rows = {query: fetch(session, f"FETCH ALL c{n}") for n, query in enumerate(CALLS)}
+    rows = {query: fetch(session, f"FETCH ALL c{n}") for n, query in enumerate(calls)}
     session.rollback()
     return rows
 
@@ -88,11 +91,23 @@ def test_functions_give_the_same_results(db):
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused", timeout=WAIT)
     usual, unusual = results(db, {}), results(db, UNUSUAL)
-    for query in CALLS:
+    for query in usual:
         assert unusual[query] == usual[query] != [], query
 
 
 def test_functions_that_wait_for_the_broker(db):
+    db.sql(SHADOW)
+    session = session_with(db, UNUSUAL)
+    session.autocommit = True
+    if db.is_plain:  # it cannot wait with a fixed snapshot
+        fetch(session, "RESET default_transaction_isolation")
+    fetch(session, "SELECT acemq.declare_queue('new'), acemq.outbox_add('', 'new', '1')")
+    fetch(session, "SELECT acemq.topology_wait('60 s'), acemq.outbox_sweep('60 s')")
+    assert db.vhost.count("new") == 1
+
+
+@pytest.mark.extension_only("the plain install has no request() and no sagas")
+def test_requests_and_sagas(db):
     db.sql(SHADOW)
     db.sql("CREATE FUNCTION step(data jsonb) RETURNS jsonb RETURN data")
     consume(db, "RETURN m.payload;", returns="jsonb", mode="serve")
@@ -100,10 +115,6 @@ def test_functions_that_wait_for_the_broker(db):
     session.autocommit = True
     assert fetch(session, """SELECT acemq.request('', 'q', '0.12345678901234'),
                              (acemq.request_bytes('', 'q', '"é"')).payload""") == [(0.12345678901234, "é")]
-
-    fetch(session, "SELECT acemq.declare_queue('new'), acemq.outbox_add('', 'new', '1')")
-    fetch(session, "SELECT acemq.topology_wait('60 s'), acemq.outbox_sweep('60 s')")
-    assert db.vhost.count("new") == 1
 
     fetch(session, """SELECT acemq.saga_define('s', '[{"name": "a", "action": "step"}]')""")
     (run,) = fetch(session, "SELECT acemq.saga_start('s', '{}')")
@@ -114,17 +125,17 @@ def test_functions_that_wait_for_the_broker(db):
     assert fetch(session, "SELECT acemq.worker_restart()") == [(True,)]
 
 
-def test_functions_for_testing(cluster):
-    with cluster.database("without_broker") as db:
-        db.sql(SHADOW)
-        session = session_with(db, UNUSUAL)
-        fetch(session, "SELECT acemq.outbox_add('', 'q', '0.12345678901234')")
-        assert fetch(session, "SELECT payload FROM acemq.test_messages()") == [(0.12345678901234,)]
-        assert fetch(session, "SELECT acemq.test_reset(); SELECT FROM acemq.outbox") == []
+def test_functions_for_testing(offline):
+    offline.sql(SHADOW)
+    session = session_with(offline, UNUSUAL)
+    fetch(session, "SELECT acemq.outbox_add('', 'q', '0.12345678901234')")
+    assert fetch(session, "SELECT payload FROM acemq.test_messages()") == [(0.12345678901234,)]
+    assert fetch(session, "SELECT acemq.test_reset(); SELECT FROM acemq.outbox") == []
 
 
-def test_no_function_depends_on_standard_conforming_strings(db):
-    assert db.sql(r"""
+@pytest.mark.both_installs
+def test_no_function_depends_on_standard_conforming_strings(offline):
+    assert offline.sql(r"""
         SELECT proname, token[1]
         FROM pg_proc, regexp_matches(prosrc, $$--[^\n]*|E?'(?:[^']|'\s*')*'$$, 'g') token
         WHERE pronamespace = 'acemq'::regnamespace AND token[1] ~ $$^'.*\\$$
@@ -139,7 +150,7 @@ def test_a_row_change_reads_the_same(db, settings):
               CREATE TRIGGER publish AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('', 't')""")
     db.vhost.declare("t.insert")
     session = session_with(db, settings)
-    before = fetch(session, "SHOW ALL")
+    before = fetch(session, "LOAD 'plpgsql'; SHOW ALL")
     fetch(session, """INSERT INTO t VALUES ('[2026-03-01,2026-03-05)', '-1 days -2 hours', '2026-03-01 08:00Z',
                       '[2026-03-01 08:00Z,)', 0.1::float8 + 0.2, 'é', ('{t}', 1.2345678))""")
     assert fetch(session, "SHOW ALL") == before

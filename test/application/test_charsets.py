@@ -46,7 +46,8 @@ def test_a_label_that_consumers_read_as_utf8_is_taken(offline, parameter):
     assert offline.value("SELECT count(*) FROM acemq.outbox") == 2
 
 
-@pytest.mark.both_installs
+@pytest.mark.compares_installs
+@pytest.mark.parametrize("install", ["extension", "plain"])
 def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(offline, cluster):
     """test_messages() of the extension reads the same bytes as a consumer does."""
     chance = random.Random(1)
@@ -74,7 +75,6 @@ def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(offline
     assert 40 < sum(outcomes) < len(outcomes) - 40
 
 
-@pytest.mark.both_installs(long=True)
 def test_the_reason_for_parking_names_the_labels(db):
     db.sql("CREATE FUNCTION take(payload jsonb) RETURNS void LANGUAGE sql AS ''")
     db.vhost.declare("q")

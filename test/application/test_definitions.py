@@ -8,7 +8,7 @@ import pytest
 
 from cluster import Database, fetch
 from consuming import call, role
-from managed import OWNER, plain_database
+from managed import OWNER
 from unusual import CONFORMING
 
 # Quotes, backslashes, line breaks, and what drivers, psql and migration tools look for.
@@ -96,6 +96,13 @@ def warnings_of_resume(db):
     return connection.notices
 
 
+def define_consumers(db, names):
+    for name in names:
+        queue, handler, options = CONSUMERS[name]
+        db.sql("SELECT acemq.consumer_define(%s, %s, %s::regprocedure, %s)",
+               (name, queue, handler, json.dumps(options)))
+
+
 def assert_recreated(db, user):
     definitions = call(db, "definitions")
     assert "?" not in definitions and all(line.startswith("SELECT acemq.") for line in definitions.splitlines())
@@ -117,13 +124,12 @@ def assert_recreated(db, user):
         assert warnings_of_resume(copy) == []
 
 
+@pytest.mark.extension_only("the plain install has no sagas, stream readers, steps or compatibility checks")
 def test_the_extension(offline):
     offline.sql(TOPOLOGY_AND_SCHEMAS, {"odd": ODD})
     offline.sql(FUNCTIONS)
     call(offline, "schema_set_compatibility", "order", "full")
-    for name, (queue, handler, options) in CONSUMERS.items():
-        offline.sql("SELECT acemq.consumer_define(%s, %s, %s::regprocedure, %s)",
-                    (name, queue, handler, json.dumps(options)))
+    define_consumers(offline, CONSUMERS)
     call(offline, "saga_define", ODD, json.dumps(STEPS[1:]))
     call(offline, "saga_define", ODD, json.dumps(STEPS))
     call(offline, "consumer_alter", f"saga:{ODD}", concurrency=4, timeout="1 min")
@@ -139,13 +145,16 @@ def test_every_option_is_covered_here(offline):
     assert options == {"run_as"}.union(*(given for _, _, given in CONSUMERS.values()))
 
 
-def test_the_plain_install(cluster):
-    with plain_database(cluster, "defined") as plain:
-        plain.sql(TOPOLOGY_AND_SCHEMAS, {"odd": ODD})
-        assert_recreated(plain, OWNER)
+@pytest.mark.plain_only("its owner restores it without a superuser")
+def test_the_plain_install(offline):
+    offline.sql(f"SET ROLE {OWNER};" + FUNCTIONS)
+    offline.sql(TOPOLOGY_AND_SCHEMAS, {"odd": ODD})
+    define_consumers(offline, CONSUMERS.keys() - {"reader", "step"})
+    assert_recreated(offline, OWNER)
 
 
 @pytest.mark.parametrize("table", ["schema_registry", "schema_compatibility"])
+@pytest.mark.extension_only("the tables of the plain install cannot be transferred")
 def test_a_transferred_table_is_read_as_its_owner(offline, table):
     call(offline, "schema_register", "order", "avro", '"int"')
     call(offline, "schema_set_compatibility", "order", "full")

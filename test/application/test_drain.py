@@ -316,6 +316,7 @@ def test_a_moving_consumer_gets_both_queues_until_a_reset(app):
 
 
 def test_a_database_that_sends_is_refused(db):
+    db.await_state("idle", timeout=60)
     with role(db, "tester") as tester:
         db.sql(f"SET ROLE {tester}")
         for statement in ("test_queue('q')", "_test_arrivals('q')",

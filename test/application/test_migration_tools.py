@@ -6,6 +6,7 @@ import pytest
 from consuming import call, role
 
 
+@pytest.mark.extension_only("it tests how CREATE EXTENSION is run and dumped")
 def test_an_empty_schema_of_a_superuser_is_adopted(offline):
     offline.sql("DROP EXTENSION acemq; CREATE SCHEMA acemq; GRANT USAGE ON SCHEMA acemq TO PUBLIC")
     offline.sql("CREATE EXTENSION acemq")
@@ -15,6 +16,7 @@ def test_an_empty_schema_of_a_superuser_is_adopted(offline):
     assert offline.value("SELECT to_regnamespace('acemq')") is None
 
 
+@pytest.mark.extension_only("it tests how CREATE EXTENSION is run and dumped")
 def test_any_other_schema_is_refused(offline):
     offline.sql("DROP EXTENSION acemq")
     with role(offline) as name:
@@ -26,6 +28,7 @@ def test_any_other_schema_is_refused(offline):
                 offline.sql(f"CREATE SCHEMA acemq; {change}; CREATE EXTENSION acemq")
 
 
+@pytest.mark.extension_only("it tests how CREATE EXTENSION is run and dumped")
 def test_the_owner_of_a_database_dumps_its_structure(offline, cluster):
     with role(offline) as name:
         offline.sql(f"ALTER DATABASE {offline.name} OWNER TO {name}")

@@ -9,8 +9,6 @@ from checks import await_until
 from consuming import WAIT, call, consume, publish, role
 from wire import properties_set
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 PROPERTIES = {"content_type": "text/plain", "content_encoding": "gzip", "delivery_mode": 1, "priority": 7,
               "correlation_id": "größe", "reply_to": "answers", "expiration": "600000", "message_id": "m1",
               "timestamp": 1700000000, "type": "order", "app_id": "shop"}
@@ -22,7 +20,7 @@ def add(db, properties=None, exchange="", key="q", body=b"\0\xff", **options):
 
 def test_only_what_the_caller_gives_is_on_the_wire(db):
     db.vhost.declare("q")
-    db.sql("SET acemq.claim_check_threshold = 0")
+    db.configure(claim_check_threshold=0)
     with role(db, "producer") as name:
         db.sql(f"SET ROLE {name}; COMMIT; BEGIN; SELECT acemq.outbox_add_raw('', 'q', 'undone'); ROLLBACK")
         generated = add(db)
@@ -54,10 +52,8 @@ def test_it_is_added_once_waits_and_can_be_cancelled(db):
     assert [call(db, "outbox_cancel", message_id) for message_id in ids] == [True, True, False]
 
 
-@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_it_holds_the_lane_of_its_exchange_until_it_is_retired(db):
-    db.sql(f"ALTER DATABASE {db.name} SET acemq.max_attempts = 2")
-    db.restart_worker(WAIT)
+    db.configure(max_attempts=2)
     db.vhost.declare("q", "shop", "good")
     failing = add(db, exchange="shop", key="typo")
     await_until(lambda: db.status()["failed"], WAIT)
@@ -92,7 +88,7 @@ def test_bad_input_fails_at_the_call(db):
     refused("22023", "CC", headers='{"CC": "q"}')
     refused("54000", "headers", headers=json.dumps({"a": "x" * 200000}))
     refused("22008", "not_before", not_before="infinity")
-    db.sql("SET acemq.claim_check_threshold = 0")
+    db.configure(claim_check_threshold=0)
     limit = db.value("SELECT max_body_size FROM acemq.settings" if db.is_plain else
                      "SELECT pg_size_bytes(current_setting('acemq.max_body_size'))")
     refused("54000", "body", body=bytes(limit + 1))

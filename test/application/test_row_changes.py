@@ -12,8 +12,7 @@ import pytest
 from checks import await_until
 from consuming import WAIT, await_consumer, call, role
 from doctor import await_clean_doctor
-
-pytestmark = pytest.mark.both_installs(long=True)
+from managed import relaying_database
 
 
 def publish_changes(db, arguments="'changes'", table="t", when="AFTER INSERT OR UPDATE OR DELETE", each="ROW"):
@@ -21,11 +20,15 @@ def publish_changes(db, arguments="'changes'", table="t", when="AFTER INSERT OR 
            f" EXECUTE FUNCTION acemq.outbox_trigger({arguments})")
 
 
+def writer_role(db):
+    """A role with as few privileges as the trigger needs."""
+    return role(db, "producer") if db.is_plain else role(db)
+
+
 def added(db, expression):
     return [value for (value,) in db.sql(f"SELECT {expression} FROM acemq.test_messages()")]
 
 
-@pytest.mark.extension_only("on the plain install, the role needs the set producer")
 @pytest.mark.quick
 def test_events_on_the_wire_from_a_role_without_privileges(db):
     db.vhost.declare("q", exchange="changes")
@@ -33,7 +36,7 @@ def test_events_on_the_wire_from_a_role_without_privileges(db):
     publish_changes(db)
     publish_changes(db, when="AFTER TRUNCATE", each="STATEMENT")
     began = int(time.time() * 1000)
-    with role(db) as name:
+    with writer_role(db) as name:
         db.sql(f"SET ROLE {name}")
         db.sql("BEGIN; INSERT INTO t VALUES (9, 'rolled back'); ROLLBACK")
         db.sql("INSERT INTO t VALUES (1, 'é'); UPDATE t SET v = NULL; UPDATE t SET id = 2; DELETE FROM t; TRUNCATE t")
@@ -143,16 +146,15 @@ def write_randomly(session, seed, count, truncate):
             session.cursor().execute("TRUNCATE t")
 
 
-@pytest.mark.extension_only("its second database has the extension")
 @pytest.mark.long_only
 @pytest.mark.parametrize("truncate", [False, True])
-def test_a_consumer_rebuilds_the_table_in_another_database(db, cluster, relay_settings, long_run, truncate):
+def test_a_consumer_rebuilds_the_table_in_another_database(db, long_run, truncate):
     db.vhost.declare("q", exchange="changes")
     db.sql(TABLE)
     publish_changes(db)
     if truncate:
         publish_changes(db, when="AFTER TRUNCATE", each="STATEMENT")
-    with cluster.database(f"{db.name}_replica", relay_settings(db.vhost)) as replica:
+    with relaying_database(db.cluster, f"{db.name}_replica", db.vhost) as replica:
         replica.sql(f"{TABLE}; {APPLY}")
         call(replica, "consumer_create", "q", "q", "apply", concurrency=3, ordered_by="header:ordering-key")
         with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -168,7 +170,6 @@ def test_a_consumer_rebuilds_the_table_in_another_database(db, cluster, relay_se
         await_clean_doctor(replica)
 
 
-@pytest.mark.extension_only("on the plain install, the role needs the set producer")
 def test_how_a_writer_gets_its_id(db):
     """The ways that the manual offers in place of lastval()."""
     db.sql("""CREATE TABLE t (id serial PRIMARY KEY); SELECT setval('t_id_seq', 100);
@@ -176,7 +177,7 @@ def test_how_a_writer_gets_its_id(db):
               CREATE CONSTRAINT TRIGGER publish AFTER INSERT ON t DEFERRABLE INITIALLY DEFERRED
               FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('', 't')""")
     db.vhost.declare("t.insert")
-    with role(db) as name:
+    with writer_role(db) as name:
         db.sql(f"SET ROLE {name}")
         assert db.value("INSERT INTO t DEFAULT VALUES; SELECT lastval()") == 101
         assert db.value("SELECT currval('t_id_seq')") == 101

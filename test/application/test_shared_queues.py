@@ -2,8 +2,12 @@
 
 import contextlib
 
+import pytest
+
 from checks import await_until
 from consuming import WAIT, await_consumer, call, consume
+
+pytestmark = pytest.mark.extension_only("only the extension sees the other databases of its server")
 
 
 def finding(db):

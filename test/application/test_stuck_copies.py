@@ -8,15 +8,13 @@ from consuming import WAIT, call, consume, publish, role
 
 
 def test_a_stuck_copy_is_reported_until_it_is_discarded_or_released(db):
-    for name, value in {"max_attempts": "1", "retry_delay": "1h", "retry_delay_max": "1h"}.items():
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.{name} = '{value}'")
-    db.restart_worker(WAIT)
+    db.configure(max_attempts=1, retry_delay="1h", retry_delay_max="1h")
     db.vhost.declare("q.dlq", x_max_length=0, x_overflow="reject-publish")
     consume(db, "RAISE 'no';")
     publish(db, 1)
     publish(db, 2)
     await_until(lambda: db.value("SELECT sum(attempts) FROM acemq.outbox_pending") == 2, WAIT)
-    with pytest.raises(psycopg2.Error, match="2 of 2 messages left"):
+    with pytest.raises(psycopg2.Error, match="could not be delivered" if db.is_plain else "2 of 2 messages left"):
         call(db, "outbox_sweep", "100 ms")
     db.sql("UPDATE acemq.outbox SET created_at = now() - interval '10 min'")
     healthy = """SELECT ok FROM acemq.doctor() WHERE "check" = 'backlog'"""

@@ -36,13 +36,17 @@ def test_truncate_keeps_a_pause(offline):
     assert passes(offline, "identity") and not passes(offline, "not paused")
 
 
-def test_a_copy_stays_fenced_and_may_be_used_for_tests(db, cluster, relay_settings):
+def test_a_copy_stays_fenced_and_may_be_used_for_tests(db, relay_settings):
+    cluster = db.cluster
+    db.await_state("idle", timeout=WAIT)
+    db.configure(relay="off")  # a template must have no sessions
     db.close()
     copy = Database(cluster, f"{db.name}_copy")
     cluster.sql(f"CREATE DATABASE {copy.name} TEMPLATE {db.name}")
     try:
         for setting, value in relay_settings(db.vhost).items():
             cluster.sql(f"ALTER DATABASE {copy.name} SET {setting} = %s", (value,))
+        assert copy.sql("SELECT id FROM acemq.test_messages()") == []
         for _ in range(2):
             truncate_everything(copy)
             assert not passes(copy, "identity")
@@ -56,10 +60,12 @@ def test_a_copy_stays_fenced_and_may_be_used_for_tests(db, cluster, relay_settin
 
 def test_messages_are_what_a_handler_receives(db, offline):
     def add(database):
+        database.sql("SET acemq.origin = shop")
         call(database, "outbox_add", "", "q", '{"a": "é"}', message_id="1", type="t", headers='{"h": [1]}', priority=0,
              correlation_id="c", causation_id="d", version=2, expiration="1 h", reply_to="r", persistent=False)
         call(database, "outbox_add_bytes", "", "q", b"\x00\xff", message_id="2")
-        database.sql("SET acemq.claim_check_threshold = 0")
+        database.sql("UPDATE acemq.settings SET claim_check_threshold = 0" if database.is_plain else
+                     "SET acemq.claim_check_threshold = 0")
         call(database, "outbox_add", "", "q", "[3]", message_id="3")
 
     consume(db)
@@ -72,24 +78,43 @@ def test_messages_are_what_a_handler_receives(db, offline):
     assert [message["payload"] for message in shown] == [{"a": "é"}, None, [3]]
 
 
+@pytest.mark.both_installs
 def test_reset_deletes_data_and_keeps_definitions(offline):
-    offline.sql("""SELECT acemq.outbox_add('e', 'k', '1'), acemq.idempotency_confirm('k'), acemq.claim_check_put('x'),
-                          acemq.schema_register('s', 'f', 'x'),
-                          acemq.saga_define('s', '[{"name": "a", "action": {"exchange": "e", "routing_key": "k"}}]'),
+    offline.sql("""SELECT acemq.outbox_add('e', 'k', '{"a": 1}'), acemq.idempotency_confirm('k'),
+                          acemq.claim_check_put('x'), acemq.schema_register('s', 'f', 'x'),
+                          acemq.declare_exchange('e')""")
+    with role(offline, "tester") as name:
+        offline.sql(f"SET ROLE {name}")
+        assert offline.sql("SELECT exchange, routing_key, payload FROM acemq.test_messages()") == [("e", "k", {"a": 1})]
+        call(offline, "test_reset")
+    tables = ("outbox", "idempotency", "claim_check", "schema_registry", "declaration")
+    assert [offline.value(f"SELECT count(*) FROM acemq.{table}") for table in tables] == [0, 0, 0, 1, 1]
+
+
+@pytest.mark.extension_only("the plain install has no sagas")
+def test_reset_deletes_runs_and_keeps_sagas(offline):
+    offline.sql("""SELECT acemq.saga_define('s', '[{"name": "a", "action": {"exchange": "e", "routing_key": "k"}}]'),
                           acemq.saga_start('s', '{}')""")
     with role(offline, "tester") as name:
         offline.sql(f"SET ROLE {name}; SELECT acemq.test_reset()")
-    tables = ("outbox", "idempotency", "claim_check", "saga_run", "schema_registry", "saga", "consumer")
-    assert [offline.value(f"SELECT count(*) FROM acemq.{table}") for table in tables] == [0, 0, 0, 0, 1, 1, 1]
+    tables = ("outbox", "saga_run", "saga", "consumer")
+    assert [offline.value(f"SELECT count(*) FROM acemq.{table}") for table in tables] == [0, 0, 1, 1]
 
 
+def assert_both_are_refused(db):
+    for function in ("test_messages", "test_reset"):
+        with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="database that relays"):
+            call(db, function)
+
+
+@pytest.mark.both_installs
 def test_both_are_refused_where_the_database_relays(db):
     db.await_state("idle", timeout=WAIT)
     for change in ("SELECT", "SELECT acemq.relay_pause()", "SET acemq.url = ''"):
         db.sql(change)
-        for function in ("test_messages", "test_reset"):
-            with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="database that relays"):
-                call(db, function)
-    db.sql(f"ALTER DATABASE {db.name} SET acemq.url = ''")
-    db.restart_worker(WAIT)
+        assert_both_are_refused(db)
+    db.configure(url="")
+    if db.is_plain:  # it remembers that a relay has served it
+        assert_both_are_refused(db)
+        db.sql("DELETE FROM acemq.relays")
     assert db.sql("SELECT * FROM acemq.test_messages()") == []

@@ -2,6 +2,8 @@
 
 import pytest
 
+pytestmark = pytest.mark.extension_only("the plain install has no Avro and no compatibility checks")
+
 
 @pytest.fixture(scope="module")
 def database(request, cluster):

@@ -11,6 +11,7 @@ import pytest
 
 import ladder
 from checks import Ledger, await_until
+from managed import relaying_database
 from rabbit import Vhost
 from rabbit_nodes import Node, leader_of, new_vhost, replicas_of
 
@@ -40,7 +41,7 @@ def relaying(cluster, vhosts, max_attempts=10):
                 "acemq.password_file": cluster.secret_file("cluster-password", vhosts[0].broker.password),
                 "acemq.confirm_timeout": "5s", "acemq.max_in_flight": WINDOW, "acemq.max_attempts": max_attempts}
     cluster.ensure_running()
-    with cluster.database("three_nodes", settings) as db:
+    with relaying_database(cluster, "three_nodes", **settings) as db:
         db.await_state("idle", timeout=60)
         assert is_connected_to(db, vhosts[0].broker)
         yield db

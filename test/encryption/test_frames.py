@@ -177,6 +177,7 @@ def test_names_in_another_encoding(cluster):
     assert unseal(bytes(frame)) == (key_id, bytes(plaintext)) == ("clé", b"x")
 
 
+@pytest.mark.plain_only("it tests what the plain install has instead")
 def test_the_plain_install_reads_only_key_ids(cluster):
     with plain_database(cluster, "frames_plain") as db:
         assert failure(db, "encrypt", RING, b"")[0] == failure(db, "decrypt", HELLO)[0] == "0A000"

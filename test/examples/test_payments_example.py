@@ -78,7 +78,6 @@ def kill_at_each_step(service, **settings):
         service.db.sql("UPDATE acemq.idempotency SET expires_at = now() WHERE state = 'CLAIMED'")
 
 
-@pytest.mark.both_installs(long=True)
 def test_a_kill_at_each_step_of_a_charge(service):
     steps = kill_at_each_step(service)
     for step in (b"idempotency_claim", b"POST /charges", b"outbox_cancel", b"idempotency_confirm", b"commit"):
@@ -294,7 +293,6 @@ def test_the_links_stay_inside_the_folder():
     assert targets and [target for target in targets if ".." in target] == []
 
 
-@pytest.mark.both_installs(long=True)
 def test_its_own_test_passes_without_a_broker(built_example, cluster, install):
     """This is `npm test` without its build, which would rewrite files that other tests are running."""
     command = json.loads((built_example / "package.json").read_text())["scripts"]["test"].removeprefix("tsc && ")

@@ -79,7 +79,8 @@ def test_celery(db, programs):
     apply(db, send, serve)
     with programs.serving(sys.executable, "-m", "celery", "--app=celery_tasks", "worker", "--pool=solo",
                           "--without-gossip", "--without-mingle", prints="adding 2 and 3"):
-        assert db.sql(request) == [("SUCCESS", 9)]
+        if not db.is_plain:  # it has no request()
+            assert db.sql(request) == [("SUCCESS", 9)]
     assert programs.run(sys.executable, "celery_tasks.py") == ["2", "3", "4", "ValueError('division by zero')"]
     await_consumer(db, "sql_tasks", answered=4, unkeyed=0)
 
@@ -95,7 +96,8 @@ def test_nestjs(db, programs, tmp_path):
     send, request, serve = recipe("NestJS")
     apply(db, send, serve)
     with programs.serving("node", "nest.js", "serve", prints='placed {"id":1}'):
-        assert db.value(request) == 3
+        if not db.is_plain:  # it has no request()
+            assert db.value(request) == 3
     assert [line for line in programs.run("node", "nest.js") if "[Nest]" not in line] == [
         "25", "failed: division by zero"]
     await_consumer(db, "sql_events", acked=1)

@@ -83,6 +83,7 @@ class Server:
         assert self.sql("SELECT order_id FROM invoices") == [(1,)]
 
 
+@pytest.mark.extension_only("this image has the extension")
 def test_postgres_runs_the_example_in_its_database_only(images, broker):
     vhost = broker.vhost()
     broker.ctl("add_user", "awkward", AWKWARD_PASSWORD)
@@ -102,6 +103,7 @@ def test_postgres_runs_the_example_in_its_database_only(images, broker):
         assert urllib.parse.quote(AWKWARD_PASSWORD, safe="") not in processes.tail(container.log, 10000)
 
 
+@pytest.mark.extension_only("this image has the extension")
 def test_postgres_without_a_url_only_preloads(images):
     server = Server()
     with images.container(images.build("postgres")) as container, server.running(container):
@@ -114,6 +116,7 @@ def test_postgres_without_a_url_only_preloads(images):
     ("amqp://me:hunter2%@127.0.0.1:1", "as %25"),
     ("amqp://me:hunter2@127.0.0.1:1,amqp://me:other@127.0.0.1:1", "same password"),
     ("amqp://me:hunter2/x@127.0.0.1:1", "acemq.url")])
+@pytest.mark.extension_only("this image has the extension")
 def test_postgres_refuses_a_bad_url_without_logging_its_password(images, url, complaint):
     with images.container(images.build("postgres")) as container:
         with Server().running(container, ACEMQ_URL=url) as process:
@@ -122,6 +125,7 @@ def test_postgres_refuses_a_bad_url_without_logging_its_password(images, url, co
         assert complaint in log and "hunter2" not in log
 
 
+@pytest.mark.plain_only("this image has acemq-relay")
 def test_relay_publishes_and_is_healthy_only_while_it_runs(images, cluster, broker):
     vhost = broker.vhost()
     pod = manifest("Deployment")["spec"]["template"]["spec"]["containers"][0]
@@ -145,6 +149,7 @@ def test_relay_publishes_and_is_healthy_only_while_it_runs(images, cluster, brok
         assert process.returncode == 0, processes.tail(container.log)
 
 
+@pytest.mark.extension_only("this image has the extension")
 def test_cnpg_image_brings_all_that_a_bare_server_needs(images, broker):
     """Mounted and configured as CloudNativePG does it for the manual's Cluster."""
     vhost = broker.vhost()

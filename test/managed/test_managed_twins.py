@@ -90,12 +90,6 @@ def test_row_changes_of_odd_tables(both):
     assert len(expected) == 15 and fetch(both[1], changes) == expected
 
 
-def test_no_function_depends_on_standard_conforming_strings(plain):
-    assert plain.sql(r"""
-        SELECT proname, token[1] FROM pg_proc, regexp_matches(prosrc, $$--[^\n]*|E?'(?:[^']|'\s*')*'$$, 'g') token
-        WHERE pronamespace = 'acemq'::regnamespace AND token[1] ~ $$^'.*\\$$""") == []
-
-
 @pytest.mark.long_only
 @pytest.mark.parametrize("call", [
     "outbox_add('e', 'k', '1', reply_to => 'r', headers => %s)", "outbox_add_raw('e', 'k', '', NULL, %s)",

@@ -107,6 +107,7 @@ def is_idle(db):
 
 
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(n, marks=pytest.mark.long_only) for n in range(2, 20))])
+@pytest.mark.compares_installs
 def test_a_drain_has_the_effects_of_a_broker(db, cluster, seed):
     rng = random.Random(seed)
     exchanges = {f"e{n}": kind for n, kind in enumerate(["topic", "topic", "direct", "fanout", "headers", "headers"])}

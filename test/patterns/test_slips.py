@@ -140,6 +140,7 @@ def test_every_step_has_its_own_attempts(db):
     assert last["properties"]["route_id"] == run and calls(db) == 9
 
 
+@pytest.mark.both_installs(long=True)
 def test_slip_start_writes_the_compact_form(db):
     db.vhost.declare("first")
     message_id = call(db, "slip_start", '[{"routing_key": "first", "name": "é"}, {"exchange": "e"}]', '{"n": 1}')
@@ -231,6 +232,7 @@ def test_a_pipeline_and_its_unsent_run_are_restored(db, broker, relay_settings):
         assert [e["payload"] for e in await_effects(copy, 6) if e["queue"] == "p.c"] == [1, 2]
 
 
+@pytest.mark.both_installs(long=True)
 def test_a_wrong_step_list_fails_at_the_call(db):
     for function, arguments, said in [
         ("slip_start", ("[]", "1"), "array of 1 to 100"),

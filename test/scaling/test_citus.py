@@ -18,7 +18,7 @@ from consuming import WAIT, await_consumer, call, consume, publish_numbers
 from receiving import eventually
 from recipes import recipe
 
-pytestmark = pytest.mark.long_only
+pytestmark = [pytest.mark.long_only, pytest.mark.extension_only("the recipes need the extension's worker on each node")]
 
 SETTINGS = {"citus.node_conninfo": "sslmode=prefer", "citus.shard_count": 4, "citus.recover_2pc_interval": "1s",
             "citus.enable_unsafe_triggers": "on", "citus.enable_statistics_collection": "off"}

@@ -10,6 +10,7 @@ import time
 import psycopg2
 import pytest
 
+import managed
 import processes
 from checks import await_until, same_set
 from cluster import fetch
@@ -18,9 +19,8 @@ from recipes import recipe
 
 CHANGES = ["switchover", "Patroni killed", "host dies", "shutdown", "switchover"] * 2
 
-# Each key's messages are numbered in the transaction that adds them.  Those of key 0 also start a saga.
+# Each key's messages are numbered in the transaction that adds them.
 APPLICATION = """
-    CREATE EXTENSION acemq;
     CREATE TABLE counters AS SELECT generate_series(0, 9) AS k, 0 AS n;
     CREATE TABLE sent (id text);
     CREATE TABLE effects (position serial, source text, k int, n int);
@@ -28,8 +28,6 @@ APPLICATION = """
         INSERT INTO effects (source, k, n) VALUES (source, (data ->> 'k')::int, (data ->> 'n')::int) RETURNING data $$;
     CREATE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql
     AS 'BEGIN PERFORM record(m.queue, m.payload); END';
-    CREATE FUNCTION local_step(data jsonb) RETURNS jsonb RETURN record('local', data);
-    CREATE FUNCTION remote_step(data jsonb) RETURNS jsonb RETURN record('remote', data);
     CREATE FUNCTION send(key int, OUT id text) LANGUAGE plpgsql AS $$
     DECLARE
         data jsonb;
@@ -37,12 +35,17 @@ APPLICATION = """
         UPDATE counters SET n = n + 1 WHERE k = key RETURNING to_jsonb(counters) INTO data;
         id := acemq.outbox_add('amq.fanout', 'k', data, ordering_key => key::text);
         INSERT INTO sent VALUES (id);
-        PERFORM acemq.saga_start('saga', data) WHERE key = 0;
+        PERFORM acemq.saga_start('saga', data) WHERE key = 0 AND EXISTS (TABLE acemq.saga);
     END $$;
     SELECT acemq.declare_queue(q), acemq.bind(q, 'amq.fanout') FROM unnest('{ordered,plain,wire}'::text[]) q;
+    SELECT acemq.consumer_create('ordered', 'ordered', 'handle', concurrency => 2, ordered_by => 'payload:k'),
+           acemq.consumer_create('plain', 'plain', 'handle');
+"""
+# With the extension, each message of key 0 also starts a run.
+SAGA = """
+    CREATE FUNCTION local_step(data jsonb) RETURNS jsonb RETURN record('local', data);
+    CREATE FUNCTION remote_step(data jsonb) RETURNS jsonb RETURN record('remote', data);
     SELECT acemq.declare_queue('remote'), acemq.consumer_create('remote', 'remote', 'remote_step', mode => 'serve'),
-           acemq.consumer_create('ordered', 'ordered', 'handle', concurrency => 2, ordered_by => 'payload:k'),
-           acemq.consumer_create('plain', 'plain', 'handle'),
            acemq.saga_define('saga', '[{"name": "local", "action": "local_step"},
                                        {"name": "remote", "action": {"routing_key": "remote"}, "timeout": "2 min"}]');
 """
@@ -61,7 +64,8 @@ def await_handled(leader):
     """All that was sent so far takes effect, once, and in order where asked."""
     counters = dict(leader.sql("TABLE counters"))
     expected = {(source, key): counters[key] for source in ("ordered", "plain") for key in counters}
-    expected |= {(source, 0): counters[0] for source in ("local", "remote")}
+    if managed.install == "extension":
+        expected |= {(source, 0): counters[0] for source in ("local", "remote")}
 
     def missing():
         effects = collections.defaultdict(list)
@@ -99,14 +103,35 @@ def configuration(vhost):
     return result
 
 
+@contextlib.contextmanager
+def relay_of(members, vhost):
+    """acemq-relay, with all members in its list of hosts."""
+    environment = {"PGHOST": ",".join(member.directory for member in members), "PGUSER": "postgres",
+                   "PGPORT": ",".join(str(member.port) for member in members),
+                   "ACEMQ_URL": vhost.url(password=vhost.broker.password)}
+    directory = processes.new_dir("relay")
+    with processes.spawn([managed.program(), "run"], None, directory, f"{directory}/log",
+                         {**environment, "ACEMQ_ALIVE_FILE": f"{directory}/alive"}) as relay:
+        try:
+            yield
+        finally:
+            relay.kill()
+            print(processes.tail(f"{directory}/log"))
+
+
 @pytest.mark.long_only
-def test_ten_leader_changes(broker):
+@pytest.mark.both_installs
+def test_ten_leader_changes(broker, install):
     vhost = broker.vhost()
     committed, stop = [], threading.Event()
-    with patroni_cluster(configuration(vhost)) as members:
+    with patroni_cluster(configuration(vhost)) as members, contextlib.ExitStack() as stack:
         leader = await_member(members, "primary")
         await_member(members, "sync")
-        leader.sql(APPLICATION)
+        if install == "plain":
+            leader.sql(managed.script() + APPLICATION)
+            stack.enter_context(relay_of(members, vhost))
+        else:
+            leader.sql("CREATE EXTENSION acemq;" + APPLICATION + SAGA)
         for how in [*CHANGES, None]:
             producer = threading.Thread(target=produce, args=(leader, committed, stop), daemon=True)
             producer.start()
@@ -126,7 +151,7 @@ def test_ten_leader_changes(broker):
         unfinished = "SELECT 1 FROM acemq.outbox UNION SELECT 1 FROM acemq.sagas WHERE finished_at IS NULL"
         await_until(lambda: not leader.sql(unfinished), 90, "all is sent, and the sagas have finished", 0.5)
         await_handled(leader)
-        assert leader.sql("SELECT DISTINCT state FROM acemq.sagas") == [("complete",)]
+        assert leader.sql("SELECT DISTINCT state FROM acemq.sagas") == ([] if install == "plain" else [("complete",)])
         sent = {message_id for (message_id,) in leader.sql("TABLE sent")}
         assert sent >= set(committed)
         with vhost.collect("wire") as collector:

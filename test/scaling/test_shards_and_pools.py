@@ -9,17 +9,18 @@ import processes
 from checks import same_set
 from cluster import fetch
 from consuming import WAIT, call, consume
+from managed import relaying_database
 from receiving import eventually, numbers
 from recipes import recipe
 
 pytestmark = pytest.mark.long_only
 
 
-def test_a_consistent_hash_exchange_keeps_each_key_in_one_shard(db, broker, relay_settings):
+def test_a_consistent_hash_exchange_keeps_each_key_in_one_shard(db, broker):
     broker.eval("{ok, File} = application:get_env(rabbit, enabled_plugins_file),"
                 ' ok = file:write_file(File, "[rabbitmq_consistent_hash_exchange]."),'
                 " {ok, _, _} = rabbit_plugins:ensure(File)")
-    with db.cluster.database("second_shard", relay_settings(db.vhost)) as second:
+    with relaying_database(db.cluster, "second_shard", db.vhost) as second:
         for shard, queue in ((db, "clicks.1"), (second, "clicks.2")):
             shard.sql(recipe("Shard by key").replace("clicks.1", queue))
             call(shard, "topology_wait", "1 min")
@@ -52,6 +53,7 @@ def test_transaction_pooling(db, pooled):
     consume(db, "RETURN m.payload;", returns="jsonb", mode="serve")
     for n, client in enumerate(pooled * 6):
         fetch(client, "SELECT acemq.outbox_add('', 'out', to_jsonb(%s))", (n,))
-        assert fetch(client, "SELECT acemq.request('', 'q', to_jsonb(%s))", (n,)) == [(n,)]
+        if not db.is_plain:  # it has no request()
+            assert fetch(client, "SELECT acemq.request('', 'q', to_jsonb(%s))", (n,)) == [(n,)]
         (client.commit if n % 3 else client.rollback)()
     assert [int(message.body) for message in db.vhost.drain("out", 8, WAIT)] == [n for n in range(12) if n % 3]

@@ -8,6 +8,8 @@ import pytest
 from consuming import WAIT, consume, publish_numbers
 from receiving import await_numbers, eventually, handlers, numbers, own_server
 
+pytestmark = pytest.mark.extension_only("it tests the extension's background workers")
+
 
 @contextlib.contextmanager
 def tenants(broker, count, slots):

@@ -39,10 +39,15 @@ def test_it_goes_on_after_a_lost_connection(db):
     assert db.value("SELECT count(*) FROM acemq.idempotency") == 0
 
 
+@pytest.mark.both_installs(long=True)
 def test_a_stream_is_declared_as_the_libraries_do(db):
     """STREAM-002: the broker would refuse the second declaration if it differed."""
     call(db, "declare_stream", "q", max_age="3600000 ms")
-    read(db)
+    if db.is_plain:
+        call(db, "topology_wait", "60 s")
+    else:
+        read(db)
+    assert db.vhost.count("q") == 0
     declare(db, x_max_age="1h")
 
 

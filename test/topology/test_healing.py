@@ -27,6 +27,7 @@ def test_a_migration_that_is_run_again_restores_a_queue_before_its_messages(db):
     assert db.vhost.count("billing") == 1
 
 
+@pytest.mark.extension_only("in the plain install, topology_wait() does not declare again")
 def test_topology_wait_binds_or_reports_a_queue_that_was_made_by_hand(db):
     declare(db, SHOP.replace("'classic'", "'classic', false"))
     db.vhost.delete("billing")

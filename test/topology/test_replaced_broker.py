@@ -140,6 +140,7 @@ def test_a_refresh_does_not_hide_the_loss_while_the_old_connection_looks_open(si
     await_finding(site, CHECK, wait=20)
 
 
+@pytest.mark.plain_only("it runs two instances of acemq-relay")
 def test_two_relays_report_it_once(bare_cluster, broker):
     vhost = broker.vhost()
     with plain_database(bare_cluster, "two_relays_one_loss") as db, contextlib.ExitStack() as stack:
@@ -170,7 +171,6 @@ def test_a_copy_of_the_database_may_use_an_empty_broker(site):
     assert CHECK not in findings(site)
 
 
-@pytest.mark.both_installs(long=True)
 def test_the_runbook_loses_nothing(db, relay_settings):
     """Both services send, and the second is resumed only when the first has sent everything."""
     vhost, name = db.vhost, db.name + "_shipping"

@@ -9,8 +9,6 @@ from declaring import ORDER, SHOP, exists, failure, states
 from either_relay import SWEEP, WAIT
 from proxy import Proxy
 
-pytestmark = pytest.mark.both_installs(long=True)
-
 
 def test_queues_have_the_arguments_of_the_libraries(db):
     db.sql("""SELECT acemq.declare_queue('work'), acemq.declare_stream('log', '48 hours', 1000000, 50000),
@@ -127,11 +125,9 @@ def test_a_binding_waits_for_the_exchange_of_another_service(db):
     await_until(lambda: set(states(db).values()) == {"applied"}, 60)
 
 
-@pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_everything_is_declared_again_after_an_outage(db, broker):
     with Proxy(broker.port) as proxy:
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.url = '{db.vhost.url(port=proxy.port)}'")
-        db.restart_worker(60)
+        db.configure(url=db.vhost.url(port=proxy.port, password=broker.password if db.is_plain else None))
         db.sql(SHOP)
         db.sql(WAIT)
         # The applier's connection closes; the others stay.
@@ -165,14 +161,17 @@ def test_a_paused_database_declares_nothing(db):
     assert exists(db.vhost, "billing")
 
 
-@pytest.mark.extension_only("restored_copy() restores the extension")
 def test_a_restored_copy_declares_once_it_is_resumed(db, broker, relay_settings):
     db.sql(SHOP)
     db.sql(WAIT)
     vhost = broker.vhost()
     with restored_copy(db, relay_settings(vhost)) as copy:
-        assert failure(copy, WAIT).pgcode == "AQ003"
-        assert states(copy) == dict.fromkeys(states(db), "pending") and not exists(vhost, "billing")
+        if db.is_plain:  # its dump has the broker's answers too, so there is nothing to wait for
+            copy.sql(WAIT)
+        else:
+            assert failure(copy, WAIT).pgcode == "AQ003"
+        assert states(copy) == dict.fromkeys(states(db), "applied" if db.is_plain else "pending")
+        assert not exists(vhost, "billing")
         copy.sql("SELECT acemq.relay_resume();" + ORDER)
         copy.sql(SWEEP)
         assert vhost.count("billing") == 1

@@ -13,6 +13,8 @@ from checks import await_until, timing_sensitive
 from consuming import WAIT, role
 from otlp import Collector, exporting
 
+pytestmark = pytest.mark.extension_only("the plain install exports no spans")
+
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
 

@@ -9,7 +9,8 @@ import pytest
 
 from consuming import WAIT, call, consume, publish_all
 
-pytestmark = [pytest.mark.long_only, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long_only, pytest.mark.timeout(600),
+              pytest.mark.extension_only("the plain install exports no spans")]
 
 HERE = Path(__file__).parent
 PACKAGES = ["@opentelemetry/api@1.9", "@opentelemetry/sdk-trace-node@2.0.1", "amqplib@0.10", "pg@8",

@@ -48,4 +48,5 @@ def test_a_message_that_cannot_be_built_is_refused(db):
     db.sql("INSERT INTO acemq.outbox (message_id, exchange, routing_key, content_type, body, headers)"
            " VALUES ('m', '', 'k', '', '', '[1]')")
     query = "SELECT labels FROM acemq.metrics WHERE name = 'acemq.publish.total' AND value > 0"
-    assert await_until(lambda: db.sql(query), WAIT) == [({"exchange": "", "routing.key": "k", "outcome": "refused"},)]
+    labels = ("(other)", "(other)", "failed") if db.is_plain else ("", "k", "refused")
+    assert await_until(lambda: db.sql(query), WAIT) == [(dict(zip(("exchange", "routing.key", "outcome"), labels)),)]

@@ -10,6 +10,8 @@ from checks import await_until
 from cluster import Database
 from consuming import WAIT, call, consume, handler, publish_all
 
+pytestmark = pytest.mark.extension_only("the plain install exports no spans")
+
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 SET = f"SET LOCAL acemq.traceparent = '{PARENT}';"
 

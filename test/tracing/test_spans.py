@@ -7,6 +7,8 @@ from checks import await_until
 from consuming import WAIT, call, consume, publish, publish_all
 from traced_saga import start_saga
 
+pytestmark = pytest.mark.extension_only("the plain install exports no spans")
+
 TRACE, ROOT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 PARENT = f"00-{TRACE}-{ROOT}-01"
 UNSAMPLED = f"00-{'a' * 32}-{'b' * 16}-02"

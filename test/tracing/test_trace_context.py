@@ -4,6 +4,8 @@ import json
 import random
 import re
 
+import pytest
+
 from cluster import fetch
 from consuming import WAIT, call, consume, publish, role
 from traced_saga import start_saga
@@ -96,9 +98,11 @@ def test_a_handler_can_set_a_context_for_one_message(db):
             returns="jsonb", mode="serve")
     for payload, expected in ((1, (PARENT, "k=v")), (2, (OTHER, "own=1"))):
         publish(db, payload, reply_to="out", headers={"traceparent": OTHER, "tracestate": "own=1"})
-        assert [context_of(message) for message in db.vhost.drain("out", 2, WAIT)] == [expected] * 2
+        of_reply = (OTHER, "own=1") if db.is_plain else expected  # acemq-relay encodes its headers before the call
+        assert [context_of(message) for message in db.vhost.drain("out", 2, WAIT)] == [expected, of_reply]
 
 
+@pytest.mark.extension_only("the plain install has no steps of routing slips")
 def test_a_slip_keeps_its_context_and_counts_for_no_pipeline(db):
     db.vhost.declare("out")
     consume(db, "RETURN m.payload;", returns="jsonb", mode="step")
@@ -108,6 +112,7 @@ def test_a_slip_keeps_its_context_and_counts_for_no_pipeline(db):
     assert db.sql("SELECT labels FROM acemq.metrics WHERE name LIKE 'acemq.pipeline.%'") == []
 
 
+@pytest.mark.extension_only("the plain install has no sagas")
 def test_a_saga_keeps_its_context_when_it_compensates(db):
     db.vhost.declare("undo")
     start_saga(db, SET, '{"routing_key": "undo"}')
