@@ -225,6 +225,8 @@ class Session:
         if self.snapshot is None:
             self.execute(f"BEGIN ISOLATION LEVEL {self.model.level}; SELECT NULL")
             self.snapshot = self.model.committed
+            if self.rng.random() < 0.5:
+                self.savepoint()
         weights = {self.claim: 22, self.confirm: 12, self.forget: 12, self.ask_if_confirmed: 4, self.purge: 3,
                    self.register: 9, self.look_up: 3, self.schedule: 1, self.savepoint: 6, self.end_savepoint: 10,
                    self.commit: 14, self.roll_back: 3, self.die: 1}

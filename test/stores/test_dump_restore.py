@@ -155,7 +155,7 @@ def test_made_by_another_superuser(cluster, install, target):
         check_same(cluster, database, target)
         assert cluster.sql("SET ROLE dumped_app; SELECT acemq.outbox_add('orders', 'placed', '{}', message_id => 'app')",
                            dbname=target) == [("app",)]
-        cluster.sql("DROP OWNED BY dumped_app", dbname=target)
+        cluster.sql("DROP OWNED BY dumped_app; REASSIGN OWNED BY first_admin TO postgres", dbname=target)
         cluster.sql("DROP OWNED BY dumped_app", dbname=database.name)
     cluster.sql("DROP ROLE first_admin, dumped_app")
 
@@ -163,7 +163,7 @@ def test_made_by_another_superuser(cluster, install, target):
 def test_by_an_owner_without_superuser(cluster, source, target):
     cluster.sql(f"CREATE ROLE dumper LOGIN; ALTER DATABASE {source.name} OWNER TO dumper")
     try:
-        with pytest.raises(RuntimeError, match="permission denied for table"):
+        with pytest.raises(RuntimeError, match="permission denied for " + ("schema" if source.is_plain else "table")):
             dump(cluster, source.name, user="dumper")
         source.sql("SELECT acemq.grant_access('dumper', 'backup')")
         file = dump(cluster, source.name, user="dumper")
@@ -197,4 +197,7 @@ def test_into_another_server(cluster, source):
         other.sql("CREATE DATABASE target TEMPLATE template0")
         restore_plain(other, "target", dump(cluster, source.name))
         assert answers(other, "target") == answers(cluster, source.name)
-        assert other.sql("SELECT count(*) FROM acemq.identity", dbname="target") == [(3,)]  # fenced twice
+        if source.is_plain:
+            assert other.sql("SELECT state FROM acemq.status", dbname="target") == [("fenced",)]
+        else:
+            assert other.sql("SELECT count(*) FROM acemq.identity", dbname="target") == [(3,)]  # fenced twice

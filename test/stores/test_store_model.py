@@ -38,6 +38,8 @@ FAULTS = {
 def stores(install_cluster, install):
     """A template database gets no worker, which would purge behind the model's back."""
     with installed_database(install_cluster, "model", install) as db:
+        if not db.is_plain:
+            db.relay_pid()  # a worker that is still starting could not be ended
         db.sql("ALTER DATABASE model IS_TEMPLATE true")
         try:
             await_until(lambda: not db.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
@@ -51,7 +53,10 @@ def stores(install_cluster, install):
 @pytest.mark.parametrize("level", [pytest.param(LEVELS[0], marks=pytest.mark.quick), *LEVELS[1:]])
 def test_the_stores_agree_with_the_model(stores, level, seed):
     model = Model(stores, level, f"{level} {seed}")
-    model.run(STEPS)
+    for _ in range(5):
+        model.run(STEPS)
+        if set(+model.seen) == EVENTS:
+            break
     assert set(+model.seen) == EVENTS
 
 
