@@ -247,7 +247,8 @@ def test_memory_alarm(db, queue, broker):
             time.sleep(2)  # what is counted is how often it wakes up meanwhile
             assert times_slept(pid) - before < 100
     finally:
-        db.reload(scheduler=None)
+        if not db.is_plain:  # a new acemq-relay would not know of the alarm
+            db.reload(scheduler=None)
     with db.vhost.collect(queue) as collector:
         await_until(lambda: set(collector.ids) == set(ids), FLOWS_AGAIN, lambda: f"{len(set(collector.ids))} of 100")
     await_consuming(db)

@@ -89,10 +89,6 @@ def install_of(item):
     return parameters.get("install") or REASONS.get(choice(item))
 
 
-def is_converted(test):
-    return not (test.path.parent / "NOT_CONVERTED").exists()
-
-
 def lists_its_installs(test):
     """Whether the test has a table of cases with a column `install`."""
     return any("install" in re.split(r"\W+", str(marker.args[0])) for marker in test.iter_markers("parametrize"))
@@ -105,7 +101,7 @@ def pytest_generate_tests(metafunc):
     both = test.get_closest_marker("both_installs")
     if both or "both_installs" in metafunc.fixturenames:
         marks = [pytest.mark.long_only] if both and both.kwargs.get("long") else []
-    elif is_converted(test) and uses_database(test):
+    elif uses_database(test):
         marks = [BY_DEFAULT]
     else:
         return
@@ -116,7 +112,7 @@ def pytest_generate_tests(metafunc):
 def pytest_pycollect_makeitem():
     """Check all cases of a function together, before any is deselected."""
     cases = (yield).get_result()
-    if not isinstance(cases, list) or not cases or not is_converted(cases[0]):
+    if not isinstance(cases, list) or not cases:
         return
     reasons = [marker for case in cases for marker in markers(case) if marker.name in REASONS]
     installs = {install_of(case) for case in cases if not case.get_closest_marker("skip")} - {None}
@@ -174,7 +170,7 @@ def follow_install(install, monkeypatch):
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item):
     """After a case has passed, the catalogs of its databases must agree with its id."""
-    if not is_converted(item) or choice(item) in ("compares_installs", "extension_only"):
+    if choice(item) in ("compares_installs", "extension_only"):
         return
     for cluster in {cluster for cluster, _ in Cluster.used}:
         cluster.note_installs()

@@ -152,6 +152,7 @@ def test_a_schema_only_dump_loses_no_update_of_the_settings(plain):
         assert tables_with_rows(copy) == tables_with_rows(plain) >= {"settings", "identity", "schema_registry_seq"}
 
 
+@pytest.mark.compares_installs
 def test_a_restore_without_privileges_is_closed_again(plain):
     public = ("SELECT count(*) > 0, (SELECT ok FROM acemq.doctor() WHERE \"check\" = 'privileges') FROM pg_proc"
               " WHERE pronamespace = 'acemq'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE')")
