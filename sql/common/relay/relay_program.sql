@@ -47,7 +47,8 @@ DECLARE
     ids bigint[];
     old_leases timestamptz[];
     sweep jsonb;
-    places jsonb; -- the position of each id in those two arrays
+    sorted_ids bigint[]; -- for width_bucket(), which is a binary search
+    places bigint[]; -- the position of each of those in `ids` and `old_leases`
 BEGIN
     PERFORM acemq._relay_check_allowed();
     IF (SELECT fenced OR paused FROM acemq._fence()) THEN
@@ -83,12 +84,13 @@ BEGIN
     IF EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)) THEN
         RETURN NEXT;
     ELSIF ids IS NOT NULL THEN
-        SELECT jsonb_object_agg(id, place) INTO places FROM unnest(ids) WITH ORDINALITY AS c (id, place);
+        SELECT array_agg(id), array_agg(place) INTO sorted_ids, places
+        FROM (SELECT * FROM unnest(ids) WITH ORDINALITY AS c (id, place) ORDER BY id) sorted;
         RETURN QUERY
         WITH leased AS (
             UPDATE acemq.outbox o SET leased_by = relay, leased_until = (SELECT clock_timestamp() + lease)
             WHERE o.id = ANY (ids) AND coalesce(retired_at, published_at) IS NULL
-            RETURNING o.*, (places -> o.id::text)::integer AS place)
+            RETURNING o.*, places[width_bucket(o.id::bigint, sorted_ids)] AS place)
         SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
                -- A doubted message goes alone.  After these errors that would only slow down many keys: they
                -- close no channel, or the relay probes the exchange anyway.
