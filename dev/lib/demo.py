@@ -192,6 +192,7 @@ def retry(shop):
 
 def health(shop):
     heading("9. Status")
+    shop.wait_for("SELECT bool_and(ok) FROM acemq.doctor()")
     shop.run("""
         SELECT published, failed, returned, pending FROM acemq.status;
         SELECT "check", ok, detail FROM acemq.doctor();
