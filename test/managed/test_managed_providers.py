@@ -1,6 +1,7 @@
 """What docs/how-to/managed.md says of providers, as far as stock servers can imitate them."""
 
 import re
+import subprocess
 
 import pytest
 
@@ -101,6 +102,35 @@ def test_a_switch_to_an_upgraded_logical_replica_of_all_tables(vhost):
             green.stop()
             start_at_address_of(blue, green)
             check_fenced_until_resumed(shop, relay)
+
+
+@pytest.mark.long_only
+def test_a_move_of_the_structure_and_then_of_the_rows(vhost):
+    """The dumps of a move by logical replication in backups.md, as the owner."""
+    def copy(options):
+        source, target = (f"-h {server.sockets} -p {server.port} -U {OWNER} shop" for server in (old, new))
+        subprocess.run(["bash", "-o", "pipefail", "-c",
+                        f"{old.bin}/pg_dump {options} {source} | {new.bin}/psql -1 -v ON_ERROR_STOP=1 {target}"],
+                       check=True)
+
+    with Cluster(preload=None) as old, Cluster(preload=None) as new:
+        shop = new_shop(old, vhost)
+        shop.sql(f"SET ROLE {OWNER}; UPDATE acemq.settings SET max_attempts = 7")
+        create_roles(new)
+        new.sql(f"CREATE DATABASE shop OWNER {OWNER}")
+        with Relay(shop, vhost, "--lease=1s", PGUSER=OWNER) as relay:
+            consume(shop)
+            copy("--schema-only")
+            publish_numbers(shop, [1])
+            await_effects(shop, 1)
+            call(shop, "relay_pause")
+            copy("-a -n public")  # in place of the subscription
+            copy("-a -n acemq")
+            old.stop()
+            new.stop()
+            start_at_address_of(old, new)
+            check_fenced_until_resumed(shop, relay)
+            assert shop.sql("SELECT max_attempts FROM acemq.settings") == [(7,)]
 
 
 @pytest.mark.long_only
