@@ -147,10 +147,13 @@ def pytest_collection_modifyitems(config, items):
     if config.getoption("--count-installs"):
         print_counts(items)
         pytest.exit("counted", 0)
+    kept = items
     if not config.getoption("--long"):  # before sizes.py numbers the cases for except_every
-        items[:] = [item for item in items if BY_DEFAULT.mark not in item.own_markers]
+        kept = [item for item in kept if BY_DEFAULT.mark not in item.own_markers]
     if config.getoption("--install"):
-        items[:] = [item for item in items if install_of(item) == config.getoption("--install")]
+        kept = [item for item in kept if install_of(item) == config.getoption("--install")]
+    config.hook.pytest_deselected(items=list(set(items) - set(kept)))
+    items[:] = kept
 
 
 @pytest.fixture(autouse=True)

@@ -1,6 +1,6 @@
 """What only acemq-relay has to get right when it calls handlers: outages, poolers, slow calls and DDL.
 
-The tests of consumers that both installs share have the marker both_installs.
+The tests of consumers that both installs share are in test/consumer and test/receiver.
 """
 
 import contextlib
