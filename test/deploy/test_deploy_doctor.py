@@ -93,6 +93,8 @@ def test_the_backlog_of_a_paused_consumer_after_a_deploy(clocked, release, is_ro
     for seconds in 20, 220, 340:
         count_at(db, seconds, ["q"])
     db.sql(finding(db, "unread queues")[1][0])
+    if not release and not is_rolled_back:  # the new consumer has taken over the pause, and the next hint says so
+        db.sql(*finding(db, "unread queues")[1])
     await_moved(db, db.value("SELECT name FROM acemq.consumers"))
     assert [effect["payload"]["n"] for effect in await_effects(db, 5)] == list(range(5))
     await_until(lambda: finding(db, "unread queues") is None, WAIT, interval=0.3)

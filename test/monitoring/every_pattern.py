@@ -13,28 +13,27 @@ CREATE FUNCTION undo(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM fa
 SELECT acemq.declare_queue('echo', 'classic'), acemq.consumer_create('echo', 'echo', 'echo', mode => 'serve');
 SELECT acemq.declare_queue('rows', 'classic'), acemq.outbox_add('', 'rows', '1');
 SELECT acemq.consumer_define('rows', 'rows', 'fail', '{"dead_letters": "table"}');
+"""
+EXTENSION = """
 SELECT acemq.declare_pipeline('line', '{only}');
 SELECT acemq.consumer_create('only', 'line.only', 'echo', mode => 'step', pipeline => 'line');
-"""
-SAGA = """
 SELECT acemq.saga_define('trip', '[{"name": "hotel", "action": "work", "compensation": "undo", "attempts": 1},
                                    {"name": "flight", "action": "fail", "attempts": 1}]');
 """
 
 
 def use_every_pattern(db):
-    """The plain SQL install has no sagas, request() or replay()."""
-    db.sql(SCHEMA if db.is_plain else SCHEMA + SAGA)
+    """The plain SQL install has no sagas, steps of pipelines, request() or replay()."""
+    db.sql(SCHEMA if db.is_plain else SCHEMA + EXTENSION)
     db.sql("SELECT acemq.topology_wait('60 s')")
-    db.sql("SELECT acemq.pipeline_start('line', '1')")
     if db.is_plain:
         consuming.publish(db, 1, "echo")
     else:
-        db.sql("SELECT acemq.request('', 'echo', '1', type => 'ping')")
+        db.sql("SELECT acemq.request('', 'echo', '1', type => 'ping'), acemq.pipeline_start('line', '1')")
         db.sql("SELECT acemq.saga_wait(%s, '60 s')", (db.value("SELECT acemq.saga_start('trip', '{}')"),))
         consuming.publish(db, 1, "echo.dlq")
         db.sql("SELECT acemq.replay('echo.dlq')")
-    consuming.await_consumer(db, "only", acked=1)
+        consuming.await_consumer(db, "only", acked=1)
     consuming.await_consumer(db, "rows", dead_lettered=1)
     consuming.await_consumer(db, "echo", unanswerable=1)
     db.sql("SELECT acemq.outbox_sweep('60 s')")

@@ -36,19 +36,19 @@ def test_patterns_and_their_problems(db):
     use_every_pattern(db)
     consumers = {
         ("queue echo", "", "consumer echo"), ("consumer echo", "", "function public.echo"),
-        ("exchange line", "only", "queue line.only"), ("queue line.only", "", "consumer only"),
-        ("consumer only", "", "function public.echo"),
         ("queue rows", "", "consumer rows"),
         ("consumer rows", "", "function public.fail")}
-    saga = {
+    steps = {
+        ("exchange line", "only", "queue line.only"), ("queue line.only", "", "consumer only"),
+        ("consumer only", "", "function public.echo"),
         ("saga trip", "", "step hotel"), ("step hotel", "", "step flight"),
         ("step hotel", "action", "function public.work"), ("step hotel", "compensation", "function public.undo"),
         ("step flight", "action", "function public.fail")}
-    assert read_diagram(db)[1:] == (consumers if db.is_plain else consumers | saga, set())
+    assert read_diagram(db)[1:] == (consumers if db.is_plain else consumers | steps, set())
 
     db.vhost.declare_exchange("orders")
     db.sql("""SELECT acemq.consumer_create('lost', 'missing', 'work'), acemq.declare_exchange('orders', 'fanout'),
-                     acemq.bind('echo', 'nowhere', 'a.#'), acemq.consumer_pause('only');
+                     acemq.bind('echo', 'nowhere', 'a.#'), acemq.consumer_pause('rows');
               INSERT INTO broken VALUES (true)""")
     problems = {"consumer lost / stopped", "exchange orders / refused",
                 ("exchange nowhere", "a.# / refused", "queue echo")}
@@ -56,7 +56,7 @@ def test_patterns_and_their_problems(db):
         call(db, "saga_start", "trip", "{}")
         problems.add("saga trip / 1 unresolved")
     await_until(lambda: read_diagram(db)[2] == problems, 60, lambda: str(read_diagram(db)), 0.1)
-    assert "consumer only / paused" in read_diagram(db)[0]
+    assert "consumer rows / paused" in read_diagram(db)[0]
 
 
 def test_any_name_stays_text(db):

@@ -36,7 +36,7 @@ def test_a_missing_or_hung_queue_disturbs_nothing(db):
 @pytest.mark.long_only
 def test_counts_go_on_after_a_lost_connection_and_write_no_wal(db):
     with Proxy(db.vhost.broker.port) as proxy:
-        db.configure(url=db.vhost.url(password=db.vhost.broker.password, port=proxy.port))
+        db.configure(url=db.vhost.url(password=db.vhost.broker.password if db.is_plain else None, port=proxy.port))
         call(db, "declare_queue", "q", "classic")
         await_queues(db, {"q": (0, 0), "q.dlq": (0, 0)})
         proxy.end_links()

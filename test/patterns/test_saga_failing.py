@@ -1,5 +1,7 @@
 """The doctor reports a step at which run after run fails, unless that is business."""
 
+import pathlib
+
 import pytest
 
 from checks import await_until
@@ -143,3 +145,13 @@ def test_an_error_is_erased_with_its_run(app, by):
     assert "old secret" not in errors() and "recent" in findings(app)[CHECK]
     call(app, "saga_purge", "0")
     assert errors() == "" and "its runs have been purged" in findings(app)[CHECK]
+
+
+def test_the_update_forgets_waits_and_the_errors_of_purged_runs(app):
+    define(app, local(app, "a"))
+    start(app, a=FAIL)
+    drain(app)
+    app.sql("""INSERT INTO acemq.saga_failure SELECT 's', 'a', gen_random_uuid(), error
+               FROM unnest(ARRAY['timed out waiting for the signal "paid"', 'secret']) error""")
+    app.sql((pathlib.Path(__file__).parents[2] / "sql/migrations/0.9.1/30_saga_failures.extension.sql").read_text())
+    assert app.sql("SELECT error FROM acemq.saga_failure ORDER BY 1") == [("",), ("division by zero",)]

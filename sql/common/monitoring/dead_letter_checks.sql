@@ -53,6 +53,7 @@ AS $$
             'Then call the handler with each row''s payload, and acemq.dead_letter_discard() in the '
             'same transaction.'
         ELSE concat(
+            CASE WHEN mode IS NULL THEN 'Their consumer was removed, so a retry needs it or a successor.  ' END,
             'Remove those that must not take effect with acemq.dead_letter_discard()',
             CASE WHEN is_ordered THEN ', such as one that a later message of its key has replaced' END,
             '.  Then run SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters WHERE consumer = ',
