@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import os
 import re
 import subprocess
@@ -152,7 +153,7 @@ def test_every_query_of_the_dashboard_has_data(shop, prometheus):
         query = query.replace("$__rate_interval", "10s").replace("$instance", ".*").replace("$datname", "shop")
         assert "$" not in query
         if shop.is_plain and NOT_IN_PLAIN.search(query):
-            assert not prometheus.query(query), query
+            assert all(math.isnan(value) for _, value in prometheus.query(query)), query
         else:
             await_until(lambda query=query: prometheus.query(query), 20, f"data for {query}")
 
