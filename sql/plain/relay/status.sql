@@ -27,7 +27,10 @@ BEGIN
                (SELECT count(*) FROM acemq.outbox WHERE retired_at IS NOT NULL) AS retired
         FROM (SELECT count(*) AS counted FROM (SELECT FROM unscheduled UNION ALL SELECT FROM scheduled LIMIT 100000) p) c,
              least((SELECT created_at FROM unscheduled ORDER BY id LIMIT 1),
-                   (SELECT min(not_before) FROM scheduled WHERE not_before <= at)) oldest
+                   (SELECT min(not_before) FROM scheduled WHERE not_before <= at),
+                   -- A consumer's copy that the broker keeps refusing looks as if it were not due.
+                   (SELECT min(created_at) FROM pending
+                    WHERE properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL)) oldest
         LEFT JOIN (SELECT greatest(created_at, not_before) AS held_since,
                           concat((SELECT nullif(count(DISTINCT acemq._lane(
                                              ordering_key, ladder_due_at > at, exchange, routing_key)), 1) || ' lanes are held, the longest: '
