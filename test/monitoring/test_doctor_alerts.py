@@ -44,9 +44,10 @@ def incident(series, minutes, *alerts):
                              for name, value in {IDLE: 0, **series}.items()]}
 
 
-def evaluate(directory, cases):
+def evaluate(directory, cases, every):
     path = directory / "cases.yaml"
-    path.write_text(yaml.safe_dump({"rule_files": [f"{MONITORING}/alerts.yaml"], "tests": cases}))
+    path.write_text(yaml.safe_dump({"rule_files": [f"{MONITORING}/alerts.yaml"], "evaluation_interval": every,
+                                    "tests": cases}))
     result = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
 
@@ -60,15 +61,16 @@ def checks_in_the_source():
 
 def test_every_check_has_a_rule_or_a_reason(tmp_path):
     assert sorted([*PAGES, *TICKETS]) == sorted(checks_in_the_source())
-    cases = []
+    cases = {}
     for check, cell in (PAGES | TICKETS).items():
         alerts = re.findall(r"`(\w+)`", cell)
         assert alerts or (check in TICKETS and cell.startswith("none, because ")), check
         for alert in alerts:
             assert RULES[alert]["labels"]["severity"] == ("critical" if check in PAGES else "warning"), check
-        minutes = 6 if check in PAGES else 361 if check == "old snapshots" else 61
-        cases.append(incident(failing(check) | OTHER_METRICS.get(check, {}), minutes, *alerts))
-    evaluate(tmp_path, cases)
+        minutes = 5 if check in PAGES else 360 if check == "old snapshots" else 60
+        cases[check] = incident(failing(check) | OTHER_METRICS.get(check, {}), minutes, *alerts)
+    evaluate(tmp_path, [cases[check] for check in PAGES], every="5m")
+    evaluate(tmp_path, [cases[check] for check in TICKETS], every="1h")
     assert [alert for alert in RULES if alert not in read("README.md")] == []
 
 
@@ -81,7 +83,7 @@ def test_an_incident_has_one_alert_and_routine_has_none(tmp_path):
         incident(failing("not paused", "broker", "consumers", "scheduler") | {paused: 1}, 30),
         incident(failing("old snapshots"), 180),
         incident({}, 20, "AcemqDoctorSilent"),
-        incident({'acemq_doctor_failing{step="broker"}': 0}, 20, "AcemqDoctorSilent")])
+        incident({'acemq_doctor_failing{step="broker"}': 0}, 20, "AcemqDoctorSilent")], every="5m")
 
 
 def grant_metrics(db, name):

@@ -1,6 +1,7 @@
 """Routine work and business failures, in a seeded order and under traffic, fail no check that is a page.
 
-The exception is the manual's: a pause or a reconnect fails the checks of the connection while it lasts.
+The exceptions are those of the manual, and must end by themselves: a pause or a reconnect fails the checks of the
+connection, and a consumer waits briefly when it is new or passes to another process.
 """
 
 import contextlib
@@ -59,6 +60,7 @@ class Day:
         self.db, self.others, self.random = db, others, random.Random(seed)
         self.orders = self.requests = self.declined = 0
         self.excused = set()
+        self.may_wait = False
 
     def order(self, count=1, session=None):
         query = ("SELECT acemq.outbox_add('shop', 'placed', jsonb_build_object('n', n, 'key', n % 5))"
@@ -80,6 +82,8 @@ class Day:
                 self.order()
                 self.sell(self.random.random() < 0.3)
             found = findings(self.db)
+            if self.may_wait and " is waiting: " in found.get("consumers", ""):
+                del found["consumers"]
             assert not found.keys() & PAGES - self.excused, found
             return condition()
 
@@ -98,11 +102,18 @@ class Day:
         self.until(lambda: self.db.value(done, (now,)), traffic)
 
     def release(self, name="billing", queue="billing"):
-        self.db.sql(DEFINITIONS, {"name": name, "queue": queue})
-        ready = "SELECT bool_and(state = 'consuming' AND moving_from IS NULL) FROM acemq.consumers"
-        if self.db.is_plain:  # a new consumer is unserved until the next poll
-            await_consumer(self.db, name, problem=None)
-        self.until(lambda: self.db.value(ready))
+        with self.handing_over():
+            self.db.sql(DEFINITIONS, {"name": name, "queue": queue})
+
+    @contextlib.contextmanager
+    def handing_over(self):
+        self.may_wait = True
+        yield
+        self.until(lambda: self.db.value("SELECT bool_and(moving_from IS NULL) FROM acemq.consumers"))
+        self.catch_up()
+        self.until(lambda: self.db.value("SELECT bool_and(state = 'consuming') FROM acemq.consumers")
+                   and "consumers" not in findings(self.db))
+        self.may_wait = False
 
     @contextlib.contextmanager
     def reconnecting(self, *checks):
@@ -174,7 +185,7 @@ def pause_and_shrink_the_outbox(day):
 
 def rotate_the_password_and_restart(day):
     secret = day.db.cluster.secret_file("rotated", day.db.vhost.broker.password)
-    with contextlib.nullcontext() if day.db.is_plain else day.reconnecting("worker"):
+    with day.handing_over() if day.db.is_plain else day.reconnecting("worker"):
         for other in day.others:
             other.stop()
             day.trade(1)
