@@ -10,7 +10,7 @@ from managed import OWNER, plain_database, script
 
 pytestmark = pytest.mark.plain_only("these are the claims of acemq-relay")
 
-MESSAGES_PER_POLL = 5000  # the manual's second for each 50,000, at ten polls a second
+MESSAGES_PER_POLL = 5000  # nearly the manual's 60,000 a second, at ten polls a second
 
 
 def seeds(in_gate):

@@ -18,7 +18,8 @@ BEGIN
     INTO c.held_lanes, c.held_routes
     FROM acemq.outbox o, acemq._facts(o, c) WHERE o.id = ANY (stalled);
 END $$;
-COMMENT ON FUNCTION acemq._with_holds IS 'internal: notes the lanes and routes that a claim has to skip';
+COMMENT ON FUNCTION acemq._with_holds IS
+    'internal: notes the lanes and routes that a claim has to skip';
 
 -- Step 3.  A message that is slow to leave stays in the window, and must not fill it.  The claim need
 -- not know which ones those are: the more its lane, route and exchange have in the window, the more

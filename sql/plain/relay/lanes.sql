@@ -82,7 +82,8 @@ LANGUAGE sql STABLE AS $$
         FROM acemq.outbox o, acemq._facts(o, c) f WHERE o.id = ANY (c.holding) GROUP BY 1, 2, 3, 4)
     SELECT id, dense_rank() OVER (ORDER BY lane), dense_rank() OVER (ORDER BY exchange, route),
            dense_rank() OVER (ORDER BY exchange), room, is_strict, has_failed, waits, lease, locker
-    FROM message WINDOW so_far AS (PARTITION BY lane ORDER BY place NULLS FIRST, id ROWS UNBOUNDED PRECEDING)
+    FROM message
+    WINDOW so_far AS (PARTITION BY lane ORDER BY place NULLS FIRST, id ROWS UNBOUNDED PRECEDING)
     -- Without a sweep there are few messages, and the oldest comes first.
     ORDER BY CASE WHEN coalesce(immediate.state, scheduled.state) IS NOT NULL
                   THEN count(id) OVER so_far << 32 | turn END, place NULLS FIRST, id

@@ -158,7 +158,8 @@ RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN is_full AND lanes.swept && taken THEN lanes.state
                 ELSE lanes.state - 'is_draining' END
 $$;
-COMMENT ON FUNCTION acemq._after_claim IS 'internal: ends the drain of a sweep unless it makes progress';
+COMMENT ON FUNCTION acemq._after_claim IS
+    'internal: ends the drain of a sweep unless it makes progress';
 
 -- Sweeps each kind of which `many` messages are due.  *News* is whatever may have freed a lane:
 -- a message was added, committed or released, a hold or a back-off has ended, or a message fell due.
