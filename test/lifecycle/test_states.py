@@ -46,12 +46,12 @@ def add(db, ledger, count, body="1", *settings):
     return took
 
 
-def use_url(db, url):
+def use_port(db, port):
     """The extension's worker is not waited for: the test is to go on while that hangs in its first attempt to connect."""
     if db.is_plain:
-        db.configure(url=url)
+        db.configure(url=db.vhost.url(port=port, password=db.vhost.broker.password))
     else:
-        db.sql(f"ALTER DATABASE {db.name} SET acemq.url = %s", (url,))
+        db.sql(f"ALTER DATABASE {db.name} SET acemq.url = %s", (db.vhost.url(port=port),))
         db.sql("SELECT acemq.worker_restart()")
 
 
@@ -232,12 +232,12 @@ def test_frozen_in_the_first_request_of_the_scheduler(db, broker, queue, long_ru
     """It has sent a declaration and waits for the answer, while the relay's connection is well."""
     ledger = Ledger()
     with Line(broker.port, silent_after=b"acemq.schedule") as line:
-        use_url(db, db.vhost.url(port=line.port))
+        use_port(db, line.port)
         assert line.silent.wait(15), "the scheduler has begun to declare"
         seconds = check_everything(db, ledger, idle, 6 if long_run else 1)
     report(capsys, "first request of the scheduler", seconds)
     db.cluster.start()
-    use_url(db, db.vhost.url())
+    use_port(db, broker.port)
     with db.vhost.collect(queue) as collector:
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "everything came")
 
@@ -252,7 +252,7 @@ def test_frozen_at_every_step_of_connecting(db, broker, queue, long_run):
             continue
         db.cluster.ensure_running()
         with Line(broker.port, silent_after=request) as line:
-            use_url(db, db.vhost.url(port=line.port))
+            use_port(db, line.port)
             db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
             assert line.silent.wait(15), name
             assert drop_another_database(db.cluster) < DROPPED, name
@@ -346,7 +346,7 @@ def test_broker_back_how_soon_the_first_confirm(db, broker, queue, long_run, cap
     """From the moment the port answers; it was away long enough for the longest wait between attempts."""
     took = []
     with Line(broker.port) as line:
-        db.configure(url=db.vhost.url(port=line.port))
+        db.configure(url=db.vhost.url(port=line.port, password=broker.password if db.is_plain else None))
         for _ in range(10 if long_run else 2):
             db.await_state("idle")
             line.down()
