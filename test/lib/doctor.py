@@ -61,7 +61,7 @@ def hint(db, check):
 
 def statements(db, check):
     """What the hint says to run, as it is printed; nothing if the check passes."""
-    return re.findall(r"run (SELECT .*?[;.])(?=  |$)", hint(db, check) or "")
+    return re.findall(r"(?:run|with) (SELECT .*?[;.])(?=  |$)", hint(db, check) or "")
 
 
 def documented(heading):
