@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import re
 import subprocess
 import time
 
@@ -132,7 +133,9 @@ def test_a_handler_gets_no_setting_that_another_client_has_left(plain, vhost, co
         publish_numbers(plain, range(handled, handled + 4))
         eventually(lambda: plain.sql("TABLE acemq.dead_letters") or len(effects(plain)) == handled + 4)
         assert plain.sql("SELECT error FROM acemq.dead_letters") == []
+        assert plain.value("SELECT count(*) FROM seen") == handled + 4
 
+    mark = plain.cluster.log_mark()
     with role(plain, "consumer") as other, pool(plain.cluster, connect_query=connect_query) as pooler:
         plain.sql(f"""CREATE TABLE seen (who text, tenant text, settings jsonb); GRANT ALL ON seen TO PUBLIC;
                       GRANT {other} TO {OPERATOR}; ALTER DATABASE {plain.name} SET work_mem = '7MB'""")
@@ -141,7 +144,8 @@ def test_a_handler_gets_no_setting_that_another_client_has_left(plain, vhost, co
         with relay(plain, **pooler.environment()) as process:
             handle_some()
             for statement in ("pg_dump", "pg_dump", "SET search_path = nowhere", "SET app.tenant = 'b'",
-                              f"SET ROLE {other}", "SET work_mem = '1MB'; SET TimeZone = 'Asia/Tokyo'"):
+                              f"SET ROLE {other}", "SET work_mem = '1MB'; SET TimeZone = 'Asia/Tokyo'",
+                              "CREATE TEMP TABLE IF NOT EXISTS seen (LIKE public.seen)"):
                 leave(statement)
                 handle_some()
                 process.stop()
@@ -152,6 +156,8 @@ def test_a_handler_gets_no_setting_that_another_client_has_left(plain, vhost, co
     assert plain.sql("SELECT DISTINCT who, tenant, settings ->> 'work_mem' FROM seen") == [
         (OPERATOR, connect_query and "a", "7168")]
     assert plain.sql("SELECT key FROM seen, jsonb_each(settings) GROUP BY key HAVING count(DISTINCT value) > 1") == []
+    adopted = set(re.findall("settings of a pooled session: (.*)", plain.cluster.log_since(mark)))
+    assert adopted == ({"app.tenant, search_path"} if connect_query else set())
 
 
 @pytest.mark.long_only

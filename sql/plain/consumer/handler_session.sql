@@ -7,6 +7,7 @@
 -- Another client may have left settings too, as pg_dump leaves an empty search_path.  In a session that handlers have
 -- used before, they are reset.  In any other, nothing tells them from the pooler's, except that the pooler makes its own
 -- in each new session.  So a session with unfamiliar settings is ended, and they count only if a newer one has them too.
+-- Busy clients can reach every new session first, which only the user knows, so that gives a warning.
 
 -- PostgreSQL does not list custom settings such as app.tenant.  So this takes the string constants of whatever calls
 -- current_setting(), whose OIDs are 2077 and 3294.  Stored expressions are read as they are, because pg_get_expr()
@@ -96,6 +97,9 @@ BEGIN
         IF is_familiar THEN
             PERFORM acemq._consume_finish(settings::text, NULL);
         ELSE
+            -- Another client's temporary table would take the writes to a table of the same name.
+            EXECUTE 'CLOSE ALL';
+            DISCARD TEMP;
             names := ARRAY(SELECT name FROM pg_settings
                            WHERE source = 'session' AND setting IS DISTINCT FROM reset_val
                              AND 'NO_RESET_ALL' <> ALL (pg_settings_get_flags(name))
@@ -122,6 +126,12 @@ BEGIN
     is_outdated := (SELECT backend_start < changed_at FROM pg_stat_get_activity(backend));
     IF NOT is_familiar AND is_outdated IS NOT TRUE THEN
         PERFORM set_config('acemq_handler.settings', settings::text, false);
+        IF unusual <> '{}' THEN
+            RAISE WARNING 'acemq handlers use the settings of a pooled session: %',
+                array_to_string((unusual::text[])[:][1:1], ', ')
+                USING HINT = 'Unless the pooler makes these settings, run the handlers as a role '
+                             'that no other client uses.';
+        END IF;
     END IF;
     PERFORM set_config('acemq_handler.outdated', is_outdated::text, false);
     snapshot := pg_current_snapshot();
