@@ -13,6 +13,8 @@ from checkout import GIT, TOP, committed_copy, run
 from pgxn_meta import faults_of
 from private_server import PrivateServer
 
+pytestmark = pytest.mark.extension_only("the archive is built and checked as an extension")
+
 
 @pytest.fixture(scope="module")
 def meta():
@@ -71,7 +73,6 @@ def test_no_archive_without_a_checkout(archive, meta, tmp_path):
     assert "git checkout" in run("make", "dist", cwd=tmp_path / f"acemq-{meta['version']}", code=2)
 
 
-@pytest.mark.extension_only("it builds and checks the extension")
 def test_only_what_is_committed(server, archive, repository):
     """A change that is not committed would be missing, so there is no archive then."""
     before = os.stat(archive).st_mtime_ns
@@ -85,7 +86,6 @@ def test_only_what_is_committed(server, archive, repository):
 
 
 @pytest.mark.long_only
-@pytest.mark.extension_only("it builds and checks the extension")
 def test_builds_installs_and_checks_from_itself(archive, meta):
     """With nothing of this tree: no object files, no installed library."""
     work = processes.new_dir("unpacked", mode=0o755)
