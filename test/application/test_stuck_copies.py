@@ -7,7 +7,8 @@ from checks import await_until
 from consuming import WAIT, call, consume, publish, role
 
 
-def test_a_stuck_copy_is_reported_until_it_is_discarded_or_released(db):
+@pytest.mark.parametrize("release_all", [False, pytest.param(True, marks=pytest.mark.long_only)])
+def test_a_stuck_copy_is_reported_until_it_is_discarded_or_released(db, release_all):
     db.configure(max_attempts=1, retry_delay="1h", retry_delay_max="1h")
     db.vhost.declare("q.dlq", x_max_length=0, x_overflow="reject-publish")
     consume(db, "RAISE 'no';")
@@ -26,7 +27,8 @@ def test_a_stuck_copy_is_reported_until_it_is_discarded_or_released(db):
     with role(db, "operator") as name:
         db.sql(f"SET ROLE {name}")
         first, second = db.value("SELECT array_agg(message_id ORDER BY id) FROM acemq.outbox_pending")
-        assert call(db, "outbox_discard", first, "a test") and call(db, "outbox_release", second)
+        assert call(db, "outbox_discard", first, "a test")
+        assert call(db, "outbox_release_all") == 1 if release_all else call(db, "outbox_release", second)
     call(db, "outbox_sweep", "60 s")
     assert [m.body for m in db.vhost.drain("q.dlq")] == [b"2"]
     await_until(lambda: db.value(healthy) and db.status()["pending"] == 0, WAIT, db.status)

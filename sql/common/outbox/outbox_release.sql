@@ -1,7 +1,7 @@
 -- Putting messages that have failed back into their lanes.
 -- Every statement on the table goes through _on_outbox(): see sql/extension/outbox/hooks.sql.
 
--- A stuck copy has its back-off in not_before too.
+-- A stuck copy has its back-off in not_before too, and with acemq-relay only there.
 CREATE OR REPLACE FUNCTION acemq._release(condition text, argument text) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     released record;
@@ -10,12 +10,16 @@ BEGIN
         WITH failed AS (
             SELECT id, retired_at IS NOT NULL AS was_retired FROM acemq.outbox
             WHERE id = ANY (ARRAY(SELECT id FROM acemq.outbox WHERE %s))
-              AND (published_at IS NULL AND (retired_at IS NOT NULL OR attempts > 0 AND next_attempt_at > clock_timestamp())) IS TRUE
+              AND (published_at IS NULL AND (retired_at IS NOT NULL OR attempts > 0 AND
+                   coalesce(next_attempt_at, CASE WHEN properties IS NOT NULL THEN not_before END)
+                   > clock_timestamp())) IS TRUE
             ORDER BY id FOR NO KEY UPDATE),
         changed AS (
             UPDATE acemq.outbox
             SET attempts = 0, early_tries = NULL, last_error = NULL, retired_at = NULL,
-                next_attempt_at = NULL, not_before = nullif(not_before, next_attempt_at)
+                next_attempt_at = NULL,
+                not_before = CASE WHEN coalesce(retired_at, next_attempt_at) IS NULL
+                                  THEN clock_timestamp() ELSE nullif(not_before, next_attempt_at) END
             WHERE id = ANY (ARRAY(SELECT id FROM failed)) RETURNING id)
         SELECT array_agg(id::bigint), count(*), count(*) FILTER (WHERE id IN (SELECT id FROM failed WHERE was_retired)) FROM changed
         $q$, condition), to_jsonb(argument)) AS r (ids bigint[], total bigint, retired bigint);
@@ -56,7 +60,11 @@ CREATE OR REPLACE FUNCTION acemq.outbox_release_all(exchange text DEFAULT NULL) 
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    RETURN acemq._release(concat('(retired_at IS NOT NULL OR next_attempt_at IS NOT NULL)',
+    -- The third condition is that of the index outbox_stuck.
+    RETURN acemq._release(concat($q$ (retired_at IS NOT NULL OR next_attempt_at IS NOT NULL
+                                      OR properties IS NOT NULL AND mandatory IS NOT TRUE
+                                         AND last_error IS NOT NULL
+                                         AND retired_at IS NULL AND published_at IS NULL) $q$,
                                  CASE WHEN exchange IS NOT NULL THEN $q$ AND exchange = $1 #>> '{}' $q$ END), coalesce(exchange, ''));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_release_all(text) IS
