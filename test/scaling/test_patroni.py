@@ -144,7 +144,12 @@ def test_ten_leader_changes(broker, install):
             await_member(members, "sync")
             if how:
                 print(time.strftime("%X"), how, "after", len(committed), "messages")
-                leader = change_leader(members, leader, how)
+                deposed, leader = leader, change_leader(members, leader, how)
+                if (install, how) == ("plain", "Patroni killed"):
+                    # acemq-relay stays with a writable server, until its Patroni is back and stops it.
+                    relay = "SELECT FROM pg_stat_activity WHERE application_name = 'acemq-relay'"
+                    assert deposed.sql(relay) and not leader.sql(relay)
+                    deposed.start()
         stop.set()
         producer.join(60)
 
