@@ -104,7 +104,7 @@ acemq_settle_leased(PG_FUNCTION_ARGS)
 	                         {INT8OID, TEXTOID}};
 	static SavedPlan remove = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
 	static SavedPlan keep = {"UPDATE acemq.outbox SET published_at = clock_timestamp(), next_attempt_at = NULL,"
-	                         " leased_until = NULL, leased_by = NULL WHERE id = $1",
+	                         " attempts = abs(attempts), leased_until = NULL, leased_by = NULL WHERE id = $1",
 	                         1,
 	                         {INT8OID}};
 	Datum values[] = {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)};

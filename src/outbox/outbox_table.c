@@ -79,7 +79,6 @@ static const ColumnRule column_rules[OUTBOX_COLUMNS] = {
     [OUTBOX_LAST_ERROR] = {"last_error", TEXTOID, false, true},
     [OUTBOX_PROPERTIES] = {"properties", BYTEAOID, false, false},
     [OUTBOX_MANDATORY] = {"mandatory", BOOLOID, false, false},
-    [OUTBOX_EARLY_TRIES] = {"early_tries", INT2OID, false, true},
 };
 
 static Oid outbox = InvalidOid; /* the table */
@@ -133,18 +132,12 @@ acemq_outbox_changed(PG_FUNCTION_ARGS)
 	return PointerGetDatum(NULL);
 }
 
-/* Any but our own, which have nothing to do for a new message. */
+/* Any but the one above. */
 static bool
 has_other_triggers(Relation rel)
 {
-	for (int i = 0; rel->trigdesc != NULL && i < rel->trigdesc->numtriggers; i++)
-	{
-		const char *function = get_func_name(rel->trigdesc->triggers[i].tgfoid);
-
-		if (strcmp(function, "_outbox_changed") != 0 && strcmp(function, "_restore_early_try") != 0)
-			return true;
-	}
-	return false;
+	return rel->trigdesc != NULL && (rel->trigdesc->numtriggers > 1 ||
+	                                 strcmp(get_func_name(rel->trigdesc->triggers[0].tgfoid), "_outbox_changed") != 0);
 }
 
 /*

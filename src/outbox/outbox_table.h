@@ -46,7 +46,6 @@ typedef enum OutboxColumn
 	OUTBOX_LAST_ERROR,
 	OUTBOX_PROPERTIES, /* this and the next are missing until 0.1.0's table is updated */
 	OUTBOX_MANDATORY,
-	OUTBOX_EARLY_TRIES,
 	OUTBOX_COLUMNS
 } OutboxColumn;
 

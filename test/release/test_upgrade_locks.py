@@ -146,9 +146,10 @@ def test_overlapping_transactions(own_cluster, install, release, transactions, s
 
 
 @pytest.mark.parametrize("install, release, work", [
-    ("extension", PREVIOUS, "SELECT 1"), ("plain", None, STATEMENTS["add"]), ("plain", "0.7.0", "SELECT 1")])
+    ("extension", PREVIOUS, STATEMENTS["add"]), ("plain", PREVIOUS, STATEMENTS["add"]),
+    ("plain", None, STATEMENTS["add"]), ("plain", "0.7.0", "SELECT 1")])
 def test_it_does_not_wait_for_producers(own_cluster, install, release, work):
-    """Only a change of the outbox's columns or indexes has to, and that still lets the stores be used."""
+    """Only a change of the outbox's indexes has to, and that still lets the stores be used."""
     with upgrading(own_cluster, install, release) as (db, connection, statement):
         fetch(db.connect(), work + ", acemq.idempotency_claim('k'), acemq.claim_check_put('1')")
         fetch(connection, "SET lock_timeout = '10 s';" + statement)

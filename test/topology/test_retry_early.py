@@ -108,17 +108,23 @@ def test_a_message_that_an_early_try_has_sent_keeps_its_attempts(site):
     assert sent == [(1,)]
 
 
-@pytest.mark.parametrize("declarations", [1, 3])
-def test_an_own_relay_gets_the_early_tries(site, declarations):
+def test_an_own_relay_gets_the_early_try(site):
     """One more failed attempt would retire the message."""
+    site.sql("SET acemq.outbox_retention = '1h'" if site.built_in
+             else "UPDATE acemq.settings SET outbox_retention = '1h'")
     site.sql(f"SELECT {QUEUE}; INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, next_attempt_at,"
              " last_error) VALUES ('', 'q', '', 9, now() + interval '4 min', 'NO_ROUTE')")
     site.sql("SELECT acemq.relay_pause()")
     before = site.sql("TABLE acemq.outbox_pending")
-    site.sql("SELECT acemq._retry_early(ARRAY(SELECT revision FROM acemq.declaration), '{}');" * declarations)
+    declared = "SELECT acemq._retry_early(ARRAY(SELECT revision FROM acemq.declaration), '{}')"
+    site.sql(declared)
     fail = "SELECT attempts, acemq.outbox_mark_failed(id, 'NO_ROUTE') FROM acemq.outbox_claim()"
-    assert sum((site.sql(fail) for _ in range(3)), []) == [(9, True)] * min(declarations, 2)
+    assert site.sql(fail) + site.sql(fail) == [(9, True)]
     assert site.sql("TABLE acemq.outbox_pending") == before
+
+    site.sql(declared)
+    site.sql("SELECT acemq.outbox_mark_published(id) FROM acemq.outbox_claim()")
+    assert site.sql("SELECT attempts FROM acemq.outbox WHERE published_at IS NOT NULL") == [(9,)]
 
 
 @pytest.mark.long_only
@@ -133,7 +139,7 @@ def test_the_work_does_not_grow_with_routing_keys_times_bindings(site):
         with site.connect() as session:
             fetch(session, "SET track_functions = 'all';"
                            "SELECT acemq._retry_early(ARRAY(SELECT revision FROM acemq.declaration), '{}')")
-            assert fetch(session, "SELECT count(*) FROM acemq.outbox WHERE early_tries = 1") == [(keys,)]
+            assert fetch(session, "SELECT count(*) FROM acemq.outbox WHERE attempts < 0") == [(keys,)]
             return fetch(session, "SELECT sum(calls) FROM pg_stat_xact_user_functions")[0][0]
 
     few = calls(200, 50)

@@ -171,7 +171,7 @@ void
 store_kept_until(const int64 *ids, int count, TimestampTz *until)
 {
 	static SavedPlan statement = {
-	    "SELECT id, GREATEST(CASE WHEN early_tries IS NULL THEN next_attempt_at END, leased_until)"
+	    "SELECT id, GREATEST(CASE WHEN attempts OPERATOR(pg_catalog.>=) 0 THEN next_attempt_at END, leased_until)"
 	    " FROM acemq.outbox"
 	    " WHERE id OPERATOR(pg_catalog.=) ANY ($1) AND retired_at IS NULL AND published_at IS NULL ORDER BY id",
 	    1,

@@ -59,9 +59,9 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->leased_until = read_time(&fields, OUTBOX_LEASED_UNTIL);
 	row->attempts = (int) read_int(&fields, OUTBOX_ATTEMPTS, INT4OID, 0);
 	/* An early try (retry_early.sql) is like a repeat of the last attempt. */
-	if (!fields.nulls[OUTBOX_EARLY_TRIES])
+	if (row->attempts < 0)
 	{
-		row->attempts--;
+		row->attempts = -1 - row->attempts;
 		row->planned_at = row->next_attempt_at;
 		row->next_attempt_at = 0;
 	}

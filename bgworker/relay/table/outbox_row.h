@@ -83,7 +83,7 @@ typedef struct OutboxRow
 	"id, created_at, attempts, version, persistent, caller_id, message_id, exchange, routing_key, content_type, body," \
 	" headers, type, origin, correlation_id, causation_id, reply_to, ordering_key, expiration, priority, not_before,"  \
 	" ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, properties,"      \
-	" mandatory, early_tries, xmax"
+	" mandatory, xmax"
 
 /* From a tuple with these columns.  Texts are in the current context; body and headers come with the copy. */
 extern void outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc);

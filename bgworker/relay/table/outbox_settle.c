@@ -75,7 +75,8 @@ remove_rows(const int64 *ids, int count)
 	static SavedPlan delete_rows = {
 	    "DELETE FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) ANY ($1)", 1, {INT8ARRAYOID}};
 	static SavedPlan mark_rows = {
-	    "UPDATE acemq.outbox SET published_at = pg_catalog.clock_timestamp(), next_attempt_at = NULL"
+	    "UPDATE acemq.outbox SET published_at = pg_catalog.clock_timestamp(), next_attempt_at = NULL,"
+	    " attempts = pg_catalog.abs(attempts)"
 	    " WHERE id OPERATOR(pg_catalog.=) ANY ($1) AND published_at IS NULL",
 	    1,
 	    {INT8ARRAYOID}};
@@ -150,8 +151,8 @@ store_fail(const StoreFailure *failure)
 {
 	static SavedPlan statement = {
 	    "UPDATE acemq.outbox SET last_error = COALESCE($3, last_error), next_attempt_at = $4,"
-	    " attempts = CASE WHEN early_tries IS NULL THEN $2 ELSE attempts END,"
-	    " early_tries = CASE WHEN early_tries OPERATOR(pg_catalog.>) 1 THEN 1 END,"
+	    /* A declaration has come during an early try, which is therefore repeated (retry_early.sql). */
+	    " attempts = CASE WHEN attempts OPERATOR(pg_catalog.<) 0 AND last_error IS NULL THEN attempts ELSE $2 END,"
 	    " leased_until = NULL, leased_by = NULL, not_before = CASE WHEN $7 THEN $4 ELSE not_before END,"
 	    " retired_at = CASE WHEN $5 THEN pg_catalog.clock_timestamp() END,"
 	    " ladder_due_at = CASE WHEN NOT $6 THEN ladder_due_at END WHERE id OPERATOR(pg_catalog.=) $1",
@@ -187,7 +188,7 @@ store_dead_letter(int64 id, WireBytes properties)
 {
 	static SavedPlan statement = {
 	    "UPDATE acemq.outbox SET exchange = '', routing_key = pg_catalog.concat(reply_to, '.dlq'), reply_to = NULL,"
-	    " properties = $2, attempts = 0, early_tries = NULL, last_error = NULL WHERE id OPERATOR(pg_catalog.=) $1",
+	    " properties = $2, attempts = 0, last_error = NULL WHERE id OPERATOR(pg_catalog.=) $1",
 	    2,
 	    {INT8OID, BYTEAOID}};
 	Datum values[] = {Int64GetDatum(id), PointerGetDatum(cstring_to_text_with_len(properties.data, properties.len))};

@@ -238,7 +238,7 @@ can_lock(const OutboxRow *row)
 {
 	static SavedPlan statement = {
 	    "SELECT 1 FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) $1 AND retired_at IS NULL AND published_at IS NULL"
-	    " AND (attempts OPERATOR(pg_catalog.-) pg_catalog.num_nonnulls(early_tries)) OPERATOR(pg_catalog.=) $2"
+	    " AND GREATEST(attempts, -1 OPERATOR(pg_catalog.-) attempts) OPERATOR(pg_catalog.=) $2"
 	    " AND (leased_until IS NULL OR leased_until OPERATOR(pg_catalog.<=) $3) FOR UPDATE SKIP LOCKED",
 	    3,
 	    {INT8OID, INT4OID, TIMESTAMPTZOID}};

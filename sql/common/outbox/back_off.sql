@@ -1,11 +1,13 @@
 -- How long a message waits after a failed attempt.  The built-in relay has the same in relay_settle.c.
 
--- After an early try (retry_early.sql) the back-off ends as `planned`.  Otherwise that is NULL.
+-- A negative number of attempts marks an early try (retry_early.sql), which leaves the back-off as it was.
 CREATE OR REPLACE FUNCTION acemq._back_off_end(
     attempts integer, planned timestamptz, at timestamptz, first_delay interval, longest_delay interval)
 RETURNS timestamptz LANGUAGE sql STABLE AS $$
-    SELECT coalesce(planned, at + make_interval(secs => least(
-        extract(epoch FROM first_delay) * 2 ^ least(attempts, 40), extract(epoch FROM longest_delay))))
+    SELECT CASE WHEN attempts < 0 THEN planned
+                ELSE at + make_interval(secs => least(
+                    extract(epoch FROM first_delay) * 2 ^ least(attempts, 40),
+                    extract(epoch FROM longest_delay))) END
 $$;
 COMMENT ON FUNCTION acemq._back_off_end IS 'internal: when a message that has just failed is tried again';
 

@@ -72,8 +72,7 @@ BEGIN
                        CASE WHEN ordering_key IS NOT NULL THEN 'k' || ordering_key WHEN ladder_due_at IS NOT NULL THEN 'eacemq.schedule'
                             WHEN exchange <> '' THEN 'e' || exchange ELSE 'q' || routing_key END COLLATE "C" AS lane,
                        leased_until > at IS TRUE AS is_leased,
-                       (attempts > 0 AND early_tries IS NULL
-                        AND next_attempt_at > at AND next_attempt_at <= ($1 ->> 'latest')::timestamptz
+                       (attempts > 0 AND next_attempt_at > at AND next_attempt_at <= ($1 ->> 'latest')::timestamptz
                         OR leased_until > at AND leased_by IS DISTINCT FROM $1 ->> 'relay') IS TRUE AS waits
                 FROM acemq.outbox, (SELECT ($1 ->> 'at')::timestamptz) AS clock (at)
                 WHERE retired_at IS NULL AND published_at IS NULL AND properties IS NULL),
@@ -138,15 +137,10 @@ COMMENT ON FUNCTION acemq._change_leased IS 'internal: completes an UPDATE or DE
 
 CREATE OR REPLACE FUNCTION acemq._count_failure(id bigint, attempts integer, reason text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    planned timestamptz;
     next_attempt_at timestamptz;
 BEGIN
-    SELECT * INTO planned FROM acemq._on_outbox($q$
-        SELECT next_attempt_at::timestamptz FROM acemq.outbox WHERE id = $1::bigint AND early_tries > 0
-        $q$, to_jsonb(id)) AS r (at timestamptz);
-    SELECT acemq._back_off_end(attempts, planned, clock_timestamp(), retry_delay, retry_delay_max)
-    INTO next_attempt_at FROM acemq._relay_settings()
-    WHERE attempts + 1 < max_attempts OR planned IS NOT NULL;
+    SELECT acemq._back_off_end(abs(attempts), NULL, clock_timestamp(), retry_delay, retry_delay_max)
+    INTO next_attempt_at FROM acemq._relay_settings() WHERE attempts + 1 < max_attempts;
     -- A SQL_ASCII database counts bytes, and must not cut a UTF-8 character.
     reason := left(reason, 1027);
     WHILE octet_length(reason) > 1023 LOOP
@@ -155,9 +149,8 @@ BEGIN
     END LOOP;
     PERFORM acemq._change_leased($q$
         UPDATE acemq.outbox
-        SET attempts = attempts + (early_tries IS NULL)::integer,
-            early_tries = nullif(early_tries - 1, 0), last_error = $1 ->> 'reason',
-            next_attempt_at = ($1 ->> 'next')::timestamptz,
+        SET attempts = CASE WHEN attempts < 0 THEN -attempts ELSE attempts + 1 END, last_error = $1 ->> 'reason',
+            next_attempt_at = CASE WHEN attempts < 0 THEN next_attempt_at ELSE ($1 ->> 'next')::timestamptz END,
             retired_at = CASE WHEN $1 ->> 'next' IS NULL THEN clock_timestamp() END, leased_until = NULL, leased_by = NULL
         $q$, id, jsonb_build_object('reason', reason, 'next', next_attempt_at));
     PERFORM acemq._outbox_note(ARRAY[id], -(next_attempt_at IS NULL)::integer, (next_attempt_at IS NULL)::integer, false);
@@ -225,8 +218,7 @@ BEGIN
         SELECT ARRAY(SELECT id::bigint FROM acemq.outbox
                      WHERE id = ANY (($1 ->> 'ids')::bigint[]) AND coalesce(retired_at, published_at) IS NULL
                        AND coalesce(not_before <= greatest(($1 ->> 'at')::timestamptz, created_at), true)
-                       AND (greatest(leased_until, CASE WHEN attempts > 0 AND early_tries IS NULL
-                                                         AND next_attempt_at <= ($1 ->> 'latest')::timestamptz
+                       AND (greatest(leased_until, CASE WHEN attempts > 0 AND next_attempt_at <= ($1 ->> 'latest')::timestamptz
                                                         THEN next_attempt_at END) > ($1 ->> 'at')::timestamptz) IS NOT TRUE
                      ORDER BY id FOR UPDATE SKIP LOCKED)
         $q$, jsonb_build_object('ids', ids::text, 'at', at, 'latest', acemq._latest_back_off(at))) AS r (ids bigint[]);
@@ -284,7 +276,7 @@ BEGIN
         priority := o.priority;
         expiration := o.expiration;
         reply_to := o.reply_to;
-        attempts := o.attempts;
+        attempts := abs(o.attempts);
         persistent := o.persistent;
         RETURN NEXT;
     END LOOP;

@@ -10,13 +10,13 @@ BEGIN
         WITH failed AS (
             SELECT id, retired_at IS NOT NULL AS was_retired FROM acemq.outbox
             WHERE id = ANY (ARRAY(SELECT id FROM acemq.outbox WHERE %s))
-              AND (published_at IS NULL AND (retired_at IS NOT NULL OR attempts > 0 AND
+              AND (published_at IS NULL AND (retired_at IS NOT NULL OR attempts <> 0 AND
                    coalesce(next_attempt_at, CASE WHEN properties IS NOT NULL THEN not_before END)
                    > clock_timestamp())) IS TRUE
             ORDER BY id FOR NO KEY UPDATE),
         changed AS (
             UPDATE acemq.outbox
-            SET attempts = 0, early_tries = NULL, last_error = NULL, retired_at = NULL,
+            SET attempts = 0, last_error = NULL, retired_at = NULL,
                 next_attempt_at = NULL,
                 not_before = CASE WHEN coalesce(retired_at, next_attempt_at) IS NULL
                                   THEN clock_timestamp() ELSE nullif(not_before, next_attempt_at) END

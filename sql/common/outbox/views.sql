@@ -3,7 +3,7 @@
 CREATE OR REPLACE VIEW acemq.outbox_sent AS
 SELECT o.id, o.message_id, o.exchange, o.routing_key, o.ordering_key,
        COALESCE(o.type, NULLIF(o.routing_key, ''), 'message') AS type,
-       o.created_at, o.not_before, o.attempts, pg_catalog.octet_length(o.body) AS body_size,
+       o.created_at, o.not_before, pg_catalog.abs(o.attempts) AS attempts, pg_catalog.octet_length(o.body) AS body_size,
        o.published_at, o.ladder_due_at, o.correlation_id, o.causation_id
 FROM acemq.outbox o
 WHERE o.published_at IS NOT NULL;
@@ -15,7 +15,7 @@ COMMENT ON COLUMN acemq.outbox_sent.ladder_due_at IS 'it went onto the ladder, w
 CREATE OR REPLACE VIEW acemq.outbox_pending AS
 SELECT o.id, o.message_id, o.exchange, o.routing_key, o.ordering_key,
        COALESCE(o.type, NULLIF(o.routing_key, ''), 'message') AS type,
-       o.created_at, o.not_before, o.attempts, o.next_attempt_at, o.last_error,
+       o.created_at, o.not_before, pg_catalog.abs(o.attempts) AS attempts, o.next_attempt_at, o.last_error,
        pg_catalog.octet_length(o.body) AS body_size, o.leased_until, o.leased_by, o.ladder_due_at
 FROM acemq.outbox o
 WHERE o.retired_at IS NULL AND o.published_at IS NULL;

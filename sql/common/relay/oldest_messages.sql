@@ -44,8 +44,7 @@ DECLARE
     due record;
 BEGIN
     SELECT jsonb_object_agg(acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), true) INTO held
-    FROM (SELECT * FROM acemq.outbox
-          WHERE next_attempt_at > at AND next_attempt_at <= latest AND early_tries IS NULL
+    FROM (SELECT * FROM acemq.outbox WHERE next_attempt_at > at AND next_attempt_at <= latest AND attempts >= 0
           UNION ALL SELECT * FROM acemq.outbox WHERE id = ANY (stalled)) holders;
     -- Somebody's row lock holds that row and the rest of its ordering key.  If such rows leave the batch short, look
     -- at four times as many, without the keys whose first row is locked.

@@ -139,7 +139,8 @@ BEGIN
     PERFORM acemq._keep_sent_payloads(published);
     SELECT * INTO s FROM acemq._relay_settings();
     IF s.outbox_retention > '0' THEN
-        UPDATE acemq.outbox SET published_at = at, next_attempt_at = NULL, leased_until = NULL, leased_by = NULL
+        UPDATE acemq.outbox SET published_at = at, attempts = abs(attempts), next_attempt_at = NULL,
+                                leased_until = NULL, leased_by = NULL
         WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     ELSE
         DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
@@ -155,8 +156,9 @@ BEGIN
         SET leased_by = NULL,
             -- This lease stays expired if the clock is set back.
             leased_until = CASE WHEN may_have_arrived THEN timestamptz 'epoch' END,
-            attempts = attempts + (outcome = 'failed' AND early_tries IS NULL)::integer,
-            early_tries = nullif(early_tries - (outcome IN ('failed', 'timed out'))::integer, 0),
+            attempts = CASE WHEN attempts >= 0 THEN attempts + (outcome = 'failed')::integer
+                            WHEN outcome IN ('failed', 'timed out') AND last_error IS NOT NULL THEN -attempts
+                            ELSE attempts END,
             last_error = coalesce(nullif(reason, ''), last_error),
             -- A consumer's retry, dead letter or reply is never retired.  It only stops holding its lane.
             (retired_at, next_attempt_at, not_before) = (
@@ -164,10 +166,8 @@ BEGIN
                        CASE WHEN exhausted THEN NULL WHEN outcome IN ('failed', 'timed out') THEN again_at ELSE next_attempt_at END,
                        CASE WHEN outcome = 'postponed' THEN least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min'))
                             WHEN exhausted AND is_copy THEN again_at ELSE not_before END
-                FROM (SELECT outcome = 'failed' AND early_tries IS NULL AND attempts + 1 >= s.max_attempts,
-                             properties IS NOT NULL AND mandatory IS NOT TRUE,
-                             acemq._back_off_end(attempts, CASE WHEN early_tries > 0 THEN next_attempt_at END,
-                                                 at, s.retry_delay, s.retry_delay_max))
+                FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts, properties IS NOT NULL AND mandatory IS NOT TRUE,
+                             acemq._back_off_end(attempts, next_attempt_at, at, s.retry_delay, s.retry_delay_max))
                      AS verdict (exhausted, is_copy, again_at))
         WHERE id = row_id AND leased_by = relay AND id <> ALL (locked);
         settled := settled + FOUND::integer;

@@ -1,8 +1,9 @@
 -- A message that has failed for want of an exchange, queue or binding is tried again as soon as
 -- something on the way from its exchange is declared.  That may not be what it needs, so the try is an
--- extra one: the message keeps its attempts and the end of its back-off.  The column early_tries
--- counts the tries that it is owed.  One may be under way when the next declaration comes, so there
--- can be two.
+-- extra one: the message keeps its attempts and the end of its back-off.  Until it has been tried,
+-- the number of its attempts is negative.  That try may be under way when the next declaration comes.
+-- Its last_error is then removed, which tells the relay to leave it due for another one.
+-- A column for this would fail the calls of the plain outbox_add() that wait for its migration.
 --
 --   applied    the declarations that the broker has just accepted for the first time
 --   repeated   those that were declared again
@@ -24,12 +25,12 @@ BEGIN
     -- A stuck copy has its back-off in not_before too.
     SELECT array_agg(id) INTO ids FROM acemq._on_outbox($q$
         UPDATE acemq.outbox
-        SET early_tries = CASE WHEN early_tries IS NULL THEN 1 ELSE 2 END,
+        SET attempts = -abs(attempts), last_error = CASE WHEN attempts > 0 THEN last_error END,
             not_before = nullif(not_before, next_attempt_at)
         WHERE id = ANY (ARRAY(
             SELECT id FROM acemq.outbox
             WHERE next_attempt_at > (SELECT clock_timestamp())
-              AND (attempts > 0 AND retired_at IS NULL
+              AND (attempts <> 0 AND retired_at IS NULL
                    AND jsonb_exists($1, CASE WHEN exchange = '' THEN 'queue ' || routing_key
                                              ELSE 'exchange ' || exchange END)
                    AND last_error ~ 'NO_ROUTE|NOT_FOUND') IS TRUE

@@ -5,15 +5,6 @@ CREATE OR REPLACE FUNCTION acemq._outbox_changed() RETURNS trigger
     AS 'MODULE_PATHNAME', 'acemq_outbox_changed';
 COMMENT ON FUNCTION acemq._outbox_changed() IS 'internal: has the worker count the outbox again after a direct change';
 
-CREATE OR REPLACE FUNCTION acemq._restore_early_try() RETURNS trigger
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-    NEW.attempts := -NEW.attempts;
-    NEW.early_tries := 1;
-    RETURN NEW;
-END $$;
-COMMENT ON FUNCTION acemq._restore_early_try IS 'internal: converts the negative attempts of 0.9.0';
-
 -- Those functions are SECURITY DEFINER, and the outbox may have been transferred to another role, whose triggers and
 -- index expressions must not run as a superuser.  So they pass each statement on the table to this function.  It
 -- also takes a fresh snapshot at every isolation level.  The statement cannot call acemq's functions.

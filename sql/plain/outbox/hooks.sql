@@ -11,7 +11,8 @@ BEGIN
     IF (acemq._settings()).outbox_retention = '0' THEN
         DELETE FROM acemq.outbox o WHERE o.id = $1 AND leased_by = relay AND coalesce(retired_at, published_at) IS NULL;
     ELSE
-        UPDATE acemq.outbox o SET published_at = clock_timestamp(), next_attempt_at = NULL, leased_until = NULL, leased_by = NULL
+        UPDATE acemq.outbox o SET published_at = clock_timestamp(), attempts = abs(attempts),
+                                  next_attempt_at = NULL, leased_until = NULL, leased_by = NULL
         WHERE o.id = $1 AND leased_by = relay AND coalesce(retired_at, published_at) IS NULL;
     END IF;
     IF FOUND THEN

@@ -68,8 +68,7 @@ BEGIN
              nullif(nullif(type, ''), coalesce(nullif(routing_key, ''), 'message')),
              CASE WHEN current_setting('acemq.origin', true) <> '' THEN acemq._session_setting('acemq.origin') END,
              nullif(correlation_id, ''), nullif(causation_id, ''),
-             nullif(reply_to, ''), ordering_key, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
-             NULL)::acemq.outbox;
+             nullif(reply_to, ''), ordering_key, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)::acemq.outbox;
     IF (routing_key <> '' AND NOT starts_with(exchange, 'amq.') AND payload IS NOT NULL AND o.message_id <> '' AND version >= 1
         AND reply_to IS NULL AND o.content_type COLLATE "C" NOT ILIKE '%charset%' AND octet_length(concat(exchange, routing_key, content_type, message_id, ordering_key)) <= 255) IS NOT TRUE THEN
         PERFORM acemq._check_names(o);

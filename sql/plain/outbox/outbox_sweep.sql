@@ -19,8 +19,7 @@ BEGIN
     LOOP
         SELECT array_agg(id), min(format('message "%s" could not be delivered: %s', message_id, last_error))
             FILTER (WHERE retired_at IS NOT NULL
-                       OR attempts > 0 AND early_tries IS NULL
-                          AND greatest(next_attempt_at, not_before) > clock_timestamp())
+                       OR attempts > 0 AND greatest(next_attempt_at, not_before) > clock_timestamp())
         INTO ids, failure FROM acemq.outbox WHERE id = ANY (ids) AND published_at IS NULL;
         IF failure IS NOT NULL THEN
             RAISE SQLSTATE 'AQ005' USING MESSAGE = failure,

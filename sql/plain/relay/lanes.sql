@@ -16,7 +16,7 @@ LANGUAGE sql STABLE AS $$
                CASE WHEN pg_column_compression(o.headers) IS NULL THEN pg_column_size(o.headers)
                     ELSE octet_length(o.headers::text) END, octet_length(o.properties), 0),
            o.ordering_key IS NOT NULL, o.next_attempt_at IS NOT NULL,
-           (o.next_attempt_at IS NOT NULL AND o.early_tries IS NULL
+           (o.next_attempt_at IS NOT NULL AND o.attempts >= 0
             AND o.next_attempt_at > c.at AND o.next_attempt_at <= c.latest
             OR o.leased_until > c.at AND o.leased_by IS DISTINCT FROM c.relay) IS TRUE
 $$;

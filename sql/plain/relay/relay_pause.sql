@@ -15,9 +15,6 @@ AS $$
 BEGIN
     PERFORM acemq._close_to_public();
     PERFORM acemq._warn_without_definitions() FROM acemq._fence() WHERE fenced;
-    -- A data-only dump of 0.9.0 has missed the migration.  A trigger would slow down outbox_add().
-    UPDATE acemq.outbox SET attempts = -attempts, early_tries = 1
-    WHERE attempts < 0 AND (SELECT fenced FROM acemq._fence());
     -- Our own row is updated in place, so that a call that waits for it still finds it.
     DELETE FROM acemq.identity WHERE (system_identifier, database) NOT IN (SELECT * FROM acemq._own_identity());
     INSERT INTO acemq.identity SELECT *, false FROM acemq._own_identity();

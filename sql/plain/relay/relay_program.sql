@@ -84,7 +84,7 @@ BEGIN
                bool_or(ordering_key IS NOT NULL)
         INTO exchanges, is_leased, has_keys FROM acemq.outbox
         WHERE next_attempt_at IS NOT NULL
-          AND ((early_tries > 0 OR last_error ~ 'NO_ROUTE|NOT_FOUND') AND exchange IN (
+          AND ((attempts < 0 OR last_error ~ 'NO_ROUTE|NOT_FOUND') AND exchange IN (
               SELECT exchange FROM acemq._routes_to(pending) WHERE exchange <> '')) IS TRUE;
     END IF;
     -- A lane without a key is leased from its failed message on.  Other keys may be at their first try,

@@ -1,1 +1,0 @@
--- The tables of 0.9.1 begin as those of 0.9.0.
