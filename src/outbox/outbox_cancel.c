@@ -18,6 +18,7 @@
 #include "utils/resowner.h"
 
 PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
+PG_FUNCTION_INFO_V1(acemq_cancel_by_caller_id);
 
 /*
  * Each condition is the predicate of the index that serves it; the last one has
@@ -40,6 +41,7 @@ PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
 /* A consumer's copy has the id of a message that was published long ago: it is not the caller's to cancel. */
 static SavedPlan lookup = {LOOKUP(ALL_IDS(" AND NOT " OUTBOX_IS_COPY)), 1, {TEXTOID}};
 static SavedPlan lookup_before_update = {LOOKUP(ALL_IDS("")), 1, {TEXTOID}};
+static SavedPlan lookup_caller_id = {LOOKUP(IDS("caller_id")), 1, {TEXTOID}};
 static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
 
 typedef struct MessageRow
@@ -66,7 +68,7 @@ typedef struct Cancelled
  * look until none is gone.  One that is gone twice is hidden from locks by a policy.
  */
 static List *
-lock_rows(text *message_id)
+lock_rows(SavedPlan *find, text *message_id)
 {
 	Datum values[] = {PointerGetDatum(message_id)};
 	int64 gone = 0;
@@ -77,7 +79,7 @@ lock_rows(text *message_id)
 	{
 		gone_before = gone;
 		rows = NIL;
-		saved_plan_run_fresh(outbox_table_has_properties() ? &lookup : &lookup_before_update, values, NULL, false);
+		saved_plan_run_fresh(find, values, NULL, false);
 		for (uint64 n = 0; n < SPI_processed; n++)
 		{
 			MessageRow *row = palloc(sizeof(MessageRow));
@@ -133,7 +135,7 @@ delete_rows(List *rows, Cancelled *cancelled)
  * relay passes over a row that is locked.  Returns the error that has ended it, NULL if none has.
  */
 static ErrorData *
-try_to_cancel(text *message_id, Cancelled *cancelled, bool *done)
+try_to_cancel(SavedPlan *find, text *message_id, Cancelled *cancelled, bool *done)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
@@ -143,7 +145,7 @@ try_to_cancel(text *message_id, Cancelled *cancelled, bool *done)
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
-		*done = delete_rows(lock_rows(message_id), cancelled);
+		*done = delete_rows(lock_rows(find, message_id), cancelled);
 		if (*done)
 			ReleaseCurrentSubTransaction();
 		else
@@ -167,22 +169,22 @@ try_to_cancel(text *message_id, Cancelled *cancelled, bool *done)
  * an error.  A second look has a snapshot in which it is gone.
  */
 static bool
-cancel_rows(text *message_id, Cancelled *cancelled)
+cancel_rows(SavedPlan *find, text *message_id, Cancelled *cancelled)
 {
 	bool done = false;
-	ErrorData *error = try_to_cancel(message_id, cancelled, &done);
+	ErrorData *error = try_to_cancel(find, message_id, cancelled, &done);
 
 	if (error != NULL && error->sqlerrcode == ERRCODE_T_R_SERIALIZATION_FAILURE)
-		error = try_to_cancel(message_id, cancelled, &done);
+		error = try_to_cancel(find, message_id, cancelled, &done);
 	if (error != NULL)
 		ReThrowError(error);
 	return done;
 }
 
-Datum
-acemq_outbox_cancel(PG_FUNCTION_ARGS)
+static bool
+cancel(text *message_id, bool is_caller_id)
 {
-	text *message_id = arg_text(fcinfo, 0, "message_id");
+	SavedPlan *find = &lookup_caller_id;
 	Cancelled cancelled = {0, 0};
 	AsOwner save;
 	bool done;
@@ -190,11 +192,25 @@ acemq_outbox_cancel(PG_FUNCTION_ARGS)
 	as_owner_begin(&save, RowExclusiveLock);
 	saved_plan_in_index_order();
 	SPI_connect();
-	done = cancel_rows(message_id, &cancelled);
+	if (!is_caller_id)
+		find = outbox_table_has_properties() ? &lookup : &lookup_before_update;
+	done = cancel_rows(find, message_id, &cancelled);
 	SPI_finish();
 	as_owner_end(&save);
 
 	if (done)
 		wake_note_change(-cancelled.pending, -cancelled.retired);
-	PG_RETURN_BOOL(done);
+	return done;
+}
+
+Datum
+acemq_outbox_cancel(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(cancel(arg_text(fcinfo, 0, "message_id"), false));
+}
+
+Datum
+acemq_cancel_by_caller_id(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(cancel(arg_text(fcinfo, 0, "message_id"), true));
 }

@@ -139,6 +139,8 @@ SELECT :run, :run, acemq.saga_id('trip', 'k');
 SELECT acemq.saga_signal(:run, 'go');
 -- == saga_cancel extension
 SELECT acemq.saga_cancel(:run);
+-- == withdraw_sent_request extension
+SELECT acemq._cancel_by_caller_id('gone');
 -- == saga_retry extension
 SELECT acemq.saga_retry(:run);
 UPDATE acemq.saga_run SET state = 'unresolved', unresolved = '{local}', finished_at = now() WHERE name = 'trip' AND key = 'k';

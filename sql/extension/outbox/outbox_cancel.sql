@@ -20,3 +20,8 @@ CREATE OR REPLACE FUNCTION acemq.outbox_cancel(message_id text) RETURNS boolean
     AS 'MODULE_PATHNAME', 'acemq_outbox_cancel';
 COMMENT ON FUNCTION acemq.outbox_cancel(text) IS
     'removes an unsent message from the outbox. Returns false if it is unknown or may already have been sent';
+
+CREATE OR REPLACE FUNCTION acemq._cancel_by_caller_id(message_id text) RETURNS boolean
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_cancel_by_caller_id';
+COMMENT ON FUNCTION acemq._cancel_by_caller_id IS
+    'internal: outbox_cancel() for an id that the caller gave, which needs only an index';

@@ -54,8 +54,8 @@ CREATE OR REPLACE FUNCTION acemq._saga_withdraw(r acemq.saga_run, will_repeat bo
 DECLARE
     token constant text := r.id || ':' || r.request;
 BEGIN
-    -- Only for rows that exist: outbox_cancel() reads the whole outbox for one that does not.
-    PERFORM acemq.outbox_cancel(id) FROM unnest(ARRAY[token, token || ':' || r.attempt]) id
+    -- outbox_cancel() would read the whole outbox for a request that the relay has just deleted.
+    PERFORM acemq._cancel_by_caller_id(id) FROM unnest(ARRAY[token, token || ':' || r.attempt]) id
     WHERE acemq._saga_is_unsent(id, will_repeat);
 END $$;
 COMMENT ON FUNCTION acemq._saga_withdraw IS 'internal: takes the request and the timeout of the current step out of the outbox';
