@@ -58,7 +58,8 @@ DIFFERENCES = [
                fields=("error_context",)),
     *(Difference(IN_CONSUMING, topic) for topic in (
         "Privileges", "Crashes", "Calls are sent ahead", "Avro bodies", "The server's log", "Synchronous standby",
-        "`acemq.consumers`, metrics", "Large messages", "Failures", "Idle connections")),
+        "`acemq.consumers`, metrics", "Large messages", "Failures", "Idle connections", "Failures in a row",
+        "Replies")),
 
     Difference(IN_A_DRAIN, "Timeouts", "do not apply", DRAINS, is_run=False,
                steps=("timeout", "timeout that it turns off", "timeout in a deferred trigger")),

@@ -7,6 +7,8 @@ import random
 import pytest
 
 from backlogs import STEP, Claims
+from cluster import Cluster
+from managed import plain_database
 
 pytestmark = pytest.mark.plain_only("these are the claims of acemq-relay")
 
@@ -99,9 +101,16 @@ def test_a_backlog_does_not_wait_for_a_newer_one_of_the_other_kind(plain, older,
         drain.run(1)
 
 
+@pytest.fixture
+def undisturbed():
+    """While autovacuum analyses any table of the server, sent messages stay in the indexes and count as read."""
+    with Cluster({"autovacuum": "off"}, preload=None) as server, plain_database(server, "backlog") as db:
+        yield db
+
+
 @pytest.mark.parametrize("is_scheduled", [False, pytest.param(True, marks=pytest.mark.long_only)])
-def test_live_traffic_does_not_make_a_drain_search_at_full_pace(plain, is_scheduled):
-    drain = Drain(plain)
+def test_live_traffic_does_not_make_a_drain_search_at_full_pace(undisturbed, is_scheduled):
+    drain = Drain(undisturbed)
     drain.add(SIZE, "'import'", "n", is_scheduled)
     drain.run(4)
     sent, drain.rows_read = len(drain.sent), 0
