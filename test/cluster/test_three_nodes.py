@@ -231,7 +231,9 @@ def test_doctor_reports_a_partition(cluster, nodes, vhosts):
     with relaying(cluster, vhosts[:1]) as db:
         with nodes[0].partitioned():
             message_id = db.value("SELECT acemq.outbox_add('orders', 'k', '1')")
-            await_until(lambda: any("confirm" in finding for (finding,) in db.sql(findings)), 120,
+            # The check `confirms` of the plain install takes a nack for an answer.
+            sign = "confirm|^held lanes.*basic.nack" if db.is_plain else "confirm"
+            await_until(lambda: any(re.search(sign, finding) for (finding,) in db.sql(findings)), 120,
                         lambda: db.sql(findings), interval=0.5)
         assert vhosts[2].get("events", timeout=120).properties.message_id == message_id
 
