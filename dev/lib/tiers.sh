@@ -168,8 +168,12 @@ sanitized_broker() {
 		broker/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
 		broker/test_scheduler.py::test_{what_arrives,malformed_messages}
 		consumer/test_consumer_any_bytes.py)
-	[ "$size" != long ] || tests=(broker consumer patterns request streams topology)
-	PG_CONFIG=$sanitized_config run_pytest sanitize "${tests[@]/#/$tree/test/}"
+	local options=()
+	if [ "$size" = long ]; then
+		tests=(broker consumer patterns request streams topology)
+		options=(-n 4 --dist loadfile)
+	fi
+	PG_CONFIG=$sanitized_config run_pytest sanitize "${options[@]}" "${tests[@]/#/$tree/test/}"
 }
 
 # Times and memory are not what they are without a sanitizer, so only what tests behaviour runs here.
@@ -249,7 +253,7 @@ tier_pytest() {
 			mapfile -t paths < <(quick_files)
 			;;
 		rest) options+=(-m 'not quick') ;;
-		long) options=(-n 2 --long) ;;
+		long) options=(-n 4 --long) ;;
 	esac
 	if [ -n "$part" ]; then
 		mapfile -t paths < <(part_items | grep -x -e '.*\.py' "${directories[@]/#/-e}")
