@@ -364,7 +364,8 @@ def test_bad_payloads(service):
             channel.basic_publish("", "charges", body, properties)
             dead = service.vhost.get("charges.dlq", 60)
             assert error in dead.headers.pop("x-acemq-error")
-            assert (dead.body.decode(), dead.headers) == (body, {"tenant": "a"})
+            assert (dead.body.decode(), dead.headers) == (body, {
+                "tenant": "a", "x-acemq-original-exchange": "", "x-acemq-original-routing-key": "charges"})
             assert (dead.properties.message_id, dead.properties.expiration) == ("own", None)
     assert worker.poll() is None
     assert_each_was_charged_once(service)

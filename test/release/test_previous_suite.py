@@ -28,7 +28,7 @@ def folders():
 def may_differ():
     lines = (HERE / "may_differ.txt").read_text().splitlines()
     entries = [line.partition("  # ") for line in lines if line and not line.startswith("#")]
-    assert all(re.match("addition: |corrected: |internal: ", reason) for _, _, reason in entries)
+    assert all(re.match("addition: |corrected: |internal: |faulty: ", reason) for _, _, reason in entries)
     return {test.strip() for test, _, _ in entries}
 
 
