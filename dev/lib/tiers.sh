@@ -54,13 +54,16 @@ chosen() {
 
 # Prints the Debian packages that the chosen tiers need.
 packages_of_tiers() {
-	local tier lists
+	local tier lists folders=("${tiers[@]}")
 	printf '%s\n' python3-pytest python3-pytest-timeout python3-pytest-xdist libtap-parser-sourcehandler-pgtap-perl
 	[ "$size" != long ] || [ -z "$(chosen docs)" ] || extension_package cron
 	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy flake8 libpq-dev mypy shellcheck
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
-	for tier in "${tiers[@]}" $([ -z "$(chosen cassert)" ] || say "${cassert_folders[*]}"); do
+	[ -z "$(chosen cassert)" ] || folders+=("${cassert_folders[@]}")
+	# The previous release's suite has tests of every folder.
+	[ "$size" != long ] || [ -z "$(chosen release)" ] || folders+=("${pytest_tiers[@]}")
+	for tier in "${folders[@]}"; do
 		lists=("$top/test/$tier/packages.txt")
 		[ "$size" != long ] || lists+=("$top/test/$tier/packages-long.txt")
 		grep -hso '^[^# ]\+' "${lists[@]}" || :
