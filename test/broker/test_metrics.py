@@ -61,6 +61,8 @@ def test_outcomes_by_destination(db, queue):
     db.sql("SELECT acemq.outbox_release((SELECT message_id FROM acemq.outbox_retired))")
     await_metric(db, "acemq.outbox.retired", lambda value: value == 1)
     assert metric(db, "acemq.outbox.added.total") == (None if db.is_plain else 32)  # released, not added
+    if db.is_plain:  # acemq-relay reports once a second
+        await_metric(db, "acemq.outbox.in.flight", lambda value: value == 0)
     assert metric(db, "acemq.outbox.pending") == 0 == metric(db, "acemq.outbox.in.flight")
     assert db.vhost.count(queue) == 31
 

@@ -125,7 +125,7 @@ def test_a_rung_that_refuses(db, queue, broker):
 
 
 def connections_made(cluster, mark):
-    return cluster.log_since(mark).count("acemq: scheduler: connected to")
+    return cluster.log_since(mark).count(": scheduler: connected to")
 
 
 @pytest.mark.long_only

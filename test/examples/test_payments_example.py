@@ -138,7 +138,9 @@ def by_resend_with_a_new_payload(db, order):
 
 
 def by_scheduling_with_a_new_id(db, _order):
-    db.sql("SELECT acemq.schedule_in('10 ms', '', 'charges', %s::jsonb)", (db.vhost.get("charges.dlq").body.decode(),))
+    message_id = db.value("SELECT acemq.schedule_in('10 ms', '', 'charges', %s::jsonb)",
+                          (db.vhost.get("charges.dlq").body.decode(),))
+    await_until(lambda: not db.sql("SELECT FROM acemq.outbox_pending WHERE message_id = %s", (message_id,)), 60)
 
 
 def from_rows(db, order):
