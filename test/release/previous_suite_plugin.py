@@ -1,6 +1,6 @@
 """A pytest plugin for the previous release's suite: it selects the tests that use only the public interface.
 
-test_previous_suite.py copies it into that release's tree.
+previous_suite.py copies it into that release's tree.
 """
 
 import inspect
