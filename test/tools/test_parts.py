@@ -26,14 +26,3 @@ def test_the_parts_are_all_of_the_long_run():
 @pytest.mark.parametrize("arguments", [[], ["no-such-part"], ["sending", "docs"], ["sending", "--full"]])
 def test_a_wrong_call_runs_nothing(arguments):
     assert "--part" in refusal("--part", *arguments)
-
-
-def test_no_folder_imports_from_another():
-    """That works only in a run that has collected the other folder first."""
-    sources = {path: path.read_text() for path in TESTS.glob("*/*.py")}
-    modules = {path.stem for path in sources}
-    sets_its_path = {path for path, source in sources.items() if "sys.path" in source}
-    assert [(path.name, name) for path, source in sources.items()
-            if not {path, path.parent / "conftest.py"} & sets_its_path
-            for name in modules.intersection(re.findall(r"^ *(?:from|import) (\w+)", source, re.M))
-            if not {path.parent / f"{name}.py", TESTS / f"lib/{name}.py"} & sources.keys()] == []

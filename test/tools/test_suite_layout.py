@@ -27,3 +27,14 @@ def test_no_module_imports_a_test_module():
     test_modules = {path.stem for path in TESTS.glob("*/test_*.py")}
     assert [f"{path.relative_to(TESTS)} imports {name}" for path in TESTS.rglob("*.py")
             for name in imported_modules(path) if test_modules & set(name.split("."))] == []
+
+
+def test_no_folder_imports_from_another():
+    """That works only in a run that has collected the other folder first."""
+    paths = set(TESTS.glob("*/*.py"))
+    modules = {path.stem for path in paths}
+    sets_its_path = {path for path in paths if "sys.path" in path.read_text(encoding="utf-8")}
+    assert [f"{path.relative_to(TESTS)} imports {name}" for path in paths
+            if not {path, path.parent / "conftest.py"} & sets_its_path
+            for name in modules.intersection(imported_modules(path))
+            if not {path.parent / f"{name}.py", TESTS / f"lib/{name}.py"} & paths] == []
