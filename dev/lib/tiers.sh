@@ -174,7 +174,7 @@ sanitized_broker() {
 	local options=()
 	if [ "$size" = long ]; then
 		tests=(broker consumer patterns request streams topology)
-		options=(-n 4 --dist loadfile)
+		options=(-n 2 --dist loadfile)
 	fi
 	PG_CONFIG=$sanitized_config run_pytest sanitize "${options[@]}" "${tests[@]/#/$tree/test/}"
 }
