@@ -199,6 +199,8 @@ def test_nothing_is_sent_while_a_dump_is_restored(install_cluster, install, jobs
             said = "nothing is sent" if copy.is_plain else "does not relay from this database"
             await_until(lambda: f"{said} until acemq.relay_resume() is called" in cluster.log_since(mark), 30)
             await_until(lambda: status(cluster, name)["state"] == "fenced", 30, lambda: status(cluster, name))
+            if copy.is_plain:  # It learns of the fence from one heartbeat, and reports its scheduler with the next.
+                await_until(lambda: status(cluster, name)["scheduler"] != "disconnected", 30)
             with pytest.raises(BlockingIOError):
                 listener.accept()
             assert cluster.sql("SELECT count(*) FROM acemq.outbox", dbname=name) == [(2000,)]
