@@ -80,7 +80,7 @@ def files(generator):
 
 
 @contextlib.contextmanager
-def load(db, sent, keys=("placed",)):
+def load(db, sent, keys=("placed",), two_relays=False):
     """Send numbered messages through the outbox and, as another application, directly.  Counts them in `sent`."""
     stopping, errors = threading.Event(), []
 
@@ -100,7 +100,12 @@ def load(db, sent, keys=("placed",)):
                 properties = pika.BasicProperties("application/json", message_id=f"d{n}", timestamp=int(time.time()),
                                                   delivery_mode=2)
                 body = json.dumps({"sender": "direct", "n": n})
-                channel.basic_publish("orders", keys[n % len(keys)], body, properties)
+                try:
+                    channel.basic_publish("orders", keys[n % len(keys)], body, properties)
+                except pika.exceptions.NackError:
+                    # From a queue that is starting: see limits.md.  The message must be handled all the same.
+                    if not two_relays:
+                        raise
                 sent["direct"] += 1
 
     def run(sender):
@@ -148,7 +153,7 @@ def test_random_files_under_load(db, fresh, second_relay, seed, long_run):
     for start, restart in zip(range(0, len(later), 10), restarts):
         if restart:
             restart()
-        with load(db, sent):
+        with load(db, sent, two_relays=db.is_plain):
             for file in later[start:start + 10]:
                 # From before the broker has the last file until after its moves are over.
                 time.sleep(generator.choice([0, 0.02, 0.3, 1, 3]))

@@ -1,6 +1,7 @@
 """Two relays, of which one is slow or frozen."""
 
 import collections
+import contextlib
 import json
 import signal
 
@@ -176,3 +177,45 @@ def test_a_late_bind_does_not_break_the_order_of_a_moving_consumer(plain, vhost,
             with Relay(plain, vhost, command="consume", PGUSER="postgres"):
                 await_until(lambda: plain.value("SELECT count(*) FROM effects") == 2, 60)
     assert plain.sql("SELECT n FROM effects ORDER BY place") == [(1,), (2,)]
+
+
+@pytest.mark.parametrize("one_transaction", [True, pytest.param(False, marks=pytest.mark.long_only)])
+def test_a_binding_stays_until_the_queue_that_replaces_it_has_started(plain, vhost, one_transaction):
+    """RabbitMQ answers the second declaration of a quorum queue at once, while it is still starting the queue."""
+    declare = "SELECT acemq.declare_queue('new', 'quorum', dead_letter => false);"
+    replace = "SELECT acemq.bind('new', 'e', 'k'), acemq.unbind('q', 'e', 'k')"
+
+    def new_queue_is_known():
+        with vhost.channel() as channel:
+            return channel.queue_declare("new", passive=True)
+
+    def unbind_is_sent_or_holds(relays):
+        return plain.value("""
+            SELECT NOT EXISTS (SELECT FROM acemq.topology WHERE state = 'pending')
+                OR (SELECT count(*) FROM acemq.relays
+                    WHERE status ->> 'obstacle' = 'messages wait for declarations') = %s
+            """, (relays,))
+
+    vhost.declare("q", "e", "k")
+    plain.sql(declare + replace * one_transaction)
+    with contextlib.ExitStack() as relays:
+        vhost.broker.eval("ok = sys:suspend(ra_server_sup_sup)")
+        try:
+            relays.enter_context(Relay(plain, vhost, ACEMQ_IO_TIMEOUT="60s", ACEMQ_SCHEDULER="off"))
+            await_until(new_queue_is_known, 60, ignoring=(pika.exceptions.ChannelClosedByBroker,))
+            if not one_transaction:
+                plain.sql(replace)
+            for others in 1, 2:  # The last one repeats a declaration that is applied by then.
+                relays.enter_context(Relay(plain, vhost, ACEMQ_SCHEDULER="off"))
+                await_until(lambda: unbind_is_sent_or_holds(others), 60, interval=0.2)
+            hint = plain.value("""SELECT hint FROM acemq.doctor() WHERE "check" = 'access to the outbox'""")
+            # A publisher without confirms would not learn of the nack.
+            with vhost.channel() as channel, pytest.raises(pika.exceptions.NackError):
+                channel.confirm_delivery()
+                channel.basic_publish("e", "k", b"1")
+        finally:
+            vhost.broker.eval("ok = sys:resume(ra_server_sup_sup)")
+        plain.sql(WAIT)
+    assert [m.body for m in vhost.drain("q")] == [b"1"]
+    assert not is_bound(vhost) and vhost.get("new").body == b""
+    assert "other relay" in hint

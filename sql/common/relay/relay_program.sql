@@ -329,6 +329,7 @@ END $$;
 COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of each kind of row that has expired; true if there may be more';
 
 -- See sql/common/topology/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
+-- So are those for a new replicated queue, and their repeats while it starts, because each answer removes a note.
 CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
@@ -345,8 +346,11 @@ SET enable_seqscan = off AS $$
         WHERE revision NOT IN (SELECT unnest(acemq._declarations_that_wait())::text)),
     noted AS (
         INSERT INTO acemq.binding_request (revision, name, bound)
-        SELECT revision, name, definition @> '{"bound": true}' FROM acemq.declaration
-        WHERE kind = 'binding' AND (revision::text IN (SELECT revision FROM request)) IS TRUE)
+        SELECT revision, name, NOT definition @> '{"bound": false}' FROM acemq.declaration
+        WHERE (revision::text IN (SELECT revision FROM request)) IS TRUE
+          AND (kind = 'binding' OR kind = 'queue' AND definition ->> 'type' <> 'classic'
+               AND (revision NOT IN (SELECT revision FROM acemq.declaration_result)
+                    OR name IN (SELECT acemq._starting_queues()))))
     SELECT * FROM request
 $$;
 COMMENT ON FUNCTION acemq._relay_declarations IS 'internal: the requests to the broker that declarations stand for, in order';

@@ -1,20 +1,30 @@
 -- The database's side of core/topology/applier.c: which requests to send to the broker, and what the answers mean.
 -- The worker calls these functions directly, and acemq-relay through _relay_declarations() and _relay_declared().
 
+-- While RabbitMQ starts a quorum queue for one relay, it already confirms another relay's declaration
+-- and binding of that queue, but refuses its messages.  So each relay that has asked must have its answer.
+CREATE OR REPLACE FUNCTION acemq._starting_queues() RETURNS SETOF text LANGUAGE sql STABLE AS $$
+    SELECT d.name FROM acemq.binding_request JOIN acemq.declaration d USING (revision)
+    WHERE kind = 'queue' AND requested_at > now() - interval '30 s'
+$$;
+COMMENT ON FUNCTION acemq._starting_queues IS 'internal: the new replicated queues that the broker may not have started yet';
+
 -- Replacing a binding must leave no gap.  So an unbind is held back until the broker has confirmed each binding that
 -- may be its replacement: one of the same transaction, or one that a message of the old binding could take too.
 --
 -- A confirmed binding does not count while another relay may still send an older unbind of it.  A relay sends an unbind
--- within 15 s of reading it, or not at all.
+-- within 15 s of reading it, or not at all.  A binding of a queue that is starting counts as pending.
 --
 -- The old queue of an ordered consumer is unbound only when no relay may still bind it again.  Otherwise it would miss
 -- some messages and get later ones, which the consumer would handle first.  Messages wait for such an unbind.  A relay
 -- that has died never reports its request, so that counts for 30 s.
 CREATE OR REPLACE FUNCTION acemq._held_unbinds() RETURNS TABLE (revision uuid, reason text) LANGUAGE sql STABLE AS $$
     WITH binding AS MATERIALIZED (
-        SELECT revision, name, changed_in, error, r.revision IS NULL AS is_pending, definition @> '{"bound": true}' AS bound, definition
-        FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
-        WHERE kind = 'binding' AND (r.revision IS NULL OR error IS NOT NULL OR definition @> '{"bound": true}' AND name IN (
+        SELECT revision, name, changed_in, error, is_pending, definition @> '{"bound": true}' AS bound, definition
+        FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision),
+             LATERAL (SELECT r.revision IS NULL OR error IS NULL AND definition @> '{"bound": true}'
+                             AND (definition ->> 'queue' IN (SELECT acemq._starting_queues())) IS TRUE) p (is_pending)
+        WHERE kind = 'binding' AND (is_pending OR error IS NOT NULL OR definition @> '{"bound": true}' AND name IN (
             SELECT name FROM acemq.binding_request WHERE NOT bound AND requested_at > now() - interval '30 s'))),
     unconfirmed AS MATERIALIZED (SELECT * FROM binding WHERE bound ORDER BY is_pending, name)
     SELECT u.revision, CASE WHEN NOT b.is_pending THEN format('held back until binding "%s" is applied: %s', b.name,

@@ -63,8 +63,10 @@ BEGIN
         WHERE granted AND database = (acemq._own_identity()).database AND relnamespace = 'acemq'::regnamespace AND relkind <> 'i'
           AND (mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') OR relname = '_claim_lock');
         IF obstacle ~ '^messages wait for declarations($|[:;])' AND EXISTS (
-               SELECT FROM acemq._held_unbinds() JOIN acemq.declaration USING (revision) JOIN acemq.binding_request r USING (name)
-               WHERE reason IS NULL AND r.bound) THEN
+               SELECT FROM acemq._held_unbinds() JOIN acemq.declaration USING (revision)
+               WHERE reason IS NULL AND (name IN (SELECT name FROM acemq.binding_request WHERE bound) OR EXISTS (
+                   SELECT FROM acemq.declaration JOIN acemq.declaration_result USING (revision)
+                   WHERE kind = 'queue' AND name IN (SELECT acemq._starting_queues())))) THEN
             obstacle := 'messages wait for an unbind, because another relay may still send the bind';
         END IF;
     ELSIF silent IS NULL THEN
