@@ -69,6 +69,8 @@ def old_backup(db):
 def pause(db, queues=()):
     call(db, "relay_pause")
     db.await_state("paused", timeout=WAIT)
+    if db.is_plain:
+        db.configure(relay="off")
     with db.vhost.channel() as channel:
         await_until(lambda: not any(channel.queue_declare(q, passive=True).method.consumer_count for q in queues), WAIT)
 
