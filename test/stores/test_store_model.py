@@ -87,6 +87,7 @@ def test_a_scheduled_message_is_never_early_and_a_cancelled_one_never_arrives(db
     db.vhost.declare("q")
     db.await_state("idle", timeout=60)
     due, cancelled = {}, set()
+    clock_offset = time.time() - time.monotonic()
     with db.vhost.collect("q") as consumer:
         for name in map(str, range(150)):
             delay = rng.choice([0, 0.002, 0.02, 0.1, 0.5])
@@ -107,4 +108,6 @@ def test_a_scheduled_message_is_never_early_and_a_cancelled_one_never_arrives(db
         await_until(lambda: consumer.wait(1)[-1].properties.message_id == "last", 60, "all has arrived")
         arrived = [(m.properties.message_id, m.at) for m in consumer.wait(1) if m.properties.message_id != "last"]
     assert cancelled and {name for name, _ in arrived} == set(due) - cancelled
-    assert [name for name, at in arrived if at < due[name]] == []
+    early = {name: due[name] - at for name, at in arrived if at < due[name]}
+    clock_step = time.time() - time.monotonic() - clock_offset
+    assert not early, f"seconds early: {early}; meanwhile the server's clock was moved by {clock_step:.4f} s"
