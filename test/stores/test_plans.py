@@ -15,7 +15,9 @@ import re
 import pytest
 
 import managed
+from checks import await_until
 from cluster import Cluster
+from consuming import WAIT
 from plan_log import SETTINGS, PlanLog, squeeze
 from plan_work import HERE, SETUP, await_true, run_calls, run_traffic
 
@@ -64,6 +66,11 @@ MAY_SCAN_IN_EXTENSION = [
 # If the statistics say that a good part of the outbox is retired, the primary key seems as good for
 # finding those messages as their own index.  limits.md states this.
 MAY_SCAN_WITH_TINY_STATISTICS = [("_advance_bookmark .*_occupied_ids", "outbox_pkey")]
+
+# The heartbeat first runs this statement after three seconds, and the tables must not be filled before that.  A session
+# caches the height of each index until it next reads that index.  Right after the fill, the primary key would therefore
+# seem lower than the index of retired messages, and be chosen.  limits.md states this too.
+LOOK_BETWEEN_RANGES = "unnest(acemq._bookmarked_ids(NULL) - ids)"
 
 # Public functions and views that are left out.
 NOT_CALLED = [
@@ -141,6 +148,7 @@ def log_traffic(server, install, statistics, vhost, log, objects):
     with analysed(server, install, statistics, "traffic", settings) as db:
         db.sql("ALTER DATABASE traffic SET plan_cache_mode = force_generic_plan")
         db.vhost = vhost
+        start = server.log_mark()
         if db.is_plain:
             db.environment["ACEMQ_MAX_IN_FLIGHT"] = "200"
             db.serve("postgres")
@@ -148,6 +156,8 @@ def log_traffic(server, install, statistics, vhost, log, objects):
             db.restart_worker(60)
         db.sql("SELECT acemq.topology_wait('60 s')")
         run_traffic(db, "first", 4)
+        if db.is_plain:
+            await_until(lambda: LOOK_BETWEEN_RANGES in server.log_since(start), WAIT, "the bookmark's first look", 0.5)
         fill(db)
         mark = server.log_mark()
         run_traffic(db, "old", FILL_ROWS)
