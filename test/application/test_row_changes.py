@@ -12,7 +12,7 @@ import pytest
 from checks import await_until
 from consuming import WAIT, await_consumer, call, role
 from doctor import await_clean_doctor
-from managed import relaying_database
+from managed import current_status, relaying_database
 
 
 def publish_changes(db, arguments="'changes'", table="t", when="AFTER INSERT OR UPDATE OR DELETE", each="ROW"):
@@ -163,7 +163,8 @@ def test_a_consumer_rebuilds_the_table_in_another_database(db, long_run, truncat
                 writer.result()
         call(db, "outbox_sweep", "10 min")
         await_until(lambda: db.status()["in_flight"] == 0, WAIT)
-        await_consumer(replica, wait=10 * WAIT if long_run else WAIT, acked=db.status()["published"], dead_lettered=0)
+        published = current_status(db)["published"]
+        await_consumer(replica, wait=10 * WAIT if long_run else WAIT, acked=published, dead_lettered=0)
         rows = "SELECT id, md5(t::text) FROM t ORDER BY id"
         assert replica.sql(rows) == db.sql(rows) != []
         await_clean_doctor(db)

@@ -7,6 +7,7 @@ import collections
 import os
 
 from checks import Ledger, await_until, in_order
+from managed import current_status
 
 # acemq.max_in_flight of these tests: small, so that the bound on duplicates means something.  The guarantees
 # hold with any; ACEMQ_FAULTS_WINDOW=1000 runs them with the default.
@@ -69,14 +70,6 @@ class Load:
             await_until(lambda: self.db.vhost.count(queue) == 0, 10, "the queue is empty")
         self.check(collector.ids, losses)
         self.check_uncharged()
-
-
-def current_status(db):
-    """acemq.status, with all that the relay has done so far.  The next report of acemq-relay may be on its way already."""
-    for _ in range(2 if db.is_plain else 0):
-        now = db.value("SELECT clock_timestamp()")
-        await_until(lambda: db.sql("SELECT 1 FROM acemq.relays WHERE seen_at > %s", (now,)), 30, "the relay reports")
-    return db.status()
 
 
 def pending(db):

@@ -12,7 +12,8 @@ import pytest
 
 from checks import await_until
 from fake_broker import method_frame, spec
-from load import SETTINGS, Load, current_status, pending, worker_pid
+from load import SETTINGS, Load, pending, worker_pid
+from managed import current_status
 from pgbench import cpu_seconds
 
 pytestmark = pytest.mark.quick

@@ -8,7 +8,8 @@ import pytest
 import ladder
 from checks import await_until
 from fake_broker import FakeBroker, spec
-from load import Load, current_status, pending
+from load import Load, pending
+from managed import current_status
 
 QUEUE_DOWN = "NOT_FOUND - home node 'rabbit@gone' of durable queue is down or inaccessible"
 SCHEDULING = {"acemq.scheduler": "on"}

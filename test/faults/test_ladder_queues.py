@@ -14,7 +14,7 @@ import pytest
 import ladder
 from checks import await_until
 from fake_broker import FakeBroker, spec
-from load import current_status
+from managed import current_status
 
 PREFETCH = 50
 SHARED_CHANNEL = 1  # of the messages that nothing speaks against

@@ -10,7 +10,8 @@ import pytest
 
 from checks import await_until
 from fake_broker import FakeBroker, method_frame, spec
-from load import Load, current_status, pending, worker_pid
+from load import Load, pending, worker_pid
+from managed import current_status
 from pgbench import cpu_seconds
 
 

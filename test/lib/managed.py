@@ -252,3 +252,11 @@ def relaying_database(cluster, name, vhost=None, on=None, **settings):
           cluster.database(name, {f"acemq.{setting}": value for setting, value in settings.items()})) as database:
         database.vhost = vhost
         yield database
+
+
+def current_status(db):
+    """acemq.status, with all that the relay has done so far.  acemq-relay's next report may be on its way."""
+    for _ in range(2 if db.is_plain else 0):
+        now = db.value("SELECT clock_timestamp()")
+        await_until(lambda: db.sql("SELECT 1 FROM acemq.relays WHERE seen_at > %s", (now,)), 30, "the relay reports")
+    return db.status()

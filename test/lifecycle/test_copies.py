@@ -60,7 +60,11 @@ def is_fenced_and_silent(cluster, dbname, vhost, mark):
     """The state, the warning, the doctor; and nothing was sent, nor the broker asked for a connection."""
     said = await_until(lambda: (now := status(cluster, dbname))["state"] == "fenced" and now["scheduler"] == "off" and now, 30,
                        lambda: status(cluster, dbname))
-    assert said["reconnects"] == 0 and said["published"] == 0
+    if managed.install == "plain":  # The totals include what the original's relay had reported, so await a new report.
+        ((now,),) = cluster.sql("SELECT now()")
+        reports = "SELECT counters FROM acemq.relays WHERE seen_at > %s ORDER BY seen_at DESC LIMIT 1"
+        ((said,),) = await_until(lambda: cluster.sql(reports, (now,), dbname=dbname), 30, "the copy's relay reports")
+    assert int(said["reconnects"]) == 0 and int(said["published"]) == 0
     speaker = "acemq-relay" if managed.install == "plain" else "WARNING:  acemq"
     await_until(lambda: f"{speaker}: this database is a copy of another one" in cluster.log_since(mark))
     ok, hint = cluster.sql("SELECT ok, hint FROM acemq.doctor() WHERE \"check\" = 'identity'", dbname=dbname)[0]
