@@ -9,6 +9,7 @@ May depend on: nothing of ours.
 """
 
 import atexit
+import collections
 import contextlib
 import glob
 import itertools
@@ -23,6 +24,8 @@ import tempfile
 import time
 
 _PORT_SHARES = 8
+# Their servers may be down or not yet started, so these ports only seem to be free.
+_recent_ports = collections.deque(maxlen=200)
 _numbers = itertools.count(1)
 _MEMORY = "/dev/shm"
 _MEMORY_NEEDED = 8 << 30
@@ -117,6 +120,8 @@ def free_ports(count):
     try:
         for _ in range(1000):
             port = random.randrange(15000 + share, first_outgoing, _PORT_SHARES) if first_outgoing > 16000 else 0
+            if port in _recent_ports:
+                continue
             probe = socket.socket()
             try:
                 probe.bind(("127.0.0.1", port))
@@ -124,7 +129,9 @@ def free_ports(count):
             except OSError:
                 probe.close()
             if len(held) == count:
-                return [probe.getsockname()[1] for probe in held]
+                ports = [probe.getsockname()[1] for probe in held]
+                _recent_ports.extend(ports)
+                return ports
     finally:
         for probe in held:
             probe.close()

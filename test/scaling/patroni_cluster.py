@@ -78,10 +78,14 @@ class Member:
             return fetch(connection, query, params)
 
 
+def logs(members):
+    return "\n".join(f"--- {member.name}\n{processes.tail(member.log, 150)}" for member in members)
+
+
 def await_member(members, role):
     """The member that Patroni reports as `primary`, `sync` or `async`."""
     return await_until(lambda: next((member for member in members if member.api(f"/{role}")), None), 120,
-                       lambda: "\n".join([f"one is {role}", *(processes.tail(member.log) for member in members)]), 0.3)
+                       lambda: f"one is {role}\n{logs(members)}", 0.3)
 
 
 @contextlib.contextmanager

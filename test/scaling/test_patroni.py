@@ -14,7 +14,7 @@ import managed
 import processes
 from checks import await_until, same_set
 from cluster import fetch
-from patroni_cluster import USER, await_member, patroni_cluster
+from patroni_cluster import USER, await_member, logs, patroni_cluster
 from recipes import recipe
 
 CHANGES = ["switchover", "Patroni killed", "host dies", "shutdown", "switchover"] * 2
@@ -53,11 +53,14 @@ SAGA = """
 
 def produce(member, committed, stop):
     """Until that server goes away: a deposed primary keeps its client."""
-    with contextlib.suppress(psycopg2.Error), member.connect() as session:
-        for key in itertools.cycle(range(10)):
-            committed.append(fetch(session, "SELECT send(%s)", (key,))[0][0])
-            if stop.wait(0.01):
-                return
+    try:
+        with member.connect() as session:
+            for key in itertools.cycle(range(10)):
+                committed.append(fetch(session, "SELECT send(%s)", (key,))[0][0])
+                if stop.wait(0.01):
+                    return
+    except psycopg2.Error as error:
+        print(time.strftime("%X"), "the producer on", member.name, "has ended:", str(error).splitlines()[0])
 
 
 def await_handled(leader):
@@ -136,7 +139,8 @@ def test_ten_leader_changes(broker, install):
             producer = threading.Thread(target=produce, args=(leader, committed, stop), daemon=True)
             producer.start()
             goal = len(committed) + 200
-            await_until(lambda: len(committed) >= goal, 120, "the leader commits")
+            await_until(lambda: len(committed) >= goal, 120,
+                        lambda: f"{leader.name} commits {goal - len(committed)} more\n{logs(members)}")
             await_handled(leader)  # a deposed primary still runs meanwhile
             for member in members:
                 member.start()
