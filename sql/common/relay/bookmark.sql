@@ -13,8 +13,9 @@
 --   look_at   when to look between the ranges again, for rows that were inserted with their own ids
 --
 -- While a writer stays open, each poll reads all rows that were sent since it began, because they
--- cannot be told from its messages.  If the statistics say that most messages are retired, the
--- planner looks for those through the primary key, and each heartbeat reads a whole backlog.
+-- cannot be told from its messages.  If the statistics say that most messages are retired, or are
+-- those of an empty outbox that now has hundreds of retired ones, the planner can look for those
+-- through the primary key.  Each heartbeat then reads a whole backlog.
 
 -- A truncate or a failover can set ids back.
 CREATE OR REPLACE FUNCTION acemq._outbox_epoch() RETURNS text LANGUAGE sql STABLE AS $$
