@@ -135,7 +135,11 @@ def test_repeating_before_each_message_does_not_starve_the_lane(site):
 
 
 def test_repeats_neither_wait_nor_pile_up(db):
-    db.sql("SELECT acemq.relay_pause();" + MIGRATION % 2)
+    # A relay that is starting takes the repeats so far even during a pause, and the next ones get rows of their own.
+    db.sql(MIGRATION % 2)
+    db.sql(WAIT)
+    db.sql("SELECT acemq.relay_pause()")
+    db.await_state("paused")
     with contextlib.closing(db.connect()) as session:
         fetch(session, MIGRATION % 2)
         db.sql("SET lock_timeout = '1 s'")
