@@ -18,6 +18,7 @@ from patroni_cluster import USER, await_member, logs, patroni_cluster
 from recipes import recipe
 
 CHANGES = ["switchover", "Patroni killed", "host dies", "shutdown", "switchover"] * 2
+STANDBYS = "SELECT FROM pg_stat_replication WHERE state = 'streaming' AND application_name <> 'pg_basebackup'"
 
 # Each key's messages are numbered in the transaction that adds them.
 APPLICATION = """
@@ -144,7 +145,9 @@ def test_ten_leader_changes(broker, install):
             await_handled(leader)  # a deposed primary still runs meanwhile
             for member in members:
                 member.start()
-            await_member(members, "async")
+            # A member that is still in pg_rewind would be damaged by the next change, and leave no standby.
+            await_until(lambda: len(leader.sql(STANDBYS)) == 2, 120,
+                        lambda: f"both standbys follow {leader.name}\n{logs(members)}", 0.3)
             await_member(members, "sync")
             if how:
                 print(time.strftime("%X"), how, "after", len(committed), "messages")
