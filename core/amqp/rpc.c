@@ -106,6 +106,7 @@ static BrokerRequest
 ask(BrokerConn *conn, int channel, const Rpc *rpc)
 {
 	BrokerChannel *ch = conn_channel(conn, channel);
+	TimestampTz asked_at = GetCurrentTimestamp(); /* before sending, so that no answer seems quicker than it was */
 
 	if (ch == NULL || !ch->open || conn->blocked)
 		return BROKER_REQUEST_BLOCKED;
@@ -114,7 +115,7 @@ ask(BrokerConn *conn, int channel, const Rpc *rpc)
 	*question_of(conn, channel) = (Question){
 	    .channel = channel,
 	    .answer = rpc->answer,
-	    .asked_at = GetCurrentTimestamp(),
+	    .asked_at = asked_at,
 	    .deadline = ch->independent ? INT64_MAX : GetCurrentTimestamp() + (int64) conn->io_timeout_ms * 1000};
 	return BROKER_PENDING;
 }

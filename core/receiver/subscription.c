@@ -157,6 +157,10 @@ inspect(Subscription *subscription, BrokerDenial *denial)
 {
 	subscription->doubtful =
 	    GetCurrentTimestamp() >= TimestampTzPlusMilliseconds(subscription->asked_at, QUORUM_STAT_TIMEOUT_MS);
+
+	/* Start our clock before the broker's, because we may lose the CPU as soon as the request is sent. */
+	if (subscription->asked_at == 0)
+		subscription->asked_at = GetCurrentTimestamp();
 	return broker_inspect_queue(subscription->conn, subscription->channel, subscription->queue,
 	                            &subscription->consumers, denial);
 }

@@ -9,6 +9,7 @@ from checks import await_until
 from consuming import call, publish_numbers
 from either_relay import SWEEP, WAIT
 from on_call import await_queues, queues
+from preload import preempted_database
 
 long = pytest.mark.long_only
 
@@ -119,3 +120,13 @@ def test_a_quorum_queue_that_does_not_answer_is_not_counted_as_empty(site):
     finally:
         broker.eval(process + "ok = sys:resume(Name)")
     site.sql(WAIT)
+
+
+@long
+@pytest.mark.extension_only("the plain SQL install has no queue_info")
+def test_a_preempted_process_does_not_count_a_silent_queue_as_empty(broker):
+    with preempted_database(broker, 150) as db:
+        db.vhost.declare("slow", x_queue_type="quorum")
+        publish_numbers(db, range(3), "slow")
+        with broker.suspended_queue(db.vhost, "slow"), pytest.raises(psycopg2.Error, match="does not answer"):
+            db.sql("SELECT * FROM acemq.queue_info('slow')")

@@ -6,6 +6,7 @@ import threading
 import pytest
 
 from consuming import assert_clean, await_consumer, call, consume, handler, publish_numbers
+from preload import preempted_database
 from receiving import AT_GATE, await_numbers, closed_gate, eventually, numbers, prefetches
 
 FAIL_BAD = "ASSERT m.id NOT IN (TABLE public.bad);"
@@ -64,6 +65,14 @@ def test_a_slow_queue_gets_every_acknowledgement(db, broker, end):
     publish_numbers(db, [200])
     eventually(lambda: 200 in numbers(db))
     assert sorted(numbers(db)) == list(range(201))
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("end, ms", [(redefine, 5), (pause, 20), (pause_database, 100)])
+def test_a_preempted_consumer_still_waits_for_a_slow_queue(broker, end, ms):
+    """After 250 ms the broker answers in place of the queue, and only that delay tells the two apart."""
+    with preempted_database(broker, ms) as db:
+        test_a_slow_queue_gets_every_acknowledgement(db, broker, end)
 
 
 @contextlib.contextmanager
