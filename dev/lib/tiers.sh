@@ -263,6 +263,8 @@ tier_pytest() {
 		mapfile -t left_out < <(files_of_other_parts)
 		options+=("${left_out[@]/#/--ignore=$tree/test/}")
 		[[ ${paths[*]} != *.py ]] || options+=(--dist load) # one file would keep one worker busy
+		# Four of its cases on two cores add to their ordered lanes faster than the lanes can be sent.
+		[ "$part" != histories ] || options+=(-n 2)
 	fi
 	paths=("${paths[@]/#/$tree/test/}")
 	# This compiles the files once for all workers, and lists the tests that an ordinary user's run will skip.
