@@ -30,7 +30,9 @@ _SCRIPTS = os.environ.get("ACEMQ_RABBITMQ_SBIN", "/usr/lib/rabbitmq/bin")  # its
 _USER = "acemq"
 
 # headers: exact values; kinds: their AMQP kind letters; at: time.monotonic() when it came.
-Message = collections.namedtuple("Message", "body headers kinds properties exchange routing_key redelivered at")
+# wall_time: time.time() when it came, to compare with due times, which follow steps of that clock.
+Message = collections.namedtuple(
+    "Message", "body headers kinds properties exchange routing_key redelivered at wall_time")
 
 
 class Broker:
@@ -405,4 +407,4 @@ class Collector:
 
 def _message(method, properties, body):
     return Message(body, properties.exact, properties.kinds, properties, method.exchange, method.routing_key,
-                   method.redelivered, time.monotonic())
+                   method.redelivered, time.monotonic(), time.time())

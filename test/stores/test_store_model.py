@@ -91,7 +91,7 @@ def test_a_scheduled_message_is_never_early_and_a_cancelled_one_never_arrives(db
     with db.vhost.collect("q") as consumer:
         for name in map(str, range(150)):
             delay = rng.choice([0, 0.002, 0.02, 0.1, 0.5])
-            due[name] = time.monotonic() + delay
+            due[name] = time.time() + delay
             db.sql("SELECT acemq.schedule_in(%s * interval '1 s', '', 'q', '1', message_id => %s)", (delay, name))
             victim, ending = rng.choice(list(due)[-10:]), rng.choice(["SELECT", "SELECT", "ROLLBACK TO s", "ROLLBACK"])
             try:
@@ -106,7 +106,8 @@ def test_a_scheduled_message_is_never_early_and_a_cancelled_one_never_arrives(db
         await_until(lambda: not db.sql("SELECT FROM acemq.outbox"), 60, "all is sent")
         db.sql("SELECT acemq.outbox_add('', 'q', '1', message_id => 'last')")
         await_until(lambda: consumer.wait(1)[-1].properties.message_id == "last", 60, "all has arrived")
-        arrived = [(m.properties.message_id, m.at) for m in consumer.wait(1) if m.properties.message_id != "last"]
+        arrived = [(m.properties.message_id, m.wall_time) for m in consumer.wait(1)
+                   if m.properties.message_id != "last"]
     assert cancelled and {name for name, _ in arrived} == set(due) - cancelled
     early = {name: due[name] - at for name, at in arrived if at < due[name]}
     clock_step = time.time() - time.monotonic() - clock_offset
