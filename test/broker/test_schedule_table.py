@@ -24,11 +24,6 @@ def schedule(db, delay, routing_key="letter.sent", **options):
                     dict(options, delay=delay, routing_key=routing_key))
 
 
-def clock_offset():
-    """What to add to time.monotonic() for seconds since 1970.  The server is on this machine, so it has the same clock."""
-    return max(time.time() - time.monotonic() for _ in range(100))
-
-
 def schedule_many(db, count, first, last, **how):
     """`count` messages at random moments from `first` to `last` seconds from now; {id: due, seconds since 1970}."""
     rows = db.sql("""
@@ -40,9 +35,9 @@ def schedule_many(db, count, first, last, **how):
     return dict(rows)
 
 
-def errors_of(messages, due, offset):
+def errors_of(messages, due):
     """Seconds from the due time to the receipt, sorted."""
-    return sorted(message.at + offset - due[message.properties.message_id] for message in messages)
+    return sorted(message.wall_time - due[message.properties.message_id] for message in messages)
 
 
 def quantile(values, q):
@@ -59,7 +54,7 @@ def test_firing_error(db, queue, long_run, capsys):
     due = schedule_many(db, count, 2, 2 + span)
     with db.vhost.collect(queue) as collector:
         messages = collector.wait(count, span + 40)
-    errors = errors_of(messages, due, clock_offset())
+    errors = errors_of(messages, due)
     with capsys.disabled():
         print(f"\n  {count} messages in {span} s, received after they were due: p50 {quantile(errors, 0.5) * 1000:.2f} ms,"
               f" p99 {quantile(errors, 0.99) * 1000:.2f} ms, worst {errors[-1] * 1000:.1f} ms")
@@ -90,7 +85,7 @@ def test_survives_a_restart_of_the_server(db, queue, long_run):
         messages = collector.messages
     # An orderly restart: what is on the wire is confirmed or sent again.
     ledger.check([message.properties.message_id for message in messages], duplicates=1000)
-    assert errors_of(messages, due, clock_offset())[0] >= -0.001
+    assert errors_of(messages, due)[0] >= -0.001
 
 
 @pytest.mark.quick
