@@ -17,7 +17,7 @@ export PATH=/usr/lib/ccache:$PATH CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
 copy_tree() {
 	mkdir -p "$1"
 	tar -C "$top" --exclude=./.git --exclude='*.o' --exclude='*.bc' --exclude='*.so' --exclude=__pycache__ \
-		--exclude=./results --exclude=./output_iso --exclude='./tmp_check*' --exclude='./sql/acemq-*.sql' \
+		--exclude=./durations --exclude=./results --exclude=./output_iso --exclude='./tmp_check*' --exclude='./sql/acemq-*.sql' \
 		--exclude=./sql/plain_script.c --exclude=./managed/acemq-relay --exclude=./acemq.exports --mode=a+rX -cf - . |
 		tar -C "$1" --no-same-owner -xf -
 }

@@ -28,6 +28,17 @@ print_results() {
 	say "$total_passed passed, $total_failed failed"
 }
 
+# start_durations NAME: sets `durations` to the file that gets the duration of each tier and Python test of this run.
+start_durations() {
+	local directory=${ACEMQ_DURATIONS:-$top/durations}
+	if mkdir -p "$directory" 2>/dev/null && [ -w "$directory" ]; then
+		durations=$(realpath "$directory")/$(date +%Y%m%d-%H%M%S)-$1.tsv
+	else
+		durations=$(mktemp /tmp/acemq-durations.XXXXXX.tsv)
+	fi
+	say "Durations are recorded in $durations"
+}
+
 # count_lines PATTERN FILE
 count_lines() {
 	grep -cE -- "$1" "$2" || :

@@ -2,7 +2,7 @@
 # and returns their verdict; count_of says how that output is counted.
 #
 # Needs common.sh, build.sh, results.sh.  `tree` is the copy that was built with
-# gcc and installed into the private server; nothing is written into the checkout.
+# gcc and installed into the private server; only durations are written into the checkout.
 # shellcheck shell=bash
 
 mapfile -t pytest_tiers < <(find "$top/test" -mindepth 2 -maxdepth 2 -name 'test_*.py' -printf '%P\n' | cut -d/ -f1 | sort -u)
@@ -270,7 +270,7 @@ tier_pytest() {
 	# This compiles the files once for all workers, and lists the tests that an ordinary user's run will skip.
 	PYTHONDONTWRITEBYTECODE='' "$python" -m pytest -p no:cacheprovider --rootdir="$tree/test" -qq --collect-only \
 		"${options[@]}" -m needs_root "${paths[@]}" | sed -n 's/^\(.*\.py\): [0-9]*$/\1/p' >"$run_dir/need-root" || :
-	run_pytest tiers --dist loadfile --durations=10 --progress-fd=3 "${options[@]}" "${paths[@]}"
+	run_pytest tiers --dist loadfile --durations-file="$durations" --progress-fd=3 "${options[@]}" "${paths[@]}"
 }
 
 # Its servers get a run directory of their own, because we could not remove root's files from ours.
@@ -299,6 +299,7 @@ run_tier() {
 	"tier_$1" 3>&1 >"$run_dir/$1.log" 2>&1 || code=$?
 	say "$code $((SECONDS - begun))" >"$run_dir/$1.result"
 	[ "$code" = 0 ] || verdict=FAILED
+	printf '%d\t0\t%s\ttier %s\n' "$((SECONDS - begun))" "${verdict,,}" "$1" >>"$durations"
 	say "    $1 $verdict after $((SECONDS - begun)) s"
 }
 
