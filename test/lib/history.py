@@ -18,20 +18,40 @@ COMMITS = {"0.1.0": "527b016", "0.2.0": "814d83a", "0.3.0": "a4bef08", "0.4.0": 
 PREVIOUS = list(COMMITS)[-1]
 
 
+def _checkout():
+    return os.environ.get("ACEMQ_CHECKOUT", TOP)  # dev/test runs from a copy without the history
+
+
+def git(*arguments):
+    return subprocess.run(["git", "-c", "safe.directory=*", "-C", _checkout(), *arguments], capture_output=True)
+
+
+def revision_of(release):
+    """Its tag, which survives a rewritten history, or else its commit.  None if the checkout has neither."""
+    return next((name for name in (f"refs/tags/v{release}", COMMITS[release])
+                 if git("rev-parse", "--verify", name + "^{commit}").returncode == 0), None)
+
+
 @functools.cache
 def source_of(release, *pathspecs):
     """A directory with that release's files.  Skips the test outside a git checkout, as in the source archive."""
-    checkout = os.environ.get("ACEMQ_CHECKOUT", TOP)  # dev/test runs from a copy without the history
-    archive = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "archive", COMMITS[release],
-                              *pathspecs], capture_output=True)
-    if archive.returncode != 0:
-        if not os.path.exists(f"{checkout}/.git"):
-            pytest.skip(f"the source of {release} is only in the project's git history")
-        pytest.fail(f"could not read commit {COMMITS[release]} of {release}; fetch the whole history: "
-                    + archive.stderr.decode())
+    if not os.path.exists(f"{_checkout()}/.git"):
+        pytest.skip(f"the source of {release} is only in the project's git history")
+    revision = revision_of(release)
+    if revision is None:
+        pytest.fail(f"this clone has neither the tag v{release} nor the commit {COMMITS[release]} of that release. "
+                    "Run `git fetch --tags`, in a shallow clone with --unshallow. "
+                    f"If the history was rewritten, run `git tag v{release} COMMIT`.", pytrace=False)
+    archive = git("archive", revision, *pathspecs)
+    assert archive.returncode == 0, archive.stderr.decode()
     tree = processes.new_dir(f"release-{release}")
     subprocess.run(["tar", "-xC", tree], input=archive.stdout, check=True)
     return pathlib.Path(tree)
+
+
+def previous_in_gate(releases):
+    """A case for each release.  Those that start before the previous release are left to the release check."""
+    return [pytest.param(release, marks=[] if release == PREVIOUS else pytest.mark.long_only) for release in releases]
 
 
 def checksums():

@@ -5,7 +5,7 @@ import shutil
 import psycopg2
 import pytest
 
-from history import COMMITS, extension_script
+from history import COMMITS, extension_script, previous_in_gate
 from make_dump import DUMPS, client, create_roles, run_script
 from upgraded import GRANTS, as_role
 
@@ -29,7 +29,7 @@ def empty(own_cluster):
         yield db
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=previous_in_gate(RELEASES))
 def old(request, own_cluster):
     with own_cluster.database("shop", extensions=()) as db:
         db.sql("CREATE EXTENSION acemq VERSION %s", (request.param,))
@@ -44,7 +44,7 @@ def check_roles(db):
     assert len({table for table, _ in db.sql(GRANTS, ("had_tables",))}) == 3
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", previous_in_gate(RELEASES))
 def test_a_script(empty, release):
     run_script(empty, DUMPS / f"{release}.sql")
     check_roles(empty)

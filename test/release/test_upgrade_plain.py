@@ -14,7 +14,7 @@ import pytest
 import managed
 from checks import await_until
 from cluster import Cluster, fetch
-from history import COMMITS, plain_script
+from history import COMMITS, plain_script, previous_in_gate
 from make_dump import PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, plain_dump
 from managed import OWNER, Relay, plain_database, script
 from prepared import prepared_database
@@ -39,7 +39,7 @@ def empty(own_cluster):
         yield db
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=previous_in_gate(RELEASES))
 def release(request):
     return request.param
 
@@ -89,6 +89,7 @@ def catalog(db, *options):
     return [line for line in dump.splitlines() if "restrict " not in line]
 
 
+@pytest.mark.parametrize("release", RELEASES)
 def test_the_catalog_is_that_of_a_fresh_install(shop, release, fresh_catalogs):
     with plain_database(shop.cluster, "in_place", install=False) as in_place:
         as_role(in_place, OWNER, released_script(release))
@@ -128,7 +129,7 @@ def test_waiting_messages_are_sent(shop, broker):
         "retired", "leased", "insert", "raw", "large", "insert", "reminded"]
 
 
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
+@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
 def test_a_dead_letter_and_a_move_go_on(shop, broker):
     as_role(shop, "had_operator", "SELECT acemq.relay_resume()")
     broker.ensure_running()
@@ -157,7 +158,7 @@ def test_a_part_of_a_set_keeps_working(old):
                 as_role(old, role, f"SELECT acemq.{call}('audit')")
 
 
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
+@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
 def test_roles_manage_consumers_as_before(shop):
     check_consumer_roles(shop)
 

@@ -12,7 +12,7 @@ import pytest
 
 from checks import await_until
 from consuming import publish_all
-from history import COMMITS, extension_script
+from history import COMMITS, extension_script, previous_in_gate
 from make_dump import DUMPS, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
 from prepared import prepared_database
 from upgraded import DUE, GRANTS, as_role, check_consumer_roles, check_returns, check_stores, connect_to, received
@@ -31,7 +31,7 @@ def own_cluster(server):
         yield cluster
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=previous_in_gate(RELEASES))
 def release(request):
     return request.param
 
@@ -87,7 +87,7 @@ def test_unfinished_work_is_finished_once(shop, broker):
 
 
 @both_ways
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0"):])
+@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
 def test_a_dead_letter_a_move_and_a_stalled_run_go_on(shop, broker):
     assert shop.sql("SELECT key FROM runs WHERE problem LIKE '%permission denied%'") == [("stalled",)]
     connect_to(broker, shop)

@@ -1,30 +1,10 @@
 """A test that uses a database runs on both installs, unless it says why not."""
 
-import os
-import pathlib
 import re
-import subprocess
-import sys
 
 import pytest
 
-LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
-HEAD = "import pytest, managed\nfrom pytest import mark\nfrom cluster import Cluster\n"
-
-
-def run_pytest(folder, files, *options):
-    for name, text in files.items():
-        (folder / name).parent.mkdir(exist_ok=True)
-        (folder / name).write_text(HEAD + text)
-    plugins = ["-p", "sizes", "-p", "install_rule", "-p", "installs"]
-    return subprocess.run([sys.executable, "-B", "-m", "pytest", "-q", *plugins, *options], cwd=folder, text=True,
-                          env={**os.environ, "PYTHONPATH": str(LIB)}, capture_output=True, check=False)
-
-
-def collected(folder, files, *options):
-    done = run_pytest(folder, files, "--collect-only", *options)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return sorted(re.findall(r"::test_(\S+)", done.stdout))
+from samples import collected, run_pytest
 
 
 def test_every_way_to_a_database_gets_both_cases(tmp_path):
