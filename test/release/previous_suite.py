@@ -1,4 +1,8 @@
-"""Runs the previous release's Python tests, from the git history, except those that may_differ.txt lists."""
+"""Runs the previous release's Python tests, from the git history, except those that may_differ.txt lists.
+
+A file that is unchanged runs as part of today's suite anyway.  So this runs the files that have changed or are gone,
+which catches a test that was weakened or removed.  Of the others it runs the quick tests, with that release's fixtures.
+"""
 
 import os
 import re
@@ -7,12 +11,10 @@ import shutil
 import subprocess
 import sys
 
-from history import COMMITS, PREVIOUS, TOP, source_of
-from make_dump import HERE
+import pytest
 
-# About half of the suite's time.  These folders are a part of their own in parts.txt.
-CONSUMING = ["consumer", "deploy", "differential", "examples", "monitoring", "patterns", "receiver", "request",
-             "sagas", "streams", "topology"]
+from history import PREVIOUS, TOP, git, revision_of, source_of
+from make_dump import HERE
 
 # These test the previous release's own files, or build its source.
 NOT_OF_THE_INTERFACE = ["docs", "images", "release", "tools", "broker/test_client.py", "faults/test_kill_points.py",
@@ -21,9 +23,8 @@ NOT_OF_THE_INTERFACE = ["docs", "images", "release", "tools", "broker/test_clien
 
 def folders():
     """Those of the previous release that have Python tests; none where there is no history."""
-    checkout = os.environ.get("ACEMQ_CHECKOUT", TOP)
-    files = subprocess.run(["git", "-c", "safe.directory=*", "-C", checkout, "ls-tree", "-r", "--name-only",
-                            COMMITS[PREVIOUS], "test"], capture_output=True, text=True).stdout
+    revision = revision_of(PREVIOUS)
+    files = git("ls-tree", "-r", "--name-only", revision, "test").stdout.decode() if revision else ""
     return sorted(set(re.findall(r"^test/(\w+)/test_\w+\.py$", files, re.M)) - set(NOT_OF_THE_INTERFACE))
 
 
@@ -34,15 +35,38 @@ def may_differ():
     return {test.strip() for test, _, _ in entries}
 
 
-def assert_passes(folder):
+def changed_files(old, new):
+    """The files of the folder `old` that `new` lacks or has changed, and those that use one of them.
+
+    A helper can hold a test's cases or assertions.  A file uses the modules that it imports, and files that it names.
+    """
+    contents = {path: path.read_bytes() for path in old.iterdir() if path.is_file()}
+    found = {path for path, content in contents.items()
+             if not (new / path.name).is_file() or (new / path.name).read_bytes() != content}
+    changed = set()
+    while found:
+        changed |= found
+        uses = "|".join(rf"(from|import) {path.stem}\b|\b{re.escape(path.name)}[\"']" for path in found)
+        found = {path for path, content in contents.items() if re.search(uses.encode(), content)} - changed
+    return set(contents) if old / "conftest.py" in changed else changed
+
+
+def run_folder(tests, todays_tests, folder):
     """ACEMQ_PREVIOUS_OPTIONS has further options for that run of pytest, such as -k."""
-    tests = source_of(PREVIOUS) / "test"
     shutil.copy(HERE / "previous_suite_plugin.py", tests)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    environment["ACEMQ_MAY_DIFFER"] = "\n".join(may_differ())
+    environment["ACEMQ_CHANGED"] = "\n".join(path.name for path in changed_files(tests / folder, todays_tests / folder))
     options = ["-q", "--tb=short", "--rootdir=.", "-p", "previous_suite_plugin",
                *(f"--ignore={path}" for path in NOT_OF_THE_INTERFACE),
                *shlex.split(os.environ.get("ACEMQ_PREVIOUS_OPTIONS", ""))]
-    done = subprocess.run([sys.executable, "-m", "pytest", *options, folder], cwd=tests, capture_output=True, text=True,
-                          env={**environment, "ACEMQ_MAY_DIFFER": "\n".join(may_differ())})
+    return subprocess.run([sys.executable, "-m", "pytest", *options, folder], cwd=tests, capture_output=True, text=True,
+                          env=environment)
+
+
+def assert_passes(folder):
+    done = run_folder(source_of(PREVIOUS) / "test", TOP / "test", folder)
+    if done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED:
+        pytest.skip("none of its tests of the public interface is quick or has changed")
     print(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr

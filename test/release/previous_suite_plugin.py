@@ -12,22 +12,29 @@ import pytest
 INTERNAL_NAME = re.compile(r"acemq\._[a-z]")
 
 
-def pytest_configure(config):
-    config.option.slow = True  # up to 0.7.0, a list names further slow tests
-
-
 def is_public(item):
     return not INTERNAL_NAME.search(inspect.getsource(item.function))
 
 
+def has_changed(item):
+    return item.path.name in os.environ["ACEMQ_CHANGED"].splitlines()
+
+
+def may_differ(item):
+    return bool({item.nodeid, item.nodeid.split("[")[0]} & set(os.environ["ACEMQ_MAY_DIFFER"].splitlines()))
+
+
+def is_chosen(item):
+    return (has_changed(item) or item.get_closest_marker("quick")) and is_public(item) and not may_differ(item)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    may_differ = set(os.environ["ACEMQ_MAY_DIFFER"].splitlines())
-    left_out = [item for item in items if not is_public(item) or may_differ & {item.nodeid, item.nodeid.split("[")[0]}]
+    left_out = [item for item in items if not is_chosen(item)]
     config.hook.pytest_deselected(items=left_out)
     items[:] = [item for item in items if item not in left_out]
 
-    # Without their mark the slow tests run too, at the small sizes.
-    for item in items:
+    # Without their mark the slow tests of a changed file run too, at the small sizes.
+    for item in filter(has_changed, items):
         for node in item.listchain():
             node.own_markers[:] = [mark for mark in node.own_markers if mark.name != "long_only"]

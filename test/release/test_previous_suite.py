@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from history import PREVIOUS, extension_script, source_of
-from previous_suite import CONSUMING, assert_passes, folders, may_differ
+from previous_suite import assert_passes, folders, may_differ
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +40,6 @@ def test_pgtap(own_cluster, stage):
 
 # The longest folder starts first.
 @pytest.mark.long_only
-@pytest.mark.parametrize("folder", sorted(set(folders()) - set(CONSUMING), key=lambda f: (f != "obstacles", f)))
+@pytest.mark.parametrize("folder", sorted(folders(), key=lambda f: (f != "obstacles", f)))
 def test_python(folder):
     assert_passes(folder)
