@@ -1,6 +1,6 @@
 # dev/test --on: the tiers once per PostgreSQL version, each run by a dev/test of its own.
 #
-# Needs common.sh, packages.sh, build.sh, chroot.sh, results.sh.
+# Needs common.sh, packages.sh, build.sh, chroot.sh, results.sh, tiers.sh.
 # shellcheck shell=bash
 
 # Where each version comes from: a release of Debian, or conda-forge for one that no release has.
@@ -20,7 +20,7 @@ prepare_chroot() {
 	[ ! -d "$top/.git" ] || cp -a "$top/.git" "$chroot_dir/root/acemq"
 	run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages "postgresql-$1"
 	# Debian has TimescaleDB for this version only.
-	if [ "$1" = 18 ] && [ "$size" = long ]; then
+	if [ "$1" = 18 ] && beyond_gate; then
 		run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages postgresql-18-timescaledb
 	fi
 }
@@ -68,6 +68,11 @@ run_on() {
 		fi
 	fi
 	record_run "$platform" "$runner" "$@"
+	if [ "$runner" = platform_chroot ] && [ -d "$chroot_dir/root/acemq/durations" ]; then
+		start_durations "on-$platform"
+		mv "$chroot_dir"/root/acemq/durations/* "$durations"
+		rmdir "$chroot_dir/root/acemq/durations"
+	fi
 	# Several of them take room, and what is left of this one is of no use.
 	if [ "$platform" != here ] && [ -z "${ACEMQ_CHROOTS:-}" ]; then
 		rm -rf --one-file-system "$chroot_dir"
@@ -80,7 +85,7 @@ run_platforms() {
 	[ "$size" = quick ] || options+=("--$size")
 	for platform in "${platforms[@]}"; do
 		if [ -n "$part" ]; then
-			run_on "$platform" --part "$part"
+			run_on "$platform" "${options[@]}" --part "$part"
 		elif [ "$platform" = here ] || [ "$size" = quick ] || [ "${#tiers[@]}" -gt 0 ]; then
 			run_on "$platform" "${options[@]}" "${tiers[@]}"
 		else

@@ -28,14 +28,12 @@ print_results() {
 	say "$total_passed passed, $total_failed failed"
 }
 
-# start_durations NAME: sets `durations` to the file that gets the duration of each tier and Python test of this run.
+durations_home=$(realpath -m "${ACEMQ_DURATIONS:-$top/durations}")
+
+# start_durations NAME: sets `durations` to a new directory for the times of this run's tiers and Python tests.
 start_durations() {
-	local directory=${ACEMQ_DURATIONS:-$top/durations}
-	if mkdir -p "$directory" 2>/dev/null && [ -w "$directory" ]; then
-		durations=$(realpath "$directory")/$(date +%Y%m%d-%H%M%S)-$1.tsv
-	else
-		durations=$(mktemp /tmp/acemq-durations.XXXXXX.tsv)
-	fi
+	durations=$durations_home/$(date +%Y%m%d-%H%M%S)-$1
+	mkdir -p "$durations" 2>/dev/null || durations=$(mktemp -d /tmp/acemq-durations.XXXXXX) # a read-only checkout
 	say "Durations are recorded in $durations"
 }
 

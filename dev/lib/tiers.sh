@@ -1,7 +1,7 @@
 # The tiers of dev/test.  Each function tier_NAME prints what its tools print
 # and returns their verdict; count_of says how that output is counted.
 #
-# Needs common.sh, build.sh, results.sh.  `tree` is the copy that was built with
+# Needs common.sh, build.sh, results.sh, parts.sh.  `tree` is the copy that was built with
 # gcc and installed into the private server; only durations are written into the checkout.
 # shellcheck shell=bash
 
@@ -19,13 +19,9 @@ quick_files() {
 	(cd "$top/test" && grep -l 'pytest\.mark\.quick' -- */test_*.py)
 }
 
-# Prints the tiers and files of the chosen part.
-part_items() {
-	awk -v part="$part" '/^[a-z]/ && $1 == part { for (i = 2; i <= NF; i++) print $i }' "$top/test/parts.txt"
-}
-
-files_of_other_parts() {
-	grep -v -e '^#' -e "^$part " "$top/test/parts.txt" | grep -o '[^ ]*\.py'
+# Whether this run includes the tests that the gate leaves out.
+beyond_gate() {
+	[ "$size" = release ] || [ "$size" = long ]
 }
 
 choose_tiers_by_size() {
@@ -56,16 +52,16 @@ chosen() {
 packages_of_tiers() {
 	local tier lists folders=("${tiers[@]}")
 	printf '%s\n' python3-pytest python3-pytest-timeout python3-pytest-xdist libtap-parser-sourcehandler-pgtap-perl
-	[ "$size" != long ] || [ -z "$(chosen docs)" ] || extension_package cron
+	! beyond_gate || [ -z "$(chosen docs)" ] || extension_package cron
 	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy flake8 libpq-dev mypy shellcheck
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
 	[ -z "$(chosen cassert)" ] || folders+=("${cassert_folders[@]}")
 	# The previous release's suite has tests of every folder.
-	[ "$size" != long ] || [ -z "$(chosen release)" ] || folders+=("${pytest_tiers[@]}")
+	! beyond_gate || [ -z "$(chosen release)" ] || folders+=("${pytest_tiers[@]}")
 	for tier in "${folders[@]}"; do
 		lists=("$top/test/$tier/packages.txt")
-		[ "$size" != long ] || lists+=("$top/test/$tier/packages-long.txt")
+		! beyond_gate || lists+=("$top/test/$tier/packages-long.txt")
 		grep -hso '^[^# ]\+' "${lists[@]}" || :
 	done
 }
@@ -101,7 +97,11 @@ close_checks() {
 }
 
 tier_lint() {
-	"$top/dev/lint"
+	if beyond_gate; then
+		"$top/dev/lint"
+	else
+		"$top/dev/lint" --changed
+	fi
 }
 
 versions_agree() {
@@ -147,9 +147,10 @@ tier_unit() {
 	"$tree/test/unit/run"
 }
 
-# A second a target, two minutes with --long.
+# A second a target, ten with --release, and two minutes with --long.
 tier_fuzz() {
 	local seconds=1
+	[ "$size" != release ] || seconds=10
 	[ "$size" != long ] || seconds=120
 	"$tree/test/fuzz/run" --seconds "$seconds"
 }
@@ -172,7 +173,7 @@ sanitized_broker() {
 		broker/test_scheduler.py::test_{what_arrives,malformed_messages}
 		consumer/test_consumer_any_bytes.py)
 	local options=()
-	if [ "$size" = long ]; then
+	if beyond_gate; then
 		tests=(broker consumer request sagas streams testing topology)
 		options=(-n 2 --dist loadfile)
 	fi
@@ -231,7 +232,8 @@ tier_pgtap() {
 run_pytest() {
 	local log=$run_dir/$1.pytest passed failed passed_first=0 failed_first code=0
 	local pytest=("$python" -m pytest -o "cache_dir=$log.cache" -p no:logging --rootdir="$tree/test" -q -ra --tb=short)
-	[ "$size" = long ] || pytest+=(--timeout=300)
+	beyond_gate || pytest+=(--timeout=300)
+	pytest+=(--durations-file="$durations/$1.tsv")
 	"${pytest[@]}" "${@:2}" | tee "$log" || code=$?
 	count_pytest "$log"
 	if [ "$code" = 1 ] && grep -qx 'The failed tests may be repeated.' "$log"; then
@@ -245,7 +247,7 @@ run_pytest() {
 }
 
 # Six files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
-# Full sizes need more of the machine.
+# The slow tests need more of the machine.
 tier_pytest() {
 	local options=(-n 6) paths left_out
 	# In reverse, the run ends with folders of short files that keep the cores busy.
@@ -256,7 +258,7 @@ tier_pytest() {
 			mapfile -t paths < <(quick_files)
 			;;
 		rest) options+=(-m 'not quick') ;;
-		long) options=(-n 4 --long) ;;
+		release | long) options=(-n 4 "--$size") ;;
 	esac
 	if [ -n "$part" ]; then
 		mapfile -t paths < <(part_items | grep -x -e '.*\.py' "${directories[@]/#/-e}")
@@ -270,14 +272,14 @@ tier_pytest() {
 	# This compiles the files once for all workers, and lists the tests that an ordinary user's run will skip.
 	PYTHONDONTWRITEBYTECODE='' "$python" -m pytest -p no:cacheprovider --rootdir="$tree/test" -qq --collect-only \
 		"${options[@]}" -m needs_root "${paths[@]}" | sed -n 's/^\(.*\.py\): [0-9]*$/\1/p' >"$run_dir/need-root" || :
-	run_pytest tiers --dist loadfile --durations-file="$durations" --progress-fd=3 "${options[@]}" "${paths[@]}"
+	run_pytest pytest --dist loadfile --progress-fd=3 "${options[@]}" "${paths[@]}"
 }
 
 # Its servers get a run directory of their own, because we could not remove root's files from ours.
 tier_root() {
-	local files options=()
+	local files options=(--durations-file="$durations/root.tsv")
 	mapfile -t files <"$run_dir/need-root"
-	[ "$size" != long ] || options=(--long)
+	! beyond_gate || options+=("--$size")
 	sudo env -u ACEMQ_RUN_DIR LC_ALL="$LC_ALL" PYTHONDONTWRITEBYTECODE=1 PG_CONFIG="$PG_CONFIG" \
 		"$python" -m pytest -p no:cacheprovider -q --tb=short -m needs_root "${options[@]}" "${files[@]/#/$tree/test/}"
 }
@@ -299,7 +301,7 @@ run_tier() {
 	"tier_$1" 3>&1 >"$run_dir/$1.log" 2>&1 || code=$?
 	say "$code $((SECONDS - begun))" >"$run_dir/$1.result"
 	[ "$code" = 0 ] || verdict=FAILED
-	printf '%d\t0\t%s\ttier %s\n' "$((SECONDS - begun))" "${verdict,,}" "$1" >>"$durations"
+	printf '%d\t0\t%s\t%s\n' "$((SECONDS - begun))" "${verdict,,}" "$1" >>"$durations/tiers.tsv"
 	say "    $1 $verdict after $((SECONDS - begun)) s"
 }
 

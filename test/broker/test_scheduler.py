@@ -166,7 +166,7 @@ def test_what_is_missing_may_be_missing(db, queue):
 
 
 @pytest.mark.long_only
-def test_hops_and_a_detour(db, queue, long_run):
+def test_hops_and_a_detour(db, queue, slow_steps):
     """12 s: ten, then one and one.  Targets that are not there meanwhile, and one beside them that is."""
     started = time.monotonic()
     with db.vhost.collect(queue) as collector:
@@ -192,7 +192,7 @@ def test_hops_and_a_detour(db, queue, long_run):
     # Into the control queue by hand, so the first of its hops is ours too: 10 s, 1 s, 1 s, of which a delay may save the last ones.
     await_until(lambda: counters(db) in ((10, 9, 0), (9, 9, 0), (8, 9, 0)), what=lambda: counters(db))
     assert db.vhost.count(late) == 0
-    if long_run:
+    if slow_steps:
         put(db.vhost, 31.5, message_id="thirty", queue="acemq.schedule.1s")
         assert db.vhost.get(queue, 40).properties.message_id == "thirty"
 

@@ -54,7 +54,7 @@ def test_the_control_queue_is_deleted(db, queue):
 
 
 @pytest.mark.long_only
-def test_a_rung_and_the_exchange_are_deleted(db, queue, long_run):
+def test_a_rung_and_the_exchange_are_deleted(db, queue, slow_steps):
     """A hop finds that out first: it waits until they are there again, and is not lost."""
     db.vhost.delete("acemq.schedule.1s")
     message_id = put(db.vhost, 2.2)
@@ -65,7 +65,7 @@ def test_a_rung_and_the_exchange_are_deleted(db, queue, long_run):
     found = db.vhost.drain(queue, 20, FLOWS_AGAIN)
     assert sorted(message.properties.message_id for message in found) == sorted(ids)
     assert db.status()["scheduler"] == "consuming"
-    if long_run:
+    if slow_steps:
         # Nobody is told that a binding is gone: it comes back with the next round.
         with db.vhost.channel() as channel:
             channel.queue_unbind(ladder.DUE, ladder.EXCHANGE, ladder.DUE)
@@ -134,7 +134,7 @@ def test_a_target_that_does_not_take_it_is_told_of(db, broker, target, reason):
 
 
 @pytest.mark.long_only
-def test_one_queue_of_two_refuses(db, queue, long_run):
+def test_one_queue_of_two_refuses(db, queue, slow_steps):
     """The one that is well has a copy for each try, and the next try is not in ten seconds but in a minute."""
     db.vhost.declare("full", exchange="orders", binding="#", x_max_length=1, x_overflow="reject-publish")
     put(db.vhost, message_id="fills it")
@@ -146,7 +146,7 @@ def test_one_queue_of_two_refuses(db, queue, long_run):
         # Once one has been refused, the others may go around without having been tried.
         assert "fills it" in collector.ids and 2 <= len(collector.ids) == len(set(collector.ids))
         assert set(collector.ids) <= {*ids, "fills it"}
-        if long_run:
+        if slow_steps:
             db.vhost.delete("full")
             await_until(lambda: db.vhost.count("acemq.schedule.10s") == 0 and counters(db)[1] == 6, 100,
                         lambda: f"they arrive once it is possible: {counters(db)}")

@@ -129,7 +129,7 @@ def connections_made(cluster, mark):
 
 
 @pytest.mark.long_only
-def test_a_message_that_ends_the_connection(db, queue, long_run):
+def test_a_message_that_ends_the_connection(db, queue, slow_steps):
     """
     The broker answers a malformed direct reply-to address with an internal
     error that ends the whole connection.
@@ -157,7 +157,7 @@ def test_a_message_that_ends_the_connection(db, queue, long_run):
         made = connections_made(db.cluster, mark)
         assert made <= 3
         hops = counters(db)[0]
-        tried_again = long_run and "INTERNAL_ERROR" in problem
+        tried_again = slow_steps and "INTERNAL_ERROR" in problem
 
         def goes_on():
             ids.append(put(db.vhost))

@@ -109,6 +109,7 @@ def check_stop(db, incident, others):
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long_only) for n in (0, *range(2, 21)))])
+@pytest.mark.sampled
 def test_a_bad_release(db, seed):
     incident = generate(seed)
     print(incident)

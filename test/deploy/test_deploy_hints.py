@@ -27,6 +27,7 @@ def cases():
 
 
 @pytest.mark.parametrize("incident, change, course", cases())
+@pytest.mark.sampled
 def test_a_hint_after_a_deploy(db, incident, change, course):
     def release(changes):
         deploy(db, *([] if changes is None else service(**{"queue": "old", **INCIDENTS[incident], **changes})))

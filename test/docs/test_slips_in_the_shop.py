@@ -100,6 +100,7 @@ def verdict(shop):
 
 
 @pytest.mark.parametrize("install, slip", cases())
+@pytest.mark.sampled
 def test_a_slip_is_harmless_or_named(server, broker, install, slip):
     plan = plan_of(install)
     with Shop(server, broker, install) as shop:

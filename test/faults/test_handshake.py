@@ -62,6 +62,7 @@ def is_through_again(db):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.sampled
 def test_a_step_goes_wrong(shared_fake, fault):
     """Told of in status; nobody charged, no connection storm, nothing held in the database; then it flows."""
     db, fake = shared_fake, shared_fake.fake

@@ -36,6 +36,7 @@ PLACES = [
 @pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: "{} {} {} at {}".format(*place))
 @pytest.mark.parametrize("way", ["cut", "reset"])
+@pytest.mark.sampled
 def test_a_line_that_breaks(proxied, way, place):
     """0 lost, 0 invented, a window of copies at most, order kept within each key, nobody charged."""
     load, proxy, pid = Load(proxied), proxied.proxy, worker_pid(proxied)

@@ -103,6 +103,7 @@ BYTES = {
 
 @pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("what", BYTES)
+@pytest.mark.sampled
 def test_bytes_in_the_middle(shared_fake, load, what):
     """Among confirms that wait: whatever follows, all messages are confirmed in the end and nobody is charged."""
     db = shared_fake

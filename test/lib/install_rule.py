@@ -14,6 +14,7 @@ import pytest
 
 import managed
 from cluster import Cluster
+from sizes import SECOND_INSTALL
 
 INSTALLS = ("extension", "plain")
 REASONS = {"extension_only": "extension", "plain_only": "plain"}
@@ -21,9 +22,8 @@ MARKERS = {
     "extension_only": "(reason, cases=None): not on the plain SQL install",
     "plain_only": "(reason, cases=None): not on the extension",
     "compares_installs": ": one case that uses both installs",
-    "both_installs": "(long=False): the plain case does not need --long",
+    "both_installs": "(long=False): the plain case runs in the gate too",
 }
-BY_DEFAULT = pytest.mark.long_only(second_install=True)
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 
 
@@ -102,7 +102,7 @@ def pytest_generate_tests(metafunc):
     if both or "both_installs" in metafunc.fixturenames:
         marks = [pytest.mark.long_only] if both and both.kwargs.get("long") else []
     elif uses_database(test):
-        marks = [BY_DEFAULT]
+        marks = [SECOND_INSTALL]
     else:
         return
     metafunc.parametrize("install", ["extension", pytest.param("plain", marks=marks)], indirect=True)
@@ -148,8 +148,6 @@ def pytest_collection_modifyitems(config, items):
         print_counts(items)
         pytest.exit("counted", 0)
     kept = items
-    if not config.getoption("--long"):  # before sizes.py numbers the cases for except_every
-        kept = [item for item in kept if BY_DEFAULT.mark not in item.own_markers]
     if config.getoption("--install"):
         kept = [item for item in kept if install_of(item) == config.getoption("--install")]
     config.hook.pytest_deselected(items=list(set(items) - set(kept)))

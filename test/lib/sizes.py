@@ -2,33 +2,62 @@
 
 import collections
 import os
+import zlib
 
 import pytest
 
+import history
+
+# install_rule.py gives this to the plain case of a test that has not asked for both installs in the gate.
+SECOND_INSTALL = pytest.mark.long_only(second_install=True)
+SAMPLES = 3
+
 
 def pytest_addoption(parser):
-    parser.addoption("--long", action="store_true", help="also the slow tests, and full sizes")
+    parser.addoption("--release", action="store_true", help="also the slow tests")
+    parser.addoption("--long", action="store_true", help="also the slow tests, with all cases and at full sizes")
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "quick: also in dev/test without --full")
-    config.addinivalue_line("markers", "long_only(except_every=None): needs --long, except for every n-th case")
+    config.addinivalue_line("markers", "long_only(except_every=None): not in the gate, except for every n-th case")
+    config.addinivalue_line("markers", "sampled: --release runs a third of the cases that are long_only")
     config.addinivalue_line("markers", "needs_root: needs a mount, a namespace, a chroot or a file of root")
 
 
-def needs_long(item, case_number):
-    steps = [marker.kwargs.get("except_every") for marker in item.iter_markers("long_only")]
+def size_of(config):
+    return next((size for size in ("long", "release") if config.getoption(f"--{size}")), "gate")
+
+
+def is_slow(item, case_number):
+    """Whether the gate leaves this case out for another reason than its install."""
+    steps = [mark.kwargs.get("except_every") for mark in item.iter_markers("long_only") if mark != SECOND_INSTALL.mark]
     return any(step is None or case_number % step != 0 for step in steps)
 
 
+def is_in_sample(item):
+    """Each release takes the next third, so any three releases in a row run every case.
+
+    The name decides, because every third position could always meet the same value of a parameter.
+    """
+    return zlib.crc32(item.name.encode()) % SAMPLES == len(history.COMMITS) % SAMPLES
+
+
 def pytest_collection_modifyitems(config, items):
-    if config.getoption("--long"):
+    size = size_of(config)
+    if size == "long":
         return
     cases = collections.Counter()
     kept, left_out = [], []
     for item in items:
-        (left_out if needs_long(item, cases[item.function]) else kept).append(item)
-        cases[item.function] += 1
+        is_second = SECOND_INSTALL.mark in item.own_markers
+        slow = is_slow(item, cases[item.function, is_second])
+        cases[item.function, is_second] += 1
+        if size == "gate":
+            runs = not slow and not is_second
+        else:
+            runs = not slow or not item.get_closest_marker("sampled") or is_in_sample(item)
+        (kept if runs else left_out).append(item)
     config.hook.pytest_deselected(items=left_out)
     items[:] = kept
 
@@ -42,3 +71,15 @@ def pytest_runtest_setup(item):
 def long_run(request):
     """True with --long: same code, bigger numbers."""
     return request.config.getoption("--long")
+
+
+@pytest.fixture(scope="session")
+def by_size(request):
+    """by_size(gate=5, release=30, long=600) returns the value for this run."""
+    return lambda *, gate, release, long: {"gate": gate, "release": release, "long": long}[size_of(request.config)]
+
+
+@pytest.fixture(scope="session")
+def slow_steps(request):
+    """True with --release and --long, for a step of a test that takes too long for the gate."""
+    return size_of(request.config) != "gate"

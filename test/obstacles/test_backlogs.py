@@ -35,6 +35,7 @@ def check_claims(db, backlog):
 
 @pytest.mark.both_installs
 @pytest.mark.parametrize("seed", seeds({0}))
+@pytest.mark.sampled
 def test_both_installs_send_what_a_held_backlog_hides(site, seed):
     backlog = generate(seed)
     print(backlog)

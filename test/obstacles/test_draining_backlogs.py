@@ -66,6 +66,7 @@ def imports():
 
 
 @pytest.mark.parametrize("length, layout", list(imports()))
+@pytest.mark.sampled
 def test_mails_pass_an_import_that_is_already_there(plain, length, layout):
     draw, drain = random.Random(f"{length} {layout}"), Drain(plain)
     key = f"n / {length}" if layout == "grouped" else f"mod(n, {SIZE // length})"

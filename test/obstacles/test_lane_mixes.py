@@ -78,6 +78,7 @@ def cases():
 
 
 @pytest.mark.parametrize("install, relays, seed", list(cases()), indirect=["install"])
+@pytest.mark.sampled
 def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):
     piles = generate(seed, 8 * WINDOW)
     print(*piles, sep="\n")

@@ -43,9 +43,9 @@ def large_calls(count):
 
 @pytest.mark.parametrize("count, size", [pytest.param(21_000, 300, marks=pytest.mark.long_only),
                                          pytest.param(110, 1_050_000, marks=pytest.mark.long_only), (14, 10_000_000)])
-def test_a_large_call_warns_once_and_answers(db, long_run, count, size):
+def test_a_large_call_warns_once_and_answers(db, slow_steps, count, size):
     fill(db, count, size)
-    for query, expected in list(large_calls(count).items())[0 if long_run else -2:]:
+    for query, expected in list(large_calls(count).items())[0 if slow_steps else -2:]:
         result, (warning,) = with_warnings(db, query)
         assert result == expected and "memory alarm" in warning and "acemq.dead_letters" in warning
     assert with_warnings(db, "count(*) FROM acemq.peek('q.dlq', 2)") == (2, [])

@@ -381,13 +381,13 @@ def claimed_though_confirmed(sessions, key):
 @pytest.mark.both_installs
 @pytest.mark.parametrize("level", ["READ COMMITTED", pytest.param("REPEATABLE READ", marks=pytest.mark.long_only),
                                    pytest.param("SERIALIZABLE", marks=pytest.mark.long_only)])
-def test_never_two_owners(db, install, level, long_run, capsys):
+def test_never_two_owners(db, install, level, by_size, capsys):
     """32 owners, ten keys, short leases, rollbacks and late confirms; at each isolation level, 5 s.
 
-    With --long, the extension gets 10 minutes.
+    The extension gets 30 s with --release, and 10 minutes with --long.
     """
     sessions = [Session(db, level, number) for number in range(SESSIONS)]
-    end = time.time() + (600 if long_run and install == "extension" else 5)
+    end = time.time() + (by_size(gate=5, release=30, long=600) if install == "extension" else 5)
     run_all(SESSIONS, lambda number: sessions[number].run_until(end))
 
     errors = sum((session.errors for session in sessions), collections.Counter())

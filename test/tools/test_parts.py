@@ -1,7 +1,8 @@
-"""The parts of dev/test --long."""
+"""The parts of dev/test --release and --long."""
 
 import pathlib
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -26,3 +27,22 @@ def test_the_parts_are_all_of_the_long_run():
 @pytest.mark.parametrize("arguments", [[], ["no-such-part"], ["sending", "docs"], ["sending", "--full"]])
 def test_a_wrong_call_runs_nothing(arguments):
     assert "--part" in refusal("--part", *arguments)
+
+
+@pytest.mark.parametrize("arguments", [["--release", "--from"], ["--release", "--from", "stat"], ["--from", "static"],
+                                       ["--release", "--from", "static", "--part", "static"]])
+def test_only_a_release_check_is_resumed(arguments):
+    assert "--from" in refusal(*arguments)
+
+
+@pytest.mark.parametrize("first, ran, last_line, code", [("", ["one", "bad", "last"], "4 passed, 1 failed", 1),
+                                                         ("last", ["last"], "2 passed, 0 failed", 0)])
+def test_the_release_check_runs_every_part_and_keeps_a_failure(tmp_path, first, ran, last_line, code):
+    shutil.copytree(TESTS.parent / "dev", tmp_path / "dev")
+    (tmp_path / "dev/test").write_text('#!/bin/sh\necho "ran $*"\n[ "$3" != bad ] && echo "2 passed, 0 failed"\n')
+    (tmp_path / "test").mkdir()
+    (tmp_path / "test/parts.txt").write_text("# A comment.\none lint\nbad unit\nlast docs\n")
+    script = f"for name in common results parts; do . dev/lib/$name.sh; done; make_run_dir; run_release_check '{first}'"
+    done = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    assert re.findall("^ran --release --part (.*)", done.stdout, re.M) == ran
+    assert (done.stdout.splitlines()[-1], done.returncode) == (last_line, code)

@@ -1,0 +1,63 @@
+"""What the gate, the release check and the soak run, and the record of their durations."""
+
+import pytest
+
+from history import COMMITS, PREVIOUS
+from samples import collected, run_pytest
+
+GENERATED = """
+import history
+history.COMMITS.update(dict.fromkeys(range(%d)))
+@mark.sampled
+@mark.long_only(except_every=50)
+@mark.parametrize("n", range(90))
+def test_sampled(bare_cluster, n): pass
+@mark.parametrize("release", history.previous_in_gate(history.released_versions()))
+def test_upgrade(release): pass
+"""
+
+
+def test_three_releases_in_a_row_run_every_case(tmp_path):
+    def cases(later_releases, *options):
+        return set(collected(tmp_path, {"test_a.py": GENERATED % later_releases}, *options))
+
+    gate, everything = cases(0), cases(0, "--long")
+    assert gate == {"sampled[extension-0]", "sampled[extension-50]", f"upgrade[{PREVIOUS}]"}
+    assert len(everything) == 180 + len(COMMITS)
+    always = gate | {"sampled[plain-0]", "sampled[plain-50]"} | {f"upgrade[{release}]" for release in COMMITS}
+    releases = [cases(later, "--release") for later in range(3)]
+    assert sorted(case for release in releases for case in release - always) == sorted(everything - always)
+    for release in releases:
+        assert always <= release
+        for install in ("extension", "plain"):
+            assert 20 <= sum(install in case for case in release - always) <= 40
+
+
+@pytest.mark.parametrize("options, values", [([], "1 False False"), (["--release"], "2 True False"),
+                                             (["--long"], "3 True True")])
+def test_a_test_knows_its_size(tmp_path, options, values):
+    sample = """
+def test_a(by_size, slow_steps, long_run): print(by_size(gate=1, release=2, long=3), slow_steps, long_run)
+"""
+    assert values in run_pytest(tmp_path, {"test_a.py": sample}, "-s", *options).stdout
+
+
+@pytest.mark.parametrize("workers", ["0", "1"])
+def test_every_duration_is_recorded_once_and_survives_a_crash(tmp_path, workers):
+    sample = """
+import os, time
+@pytest.fixture
+def slow(): time.sleep(0.1)
+@pytest.fixture
+def broken_end(): yield; assert False
+def test_passes(slow): time.sleep(0.1)
+def test_fails(broken_end): pass
+def test_skips(): pytest.skip()
+def test_crashes(): os._exit(1)
+"""
+    run_pytest(tmp_path, {"test_a.py": sample}, "-p", "durations", "--durations-file=times.tsv",
+               "-p", "xdist.plugin", "-n", workers, "--max-worker-restart=0")
+    rows = [line.split("\t") for line in (tmp_path / "times.tsv").read_text().splitlines()]
+    assert [row[2:] for row in rows] == [["passed", "test_a.py::test_passes"], ["failed", "test_a.py::test_fails"],
+                                         ["skipped", "test_a.py::test_skips"]]
+    assert float(rows[0][0]) > float(rows[0][1]) >= 0.1
