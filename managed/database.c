@@ -77,23 +77,10 @@ typedef struct Connecting
 	int done[2]; /* a pipe */
 } Connecting;
 
-/* libpq's errors would quote a malformed string, or the part of a password that it took for a host name. */
-bool
+void
 database_init(const char *dbname)
 {
-	PQconninfoOption *options = PQconninfoParse(dbname, NULL);
-	const char *authority = strstr(dbname, "://");
-	bool valid = options != NULL || (authority == NULL && strchr(dbname, '=') == NULL);
-
-	if (authority != NULL)
-	{
-		const char *rest = strpbrk(authority + 3, "@/");
-
-		valid &= rest == NULL || memchr(rest + 1, '@', strcspn(rest + 1, "=")) == NULL;
-	}
-	PQconninfoFree(options);
 	database.dbname = dbname;
-	return valid;
 }
 
 void
@@ -633,8 +620,10 @@ database_warn_of_pooler(void)
 	static bool has_warned;
 
 	if (!has_warned)
-		log_line("warning: connected through a pooler, where handlers and other clients can change each other's "
-		         "settings.  Connect directly to PostgreSQL, or else log in as a role that no other client uses.  "
+		log_line("warning: connected through a pooler or a gateway: the process id given at the login is not the "
+		         "backend's.  A provider's gateway looks the same as a pooler, so ignore this if the address is its "
+		         "direct one.  Behind a pooler, handlers and other clients can change each other's settings: connect "
+		         "directly to PostgreSQL, or else log in as a role that no other client uses.  "
 		         "See docs/reference/plain-install.md#poolers");
 	has_warned = true;
 }

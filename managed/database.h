@@ -21,8 +21,7 @@ typedef struct Statement
 	WireBytes values[13];
 } Statement;
 
-/* False: the connection string is malformed. */
-extern bool database_init(const char *dbname);
+extern void database_init(const char *dbname);
 extern void database_close(void);
 /* From now on no call waits longer than a few seconds.  Async-signal-safe. */
 extern void database_hurry(void);

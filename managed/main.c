@@ -12,10 +12,12 @@
  *		message_value.c      a delivery as a parameter
  *		consumers.c          their definitions, leases and reports
  *		database.c           calls of SQL functions, and their results
+ *		conninfo.c           mistakes in the connection string
  *		spelling.c           misspelt environment variables
  *		liveness.c           signs of life, `alive`
  *		runtime.c            what core/ needs outside a server
  */
+#include "conninfo.h"
 #include "database.h"
 #include "liveness.h"
 #include "service.h"
@@ -166,9 +168,11 @@ print(const char *output)
 static void
 use_database(const char *dbname)
 {
-	if (!database_init(dbname))
-		exit_with_usage("invalid database connection string (a URL begins with postgresql://, and special characters "
-		                "in its password are percent-encoded)");
+	const char *problem = conninfo_problem(dbname);
+
+	if (problem != NULL)
+		exit_with_usage(psprintf("invalid database connection string (%s)", problem));
+	database_init(dbname);
 }
 
 /* Print the failing checks; returns the exit status.  A detail may quote a message, so it loses control characters. */

@@ -67,6 +67,8 @@ def test_check_warns_and_keeps_its_exit_status(plain, vhost, route, warnings, ac
             done = Relay(plain, vhost, PGUSER=login, **environment, **fault).call("check")
             assert (done.returncode, done.stderr.count("warning")) == (status, warnings), done.stderr
             assert done.stderr.count(WARNING) == done.stderr.count("a role that no other client uses") == warnings
+            # A gateway that replaces the cancel key cannot be told from a pooler.
+            assert done.stderr.count("process id") == done.stderr.count("provider's gateway") == warnings
 
 
 @ROUTES
