@@ -7,7 +7,9 @@
  * the connection: the next one may reach a new primary.
  *
  * While it waits, the broker still gets its heartbeats.  If it dropped us, it
- * would count a return for each message that a consumer holds.
+ * would count a return for each message that a consumer holds.  Its answers are
+ * read meanwhile too, or the wait for a distant database would count as the
+ * broker's time, and a queue's counts are distrusted if they come late.
  */
 #include "database.h"
 
@@ -30,7 +32,7 @@
 /* A connection that stays silent for so long counts as lost. */
 #define SILENCE_S         30
 #define HURRIED_SILENCE_S 3
-#define KEEP_ALIVE_MS     250
+#define KEEP_ALIVE_MS     25
 #define RETRY_MS          500
 #define LOG_AGAIN_MS      60000
 
@@ -48,6 +50,7 @@ static struct
 	const char *dbname;
 	PGconn *conn;
 	TimestampTz failed_at;
+	TimestampTz kept_alive_at;
 	bool try_now;
 	char problem[ACEMQ_ERROR_TEXT]; /* of the current call */
 	char logged[ACEMQ_ERROR_TEXT];
@@ -182,8 +185,12 @@ await_socket(int socket)
 {
 	bool readable = poll(&(struct pollfd){socket, POLLIN}, 1, KEEP_ALIVE_MS) > 0;
 
-	if (!readable)
+	/* Short waits add up. */
+	if (!readable || has_passed(database.kept_alive_at, KEEP_ALIVE_MS))
+	{
 		broker_keep_alive();
+		database.kept_alive_at = GetCurrentTimestamp();
+	}
 	liveness_beat();
 	return readable;
 }

@@ -461,13 +461,13 @@ interrupt(Message *message, const char *outcome, const char *reason)
 static void
 confirmed(Message *message, const Outcome *outcome)
 {
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz at = outcome->event.answered_at;
 
 	finish(message, PUBLISHED, NULL);
 	sender.losses = 0;
 	COUNT(relay.published);
-	pg_atomic_fetch_add_u64(&options.slot->relay.publish_us, Max(now - outcome->sent_at, 0));
-	acemq_slot_note_lag(options.slot, Max(now - message->due_at, 0), now);
+	pg_atomic_fetch_add_u64(&options.slot->relay.publish_us, Max(at - outcome->sent_at, 0));
+	acemq_slot_note_lag(options.slot, Max(at - message->due_at, 0), at);
 	if (message->ladder_due_at == 0)
 		return;
 	COUNT(scheduler.ladder_scheduled);

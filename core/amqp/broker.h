@@ -192,7 +192,8 @@ typedef struct BrokerEvent
 	BrokerEventKind kind;
 	int channel;
 	uint64 token;
-	TimestampTz sent_at; /* of the publish, for outcome events */
+	TimestampTz sent_at;     /* of the publish, for outcome events */
+	TimestampTz answered_at; /* when a confirm or nack was read */
 	int code;
 	const char *text;         /* valid until the next broker_pump(); cleaned to valid UTF-8, at most ACEMQ_ERROR_TEXT */
 	BrokerDelivery *delivery; /* NULL except in BROKER_EVENT_DELIVERY */
@@ -265,6 +266,8 @@ extern BrokerRequest broker_inspect_queue(BrokerConn *conn, int channel, const c
                                           BrokerDenial *denial);
 /* After that: how many messages were ready in it. */
 extern uint32 broker_inspected_messages(BrokerConn *conn, int channel);
+/* And how long it took until the answer was read, which may be long before it is polled for. */
+extern int64 broker_inspection_us(BrokerConn *conn, int channel);
 /* The broker reports zeros for a quorum queue that does not answer within 250 ms.  May these counts be such? */
 extern bool broker_inspection_is_doubtful(BrokerConn *conn, int channel);
 

@@ -78,24 +78,26 @@ events_next(EventQueue *queue, BrokerEvent *event)
 /* ---- confirms ---- */
 
 static void
-report(BrokerConn *conn, BrokerEventKind kind, int channel, const WindowEntry *entry)
+report(BrokerConn *conn, BrokerEventKind kind, int channel, const WindowEntry *entry, TimestampTz now)
 {
 	BrokerEvent *event = events_push(&conn->events, kind, channel, NULL);
 
 	event->token = entry->token;
 	event->sent_at = entry->sent_at;
+	event->answered_at = now;
 }
 
 static void
 settle(BrokerConn *conn, int channel, uint64 tag, bool multiple, BrokerEventKind kind)
 {
 	BrokerChannel *ch = conn_channel(conn, channel);
+	TimestampTz now = GetCurrentTimestamp();
 	const WindowEntry *entry;
 
 	if (ch == NULL || !ch->open)
 		return;
 	while ((entry = window_settle(&ch->window, tag, multiple)) != NULL)
-		report(conn, kind, channel, entry);
+		report(conn, kind, channel, entry, now);
 }
 
 /* ---- returned messages ---- */

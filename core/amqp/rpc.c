@@ -367,13 +367,21 @@ broker_inspected_messages(BrokerConn *conn, int channel)
 	return question_of(conn, channel)->messages;
 }
 
+int64
+broker_inspection_us(BrokerConn *conn, int channel)
+{
+	const Question *question = question_of(conn, channel);
+
+	return question->answered_at - question->asked_at;
+}
+
 bool
 broker_inspection_is_doubtful(BrokerConn *conn, int channel)
 {
 	const Question *question = question_of(conn, channel);
 
 	return question->messages == 0 && question->consumers == 0 &&
-	       question->answered_at - question->asked_at > conn->round_trip_us + DOUBTFUL_AFTER_US;
+	       broker_inspection_us(conn, channel) > conn->round_trip_us + DOUBTFUL_AFTER_US;
 }
 
 BrokerRequest

@@ -60,7 +60,7 @@ typedef struct Outcome
 	bool newly_proven; /* the exchange may share the main channel from now on */
 	bool lost;         /* OUTCOME_DISCONNECTED: it was not we who hung up */
 	bool cause_found;  /* OUTCOME_DISCONNECTED: after OUTCOME_ENDED_CONNECTION */
-	BrokerEvent event; /* OUTCOME_EVENT */
+	BrokerEvent event; /* OUTCOME_EVENT, and the broker's answer to a publish */
 } Outcome;
 
 /* What the caller has against a message.  Either kind of doubt gets it a channel of its own. */

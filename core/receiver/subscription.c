@@ -155,14 +155,13 @@ track(Subscription *subscription, BrokerRequest result, StepClock *clock)
 static BrokerRequest
 inspect(Subscription *subscription, BrokerDenial *denial)
 {
-	subscription->doubtful =
-	    GetCurrentTimestamp() >= TimestampTzPlusMilliseconds(subscription->asked_at, QUORUM_STAT_TIMEOUT_MS);
+	BrokerConn *conn = subscription->conn;
+	int channel = subscription->channel;
+	BrokerRequest result = broker_inspect_queue(conn, channel, subscription->queue, &subscription->consumers, denial);
 
-	/* Start our clock before the broker's, because we may lose the CPU as soon as the request is sent. */
-	if (subscription->asked_at == 0)
-		subscription->asked_at = GetCurrentTimestamp();
-	return broker_inspect_queue(subscription->conn, subscription->channel, subscription->queue,
-	                            &subscription->consumers, denial);
+	subscription->doubtful =
+	    result == BROKER_DONE && broker_inspection_us(conn, channel) / 1000 >= QUORUM_STAT_TIMEOUT_MS;
+	return result;
 }
 
 /* Send the request of the present step, or poll for its answer. */
