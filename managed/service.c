@@ -112,7 +112,7 @@ obstacle(void)
 	TimestampTz failed_at;
 	const char *database = database_last_problem(&failed_at);
 
-	if (since == 0 || since > after_ms(-STUCK_MS))
+	if (since == 0 || Max(since, topology_planned_wait_at()) > after_ms(-STUCK_MS))
 		return "";
 	return failed_at > since ? psprintf("database: %s", database) : topology_obstacle();
 }

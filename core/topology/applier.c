@@ -232,6 +232,12 @@ topology_obstacle(void)
 	                pass->requests.count, pass->requests.items[pass->next].name);
 }
 
+TimestampTz
+topology_planned_wait_at(void)
+{
+	return unused_waited_at();
+}
+
 uint64
 topology_generation(void)
 {

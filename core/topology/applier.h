@@ -33,6 +33,9 @@ extern bool topology_is_running(void);
 extern bool topology_is_unchecked(void);
 /* What they wait for, palloc'd. */
 extern char *topology_obstacle(void);
+
+/* When messages last waited on purpose, which ends within seconds and is no obstacle; 0: never. */
+extern TimestampTz topology_planned_wait_at(void);
 /* Grows whenever declarations were applied. */
 extern uint64 topology_generation(void);
 

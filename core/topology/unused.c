@@ -25,6 +25,22 @@
 /* For an ordered consumer that has waited for them to subscribe. */
 #define TAKEOVER_MS 2500
 
+static TimestampTz waited_at;
+
+TimestampTz
+unused_waited_at(void)
+{
+	return waited_at;
+}
+
+static RequestState
+wait_for_consumers(bool urgent)
+{
+	if (urgent)
+		waited_at = GetCurrentTimestamp();
+	return REQUEST_WAITS;
+}
+
 bool
 unused_is_condition_of(const TopologyRequest *request)
 {
@@ -39,7 +55,7 @@ unused_poll(TopologyRequest *request, TimestampTz loaded_at, bool urgent, const 
 	char *binding;
 
 	if (strcmp(request->method, "unbind unused later") == 0 && !has_passed(loaded_at, TAKEOVER_MS))
-		return REQUEST_WAITS;
+		return wait_for_consumers(urgent);
 
 	state = requester_poll(&look, urgent, reason);
 	if (state == REQUEST_DONE)
@@ -50,7 +66,7 @@ unused_poll(TopologyRequest *request, TimestampTz loaded_at, bool urgent, const 
 	if (state != REQUEST_IN_USE)
 		return state;
 	if (!has_passed(loaded_at, OURS_END_MS))
-		return REQUEST_WAITS;
+		return wait_for_consumers(urgent);
 
 	binding = psprintf("queue \"%s\" stays bound to exchange \"%s\"", request->name, request->source);
 	if (server_text_encoding() != PG_UTF8)
