@@ -242,8 +242,8 @@ address_to_ladder(Message *message, TimestampTz due_at)
 {
 	BrokerMessage *wire = &message->wire;
 
-	ladder_headers_add(&message->headers,
-	                   &(LadderTarget){wire->exchange, wire->routing_key, wire->content_type, due_at});
+	ladder_headers_add(&message->headers, &(LadderTarget){wire->exchange, wire->routing_key, wire->content_type, due_at,
+	                                                      topology_drops_unroutable(wire->exchange)});
 	wire->exchange = LADDER_EXCHANGE;
 	wire->content_type = LADDER_CONTENT_TYPE;
 	wire->persistent = true;

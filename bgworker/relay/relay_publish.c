@@ -297,7 +297,8 @@ put_on_rung(const OutboxRow *row, WireTable *headers, BrokerMessage *message)
 	LadderTarget target = {.exchange = row->exchange,
 	                       .routing_key = row->routing_key,
 	                       .content_type = row->content_type,
-	                       .due_at = row->ladder_due_at};
+	                       .due_at = row->ladder_due_at,
+	                       .drops_unroutable = topology_drops_unroutable(row->exchange)};
 
 	ladder_headers_add(headers, &target);
 	message->content_type = LADDER_CONTENT_TYPE;

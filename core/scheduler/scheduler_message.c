@@ -24,6 +24,13 @@ is_text(const WireField *field)
 	return field != NULL && (field->kind == WIRE_STRING || field->kind == WIRE_BYTES);
 }
 
+static bool
+equals_text(const WireField *field, const char *text)
+{
+	return is_text(field) && field->value.string.len == (int) strlen(text) &&
+	       memcmp(field->value.string.data, text, strlen(text)) == 0;
+}
+
 /* Zero-terminated; NULL if it is no text, or none that a name or property can be. */
 static char *
 short_text(const WireField *field)
@@ -131,6 +138,7 @@ waiting_message_read(const BrokerDelivery *delivery, WaitingMessage *waiting)
 		problem =
 		    read_content_type(wire_table_find(&delivery->headers, LADDER_HEADER_CONTENT_TYPE), &waiting->content_type);
 	waiting->message_id = read_message_id(delivery);
+	waiting->sender_drops = equals_text(wire_table_find(&delivery->headers, LADDER_HEADER_UNROUTABLE), "drop");
 	return problem;
 }
 
@@ -138,10 +146,7 @@ waiting_message_read(const BrokerDelivery *delivery, WaitingMessage *waiting)
 static bool
 has_text(const WireField *table, const char *name, const char *text)
 {
-	const WireField *field = wire_table_find(&(WireTable){table->value.list.items, table->value.list.count}, name);
-
-	return is_text(field) && field->value.string.len == (int) strlen(text) &&
-	       memcmp(field->value.string.data, text, strlen(text)) == 0;
+	return equals_text(wire_table_find(&(WireTable){table->value.list.items, table->value.list.count}, name), text);
 }
 
 /* The broker records why it has moved a message in the header x-death, the latest move first. */

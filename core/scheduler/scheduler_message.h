@@ -20,6 +20,7 @@ typedef struct WaitingMessage
 	const char *content_type; /* of the delivered message */
 	const char *message_id;   /* of both; NULL: it has none */
 	int64 due_at_ms;          /* since 1970, never negative */
+	bool sender_drops;        /* its sender's scheduler drops it if no queue takes it */
 } WaitingMessage;
 
 /*

@@ -53,6 +53,8 @@
 #define LATER_EACH_MS INT64CONST(2000)
 /* RabbitMQ ends a consumer that leaves a delivery unsettled for half an hour. */
 #define LATER_MAX_MS INT64CONST(600000)
+/* A message has 90 detours in which to meet the scheduler that drops it, among all those of the virtual host. */
+#define SENDER_DROPS_WITHIN_MS INT64CONST(900000)
 /* A delivery waits in memory for its due time so long at most. */
 #define WAIT_MAX_MS 10
 #define REFUSED     "the broker refused it (basic.nack)"
@@ -544,6 +546,13 @@ confirmed(Move *move)
 	settle_move(move);
 }
 
+/* Only its sender knows whether it has declared a binding, or changed the exchange, since it was scheduled. */
+static bool
+is_left_to_sender(const Move *move)
+{
+	return move->waiting.sender_drops && waiting_message_left_ms(&move->waiting, now_ms()) > -SENDER_DROPS_WITHIN_MS;
+}
+
 static void
 returned(Move *move, const Outcome *outcome)
 {
@@ -560,6 +569,8 @@ returned(Move *move, const Outcome *outcome)
 		pg_atomic_fetch_add_u64(&scheduler.slot->relay.dropped, 1);
 		settle_move(move);
 	}
+	else if (!hop && is_left_to_sender(move))
+		move->detour = true;
 	else if (!hop)
 		take_detour(move, psprintf("%d %s", outcome->code, outcome->text));
 	else if (move->returned)

@@ -61,6 +61,8 @@ ladder_headers_add(WireTable *table, const LadderTarget *target)
 	wire_table_add_string(table, LADDER_HEADER_ROUTING_KEY, target->routing_key);
 	wire_table_add_int(table, LADDER_HEADER_DUE_AT, WIRE_INT64, epoch_ms(target->due_at));
 	wire_table_add_string(table, LADDER_HEADER_CONTENT_TYPE, target->content_type);
+	if (target->drops_unroutable)
+		wire_table_add_string(table, LADDER_HEADER_UNROUTABLE, "drop");
 }
 
 int64

@@ -23,6 +23,8 @@
 #define LADDER_HEADER_ROUTING_KEY  "x-schedule-routing-key"
 #define LADDER_HEADER_DUE_AT       "x-schedule-due-at" /* ms since 1970, int64 */
 #define LADDER_HEADER_CONTENT_TYPE "x-schedule-content-type"
+/* Optional: "drop" if the sender's scheduler drops the message when no queue takes it. */
+#define LADDER_HEADER_UNROUTABLE "x-schedule-unroutable"
 
 /* What a waiting message says of itself: the real content type is in the header. */
 #define LADDER_CONTENT_TYPE "application/octet-stream"
@@ -61,9 +63,10 @@ typedef struct LadderTarget
 	const char *routing_key;
 	const char *content_type; /* of the body, as the receiver will be told */
 	TimestampTz due_at;
+	bool drops_unroutable; /* the sender has declared the exchange so */
 } LadderTarget;
 
-/* The four headers that say so. */
+/* The headers that say so. */
 extern void ladder_headers_add(WireTable *table, const LadderTarget *target);
 
 /* What is left at `now`, in ms. */

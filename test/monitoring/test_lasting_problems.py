@@ -10,7 +10,7 @@ from checks import await_until
 from consuming import WAIT, await_consumer, call, consume, publish_numbers
 from dead_rows import await_rows, consume_to_table
 from doctor import await_clean_doctor, await_finding, documented, findings, hint
-from managed import Relay
+from managed import Relay, current_status
 from wall_clock import clocked_database
 
 long = pytest.mark.long_only
@@ -59,6 +59,29 @@ def test_a_message_circles_on_the_ladder(clocked, exchange):
     hurry_until(db, lambda: not findings(db))
     if exchange == "missing":  # one case waits for the rung
         assert db.vhost.get("late", WAIT)
+
+
+@long
+def test_our_own_message_is_reported_at_its_first_detour(db):
+    ladder.await_consuming(db)
+    db.sql("SELECT acemq.declare_exchange('news', unroutable => 'drop'), acemq.declare_exchange('orders')")
+    call(db, "topology_wait", "60 s")
+    db.sql("SELECT acemq.schedule_in('3 s', e, 'typo', '1', via => 'ladder') FROM unnest('{orders, news}'::text[]) e")
+    await_until(lambda: db.vhost.count("acemq.schedule.10s"), WAIT)
+    current_status(db)
+    assert 'exchange "orders"' in findings(db)["scheduler"]
+
+
+@long
+@pytest.mark.parametrize("exchange, minutes_late, is_reported", [
+    ("amq.topic", 10, False), ("amq.topic", 16, True), ("missing", 0, True)])
+def test_a_message_that_its_sender_would_drop_is_kept(db, exchange, minutes_late, is_reported):
+    ladder.await_consuming(db)
+    ladder.put(db.vhost, -60 * minutes_late, exchange=exchange,
+               more=ladder.header("x-schedule-unroutable", b"S", "drop"))
+    assert db.vhost.get("acemq.schedule.10s", WAIT).headers["x-schedule-unroutable"] == "drop"
+    await_until(lambda: ladder.counters(db)[0], WAIT)
+    assert ("scheduler" in findings(db)) == is_reported
 
 
 def test_a_password_that_only_new_connections_need(db):

@@ -1,7 +1,8 @@
 """Routine work and business failures, in a seeded order and under traffic, fail no check that is a page.
 
 The exceptions are those of the manual, and must end by themselves: a pause or a reconnect fails the checks of the
-connection, and a consumer waits briefly when it is new or passes to another process.
+connection, and a consumer waits briefly when it is new or passes to another process.  A distant database and
+a neighbouring service fail no ticket either.
 """
 
 import contextlib
@@ -12,11 +13,13 @@ import time
 
 import pytest
 
+import ladder
 from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_consumer, call
 from doctor import documented, findings
-from managed import Relay
+from managed import Relay, relaying_database
+from slow_link import SlowLink
 from wall_clock import clocked_database
 
 PAGES = set(documented("Pages"))
@@ -48,6 +51,12 @@ SELECT acemq.declare_queue('cards'), acemq.declare_queue('answers');
 SELECT acemq.consumer_define('cards', 'cards', 'take_payment',
                              '{"mode": "serve", "concurrency": 2, "dead_letters": "table"}');
 SELECT acemq.consumer_define('answers', 'answers', 'note');
+SELECT acemq.deploy_end()"""
+
+MAIL = """
+CREATE OR REPLACE FUNCTION mail(jsonb) RETURNS void LANGUAGE sql AS '';
+SELECT acemq.deploy_begin('mail'), acemq.declare_queue('mail', 'classic'), acemq.bind('mail', 'amq.topic', 'mail');
+SELECT acemq.consumer_define('mail', 'mail', 'mail');
 SELECT acemq.deploy_end()"""
 
 SAGAS = {"local": [{"name": "charge", "action": "take_payment"}],
@@ -218,6 +227,68 @@ def dump_for_six_minutes(day):
         day.trade(3)
 
 
+@contextlib.contextmanager
+def neighbour_of(db):
+    """Another service in the same virtual host."""
+    with relaying_database(db.cluster, db.name + "_neighbour", db.vhost) as neighbour:
+        ladder.await_consuming(neighbour)
+        yield neighbour
+
+
+def without_tickets(day, condition):
+    def step():
+        is_met, found = condition(), findings(day.db)
+        assert found.keys() <= PAGES, found  # Day.until() judges those
+        return is_met
+
+    day.until(step)
+
+
+def share_the_ladder(day):
+    """The neighbour schedules news to which nobody has subscribed, and our scheduler gets some of them."""
+    with neighbour_of(day.db) as neighbour:
+        call(neighbour, "declare_exchange", "news", unroutable="drop")
+        call(neighbour, "topology_wait", "60 s")
+
+        def has_passed_some_on():
+            neighbour.sql("SELECT acemq.schedule_in('1.9 s', 'news', 'k', '{}', via => 'ladder')"
+                          " FROM generate_series(1, 5)")
+            return day.db.vhost.count("acemq.schedule.10s")
+
+        without_tickets(day, has_passed_some_on)
+        reported = time.monotonic() + 2
+        without_tickets(day, lambda: time.monotonic() > reported)
+
+
+def give_a_consumer_to_the_neighbour(day):
+    with neighbour_of(day.db) as neighbour:
+        with day.handing_over():
+            day.db.sql(MAIL)
+        call(day.db, "consumer_pause", "mail")
+        await_consumer(day.db, "mail", state="paused")
+        neighbour.sql(MAIL)
+        await_consumer(neighbour, "mail", state="consuming")
+        day.db.sql("SELECT acemq.deploy_begin('mail'); SELECT acemq.deploy_end()")
+        without_tickets(day, lambda: not day.db.sql("SELECT FROM acemq.topology WHERE name ~ 'mail'"))
+
+
+def work_far_from_the_database(day):
+    """One relay, 100 ms away, does everything until it has counted all queues twice."""
+    db = day.db
+    counted = "SELECT bool_and((checked_at > %s + interval '12 s') IS TRUE) FROM acemq.queues"
+    for other in day.others:
+        other.stop()
+    with db.relay_stopped(), SlowLink(db.cluster, 0.1) as link:
+        with Relay(db, db.vhost, PGUSER="postgres", PGHOST=link.sockets) as relay:
+            with day.reconnecting("relay"):
+                await_consumer(db, "billing", state="consuming")
+            began = db.value("SELECT now()")
+            without_tickets(day, lambda: db.value(counted, (began,)))
+            day.catch_up(traffic=False)
+            assert relay.stop() == 0
+    await_until(lambda: not findings(db), WAIT, lambda: findings(db), 0.1)
+
+
 BRIEF = [rename_a_consumer_and_roll_back, migrate, decline_many_cards, miss_deadlines, clean_up]
 ALL = [*BRIEF, rename_a_queue_and_roll_back, migrate_during_a_pause, import_orders, pause_and_shrink_the_outbox,
        rotate_the_password_and_restart, maintain_the_broker, dump_for_six_minutes]
@@ -250,6 +321,18 @@ def live_through(db, events, seed):
 @pytest.mark.both_installs
 def test_a_short_day(db):
     live_through(db, BRIEF, 0)
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("event", [share_the_ladder, give_a_consumer_to_the_neighbour])
+def test_a_day_beside_another_service(db, event):
+    live_through(db, [event], 0)
+
+
+@pytest.mark.long_only
+@pytest.mark.plain_only("the extension's relay runs inside the server")
+def test_a_day_with_a_distant_database(db):
+    live_through(db, [work_far_from_the_database], 0)
 
 
 @pytest.mark.long_only
