@@ -6,6 +6,9 @@
  * sql/plain/consumer/consume.sql is its other half.  An error does not say where in the
  * statement it arose.  So the database examines the message afterwards, which
  * gives blame.c the facts that it decides by.
+ *
+ * The calls of a handler of single messages that share a transaction count as one
+ * call here.  sql/plain/consumer/shared_calls.sql makes them.
  */
 #include "call.h"
 
@@ -32,6 +35,9 @@
 /* Arguments are evaluated in order, so the settings are read before the handler can change them. */
 #define FINISH_CALL(result)                                                                                            \
 	"acemq._consume_finish(pg_catalog.current_setting('acemq_handler.settings', true), (" result ")::text)"
+
+/* The arguments of acemq._consume_answer() that differ between messages. */
+#define REPLY_VALUES 4
 
 /* The columns of the statement in examine(). */
 enum
@@ -75,13 +81,20 @@ admit(Delivery *delivery, const Definition *consumer, Content *content, const ch
 	return attempt;
 }
 
+/* Are the consumer's messages collected in an array? */
+static bool
+has_batches(const Definition *consumer)
+{
+	return consumer->takes_array || consumer->batch_size > 1;
+}
+
 /* Add the value that the handler takes to its argument, which may be an array. */
 static void
 append_value(StringInfo out, const Attempt *attempt, const Content *content)
 {
 	int start;
 
-	if (attempt->consumer->takes_array)
+	if (has_batches(attempt->consumer))
 		parameter_array_add(out, WIRE_ABSENT);
 	start = out->len;
 	if (attempt->consumer->takes_message)
@@ -90,7 +103,7 @@ append_value(StringInfo out, const Attempt *attempt, const Content *content)
 		appendBinaryStringInfo(out, content->body.data != NULL ? content->body.data : "", content->body.len);
 	else
 		payload_append(out, content);
-	if (attempt->consumer->takes_array)
+	if (has_batches(attempt->consumer))
 		parameter_fill_null(out, start);
 }
 
@@ -116,22 +129,61 @@ inherited(const Received *message)
 	return parameter_of(json);
 }
 
-/* The statement for a responder.  Both forms of the reply must have one id, so the second is an edit of the first. */
+/* Both forms of a responder's reply must have one id, so the second is an edit of the first. */
 static void
-serve(Statement *statement, const Attempt *attempt, const char *handler)
+make_reply(WireBytes values[REPLY_VALUES], const Attempt *attempt)
 {
 	Copy reply = reply_make(attempt, wire_bytes(""), "application/json", NULL);
 	WireProperties as_bytes;
 
 	(void) properties_read(reply.properties.data, reply.properties.len, &as_bytes);
 	as_bytes.content_type = wire_bytes("application/octet-stream");
+	values[0] = reply.id;
+	values[1] = attempt->message.reply_to;
+	values[2] = reply.properties;
+	values[3] = properties_write(&as_bytes);
+}
+
+/* The statement for a responder. */
+static void
+serve(Statement *statement, const Attempt *attempt, const char *handler)
+{
 	statement->sql = psprintf("SELECT coalesce(" BEGIN_SINGLE
 	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $8, $9, $10, $11)") ")::text",
 	                          handler);
-	statement->values[statement->count++] = reply.id;
-	statement->values[statement->count++] = attempt->message.reply_to;
-	statement->values[statement->count++] = reply.properties;
-	statement->values[statement->count++] = properties_write(&as_bytes);
+	make_reply(&statement->values[statement->count], attempt);
+	statement->count += REPLY_VALUES;
+}
+
+/* Add the replies of calls that share a transaction to their statement. */
+static void
+add_replies(Call *call)
+{
+	StringInfo arrays[REPLY_VALUES] = {parameter_array(TEXTOID), parameter_array(TEXTOID), parameter_array(BYTEAOID),
+	                                   parameter_array(BYTEAOID)};
+	WireBytes values[REPLY_VALUES];
+
+	for (int message = 0; message < call->count; message++)
+	{
+		make_reply(values, call->attempts[message]);
+		for (int i = 0; i < REPLY_VALUES; i++)
+			parameter_array_add(arrays[i], values[i]);
+	}
+	for (int i = 0; i < REPLY_VALUES; i++)
+		call->statement.values[call->statement.count++] = parameter_of(arrays[i]);
+}
+
+/* The type that the handler takes, or takes an array of. */
+static const char *
+type_name(const Definition *consumer)
+{
+	return consumer->takes_message ? "acemq.message" : consumer->takes_body ? "bytea" : "jsonb";
+}
+
+static Oid
+type_oid(const Definition *consumer)
+{
+	return consumer->takes_message ? consumers_setup()->message_type : consumer->takes_body ? BYTEAOID : JSONBOID;
 }
 
 /*
@@ -142,7 +194,7 @@ serve(Statement *statement, const Attempt *attempt, const char *handler)
 static const char *
 handler_expression(const Definition *consumer)
 {
-	const char *type = consumer->takes_message ? "acemq.message" : consumer->takes_body ? "bytea" : "jsonb";
+	const char *type = type_name(consumer);
 
 	if (!consumer->takes_array)
 		return psprintf("%s((SELECT $1::%s))", consumer->function, type);
@@ -151,28 +203,62 @@ handler_expression(const Definition *consumer)
 	                consumer->function, type, consumer->function);
 }
 
+/* Complete the statement for a handler of single messages that gets one. */
+static void
+call_once(Call *call)
+{
+	const Attempt *attempt = call->attempts[0];
+	const char *handler = handler_expression(attempt->consumer);
+	Statement *statement = &call->statement;
+
+	statement->values[statement->count++] = inherited(&attempt->message);
+	statement->values[statement->count++] = parameter_interval(consumers_setup()->retention_us);
+	if (attempt->consumer->mode == MODE_SERVE)
+		serve(statement, attempt, handler);
+	else
+		statement->sql = psprintf("SELECT coalesce(" BEGIN_SINGLE ", " FINISH_CALL("%s") ")::text", handler);
+}
+
+/* The same if it gets several. */
+static void
+call_each(Call *call)
+{
+	const Definition *consumer = call->attempts[0]->consumer;
+	StringInfo contexts = parameter_array(TEXTOID);
+	Statement *statement = &call->statement;
+
+	for (int i = 0; i < call->count; i++)
+		parameter_array_add(contexts, inherited(&call->attempts[i]->message));
+	statement->values[statement->count++] = parameter_of(contexts);
+	statement->values[statement->count++] = wire_bytes(consumer->function);
+	if (consumer->mode == MODE_SERVE)
+		add_replies(call);
+	statement->sql = psprintf("SELECT acemq._consume_each($1::%s[], $2, $3, $4, $5, $6, $7%s)::text",
+	                          type_name(consumer), consumer->mode == MODE_SERVE ? ", $8, $9, $10, $11" : "");
+	call->is_shared = true;
+}
+
 static void
 make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not_after)
 {
 	const Attempt *first = call->attempts[0];
 	const Definition *consumer = first->consumer;
-	const char *handler = handler_expression(consumer);
+	bool is_single = !consumer->takes_array && call->count == 1;
 
-	call->statement =
-	    (Statement){NULL,
-	                consumer->takes_array ? 5 : 7,
-	                {parameter_of(argument), (WireBytes){(const char *) &first->job->header.consumer, UUID_LEN},
-	                 parameter_int(first->job->header.generation),
-	                 consumer->takes_array ? parameter_of(keys) : wire_bytes(call->key),
-	                 not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT, inherited(&first->message),
-	                 parameter_interval(consumers_setup()->retention_us)}};
-	if (consumer->takes_array)
-		call->statement.sql =
-		    psprintf("SELECT coalesce(" FINISH_CALL("%s") ", d)::text FROM " BEGIN_BATCH " d", handler);
-	else if (consumer->mode == MODE_SERVE)
-		serve(&call->statement, first, handler);
+	call->statement = (Statement){
+	    NULL,
+	    5,
+	    {is_single && has_batches(consumer) ? parameter_only_element(argument) : parameter_of(argument),
+	     (WireBytes){(const char *) &first->job->header.consumer, UUID_LEN},
+	     parameter_int(first->job->header.generation), is_single ? wire_bytes(call->key) : parameter_of(keys),
+	     not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT}};
+	if (is_single)
+		call_once(call);
+	else if (consumer->takes_array)
+		call->statement.sql = psprintf("SELECT coalesce(" FINISH_CALL("%s") ", d)::text FROM " BEGIN_BATCH " d",
+		                               handler_expression(consumer));
 	else
-		call->statement.sql = psprintf("SELECT coalesce(" BEGIN_SINGLE ", " FINISH_CALL("%s") ")::text", handler);
+		call_each(call);
 }
 
 /* A copy that outlives the next poll, without the selector. */
@@ -215,8 +301,6 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 {
 	const Definition *consumer = consumers_find(&deliveries[0]->job);
 	int limit = consumer != NULL ? Min(Min(count, consumer->batch_size), deliveries[0]->job.batch_limit) : 1;
-	StringInfo keys = parameter_array(TEXTOID);
-	StringInfo argument;
 	const char *lookup_error;
 	Attempt *first;
 
@@ -228,12 +312,16 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 		attempt_decide(first, VERDICT_NOT_RUN, NULL, NULL);
 	else if (first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
 	{
-		argument = consumer->takes_array
-		               ? parameter_array(consumer->takes_message ? consumers_setup()->message_type : JSONBOID)
-		               : makeStringInfo();
-		parameter_array_add(keys, wire_bytes(call->key));
+		StringInfo argument = has_batches(consumer) ? parameter_array(type_oid(consumer)) : makeStringInfo();
+		StringInfo keys = NULL;
+
 		append_value(argument, first, &call->content);
-		extend(call, limit, argument, keys);
+		if (has_batches(consumer))
+		{
+			keys = parameter_array(TEXTOID);
+			parameter_array_add(keys, wire_bytes(call->key));
+			extend(call, limit, argument, keys);
+		}
 		make_statement(call, argument, keys, not_after);
 		call->has_deadline = not_after != 0;
 		call->bytes = argument->len;
@@ -253,7 +341,7 @@ call_take_row(Call *call, const PGresult *row)
 {
 	char *rest = PQgetvalue(row, 0, 0);
 
-	call->passed = call->attempts[0]->consumer->takes_array ? call->count : 0;
+	call->passed = has_batches(call->attempts[0]->consumer) ? call->count : 0;
 	while (*rest == '{' || *rest == ',')
 	{
 		long position = strtol(rest + 1, &rest, 10);
@@ -322,6 +410,16 @@ absorb(JobResult *report, const char *error, int64 delay_us)
 	strlcpy(report->error, log_text_clip(error, sizeof(report->error) - 1), sizeof(report->error));
 }
 
+/* The position of the failed one among calls that share a transaction, or 0.  acemq._consume_each() names it. */
+static int
+failed_position(const Call *call, const PGresult *error)
+{
+	const char *named = PQresultErrorField(error, PG_DIAG_COLUMN_NAME);
+	long position = call->is_shared && named != NULL && is_marked(error, "acemq.message") ? strtol(named, NULL, 10) : 0;
+
+	return position >= 1 && position <= call->count ? (int) position : 0;
+}
+
 /* The facts that are known without asking the database. */
 static FailureFacts
 facts_of(const Call *call, const CallFailure *failure)
@@ -333,6 +431,7 @@ facts_of(const Call *call, const CallFailure *failure)
 	return (FailureFacts){.sqlerrcode = code,
 	                      .messages = call->count,
 	                      .waited_for_lock = failure->blocked || lock_timeout,
+	                      .suspect = failed_position(call, failure->error),
 	                      .consumer_broken = is_about_statement(failure->error),
 	                      .overlaps = delivery->job.repeats,
 	                      .conflicts = delivery->conflicts,
@@ -384,7 +483,7 @@ follow_blame(Call *call, const CallFailure *failure, const FailureFacts *facts, 
 			report->split = blame.size_matters ? call->count : 0;
 			report->duration_us = failure->duration_us;
 			for (int i = 0; i < call->count; i++)
-				call->deliveries[i]->job.batch_limit = blame.batch_limit;
+				call->deliveries[i]->job.batch_limit = blame_part_limit(&blame, i + 1);
 			absorb(report, message, 0);
 			return CALL_AGAIN;
 		case BLAME_CONFLICT:

@@ -16,8 +16,9 @@ typedef struct Call
 	int count;           /* at least 1 */
 	Statement statement; /* without text if the handler cannot be called for the first message */
 	bool has_deadline;   /* it is handed back if the calls before it were slow */
+	bool is_shared;      /* it calls a handler of single messages for each of several */
 	Size bytes;
-	int passed;                /* the length of the array that the handler got */
+	int passed;                /* the messages that the handler got; 0 unless the consumer has a batch_size */
 	bool has_checked_catalogs; /* call_judge() has done that, as acemq._consume_open() does */
 
 	/* Of the first message. */

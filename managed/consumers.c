@@ -110,7 +110,7 @@ read_handler(const WireTable *row, Definition *handler)
 	    .takes_message = int_of(row, "takes_message"),
 	    .takes_body = int_of(row, "takes_body"),
 	    .takes_array = int_of(row, "batch_size") > 0,
-	    .batch_size = (int) Max(int_of(row, "batch_size"), 1),
+	    .batch_size = (int) Max(int_of(row, "batch_size") + int_of(row, "shared_calls"), 1),
 	    .mode = strcmp(text_of(row, "mode"), "serve") == 0 ? MODE_SERVE : MODE_HANDLE,
 	    .timeout = int_of(row, "timeout"),
 	    .log = int_of(row, "log"),

@@ -70,6 +70,14 @@ enum
 	COL_IS_OUTDATED
 };
 
+/* What follows from the flush at the end of a round. */
+typedef enum RoundOutcome
+{
+	ROUND_DURABLE,
+	ROUND_REPEAT, /* the commits may not be durable, so the jobs run again */
+	ROUND_STOP    /* the flush has failed for a lasting reason, so the consumer cannot work */
+} RoundOutcome;
+
 typedef struct Round
 {
 	bool running;
@@ -79,9 +87,10 @@ typedef struct Round
 	int committed; /* calls */
 	int received;  /* results, counted from that of the first call's first statement */
 	int syncs;
-	bool opened;       /* the session has been found fit for calls */
-	PGresult *error;   /* of the opening, or else of the call after the committed ones */
-	const char *doubt; /* why the commits may not be durable */
+	bool opened;     /* the session has been found fit for calls */
+	PGresult *error; /* of the opening, or else of the call after the committed ones */
+	RoundOutcome outcome;
+	const char *flush_error; /* for ROUND_STOP */
 
 	/* From the server; the times are by its clock. */
 	int backend;
@@ -161,7 +170,7 @@ static void
 receive_notice(void *arg, const PGresult *notice)
 {
 	if (notice_doubts_commit(notice))
-		((HandlerProcess *) arg)->round.doubt = "";
+		((HandlerProcess *) arg)->round.outcome = ROUND_REPEAT;
 }
 
 static bool
@@ -388,14 +397,14 @@ end_round(HandlerProcess *process)
 	process->clock_offset = round->began_at - round->sent_at;
 	process->window = (int) Max(Min(ROUND_US / call_us, most_calls), 1);
 	process->window = Min(process->window, MAX_CALLS);
-	if (round->doubt == NULL)
+	if (round->outcome == ROUND_DURABLE)
 	{
 		round->decided = round->committed;
 		if (round->error != NULL && !is_due_to_round(round))
 			judge(process);
 	}
-	else if (round->doubt[0] != '\0')
-		stop_consumer(round, round->doubt);
+	else if (round->outcome == ROUND_STOP)
+		stop_consumer(round, round->flush_error);
 }
 
 /* Take the row of acemq._consume_open(). */
@@ -432,12 +441,16 @@ static void
 take_flush_result(Round *round, const PGresult *result)
 {
 	if (PQresultStatus(result) == PGRES_FATAL_ERROR)
-		round->doubt = result_is_passing(result) ? "" : pstrdup(PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+	{
+		round->outcome = result_is_passing(result) ? ROUND_REPEAT : ROUND_STOP;
+		if (round->outcome == ROUND_STOP)
+			round->flush_error = pstrdup(PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+	}
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
 	{
 		round->duration_us = Max(result_int(result, 0, 1, 0) - round->began_at, 0);
 		if (result_int(result, 0, 0, 0) != round->backend && round->committed > 0)
-			round->doubt = "";
+			round->outcome = ROUND_REPEAT;
 	}
 }
 
@@ -655,7 +668,10 @@ send_preparation(HandlerProcess *process, const Statement *steps, const char *co
 	return sent;
 }
 
-/* All calls of a round have one text, which is prepared unless a pooler is in between. */
+/*
+ * The text of the first call is prepared unless a pooler is in between.  The others have the same text,
+ * except that a message which is alone has another than those which share a transaction.
+ */
 static bool
 send_round(HandlerProcess *process)
 {
@@ -677,9 +693,11 @@ send_round(HandlerProcess *process)
 		forget_prepared(process);
 	for (int call = 0; call < round->ncalls; call++)
 	{
+		bool is_prepared = round->prepares && round->calls[call].is_shared == round->calls[0].is_shared;
+
 		steps[1] = round->calls[call].statement;
 		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
-			sent = sent && statement_send(conn, &steps[i], round->prepares ? names[i] : NULL);
+			sent = sent && statement_send(conn, &steps[i], is_prepared ? names[i] : NULL);
 	}
 	return sent && PQpipelineSync(conn) && send_text(conn, "ROLLBACK") && send_text(conn, FLUSH) &&
 	       PQpipelineSync(conn);

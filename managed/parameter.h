@@ -9,8 +9,9 @@
 
 #include "lib/stringinfo.h"
 
-/* Where an array has the number of its elements. */
-#define ARRAY_COUNT_AT 12
+/* Where an array has the number of its elements, and the first of them. */
+#define ARRAY_COUNT_AT    12
+#define ARRAY_ELEMENTS_AT 20
 
 static inline WireBytes
 parameter_of(StringInfo buffer)
@@ -81,6 +82,15 @@ parameter_array_add(StringInfo array, WireBytes element)
 {
 	(void) big_endian_put(array->data + ARRAY_COUNT_AT, big_endian_get(array->data + ARRAY_COUNT_AT, 4) + 1, 4);
 	parameter_append(array, element);
+}
+
+/* The element of an array that has only one, which is not null. */
+static inline WireBytes
+parameter_only_element(StringInfo array)
+{
+	int start = ARRAY_ELEMENTS_AT + (int) sizeof(int32);
+
+	return (WireBytes){array->data + start, array->len - start};
 }
 
 /* Whatever was appended since the null that ends at `start` becomes its value. */

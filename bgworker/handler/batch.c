@@ -2,9 +2,10 @@
  * batch.c
  *		One transaction for one or more messages, and what is done if it fails.
  *
- * A handler that takes an array gets what has arrived; for any other, a batch is
- * one message.  After an error, this file gathers the facts and blame.c decides.
- * An error that is absorbed by a split or a repeat is reported to the receiver.
+ * A handler that takes an array gets what has arrived.  Any other is called for each
+ * message, and its batches have only one unless the consumer has a batch_size.
+ * After an error, this file gathers the facts and blame.c decides.  An error that is
+ * absorbed by a split or a repeat is reported to the receiver.
  */
 #include "batch.h"
 
@@ -55,6 +56,9 @@ typedef struct Run
 	Invocation invocation;
 	Admission admission;
 	Content content; /* of the message that was admitted last */
+	Attempt *called; /* the one for which a handler of single messages is called */
+	Datum argument;  /* of that call */
+	int position;    /* of that message among several, from 1; 0 outside their calls */
 	OutboxContext inherited;
 	bool in_handler;
 } Run;
@@ -85,15 +89,13 @@ value_of(const Attempt *attempt, const Content *content)
 static NullableDatum
 call_handler(Run *run)
 {
-	const Received *message = &run->attempt->message;
-	Datum argument = value_of(run->attempt, &run->content);
+	const Received *message = &run->called->message;
 
 	run->inherited = (OutboxContext){inheritable(message->correlation_id), inheritable(message->id),
 	                                 inheritable(received_text(message, "traceparent")),
 	                                 inheritable(received_text(message, "tracestate"))};
 	outbox_context_set(&run->inherited);
-	handler_session_limit(run->attempt->consumer->timeout);
-	return invoke(&run->invocation, argument);
+	return invoke(&run->invocation, run->argument);
 }
 
 /* Call a function that returns a body.  Absent for NULL. */
@@ -117,7 +119,7 @@ call_for_body(Run *run, const char **content_type)
 
 	/* A library that also takes plaintext decrypts only what is labelled. */
 	if (is_encrypted_frame(body) &&
-	    content_type_is(run->attempt->message.properties.content_type, ENCRYPTED_CONTENT_TYPE))
+	    content_type_is(run->called->message.properties.content_type, ENCRYPTED_CONTENT_TYPE))
 		*content_type = ENCRYPTED_CONTENT_TYPE;
 	return (WireBytes){VARDATA_ANY(body), (int) VARSIZE_ANY_EXHDR(body)};
 }
@@ -138,7 +140,7 @@ handle(Run *run)
 {
 	NullableDatum ack = call_handler(run);
 	const char *problem =
-	    ack.isnull ? NULL : attempt_take_ack(run->attempt, ack_attribute(ack.value, 1), ack_attribute(ack.value, 2));
+	    ack.isnull ? NULL : attempt_take_ack(run->called, ack_attribute(ack.value, 1), ack_attribute(ack.value, 2));
 
 	if (problem != NULL)
 		ereport(ERROR,
@@ -153,7 +155,7 @@ serve(Run *run)
 	const char *content_type;
 	WireBytes answer = call_for_body(run, &content_type);
 
-	reply_add(run->attempt, answer, content_type, NULL);
+	reply_add(run->called, answer, content_type, NULL);
 }
 
 /* Mode step: the function returns the payload for the next step. */
@@ -164,13 +166,13 @@ step(Run *run)
 	const char *problem;
 	const char *content_type;
 	SlipStep *slip =
-	    slip_step_read(&run->attempt->message, consumer->queue, consumer->pipeline, consumer->slip_form, &problem);
+	    slip_step_read(&run->called->message, consumer->queue, consumer->pipeline, consumer->slip_form, &problem);
 	WireBytes output;
 	RunEnd end;
 
 	if (slip == NULL)
 	{
-		attempt_decide(run->attempt, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
+		attempt_decide(run->called, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
 		return;
 	}
 	if (slip_step_resend(slip))
@@ -180,24 +182,36 @@ step(Run *run)
 	process_span_note_run_end(&end);
 }
 
+/* Call a handler of single messages, and deal with its result. */
+static void
+call_in_mode(Run *run, Attempt *attempt, Datum argument)
+{
+	run->called = attempt;
+	run->argument = argument;
+	run->in_handler = true;
+	if (attempt->consumer->mode == MODE_SERVE)
+		serve(run);
+	else if (attempt->consumer->mode == MODE_STEP)
+		step(run);
+	else
+		handle(run);
+}
+
 /* Handle a single message.  False if it was not admitted. */
 static bool
 handle_one(Run *run)
 {
-	HandlerMode mode = run->attempt->consumer->mode;
+	Datum argument;
 
 	process_span_begin(run->batch);
 	admit_first(&run->admission, run->attempt, &run->content);
 	admit_end(&run->admission);
 	if (run->attempt->verdict != VERDICT_ACCEPT)
 		return false;
-	run->in_handler = true;
-	if (mode == MODE_SERVE)
-		serve(run);
-	else if (mode == MODE_STEP)
-		step(run);
-	else
-		handle(run);
+	argument = value_of(run->attempt, &run->content);
+	run->batch->passed = run->attempt->consumer->batch_size > 1;
+	handler_session_limit(run->attempt->consumer->timeout);
+	call_in_mode(run, run->attempt, argument);
 	return true;
 }
 
@@ -232,8 +246,8 @@ extend(Run *run)
 	return NULL;
 }
 
-/* Admit as many messages as possible, and return the array of those that are no duplicates. */
-static Datum
+/* Admit as many messages as possible, and return the values of those that are no duplicates. */
+static ArrayBuildState *
 gather(Run *run)
 {
 	Oid type = run->invocation.element_type;
@@ -260,14 +274,14 @@ gather(Run *run)
 	MemoryContextSwitchTo(memory);
 	admit_end(&run->admission);
 	run->batch->passed = array->nelems;
-	return makeArrayResult(array, memory);
+	return array;
 }
 
 /* Call a handler that takes an array, if there is anything to put into it.  What it sends has no single cause. */
 static bool
 handle_many(Run *run)
 {
-	Datum array = gather(run);
+	Datum array = makeArrayResult(gather(run), CurrentMemoryContext);
 
 	process_span_begin(run->batch);
 	if (run->batch->passed == 0)
@@ -276,6 +290,57 @@ handle_many(Run *run)
 	handler_session_limit(run->attempt->consumer->timeout);
 	(void) invoke(&run->invocation, array);
 	return true;
+}
+
+/* Make the calls for a batch of several messages.  Only one that is alone can get a verdict of failure. */
+static void
+call_each(Run *run, const Datum *values)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq call", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	CommitMode strongest = {0};
+	ListCell *cell;
+
+	foreach (cell, run->batch->attempts)
+	{
+		Attempt *attempt = lfirst(cell);
+
+		run->position = foreach_current_index(cell) + 1;
+		process_span_begin_call(attempt);
+		if (attempt->verdict == VERDICT_ACCEPT)
+		{
+			call_in_mode(run, attempt, *values++);
+			if (!commits(attempt->verdict))
+				ereport(ERROR,
+				        (errcode(ERRCODE_RAISE_EXCEPTION), errmsg("the handler did not accept a message of a batch"),
+				         errhint("acemq repeats that call alone.")));
+			handler_session_end_call(&strongest);
+		}
+		process_span_hold(attempt);
+		MemoryContextReset(scratch);
+	}
+	run->position = 0;
+	handler_session_set_commit_mode(&strongest);
+	MemoryContextSwitchTo(caller);
+}
+
+/* Call a handler of single messages for as many as can be admitted.  False if there is none. */
+static bool
+handle_each(Run *run)
+{
+	const Datum *values = gather(run)->dvalues;
+	Batch *batch = run->batch;
+
+	handler_session_limit(run->attempt->consumer->timeout);
+	if (list_length(batch->attempts) > 1)
+		call_each(run, values);
+	else
+	{
+		process_span_begin(batch);
+		if (batch->passed > 0)
+			call_in_mode(run, run->attempt, values[0]);
+	}
+	return batch->passed > 0;
 }
 
 /* ---- the transaction ---- */
@@ -354,7 +419,12 @@ process(void *argument)
 		return false;
 	}
 	prepare(run);
-	called = attempt->consumer->takes_array ? handle_many(run) : handle_one(run);
+	if (attempt->consumer->takes_array)
+		called = handle_many(run);
+	else if (run->batch->njobs > 1)
+		called = handle_each(run);
+	else
+		called = handle_one(run);
 	if (called && met_migration(attempt))
 	{
 		run->batch->overtaken = commits(attempt->verdict);
@@ -413,7 +483,8 @@ split(Batch *batch, const ErrorData *error, const Blame *blame)
 	                                   .deadlock = blame->deadlock,
 	                                   .split = blame->size_matters ? count : 0,
 	                                   .duration_us = GetCurrentTimestamp() - batch->began});
-	job_split(count, blame->batch_limit);
+	for (int i = 0; i < count; i++)
+		job_split(i, blame_part_limit(blame, i + 1));
 	batch->failed = true;
 }
 
@@ -425,6 +496,7 @@ take_error(const Run *run, const ErrorData *error, int conflicts, int64 conflict
 	Attempt *attempt = run->attempt;
 	FailureFacts facts = {.sqlerrcode = error->sqlerrcode,
 	                      .messages = list_length(batch->attempts),
+	                      .suspect = run->position,
 	                      .waited_for_lock = handler_session_was_blocked(),
 	                      .session_outdated = schema_has_changed(),
 	                      .met_migration = schema_may_explain_failure(),

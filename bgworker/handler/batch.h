@@ -14,7 +14,7 @@ typedef struct Batch
 	int njobs;
 	TimestampTz began;
 	List *attempts; /* of the jobs that it has dealt with: the first, and perhaps some that follow it */
-	int passed;     /* how many of them the handler was given in an array */
+	int passed;     /* how many of them the handler was given; 0 unless the consumer has a batch_size */
 	bool failed;    /* it has several and was rolled back and split; their verdicts mean nothing */
 	bool overtaken; /* the call succeeded but met a migration, which casts no doubt on the session */
 	int64 yield_us; /* how long VERDICT_REPEAT is to wait */

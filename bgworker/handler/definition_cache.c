@@ -41,7 +41,8 @@ static SavedPlan select_consumer = {
     MICROSECONDS("retry_delay") ", retry_backoff::float8," MICROSECONDS("retry_delay_max") ","
     MICROSECONDS("give_up_after") ", coalesce(ordered_by, stream_offset) IS NOT NULL, stream_offset IS NOT NULL,"
     " coalesce(array_position('{stop,skip}', on_error), 0)::bigint,"
-    " coalesce(batch_size::bigint, 0), dead_letters = 'table', stop_after::bigint, skips::jsonb"
+    " batch_size IS NOT NULL, greatest(batch_size::bigint, shared_calls::bigint, 1),"
+    " dead_letters = 'table', stop_after::bigint, skips::jsonb"
     " FROM acemq.consumer WHERE id = $1",
     1, {UUIDOID}};
 /* clang-format on */
@@ -77,14 +78,13 @@ read_row(void)
 	consumer->retry_in_place = spi_bool(0, ++column);
 	consumer->is_stream = spi_bool(0, ++column);
 	consumer->on_error = (OnError) spi_int64(0, ++column);
+	consumer->takes_array = spi_bool(0, ++column);
 	consumer->batch_size = (int) spi_int64(0, ++column);
 	consumer->has_dead_letter_table = spi_bool(0, ++column);
 	consumer->stop_after = (int32) spi_int64(0, ++column);
 	skips = spi_value(0, ++column, &isnull);
 	if (!isnull)
 		header_json_to_table(DatumGetJsonbPCopy(skips), &consumer->skips);
-	consumer->takes_array = consumer->batch_size > 0;
-	consumer->batch_size = Max(consumer->batch_size, 1);
 	consumer->key = selector_parse(consumer->key_text);
 	consumer->activity = psprintf("acemq consumer \"%s\"", consumer->name);
 	return consumer;

@@ -16,6 +16,7 @@
 #include "commands/extension.h"
 #include "commands/prepare.h"
 #include "commands/sequence.h"
+#include "commands/trigger.h"
 #include "jit/jit.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
@@ -108,28 +109,77 @@ forget_cancel(void)
 	QueryCancelPending = false;
 }
 
-/* Like DISCARD ALL, but cached plans stay, and the parts that need a transaction run only when needed. */
-static void
-reset_session(bool used_temporary_schema)
+/* The parts of DISCARD ALL that need no transaction, except for advisory locks.  True if the others are needed. */
+static inline bool
+reset_quickly(void)
 {
 	outbox_context_set(NULL);
 	ResetAllOptions();
-	LockReleaseSession(USER_LOCKMETHOD);
 	ResetSequenceCaches();
 	DropAllPreparedStatements();
 	PortalHashTableDeleteAll();
-	if (!used_temporary_schema && GetSessionUserId() == GetAuthenticatedUserId() && GetCurrentRoleId() == initial_role)
-		return;
+	return (MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) != 0 || GetSessionUserId() != GetAuthenticatedUserId() ||
+	       GetCurrentRoleId() != initial_role;
+}
 
-	HOLD_CANCEL_INTERRUPTS();
-	StartTransactionCommand();
+/* The other parts: the role and the temporary objects. */
+static void
+reset_in_transaction(void)
+{
 	SetPGVariable("session_authorization", NIL, false);
 	SetPGVariable("role", NIL, false);
 	PushActiveSnapshot(GetTransactionSnapshot());
 	ResetTempTableNamespace();
 	PopActiveSnapshot();
+}
+
+/* Like DISCARD ALL, but cached plans stay, and the parts that need a transaction run only when needed. */
+static void
+reset_session(void)
+{
+	LockReleaseSession(USER_LOCKMETHOD);
+	if (!reset_quickly())
+		return;
+
+	HOLD_CANCEL_INTERRUPTS();
+	StartTransactionCommand();
+	reset_in_transaction();
 	CommitTransactionCommand();
 	RESUME_CANCEL_INTERRUPTS();
+}
+
+void
+handler_session_end_call(CommitMode *strongest)
+{
+	/* As at a commit, where a cursor WITH HOLD is read to its end, and may queue more triggers. */
+	do
+		AfterTriggerFireDeferred();
+	while (PreCommit_Portals(false));
+
+	/* Beginning anew forgets SET CONSTRAINTS, and the events that have fired. */
+	AfterTriggerEndXact(true);
+	AfterTriggerBeginXact();
+
+	if (XactReadOnly)
+		ereport(ERROR, (errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+		                errmsg("the handler has made the transaction of a batch read-only"),
+		                errhint("acemq repeats that call alone.")));
+	if (synchronous_commit > strongest->level)
+		*strongest = (CommitMode){synchronous_commit, GetConfigOption("synchronous_commit", false, false)};
+	if (reset_quickly())
+		reset_in_transaction();
+
+	/* A handler that is not VOLATILE takes no snapshot of its own. */
+	CommandCounterIncrement();
+	PopActiveSnapshot();
+	PushActiveSnapshot(GetTransactionSnapshot());
+}
+
+void
+handler_session_set_commit_mode(const CommitMode *mode)
+{
+	if (mode->level > synchronous_commit)
+		SetConfigOption("synchronous_commit", mode->name, PGC_USERSET, PGC_S_SESSION);
 }
 
 /* What a client backend does after an error.  Returns the error, in the current memory context. */
@@ -186,7 +236,7 @@ handler_session_transact(bool (*work)(void *), void *argument)
 	PG_END_TRY();
 
 	forget_cancel();
-	reset_session((MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) != 0);
+	reset_session();
 	MemoryContextSwitchTo(caller);
 	return error;
 }

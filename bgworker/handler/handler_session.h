@@ -18,6 +18,21 @@ extern void handler_session_connect(Oid database, Oid role);
  */
 extern ErrorData *handler_session_transact(bool (*work)(void *), void *argument);
 
+/* A value of synchronous_commit.  All zeros is the weakest. */
+typedef struct CommitMode
+{
+	int level;
+	const char *name;
+} CommitMode;
+
+/*
+ * After one of the calls that share the transaction: fire its deferred triggers,
+ * and reset the session, except for locks.  The transaction has to commit as safely
+ * as any call has asked for, so pass `strongest` to the second function in the end.
+ */
+extern void handler_session_end_call(CommitMode *strongest);
+extern void handler_session_set_commit_mode(const CommitMode *mode);
+
 /* Cancel the current transaction, with its deferred triggers, after this time. */
 extern void handler_session_limit(int64 microseconds);
 

@@ -5,6 +5,8 @@
  * The span of one message is a child of that message's context.  Several messages
  * have no common parent, so their span begins a trace and links to theirs.  What
  * their handler adds is sampled only if they all are, or one would sample hundreds.
+ *
+ * Calls that share a transaction have a span each, which lasts until the commit.
  */
 #include "process_span.h"
 
@@ -14,8 +16,9 @@
 #include "trace/span.h"
 
 #include "access/xact.h"
+#include "utils/timestamp.h"
 
-static struct
+typedef struct OpenSpan
 {
 	bool is_open;
 	TraceContext context;
@@ -32,7 +35,12 @@ static struct
 
 	const char *run_outcome; /* NULL unless the message has ended a pipeline's run */
 	int64 run_age_us;
-} current;
+
+	Attempt *attempt; /* of one that is held */
+} OpenSpan;
+
+static OpenSpan current;
+static List *held; /* of the calls that share this transaction, in their attempts' memory */
 
 static bool
 context_of(const Attempt *attempt, TraceContext *context)
@@ -89,6 +97,29 @@ process_span_begin(const Batch *batch)
 	strlcpy(current.queue, server_text_to_utf8(first->consumer->queue), sizeof(current.queue));
 	current.passed_on = all_are_sampled(batch) ? current.context : trace_context_unsampled(current.context);
 	trace_context_activate(&current.passed_on);
+}
+
+void
+process_span_begin_call(Attempt *attempt)
+{
+	process_span_begin(&(Batch){.attempts = list_make1(attempt)});
+	if (current.is_open)
+		current.start = GetCurrentTimestamp();
+}
+
+void
+process_span_hold(Attempt *attempt)
+{
+	MemoryContext caller;
+
+	if (!current.is_open)
+		return;
+	current.attempt = attempt;
+	caller = MemoryContextSwitchTo(attempt->memory);
+	held = lappend(held, memcpy(palloc(sizeof(current)), &current, sizeof(current)));
+	MemoryContextSwitchTo(caller);
+	current.is_open = false;
+	trace_context_activate(NULL);
 }
 
 void
@@ -222,12 +253,39 @@ write_span(const Batch *batch, const JobResult *result)
 	span_close(&span, failed || current.sqlerrcode != 0 || result->outcome == CONSUME_DEAD_LETTERED);
 }
 
+/* The transaction that the calls have shared has committed. */
+static void
+write_held_spans(void)
+{
+	ListCell *cell;
+
+	foreach (cell, held)
+	{
+		JobResult result = {.status = JOB_DONE};
+
+		current = *(OpenSpan *) lfirst(cell);
+		result.outcome = current.attempt->verdict == VERDICT_ACCEPT ? CONSUME_ACKED : CONSUME_DUPLICATE;
+		write_span(&(Batch){.attempts = list_make1(current.attempt)}, &result);
+	}
+}
+
+/* A call that met a migration is no attempt.  Neither is that of a single message whose batch was split. */
+static bool
+was_attempt(const Batch *batch, const JobResult *result)
+{
+	const Attempt *first = linitial(batch->attempts);
+
+	return result != NULL ? result->status != JOB_NOT_RUN : first->consumer->takes_array;
+}
+
 void
 process_span_end(const Batch *batch, const JobResult *result)
 {
-	/* A call that met a migration is no attempt. */
-	if (current.is_open && (result == NULL || result->status != JOB_NOT_RUN))
+	if (current.is_open && was_attempt(batch, result))
 		write_span(batch, result);
+	if (held != NIL && was_attempt(batch, result))
+		write_held_spans();
+	held = NIL;
 	current.is_open = false;
 	trace_context_activate(NULL);
 }

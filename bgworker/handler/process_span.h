@@ -14,6 +14,10 @@
  */
 extern void process_span_begin(const Batch *batch);
 
+/* Before and after one of the calls that share a transaction.  Its span is written if that commits. */
+extern void process_span_begin_call(Attempt *attempt);
+extern void process_span_hold(Attempt *attempt);
+
 /* The message may have ended a pipeline's run.  In its transaction. */
 extern void process_span_note_run_end(const RunEnd *end);
 

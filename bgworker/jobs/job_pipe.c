@@ -181,10 +181,9 @@ job_next(const Job **jobs)
 }
 
 void
-job_split(int count, int limit)
+job_split(int index, int limit)
 {
-	for (int i = 0; i < count; i++)
-		held.jobs[held.next + i].header.batch_limit = limit;
+	held.jobs[held.next + index].header.batch_limit = limit;
 }
 
 /* ---- answering ---- */

@@ -81,8 +81,8 @@ extern int job_next(const Job **jobs);
 extern void job_answer(const JobResult *result);
 extern void job_publish(void);
 
-/* Instead of answering: the first `count` have failed together, and are to come in batches of `limit`. */
-extern void job_split(int count, int limit);
+/* Instead of answering: the one at `index` has failed with others, and is to come in a batch of at most `limit`. */
+extern void job_split(int index, int limit);
 
 /* Show the receiver an absorbed error at once, since the next answer may be a long time coming. */
 extern void job_absorb(const JobResult *report);

@@ -28,7 +28,7 @@ static SavedPlan select_consumers = {
     " CASE WHEN p.error IS NOT NULL THEN p.error WHEN c.stopped IS NOT NULL THEN c.stopped::jsonb ->> 'problem'"
     "  WHEN r.oid IS NULL THEN format('role \"%s\" does not exist', c.run_as)"
     "  WHEN NOT r.rolcanlogin THEN format('role \"%s\" is not permitted to log in', c.run_as) END,"
-    " GREATEST(c.batch_size::int8, 1), GREATEST(extract(epoch FROM c.timeout) * 1000, 0,"
+    " GREATEST(c.batch_size::int8, c.shared_calls::int8, 1), GREATEST(extract(epoch FROM c.timeout) * 1000, 0,"
     "  (SELECT max((step -> 'timeout_ms')::int8) FROM acemq.saga s, jsonb_array_elements(s.steps) step"
     "   WHERE c.mode = 'saga' AND c.name = 'saga:' || s.name" /* a local step has its own timeout */
     "   AND 'string' IN (jsonb_typeof(step -> 'action'), jsonb_typeof(step -> 'compensation'))))::int8,"

@@ -39,7 +39,7 @@ typedef struct ConsumerSpec
 	int concurrency;
 	int prefetch;
 	int64 timeout_ms;
-	int batch_size;       /* 1 unless its handler takes an array */
+	int batch_size;       /* the most messages in one transaction */
 	bool keeps_order;     /* by key, or of a stream */
 	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
 	bool is_stream;

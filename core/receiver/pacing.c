@@ -3,8 +3,9 @@
  *		How much work a consumer's processes get at once: the size of batches, and the jobs sent ahead.
  *
  * One bad message wastes the work on its whole batch.  So while failures are
- * frequent, batches are kept to half the number of messages between two of them,
- * and a consumer whose messages all fail handles them one by one.
+ * frequent, batches are kept near the square root of the number of messages between
+ * two of them, which balances that waste against the cost of more transactions.
+ * A consumer whose messages all fail handles them one by one.
  *
  * A batch can also fail although no message is bad: it deadlocks with another
  * one, or takes too long.  Its parts then succeed, and batches are kept to their
@@ -15,6 +16,8 @@
  * messages that come back are then handled one by one, which finds the culprit.
  */
 #include "pacing.h"
+
+#include <math.h>
 
 #include "host/crash_counts.h"
 #include "jobs/job.h"
@@ -29,6 +32,9 @@
 /* Jobs that a process is sent ahead at most, unless that is less than two batches. */
 #define JOBS_AHEAD 256
 
+/* With a failure in every 1,000 messages, this gives batches of about 100. */
+#define ROOT_FACTOR 3
+
 /* How long a ceiling stays, and how fast it doubles afterwards. */
 #define HOLD_FACTOR 10
 #define MAX_HOLD_US (5 * USECS_PER_MINUTE)
@@ -40,12 +46,20 @@ pacing_begin(Pacing *pacing)
 	*pacing = (Pacing){.typical_us = WORK_AHEAD_US, .successes = PG_INT32_MAX};
 }
 
+/* The size of batches that suits the recent distance between failures. */
+static int32
+size_between_failures(const Pacing *pacing, int batch_size)
+{
+	double run = (double) Max(pacing->successes, pacing->previous_run);
+	double size = Min(run / 2, ROOT_FACTOR * sqrt(run));
+
+	return (int32) Min(Max(size, 1), batch_size);
+}
+
 void
 pacing_limit(Pacing *pacing, const ConsumerSpec *definition, JobHeader *job)
 {
-	int64 run = Max(pacing->successes, pacing->previous_run);
-
-	job->batch_limit = (int32) Min(Max(run / 2, 1), definition->batch_size);
+	job->batch_limit = definition->batch_size > 1 ? size_between_failures(pacing, definition->batch_size) : 1;
 	if (definition->batch_size == 1 || !(job->redelivered || definition->is_stream))
 		return;
 

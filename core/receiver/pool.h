@@ -18,7 +18,7 @@ typedef struct Borrower
 	void *owner;
 	Oid role;
 	int max_processes;
-	int batch_size; /* 1 unless its handler takes an array */
+	int batch_size; /* the most messages in one transaction */
 	int max_load;   /* jobs per process */
 	Size max_bytes; /* of those */
 	int wake_every; /* results */

@@ -33,6 +33,14 @@ was_blocked(const FailureFacts *facts)
 	       (is_conflict_code(facts->sqlerrcode) || facts->sqlerrcode == ERRCODE_QUERY_CANCELED);
 }
 
+/* Can the earlier calls of a transaction have caused this error, by the time, locks or memory that they took? */
+static bool
+is_cumulative(int sqlerrcode)
+{
+	return sqlerrcode == ERRCODE_QUERY_CANCELED || is_conflict_code(sqlerrcode) ||
+	       ERRCODE_TO_CATEGORY(sqlerrcode) == ERRCODE_INSUFFICIENT_RESOURCES;
+}
+
 static Blame
 split_batch(const FailureFacts *facts)
 {
@@ -44,7 +52,20 @@ split_batch(const FailureFacts *facts)
 
 	/* A long lock says nothing about the right size of batches. */
 	blame.size_matters = blame.deadlock || !was_blocked(facts);
+
+	blame.suspect = facts->suspect;
+	if (facts->suspect > 0 && !is_cumulative(facts->sqlerrcode))
+		blame.cleared = facts->suspect - 1;
 	return blame;
+}
+
+/* The messages behind the suspect are split too.  Otherwise, if all fail, each would be read once for every earlier one. */
+int
+blame_part_limit(const Blame *blame, int position)
+{
+	if (position == blame->suspect)
+		return 1;
+	return position <= blame->cleared ? blame->cleared : blame->batch_limit;
 }
 
 Blame

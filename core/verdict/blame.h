@@ -17,12 +17,13 @@
  */
 #define MAX_OVERLAPS 20
 
-/* What a host knows of a failed call.  For a batch of several messages, only the first three matter. */
+/* What a host knows of a failed call.  For a batch of several messages, only the first four matter. */
 typedef struct FailureFacts
 {
 	int sqlerrcode;
-	int messages;         /* in the call */
+	int messages;         /* in the transaction */
 	bool waited_for_lock; /* on a table or row, for most of its time */
+	int suspect;          /* if each message has a call: the position, from 1, of the one that failed; else 0 */
 
 	bool session_outdated; /* the session may have cached something that DDL has changed since */
 	bool met_migration;    /* DDL that may explain the failure has committed during the call */
@@ -54,10 +55,15 @@ typedef struct Blame
 	int batch_limit; /* the size of its parts */
 	bool deadlock;
 	bool size_matters; /* later batches may be made smaller because of this failure */
+	int suspect;       /* the position of a message that is to run alone, or 0 */
+	int cleared;       /* so many messages at the beginning stay together */
 } Blame;
 
 /* A pure function. */
 extern Blame blame_failure(const FailureFacts *facts);
+
+/* After BLAME_BATCH: the size of the part for the message at this position, from 1. */
+extern int blame_part_limit(const Blame *blame, int position);
 
 /* Is it a conflict with another transaction, so that a repetition may succeed? */
 extern bool is_conflict_code(int sqlerrcode);

@@ -49,7 +49,7 @@ typedef struct Definition
 	bool takes_message;
 	bool takes_body;
 	bool takes_array; /* of either acemq.message or jsonb */
-	int batch_size;   /* 1 unless it takes an array */
+	int batch_size;   /* the most messages in one transaction */
 	HandlerMode mode;
 	char *pipeline;  /* or NULL */
 	char *slip_form; /* or NULL */

@@ -48,6 +48,8 @@ CONSUMERS = {
         "idempotency_key": "header:it's", "idempotency_scope": "", "ordered_by": "payload:a.b", "log": True}),
     "slow": ("short", "handle(bytea)", {"retry_delay": "1 h", "idempotency_key": "none", "dead_letters": "table"}),
     "batches": ("short", "handle(acemq.message[])", {"batch_size": 500}),
+    "shared": ("short", "handle(acemq.message)", {"batch_size": 500}),
+    "shared, few ahead": ("short", "handle(bytea)", {"batch_size": 100, "prefetch": 100}),
     "few ahead": ("short", "handle(acemq.message[])", {"batch_size": 10, "prefetch": 100}),
     "payloads": ("short", "handle(jsonb[])", {"prefetch": 100}),
     "quick": ("short", "handle(bytea)", {"retry_delay_max": "1 ms", "on_error": "stop", "stop_after": 3}),

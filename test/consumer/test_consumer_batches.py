@@ -223,7 +223,7 @@ def test_payloads_and_changing_between_one_and_many(db):
 @pytest.mark.extension_only("streams need the extension", cases=["options4"])
 @pytest.mark.parametrize("function, options, sqlstate", [
     ("many", {"batch_size": 0}, "22023"), ("many", {"batch_size": 10_001}, "22023"),
-    ("one", {"batch_size": 5}, "22023"), ("many", {"mode": "serve"}, "42P13"), ("many", {"mode": "step"}, "42P13"),
+    ("one", {"batch_size": 0}, "22023"), ("many", {"mode": "serve"}, "42P13"), ("many", {"mode": "step"}, "42P13"),
     ("acks", {}, "42P13"), ("bodies", {}, "42P13")])
 def test_a_wrong_definition_is_refused(db, function, options, sqlstate):
     db.sql("""CREATE FUNCTION many(jsonb[]) RETURNS void LANGUAGE sql AS '';

@@ -95,6 +95,29 @@ test_cases(const Case *cases, int count)
 	}
 }
 
+/* The call that failed runs alone.  The earlier ones stay together unless they may have caused the error. */
+static void
+test_the_cut_at_a_failed_call(void)
+{
+	static const int codes[] = {RAISED, TIMED_OUT, DEADLOCK, SERIALIZE, ERRCODE_OUT_OF_MEMORY};
+
+	for (int i = 0; i < lengthof(codes); i++)
+		for (int count = 2; count <= 20; count++)
+			for (int suspect = 0; suspect <= count; suspect++)
+			{
+				Blame blame = blame_failure(&(FailureFacts){codes[i], count, .suspect = suspect});
+
+				for (int position = 1; position <= count; position++)
+				{
+					int limit = blame_part_limit(&blame, position);
+					bool stays = position < suspect && codes[i] == RAISED;
+
+					CHECK(limit >= 1 && limit < count);
+					CHECK(limit == (position == suspect ? 1 : stays ? suspect - 1 : blame.batch_limit));
+				}
+			}
+}
+
 /* Whatever explains its failures, a message is not repeated for ever. */
 static void
 test_every_repeat_has_a_limit(void)
@@ -125,6 +148,7 @@ main(void)
 {
 	RUN(test_cases(single_messages, lengthof(single_messages)));
 	RUN(test_cases(batches, lengthof(batches)));
+	RUN(test_the_cut_at_a_failed_call());
 	RUN(test_every_repeat_has_a_limit());
 	return check_report();
 }

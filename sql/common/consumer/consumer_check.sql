@@ -86,6 +86,8 @@ BEGIN
          'Use a name of 1 to 248 bytes, which leaves room for ".parked".'),
         ('concurrency', c.concurrency::text, c.concurrency BETWEEN 1 AND 64, 'Use a number from 1 to 64.'),
         ('batch_size', c.batch_size::text, coalesce(c.batch_size, 1) BETWEEN 1 AND 10000, 'Use a number from 1 to 10000.'),
+        ('batch_size', c.batch_size::text, c.mode IS DISTINCT FROM 'saga' OR c.batch_size IS NULL,
+         'Each step of a saga has a transaction of its own.'),
         ('prefetch', c.prefetch::text, c.prefetch BETWEEN 1 AND most_prefetched,
          format('Use a number from 1 to %s.', most_prefetched)),
         ('max_attempts', c.max_attempts::text, c.max_attempts >= 1, 'Use 1 or more; the first attempt counts.'),
@@ -200,14 +202,16 @@ BEGIN
     c.handler := format('%I.%I', f.nspname, f.proname);
     c.takes_message := f.argument IN ('acemq.message'::regtype, 'acemq.message[]'::regtype);
     c.takes_body := f.argument = 'bytea'::regtype;
-    PERFORM acemq._consumer_require(takes_array OR c.batch_size IS NULL, 'batch_size', c.batch_size,
-                                    'Omit it, or name a handler that takes acemq.message[] or jsonb[].');
-    c.batch_size := CASE WHEN takes_array THEN coalesce(c.batch_size, 100) END;
+    c.batch_size := coalesce(c.batch_size, c.shared_calls, CASE WHEN takes_array THEN 100 END);
     c.prefetch := coalesce(c.prefetch, (acemq._consumer_defaults(c.name, false, c.batch_size) ->> 'prefetch')::int);
 
     PERFORM acemq._consumer_check_options(c);
     PERFORM acemq._consumer_check_waits(c);
     PERFORM acemq._consumer_check_role(caller, c.run_as);
+
+    -- The column batch_size also says that the handler takes an array.
+    c.shared_calls := CASE WHEN NOT takes_array THEN c.batch_size END;
+    c.batch_size := CASE WHEN takes_array THEN c.batch_size END;
 
     IF takes_array AND (c.mode <> 'handle' OR f.prorettype <> 'void'::regtype) THEN
         RAISE invalid_function_definition USING MESSAGE = format('%s cannot be a handler', f.oid::regprocedure),

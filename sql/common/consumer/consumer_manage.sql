@@ -188,6 +188,12 @@ BEGIN
     -- The same definition again changes nothing, so that a migration can be rerun.
     existing.dead_letters := c.dead_letters;  -- only consumer_define() has these options
     existing.stop_after := c.stop_after;
+    IF existing.shared_calls IS NOT NULL
+       AND to_jsonb(c.prefetch) = acemq._consumer_defaults(name, false) -> 'prefetch'
+       AND to_jsonb(existing.prefetch) = acemq._consumer_defaults(name, false, existing.shared_calls) -> 'prefetch' THEN
+        existing.prefetch := c.prefetch;  -- both are defaults
+    END IF;
+    existing.shared_calls := c.shared_calls;
     IF acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM existing THEN
         RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
             HINT = 'Change it with acemq.consumer_alter(), or replace it with acemq.consumer_define().';
@@ -210,7 +216,7 @@ BEGIN
         RAISE undefined_function USING MESSAGE = format('function "%s" does not exist', acemq._consumer_signature(c)),
             HINT = 'Create it, or give another function in argument "handler".';
     END IF;
-    -- The batch size, and a prefetch that was left at its default, follow a handler of the other kind.
+    -- The size of an array does not make calls share a transaction.  A default prefetch follows the size.
     IF NOT acemq._takes_array(handler) THEN
         c.batch_size := NULL;
     END IF;
@@ -218,7 +224,8 @@ BEGIN
         c.stop_after := 1;
     END IF;
     IF NOT jsonb_exists(options, 'prefetch') THEN
-        c.prefetch := nullif(c.prefetch, (acemq._consumer_defaults(name, false, stored.batch_size) ->> 'prefetch')::int);
+        c.prefetch := nullif(c.prefetch, (acemq._consumer_defaults(
+            name, false, coalesce(stored.batch_size, stored.shared_calls)) ->> 'prefetch')::int);
     END IF;
     PERFORM acemq._consumer_update(acemq._consumer_checked(caller, c, handler));
 END

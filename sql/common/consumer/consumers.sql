@@ -20,8 +20,8 @@ SELECT c.name, c.queue, c.handler, c.concurrency, c.prefetch, c.max_attempts, c.
        coalesce(s.skipped, 0) AS skipped,
        coalesce(s.answered, 0) AS answered,
        coalesce(s.unanswerable, 0) AS unanswerable,
-       p.handled AS stream_position, s.last_error, s.last_error_at, c.batch_size, c.moving_from, c.dead_letters,
-       c.stop_after
+       p.handled AS stream_position, s.last_error, s.last_error_at,
+       coalesce(c.batch_size, c.shared_calls) AS batch_size, c.moving_from, c.dead_letters, c.stop_after
 FROM acemq.consumer c
 LEFT JOIN acemq._consumer_stats() s ON s.id = c.id
 LEFT JOIN acemq.consumer_position p ON p.consumer = c.id;

@@ -89,10 +89,12 @@ COMMENT ON FUNCTION acemq._schema_definitions IS 'internal: the statements that 
 CREATE OR REPLACE FUNCTION acemq._changed_options(c acemq.consumer) RETURNS jsonb
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT jsonb_object_agg(option, to_jsonb(c) -> option)
-    FROM acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL, c.batch_size) defaults,
+    SELECT jsonb_object_agg(option, given -> option)
+    FROM coalesce(c.batch_size, c.shared_calls) size,
+         jsonb_concat(to_jsonb(c), jsonb_build_object('batch_size', size)) given,
+         acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL, size) defaults,
          jsonb_object_keys(defaults) option
-    WHERE to_jsonb(c) -> option <> to_jsonb(jsonb_populate_record(c, defaults)) -> option
+    WHERE given -> option <> to_jsonb(jsonb_populate_record(c, defaults)) -> option
 $$;
 COMMENT ON FUNCTION acemq._changed_options IS 'internal: the options of a consumer that differ from their defaults, and run_as';
 

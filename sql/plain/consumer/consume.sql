@@ -325,7 +325,8 @@ BEGIN
                WHERE pronamespace = 'acemq'::regnamespace
                  AND proname IN ('_consume_open', '_consume_outdated_at', '_consume_custom_settings', '_consume_quit_if_outdated',
                                  '_consume_begin', '_consume_begin_single', '_consume_finish', '_consume_without',
-                                 '_consume_answer', '_consume_settings_since')) THEN
+                                 '_consume_answer', '_consume_settings_since', '_consume_each', '_consume_next',
+                                 '_consume_immediate_constraints')) THEN
         RAISE insufficient_privilege USING MESSAGE = format('role "%s" lacks a part of the privilege set consumer', caller),
             HINT = 'Call acemq.grant_access() for it again.';
     END IF;
