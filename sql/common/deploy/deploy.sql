@@ -13,7 +13,8 @@ WHERE NOT d.definition @> '{"bound": false}'
 UNION ALL
 SELECT 'consumer', c.name, c.deploy,
        pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures, shared_calls}'::text[]
-       || pg_catalog.jsonb_build_object('batch_size', coalesce(c.batch_size, c.shared_calls))
+       || pg_catalog.jsonb_build_object('batch_size', coalesce(c.batch_size, c.shared_calls),
+                                        'takes_array', c.batch_size IS NOT NULL)
 FROM acemq.consumer c WHERE c.mode <> 'saga'
 UNION ALL
 SELECT 'saga', s.name, c.deploy,
