@@ -21,8 +21,11 @@ CREATE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN INSERT INTO effects (payload) VALUES (m.payload); END $$;
 CREATE FUNCTION handle_many(messages acemq.message[]) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN INSERT INTO effects (payload) SELECT payload FROM unnest(messages); END $$;
-CREATE FUNCTION handle_each(messages acemq.message[]) RETURNS void LANGUAGE plpgsql
-AS $$ DECLARE m acemq.message; BEGIN FOREACH m IN ARRAY messages LOOP PERFORM handle(m)::void; END LOOP; END $$;
+CREATE FUNCTION fail_rarely(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO effects (payload) VALUES (m.payload);
+    ASSERT ('x' || right(m.id, 8))::bit(32)::int % 1000 <> 500;
+END $$;
 CREATE FUNCTION fail(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM handle(m); ASSERT false; END $$;
 CREATE FUNCTION fail_some(messages acemq.message[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -36,7 +39,7 @@ VALUES (gen_random_uuid(), 'old', 'postgres', 'old', 'parked', 1, '{}', '', '', 
 # The options of the examples in the README and the guide, and in docs/how-to/batches.md.
 GUIDE = {"max_attempts": 3, "dead_letters": "table"}
 BATCHES = {"batch_size": 500, "dead_letters": "table"}
-LOOP = {"batch_size": 100, "dead_letters": "table"}
+SHARED = GUIDE | {"batch_size": 100}
 CLIENT_PREFETCH = 100
 
 # `run` takes the name of a queue with `backlog` messages, and returns a rate.
@@ -169,16 +172,21 @@ def failures(stage):
     yield figure("`acemq-relay`, every message fails", "messages/s", runs["failing"])
 
 
-def loops(stage):
-    """A batch handler that only loops over the single one."""
-    count, fewer = stage.size(25_000), stage.size(10_000)
+def shared_calls(stage):
+    """The handler of single messages with a batch_size.  A message that fails has one attempt."""
+    count = stage.size(25_000)
     with databases(stage) as (extension, plain):
-        runs = compare(stage, {"single": ours(stage, extension, count, "handle", GUIDE),
-                               "loop": ours(stage, extension, count, "handle_each", LOOP),
-                               "program": ours(stage, plain, fewer, "handle", GUIDE),
-                               "program_loop": ours(stage, plain, count, "handle_each", LOOP)})
-    yield figure("Loop over the handler", "messages/s", runs["loop"], runs["single"])
-    yield figure("`acemq-relay`, loop over the handler", "messages/s", runs["program_loop"], runs["program"])
+        def sides(name, database):
+            return {f"{name}, `concurrency` 2": ours(stage, database, count, "handle", SHARED | {"concurrency": 2}),
+                    f"{name}, 1 message in 1,000 fails": failing(
+                        stage, database, count, "fail_rarely", SHARED | {"max_attempts": 1}, count // 1000),
+                    name: ours(stage, database, count, "handle", SHARED)}
+
+        runs = compare(stage, sides("Shared transactions", extension)
+                       | {"client": client(stage, plain, stage.size(4_000))}
+                       | sides("`acemq-relay`, shared transactions", plain))
+    for name in sorted(runs.keys() - {"client"}):
+        yield figure(name, "messages/s", runs[name], runs["client"])
 
 
 def batches(stage):

@@ -98,6 +98,13 @@ def single_messages(stage):
         yield figure("A message", "instructions", per_message(stage, database, receiving, 200, 500))
 
 
+def shared_calls(stage):
+    with counted_database() as database:
+        receiving = consume.consumer(stage, database, QUEUE, "handle", consume.SHARED)
+        yield figure("A message in a shared transaction", "instructions",
+                     per_message(stage, database, receiving, 500, 2_000))
+
+
 def batches(stage):
     with counted_database() as database:
         receiving = consume.consumer(stage, database, QUEUE, "handle_many", consume.BATCHES)
