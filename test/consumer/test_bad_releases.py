@@ -28,6 +28,7 @@ class Incident:
     is_quorum: bool
     processes: int
     kills: int
+    takes_array: bool
 
     @property
     def stops(self):
@@ -38,7 +39,7 @@ class Incident:
         return self.stops and self.options["stop_after"] == 1 and self.options["ordered_by"] is not None
 
 
-def generate(seed):
+def generate(seed, shares):
     """Each kind of consumer comes in turn, so that a few seeds have them all."""
     rng = random.Random(seed)
     on_error, stop_after, is_ordered = [("stop", 1, True), ("stop", 3, False), (None, 1, False), ("stop", 1, False),
@@ -47,12 +48,15 @@ def generate(seed):
                "max_attempts": rng.choice([1, 3]), "retry_delay": "20 ms", "concurrency": rng.choice([1, 3]),
                "batch_size": rng.choice([None, 8]), "prefetch": rng.choice([10, 200]), "dead_letters": "table"}
     bad = list(range(MESSAGES)) if rng.random() < 0.5 else rng.sample(range(MESSAGES), rng.choice([1, 15]))
-    return Incident(options, bad, rng.random() < 0.5, 2 if seed % 3 < 2 else 1, rng.randrange(1, 3))
+    takes_array = options["batch_size"] is not None and not shares
+    if shares:
+        options["batch_size"] = [8, 100][seed % 2]
+    return Incident(options, bad, rng.random() < 0.5, 2 if seed % 3 < 2 else 1, rng.randrange(1, 3), takes_array)
 
 
 def release(db, incident, bad):
     """Deploy the handler and its consumer in one transaction."""
-    is_batch = incident.options["batch_size"] is not None
+    is_batch = incident.takes_array
     db.sql(f"""
         SELECT acemq.deploy_begin('service');
         CREATE OR REPLACE FUNCTION handle(given jsonb{'[]' * is_batch}) RETURNS void LANGUAGE plpgsql AS $$
@@ -108,10 +112,13 @@ def check_stop(db, incident, others):
     assert "consumers" in findings(db) and counts(db) == before
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long_only) for n in (0, *range(2, 21)))])
+@pytest.mark.parametrize("seed, shares", [
+    (1, False), *(pytest.param(n, False, marks=pytest.mark.long_only) for n in (0, *range(2, 21))),
+    (0, True), *(pytest.param(n, True, marks=pytest.mark.long_only) for n in range(1, 7))])
 @pytest.mark.sampled
-def test_a_bad_release(db, seed):
-    incident = generate(seed)
+def test_a_bad_release(db, seed, shares):
+    """With `shares`, a handler of single messages has a batch_size."""
+    incident = generate(seed, shares)
     print(incident)
     db.vhost.declare("q", **({"x_queue_type": "quorum"} if incident.is_quorum else {}))
     db.sql("CREATE TABLE effects (place bigint GENERATED ALWAYS AS IDENTITY, key int, n int)")

@@ -305,7 +305,7 @@ def test_the_option_through_changes_of_the_definition(module_db):
     assert deploy("one", batch_size=500) == "batch_size from null to 500, prefetch from 100 to 2000"
     assert deploy("one") == "batch_size from 500 to null, prefetch from 2000 to 100"
     deploy("many", batch_size=500)
-    assert deploy("one", batch_size=500) == 'handler from "public.many" to "public.one"'
+    assert deploy("one", batch_size=500) == 'handler from "public.many" to "public.one", takes_array from true to false'
     assert sizes_after("consumer_create('q', 'q', 'one')") == (500, 2000)
     assert sizes_after("consumer_alter('q', 'body', max_attempts => 2)") == (500, 2000)
     assert sizes_after("consumer_alter('q', 'many')") == (500, 2000)

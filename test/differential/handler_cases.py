@@ -298,6 +298,10 @@ class Consumer:
         return self.argument.endswith("[]")
 
     @property
+    def shares_transactions(self):
+        return "batch_size" in self.options and not self.takes_batches
+
+    @property
     def function(self):
         return f'app."{self.name} $1 \'é"";"' if self.feature == "odd name" else f"app.{self.name}"
 

@@ -41,7 +41,7 @@ OPEN_SCHEMA = "CREATE SCHEMA {0}; GRANT USAGE ON SCHEMA {0} TO " + GROUP + ";"
 class Trial:
     """One consumer on every host, and what its next messages are expected to record."""
 
-    def __init__(self, hosts, rng, name, role):
+    def __init__(self, hosts, rng, name, role, batch_size=None):
         self.hosts, self.rng, self.name, self.role = hosts, rng, name, role
         self.serving = [host for host in hosts if host.name not in DRAINS]
         self.findings = Findings()
@@ -52,7 +52,7 @@ class Trial:
         self.sql(OPEN_SCHEMA.format(name) + "CREATE TABLE {s}.invoices (amount int); CREATE DOMAIN {s}.price AS int;"
                  "CREATE SEQUENCE app.{s}_calls; CREATE TABLE app.{s}_guard AS SELECT 1 AS n;" + HANDLER)
         for host in hosts:
-            host.define(name, f"app.{name}(acemq.message)", role, concurrency=2)
+            host.define(name, f"app.{name}(acemq.message)", role, concurrency=2, batch_size=batch_size)
             host.start()
         for host in hosts:
             host.await_state("consuming")

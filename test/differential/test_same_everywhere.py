@@ -1,6 +1,7 @@
 """The same handlers and messages give the same effects, attempts and dead letters, wherever the handlers are called.
 
 handler_cases.py generates them, handler_hosts.py runs them, and permitted_differences.py lists the exceptions.
+A drain ignores the batch_size of a handler of single messages, so it shows the effects without that option.
 """
 
 import contextlib
@@ -22,6 +23,8 @@ from permitted_differences import DIFFERENCES, TEXTS, is_run
 
 long_only = pytest.mark.long_only
 _trials = itertools.count(1)
+
+LOCKS = ("locks of the session", "locks of the transaction")  # they last until a shared transaction ends
 
 
 def begin_trial(hosts, roles, consumers, prefix):
@@ -73,6 +76,9 @@ def deliver(hosts, messages, prefix):
 def compare(hosts, messages):
     findings = Findings()
     reference, *others = [observe(host) for host in hosts]
+    for message, seen in itertools.product(messages, [reference, *others]):
+        for field in LOCKS if message.consumer.shares_transactions else []:
+            seen[message.id].pop(field, None)
     for message in messages:
         case = f"{message.plan} in {message.consumer}, role: {message.consumer.role.set_up}"
         for host, seen in zip(hosts[1:], others):
@@ -97,6 +103,12 @@ def compare(hosts, messages):
     return findings
 
 
+def assert_calls_were_shared(hosts, messages):
+    ids = [m.id for m in messages if m.consumer.shares_transactions]
+    for host in hosts:
+        assert host.db.value("SELECT count(DISTINCT xact) < count(*) FROM app.effects WHERE id = ANY (%s)", (ids,))
+
+
 def numbered(prefix, plans):
     """Messages for (consumer, plan, copies).  Each consumer's first one shows what a clean session looks like."""
     consumers = {consumer.name: consumer for consumer, _, _ in plans}.values()
@@ -104,7 +116,8 @@ def numbered(prefix, plans):
     return [Message(f"{prefix}_{n}", *plan) for n, plan in enumerate(plans)]
 
 
-@pytest.mark.parametrize("part", ["sample", *(pytest.param(part, marks=long_only) for part in ("all", "slow"))])
+@pytest.mark.parametrize("part", [
+    "sample", *(pytest.param(part, marks=long_only) for part in ("all", "slow", "shared"))])
 def test_each_step_on_its_own(hosts, part):
     """The sample leaves out most of the steps that differ only in a setting's name or in a SQLSTATE."""
     rng, prefix = random.Random(0), f"t{next(_trials)}"
@@ -115,11 +128,14 @@ def test_each_step_on_its_own(hosts, part):
         names = [name for name in names if not re.fullmatch(r"SET (LOCAL )?[a-z_]+|SQLSTATE \w+", name)
                  or rng.random() < 0.2]
     rng.shuffle(names)
+    if part == "shared":
+        consumer.options["batch_size"] = 10
+        names.sort(key=lambda name: STEPS[name].ends != "accepted")  # failures make the later batches smaller
 
     # A step that creates an object is taken twice.  Only an accepted message records what its session is like.
     steps = []
     for name in names:
-        if STEPS[name].ends != "accepted" or part == "all":
+        if STEPS[name].ends != "accepted" or part in ("all", "shared"):
             steps.append("nothing")
         steps += 2 * [name] if "temporary" in name or "PREPARE" in name else [name]
     plans = [(consumer, [[step]], 1) for step in [*steps, "nothing"]]
@@ -134,6 +150,8 @@ def test_each_step_on_its_own(hosts, part):
                     "park": "parked 1", "AQ010": "parked 1 AQ010"}.get(ends, f"dead_lettered 1 {ends}")
         findings.compare(hosts[0], {"effects": [expected]}, seen[message.id], str(message.plan))
     conclude(hosts, findings)
+    if part == "shared":
+        assert_calls_were_shared(hosts, messages)
 
     # A permission that nothing needs would hide a later fault.
     assert {(host, step) for entry in DIFFERENCES if entry.is_run and entry.fields != TEXTS
@@ -149,6 +167,8 @@ def test_generated_handlers_and_roles(hosts, seed):
     consumers = [random_consumer(rng, f"{prefix}_c{n}", rng.choice(roles) if n >= 3 else roles[n], feature)
                  for n, feature in enumerate(features[seed % 2::2])]
     rng.choice(consumers).options["dead_letters"] = "queue"
+    for consumer in [c for c in consumers if not c.takes_batches][seed // 2 % 2::2]:
+        consumer.options["batch_size"] = [100, 5, 3][seed % 3]
     plans = []
     for consumer in consumers:
         for _ in range(25 if seed else 8):
@@ -161,9 +181,9 @@ def test_generated_handlers_and_roles(hosts, seed):
     conclude(hosts, compare(hosts, messages))
 
 
-def run_events(hosts, rng, set_up, names):
+def run_events(hosts, rng, set_up, names, batch_size=None):
     prefix = f"t{next(_trials)}"
-    trial = Trial(hosts, rng, prefix, random_role(rng, f"twin_{prefix}", set_up))
+    trial = Trial(hosts, rng, prefix, random_role(rng, f"twin_{prefix}", set_up), batch_size)
     for name in names:
         trial.run(name)
         if any(host.errors for host in hosts):
@@ -186,6 +206,13 @@ def test_what_happens_meanwhile(hosts, seed):
         names = names[seed % 4::4]
     rng.shuffle(names)
     run_events(hosts, rng, set_up, names)
+
+
+@long_only
+@pytest.mark.parametrize("part", range(4))
+def test_what_happens_while_calls_share_transactions(hosts, part):
+    names = [name for name in EVENTS if name != LONG_CALL][part::4]
+    run_events(hosts, random.Random(part), "default", names, batch_size=100)
 
 
 @long_only

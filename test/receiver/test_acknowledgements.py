@@ -1,23 +1,26 @@
 """A message is acknowledged when its effect is durable, and not before."""
 
 import contextlib
+import json
 import os
 import signal
 
 import pytest
 
 from cluster import Cluster, Database
-from consuming import assert_clean, await_consumer, consume, consumer, publish_numbers
+from consuming import assert_clean, await_consumer, call, consume, consumer, publish_numbers
 from proxy import Proxy
 from receiving import await_numbers, eventually, kill_worker, numbers, own_server
 
 
-@pytest.mark.quick
 @pytest.mark.both_installs
-def test_an_immediate_stop_loses_nothing(broker):
+@pytest.mark.parametrize("batch_size", [pytest.param(None, marks=pytest.mark.quick),
+                                        pytest.param(20, marks=pytest.mark.long_only)])
+def test_an_immediate_stop_loses_nothing(broker, batch_size):
     """Only the receiver flushes the WAL here."""
     with own_server(broker, synchronous_commit="off", wal_writer_delay="10s", wal_writer_flush_after="1GB") as db:
         consume(db)
+        call(db, "consumer_define", "q", "q", "handle_q", json.dumps({"batch_size": batch_size, "prefetch": 100}))
         db.sql("CHECKPOINT")
         publish_numbers(db, [0])
         await_consumer(db, acked=1, in_flight=0)

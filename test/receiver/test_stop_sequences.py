@@ -31,7 +31,7 @@ SCHEMA = """
         PERFORM pg_sleep(0.002 * cardinality(entries));
     END $$"""
 
-Release = collections.namedtuple("Release", "name queue handler concurrency prefetch")
+Release = collections.namedtuple("Release", "name queue handler concurrency prefetch batch_size")
 
 
 class Ledger:
@@ -52,7 +52,7 @@ class Ledger:
         db.sql("SELECT acemq.declare_queue('q', %s)", (self.queue_type,))
         call(db, "topology_wait", "1 min")
         publish_all(db, [({"n": n, "account": self.account[n]}, {"message_id": str(n)}) for n in range(COUNT)])
-        self.releases.append(Release("ledger", "q", "batch", 4, None))
+        self.releases.append(Release("ledger", "q", "batch", 4, None, None))
         self.apply()
 
     @property
@@ -61,14 +61,14 @@ class Ledger:
 
     def new_release(self):
         return Release(*map(self.rng.choice, (["ledger", "ledger", "books"], ["q", "q", "q", "renamed"],
-                                              ["single", "batch"], [1, 2, 4], [None, None, 20, 300])))
+                                              ["single", "batch"], [1, 2, 4], [None, None, 20, 300], [None, 50])))
 
     def apply(self):
         release = self.releases[-1]
         print(release)
         options = {"ordered_by": "payload:account", "on_error": "stop", "dead_letters": "table",
                    "idempotency_scope": "ledger", "idempotency_key": self.idempotency_key,
-                   "concurrency": release.concurrency, "prefetch": release.prefetch}
+                   "concurrency": release.concurrency, "prefetch": release.prefetch, "batch_size": release.batch_size}
         self.db.sql("""SELECT acemq.deploy_begin('bank');
                        SELECT acemq.declare_queue(%(queue)s, %(type)s);
                        SELECT acemq.consumer_define(%(name)s, %(queue)s, %(handler)s, %(options)s);

@@ -95,6 +95,28 @@ def test_a_running_old_relay_keeps_consuming(db, old_program):
 
 @pytest.mark.timeout(600)
 @pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
+@pytest.mark.parametrize("release", ["1.0.0"])
+def test_an_old_relay_gives_each_call_a_transaction_despite_a_batch_size(db, old_program):
+    """The role has its privileges from before the upgrade."""
+    db.sql("SELECT acemq.grant_access(%s, 'consumer')", (OPERATOR,))
+    db.upgrade()
+    db.sql("SELECT acemq.consumer_define('q', 'q', %s, %s)", (
+        handler(db, "ASSERT m.id <> 'm15';"), f'{{"run_as": "{OPERATOR}", "dead_letters": "table", "batch_size": 50}}'))
+    counts = "SELECT count(*), count(DISTINCT id), count(DISTINCT xmin::text) FROM effects"
+    publish_numbers(db, [*range(100), 7])
+    with Relay(db, db.vhost, executable=old_program) as relay:
+        await_consumer(db, acked=99, duplicates=1, dead_lettered=1, in_flight=0, state="consuming")
+        assert relay.stop() == 0
+    assert db.sql(counts) == [(99, 99, 99)]
+
+    publish_numbers(db, range(90, 200))
+    with Relay(db, db.vhost):
+        await_until(lambda: db.sql(counts)[0][:2] == (199, 199), 60)
+    assert db.sql(counts)[0][2] < 199
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
 @pytest.mark.parametrize("order", ["none", "routing_key"])
 @pytest.mark.long_only
 @pytest.mark.parametrize("release", ["0.8.0"])
