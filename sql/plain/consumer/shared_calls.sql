@@ -74,7 +74,7 @@ CREATE OR REPLACE FUNCTION acemq._consume_each(
 RETURNS integer[] LANGUAGE plpgsql AS $$
 DECLARE
     duplicates constant integer[] := acemq._consume_begin(id, generation, keys, not_after, '');
-    arguments refcursor := 'acemq_arguments';
+    arguments refcursor := 'acemq_arguments'::refcursor;
     one_call text := handler || '(items[place])';
 BEGIN
     IF reply_ids IS NOT NULL THEN
@@ -89,7 +89,7 @@ BEGIN
                acemq._consume_immediate_constraints();
     EXECUTE 'DO ' || quote_literal(format($q$
         DECLARE
-            arguments refcursor := 'acemq_arguments';
+            arguments refcursor := %L;
             items %s; id uuid; inherited text[];
             reply_ids text[]; reply_to text[]; as_json bytea[]; as_bytes bytea[];
             places integer[]; settings text; immediate text;
@@ -113,7 +113,7 @@ BEGIN
         WHEN OTHERS OR query_canceled OR assert_failure THEN
             RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DATATYPE = 'acemq.message',
                 COLUMN = coalesce(place, 0), HINT = 'acemq-relay repeats that call alone.';
-        END $q$, pg_typeof(items), one_call));
+        END $q$, arguments, pg_typeof(items), one_call));
     PERFORM pg_advisory_unlock_all();
     RETURN duplicates;
 END $$;
