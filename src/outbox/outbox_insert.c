@@ -126,7 +126,7 @@ outbox_repeat_check(const OutboxMessage *message)
 		    ERRCODE_WARNING,
 		    psprintf("message \"%s\" was not added because its id is in use", text_to_cstring(message->message_id)),
 		    psprintf("The message with this id in the outbox %s.", problem),
-		    "Give each message its own message_id, or call acemq.outbox_cancel() first.");
+		    "Give each message its own message_id, also after acemq.outbox_cancel().");
 }
 
 /* ---- inserting ---- */

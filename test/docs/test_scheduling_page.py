@@ -2,12 +2,15 @@
 
 import datetime
 import json
+import random
 import time
 import zoneinfo
 
 import pytest
 
 from checks import await_until
+from cluster import fetch
+from consuming import await_consumer, call
 from pages import TOP, blocks
 from shop import replaced
 
@@ -20,6 +23,47 @@ def block_with(text):
     texts = ["\n".join(block.lines) for block in blocks(TOP / "docs/how-to/scheduling.md")]
     (found,) = [block for block in texts if text in block]
     return found
+
+
+def start_holds(db):
+    db.sql(block_with("TABLE holds"))
+    call(db, "topology_wait", "1 min")
+
+
+def move(hold, delay):
+    return replaced(replaced(block_with("SET expires_at"), "20 min", delay), "id = 1", f"id = {hold}")
+
+
+def test_a_hold_that_is_moved_after_its_timer_has_left_expires_at_the_new_time(db):
+    start_holds(db)
+    call(db, "consumer_pause", "holds")
+    await_consumer(db, "holds", state="paused")
+    db.sql("INSERT INTO holds SELECT id, now() FROM generate_series(2, 4) id")
+    call(db, "outbox_sweep", "1 min")
+    db.sql(move(2, "100 ms") + move(3, "1 h") + "UPDATE holds SET state = 'sold' WHERE id = 4")
+    call(db, "consumer_resume", "holds")
+    await_consumer(db, "holds", acked=4, duplicates=0)
+    assert db.sql("SELECT state FROM holds ORDER BY id") == [("held",), ("expired",), ("held",), ("sold",)]
+
+    # Back to a deadline whose first timer was handled and ignored.
+    db.sql("UPDATE holds SET expires_at = (SELECT expires_at FROM holds WHERE id = 4) WHERE id = 3")
+    await_until(lambda: db.value("SELECT state FROM holds WHERE id = 3") == "expired", 60)
+    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_pending") == 1, 60)
+
+
+def test_holds_that_are_moved_around_their_deadlines_all_expire_and_none_early(db):
+    start_holds(db)
+    db.sql("ALTER TABLE holds ADD CHECK (state = 'held' OR expires_at <= clock_timestamp())")
+    chance, session = random.Random(1), db.connect()
+    for hold in range(2, 102):
+        db.sql("INSERT INTO holds VALUES (%s, now() + interval '20 ms')", (hold,))
+        for _ in range(3):
+            fetch(session, move(max(2, hold - chance.randrange(5)), f"{chance.randrange(-10, 40)} ms"))
+            chance.choice([session.commit, session.commit, session.rollback])()
+        if hold == 50:
+            db.kill_relay()
+    await_until(lambda: db.sql("SELECT id FROM holds WHERE state = 'held'") == [(1,)], 60)
+    assert db.sql("SELECT retried, dead_lettered FROM acemq.consumers") == [(0, 0)]
 
 
 def start_series(db, now, at="06:00"):

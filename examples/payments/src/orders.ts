@@ -8,6 +8,8 @@ import { setting } from "./settings.js";
 
 const expiresAfter = setting("ORDER_EXPIRES_AFTER", "15 min");
 
+// An order's deadline never changes. If yours can, schedule each new deadline with a new id,
+// whether or not the old message can still be cancelled.
 function expiryId(order: Order): string {
   return `overdue-${order.id}`;
 }

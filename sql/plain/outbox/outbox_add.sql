@@ -124,7 +124,7 @@ BEGIN
     IF problem IS NOT NULL THEN
         PERFORM acemq._warn(format('message "%s" was not added because its id is in use', o.message_id),
             detail => format('The message with this id in the outbox %s.', problem),
-            hint => 'Give each message its own message_id, or call acemq.outbox_cancel() first.');
+            hint => 'Give each message its own message_id, also after acemq.outbox_cancel().');
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._warn_unless_repeated IS 'internal: warns if another message has this one''s id';
