@@ -61,7 +61,7 @@ groups:
           summary: "{{ $value }} messages of {{ $labels.datname }} failed too often and are sent no more"
           description: >-
             SELECT * FROM acemq.outbox_retired says why each one failed. When that is mended,
-            acemq.outbox_release(message_id) or acemq.outbox_release_all(exchange) sends them again.
+            acemq.outbox_release(message_id) or acemq.outbox_release_all('EXCHANGE') sends them again.
             Later messages of their lanes have been sent, so first drop any that is out of date with
             acemq.outbox_discard(message_id, reason). acemq.doctor() counts them too.
 

@@ -81,7 +81,8 @@ AS $$
          WHERE count > 0),
         'See compensation_errors in acemq.sagas, fix the cause, and call acemq.saga_retry().  A request that timed out '
         'may have taken effect.  It is sent with the same message id, so ask its service first unless that still skips '
-        'the id.  If the step has been undone, remove the run with acemq.saga_purge(''0'', id).')
+        'the id.  If the step has been undone, put the run''s id into '
+        'SELECT acemq.saga_purge(''0'', id) FROM acemq.sagas WHERE id = ''...'';')
 $$;
 COMMENT ON FUNCTION acemq._unresolved_sagas_hint IS 'internal: the advice for runs whose compensation has failed';
 

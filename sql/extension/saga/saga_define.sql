@@ -152,7 +152,9 @@ BEGIN
     c := acemq._consumer_for_update(caller, 'saga:' || name);
     IF EXISTS (SELECT FROM acemq.saga_run r WHERE r.name = name AND r.state IN ('running', 'compensating', 'unresolved')) THEN
         RAISE object_in_use USING MESSAGE = format('saga "%s" has unfinished or unresolved runs', name),
-            HINT = 'See acemq.sagas, and end them with acemq.saga_cancel(), saga_retry() or saga_purge().';
+            HINT = 'See acemq.sagas, and end them with acemq.saga_cancel() or saga_retry().  '
+                   'To delete an unresolved run, put its id into '
+                   'SELECT acemq.saga_purge(''0'', id) FROM acemq.sagas WHERE id = ''...'';';
     END IF;
     DELETE FROM acemq.saga_run r WHERE NOT keeps_runs AND r.name = name;
     IF acemq._saga_has_runs(name, only_open => keeps_runs) THEN
