@@ -31,8 +31,9 @@ NODE_CLIENTS = {
 }
 
 
-def block(language, page="how-to/drivers.md"):
-    (source,) = re.findall(rf"^```{language}\n(.*?)^```", (DOCS / page).read_text(encoding="utf-8"), re.M | re.S)
+def block(language, page="how-to/drivers.md", containing=""):
+    sources = re.findall(rf"^```{language}\n(.*?)^```", (DOCS / page).read_text(encoding="utf-8"), re.M | re.S)
+    (source,) = [source for source in sources if containing in source]
     return source
 
 
@@ -64,9 +65,19 @@ def check_both_messages(messages):
     assert (packed.body, packed.properties.content_type) == (b"\x08\x96\x01", "application/x-protobuf")
 
 
-@pytest.mark.parametrize("language", ["python", "js", "java", "ruby", "go"])
-def test_program(run, language):
-    check_both_messages(run(language, block(language)))
+@pytest.mark.parametrize("language, driver", [("python", "psycopg"), ("python", "sqlalchemy"), ("js", "pg"),
+                                              ("java", "JDBC"), ("ruby", "pg"), ("go", "pgx")])
+def test_program(run, language, driver):
+    check_both_messages(run(language, block(language, containing=driver)))
+
+
+@pytest.mark.parametrize("ending, sales, messages", [("pass", 1, 2), ("raise SystemExit", 0, 0)])
+def test_sqlalchemy_commits_a_row_only_with_its_messages(db, run, ending, sales, messages):
+    db.sql("CREATE TABLE sales (id int); GRANT INSERT ON sales TO driver")
+    insert = 'as db:\n    db.execute(text("INSERT INTO sales VALUES (1)"))'
+    program = block("python", containing="sqlalchemy").replace("as db:", insert) + f"    {ending}\n"
+    assert (len(run("python", program)), len(db.sql("TABLE sales"))) == (messages, sales)
+    assert run("python", program.replace("engine.begin()", "engine.connect()")) == []
 
 
 def test_the_statements_for_node_work_with_postgres_js(run):
