@@ -104,12 +104,57 @@ PROJECTS = {
     },
     "Knex": {
         "package.json": "{}",
-        "knexfile.js": """
-            module.exports = { client: "pg", connection: process.env.DATABASE_URL };
-        """,
         "migrations/20260102000000_handler.js": """
             exports.up = (knex) => knex.raw(require("node:fs").readFileSync("db/handler.sql", "utf8"));
             exports.down = () => Promise.resolve();
         """,
     },
+    "Liquibase": {
+        # The test appends an includeAll of this folder to the changelog.
+        "changes/2_handler.sql": """
+            --liquibase formatted sql
+            --changeset shop:handler splitStatements:false
+            @HANDLER@
+        """,
+    },
+}
+
+BAD_HANDLER = "CREATE FUNCTION bill_badly(jsonb) RETURNS void LANGUAGE sql AS 'SELECT'"
+
+# The file and text of a migration that only a later release has.
+LATER_MIGRATIONS = {
+    "Rails": ("db/migrate/20260103000000_later.rb", f"""
+        class Later < ActiveRecord::Migration[6.1]
+          def up
+            connection.execute("{BAD_HANDLER}")
+          end
+        end
+    """),
+    "Django": ("shop/migrations/0003_later.py", f"""
+        from django.db import migrations
+        class Migration(migrations.Migration):
+            dependencies = [("shop", "0002_handler")]
+            operations = [migrations.RunSQL("{BAD_HANDLER}")]
+    """),
+    "Alembic": ("migrations/versions/0003_later.py", f"""
+        from alembic import op
+        revision = "0003"
+        down_revision = "0002"
+        def upgrade():
+            op.execute("{BAD_HANDLER}")
+    """),
+    "dbmate": ("db/migrations/20260103000000_later.sql", f"""
+        -- migrate:up
+        {BAD_HANDLER};
+        -- migrate:down
+    """),
+    "Knex": ("migrations/20260103000000_later.js", f"""
+        exports.up = (knex) => knex.raw("{BAD_HANDLER}");
+        exports.down = () => Promise.resolve();
+    """),
+    "Liquibase": ("changes/3_later.sql", f"""
+        --liquibase formatted sql
+        --changeset shop:later
+        {BAD_HANDLER};
+    """),
 }

@@ -12,7 +12,7 @@ import pytest
 import managed
 from cluster import Database
 from consuming import await_consumer, call
-from projects import PROJECTS
+from projects import LATER_MIGRATIONS, PROJECTS
 
 pytestmark = pytest.mark.long_only
 
@@ -28,7 +28,7 @@ def blocks(heading, languages):
 def node_modules(tmp_path_factory):
     directory = tmp_path_factory.mktemp("npm")
     subprocess.run(["npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund",
-                    "dbmate@2", "knex@3", "pg@8"], check=True, timeout=600)
+                    "dbmate@2", "knex@3", "liquibase@4.28.1", "pg@8"], check=True, timeout=600)
     return directory / "node_modules"
 
 
@@ -39,7 +39,9 @@ class Project:
         handler, definitions = blocks("Keep definitions in a file", "sql")[:2]
         files = {name: textwrap.dedent(text).lstrip().replace("@HANDLER@", handler)
                  for name, text in PROJECTS[tool].items()}
-        files |= {block.split()[1]: block for block in blocks(tool, "python|ruby|js")}
+        files |= {block.split()[1]: block for block in blocks(tool, "python|ruby|js|yaml")}
+        if tool == "Liquibase":
+            files["changelog.yaml"] += "  - includeAll: {path: changes}\n"
         files["db/handler.sql"] = handler
         files["db/acemq_install.sql"] = managed.script() if is_plain else "CREATE EXTENSION IF NOT EXISTS acemq;\n"
         files["db/acemq_definitions.sql"] = definitions
@@ -51,7 +53,10 @@ class Project:
 
         url = f"postgresql://shop:secret@127.0.0.1:{cluster.port}/%s?sslmode=disable"
         self.directory = directory
-        self.environment = dict(os.environ, PATH=f"{cluster.bin}:{node_modules}/.bin:/usr/bin:{os.environ['PATH']}",
+        programs = f"{cluster.bin}:{node_modules}/liquibase/bin/liquibase:{node_modules}/.bin:/usr/bin"
+        self.environment = dict(os.environ, PATH=f"{programs}:{os.environ['PATH']}",
+                                LIQUIBASE_COMMAND_URL=f"jdbc:postgresql://127.0.0.1:{cluster.port}/shop",
+                                LIQUIBASE_COMMAND_USERNAME="shop", LIQUIBASE_COMMAND_PASSWORD="secret",
                                 PGHOST="127.0.0.1", PGPORT=str(cluster.port), PGUSER="shop", PGPASSWORD="secret",
                                 DATABASE_URL=url % "shop", TEST_DATABASE_URL=url % "shop_test")
 
@@ -123,7 +128,34 @@ def check_warnings(project, shop, deploy):
 
 @pytest.mark.both_installs
 @pytest.mark.parametrize("tool", PROJECTS)
+def test_the_previous_commit_rolls_back_a_release_with_a_migration(tool, is_plain, shop, relay, cluster,
+                                                                   node_modules, tmp_path):
+    project = Project(tool, is_plain, tmp_path, cluster, node_modules)
+    commands = blocks(tool, "sh")
+    (deploy,) = [command for command in commands if "topology_wait" in command]
+    project.run("".join(commands[:commands.index(deploy) + 1]))
+    definitions = tmp_path / "db/acemq_definitions.sql"
+    previous = definitions.read_text()
+    name, text = LATER_MIGRATIONS[tool]
+
+    def release():
+        (tmp_path / name).write_text(textwrap.dedent(text).lstrip())
+        definitions.write_text(previous.replace("'bill'", "'bill_badly'"))
+        project.run(deploy)
+        assert "bill_badly" in call(shop, "definitions")
+
+    release()
+    (tmp_path / name).unlink()
+    definitions.write_text(previous)
+    project.run("ROLLBACK=yes\n" + deploy)
+    assert_receives_all(shop)
+    release()  # The tool must still know that its migration has run.
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("tool", [tool for tool in PROJECTS if tool != "Liquibase"])
 def test_recipe(tool, is_plain, shop, relay, cluster, node_modules, tmp_path):
+    """The recipe for Liquibase has no commands for a test database, and promises no warnings."""
     project = Project(tool, is_plain, tmp_path, cluster, node_modules)
     *preparation, deploy, create_test_database = blocks(tool, "sh")
     project.run("".join(preparation) + deploy)
