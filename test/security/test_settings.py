@@ -14,7 +14,8 @@ pytestmark = pytest.mark.extension_only("the plain install has a table instead o
 PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/settings.md"
 # What tells where the broker and the collector are, and whom we trust.
 HIDDEN = {"acemq.url", "acemq.password_file", "acemq.tls_ca_file", "acemq.tls_cert_file", "acemq.tls_key_file",
-          "acemq.tls_verify", "acemq.otlp_endpoint", "acemq.otlp_headers_file"}
+          "acemq.tls_verify", "acemq.otlp_endpoint", "acemq.otlp_headers_file", "acemq.key_file",
+          "acemq.claim_check_directory"}
 WHO = {"superuser": "superuser", "user": "any session", "postmaster": "configuration file",
        "sighup": "configuration file, `ALTER SYSTEM`"}
 
@@ -92,8 +93,8 @@ def test_what_a_plain_role_sees(cluster, roles, who):
             for statement in (f"SHOW {name}", f"SELECT current_setting('{name}')"):
                 with pytest.raises(psycopg2.errors.InsufficientPrivilege):
                     cursor.execute(statement)
-        cursor.execute("SELECT name FROM pg_settings WHERE name = ANY (%s)", (sorted(HIDDEN),))
-        assert cursor.fetchall() == []
+        cursor.execute("SELECT name FROM pg_settings WHERE name LIKE 'acemq.%'")
+        assert {name for (name,) in cursor} == set(settings(cluster)) - HIDDEN
         for view in ("pg_file_settings", "pg_hba_file_rules"):
             with pytest.raises(psycopg2.errors.InsufficientPrivilege):
                 cursor.execute(f"SELECT * FROM {view}")
