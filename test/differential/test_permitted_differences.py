@@ -13,7 +13,7 @@ TOP = pathlib.Path(__file__).resolve().parents[2]
 
 def rows(table):
     page, heading = table
-    section = (TOP / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = (TOP / page).read_text().split(f"## {heading}\n")[1].split("\n##")[0]
     return dict(line[2:].split(" | ", 1) for line in section.splitlines() if line.startswith("| ")
                 and not line.startswith("| Topic |"))
 

@@ -143,7 +143,7 @@ def test_messages_keep_their_order_after_a_renamed_queue(db, relay_settings, rel
 
 def runbook():
     """The numbered steps, each as its bold words and its SQL."""
-    section = text_of(PAGE).split("\n## Resume an old backup\n")[1].split("\n#")[0]
+    section = text_of(PAGE).split("# Resume an old backup\n")[1].split("\n#")[0]
     return [(step.split("**")[1], "".join(re.findall(r"```sql\n(.*?)```", step, re.S)))
             for step in re.split(r"^\d+\. ", section, flags=re.M)[1:]]
 

@@ -1,0 +1,36 @@
+"""The path to production, which the guide's last page lists, stays short."""
+
+import re
+
+import pytest
+
+from pages import TOP, files, name_of, text_of
+
+LAST_PAGE = TOP / "docs/guide/10-production.md"
+SPECIAL_CASES = "\n## Special cases\n"
+FIRST_RECIPE = {"drivers": "\n## Python", "migration-tools": "\n## Rails"}
+
+
+def pages_in_table(page, heading):
+    section = text_of(page).split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return [(page.parent / path).resolve() for path in re.findall(r"\]\(([^)#]+)", section.partition("\n|")[2])]
+
+
+def words_to_read(page):
+    """Up to the special cases, and of a page with recipes only the longest one."""
+    text = text_of(page).partition(SPECIAL_CASES)[0]
+    start = text.index(FIRST_RECIPE[page.stem]) if page.stem in FIRST_RECIPE else len(text)
+    return len(text[:start].split()) + max(len(recipe.split()) for recipe in text[start:].split("\n## "))
+
+
+def test_the_index_has_the_same_path_and_its_pages_mark_their_special_cases():
+    path = pages_in_table(LAST_PAGE, "The path to production")
+    assert path == pages_in_table(TOP / "docs/README.md", "What most users need")
+    assert [page.stem for page in path if SPECIAL_CASES not in text_of(page)] == ["guarantees"]
+
+
+@pytest.mark.parametrize("skipped", [("managed", "plain-install"), ("install",)], ids=["own", "managed"])
+def test_it_has_at_most_12000_words(skipped):
+    pages = [*files("README.md", "docs/guide/*.md"), *pages_in_table(LAST_PAGE, "The path to production")]
+    words = {name_of(page): words_to_read(page) for page in pages if page.stem not in ("08-sagas", *skipped)}
+    assert sum(words.values()) <= 12000, words
