@@ -34,7 +34,7 @@ def test_the_update_keeps_the_column(old):
 
 
 def test_an_old_dump_is_restored_as_the_manual_says(old, own_cluster, tmp_path):
-    page = (TOP / "docs/reference/upgrading.md").read_text()
+    page = (TOP / "CHANGELOG.md").read_text()
     before, after = re.findall(r'^psql -c "(ALTER TABLE archive .*)"', page, re.M)
     dump = tmp_path / "dump"
     client(old, "pg_dump", "-Fc", "-f", dump)
