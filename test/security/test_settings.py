@@ -41,8 +41,9 @@ def settings(cluster):
 
 def documented():
     """(who, marked as hidden) by name, of the table in the manual."""
-    rows = re.findall(r"^\| `(acemq\.\w+)`( \*)? \|(?:[^|]*\|){4} ([^|]*) \|", PAGE.read_text(encoding="utf-8"), re.M)
-    return {name: (who, bool(star)) for name, star, who in rows}
+    rows = re.findall(r"^\| `(acemq\.\w+)`( \*)? \|(?:[^|]*\|){4}(?: ([^|]*) \|)?",
+                      PAGE.read_text(encoding="utf-8"), re.M)
+    return {name: (who or "superuser", bool(star)) for name, star, who in rows}
 
 
 def test_as_documented(cluster):
