@@ -6,7 +6,8 @@ import pika.frame
 import pytest
 
 from checks import await_until
-from consuming import await_consumer, call, handler
+from consuming import await_consumer, call
+from managed import OPERATOR, create_roles
 from pages import TOP, text_of
 from proxy import Link
 
@@ -25,7 +26,10 @@ def test_a_consumer_declares_only_what_it_may_configure(site, monkeypatch):
 
     monkeypatch.setattr(Link, "note", note_declare)
     site.vhost.declare("Q")
-    call(site, "consumer_define", "Q", "Q", handler(site, ""))
+    create_roles(site.cluster)
+    site.sql("CREATE FUNCTION ignore(jsonb) RETURNS void LANGUAGE sql AS ''")
+    call(site, "grant_access", OPERATOR, "consumer")
+    call(site, "consumer_create", "Q", "Q", "ignore", run_as=OPERATOR)
     site.start(scheduler="off")
     call(site, "outbox_add", "", "Q", "1")
     await_consumer(site, "Q", acked=1)

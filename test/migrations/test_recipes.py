@@ -53,7 +53,7 @@ class Project:
 
         url = f"postgresql://shop:secret@127.0.0.1:{cluster.port}/%s?sslmode=disable"
         self.directory = directory
-        programs = f"{cluster.bin}:{node_modules}/liquibase/bin/liquibase:{node_modules}/.bin:/usr/bin"
+        programs = f"{cluster.bin}:{node_modules}/liquibase/dist/liquibase:{node_modules}/.bin:/usr/bin"
         self.environment = dict(os.environ, PATH=f"{programs}:{os.environ['PATH']}",
                                 LIQUIBASE_COMMAND_URL=f"jdbc:postgresql://127.0.0.1:{cluster.port}/shop",
                                 LIQUIBASE_COMMAND_USERNAME="shop", LIQUIBASE_COMMAND_PASSWORD="secret",
