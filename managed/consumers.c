@@ -25,6 +25,8 @@
 #define FULL_REPORT_MS 30000
 /* The shortest time between two reports without a change, and between two questions whether it may consume. */
 #define PAUSE_MS 1000
+/* acemq._consume_renew_reports() writes a sign of life no more often. */
+#define RENEW_MS 3000
 
 static struct
 {
@@ -38,6 +40,7 @@ static struct
 
 	TimestampTz poll_at;
 	TimestampTz polled_at;     /* successfully */
+	int64 version;             /* of the definitions, from before they were last read; 0: unknown */
 	TimestampTz takes_from;    /* when it may take expired leases */
 	TimestampTz rests_until;   /* it has released its leases */
 	TimestampTz offline_since; /* from the broker; 0: it is connected */
@@ -46,7 +49,9 @@ static struct
 	bool current;                           /* the last poll succeeded */
 
 	char *reported[ACEMQ_MAX_CONSUMERS]; /* JSON, by the position in the slot's table */
-	TimestampTz fully_reported_at;       /* 0: the database may lack some of those */
+	int reported_handlers;
+	TimestampTz reported_at;
+	TimestampTz fully_reported_at; /* 0: the database may lack some of those */
 
 	MemoryContext memory; /* of the following */
 	WireBytes digest;     /* of the JSON that they were read from */
@@ -174,6 +179,7 @@ read_result(const PGresult *result)
 	consumers.memory = AllocSetContextCreate(TopMemoryContext, "consumers", ALLOCSET_DEFAULT_SIZES);
 	caller = MemoryContextSwitchTo(consumers.memory);
 	consumers.digest = (WireBytes){result_text(result, 0, 1), PQgetlength(result, 0, 1)};
+	consumers.version = 0; /* the change may be newer than the version, and may be undone before the next poll */
 	(void) result_fields(result, 0, 0, &all);
 	consumers.setup = (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
 	                                  : int_of(&all, "paused") ? FENCE_PAUSED
@@ -212,22 +218,22 @@ is_allowed(void)
 	return allowed;
 }
 
-/*
- * `action` is for the leases: see acemq._consume_lease().  The setting is for acemq._needs_newer_program(),
- * and is made inside an argument so that it comes before the call.
- */
+/* The setting is for acemq._needs_newer_program(), and is made inside an argument so that it comes before the call. */
+#define POLL_ARGUMENTS                                                                                                 \
+	"CASE WHEN pg_catalog.set_config('acemq_relay.version', '" ACEMQ_VERSION "', true) <> '' THEN $1::text END,"       \
+	" $2::text::interval, $3"
+
+/* `action` is for the leases: see acemq._consume_lease(). */
 static void
 poll_definitions(const char *action)
 {
 	static char logged[ACEMQ_ERROR_TEXT];
-	Statement statement = {
-	    "SELECT CASE WHEN digest IS DISTINCT FROM $4 THEN definitions END, digest" NO_FLUSH
-	    " FROM acemq._consume_definitions(CASE WHEN pg_catalog.set_config('acemq_relay.version', '" ACEMQ_VERSION
-	    "', true) <> '' THEN $1::text END, $2::text::interval, $3) definitions,"
-	    " pg_catalog.sha256(pg_catalog.jsonb_send(definitions)) digest",
-	    4,
-	    {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)), wire_bytes(action),
-	     consumers.digest}};
+	Statement statement = {"SELECT CASE WHEN digest IS DISTINCT FROM $4 THEN definitions END, digest" NO_FLUSH
+	                       " FROM acemq._consume_definitions(" POLL_ARGUMENTS ") definitions,"
+	                       " pg_catalog.sha256(pg_catalog.jsonb_send(definitions)) digest",
+	                       4,
+	                       {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)),
+	                        wire_bytes(action), consumers.digest}};
 	PGresult *result;
 	const char *error;
 	StoreResult outcome = database_try(&statement, 1, &result, &error);
@@ -249,6 +255,26 @@ poll_definitions(const char *action)
 	if (!PQgetisnull(result, 0, 0))
 		read_result(result);
 	PQclear(result);
+}
+
+/* A cheaper poll, which also serves the leases.  True if the last result of poll_definitions() still holds. */
+static bool
+poll_version(const char *action)
+{
+	Statement statement = {
+	    "SELECT acemq._consume_version(" POLL_ARGUMENTS ")" NO_FLUSH,
+	    3,
+	    {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)), wire_bytes(action)}};
+	int64 known = consumers.version;
+	PGresult *result;
+	const char *error;
+
+	consumers.version = 0;
+	if (!consumers.current || database_try(&statement, 1, &result, &error) != STORE_DONE)
+		return false;
+	consumers.version = result_int(result, 0, 0, 0);
+	PQclear(result);
+	return known != 0 && consumers.version == known;
 }
 
 /* A process that cannot reach the broker lets another one try. */
@@ -350,17 +376,25 @@ take_changes(const ConsumerStatsTable *table, bool all)
 static bool
 send_report(const ConsumerStatsTable *table, int handlers, bool all)
 {
-	Statement statement = {
-	    "SELECT acemq._consume_renew_reports($1, $2::int8::int4)" NO_FLUSH
-	    " FROM acemq._consume_report($1, $2::int8::int4, $3)",
-	    3,
-	    {wire_bytes(consumers.name), parameter_int(handlers), parameter_of(take_changes(table, all))}};
+	StringInfo changes = take_changes(table, all);
+	Statement statement = {"SELECT acemq._consume_renew_reports($1, $2::int8::int4)" NO_FLUSH,
+	                       2,
+	                       {wire_bytes(consumers.name), parameter_int(handlers)}};
 	PGresult *result;
 	const char *error;
 	bool complete;
 
+	if (strcmp(changes->data, "[]") != 0)
+	{
+		statement.sql = psprintf("%s FROM acemq._consume_report($1, $2::int8::int4, $3)", statement.sql);
+		statement.values[statement.count++] = parameter_of(changes);
+	}
+	else if (handlers == consumers.reported_handlers && consumers.reported_at > after_ms(-RENEW_MS))
+		return true;
 	if (database_try(&statement, 1, &result, &error) != STORE_DONE)
 		return false;
+	consumers.reported_handlers = handlers;
+	consumers.reported_at = GetCurrentTimestamp();
 	complete = result_int(result, 0, 0, 0) >= table->count;
 	PQclear(result);
 	return complete;
@@ -397,7 +431,12 @@ consumers_step(void)
 	consumers.allowed = consumers.allowed || is_allowed();
 	consumers.poll_at = after_ms(consumers.allowed ? consumers.poll_ms : consumers.pause_ms);
 	if (consumers.allowed)
-		poll_definitions(lease_action(now));
+	{
+		const char *action = lease_action(now);
+
+		if (!poll_version(action))
+			poll_definitions(action);
+	}
 	if (consumers.current)
 		consumers.polled_at = now;
 	return consumers.current;

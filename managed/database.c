@@ -2,9 +2,10 @@
  * database.c
  *		Calls of SQL functions over libpq.
  *
- * A call is one transaction and one round trip, and leaves nothing in the
- * session, so a pooler may give each to another backend.  Any failure closes
- * the connection: the next one may reach a new primary.
+ * A call is one transaction and one round trip.  Behind a pooler it leaves nothing
+ * in the session, so each may go to another backend.  A direct connection keeps
+ * prepared statements, and can listen.  Any failure closes the connection: the
+ * next one may reach a new primary.
  *
  * While it waits, the broker still gets its heartbeats.  If it dropped us, it
  * would count a return for each message that a consumer holds.  Its answers are
@@ -19,6 +20,7 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include "common/hashfn.h"
 #include "common/jsonapi.h"
 #include "mb/pg_wchar.h"
 
@@ -57,11 +59,29 @@ static struct
 	TimestampTz logged_at;
 	bool announced;     /* success has been logged since */
 	bool met_read_only; /* a session has turned out to be read-only, although libpq had accepted it */
+	bool met_pooler;    /* prepared statements have shown that a session was shared, although it looked direct */
 
 	TimestampTz handler_failed_at;
 	TimestampTz pool_full_at;
 	char handler_problem[ACEMQ_ERROR_TEXT];
 } database;
+
+typedef enum Listening
+{
+	LISTEN_IMPOSSIBLE,
+	LISTEN_POSSIBLE,
+	LISTEN_ACTIVE
+} Listening;
+
+/* What ends with database.conn. */
+static struct
+{
+	bool is_direct;
+	Listening listening;
+	bool is_notified;
+	uint64 prepared[32]; /* hashes of the statements, which are also their names */
+	int prepared_count;
+} session;
 
 /* One host of the connection string.  NULL stands for what the string says. */
 typedef struct Host
@@ -91,6 +111,7 @@ database_close(void)
 {
 	PQfinish(database.conn);
 	database.conn = NULL;
+	memset(&session, 0, sizeof(session));
 }
 
 void
@@ -121,6 +142,8 @@ fail_with_result(const PGresult *result)
 		return;
 	}
 	database.met_read_only |= result_sqlerrcode(result) == ERRCODE_READ_ONLY_SQL_TRANSACTION;
+	database.met_pooler |= result_sqlerrcode(result) == ERRCODE_UNDEFINED_PSTATEMENT ||
+	                       result_sqlerrcode(result) == ERRCODE_DUPLICATE_PSTATEMENT;
 
 	/* The last is the error of _relay_heartbeat(), whose hint in 0.3.0 names no command. */
 	if (strcmp(state, "3F000") == 0 || strcmp(state, "42883") == 0 || strstr(message, ERROR_TEXT_OLD_SCHEMA))
@@ -146,10 +169,13 @@ notice_doubts_commit(const PGresult *notice)
 	       strcmp(function, "SyncRepWaitForLSN") == 0;
 }
 
+/* Between calls, libpq also takes the error that ends the session for a notice. */
 static void
 receive_notice(void *arg, const PGresult *notice)
 {
-	if (notice_doubts_commit(notice))
+	const char *severity = PQresultErrorField(notice, PG_DIAG_SEVERITY_NONLOCALIZED);
+
+	if (notice_doubts_commit(notice) || (severity != NULL && strcmp(severity, "FATAL") == 0))
 		fail_with_result(notice);
 }
 
@@ -394,6 +420,30 @@ send_statement(const char *sql, int count, const char *const *values)
 	return PQsendQueryParams(database.conn, sql, count, NULL, values, NULL, NULL, 1);
 }
 
+/*
+ * The same, but a direct connection parses and plans the statement only once.  An error makes the server skip
+ * the rest of the pipeline, so this is only for calls whose failure closes the connection.
+ */
+static bool
+send_prepared(const char *sql, int count, const char *const *values)
+{
+	uint64 hash = hash_bytes_extended((const unsigned char *) sql, (int) strlen(sql), 0);
+	const char *name = psprintf("acemq_" UINT64_FORMAT, hash);
+	int position = 0;
+
+	while (position < session.prepared_count && session.prepared[position] != hash)
+		position++;
+	if (!session.is_direct || position == lengthof(session.prepared))
+		return send_statement(sql, count, values);
+	if (position == session.prepared_count)
+	{
+		if (!PQsendPrepare(database.conn, name, sql, count, NULL))
+			return false;
+		session.prepared[session.prepared_count++] = hash;
+	}
+	return PQsendQueryPrepared(database.conn, name, count, values, NULL, NULL, 1);
+}
+
 /* Wait until PQgetResult() would not block. */
 static bool
 await_result(void)
@@ -475,19 +525,50 @@ must_rest(void)
 	return rest;
 }
 
+/* At the login, a pooler makes up a process id.  No writer notifies on a server that allows prepared transactions. */
 static bool
-begin_call(void)
+examine_session(void)
+{
+	PGresult *facts = finish(true,
+	                         "SELECT pg_catalog.pg_backend_pid(),"
+	                         " pg_catalog.current_setting('max_prepared_transactions')",
+	                         NULL);
+	bool answered = database.problem[0] == '\0';
+
+	session.is_direct = answered && !database.met_pooler && result_int(facts, 0, 0, 0) == PQbackendPID(database.conn);
+	if (session.is_direct && strcmp(PQgetvalue(facts, 0, 1), "0") == 0)
+		session.listening = LISTEN_POSSIBLE;
+	PQclear(facts);
+	return answered;
+}
+
+/* `send` is send_statement() or send_prepared(). */
+static bool
+begin_call(bool (*send)(const char *, int, const char *const *))
 {
 	database.problem[0] = '\0';
-	return (database.conn != NULL || connect_database()) &&
-	       send_statement("BEGIN ISOLATION LEVEL READ COMMITTED", 0, NULL) &&
-	       send_statement("SET LOCAL lock_timeout = '800ms'", 0, NULL);
+	return (database.conn != NULL || (connect_database() && examine_session())) &&
+	       send("BEGIN ISOLATION LEVEL READ COMMITTED", 0, NULL) && send("SET LOCAL lock_timeout = '800ms'", 0, NULL);
+}
+
+/* libpq would keep them without limit. */
+static void
+collect_notifications(void)
+{
+	PGnotify *notification;
+
+	while ((notification = PQnotifies(database.conn)) != NULL)
+	{
+		session.is_notified = true;
+		PQfreemem(notification);
+	}
 }
 
 /* Returns the rows, or NULL after a failure. */
 static PGresult *
 end_call(PGresult *rows)
 {
+	collect_notifications();
 	if (database.problem[0] == '\0')
 	{
 		if (!database.announced)
@@ -511,7 +592,9 @@ end_call(PGresult *rows)
 PGresult *
 database_call(const char *sql, int count, const char *const *values)
 {
-	return must_rest() ? NULL : end_call(finish(begin_call() && send_statement(sql, count, values), "COMMIT", NULL));
+	if (must_rest())
+		return NULL;
+	return end_call(finish(begin_call(send_prepared) && send_prepared(sql, count, values), "COMMIT", NULL));
 }
 
 StoreResult
@@ -525,7 +608,7 @@ database_try(const Statement *statements, int count, PGresult **rows, const char
 	*error = database.logged;
 	if (must_rest())
 		return STORE_LATER;
-	sent = begin_call();
+	sent = begin_call(send_statement);
 	for (int i = 0; i < count; i++)
 		sent = sent && statement_send(database.conn, &statements[i], NULL);
 	result = finish(sent, "COMMIT", &failure);
@@ -617,6 +700,45 @@ database_last_problem(TimestampTz *time)
 {
 	*time = database.failed_at;
 	return database.logged;
+}
+
+/* ---- notifications ---- */
+
+bool
+database_listen(void)
+{
+	if (session.listening == LISTEN_POSSIBLE)
+	{
+		const char *error;
+		StoreResult outcome = database_try(&(Statement){"LISTEN acemq_relay"}, 1, NULL, &error);
+
+		if (outcome == STORE_FAILED)
+			log_line("could not listen for commits, so messages wait for the next poll: %s", error);
+		if (outcome != STORE_LATER)
+			session.listening = outcome == STORE_DONE ? LISTEN_ACTIVE : LISTEN_IMPOSSIBLE;
+	}
+	return session.listening == LISTEN_ACTIVE;
+}
+
+pgsocket
+database_listening_socket(void)
+{
+	return session.listening == LISTEN_ACTIVE ? PQsocket(database.conn) : PGINVALID_SOCKET;
+}
+
+bool
+database_take_notifications(void)
+{
+	bool is_notified;
+
+	if (session.listening != LISTEN_ACTIVE)
+		return false;
+	if (!PQconsumeInput(database.conn))
+		fail(PQerrorMessage(database.conn));
+	(void) end_call(NULL);
+	is_notified = session.is_notified;
+	session.is_notified = false;
+	return is_notified;
 }
 
 /* ---- poolers ---- */

@@ -58,6 +58,13 @@ extern void database_handler_is_read_only(void);
 /* With a name, it has been prepared. */
 extern bool statement_send(PGconn *conn, const Statement *statement, const char *name);
 
+/* Listen for the writers' hints, unless that is done already.  False: this connection cannot get any. */
+extern bool database_listen(void);
+/* PGINVALID_SOCKET unless the connection listens. */
+extern pgsocket database_listening_socket(void);
+/* Has a notification come since the last time?  It does not wait. */
+extern bool database_take_notifications(void);
+
 /* Log what handlers need behind a pooler, once in the life of the process. */
 extern void database_warn_of_pooler(void);
 /* For `check`: connect, and warn if that has reached a pooler. */

@@ -6,6 +6,8 @@
  *
  *		service.c            the event loop, the heartbeat, `check`
  *		sender.c             leased rows -> broker -> reports
+ *		outbox_watch.c       the polls of an idle sender, and the writers' hints
+ *		claim_timer.c        when the next claim is due
  *		handler_process.c    a connection that calls handlers, in pipelined rounds
  *		call.c               one such call, and the facts about its failure
  *		*_store.c            the libpq side of the interfaces in core/host
@@ -55,6 +57,7 @@ static const char help[] = PROGRAM_NAME
     "  ACEMQ_URL                 amqp:// or amqps:// URLs, separated by commas (required, except by \"doctor\")\n"
     "  ACEMQ_DATABASE_URL        the default of --dbname; PGHOST, PGPASSWORD and so on work too\n"
     "  ACEMQ_ALIVE_FILE          the file through which \"alive\" sees the relay (default: in /dev/shm)\n"
+    "  ACEMQ_NOTIFY              \"off\": only poll, and let no commit wake the relay with NOTIFY (default: on)\n"
     "  ACEMQ_PASSWORD_FILE, ACEMQ_TLS_CA_FILE, ACEMQ_TLS_CERT_FILE, ACEMQ_TLS_KEY_FILE,\n"
     "  ACEMQ_TLS_VERIFY, ACEMQ_CONNECT_TIMEOUT, ACEMQ_IO_TIMEOUT, ACEMQ_CONFIRM_TIMEOUT,\n"
     "  ACEMQ_HEARTBEAT, ACEMQ_MAX_IN_FLIGHT, ACEMQ_MAX_IN_FLIGHT_BYTES, ACEMQ_SCHEDULER,\n"
@@ -127,6 +130,13 @@ env_choice(const char *name, const char *const *choices)
 	exit(EXIT_USAGE);
 }
 
+/* A boolean whose default is true. */
+static bool
+env_is_on(const char *name)
+{
+	return env_choice(name, (const char *[]){"on", "off", "true", "false", "1", "0", NULL}) % 2 == 0;
+}
+
 /* Fill the variables of guc.h. */
 static void
 read_environment(void)
@@ -143,8 +153,7 @@ read_environment(void)
 	acemq_tls_cert_file = env_text("ACEMQ_TLS_CERT_FILE");
 	acemq_tls_key_file = env_text("ACEMQ_TLS_KEY_FILE");
 	acemq_tls_verify = env_choice("ACEMQ_TLS_VERIFY", (const char *[]){"full", "ca", "none", NULL});
-	acemq_scheduler =
-	    env_choice("ACEMQ_SCHEDULER", (const char *[]){"on", "off", "true", "false", "1", "0", NULL}) % 2 == 0;
+	acemq_scheduler = env_is_on("ACEMQ_SCHEDULER");
 	env_quantity("ACEMQ_CONNECT_TIMEOUT", &acemq_connect_timeout, GUC_UNIT_MS, MIN_CONNECT_TIMEOUT_MS,
 	             MAX_CONNECT_TIMEOUT_MS);
 	env_quantity("ACEMQ_IO_TIMEOUT", &acemq_io_timeout, GUC_UNIT_MS, 1000, 60000);
@@ -208,6 +217,7 @@ main(int argc, char **argv)
 	const char *command;
 	int poll_ms = 100;
 	int lease_ms = 10000;
+	bool wants_hints;
 	int option;
 
 	runtime_init();
@@ -253,11 +263,12 @@ main(int argc, char **argv)
 	if (strcmp(command, "check") != 0)
 		log_with_times();
 	read_environment();
+	wants_hints = env_is_on("ACEMQ_NOTIFY");
 	use_database(dbname);
 	if (strcmp(command, "check") == 0)
 	{
 		database_check_for_pooler();
 		return service_check() ? EXIT_SUCCESS : EXIT_FAILURE;
 	}
-	return service_run(strcmp(command, "run") == 0, poll_ms, lease_ms) ? EXIT_SUCCESS : EXIT_FAILURE;
+	return service_run(strcmp(command, "run") == 0, poll_ms, lease_ms, wants_hints) ? EXIT_SUCCESS : EXIT_FAILURE;
 }

@@ -22,17 +22,19 @@
 #include "utils/hsearch.h"
 
 #include "base/error_texts.h"
+#include "claim_timer.h"
 #include "config/settings.h"
 #include "database.h"
 #include "declarations.h"
 #include "link/send_log.h"
+#include "outbox_watch.h"
 #include "wire/envelope.h"
 #include "wire/ladder.h"
 
 /* A lane that waits so long for a confirm leaves the window to others. */
 #define STALLED_MS 2000
-/* Messages often come in bursts, so the first polls after one come sooner. */
-#define FIRST_PAUSE_MS 10
+/* Below this share of the window, a claim has cut no lane short.  An ordering key gets nearly a quarter. */
+#define FULL_SHARE 0.2
 
 /* The result of acemq._relay_claim(). */
 enum
@@ -119,14 +121,11 @@ static struct
 	uint64 broken_at;  /* as that of a lane, for all of them */
 	int alone;         /* so many go one at a time, to find the one that ends the connection */
 	int losses;        /* connections lost in a row without a confirm */
-	int pause_ms;      /* after the last claim */
 	int last_claimed;  /* messages that the last claim has brought */
 	int last_finished; /* those of them with an outcome */
 	bool active;
 	bool may_claim;
-	TimestampTz claim_at;   /* not before */
-	TimestampTz rest_until; /* progress can move claim_at forward to this time */
-	TimestampTz report_at;  /* not after; 0: nothing to report */
+	TimestampTz report_at; /* not after; 0: nothing to report */
 	TimestampTz stuck_since;
 	StringInfoData held;     /* ids of the rows that were released because of a hold, each after a comma */
 	uint64 holds_generation; /* of those holds */
@@ -141,6 +140,7 @@ sender_init(const SenderOptions *given)
 	HASHCTL info = {.keysize = sizeof(uint64), .entrysize = sizeof(Lane), .hcxt = TopMemoryContext};
 
 	options = *given;
+	claim_timer_init(options.poll_ms);
 	initStringInfo(&sender.held);
 	sender.lanes = hash_create("lanes", acemq_max_in_flight, &info, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
@@ -360,11 +360,12 @@ fetch_rows(const char *stalled, const char *bookmark)
 
 	if (sender.count == 0 && sender.last_claimed <= 1 && sender.sweep == NULL)
 	{
-		PGresult *work = database_call("SELECT WHERE acemq._relay_has_work($1)", 1, &bookmark);
+		bool has_work;
 
-		if (PQntuples(work) == 0)
-			return work;
-		PQclear(work);
+		if (!outbox_watch_poll(bookmark, &has_work))
+			return NULL;
+		if (!has_work)
+			return PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
 	}
 	/* The subquery runs after the claim, so it sees the declarations that were repeated with these messages. */
 	return database_call("SELECT *, EXISTS (SELECT FROM acemq._relay_holds($8))"
@@ -373,7 +374,20 @@ fetch_rows(const char *stalled, const char *bookmark)
 	                     lengthof(values), values);
 }
 
-/* After a claim that found nothing the pause grows, up to the poll interval.  True if it found rows. */
+/* Of a claim whose messages have just been added.  A sweep means that it has not looked at all due ones. */
+static ClaimYield
+yield_of(int messages)
+{
+	double share = (double) sender.count / acemq_max_in_flight + (double) sender.bytes / (double) window_bytes();
+
+	if (messages == 0)
+		return CLAIM_EMPTY;
+	if (sender.sweep != NULL || share >= FULL_SHARE)
+		return CLAIM_FULL;
+	return messages == 1 ? CLAIM_LONE : CLAIM_SEVERAL;
+}
+
+/* True if it found rows. */
 static bool
 claim(const char *stalled, const char *bookmark)
 {
@@ -415,18 +429,9 @@ claim(const char *stalled, const char *bookmark)
 	}
 	note_stuck(failed || topology_is_pending());
 	PQclear(rows);
-	sender.pause_ms = messages > 0 ? 0 : Min(4 * sender.pause_ms + FIRST_PAUSE_MS, options.poll_ms);
-	sender.claim_at = after_ms(messages > 0 ? options.poll_ms : sender.pause_ms);
+	claim_timer_start(failed ? CLAIM_FAILED : yield_of(messages), began, GetCurrentTimestamp());
 	sender.last_claimed = messages;
 	sender.last_finished = 0;
-
-	/*
-	 * A claim that reads far for nothing must not keep a core of the server busy.  After one that has
-	 * waited for a lock, the connection rests, and then the consumers need time to use it.
-	 */
-	if (messages == 0)
-		sender.claim_at += Min(GetCurrentTimestamp() - began, USECS_PER_SEC) * (failed ? 2 : 1);
-	sender.rest_until = failed ? sender.claim_at : began;
 	return count > has_sweep;
 }
 
@@ -447,7 +452,12 @@ finish(Message *message, const char *outcome, const char *reason)
 	 */
 	if (2 * sender.finished >= sender.count ||
 	    (message->claim == sender.claims && 2 * ++sender.last_finished >= sender.last_claimed))
-		sender.claim_at = Min(sender.claim_at, sender.rest_until);
+	{
+		if (outcome == PUBLISHED)
+			claim_timer_note_progress();
+		else
+			claim_timer_note_work(); /* the rest of its lane returns to the outbox */
+	}
 }
 
 /* Finish a message that has to be sent again before the rest of its lane. */
@@ -690,7 +700,7 @@ notice_changed_holds(void)
 	if (sender.holds_generation == holds_generation())
 		return;
 	if (sender.held.len > 0)
-		sender.claim_at = GetCurrentTimestamp();
+		claim_timer_note_work();
 	sender.holds_generation = holds_generation();
 	resetStringInfo(&sender.held);
 }
@@ -792,7 +802,8 @@ report(void)
 	else
 	{
 		COUNT(relay.skipped_turns);
-		sender.report_at = sender.claim_at = sender.rest_until = after_ms(options.poll_ms);
+		sender.report_at = after_ms(options.poll_ms);
+		claim_timer_rest(sender.report_at);
 	}
 	PQclear(result);
 }
@@ -839,7 +850,7 @@ sender_step(bool active, const char *bookmark)
 	if (sender.finished == 0 && (!active || topology_is_pending()))
 		note_stuck(active);
 	sender.may_claim = active && !topology_is_pending() && has_room();
-	claim_due = sender.may_claim && GetCurrentTimestamp() >= sender.claim_at;
+	claim_due = sender.may_claim && GetCurrentTimestamp() >= claim_timer_due_at();
 	/* A pending declaration may be the cure for a failure, and has to find it in the table. */
 	if (sender.finished > 0 &&
 	    (claim_due || !active || topology_is_pending() || GetCurrentTimestamp() >= sender.report_at))
@@ -850,7 +861,7 @@ sender_step(bool active, const char *bookmark)
 TimestampTz
 sender_next_deadline(void)
 {
-	TimestampTz at = earlier_deadline(sender.may_claim ? sender.claim_at : 0, sender.report_at);
+	TimestampTz at = earlier_deadline(sender.may_claim ? claim_timer_due_at() : 0, sender.report_at);
 
 	return earlier_deadline(at, sender.active ? topology_next_deadline() : 0);
 }

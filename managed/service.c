@@ -25,6 +25,7 @@
 #include "host/fence_state.h"
 #include "link/send_log.h"
 #include "liveness.h"
+#include "outbox_watch.h"
 #include "queues.h"
 #include "receiver/receiver.h"
 #include "scheduler/scheduler.h"
@@ -40,7 +41,7 @@
 #define DRAIN_MS      5000
 #define PROBES        (BROKER_MAX_CHANNEL - BROKER_CHANNEL_MAIN)
 #define LOGIN_FRESH_S 5
-#define FIXED_SOCKETS 4
+#define FIXED_SOCKETS 5
 
 static volatile sig_atomic_t stopping;
 static AcemqSlot slot;
@@ -279,7 +280,8 @@ wait_for_work(void)
 	    {link_socket(relay.link), publisher_wants_write(relay.publisher) ? POLLIN | POLLOUT : POLLIN},
 	    {scheduler_socket(), scheduler_wants_write() ? POLLIN | POLLOUT : POLLIN},
 	    {topology_socket(), POLLIN},
-	    {receiver_socket(), POLLIN}};
+	    {receiver_socket(), POLLIN},
+	    {outbox_watch_socket(), POLLIN}};
 	int count = FIXED_SOCKETS + handlers_sockets(sockets + FIXED_SOCKETS);
 	TimestampTz until = earlier_deadline(receiver_next_deadline(), consumers_next_deadline());
 
@@ -330,8 +332,10 @@ iterate(void)
 	bool more;
 
 	liveness_beat();
+	outbox_watch_step();
 	more = service.sends && send_step();
 	more |= consume_step();
+	outbox_watch_step(); /* after the last call to the database */
 	if (!more && !(stopping && is_settled() && !receiver_leave()))
 		wait_for_work();
 	MemoryContextReset(CurrentMemoryContext);
@@ -367,7 +371,7 @@ stop(void)
 }
 
 bool
-service_run(bool sends, int poll_ms, int lease_ms)
+service_run(bool sends, int poll_ms, int lease_ms, bool wants_hints)
 {
 	/* A second signal ends the program at once. */
 	struct sigaction action = {.sa_handler = handle_stop, .sa_flags = SA_RESTART | SA_RESETHAND};
@@ -384,6 +388,7 @@ service_run(bool sends, int poll_ms, int lease_ms)
 	relay.lease_ms = lease_ms;
 	relay.poll_ms = poll_ms;
 	sender_init(&relay);
+	outbox_watch_init(poll_ms, wants_hints);
 	topology_init(TopMemoryContext, &slot);
 	scheduler_init(&slot);
 	poller_init(&slot);

@@ -37,6 +37,7 @@ def test_a_record_follows_a_columns_new_type(db):
     ["ALTER TABLE account ALTER amount TYPE numeric(12, 4)"],
     ["BEGIN; ALTER TABLE account ALTER amount TYPE numeric(12, 4); PREPARE TRANSACTION 'p'", "COMMIT PREPARED 'p'"],
     ["DROP TABLE account; CREATE TABLE account AS SELECT 0.0 AS amount"]], ids=["altered", "prepared", "replaced"])
+@pytest.mark.usefixtures("two_phase")
 def test_a_variable_follows_a_columns_new_scale(db, statements):
     db.sql(ACCOUNT)
     consume(db, "DECLARE v account.amount%TYPE := 1.2345; BEGIN UPDATE account SET amount = v; END;")

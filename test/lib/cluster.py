@@ -24,7 +24,6 @@ DEFAULTS = {
     "listen_addresses": "127.0.0.1",
     "max_connections": 60,
     "max_worker_processes": 24,
-    "max_prepared_transactions": 20,
     "log_line_prefix": "%m [%p] %b %d ",
     "log_checkpoints": "off",
 }
@@ -73,6 +72,8 @@ class Cluster:
         self.use_templates = use_templates
         self._templates = set()
         self.settings = dict(DEFAULTS, shared_preload_libraries=preload or "", **(settings or {}))
+        # Where transactions can be prepared, no commit wakes acemq-relay.  See the fixture two_phase.
+        self.settings.setdefault("max_prepared_transactions", 20 if preload else 0)
         self.settings["unix_socket_directories"] = self.sockets
 
     # -- life ---------------------------------------------------------------

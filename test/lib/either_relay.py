@@ -16,9 +16,9 @@ _numbers = itertools.count(1)
 
 
 @pytest.fixture
-def site(both_installs, cluster, broker):
+def site(both_installs, install_cluster, broker):
     """A database that relays through site.proxy to site.vhost after site.start(), which takes settings."""
-    cluster.ensure_running()
+    cluster = install_cluster
     broker.ensure_running()
     name = f"site{next(_numbers)}"
     with contextlib.ExitStack() as stack:

@@ -58,6 +58,20 @@ def install_cluster(install, cluster, request):
 
 
 @pytest.fixture
+def two_phase(install, install_cluster):
+    """Let that server prepare transactions.  It may restart, so request this before any database."""
+    def allow(count: int | None) -> None:
+        if install == "plain":
+            install_cluster.ensure_running()
+            install_cluster.configure(max_prepared_transactions=count)
+            install_cluster.restart()
+
+    allow(20)
+    yield
+    allow(None)
+
+
+@pytest.fixture
 def plain_db(bare_cluster, broker):
     """What `db` is on the plain SQL install."""
     bare_cluster.ensure_running()

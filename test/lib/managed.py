@@ -26,7 +26,12 @@ def program():
 
 @functools.cache
 def script():
-    return subprocess.check_output([program(), "sql"], text=True)
+    """With ACEMQ_TEST_DROP_HINTS in the environment, the notifications for acemq-relay never reach it."""
+    text = subprocess.check_output([program(), "sql"], text=True)
+    if os.environ.get("ACEMQ_TEST_DROP_HINTS"):
+        assert text.count("NOTIFY acemq_relay") == 1
+        return text.replace("NOTIFY acemq_relay", "NOTIFY nobody")
+    return text
 
 
 @functools.cache

@@ -1,7 +1,11 @@
 """COMMIT PREPARED tells the worker and the launcher what COMMIT would."""
 
+import pytest
+
 from consuming import WAIT
 from copies import restored_copy
+
+pytestmark = pytest.mark.usefixtures("two_phase")
 
 ADD = "SELECT acemq.outbox_add('orders', 'k', %s, ordering_key => %s)"
 

@@ -1,6 +1,9 @@
 """What an idle acemq-relay asks of the database follows its poll interval."""
 
+import random
+
 from checks import await_until
+from cluster import fetch
 from consuming import await_consumer, handler
 from managed import OPERATOR, Relay
 
@@ -23,4 +26,43 @@ def test_an_empty_poll_is_no_claim_and_definitions_are_read_with_the_heartbeat(p
         after = calls_until(plain, "_relay_heartbeat", before["_relay_heartbeat"] + 3)
     grown = {name: calls - before.get(name, 0) for name, calls in after.items()}
     assert grown.get("_relay_claim", 0) == 0 < grown["_relay_has_work"]
-    assert grown["_consume_definitions"] <= grown["_relay_heartbeat"] + 2
+    assert grown["_consume_definitions"] <= grown["_consume_version"] <= grown["_relay_heartbeat"] + 2
+
+
+def test_a_poll_that_reads_no_table_misses_no_message(plain):
+    draw, quiet, shortcuts = random.Random(1), None, 0
+    writers = [plain.connect() for _ in range(3)]
+    for _ in range(600):
+        writer, step = draw.choice(writers), draw.choice(["add", "commit", "rollback", "send", "none", "none"])
+        if step == "add":
+            fetch(writer, "SAVEPOINT s; SELECT acemq.outbox_add('', 'q', '1', not_before => clock_timestamp() + %s)",
+                  (draw.choice(["-1 s", "2 ms", "10 ms", "1 h"]),))
+        elif step == "send":
+            plain.sql("DELETE FROM acemq.outbox")
+        elif step != "none":
+            getattr(writer, step)()
+        (before, has_work, now_quiet, after), = plain.sql(
+            "SELECT EXISTS (SELECT FROM acemq.outbox WHERE not_before <= now()), *, acemq._relay_has_work(NULL)"
+            " FROM acemq._relay_poll(NULL, 0, %s)", (quiet,))
+        assert before <= has_work <= after
+        shortcuts += quiet is not None and quiet == now_quiet
+        quiet = now_quiet
+    assert shortcuts > 0
+
+
+def test_the_version_changes_with_the_definitions(plain):
+    session = plain.connect(True, user=OPERATOR)
+    plain.sql("SELECT acemq.grant_access(%s, 'consumer')", (OPERATOR,))
+    define = f"""SELECT acemq.consumer_define('q', 'q', '{handler(plain, "")}', '{{"run_as": "{OPERATOR}" %s}}')"""
+    read = "SELECT acemq._consume_version('p', '1 h', 'take'), acemq._consume_definitions('p', '1 h', 'take')"
+    for change in [define % "", "SELECT acemq.declare_queue('other')", "DELETE FROM acemq.declaration",
+                   define % ', "ordered_by": "routing_key"', "UPDATE acemq.consumer_lease SET process = 'other'",
+                   "UPDATE acemq.consumer_lease SET until = now()", "SELECT acemq.consumer_pause('q')",
+                   "SELECT acemq.relay_pause()", "UPDATE acemq.identity SET database = 1",
+                   "UPDATE acemq.settings SET origin = 'x'", f"ALTER ROLE {OPERATOR} NOLOGIN",
+                   "SELECT acemq.consumer_drop('q')"]:
+        (before,) = fetch(session, read)
+        plain.sql(change)
+        (after,) = fetch(session, read)
+        plain.sql(f"ALTER ROLE {OPERATOR} LOGIN")
+        assert before[0] != after[0] and before[1] != after[1], change

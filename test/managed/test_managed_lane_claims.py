@@ -5,6 +5,8 @@ import random
 
 import pytest
 
+from cluster import fetch
+
 WINDOW = 24
 CLAIM = "SELECT id FROM acemq._relay_claim(%s, '1 hour', %s, 20000, %s::bigint[], '{}', NULL)"
 REPORT = "SELECT acemq._relay_report(%s, %s::bigint[], %s::bigint[], %s::text[], '{}')"
@@ -57,3 +59,19 @@ def test_a_relay_always_has_the_beginning_of_a_lane(plain, seed):
             plain.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE next_attempt_at > now()")
             failed.clear()
     assert plain.sql("SELECT FROM acemq.outbox") == []
+
+
+def test_the_shortcut_for_a_few_messages_takes_what_the_lanes_would_give(plain):
+    draw, session = random.Random(1), plain.connect()
+    troubles = [(None, None)] * 20 + [("1 min", None), ("-1 min", None), (None, "1 min"), (None, "-1 min")]
+    claim = ("SAVEPOINT s; SELECT id, leased_before"
+             " FROM acemq._relay_claim('r', '1 h', %s, 20000, '{}', %s::bigint[], NULL)")
+    for _ in range(150):
+        keys, window = draw.choice([["a"], [None], ["a", "b", None]]), draw.choice([1, 6, 24, 60, 1000])
+        for _ in range(draw.choice([1, 2, 4, 7, 11, 20])):
+            fetch(session, "INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body, next_attempt_at,"
+                  " leased_until) VALUES ('', 'q', %s, %s, now() + %s::interval, now() + %s::interval)",
+                  (draw.choice(keys), "x" * draw.choice([1] * 10 + [1000, 6000]), *draw.choice(troubles)))
+        taken = fetch(session, claim, (window, []))
+        assert taken == fetch(session, "ROLLBACK TO s;" + claim, (window, [-1]))  # a stalled id rules the shortcut out
+        session.rollback()

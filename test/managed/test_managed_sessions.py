@@ -314,7 +314,9 @@ def test_idle_consumers_cause_little_traffic_and_stay_reported(plain, vhost):
         eventually(lambda: plain.value(consuming))
         before, began = link.bytes, time.monotonic()
         since = plain.value("SELECT clock_timestamp()")
-        eventually(lambda: plain.value("SELECT min(seen_at) > %s FROM acemq.consumer_reports", (since,)))
+        eventually(lambda: plain.value("SELECT min(seen_at) > %s FROM acemq._live_reports", (since,)))
+        eventually(lambda: plain.value("SELECT (SELECT seen_at FROM acemq.consumer_process) > max(seen_at) + '1 s'"
+                                       " FROM acemq.consumer_reports"))
         assert link.bytes - before < 10_000 * (1 + time.monotonic() - began)
         plain.sql("DELETE FROM acemq.consumer_reports")
         eventually(lambda: plain.value(consuming))

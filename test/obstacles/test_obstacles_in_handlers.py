@@ -8,6 +8,7 @@ from obstacles import cases
 
 @pytest.mark.both_installs
 @pytest.mark.parametrize("obstacle", cases("locks"))
+@pytest.mark.usefixtures("two_phase")
 def test_locks(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)
 

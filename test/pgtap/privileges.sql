@@ -69,7 +69,7 @@ SELECT is_empty($$SELECT function FROM may WHERE yes AND role IN ('acemq_test_li
                 'a library calls nothing, nor does who dumps');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operator'$$,
               ARRAY['_status', '_metrics', 'doctor', 'diagram', 'definitions', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
-                    '_relay_has_work', '_relay_claim', '_relay_report', '_relay_heartbeat', '_relay_purge', '_relay_declarations', '_relay_declared', '_relay_drops',
+                    '_relay_has_work', '_relay_poll', '_relay_claim', '_relay_report', '_relay_heartbeat', '_relay_purge', '_relay_declarations', '_relay_declared', '_relay_drops',
                     '_relay_holds', '_relay_take_repeats',
                     '_relay_witnesses', '_relay_witnesses_gone',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',

@@ -105,6 +105,7 @@ def test_a_database_that_does_not_relay_consumes_nothing(db):
     assert await_numbers(db, 1) == [1]
 
 
+@pytest.mark.usefixtures("two_phase")
 def test_a_prepared_transaction_and_truncate_take_effect(db):
     db.vhost.declare("q")
     function = handler(db)

@@ -229,3 +229,11 @@ def test_it_runs_no_code_of_another_role(empty, runner, schema_owner):
         GRANT SELECT ON acemq.installation TO PUBLIC""")
     with pytest.raises(psycopg2.errors.DuplicateSchema, match="belongs to role"):
         as_role(empty, runner, script())
+
+
+def test_a_role_that_could_dump_through_public_still_can(empty):
+    as_role(empty, OWNER, plain_script("1.0.0").read_text())
+    empty.sql("GRANT USAGE ON SCHEMA acemq TO PUBLIC; GRANT SELECT ON ALL TABLES IN SCHEMA acemq TO PUBLIC;"
+              f"GRANT SELECT ON ALL SEQUENCES IN SCHEMA acemq TO {managed.OPERATOR}")
+    as_role(empty, OWNER, script())
+    assert "setval('acemq.hint_request'" in client(empty, "pg_dump", "-U", managed.OPERATOR)

@@ -50,6 +50,7 @@ def test_other_encodings(cluster, encoding):
 
 
 @pytest.mark.parametrize("end, held", [("COMMIT PREPARED", b"payload"), ("ROLLBACK PREPARED", None)])
+@pytest.mark.usefixtures("two_phase")
 def test_two_phases(store, end, held):
     """Message and payload come, or do not come, together, also after a restart."""
     store.configure(claim_check_threshold=0)

@@ -65,6 +65,7 @@ def test_exchanges_are_bound_to_exchanges(db):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("commit", ["COMMIT", "PREPARE TRANSACTION 'topology'"])
+@pytest.mark.usefixtures("two_phase")
 def test_a_message_never_overtakes_its_binding(db, commit):
     db.sql(SHOP)
     for n in range(30):

@@ -5,12 +5,13 @@
 -- nothing to it: a planner that takes it for empty would read all of it for each row of the other side.
 -- Their lock timeout is below the default deadlock_timeout, so that in a deadlock with a migration the relay gives way.
 
--- Most polls find nothing, and this tells so for a fraction of a claim's cost.
+-- Most polls find nothing, and this tells so for a fraction of a claim's cost.  With the bookmark's
+-- key `ahead`, a message also counts if it is due within that time.
 CREATE OR REPLACE FUNCTION acemq._relay_has_work(bookmark jsonb) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_sort = off AS $$
 DECLARE
-    at constant timestamptz := clock_timestamp();
+    at constant timestamptz := clock_timestamp() + coalesce((bookmark ->> 'ahead')::interval, '0');
     ids constant int8multirange := acemq._bookmarked_ids(bookmark);
     times constant tstzmultirange := acemq._bookmarked_times(bookmark);
 BEGIN
@@ -19,6 +20,29 @@ BEGIN
                    WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result));
 END $$;
 COMMENT ON FUNCTION acemq._relay_has_work IS 'internal: whether a message is due, or a declaration pending';
+
+-- `quiet` stands for a snapshot, a bookmark and a second in which there is no work.  A poll that
+-- brings it back reads no table, unless one of them has changed.  The end of any transaction that
+-- has written changes the snapshot, which is taken before the tables are read.
+CREATE OR REPLACE FUNCTION acemq._relay_poll(
+    bookmark text, hint_ms integer, OUT has_work boolean, INOUT quiet bigint)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    present constant bigint := hashtextextended(concat(pg_current_snapshot(), bookmark),
+                                                date_part('epoch', now())::bigint);
+    ignored bigint;
+BEGIN
+    IF quiet IS DISTINCT FROM present THEN
+        quiet := CASE WHEN NOT acemq._relay_has_work(coalesce(bookmark::jsonb, '{}') || '{"ahead": "1 s"}')
+                      THEN present END;
+    END IF;
+    has_work := quiet IS NULL AND acemq._relay_has_work(bookmark::jsonb);
+    IF hint_ms > 0 AND NOT has_work THEN
+        ignored := acemq._request_hint(hint_ms); -- cheaper than PERFORM
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._relay_poll IS
+    'internal: like _relay_has_work(), and requests a notification if there is none';
 
 -- Unlike outbox_claim() it may return several rows of an ordering key.  Each install's choose_messages.sql selects them.
 --

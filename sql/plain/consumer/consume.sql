@@ -78,20 +78,31 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._consume_definitions IS 'internal: the consumers that run as the role of this login, for acemq-relay';
 
--- A process reports only the consumers whose state or counters have changed.  This says that its other reports still
--- hold, and returns how many it has.
-CREATE OR REPLACE FUNCTION acemq._consume_renew_reports(process text, handlers integer) RETURNS bigint
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+-- Most polls find the definitions unchanged, and this tells so for a fraction of their cost.  It must
+-- cover all that _consume_definitions() reads.  A change of a row gives it a new xmin, but a copy of
+-- the database keeps those.  The minute covers an upgrade of that function.
+CREATE OR REPLACE FUNCTION acemq._consume_version(process text, lease interval, action text) RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '100ms'
+    SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    at constant timestamptz := clock_timestamp();
-    own constant uuid[] := ARRAY(SELECT id FROM acemq.consumer WHERE run_as = session_user);
+    leases text;
 BEGIN
-    UPDATE acemq.consumer_reports r SET seen_at = at, handlers = $2
-    WHERE r.process = $1 AND r.consumer = ANY (own) AND (r.handlers <> $2 OR r.seen_at < at - interval '3 s');
-    RETURN (SELECT count(*) FROM acemq.consumer_reports r WHERE r.process = $1 AND r.consumer = ANY (own));
+    IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND ordered_by IS NOT NULL) THEN
+        PERFORM acemq._consume_lease(process, lease, action);
+        leases := ARRAY(SELECT (consumer, l.process, took_over) FROM acemq.consumer_lease l ORDER BY consumer);
+    END IF;
+    RETURN hashtextextended(concat(
+        leases, pg_postmaster_start_time(), date_trunc('minute', now()),
+        (SELECT oid FROM pg_database WHERE datname = current_database()),
+        ARRAY(SELECT xmin FROM acemq.consumer UNION ALL SELECT xmin FROM acemq.identity
+              UNION ALL SELECT xmin FROM acemq.settings),
+        (SELECT rolcanlogin FROM pg_roles WHERE rolname = session_user),
+        EXISTS (SELECT FROM acemq.declaration
+                WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result))), 0);
 END $$;
-COMMENT ON FUNCTION acemq._consume_renew_reports IS 'internal: records that a process is still running';
+COMMENT ON FUNCTION acemq._consume_version IS
+    'internal: serves the leases, and returns a number that changes with _consume_definitions()';
 
 -- ---- reading a message ----
 
@@ -451,6 +462,8 @@ BEGIN
     IF NOT FOUND THEN
         RAISE triggered_data_change_violation USING HINT = 'Change the trigger so that it returns the row.',
             MESSAGE = 'a trigger on table acemq.outbox has kept a message from being added';
+    ELSIF coalesce(delay_us, 0) = 0 AND acemq._is_hint_requested() THEN
+        PERFORM acemq._send_hint(NULL);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._consume_copy IS 'internal: adds a consumer''s retry, dead letter or reply';

@@ -10,6 +10,8 @@ BEGIN
     IF NOT FOUND THEN
         RAISE triggered_data_change_violation USING HINT = 'Change the trigger so that it returns the row.',
             MESSAGE = 'a trigger on table acemq.outbox has kept a message from being added';
+    ELSIF acemq._is_hint_requested() THEN
+        PERFORM acemq._send_hint(NULL);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._outbox_add_copy IS 'internal: adds a message with encoded properties for a queue; it is never retired';

@@ -198,6 +198,8 @@ BEGIN
     IF NOT FOUND THEN
         PERFORM acemq._warn_unless_repeated(o);
         PERFORM acemq.claim_check_delete(acemq._framed_key(o.body)) WHERE checked_in;
+    ELSIF acemq._is_hint_requested() THEN
+        PERFORM acemq._send_hint(o.not_before);
     END IF;
     RETURN o.message_id;
 END $$;

@@ -47,6 +47,9 @@ BEGIN
     ORDER BY ordinality
     ON CONFLICT (message_id) WHERE caller_id DO NOTHING;
     GET DIAGNOSTICS added = ROW_COUNT;
+    IF added > 0 AND acemq._is_hint_requested() THEN
+        PERFORM acemq._send_hint(o.not_before);
+    END IF;
 
     -- A message that was added equals itself, so only those that were left out can warn.
     IF added < cardinality(ids) THEN

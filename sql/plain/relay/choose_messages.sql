@@ -66,6 +66,17 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._share_window IS 'internal: takes messages of the lanes that were found';
 
+-- A relay that keeps up finds only a few new messages.  Steps 2 and 3 would take them all if none
+-- has failed, or is leased or locked, and if they are less than a single lane's share of the window.
+CREATE OR REPLACE FUNCTION acemq._can_take_all(c acemq._claim, max_bytes bigint, ids bigint[])
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT bool_and(NOT has_failed AND leased_until IS NULL AND o.xmax = '0')
+                   AND count(*)::float8 / c.batch + sum(size)::float8 / max_bytes < 0.2
+            FROM acemq.outbox o, acemq._facts(o, c) WHERE o.id = ANY (ids));
+END $$;
+COMMENT ON FUNCTION acemq._can_take_all IS 'internal: whether a claim has no need to read the lanes';
+
 -- The relay keeps `sweep` for its next claim.
 CREATE OR REPLACE FUNCTION acemq._choose_messages(
     at timestamptz, relay text, batch integer, max_bytes bigint, holding bigint[], stalled bigint[],
@@ -74,7 +85,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
     many constant integer := 64; -- so many due messages of a kind need a sweep
     c acemq._claim := ROW(
-        at, relay, batch, holding, NULL, NULL, acemq._latest_back_off(at),
+        at, relay, batch, holding, NULL, NULL, NULL,
         acemq._bookmarked_ids(bookmark),
         acemq._bookmarked_times(bookmark) * multirange(tstzrange(NULL, at + '1 us')));
     immediate acemq._found;
@@ -90,6 +101,13 @@ BEGIN
     IF immediate.swept || scheduled.swept = '{}' OR batch < 1 OR max_bytes < 1 THEN
         RETURN;
     END IF;
+    IF holding || stalled || scheduled.swept = '{}' AND cardinality(immediate.swept) < many
+       AND acemq._can_take_all(c, max_bytes, immediate.swept) THEN
+        ids := immediate.swept;
+        old_leases := array_fill(NULL::timestamptz, ARRAY[cardinality(ids)]);
+        RETURN;
+    END IF;
+    c.latest := acemq._latest_back_off(at);
     IF stalled <> '{}' THEN
         c := acemq._with_holds(c, stalled);
     END IF;

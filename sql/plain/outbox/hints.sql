@@ -1,0 +1,32 @@
+-- A notification makes an idle acemq-relay claim at once.  It is only a hint: without it, the next
+-- poll finds the message.
+--
+-- Commits that notify take turns at flushing the WAL, on the whole server, so they must be rare.
+-- A poll that finds nothing requests one hint, and the first writer that sees the request uses it
+-- up.  A relay that is busy, frozen or gone makes no requests, and its last one expires.
+
+-- The planner inlines this function and the next.  A commit that notifies fails if the server's
+-- queue is full.
+CREATE OR REPLACE FUNCTION acemq._request_hint(ms integer) RETURNS bigint LANGUAGE sql AS $$
+    SELECT CASE WHEN pg_notification_queue_usage() < 0.5 THEN
+        setval('acemq.hint_request', (date_part('epoch', clock_timestamp()) * 1000)::bigint + ms) END
+$$;
+COMMENT ON FUNCTION acemq._request_hint IS
+    'internal: makes the next writer within this time notify, in the plain SQL install only';
+
+CREATE OR REPLACE FUNCTION acemq._is_hint_requested() RETURNS boolean LANGUAGE sql AS $$
+    SELECT pg_sequence_last_value('acemq.hint_request') > date_part('epoch', clock_timestamp()) * 1000
+$$;
+COMMENT ON FUNCTION acemq._is_hint_requested IS 'internal: whether an idle relay wants a notification';
+
+-- A transaction that has notified cannot be prepared, whether by its client or by Citus.  No relay
+-- makes a request on a server that allows that, but one can be left from before a restart.
+CREATE OR REPLACE FUNCTION acemq._send_hint(not_before timestamptz) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF (not_before > clock_timestamp()) IS NOT TRUE
+       AND current_setting('max_prepared_transactions') = '0' THEN
+        PERFORM setval('acemq.hint_request', 1);
+        NOTIFY acemq_relay;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._send_hint IS 'internal: notifies the relays at the commit, if a message is due';
