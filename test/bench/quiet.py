@@ -1,6 +1,6 @@
 """What a service with little traffic costs its managed server, in instructions of the backends.
 
-Each case runs on the plain install of this checkout and on that of release 0.8.0, at the same time and on a server
+Each case runs on the plain install of this checkout and on that of release 1.0.0, at the same time and on a server
 each.  That release's acemq-relay is built from the git history, unless ACEMQ_OLD_RELAY names such a program.
 
 Callgrind slows the backends, so a relay that pauses after each poll makes fewer polls than it otherwise would.  Measure
@@ -31,7 +31,7 @@ from pgbench import QUIET_SETTINGS
 from rabbit import Vhost
 from stage import Stage
 
-OLD_RELEASE = "0.8.0"
+OLD_RELEASE = "1.0.0"
 WINDOW_S = 20
 WARM_UP = 8  # PostgreSQL plans a statement anew for its first five executions
 MANY = 1000
@@ -50,7 +50,7 @@ def old_program() -> str:
         return os.environ["ACEMQ_OLD_RELAY"]
     tree = history.source_of(OLD_RELEASE)
     subprocess.run(["make", "-s", "-j2", "-C", tree, f"PG_CONFIG={os.environ.get('PG_CONFIG', 'pg_config')}",
-                    "COPT=-O0 -g0 -w -MD", "managed/acemq-relay"], check=True)
+                    "COPT=-g0 -w -MD", "managed/acemq-relay"], check=True)
     return str(tree / "managed/acemq-relay")
 
 
@@ -132,8 +132,12 @@ def compared(name: str, counts: list[float]) -> dict:
 
 def idle(stage: Stage) -> Iterator[dict]:
     with services(stage) as sides:
-        time.sleep(7)  # the old release closes the handler's connection 10 s after the last message
         yield compared("An idle minute of one relay with one consumer", [60 * rate for rate in idle_rates(sides)])
+        for side in sides:
+            side.database.sql("SELECT acemq.consumer_define('c' || n, 'in', 'handle', %s)"
+                              " FROM generate_series(2, 20) n", (json.dumps(consume.GUIDE),))
+        time.sleep(10)  # they subscribe, and are reported
+        yield compared("The same with 20 consumers", [60 * rate for rate in idle_rates(sides)])
 
 
 def lone_send(stage: Stage) -> Iterator[dict]:
@@ -182,4 +186,4 @@ def adding(_stage: Stage) -> Iterator[dict]:
         yield compared("`outbox_add`, many in a statement", in_one)
         together = (f"SELECT cardinality(acemq.outbox_add_many('orders', 'order.placed', headers => '{add.HEADERS}',"
                     f" payloads => array_fill(jsonb '{add.PAYLOAD}', '{{{MANY}}}')))")
-        yield compared("`outbox_add_many`", [per_message(sides[0], together, 1, MANY), in_one[1]])
+        yield compared("`outbox_add_many`", [per_message(side, together, 1, MANY) for side in sides])

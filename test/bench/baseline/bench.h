@@ -39,9 +39,10 @@ typedef struct Options
 	int listener;            /* the proxy's descriptor */
 	int count;
 	int window;
-	int body;   /* bytes */
-	int burst;  /* messages, or rows of a transaction, at once */
-	int gap_us; /* between two bursts */
+	int body;      /* bytes */
+	int burst;     /* messages, or rows of a transaction, at once */
+	int gap_us;    /* between two bursts */
+	int from_call; /* 1: a latency includes the transaction */
 	int timeout_s;
 } Options;
 
@@ -96,6 +97,7 @@ extern void database_run(PGconn *connection, const char *sql);
 extern void run_publish(void);
 extern void run_watch(void);
 extern void run_latency(void);
+extern void run_ages(void);
 extern void run_poller(void);
 extern void run_service(void);
 extern void run_array_service(void);

@@ -11,7 +11,7 @@
  *		         same application does without an outbox
  *
  * Messages go out in bursts: so many rows, so many publishes in a row.  The time
- * counts from the moment COMMIT has returned.
+ * counts from the moment COMMIT has returned, or with from_call from before BEGIN.
  *
  * May depend on: bench.h.
  */
@@ -173,10 +173,11 @@ publish_burst(Publisher *publisher, char *body, int first, int end)
 static void
 send_burst(Side side, PGconn *connection, Publisher *publisher, char *body, int first, int end)
 {
-	double began;
+	double began = now();
 
 	commit(connection, side == OUTBOX ? "add" : "write", first, end);
-	began = now();
+	if (!options.from_call)
+		began = now();
 	for (int n = first; n < end; n++)
 	{
 		times[n].side = side;
@@ -232,6 +233,8 @@ run_latency(void)
 	Publisher publisher;
 	char *body = malloc(options.body + 1);
 
+	if (turn > options.count / SIDES)
+		turn = options.count / SIDES;
 	memset(body, 'x', options.body);
 	body[0] = body[options.body - 1] = '"';
 	prepare(connection);

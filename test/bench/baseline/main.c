@@ -6,6 +6,7 @@
  *		publish    rate of a plain publisher with confirms
  *		watch      rate of the relay, resumed by this program
  *		latency    from commit to delivery, and from publish
+ *		ages       from the time in each body to its delivery
  *		poller     a relay written by hand, for the table hand_written
  *		service    a consumer that deduplicates, inserts, commits and acknowledges
  *		arrays     the same with one statement on arrays of ids and bodies
@@ -43,23 +44,15 @@ static const struct
 	const char **text;
 	int *number;
 } names[] = {
-    {"port", NULL, &options.port},
-    {"vhost", &options.vhost, NULL},
-    {"user", &options.user, NULL},
-    {"database", &options.database, NULL},
-    {"exchange", &options.exchange, NULL},
-    {"routing_key", &options.routing_key, NULL},
-    {"queue", &options.queue, NULL},
-    {"origin", &options.origin, NULL},
-    {"count", NULL, &options.count},
-    {"window", NULL, &options.window},
-    {"body", NULL, &options.body},
-    {"burst", NULL, &options.burst},
-    {"gap_us", NULL, &options.gap_us},
-    {"timeout_s", NULL, &options.timeout_s},
-    {"listener", NULL, &options.listener},
-    {"socket", &options.socket, NULL},
-    {"traceparent", &options.traceparent, NULL},
+    {"port", NULL, &options.port},           {"vhost", &options.vhost, NULL},
+    {"user", &options.user, NULL},           {"database", &options.database, NULL},
+    {"exchange", &options.exchange, NULL},   {"routing_key", &options.routing_key, NULL},
+    {"queue", &options.queue, NULL},         {"origin", &options.origin, NULL},
+    {"count", NULL, &options.count},         {"window", NULL, &options.window},
+    {"body", NULL, &options.body},           {"burst", NULL, &options.burst},
+    {"gap_us", NULL, &options.gap_us},       {"from_call", NULL, &options.from_call},
+    {"timeout_s", NULL, &options.timeout_s}, {"listener", NULL, &options.listener},
+    {"socket", &options.socket, NULL},       {"traceparent", &options.traceparent, NULL},
 };
 
 static const struct
@@ -67,8 +60,9 @@ static const struct
 	const char *name;
 	void (*run)(void);
 } programs[] = {
-    {"publish", run_publish}, {"watch", run_watch},     {"latency", run_latency}, {"poller", run_poller},
-    {"service", run_service}, {"trickle", run_trickle}, {"delay", run_delay},     {"arrays", run_array_service},
+    {"publish", run_publish}, {"watch", run_watch},          {"latency", run_latency},
+    {"poller", run_poller},   {"service", run_service},      {"trickle", run_trickle},
+    {"delay", run_delay},     {"arrays", run_array_service}, {"ages", run_ages},
 };
 
 #define LENGTH(array) (sizeof(array) / sizeof((array)[0]))
