@@ -94,7 +94,7 @@ access_close(void)
 static bool
 has_function(char *name)
 {
-	return OidIsValid(LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), 0, NULL, true));
+	return OidIsValid(LookupFuncName(list_make2(makeString(ACEMQ_SCHEMA), makeString(name)), -1, NULL, true));
 }
 
 /* acemq._extension_updated(old_objects text[]), which exists only during an update script. */
@@ -118,6 +118,8 @@ acemq_extension_updated(PG_FUNCTION_ARGS)
 	    PG_GETARG_DATUM(0));
 	if (has_function("_missing_program_grants"))
 		run_each("SELECT acemq._missing_program_grants()", PG_GETARG_DATUM(0));
+	if (has_function("_missing_backup_grants"))
+		run_each("SELECT acemq._missing_backup_grants($1)", PG_GETARG_DATUM(0));
 	creating_extension = true;
 	PG_RETURN_VOID();
 }

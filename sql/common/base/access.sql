@@ -45,7 +45,8 @@ AS $$
 
         ('stores', 'EXECUTE', 'idempotency_claim', '{
             idempotency_claim, idempotency_first_time, idempotency_confirm, idempotency_forget, idempotency_confirmed,
-            schema_register, schema_latest, schema_by_id, schema_versions, schema_check,
+            idempotency_begin, idempotency_finish,
+            schema_register, schema_register_as, schema_latest, schema_by_id, schema_versions, schema_check,
             avro_encode, avro_decode, avro_bundle, encrypt, decrypt, key_id,
             claim_check_put, claim_check_get, claim_check_delete, claim_check_encode, claim_check_decode,
             claim_check_key, partition, partitioned_routing_key, version}'),
@@ -53,7 +54,7 @@ AS $$
         ('operator', 'EXECUTE', 'relay_pause', '{
             relay_pause, relay_resume, worker_restart,
             outbox_cancel, outbox_sweep, outbox_release, outbox_release_all, outbox_discard, outbox_purge,
-            outbox_claim, outbox_mark_published, outbox_mark_failed,
+            outbox_resend, outbox_claim, outbox_mark_published, outbox_mark_failed,
             _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
             _relay_witnesses, _relay_witnesses_gone,
             _relay_holds, _relay_take_repeats, _relay_has_work, _relay_poll,
@@ -137,6 +138,26 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._missing_program_grants IS
     'internal: the GRANT statements that let the roles of an earlier acemq-relay run this one';
+
+-- pg_dump fails unless it can read every table.  So whoever could read all that it dumps gets the new
+-- ones, also if that is PUBLIC, or a role that has the sequences only as the database's owner.
+CREATE OR REPLACE FUNCTION acemq._missing_backup_grants(old_objects text[]) RETURNS SETOF text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH tables AS (
+        SELECT c.oid, relowner, relacl, c.tableoid || '/' || c.oid = ANY (old_objects) AS is_old
+        FROM acemq._privilege_sets() JOIN pg_class c ON relname = member
+        WHERE access = 'backup' AND relnamespace = 'acemq'::regnamespace AND relkind = 'r'),
+    readers AS (
+        SELECT grantee FROM tables, aclexplode(relacl)
+        WHERE is_old AND privilege_type = 'SELECT' AND grantee <> relowner
+        GROUP BY grantee HAVING count(DISTINCT oid) = (SELECT count(*) FROM tables WHERE is_old))
+    SELECT format('GRANT SELECT ON %s TO %s', oid::regclass,
+                  CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+    FROM tables, readers WHERE NOT is_old
+$$;
+COMMENT ON FUNCTION acemq._missing_backup_grants IS
+    'internal: the GRANT statements that let the readers of all old tables read the new ones';
 
 -- A restore of the plain SQL install with --no-acl recreates the functions with PostgreSQL's default, EXECUTE for
 -- PUBLIC.  Only the missing USAGE on the schema protects them then, so they are closed before that is granted.

@@ -36,16 +36,19 @@ BEGIN
     -- which a role with a grant on ALL TABLES has on the views too.
     FOR role IN
         WITH added (release, tables) AS (VALUES
-            (1, '{identity, outbox, outbox_id_seq, idempotency, schema_registry, schema_registry_seq, claim_check}'::name[]),
+            (1, '{identity, outbox, idempotency, schema_registry, schema_registry_seq, claim_check}'::name[]),
             (2, '{consumer, consumer_position, declaration, saga, saga_run}'),
             (3, '{schema_compatibility}'),
-            (5, '{former_queue, dead_letter, dead_letter_id_seq}'),
+            (5, '{former_queue, dead_letter}'),
             (6, '{former_consumer, deploy_claim}'))
         SELECT pg_get_userbyid(grantee)
         FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig), aclexplode(relacl)
         WHERE extname = 'acemq' AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)
-        GROUP BY grantee, extconfig
-        HAVING count(DISTINCT relname) < cardinality(extconfig) AND array_agg(DISTINCT relname ORDER BY relname) IN (
+          AND relkind = 'r' -- the database's owner needs no grant on the sequences
+        GROUP BY grantee
+        HAVING count(DISTINCT relname) < (SELECT count(*) FROM pg_extension, pg_class t
+                                          WHERE extname = 'acemq' AND t.oid = ANY (extconfig) AND t.relkind = 'r')
+           AND array_agg(DISTINCT relname ORDER BY relname) IN (
             SELECT ARRAY(SELECT unnest(tables) FROM added WHERE release <= last.release ORDER BY 1) FROM added last
             WHERE last.release > 1 OR NOT has_table_privilege(grantee, 'acemq.outbox', 'TRIGGER')
                OR has_table_privilege(grantee, 'acemq.outbox_pending', 'TRIGGER'))
