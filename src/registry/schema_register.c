@@ -33,6 +33,8 @@
 PG_FUNCTION_INFO_V1(acemq_schema_registry_seq_insert);
 PG_FUNCTION_INFO_V1(acemq_schema_registry_seq_truncate);
 PG_FUNCTION_INFO_V1(acemq_schema_register);
+PG_FUNCTION_INFO_V1(acemq_schema_lock);
+PG_FUNCTION_INFO_V1(acemq_schema_add_version);
 PG_FUNCTION_INFO_V1(acemq_schema_set_compatibility);
 PG_FUNCTION_INFO_V1(acemq_schema_import);
 
@@ -214,7 +216,7 @@ is_registered(const SchemaEntry *entry)
  * passed over.  The counter follows theirs, so that no id is handed out again even if they delete it.
  */
 static void
-add_row(const SchemaEntry *entry, int32 *reverted_version)
+add_row(const SchemaEntry *entry, int32 version, int32 *reverted_version)
 {
 	int32 last_id = schema_counter_lock();
 
@@ -223,24 +225,27 @@ add_row(const SchemaEntry *entry, int32 *reverted_version)
 		schema_check_round(round, entry);
 		schema_enforce_level(entry);
 		*reverted_version = schema_reverted_version(entry);
-		if (schema_insert(entry, schema_next_id(last_id), schema_next_version(entry->subject), GetCurrentTimestamp()))
+		if (schema_insert(entry, schema_next_id(last_id), version != 0 ? version : schema_next_version(entry->subject),
+		                  GetCurrentTimestamp()))
 			break;
 	}
 	if (schema_max_id() > last_id)
 		schema_counter_raise(schema_max_id());
 }
 
-static void
-register_new(const SchemaEntry *entry)
+/* Version 0 is the subject's next one. */
+static Datum
+register_new(const SchemaEntry *entry, int32 version)
 {
 	AsOwner save;
 	int32 reverted_version = 0;
+	Datum row;
 
 	PreventCommandIfReadOnly("acemq.schema_register() of a definition that is not registered yet");
 	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
 	store_table_check(&store_schema_registry, RowExclusiveLock);
 	SPI_connect();
-	add_row(entry, &reverted_version);
+	add_row(entry, version, &reverted_version);
 	SPI_finish();
 	as_owner_end(&save);
 	if (reverted_version != 0)
@@ -249,6 +254,10 @@ register_new(const SchemaEntry *entry)
 		                     text_to_cstring(entry->subject), reverted_version),
 		            "acemq.avro_encode() uses the latest version by default.",
 		            "If that is not intended, roll back, or register the wanted definition with a space appended.");
+	if (!schema_find_entry(entry, &row))
+		elog(ERROR, "a schema of subject \"%s\" is gone right after it was registered",
+		     text_to_cstring(entry->subject));
+	return row;
 }
 
 Datum
@@ -259,10 +268,30 @@ acemq_schema_register(PG_FUNCTION_ARGS)
 
 	if (schema_find_entry(&entry, &row))
 		PG_RETURN_DATUM(row);
-	register_new(&entry);
-	if (!schema_find_entry(&entry, &row))
-		elog(ERROR, "a schema of subject \"%s\" is gone right after it was registered", text_to_cstring(entry.subject));
-	PG_RETURN_DATUM(row);
+	PG_RETURN_DATUM(register_new(&entry, 0));
+}
+
+Datum
+acemq_schema_lock(PG_FUNCTION_ARGS)
+{
+	AsOwner save;
+	int32 last_id;
+
+	PreventCommandIfReadOnly("acemq.schema_register_as() of a version that is not registered yet");
+	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
+	SPI_connect();
+	last_id = schema_counter_lock();
+	SPI_finish();
+	as_owner_end(&save);
+	PG_RETURN_INT32(last_id);
+}
+
+Datum
+acemq_schema_add_version(PG_FUNCTION_ARGS)
+{
+	SchemaEntry entry = schema_entry_args(fcinfo, 0);
+
+	PG_RETURN_INT32(schema_row_int(register_new(&entry, PG_GETARG_INT32(3)), SCHEMA_ID));
 }
 
 /* Takes the counter's row, so that a concurrent registration either commits first or sees the level. */

@@ -2,8 +2,8 @@
 
 BEGIN;
 SELECT acemq.deploy_begin('shop');
-SELECT id FROM acemq.schema_register('order.placed', 'json-schema',
-                                     '{"type": "object", "required": ["id", "customer", "total", "currency"]}');
+SELECT id FROM acemq.schema_register_as('order.placed', 1, 'json-schema',
+    '{"type": "object", "required": ["id", "customer", "total", "currency"]}');
 SELECT acemq.declare_exchange('shop');
 
 SELECT acemq.declare_queue('billing');

@@ -47,6 +47,17 @@ CREATE OR REPLACE FUNCTION acemq.schema_register(subject text, format text, defi
 COMMENT ON FUNCTION acemq.schema_register(text, text, text) IS
     'registers a definition under a subject, unless it is there already, and returns its row';
 
+CREATE OR REPLACE FUNCTION acemq._schema_lock(OUT counter integer)
+    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_schema_lock';
+COMMENT ON FUNCTION acemq._schema_lock IS
+    'internal: keeps other transactions from registering, and returns the last id';
+
+CREATE OR REPLACE FUNCTION acemq._schema_add_version(
+    subject text, format text, definition text, version integer) RETURNS integer
+    LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_schema_add_version';
+COMMENT ON FUNCTION acemq._schema_add_version IS
+    'internal: adds a version that schema_register_as() has checked, and returns its id';
+
 -- acemq.schema_latest: the definition with the subject's highest version, and of several the one with the highest id.
 --
 --   AQ001   the subject has none

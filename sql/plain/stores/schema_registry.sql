@@ -70,12 +70,7 @@ END $$;
 COMMENT ON FUNCTION acemq._schema_warn_if_reverted IS
     'internal: warns if a new Avro version is an older one in another layout';
 
--- The lock on the counter makes ids follow the order of commits.  Another round is needed if somebody writes without it.
-CREATE OR REPLACE FUNCTION acemq._schema_add(entry acemq.schema_registry, OUT stored acemq.schema_registry) LANGUAGE plpgsql AS $$
-DECLARE
-    counter integer;
-    next_id bigint;
-    next_version bigint;
+CREATE OR REPLACE FUNCTION acemq._schema_lock(OUT counter integer) LANGUAGE plpgsql AS $$
 BEGIN
     -- A schema-only dump brings no counter.
     INSERT INTO acemq.schema_registry_seq SELECT 1, 0 WHERE NOT EXISTS (TABLE acemq.schema_registry) ON CONFLICT DO NOTHING;
@@ -84,6 +79,17 @@ BEGIN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'table "acemq.schema_registry_seq" has no row',
             HINT = 'Run INSERT INTO acemq.schema_registry_seq SELECT 1, coalesce(max(id), 0) FROM acemq.schema_registry.';
     END IF;
+END $$;
+COMMENT ON FUNCTION acemq._schema_lock IS
+    'internal: keeps other transactions from registering, and returns the last id';
+
+-- The lock on the counter makes ids follow the order of commits.  Another round is needed if somebody writes without it.
+CREATE OR REPLACE FUNCTION acemq._schema_add(entry acemq.schema_registry, OUT stored acemq.schema_registry) LANGUAGE plpgsql AS $$
+DECLARE
+    counter constant integer := acemq._schema_lock();
+    next_id bigint;
+    next_version bigint;
+BEGIN
     FOR round IN 1 .. 6 LOOP
         SELECT * INTO stored FROM acemq.schema_registry WHERE id BETWEEN entry.id AND entry.id ORDER BY id;
         IF NOT FOUND THEN
@@ -128,6 +134,19 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq.schema_register(text, text, text) IS
     'registers a definition under a subject, unless it is there already, and returns its row';
+
+CREATE OR REPLACE FUNCTION acemq._schema_add_version(
+    subject text, format text, definition text, version integer) RETURNS integer
+    LANGUAGE plpgsql STRICT
+AS $$
+DECLARE
+    entry acemq.schema_registry := acemq._schema_entry(subject, format, definition);
+BEGIN
+    entry.schema_version := version;
+    RETURN (acemq._schema_add(entry)).id;
+END $$;
+COMMENT ON FUNCTION acemq._schema_add_version IS
+    'internal: adds a version that schema_register_as() has checked, and returns its id';
 
 CREATE OR REPLACE FUNCTION acemq.schema_import(id integer, subject text, format text, definition text,
                                     version integer DEFAULT NULL, registered_at timestamptz DEFAULT NULL)

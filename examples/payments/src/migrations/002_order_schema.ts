@@ -1,4 +1,4 @@
-// Each version of the schema gets a migration, so that it has the same number in every database.
+// A registered version never changes, so each new one gets a migration.
 
 import { type Kysely, sql } from "kysely";
 
@@ -14,5 +14,5 @@ const schema = JSON.stringify({
 });
 
 export async function up(db: Kysely<unknown>): Promise<void> {
-  await sql`SELECT acemq.schema_register('order', 'json-schema', ${schema})`.execute(db);
+  await sql`SELECT acemq.schema_register_as('order', 1, 'json-schema', ${schema})`.execute(db);
 }

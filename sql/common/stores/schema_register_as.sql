@@ -1,0 +1,131 @@
+-- Registering a schema under the version that its file states.
+
+-- By bytes, because the database's encoding may not have the character.
+CREATE OR REPLACE FUNCTION acemq._without_byte_order_mark(file text) RETURNS text
+    LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    bytes constant bytea := convert_to(file, 'UTF8');
+BEGIN
+    IF substr(bytes, 1, 3) = decode('efbbbf', 'hex') THEN
+        RETURN convert_from(substr(bytes, 4), 'UTF8');
+    END IF;
+    RETURN file;
+END $$;
+COMMENT ON FUNCTION acemq._without_byte_order_mark IS
+    'internal: a text without a leading byte order mark';
+
+CREATE OR REPLACE FUNCTION acemq._file_content(file text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    string_or_space constant text := E'("([^"\\\\]|\\\\.)*")|[ \t\r\n]+';
+BEGIN
+    file := acemq._without_byte_order_mark(file);
+    PERFORM file::json;
+    BEGIN
+        RETURN jsonb_build_object('json', file::jsonb);
+    EXCEPTION WHEN data_exception OR feature_not_supported THEN
+        -- jsonb refuses some valid JSON, such as a pattern with the character U+0000.
+        RETURN jsonb_build_object('tokens', regexp_replace(file, string_or_space, E'\\1', 'g'));
+    END;
+EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+    RETURN to_jsonb(rtrim(regexp_replace(file, E'\r+\n|\r', E'\n', 'g'), E'\n'));
+END $$;
+COMMENT ON FUNCTION acemq._file_content IS
+    'internal: a value that is equal for all ways in which a definition can be saved';
+
+CREATE OR REPLACE FUNCTION acemq._require_json_definition(definition text) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    mistake text;
+    context text;
+BEGIN
+    PERFORM definition::json;
+EXCEPTION WHEN data_exception THEN
+    GET STACKED DIAGNOSTICS mistake = PG_EXCEPTION_DETAIL, context = PG_EXCEPTION_CONTEXT;
+    RAISE invalid_text_representation USING
+        MESSAGE = format('argument "definition" is not valid JSON (%s)', split_part(context, E'\n', 1)),
+        DETAIL = mistake,
+        HINT = 'Correct the file.  JSON has no trailing commas, comments or Markdown fences.';
+END $$;
+COMMENT ON FUNCTION acemq._require_json_definition IS
+    'internal: refuses a definition that is not JSON, with the line of the mistake';
+
+-- A library can give one version to two rows, and schema_register can give one file two versions.
+-- So a row that agrees in both is preferred to one that conflicts.
+CREATE OR REPLACE FUNCTION acemq._id_of_version(subject text, version integer, definition text)
+    RETURNS integer LANGUAGE plpgsql
+AS $$
+DECLARE
+    content constant jsonb := acemq._file_content(definition);
+    id integer;
+    known record;
+BEGIN
+    SELECT max(v.id) INTO id FROM acemq.schema_versions($1) v
+    WHERE v.schema_version = version AND acemq._file_content(v.definition) = content;
+    IF id IS NOT NULL THEN
+        RETURN id;
+    END IF;
+
+    -- The first aggregate finds a row that was committed between the two statements.
+    SELECT max(v.id) FILTER (WHERE is_same AND number = version) AS id,
+           max(number) FILTER (WHERE is_same) AS version,
+           bool_or(number = version) AS is_taken, max(number)::bigint AS latest
+    INTO known
+    FROM (SELECT s.id, s.schema_version, acemq._file_content(s.definition) = content
+          FROM acemq.schema_versions($1) s OFFSET 0) AS v (id, number, is_same);
+    IF known.id IS NOT NULL THEN
+        RETURN known.id;
+    ELSIF known.version IS NOT NULL THEN
+        RAISE unique_violation USING
+            MESSAGE = format('this definition is already version %s of subject "%s"',
+                             known.version, subject),
+            HINT = format('Write version %s, here and where you send the messages.', known.version);
+    ELSIF known.is_taken THEN
+        RAISE unique_violation USING
+            MESSAGE = format('version %s of subject "%s" has another definition', version, subject),
+            HINT = format('A version never changes.  Write version %s, here and where you send '
+                          'the messages.', known.latest + 1);
+    ELSIF version < known.latest THEN
+        PERFORM acemq._refuse(
+            '22023', 'version',
+            format('must be above %s, the latest version of subject "%s"', known.latest, subject),
+            format('Write version %s, or register the versions in ascending order.', known.latest + 1));
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._id_of_version IS
+    'internal: the id of a definition under a version, or null if it may be added; refuses a conflict';
+
+CREATE OR REPLACE FUNCTION acemq.schema_register_as(
+    subject text, version integer, format text, definition text)
+    RETURNS acemq.schema_registry
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE
+    id integer;
+BEGIN
+    IF octet_length(definition) > 16 * 1024 * 1024 THEN
+        PERFORM acemq._refuse('54000', 'definition', 'is larger than 16 MB',
+                              'Register parts of at most 16 MB.');
+    END IF;
+    definition := acemq._without_byte_order_mark(definition);
+    PERFORM acemq._require_text('subject', subject, 255), acemq._require('version', version),
+            acemq._require_at_least('version', version, 1), acemq._require_text('format', format, 32),
+            acemq._require_text('definition', rtrim(definition, E'\r\n'));
+    IF translate(lower(format COLLATE "C"), '-_ ', '') = 'jsonschema' THEN
+        PERFORM acemq._require_json_definition(definition);
+    END IF;
+
+    -- A known version needs no lock, so that call waits for nobody, and works on a standby.
+    id := acemq._id_of_version(subject, version, definition);
+    IF id IS NULL THEN
+        PERFORM acemq._schema_lock();
+        id := coalesce(acemq._id_of_version(subject, version, definition),
+                       acemq._schema_add_version(subject, format, definition, version));
+    END IF;
+    RETURN acemq.schema_by_id(id);
+END $$;
+COMMENT ON FUNCTION acemq.schema_register_as(text, integer, text, text) IS
+    'registers a definition under a given version, unless it is there already, and returns its row';

@@ -1,0 +1,86 @@
+"""schema_register_as: a file has the version that it states, however it was saved."""
+
+import concurrent.futures
+import itertools
+import json
+import random
+
+import psycopg2
+import pytest
+
+from cluster import fetch
+from consuming import await_lock_wait, call
+
+pytestmark = pytest.mark.both_installs
+
+REGISTER = "SELECT id, schema_version, definition FROM acemq.schema_register_as(%s, %s, %s, %s)"
+
+
+def refusal(db, *arguments):
+    with pytest.raises(psycopg2.Error) as raised:
+        db.sql(REGISTER, arguments)
+    assert raised.value.diag.message_hint
+    return raised.value
+
+
+def layouts(title):
+    return [json.dumps({"type": "object", "title": title}, **options)
+            for options in ({}, {"indent": 2}, {"indent": "\t"}, {"separators": (",", ":")})]
+
+
+FILES = {"json": ("json-schema", [*layouts('é "a b" \\'), '{"title": "é \\"a b\\" \\\\", "type": "object"}']),
+         "beyond jsonb": ("json-schema", layouts('\\" a b\0 \ud800\\')),
+         "comments": ("avro", ['// a b\n"int"']),
+         "protobuf": ("protobuf", ['syntax = "proto3";\n\nmessage M {\n  a b = 1;\n}'])}
+
+
+@pytest.mark.parametrize("subject", FILES)
+def test_every_way_to_save_a_file_is_one_version(module_db, subject):
+    kind, texts = FILES[subject]
+    saved = [mark + (text + end).replace("\n", line_end) for text, mark, end, line_end
+             in itertools.product(texts, ["", "\ufeff"], ["", "\n", "\n\n"], ["\n", "\r\n", "\r"])]
+    random.Random(0).shuffle(saved)
+    (row,) = module_db.sql(REGISTER, (subject, 2, kind, "\ufeff" + texts[0]))
+    assert row[1:] == (2, texts[0])
+    for text in saved:
+        assert module_db.sql(REGISTER, (subject, 2, kind, text)) == [row]
+        assert "Write version 2" in str(refusal(module_db, subject, 3, kind, text))
+        assert "Write version 3" in str(refusal(module_db, subject, 2, kind, text.replace("a b", "ab")))
+
+
+def test_a_file_that_was_registered_twice_has_both_versions(module_db):
+    for text in "{}", "\ufeff{}\n":
+        call(module_db, "schema_register", "twice", "json-schema", text)
+    reader = module_db.connect(autocommit=True, options="-c default_transaction_read_only=on")
+    assert [fetch(reader, REGISTER, ("twice", n, "json-schema", "{ }"))[0][1] for n in (1, 2)] == [1, 2]
+
+
+def test_bad_input_is_refused_and_takes_no_number(module_db):
+    good = dict(subject="bad", version=1, format="JSON-Schema", definition="{}")
+    for argument, value, state, words in [
+            *((name, None, "22004", "") for name in good), ("version", 0, "22023", ""),
+            ("subject", "s" * 256, "22001", ""), ("definition", "\ufeff\r\n", "22023", "empty"),
+            ("definition", " " * 2 ** 24 + "1", "54000", ""), ("definition", '{\n"a": 1,\n}', "22P02", "line 3"),
+            ("definition", "```json\n{}\n```", "22P02", "line 1"), ("definition", "{\n// a\n}", "22P02", "line 2")]:
+        error = refusal(module_db, *(good | {argument: value}).values())
+        assert error.pgcode == state and f'"{argument}"' in str(error) and words in error.diag.message_primary
+    assert module_db.sql("SELECT FROM acemq.schema_versions('bad')") == []
+
+
+def test_a_compatibility_level_holds_across_a_gap(module_db):
+    module_db.sql(REGISTER, ("level", 1, "avro", '"long"'))
+    module_db.sql("INSERT INTO acemq.schema_compatibility VALUES ('level', 'backward')")
+    assert refusal(module_db, "level", 5, "avro", '"int"').pgcode == ("0A000" if module_db.is_plain else "AQ009")
+
+
+@pytest.mark.parametrize("version, text, state", [(2, "a\n", None), (2, "b", "23505"), (3, "a", "23505"),
+                                                  (1, "b", "22023")])
+def test_the_second_of_two_deploys_sees_the_first(module_db, version, text, state):
+    subject = f"race {version} {text}"
+    first, second = module_db.connect(), module_db.connect(autocommit=True, application_name="second")
+    rows = fetch(first, REGISTER, (subject, 2, "text", "a"))
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(fetch, second, REGISTER, (subject, version, "text", text))
+        await_lock_wait(module_db, "second")
+        first.commit()
+        assert waiting.exception().pgcode == state if state else waiting.result() == rows
