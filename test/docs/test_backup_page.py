@@ -14,7 +14,7 @@ import managed
 import processes
 from checks import await_until
 from cluster import Cluster
-from consuming import WAIT, await_consumer, await_effects, call, handler, publish_all
+from consuming import WAIT, await_consumer, await_effects, call, consumer, handler, publish_all, role
 from pages import TOP, program, text_of
 from psql import Psql
 
@@ -254,6 +254,34 @@ def test_a_schema_id_or_claim_check_never_means_something_else(db, relay_setting
                 assert await_effects(copy, 1)[0]["payload"] == 7
             else:
                 await_consumer(copy, parked=1)
+
+
+@pytest.mark.both_installs
+def test_a_restored_receiver_gets_every_entry_once_and_no_other_subscriber_any_twice(db, relay_settings):
+    """The step is taken twice, and its period begins before the backup."""
+    sent = []
+
+    def send():
+        for key in ["entry.booked", "note", "entry.voided"] * 10:
+            sent.append((call(sender, "outbox_add", "entries", key, "{}"), key))
+        call(sender, "outbox_sweep", "1 min")
+        return sorted(message for message in sent if message[1] != "note")
+
+    db.vhost.declare("ledger", "entries", "entry.*")
+    db.vhost.declare("audit", "entries")
+    call(db, "consumer_define", "ledger", "ledger", handler(db))
+    with managed.relaying_database(db.cluster, db.name + "_sender", db.vhost, outbox_retention="1d") as sender:
+        await_effects(db, len(send()))
+        with old_backup(db) as copy:
+            await_effects(db, len(send()))
+            pause(db, ["ledger"])
+            entries = send()
+            with resumed(copy, db, relay_settings), role(sender, "topology", "operator") as on_call:
+                assert "Get the lost messages again" in runbook()[-1][0]
+                follow(sender, f"SET ROLE {on_call}", *[program(PAGE.name, "sql", "outbox_resend")] * 2)
+                await_until(lambda: (consumer(copy, "ledger")["duplicates"] or 0) >= 2 * len(entries) - 20, WAIT)
+                assert sorted((e["id"], e["routing_key"]) for e in await_effects(copy, len(entries))) == entries
+    assert [(m.properties.message_id, m.routing_key) for m in db.vhost.drain("audit")] == sent
 
 
 @pytest.mark.both_installs

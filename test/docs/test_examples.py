@@ -28,6 +28,9 @@ BEFORE = {"from-a-library": LIBRARY_TABLES}
 # That page is about a test database, which does not send.
 NOT_SENDING = "tenants"
 
+# These pages send kept messages again.
+KEEPING = ("backups", "idempotency")
+
 
 def move_the_rows_of_go(page, database):
     """With the statement for Python, changed as the page says."""
@@ -95,6 +98,8 @@ def check_sent(database):
 def read_with_extension(page, cluster, vhost, settings):
     makes_it = any(creates_extension(block) for block in blocks(page))
     given = {} if makes_it or page.stem == NOT_SENDING else settings
+    if page.stem in KEEPING:
+        given = {**given, "acemq.outbox_retention": "1d"}
     with left_as_it_was(cluster), cluster.database("docs_page", given, () if makes_it else ("acemq",)) as database:
         if page.stem in BEFORE:
             database.sql(BEFORE[page.stem])
@@ -107,6 +112,8 @@ def read_with_plain_install(page, cluster, vhost):
     with owners_database(cluster) as (database, session), contextlib.ExitStack() as serving:
         if page.stem in BEFORE:
             cluster.sql(BEFORE[page.stem], dbname=database.name, user=OWNER)
+        if page.stem in KEEPING:
+            database.sql("UPDATE acemq.settings SET outbox_retention = '1d'")
         if page.stem != NOT_SENDING:
             serving.enter_context(Relay(database, vhost, PGUSER=OWNER))
             database.await_state("idle", timeout=60)

@@ -73,7 +73,7 @@ def test_every_optional_argument_is_explained(module_db):
 def extension(cluster, vhost, relay_settings):
     """A session in a database that sends, and the function that ends the sending as testing.md says."""
     keys = cluster.secret_file("keys", key_file_of(TOP / "docs/how-to/encryption.md"))
-    settings = {**relay_settings(vhost), "acemq.key_file": keys}
+    settings = {**relay_settings(vhost), "acemq.key_file": keys, "acemq.outbox_retention": "1d"}
     with left_as_it_was(cluster), cluster.database("examples", settings) as database:
         with contextlib.closing(Psql(database)) as session:
             def stop_sending():
@@ -88,6 +88,8 @@ def extension(cluster, vhost, relay_settings):
 def plain(cluster, vhost, _):
     """The same, as an owner who is no superuser."""
     with owners_database(cluster) as (database, session), Relay(database, vhost, PGUSER=OWNER) as relay:
+        database.sql("UPDATE acemq.settings SET outbox_retention = '1d'")
+
         def stop_sending():
             relay.stop()
             database.sql("DELETE FROM acemq.relays")

@@ -74,8 +74,10 @@ remove_rows(const int64 *ids, int count)
 {
 	static SavedPlan delete_rows = {
 	    "DELETE FROM acemq.outbox WHERE id OPERATOR(pg_catalog.=) ANY ($1)", 1, {INT8ARRAYOID}};
+	/* A row that store_requeue_due() has moved gets its due time back, by which outbox_resend() orders it. */
 	static SavedPlan mark_rows = {
 	    "UPDATE acemq.outbox SET published_at = pg_catalog.clock_timestamp(), next_attempt_at = NULL,"
+	    " not_before = COALESCE(not_before, CASE WHEN attempts OPERATOR(pg_catalog.=) 0 THEN next_attempt_at END),"
 	    " attempts = pg_catalog.abs(attempts)"
 	    " WHERE id OPERATOR(pg_catalog.=) ANY ($1) AND published_at IS NULL",
 	    1,

@@ -4,10 +4,7 @@
 CREATE OR REPLACE FUNCTION acemq._topic_matches(pattern text, routing_key text) RETURNS boolean
     LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT concat(nullif(routing_key, '') || '.') COLLATE "C" ~ concat('^', string_agg(
-               CASE word WHEN '*' THEN '[^.]*[.]' WHEN '#' THEN '([^.]*[.])*'
-                         ELSE regexp_replace(word COLLATE "C", '[!-/;-@[-^{-~]', E'\\\\\\&', 'g') || '[.]' END, '' ORDER BY n), '$')
-    FROM string_to_table(pattern, '.') WITH ORDINALITY AS words (word, n)
+    SELECT concat(nullif(routing_key, '') || '.') COLLATE "C" ~ acemq._topic_regex(pattern)
 $$;
 COMMENT ON FUNCTION acemq._topic_matches IS 'internal: whether a binding of a topic exchange matches a routing key';
 

@@ -44,3 +44,7 @@ COMMENT ON FUNCTION acemq._check_stored_headers IS 'internal: raises an error if
 CREATE OR REPLACE FUNCTION acemq._rung_for(due_at timestamptz, at timestamptz) RETURNS text
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_rung_for';
 COMMENT ON FUNCTION acemq._rung_for IS 'internal: the queue of the ladder in which a message waits next';
+
+CREATE OR REPLACE FUNCTION acemq._worker_sends() RETURNS boolean
+    LANGUAGE sql STABLE AS $$ SELECT current_setting('acemq.relay')::boolean $$;
+COMMENT ON FUNCTION acemq._worker_sends IS 'internal: whether the relay in the server is turned on';

@@ -55,3 +55,7 @@ CREATE OR REPLACE FUNCTION acemq._rung_for(due_at timestamptz, at timestamptz) R
     WHERE due_at >= at + wait::interval OR wait = '1s' LIMIT 1
 $$;
 COMMENT ON FUNCTION acemq._rung_for IS 'internal: the queue of the ladder in which a message waits next';
+
+CREATE OR REPLACE FUNCTION acemq._worker_sends() RETURNS boolean
+    LANGUAGE sql STABLE AS $$ SELECT false $$;
+COMMENT ON FUNCTION acemq._worker_sends IS 'internal: whether the relay in the server is turned on';
