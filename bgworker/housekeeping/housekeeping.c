@@ -183,6 +183,7 @@ purge(void *arg)
 	Oid table = OidIsValid(schema) ? get_relname_relid("idempotency", schema) : InvalidOid;
 	Oid expiry;
 
+	retention_look_for_results();
 	if (!OidIsValid(table) || !ConditionalLockRelationOid(table, RowExclusiveLock) ||
 	    get_relname_relid("idempotency", schema) != table)
 		return;

@@ -4,12 +4,13 @@
  *
  * sql/common/relay/retention.sql does the deleting, for acemq-relay too.  While it has
  * more to do, it gets a fifth of the worker's time.  With the default settings
- * it is never called.
+ * it is called only if idempotency keys have results.
  */
 #include "retention.h"
 
 #include "config/guc.h"
 #include "consumer/consumer_table.h"
+#include "idempotency/results.h"
 #include "process/db.h"
 #include "shmem/shmem.h"
 
@@ -30,11 +31,19 @@ typedef struct Progress
 
 static Progress committed;
 static TimestampTz next_at;
+static bool has_results;
+
+void
+retention_look_for_results(void)
+{
+	has_results = results_may_exist();
+}
 
 static bool
 keeps_everything(void)
 {
-	return acemq_saga_retention < 0 && acemq_dead_letter_retention < 0 && acemq_claim_check_retention < 0;
+	return acemq_saga_retention < 0 && acemq_dead_letter_retention < 0 && acemq_claim_check_retention < 0 &&
+	       !has_results;
 }
 
 TimestampTz

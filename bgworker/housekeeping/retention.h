@@ -12,6 +12,9 @@
 /* Delete one batch of each kind, if it is time. */
 extern void retention_step(void);
 
+/* Note whether idempotency keys have results, which must be purged too.  Call it in a transaction. */
+extern void retention_look_for_results(void);
+
 /* DT_NOEND while everything is kept. */
 extern TimestampTz retention_next_deadline(void);
 

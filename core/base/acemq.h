@@ -64,6 +64,7 @@
 #define ERRCODE_ACEMQ_SCHEMA_REFUSED      MAKE_SQLSTATE('A', 'Q', '0', '0', '9')
 #define ERRCODE_ACEMQ_UNDECRYPTABLE       MAKE_SQLSTATE('A', 'Q', '0', '1', '0')
 #define ERRCODE_ACEMQ_KEY_FILE            MAKE_SQLSTATE('A', 'Q', '0', '1', '1')
+#define ERRCODE_ACEMQ_OTHER_REQUEST       MAKE_SQLSTATE('A', 'Q', '0', '1', '2')
 #define ERRCODE_ACEMQ_REJECT              MAKE_SQLSTATE('A', 'Q', '1', '0', '0')
 
 #endif /* ACEMQ_H */

@@ -11,25 +11,32 @@
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "db/store_table.h"
+#include "results.h"
 
+#include "access/htup_details.h"
 #include "catalog/pg_enum.h"
 #include "catalog/pg_type.h"
+#include "funcapi.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(acemq_idempotency_claim);
 PG_FUNCTION_INFO_V1(acemq_idempotency_first_time);
 PG_FUNCTION_INFO_V1(acemq_idempotency_confirm);
+PG_FUNCTION_INFO_V1(acemq_idempotency_begin);
+PG_FUNCTION_INFO_V1(acemq_idempotency_finish);
 PG_FUNCTION_INFO_V1(acemq_idempotency_forget);
 PG_FUNCTION_INFO_V1(acemq_idempotency_confirmed);
 PG_FUNCTION_INFO_V1(acemq_idempotency_purge);
 
-#define MIN_SPAN_MS 1
+#define MIN_SPAN_MS      1
+#define MAX_RESULT_BYTES (1024 * 1024)
 
 static text *
 idempotency_key_arg(FunctionCallInfo fcinfo)
@@ -106,18 +113,19 @@ static const char *const labels[] = {[CLAIMED] = "claimed", [DUPLICATE] = "dupli
  * follows has ended.
  */
 static bool
-try_to_claim(IdempotencyTable *table, text *key, IdempotencyLook found, TimeOffset lease, text *owner)
+try_to_claim(IdempotencyTable *table, text *key, IdempotencyLook found, TimeOffset lease, text *owner, TimestampTz *at)
 {
 	TimestampTz now = GetCurrentTimestamp();
 	IdempotencyRow row = {IDEMPOTENCY_CLAIMED, owner, now, now + lease};
 
+	*at = now;
 	if (found == LOOK_NOTHING)
 		return idempotency_insert(table, key, &row) == WRITE_DONE;
 	return idempotency_replace(table, key, &row, false) == WRITE_DONE;
 }
 
 static Claim
-claim(text *key, TimeOffset lease, text *owner)
+claim(text *key, TimeOffset lease, text *owner, TimestampTz *at)
 {
 	IdempotencyTable table;
 	IdempotencyLook found;
@@ -127,7 +135,7 @@ claim(text *key, TimeOffset lease, text *owner)
 	found = idempotency_look(&table, key, GetCurrentTimestamp(), NULL);
 	if (found == LOOK_NOTHING || found == LOOK_EXPIRED)
 	{
-		if (try_to_claim(&table, key, found, lease, owner))
+		if (try_to_claim(&table, key, found, lease, owner, at))
 			answer = CLAIMED;
 		else
 			found = idempotency_look(&table, key, GetCurrentTimestamp(), NULL);
@@ -144,14 +152,15 @@ claim_for_call(FunctionCallInfo fcinfo, const char *function)
 	text *key = idempotency_key_arg(fcinfo);
 	TimeOffset lease = idempotency_lease_arg(fcinfo, 1);
 	text *owner = idempotency_owner_arg(fcinfo, 2);
+	TimestampTz at;
 
 	PreventCommandIfReadOnly(function);
-	return claim(key, lease, owner);
+	return claim(key, lease, owner, &at);
 }
 
-/* Looked up by name, because CREATE TYPE gave out the OIDs. */
+/* Looked up by name, because CREATE TYPE gave out the OIDs.  Without `type`, it is the function's result type. */
 static Oid
-label_oid(FunctionCallInfo fcinfo, Claim answer)
+label_oid(FunctionCallInfo fcinfo, Oid type, Claim answer)
 {
 	Oid *oids = fcinfo->flinfo->fn_extra;
 
@@ -159,9 +168,10 @@ label_oid(FunctionCallInfo fcinfo, Claim answer)
 		fcinfo->flinfo->fn_extra = oids =
 		    MemoryContextAllocZero(fcinfo->flinfo->fn_mcxt, sizeof(Oid) * lengthof(labels));
 	if (!OidIsValid(oids[answer]))
-		oids[answer] = GetSysCacheOid2(ENUMTYPOIDNAME, Anum_pg_enum_oid,
-		                               ObjectIdGetDatum(get_func_rettype(fcinfo->flinfo->fn_oid)),
-		                               CStringGetDatum(labels[answer]));
+		oids[answer] =
+		    GetSysCacheOid2(ENUMTYPOIDNAME, Anum_pg_enum_oid,
+		                    ObjectIdGetDatum(OidIsValid(type) ? type : get_func_rettype(fcinfo->flinfo->fn_oid)),
+		                    CStringGetDatum(labels[answer]));
 	if (!OidIsValid(oids[answer]))
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
 		                errmsg("type \"acemq.claim\" has no value \"%s\"", labels[answer])));
@@ -171,7 +181,7 @@ label_oid(FunctionCallInfo fcinfo, Claim answer)
 Datum
 acemq_idempotency_claim(PG_FUNCTION_ARGS)
 {
-	PG_RETURN_OID(label_oid(fcinfo, claim_for_call(fcinfo, "acemq.idempotency_claim()")));
+	PG_RETURN_OID(label_oid(fcinfo, InvalidOid, claim_for_call(fcinfo, "acemq.idempotency_claim()")));
 }
 
 Datum
@@ -179,6 +189,62 @@ acemq_idempotency_first_time(PG_FUNCTION_ARGS)
 {
 	PG_RETURN_BOOL(claim_for_call(fcinfo, "acemq.idempotency_first_time()") == CLAIMED);
 }
+
+/* The key may have changed since the claim, so the key and its result are read at one snapshot. */
+static Claim
+answer_repeat(text *key, const text *request, text **result)
+{
+	IdempotencyState state;
+
+	PushActiveSnapshot(GetLatestSnapshot());
+	state = idempotency_state(key);
+	if (state.in_force)
+		*result = results_get(key, state.recorded_at, request);
+	PopActiveSnapshot();
+	return state.in_force && state.is_confirmed ? DUPLICATE : IN_PROGRESS;
+}
+
+static Datum
+claim_and_result(FunctionCallInfo fcinfo, Claim answer, const text *result)
+{
+	Datum values[2];
+	bool nulls[] = {false, result == NULL};
+	TupleDesc columns;
+
+	(void) get_call_result_type(fcinfo, NULL, &columns);
+	values[0] = ObjectIdGetDatum(label_oid(fcinfo, TupleDescAttr(columns, 0)->atttypid, answer));
+	values[1] = PointerGetDatum(result);
+	return HeapTupleGetDatum(heap_form_tuple(columns, values, nulls));
+}
+
+Datum
+acemq_idempotency_begin(PG_FUNCTION_ARGS)
+{
+	text *key = idempotency_key_arg(fcinfo);
+	TimeOffset lease = idempotency_lease_arg(fcinfo, 2);
+	text *owner = idempotency_owner_arg(fcinfo, 3);
+	text *result = NULL;
+	TimestampTz at = 0;
+	Claim answer;
+
+	if (PG_ARGISNULL(1))
+		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("argument \"request\" must not be null"),
+		                errhint("Pass the request, or an empty text to compare nothing.")));
+	PreventCommandIfReadOnly("acemq.idempotency_begin()");
+	answer = claim(key, lease, owner, &at);
+	if (answer == CLAIMED)
+		results_begin(key, at, PG_GETARG_TEXT_PP(1), owner);
+	else
+		answer = answer_repeat(key, PG_GETARG_TEXT_PP(1), &result);
+	PG_RETURN_DATUM(claim_and_result(fcinfo, answer, result));
+}
+
+/* What a confirmation has replaced, and when. */
+typedef struct Replaced
+{
+	IdempotencyState state;
+	TimestampTz at;
+} Replaced;
 
 /* Work that is done stays done: unlike a claim, this has to wait until it can be written. */
 static void
@@ -193,10 +259,10 @@ wait_for(IdempotencyTable *table, IdempotencyBusy *busy)
 /*
  * Whoever holds the claim: the work is done, so nobody must do it again.  The
  * version that is replaced is the one that was looked at, else it is looked at
- * again.  Returns whether that was the owner's claim.
+ * again.  Returns whether that was the owner's claim.  `replaced` may be NULL.
  */
 static bool
-confirm(IdempotencyTable *table, text *key, TimeOffset retention, text *owner)
+confirm(IdempotencyTable *table, text *key, TimeOffset retention, text *owner, Replaced *replaced)
 {
 	for (;;)
 	{
@@ -219,6 +285,8 @@ confirm(IdempotencyTable *table, text *key, TimeOffset retention, text *owner)
 		{
 			held = idempotency_row_is_claim_of(table, owner);
 			written = idempotency_replace(table, key, &row, true);
+			if (replaced != NULL && written == WRITE_DONE)
+				*replaced = (Replaced){idempotency_row_state(table, now), now};
 		}
 		if (written != WRITE_LOST)
 			return held && written == WRITE_DONE;
@@ -236,8 +304,31 @@ acemq_idempotency_confirm(PG_FUNCTION_ARGS)
 
 	PreventCommandIfReadOnly("acemq.idempotency_confirm()");
 	idempotency_open(&table, RowExclusiveLock);
-	held = confirm(&table, key, retention, owner);
+	held = confirm(&table, key, retention, owner, NULL);
 	idempotency_close(&table);
+	PG_RETURN_BOOL(held);
+}
+
+Datum
+acemq_idempotency_finish(PG_FUNCTION_ARGS)
+{
+	text *key = idempotency_key_arg(fcinfo);
+	text *result = PG_ARGISNULL(1) ? NULL : PG_GETARG_TEXT_PP(1);
+	TimeOffset retention = idempotency_retention_arg(fcinfo, 2);
+	text *owner = idempotency_owner_arg(fcinfo, 3);
+	Replaced replaced = {.state.exists = false};
+	IdempotencyTable table;
+	bool held;
+
+	if (result != NULL && VARSIZE_ANY_EXHDR(result) > MAX_RESULT_BYTES)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("argument \"result\" is larger than 1 MB"),
+		                errhint("Keep the result in a table of your own, and pass its id.")));
+	PreventCommandIfReadOnly("acemq.idempotency_finish()");
+	idempotency_open(&table, RowExclusiveLock);
+	held = confirm(&table, key, retention, owner, &replaced);
+	idempotency_close(&table);
+	if (replaced.state.exists)
+		results_finish(key, &replaced.state, replaced.at, result, owner);
 	PG_RETURN_BOOL(held);
 }
 
@@ -335,5 +426,6 @@ acemq_idempotency_purge(PG_FUNCTION_ARGS)
 	purged = purge_expired();
 	SPI_finish();
 	as_owner_end(&save);
+	results_purge();
 	PG_RETURN_INT64(purged);
 }

@@ -94,6 +94,18 @@ idempotency_row_is_claim_of(IdempotencyTable *table, const text *owner)
 	       text_is(value, VARDATA_ANY(owner), VARSIZE_ANY_EXHDR(owner));
 }
 
+IdempotencyState
+idempotency_row_state(IdempotencyTable *table, TimestampTz now)
+{
+	bool isnull;
+	Datum recorded_at = slot_getattr(table->row, IDEMPOTENCY_RECORDED_AT + 1, &isnull);
+
+	return (IdempotencyState){.exists = true,
+	                          .in_force = !is_expired(table->row, now),
+	                          .is_confirmed = state_is(table->row, IDEMPOTENCY_CONFIRMED),
+	                          .recorded_at = DatumGetTimestampTz(recorded_at)};
+}
+
 /* ---- looking ---- */
 
 typedef struct KeyScan
@@ -192,4 +204,20 @@ idempotency_is_confirmed(IdempotencyTable *table, text *key, TimestampTz now)
 	end_scan(&by_key);
 	UnregisterSnapshot(snapshot);
 	return confirmed;
+}
+
+IdempotencyState
+idempotency_state(text *key)
+{
+	IdempotencyState state = {.exists = false};
+	IdempotencyTable table;
+	KeyScan by_key;
+
+	idempotency_open(&table, AccessShareLock);
+	begin_scan(&by_key, &table, key, GetActiveSnapshot());
+	if (index_getnext_slot(by_key.scan, ForwardScanDirection, table.row))
+		state = idempotency_row_state(&table, GetCurrentTimestamp());
+	end_scan(&by_key);
+	idempotency_close(&table);
+	return state;
 }

@@ -77,6 +77,20 @@ extern bool idempotency_index_is_of_key(Relation table, Relation index);
 /* Columns of table->row. */
 extern bool idempotency_row_is_claim_of(IdempotencyTable *table, const text *owner);
 
+typedef struct IdempotencyState
+{
+	bool exists;
+	bool in_force; /* its lease or retention has not ended */
+	bool is_confirmed;
+	TimestampTz recorded_at;
+} IdempotencyState;
+
+/* The state of table->row. */
+extern IdempotencyState idempotency_row_state(IdempotencyTable *table, TimestampTz now);
+
+/* The state of a key at the active snapshot. */
+extern IdempotencyState idempotency_state(text *key);
+
 typedef struct IdempotencyRow
 {
 	const char *state;

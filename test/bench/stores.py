@@ -24,11 +24,14 @@ KEYS_PER_SCHEMA = 100
 CALLS = 500
 SCHEMA = json.dumps({"type": "record", "name": "Order",
                      "fields": [{"name": f"field{n}", "type": "string"} for n in range(7)]})
+BODY = "x" * 300
 FINGERPRINT = hashlib.sha256(SCHEMA.encode()).hexdigest()
 
 OURS = """
 PREPARE claim (text) AS SELECT acemq.idempotency_claim($1);
 PREPARE confirm (text) AS SELECT acemq.idempotency_confirm($1);
+PREPARE begin (text, text) AS SELECT claim, result FROM acemq.idempotency_begin($1, $2);
+PREPARE finish (text, text) AS SELECT acemq.idempotency_finish($1, $2);
 PREPARE register (text, text) AS SELECT id FROM acemq.schema_register($1, 'avro', $2)"""
 BY_HAND = """
 PREPARE claim (text) AS
@@ -40,13 +43,31 @@ PREPARE confirm (text) AS
     UPDATE acemq.idempotency
     SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = now(), expires_at = now() + interval '1 day'
     WHERE message_id = $1 RETURNING true;
+PREPARE begin (text, text) AS
+    WITH claimed AS (
+        INSERT INTO requests AS r VALUES ($1, sha256(convert_to($2, 'UTF8')), 'me', NULL, now() + interval '5 min')
+        ON CONFLICT (key) DO UPDATE
+        SET hash = excluded.hash, owner = 'me', result = NULL, expires_at = excluded.expires_at
+        WHERE r.expires_at <= now() RETURNING 'claimed', result)
+    TABLE claimed UNION ALL
+    SELECT CASE WHEN hash <> sha256(convert_to($2, 'UTF8')) THEN 'refused'
+                WHEN owner IS NULL THEN 'duplicate' ELSE 'in_progress' END, result
+    FROM requests WHERE key = $1 LIMIT 1;
+PREPARE finish (text, text) AS
+    UPDATE requests SET owner = NULL, result = $2, expires_at = now() + interval '1 day'
+    WHERE key = $1 AND owner = 'me' RETURNING true;
 PREPARE register (text, text) AS
     SELECT id FROM acemq.schema_registry
     WHERE subject = $1 AND fingerprint = encode(sha256(convert_to($2, 'UTF8')), 'hex')"""
 FILL = """
-TRUNCATE acemq.idempotency, acemq.schema_registry;
+CREATE TABLE IF NOT EXISTS requests (
+    key text COLLATE "C" PRIMARY KEY, hash bytea NOT NULL, owner text, result text, expires_at timestamptz NOT NULL);
+CREATE INDEX IF NOT EXISTS requests_expiry ON requests (expires_at);
+TRUNCATE requests, acemq.idempotency_result, acemq.idempotency, acemq.schema_registry;
 INSERT INTO acemq.idempotency
 SELECT md5(n::text), 'CONFIRMED', NULL, now(), now() + interval '1 day' FROM generate_series(1, %s) n;
+INSERT INTO acemq.idempotency_result SELECT message_id, recorded_at, sha256(''), NULL, '{}' FROM acemq.idempotency;
+INSERT INTO requests SELECT message_id, sha256(''), NULL, '{}', expires_at FROM acemq.idempotency;
 INSERT INTO acemq.schema_registry SELECT n, n, 1, 'avro', %s, %s, now() FROM generate_series(1, %s) n"""
 
 
@@ -62,6 +83,12 @@ def claim_and_confirm(side: Side) -> None:
     assert side.run("EXECUTE confirm (%s)", (key,)) == [(True,)]
 
 
+def begin_and_finish(side: Side) -> None:
+    key = uuid.uuid4().hex
+    assert side.run("EXECUTE begin (%s, %s)", (key, BODY)) == [("claimed", None)]
+    assert side.run("EXECUTE finish (%s, %s)", (key, BODY)) == [(True,)]
+
+
 def claim_duplicate(side: Side) -> None:
     key = hashlib.md5(str(random.randint(1, side.keys)).encode()).hexdigest()
     assert side.run("EXECUTE claim (%s)", (key,)) in ([("duplicate",)], [])
@@ -73,12 +100,12 @@ def register_known(side: Side) -> None:
 
 
 CASES = {"claim and confirm": claim_and_confirm, "claim a duplicate": claim_duplicate,
-         "register a known schema": register_known}
+         "begin and finish": begin_and_finish, "register a known schema": register_known}
 
 
 def fill(database: Database, keys: int) -> None:
     database.sql(FILL, (keys, SCHEMA, FINGERPRINT, keys // KEYS_PER_SCHEMA))
-    database.sql("VACUUM ANALYZE acemq.idempotency, acemq.schema_registry")
+    database.sql("VACUUM ANALYZE requests, acemq.idempotency_result, acemq.idempotency, acemq.schema_registry")
 
 
 def prepared(database: Database, statements: str, keys: int) -> Side:

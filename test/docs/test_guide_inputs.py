@@ -50,7 +50,7 @@ EXAMPLES = {
                  "SELECT order_id, o.* FROM reservations FULL JOIN orders o ON id = order_id"),
     "migration_tools": ([program("migration-tools.md", "sql", "FUNCTION bill")], "TABLE invoices"),
     "idempotency": ([creations(program("idempotency.md", "sql", text))
-                     for text in ("CREATE TABLE", "CREATE OR REPLACE")], BILLED),
+                     for text in ("CREATE TABLE invoices", "CREATE OR REPLACE")], BILLED),
 }
 
 

@@ -82,7 +82,7 @@ def test_backup_and_restore(cluster, shop, tmp_path, role):
 
 
 def test_handling_messages_again(shop, broker):
-    """test_examples.py runs the page too.  Here the outbox keeps its sent messages."""
+    """test_examples.py runs the page too.  Here it has the roles of managed.md."""
     shop.run(OWNER, "UPDATE acemq.settings SET outbox_retention = '1d'")
     with Relay(shop, broker.vhost(), PGUSER=OWNER):
         shop.read("docs/how-to/idempotency.md")

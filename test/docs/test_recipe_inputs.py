@@ -48,6 +48,9 @@ CELERY = Recipe("frameworks", ["FUNCTION divide"], REPLY.format(
     "CASE payload ->> 'status' WHEN 'SUCCESS' THEN payload -> 'result' ELSE payload -> 'status' END"))
 NEST = Recipe("frameworks", ["FUNCTION share"], REPLY.format("payload -> 'response'"))
 SYMFONY = Recipe("frameworks", ["TABLE php_messages"], "SELECT fields ->> 'uuid' FROM php_messages")
+TICKETS = Recipe("idempotency", ["TABLE tickets"], "SELECT concat_ws(' ', n, status, body) FROM answers")
+SCHEMAS = Recipe("schema-registry", ["order.refunded"],
+                 "SELECT schema_version FROM acemq.schema_versions('order.refunded')")
 MQTT = Recipe("frameworks", ["TABLE measurements"], "SELECT value FROM measurements")
 
 
@@ -115,6 +118,20 @@ def php(uuid):
     return send("from_php", {"id": 8, "uuid": uuid}, headers={"type": "Order"})
 
 
+def post(caller="acme", key="k", request='{"seat": "7A"}'):
+    arguments = ", ".join("NULL" if value is None else f"$${value}$$" for value in (caller, key, request))
+    return ("CREATE TABLE IF NOT EXISTS answers (status int, body text, n serial);"
+            f" INSERT INTO answers SELECT * FROM post_ticket({arguments})")
+
+
+def edited_schema(*replacements):
+    text = definition_of(SCHEMAS)
+    for old, new in replacements:
+        assert old in text
+        text = text.replace(old, new)
+    return text
+
+
 def case(name, recipe, statements, rows, error=None):
     marks = [pytest.mark.extension_only(recipe.needs)] if recipe.needs else []
     return pytest.param(recipe, statements, rows, error, id=f"{recipe.page}: {name}", marks=marks)
@@ -125,8 +142,28 @@ PRICE = "INSERT INTO prices VALUES (1, 5)"
 CHECKOUT = "SELECT acemq.saga_start('checkout', '{}', key => 't-3')"
 SALES = "sales@example.com"
 NULL, CHECK, UNIQUE = "not-null constraint", "check constraint", "unique constraint"
+OTHER_SEAT, FIRST_TICKET = '{"seat": "9C"}', '1 200 {"ticket": 1}'
 
 CASES = [
+    case("other layout", TICKETS, [post(), post(request='{ "seat":"7A" }\n')], [FIRST_TICKET, '2 200 {"ticket": 1}']),
+    case("other request", TICKETS, [post(), post(request=OTHER_SEAT)], [FIRST_TICKET, "2 422"]),
+    *(case(f"caller {caller}", TICKETS, [post("a", f"b{glue}k"), post(caller, key, OTHER_SEAT)],
+           [FIRST_TICKET, '2 200 {"ticket": 2}'])
+      for glue, caller, key in [(":", "A", "b:k"), (":", "a:b", "k"), ("':", "a':b", "k")]),
+    case("bad keys", TICKETS, [post(key=key) for key in (None, "", "k" * 300)], ["1 400", "2 400", "3 400"]),
+    case("no caller", TICKETS, [post(), post(None), post("")], [FIRST_TICKET], "must not be null"),
+    case("no body", TICKETS, [post(), post(request=None)], [FIRST_TICKET], "must not be null"),
+    case("corrected request", TICKETS, [post(request="{}"), post()], ['1 200 {"ticket": 2}'], NULL),
+    case("expired key", TICKETS, [post(), "UPDATE acemq.idempotency SET expires_at = now()", post(request=OTHER_SEAT)],
+         [FIRST_TICKET, '2 200 {"ticket": 2}']),
+    case("in progress", TICKETS, ["SELECT acemq.idempotency_claim($$tickets:'acme':k$$)", post()], ["1 409"]),
+
+    case("Windows line ends", SCHEMAS, [edited_schema(("\n", "\r\n"))], [1]),
+    case("edited in place", SCHEMAS, [edited_schema(("total", "cents"))], [1], "Write version 2"),
+    case("only renumbered", SCHEMAS, [edited_schema((" 1,", " 2,"))], [1], "Write version 1"),
+    case("skipped version", SCHEMAS, [edited_schema(("total", "cents"), (" 1,", " 3,"))], [1, 3]),
+    case("trailing comma", SCHEMAS, [edited_schema(("}}}", "},}}"), (" 1,", " 2,"))], [1], "line 3"),
+
     case("no page", VIEWS, [send("views", {})], [], NULL),
     case("quoted id", LOOP, [send("shipping", {"id": "5"})], [5]),
     case("no id", LOOP, [send("shipping", {})], [], NULL),
@@ -229,6 +266,7 @@ PLACES = {
     "text": "SELECT acemq.outbox_add('', 'q', %(text)s, message_id => 'found', content_type => 'text/csv')",
     "ordering key": "SELECT acemq.outbox_add('', 'q', '1', message_id => 'found', ordering_key => %(text)s)",
     "idempotency key": "SELECT acemq.idempotency_first_time('found:' || %(text)s)",
+    "result": "SELECT acemq.idempotency_begin('found', ''), acemq.idempotency_finish('found', %(json)s)",
     "running saga": "SELECT acemq.saga_start('waiting', %(json)s)",
     "finished saga": "SELECT acemq.saga_cancel(acemq.saga_start('waiting', %(json)s)), acemq.test_drain()",
     "claim check": "INSERT INTO acemq.claim_check VALUES ('found', convert_to(%(text)s, 'UTF8'))",

@@ -86,6 +86,7 @@ WRITING = ["outbox_add('orders', 'k', '1'::text)", "schedule_in('1 h', 'orders',
            "outbox_release('m')", "outbox_release_all()", "outbox_discard('m', 'reason')", "outbox_purge('1 h')",
            "outbox_claim()", "outbox_mark_published(1)", "outbox_mark_failed(1, 'reason')",
            "relay_pause()", "relay_resume()", "grant_access(current_user, 'producer')", "revoke_access(current_user, 'producer')",
+           "idempotency_begin('key', '')", "idempotency_finish('key', '')", "schema_register_as('new', 1, 'text', 'x')",
            "idempotency_claim('key')", "idempotency_first_time('key')", "idempotency_confirm('key')", "idempotency_forget('key')",
            "idempotency_purge()", "schema_register('s', 'json', '{}')", "schema_import(7, 's', 'json', '{}')",
            "claim_check_put('x')", "claim_check_delete('key')", "claim_check_encode('x', 0)", "claim_check_purge('1 h')"]

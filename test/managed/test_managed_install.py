@@ -179,6 +179,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
                acemq.outbox_add('e', 'leased', '1'), acemq.outbox_add_raw('e', 'raw', ''),
                acemq.schedule_in('1 day', 'e', 'later', '1'), acemq.outbox_add('e', 'retired', '1'),
                acemq.idempotency_confirm('done'), acemq.schema_register('s', 'f', 'd'), acemq.claim_check_put('x');
+        SELECT acemq.idempotency_begin('asked', 'é'), acemq.idempotency_finish('asked', 'answer');
         UPDATE acemq.outbox SET retired_at = now() WHERE routing_key = 'retired';
         SELECT acemq.outbox_claim(1, '1 ms');
         CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
@@ -200,6 +201,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         psql(moved, "TABLE acemq.status", OPERATOR)
         assert sqlstate(moved.connect(user=OPERATOR), "SELECT acemq.outbox_add('e', 'k', '1')") == "42501"
         assert {m.routing_key for m in vhost.drain("q", 4, 60)} == {"leased", "raw", "public.t.insert", "new"}
+        assert moved.sql("SELECT * FROM acemq.idempotency_begin('asked', 'é')") == [("duplicate", "answer")]
         for query in kept:
             assert moved.sql(query) == plain.sql(query) != []
         await_until(lambda: moved.sql("SELECT pending, retired FROM acemq.status") == [(1, 1)], 60)

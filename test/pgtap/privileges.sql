@@ -61,6 +61,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester
                     'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version'], 'the set tester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores'$$,
               ARRAY['idempotency_claim', 'idempotency_first_time', 'idempotency_confirm', 'idempotency_forget', 'idempotency_confirmed',
+                    'idempotency_begin', 'idempotency_finish', 'schema_register_as',
                     'schema_check', 'avro_encode', 'avro_decode', 'avro_bundle', 'encrypt', 'decrypt', 'key_id',
                     'schema_register', 'schema_latest', 'schema_by_id', 'schema_versions', 'claim_check_put', 'claim_check_get',
                     'claim_check_delete', 'claim_check_encode', 'claim_check_decode', 'claim_check_key', 'partition',
@@ -73,7 +74,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operat
                     '_relay_holds', '_relay_take_repeats',
                     '_relay_witnesses', '_relay_witnesses_gone',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
-                    'schema_set_compatibility',
+                    'schema_set_compatibility', 'outbox_resend',
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
                     'consumer_skip',
                     'dead_letter_retry', '_dead_letter_retry', 'dead_letter_discard', '_dead_letter_discard',

@@ -30,6 +30,30 @@ def test_grants_by_hand_are_kept(own_cluster, install):
         assert len(before) > 100 and lost == set()
 
 
+@pytest.mark.both_installs
+@pytest.mark.parametrize("access", ["stores", "operator"])
+def test_a_role_with_a_set_gets_its_new_functions(own_cluster, install, access):
+    own_cluster.sql("DROP ROLE IF EXISTS earlier, later; CREATE ROLE earlier; CREATE ROLE later")
+    with upgrading(own_cluster, install, "1.0.0") as (db, connection, statement):
+        fetch(connection, f"SELECT acemq.grant_access('earlier', '{access}')")
+        before = executable(db, "earlier")
+        fetch(connection, statement)
+        fetch(connection, f"SELECT acemq.grant_access('later', '{access}')")
+        assert before < executable(db, "earlier") == executable(db, "later")
+
+
+@pytest.mark.both_installs
+def test_only_a_reader_of_all_tables_gets_the_results(own_cluster, install):
+    """Neither role has a grant on the sequences, which the database's owner does not need for pg_dump."""
+    own_cluster.sql("DROP ROLE IF EXISTS reads_all, reads_most; CREATE ROLE reads_all; CREATE ROLE reads_most")
+    with upgrading(own_cluster, install, "1.0.0") as (db, connection, statement):
+        fetch(connection, "GRANT SELECT ON ALL TABLES IN SCHEMA acemq TO reads_all, reads_most;"
+                          "REVOKE SELECT ON acemq.outbox FROM reads_most")
+        fetch(connection, statement)
+        assert [db.value("SELECT has_table_privilege(%s, 'acemq.idempotency_result', 'SELECT')", (role,))
+                for role in ("reads_all", "reads_most")] == [True, False]
+
+
 def needed_by_the_program(db):
     """The functions that its source names, and those that they call with the caller's privileges."""
     bodies = dict(db.sql("SELECT proname, string_agg(CASE WHEN prosecdef THEN '' ELSE pg_get_functiondef(oid) END, '')"

@@ -46,6 +46,8 @@ CALLS = [
     "SELECT acemq.relay_pause()", "SELECT * FROM acemq.outbox_claim()",
     "SELECT acemq.outbox_mark_published(1), acemq.outbox_mark_failed(1, 'x')", "SELECT acemq.relay_resume()",
     "SELECT acemq.idempotency_claim('e', '1 h'), acemq.idempotency_first_time('e'), acemq.idempotency_confirm('e')",
+    "SELECT acemq.idempotency_begin('r', 'x'), acemq.idempotency_finish('r', 'y'), acemq.idempotency_begin('r', 'x')",
+    "SELECT acemq.schema_register_as('t', 2, 'json-schema', '{}')",
     "SELECT acemq.idempotency_confirmed('e'), acemq.idempotency_forget('e'), acemq.idempotency_purge()",
     "SELECT acemq.schema_register('s', 'avro', '\"x\"'), acemq.schema_import(77, 's', 'avro', '\"y\"')",
     "SELECT acemq.schema_latest('s'), acemq.schema_by_id(77), acemq.schema_versions('s')",

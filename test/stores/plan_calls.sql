@@ -47,6 +47,9 @@ SELECT acemq.outbox_release('unknown');
 SELECT acemq.outbox_release_all('other');
 -- == outbox_discard
 :retired; SELECT acemq.outbox_discard('m', 'test'), acemq.outbox_discard('unknown', 'test');
+-- == outbox_resend
+:keep_for_a_day;
+SELECT acemq.outbox_resend('x', now(), now(), 'y');
 -- == outbox_purge
 SELECT acemq.outbox_purge('1 day');
 
@@ -97,7 +100,11 @@ SELECT acemq.relay_pause(), acemq.relay_resume();
 INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());
 SELECT acemq.idempotency_claim('k'), acemq.idempotency_first_time('k'), acemq.idempotency_forget('k'),
        acemq.idempotency_confirm('k'), acemq.idempotency_confirmed('k'), acemq.idempotency_claim('k');
+-- == idempotency_result
+SELECT acemq.idempotency_begin('k', ''), acemq.idempotency_finish('k', ''), acemq.idempotency_begin('k', ''),
+       acemq.idempotency_finish('unknown', '');
 -- == idempotency_purge
+INSERT INTO acemq.idempotency_result VALUES ('k', now(), '');
 INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());
 SELECT acemq.idempotency_purge();
 -- == claim_check
@@ -108,6 +115,7 @@ FROM acemq.claim_check_encode('1', 0) body, generate_series(1, 2);
 SELECT acemq.claim_check_purge('1 day');
 -- == schema_registry
 SELECT acemq.schema_register('s', 'json', '1'), acemq.schema_import(9, 't', 'json', '1');
+SELECT acemq.schema_register_as('s', 3, 'json', '3');
 SELECT acemq.schema_latest('s'), acemq.schema_versions('s'), acemq.schema_by_id(9);
 -- == avro extension
 SELECT acemq.schema_register('s', 'avro', '"int"');

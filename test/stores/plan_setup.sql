@@ -29,6 +29,7 @@ FROM unnest('{sent, retired, scheduled}'::text[]) kind, generate_series(%(first)
 
 INSERT INTO acemq.idempotency SELECT scope || n, 'CONFIRMED', NULL, now(), now() + '1 day'
 FROM unnest('{rows:, billing:}'::text[]) scope, generate_series(%(first)s, %(last)s) n;
+INSERT INTO acemq.idempotency_result SELECT 'rows:' || n, now(), '' FROM generate_series(%(first)s, %(last)s) n;
 
 INSERT INTO acemq.claim_check SELECT 'key' || n, '1' FROM generate_series(%(first)s, %(last)s) n;
 

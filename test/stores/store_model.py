@@ -16,12 +16,15 @@ from cluster import fetch
 
 KEYS = ["a", "A", "a ", "é", "e"]
 OWNERS = ["ann", "bob"]
+REQUESTS = ["", "pay é"]
 SUBJECTS = ["orders", "parcels"]
 SESSIONS = 3
 CONFLICT = "40001"
 
 # The step tells two writes with the same content apart.  A confirmed key has no owner.
-Key = collections.namedtuple("Key", "owner in_force step")
+Key = collections.namedtuple("Key", "owner in_force step request")
+# What idempotency_begin has added to a key.  It has an owner until that owner finishes.
+Request = collections.namedtuple("Request", "text owner result")
 Schema = collections.namedtuple("Schema", "id subject version definition")
 SCHEMA_COLUMNS = "id, subject, schema_version, definition"
 
@@ -50,6 +53,10 @@ def answer_to_claim(row):
     if row is None or not row.in_force:
         return "claimed"
     return "in_progress" if row.owner else "duplicate"
+
+
+def latest_version(schemas):
+    return max((schema.version for schema in schemas), default=0)
 
 
 class Session:
@@ -101,29 +108,86 @@ class Session:
 
     # The idempotency store.
 
-    def write(self, key, owner, span):
-        self.changes += State({key: Key(owner, span == "1 h", len(self.model.history))})
+    def write(self, key, owner, span, request=None):
+        self.changes += State({key: Key(owner, span == "1 h", len(self.model.history), request)})
         if span != "1 h":
             fetch(self.connection, "SELECT pg_sleep(0.002)")
 
     def arguments(self):
         return self.rng.choice(KEYS), self.rng.choice(["1 h", "1 ms", "1 ms"]), self.rng.choice(OWNERS)
 
-    def claim(self):
-        key, lease, owner = self.arguments()
+    def answers_to_claim(self, key):
         answer = answer_to_claim(self.visible.keys.get(key))
         is_busy = key in self.uncommitted_elsewhere().keys
         is_stale = self.model.db.is_plain and self.is_stale(key)
         if answer == "claimed" and (is_busy or is_stale and self.latest.keys.get(key)):
             answer = "in_progress"
         if is_stale and is_busy and self.visible.keys.get(key) is None:
-            return  # its INSERT could wait for the other session
-        answers = [answer, "in_progress"] if is_busy else [answer]
-        answer = self.expect("SELECT acemq.idempotency_claim(%s, %s, %s)", (key, lease, owner), answers, is_stale)
+            return []  # its INSERT could wait for the other session
+        return [answer, "in_progress"] if is_busy else [answer]
+
+    def claim(self):
+        key, lease, owner = self.arguments()
+        if not (answers := self.answers_to_claim(key)):
+            return
+        answer = self.expect("SELECT acemq.idempotency_claim(%s, %s, %s)", (key, lease, owner), answers,
+                             self.model.db.is_plain and self.is_stale(key))
         self.model.seen[answer] += 1
         if answer == "claimed":
             self.model.seen["takeover"] += self.latest.keys.get(key) is not None
             self.write(key, owner, lease)
+
+    def begin(self):
+        """Only a conflict or "try again" may come from an old snapshot."""
+        key, lease, owner = self.arguments()
+        text, row = self.rng.choice(REQUESTS), self.latest.keys.get(key)
+        if not (claims := self.answers_to_claim(key)):
+            return
+        known = row.request if row and row.in_force else None
+        is_stale = self.model.db.is_plain and self.is_stale(key)
+        if known and known.text != text:
+            answers = ["AQ012"]
+            self.model.seen["another request"] += 1
+        elif answer_to_claim(row) == "duplicate":
+            answers = [("duplicate", known and known.result)]
+        else:
+            answers = [(claim, None) for claim in claims if claim != "duplicate"]
+        claim, result = self.expect("SELECT * FROM acemq.idempotency_begin(%s, %s, %s, %s)", (key, text, lease, owner),
+                                    answers + [("in_progress", None)] * is_stale, is_stale)
+        self.model.seen["result"] += result is not None
+        if claim == "claimed":
+            self.write(key, owner, lease, Request(text, owner, None))
+
+    def finish(self):
+        key, retention, owner = self.arguments()
+        if key in self.uncommitted_elsewhere().keys:
+            return
+        row, result = self.latest.keys.get(key), f" é\r\n{len(self.model.history)}"
+        request = row and row.request
+        held = self.expect("SELECT acemq.idempotency_finish(%s, %s, %s, %s)", (key, result, retention, owner),
+                           [self.holds(key, owner)], self.model.db.is_plain and self.is_stale(key))
+        self.model.seen["late finish"] += bool(request and not held)
+        if request and request.owner == owner:
+            request = Request(request.text, None, result)
+        elif request and not request.owner and not row.in_force:
+            request = None
+        self.write(key, None, retention, request)
+
+    def edit_table(self):
+        """Extend, expire or delete a key, as an operator or a library does."""
+        key, span = self.rng.choice(KEYS), self.rng.choice(["1 h", "0", None])
+        row = self.latest.keys.get(key)
+        # At the higher levels, a statement of our own could see the key twice.
+        if not row or key in self.uncommitted_elsewhere().keys or (
+                self.model.level != "READ COMMITTED" and self.snapshot.keys.get(key) != row):
+            return
+        if span:
+            self.expect("UPDATE acemq.idempotency SET expires_at = now() + %s WHERE message_id = %s",
+                        (span, key), [None])
+            self.write(key, row.owner, span, row.request)
+        else:
+            self.expect("DELETE FROM acemq.idempotency WHERE message_id = %s", (key,), [None])
+            self.changes += State({key: None})
 
     def holds(self, key, owner):
         row = self.visible.keys.get(key)
@@ -167,10 +231,30 @@ class Session:
             self.expect(query, (subject, definition), known)
             self.model.seen["known schema"] += 1
         elif not self.uncommitted_elsewhere().schemas:
-            new = Schema(len(self.latest.schemas) + 1, subject, len(versions) + 1, definition)
-            sees_all = self.visible.schemas == self.latest.schemas
-            self.expect(query, (subject, definition), [new if sees_all else CONFLICT])
-            self.changes += State(schemas=(new,))
+            new = Schema(len(self.latest.schemas) + 1, subject, latest_version(versions) + 1, definition)
+            self.add_schema(query, (subject, definition), new)
+
+    def add_schema(self, query, arguments, new):
+        self.expect(query, arguments, [new if self.visible.schemas == self.latest.schemas else CONFLICT])
+        self.changes += State(schemas=(new,))
+
+    def register_as(self):
+        subject = self.rng.choice(SUBJECTS)
+        versions = [schema for schema in self.visible.schemas if schema.subject == subject]
+        version = max(1, latest_version(versions) + self.rng.choice([-1, 0, 0, 1, 2]))
+        name = f"v{version - (self.rng.random() < 0.2)}"
+        definition = name + self.rng.choice(["", "\n", "\r\n"])
+        query = f"SELECT {SCHEMA_COLUMNS} FROM acemq.schema_register_as(%s, %s, 'text', %s)"
+        arguments = subject, version, self.rng.choice(["", "\ufeff"]) + definition
+        with_version = {schema for schema in versions if schema.version == version}
+        with_definition = {schema for schema in versions if schema.definition.rstrip() == name}
+        if with_version or with_definition:
+            self.model.seen["stated version" if with_version & with_definition else "version conflict"] += 1
+            self.expect(query, arguments, list(with_version & with_definition) or ["23505"])
+        elif version < latest_version(versions):
+            self.expect(query, arguments, ["22023"])
+        elif not self.uncommitted_elsewhere().schemas:
+            self.add_schema(query, arguments, Schema(len(self.latest.schemas) + 1, subject, version, definition))
 
     def look_up(self):
         number = max(len(self.latest.schemas) + 1 - self.rng.randrange(6), 1)
@@ -229,7 +313,8 @@ class Session:
                 self.savepoint()
         weights = {self.claim: 22, self.confirm: 12, self.forget: 12, self.ask_if_confirmed: 4, self.purge: 3,
                    self.register: 9, self.look_up: 3, self.schedule: 1, self.savepoint: 6, self.end_savepoint: 10,
-                   self.commit: 14, self.roll_back: 3, self.die: 1}
+                   self.begin: 30, self.finish: 20, self.edit_table: 6, self.register_as: 5,
+                   self.commit: 24, self.roll_back: 3, self.die: 1}
         (action,) = self.rng.choices(list(weights), list(weights.values()))
         try:
             action()
@@ -254,12 +339,23 @@ class Model:
     def compare_tables(self):
         keys = [(key, "CLAIMED" if row.owner else "CONFIRMED", row.owner, row.in_force)
                 for key, row in self.committed.keys.items() if row]
+        results = [(key, row.request.result) for key, row in self.committed.keys.items() if row and row.request]
         for query, expected in [
+                ("SELECT message_id, result FROM acemq.idempotency_result NATURAL JOIN acemq.idempotency", results),
                 ("SELECT message_id, state, claimed_by, expires_at > now() FROM acemq.idempotency", keys),
                 (f"SELECT {SCHEMA_COLUMNS} FROM acemq.schema_registry", self.committed.schemas),
                 ("SELECT message_id FROM acemq.outbox", [(name,) for name in self.committed.messages])]:
             found = self.db.sql(query)
             self.require(sorted(found) == sorted(expected), f"{query} differs in {set(found) ^ set(expected)}")
+
+    def close(self):
+        for session in self.sessions:
+            session.roll_back()
+            session.connection.close()
+
+    def reopen(self):
+        self.sessions = [Session(self, number) for number in range(SESSIONS)]
+        self.compare_tables()
 
     def run(self, steps):
         for _ in range(steps):

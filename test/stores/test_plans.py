@@ -22,7 +22,7 @@ from plan_log import SETTINGS, PlanLog, squeeze
 from plan_work import HERE, SETUP, await_true, run_calls, run_traffic
 
 # The tables that grow with traffic.  The others hold definitions, or a row for each process.
-TABLES = ["outbox", "idempotency", "claim_check", "dead_letter", "saga_run", "schema_registry"]
+TABLES = ["outbox", "idempotency", "idempotency_result", "claim_check", "dead_letter", "saga_run", "schema_registry"]
 
 MAX_ROWS = 1000  # that a statement may read from one of them: the largest batch
 FILL_ROWS = 1300
@@ -40,6 +40,7 @@ MAY_SCAN = [
     # These count, change or return the rows that they read.
     ("^claim_check_purge ", "dead_letter_claim"),
     ("^claim_check_purge .*UPDATE acemq.claim_check", "claim_check_pkey"),
+    ("^outbox_resend ", "outbox_(published_idx|pkey)"),
     (" _backlog ", "outbox_(unscheduled|due|retired_idx)"),
     (" _outdated_runs ", "saga_run_open"),
     (" _dead_letter_metrics ", "dead_letter.*"),
@@ -86,9 +87,10 @@ NOT_REACHED = [
     # They run once, when a restored database is resumed, and are about all its runs and messages.
     "_saga_adopt|saga.c UPDATE",
     # The others go by the primary key, with sequential scans turned off.  They follow logical replication, a table
-    # that its owner has altered, a row lock, a refused reply, or a message that falls due in a busy lane.
+    # that its owner has altered, an old snapshot, a row lock, a refused reply, or a message that falls due in a
+    # busy lane.
     "_dead_letter_add .*(currval|dead_letter d$)",
-    "idempotency_write.c UPDATE|_saga_advance",
+    "_require_current_key|idempotency_write.c UPDATE|_saga_advance",
     "outbox_(look|settle).c .*(id OPERATOR.pg_catalog.=. ANY|SET exchange|SET id)",
 ]
 

@@ -1,5 +1,6 @@
 """G15 to G18: random histories of the stores agree with store_model.py, and scheduled messages keep their word."""
 
+import dataclasses
 import random
 import re
 import time
@@ -7,6 +8,7 @@ import time
 import psycopg2
 import pytest
 
+import processes
 from checks import await_until
 from cluster import fetch
 from managed import installed_database
@@ -15,9 +17,10 @@ from store_model import Model, WrongAnswer
 pytestmark = pytest.mark.both_installs
 
 LEVELS = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
-STEPS = 1500
+STEPS = 2400
 EVENTS = {"claimed", "duplicate", "in_progress", "takeover", "confirm True", "confirm False", "forget", "purge",
-          "known schema", "schema rolled back", "undone by a savepoint", "killed with changes"}
+          "known schema", "schema rolled back", "undone by a savepoint", "killed with changes",
+          "result", "another request", "late finish", "stated version", "version conflict"}
 
 # A function, and a statement that is planted before its real work.
 FAULTS = {
@@ -28,6 +31,9 @@ FAULTS = {
                         "owner := (SELECT claimed_by FROM acemq.idempotency WHERE message_id = key)"),
     "an eager purge": ("idempotency_purge", "DELETE FROM acemq.idempotency WHERE ctid IN (SELECT ctid FROM"
                        " acemq.idempotency WHERE expires_at > now() + '1 min' FOR UPDATE SKIP LOCKED)"),
+    "anybody's result": ("idempotency_finish", "owner := coalesce((SELECT claimed_by FROM acemq.idempotency"
+                         " WHERE message_id = key), owner)"),
+    "a trimmed result": ("idempotency_finish", "result := ltrim(result)"),
     "changed bytes": ("schema_register", "definition := rtrim(definition)"),
     "ids from a sequence": ("schema_register", "UPDATE acemq.schema_registry_seq SET last_id = nextval('ids') - 1"
                             " WHERE NOT EXISTS (SELECT FROM acemq.schema_versions($1) v WHERE v.definition = $3)"),
@@ -58,6 +64,24 @@ def test_the_stores_agree_with_the_model(stores, level, seed):
         if set(+model.seen) == EVENTS:
             break
     assert set(+model.seen) == EVENTS
+
+
+def test_the_history_goes_on_after_a_restore_and_a_truncate(stores):
+    model = Model(stores, LEVELS[0], "restore")
+    await_until(lambda: model.run(20) or any(row and row.request and row.request.result
+                                             for row in model.committed.keys.values()), 60, interval=0)
+    model.close()
+    cluster = stores.cluster
+    login = "-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres"
+    dump = f"{processes.new_dir('dump', cluster.user)}/dump"
+    cluster.run("pg_dump", *login, "-Fc", "-f", dump, stores.name)
+    cluster.run("pg_restore", *login, "--clean", "--exit-on-error", "-d", stores.name, dump)
+    for _ in range(3):
+        model.reopen()
+        model.run(200)
+        model.close()
+        stores.sql("TRUNCATE acemq.idempotency")
+        model.committed = dataclasses.replace(model.committed, keys={})
 
 
 def plant(db, function, statement):

@@ -149,6 +149,21 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._delete_payloads IS 'internal: deletes payloads and their files; false if a trigger has kept some';
 
+CREATE OR REPLACE FUNCTION acemq._purge_results(place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+    more boolean := acemq._has_results();
+BEGIN
+    IF more THEN
+        SELECT * INTO place, more FROM acemq._delete_orphaned_results(place);
+    END IF;
+    IF more THEN
+        RETURN place;
+    END IF;
+    -- The next pass reads the same rows again, so the pause grows with them.
+    RETURN acemq._purge_pause(coalesce(place ->> 'read', '0')::bigint * interval '1 ms');
+END $$;
+COMMENT ON FUNCTION acemq._purge_results IS 'internal: deletes a batch of results whose keys are gone';
+
 -- ---- all kinds ----
 
 -- `more` says that the caller should come again soon.  An error in one table holds up neither the others nor the caller.
@@ -163,7 +178,8 @@ DECLARE
     error text;
 BEGIN
     more := false;
-    FOR kind, retention IN SELECT * FROM acemq._retentions() LOOP
+    -- The results of idempotency keys have no retention of their own, and go with their keys.
+    FOR kind, retention IN SELECT * FROM acemq._retentions() UNION ALL SELECT 'result', '0' LOOP
         IF retention IS NULL THEN
             places := places - kind;
             CONTINUE;
@@ -178,13 +194,15 @@ BEGIN
             SET CONSTRAINTS ALL IMMEDIATE;
             place := CASE kind WHEN 'saga' THEN acemq._purge_runs(retention, place)
                                WHEN 'dead_letter' THEN acemq._purge_dead_letters(retention, place)
+                               WHEN 'result' THEN acemq._purge_results(place)
                                ELSE acemq._purge_payloads(retention, place) END;
             error := CASE WHEN NOT jsonb_exists(place, 'resume_at') THEN error END;
         EXCEPTION
             WHEN lock_not_available THEN
                 place := acemq._purge_pause('0');
             WHEN OTHERS THEN
-                RAISE WARNING 'acemq: could not delete the rows that acemq.%_retention has expired: %', kind, SQLERRM
+                RAISE WARNING 'acemq: could not delete the rows that acemq.%_retention has expired: %',
+                    CASE kind WHEN 'result' THEN 'idempotency' ELSE kind END, SQLERRM
                     USING HINT = 'Look for a foreign key, trigger or policy on the table.  The purge is tried again in a minute.';
                 place := acemq._purge_pause('1 min');
                 error := SQLERRM;

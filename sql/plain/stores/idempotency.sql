@@ -170,6 +170,9 @@ BEGIN
     DELETE FROM acemq.idempotency
     WHERE ctid = ANY (ARRAY(SELECT ctid FROM acemq.idempotency WHERE expires_at <= at FOR UPDATE SKIP LOCKED));
     GET DIAGNOSTICS purged = ROW_COUNT;
+    IF acemq._has_results() THEN
+        PERFORM acemq._delete_all_orphaned_results();
+    END IF;
     RETURN purged;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_purge() IS

@@ -6,6 +6,7 @@ AS $$
     SELECT acemq._refuse_if_relaying('test_reset');
     DELETE FROM acemq.outbox;
     DELETE FROM acemq.idempotency;
+    DELETE FROM acemq.idempotency_result;
     DELETE FROM acemq.claim_check;
     DELETE FROM acemq.dead_letter;
     UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL;
