@@ -26,6 +26,8 @@ VALUES = {
     **dict.fromkeys(["not_before", "due", "registered_at"], TIMES),
     **dict.fromkeys(["version", "priority", "partitions", "id", "threshold"], ([1, 2, 7, 255], [None, 0, -1, 256])),
     **dict.fromkeys(["owner", "format"], (["a", "b"], ["", "é" * 32, "é" * 33, "é" * 65])),
+    "request": (["", "é"], [None, "x" * 70000]),
+    "result": (TEXTS[0], ["é" * (2**19 + 1)]),
     "headers": HEADERS,
     "exchange": (["", "amq.topic", *NAMES[0]], ["amq.default", *NAMES[1]]),
     "message_id": ([*map(str, range(40)), *NAMES[0]], NAMES[1]),

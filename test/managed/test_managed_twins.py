@@ -16,6 +16,8 @@ TABLES = [
               round(extract(epoch FROM ladder_due_at - created_at) / 86400) FROM acemq.outbox o ORDER BY id""",
     "SELECT message_id, state, claimed_by, expires_at - recorded_at FROM acemq.idempotency ORDER BY 1",
     "SELECT to_jsonb(r) - 'registered_at', last_id FROM acemq.schema_registry r, acemq.schema_registry_seq ORDER BY id",
+    """SELECT message_id, request_hash::text, owner, result
+       FROM acemq.idempotency_result NATURAL JOIN acemq.idempotency ORDER BY 1""",
     "SELECT md5(payload) FROM acemq.claim_check ORDER BY 1"]
 
 
