@@ -11,5 +11,6 @@ typedef int64 TimestampTz;
 #define UNIX_EPOCH_JDATE     2440588
 #define POSTGRES_EPOCH_JDATE 2451545
 #define SECS_PER_DAY         86400
+#define USECS_PER_SEC        ((int64) 1000000)
 
 #endif /* ACEMQ_STANDIN_TIMESTAMP_H */
