@@ -14,7 +14,7 @@ from pooler import PgBouncer
 ADD = "SELECT acemq.outbox_add('', 'q', '1')"
 INSERT = "INSERT INTO acemq.outbox (exchange, routing_key, body) VALUES ('', 'q', '1')"
 REQUEST = "SELECT acemq._request_hint(600000)"
-REQUESTED = "SELECT acemq._is_hint_requested() IS TRUE"
+REQUESTED = "SELECT to_timestamp(last_value / 1000.0) > clock_timestamp() FROM acemq.hint_request"
 DUE = [ADD, "SELECT acemq.outbox_add('', 'q', '1', not_before => now())",
        "SELECT acemq.outbox_add_bytes('', 'q', 'x')", "SELECT acemq.outbox_add_many('', 'q', '{1, 2}')",
        "SELECT acemq._outbox_add_copy('q', 'id', '\\x0000', 'x')", f"{ADD}; TRUNCATE acemq.outbox"]

@@ -65,13 +65,25 @@ def test_the_shortcut_for_a_few_messages_takes_what_the_lanes_would_give(plain):
     draw, session = random.Random(1), plain.connect()
     troubles = [(None, None)] * 20 + [("1 min", None), ("-1 min", None), (None, "1 min"), (None, "-1 min")]
     claim = ("SAVEPOINT s; SELECT id, leased_before"
-             " FROM acemq._relay_claim('r', '1 h', %s, 20000, '{}', %s::bigint[], NULL)")
+             " FROM acemq._relay_claim('r', '1 h', %s, 20000, %s::bigint[], %s::bigint[], NULL)")
     for _ in range(150):
         keys, window = draw.choice([["a"], [None], ["a", "b", None]]), draw.choice([1, 6, 24, 60, 1000])
         for _ in range(draw.choice([1, 2, 4, 7, 11, 20])):
             fetch(session, "INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body, next_attempt_at,"
                   " leased_until) VALUES ('', 'q', %s, %s, now() + %s::interval, now() + %s::interval)",
                   (draw.choice(keys), "x" * draw.choice([1] * 10 + [1000, 6000]), *draw.choice(troubles)))
-        taken = fetch(session, claim, (window, []))
-        assert taken == fetch(session, "ROLLBACK TO s;" + claim, (window, [-1]))  # a stalled id rules the shortcut out
+        holding = [id for id, _ in fetch(session, claim, (draw.choice([0, 6]), [], []))]
+        taken = fetch(session, claim, (window, holding, []))
+        # A stalled id rules the shortcut out.
+        assert taken == fetch(session, "ROLLBACK TO s;" + claim, (window, holding, [-1]))
         session.rollback()
+
+
+def test_a_claim_without_a_sweep_leaves_no_new_message_behind(plain):
+    """The relay lets messages gather after such a claim."""
+    for count in (1, 63, 64, 65, 199, 200, 2000):
+        ids = plain.sql("TRUNCATE acemq.outbox; INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body)"
+                        " SELECT '', 'q', 'a', '' FROM generate_series(1, %s) RETURNING id", (count,))
+        taken = plain.sql("""SELECT id FROM acemq._relay_claim('r', '1 h', 1000, 1000000, '{}', '{}',
+                                                               '{"sweep": null}')""")
+        assert taken == (ids if count < 200 else [(None,), *ids[:len(taken) - 1]])

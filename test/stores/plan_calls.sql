@@ -67,6 +67,8 @@ SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row]
 SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], '{"oldest_first": true}');
 SELECT acemq.outbox_add('', 'q', '1', ordering_key => n::text) FROM generate_series(1, 3) n;
 SELECT acemq._relay_claim('r', '1 min', 1, 1000, '{}', '{}', NULL);
+INSERT INTO acemq.outbox (exchange, routing_key, body) SELECT '', 'q', '' FROM generate_series(1, 70);
+SELECT acemq._relay_claim('r', '1 min', 400, 1000000, '{}', '{}', NULL);
 INSERT INTO acemq.outbox (created_at, not_before, exchange, routing_key, body)
 SELECT '2020-01-01', CASE WHEN n > 70 THEN now() END, '', 'q', '' FROM generate_series(1, 140) n;
 SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', '{}',

@@ -14,18 +14,23 @@ $$;
 COMMENT ON FUNCTION acemq._request_hint IS
     'internal: makes the next writer within this time notify, in the plain SQL install only';
 
+-- Every add pays for this, so it leaves the time to _send_hint().  The value 1 is no request.
 CREATE OR REPLACE FUNCTION acemq._is_hint_requested() RETURNS boolean LANGUAGE sql AS $$
-    SELECT pg_sequence_last_value('acemq.hint_request') > date_part('epoch', clock_timestamp()) * 1000
+    SELECT pg_sequence_last_value('acemq.hint_request') > 1
 $$;
-COMMENT ON FUNCTION acemq._is_hint_requested IS 'internal: whether an idle relay wants a notification';
+COMMENT ON FUNCTION acemq._is_hint_requested IS 'internal: whether there is a request, which may have expired';
 
 -- A transaction that has notified cannot be prepared, whether by its client or by Citus.  No relay
 -- makes a request on a server that allows that, but one can be left from before a restart.
 CREATE OR REPLACE FUNCTION acemq._send_hint(not_before timestamptz) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    until constant timestamptz := to_timestamp(pg_sequence_last_value('acemq.hint_request') / 1000.0);
 BEGIN
-    IF (not_before > clock_timestamp()) IS NOT TRUE
-       AND current_setting('max_prepared_transactions') = '0' THEN
-        PERFORM setval('acemq.hint_request', 1);
+    IF not_before > clock_timestamp() AND until > clock_timestamp() THEN
+        RETURN;
+    END IF;
+    PERFORM setval('acemq.hint_request', 1);
+    IF until > clock_timestamp() AND current_setting('max_prepared_transactions') = '0' THEN
         NOTIFY acemq_relay;
     END IF;
 END $$;

@@ -68,14 +68,25 @@ COMMENT ON FUNCTION acemq._share_window IS 'internal: takes messages of the lane
 
 -- A relay that keeps up finds only a few new messages.  Steps 2 and 3 would take them all if none
 -- has failed, or is leased or locked, and if they are less than a single lane's share of the window.
-CREATE OR REPLACE FUNCTION acemq._can_take_all(c acemq._claim, max_bytes bigint, ids bigint[])
-RETURNS boolean LANGUAGE plpgsql AS $$
+-- `ids` are the first due messages, and `has_more` says that there may be others.
+CREATE OR REPLACE FUNCTION acemq._take_all(
+    c acemq._claim, max_bytes bigint, ids bigint[], has_more boolean)
+RETURNS bigint[] LANGUAGE plpgsql AS $$
+DECLARE
+    too_many constant integer := least(c.batch / 5 - cardinality(c.holding), 200);
 BEGIN
-    RETURN (SELECT bool_and(NOT has_failed AND leased_until IS NULL AND o.xmax = '0')
-                   AND count(*)::float8 / c.batch + sum(size)::float8 / max_bytes < 0.2
-            FROM acemq.outbox o, acemq._facts(o, c) WHERE o.id = ANY (ids));
+    IF has_more AND cardinality(ids) < too_many THEN
+        ids := ARRAY(SELECT id FROM acemq._due_ids(c.ids, '{}', c.at) id
+                     WHERE id NOT IN (SELECT unnest(c.holding)) LIMIT too_many);
+    END IF;
+    IF cardinality(ids) NOT BETWEEN 1 AND too_many - 1 THEN
+        RETURN NULL;
+    END IF;
+    RETURN (SELECT ids FROM acemq.outbox o, acemq._facts(o, c) WHERE o.id = ANY (ids || c.holding)
+            HAVING bool_and(NOT has_failed AND leased_until IS NULL AND o.xmax = '0' OR o.id = ANY (c.holding))
+               AND count(*)::float8 / c.batch + sum(size)::float8 / max_bytes < 0.2);
 END $$;
-COMMENT ON FUNCTION acemq._can_take_all IS 'internal: whether a claim has no need to read the lanes';
+COMMENT ON FUNCTION acemq._take_all IS 'internal: all due messages, or NULL if a claim has to read the lanes';
 
 -- The relay keeps `sweep` for its next claim.
 CREATE OR REPLACE FUNCTION acemq._choose_messages(
@@ -101,11 +112,12 @@ BEGIN
     IF immediate.swept || scheduled.swept = '{}' OR batch < 1 OR max_bytes < 1 THEN
         RETURN;
     END IF;
-    IF holding || stalled || scheduled.swept = '{}' AND cardinality(immediate.swept) < many
-       AND acemq._can_take_all(c, max_bytes, immediate.swept) THEN
-        ids := immediate.swept;
-        old_leases := array_fill(NULL::timestamptz, ARRAY[cardinality(ids)]);
-        RETURN;
+    IF stalled || scheduled.swept = '{}' THEN
+        ids := acemq._take_all(c, max_bytes, immediate.swept, cardinality(immediate.swept) = many);
+        IF ids IS NOT NULL THEN
+            old_leases := array_fill(NULL::timestamptz, ARRAY[cardinality(ids)]);
+            RETURN;
+        END IF;
     END IF;
     c.latest := acemq._latest_back_off(at);
     IF stalled <> '{}' THEN
