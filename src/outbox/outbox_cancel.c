@@ -21,9 +21,10 @@ PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
 PG_FUNCTION_INFO_V1(acemq_cancel_by_caller_id);
 
 /*
- * Each condition is the predicate of the index that serves it; the last one has
- * none, and is for when the others have found nothing.  One snapshot serves them
- * all.  A row that is gone once we get its lock has nulls behind its id.
+ * Each condition is the predicate of the index that serves it; WAITING has
+ * none, and is for an id that may be a generated one, when the others have found
+ * nothing.  One snapshot serves them all.  A row that is gone once we get its lock
+ * has nulls behind its id.
  *
  * A row kept after it was published, or leased to a relay outside the server, can
  * no longer be taken back: `out` says so.  An expired lease counts too, because
@@ -32,15 +33,19 @@ PG_FUNCTION_INFO_V1(acemq_cancel_by_caller_id);
 #define IDS(condition) "(SELECT array_agg(id) FROM acemq.outbox WHERE message_id = $1 AND " condition ")"
 #define INDEXED        "NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL)"
 #define WAITING        "NOT caller_id AND not_before IS NULL AND retired_at IS NULL AND published_at IS NULL"
-#define ALL_IDS(also)  "coalesce(" IDS("caller_id") " || " IDS(INDEXED also) ", " IDS(WAITING also) ")"
+#define INSERTED       WAITING " AND (properties IS NULL OR mandatory) AND message_id NOT LIKE '" OUTBOX_GENERATED_ID "'"
+#define NO_COPY        " AND NOT " OUTBOX_IS_COPY
+#define WAITING_IDS                                                                                                    \
+	"CASE WHEN $1 LIKE '" OUTBOX_GENERATED_ID "' THEN " IDS(WAITING NO_COPY) " ELSE " IDS(INSERTED) " END"
+#define ALL_IDS(indexed, waiting_ids) "coalesce(" IDS("caller_id") " || " IDS(indexed) ", " waiting_ids ")"
 #define LOOKUP(ids)                                                                                                    \
 	"SELECT * FROM unnest(" ids ") seen LEFT JOIN LATERAL (SELECT retired_at IS NOT NULL, "                            \
 	"published_at IS NOT NULL OR leased_until IS NOT NULL, next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL "   \
 	"FROM acemq.outbox WHERE id = seen FOR UPDATE) locked ON true"
 
 /* A consumer's copy has the id of a message that was published long ago: it is not the caller's to cancel. */
-static SavedPlan lookup = {LOOKUP(ALL_IDS(" AND NOT " OUTBOX_IS_COPY)), 1, {TEXTOID}};
-static SavedPlan lookup_before_update = {LOOKUP(ALL_IDS("")), 1, {TEXTOID}};
+static SavedPlan lookup = {LOOKUP(ALL_IDS(INDEXED NO_COPY, WAITING_IDS)), 1, {TEXTOID}};
+static SavedPlan lookup_before_update = {LOOKUP(ALL_IDS(INDEXED, IDS(WAITING))), 1, {TEXTOID}};
 static SavedPlan lookup_caller_id = {LOOKUP(IDS("caller_id")), 1, {TEXTOID}};
 static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
 

@@ -28,6 +28,8 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_operator.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
@@ -201,12 +203,29 @@ null_test(Relation rel, OutboxColumn column, NullTestType type)
 	return (Expr *) test;
 }
 
+/* Unless the caller gave it, a message's id is a generated one.  Only a consumer's copy keeps any other. */
+static Expr *
+has_generated_id_or_is_copy(Relation rel)
+{
+	Var *id = makeVar(1, OUTBOX_MESSAGE_ID + 1, TEXTOID, -1, C_COLLATION_OID, 0);
+	Var *mandatory = makeVar(1, OUTBOX_MANDATORY + 1, BOOLOID, -1, InvalidOid, 0);
+	Const *pattern =
+	    makeConst(TEXTOID, -1, DEFAULT_COLLATION_OID, -1, CStringGetTextDatum(OUTBOX_GENERATED_ID), false, false);
+	Expr *is_generated =
+	    make_opclause(OID_TEXT_LIKE_OP, BOOLOID, false, (Expr *) id, (Expr *) pattern, InvalidOid, C_COLLATION_OID);
+	Expr *is_not_raw =
+	    make_orclause(list_make2(null_test(rel, OUTBOX_MANDATORY, IS_NULL), make_notclause((Expr *) mandatory)));
+	Expr *is_copy = make_andclause(list_make2(null_test(rel, OUTBOX_PROPERTIES, IS_NOT_NULL), is_not_raw));
+
+	return make_orclause(list_make2(is_generated, is_copy));
+}
+
 /* What is true of every row of the class, as clauses the planner can reason with. */
 static List *
 class_clauses(Relation rel, int row_class)
 {
 	Var *caller_id = makeVar(1, OUTBOX_CALLER_ID + 1, BOOLOID, -1, InvalidOid, 0);
-	List *clauses = list_make1(makeBoolExpr(NOT_EXPR, list_make1(caller_id), -1));
+	List *clauses = list_make2(makeBoolExpr(NOT_EXPR, list_make1(caller_id), -1), has_generated_id_or_is_copy(rel));
 	int i;
 
 	for (i = 0; i < OUTBOX_COLUMNS; i++)

@@ -54,6 +54,8 @@ typedef enum OutboxColumn
  * properties too, and are the only ones that set `mandatory` to true.
  */
 #define OUTBOX_IS_COPY "(properties IS NOT NULL AND mandatory IS NOT TRUE)"
+/* A LIKE pattern that every generated message id matches.  The index outbox_inserted_id has it too. */
+#define OUTBOX_GENERATED_ID "________-____-4___-____-____________"
 /* One that the broker has refused: the predicate of the index outbox_stuck. */
 #define OUTBOX_IS_STUCK OUTBOX_IS_COPY " AND last_error IS NOT NULL AND retired_at IS NULL AND published_at IS NULL"
 

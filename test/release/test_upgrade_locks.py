@@ -146,7 +146,9 @@ def test_overlapping_transactions(own_cluster, install, release, transactions, s
 
 
 @pytest.mark.parametrize("install, release, work", [
-    ("extension", PREVIOUS, STATEMENTS["add"]), ("plain", PREVIOUS, STATEMENTS["add"]),
+    # The extension's outbox gets an index in 1.1.0.
+    ("extension", PREVIOUS, "SELECT 1" if PREVIOUS == "1.0.0" else STATEMENTS["add"]),
+    ("plain", PREVIOUS, STATEMENTS["add"]),
     ("plain", None, STATEMENTS["add"]), ("plain", "0.7.0", "SELECT 1")])
 def test_it_does_not_wait_for_producers(own_cluster, install, release, work):
     """Only a change of the outbox's indexes has to, and that still lets the stores be used."""

@@ -13,8 +13,9 @@
 -- right now can be cancelled, a retired one too.
 --
 -- Messages with an id of the caller's, with not_before, and retired ones are
--- found by an index; if there is none the waiting ones are read.  Waits while
--- another transaction that cancels the same message is open.
+-- found by an index; if there is none, and the id looks like a generated one, the
+-- whole outbox is read.  Waits while another transaction that cancels the same
+-- message is open.
 CREATE OR REPLACE FUNCTION acemq.outbox_cancel(message_id text) RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_outbox_cancel';
