@@ -10,14 +10,13 @@
  * session must not lift them for itself.  The session's own are acemq.origin,
  * acemq.owner, acemq.deploy_strict, the trace context and acemq.idempotency_*.
  *
- * May depend on: broker_url.h, utf8.h, warning.h.
+ * May depend on: broker_url.h, utf8.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "guc.h"
 
 #include "base/utf8.h"
-#include "base/warning.h"
 #include "config/broker_url.h"
 
 #include <limits.h>
@@ -153,14 +152,17 @@ static bool check_owner(char **newval, void **extra, GucSource source);
 static void assign_origin(const char *newval, void *extra);
 static void set_default_origin(void);
 
-/* '7' is seven seconds.  Only ALTER DATABASE and ALTER ROLE warn, and not each process that reads the value. */
+/*
+ * '7' is seven seconds.  The hook cannot tell that from '7s', so the warning fails no strict deploy, and 60 is taken
+ * for '1min'.  Only ALTER DATABASE and ALTER ROLE warn, and not each process that reads the value.
+ */
 static bool
 check_retention(int *newval, void **extra, GucSource source)
 {
-	if (source == PGC_S_TEST && *newval > 0 && *newval < 100)
-		warn_caller(ERRCODE_WARNING, psprintf("the retention is only %d s", *newval), NULL,
-		            psprintf("A number without a unit means seconds.  Write '%dh' or '%dd' for hours or days.", *newval,
-		                     *newval));
+	if (source == PGC_S_TEST && *newval > 0 && *newval < 100 && *newval != 60)
+		ereport(WARNING, (errmsg("the retention is only %d s", *newval),
+		                  errhint("Ignore this if you meant seconds.  For hours or days, write '%dh' or '%dd'.",
+		                          *newval, *newval)));
 	return true;
 }
 

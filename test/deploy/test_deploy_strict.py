@@ -54,6 +54,15 @@ def test_a_low_delivery_limit_only_warns_because_0_9_0_accepted_it(db, order):
     assert db.sql("SELECT name FROM acemq.consumer") == [("c",)]
 
 
+def test_a_short_retention_is_not_said_to_lack_its_unit(db):
+    change = "UPDATE acemq.settings SET " if db.is_plain else f"ALTER DATABASE {db.name} SET acemq."
+    for name in ("outbox", "idempotency", "dead_letter", "claim_check", *(() if db.is_plain else ["saga"])):
+        for value, count in (("1min", 0), ("10s", 1), ("60s", 0), ("1.5min", 1), ("2min", 0), ("7", 1)):
+            file = f"{STRICT} {without_end(script())} {change}{name}_retention = '{value}'; SELECT acemq.deploy_end()"
+            warnings = warnings_of(db, file)
+            assert len(warnings) == count and all("if you meant seconds" in text for text in warnings), value
+
+
 def test_only_the_warnings_of_the_deploy_count(db):
     slip = "SELECT acemq.consumer_define('by hand', 'q', 'handle', '{\"timeout\": 5000}');"
     begin, end = without_end(script(*service("a"))), "SELECT acemq.deploy_end();"

@@ -47,9 +47,10 @@ BEGIN
                                    extract(epoch FROM nullif(NEW.idempotency_retention, OLD.idempotency_retention)),
                                    extract(epoch FROM nullif(NEW.dead_letter_retention, OLD.dead_letter_retention)),
                                    extract(epoch FROM nullif(NEW.claim_check_retention, OLD.claim_check_retention))] LOOP
-        IF seconds > 0 AND seconds < 100 THEN
-            PERFORM acemq._warn(format('the retention is only %s s', seconds),
-                format('A number without a unit means seconds.  Write ''%1$sh'' or ''%1$sd'' for hours or days.', seconds));
+        IF seconds > 0 AND seconds < 100 AND seconds <> 60 THEN
+            RAISE WARNING 'the retention is only % s', seconds USING HINT = format(
+                'Ignore this if you meant seconds.  For hours or days, write ''%1$sh'' or ''%1$sd''.',
+                seconds);
         END IF;
     END LOOP;
     RETURN NULL;
