@@ -82,7 +82,8 @@ $$;
 COMMENT ON FUNCTION acemq._replay_target IS
     'internal: the queue that has replaced the one of these dead letters; null if none has';
 
--- Searching a long queue is costly, so that is not advised if its consumer is known to serve no requests.
+-- Searching a long queue is costly, so that is not advised if its consumer is known to serve no requests,
+-- or if this database has no saga.  A request may still be from another database's saga.
 CREATE OR REPLACE FUNCTION acemq._dead_queue_hint(queue text) RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -91,21 +92,24 @@ AS $$
             'again, but never a saga''s request.  Then drop that consumer, so that this check sees the '
             'next ones.  See docs/how-to/dead-letters.md#keep-an-applications-dead-letters-as-rows.', queue)
         ELSE format(concat(
-            CASE WHEN only_serves IS NOT FALSE
+            CASE WHEN only_serves IS NOT FALSE AND has_sagas
             THEN 'Never replay a saga''s request: first run SELECT count(*) FROM (SELECT array_agg(id) AS ids '
                  'FROM acemq.peek(%1$s, 1000000) WHERE starts_with(reply_to, ''acemq.saga.'') '
                  'HAVING count(*) > 0) requests, acemq.discard(%1$s, ids);  ' END,
-            'Fix the errors that acemq.peek(%1$s) shows, and acemq.discard() what must not take effect.  ',
+            'Fix the errors that acemq.peek(%1$s) shows, and acemq.discard() what must not take effect',
+            CASE WHEN only_serves IS NOT FALSE AND has_sagas IS NOT TRUE
+            THEN ', such as a saga''s request from another database' END, '.  ',
             CASE WHEN only_serves IS NULL
             THEN 'An application gets a replayed message with the queue''s name as routing key; if it '
                  'dispatches on the key, see docs/how-to/dead-letters.md#what-is-sent-again.  Otherwise'
             ELSE 'Then' END,
             ' run SELECT * FROM acemq.replay(%1$s%2$s);'),
             acemq._literal(queue), ', routing_key => ' || acemq._literal(acemq._replay_target(queue))) END
-    -- Null if no SQL consumer reads the queue.
-    FROM (SELECT bool_and(mode = 'serve') AS only_serves
+    -- only_serves is null if no SQL consumer reads the queue.
+    FROM (SELECT bool_and(mode = 'serve') FILTER (WHERE $1 IN (c.queue || '.dlq', c.queue || '.parked')),
+                 bool_or(mode = 'saga')
           FROM jsonb_to_recordset(acemq._rows_now('consumer')) AS c (queue text, mode text)
-          WHERE $1 IN (c.queue || '.dlq', c.queue || '.parked')) readers
+         ) consumers (only_serves, has_sagas)
 $$;
 COMMENT ON FUNCTION acemq._dead_queue_hint IS 'internal: the advice for dead letters in a queue';
 
