@@ -262,6 +262,9 @@ def share_the_ladder(day):
 
 def give_a_consumer_to_the_neighbour(day):
     with neighbour_of(day.db) as neighbour:
+        # A process that only consumes would report the queue as missing until a relay has declared it.
+        call(day.db, "declare_queue", "mail", "classic")
+        call(day.db, "topology_wait", "60 s")
         with day.handing_over():
             day.db.sql(MAIL)
         call(day.db, "consumer_pause", "mail")
