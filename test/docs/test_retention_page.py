@@ -30,3 +30,11 @@ def test_stored_keys_outlast_their_old_retention_only_if_extended(db, is_extende
     call(db, "outbox_add", "", "q", "1", message_id="event")
     await_consumer(db, "q", **({"duplicates": 1} if is_extended else {"acked": 2}))
     assert claims_after(2) == ["claimed", "duplicate", "claimed"]
+
+
+def test_keys_that_have_expired_in_a_backup_are_extended_too(db):
+    """One transaction stands for the fence, behind which nothing is purged."""
+    assert db.value("INSERT INTO acemq.idempotency"
+                    " VALUES ('old', 'CONFIRMED', NULL, now() - interval '3 days', now() - interval '2 days');"
+                    + program("retention.md", "sql", "acemq.idempotency SET")
+                    + "SELECT acemq.idempotency_claim('old')") == "duplicate"
