@@ -31,8 +31,12 @@ def ratio_cell(ratios):
 
 
 def replace_row(page: pathlib.Path, name: str, cells: list[str]) -> bool:
-    text, found = re.subn(rf"^\| {re.escape(name)} \|([^|\n]*\|){{{len(cells)}}}",
-                          f"| {name} | {' | '.join(cells)} |", page.read_text(), flags=re.M)
+    """A row without columns for ratios gets only the value."""
+    def replaced(row: re.Match[str]) -> str:
+        return f"| {name} | {' | '.join(cells[:row[1].count('|')])} |"
+
+    text, found = re.subn(rf"^\| {re.escape(name)} \|((?:[^|\n]*\|){{1,{len(cells)}}})",
+                          replaced, page.read_text(), flags=re.M)
     page.write_text(text)
     return found > 0
 
