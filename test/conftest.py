@@ -11,6 +11,7 @@ A test that needs servers with other settings makes its own with the context
 managers Cluster(...) and Broker(...).
 """
 
+import gc
 import itertools
 import os
 import signal
@@ -39,6 +40,15 @@ def pytest_configure(config):
             signal.signal(number, signal.default_int_handler)
     if not config.getoption("--long"):
         processes.keep_data_in_memory()
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_collection():
+    """Each worker collects thousands of cases and keeps them, so searching them for garbage only costs time."""
+    gc.disable()
+    yield
+    gc.freeze()
+    gc.enable()
 
 
 @pytest.fixture(scope="session")
