@@ -28,6 +28,7 @@ def two_copies(tmp_path, files):
 def test_changed_and_removed_files_and_the_quick_tests(tmp_path, monkeypatch):
     old, new = two_copies(tmp_path, dict.fromkeys(["test_same.py", "test_changed.py", "test_gone.py"], TESTS))
     (new / "test_changed.py").write_text("")
+    (new / "test_same.py").write_text(TESTS.replace("def test_slow", "@pytest.mark.sampled\ndef test_slow"))
     (new / "test_gone.py").unlink()
     monkeypatch.setenv("PYTHONPATH", str(TOP / "test/lib"))
     monkeypatch.setenv("ACEMQ_PREVIOUS_OPTIONS", "-rp -p sizes")
