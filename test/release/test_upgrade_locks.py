@@ -157,6 +157,14 @@ def test_it_does_not_wait_for_producers(own_cluster, install, release, work):
         fetch(connection, "SET lock_timeout = '10 s';" + statement)
 
 
+@pytest.mark.extension_only("the plain outbox gets no index in 1.1.0")
+def test_producers_go_on_while_the_update_waits_to_build_an_index(own_cluster):
+    with upgrading(own_cluster, "extension", "1.0.0") as (db, connection, statement):
+        with busy(db, [("add", "add")] * 2, 0.2):
+            fetch(connection, "SET lock_timeout = '60 s';" + statement)
+        assert db.value("SELECT to_regclass('acemq.outbox_inserted_id')")
+
+
 def listed_and_altered(cluster, server, install, release):
     """The relations that an upgrade would lock first, and those that it then closes to writers."""
     def only_telling(text):
