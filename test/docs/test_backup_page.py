@@ -202,6 +202,7 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
                 release(copy, *good)
                 handler(copy, "IF m.routing_key = 'refund' THEN RAISE 'no payment'; END IF;", name="pay")
             elif "resume it" in title:
+                misrouted = list(sent["refund"])
                 running.enter_context(resumed(copy, db, relay_settings))
                 call(copy, "topology_wait", "1 min")
             elif sql:
@@ -211,8 +212,8 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
         handled = await_effects(copy, len(sent["order"] + sent["payment"]))
         for key, expected in {**sent, "refund": []}.items():
             assert sorted(effect["id"] for effect in handled if effect["routing_key"] == key) == sorted(expected)
-        # Only the last refund was sent after the rollback had reached the broker.
-        assert copy.value("SELECT array_agg(message_id ORDER BY id) FROM acemq.dead_letters") == sent["refund"][:-1]
+        # The later refunds were sent after the rollback had reached the broker.
+        assert copy.value("SELECT array_agg(message_id ORDER BY id) FROM acemq.dead_letters") == misrouted
         await_consumer(copy, "orders", moving_from=None)
         send()
         await_effects(copy, len(handled) + 2)
