@@ -36,6 +36,7 @@ enum
 {
 	ERRCODE_DISK_FULL = 1,
 	ERRCODE_LOCK_NOT_AVAILABLE,
+	ERRCODE_OUT_OF_MEMORY,
 	ERRCODE_QUERY_CANCELED,
 	ERRCODE_RAISE_EXCEPTION,
 	ERRCODE_READ_ONLY_SQL_TRANSACTION,
@@ -45,7 +46,8 @@ enum
 	ERRCODE_INSUFFICIENT_RESOURCES
 };
 
-#define ERRCODE_TO_CATEGORY(code) ((code) == ERRCODE_DISK_FULL ? ERRCODE_INSUFFICIENT_RESOURCES : 0)
+#define ERRCODE_TO_CATEGORY(code)                                                                                      \
+	((code) == ERRCODE_DISK_FULL || (code) == ERRCODE_OUT_OF_MEMORY ? ERRCODE_INSUFFICIENT_RESOURCES : 0)
 
 typedef struct ErrorContextCallback
 {
