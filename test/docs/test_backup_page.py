@@ -285,6 +285,32 @@ def test_a_restored_receiver_gets_every_entry_once_and_no_other_subscriber_any_t
     assert [(m.properties.message_id, m.routing_key) for m in db.vhost.drain("audit")] == sent
 
 
+@pytest.mark.long_only
+def test_an_ordered_receiver_gets_the_lost_messages_before_the_queued_ones(db, relay_settings):
+    sent = []
+
+    def send():
+        sent.extend(call(sender, "outbox_add", "entries", "entry.booked", "{}", ordering_key="a") for _ in range(20))
+        call(sender, "outbox_sweep", "1 min")
+        return len(sent)
+
+    db.vhost.declare("ledger", "entries", "entry.*")
+    call(db, "consumer_define", "ledger", "ledger", handler(db), '{"ordered_by": "routing_key"}')
+    with managed.relaying_database(db.cluster, db.name + "_sender", db.vhost, outbox_retention="1d") as sender:
+        await_effects(db, send())
+        with old_backup(db) as copy:
+            await_effects(db, send())
+            pause(db, ["ledger"])
+            send()
+            call(sender, "relay_pause")
+            follow(sender, program(PAGE.name, "sql", "outbox_resend"))
+            db.vhost.broker.ctl("purge_queue", "-p", db.vhost.name, "ledger")
+            call(sender, "relay_resume")
+            await_until(lambda: not sender.sql("TABLE acemq.outbox_pending"), WAIT)
+            with resumed(copy, db, relay_settings):
+                assert [effect["id"] for effect in await_effects(copy, send())] == sent
+
+
 @pytest.mark.both_installs
 def test_cancelled_reminders_are_not_sent(db, relay_settings):
     db.vhost.declare("reminders")
