@@ -238,17 +238,18 @@ call_each(Call *call)
 	call->is_shared = true;
 }
 
+/* If the consumer has batches, `argument` and `keys` are arrays.  Otherwise `keys` is NULL. */
 static void
 make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not_after)
 {
 	const Attempt *first = call->attempts[0];
 	const Definition *consumer = first->consumer;
-	bool is_single = !consumer->takes_array && call->count == 1;
+	bool is_single = keys == NULL || (!consumer->takes_array && call->count == 1);
 
 	call->statement = (Statement){
 	    NULL,
 	    5,
-	    {is_single && has_batches(consumer) ? parameter_only_element(argument) : parameter_of(argument),
+	    {is_single && keys != NULL ? parameter_only_element(argument) : parameter_of(argument),
 	     (WireBytes){(const char *) &first->job->header.consumer, UUID_LEN},
 	     parameter_int(first->job->header.generation), is_single ? wire_bytes(call->key) : parameter_of(keys),
 	     not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT}};
