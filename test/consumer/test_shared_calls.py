@@ -11,6 +11,7 @@ from consuming import (WAIT, absorbed, assert_clean, await_consumer, await_lock_
                        handler, publish_all, publish_numbers)
 from copies import restored_copy
 from otlp import Collector, exporting
+from receiving import own_server
 
 long_only = pytest.mark.long_only
 
@@ -106,6 +107,33 @@ def test_order_by_key_holds_through_retries(db, seed):
     assert db.sql(f"SELECT {N}, attempt FROM effects m ORDER BY payload -> 'key', n") == [
         (n, 1 + (n in bad)) for n in sorted(range(400), key=keys.__getitem__)]
     assert max(map(len, transactions(db))) > 1
+
+
+@long_only
+def test_batches_that_deadlock_cost_no_attempt(db):
+    rng = random.Random(0)
+    db.sql("CREATE TABLE counters AS SELECT id, 0 AS total FROM generate_series(0, 49) id")
+    share(db, f"UPDATE counters SET total = total + 1 WHERE id = {N}; PERFORM pg_sleep(0.001);", concurrency=4)
+    publish_all(db, [({"n": rng.randrange(50)}, {"message_id": str(n)}) for n in range(2000)])
+    await_consumer(db, acked=2000, dead_lettered=0, last_error="deadlock detected")
+    assert db.value("SELECT sum(total) FROM counters") == 2000
+
+
+@long_only
+def test_the_commit_is_synchronous_if_one_call_asks_for_that(broker):
+    """No standby answers, so such a commit waits, and its effects stay invisible."""
+    with own_server(broker, synchronous_commit="local") as db:
+        share(db, f"IF {N} = 2 THEN SET LOCAL synchronous_commit = on; PERFORM pg_advisory_xact_lock(2); END IF;")
+        db.sql("SELECT pg_advisory_lock(2)")
+        at_once(db, range(1, 6))
+        await_until(lambda: db.sql("SELECT FROM pg_locks WHERE objid = 2 AND NOT granted"), WAIT)
+        db.cluster.configure(synchronous_standby_names="nobody")
+        db.sql("CHECKPOINT; SELECT pg_advisory_unlock(2)")  # the checkpointer announces the new setting
+        await_until(lambda: db.sql("SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)"
+                                   " WHERE objid = 2 AND wait_event = 'SyncRep'"), WAIT)
+        assert (calls(db), handled(db)) == (6, [])
+        db.cluster.configure(synchronous_standby_names="")
+        await_consumer(db, acked=6)
 
 
 COUNTING = "LANGUAGE plpgsql AS 'BEGIN PERFORM note(m, (SELECT count(*) FROM seen)); END'"
