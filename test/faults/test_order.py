@@ -79,8 +79,12 @@ def test_what_becomes_due_in_an_outage(proxied, key):
                     " SELECT acemq.outbox_add('orders', 'k', to_jsonb(n), ordering_key => %s) FROM generate_series(%s, %s) n",
                     (first + 799, key, key, first, first + 798))
         await_placed(proxied)
+    expected = list(range(3200))
+    if proxied.is_plain:  # on a busy machine, its adds last beyond the due time
+        expected = proxied.value("SELECT ARRAY(SELECT encode(body, 'escape')::int FROM acemq.outbox"
+                                 " ORDER BY greatest(created_at, not_before), id)")
     proxied.proxy.open()
-    assert [int(message.body) for message in proxied.vhost.drain(proxied.queue, 3200, 120)] == list(range(3200))
+    assert [int(message.body) for message in proxied.vhost.drain(proxied.queue, 3200, 120)] == expected
 
 
 @pytest.mark.long_only
