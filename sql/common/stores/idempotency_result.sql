@@ -27,8 +27,8 @@ CREATE OR REPLACE FUNCTION acemq._delete_orphaned_results(INOUT place jsonb, OUT
 AS $$
 DECLARE
     after_key text COLLATE "C" := coalesce(place ->> 'key', '');
-    after_time timestamptz := coalesce(place ->> 'time', '-infinity');
-    rows_read bigint := coalesce(place ->> 'read', '0');
+    after_time timestamptz := coalesce(place ->> 'time', '-infinity')::timestamptz;
+    rows_read bigint := coalesce(place ->> 'read', '0')::bigint;
     bytes bigint := 0;
     orphans tid[];
     stored record;
