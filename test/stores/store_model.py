@@ -219,6 +219,8 @@ class Session:
         self.model.seen["purge"] += self.expect("SELECT acemq.idempotency_purge()", (), [len(expired)],
                                                 any(map(self.is_stale, KEYS)))
         self.changes += State(dict.fromkeys(expired))
+        if self.model.level == "READ COMMITTED":
+            self.expect("SELECT count(*) FROM acemq.idempotency", (), [sum(map(bool, self.latest.keys.values()))])
 
     # The registry, and a message that must share the fate of the rest.
 
