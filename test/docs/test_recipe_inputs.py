@@ -28,7 +28,7 @@ Recipe = collections.namedtuple("Recipe", "page marks query needs", defaults=[No
 REPLY = "SELECT {} FROM acemq.test_messages() WHERE routing_key = 'replies'"
 
 VIEWS = Recipe("batches", ["TABLE page_views"], "TABLE page_views")
-LOOP = Recipe("batches", ["TABLE shipments", "FOREACH"], "TABLE shipments")
+SHIPPING = Recipe("batches", ["TABLE shipments"], "TABLE shipments")
 BALANCES = Recipe("streams", ["declare_stream", "TABLE balances"], "SELECT total FROM balances", "stream readers")
 APPROVAL = Recipe("saga-recipes", ["TABLE payouts"], "SELECT expense FROM payouts", "sagas")
 TRIP = Recipe("saga-recipes", ["start_hotel"], "SELECT trip FROM rooms", "sagas")
@@ -165,8 +165,8 @@ CASES = [
     case("trailing comma", SCHEMAS, [edited_schema(("}}}", "},}}"), (" 1,", " 2,"))], [1], "line 3"),
 
     case("no page", VIEWS, [send("views", {})], [], NULL),
-    case("quoted id", LOOP, [send("shipping", {"id": "5"})], [5]),
-    case("no id", LOOP, [send("shipping", {})], [], NULL),
+    case("quoted id", SHIPPING, [send("shipping", {"id": "5"})], [5]),
+    case("no id", SHIPPING, [send("shipping", {})], [], NULL),
 
     case("repeated payment", BALANCES, [book(100, message_id="p")] * 2, [142]),
     case("quoted amount", BALANCES, [book("-0.50")], [41.5]),
