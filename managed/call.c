@@ -205,7 +205,7 @@ handler_expression(const Definition *consumer)
 
 /* Complete the statement for a handler of single messages that gets one. */
 static void
-call_once(Call *call)
+single_call(Call *call)
 {
 	const Attempt *attempt = call->attempts[0];
 	const char *handler = handler_expression(attempt->consumer);
@@ -254,7 +254,7 @@ make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not
 	     parameter_int(first->job->header.generation), is_single ? wire_bytes(call->key) : parameter_of(keys),
 	     not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT}};
 	if (is_single)
-		call_once(call);
+		single_call(call);
 	else if (consumer->takes_array)
 		call->statement.sql = psprintf("SELECT coalesce(" FINISH_CALL("%s") ", d)::text FROM " BEGIN_BATCH " d",
 		                               handler_expression(consumer));
