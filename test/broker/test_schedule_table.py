@@ -176,9 +176,10 @@ def test_order_of_due_messages_over_lost_connections(db, broker, queue):
 def test_order_of_due_messages_behind_a_failed_one(db):
     """They become due while the lane is held; how long they have waited counts from then."""
     db.vhost.declare_exchange("mail")
-    shuffled_dues(db, "now() + interval '1 s'", 700, "acme")
+    shuffled_dues(db, "now() + interval '5 s'", 700, "acme")
+    assert db.value("SELECT bool_and(not_before > created_at) FROM acemq.outbox"), "the adds outlasted a due time"
     db.sql("UPDATE acemq.outbox SET created_at = created_at - interval '1 day'")
-    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox") >= 2, what="the first has failed twice")
+    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox") >= 2, 60, "the first has failed twice")
     await_until(lambda: db.value("SELECT oldest_age FROM acemq.status") is not None, what="the oldest is known")
     assert db.value("SELECT oldest_age < interval '1 h' FROM acemq.status")
     queue = db.vhost.declare("letters", exchange="mail", binding="#")
