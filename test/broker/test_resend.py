@@ -1,5 +1,6 @@
 """outbox_resend sends kept messages again, as they were and in their order, to one receiver."""
 
+import itertools
 import pathlib
 import random
 import re
@@ -39,10 +40,17 @@ def await_sent(db):
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in (1, 2, 3))])
 def test_each_lane_arrives_as_it_did(keeping, seed):
-    """Some messages fall due behind later ones.  A body is the name of its lane."""
-    def lanes(queue):
-        arrived = sorted(db.vhost.drain(queue, 202, WAIT), key=lambda m: m.body)
-        return [(m.body, m.routing_key, vars(m.properties)) for m in arrived]
+    """Some messages fall due behind later ones.  A body is the name of its lane.
+
+    A message that falls due while the worker is stopped can leave its place, as limits.md says.  Its copy may return there.
+    """
+    def arrivals(queue):
+        return {m.properties.message_id: (m.body, m.routing_key, vars(m.properties))
+                for m in db.vhost.drain(queue, 202, WAIT)}
+
+    def swapped_pairs(arrived):
+        return {(a, b) for a, b in itertools.combinations(arrived, 2)
+                if arrived[a][0] == arrived[b][0] and joined_at[a] > joined_at[b]}
 
     db, rng = keeping, random.Random(seed)
     with db.relay_stopped():
@@ -54,12 +62,15 @@ def test_each_lane_arrives_as_it_did(keeping, seed):
                            message_id=rng.choice([None, f"m{n}"]))
             delay = [f"{rng.randrange(1, 500)} ms"] if lane != "0" and rng.random() < 0.3 else []
             call(db, "schedule_in" if delay else "outbox_add", *delay, "events", rng.choice("ab"), lane, **options)
-    first = lanes("events")
+        joined_at = dict(db.sql("SELECT message_id, greatest(created_at, not_before) FROM acemq.outbox"))
+    first = arrivals("events")
     await_sent(db)
     db.sql(f"BEGIN; {RESEND}; ROLLBACK")
     for _ in range(2):
         assert db.value(RESEND) == 202
-        assert lanes("again") == first
+        copies = arrivals("again")
+        assert len(copies) == 202 and copies == first
+        assert swapped_pairs(copies) <= swapped_pairs(first)
     await_sent(db)
     assert [db.vhost.count(queue) for queue in ("events", "again")] == [0, 0]
 
