@@ -53,6 +53,7 @@ def databases(stage):
         plain.is_plain = True
         for database in (extension, plain):
             database.sql(SCHEMA)
+        plain.sql("VACUUM pg_proc")  # as docs/how-to/managed.md says
         yield extension, plain
 
 
