@@ -27,6 +27,7 @@
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 
+PG_FUNCTION_INFO_V1(acemq_identity_fenced);
 PG_FUNCTION_INFO_V1(acemq_relay_pause);
 PG_FUNCTION_INFO_V1(acemq_relay_resume);
 PG_FUNCTION_INFO_V1(acemq_identity_insert);
@@ -95,6 +96,12 @@ identity_read(void)
 	SPI_finish();
 	as_owner_end(&save);
 	return identity;
+}
+
+Datum
+acemq_identity_fenced(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(identity_read().fenced);
 }
 
 void

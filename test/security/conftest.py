@@ -24,6 +24,8 @@ def given_away(db, queue):
     db.sql("ALTER TABLE acemq.outbox OWNER TO table_owner")
     yield db
     db.sql("ALTER TABLE acemq.outbox DISABLE TRIGGER ALL")
+    # Otherwise the worker could run them as the next owner, and so alter the role while it is being dropped.
+    db.sql("DROP FUNCTION IF EXISTS public.note, public.note_trigger CASCADE")
     db.sql("REASSIGN OWNED BY table_owner TO postgres")
     db.sql("DROP OWNED BY table_owner")
     db.sql("DROP ROLE table_owner")

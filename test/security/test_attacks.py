@@ -214,10 +214,13 @@ STORES = {"idempotency": "message_id", "schema_registry": "subject", "claim_chec
 
 
 def test_the_stores_run_it_as_the_owner_too(given_away):
-    """Triggers, checks, defaults and indexes on the tables of the stores, and a superuser who calls every function of theirs."""
+    """Triggers, checks, defaults and indexes on the transferred tables, a superuser who calls every function, and every purge."""
     db = given_away
+    db.configure(**{f"{kind}_retention": "1h" for kind in ("outbox", "saga", "dead_letter", "claim_check")
+                    if kind != "saga" or not db.is_plain})
+    db.sql("CREATE FUNCTION public.handle(jsonb) RETURNS void LANGUAGE sql AS ''")
     db.sql(WHO_RUNS_IT.replace("table_owner", db.owner))
-    for table, column in {**STORES, "schema_registry_seq": "last_id", "identity": "system_identifier"}.items():
+    for table, column in {**STORES, "schema_registry_seq": "last_id", "identity": "system_identifier", "outbox": "id"}.items():
         db.sql(f"ALTER TABLE acemq.{table} OWNER TO {db.owner}")
         with contextlib.closing(db.connect(autocommit=True, user=db.owner)) as session:
             session.cursor().execute(f"""
@@ -228,22 +231,28 @@ def test_the_stores_run_it_as_the_owner_too(given_away):
                 session.cursor().execute(f"""
                 CREATE TRIGGER "{table} trigger" BEFORE INSERT OR UPDATE OR DELETE ON acemq.{table} FOR EACH ROW
                 EXECUTE FUNCTION public.note_trigger()""")
+    # Those views query the table as their caller, which the manual tells a superuser not to do.
+    left_out = ["outbox_pending", "outbox_retired", "attacker"] + (["saga"] if db.is_plain else [])
     # So that every session reads them anew.
     db.sql(f"ALTER ROLE {db.owner} NOSUPERUSER; TRUNCATE public.seen")
     with contextlib.closing(db.connect(autocommit=True)) as session, session.cursor() as cursor:
         for call in CALLS:
-            if any(store in call for store in ("idempotency", "schema_", "claim_check", "relay_")):
+            if not any(name in call for name in left_out):
                 cursor.execute(call)
         cursor.execute("UPDATE acemq.settings SET claim_check_threshold = 10" if db.is_plain else
                        "SET acemq.claim_check_threshold = 10")
         cursor.execute("SELECT acemq.outbox_add('orders', 'k', '\"a body of more than ten bytes\"')")
         cursor.execute("SELECT acemq.idempotency_claim('soon', '1 ms')")
+        cursor.execute("SELECT acemq.idempotency_begin('brief', ''), acemq.idempotency_finish('brief', 'brief', '1 ms')")
+    with contextlib.closing(db.connect(autocommit=True, user=db.owner)) as session:
+        session.cursor().execute("INSERT INTO acemq.claim_check (key, payload, created_at) VALUES ('old', '', '2000-01-01')")
     db.restart_worker()  # a new one purges at once
     await_until(lambda: db.value("SELECT rolsuper FROM pg_roles WHERE rolname = %s", (db.owner,)) or
                 db.sql("SELECT 1 FROM public.seen WHERE query IS NULL OR query ~ '_relay_purge'"), 30,
                 "the worker has purged")
+    await_until(lambda: not db.sql("SELECT FROM acemq.idempotency_result WHERE result = 'brief'"), 90, "and the result too")
     seen = db.sql("SELECT DISTINCT what, who, problem, query FROM public.seen")
-    assert {(who, problem) for _, who, problem, _ in seen} == {(db.owner, "42501")}, seen
+    assert [row for row in seen if row[1:3] != (db.owner, "42501")] == []
     assert {what.split()[0] for what, _, _, _ in seen} >= {*STORES, "identity"}
 
 

@@ -7,6 +7,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._own_identity IS 'internal: the key of this database in acemq.identity';
 
+-- Where the table may have been transferred to another role, use _is_fenced() instead.
 CREATE OR REPLACE FUNCTION acemq._fence(OUT fenced boolean, OUT paused boolean) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     SELECT bool_or(own IS NULL) IS NOT FALSE, bool_or(i.paused AND own IS NOT NULL) IS TRUE INTO fenced, paused

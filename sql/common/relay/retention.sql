@@ -185,7 +185,7 @@ BEGIN
             CONTINUE;
         END IF;
         -- A copy may be half restored, and may share the directory of payloads with the original.
-        EXIT WHEN (acemq._fence()).fenced;
+        EXIT WHEN acemq._is_fenced();
         place := CASE WHEN places -> kind -> 'retention' = to_jsonb(retention) THEN places -> kind ELSE '{}' END;
         CONTINUE WHEN (place ->> 'resume_at')::timestamptz > now();
         error := place ->> 'error';
