@@ -172,8 +172,10 @@ def test_the_handler_is_replaced_under_load(db):
     consume(db, "PERFORM pg_sleep(0.001);", concurrency=2)
     source = db.value("SELECT pg_get_functiondef('handle_q'::regproc)")
     publish_numbers(db, range(1000))
-    await_until(lambda: db.value(f"DROP FUNCTION handle_q; {source}; SELECT count(*) FROM effects") == 1000, WAIT,
-                lambda: str(db.sql("TABLE acemq.consumers")), interval=0.05)
+    while (handled := db.value(f"DROP FUNCTION handle_q; {source}; SELECT count(*) FROM effects")) < 1000:
+        await_until(lambda: db.value("SELECT count(*) FROM effects") >= min(handled + 10, 1000), WAIT,
+                    lambda: str(db.sql("TABLE acemq.consumers")), interval=0.05)
+    assert handled == 1000
     assert_clean(db)
     handler(db, "RAISE 'new code';", "handle_q")
     publish(db, {})
