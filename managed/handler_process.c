@@ -78,6 +78,13 @@ typedef enum RoundOutcome
 	ROUND_STOP    /* the flush has failed for a lasting reason, so the consumer cannot work */
 } RoundOutcome;
 
+/* A check of the catalogs for migrations.  All zeros stand for none. */
+typedef struct CatalogCheck
+{
+	TimestampTz began_at;
+	uint64 last_delivery; /* the number of the last one that had arrived by then */
+} CatalogCheck;
+
 typedef struct Round
 {
 	bool running;
@@ -87,8 +94,9 @@ typedef struct Round
 	int committed; /* calls */
 	int received;  /* results, counted from that of the first call's first statement */
 	int syncs;
-	bool opened;     /* the session has been found fit for calls */
-	PGresult *error; /* of the opening, or else of the call after the committed ones */
+	bool opened;        /* the session has been found fit for calls */
+	PGresult *error;    /* of the opening, or else of the call after the committed ones */
+	CatalogCheck check; /* that the next round may rely on, if this one opens */
 	RoundOutcome outcome;
 	const char *flush_error; /* for ROUND_STOP */
 
@@ -138,10 +146,7 @@ struct HandlerProcess
 	TimestampTz resume_at; /* no round before this */
 	int64 clock_offset;    /* from sending a round to its beginning on the server */
 	TimestampTz direct_at; /* when it was last seen to reach its backend without a pooler; 0: never */
-
-	/* The examination of a failure has checked the catalogs at this time, when so many jobs had been assigned. */
-	TimestampTz examined_at;
-	int examined_jobs;
+	CatalogCheck check;    /* that the next round may rely on */
 };
 
 static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
@@ -312,15 +317,14 @@ judge(HandlerProcess *process)
 	Call *call = &round->calls[round->committed];
 	CallFailure failure = {round->error, round->error != NULL && was_blocked(round), round->duration_us,
 	                       round->outdated_at};
-	TimestampTz began_at = GetCurrentTimestamp();
+	CatalogCheck check = {GetCurrentTimestamp(), delivery_last_number()};
 
 	if (call_judge(call, &failure, &process->report) == CALL_DECIDED)
 	{
 		call->count = 1;
 		round->decided++;
 	}
-	process->examined_at = began_at;
-	process->examined_jobs = call->has_checked_catalogs ? process->assigned : 0;
+	process->check = call->has_checked_catalogs ? check : (CatalogCheck){0};
 	process->resume_at = GetCurrentTimestamp() + process->report.delay_us;
 	process->report.delay_us = 0;
 }
@@ -394,6 +398,7 @@ end_round(HandlerProcess *process)
 		process->has_prepared = !is_due_to_round(round);
 	if (round->committed > 0)
 		process->blocker = -1;
+	process->check = round->check;
 	process->clock_offset = round->began_at - round->sent_at;
 	process->window = (int) Max(Min(ROUND_US / call_us, most_calls), 1);
 	process->window = Min(process->window, MAX_CALLS);
@@ -563,7 +568,8 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 	process->recalled |= result.status != JOB_DONE;
 	if (process_load(process) == 0)
 	{
-		process->taken = process->sent = process->assigned = process->examined_jobs = 0;
+		process->taken = process->sent = process->assigned = 0;
+		process->check = (CatalogCheck){0};
 		process->recalled = process->begun = false;
 	}
 	return &result;
@@ -613,24 +619,42 @@ needs_check(const HandlerProcess *process)
 	return false;
 }
 
+/* An earlier check serves a round that follows soon, and whose messages had arrived by then. */
+static bool
+is_checked(const HandlerProcess *process)
+{
+	for (int i = process->taken; i < process->sent; i++)
+		if (process->jobs[i]->number > process->check.last_delivery)
+			return false;
+	return process->check.began_at > after_ms(-ROUND_LIMIT_MS);
+}
+
 /*
- * The second argument of acemq._consume_open().  The check that has followed a failure also serves the next round, if
- * that follows at once and its messages had arrived by then.
+ * Decide whether this round checks the catalogs, and return the second argument of acemq._consume_open().
+ * The examination of a failure passes its check on to one round.  Rounds of shared transactions pass theirs on
+ * too, because they are much smaller than the prefetch, and a check would take a tenth of each.
  */
 static WireBytes
-may_check(const HandlerProcess *process)
+plan_check(HandlerProcess *process)
 {
-	if (process->sent <= process->examined_jobs && process->examined_at > after_ms(-ROUND_LIMIT_MS))
-		return WIRE_ABSENT;
-	return parameter_int(needs_check(process));
+	Round *round = &process->round;
+	bool reuses = is_checked(process);
+	bool checks = !reuses && needs_check(process);
+
+	if (round->calls[0].is_shared && reuses)
+		round->check = process->check;
+	else if (round->calls[0].is_shared && checks)
+		round->check = (CatalogCheck){round->sent_at, delivery_last_number()};
+	process->check = (CatalogCheck){0};
+	return reuses ? WIRE_ABSENT : parameter_int(checks);
 }
 
 /* The flush request makes the server say which backend this is before a slow call begins. */
 static bool
-send_opening(const HandlerProcess *process)
+send_opening(HandlerProcess *process)
 {
 	PGconn *conn = process->conn;
-	Statement open = {OPEN, 2, {parameter_int(PQbackendPID(conn)), may_check(process)}};
+	Statement open = {OPEN, 2, {parameter_int(PQbackendPID(conn)), plan_check(process)}};
 
 	return send_text(conn, "BEGIN ISOLATION LEVEL READ COMMITTED") && statement_send(conn, &open, NULL) &&
 	       send_text(conn, "COMMIT") && send_text(conn, "BEGIN") &&
@@ -684,7 +708,6 @@ send_round(HandlerProcess *process)
 	                     {"COMMIT AND CHAIN"}};
 	bool sent = send_opening(process);
 
-	process->examined_jobs = 0;
 	round->received = -STATEMENTS_BEFORE_CALLS;
 	round->prepares = process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE;
 	if (round->prepares)
@@ -713,7 +736,6 @@ begin_round(HandlerProcess *process, int max_jobs)
 	MemoryContextReset(process->memory);
 	*round = (Round){0};
 	process->assigned -= process->taken;
-	process->examined_jobs -= process->taken;
 	memmove(process->jobs, process->jobs + process->taken, process->assigned * sizeof(Delivery *));
 	process->taken = process->sent = 0;
 	process->begun = true;

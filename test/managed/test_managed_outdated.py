@@ -5,6 +5,7 @@ import json
 import pathlib
 import random
 
+import pika
 import pytest
 
 from checks import await_until
@@ -229,3 +230,29 @@ def test_times_from_another_clock_stop_neither_checks_nor_calls(db):
         publish_numbers(db, [n])
         await_consumer(db, acked=n + 1)
         assert db.value("SELECT amount::text FROM invoices") == amount
+
+
+def test_a_message_behind_a_backlog_of_shared_transactions_sees_a_migration_in_between(db):
+    """Those rounds rely on earlier checks.  Each body is the least scale that its call must find."""
+    def await_calls(count):
+        await_until(lambda: db.value("SELECT count(*) FROM scales") >= count, WAIT, interval=0)
+
+    consume(db, "")
+    db.sql("""CREATE TABLE scales (expected int, found int); GRANT ALL ON scales TO PUBLIC;
+              ALTER TABLE invoices ALTER amount TYPE numeric(12, 0);
+              CREATE OR REPLACE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
+              DECLARE a invoices.amount%TYPE := 1;
+              BEGIN INSERT INTO scales VALUES (encode(m.body, 'escape')::int, scale(a)); END $$""")
+    db.sql("SELECT acemq.consumer_define('q', 'q', 'handle', %s)", (json.dumps({"run_as": OPERATOR, "batch_size": 20}),))
+    with db.vhost.channel() as channel:
+        channel.tx_select()
+        for scale in range(8):
+            for n in range(900):
+                channel.basic_publish("", "q", str(scale), pika.BasicProperties(message_id=f"{scale}-{n}"))
+            channel.tx_commit()
+            await_calls(901 * scale + 1)
+            db.sql(f"ALTER TABLE invoices ALTER amount TYPE numeric(12, {scale + 1})")
+            channel.basic_publish("", "q", str(scale + 1), pika.BasicProperties(message_id=f"after {scale}"))
+            channel.tx_commit()
+            await_calls(901 * (scale + 1))
+    assert db.sql("SELECT * FROM scales WHERE found < expected") == []
