@@ -243,7 +243,8 @@ def test_a_message_behind_a_backlog_of_shared_transactions_sees_a_migration_in_b
               CREATE OR REPLACE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
               DECLARE a invoices.amount%TYPE := 1;
               BEGIN INSERT INTO scales VALUES (encode(m.body, 'escape')::int, scale(a)); END $$""")
-    db.sql("SELECT acemq.consumer_define('q', 'q', 'handle', %s)", (json.dumps({"run_as": OPERATOR, "batch_size": 20}),))
+    db.sql("SELECT acemq.consumer_define('q', 'q', 'handle', %s)",
+           (json.dumps({"run_as": OPERATOR, "batch_size": 20}),))
     with db.vhost.channel() as channel:
         channel.tx_select()
         for scale in range(8):
