@@ -129,6 +129,7 @@ def connections_made(cluster, mark):
 
 
 @pytest.mark.long_only
+@pytest.mark.starts_first
 def test_a_message_that_ends_the_connection(db, queue, slow_steps):
     """
     The broker answers a malformed direct reply-to address with an internal

@@ -22,6 +22,7 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "quick: also in dev/test without --full")
     config.addinivalue_line("markers", "long_only(except_every=None): not in the gate, except for every n-th case")
     config.addinivalue_line("markers", "sampled: --release runs a third of the cases that are long_only")
+    config.addinivalue_line("markers", "starts_first: it waits for minutes, so its file must not come last")
     config.addinivalue_line("markers", "needs_root: needs a mount, a namespace, a chroot or a file of root")
 
 
@@ -45,6 +46,9 @@ def is_in_sample(item):
 
 def pytest_collection_modifyitems(config, items):
     size = size_of(config)
+    if size != "gate":
+        first = {item.path for item in items if item.get_closest_marker("starts_first")}
+        items.sort(key=lambda item: item.path not in first)
     if size == "long":
         return
     cases = collections.Counter()
