@@ -24,7 +24,13 @@ def may_differ(item):
     return bool({item.nodeid, item.nodeid.split("[")[0]} & set(os.environ["ACEMQ_MAY_DIFFER"].splitlines()))
 
 
+def is_untouched(item):
+    return f"{item.path.name}::{item.originalname}" in os.environ["ACEMQ_UNTOUCHED"].splitlines()
+
+
 def is_chosen(item):
+    if is_untouched(item) and item.get_closest_marker("long_only"):
+        return False
     return (has_changed(item) or item.get_closest_marker("quick")) and is_public(item) and not may_differ(item)
 
 

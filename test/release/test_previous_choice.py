@@ -37,6 +37,21 @@ def test_changed_and_removed_files_and_the_quick_tests(tmp_path, monkeypatch):
         ("same", "quick"), *((file, test) for file in ("changed", "gone") for test in ("quick", "usual", "slow"))}
 
 
+def test_a_slow_test_runs_unless_only_its_neighbours_have_changed(tmp_path, monkeypatch):
+    edits = {"neighbour": ("test_usual(): pass", "test_usual(): 1"), "itself": ("test_slow(): pass", "test_slow(): 1"),
+             "marker": ("mark.long_only", "mark.skip"), "module": ("import pytest", "import pytest\nLIMIT = 1")}
+    files = {f"test_{name}.py": TESTS for name in edits} | {"test_user.py": "import helper" + TESTS, "helper.py": ""}
+    old, new = two_copies(tmp_path, files)
+    (new / "helper.py").write_text("LIMIT = 1")
+    for name, edit in edits.items():
+        (new / f"test_{name}.py").write_text(TESTS.replace(*edit))
+    monkeypatch.setenv("PYTHONPATH", str(TOP / "test/lib"))
+    monkeypatch.setenv("ACEMQ_PREVIOUS_OPTIONS", "-rp -p sizes")
+    output = run_folder(old.parent, new.parent, "folder").stdout
+    assert set(re.findall(r"PASSED folder/test_(\w+).py::test_slow", output)) == {"itself", "marker", "module", "user"}
+    assert "PASSED folder/test_neighbour.py::test_usual" in output
+
+
 def test_a_file_changes_with_its_helpers(tmp_path):
     files = {"cases.sql": "", "helper.py": 'open("cases.sql")', "test_user.py": "from helper import check",
              "test_other.py": "import helpers", "conftest.py": ""}
