@@ -36,6 +36,9 @@
 #define ROUND_US       25000
 #define ROUND_LIMIT_MS 200
 
+/* A round of shared transactions is planned longer, so that it has several of them. */
+#define SHARED_ROUND_US 50000
+
 /* The longest time between two looks at the backend of a slow round, and how long it may seem to do nothing. */
 #define WATCH_MS   250
 #define SILENCE_MS 30000
@@ -78,25 +81,21 @@ typedef enum RoundOutcome
 	ROUND_STOP    /* the flush has failed for a lasting reason, so the consumer cannot work */
 } RoundOutcome;
 
-/* A check of the catalogs for migrations.  All zeros stand for none. */
-typedef struct CatalogCheck
-{
-	TimestampTz began_at;
-	uint64 last_delivery; /* the number of the last one that had arrived by then */
-} CatalogCheck;
-
 typedef struct Round
 {
 	bool running;
 	Call calls[MAX_CALLS];
 	int ncalls;
-	bool prepares; /* its statements */
-	int committed; /* calls */
-	int received;  /* results, counted from that of the first call's first statement */
+	int max_jobs;
+	Size bytes;
+	TimestampTz not_after; /* calls other than the first are handed back after this time of the server */
+	bool is_planned;       /* it gets no further call */
+	bool prepares;         /* its statements */
+	int committed;         /* calls */
+	int received;          /* results, counted from that of the first call's first statement */
 	int syncs;
-	bool opened;        /* the session has been found fit for calls */
-	PGresult *error;    /* of the opening, or else of the call after the committed ones */
-	CatalogCheck check; /* that the next round may rely on, if this one opens */
+	bool opened;     /* the session has been found fit for calls */
+	PGresult *error; /* of the opening, or else of the call after the committed ones */
 	RoundOutcome outcome;
 	const char *flush_error; /* for ROUND_STOP */
 
@@ -146,7 +145,10 @@ struct HandlerProcess
 	TimestampTz resume_at; /* no round before this */
 	int64 clock_offset;    /* from sending a round to its beginning on the server */
 	TimestampTz direct_at; /* when it was last seen to reach its backend without a pooler; 0: never */
-	CatalogCheck check;    /* that the next round may rely on */
+
+	/* The examination of a failure has checked the catalogs at this time, when so many jobs had been assigned. */
+	TimestampTz examined_at;
+	int examined_jobs;
 };
 
 static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
@@ -317,14 +319,15 @@ judge(HandlerProcess *process)
 	Call *call = &round->calls[round->committed];
 	CallFailure failure = {round->error, round->error != NULL && was_blocked(round), round->duration_us,
 	                       round->outdated_at};
-	CatalogCheck check = {GetCurrentTimestamp(), delivery_last_number()};
+	TimestampTz began_at = GetCurrentTimestamp();
 
 	if (call_judge(call, &failure, &process->report) == CALL_DECIDED)
 	{
 		call->count = 1;
 		round->decided++;
 	}
-	process->check = call->has_checked_catalogs ? check : (CatalogCheck){0};
+	process->examined_at = began_at;
+	process->examined_jobs = call->has_checked_catalogs ? process->assigned : 0;
 	process->resume_at = GetCurrentTimestamp() + process->report.delay_us;
 	process->report.delay_us = 0;
 }
@@ -378,6 +381,7 @@ end_round(HandlerProcess *process)
 {
 	Round *round = &process->round;
 	int64 call_us = Max(round->duration_us / Max(round->committed, 1), 1);
+	int64 planned_us = round->calls[0].is_shared ? SHARED_ROUND_US : ROUND_US;
 	bool is_direct = round->backend == PQbackendPID(process->conn);
 	/* After a failure the next round should reach the next one, since each round costs a flush. */
 	int most_calls = round->error != NULL ? 2 * (round->committed + 1) : 4 * process->window;
@@ -398,9 +402,8 @@ end_round(HandlerProcess *process)
 		process->has_prepared = !is_due_to_round(round);
 	if (round->committed > 0)
 		process->blocker = -1;
-	process->check = round->check;
 	process->clock_offset = round->began_at - round->sent_at;
-	process->window = (int) Max(Min(ROUND_US / call_us, most_calls), 1);
+	process->window = (int) Max(Min(planned_us / call_us, most_calls), 1);
 	process->window = Min(process->window, MAX_CALLS);
 	if (round->outcome == ROUND_DURABLE)
 	{
@@ -568,8 +571,7 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 	process->recalled |= result.status != JOB_DONE;
 	if (process_load(process) == 0)
 	{
-		process->taken = process->sent = process->assigned = 0;
-		process->check = (CatalogCheck){0};
+		process->taken = process->sent = process->assigned = process->examined_jobs = 0;
 		process->recalled = process->begun = false;
 	}
 	return &result;
@@ -577,27 +579,36 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 
 /* ---- the beginning of a round ---- */
 
-/* Prepare calls until the round is full, or a job needs none.  Such a job has a round of its own. */
+/* Prepare one more call, unless the round is full, or the next job needs none.  Such a job has a round of its own. */
 static void
-plan_round(HandlerProcess *process, int max_jobs)
+plan_call(HandlerProcess *process)
 {
 	Round *round = &process->round;
-	TimestampTz not_after = after_ms(ROUND_LIMIT_MS) + process->clock_offset;
-	Size bytes = 0;
+	Call *call = &round->calls[round->ncalls];
 
-	while (process->sent < Min(process->assigned, max_jobs) && round->ncalls < process->window &&
-	       bytes < JOB_BATCH_BYTES)
-	{
-		Call *call = &round->calls[round->ncalls];
+	round->is_planned = process->sent >= Min(process->assigned, round->max_jobs) || round->ncalls >= process->window ||
+	                    round->bytes >= JOB_BATCH_BYTES;
+	if (round->is_planned)
+		return;
+	call_prepare(call, &process->jobs[process->sent], process->assigned - process->sent,
+	             round->ncalls > 0 ? round->not_after : 0);
+	round->is_planned = call->statement.sql == NULL;
+	if (round->is_planned)
+		return;
+	round->ncalls++;
+	process->sent += call->count;
+	round->bytes += call->bytes;
+}
 
-		call_prepare(call, &process->jobs[process->sent], process->assigned - process->sent,
-		             round->ncalls > 0 ? not_after : 0);
-		if (call->statement.sql == NULL)
-			return;
-		round->ncalls++;
-		process->sent += call->count;
-		bytes += call->bytes;
-	}
+/*
+ * The server can begin a shared transaction while the next is being prepared.  The opening must then check the
+ * catalogs whichever jobs follow.  And there must be no pooler, because preparing a call can need a second backend.
+ */
+static bool
+may_plan_while_sending(const HandlerProcess *process)
+{
+	return process->round.calls[0].is_shared && process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE &&
+	       process->sent > process->examined_jobs && !process->jobs[0]->checked;
 }
 
 static bool
@@ -619,42 +630,24 @@ needs_check(const HandlerProcess *process)
 	return false;
 }
 
-/* An earlier check serves a round that follows soon, and whose messages had arrived by then. */
-static bool
-is_checked(const HandlerProcess *process)
-{
-	for (int i = process->taken; i < process->sent; i++)
-		if (process->jobs[i]->number > process->check.last_delivery)
-			return false;
-	return process->check.began_at > after_ms(-ROUND_LIMIT_MS);
-}
-
 /*
- * Decide whether this round checks the catalogs, and return the second argument of acemq._consume_open().
- * The examination of a failure passes its check on to one round.  Rounds of shared transactions pass theirs on
- * too, because they are much smaller than the prefetch, and a check would take a tenth of each.
+ * The second argument of acemq._consume_open().  The check that has followed a failure also serves the next round, if
+ * that follows at once and its messages had arrived by then.
  */
 static WireBytes
-plan_check(HandlerProcess *process)
+may_check(const HandlerProcess *process)
 {
-	Round *round = &process->round;
-	bool reuses = is_checked(process);
-	bool checks = !reuses && needs_check(process);
-
-	if (round->calls[0].is_shared && reuses)
-		round->check = process->check;
-	else if (round->calls[0].is_shared && checks)
-		round->check = (CatalogCheck){round->sent_at, delivery_last_number()};
-	process->check = (CatalogCheck){0};
-	return reuses ? WIRE_ABSENT : parameter_int(checks);
+	if (process->sent <= process->examined_jobs && process->examined_at > after_ms(-ROUND_LIMIT_MS))
+		return WIRE_ABSENT;
+	return parameter_int(needs_check(process));
 }
 
 /* The flush request makes the server say which backend this is before a slow call begins. */
 static bool
-send_opening(HandlerProcess *process)
+send_opening(const HandlerProcess *process)
 {
 	PGconn *conn = process->conn;
-	Statement open = {OPEN, 2, {parameter_int(PQbackendPID(conn)), plan_check(process)}};
+	Statement open = {OPEN, 2, {parameter_int(PQbackendPID(conn)), may_check(process)}};
 
 	return send_text(conn, "BEGIN ISOLATION LEVEL READ COMMITTED") && statement_send(conn, &open, NULL) &&
 	       send_text(conn, "COMMIT") && send_text(conn, "BEGIN") &&
@@ -708,6 +701,7 @@ send_round(HandlerProcess *process)
 	                     {"COMMIT AND CHAIN"}};
 	bool sent = send_opening(process);
 
+	process->examined_jobs = 0;
 	round->received = -STATEMENTS_BEFORE_CALLS;
 	round->prepares = process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE;
 	if (round->prepares)
@@ -721,6 +715,11 @@ send_round(HandlerProcess *process)
 		steps[1] = round->calls[call].statement;
 		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
 			sent = sent && statement_send(conn, &steps[i], is_prepared ? names[i] : NULL);
+		if (sent && call == round->ncalls - 1 && !round->is_planned)
+		{
+			sent = PQflush(conn) >= 0;
+			plan_call(process);
+		}
 	}
 	return sent && PQpipelineSync(conn) && send_text(conn, "ROLLBACK") && send_text(conn, FLUSH) &&
 	       PQpipelineSync(conn);
@@ -734,13 +733,15 @@ begin_round(HandlerProcess *process, int max_jobs)
 
 	PQclear(round->error);
 	MemoryContextReset(process->memory);
-	*round = (Round){0};
+	*round = (Round){.max_jobs = max_jobs, .not_after = after_ms(ROUND_LIMIT_MS) + process->clock_offset};
 	process->assigned -= process->taken;
+	process->examined_jobs -= process->taken;
 	memmove(process->jobs, process->jobs + process->taken, process->assigned * sizeof(Delivery *));
 	process->taken = process->sent = 0;
 	process->begun = true;
 
-	plan_round(process, max_jobs);
+	while (!round->is_planned && !may_plan_while_sending(process))
+		plan_call(process);
 	if (round->ncalls == 0)
 	{
 		process->sent = 1;

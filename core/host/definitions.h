@@ -40,6 +40,7 @@ typedef struct ConsumerSpec
 	int prefetch;
 	int64 timeout_ms;
 	int batch_size;       /* the most messages in one transaction */
+	bool long_rounds;     /* acemq-relay serves it with shared transactions */
 	bool keeps_order;     /* by key, or of a stream */
 	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
 	bool is_stream;

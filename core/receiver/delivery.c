@@ -18,13 +18,6 @@
 
 static MemoryContext context = NULL;
 static Size memory_used = 0;
-static uint64 last_number = 0;
-
-uint64
-delivery_last_number(void)
-{
-	return last_number;
-}
 
 /* Note what redelivery.c needs to know.  On a first delivery, a count can only be left over from another queue. */
 static void
@@ -56,7 +49,6 @@ delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_sp
 		context = AllocSetContextCreate(TopMemoryContext, "acemq deliveries", ALLOCSET_DEFAULT_SIZES);
 	delivery = MemoryContextAlloc(context, sizeof(Delivery) + (spill ? 0 : size));
 	*delivery = (Delivery){.job = *job, .returns = -1, .size = size, .file = -1, .tag = message->tag};
-	delivery->number = ++last_number;
 	delivery->job.redelivered = message->redelivered;
 	delivery->job.properties_len = message->properties.len;
 	delivery->job.body_len = message->body_len;

@@ -14,7 +14,6 @@
 typedef struct Delivery
 {
 	JobHeader job;
-	uint64 number;      /* in the order of arrival, from 1 */
 	int returns;        /* to its queue so far; 0: it is redelivered by a queue that does not count; -1: it is new */
 	bool irreplaceable; /* it is redelivered, and a copy would lack a property or header */
 
@@ -53,7 +52,6 @@ typedef struct Delivery
 extern Delivery *delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill,
                                  const char **error);
 extern void delivery_free(Delivery *delivery);
-extern uint64 delivery_last_number(void);
 
 /* The content, read back if it was spilled.  Valid until delivery_unload(). */
 extern const char *delivery_load(Delivery *delivery);

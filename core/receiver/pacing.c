@@ -30,7 +30,8 @@
 #define WORK_AHEAD_US 50000
 
 /* Jobs that a process is sent ahead at most, unless that is less than two batches. */
-#define JOBS_AHEAD 256
+#define JOBS_AHEAD                256
+#define JOBS_AHEAD_IN_LONG_ROUNDS 800
 
 /* With a failure in every 1,000 messages, this gives batches of about 100. */
 #define ROOT_FACTOR 3
@@ -145,7 +146,7 @@ void
 pacing_apply(Pacing *pacing, const ConsumerSpec *definition, int prefetch, Borrower *borrower)
 {
 	int batch_size = allowed_size(pacing, definition->batch_size);
-	int64 load = JOBS_AHEAD;
+	int64 load = definition->long_rounds ? JOBS_AHEAD_IN_LONG_ROUNDS : JOBS_AHEAD;
 
 	/* The jobs that were sent ahead would still form large batches. */
 	if (batch_size < borrower->batch_size)

@@ -233,7 +233,7 @@ def test_times_from_another_clock_stop_neither_checks_nor_calls(db):
 
 
 def test_a_message_behind_a_backlog_of_shared_transactions_sees_a_migration_in_between(db):
-    """Those rounds rely on earlier checks.  Each body is the least scale that its call must find."""
+    """Those rounds get calls after their check was sent.  Each body is the least scale that its call must find."""
     def await_calls(count):
         await_until(lambda: db.value("SELECT count(*) FROM scales") >= count, WAIT, interval=0)
 

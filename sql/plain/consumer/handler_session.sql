@@ -69,7 +69,7 @@ COMMENT ON FUNCTION acemq._consume_settings_since IS
 -- Constant DDL must not end each new session before its first call.  So the program turns `may_check`
 -- off if a check for the same messages has already ended a session.  That of 0.7.0 does so for any
 -- messages and on all connections, and therefore only a session's first round can go unchecked.
--- With null, the program has checked since these messages arrived, which holds for any round.
+-- With null, the program has just checked on its other connection, which holds for any round.
 CREATE OR REPLACE FUNCTION acemq._consume_open(
     client_pid bigint, may_check boolean = true,
     OUT backend integer, OUT began_at timestamptz, OUT snapshot text, OUT outdated_at timestamptz, OUT is_outdated boolean)
