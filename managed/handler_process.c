@@ -601,8 +601,8 @@ plan_call(HandlerProcess *process)
 }
 
 /*
- * The server can begin a shared transaction while the next is being prepared.  The opening must then check the
- * catalogs whichever jobs follow.  And there must be no pooler, because preparing a call can need a second backend.
+ * The server can begin a shared transaction while the next is being planned.  The opening must then check the
+ * catalogs whichever jobs follow.  And there must be no pooler, because planning a call can need a second backend.
  */
 static bool
 may_plan_while_sending(const HandlerProcess *process)
@@ -715,6 +715,8 @@ send_round(HandlerProcess *process)
 		steps[1] = round->calls[call].statement;
 		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
 			sent = sent && statement_send(conn, &steps[i], is_prepared ? names[i] : NULL);
+
+		/* The server works on this call while the next is planned, which extends the loop. */
 		if (sent && call == round->ncalls - 1 && !round->is_planned)
 		{
 			sent = PQflush(conn) >= 0;

@@ -12,11 +12,6 @@ CREATE OR REPLACE FUNCTION acemq._on_outbox(query text, arguments jsonb) RETURNS
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_on_outbox';
 COMMENT ON FUNCTION acemq._on_outbox IS 'internal: runs a statement as the owner of the outbox, with the arguments as its $1';
 
--- Unlike _fence(), it reads acemq.identity as the owner of that table.
-CREATE OR REPLACE FUNCTION acemq._is_fenced() RETURNS boolean
-    LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_identity_fenced';
-COMMENT ON FUNCTION acemq._is_fenced IS 'internal: whether this database is a copy';
-
 -- It is called for every message, and _on_outbox() would take twice as long.
 CREATE OR REPLACE FUNCTION acemq._settle_leased(id bigint, relay text) RETURNS boolean
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_settle_leased';

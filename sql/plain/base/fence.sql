@@ -22,3 +22,9 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._identity_truncate() IS 'internal: keeps the database relaying, paused or fenced over a TRUNCATE';
+
+CREATE OR REPLACE FUNCTION acemq._is_fenced() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (acemq._fence()).fenced;
+END $$;
+COMMENT ON FUNCTION acemq._is_fenced IS 'internal: whether this database is a copy';

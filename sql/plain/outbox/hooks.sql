@@ -6,12 +6,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._on_outbox IS 'internal: runs a statement, with the arguments as its $1';
 
-CREATE OR REPLACE FUNCTION acemq._is_fenced() RETURNS boolean LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN (acemq._fence()).fenced;
-END $$;
-COMMENT ON FUNCTION acemq._is_fenced IS 'internal: whether this database is a copy';
-
 CREATE OR REPLACE FUNCTION acemq._settle_leased(id bigint, relay text) RETURNS boolean LANGUAGE plpgsql STRICT AS $$
 BEGIN
     IF (acemq._settings()).outbox_retention = '0' THEN
