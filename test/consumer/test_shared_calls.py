@@ -128,7 +128,9 @@ def test_the_commit_is_synchronous_if_one_call_asks_for_that(broker):
         at_once(db, range(1, 6))
         await_until(lambda: db.sql("SELECT FROM pg_locks WHERE objid = 2 AND NOT granted"), WAIT)
         db.cluster.configure(synchronous_standby_names="nobody")
-        db.sql("CHECKPOINT; SELECT pg_advisory_unlock(2)")  # the checkpointer announces the new setting
+        # The checkpointer puts the setting into force.  It has been signalled once a new session shows the value.
+        await_until(lambda: db.cluster.sql("SHOW synchronous_standby_names") == [("nobody",)], WAIT)
+        db.sql("CHECKPOINT; SELECT pg_advisory_unlock(2)")
         await_until(lambda: db.sql("SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)"
                                    " WHERE objid = 2 AND wait_event = 'SyncRep'"), WAIT)
         assert (calls(db), handled(db)) == (6, [])
