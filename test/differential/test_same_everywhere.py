@@ -193,6 +193,7 @@ def run_events(hosts, rng, set_up, names, batch_size=None):
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=long_only) for n in range(1, 9))])
+@pytest.mark.starts_first
 def test_what_happens_meanwhile(hosts, seed):
     """The gate's seed has one event of each kind.  The other seeds together have every event twice."""
     rng = random.Random(seed)

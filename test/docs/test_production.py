@@ -38,6 +38,7 @@ def listed_as_only_in(install):
                          ids=["short", "long"])
 @pytest.mark.compares_installs
 @pytest.mark.timeout(600)
+@pytest.mark.starts_first
 def test_the_doctor_is_clean_after_an_idle_spell(broker, options, idle):
     """Both installs at once, so that they share the wait."""
     with busy_shop(broker, "extension", **options) as extension, busy_shop(broker, "plain", **options) as plain:

@@ -181,6 +181,7 @@ def test_recording_fails_after_the_charge_and_the_message_is_repeated(service):
 @pytest.mark.parametrize("delay_ms, outage_seconds", [
     pytest.param("4", 1.2, id="five minutes, 250 times as fast"),
     pytest.param(None, 45, id="45 seconds", marks=pytest.mark.long_only)])
+@pytest.mark.starts_first
 def test_an_outage_of_the_provider_strands_no_order(service, delay_ms, outage_seconds):
     times = []
 

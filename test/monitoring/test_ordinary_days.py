@@ -340,6 +340,7 @@ def test_a_day_with_a_distant_database(db):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.starts_first
 def test_a_whole_day(broker, seed):
     with clocked_database(broker) as db:
         live_through(db, ALL, seed)

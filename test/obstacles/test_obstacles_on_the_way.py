@@ -13,5 +13,6 @@ def test_outbox(db, obstacle, long_run):
 
 
 @pytest.mark.parametrize("obstacle", cases("broker"))
+@pytest.mark.starts_first
 def test_broker(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)
