@@ -468,6 +468,16 @@ interrupt(Message *message, const char *outcome, const char *reason)
 	message->lane->broken_at = sender.claims;
 }
 
+/*
+ * Return a message to the outbox.  This breaks its lane even if that is broken already,
+ * because a claim since then may have brought later messages, which would overtake it.
+ */
+static void
+release(Message *message, const char *reason)
+{
+	interrupt(message, message->maybe_sent ? "unknown" : "unsent", reason);
+}
+
 static void
 confirmed(Message *message, const Outcome *outcome)
 {
@@ -567,7 +577,7 @@ take_outcome(Message *message, const Outcome *outcome)
 			message->maybe_sent = true;
 			break;
 		case OUTCOME_STALE_LOGIN:
-			interrupt(message, message->maybe_sent ? "unknown" : "unsent", NULL);
+			release(message, NULL);
 			break;
 		case OUTCOME_TIMED_OUT:
 			interrupt(message, "timed out", outcome->text);
@@ -662,7 +672,7 @@ must_wait(const Lane *lane)
 static void
 give_up_lease(Message *message)
 {
-	interrupt(message, message->maybe_sent ? "unknown" : "unsent", NULL);
+	release(message, NULL);
 	acemq_slot_set_error(options.slot, "a lease ended before its message was sent; if this recurs, raise --lease");
 }
 
@@ -688,7 +698,7 @@ release_if_held(Message *message)
 
 	if (hold == NULL)
 		return false;
-	interrupt(message, message->maybe_sent ? "unknown" : "unsent", hold->since == DT_NOBEGIN ? holds_obstacle() : NULL);
+	release(message, hold->since == DT_NOBEGIN ? holds_obstacle() : NULL);
 	appendStringInfo(&sender.held, "," INT64_FORMAT, message->id);
 	return true;
 }
@@ -721,7 +731,7 @@ send_round(bool active)
 		if (message->in_flight || message->outcome != NULL)
 			continue;
 		if (!active || topology_is_unchecked() || message->claim <= Max(sender.broken_at, message->lane->broken_at))
-			finish(message, message->maybe_sent ? "unknown" : "unsent", NULL);
+			release(message, NULL);
 		else if (GetCurrentTimestamp() >= message->leased_until)
 			give_up_lease(message);
 		else if (message->problem != NULL && !must_wait(message->lane))

@@ -3,6 +3,7 @@
 import collections
 import contextlib
 import json
+import random
 import signal
 
 import pika
@@ -10,6 +11,7 @@ import pytest
 
 from checks import await_until
 from managed import Relay
+from preload import build_library
 from proxy import Proxy
 from slow_link import SlowLink
 
@@ -66,6 +68,42 @@ def test_a_relay_that_was_frozen_alone_repeats_nothing(plain, vhost):
             await_until(lambda: not plain.sql("SELECT FROM acemq.outbox WHERE leased_until > now()"), 60)
         plain.sql(SWEEP)
     assert [int(m.body) for m in vhost.drain("q")] == list(range(1, 501))
+
+
+@pytest.mark.long_only(except_every=6)
+@pytest.mark.parametrize("seed", range(12))
+def test_order_holds_wherever_a_lease_ends(plain, vhost, seed):
+    keys, every = (1, 2, 3, 30)[seed % 4], random.Random(seed).randrange(1000, 2000)
+    vhost.declare("q")
+    plain.sql("SELECT acemq.outbox_add('', 'q', n::text, ordering_key => mod(n, %s)::text)"
+              " FROM generate_series(0, 899) n", (keys,))
+    with Relay(plain, vhost, "--lease=1s", LD_PRELOAD=build_library("freezes"),
+               ACEMQ_TEST_FREEZE_EVERY=str(every)) as relay:
+        plain.sql(SWEEP)
+        assert "freeze 4" in relay.logged()
+    numbers = [int(m.body) for m in vhost.drain("q")]
+    for key in range(keys):
+        assert [n for n in numbers if n % keys == key] == list(range(key, 900, keys))
+
+
+def test_a_message_from_a_closed_channel_stays_ahead_of_a_later_claim(plain, vhost, proxy):
+    vhost.declare("q", "e", "k")
+    vhost.declare("other", "gone", "k")
+    plain.sql("SELECT acemq.outbox_add('e', 'k', '0'), acemq.outbox_add('gone', 'k', '0')")
+    with relay_through(proxy, plain, vhost, "--lease=1s"):
+        plain.sql(SWEEP)
+        with vhost.channel() as channel:
+            channel.exchange_delete("gone")
+        publish = proxy.rule("to_broker", "basic.publish", part=0, action="hold")
+        plain.sql("SELECT acemq.outbox_add('gone', 'k', '0');"
+                  "SELECT acemq.outbox_add('e', 'k', n::text, ordering_key => 'a') FROM generate_series(1, 20) n")
+        publish.wait(60)
+        # The relay releases 2 to 20 and claims them again, unless their lane has stalled by then.
+        plain.sql("UPDATE acemq.outbox SET leased_by = NULL, leased_until = NULL WHERE body = '20'")
+        await_until(lambda: plain.value("SELECT leased_by IS NOT NULL OR created_at < now() - interval '3 s'"
+                                        " FROM acemq.outbox WHERE body = '20'"), 60)
+        proxy.link("relay").to_broker.resume()
+        assert [int(m.body) for m in vhost.drain("q", 21, 60)] == list(range(21))
 
 
 def is_bound(vhost):
