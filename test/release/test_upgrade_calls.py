@@ -45,6 +45,7 @@ acemq.outbox_release('json') -> true
 acemq.outbox_mark_failed(id, 'no') FROM acemq.outbox_claim(1) WHERE message_id = 'json' -> true
 acemq.outbox_release_all('other') -> 0
 acemq.outbox_discard('json', 'not wanted') -> true
+acemq.outbox_resend('other', now() - interval '1 min', now(), 'again') -> 22023
 acemq.outbox_purge('1 day') -> 0
 count(*) <= 1 FROM acemq.outbox_sent -> true
 acemq.outbox_add_many('e', 'k', '{1, 2}', message_ids => '{a, b}') -> {a,b}
@@ -55,12 +56,17 @@ acemq.idempotency_confirm('k', '1 h', 'me') -> true
 acemq.idempotency_confirmed('k') -> true
 acemq.idempotency_first_time(gen_random_uuid()) -> true
 acemq.idempotency_forget('unknown') -> false
+(acemq.idempotency_begin('b', 'request', '1 min', 'me')).claim -> claimed
+acemq.idempotency_finish('b', 'answer', '1 h', 'me') -> true
+(acemq.idempotency_begin('b', 'request')).result -> answer
+acemq.idempotency_begin('b', 'another') -> AQ012
 acemq.idempotency_purge() -> 0
 (acemq.schema_register('s', 'avro', '"int"')).schema_version -> 1
 (acemq.schema_import(100, 's', 'avro', '"long"')).schema_version -> 2
 (acemq.schema_by_id(100)).definition -> "long"
 (acemq.schema_latest('s')).id -> 100
 count(*) FROM acemq.schema_versions('s') -> 2
+(acemq.schema_register_as('stated', 3, 'avro', '"int"')).schema_version -> 3
 acemq.claim_check_get(acemq.claim_check_put('\x01')) -> \x01
 acemq.claim_check_decode(acemq.claim_check_encode('\x02', 0)) -> \x02
 acemq.claim_check_delete(acemq.claim_check_key(acemq.claim_check_encode('\x03', 0))) -> true

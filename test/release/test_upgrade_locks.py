@@ -146,8 +146,7 @@ def test_overlapping_transactions(own_cluster, install, release, transactions, s
 
 
 @pytest.mark.parametrize("install, release, work", [
-    # The extension's outbox gets an index in 1.1.0.
-    ("extension", PREVIOUS, "SELECT 1" if PREVIOUS == "1.0.0" else STATEMENTS["add"]),
+    ("extension", PREVIOUS, STATEMENTS["add"]),
     ("plain", PREVIOUS, STATEMENTS["add"]),
     ("plain", None, STATEMENTS["add"]), ("plain", "0.7.0", "SELECT 1")])
 def test_it_does_not_wait_for_producers(own_cluster, install, release, work):

@@ -40,7 +40,8 @@ BEGIN
             (2, '{consumer, consumer_position, declaration, saga, saga_run}'),
             (3, '{schema_compatibility}'),
             (5, '{former_queue, dead_letter}'),
-            (6, '{former_consumer, deploy_claim}'))
+            (6, '{former_consumer, deploy_claim}'),
+            (7, '{idempotency_result}'))
         SELECT pg_get_userbyid(grantee)
         FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig), aclexplode(relacl)
         WHERE extname = 'acemq' AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)
