@@ -7,11 +7,11 @@
 
 #include "runtime.h"
 
-#include "lib/stringinfo.h"
 #include "libpq-fe.h"
 
 #include "host/copy_store.h"
 #include "parameter.h"
+#include "values.h"
 
 /* SQL with parameters in binary format; an absent one is NULL. */
 typedef struct Statement
@@ -76,17 +76,5 @@ extern bool result_ends_session(const PGresult *error);
 extern bool result_is_passing(const PGresult *error);
 /* Does this notice say that a commit has not reached the synchronous standbys? */
 extern bool notice_doubts_commit(const PGresult *notice);
-
-/* A palloc'd, terminated copy of a text or bytea value, or NULL. */
-extern char *result_text(const PGresult *result, int row, int column);
-/* A boolean, integer or timestamp. */
-extern int64 result_int(const PGresult *result, int row, int column, int64 if_null);
-/* Append the members of a jsonb object by the rules of json_headers.h.  Returns NULL, or what is wrong with it. */
-extern const char *result_fields(const PGresult *result, int row, int column, WireTable *table);
-
-/* Build an array literal, which is complete after each call. */
-extern StringInfo array_create(void);
-extern void array_add_int(StringInfo array, int64 value);
-extern void array_add_text(StringInfo array, const char *value);
 
 #endif /* ACEMQ_DATABASE_H */

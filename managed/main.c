@@ -13,7 +13,8 @@
  *		*_store.c            the libpq side of the interfaces in core/host
  *		message_value.c      a delivery as a parameter
  *		consumers.c          their definitions, leases and reports
- *		database.c           calls of SQL functions, and their results
+ *		database.c           calls of SQL functions
+ *		values.c             the values of their results, and array parameters
  *		conninfo.c           mistakes in the connection string
  *		spelling.c           misspelt environment variables
  *		liveness.c           signs of life, `alive`
