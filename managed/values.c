@@ -7,6 +7,7 @@
 #include <math.h>
 
 #include "common/jsonapi.h"
+#include "mb/pg_wchar.h"
 
 #include "base/compat.h"
 #include "base/text.h"
