@@ -45,7 +45,8 @@ enum
 	COL_STATE,
 	COL_PROBLEM,
 	COL_SITE,
-	COL_OUTDATED_AT
+	COL_OUTDATED_AT,
+	COL_SERVER
 };
 
 /* ---- the statement ---- */
@@ -585,8 +586,8 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 {
 	Attempt *attempt = call->attempts[0];
 	const JobHeader *job = &attempt->job->header;
-	Statement statement = {"SELECT e.*, CASE WHEN $6::int8 <> 0 THEN acemq._consume_outdated_at(true) END"
-	                       " FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
+	Statement statement = {"SELECT e.*, CASE WHEN $6::int8 <> 0 THEN acemq._consume_outdated_at(true) END,"
+	                       " pg_catalog.pg_postmaster_start_time() FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
 	                       6,
 	                       {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
 	                        wire_bytes(call->key), call->content.json,
@@ -610,6 +611,7 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 		return follow_blame(call, failure, &facts, (Findings){.broken = error}, report);
 	}
 	call->has_checked_catalogs = failure->error != NULL;
+	call->examined_on = result_int(row, 0, COL_SERVER, 0);
 	attempt->key = call->key != NULL ? key_as_text(call->key) : NULL;
 	outcome = take_examination(call, failure, row, report);
 	PQclear(row);

@@ -20,6 +20,7 @@ typedef struct Call
 	Size bytes;
 	int passed;                /* the messages that the handler got; 0 unless the consumer has a batch_size */
 	bool has_checked_catalogs; /* call_judge() has done that, as acemq._consume_open() does */
+	TimestampTz examined_on;   /* the start time of the server that has done it */
 
 	/* Of the first message. */
 	Content content;
