@@ -62,7 +62,7 @@ claim_timer_start(ClaimYield yield, TimestampTz began, TimestampTz ended)
 
 	/*
 	 * A claim that reads far for nothing must not keep a core of the server busy.  After one that has
-	 * waited for a lock, the connection rests, and then the consumers need time to use it.
+	 * waited for a lock, the relay backs off, and then the consumers need time to use it.
 	 */
 	timer.pause_ms = Min(Max(2 * timer.pause_ms, FIRST_PAUSE_MS), timer.poll_ms);
 	timer.due_at = TimestampTzPlusMilliseconds(ended, timer.pause_ms) + took;

@@ -6,6 +6,42 @@ COMMENT ON VIEW acemq.installation IS 'the version of the plain SQL install';
 
 DROP FUNCTION acemq._changes_view;
 
+-- Only the dumps of 1.1.0 need this sequence, which that release created unlogged.  Before
+-- PostgreSQL 15.19 and 18.6, a recovery that replays the creation of such a sequence can damage it,
+-- and then pg_dump fails.  That release's producers lock it, and the upgrade does not wait for them.
+CREATE SEQUENCE IF NOT EXISTS acemq.hint_request; -- a dump of a damaged database has to leave it out
+DECLARE
+    caller_timeout constant text := current_setting('lock_timeout');
+    unused constant oid := 'acemq.hint_request'::regclass;
+BEGIN
+    PERFORM pg_sequence_last_value(unused);
+    IF (SELECT relpersistence = 'u' FROM pg_class WHERE oid = unused) THEN
+        -- Even a short wait could close a cycle with a producer that waits for a view.
+        IF EXISTS (SELECT FROM pg_locks JOIN pg_database d ON d.oid = database
+                   WHERE relation = unused AND datname = current_database()
+                     AND pid IS DISTINCT FROM pg_backend_pid()) THEN
+            RAISE lock_not_available;
+        END IF;
+        SET LOCAL lock_timeout = '1 ms';
+        ALTER SEQUENCE acemq.hint_request SET LOGGED;
+        PERFORM set_config('lock_timeout', caller_timeout, true);
+    END IF;
+EXCEPTION
+    WHEN lock_not_available THEN
+        RAISE WARNING 'acemq: sequence acemq.hint_request is in use, and stays unlogged' USING
+            DETAIL = 'The upgrade is complete, but pg_dump could fail on it after a failover.',
+            HINT = 'Run this script again when the transactions that are open now have ended.';
+    WHEN internal_error OR data_corrupted THEN
+        carried_grants := carried_grants || ARRAY(
+            SELECT format('GRANT %s ON SEQUENCE acemq.hint_request TO %s %s', privilege_type,
+                          CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
+                          CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END)
+            FROM pg_class, aclexplode(relacl) WHERE oid = unused AND grantee <> relowner);
+        DROP SEQUENCE acemq.hint_request;
+        CREATE SEQUENCE acemq.hint_request;
+END;
+COMMENT ON SEQUENCE acemq.hint_request IS 'internal: a placeholder for older dumps';
+
 -- New objects are closed by default: this revokes what PUBLIC has and what ALTER DEFAULT PRIVILEGES has granted.
 FOR command IN
     SELECT format('REVOKE ALL ON %s %s FROM %s CASCADE', kind, name, grantee)

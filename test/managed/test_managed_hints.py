@@ -14,7 +14,7 @@ from pooler import PgBouncer
 ADD = "SELECT acemq.outbox_add('', 'q', '1')"
 INSERT = "INSERT INTO acemq.outbox (exchange, routing_key, body) VALUES ('', 'q', '1')"
 REQUEST = "SELECT acemq._request_hint(600000)"
-REQUESTED = "SELECT to_timestamp(last_value / 1000.0) > clock_timestamp() FROM acemq.hint_request"
+REQUESTED = "SELECT to_timestamp(last_value / 1000.0) > clock_timestamp() FROM acemq.hint_until"
 DUE = [ADD, "SELECT acemq.outbox_add('', 'q', '1', not_before => now())",
        "SELECT acemq.outbox_add_bytes('', 'q', 'x')", "SELECT acemq.outbox_add_many('', 'q', '{1, 2}')",
        "SELECT acemq._outbox_add_copy('q', 'id', '\\x0000', 'x')", f"{ADD}; TRUNCATE acemq.outbox"]
@@ -91,6 +91,24 @@ def test_without_a_hint_the_poll_finds_the_message(db):
         send_one(db, db.vhost, statement)
 
 
+def test_idle_polls_write_one_request_in_ten_seconds(plain):
+    hints, began, values = listen(plain), time.monotonic(), set()
+    for _ in range(100):
+        plain.sql("SELECT acemq._relay_poll(NULL, 200, NULL)")
+        values.add(plain.value("SELECT last_value FROM acemq.hint_until"))
+    assert len(values) <= 1 + (time.monotonic() - began) / 10
+    for _ in range(2):  # a request that was used up is made again at once
+        plain.sql("SELECT acemq._relay_poll(NULL, 60000, NULL)")
+        plain.sql(f"{ADD}; TRUNCATE acemq.outbox")
+        assert hints() == 1
+
+
+def test_a_request_does_not_wait_for_a_standby(plain):
+    poll = "SELECT acemq._relay_poll(NULL, 60000, NULL); SHOW synchronous_commit"
+    assert [plain.value(poll), plain.value(poll)] == ["off", "on"]
+
+
+@pytest.mark.long_only
 def test_a_frozen_relay_gets_no_hints(db):
     hints = listen(db)
     await_until(lambda: db.value(REQUESTED), 60)
@@ -116,7 +134,7 @@ def test_the_relay_only_polls(plain, vhost, reason):
             for _ in range(3):
                 send_one(plain, vhost)
             assert "prepared statement" not in relay.logged()
-    assert not plain.value("SELECT is_called FROM acemq.hint_request")
+    assert not plain.value("SELECT is_called FROM acemq.hint_until")
 
 
 @pytest.mark.usefixtures("two_phase")
@@ -124,7 +142,7 @@ def test_a_transaction_can_be_prepared_whatever_was_requested(db):
     db.vhost.declare("q")
     for _ in range(3):
         send_one(db, db.vhost)
-    assert not db.value("SELECT is_called FROM acemq.hint_request")
+    assert not db.value("SELECT is_called FROM acemq.hint_until")
     for statement in DUE:
         db.sql(REQUEST)
         db.sql(f"BEGIN; {statement}; PREPARE TRANSACTION 'p'")

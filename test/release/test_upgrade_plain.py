@@ -4,7 +4,9 @@ dumps/plain-VERSION.sql.gz was written by that release's script and pg_dump (mak
 """
 
 import concurrent.futures
+import contextlib
 import io
+import pathlib
 import re
 import subprocess
 
@@ -13,7 +15,7 @@ import pytest
 
 import managed
 from checks import await_until
-from cluster import Cluster, fetch
+from cluster import Cluster, Database, fetch
 from history import COMMITS, plain_script, previous_in_gate
 from make_dump import PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, plain_dump
 from managed import OWNER, Relay, plain_database, script
@@ -231,9 +233,76 @@ def test_it_runs_no_code_of_another_role(empty, runner, schema_owner):
         as_role(empty, runner, script())
 
 
-def test_a_role_that_could_dump_through_public_still_can(empty):
-    as_role(empty, OWNER, plain_script("1.0.0").read_text())
+@pytest.mark.parametrize("release", ["1.0.0", "1.1.0"])
+def test_a_role_that_could_dump_through_public_still_can(empty, release):
+    as_role(empty, OWNER, released_script(release))
     empty.sql("GRANT USAGE ON SCHEMA acemq TO PUBLIC; GRANT SELECT ON ALL TABLES IN SCHEMA acemq TO PUBLIC;"
               f"GRANT SELECT ON ALL SEQUENCES IN SCHEMA acemq TO {managed.OPERATOR}")
     as_role(empty, OWNER, script())
     assert "setval('acemq.hint_request'" in client(empty, "pg_dump", "-U", managed.OPERATOR)
+
+
+ADD = "SELECT acemq.outbox_add('', 'q', '1'), acemq.outbox_add_many('', 'q', '{1, 2}')"
+UNLOGGED = "SELECT relname FROM pg_class WHERE relpersistence = 'u'"
+HINT_GRANTS = "SELECT unnest(relacl)::text FROM pg_class WHERE relname = 'hint_request' ORDER BY 1"
+
+
+def check_adds_polls_and_dumps(db):
+    as_role(db, OWNER, f"SELECT acemq._relay_poll(NULL, 1000, NULL); {ADD}")
+    assert "setval('acemq.hint_request'" in client(db, "pg_dump", "-U", "had_backup")
+    assert db.sql(UNLOGGED) == []
+
+
+def test_adds_and_dumps_work_after_a_promotion(own_cluster):
+    """The standby replays the scripts, and makes no restartpoint before it is promoted."""
+    grant = "SELECT acemq.grant_access('had_backup', 'backup');"
+    histories = {"installed": [script() + grant], "upgraded": [released_script("1.1.0") + grant, script()]}
+    with contextlib.ExitStack() as stack:
+        databases = [stack.enter_context(plain_database(own_cluster, name, install=False)) for name in histories]
+        standby = Cluster(preload=None)
+        stack.callback(standby.destroy)
+        standby.copy_of(own_cluster)
+        for db in databases:
+            for step in histories[db.name]:
+                as_role(db, OWNER, step)
+        ((end,),) = own_cluster.sql("SELECT pg_current_wal_flush_lsn()")
+        await_until(lambda: standby.sql("SELECT WHERE pg_last_wal_replay_lsn() >= %s", (end,)), 60)
+        standby.promote()
+        for name in histories:
+            check_adds_polls_and_dumps(stack.enter_context(contextlib.closing(Database(standby, name))))
+
+
+@pytest.mark.parametrize("content", [bytes(8192), b""], ids=["zeros", "empty"])
+def test_the_upgrade_repairs_a_damaged_sequence(empty, content):
+    """A promotion leaves a page of zeros."""
+    as_role(empty, OWNER, released_script("1.1.0") + """
+        SELECT acemq.grant_access('had_backup', 'backup');
+        GRANT USAGE ON acemq.hint_request TO PUBLIC; GRANT UPDATE ON acemq.hint_request TO had_admin WITH GRANT OPTION;
+        ALTER DEFAULT PRIVILEGES GRANT ALL ON SEQUENCES TO had_tester""")
+    grants = empty.sql(HINT_GRANTS)
+    file = pathlib.Path(empty.cluster.data, empty.value("SELECT pg_relation_filepath('acemq.hint_request')"))
+    empty.cluster.stop()
+    file.write_bytes(content)
+    empty.cluster.start()
+    with pytest.raises(psycopg2.InternalError, match="bad magic number|could not read block"):
+        as_role(empty, OWNER, ADD)
+    as_role(empty, OWNER, script())
+    check_adds_polls_and_dumps(empty)
+    assert empty.sql(HINT_GRANTS) == grants
+
+
+def test_a_second_run_changes_the_sequence_that_a_producer_had_locked(empty):
+    as_role(empty, OWNER, released_script("1.1.0"))
+    producer, owner = empty.connect(), empty.connect(True, user=OWNER)
+    fetch(producer, ADD)
+    fetch(owner, script())
+    assert "stays unlogged" in owner.notices.pop() and empty.sql(UNLOGGED) == [("hint_request",)]
+    fetch(producer, f"{ADD}; COMMIT; BEGIN; {ADD}")
+    assert fetch(owner, f"SET lock_timeout = '7s'; {script()} SHOW lock_timeout") == [("7s",)]
+    assert owner.notices == [] and empty.sql(UNLOGGED) == []
+
+
+def test_the_upgrade_brings_back_a_sequence_that_a_dump_had_to_leave_out(own_cluster):
+    with restored(own_cluster, "1.1.0", upgraded=False) as db:
+        as_role(db, OWNER, f"DROP SEQUENCE acemq.hint_request; {script()}")
+        assert "setval('acemq.hint_request'" in client(db, "pg_dump", "-U", "had_backup", "--schema=acemq")

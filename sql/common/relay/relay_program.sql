@@ -21,24 +21,27 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._relay_has_work IS 'internal: whether a message is due, or a declaration pending';
 
--- `quiet` stands for a snapshot, a bookmark and a second in which there is no work.  A poll that
+-- `quiet` is a hash of the snapshot, bookmark and second of the last empty poll.  A poll that
 -- brings it back reads no table, unless one of them has changed.  The end of any transaction that
 -- has written changes the snapshot, which is taken before the tables are read.
+--
+-- A request for a hint writes WAL, so it is made for ten seconds more than the relay asks.  Its
+-- commit waits for neither the disk nor a standby.
 CREATE OR REPLACE FUNCTION acemq._relay_poll(
     bookmark text, hint_ms integer, OUT has_work boolean, INOUT quiet bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     present constant bigint := hashtextextended(concat(pg_current_snapshot(), bookmark),
                                                 date_part('epoch', now())::bigint);
-    ignored bigint;
 BEGIN
     IF quiet IS DISTINCT FROM present THEN
         quiet := CASE WHEN NOT acemq._relay_has_work(coalesce(bookmark::jsonb, '{}') || '{"ahead": "1 s"}')
                       THEN present END;
     END IF;
     has_work := quiet IS NULL AND acemq._relay_has_work(bookmark::jsonb);
-    IF hint_ms > 0 AND NOT has_work THEN
-        ignored := acemq._request_hint(hint_ms); -- cheaper than PERFORM
+    IF hint_ms > 0 AND NOT has_work AND acemq._needs_hint_request(hint_ms) THEN
+        SET LOCAL synchronous_commit = off;
+        PERFORM acemq._request_hint(hint_ms + 10000);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._relay_poll IS
