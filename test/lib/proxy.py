@@ -9,6 +9,8 @@ It knows frames: what comes in is passed on frame by frame, and a rule acts
 before, in the middle of, or behind one.  Each connection (Link) has two
 directions (Pipe).  One thread does it all; commands take its lock.
 
+A subclass can carry another protocol: it overrides readers(), listener() and dial().
+
 May depend on: processes.py, checks.py, pika (names of methods).
 """
 
@@ -110,13 +112,13 @@ class Rule:
 class Pipe:
     """One direction of a connection."""
 
-    def __init__(self, link, direction, source, sink):
+    def __init__(self, link, direction, source, sink, reader):
         self.link = link
         self.direction = direction
         self.source = source
         self.sink = sink
         self.passed = 0
-        self._reader = FrameReader(direction == "to_broker")
+        self._reader = reader
         self._pending = collections.deque()  # bytes, and what is to be done between them
         self._pending_bytes = 0
         self._stalled = False
@@ -151,6 +153,11 @@ class Pipe:
         """Bytes that the other side did not send, between two frames."""
         with self.link.proxy.command():
             self._put(data)
+
+    def inject_first(self, item):
+        """Bytes, or a function to call, ahead of all that waits to be passed on."""
+        with self.link.proxy.command():
+            self._put(item, first=True)
 
     # -- for the proxy's thread ---------------------------------------------
 
@@ -187,12 +194,17 @@ class Pipe:
                 self._put(lambda: self.link.act(self, rule))
                 self._put(frame.data[cut:])
                 return
-        self._put(frame.data)
+        self._put((lambda: self._edit(frame)) if self.link.proxy.editor else frame.data)
 
-    def _put(self, item):
+    def _edit(self, frame):
+        editor = self.link.proxy.editor
+        self._put(editor(self, frame) if editor and not self._swallowing else frame.data, first=True)
+        return "hold" if self._stalled else None
+
+    def _put(self, item, first=False):
         if item == b"":
             return
-        self._pending.append(item)
+        (self._pending.appendleft if first else self._pending.append)(item)
         if not callable(item):
             self._pending_bytes += len(item)
 
@@ -239,8 +251,9 @@ class Link:
         self.who = None  # "relay", "scheduler", "queue depths" or "topology", once it has said so
         self.alive = True
         self.frames = collections.Counter()  # by direction and name
-        self.to_broker = Pipe(self, "to_broker", worker, broker)
-        self.to_worker = Pipe(self, "to_worker", broker, worker)
+        requests, answers = proxy.readers()
+        self.to_broker = Pipe(self, "to_broker", worker, broker, requests)
+        self.to_worker = Pipe(self, "to_worker", broker, worker, answers)
         self.pipes = (self.to_broker, self.to_worker)
 
     def seen(self, direction, name):
@@ -255,6 +268,13 @@ class Link:
         """Both sides get a RST."""
         with self.proxy.command():
             self._reset()
+
+    def abandon(self):
+        """The worker finds the connection closed, but what has been read from it still goes to the broker."""
+        with self.proxy.command(), contextlib.suppress(OSError):
+            self.to_worker._swallowing = self.to_broker._ended = True
+            self.to_broker._put(self._end)
+            self.worker.shutdown(socket.SHUT_WR)
 
     # -- for the proxy's thread ---------------------------------------------
 
@@ -315,6 +335,8 @@ class Proxy:
         self.accepted = 0
         self.silent = False  # connections are taken, and nothing is ever passed on
         self.rules = []
+        # A function of a pipe and the frame whose turn it is.  It returns the bytes to pass on, and may give commands.
+        self.editor = None
         self._lock = threading.RLock()
         self._listener = None
         self._stopping = False
@@ -340,17 +362,31 @@ class Proxy:
             yield
         self._wake_writer.send(b"x")
 
+    # -- the protocol -------------------------------------------------------
+
+    def readers(self):
+        """For the two directions of a new connection, first that from the worker."""
+        return FrameReader(protocol_header=True), FrameReader(protocol_header=False)
+
+    def listener(self):
+        self.port = self.port or processes.free_ports(1)[0]
+        return socket.create_server(("127.0.0.1", self.port), backlog=16)
+
+    def dial(self, worker):
+        """A socket for the other half of a connection that has been accepted, and the address to connect it to."""
+        broker = socket.socket()
+        for end in (worker, broker):
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _KERNEL_BUFFER)
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return broker, ("127.0.0.1", self.target_port)
+
     # -- commands -----------------------------------------------------------
 
     def open(self):
         """Listen, on the same port as before if there was one."""
         with self.command():
             if self._listener is None:
-                self.port = self.port or processes.free_ports(1)[0]
-                self._listener = socket.socket()
-                self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                self._listener.bind(("127.0.0.1", self.port))
-                self._listener.listen(16)
+                self._listener = self.listener()
                 self._listener.setblocking(False)
 
     def shut(self):
@@ -435,12 +471,9 @@ class Proxy:
         except OSError:
             return
         self.accepted += 1
-        broker = socket.socket()
-        for end in (worker, broker):
-            end.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _KERNEL_BUFFER)
-            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        broker, address = self.dial(worker)
         try:
-            broker.connect(("127.0.0.1", self.target_port))
+            broker.connect(address)
         except OSError:
             worker.close()
             broker.close()

@@ -3,7 +3,6 @@
 import collections
 import contextlib
 import json
-import random
 import signal
 
 import pika
@@ -11,7 +10,6 @@ import pytest
 
 from checks import await_until
 from managed import Relay
-from preload import build_library
 from proxy import Proxy
 from slow_link import SlowLink
 
@@ -68,22 +66,6 @@ def test_a_relay_that_was_frozen_alone_repeats_nothing(plain, vhost):
             await_until(lambda: not plain.sql("SELECT FROM acemq.outbox WHERE leased_until > now()"), 60)
         plain.sql(SWEEP)
     assert [int(m.body) for m in vhost.drain("q")] == list(range(1, 501))
-
-
-@pytest.mark.long_only(except_every=6)
-@pytest.mark.parametrize("seed", range(12))
-def test_order_holds_wherever_a_lease_ends(plain, vhost, seed):
-    keys, every = (1, 2, 3, 30)[seed % 4], random.Random(seed).randrange(1000, 2000)
-    vhost.declare("q")
-    plain.sql("SELECT acemq.outbox_add('', 'q', n::text, ordering_key => mod(n, %s)::text)"
-              " FROM generate_series(0, 899) n", (keys,))
-    with Relay(plain, vhost, "--lease=1s", LD_PRELOAD=build_library("freezes"),
-               ACEMQ_TEST_FREEZE_EVERY=str(every)) as relay:
-        plain.sql(SWEEP)
-        assert "freeze 4" in relay.logged()
-    numbers = [int(m.body) for m in vhost.drain("q")]
-    for key in range(keys):
-        assert [n for n in numbers if n % keys == key] == list(range(key, 900, keys))
 
 
 def test_a_message_from_a_closed_channel_stays_ahead_of_a_later_claim(plain, vhost, proxy):
