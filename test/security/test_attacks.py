@@ -35,7 +35,7 @@ BEGIN
 END$do$
 """
 
-# Every function that reads or writes something, with arguments that make it do so.
+# Calls that commit, with a relay at work.  test_every_function.py has the complete list.
 CALLS = [
     "SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'a1', headers => '{\"n\": 1}', ordering_key => 'o')",
     "SELECT acemq.outbox_add('orders', 'k', '1'::json), acemq.outbox_add('orders', 'k', '1'::jsonb),"

@@ -15,6 +15,9 @@ DECLARE
     ids constant int8multirange := acemq._bookmarked_ids(bookmark);
     times constant tstzmultirange := acemq._bookmarked_times(bookmark);
 BEGIN
+    IF acemq._is_transferred() THEN
+        PERFORM acemq._relay_check_allowed();
+    END IF;
     RETURN EXISTS (SELECT FROM acemq._due_ids(ids, times, at))
         OR EXISTS (SELECT FROM acemq.declaration
                    WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result));
@@ -294,11 +297,11 @@ DECLARE
     kind text;
     deleted bigint;
 BEGIN
+    PERFORM acemq._begin_purge();
     more := false;
     FOREACH kind IN ARRAY ARRAY['idempotency', 'outbox'] LOOP
         CONTINUE WHEN (places -> kind ->> 'resume_at')::timestamptz > now();
         BEGIN
-            SET CONSTRAINTS ALL IMMEDIATE;
             IF kind = 'idempotency' THEN
                 DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
                     SELECT ctid FROM acemq.idempotency WHERE expires_at <= now()
@@ -361,14 +364,19 @@ COMMENT ON FUNCTION acemq._relay_purge IS 'internal: removes a batch of each kin
 
 -- See sql/common/topology/applier.sql.  Unlike the worker, a relay may not be the only one, so its requests for bindings are noted.
 -- So are those for a new replicated queue, and their repeats while it starts, because each answer removes a note.
+--
+-- LANGUAGE sql would plan the query before the check runs, and planning runs code of the outbox's owner.
 CREATE OR REPLACE FUNCTION acemq._relay_declarations(also_applied boolean)
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
 SET enable_seqscan = off AS $$
-    SELECT acemq._relay_check_allowed();
+#variable_conflict use_column
+BEGIN
+    PERFORM acemq._relay_check_allowed();
     LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
-    SELECT acemq._update_held_unbinds();
+    PERFORM acemq._update_held_unbinds();
 
+    RETURN QUERY
     WITH request AS (
         SELECT * FROM acemq._declaration_requests(also_applied, ARRAY(
             SELECT DISTINCT routing_key FROM acemq.outbox
@@ -382,8 +390,8 @@ SET enable_seqscan = off AS $$
           AND (kind = 'binding' OR kind = 'queue' AND definition ->> 'type' <> 'classic'
                AND (revision NOT IN (SELECT revision FROM acemq.declaration_result)
                     OR name IN (SELECT acemq._starting_queues()))))
-    SELECT * FROM request
-$$;
+    SELECT * FROM request;
+END $$;
 COMMENT ON FUNCTION acemq._relay_declarations IS 'internal: the requests to the broker that declarations stand for, in order';
 
 CREATE OR REPLACE FUNCTION acemq._relay_declared(revisions uuid[], errors text[]) RETURNS void

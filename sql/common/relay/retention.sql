@@ -166,6 +166,18 @@ COMMENT ON FUNCTION acemq._purge_results IS 'internal: deletes a batch of result
 
 -- ---- all kinds ----
 
+-- A deferred foreign key has to fail the batch of its own table, and not the commit.  But this
+-- command also fires the triggers that the caller has pending, with the privileges of the purge.  A
+-- transaction that has not written has none, and the relays begin each purge in a new one.
+CREATE OR REPLACE FUNCTION acemq._begin_purge() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF pg_current_xact_id_if_assigned() IS NULL THEN
+        SET CONSTRAINTS ALL IMMEDIATE;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._begin_purge IS
+    'internal: makes all constraints immediate, unless the transaction has written';
+
 -- `more` says that the caller should come again soon.  An error in one table holds up neither the others nor the caller.
 -- It stays in the position until a pass ends without one, and the caller shows it to the doctor.
 CREATE OR REPLACE FUNCTION acemq._purge_expired(INOUT places jsonb, OUT more boolean)
@@ -177,6 +189,7 @@ DECLARE
     place jsonb;
     error text;
 BEGIN
+    PERFORM acemq._begin_purge();
     more := false;
     -- The results of idempotency keys have no retention of their own, and go with their keys.
     FOR kind, retention IN SELECT * FROM acemq._retentions() UNION ALL SELECT 'result', '0' LOOP
@@ -191,7 +204,6 @@ BEGIN
         error := place ->> 'error';
         place := place - 'resume_at';
         BEGIN
-            SET CONSTRAINTS ALL IMMEDIATE;
             place := CASE kind WHEN 'saga' THEN acemq._purge_runs(retention, place)
                                WHEN 'dead_letter' THEN acemq._purge_dead_letters(retention, place)
                                WHEN 'result' THEN acemq._purge_results(place)

@@ -8,13 +8,19 @@ COMMENT ON FUNCTION acemq._relay_queues IS 'internal: the queues whose depth ace
 CREATE OR REPLACE FUNCTION acemq._relay_queues_checked(report jsonb) RETURNS void LANGUAGE sql AS $$ SELECT $$;
 COMMENT ON FUNCTION acemq._relay_queues_checked IS 'internal: keeps the report of acemq-relay, in the plain SQL install only';
 
+-- Another owner's triggers and expressions would run with the privileges of the relay's functions.
+CREATE OR REPLACE FUNCTION acemq._is_transferred() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_class
+                   WHERE oid IN ('acemq.outbox'::regclass, 'acemq.identity'::regclass, 'acemq.idempotency'::regclass)
+                     AND NOT pg_has_role(relowner, current_user, 'USAGE'));
+END $$;
+COMMENT ON FUNCTION acemq._is_transferred IS 'internal: whether a table of the relay has another owner';
+
 -- It also loads the library, which defines the settings.
 CREATE OR REPLACE FUNCTION acemq._relay_check_allowed() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- Another owner's triggers would run with the privileges of these functions.
-    IF EXISTS (SELECT FROM pg_class
-               WHERE oid IN ('acemq.outbox'::regclass, 'acemq.identity'::regclass, 'acemq.idempotency'::regclass)
-                 AND NOT pg_has_role(relowner, current_user, 'USAGE')) THEN
+    IF acemq._is_transferred() THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'acemq-relay cannot serve tables that were transferred',
             HINT = 'Return the tables to the owner of the extension.';
     ELSIF acemq._read_setup() @> '{"preloaded": true, "relay_on": true}' THEN

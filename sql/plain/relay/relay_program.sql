@@ -41,6 +41,9 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._relay_record IS 'internal: keeps a heartbeat for acemq.status, in the plain SQL install only';
 
+CREATE OR REPLACE FUNCTION acemq._is_transferred() RETURNS boolean LANGUAGE sql AS $$ SELECT false $$;
+COMMENT ON FUNCTION acemq._is_transferred IS 'internal: whether a table of the relay has another owner';
+
 CREATE OR REPLACE FUNCTION acemq._relay_check_allowed() RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN END $$;
