@@ -39,6 +39,7 @@ BEGIN
           UNION ALL SELECT * FROM acemq._check_settings(facts)
           UNION ALL SELECT * FROM acemq._check_identity(facts)
           UNION ALL SELECT * FROM acemq._check_versions(facts ->> 'library')
+          UNION ALL SELECT * FROM acemq._check_privileges(NULL)
           UNION ALL SELECT * FROM acemq._check_catalogs(facts)
           UNION ALL SELECT * FROM acemq._check_broker(facts) WHERE has_slot
           UNION ALL SELECT * FROM acemq._check_sending(facts) WHERE has_slot

@@ -69,9 +69,8 @@ BEGIN
                           'or wait for a synchronous standby.  For a snapshot or a restored backup, read docs/how-to/backups.md '
                           'first, because it would send and consume like the original.') AS hint
           FROM acemq.relays
-          UNION ALL SELECT * FROM acemq._verdict('privileges',
-                        CASE WHEN acemq._is_open_to_public() THEN 'PUBLIC can execute every function, as after a restore with --no-acl' END,
-                        'the functions are closed to PUBLIC', 'Run the script of "acemq-relay sql" again.')
+          UNION ALL SELECT * FROM acemq._check_privileges(
+                        CASE WHEN acemq._is_open_to_public() THEN 'PUBLIC can execute every function, as after a restore with --no-acl' END)
           UNION ALL SELECT * FROM acemq._check_identity(facts)
           UNION ALL SELECT * FROM acemq._check_catalogs(facts)
           UNION ALL SELECT 'broker', connected, concat_ws(': ', facts ->> 'relay_state', facts ->> CASE WHEN connected THEN 'broker' ELSE 'last_error' END),
