@@ -1,4 +1,7 @@
-"""Two relays behind PgBouncer, under random faults: nothing lost, no ghosts, few duplicates, each key in order."""
+"""Two relays under random faults: nothing lost, no ghosts, few duplicates, each key in order.
+
+Each connects through PgBouncer, or directly, where it listens for commits and prepares its statements.
+"""
 
 import collections
 import concurrent.futures
@@ -93,25 +96,27 @@ def faults(database, broker, link, pool, proxy, relays, rng):
         yield from rng.sample(2 * quick + [broker.restart, database.cluster.restart, quick[0], proxy.end_links], 24)
 
 
-@pytest.mark.quick
 @pytest.mark.timeout(1200)
-def test_random_faults(plain, vhost, broker, long_run):
+@pytest.mark.parametrize("routes", [pytest.param("direct pooled", marks=pytest.mark.quick),
+                                    pytest.param("direct direct", marks=pytest.mark.long_only),
+                                    pytest.param("pooled pooled", marks=pytest.mark.long_only)])
+def test_random_faults(plain, vhost, broker, by_size, routes):
     rng = random.Random(1)
     done = threading.Event()
     vhost.declare("q")
     plain.sql("CREATE TABLE counters AS SELECT generate_series(0, 7) key, 0 n; CREATE TABLE committed (id text);"
               "UPDATE acemq.settings SET outbox_retention = '1 day', retry_delay = '100 ms';" + WARN)
-    rounds = 100 if long_run else 10
+    rounds = by_size(gate=10, release=50, long=100)
     published = "SELECT count(published_at) FROM acemq.outbox"
     with contextlib.ExitStack() as stack:
         link = stack.enter_context(SlowLink(plain.cluster))
         pool = stack.enter_context(contextlib.closing(PgBouncer(plain.cluster, link.sockets, OPERATOR)))
         pool.restart()
+        connections = {"direct": {"PGHOST": link.sockets}, "pooled": pool.environment()}
         proxy = stack.enter_context(Proxy(broker.port))
         relays = [stack.enter_context(Relay(
-            plain, vhost, "--lease=1s", PGHOST="127.0.0.1", PGPORT=str(pool.port), PGPASSWORD="secret",
-            ACEMQ_MAX_IN_FLIGHT=str(MAX_IN_FLIGHT),
-            ACEMQ_URL=vhost.url(password=broker.password, port=proxy.port))) for _ in range(2)]
+            plain, vhost, "--lease=1s", **connections[route], ACEMQ_MAX_IN_FLIGHT=str(MAX_IN_FLIGHT),
+            ACEMQ_URL=vhost.url(password=broker.password, port=proxy.port))) for route in routes.split()]
         threads = stack.enter_context(concurrent.futures.ThreadPoolExecutor())
         stack.callback(done.set)
         writers = [threads.submit(write, plain, seed, done) for seed in range(3)]
