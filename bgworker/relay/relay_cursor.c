@@ -9,6 +9,9 @@
  * a scan is taken.  So a row is either visible to that snapshot, or its
  * backend sees the raised cursor and reports it (shmem.h, wake.h).
  *
+ * For the order of a lane that is not enough, because a later snapshot can show
+ * the row before the report has come.  committing.c has the ids in that time.
+ *
  * outbox_cancel agrees with us through AcemqFetch.fetch_epoch (odd while rows
  * are being read) and AcemqFetch.fetched (ids in memory): it locks its row
  * first and looks at these two afterwards, we make the epoch odd first and look
@@ -16,8 +19,13 @@
  */
 #include "relay_cursor.h"
 
+#include "access/twophase.h"
+#include "utils/snapmgr.h"
+
 #include "config/guc.h"
 #include "process/fence.h"
+#include "relay/table/outbox_store.h"
+#include "shmem/committing.h"
 #include "shmem/wake.h"
 
 #define MAX_RANGES       1024
@@ -34,7 +42,6 @@ static struct
 	int nranges;
 	int64 sweep_from; /* 0: no sweep is going on */
 	int64 sweep_upto;
-	int64 sweep_again;             /* from there, when this one is through; 0: no */
 	AcemqRange locked[MAX_RANGES]; /* rows somebody had locked: looked at again with the next poll */
 	int nlocked;
 	TimestampTz oldest_locked;   /* due time of the oldest of them */
@@ -42,11 +49,14 @@ static struct
 	TimestampTz poll_at;
 	int64 poll_delay_ms;
 	TimestampTz sweep_at;
+	List *recovered; /* xids of prepared transactions whose ids are unknown, as after a restart of the server */
+	bool recovered_known;
 } cursor;
 
 void
 cursor_reset(void)
 {
+	list_free(cursor.recovered);
 	memset(&cursor, 0, sizeof(cursor));
 	cursor.next_id = 1;
 	cursor.poll_delay_ms = acemq_poll_interval;
@@ -109,9 +119,10 @@ cursor_poll(bool busy)
 	cursor.wanted = true;
 	for (int i = 0; i < cursor.nlocked; i++)
 		ranges_add(cursor.ranges, &cursor.nranges, MAX_RANGES, cursor.locked[i].lo, cursor.locked[i].hi);
-	if (relay.now >= cursor.sweep_at)
+	if (relay.now >= cursor.sweep_at && cursor.sweep_from == 0)
 	{
-		cursor_sweep(1);
+		cursor.sweep_from = 1;
+		cursor.sweep_upto = cursor.next_id - 1;
 		cursor.sweep_at = relay.now + SWEEP_EVERY_US;
 	}
 
@@ -163,13 +174,38 @@ cursor_has_read_all(void)
 
 /* ---- a fetch, as backends see it ---- */
 
+static void
+find_recovered(void)
+{
+	List *prepared = store_prepared();
+	MemoryContext caller = MemoryContextSwitchTo(relay.context);
+	ListCell *cell;
+
+	foreach (cell, prepared)
+		if (!committing_lists(lfirst_oid(cell)))
+			cursor.recovered = lappend_oid(cursor.recovered, lfirst_oid(cell));
+	MemoryContextSwitchTo(caller);
+	cursor.recovered_known = true;
+}
+
 void
 cursor_begin_fetch(void)
 {
+	if (!cursor.recovered_known && max_prepared_xacts > 0)
+		find_recovered();
 	cursor.wanted = false;
 	pg_atomic_fetch_add_u32(&relay.slot->fetch.fetch_epoch, 1);
 	pg_atomic_write_u64(&relay.slot->commits.scan_cursor, PG_UINT64_MAX);
 	pg_memory_barrier();
+}
+
+static void
+read_again(const TransactionRows *rows)
+{
+	for (int i = 0; i < rows->nranges; i++)
+		if (rows->ranges[i].lo < (uint64) cursor.next_id)
+			ranges_add(cursor.ranges, &cursor.nranges, MAX_RANGES, rows->ranges[i].lo,
+			           Min(rows->ranges[i].hi, (uint64) cursor.next_id - 1));
 }
 
 /*
@@ -179,6 +215,16 @@ cursor_begin_fetch(void)
 void
 cursor_snapshot_taken(void)
 {
+	ListCell *cell;
+
+	foreach (cell, cursor.recovered)
+	{
+		if (XidInMVCCSnapshot(lfirst_oid(cell), GetActiveSnapshot()))
+			continue;
+		read_again(&(TransactionRows){.nranges = 1, .ranges = {{1, PG_INT64_MAX}}});
+		cursor.recovered = foreach_delete_current(cursor.recovered, cell);
+	}
+	committing_take_ended(GetActiveSnapshot(), read_again);
 	read_late(true);
 }
 
@@ -297,19 +343,6 @@ cursor_range_read(int64 next)
 		cursor.oldest_unlooked = 0;
 }
 
-void
-cursor_sweep(int64 from)
-{
-	if (cursor.sweep_from != 0)
-	{
-		cursor.sweep_again = cursor.sweep_again == 0 ? from : Min(cursor.sweep_again, from);
-		return;
-	}
-	cursor.sweep_again = 0;
-	cursor.sweep_from = from;
-	cursor.sweep_upto = cursor.next_id - 1;
-}
-
 AcemqRange
 cursor_sweep_range(void)
 {
@@ -320,6 +353,4 @@ void
 cursor_sweep_read(int64 next)
 {
 	cursor.sweep_from = next <= cursor.sweep_upto ? next : 0;
-	if (cursor.sweep_from == 0 && cursor.sweep_again != 0)
-		cursor_sweep(cursor.sweep_again);
 }

@@ -50,8 +50,7 @@ extern int cursor_ranges(void);
 extern AcemqRange cursor_lowest_range(void);
 extern void cursor_range_read(int64 next);
 
-/* A sweep looks at all ids from there on again, in steps.  Its range begins at 0 while there is none. */
-extern void cursor_sweep(int64 from);
+/* Now and then a sweep looks at all ids again, in steps.  Its range begins at 0 while there is none. */
 extern AcemqRange cursor_sweep_range(void);
 extern void cursor_sweep_read(int64 next);
 

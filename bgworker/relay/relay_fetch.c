@@ -620,6 +620,8 @@ fetch_rows(void)
 	horizon = durability_horizon();
 	KILL_POINT(RELAY_SNAPSHOT_TAKEN);
 	cursor_snapshot_taken();
+	/* What was due when a visible row was added is due now. */
+	relay_read_clock();
 	/* The rows that this snapshot shows may need declarations that it shows too, or come from a restore. */
 	fence_read();
 	if (!fence_may_run() || !topology_is_applied())
@@ -641,11 +643,12 @@ fetch_rows(void)
 	}
 	if (!state.full && cursor_ranges() == 0)
 		fetch_forward(&state);
-	if (due_catches_up() && !state.full)
+	/* The forward scan may have passed a row that is due, and taken in a later one of its lane. */
+	if ((due_catches_up() || state.saw_dated) && !state.full)
 		fetch_due(&state);
 	if (!state.full && cursor_ranges() == 0 && keys_want_scan())
 		keys_scanned(read_step(&state, SOURCE_KEYS, keys_scan_from(), cursor_next_id() - 1));
-	if (!state.full && sweep.lo != 0)
+	if (!state.full && cursor_ranges() == 0 && sweep.lo != 0)
 		cursor_sweep_read(read_step(&state, SOURCE_RANGE, sweep.lo, sweep.hi));
 	PopActiveSnapshot();
 	due_write_requeued();

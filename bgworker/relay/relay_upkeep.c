@@ -41,10 +41,10 @@ static struct
 	bool purging;   /* the current transaction has begun to */
 	int purged;     /* by the current transaction */
 
-	uint64 prepared;         /* store_prepared() at the last poll ... */
+	bool prepared;           /* a transaction was prepared at the last poll ... */
 	bool prepared_announced; /* ... and one was being prepared */
 	bool prepared_known;     /* there was a first look */
-	int64 prepared_from;     /* the lowest id of those that may still be prepared and are counted already, 0: none */
+	bool prepared_counted;   /* some that may still be prepared have rows that are counted already */
 
 	bool counting;
 	int64 count_next;
@@ -98,35 +98,23 @@ oldest_unread(void)
 static void
 look_for_prepared(void)
 {
-	int64 lowest = (int64) pg_atomic_exchange_u64(&relay.slot->commits.prepared_from, 0);
-	uint64 prepared;
+	bool announced = pg_atomic_exchange_u32(&relay.slot->commits.prepared, 0) != 0;
+	bool any;
 
-	/* Before anything can fail.  It need not be there yet when we look, so the next look counts it as a change too. */
-	if (lowest != 0)
-	{
-		upkeep.prepared_from = upkeep.prepared_from == 0 ? lowest : Min(upkeep.prepared_from, lowest);
-		upkeep.prepared_announced = true;
-	}
-	prepared = store_prepared();
-	if (prepared != 0 && !upkeep.prepared_known)
-		upkeep.prepared_from = 1; /* after a start nobody knows whose they are */
+	/* Before anything can fail. */
+	upkeep.prepared_counted |= announced;
+	any = store_prepared() != NIL;
+	upkeep.prepared_counted |= any && !upkeep.prepared_known; /* after a start nobody knows whose they are */
 	upkeep.prepared_known = true;
-	if (upkeep.prepared_from == 0)
+	if (!upkeep.prepared_counted)
 		return;
 
-	/* What was prepared at the last look, or since, may be committed now, with ids that the forward scan has passed. */
-	if ((prepared != upkeep.prepared || upkeep.prepared_announced) && upkeep.prepared_from < cursor_next_id())
-	{
-		cursor_sweep(upkeep.prepared_from);
-		cursor_want();
-	}
-	upkeep.prepared = prepared;
-	upkeep.prepared_announced = lowest != 0;
-
+	upkeep.prepared = any;
+	upkeep.prepared_announced = announced;
 	pg_atomic_write_u32(&relay.slot->backlog.pending_approximate, 1);
-	if (prepared == 0)
+	if (!any)
 	{
-		upkeep.prepared_from = lowest;
+		upkeep.prepared_counted = announced;
 		upkeep.count_changes = PG_UINT64_MAX; /* a count that is under way may have missed them */
 	}
 }
@@ -137,7 +125,7 @@ may_count(void)
 	TimestampTz at = upkeep.count_again_at;
 
 	/* The first count after a start does not wait; later ones not for ever. */
-	if (upkeep.prepared_from != 0 && upkeep.prepared != 0 && at != 0)
+	if (upkeep.prepared_counted && upkeep.prepared && at != 0)
 		at += COUNT_PREPARED_MS * 1000;
 	return relay.now >= at;
 }
@@ -207,7 +195,7 @@ count_step(void)
 	upkeep.count_again_at = relay.now + COUNT_PAUSE * (GetCurrentTimestamp() - upkeep.count_began_at);
 	pg_atomic_write_u64(&slot->backlog.pending, (uint64) upkeep.count_pending);
 	pg_atomic_write_u64(&slot->backlog.retired, (uint64) upkeep.count_retired);
-	if (upkeep.count_changes == count_changes() && upkeep.prepared_from == 0)
+	if (upkeep.count_changes == count_changes() && !upkeep.prepared_counted)
 		pg_atomic_write_u32(&slot->backlog.pending_approximate, 0);
 	else
 		upkeep.count_again_at = Max(upkeep.count_again_at, relay.now + COUNT_AGAIN_MS * 1000);
@@ -279,7 +267,7 @@ upkeep_is_due(void)
 bool
 upkeep_awaits_prepared(void)
 {
-	return upkeep.prepared != 0 || upkeep.prepared_announced;
+	return upkeep.prepared || upkeep.prepared_announced;
 }
 
 /* ---- what acemq.status shows ---- */

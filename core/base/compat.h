@@ -77,6 +77,18 @@
 #define compat_lock_held_by_me(tag, mode) LockHeldByMe(tag, mode)
 #endif
 
+/* 17 derives a PGPROC's number from its address, and 19 finds a prepared transaction by its full id. */
+#if PG_VERSION_NUM >= 170000
+#define compat_proc_number(proc) GetNumberFromPGProc(proc)
+#else
+#define compat_proc_number(proc) ((proc)->pgprocno)
+#endif
+#if PG_VERSION_NUM >= 190000
+#define compat_prepared_proc(fxid) TwoPhaseGetDummyProc(fxid, false)
+#else
+#define compat_prepared_proc(fxid) TwoPhaseGetDummyProc(XidFromFullTransactionId(fxid), false)
+#endif
+
 /* From 17 a wait event set belongs to a resource owner (none: the session) and an extension names its waits. */
 #if PG_VERSION_NUM >= 170000
 #define compat_wait_event_set(nevents) CreateWaitEventSet(NULL, nevents)

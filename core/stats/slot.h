@@ -127,8 +127,8 @@ typedef struct AcemqTarget
 /* Rows that the relay's forward scan would miss.  Backends report them (wake.c); the relay takes the reports. */
 typedef struct AcemqCommits
 {
-	/* Lowest id of the rows of transactions that were prepared: whoever commits one cannot report them.  0: none. */
-	pg_atomic_uint64 prepared_from;
+	/* 1: a transaction that has changed the outbox was prepared, and whoever ends it cannot tell the worker. */
+	pg_atomic_uint32 prepared;
 
 	/*
 	 * Highest id the worker's forward scan may already have passed, or

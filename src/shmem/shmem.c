@@ -4,13 +4,14 @@
  *		The seam between ordinary backends and our own processes: making the
  *		shared memory, finding a slot, waking, what a worker shows of itself.
  *
- * May depend on: guc.h, text.h.
+ * May depend on: committing.h, guc.h, text.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "shmem.h"
 
 #include "base/text.h"
+#include "committing.h"
 #include "config/guc.h"
 
 #include "common/hashfn.h"
@@ -50,6 +51,7 @@ request_memory(void)
 	if (previous_request_hook)
 		previous_request_hook();
 	RequestAddinShmemSpace(memory_size());
+	RequestAddinShmemSpace(committing_memory_size());
 	RequestNamedLWLockTranche(TRANCHE_NAME, 1);
 }
 
@@ -66,6 +68,7 @@ make_memory(void)
 	acemq_shared = ShmemInitStruct("acemq", memory_size(), &found);
 	if (!found)
 		first_init(acemq_shared);
+	committing_make_memory();
 	LWLockRelease(AddinShmemInitLock);
 }
 
@@ -125,7 +128,7 @@ acemq_slot_reset(AcemqSlot *slot)
 	pg_atomic_init_u32(&slot->backlog.pending_approximate, 1);
 
 	pg_atomic_init_u64(&slot->commits.scan_cursor, 0);
-	pg_atomic_init_u64(&slot->commits.prepared_from, 0);
+	pg_atomic_init_u32(&slot->commits.prepared, 0);
 	for (int i = 0; i < lengthof(slot->fetch.fetched); i++)
 		pg_atomic_init_u64(&slot->fetch.fetched[i], 0);
 	pg_atomic_init_u32(&slot->fetch.fetch_epoch, 0);

@@ -7,18 +7,17 @@
  * it may: it writes to shared memory that is there already, and all memory it
  * needs was allocated when the rows were added.  A prepared transaction is
  * counted, and the worker is told that there is one; if another backend commits
- * it, the worker's safety net finds its rows.
+ * it, the worker's next fetch finds its rows in the list of committing.c.
  *
- * May depend on: shmem.h.
+ * May depend on: committing.h, shmem.h.
  */
 #include "wake.h"
+
+#include "committing.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
-
-/* A transaction that runs for long between others' rows keeps its ids in that many ranges at most. */
-#define RANGES_PER_LEVEL 16
 
 /* Reading a few rows twice is cheaper than remembering one more range. */
 #define RANGE_SLACK 32
@@ -35,9 +34,9 @@ typedef struct WakeLevel
 	bool ask_worker;
 	bool wake_launcher;
 	int nranges;
-	AcemqRange ranges[RANGES_PER_LEVEL];
+	AcemqRange ranges[TRANSACTION_RANGES];
 	int nfreed;
-	AcemqRange freed[RANGES_PER_LEVEL];
+	AcemqRange freed[TRANSACTION_RANGES];
 } WakeLevel;
 
 /* Innermost level first.  In TopTransactionContext, which outlives the callbacks. */
@@ -96,17 +95,17 @@ ranges_add(AcemqRange *ranges, int *nranges, int max, uint64 lo, uint64 hi)
  * it takes a snapshot; with a full barrier on both sides one of the two sees the other.
  */
 static void
-report_late(AcemqSlot *slot, const WakeLevel *level)
+report_late(AcemqSlot *slot, const AcemqRange *ranges, int nranges)
 {
 	uint64 cursor;
 	int i;
 
 	pg_memory_barrier();
 	cursor = pg_atomic_read_u64(&slot->commits.scan_cursor);
-	for (i = 0; i < level->nranges; i++)
+	for (i = 0; i < nranges; i++)
 	{
-		uint64 lo = level->ranges[i].lo;
-		uint64 hi = Min(level->ranges[i].hi, cursor);
+		uint64 lo = ranges[i].lo;
+		uint64 hi = Min(ranges[i].hi, cursor);
 
 		if (lo > cursor)
 			continue; /* the scan will come to it */
@@ -164,7 +163,7 @@ tell_worker(const WakeLevel *level)
 		return;
 
 	if (level->nranges > 0)
-		report_late(slot, level);
+		report_late(slot, level->ranges, level->nranges);
 	if (level->nfreed > 0)
 		report_freed(slot, level);
 	count_level(slot, level);
@@ -183,17 +182,23 @@ static void
 announce_prepared(const WakeLevel *level)
 {
 	AcemqSlot *slot = acemq_my_slot();
-	uint64 lowest = PG_INT64_MAX; /* without rows to send there is still something to count */
-	uint64 known = 0;
 
 	if (slot == NULL || slot->database != MyDatabaseId)
 		return;
 	count_level(slot, level);
-	for (int i = 0; i < level->nranges; i++)
-		lowest = Min(lowest, level->ranges[i].lo);
-	while ((known == 0 || lowest < known) &&
-	       !pg_atomic_compare_exchange_u64(&slot->commits.prepared_from, &known, lowest))
-		;
+	pg_atomic_write_u32(&slot->commits.prepared, 1);
+	acemq_wake_worker(slot);
+}
+
+/* A prepared transaction of any database, which its worker has not seen end. */
+static void
+report_displaced(const TransactionRows *rows)
+{
+	AcemqSlot *slot = acemq_slot_of(rows->database);
+
+	if (slot == NULL)
+		return;
+	report_late(slot, rows->ranges, rows->nranges);
 	acemq_wake_worker(slot);
 }
 
@@ -201,27 +206,38 @@ static void
 at_transaction_end(XactEvent event, void *arg)
 {
 	WakeLevel *level = levels;
+	bool has_rows = level != NULL && level->nranges > 0;
 
 	switch (event)
 	{
+		case XACT_EVENT_PRE_COMMIT:
+			if (has_rows)
+				committing_begin(level->ranges, level->nranges);
+			break;
 		case XACT_EVENT_COMMIT:
 			levels = NULL;
 			if (level == NULL)
 				return;
 			Assert(level->parent == NULL);
 			tell_worker(level);
+			if (has_rows)
+				committing_end();
 			if (level->wake_launcher)
 				acemq_wake_launcher();
 			break;
 		case XACT_EVENT_PREPARE:
 			levels = NULL;
-			if (level != NULL && (level->nranges > 0 || level->pending != 0 || level->retired != 0 || level->uncounted))
+			if (has_rows)
+				committing_prepared(level->ranges, level->nranges, report_displaced);
+			if (level != NULL && (has_rows || level->pending != 0 || level->retired != 0 || level->uncounted))
 				announce_prepared(level);
 			if (level != NULL)
 				prepared = *level;
 			break;
 		case XACT_EVENT_ABORT:
 			levels = NULL;
+			if (has_rows)
+				committing_end();
 			break;
 		default:
 			break;
@@ -235,9 +251,9 @@ merge_into_parent(WakeLevel *child)
 	int i;
 
 	for (i = 0; i < child->nranges; i++)
-		ranges_add(parent->ranges, &parent->nranges, RANGES_PER_LEVEL, child->ranges[i].lo, child->ranges[i].hi);
+		ranges_add(parent->ranges, &parent->nranges, TRANSACTION_RANGES, child->ranges[i].lo, child->ranges[i].hi);
 	for (i = 0; i < child->nfreed; i++)
-		ranges_add(parent->freed, &parent->nfreed, RANGES_PER_LEVEL, child->freed[i].lo, child->freed[i].hi);
+		ranges_add(parent->freed, &parent->nfreed, TRANSACTION_RANGES, child->freed[i].lo, child->freed[i].hi);
 	parent->added += child->added;
 	parent->pending += child->pending;
 	parent->retired += child->retired;
@@ -316,7 +332,7 @@ wake_note_back(int64 id)
 	if (acemq_shared == NULL)
 		return;
 	level = current_level();
-	ranges_add(level->ranges, &level->nranges, RANGES_PER_LEVEL, id, id);
+	ranges_add(level->ranges, &level->nranges, TRANSACTION_RANGES, id, id);
 }
 
 void
@@ -327,7 +343,7 @@ wake_note_freed(int64 id)
 	if (acemq_shared == NULL)
 		return;
 	level = current_level();
-	ranges_add(level->freed, &level->nfreed, RANGES_PER_LEVEL, id, id);
+	ranges_add(level->freed, &level->nfreed, TRANSACTION_RANGES, id, id);
 }
 
 void

@@ -16,7 +16,6 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
-#include "common/hashfn.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -213,7 +212,7 @@ store_count(int64 from, int64 upto, int64 *pending, int64 *retired)
 	*retired = spi_int64(0, 2);
 }
 
-uint64
+List *
 store_prepared(void)
 {
 	static SavedPlan statement = {"SELECT transaction FROM pg_catalog.pg_prepared_xacts"
@@ -221,12 +220,12 @@ store_prepared(void)
 	                              0,
 	                              {0}};
 	uint64 count = saved_plan_run(&statement, NULL, NULL);
-	uint64 sum = 0;
+	List *xids = NIL;
 	bool isnull;
 
 	for (uint64 i = 0; i < count; i++)
-		sum += hash_bytes_uint32_extended(DatumGetTransactionId(spi_value(i, 1, &isnull)), 0);
-	return count > 0 ? Max(sum, 1) : 0;
+		xids = lappend_oid(xids, DatumGetTransactionId(spi_value(i, 1, &isnull)));
+	return xids;
 }
 
 Oid

@@ -134,7 +134,7 @@ extern int64 store_any_id(int64 from);
 /* The highest id that the active snapshot shows, 0 when the table is empty. */
 extern int64 store_last_id(void);
 
-/* 0 when no transaction of this database is prepared; another number when one more is, or one less. */
-extern uint64 store_prepared(void);
+/* The xids of this database's prepared transactions, as a list of OIDs. */
+extern List *store_prepared(void);
 
 #endif /* ACEMQ_OUTBOX_STORE_H */
