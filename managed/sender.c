@@ -546,6 +546,7 @@ take_outcome(Message *message, const Outcome *outcome)
 {
 	message->in_flight = false;
 	message->lane->in_flight--;
+	message->maybe_sent |= outcome_may_have_arrived(outcome);
 	switch (outcome->kind)
 	{
 		case OUTCOME_CONFIRMED:
@@ -559,7 +560,6 @@ take_outcome(Message *message, const Outcome *outcome)
 			break;
 		case OUTCOME_NACKED:
 			COUNT(relay.nacked);
-			message->maybe_sent = true; /* other queues may have taken it */
 			failed(message, ERROR_TEXT_NACKED);
 			break;
 		case OUTCOME_CLOSED_CHANNEL:
@@ -574,7 +574,6 @@ take_outcome(Message *message, const Outcome *outcome)
 			break;
 		case OUTCOME_SUSPECT:
 			message->doubt = DOUBT_MESSAGE;
-			message->maybe_sent = true;
 			break;
 		case OUTCOME_STALE_LOGIN:
 			release(message, NULL);

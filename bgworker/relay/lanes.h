@@ -60,6 +60,7 @@ struct Lane
 	dlist_head waiting; /* OutboxRow.node, in the order they will go out */
 	int nwaiting;
 	int on_wire;
+	bool on_probe;             /* the row that was sent last went on a probe channel */
 	int nrows;                 /* these, and those whose failed attempt is not written down yet */
 	Size wire_bytes;           /* of the bodies on the wire */
 	Size bytes;                /* of its rows in memory, unless they are extra */

@@ -388,8 +388,9 @@ memory_dequeue(OutboxRow *row)
 }
 
 void
-memory_note_sent(OutboxRow *row)
+memory_note_sent(OutboxRow *row, bool on_probe)
 {
+	row->lane->on_probe = on_probe;
 	memory_dequeue(row);
 	row->was_sent = true;
 	row->lane->wire_bytes += row->size;
@@ -407,8 +408,7 @@ memory_note_outcome(OutboxRow *row, const Outcome *outcome)
 	row->lane->last_progress = relay.now;
 	lane_mark_ready(row->lane);
 
-	/* After a nack too: of several queues one may have refused and the others not. */
-	row->maybe_delivered |= kind == OUTCOME_NACKED || kind == OUTCOME_SUSPECT || kind > OUTCOME_ENDED_CONNECTION;
+	row->maybe_delivered |= outcome_may_have_arrived(outcome);
 	if (kind == OUTCOME_STALE_LOGIN)
 		row->was_sent = row->maybe_delivered; /* so that it can still be cancelled */
 	row->suspect |= kind == OUTCOME_SUSPECT;

@@ -50,7 +50,7 @@ extern bool memory_note_horizon(XLogRecPtr horizon);
 extern void memory_enqueue(OutboxRow *row);
 extern void memory_dequeue(OutboxRow *row);
 /* It was published; it has its outcome. */
-extern void memory_note_sent(OutboxRow *row);
+extern void memory_note_sent(OutboxRow *row, bool on_probe);
 extern void memory_note_outcome(OutboxRow *row, const Outcome *outcome);
 extern void memory_leave_lane(OutboxRow *row);
 /* Free a row that is neither waiting nor in flight.  One that is set aside is remembered if it may be in the broker. */

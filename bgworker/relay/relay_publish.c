@@ -380,7 +380,7 @@ send_row(OutboxRow *row, int channel)
 	KILL_POINT(RELAY_PUBLISHED);
 	if (row->was_sent)
 		pg_atomic_fetch_add_u64(&relay.slot->relay.resent, 1);
-	memory_note_sent(row);
+	memory_note_sent(row, channel != BROKER_CHANNEL_MAIN);
 	routes_note_sent(row);
 	pace_sent(row->lane, row);
 	return SEND_DONE;
@@ -479,6 +479,9 @@ send_next(Lane *lane)
 	int channel;
 
 	if (lane->nwaiting == 0 || lane->held || lane->on_wire >= pace_window(lane))
+		return SEND_LANE_WAITS;
+	/* The broker keeps no order between channels. */
+	if (lane->on_wire > 0 && lane->on_probe)
 		return SEND_LANE_WAITS;
 	if (window_is_full())
 		return SEND_STOP;

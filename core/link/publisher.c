@@ -373,6 +373,15 @@ check_timeouts(Publisher *publisher, BrokerConn *conn)
 
 /* ---- outcomes ---- */
 
+bool
+outcome_may_have_arrived(const Outcome *outcome)
+{
+	if (outcome->kind == OUTCOME_CLOSED_CHANNEL)
+		return outcome->code != BROKER_REPLY_ACCESS_REFUSED && outcome->code != BROKER_REPLY_NOT_FOUND &&
+		       outcome->code != BROKER_REPLY_PRECONDITION;
+	return outcome->kind != OUTCOME_RETURNED && outcome->kind != OUTCOME_STALE_LOGIN;
+}
+
 void
 publisher_poll(Publisher *publisher)
 {

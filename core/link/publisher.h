@@ -33,7 +33,7 @@ typedef enum OutcomeKind
 	/* The broker's answer to one message. */
 	OUTCOME_CONFIRMED,
 	OUTCOME_RETURNED,
-	OUTCOME_NACKED,
+	OUTCOME_NACKED, /* of several queues, one may have refused it and the others not */
 
 	/* The broker closed its channel. */
 	OUTCOME_CLOSED_CHANNEL, /* which it had for itself */
@@ -62,6 +62,9 @@ typedef struct Outcome
 	bool cause_found;  /* OUTCOME_DISCONNECTED: after OUTCOME_ENDED_CONNECTION */
 	BrokerEvent event; /* OUTCOME_EVENT, and the broker's answer to a publish */
 } Outcome;
+
+/* Of an outcome with a token: may a queue have the message?  Only a return, or a refusal before routing, rules that out. */
+extern bool outcome_may_have_arrived(const Outcome *outcome);
 
 /* What the caller has against a message.  Either kind of doubt gets it a channel of its own. */
 typedef enum Doubt
