@@ -70,6 +70,27 @@ def test_a_claim_looks_past_any_number_of_locked_rows(either, claim):
         assert either.sql(claim) == [(1,)]
 
 
+@pytest.mark.parametrize("bookmark", ["NULL", """'{"oldest_first": true}'"""], ids=["program", "older program"])
+def test_a_claim_passes_the_row_lock_of_a_user_but_not_that_of_a_relay(either, bookmark):
+    """The lane has no key.  Its first message is locked, and has a lease that the claim may take over."""
+    claim = f"SELECT id FROM acemq._relay_claim('program', '1 min', 100, 100000, '{{}}', '{{}}', {bookmark})"
+    report = "SELECT acemq._relay_report('{}', '{{}}', '{{1}}', '{{{}}}', '{{reason}}')"
+    renewal = "SELECT acemq._relay_heartbeat('1.1.0', 'program', '1 h', '{1}', NULL, '{}', NULL)"
+    either.sql("SELECT acemq.outbox_add('', 'q', '1') FROM generate_series(1, 3)")
+    locker = either.connect()
+    for holder, lease, statement, claimed in [
+            ("program", "1 h", "SELECT FROM acemq.outbox WHERE id = 1 FOR UPDATE", [(2,), (3,)]),
+            ("other", "0", "UPDATE acemq.outbox SET priority = 1 WHERE id = 1", [(2,), (3,)]),
+            *((holder, lease, report.format(holder, outcome), []) for outcome in ("unsent", "unknown", "failed")
+              for holder, lease in [("program", "1 h"), ("other", "0")]),
+            ("program", "1 min", renewal, [])]:
+        either.sql("UPDATE acemq.outbox SET leased_by = CASE id WHEN 1 THEN %s END,"
+                   " leased_until = CASE id WHEN 1 THEN now() + %s END", (holder, lease))
+        fetch(locker, statement)
+        assert either.sql(claim) == claimed, statement
+        locker.rollback()
+
+
 def test_the_program_never_retires_the_copy_of_a_consumer(either):
     """It stops holding its lane instead.  The others are an ordinary message and one of outbox_add_raw()."""
     either.sql(r"""INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, leased_by, properties, mandatory)

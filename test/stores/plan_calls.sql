@@ -73,6 +73,7 @@ INSERT INTO acemq.outbox (created_at, not_before, exchange, routing_key, body)
 SELECT '2020-01-01', CASE WHEN n > 70 THEN now() END, '', 'q', '' FROM generate_series(1, 140) n;
 SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', '{}',
                           '{"sweep": {"immediate": {"is_draining": true}, "scheduled": {"is_draining": true}}}');
+SELECT acemq._is_still_locked(0, '0');
 -- == relay_has_work
 SELECT acemq._relay_has_work(NULL);
 -- == retry_early

@@ -18,7 +18,8 @@ COMMENT ON FUNCTION acemq._lane IS 'internal: the name of a message''s lane';
 
 -- Two claims that do not see each other's leases could not keep the order of a lane, so a claim locks this view.
 -- ANALYZE and VACUUM would take the same lock on a table, and any role can take an advisory lock.  The mode needs no
--- transaction id, so an idle poll writes nothing.
+-- transaction id, so an idle poll writes nothing.  A relay's other calls lock it in ROW SHARE mode, which keeps no claim
+-- out, before they lock leased rows.
 CREATE OR REPLACE VIEW acemq._claim_lock AS SELECT;
 -- COMMENT takes the same lock, and an upgrade must not wait for a claim while it holds other locks.
 DO $$

@@ -56,7 +56,7 @@ CREATE OR REPLACE FUNCTION acemq._outbox_lockers(ages jsonb) RETURNS text LANGUA
         SELECT DISTINCT format('%s holds locks in acemq.%s',
                                coalesce('process ' || pid, 'a prepared transaction'), relname)
         FROM held
-        WHERE relname = '_claim_lock'
+        WHERE relname = '_claim_lock' AND mode <> 'RowShareLock'
            OR relkind = 'r'
               AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
            OR relname = 'outbox' AND virtualtransaction = ANY (ARRAY(

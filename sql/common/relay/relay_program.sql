@@ -164,6 +164,7 @@ DECLARE
     settled bigint;
 BEGIN
     PERFORM acemq._relay_check_allowed();
+    LOCK acemq._claim_lock IN ROW SHARE MODE; -- see _relay_has_row_locks()
     -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
     locked := ARRAY(SELECT id FROM acemq.outbox o WHERE id = ANY (published || ids) AND CASE WHEN xmax <> '0' THEN
                         NOT EXISTS (SELECT FROM acemq.outbox WHERE id = o.id FOR UPDATE SKIP LOCKED) END);
@@ -220,6 +221,7 @@ CREATE OR REPLACE FUNCTION acemq._renew_leases(relay text, lease interval, ids b
 DECLARE
     at constant timestamptz := clock_timestamp();
 BEGIN
+    LOCK acemq._claim_lock IN ROW SHARE MODE; -- see _relay_has_row_locks()
     -- Another relay may be claiming the rows of an expired lease right now.
     IF EXISTS (SELECT FROM acemq.outbox WHERE id = ANY (ids) AND leased_by = relay AND leased_until <= at) THEN
         LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE NOWAIT;

@@ -40,6 +40,7 @@ DECLARE
     of_exchange float8[];
     free float8 := c.batch;
     m record;
+    relay_has_locks boolean;
 BEGIN
     FOR m IN SELECT * FROM acemq._read_lanes(c, max_bytes, immediate, scheduled) LOOP
         IF m.id IS NOT NULL THEN
@@ -47,9 +48,17 @@ BEGIN
                                   + coalesce(of_exchange[m.exchange], 0) THEN
                 of_lane[m.lane] := closed;
                 CONTINUE;
-            -- Somebody's row lock holds that message, and the rest of its ordering key.
+            -- Somebody's row lock holds that message, and the rest of its ordering key.  A relay's
+            -- holds any lane.
             ELSIF m.locker <> '0' AND acemq._is_locked(m.id) THEN
-                of_lane[m.lane] := CASE WHEN m.is_strict THEN closed ELSE of_lane[m.lane] END;
+                IF m.is_strict THEN
+                    of_lane[m.lane] := closed;
+                ELSIF m.lease IS NOT NULL THEN
+                    relay_has_locks := coalesce(relay_has_locks, acemq._relay_has_row_locks());
+                    IF relay_has_locks OR NOT acemq._is_still_locked(m.id, m.locker) THEN
+                        of_lane[m.lane] := closed;
+                    END IF;
+                END IF;
                 CONTINUE;
             END IF;
             ids := array_append(ids, m.id);

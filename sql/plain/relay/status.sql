@@ -61,7 +61,8 @@ BEGIN
                    format('%s holds %s on %s', coalesce('process ' || pid, 'a prepared transaction'), mode, relation::regclass), '; '))
         INTO obstacle FROM pg_locks JOIN pg_class c ON c.oid = relation
         WHERE granted AND database = (acemq._own_identity()).database AND relnamespace = 'acemq'::regnamespace AND relkind <> 'i'
-          AND (mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') OR relname = '_claim_lock');
+          AND (mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+               OR relname = '_claim_lock' AND mode <> 'RowShareLock');
         IF obstacle ~ ('^' || acemq._error_text('awaits_declarations') || '($|[:;])') AND EXISTS (
                SELECT FROM acemq._held_unbinds() JOIN acemq.declaration USING (revision)
                WHERE reason IS NULL AND (name IN (SELECT name FROM acemq.binding_request WHERE bound) OR EXISTS (

@@ -1,0 +1,2 @@
+-- Its result has the locker of each row.
+DROP FUNCTION IF EXISTS acemq._due_rows;
