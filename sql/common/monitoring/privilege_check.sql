@@ -15,8 +15,10 @@ BEGIN
     lists (relowner, acl) AS (
         SELECT relowner, relacl FROM tables
         UNION ALL
-        SELECT relowner, attacl FROM tables t JOIN pg_attribute ON attrelid = t.oid
-        WHERE attacl IS NOT NULL AND NOT attisdropped),
+        -- A join could read the columns of all the application's tables.
+        SELECT relowner, attacl FROM tables t, LATERAL (
+            SELECT attacl FROM pg_attribute
+            WHERE attrelid = t.oid AND attacl IS NOT NULL AND NOT attisdropped OFFSET 0) columns),
     holders (role, owned) AS (
         SELECT relowner, oid FROM tables
         UNION
