@@ -298,11 +298,20 @@ extend(Call *call, int limit, StringInfo argument, StringInfo keys)
 	}
 }
 
+/* How many of the available messages a call may take. */
+static int
+most_messages(const Definition *consumer, int available)
+{
+	int count = Min(available, consumer->batch_size);
+
+	return consumer->takes_array || count >= consumers_setup()->fewest_shared ? count : 1;
+}
+
 void
 call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not_after)
 {
 	const Definition *consumer = consumers_find(&deliveries[0]->job);
-	int limit = consumer != NULL ? Min(Min(count, consumer->batch_size), deliveries[0]->job.batch_limit) : 1;
+	int limit = consumer != NULL ? most_messages(consumer, Min(count, deliveries[0]->job.batch_limit)) : 1;
 	const char *lookup_error;
 	Attempt *first;
 

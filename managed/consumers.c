@@ -185,8 +185,11 @@ read_result(const PGresult *result)
 	consumers.setup = (ConsumerSetup){int_of(&all, "fenced")   ? FENCE_COPY
 	                                  : int_of(&all, "paused") ? FENCE_PAUSED
 	                                                           : FENCE_OPEN,
-	                                  int_of(&all, "declaring"), (Oid) int_of(&all, "message_type"),
-	                                  text_of(&all, "origin"), int_of(&all, "retention")};
+	                                  int_of(&all, "declaring"),
+	                                  (Oid) int_of(&all, "message_type"),
+	                                  text_of(&all, "origin"),
+	                                  int_of(&all, "retention"),
+	                                  (int) int_of(&all, "fewest_shared")};
 	MyDatabaseId = (Oid) int_of(&all, "database");
 	acemq_max_body_size = (int) (int_of(&all, "max_body_size") / 1024);
 

@@ -17,6 +17,7 @@ typedef struct ConsumerSetup
 	Oid message_type;
 	const char *origin;
 	int64 retention_us; /* of idempotency keys */
+	int fewest_shared;  /* fewer calls are faster in a transaction each */
 } ConsumerSetup;
 
 /* `name` holds the leases.  If `required`, a role or an install that cannot consume is an error to log. */

@@ -27,7 +27,7 @@ AS $$
             _consume_schema, _consume_examine, _consume_copy, _consume_claim, _consume_field,
             _consume_open, _consume_outdated_at, _consume_custom_settings, _consume_quit_if_outdated, _consume_finish,
             _consume_met_migration, _consume_renew_reports, _consume_begin_single, _consume_stop, _consume_use_skip,
-            _consume_prefetch, _consume_settings_since, _consume_each, _consume_next, _consume_immediate_constraints,
+            _consume_prefetch, _consume_settings_since, _consume_each, _consume_next, _consume_constraints,
             _consume_version,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,
             former_consumer_drop, _former_consumer_drop,

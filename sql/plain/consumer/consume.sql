@@ -71,7 +71,7 @@ BEGIN
         'consumers', consumers, 'fenced', f.fenced, 'paused', f.paused, 'origin', s.origin, 'max_body_size', s.max_body_size,
         'database', (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
         'retention', acemq._microseconds(now() + s.idempotency_retention - now()),
-        'message_type', 'acemq.message'::regtype::oid::bigint,
+        'message_type', 'acemq.message'::regtype::oid::bigint, 'fewest_shared', acemq._fewest_shared_calls(),
         'declaring', consumers IS NOT NULL
             AND EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)))
     FROM acemq._fence() f, acemq._settings() s;
@@ -337,7 +337,7 @@ BEGIN
                  AND proname IN ('_consume_open', '_consume_outdated_at', '_consume_custom_settings', '_consume_quit_if_outdated',
                                  '_consume_begin', '_consume_begin_single', '_consume_finish', '_consume_without',
                                  '_consume_answer', '_consume_settings_since', '_consume_each', '_consume_next',
-                                 '_consume_immediate_constraints')) THEN
+                                 '_consume_constraints')) THEN
         RAISE insufficient_privilege USING MESSAGE = format('role "%s" lacks a part of the privilege set consumer', caller),
             HINT = 'Call acemq.grant_access() for it again.';
     END IF;

@@ -4,20 +4,75 @@
 -- All of this runs as the login role.  The functions around the handler have no SET clause, since
 -- it needs the settings of the session.
 
--- No command undoes SET CONSTRAINTS ALL IMMEDIATE.  So _consume_next() defers all constraints, and
--- then names these.  They are few even where every foreign key is deferred.
-CREATE OR REPLACE FUNCTION acemq._consume_immediate_constraints() RETURNS text
+-- No command undoes SET CONSTRAINTS ALL IMMEDIATE.  So after each call all constraints get one mode,
+-- and those with the other are named.  Each name is looked up in the catalogs, so this chooses the
+-- shorter list, and returns how many constraints it has.  If that is `deferred`, `immediate` is ALL.
+--
+-- A constraint that is checked late is still checked, but one that is checked early can refuse a
+-- correct call.  So `deferred` is used only if it can name them all, and if it saves enough.
+CREATE OR REPLACE FUNCTION acemq._consume_constraints(
+    OUT immediate text, OUT deferred text, OUT named bigint)
     LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+    SET plan_cache_mode = force_generic_plan
 AS $$
+DECLARE
+    caller constant name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+    all_immediate oid[];
+    all_deferred oid[];
+    can_name_all boolean;
 BEGIN
-    RETURN (SELECT string_agg(format('%s.%I', connamespace::regnamespace, conname), ', ')
-            FROM (SELECT connamespace, conname FROM pg_constraint WHERE condeferrable
-                  GROUP BY 1, 2 HAVING NOT bool_or(condeferred)) c
-            WHERE has_schema_privilege(connamespace, 'USAGE')
-              AND NOT pg_is_other_temp_schema(connamespace));
+    SELECT array_agg(oid) FILTER (
+               WHERE NOT condeferred AND has_schema_privilege(caller, connamespace, 'USAGE')),
+           array_agg(oid) FILTER (WHERE condeferred) INTO all_immediate, all_deferred
+    FROM pg_constraint WHERE condeferrable AND NOT pg_is_other_temp_schema(connamespace);
+
+    -- _consume_each() needs the statistics to notice a constraint that a handler creates.
+    IF cardinality(all_immediate) > greatest(cardinality(all_deferred), 3)
+       AND current_setting('track_counts')::boolean THEN
+        SELECT string_agg(format('%s.%I', connamespace::regnamespace, conname), ', '),
+               coalesce(sum(namesakes), 0),
+               bool_and(are_deferrable AND has_schema_privilege(caller, connamespace, 'USAGE'))
+        INTO deferred, named, can_name_all
+        FROM (SELECT DISTINCT connamespace, conname FROM pg_constraint
+              WHERE oid = ANY (all_deferred)) c,
+             LATERAL (SELECT count(*) AS namesakes, bool_and(condeferrable) AS are_deferrable
+                      FROM pg_constraint
+                      WHERE conname = c.conname AND connamespace = c.connamespace) same_name;
+        IF can_name_all IS NOT FALSE THEN
+            immediate := 'ALL';
+            RETURN;
+        END IF;
+    END IF;
+    SELECT string_agg(DISTINCT format('%s.%I', connamespace::regnamespace, conname), ', '),
+           NULL, count(*) INTO immediate, deferred, named
+    FROM pg_constraint c
+    WHERE oid = ANY (all_immediate)
+      AND NOT (SELECT bool_or(condeferred) FROM pg_constraint
+               WHERE conname = c.conname AND connamespace = c.connamespace);
 END $$;
-COMMENT ON FUNCTION acemq._consume_immediate_constraints IS
-    'internal: the constraints that are deferrable but initially immediate, for SET CONSTRAINTS';
+COMMENT ON FUNCTION acemq._consume_constraints IS
+    'internal: the lists for SET CONSTRAINTS that give the constraints their initial modes';
+
+-- A shared transaction saves a part of each call's cost, but pays for one scan of pg_constraint, and
+-- in each call for the constraints that it names.  acemq-relay gives fewer calls than this a
+-- transaction each.  The figures are microseconds, of which only the ratios matter.
+CREATE OR REPLACE FUNCTION acemq._fewest_shared_calls() RETURNS integer LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    saved_per_call constant numeric := 100;
+    cost_per_name constant numeric := 12;
+    cost_per_row constant numeric := 0.25;
+    never constant integer := 2147483647;
+    gain numeric;
+BEGIN
+    IF NOT EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND shared_calls > 1) THEN
+        RETURN NULL;
+    END IF;
+    gain := saved_per_call - cost_per_name * (acemq._consume_constraints()).named;
+    RETURN CASE WHEN gain > 0 THEN ceil(cost_per_row * (SELECT count(*) FROM pg_constraint) / gain)
+                ELSE never END;
+END $$;
+COMMENT ON FUNCTION acemq._fewest_shared_calls IS
+    'internal: the smallest number of calls that are faster if they share a transaction';
 
 -- As _consume_finish(), but another call follows in this transaction.  Advisory locks stay, because
 -- they may protect writes that are not committed yet.  Returns the call's synchronous_commit.
@@ -65,6 +120,9 @@ COMMENT ON FUNCTION acemq._consume_next IS
 -- In a query over the array, a STABLE or inlined handler would miss the work of the earlier calls.
 -- Such a block has no parameters, so it fetches them from a cursor.
 --
+-- If the deferred constraints are named, one that a handler creates is immediate, whatever it says.
+-- Such a constraint has triggers, and the statistics count those even if they are gone again.
+--
 -- An error tells the program the position of the failed call.  A conflict with another transaction
 -- is left as it is, since the earlier calls may have caused it.
 CREATE OR REPLACE FUNCTION acemq._consume_each(
@@ -85,27 +143,38 @@ BEGIN
         SELECT items, id, inherited, reply_ids, reply_to, as_json, as_bytes,
                ARRAY(SELECT place FROM generate_subscripts(keys, 1) place
                      WHERE place NOT IN (SELECT unnest(duplicates))),
-               current_setting('acemq_handler.settings', true),
-               acemq._consume_immediate_constraints();
+               current_setting('acemq_handler.settings', true), immediate, deferred
+        FROM acemq._consume_constraints();
     EXECUTE 'DO ' || quote_literal(format($q$
         DECLARE
             arguments refcursor := %L;
             items %s; id uuid; inherited text[];
             reply_ids text[]; reply_to text[]; as_json bytea[]; as_bytes bytea[];
-            places integer[]; settings text; immediate text;
+            places integer[]; settings text; immediate text; deferred text;
+            triggers constant regclass := 'pg_catalog.pg_trigger';
+            triggers_written constant bigint := pg_stat_get_xact_tuples_inserted(triggers)
+                                                + pg_stat_get_xact_tuples_updated(triggers);
             commit_modes constant text[] := '{off, local, remote_write, on, remote_apply}';
             strongest integer := 1;
             place integer;
             ignored text;
         BEGIN
             FETCH arguments INTO items, id, inherited, reply_ids, reply_to, as_json, as_bytes,
-                                 places, settings, immediate;
+                                 places, settings, immediate, deferred;
             CLOSE arguments;
             FOREACH place IN ARRAY places LOOP
                 ignored := set_config('synchronous_commit', 'off', true)
                            || set_config('acemq_handler.message', inherited[place], true);
                 strongest := greatest(strongest, array_position(commit_modes,
                     acemq._consume_next(settings, immediate, coalesce(%s::text, ''))));
+                CONTINUE WHEN immediate IS DISTINCT FROM 'ALL';
+                IF pg_stat_get_xact_tuples_inserted(triggers)
+                   + pg_stat_get_xact_tuples_updated(triggers) > triggers_written THEN
+                    RAISE feature_not_supported USING HINT = 'acemq-relay repeats that call alone.',
+                        MESSAGE = 'the handler has defined a constraint or trigger in a batch';
+                ELSIF deferred IS NOT NULL THEN
+                    EXECUTE format('SET CONSTRAINTS %%s DEFERRED', deferred);
+                END IF;
             END LOOP;
             ignored := set_config('synchronous_commit', commit_modes[strongest], true);
         EXCEPTION WHEN transaction_rollback OR lock_not_available THEN
