@@ -27,6 +27,8 @@
 #define PAUSE_MS 1000
 /* acemq._consume_renew_reports() writes a sign of life no more often. */
 #define RENEW_MS 3000
+/* See counters_pause_ms(). */
+#define MS_PER_DEAD_REPORT 2
 
 static struct
 {
@@ -50,6 +52,7 @@ static struct
 
 	char *reported[ACEMQ_MAX_CONSUMERS]; /* JSON, by the position in the slot's table */
 	int reported_handlers;
+	int64 dead_reports; /* dead row versions for each consumer, by the server's statistics */
 	TimestampTz reported_at;
 	TimestampTz fully_reported_at; /* 0: the database may lack some of those */
 
@@ -326,10 +329,25 @@ consumers_find(const JobHeader *job)
 
 /* ---- reports ---- */
 
+/*
+ * While an old snapshot is held, as by a dump, each report leaves a dead row version that all later ones must read.
+ * A pause that grows with those versions keeps the cost per second level, until a sign of life is due anyway.
+ * But acemq._consumer_move() needs to know soon whether messages are in flight.
+ */
+static int
+counters_pause_ms(void)
+{
+	for (int i = 0; i < consumers.count; i++)
+		if (consumers.specs[i].moving)
+			return POLL_MS;
+	return (int) Min(Max(consumers.dead_reports * MS_PER_DEAD_REPORT, POLL_MS), RENEW_MS);
+}
+
 /* A change of state is reported at once, and one of counters soon. */
 void
 consumer_store_publish(ConsumerStatsTable *table, const ConsumerStats *const *entries, int count, BrokerConn *conn)
 {
+	int pause_ms = counters_pause_ms();
 	bool serves_ordered = false;
 
 	if (conn != NULL)
@@ -340,7 +358,7 @@ consumer_store_publish(ConsumerStatsTable *table, const ConsumerStats *const *en
 		if (entries[i] == NULL)
 			continue;
 		consumers.report_at =
-		    Min(consumers.report_at, after_ms(entries[i]->state != table->entries[i].state ? 0 : POLL_MS));
+		    Min(consumers.report_at, after_ms(entries[i]->state != table->entries[i].state ? 0 : pause_ms));
 		table->entries[i] = *entries[i];
 	}
 	for (int i = 0; conn == NULL && i < consumers.count; i++)
@@ -381,9 +399,11 @@ static bool
 send_report(const ConsumerStatsTable *table, int handlers, bool all)
 {
 	StringInfo changes = take_changes(table, all);
-	Statement statement = {"SELECT acemq._consume_renew_reports($1, $2::int8::int4)" NO_FLUSH,
-	                       2,
-	                       {wire_bytes(consumers.name), parameter_int(handlers)}};
+	Statement statement = {
+	    "SELECT acemq._consume_renew_reports($1, $2::int8::int4),"
+	    " pg_catalog.pg_stat_get_dead_tuples('acemq.consumer_reports'::pg_catalog.regclass)" NO_FLUSH,
+	    2,
+	    {wire_bytes(consumers.name), parameter_int(handlers)}};
 	PGresult *result;
 	const char *error;
 	bool complete;
@@ -399,6 +419,7 @@ send_report(const ConsumerStatsTable *table, int handlers, bool all)
 		return false;
 	consumers.reported_handlers = handlers;
 	consumers.reported_at = GetCurrentTimestamp();
+	consumers.dead_reports = result_int(result, 0, 1, 0) / table->count;
 	complete = result_int(result, 0, 0, 0) >= table->count;
 	PQclear(result);
 	return complete;
@@ -418,7 +439,7 @@ report(int handlers)
 		consumers.fully_reported_at = GetCurrentTimestamp();
 	if (table->count > 0 && !send_report(table, handlers, all))
 		consumers.fully_reported_at = 0;
-	consumers.report_at = after_ms(consumers.pause_ms);
+	consumers.report_at = after_ms(Max(consumers.pause_ms, counters_pause_ms()));
 }
 
 /* ---- the step ---- */
