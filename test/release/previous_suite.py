@@ -1,8 +1,7 @@
 """Runs the previous release's Python tests, from the git history, except those that may_differ.txt lists.
 
-A file that is unchanged runs as part of today's suite anyway.  So this runs the files that have changed or are gone,
-which catches a test that was weakened or removed.  Of the others it runs the quick tests, with that release's fixtures.
-A slow test is left out if only other tests of its file have changed.
+A test that is unchanged runs as part of today's suite anyway.  So this runs each function that has changed or is gone,
+which catches a test that was weakened or removed, and the quick tests.  They get that release's fixtures.
 """
 
 import ast
@@ -37,52 +36,11 @@ def may_differ():
     return {test.strip() for test, _, _ in entries}
 
 
-def content_of(path):
-    """Marking a test as sampled or as first is no change, or all of its cases would run here after all."""
-    return re.sub(rb"@pytest\.mark\.(sampled|starts_first)\n", b"", path.read_bytes())
-
-
-def uses_any(content, paths):
-    """A file uses the modules that it imports, and files that it names."""
-    return any(re.search(rf"(from|import) {path.stem}\b|\b{re.escape(path.name)}[\"']".encode(), content)
-               for path in paths)
-
-
-def changed_files(old, new):
-    """The files of the folder `old` that `new` lacks or has changed, and those that use one of them.
-
-    A helper can hold a test's cases or assertions.
-    """
-    contents = {path: content_of(path) for path in old.iterdir() if path.is_file()}
-    found = {path for path, content in contents.items()
-             if not (new / path.name).is_file() or content_of(new / path.name) != content}
-    changed = set()
-    while found:
-        changed |= found
-        found = {path for path, content in contents.items() if uses_any(content, found)} - changed
-    return set(contents) if old / "conftest.py" in changed else changed
-
-
-def tests_and_the_rest(path):
-    """The test functions of a module by name, and its other statements but for imports."""
-    tests, rest = {}, []
-    for statement in ast.parse(content_of(path)).body:
-        if getattr(statement, "name", "").startswith("test_"):
-            tests[statement.name] = ast.dump(statement)
-        elif not isinstance(statement, (ast.Import, ast.ImportFrom)):
-            rest.append(ast.dump(statement))
-    return tests, rest
-
-
-def untouched_tests(changed, new):
-    """FILE::FUNCTION of the tests that are in a changed file only because other tests there have changed."""
-    if any(path.name == "conftest.py" for path in changed):
-        return
-    for path in changed:
-        if path.match("test_*.py") and (new / path.name).is_file() and not uses_any(content_of(path), changed):
-            (old_tests, old_rest), (new_tests, new_rest) = map(tests_and_the_rest, (path, new / path.name))
-            if old_rest == new_rest:
-                yield from (f"{path.name}::{name}" for name, _ in old_tests.items() & new_tests.items())
+def functions_of(folder):
+    """The syntax tree of each test function, by FILE::FUNCTION."""
+    return {f"{path.name}::{statement.name}": ast.dump(statement)
+            for path in folder.glob("test_*.py") for statement in ast.parse(path.read_bytes()).body
+            if getattr(statement, "name", "").startswith("test_")}
 
 
 def run_folder(tests, todays_tests, folder):
@@ -90,9 +48,8 @@ def run_folder(tests, todays_tests, folder):
     shutil.copy(HERE / "previous_suite_plugin.py", tests)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     environment["ACEMQ_MAY_DIFFER"] = "\n".join(may_differ())
-    changed = changed_files(tests / folder, todays_tests / folder)
-    environment["ACEMQ_CHANGED"] = "\n".join(path.name for path in changed)
-    environment["ACEMQ_UNTOUCHED"] = "\n".join(untouched_tests(changed, todays_tests / folder))
+    changed = functions_of(tests / folder).items() - functions_of(todays_tests / folder).items()
+    environment["ACEMQ_CHANGED"] = "\n".join(name for name, _ in changed)
     options = ["-q", "--tb=short", "--rootdir=.", "-p", "previous_suite_plugin",
                *(f"--ignore={path}" for path in NOT_OF_THE_INTERFACE),
                *shlex.split(os.environ.get("ACEMQ_PREVIOUS_OPTIONS", ""))]

@@ -17,20 +17,14 @@ def is_public(item):
 
 
 def has_changed(item):
-    return item.path.name in os.environ["ACEMQ_CHANGED"].splitlines()
+    return f"{item.path.name}::{item.originalname}" in os.environ["ACEMQ_CHANGED"].splitlines()
 
 
 def may_differ(item):
     return bool({item.nodeid, item.nodeid.split("[")[0]} & set(os.environ["ACEMQ_MAY_DIFFER"].splitlines()))
 
 
-def is_untouched(item):
-    return f"{item.path.name}::{item.originalname}" in os.environ["ACEMQ_UNTOUCHED"].splitlines()
-
-
 def is_chosen(item):
-    if is_untouched(item) and item.get_closest_marker("long_only"):
-        return False
     return (has_changed(item) or item.get_closest_marker("quick")) and is_public(item) and not may_differ(item)
 
 
@@ -40,7 +34,7 @@ def pytest_collection_modifyitems(config, items):
     config.hook.pytest_deselected(items=left_out)
     items[:] = [item for item in items if item not in left_out]
 
-    # Without their mark the slow tests of a changed file run too, at the small sizes.
+    # Without their mark the slow tests that have changed run too, at the small sizes.
     for item in filter(has_changed, items):
         for node in item.listchain():
             node.own_markers[:] = [mark for mark in node.own_markers if mark.name != "long_only"]
