@@ -17,7 +17,7 @@ EVERYTHING = C | ALWAYS | {"core/a.h", "test/test_a.py", "test/test_b.py"}
 @pytest.fixture
 def clone(tmp_path):
     """A clean clone, whose linters only print their arguments."""
-    for folder in ("bgworker", "docker", "managed", "monitoring"):
+    for folder in ("bgworker", "debian", "docker", "managed", "monitoring"):
         (tmp_path / folder).mkdir()
     linters = ["bin/clang-tidy", "bin/flake8", "bin/mypy", "bin/shellcheck", "dev/format"]
     write(tmp_path, dict.fromkeys(linters, '#!/bin/sh\nprintf "%s\\n" "$@"\n'))
