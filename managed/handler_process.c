@@ -14,6 +14,7 @@
  * After an error the server skips everything up to the sync, so no call overtakes
  * one that has failed.  A transaction is open at the first sync, so a pooler gives
  * the whole round to one backend.  sql/plain/consumer/handler_session.sql has the functions.
+ * The opening checks the catalogs for migrations, unless catalog_checks.c knows of a check that serves.
  *
  * The calls commit without waiting for the disk, and the flush waits once for them
  * all.  Until that has succeeded on the same backend, no job counts as done.  If the
@@ -21,11 +22,13 @@
  */
 #include "host/handler_process.h"
 
+#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "storage/latch.h"
 
 #include "base/text.h"
 #include "call.h"
+#include "catalog_checks.h"
 #include "handlers.h"
 #include "verdict/verdict.h"
 
@@ -55,10 +58,18 @@
 /* How long the first connection is kept without work.  Some gateways silently drop one after four minutes. */
 #define KEEP_FIRST_MS 180000
 
-/* A smaller round is no sign of a backlog, so its statements would seldom be used again. */
-#define MIN_JOBS_TO_PREPARE 8
+/* A smaller round is no sign of a backlog. */
+#define BACKLOG_JOBS 8
 
-#define OPEN  "SELECT backend, began_at, outdated_at, is_outdated FROM acemq._consume_open($1, $2::int8 <> 0)"
+/* Each prepared statement makes the flush a little slower, so most of them are left to backlogs. */
+#define MAX_PREPARED                 256
+#define MAX_PREPARED_WITHOUT_BACKLOG 16
+
+/* What the program knows of earlier checks holds only on the server that has made them. */
+#define OPEN                                                                                                           \
+	"SELECT backend, began_at, outdated_at, is_outdated,"                                                              \
+	" pg_catalog.statement_timestamp(), pg_catalog.pg_postmaster_start_time()"                                         \
+	" FROM acemq._consume_open($1, $2::int8 <> 0 OR $3 <> pg_catalog.pg_postmaster_start_time())"
 #define FLUSH "SELECT pg_backend_pid(), clock_timestamp(), acemq._consume_flush()"
 
 #define STATEMENTS_BEFORE_CALLS 5
@@ -70,7 +81,9 @@ enum
 	COL_BACKEND,
 	COL_BEGAN_AT,
 	COL_OUTDATED_AT,
-	COL_IS_OUTDATED
+	COL_IS_OUTDATED,
+	COL_CALLED_AT,
+	COL_SERVER
 };
 
 /* What follows from the flush at the end of a round. */
@@ -94,10 +107,16 @@ typedef struct Round
 	int committed;         /* calls */
 	int received;          /* results, counted from that of the first call's first statement */
 	int syncs;
-	bool opened;     /* the session has been found fit for calls */
-	PGresult *error; /* of the opening, or else of the call after the committed ones */
+	bool opened;        /* the session has been found fit for calls */
+	bool reached_calls; /* the statements before them have succeeded */
+	PGresult *error;    /* of the opening, or else of the call after the committed ones */
 	RoundOutcome outcome;
 	const char *flush_error; /* for ROUND_STOP */
+
+	/* The opening checks the catalogs if it is told to, or if it reaches another server than the expected one. */
+	bool checks;
+	TimestampTz server;
+	uint64 latest_arrival;
 
 	/* From the server; the times are by its clock. */
 	int backend;
@@ -123,14 +142,16 @@ struct HandlerProcess
 {
 	PGconn *conn; /* NULL: it has ended */
 	int position;
-	bool may_prepare;  /* a round has shown that there is no pooler, and no handler has dropped our statements */
-	bool has_prepared; /* the session should have our statements, with whatever texts */
-	char *prepared;    /* the texts that the last round has used as prepared statements, or NULL */
-	int blocker;       /* of the last round that was slow, until a call commits */
+	int blocker; /* of the last round that was slow, until a call commits */
 	bool wants_write;
 	bool begun;
 	bool recalled;
 	bool lost_calls; /* the connection has ended in a round */
+
+	bool may_prepare;       /* a round has shown that there is no pooler, and no handler has dropped our statements */
+	bool has_lost_prepared; /* a handler has done that at some time */
+	uint64 prepared[MAX_PREPARED]; /* hashes of the statements, which are also their names */
+	int nprepared;                 /* -1: it is not known which the session has */
 
 	Delivery *jobs[MAX_LOAD]; /* those before `taken` are answered, and those before `sent` are in the round */
 	int taken;
@@ -145,10 +166,6 @@ struct HandlerProcess
 	TimestampTz resume_at; /* no round before this */
 	int64 clock_offset;    /* from sending a round to its beginning on the server */
 	TimestampTz direct_at; /* when it was last seen to reach its backend without a pooler; 0: never */
-
-	/* The examination of a failure has checked the catalogs at this time, when so many jobs had been assigned. */
-	TimestampTz examined_at;
-	int examined_jobs;
 };
 
 static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
@@ -171,6 +188,12 @@ const char *
 processes_obstacle(void)
 {
 	return psprintf("could not open a connection for a handler: %s", database_connect_problem());
+}
+
+TimestampTz
+processes_gather_until(const Delivery *delivery, TimestampTz now)
+{
+	return checks_gather_until(delivery->number, delivery_latest_number(), now);
 }
 
 static void
@@ -231,14 +254,6 @@ process_idle_timeout_ms(const HandlerProcess *process)
 	return process->position == 0 && process->direct_at > failed_at ? KEEP_FIRST_MS : PROCESS_IDLE_MS;
 }
 
-static void
-forget_prepared(HandlerProcess *process)
-{
-	if (process->prepared != NULL)
-		pfree(process->prepared);
-	process->prepared = NULL;
-}
-
 /* Tell the receiver of an error that costs no attempt. */
 static void
 report_error(HandlerProcess *process, const char *error)
@@ -270,7 +285,6 @@ process_free(HandlerProcess *process)
 {
 	PQfinish(process->conn);
 	PQclear(process->round.error);
-	forget_prepared(process);
 	by_position[process->position] = NULL;
 	MemoryContextDelete(process->memory);
 	pfree(process);
@@ -319,15 +333,15 @@ judge(HandlerProcess *process)
 	Call *call = &round->calls[round->committed];
 	CallFailure failure = {round->error, round->error != NULL && was_blocked(round), round->duration_us,
 	                       round->outdated_at};
-	TimestampTz began_at = GetCurrentTimestamp();
+	uint64 latest_arrival = delivery_latest_number();
 
 	if (call_judge(call, &failure, &process->report) == CALL_DECIDED)
 	{
 		call->count = 1;
 		round->decided++;
 	}
-	process->examined_at = began_at;
-	process->examined_jobs = call->has_checked_catalogs ? process->assigned : 0;
+	if (call->has_checked_catalogs)
+		checks_finish(latest_arrival, call->examined_on, GetCurrentTimestamp());
 	process->resume_at = GetCurrentTimestamp() + process->report.delay_us;
 	process->report.delay_us = 0;
 }
@@ -342,7 +356,7 @@ is_due_to_round(const Round *round)
 	int code = result_sqlerrcode(round->error);
 
 	return (code == ERRCODE_UNDEFINED_PSTATEMENT && round->prepares) ||
-	       (code == ERRCODE_DUPLICATE_PSTATEMENT && round->committed > 0);
+	       (code == ERRCODE_DUPLICATE_PSTATEMENT && (round->committed > 0 || !round->reached_calls));
 }
 
 static void
@@ -387,8 +401,8 @@ end_round(HandlerProcess *process)
 	int most_calls = round->error != NULL ? 2 * (round->committed + 1) : 4 * process->window;
 
 	round->running = false;
-	if (round->error != NULL)
-		forget_prepared(process);
+	if (round->prepares && (!round->reached_calls || is_due_to_round(round)))
+		process->nprepared = -1;
 	if (!round->opened)
 	{
 		end_unopened_round(process);
@@ -398,8 +412,7 @@ end_round(HandlerProcess *process)
 		database_warn_of_pooler();
 	process->direct_at = is_direct ? round->sent_at : 0;
 	process->may_prepare = is_direct && !is_due_to_round(round);
-	if (round->prepares)
-		process->has_prepared = !is_due_to_round(round);
+	process->has_lost_prepared |= is_due_to_round(round);
 	if (round->committed > 0)
 		process->blocker = -1;
 	process->clock_offset = round->began_at - round->sent_at;
@@ -419,10 +432,16 @@ end_round(HandlerProcess *process)
 static void
 take_opening(Round *round, const PGresult *row)
 {
+	TimestampTz server = result_int(row, 0, COL_SERVER, 0);
+
 	round->backend = (int) result_int(row, 0, COL_BACKEND, 0);
 	round->began_at = result_int(row, 0, COL_BEGAN_AT, 0);
 	round->outdated_at = result_int(row, 0, COL_OUTDATED_AT, 0);
 	round->is_outdated = result_int(row, 0, COL_IS_OUTDATED, false);
+	round->checks |= server != round->server;
+	round->server = server;
+	if (round->checks)
+		checks_note_cost(round->began_at - result_int(row, 0, COL_CALLED_AT, 0));
 }
 
 /* Take a result from before the first sync.  True if it is kept. */
@@ -431,10 +450,17 @@ take_call_result(Round *round, PGresult *result)
 {
 	int index = round->received++;
 
+	round->reached_calls |= index >= 0 && round->error == NULL;
 	if (PQresultStatus(result) == PGRES_FATAL_ERROR)
 		round->error = result;
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK && round->backend == 0)
 		take_opening(round, result);
+	else if (round->checks && round->backend != 0)
+	{
+		/* This is the COMMIT after the opening. */
+		checks_finish(round->latest_arrival, round->server, GetCurrentTimestamp());
+		round->checks = false;
+	}
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK && index < 0)
 		round->opened = true;
 	else if (PQresultStatus(result) == PGRES_TUPLES_OK)
@@ -571,7 +597,7 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 	process->recalled |= result.status != JOB_DONE;
 	if (process_load(process) == 0)
 	{
-		process->taken = process->sent = process->assigned = process->examined_jobs = 0;
+		process->taken = process->sent = process->assigned = 0;
 		process->recalled = process->begun = false;
 	}
 	return &result;
@@ -600,15 +626,23 @@ plan_call(HandlerProcess *process)
 	round->bytes += call->bytes;
 }
 
+static bool
+is_covered(const HandlerProcess *process, int job)
+{
+	return checks_cover(process->jobs[job]->number, GetCurrentTimestamp());
+}
+
 /*
- * The server can begin a shared transaction while the next is being planned.  The opening must then check the
- * catalogs whichever jobs follow.  And there must be no pooler, because planning a call can need a second backend.
+ * The server can begin a shared transaction while the next is being planned.  The opening then serves all assigned
+ * jobs, which must not cost a check that the planned ones do without.  And there must be no pooler, because planning a
+ * call can need a second backend.
  */
 static bool
 may_plan_while_sending(const HandlerProcess *process)
 {
-	return process->round.calls[0].is_shared && process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE &&
-	       process->sent > process->examined_jobs && !process->jobs[0]->checked;
+	return process->round.calls[0].is_shared && process->may_prepare && process->sent >= BACKLOG_JOBS &&
+	       is_covered(process, process->sent - 1) == is_covered(process, process->assigned - 1) &&
+	       !process->jobs[0]->checked;
 }
 
 static bool
@@ -618,70 +652,76 @@ send_text(PGconn *conn, const char *sql)
 }
 
 /*
- * A message must see the migrations that were committed before it arrived, so one check of the catalogs is enough
- * for it.  With more, constant DDL would end each new session before its first call.
- */
-static bool
-needs_check(const HandlerProcess *process)
-{
-	for (int i = process->taken; i < process->sent; i++)
-		if (!process->jobs[i]->checked)
-			return true;
-	return false;
-}
-
-/*
- * The second argument of acemq._consume_open().  The check that has followed a failure also serves the next round, if
- * that follows at once and its messages had arrived by then.
+ * The second argument of acemq._consume_open().  It is false if a check has already ended a session for each job.
+ * Otherwise constant DDL would end each new session before its first call.
  */
 static WireBytes
-may_check(const HandlerProcess *process)
+plan_check(HandlerProcess *process)
 {
-	if (process->sent <= process->examined_jobs && process->examined_at > after_ms(-ROUND_LIMIT_MS))
-		return WIRE_ABSENT;
-	return parameter_int(needs_check(process));
+	Round *round = &process->round;
+	bool has_ended_session = true;
+	bool covered = true;
+
+	for (int job = 0; job < (round->is_planned ? process->sent : process->assigned); job++)
+	{
+		has_ended_session &= process->jobs[job]->checked;
+		covered &= is_covered(process, job);
+	}
+	round->server = checks_server();
+	round->latest_arrival = delivery_latest_number();
+	round->checks = !has_ended_session && !covered;
+	if (round->checks)
+		checks_begin(round->latest_arrival, round->sent_at);
+	return covered && !has_ended_session ? WIRE_ABSENT : parameter_int(round->checks);
 }
 
 /* The flush request makes the server say which backend this is before a slow call begins. */
 static bool
-send_opening(const HandlerProcess *process)
+send_opening(HandlerProcess *process)
 {
 	PGconn *conn = process->conn;
-	Statement open = {OPEN, 2, {parameter_int(PQbackendPID(conn)), may_check(process)}};
+	Statement open = {
+	    OPEN, 3, {parameter_int(PQbackendPID(conn)), plan_check(process), parameter_int(checks_server())}};
 
 	return send_text(conn, "BEGIN ISOLATION LEVEL READ COMMITTED") && statement_send(conn, &open, NULL) &&
 	       send_text(conn, "COMMIT") && send_text(conn, "BEGIN") &&
 	       send_text(conn, "SELECT acemq._consume_quit_if_outdated()") && PQsendFlushRequest(conn);
 }
 
-/* Free the names.  DEALLOCATE ALL never fails, but makes the next check of the catalogs read all columns. */
+/* Prepare a statement unless that is done.  *name stays NULL if the session has too many. */
 static bool
-send_deallocation(HandlerProcess *process, const char *const *names)
+send_preparation(HandlerProcess *process, const char *sql, const char **name)
 {
-	int count = process->has_prepared ? STATEMENTS_PER_CALL : 1;
-	bool sent = true;
+	uint64 hash = hash_bytes_extended((const unsigned char *) sql, (int) strlen(sql), 0);
+	int position = 0;
 
-	process->round.received -= count;
-	for (int i = 0; i < count; i++)
-		sent = sent && send_text(process->conn, psprintf("DEALLOCATE %s", process->has_prepared ? names[i] : "ALL"));
-	return sent;
+	while (position < process->nprepared && process->prepared[position] != hash)
+		position++;
+	if (position == process->nprepared &&
+	    position >= (process->sent >= BACKLOG_JOBS ? MAX_PREPARED : MAX_PREPARED_WITHOUT_BACKLOG))
+		return true;
+	*name = psprintf("acemq_" UINT64_FORMAT, hash);
+	if (position < process->nprepared)
+		return true;
+	process->prepared[process->nprepared++] = hash;
+	process->round.received--;
+	return PQsendPrepare(process->conn, *name, sql, 0, NULL);
 }
 
-/* Prepare the statements of a call, unless the last round has done so. */
+/* DEALLOCATE ALL never fails, but makes the next check of the catalogs read all columns. */
 static bool
-send_preparation(HandlerProcess *process, const Statement *steps, const char *const *names)
+send_preparations(HandlerProcess *process, const Statement *steps, const char **names)
 {
-	const char *texts = psprintf("%s; %s", steps[0].sql, steps[1].sql);
-	bool sent;
+	bool sent = true;
 
-	if (process->prepared != NULL && strcmp(process->prepared, texts) == 0)
-		return true;
-	forget_prepared(process);
-	process->prepared = MemoryContextStrdup(TopMemoryContext, texts);
-	process->round.received -= STATEMENTS_PER_CALL;
-	sent = send_deallocation(process, names);
+	if (process->nprepared < 0)
+	{
+		process->nprepared = 0;
+		process->round.received--;
+		sent = send_text(process->conn, "DEALLOCATE ALL");
+	}
 	for (int i = 0; i < STATEMENTS_PER_CALL; i++)
-		sent = sent && PQsendPrepare(process->conn, names[i], steps[i].sql, 0, NULL);
+		sent = sent && send_preparation(process, steps[i].sql, &names[i]);
 	return sent;
 }
 
@@ -692,7 +732,7 @@ send_preparation(HandlerProcess *process, const Statement *steps, const char *co
 static bool
 send_round(HandlerProcess *process)
 {
-	static const char *const names[] = {"acemq_timeout", "acemq_call", "acemq_commit"};
+	const char *names[STATEMENTS_PER_CALL] = {NULL};
 	PGconn *conn = process->conn;
 	Round *round = &process->round;
 	int64 timeout_ms = round->calls[0].attempts[0]->consumer->timeout / 1000;
@@ -701,16 +741,13 @@ send_round(HandlerProcess *process)
 	                     {"COMMIT AND CHAIN"}};
 	bool sent = send_opening(process);
 
-	process->examined_jobs = 0;
 	round->received = -STATEMENTS_BEFORE_CALLS;
-	round->prepares = process->may_prepare && process->sent >= MIN_JOBS_TO_PREPARE;
+	round->prepares = process->may_prepare && (process->sent >= BACKLOG_JOBS || !process->has_lost_prepared);
 	if (round->prepares)
-		sent = sent && send_preparation(process, steps, names);
-	else
-		forget_prepared(process);
+		sent = sent && send_preparations(process, steps, names);
 	for (int call = 0; call < round->ncalls; call++)
 	{
-		bool is_prepared = round->prepares && round->calls[call].is_shared == round->calls[0].is_shared;
+		bool is_prepared = round->calls[call].is_shared == round->calls[0].is_shared;
 
 		steps[1] = round->calls[call].statement;
 		for (int i = 0; i < STATEMENTS_PER_CALL; i++)
@@ -737,7 +774,6 @@ begin_round(HandlerProcess *process, int max_jobs)
 	MemoryContextReset(process->memory);
 	*round = (Round){.max_jobs = max_jobs, .not_after = after_ms(ROUND_LIMIT_MS) + process->clock_offset};
 	process->assigned -= process->taken;
-	process->examined_jobs -= process->taken;
 	memmove(process->jobs, process->jobs + process->taken, process->assigned * sizeof(Delivery *));
 	process->taken = process->sent = 0;
 	process->begun = true;
@@ -803,6 +839,13 @@ watch(HandlerProcess *process)
 		                             : "the server does not answer, or a pooler has no free connection");
 }
 
+/* A few jobs wait for another connection's check instead of making their own.  A backlog does not. */
+static bool
+awaits_check(const HandlerProcess *process, int wake_every, TimestampTz now)
+{
+	return process_load(process) < wake_every && checks_will_cover(process->jobs[process->assigned - 1]->number, now);
+}
+
 /* A round takes at most about half of the prefetch, so that the broker refills the other half meanwhile. */
 void
 process_send(HandlerProcess *process, int wake_every)
@@ -813,7 +856,7 @@ process_send(HandlerProcess *process, int wake_every)
 		watch(process);
 	else if (!process->round.running && process->recalled)
 		SetLatch(MyLatch);
-	else if (!process->round.running && now >= process->resume_at)
+	else if (!process->round.running && now >= process->resume_at && !awaits_check(process, wake_every, now))
 		begin_round(process, Max(wake_every * 3 / 2, 1));
 }
 

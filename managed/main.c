@@ -9,6 +9,7 @@
  *		outbox_watch.c       the polls of an idle sender, and the writers' hints
  *		claim_timer.c        when the next claim is due
  *		handler_process.c    a connection that calls handlers, in pipelined rounds
+ *		catalog_checks.c     which rounds look for migrations, and how often
  *		call.c               one such call, and the facts about its failure
  *		*_store.c            the libpq side of the interfaces in core/host
  *		message_value.c      a delivery as a parameter

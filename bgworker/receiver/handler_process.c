@@ -53,6 +53,13 @@ processes_must_yield(TimestampTz now)
 	return slot_queue_must_yield(now);
 }
 
+/* A job costs a handler process no more if it comes alone. */
+TimestampTz
+processes_gather_until(const Delivery *delivery, TimestampTz now)
+{
+	return 0;
+}
+
 int
 process_idle_timeout_ms(const HandlerProcess *process)
 {

@@ -21,6 +21,8 @@ extern void processes_set_waiting(bool waiting, TimestampTz now);
 extern bool processes_must_yield(TimestampTz now);
 /* Why process_start() has failed, or must not be tried. */
 extern const char *processes_obstacle(void);
+/* Until when a delivery should wait for others, because they cost less together; 0: not at all. */
+extern TimestampTz processes_gather_until(const Delivery *delivery, TimestampTz now);
 
 /* NULL if there is no room for it.  It takes jobs at once. */
 extern HandlerProcess *process_start(Oid role, int position);

@@ -94,6 +94,15 @@ backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before)
 	backlog->unassigned++;
 }
 
+void
+backlog_renumber(Backlog *backlog)
+{
+	dlist_iter iter;
+
+	dlist_foreach (iter, &backlog->deliveries)
+		delivery_number(dlist_container(Delivery, backlog_node, iter.cur));
+}
+
 /* Assign a waiting delivery if its key allows it.  False if no process has room for anything. */
 static bool
 try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, JobStamp stamp, StepClock *clock)
@@ -134,6 +143,11 @@ backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock
 		if (all_assigned)
 			backlog->resume = node;
 		if (backlog->unassigned == 0 || (runs_alone && dlist_has_prev(&backlog->deliveries, node)))
+			return;
+
+		/* It waits without a process, which others may need meanwhile.  Those behind it have arrived later. */
+		if (delivery->process == NULL && borrower->may_gather &&
+		    !step_reached(clock, processes_gather_until(delivery, clock->now)))
 			return;
 		if (delivery->process == NULL && step_reached(clock, delivery->not_before) &&
 		    !try_to_assign(backlog, delivery, borrower, stamp, clock))

@@ -21,6 +21,8 @@ extern void backlog_add(Backlog *backlog, Delivery *delivery, uint64 key);
 /* A delivery is finished, or has come back from its process to be run again. */
 extern void backlog_remove(Backlog *backlog, Delivery *delivery);
 extern void backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before);
+/* Call delivery_number() for all. */
+extern void backlog_renumber(Backlog *backlog);
 
 /* What a job learns when it is assigned: see JobHeader. */
 typedef struct JobStamp

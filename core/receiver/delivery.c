@@ -18,6 +18,7 @@
 
 static MemoryContext context = NULL;
 static Size memory_used = 0;
+static uint64 latest_number = 0;
 
 /* Note what redelivery.c needs to know.  On a first delivery, a count can only be left over from another queue. */
 static void
@@ -77,6 +78,18 @@ delivery_free(Delivery *delivery)
 	else if (delivery->content != NULL)
 		memory_used -= delivery->size;
 	pfree(delivery);
+}
+
+void
+delivery_number(Delivery *delivery)
+{
+	delivery->number = ++latest_number;
+}
+
+uint64
+delivery_latest_number(void)
+{
+	return latest_number;
 }
 
 const char *

@@ -20,7 +20,8 @@ typedef struct Delivery
 	/* delivery.c: what follows the header in a job */
 	char *content;
 	Size size;
-	int file; /* -1 unless it is spilled */
+	int file;      /* -1 unless it is spilled */
+	uint64 number; /* in the order of arrival, among those of all consumers; 0: it is no message */
 
 	/* subscription.c */
 	struct Subscription *subscription;
@@ -52,6 +53,10 @@ typedef struct Delivery
 extern Delivery *delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill,
                                  const char **error);
 extern void delivery_free(Delivery *delivery);
+
+/* Give it the next number, as if it had arrived just now. */
+extern void delivery_number(Delivery *delivery);
+extern uint64 delivery_latest_number(void);
 
 /* The content, read back if it was spilled.  Valid until delivery_unload(). */
 extern const char *delivery_load(Delivery *delivery);

@@ -202,6 +202,10 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 		intake->retry_at = 0;
 		intake->failures = 0;
 		intake->stop_reason[0] = '\0';
+
+		/* The messages that have waited through a pause or a deploy must meet its migration too. */
+		if (intake->backlog != NULL)
+			backlog_renumber(intake->backlog);
 	}
 	if (definition->shape != intake->definition.shape)
 		status_forget_keys(&intake->status);
@@ -301,6 +305,7 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 	identify_message(&intake->definition, message, &job);
 	repeats_recall(&job, intake->taken_back && message->redelivered);
 	delivery = delivery_create(&job, message, may_spill, &error);
+	delivery_number(delivery);
 	pacing_limit(&intake->pacing, &intake->definition, &delivery->job);
 	subscription_add(subscription, delivery);
 	prefetch_take_delivery(&intake->lowering, subscription, clock);
@@ -810,6 +815,17 @@ interrupt_if_needed(Intake *intake, const Conditions *conditions, StepClock *clo
 	}
 }
 
+/* Would the broker go on delivering while messages wait?  Otherwise the wait would limit the throughput. */
+static bool
+may_gather(const Intake *intake)
+{
+	int in_flight = 0;
+
+	for (int i = 0; i < intake->nsubscriptions; i++)
+		in_flight += subscription_in_flight(intake->subscriptions[i]);
+	return intake->phase == PHASE_CONSUMING && 2 * in_flight < intake->granted;
+}
+
 void
 intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 {
@@ -832,6 +848,7 @@ intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 	/* Each result may change the count that the next job needs. */
 	if (intake->near_stops > 0)
 		borrower->max_load = borrower->batch_size = 1;
+	borrower->may_gather = may_gather(intake);
 	backlog_dispatch(intake->backlog, borrower, (JobStamp){intake->definition.generation, intake->near_stops}, clock);
 }
 

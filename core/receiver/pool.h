@@ -18,10 +18,11 @@ typedef struct Borrower
 	void *owner;
 	Oid role;
 	int max_processes;
-	int batch_size; /* the most messages in one transaction */
-	int max_load;   /* jobs per process */
-	Size max_bytes; /* of those */
-	int wake_every; /* results */
+	int batch_size;  /* the most messages in one transaction */
+	int max_load;    /* jobs per process */
+	Size max_bytes;  /* of those */
+	int wake_every;  /* results */
+	bool may_gather; /* see processes_gather_until() */
 
 	/* Set by the pool. */
 	int processes;

@@ -4,10 +4,13 @@ migration_cases.py has the functions and migrations.  No result is listed: a new
 Each migration is compared on its own, because one that is noticed would hide another that is not.
 """
 
+import concurrent.futures
 import contextlib
 import itertools
 import random
+import threading
 
+import pika
 import pytest
 
 from checks import await_until
@@ -194,6 +197,46 @@ def test_generated_migrations(host, seed):
 def test_a_single_use(host, body, migration, moment):
     """No other function names the table."""
     assert_like_a_new_session(host, random.Random(1), [("plpgsql", body)], 4 * [([migration], moment)])
+
+
+@contextlib.contextmanager
+def steady_traffic(shop):
+    """For the shop's consumer and three more, which share its sessions and its checks of the catalogs."""
+    others = [f"{shop.role.name}_{n}" for n in range(3)]
+    for name in others:
+        shop.host.define(name, "app.use_types(acemq.message)", shop.role)
+    shop.host.await_state("consuming")
+    done = threading.Event()
+
+    def send():
+        rng, sent = random.Random(1), 0
+        with shop.host.vhost.channel() as channel:
+            channel.confirm_delivery()
+            while not done.wait(rng.expovariate(150)):
+                sent += 1
+                channel.basic_publish("", rng.choice([shop.role.name, *others]), "{}", pika.BasicProperties(
+                    message_id=f"{shop.role.name}-{sent}", content_type="application/json"))
+        return sent
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        sending = pool.submit(send)
+        try:
+            yield
+        finally:
+            done.set()
+    handled = "SELECT count(*) FROM app.effects WHERE starts_with(id, %s) AND attempt = 1"
+    await_until(lambda: shop.db.value(handled, (shop.role.name,)) == sending.result() > 0, WAIT)
+
+
+@pytest.mark.long_only
+def test_each_migration_under_steady_traffic(host):
+    plans = [([name], "before") for name in (*MIGRATIONS, *WITH_PARTITIONS)]
+    plans += [([name], "after") for name in ROUND_TRIPS]
+    rng = random.Random(2)
+    shop = Shop(host, USES)
+    with steady_traffic(shop):
+        findings = [(plan, differences[0]) for plan in plans if (differences := try_migrations(shop, rng, *plan))]
+    assert not findings
 
 
 def test_routine_work_ends_no_session(host):

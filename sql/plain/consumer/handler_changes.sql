@@ -6,6 +6,7 @@
 --
 -- DDL gives the catalog rows that it writes a new xmin, so a checksum of those also changes if a
 -- second migration undoes the first.  16384 is the first OID of an object that is not built in.
+-- Most objects are in the built-in schema public, for which a comparison with it saves a lookup.
 
 CREATE OR REPLACE FUNCTION acemq._ignored_schemas() RETURNS SETOF oid LANGUAGE sql STABLE AS $$
     SELECT oid FROM pg_namespace
@@ -51,7 +52,8 @@ CREATE OR REPLACE FUNCTION acemq._types_statement_head() RETURNS text LANGUAGE p
 DECLARE
     versions constant xid[] :=
         ARRAY(SELECT xmin FROM pg_type
-              WHERE oid >= 16384 AND typnamespace NOT IN (SELECT * FROM acemq._ignored_schemas()))
+              WHERE oid >= 16384
+                AND (typnamespace < 16384 OR typnamespace NOT IN (SELECT * FROM acemq._ignored_schemas())))
         || ARRAY(SELECT xmin FROM pg_enum);
 BEGIN
     RETURN format('/* %s */ PREPARE acemq_types AS'
@@ -109,13 +111,18 @@ CREATE OR REPLACE FUNCTION acemq._catalog_checksum() RETURNS numeric
     LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
     SET jit = off
 AS $$
+DECLARE
+    -- There are many functions, and hashing one array is several times as fast as a sum of hashes.
+    functions constant xid[] :=
+        ARRAY(SELECT xmin FROM pg_proc
+              WHERE oid >= 16384 AND pronamespace <> 'acemq'::regnamespace
+                AND (pronamespace < 16384 OR pronamespace NOT IN (SELECT * FROM acemq._ignored_schemas()))
+              ORDER BY oid);
 BEGIN
-    RETURN (
+    RETURN hash_array_extended(functions, 0) + (
         -- Otherwise each part would read the ignored schemas again.
         WITH objects (id, version, schema) AS MATERIALIZED (
             SELECT oid, xmin, oid FROM pg_namespace
-            UNION ALL SELECT oid, xmin, pronamespace FROM pg_proc
-                      WHERE oid >= 16384 AND pronamespace <> 'acemq'::regnamespace
             UNION ALL SELECT oid, xmin, oprnamespace FROM pg_operator WHERE oid >= 16384
             UNION ALL SELECT oid, xmin, collnamespace FROM pg_collation WHERE oid >= 16384
             UNION ALL SELECT oid, xmin, cfgnamespace FROM pg_ts_config WHERE oid >= 16384
