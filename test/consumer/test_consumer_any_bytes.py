@@ -20,7 +20,7 @@ def set_aside(db, queue, messages):
         total = sum(row[name] for name in ("acked", "duplicates", "rejected", "dead_lettered", "parked"))
         return total == len(messages) and row
 
-    # The soak has twelve times the messages, which can take a minute even on an idle machine.
+    # The long run has twelve times the messages, which can take a minute even on an idle machine.
     row = await_until(finished, WAIT * max(1, len(messages) // 500), lambda: str(consumer(db, queue)), 0.1)
     copies = (db.vhost.drain(f"{queue}.parked", row["parked"], WAIT)
               + db.vhost.drain(f"{queue}.dlq", row["rejected"] + row["dead_lettered"], WAIT))

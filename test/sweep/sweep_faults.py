@@ -61,6 +61,7 @@ class Faults:
         self._lagging = {}  # by pipe and channel: the bytes that are kept back
         self._late = []  # the tasks that wait for late bytes to take effect
         self._arrival = threading.Event()
+        self.arrived_late = set()  # the labels of such steps
 
     def are_over(self):
         return all(task.done() for task in self._tasks)
@@ -112,9 +113,13 @@ class Faults:
 
     def late(self, node, pipe, step):
         """The connection ends for the relay, but its bytes arrive after a stall, or at the fault `arrive`."""
+        def delay():
+            self._arrival.wait(5 * STALL if self._run.plans("arrive") else STALL)
+            self.arrived_late.add(step.label)
+
         pipe.link.abandon()
         self._late.append(self._soon(lambda: await_until(lambda: not pipe.link.alive, 60, "the late link has ended")))
-        self.hold(pipe, lambda: self._arrival.wait(5 * STALL if self._run.plans("arrive") else STALL), None)
+        self.hold(pipe, delay, at_most=None)
         self._invite_overtaking()
 
     def arrive(self, node, pipe, step):

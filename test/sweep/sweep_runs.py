@@ -18,8 +18,8 @@ import psycopg2.errors
 from checks import await_until
 from sweep_faults import DIVERTING, PUBLISHES, Faults
 
-# `trace` has the points that were passed, each with its fault if it got one.
-Result = collections.namedtuple("Result", "schedule violations is_reached trace log")
+# `excused` are violations within a stated limit.  `trace` has the steps, each with its fault if it got one.
+Result = collections.namedtuple("Result", "schedule violations excused is_reached trace log")
 
 
 class Run:
@@ -40,6 +40,7 @@ class Run:
         self._seen = collections.Counter()
         self._signalled = set()  # processes that are about to end
         self._violations = []
+        self._excused = []
         self._expected = set()  # in the queue
         self._unordered = set()
 
@@ -57,7 +58,7 @@ class Run:
         self._judge(site.drain())
         log = site.log_since(mark)
         is_reached = not self._plan and (not self._freeze_at or "frozen at" in log)
-        return Result(self._schedule, self._violations, is_reached, self._trace, log)
+        return Result(self._schedule, self._violations, self._excused, is_reached, self._trace, log)
 
     # -- in the threads of the proxies and faults -------------------------------
 
@@ -163,6 +164,7 @@ class Sending(Run):
         self._numbers = collections.Counter()
         self._sent = set()
         self._cancelled = set()
+        self._cancelled_after_late_report = set()
 
     def _act(self):
         self.site.reconnect(self._freeze_at)
@@ -209,11 +211,17 @@ class Sending(Run):
                 "SET LOCAL lock_timeout = '100 ms';"
                 "SELECT id FROM unnest(ARRAY(SELECT message_id FROM acemq.outbox WHERE message_id = ANY (%s))) id"
                 " WHERE acemq.outbox_cancel(id)", ([id + self.site.suffix for id in ids],))
-            self._cancelled.update(self.site.own(id for id, in rows))
+            cancelled = self.site.own(id for id, in rows)
+            self._cancelled.update(cancelled)
+            if "report" in self._faults.arrived_late:
+                self._cancelled_after_late_report.update(cancelled)
 
     def _judge(self, arrived):
         self._report("G1, never added", sorted(set(arrived) - self._expected))
-        self._report("G17, cancelled but arrived", sorted(self._cancelled & set(arrived)))
+        # docs/reference/limits.md, "Cancelling": a report that arrives after its repeat can end a newer lease.
+        excused = self._cancelled_after_late_report & set(arrived)
+        self._excused += [f"G17, cancelled after a late report: {id}" for id in sorted(excused)]
+        self._report("G17, cancelled but arrived", sorted(self._cancelled & set(arrived) - excused))
         self._expected -= self._cancelled
         super()._judge(arrived)
 

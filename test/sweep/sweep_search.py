@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import queue
+import re
 
 from cluster import Cluster
 from sweep_faults import faults_at
@@ -30,7 +31,7 @@ class Sweep(contextlib.ExitStack):
         super().__init__()
         self._install = install
         self._scenario = SCENARIOS[scenario]
-        self._free = queue.SimpleQueue()
+        self._free = queue.LifoQueue()
         vhost = broker.vhost()
         self.callback(broker.delete_vhost, vhost)
         for _ in range(sites):
@@ -49,6 +50,11 @@ class Sweep(contextlib.ExitStack):
         """Yield their results in order.  Closing the generator cancels those that have not begun."""
         return self._threads.map(self._play, schedules)
 
+    def play_without_faults(self):
+        """The first run has more steps than later ones, because its sessions are new and slow."""
+        first = self._play("")
+        return first if first.violations else self._play("")
+
     def extensions(self, result):
         """The schedules that add a fault to this run, at a step after its last one."""
         is_sending = self._scenario.run is Sending
@@ -63,6 +69,15 @@ class Sweep(contextlib.ExitStack):
         if not result.schedule and is_sending and self._install == "plain":
             found += [f"freeze@clock#{number}" for number in range(1, CLOCK_READINGS + 1)]
         return found
+
+    def missing_steps(self, result):
+        """The kinds of step that even a run without faults must have, but this one has not."""
+        if self._scenario.run is Sending:
+            frames, calls = {"probe", "publish", "confirm"}, {"claim", "report"}
+        else:
+            frames, calls = {"subscribe", "deliver", "ack"}, {"begin", "examine", "copy", "flush"}
+        wanted = frames | calls if self._install == "plain" else frames
+        return wanted - {re.match(r"\w+", point)[0] for point in result.trace}
 
     def describe(self, result):
         """What went wrong, and how to see it again."""

@@ -1,4 +1,4 @@
-"""What the gate, the release check and the soak run, and the record of their durations."""
+"""What the gate, the release check and the long run include, and the record of their durations."""
 
 import pytest
 
