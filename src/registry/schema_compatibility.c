@@ -21,6 +21,8 @@
 
 PG_FUNCTION_INFO_V1(acemq_schema_check);
 
+#define MAX_PARSED_VALUES 2000000
+
 typedef struct Level
 {
 	const char *name;
@@ -242,12 +244,39 @@ check_definition(const Check *check, const char *format, const text *definition)
 }
 
 void
-schema_enforce_level(const SchemaEntry *entry)
+schema_enforce_level(const SchemaEntry *entry, int32 version)
 {
 	Check check = {entry->subject, level_of(entry->subject)};
 
-	if (check.level != LEVEL_NONE)
-		check_definition(&check, text_to_cstring(entry->format), entry->definition);
+	if (check.level == LEVEL_NONE)
+		return;
+	if (version < schema_max_version(entry->subject))
+		ereport(ERROR,
+		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		         errmsg("argument \"version\" must be above %d, the latest version of subject \"%s\"",
+		                schema_max_version(entry->subject), text_to_cstring(entry->subject)),
+		         errdetail("The compatibility level %s checks a version against those before it.", check.level->name),
+		         errhint("Register the versions in ascending order, or set the level to none while you add "
+		                 "this one.")));
+	check_definition(&check, text_to_cstring(entry->format), entry->definition);
+}
+
+/* As acemq._is_too_large_to_parse(), which says why. */
+static bool
+is_too_large_to_parse(const char *definition)
+{
+	int count = 0;
+
+	for (const char *at = definition; *at != '\0'; at++)
+		count += *at == '[' || *at == '{' || *at == ',';
+	return count > MAX_PARSED_VALUES;
+}
+
+/* NULL if the definition cannot be compared as JSON. */
+static Jsonb *
+content_of(const char *definition)
+{
+	return is_too_large_to_parse(definition) ? NULL : avro_definition_json(definition);
 }
 
 int32
@@ -257,12 +286,12 @@ schema_reverted_version(const SchemaEntry *entry)
 	ListCell *cell;
 
 	if (!schema_format_is_avro(text_to_cstring(entry->format)) ||
-	    (new = avro_definition_json(text_to_cstring(entry->definition))) == NULL)
+	    (new = content_of(text_to_cstring(entry->definition))) == NULL)
 		return 0;
 	foreach (cell, schema_find_recent(entry->subject))
 	{
 		Datum row = PointerGetDatum(lfirst(cell));
-		Jsonb *old = avro_definition_json(schema_row_text(row, SCHEMA_DEFINITION));
+		Jsonb *old = content_of(schema_row_text(row, SCHEMA_DEFINITION));
 
 		if (old != NULL && compareJsonbContainers(&old->root, &new->root) == 0)
 			return foreach_current_index(cell) > 0 ? schema_row_int(row, SCHEMA_VERSION) : 0;

@@ -17,8 +17,8 @@ extern int32 schema_reverted_version(const SchemaEntry *entry);
 
 /* For the next two, the caller holds the counter's row, so that no version or level changes meanwhile. */
 
-/* Raise AQ009 unless the subject's level allows this new definition. */
-extern void schema_enforce_level(const SchemaEntry *entry);
+/* Raise AQ009 unless the subject's level allows this new definition, or 22023 if it needs a higher version. */
+extern void schema_enforce_level(const SchemaEntry *entry, int32 version);
 
 /* Raises 22023 if there is no such level. */
 extern void schema_store_level(text *subject, const text *name);

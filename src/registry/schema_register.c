@@ -222,11 +222,12 @@ add_row(const SchemaEntry *entry, int32 version, int32 *reverted_version)
 
 	for (int round = 1; !is_registered(entry); round++)
 	{
+		int32 new_version = version != 0 ? version : schema_next_version(entry->subject);
+
 		schema_check_round(round, entry);
-		schema_enforce_level(entry);
-		*reverted_version = schema_reverted_version(entry);
-		if (schema_insert(entry, schema_next_id(last_id), version != 0 ? version : schema_next_version(entry->subject),
-		                  GetCurrentTimestamp()))
+		schema_enforce_level(entry, new_version);
+		*reverted_version = new_version > schema_max_version(entry->subject) ? schema_reverted_version(entry) : 0;
+		if (schema_insert(entry, schema_next_id(last_id), new_version, GetCurrentTimestamp()))
 			break;
 	}
 	if (schema_max_id() > last_id)

@@ -1,9 +1,12 @@
 """schema_register_as: a file has the version that it states, however it was saved."""
 
 import concurrent.futures
+import contextlib
 import itertools
 import json
+import pathlib
 import random
+import re
 
 import psycopg2
 import pytest
@@ -73,8 +76,44 @@ def test_a_compatibility_level_holds_across_a_gap(module_db):
     assert refusal(module_db, "level", 5, "avro", '"int"').pgcode == ("0A000" if module_db.is_plain else "AQ009")
 
 
+def test_only_a_compatibility_level_needs_ascending_versions(module_db):
+    module_db.sql(REGISTER, ("order", 2, "avro", '"long"'))
+    module_db.sql("INSERT INTO acemq.schema_compatibility VALUES ('order', 'backward')")
+    error = refusal(module_db, "order", 1, "avro", '"int"')
+    assert error.pgcode == ("0A000" if module_db.is_plain else "22023") and "Write version" not in str(error)
+    module_db.sql("UPDATE acemq.schema_compatibility SET level = 'none' WHERE subject = 'order'")
+    assert module_db.sql(REGISTER, ("order", 1, "avro", '"int"'))[0][1] == 1
+
+
+def test_a_lower_version_is_not_called_the_new_latest(module_db):
+    session = module_db.connect(autocommit=True)
+    for version, text in (1, '// a\n"int"'), (2, '"long"'), (9, '"string"'), (3, '// a"int"'), (4, '"int"'):
+        fetch(session, REGISTER, ("lower", version, "avro", text))
+    assert session.notices == []
+
+
+@pytest.mark.parametrize("unit, count", [
+    ("[],", 5_000_000), *(pytest.param(*case, marks=pytest.mark.long_only) for case in [
+        ('"", ', 2_100_000), ('{"a":0},', 999_000)])])
+def test_a_definition_of_many_values_takes_bounded_memory(module_db, slow_steps, unit, count):
+    """It is also compared with each later version."""
+    def peak_megabytes():
+        return int(re.search(r"VmPeak:\s*(\d+)", status.read_text())[1]) // 1024
+
+    subject, text = f"{unit} {count}", f"[{unit * count}1]"
+    with contextlib.closing(module_db.connect(autocommit=True)) as session:
+        status = pathlib.Path(f"/proc/{session.get_backend_pid()}/status")
+        before = peak_megabytes()
+        fetch(session, REGISTER, (subject, 1, "avro", '"int"'))
+        rows = fetch(session, REGISTER, (subject, 2, "avro", text))
+        if slow_steps:
+            assert fetch(session, REGISTER, (subject, 2, "avro", text.replace("1]", " 1\n]"))) == rows
+            assert fetch(session, REGISTER, (subject, 3, "avro", '"long"'))[0][1] == 3
+        assert peak_megabytes() - before < 1000
+
+
 @pytest.mark.parametrize("version, text, state", [(2, "a\n", None), (2, "b", "23505"), (3, "a", "23505"),
-                                                  (1, "b", "22023")])
+                                                  (1, "a", "23505")])
 def test_the_second_of_two_deploys_sees_the_first(module_db, version, text, state):
     subject = f"race {version} {text}"
     first, second = module_db.connect(), module_db.connect(autocommit=True, application_name="second")

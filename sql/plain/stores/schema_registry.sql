@@ -33,6 +33,9 @@ DECLARE
     byte_order_mark constant text := chr(65279);
 BEGIN
     definition := replace(ltrim(definition, byte_order_mark), E'\r', '');
+    IF acemq._is_too_large_to_parse(definition) THEN
+        RAISE program_limit_exceeded;
+    END IF;
     RETURN definition::jsonb;
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN to_jsonb(replace(definition, E'\n', ''));
@@ -52,9 +55,10 @@ DECLARE
 BEGIN
     FOR older IN
         SELECT schema_version, definition FROM acemq.schema_registry
-        WHERE subject = entry.subject AND schema_version < version AND lower(entry.format) = 'avro'
+        WHERE subject = entry.subject AND schema_version <> version AND lower(entry.format) = 'avro'
         ORDER BY schema_version DESC, id DESC LIMIT versions_compared
     LOOP
+        EXIT WHEN older.schema_version > version; -- The new one is not the latest.
         content := coalesce(content, acemq._schema_content(entry.definition));
         IF acemq._schema_content(older.definition) = content THEN
             EXIT WHEN was_latest;
