@@ -15,7 +15,7 @@ import processes
 from checks import await_until
 from cluster import Cluster
 from consuming import WAIT, await_consumer, await_effects, call, consumer, handler, publish_all, role
-from pages import TOP, program, text_of
+from pages import SHOP, TOP, program, text_of
 from psql import Psql
 
 PAGE = TOP / "docs/how-to/backups.md"
@@ -23,6 +23,7 @@ SET_URL, SKIP_IDS, LIST_RUNS, CLOSE, SIGNAL, LIST_MESSAGES, DELETE, RESUME = [
     program(PAGE.name, "sql extension" if word == "acemq.url" else "sql", word) for word in (
         "acemq.url", "last_id", "started_at", "closed", "saga_signal", "outbox_pending", "reminder-1", "relay_resume")]
 COPY_STORES = program(PAGE.name, "sh")
+BIND, RESEND = program(PAGE.name, "sql", "acemq.bind"), program(PAGE.name, "sql", "outbox_resend")
 
 ORDER = [{"name": "charge", "action": "charge", "compensation": "refund"},
          {"name": "ship", "wait": "shipped", "timeout": "2 h"}]
@@ -163,7 +164,7 @@ def release(db, orders, payment_keys):
 def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_settings, undone):
     """Each bad release renames the queue of orders, and binds refunds to that of payments.
 
-    The page decides which steps are taken, and in which order.  Another service sends after each.
+    The page decides which steps are taken, and in which order.  Another service sends after each but the first.
     """
     good = ("orders", ["payment"])
     bad = [(f"orders-{n}", ["payment", "refund"]) for n in range(undone)]
@@ -186,22 +187,24 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
 
     with db.cluster.database(db.name + "_copy", extensions=()) as copy, contextlib.ExitStack() as running:
         for title, sql in runbook():
-            if "pause the original" in title:
+            if "Stop your applications" in title:
+                continue  # The original would still handle what is sent now.
+            if "Pause the original" in title:
                 follow(db, sql)
                 await_no_consumers(db, [bad[-1][0], "payments"])
             elif "from starting" in title and db.is_plain:
                 db.configure(relay="off")
-            elif "Restore" in title:
+            elif "Restore the backup" in title:
                 db.cluster.run("pg_restore", *login(db.cluster), "--exit-on-error", "-d", copy.name, dump)
-            elif "Copy the newer schemas" in title:
+            elif "the newer schemas" in title:
                 copy_stores(db, copy)
-            elif "even one that you are undoing" in title:
+            elif "even a bad one" in title:
                 for definitions in bad:
                     release(copy, *definitions)
             elif "rollback" in title:
                 release(copy, *good)
                 handler(copy, "IF m.routing_key = 'refund' THEN RAISE 'no payment'; END IF;", name="pay")
-            elif "resume it" in title:
+            elif "Resume the" in title:
                 misrouted = list(sent["refund"])
                 running.enter_context(resumed(copy, db, relay_settings))
                 call(copy, "topology_wait", "1 min")
@@ -258,30 +261,46 @@ def test_a_schema_id_or_claim_check_never_means_something_else(db, relay_setting
 
 
 @pytest.mark.both_installs
-def test_a_restored_receiver_gets_every_entry_once_and_no_other_subscriber_any_twice(db, relay_settings):
-    """The step is taken twice, and its period begins before the backup."""
+def test_a_restored_receiver_gets_every_entry_once_and_no_other_service_any_twice(db, relay_settings):
+    """The receiver has the guide's handler, whose announcements a third service rewards.
+
+    The call is made twice, and its period begins before the backup.
+    """
     sent = []
 
-    def send():
-        for key in ["entry.booked", "note", "entry.voided"] * 10:
-            sent.append((call(sender, "outbox_add", "entries", key, "{}"), key))
+    def send(count):
+        for key in ["entry.booked", "note", "fee.card.due"] * count:
+            order = {"id": len(sent), "total": 1, "currency": "EUR"}
+            sent.append((call(sender, "outbox_add", "entries", key, json.dumps(order)), key))
         call(sender, "outbox_sweep", "1 min")
-        return sorted(message for message in sent if message[1] != "note")
+        return [n for n, (_, key) in enumerate(sent) if key != "note"]
 
-    db.vhost.declare("ledger", "entries", "entry.*")
-    db.vhost.declare("audit", "entries")
-    call(db, "consumer_define", "ledger", "ledger", handler(db))
-    with managed.relaying_database(db.cluster, db.name + "_sender", db.vhost, outbox_retention="1d") as sender:
-        await_effects(db, len(send()))
-        with old_backup(db) as copy:
-            await_effects(db, len(send()))
+    def rewards_are_done(deliveries):
+        counts = consumer(rewards, "rewards")
+        return (counts["acked"] or 0) + (counts["duplicates"] or 0) == deliveries
+
+    for queue, exchange, key in [("ledger", "entries", "entry.*"), ("ledger", "entries", "fee.#"),
+                                 ("audit", "entries", "#"), ("rewards", "shop", "invoice.written")]:
+        db.vhost.declare(queue, exchange, key)
+    db.sql(text_of(SHOP / "db/2_billing.sql"))
+    call(db, "consumer_define", "ledger", "ledger", "bill")
+    with (managed.relaying_database(db.cluster, db.name + "_sender", db.vhost, outbox_retention="1d") as sender,
+          managed.relaying_database(db.cluster, db.name + "_rewards", db.vhost) as rewards):
+        call(rewards, "consumer_define", "rewards", "rewards", handler(rewards))
+        await_effects(rewards, len(send(10)))
+        call(db, "outbox_sweep", "1 min")
+        with old_backup(db) as copy, role(sender, "topology", "operator") as on_call:
+            await_effects(rewards, len(send(50)))
             pause(db, ["ledger"])
-            entries = send()
-            with resumed(copy, db, relay_settings), role(sender, "topology", "operator") as on_call:
-                assert "Get the lost messages again" in runbook()[-1][0]
-                follow(sender, f"SET ROLE {on_call}", *[program(PAGE.name, "sql", "outbox_resend")] * 2)
-                await_until(lambda: (consumer(copy, "ledger")["duplicates"] or 0) >= 2 * len(entries) - 20, WAIT)
-                assert sorted((e["id"], e["routing_key"]) for e in await_effects(copy, len(entries))) == entries
+            entries = send(10)
+            titles = " ".join(title for title, _ in runbook())
+            assert re.search("Extend the idempotency keys.*Check the ids.*Get the lost messages.*Resume", titles)
+            follow(sender, f"SET ROLE {on_call}", BIND, RESEND, RESEND)
+            with resumed(copy, db, relay_settings):
+                await_until(lambda: (consumer(copy, "ledger")["duplicates"] or 0) >= len(entries) + 40, WAIT)
+                assert copy.value("SELECT array_agg(order_id ORDER BY order_id) FROM invoices") == entries
+                await_until(lambda: rewards_are_done(len(entries) + 100), WAIT)
+        assert sorted(effect["payload"]["id"] for effect in await_effects(rewards, len(entries))) == entries
     assert [(m.properties.message_id, m.routing_key) for m in db.vhost.drain("audit")] == sent
 
 
@@ -303,7 +322,7 @@ def test_an_ordered_receiver_gets_the_lost_messages_before_the_queued_ones(db, r
             pause(db, ["ledger"])
             send()
             call(sender, "relay_pause")
-            follow(sender, program(PAGE.name, "sql", "outbox_resend"))
+            follow(sender, BIND, RESEND)
             db.vhost.broker.ctl("purge_queue", "-p", db.vhost.name, "ledger")
             call(sender, "relay_resume")
             await_until(lambda: not sender.sql("TABLE acemq.outbox_pending"), WAIT)

@@ -155,7 +155,9 @@ store_fail(const StoreFailure *failure)
 	    "UPDATE acemq.outbox SET last_error = COALESCE($3, last_error), next_attempt_at = $4,"
 	    /* A declaration has come during an early try, which is therefore repeated (retry_early.sql). */
 	    " attempts = CASE WHEN attempts OPERATOR(pg_catalog.<) 0 AND last_error IS NULL THEN attempts ELSE $2 END,"
-	    " leased_until = NULL, leased_by = NULL, not_before = CASE WHEN $7 THEN $4 ELSE not_before END,"
+	    /* This lease says that a queue may have the message already, as outbox_resend() and _relay_report() do. */
+	    " leased_until = CASE WHEN leased_until OPERATOR(pg_catalog.=) 'epoch' THEN leased_until END,"
+	    " leased_by = NULL, not_before = CASE WHEN $7 THEN $4 ELSE not_before END,"
 	    " retired_at = CASE WHEN $5 THEN pg_catalog.clock_timestamp() END,"
 	    " ladder_due_at = CASE WHEN NOT $6 THEN ladder_due_at END WHERE id OPERATOR(pg_catalog.=) $1",
 	    7,

@@ -35,7 +35,8 @@ export async function placeOrder(order: Order): Promise<"placed" | "repeated" | 
     const payload = JSON.stringify(order);
     await sql`
       SELECT acemq.outbox_add('orders', 'order.placed', ${payload}::text::jsonb,
-                              version => ${ORDER_VERSION}, correlation_id => ${order.id})
+                              version => ${ORDER_VERSION}, correlation_id => ${order.id},
+                              message_id => ${`placed-${order.id}`})
     `.execute(tx);
     await sql`
       SELECT acemq.schedule_at(expires_at, 'orders', 'order.overdue', ${payload}::text::jsonb,

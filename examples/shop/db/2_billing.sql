@@ -25,7 +25,7 @@ BEGIN
         RAISE 'no rate for %', m.payload ->> 'currency';
     END IF;
     INSERT INTO invoices VALUES ((m.payload ->> 'id')::bigint, (m.payload ->> 'total')::numeric * rate);
-    PERFORM acemq.outbox_add('shop', 'invoice.written', m.payload);
+    PERFORM acemq.outbox_add('shop', 'invoice.written', m.payload, message_id => 'invoiced-' || m.id);
 END $$;
 
 CREATE FUNCTION queue_mail(o jsonb) RETURNS void LANGUAGE sql

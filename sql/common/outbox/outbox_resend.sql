@@ -53,7 +53,11 @@ END $$;
 COMMENT ON FUNCTION acemq._check_kept_since IS
     'internal: refuses a time from before the retention, and warns of one before the oldest kept message';
 
--- It adds copies, so the record of what was sent stays, and a second call finds the same messages.
+-- It adds copies, so the record of what was sent stays.  A copy that went to the same exchange is kept
+-- beside its original.  The first of these rows stands for all, so a repeated call adds each message
+-- once, and in its first place.  A copy begins with the expired lease of a message that may have
+-- arrived (_relay_report), so outbox_cancel() refuses it even after its original has been purged.
+--
 -- A copy keeps created_at and its due time, because both are headers.  But with an old not_before it
 -- would leave its place in the lane.  So the due time goes into a column in which a past time only
 -- sets that header: next_attempt_at for the worker, and ladder_due_at for any other relay.
@@ -75,22 +79,25 @@ BEGIN
     SELECT * INTO added FROM acemq._on_outbox($q$
         WITH copies AS (
             INSERT INTO acemq.outbox (
-                exchange, next_attempt_at, ladder_due_at,
+                exchange, leased_until, next_attempt_at, ladder_due_at,
                 created_at, version, persistent, message_id, routing_key,
                 content_type, body, headers, type, origin, correlation_id, causation_id, reply_to,
                 ordering_key, expiration, priority, properties, mandatory)
-            SELECT $1 ->> 'to_exchange',
+            SELECT $1 ->> 'to_exchange', 'epoch',
                    CASE WHEN $1 -> 'worker' = 'true' THEN greatest(not_before, ladder_due_at) END,
                    CASE WHEN $1 -> 'worker' = 'false' THEN greatest(not_before, ladder_due_at) END,
                    created_at, version, persistent, message_id, routing_key,
                    content_type, body, headers, type, origin, correlation_id, causation_id, reply_to,
                    ordering_key, expiration, priority, properties, mandatory
-            FROM acemq.outbox
-            WHERE published_at <= (SELECT ($1 ->> 'until')::timestamptz)
-              AND greatest(published_at, ladder_due_at) BETWEEN (SELECT ($1 ->> 'since')::timestamptz)
-                                                            AND (SELECT ($1 ->> 'until')::timestamptz)
-              AND exchange = $1 ->> 'exchange'
-              AND concat(nullif(routing_key, '') || '.') ~ ($1 ->> 'keys')
+            FROM (SELECT min(id) AS id FROM acemq.outbox
+                  WHERE published_at <= (SELECT ($1 ->> 'until')::timestamptz)
+                    AND exchange = $1 ->> 'exchange'
+                    AND concat(nullif(routing_key, '') || '.') ~ ($1 ->> 'keys')
+                  GROUP BY created_at, message_id, routing_key
+                  HAVING bool_or(greatest(published_at, ladder_due_at)
+                                 BETWEEN (SELECT ($1 ->> 'since')::timestamptz)
+                                     AND (SELECT ($1 ->> 'until')::timestamptz))) first_rows
+            JOIN acemq.outbox USING (id)
             ORDER BY greatest(max(created_at) OVER (ORDER BY id), not_before, ladder_due_at), id
             RETURNING id::bigint)
         SELECT count(*), min(id), max(id) FROM copies

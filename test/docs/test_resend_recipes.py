@@ -1,0 +1,102 @@
+"""The manual's calls of outbox_resend, with the slips of somebody who is on call."""
+
+import contextlib
+
+import pytest
+
+from checks import await_until
+from cluster import fetch
+from consuming import WAIT, call, role
+from pages import program
+from shop import replaced
+
+pytestmark = pytest.mark.both_installs
+
+BIND, RESEND, WITHDRAW = [program("backups.md", "sql", word) for word in ("acemq.bind", "outbox_resend", "'drop'")]
+KEYS = ["entry.booked", "fee.card.due", "fee"]
+
+
+@pytest.fixture
+def sender(db):
+    """Only a declaration or a release tries a failed message again, unless a test says otherwise."""
+    db.configure(outbox_retention="1d", retry_delay="1h", retry_delay_max="1h")
+    call(db, "declare_exchange", "entries")
+    call(db, "declare_queue", "ledger", "classic", dead_letter=False)
+    for key in "entry.*", "fee.#":
+        call(db, "bind", "ledger", "entries", key)
+    return db
+
+
+def send(db, count):
+    """Messages of seven ordering keys, of which every other has an id of the caller's."""
+    return [message_id for (message_id,) in db.sql(
+        """SELECT acemq.outbox_add('entries', (%s::text[])[1 + mod(n, 3)], to_jsonb(mod(n, 7)),
+                                   ordering_key => mod(n, 7)::text,
+                                   message_id => CASE mod(n, 2) WHEN 0 THEN 'own-' || gen_random_uuid() END)
+           FROM generate_series(1, %s) n""", (KEYS, count))]
+
+
+def arrivals(db):
+    """All that the queue gets, by ordering key."""
+    await_until(lambda: not db.sql("SELECT FROM acemq.outbox_pending"), WAIT)
+    return [m.properties.message_id for m in sorted(db.vhost.drain("ledger"), key=lambda m: m.body)]
+
+
+def by_key(ids):
+    return [message_id for n, message_id in sorted(enumerate(ids, 1), key=lambda pair: pair[0] % 7)]
+
+
+@pytest.mark.parametrize("max_attempts", [10, pytest.param(1, marks=pytest.mark.long_only)], ids=["held", "retired"])
+def test_messages_for_a_misspelt_exchange_can_be_withdrawn_but_not_cancelled(sender, max_attempts):
+    def cancelled():
+        return fetch(on_call, "SELECT id FROM unnest(%s) id WHERE acemq.outbox_cancel(id)", (sent,))
+
+    db = sender
+    if max_attempts == 1:
+        db.configure(max_attempts=1)
+    sent = send(db, 210 if max_attempts > 1 else 14)
+    assert arrivals(db) == by_key(sent)
+    with role(db, "topology", "operator") as name, contextlib.closing(db.connect(autocommit=True)) as on_call:
+        fetch(on_call, f"SET ROLE {name}; {BIND}")
+        fetch(on_call, "BEGIN;" + replaced(RESEND, "again", "agian") + "SELECT acemq.outbox_purge('0')")
+        assert cancelled() == []
+        on_call.cursor().execute("COMMIT")
+        failed = "SELECT count(*) FROM acemq.outbox WHERE last_error IS NOT NULL AND leased_by IS NULL"
+        await_until(lambda: db.value(failed) == (7 if max_attempts > 1 else 14), WAIT)
+        live = send(db, 14)
+        # With the extension, only the row remembers across a restart that the message has arrived.
+        with db.relay_stopped():
+            assert cancelled() == []
+        assert db.vhost.count("ledger") == 0 or max_attempts == 1
+        fetch(on_call, WITHDRAW)
+        assert arrivals(db) == by_key(live)
+        assert db.sql("TABLE acemq.outbox_retired") == []
+        assert fetch(on_call, "SELECT acemq.undeclare('exchange', 'ledger.agian')") == [(True,)]
+
+
+@pytest.mark.parametrize("to_exchange", [pytest.param("ledger.again", marks=pytest.mark.long_only), "entries"])
+def test_each_repetition_sends_each_message_once_and_in_order(sender, to_exchange):
+    db, resend = sender, replaced(RESEND, "ledger.again", to_exchange)
+    db.sql(BIND)
+    sent = []
+    for _ in range(3):
+        sent += send(db, 21)
+        assert len(arrivals(db)) == 21
+        assert db.value(replaced(resend, "fee.#", "fee.#, *.booked, fee")) == len(sent)
+        assert arrivals(db) == by_key(sent)
+
+    # The first messages have left the period, in which only their earlier repetitions lie.
+    db.sql("UPDATE acemq.outbox SET published_at = published_at - interval '7 h' WHERE id IN"
+           " (SELECT min(id) FROM acemq.outbox WHERE message_id = ANY (%s) GROUP BY message_id)", (sent[:21],))
+    db.sql(resend)
+    assert arrivals(db) == by_key(sent if to_exchange == "entries" else sent[21:])
+
+
+def test_an_id_that_was_used_twice_stands_for_two_messages(sender):
+    db = sender
+    db.sql(BIND)
+    for payload in "1", "2":
+        db.sql("SELECT acemq.outbox_add('entries', 'fee', %s::jsonb)", (payload,))
+    arrivals(db)
+    db.sql("UPDATE acemq.outbox SET message_id = 'same'")
+    assert db.value(RESEND) == 2
