@@ -6,6 +6,7 @@ Each case takes a recipe from its page, runs its own statements with a drain aft
 import collections
 import contextlib
 import json
+import random
 import re
 
 import psycopg2
@@ -48,7 +49,9 @@ CELERY = Recipe("frameworks", ["FUNCTION divide"], REPLY.format(
     "CASE payload ->> 'status' WHEN 'SUCCESS' THEN payload -> 'result' ELSE payload -> 'status' END"))
 NEST = Recipe("frameworks", ["FUNCTION share"], REPLY.format("payload -> 'response'"))
 SYMFONY = Recipe("frameworks", ["TABLE php_messages"], "SELECT fields ->> 'uuid' FROM php_messages")
-TICKETS = Recipe("idempotency", ["TABLE tickets"], "SELECT concat_ws(' ', n, status, body) FROM answers")
+PAYOUTS = Recipe("idempotency", ["TABLE payouts"], """SELECT concat_ws(' ', n, answer -> 'status', answer -> 'balance')
+    FROM answers UNION ALL SELECT 'pay ' || (payload ->> 'cents') FROM acemq.test_queue('payouts')
+    UNION ALL SELECT 'rest ' || cents FROM wallets WHERE id = 'acme'""")
 SCHEMAS = Recipe("schema-registry", ["order.refunded"],
                  "SELECT schema_version FROM acemq.schema_versions('order.refunded')")
 MQTT = Recipe("frameworks", ["TABLE measurements"], "SELECT value FROM measurements")
@@ -118,10 +121,10 @@ def php(uuid):
     return send("from_php", {"id": 8, "uuid": uuid}, headers={"type": "Order"})
 
 
-def post(caller="acme", key="k", request='{"seat": "7A"}'):
+def post(caller="acme", key="k", request='{"cents": 100}'):
     arguments = ", ".join("NULL" if value is None else f"$${value}$$" for value in (caller, key, request))
-    return ("CREATE TABLE IF NOT EXISTS answers (status int, body text, n serial);"
-            f" INSERT INTO answers SELECT * FROM post_ticket({arguments})")
+    return ("CREATE TABLE IF NOT EXISTS answers (answer jsonb, n serial);"
+            f" INSERT INTO answers SELECT post_payout({arguments})")
 
 
 def edited_schema(*replacements):
@@ -142,21 +145,31 @@ PRICE = "INSERT INTO prices VALUES (1, 5)"
 CHECKOUT = "SELECT acemq.saga_start('checkout', '{}', key => 't-3')"
 SALES = "sales@example.com"
 NULL, CHECK, UNIQUE = "not-null constraint", "check constraint", "unique constraint"
-OTHER_SEAT, FIRST_TICKET = '{"seat": "9C"}', '1 200 {"ticket": 1}'
+NINE_HUNDRED, TOO_MUCH = '{"cents": 900}', '{"cents": 1001}'
+ACCEPTED, PAID_ONCE = "1 202 900", ["pay 100", "rest 900"]
+FIVE_MINUTES_PASS = "UPDATE acemq.idempotency SET expires_at = expires_at - interval '6 min'"
 
 CASES = [
-    case("other layout", TICKETS, [post(), post(request='{ "seat":"7A" }\n')], [FIRST_TICKET, '2 200 {"ticket": 1}']),
-    case("other request", TICKETS, [post(), post(request=OTHER_SEAT)], [FIRST_TICKET, "2 422"]),
-    *(case(f"caller {caller}", TICKETS, [post("a", f"b{glue}k"), post(caller, key, OTHER_SEAT)],
-           [FIRST_TICKET, '2 200 {"ticket": 2}'])
-      for glue, caller, key in [(":", "A", "b:k"), (":", "a:b", "k"), ("':", "a':b", "k")]),
-    case("bad keys", TICKETS, [post(key=key) for key in (None, "", "k" * 300)], ["1 400", "2 400", "3 400"]),
-    case("no caller", TICKETS, [post(), post(None), post("")], [FIRST_TICKET], "must not be null"),
-    case("no body", TICKETS, [post(), post(request=None)], [FIRST_TICKET], "must not be null"),
-    case("corrected request", TICKETS, [post(request="{}"), post()], ['1 200 {"ticket": 2}'], NULL),
-    case("expired key", TICKETS, [post(), "UPDATE acemq.idempotency SET expires_at = now()", post(request=OTHER_SEAT)],
-         [FIRST_TICKET, '2 200 {"ticket": 2}']),
-    case("in progress", TICKETS, ["SELECT acemq.idempotency_claim($$tickets:'acme':k$$)", post()], ["1 409"]),
+    case("other layout", PAYOUTS, [post(), post(request='{ "cents":100 }\n')], [ACCEPTED, "2 202 900", *PAID_ONCE]),
+    case("other amount after the lease", PAYOUTS, [post(), FIVE_MINUTES_PASS, post(request=NINE_HUNDRED)],
+         [ACCEPTED, "2 422", *PAID_ONCE]),
+    case("other amount after a crash", PAYOUTS, [post() + "; ROLLBACK TO input", post(request=NINE_HUNDRED)],
+         ["1 202 100", "pay 900", "rest 100"]),
+    case("repeated refusal", PAYOUTS,
+         [post(request=TOO_MUCH), "UPDATE wallets SET cents = 2000", post(request=TOO_MUCH), post(key="new")],
+         ["1 402", "2 402", "3 202 1900", "pay 100", "rest 1900"]),
+    *(case(f"caller {caller}", PAYOUTS, [post(key=f"b{glue}k"), post(caller, key)], [ACCEPTED, "2 402", *PAID_ONCE])
+      for glue, caller, key in [(":", "ACME", "b:k"), (":", "acme:b", "k"), ("':", "acme':b", "k")]),
+    case("bad keys", PAYOUTS, [post(key=key) for key in (None, "", "k" * 300)],
+         ["1 400", "2 400", "3 400", "rest 1000"]),
+    case("bad amounts", PAYOUTS, [*(post(request=body) for body in (None, "{}", '{"cents": -5}')), post()],
+         ["1 400", "2 400", "3 400", "4 202 900", *PAID_ONCE]),
+    case("fraction", PAYOUTS, [post(request='{"cents": 1.5}'), post()], [ACCEPTED, *PAID_ONCE], "invalid input"),
+    case("no caller", PAYOUTS, [post(), post(None), post("")], [ACCEPTED, *PAID_ONCE], "must not be null"),
+    case("expired key", PAYOUTS, [post(), "UPDATE acemq.idempotency SET expires_at = now()", post()],
+         [ACCEPTED, *PAID_ONCE], UNIQUE),
+    case("in progress", PAYOUTS, ["SELECT acemq.idempotency_claim($$post_payout:'acme':k$$)", post()],
+         ["1 409", "rest 1000"]),
 
     case("Windows line ends", SCHEMAS, [edited_schema(("\n", "\r\n"))], [1]),
     case("edited in place", SCHEMAS, [edited_schema(("total", "cents"))], [1], "Write version 2"),
@@ -254,6 +267,45 @@ def test_other_input(module_db, recipe, statements, rows, error):
         errors = [error for statement in statements for error in errors_of(session, statement)]
         assert [row[0] for row in fetch(session, f"{recipe.query} ORDER BY 1")] == rows, errors
     assert error in "".join(errors) if error else not errors
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_versions_come_in_any_order_and_the_highest_is_the_latest(module_db, seed):
+    versions = [[2, 1], [1, 10, 2], random.Random(seed).sample(range(1, 50), 20)][seed]
+    with contextlib.closing(module_db.connect()) as session:
+        for count, n in enumerate(versions, 1):
+            assert fetch(session, edited_schema(("total", f"total{n}"), (" 1,", f" {n},")))
+            latest = fetch(session, "SELECT schema_version FROM acemq.schema_latest('order.refunded')")
+            assert latest == [(max(versions[:count]),)]
+        assert fetch(session, SCHEMAS.query) == [(n,) for n in sorted(versions)]
+
+
+@pytest.mark.parametrize("other_has_finished", [True, False])
+def test_a_confirm_after_the_lease_debits_nothing(module_db, other_has_finished):
+    """The first worker comes back after a second has taken its key over."""
+    text = text_with("idempotency", "charge:order-17").replace("order-17", f"order-{other_has_finished}")
+    claim, _, record = text.partition("DO $$")
+    record = "DO $$" + re.sub("-- record.*", "INSERT INTO debits VALUES (100);", record)
+    with contextlib.closing(module_db.connect(autocommit=True)) as session:
+        cursor = session.cursor()
+        cursor.execute(f"CREATE TEMPORARY TABLE debits (cents int); {claim}")
+        cursor.execute(f"{FIVE_MINUTES_PASS} WHERE state = 'CLAIMED'")
+        assert fetch(session, claim.replace("3f0c", "other")) == [("claimed",)]
+        if other_has_finished:
+            cursor.execute(record.replace("3f0c", "other"))
+        with pytest.raises(psycopg2.Error, match="the claim was lost"):
+            cursor.execute(record)
+        if not other_has_finished:
+            cursor.execute(record.replace("3f0c", "other"))
+        assert fetch(session, "TABLE debits") == [(100,)]
+
+
+def test_a_confirm_in_the_transaction_of_its_claim_is_true_after_the_lease(module_db):
+    with contextlib.closing(module_db.connect()) as session:
+        fetch(session, "SELECT acemq.idempotency_claim('a', '1 ms'), acemq.idempotency_begin('b', '', '1 ms')")
+        await_until(lambda: fetch(session, "SELECT max(expires_at) < clock_timestamp() FROM acemq.idempotency"
+                                           " WHERE message_id IN ('a', 'b')")[0][0], WAIT)
+        assert fetch(session, "SELECT acemq.idempotency_confirm('a') AND acemq.idempotency_finish('b', '')")[0][0]
 
 
 # ---- recipes that an operator runs ----

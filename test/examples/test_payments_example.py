@@ -118,6 +118,26 @@ def test_waiting_for_a_dead_workers_lease_costs_no_attempt(service):
     assert_each_was_charged_once(service)
 
 
+@pytest.mark.both_installs
+def test_a_worker_that_has_lost_its_claim_records_nothing(service):
+    """Another worker takes the key over during the call, and dies."""
+    db = service.db
+
+    def take_over():
+        service.provider.is_available = lambda: True
+        db.sql("UPDATE acemq.idempotency SET expires_at = now() WHERE state = 'CLAIMED'")
+        return db.value("SELECT acemq.idempotency_first_time('charge:' || id, '1 h', 'other') FROM orders")
+
+    service.provider.is_available = take_over
+    service.start("worker")
+    order = service.order("acme")
+    await_until(lambda: "was lost" in service.log("worker") or service.status(order) == "paid", 60)
+    assert service.status(order) == "charging"
+    assert db.value("SELECT acemq.idempotency_forget('charge:' || %(id)s, 'other')", order)
+    service.await_status(order, "paid")
+    assert_each_was_charged_once(service)
+
+
 # ---- the manual's ways to repeat a message ----
 
 

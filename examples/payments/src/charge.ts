@@ -38,7 +38,11 @@ export async function chargeOrder(order: Order): Promise<void> {
     const outcome = isDue ? await requestCharge(key, order) : undefined;
     await db.transaction().execute(async (tx) => {
       if (outcome) await settleOrder(tx, order, outcome);
-      await sql`SELECT acemq.idempotency_confirm(${key}, owner => ${owner})`.execute(tx);
+      const { rows } = await sql<{ held: boolean }>`
+        SELECT acemq.idempotency_confirm(${key}, owner => ${owner}) AS held
+      `.execute(tx);
+      // Another worker may have recorded the charge. The error rolls back, and the message is retried.
+      if (!rows[0]?.held) throw new Error(`the claim on ${key} was lost`);
     });
   } catch (error) {
     // If this fails too, the next attempt waits for the lease to expire.
