@@ -92,10 +92,10 @@ def test_a_lower_version_is_not_called_the_new_latest(module_db):
     assert session.notices == []
 
 
-@pytest.mark.parametrize("unit, count", [
-    ("[],", 5_000_000), *(pytest.param(*case, marks=pytest.mark.long_only) for case in [
-        ('"", ', 2_100_000), ('{"a":0},', 999_000)])])
-def test_a_definition_of_many_values_takes_bounded_memory(module_db, slow_steps, unit, count):
+@pytest.mark.parametrize("unit, count, megabytes", [
+    ("{},", 1_001_000, 400), *(pytest.param(*case, marks=pytest.mark.long_only) for case in [
+        ("[],", 5_000_000, 500), ('"", ', 2_100_000, 400), ('{"a":0},', 999_000, 1000)])])
+def test_a_definition_of_many_values_takes_bounded_memory(module_db, slow_steps, unit, count, megabytes):
     """It is also compared with each later version."""
     def peak_megabytes():
         return int(re.search(r"VmPeak:\s*(\d+)", status.read_text())[1]) // 1024
@@ -109,7 +109,7 @@ def test_a_definition_of_many_values_takes_bounded_memory(module_db, slow_steps,
         if slow_steps:
             assert fetch(session, REGISTER, (subject, 2, "avro", text.replace("1]", " 1\n]"))) == rows
             assert fetch(session, REGISTER, (subject, 3, "avro", '"long"'))[0][1] == 3
-        assert peak_megabytes() - before < 1000
+        assert peak_megabytes() - before < megabytes
 
 
 @pytest.mark.parametrize("version, text, state", [(2, "a\n", None), (2, "b", "23505"), (3, "a", "23505"),
