@@ -14,7 +14,7 @@
  */
 #include "catalog_checks.h"
 
-#define CHECK_SHARE     8
+#define CHECK_SHARE     10
 #define MAX_INTERVAL_MS 200
 
 /* This limits how long after a migration an earlier message can still meet the old code. */

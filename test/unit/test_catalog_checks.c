@@ -88,8 +88,8 @@ test_random_arrivals(int64 cost, int rate)
 
 	(void) simulate(cost, rate, 0, SECONDS);
 	outcome = simulate(cost, rate, 0, SECONDS);
-	CHECK(outcome.checking < SECONDS * USECS_PER_SEC / 7);
-	CHECK(outcome.longest_gathering <= 7 * cost);
+	CHECK(outcome.checking < SECONDS * USECS_PER_SEC / 9);
+	CHECK(outcome.longest_gathering <= 9 * cost);
 }
 
 /* They wait only for each other's arrival, apart from the first checks. */
@@ -98,7 +98,7 @@ test_senders_that_wait(int64 cost, int senders)
 {
 	Outcome outcome = simulate(cost, 0, senders, SECONDS);
 
-	CHECK(outcome.gathering < 12 * 8 * cost + outcome.checking / cost * senders * TICK);
+	CHECK(outcome.gathering < 12 * 10 * cost + outcome.checking / cost * senders * TICK);
 }
 
 static void
