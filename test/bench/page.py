@@ -4,7 +4,7 @@
     test/bench/page.py first.json second.json
 
 A figure goes into the row that has its name in the first cell.  A ratio on which the runs differ by more than 15 % is
-written as a range.
+written as a range.  The value of a figure's `beside` follows its ratios.
 """
 
 import argparse
@@ -52,6 +52,9 @@ def write(runs):
         columns = list(zip(*(figure["ratios"] for figure in figures)))
         value = rounded(statistics.mean(figure["value"] for figure in figures), 3 if unit == "instructions" else 2)
         cells = [f"{value} {unit}", *map(ratio_cell, columns)]
+        if "beside" in figures[0]:
+            beside = [figure["beside"] for figure in figures]
+            cells.append(f"{rounded(statistics.mean(figure['value'] for figure in beside))} {beside[0]['unit']}")
         found = any(replace_row(page, name, cells) for page in PAGES)
         compared = "".join(f"  {' '.join(f'{r:5.2f}' for r in ratios)} ({max(ratios) / min(ratios) - 1:3.0%} apart)"
                            for ratios in columns)

@@ -1,7 +1,6 @@
 """What a service with little traffic costs its managed server, in instructions of the backends.
 
-Each case runs on the plain install of this checkout and on that of release 1.0.0, at the same time and on a server
-each.  That release's acemq-relay is built from the git history, unless ACEMQ_OLD_RELAY names such a program.
+See releases.py for a baseline.  Each build has a server of its own, and they run at the same time.
 
 Callgrind slows the backends, so a relay that pauses after each poll makes fewer polls than it otherwise would.  Measure
 on an idle machine.
@@ -11,8 +10,6 @@ import contextlib
 import dataclasses
 import functools
 import json
-import os
-import subprocess
 import time
 import uuid
 from collections.abc import Callable, Iterator
@@ -21,8 +18,8 @@ import pika
 
 import add
 import consume
-import history
 import managed
+import releases
 from callgrind import Counter
 from checks import await_until
 from cluster import Cluster, Database, fetch
@@ -31,7 +28,6 @@ from pgbench import QUIET_SETTINGS
 from rabbit import Vhost
 from stage import Stage
 
-OLD_RELEASE = "1.0.0"
 WINDOW_S = 20
 WARM_UP = 8  # PostgreSQL plans a statement anew for its first five executions
 MANY = 1000
@@ -44,27 +40,14 @@ class Side:
     vhost: Vhost | None = None
 
 
-@functools.cache
-def old_program() -> str:
-    if "ACEMQ_OLD_RELAY" in os.environ:
-        return os.environ["ACEMQ_OLD_RELAY"]
-    tree = history.source_of(OLD_RELEASE)
-    subprocess.run(["make", "-s", "-j2", "-C", tree, f"PG_CONFIG={os.environ.get('PG_CONFIG', 'pg_config')}",
-                    "COPT=-g0 -w -MD", "managed/acemq-relay"], check=True)
-    return str(tree / "managed/acemq-relay")
-
-
 @contextlib.contextmanager
 def installs() -> Iterator[list[Side]]:
-    """This checkout's and the old one."""
+    """This checkout's comes first."""
     with contextlib.ExitStack() as stack:
         sides = []
-        for script in (managed.script(), history.plain_script(OLD_RELEASE).read_text()):
+        for program in releases.programs().values():
             cluster = stack.enter_context(Cluster(QUIET_SETTINGS | {"fsync": "off"}, preload=None))
-            managed.create_roles(cluster)
-            cluster.sql(f"CREATE DATABASE quiet OWNER {managed.OWNER}")
-            cluster.sql(script, dbname="quiet", user=managed.OWNER)
-            database = Database(cluster, "quiet")
+            database = releases.install(cluster, "quiet", program)
             database.sql(consume.SCHEMA)
             database.sql("SELECT acemq.consumer_define('bench', 'in', 'handle', %s)", (json.dumps(consume.GUIDE),))
             database.sql("VACUUM ANALYZE")
@@ -75,9 +58,8 @@ def installs() -> Iterator[list[Side]]:
 @contextlib.contextmanager
 def services(stage: Stage) -> Iterator[list[Side]]:
     """The installs, each with one relay that has the default options and serves one consumer."""
-    programs = (managed.program(), old_program())
     with installs() as sides, contextlib.ExitStack() as stack:
-        for side, program in zip(sides, programs):
+        for side, program in zip(sides, releases.programs().values()):
             side.vhost = stage.broker.vhost()
             stack.callback(stage.broker.delete_vhost, side.vhost)
             for queue in ("in", "out"):
@@ -127,7 +109,7 @@ def idle_rates(sides: list[Side]) -> list[float]:
 
 
 def compared(name: str, counts: list[float]) -> dict:
-    return figure(name, "instructions", counts[:1], counts[1:])
+    return figure(name, "instructions", *([count] for count in counts))
 
 
 def idle(stage: Stage) -> Iterator[dict]:

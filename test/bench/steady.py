@@ -1,12 +1,10 @@
-"""Ordinary traffic through acemq-relay, beside the release that quiet.py names: its cost, and its delay.
+"""Ordinary traffic through acemq-relay: its cost, and its latency.
 
-Both releases have a database on one server, which allows no prepared transactions, so that commits wake the relay.
-Only one relay runs at a time.
+See releases.py for a baseline.  Only one relay runs at a time.
 """
 
 import concurrent.futures
 import contextlib
-import dataclasses
 import functools
 import pathlib
 import re
@@ -14,13 +12,14 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 
-import history
 import managed
 import quiet
 import relay
-from cluster import Cluster, Database
+import releases
+from cluster import Database
 from figures import figure
-from pgbench import QUIET_SETTINGS, alternate
+from pgbench import alternate
+from releases import Release
 from stage import BODY, EXCHANGE, HAND_WRITTEN, QUEUE, ROUTING_KEY, WINDOW, Stage
 
 WRITERS = 8
@@ -29,25 +28,16 @@ ADD = (f"SELECT acemq.outbox_add('{EXCHANGE}', '{ROUTING_KEY}',"
        f" to_json(rpad(extract(epoch FROM clock_timestamp())::text, {BODY - 2})))")
 
 
-@dataclasses.dataclass
-class Release:
-    database: Database
-    program: str
-
-
 @contextlib.contextmanager
-def releases() -> Iterator[dict[str, Release]]:
-    with Cluster(QUIET_SETTINGS, preload=None) as cluster, \
-            managed.plain_database(cluster, "new") as new, managed.plain_database(cluster, "old", False) as old:
-        cluster.sql(history.plain_script(quiet.OLD_RELEASE).read_text(), dbname=old.name, user=managed.OWNER)
-        old.sql("SELECT acemq.grant_access(%s, 'operator')", (managed.OPERATOR,))
-        for database in (new, old):
-            database.sql(HAND_WRITTEN)
-        yield {"new": Release(new, managed.program()), "old": Release(old, quiet.old_program())}
+def installs() -> Iterator[dict[str, Release]]:
+    with releases.on_one_server() as sides:
+        for side in sides.values():
+            side.database.sql(HAND_WRITTEN)
+        yield sides
 
 
 def compare(stage: Stage, sides: dict[str, Release], run: Callable[..., dict], *arguments: object) -> dict[str, list]:
-    """For each value that `run` returns, its rounds with this release and those with the old one."""
+    """For each value that `run` returns, its rounds with each build."""
     runs = alternate(stage.rounds, {name: functools.partial(run, stage, sides[name], *arguments) for name in sides})
     return {key: [[values[key] for values in runs[name]] for name in sides] for key in runs["new"][0]}
 
@@ -76,7 +66,7 @@ def write(database: Database, *options: str) -> float:
 
 
 def at_rate(stage: Stage, release: Release, rate: int) -> dict[str, float]:
-    """The messages come at random times, which are the same for both releases."""
+    """The messages come at random times, which are the same in each run."""
     with relaying(stage, release) as cpu_seconds, concurrent.futures.ThreadPoolExecutor(1) as pool:
         ages = pool.submit(stage.baseline, "ages", queue=QUEUE, count=rate * SECONDS * 3 // 4, timeout_s=60)
         began, before = time.monotonic(), cpu_seconds()
@@ -88,11 +78,11 @@ def at_rate(stage: Stage, release: Release, rate: int) -> dict[str, float]:
 
 def traffic(stage: Stage) -> Iterator[dict]:
     assert stage.program  # built before anything is timed
-    with releases() as sides:
+    with installs() as sides:
         for rate in (50, 500):
             runs = compare(stage, sides, at_rate, rate)
             yield figure(f"{rate} messages a second, CPU time", "% of a core", *runs["cpu"])
-            yield figure(f"{rate} messages a second, delay, p95", "ms", *runs["p95"])
+            yield figure(f"{rate} messages a second, latency, p95", "ms", *runs["p95"])
 
 
 def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> dict[str, float]:
@@ -102,10 +92,10 @@ def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> dict[
 
 
 def lone(stage: Stage) -> Iterator[dict]:
-    with releases() as sides:
+    with installs() as sides:
         runs = compare(stage, sides, one_by_one, 200, 15)
-        yield figure("A lone message, delay, p50", "ms", runs["commit_p50"][0], runs["plain_p50"][0])
-        yield figure("A lone message, p50", "ms", *runs["commit_p50"])
+        ours, *old = runs["commit_p50"]
+        yield figure("Latency when idle, p50", "ms", ours, runs["plain_p50"][0], *old)
         runs = compare(stage, sides, one_by_one, 0, 100)
         yield figure("Each message awaits the last one's delivery, p50", "ms", *runs["commit_p50"])
 
@@ -117,7 +107,7 @@ def saturated(stage: Stage, release: Release) -> dict[str, float]:
 
 
 def writers(stage: Stage) -> Iterator[dict]:
-    with releases() as sides:
+    with installs() as sides:
         runs = compare(stage, sides, saturated)
     yield figure("Eight writers at full speed", "commits/s", *runs["added"])
     yield figure("Sent beside those writers", "messages/s", *runs["sent"])
@@ -128,6 +118,6 @@ def drained(stage: Stage, release: Release, count: int, key: str | None) -> dict
 
 
 def backlog(stage: Stage) -> Iterator[dict]:
-    with releases() as sides:
+    with installs() as sides:
         yield figure("A backlog", "messages/s", *compare(stage, sides, drained, 15_000, None)["rate"])
         yield figure("A backlog of one ordering key", "messages/s", *compare(stage, sides, drained, 1000, "k")["rate"])

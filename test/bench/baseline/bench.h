@@ -43,6 +43,7 @@ typedef struct Options
 	int burst;     /* messages, or rows of a transaction, at once */
 	int gap_us;    /* between two bursts */
 	int from_call; /* 1: a latency includes the transaction */
+	int keys;      /* the routing keys of `arrivals` are the numbers below this */
 	int timeout_s;
 } Options;
 
@@ -98,6 +99,7 @@ extern void run_publish(void);
 extern void run_watch(void);
 extern void run_latency(void);
 extern void run_ages(void);
+extern void run_arrivals(void);
 extern void run_poller(void);
 extern void run_service(void);
 extern void run_array_service(void);

@@ -11,6 +11,7 @@
  *		service    a consumer that deduplicates, inserts, commits and acknowledges
  *		arrays     the same with one statement on arrays of ids and bodies
  *		trickle    from publish to the committed effect
+ *		arrivals   a publisher of messages at random times
  *		delay      a proxy that adds to the time of a round trip
  *
  * May depend on: bench.h.
@@ -34,6 +35,7 @@ Options options = {
     .window = 1,
     .body = 300,
     .burst = 1,
+    .keys = 1,
     .gap_us = 5000,
     .timeout_s = 600,
 };
@@ -53,6 +55,7 @@ static const struct
     {"gap_us", NULL, &options.gap_us},       {"from_call", NULL, &options.from_call},
     {"timeout_s", NULL, &options.timeout_s}, {"listener", NULL, &options.listener},
     {"socket", &options.socket, NULL},       {"traceparent", &options.traceparent, NULL},
+    {"keys", NULL, &options.keys},
 };
 
 static const struct
@@ -60,9 +63,9 @@ static const struct
 	const char *name;
 	void (*run)(void);
 } programs[] = {
-    {"publish", run_publish}, {"watch", run_watch},          {"latency", run_latency},
-    {"poller", run_poller},   {"service", run_service},      {"trickle", run_trickle},
-    {"delay", run_delay},     {"arrays", run_array_service}, {"ages", run_ages},
+    {"publish", run_publish}, {"watch", run_watch},       {"latency", run_latency}, {"poller", run_poller},
+    {"service", run_service}, {"trickle", run_trickle},   {"delay", run_delay},     {"arrays", run_array_service},
+    {"ages", run_ages},       {"arrivals", run_arrivals},
 };
 
 #define LENGTH(array) (sizeof(array) / sizeof((array)[0]))
