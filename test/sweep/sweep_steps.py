@@ -17,19 +17,14 @@ import struct
 import pika.frame
 
 import processes
-from proxy import Frame, FrameReader, Proxy
+from proxy import FrameReader, Proxy
 
 MAIN_CHANNEL = 1
 CALLS = re.compile(rb"_relay_(claim|report|heartbeat)\(|_consume_(begin|each|examine|copy|flush|version)")
 WITH_CONTENT = {"basic.publish": "publish", "basic.return": "returned", "basic.deliver": "deliver"}
 
-
-class Step(Frame):
-    """`name` is that of the first frame in `data`.  `label` is the step's name, or None if it gets no faults."""
-
-    def labelled(self, label):
-        self.label = label
-        return self
+# Like a Frame, whose `name` is that of the first frame in `data`.  `label` is None if the step gets no faults.
+Step = collections.namedtuple("Step", "name channel data label")
 
 
 def decoded(data):
@@ -61,7 +56,7 @@ class BrokerSteps:
             elif frame.name in ("basic.ack", "basic.nack", "basic.reject"):
                 yield from self._settle(frame)
             else:
-                yield Step(*frame).labelled(self._label(frame))
+                yield Step(*frame, self._label(frame))
 
     def _label(self, frame):
         if frame.name in ("channel.open", "channel.open-ok"):
@@ -81,18 +76,18 @@ class BrokerSteps:
             self._sent[frame.channel].append(message)
         if kind == "publish" and frame.channel != MAIN_CHANNEL:
             kind = "probe"
-        yield Step(method.name, frame.channel, method.data + header.data + body.data).labelled(f"{kind}.{message}")
+        yield Step(method.name, frame.channel, method.data + header.data + body.data, f"{kind}.{message}")
 
     def _settle(self, frame):
         method, messages = decoded(frame.data).method, self._received[frame.channel]
         first = 1 if getattr(method, "multiple", False) else method.delivery_tag
         tags = [tag for tag, message in enumerate(messages, 1) if message and first <= tag <= method.delivery_tag]
         if frame.name != "basic.ack" or not tags:
-            yield Step(*frame).labelled(None)
+            yield Step(*frame, None)
         for tag in tags:
             if frame.name == "basic.ack":
-                step = Step(frame.name, frame.channel, with_method(frame.data, delivery_tag=tag, multiple=False))
-                yield step.labelled(f"{'ack' if self._outward else 'confirm'}.{messages[tag - 1]}")
+                yield Step(frame.name, frame.channel, with_method(frame.data, delivery_tag=tag, multiple=False),
+                           f"{'ack' if self._outward else 'confirm'}.{messages[tag - 1]}")
             messages[tag - 1] = None
 
 
@@ -119,11 +114,11 @@ class DatabaseSteps:
         for kind, body, whole in self._messages():
             if found := self._request(kind, body) if self._outward else self._answer(kind):
                 if passed:
-                    yield Step("", 0, passed).labelled(label)
+                    yield Step("", 0, passed, label)
                 label, passed = found, b""
             passed += whole
         if passed:
-            yield Step("", 0, passed).labelled(label)
+            yield Step("", 0, passed, label)
 
     def _messages(self):
         while len(self._bytes) >= (start := self._has_type + 4):
