@@ -57,6 +57,8 @@ class Sweep(contextlib.ExitStack):
 
     def extensions(self, result):
         """The schedules that add a fault to this run, at a step after its last one."""
+        if "@clock" in result.schedule:  # the trace does not show where it was
+            return []
         is_sending = self._scenario.run is Sending
         placed = [position for position, point in enumerate(result.trace) if "@" in point]
         prefix = f"{result.schedule}+" if placed else ""
