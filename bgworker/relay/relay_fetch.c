@@ -655,6 +655,29 @@ fetch_rows(void)
 	return horizon;
 }
 
+/*
+ * The scan by due times gives a row a new id if it cannot take it in, and that is behind
+ * the later rows of its lane.  Read with the lane, which goes by ids, it keeps its place.
+ */
+static bool
+has_due_rows_in_id_order(Lane *lane)
+{
+	bool any_due = false;
+	int64 last_id = PG_INT64_MIN;
+	dlist_iter iter;
+
+	dlist_foreach (iter, &lane->waiting)
+	{
+		const OutboxRow *row = dlist_container(OutboxRow, node, iter.cur);
+
+		if (row->id < last_id)
+			return false;
+		last_id = row->id;
+		any_due |= row->not_before != 0;
+	}
+	return any_due;
+}
+
 /* They are found again where they came from: by their lane if it will be read anyway, by due time, or by id. */
 void
 fetch_undo(void)
@@ -665,7 +688,7 @@ fetch_undo(void)
 	lanes_begin_scan(&status);
 	while ((lane = hash_seq_search(&status)) != NULL)
 	{
-		if (lane->held || lane->left_from != 0)
+		if (lane->held || lane->left_from != 0 || has_due_rows_in_id_order(lane))
 			memory_give_back(lane);
 		while (lane->nwaiting > 0)
 		{

@@ -15,12 +15,14 @@ RELEASE_SECONDS = 15 * 60
 PAIRS = 100  # of each scenario on each install
 
 # Each schedule that has ever failed.  Add one with its fix, and see that it fails without.
-# The extension has no case of the last three, because its worker has no lease and no connection to the database.
+# Only the extension gives a scheduled message a new id.  It has no case of the last three, because its worker has no
+# lease and no connection to the database.
 ONCE_FAILED = [
     ("the last suspect is slow", "extension", "send", "close@publish.u2#1+lag@probe.u4#1"),
     ("the last suspect is slow", "plain", "send", "close@publish.u2#1+lag@probe.u3#1"),
     ("the broker queues a message and aborts", "extension", "send", "abort@confirm.a1#1"),
     ("the broker queues a message and aborts", "plain", "send", "abort@confirm.a1#1"),
+    ("due messages wait in a full window", "extension", "send-narrow", "stall@confirm.u2#1+abort@confirm.u3#1"),
     ("a slow report has locked its rows", "plain", "send-narrow", "cut@probe.a1#1+stall@report.commit#1"),
     ("a lease ends in the middle of a round", "plain", "send", "freeze@clock#4 freeze@clock#7"),
     # Its cancel is a stated limit, but all other guarantees must hold.
