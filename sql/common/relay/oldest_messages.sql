@@ -46,7 +46,7 @@ COMMENT ON FUNCTION acemq._relay_has_row_locks IS
     'internal: whether a report or a renewal of leases is in progress';
 
 CREATE OR REPLACE FUNCTION acemq._is_still_locked(row_id bigint, locker xid) RETURNS boolean
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     IF NOT acemq._is_locked(row_id) THEN
         RETURN false;
