@@ -253,8 +253,6 @@ class Session:
         if with_version or with_definition:
             self.model.seen["stated version" if with_version & with_definition else "version conflict"] += 1
             self.expect(query, arguments, list(with_version & with_definition) or ["23505"])
-        elif version < latest_version(versions):
-            self.expect(query, arguments, ["22023"])
         elif not self.uncommitted_elsewhere().schemas:
             self.add_schema(query, arguments, Schema(len(self.latest.schemas) + 1, subject, version, definition))
 
