@@ -34,7 +34,7 @@ def old_program(release):
 
 @pytest.fixture(scope="module")
 def bare_cluster(server):
-    for release in (PREVIOUS, "0.8.0"):
+    for release in (PREVIOUS, "1.0.0", "0.8.0"):
         shutil.copy(extension_script(release), server.extensions)
     with server.cluster(preload=None) as cluster:
         create_roles(cluster)
@@ -135,7 +135,7 @@ def test_an_old_relay_leaves_a_consumer_that_stops_to_a_new_one(db, old_program,
             await_consumer(db, in_flight=0, acked=1, dead_lettered=0)
 
 
-@pytest.mark.parametrize("release", [PREVIOUS, pytest.param("0.8.0", marks=pytest.mark.long_only)])
+@pytest.mark.parametrize("release", ["1.0.0", pytest.param("0.8.0", marks=pytest.mark.long_only)])
 def test_a_new_relay_waits_for_the_upgrade(db, release):
     db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:
@@ -145,6 +145,18 @@ def test_a_new_relay_waits_for_the_upgrade(db, release):
         db.upgrade()
         await_empty_outbox(db, relay)
     assert [m.body for m in db.vhost.drain("q")] == [b"1", b"2", b"3"]
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("release", ["1.1.0"])
+def test_a_new_relay_serves_an_earlier_schema_of_its_minor_version(db):
+    with Relay(db, db.vhost) as relay:
+        db.sql(ADD, (1, 3))
+        await_empty_outbox(db, relay)
+        db.upgrade()
+        db.sql(ADD, (4, 6))
+        await_empty_outbox(db, relay)
+    assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 7))
 
 
 def test_a_schema_serves_every_program_up_to_its_minor_version(db):
