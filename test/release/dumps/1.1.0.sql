@@ -233,85 +233,86 @@ CREATE VIEW public.waiting AS
    FROM acemq.outbox_pending;
 ALTER TABLE public.waiting OWNER TO postgres;
 COPY acemq.claim_check (key, payload, created_at) FROM stdin;
-40a3b91f-9f97-40a7-a918-9f62605ac344	\\x01020304	2027-01-01 13:26:09.011967+00
+87baebe6-7308-43f1-959f-23cdf06b3e22	\\x01020304	2027-01-01 15:41:45.362865+00
 \.
 COPY acemq.consumer (name, id, queue, handler, takes_message, run_as, paused, concurrency, prefetch, max_attempts, retry_delay, retry_backoff, retry_delay_max, give_up_after, timeout, idempotency_key, idempotency_scope, ordered_by, log, mode, pipeline, slip_form, stream_offset, on_error, takes_body, batch_size, deploy, moving_from, dead_letters, stop_after, stopped, skips, drain_failures, shared_calls) FROM stdin;
-audit	a1f3422b-deec-4936-acc1-c9eabd427981	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-returns	ba15b7c5-fb15-4739-8460-3ab817bda237	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
-billing	7ea529c0-bf4a-4f7e-9f5c-ca91f825c4d1	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-ledger	9074968f-2719-484d-9d19-706a471f5c75	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-payments	f13eb53a-2a2b-4e4e-be9f-886abf314a50	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:refund	cbad7205-c720-47a0-8b9f-fc7cd5619d21	acemq.saga.refund.6b37a96a5fa46858-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:checkout	bc959174-11dc-4413-ac5f-2eaa4489893e	acemq.saga.checkout.6b37a96a5fa46858-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+audit	28e125f2-c948-4eca-8833-4a5860e1c008	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+returns	72bf582e-b4ec-4ee1-b9fc-476e42fd94c2	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
+billing	560683ac-eb4b-4827-a19b-07d609611be1	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+ledger	859c677e-6ccf-4ec5-8222-b0eb491398b4	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+payments	57464b9b-6b8c-4f88-b0e4-4138d85d2faf	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:refund	d3029280-b8be-4191-a5bb-2125e6af66bf	acemq.saga.refund.6b37c92cdac4875e-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:checkout	5d96d10a-714c-4728-9d39-97641e66e7d7	acemq.saga.checkout.6b37c92cdac4875e-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
 \.
 COPY acemq.consumer_position (consumer, epoch, handled, fingerprint, start, error) FROM stdin;
-9074968f-2719-484d-9d19-706a471f5c75	788	1	-8518533450363499274	0	\N
+859c677e-6ccf-4ec5-8222-b0eb491398b4	788	1	-6682693320850993930	0	\N
 \.
 COPY acemq.dead_letter (id, failed_at, attempts, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, error, error_code, error_context, key, claim, headers, payload, properties, body, claimed_body) FROM stdin;
-1	2027-01-01 13:26:06.311792+00	1	ba15b7c5-fb15-4739-8460-3ab817bda237	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2d16dd5c10e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N
+1	2027-01-01 15:41:41.300413+00	1	72bf582e-b4ec-4ee1-b9fc-476e42fd94c2	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2d1e9f4090e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N
 \.
 COPY acemq.declaration (kind, name, definition, revision, changed_in, deploy) FROM stdin;
-queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	628a13cf-c03c-4e1f-a8d2-671a2a600a0e	740	queues
-queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	afce492c-a7f9-4714-956c-70bac850521e	740	queues
-queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	a576ef93-b45d-4817-bcb7-4fa0249ef893	740	queues
-queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	66a09737-0ff4-4436-ac91-141bab08def4	745	shared queue
-exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	ee140a29-c909-428b-9d78-37d1183f7d56	784	\N
-queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	373cdcc9-9a4e-41a9-9a53-491c81914c96	784	\N
-binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	ba4f091d-9e20-4b5f-a60d-fccbaaa213e9	784	\N
-queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	4f5a1e4c-8464-4081-ae6c-d0f4c5c9349e	784	\N
-queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	509a3ccb-8a30-4406-8a98-36e05b41b4b9	784	\N
-queue	acemq.saga.checkout.6b37a96a5fa46858-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b37a96a5fa46858-16394.dlq"}, "dead_letter": true}	b85c8c0c-403c-419e-9639-af7181c3881e	790	\N
-queue	acemq.saga.refund.6b37a96a5fa46858-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b37a96a5fa46858-16394.dlq"}, "dead_letter": true}	54de987d-f2cc-45bc-97a4-8592b401f1bb	809	\N
-exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	172ad00e-2c16-43da-bf63-9b19708d531e	822	\N
-binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	a4503442-9fd0-485e-b9a2-c34faa26cb58	822	\N
+queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	0857a941-6b26-4359-a235-052d0fc0e7db	740	queues
+queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	32674603-58d0-4e78-a256-ee493681f463	740	queues
+queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	e8d48878-696c-4205-a159-fb2ffde07fc5	740	queues
+queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	bed9dcb9-f781-47b3-8047-4d20b66a12c7	745	shared queue
+exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	94fbc600-6789-4fa9-8bd0-8d7781e31364	785	\N
+queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	eaab8abc-2ad6-4183-bb16-bf31c7df1fea	785	\N
+binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	a1c1218f-7a3a-4386-b580-3a8da7bcf460	785	\N
+queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	c05f3ad9-eb3f-4e7f-bc47-c5bbd01dc541	785	\N
+queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	976d14e2-8470-4338-abb3-3209becb7dcb	785	\N
+queue	acemq.saga.checkout.6b37c92cdac4875e-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b37c92cdac4875e-16394.dlq"}, "dead_letter": true}	ca912121-1188-4ee7-bcea-020d2f83ca24	790	\N
+queue	acemq.saga.refund.6b37c92cdac4875e-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b37c92cdac4875e-16394.dlq"}, "dead_letter": true}	b090e45b-f8fe-4330-941e-9363456d8550	810	\N
+exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	e05acc95-2185-4e33-8cc6-2b1eda00b3e9	823	\N
+binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	1767d118-a563-4186-857e-cde017766f06	823	\N
 \.
 COPY acemq.deploy_claim (kind, name, deploy, definition, taken_at, has_lapsed) FROM stdin;
-queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-01 13:26:05.997434+00	f
+queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-01 15:41:40.189159+00	f
 \.
 COPY acemq.former_consumer (id, removed_at, has_successor, name, run_as, consumer, stream_state, saga_name, saga_versions) FROM stdin;
-be1c2fbe-7bd0-4edc-9585-45882d1b1aba	2027-01-01 13:26:06.443707+00	f	archive	had_consumer	{"id": "26c080b6-0021-4f52-baeb-0a9f9bb5bb5a", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
+f12960a8-0672-4235-a364-a10559e39fec	2027-01-01 15:41:41.731015+00	f	archive	had_consumer	{"id": "f6e41f57-5fe2-462b-bf11-d7e8c18c4227", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
 \.
 COPY acemq.former_queue (name, definition, since, by_deploy, last_consumer) FROM stdin;
-obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-01 13:26:05.911541+00	t	\N
+obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-01 15:41:39.918594+00	t	\N
 \.
 COPY acemq.idempotency (message_id, state, claimed_by, recorded_at, expires_at) FROM stdin;
-audit:audited	CONFIRMED	\N	2027-01-01 13:26:06.236646+00	2097-01-02 13:26:06.236646+00
-billing:handled	CONFIRMED	\N	2027-01-01 13:26:08.210754+00	2097-01-02 13:26:08.210754+00
-claimed	CLAIMED	me	2027-01-01 13:26:09.017497+00	2095-12-30 13:26:09.017497+00
-confirmed	CONFIRMED	\N	2027-01-01 13:26:09.018626+00	2095-12-30 13:26:09.018626+00
+audit:audited	CONFIRMED	\N	2027-01-01 15:41:40.613203+00	2097-01-02 15:41:40.613203+00
+billing:handled	CONFIRMED	\N	2027-01-01 15:41:43.602571+00	2097-01-02 15:41:43.602571+00
+claimed	CLAIMED	me	2027-01-01 15:41:45.408347+00	2095-12-30 15:41:45.408347+00
+confirmed	CONFIRMED	\N	2027-01-01 15:41:45.42438+00	2095-12-30 15:41:45.42438+00
 \.
 COPY acemq.idempotency_result (message_id, recorded_at, request_hash, owner, result) FROM stdin;
+confirmed	2027-01-01 15:41:45.42438+00	\\x1f58b9145b24d108d7ac38887338b3ea3229833b9c1e418250343f907bfd1047	\N	answer
 \.
 COPY acemq.identity (system_identifier, database, paused) FROM stdin;
-7725829960113612888	16394	f
+7725864880263432030	16394	f
 \.
 COPY acemq.outbox (id, created_at, attempts, version, persistent, caller_id, message_id, exchange, routing_key, content_type, body, headers, type, origin, correlation_id, causation_id, reply_to, ordering_key, expiration, priority, not_before, ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, properties, mandatory) FROM stdin;
-9	2027-01-01 13:26:08.200092+00	0	1	t	t	01a2d16d-dd82-747a-b43f-a1b7f129fe32:2:1		acemq.saga.checkout.6b37a96a5fa46858-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2d16d-dd82-747a-b43f-a1b7f129fe32:2	bdc4a489-4e4a-492a-b626-600ea8a8d778	\N	\N	\N	\N	2027-01-21 13:26:08.200091+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-10	2027-01-01 13:26:08.213326+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-01 13:27:02.06041+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2d16ddd740e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
-13	2027-01-01 13:26:08.52099+00	0	1	t	f	d7884fe3-46f9-4990-845b-19cf68e429b3	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022464373838346665332d343666392d343939302d383435622d313963663638653432396233	t
-14	2027-01-01 13:26:08.669942+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-01 13:26:08.697409+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
-15	2027-01-01 13:26:09.008249+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-16	2027-01-01 13:26:09.010045+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-17	2027-01-01 13:26:09.012538+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010134306133623931662d396639372d343061372d613931382d396636323630356163333434	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-18	2027-01-01 13:26:09.01388+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-19	2027-01-01 13:26:09.015096+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
-20	2027-01-01 13:26:09.016239+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+8	2027-01-01 15:41:43.603891+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-01 15:42:55.549735+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2d1e9ff4a0e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
+10	2027-01-01 15:41:43.608488+00	0	1	t	t	01a2d1e9-ff5c-7f3a-8653-b3d9adc3437c:2:1		acemq.saga.checkout.6b37c92cdac4875e-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2d1e9-ff5c-7f3a-8653-b3d9adc3437c:2	c10ea601-08c0-459d-911e-c66138b9517a	\N	\N	\N	\N	2027-01-21 15:41:43.608487+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+13	2027-01-01 15:41:44.60533+00	0	1	t	f	5c26c838-6042-4fc7-8db9-0e1dca0d03ef	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022435633236633833382d363034322d346663372d386462392d306531646361306430336566	t
+14	2027-01-01 15:41:45.080187+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-01 15:41:45.122047+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
+15	2027-01-01 15:41:45.34188+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+16	2027-01-01 15:41:45.357253+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+17	2027-01-01 15:41:45.363195+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010138376261656265362d373330382d343366312d393539662d323363646630366233653232	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+18	2027-01-01 15:41:45.382907+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+19	2027-01-01 15:41:45.395415+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
+20	2027-01-01 15:41:45.402222+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.saga (name, version, steps) FROM stdin;
 checkout	1	[{"name": "reserve", "action": "public.reserve", "attempts": 1, "timeout_ms": 30000}, {"name": "pay", "action": {"routing_key": "payments"}, "attempts": 3, "timeout_ms": 1728000000}, {"name": "ship", "action": "public.ship", "attempts": 1, "timeout_ms": 30000}]
 refund	1	[{"name": "refund", "action": "public.refund", "attempts": 1, "timeout_ms": 30000}]
 \.
 COPY acemq.saga_run (id, started_at, finished_at, version, step_index, attempt, request, in_doubt, name, key, state, data, completed, failed_at, failure, to_compensate, unresolved, compensation_errors, sent_at, uncallable_since, waits_until, signals, problem, retry_at, correlation_id, unanswered, last_request) FROM stdin;
-01a2d16d-dd82-747a-b43f-a1b7f129fe32	2027-01-01 13:26:08.000694+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-01 13:26:08.195296+00	\N	\N	\N	\N	\N	\N	\N	\N
-01a2d16d-de81-74c7-a526-4694de795e9b	2027-01-01 13:26:08.257158+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-01 13:26:08.257158+00	2027-01-01 13:26:08.42878+00	\N	\N	permission denied for table refunds	2027-01-01 13:26:09.435502+00	\N	\N	\N
-01a2d16d-df68-733c-8560-ac0d2e6ce9f0	2027-01-01 13:26:08.487518+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-01 13:26:08.487518+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2d1e9-ff5c-7f3a-8653-b3d9adc3437c	2027-01-01 15:41:43.131186+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-01 15:41:43.584647+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2d1ea-02b5-7b7f-a15c-2cd920613e84	2027-01-01 15:41:43.989138+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-01 15:41:43.989138+00	2027-01-01 15:41:44.406165+00	\N	\N	permission denied for table refunds	2027-01-01 15:41:45.435314+00	\N	\N	\N
+01a2d1ea-04db-7e58-8061-6d374676eacd	2027-01-01 15:41:44.538456+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-01 15:41:44.538456+00	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.schema_compatibility (subject, level) FROM stdin;
 invoice	backward
 \.
 COPY acemq.schema_registry (id, subject, schema_version, format, definition, fingerprint, registered_at) FROM stdin;
-1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-01 13:26:09.022744+00
-2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-01 13:26:09.024685+00
+1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-01 15:41:45.432003+00
+2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-01 15:41:45.439671+00
 \.
 COPY acemq.schema_registry_seq (only_row, last_id) FROM stdin;
 1	2

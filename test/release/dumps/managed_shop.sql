@@ -25,7 +25,8 @@ SELECT acemq.outbox_add_raw('orders', 'order.raw', '\x00ff', '{"content_type": "
 SELECT acemq.outbox_add('orders', 'order.large', acemq.claim_check_encode('\x01020304', 0));
 SELECT acemq.schedule_at('2100-01-01 00:00+00', 'orders', 'order.later', '"later"', message_id => 'later');
 
-SELECT acemq.idempotency_claim(key, lease => '24 days', owner => 'me') FROM unnest('{claimed,confirmed}'::text[]) key;
-SELECT acemq.idempotency_confirm('confirmed', owner => 'me');
+SELECT acemq.idempotency_claim('claimed', lease => '24 days', owner => 'me');
+SELECT acemq.idempotency_begin('confirmed', 'request', owner => 'me');
+SELECT acemq.idempotency_finish('confirmed', 'answer', owner => 'me');
 UPDATE acemq.idempotency SET expires_at = expires_at + '70 years';
 SELECT acemq.schema_register('order', 'avro', definition) FROM unnest(ARRAY['"int"', '"long"']) definition;

@@ -32,6 +32,7 @@ SELECT acemq.schedule_at('2020-01-01 00:00+00', 'orders', 'order.due', '"due"', 
 SELECT acemq.schedule_at('2020-01-01 00:00+00', 'orders', 'order.due', '"ladder"', message_id => 'ladder', via => 'ladder');
 SELECT acemq.schedule_at('2100-01-01 00:00+00', 'orders', 'order.due', '"later"', message_id => 'later');
 
-SELECT acemq.idempotency_claim(key, lease => '70 years', owner => 'me') FROM unnest('{claimed,confirmed}'::text[]) key;
-SELECT acemq.idempotency_confirm('confirmed', retention => '70 years', owner => 'me');
+SELECT acemq.idempotency_claim('claimed', lease => '70 years', owner => 'me');
+SELECT acemq.idempotency_begin('confirmed', 'request', owner => 'me');
+SELECT acemq.idempotency_finish('confirmed', 'answer', retention => '70 years', owner => 'me');
 SELECT acemq.schema_register('order', 'avro', definition) FROM unnest(ARRAY['"int"', '"long"']) definition;
