@@ -108,8 +108,28 @@ def test_a_definition_of_many_values_takes_bounded_memory(module_db, slow_steps,
         rows = fetch(session, REGISTER, (subject, 2, "avro", text))
         if slow_steps:
             assert fetch(session, REGISTER, (subject, 2, "avro", text.replace("1]", " 1\n]"))) == rows
+            assert fetch(session, REGISTER, (subject, 2, "avro", text.replace("1]", "1.0]"))) == rows
             assert fetch(session, REGISTER, (subject, 3, "avro", '"long"'))[0][1] == 3
         assert peak_megabytes() - before < megabytes
+
+
+@pytest.mark.long_only
+def test_size_does_not_change_which_definitions_are_the_same(module_db):
+    """Each is compared with the first, once as it is, and once with two million commas in place of the star."""
+    first = '{"a": [1, {"b": "*", "c": "é"}], "d": {"e": null, "f": []}}'
+    same = ['{"d": {"f": [], "e": null}, "a": [1, {"c": "é", "b": "*"}]}', "\ufeff" + first.replace("1", "1.0"),
+            first.replace("é", r"\u00e9"), first.replace('{"a"', '{"d": 0, "a"')]
+    edits = [("1", '"1"'), ("1, ", ""), ("}]", "}, null]"), ('"c"', '"C"'), ("[]", "{}"), ("*", "*."), ('"*"', '["*"]'),
+             ("}}", '}, "g": null}'), ("}}", '}, "d": 0}'), ("}}", "}"), ("é", r"\u0000")]
+    for star in "*", "," * 2_000_001:
+        subject = f"star {len(star)}"
+        rows = module_db.sql(REGISTER, (subject, 1, "json", first.replace("*", star)))
+        for text in (text.replace("*", star) for text in same):
+            assert module_db.sql(REGISTER, (subject, 1, "json", text)) == rows
+            assert "Write version 1" in str(refusal(module_db, subject, 2, "json", text))
+        for edit in edits:
+            text = first.replace(*edit).replace("*", star)
+            assert "Write version 2" in str(refusal(module_db, subject, 1, "json", text)), edit
 
 
 @pytest.mark.parametrize("version, text, state", [(2, "a\n", None), (2, "b", "23505"), (3, "a", "23505"),

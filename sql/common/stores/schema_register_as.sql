@@ -1,65 +1,5 @@
 -- Registering a schema under the version that its file states.
 
--- By bytes, because the database's encoding may not have the character.
-CREATE OR REPLACE FUNCTION acemq._without_byte_order_mark(file text) RETURNS text
-    LANGUAGE plpgsql STABLE
-AS $$
-DECLARE
-    bytes constant bytea := convert_to(file, 'UTF8');
-BEGIN
-    IF substr(bytes, 1, 3) = decode('efbbbf', 'hex') THEN
-        RETURN convert_from(substr(bytes, 4), 'UTF8');
-    END IF;
-    RETURN file;
-END $$;
-COMMENT ON FUNCTION acemq._without_byte_order_mark IS
-    'internal: a text without a leading byte order mark';
-
--- The jsonb parser takes up to 500 bytes of memory for each of these characters.
--- As is_too_large_to_parse() in src/registry/schema_compatibility.c.
-CREATE OR REPLACE FUNCTION acemq._is_too_large_to_parse(definition text) RETURNS boolean
-    LANGUAGE plpgsql IMMUTABLE
-AS $$
-DECLARE
-    most constant integer := 2000000;
-    size constant integer := octet_length(definition);
-BEGIN
-    RETURN size > most AND size - octet_length(translate(definition, '[{,', '')) > most;
-END $$;
-COMMENT ON FUNCTION acemq._is_too_large_to_parse IS
-    'internal: whether a definition has too many values to be compared as jsonb';
-
--- Valid JSON has no control characters in its strings, so two of them can stand for the escapes that
--- would hide where a string ends.  A regular expression would take many times as long.
-CREATE OR REPLACE FUNCTION acemq._without_white_space(valid_json text) RETURNS text
-    LANGUAGE sql IMMUTABLE
-AS $$
-    SELECT string_agg(CASE mod(n, 2) WHEN 0 THEN part ELSE translate(part, E' \t\r\n', '') END, '"')
-    FROM string_to_table(replace(replace(valid_json, E'\\\\', chr(1)), E'\\"', chr(2)), '"')
-         WITH ORDINALITY AS parts (part, n)
-$$;
-COMMENT ON FUNCTION acemq._without_white_space IS
-    'internal: a text that is equal for JSON that differs only in the white space between its tokens';
-
--- The three ways to read a file give an array, an object and a string, so they are never equal.
-CREATE OR REPLACE FUNCTION acemq._file_content(file text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    file := acemq._without_byte_order_mark(file);
-    PERFORM file::json;
-    BEGIN
-        IF NOT acemq._is_too_large_to_parse(file) THEN
-            RETURN ('[' || file || ']')::jsonb;
-        END IF;
-    EXCEPTION WHEN data_exception OR feature_not_supported THEN
-        NULL; -- jsonb refuses some valid JSON, such as a pattern with the character U+0000.
-    END;
-    RETURN jsonb_build_object('tokens', acemq._without_white_space(file));
-EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
-    RETURN to_jsonb(rtrim(regexp_replace(file, E'\r+\n|\r', E'\n', 'g'), E'\n'));
-END $$;
-COMMENT ON FUNCTION acemq._file_content IS
-    'internal: a value that is equal for all ways in which a definition can be saved';
-
 CREATE OR REPLACE FUNCTION acemq._require_json_definition(definition text) RETURNS void
     LANGUAGE plpgsql
 AS $$
@@ -90,7 +30,8 @@ BEGIN
     -- The subqueries parse the definition only if there is another one to compare it with.
     SELECT max(v.id) INTO id FROM acemq.schema_versions($1) v
     WHERE v.schema_version = version
-      AND (v.definition = $3 OR acemq._file_content(v.definition) = (SELECT acemq._file_content($3)));
+      AND (v.definition = $3 OR acemq._file_content(v.definition) = (SELECT acemq._file_content($3))
+           OR acemq._is_same_large_json(v.definition, $3));
     IF id IS NOT NULL THEN
         RETURN id;
     END IF;
@@ -102,6 +43,7 @@ BEGIN
     INTO known
     FROM (SELECT s.id, s.schema_version,
                  acemq._file_content(s.definition) = (SELECT acemq._file_content($3))
+                 OR acemq._is_same_large_json(s.definition, $3)
           FROM acemq.schema_versions($1) s OFFSET 0) AS v (id, number, is_same);
     IF known.id IS NOT NULL THEN
         RETURN known.id;
