@@ -1,6 +1,8 @@
 """The manual's calls of outbox_resend, with the slips of somebody who is on call."""
 
 import contextlib
+import itertools
+import re
 
 import pytest
 
@@ -100,3 +102,20 @@ def test_an_id_that_was_used_twice_stands_for_two_messages(sender):
     arrivals(db)
     db.sql("UPDATE acemq.outbox SET message_id = 'same'")
     assert db.value(RESEND) == 2
+
+
+def test_each_key_that_selects_nothing_is_named(sender):
+    """The next step empties the queue, so a misspelling must not pass in silence."""
+    def warnings(statement):
+        with contextlib.closing(sender.connect()) as session:
+            fetch(session, statement)
+            return re.findall(r'exchange "(.*)" in that period matches (.*)', "".join(session.notices))
+
+    send(sender, 3)
+    arrivals(sender)
+    right, wrong = ["entry.*", "fee.#", "#"], ["entyr.*", "entry", "Fee", "fee.*", "%s("]
+    for keys in itertools.combinations(right + wrong, 3):
+        unmatched = ", ".join(f'"{key}"' for key in sorted(keys) if key in wrong)
+        expected = [("entries", unmatched)] if unmatched else []
+        assert warnings(replaced(RESEND, "entry.*, fee.#", ",".join(keys))) == expected
+    assert warnings(replaced(RESEND, "entries", "entires")) == [("entires", '"entry.*", "fee.#"')]

@@ -72,10 +72,12 @@ CREATE OR REPLACE FUNCTION acemq.outbox_resend(
 AS $$
 DECLARE
     batch constant integer := 10000;
+    patterns jsonb;
     added record;
 BEGIN
     PERFORM acemq._check_resend(exchange, since, until, to_exchange, routing_keys);
     PERFORM acemq._check_kept_since(since);
+    SELECT jsonb_object_agg(key, acemq._topic_regex(key)) INTO patterns FROM unnest(routing_keys) key;
     SELECT * INTO added FROM acemq._on_outbox($q$
         WITH copies AS (
             INSERT INTO acemq.outbox (
@@ -99,13 +101,26 @@ BEGIN
                                      AND (SELECT ($1 ->> 'until')::timestamptz))) first_rows
             JOIN acemq.outbox USING (id)
             ORDER BY greatest(max(created_at) OVER (ORDER BY id), not_before, ladder_due_at), id
-            RETURNING id::bigint)
-        SELECT count(*), min(id), max(id) FROM copies
+            RETURNING id::bigint, routing_key),
+        copied_keys AS MATERIALIZED (SELECT DISTINCT routing_key FROM copies)
+        SELECT count(*), min(id), max(id),
+               (SELECT string_agg(to_json(key)::text, ', ' ORDER BY key COLLATE "C")
+                FROM jsonb_each_text($1 -> 'patterns')
+                WHERE NOT EXISTS (SELECT FROM copied_keys
+                                  WHERE concat(nullif(routing_key, '') || '.') ~ value))
+        FROM copies
         $q$, jsonb_build_object(
             'exchange', exchange, 'to_exchange', to_exchange, 'worker', acemq._worker_sends(),
             'since', since, 'until', least(until, clock_timestamp()),
-            'keys', (SELECT string_agg(acemq._topic_regex(key), '|') FROM unnest(routing_keys) key)))
-        AS r (total bigint, first_id bigint, last_id bigint);
+            'patterns', patterns,
+            'keys', (SELECT string_agg(value, '|') FROM jsonb_each_text(patterns))))
+        AS r (total bigint, first_id bigint, last_id bigint, unmatched text);
+    -- Only the caller knows whether a name is misspelt, or just had no messages.
+    IF added.unmatched IS NOT NULL THEN
+        RAISE WARNING 'no kept message of exchange "%" in that period matches %',
+            exchange, added.unmatched
+            USING HINT = 'Compare "exchange" and "routing_keys" with acemq.outbox_sent.';
+    END IF;
 
     PERFORM acemq._outbox_note('{}', added.total, 0, false);
     PERFORM acemq._outbox_note(ARRAY(SELECT generate_series(id, least(id + batch - 1, added.last_id))),
