@@ -245,7 +245,9 @@ def test_a_handler_that_ends_its_backend_lets_other_messages_pass(plain, vhost):
     define(plain, vhost, "PERFORM pg_terminate_backend(pg_backend_pid()) WHERE m.id = 'm0';")
     with relay(plain):
         publish_numbers(plain, range(10))
-        await_consumer(plain, acked=9, in_flight=1)
+        # A call that committed just before the session ended is repeated, and then counts as a duplicate.
+        eventually(lambda: plain.value("SELECT acked + duplicates = 9 AND in_flight = 1 FROM acemq.consumers"))
+        assert sorted(await_numbers(plain, 9)) == list(range(1, 10))
 
 
 def test_read_only_spells_cost_no_attempt_and_few_errors(plain, vhost):
