@@ -14,6 +14,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import ladder  # noqa: E402
 import managed  # noqa: E402
 from every_pattern import use_every_pattern  # noqa: E402
+from scrape_cache import ScrapeCache  # noqa: E402
 from watchers import Exporter, Prometheus, impatient, read  # noqa: E402
 
 
@@ -30,7 +31,8 @@ def watch(cluster, broker, install):
             shop.sql(statements)
         shop.sql("ALTER ROLE prometheus PASSWORD 'sesame'")
         source = f"postgresql://prometheus:sesame@127.0.0.1:{cluster.port}/shop?sslmode=disable"
-        with Exporter(source) as exporter, Prometheus(exporter.port, impatient(read("alerts.yaml"))) as prometheus:
+        with Exporter(source) as exporter, ScrapeCache(exporter) as cache, \
+                Prometheus(cache.server_port, impatient(read("alerts.yaml"))) as prometheus:
             yield types.SimpleNamespace(shop=shop, source=source, exporter=exporter, prometheus=prometheus)
 
 
