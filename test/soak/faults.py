@@ -137,8 +137,9 @@ class Faults:
         self._broker.start()
 
     def connections_closed(self):
+        """A connection may end by itself after it was listed."""
         self._control.evaluate(
-            "[rabbit_networking:close_connection(Each, <<\"closed by the soak test\">>)"
+            "[try rabbit_networking:close_connection(Each, <<\"closed by the soak test\">>) catch exit:_ -> gone end"
             " || Each <- rabbit_networking:connections()]")
 
     def connection_cut(self):
