@@ -756,17 +756,17 @@ wait_until_sent(Sweep *sweep)
 {
 	for (;;)
 	{
-		TimestampTz now;
+		/* Before check_relay(), which must also see the deadline as passed to report a missing relay. */
+		bool late = GetCurrentTimestamp() >= sweep->deadline;
 
 		check_relay(sweep);
 		/* Nothing to wait for is no success where nothing would be sent. */
 		if (look_at_rows(sweep) && (sweep->rows->count > 0 || !sweep->obstacle))
 			break;
 		check_login(sweep);
-		now = GetCurrentTimestamp();
-		if (now >= sweep->deadline)
+		if (late)
 			timed_out(sweep);
-		wait_for_progress(sweep, now);
+		wait_for_progress(sweep, GetCurrentTimestamp());
 	}
 	ConditionVariableCancelSleep();
 }

@@ -20,16 +20,18 @@ COMMENT ON FUNCTION acemq._is_uncommitted IS 'internal: whether this transaction
 -- A relay that was started just before the call has 5 s to report.
 CREATE OR REPLACE FUNCTION acemq._await_relay(began timestamptz, deadline timestamptz, when_late text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+    -- One reading for both errors, so that the deadline cannot pass between their conditions.
+    checked_at constant timestamptz := clock_timestamp();
     relay constant acemq.relays := acemq._best_relay();
 BEGIN
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
         RAISE feature_not_supported USING MESSAGE = 'cannot wait for the relay at this isolation level',
             HINT = 'Call it at READ COMMITTED, where the relay''s commits are visible.';
     ELSIF (SELECT fenced OR paused FROM acemq._fence())
-          OR relay.name IS NULL AND clock_timestamp() >= least(deadline, began + interval '5 s') THEN
+          OR relay.name IS NULL AND checked_at >= least(deadline, began + interval '5 s') THEN
         RAISE SQLSTATE 'AQ003' USING MESSAGE = 'no relay is running for this database',
             HINT = 'Start "acemq-relay run", or call acemq.relay_resume(); acemq.doctor() says which.';
-    ELSIF clock_timestamp() >= deadline THEN
+    ELSIF checked_at >= deadline THEN
         RAISE SQLSTATE 'AQ004' USING MESSAGE = when_late, HINT = 'See acemq.doctor(), or pass a longer timeout.',
             DETAIL = concat('Relay ', relay.name, ' was ', relay.status ->> 'state', ' at ', relay.seen_at,
                             '. Its last error, at ' || relay.last_error_at || ': ' || (relay.status ->> 'last_error'), '.');
