@@ -47,7 +47,8 @@ DECLARE
                 ('{1, 0, 0}', false, '{}'),
                 ('{1, 1, 0}', true, CASE WHEN to_regclass('acemq.settings') IS NULL THEN '{outbox}' END),
                 ('{1, 1, 0}', false, '{consumer}'),
-                ('{1, 1, 1}', false, '{}')
+                ('{1, 1, 1}', false, '{}'),
+                ('{1, 2, 0}', false, '{}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(
