@@ -25,6 +25,12 @@ def deploy(db, *calls, name="shop"):
     return db.sql(script(*calls, name=name))
 
 
+def versioned(version, *calls, name="shop"):
+    """The file of an application whose instances all run it when they start."""
+    return (f"DO $$ BEGIN IF NOT acemq.deploy_try_begin('{name}', {version}) THEN RETURN; END IF;"
+            + "".join(f"PERFORM acemq.{call};" for call in calls) + "PERFORM acemq.deploy_end(); END $$")
+
+
 def warnings_of(db, statements):
     """Run the statements in one transaction; the warnings, each with its detail and hint."""
     connection = db.connect(True)

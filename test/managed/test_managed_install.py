@@ -182,13 +182,14 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         SELECT acemq.idempotency_begin('asked', 'é'), acemq.idempotency_finish('asked', 'answer');
         UPDATE acemq.outbox SET retired_at = now() WHERE routing_key = 'retired';
         SELECT acemq.outbox_claim(1, '1 ms');
+        SELECT acemq.deploy_try_begin('shop', 7); SELECT acemq.deploy_end();
         CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
         SELECT acemq.declare_queue('work'), acemq.consumer_define('c', 'work', 'handle', '{"dead_letters": "table"}');
         SELECT acemq._dead_letter_add(id, 'parked', acemq.make_message('1'), 'why', NULL, NULL, '\\x0000', '1')
         FROM acemq.consumer""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
         "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t",
-        "dead_letter t",
+        "dead_letter t", "deploy_version t",
         "outbox t WHERE routing_key IN ('later', 'retired')")]
     with plain_database(cluster, "moved", install=False) as moved:
         for name, value in relay_settings(vhost).items():

@@ -46,11 +46,11 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consum
                     'dead_letter_retry', '_dead_letter_retry', 'dead_letter_discard', '_dead_letter_discard',
                     'former_consumer_drop', '_former_consumer_drop',
                     'consumer_define', 'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version',
-                    'deploy_begin', 'deploy_end', '_deploy_leftovers', '_deploy_finish', '_consumer_move',
+                    'deploy_begin', 'deploy_try_begin', 'deploy_end', '_deploy_leftovers', '_deploy_finish', '_consumer_move',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
               ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',
-                    'deploy_begin', 'deploy_end', '_deploy_leftovers', '_deploy_finish', 'topology_wait', 'version'], 'the set topology');
+                    'deploy_begin', 'deploy_try_begin', 'deploy_end', '_deploy_leftovers', '_deploy_finish', 'topology_wait', 'version'], 'the set topology');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_requester'$$,
               ARRAY['request', 'request_bytes', 'version'], 'the set requester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester'$$,

@@ -136,3 +136,25 @@ def test_the_role_of_an_older_consumer_can_be_renamed(own_cluster, install):
         db.sql("ALTER ROLE old_name RENAME TO new_name")
         fetch(db.connect(True, user="new_name"), define)
         assert db.value("SELECT run_as FROM acemq.consumers") == "new_name"
+
+
+def check_deployers(db, deployer):
+    assert executable(db, deployer) == {"deploy_begin", "deploy_try_begin"}
+    assert ("deploy_try_begin" in executable(db, "bystander")) == (deployer == "public")
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("release, deployer", [("1.1.1", "deployer"), long_only("1.1.1", "public"),
+                                               long_only("0.5.0", "deployer")])
+def test_who_could_begin_a_deploy_can_give_it_a_version(own_cluster, install, release, deployer, tmp_path):
+    own_cluster.sql("DROP ROLE IF EXISTS deployer, bystander; CREATE ROLE deployer; CREATE ROLE bystander")
+    with upgrading(own_cluster, install, release) as (db, connection, statement):
+        db.sql(f"GRANT EXECUTE ON FUNCTION acemq.deploy_begin TO {deployer};"
+               "SELECT acemq.grant_access('bystander', 'producer')")
+        client(db, "pg_dump", "--file", tmp_path / "dump.sql")
+        fetch(connection, statement)
+        check_deployers(db, deployer)
+    if install == "extension":  # the dump of a plain install restores its own release
+        with plain_database(own_cluster, "copy", install=False) as copy:
+            run_script(copy, tmp_path / "dump.sql")
+            check_deployers(copy, deployer)

@@ -118,6 +118,7 @@ EXAMPLES = {
     "saga_define": call("'new'", "jsonb_build_array(jsonb_build_object('name', 'a', 'action', 'echo'))"),
     "saga_drop": call("'unused'"),
     "deploy_begin": call(),
+    "deploy_try_begin": call("'shop'", "1"),
     "deploy_end": call(before=DEPLOY),
     "dead_letter_retry": call("0"),
     "dead_letter_discard": call("0"),

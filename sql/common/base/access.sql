@@ -22,7 +22,7 @@ AS $$
             consumer_create, consumer_define, consumer_alter, consumer_pause, consumer_resume, consumer_drop, consumer_seek,
             consumer_skip, _consumer_manage, _consumer_stats, _consume_report, slip,
             saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
-            deploy_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
+            deploy_begin, deploy_try_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
             _consume_definitions, _consume_begin, _consume_end, _consume_without, _consume_answer, _consume_flush,
             _consume_schema, _consume_examine, _consume_copy, _consume_claim, _consume_field,
             _consume_open, _consume_outdated_at, _consume_custom_settings, _consume_quit_if_outdated, _consume_finish,
@@ -37,7 +37,7 @@ AS $$
         ('topology', 'EXECUTE', 'declare_exchange', '{
             declare_exchange, declare_queue, declare_stream, declare_pipeline,
             bind, unbind, bind_exchange, unbind_exchange, undeclare,
-            deploy_begin, deploy_end, _deploy_leftovers, _deploy_finish,
+            deploy_begin, deploy_try_begin, deploy_end, _deploy_leftovers, _deploy_finish,
             topology_wait, version}'),
         ('topology', 'SELECT', NULL, '{topology}'),
 
@@ -111,6 +111,7 @@ COMMENT ON FUNCTION acemq._grantable_objects IS 'internal: the schema and its ob
 -- Whoever could run acemq-relay of an earlier release must be able to run this one, also with only a
 -- part of a set, or with grants on single functions.  So what the program has come to need since it
 -- first sent (0.3.0) or consumed (0.5.0) follows the grants on a function that it has always called.
+-- In the same way, deploy_try_begin() follows deploy_begin().
 --
 -- A new function needs no entry here.  List it in its set, and name it _relay_* or _consume_*.
 CREATE OR REPLACE FUNCTION acemq._missing_program_grants() RETURNS SETOF text
@@ -123,7 +124,8 @@ AS $$
         ('consumer', '^_consume_|^version$', '_consume_definitions', '{
             _consume_definitions, _consume_report, _consume_begin, _consume_end, _consume_without,
             _consume_answer, _consume_flush, _consume_schema, _consume_examine, _consume_copy,
-            _consume_claim, _consume_field}')),
+            _consume_claim, _consume_field}'),
+        ('topology', '^deploy_try_begin$', 'deploy_begin', '{}')),
     objects AS (SELECT * FROM acemq._grantable_objects())
     SELECT format('GRANT %s ON %s %s TO %s', privilege, needed.kind,
                   string_agg(DISTINCT needed.name, ', '),

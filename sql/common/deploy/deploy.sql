@@ -33,8 +33,10 @@ BEGIN
     SELECT * INTO result FROM acemq.deploy WHERE open_in = pg_current_xact_id_if_assigned() AND began_at = now();
     IF required AND NOT FOUND THEN
         RAISE no_active_sql_transaction USING MESSAGE = 'acemq.deploy_begin() was not called in this transaction',
-            DETAIL = 'Nothing was removed.',
-            HINT = 'Run the whole file in one transaction, with BEGIN and COMMIT or with psql --single-transaction.';
+            DETAIL = 'Nothing was removed.  The definitions before this call may have been committed, '
+                     'and may belong to no deploy.',
+            HINT = 'Run the whole file in one transaction, with BEGIN and COMMIT or with psql --single-transaction.  '
+                   'If acemq.deploy_try_begin() returns false, skip the rest of the file.';
     END IF;
     RETURN result;
 END
@@ -59,6 +61,7 @@ BEGIN
     -- Waits for another deploy of this name.
     INSERT INTO acemq.deploy VALUES (name, pg_current_xact_id(), now(), false)
     ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET open_in = excluded.open_in, began_at = now(), is_ending = false;
+    DELETE FROM acemq.deploy_version v WHERE v.name = deploy_begin.name;
     PERFORM acemq._undo_stand_ins();
 
     -- Items are left if the last run lacked deploy_end().
@@ -173,6 +176,7 @@ DECLARE
     after jsonb;
     outdated_runs jsonb;
     consumed_elsewhere text[];
+    removed acemq.deploy_item[];
 BEGIN
     PERFORM acemq._spare_bindings(this);
     PERFORM acemq._warn_of_changes(this, successions);
@@ -203,11 +207,15 @@ BEGIN
             FROM jsonb_each_text(outdated_runs) AS r (saga, note)
             WHERE item.kind = 'binding' OR saga = item.name;
         END IF;
+        IF action = 'removed' THEN
+            removed := array_append(removed, item);
+        END IF;
         IF action IS NOT NULL THEN
             RETURN NEXT;
         END IF;
     END LOOP;
 
+    PERFORM acemq._end_version(this, removed, kept);
     PERFORM acemq._refuse_if_warned(this);
     PERFORM set_config('acemq_deploy.warnings', '', true);
     DELETE FROM acemq.deploy_item WHERE deploy = this;

@@ -2,7 +2,8 @@
 --
 -- Such a dump grants only the tables that its release had, and pg_dump fails unless it can read the newer ones too.
 -- A restore runs its grants last, so only an event trigger can complete the set.  In the same way, a role that
--- could run acemq-relay gets the functions that the program calls now.  No released function or view needs such a grant.
+-- could run acemq-relay gets the functions that the program calls now, and one with deploy_begin() gets
+-- deploy_try_begin().  No released function or view needs such a grant.
 CREATE OR REPLACE FUNCTION acemq._restore_backup_access() RETURNS event_trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -20,9 +21,9 @@ BEGIN
         RETURN;
     END IF;
     -- The event does not say which function was granted, so ask whether this transaction has changed
-    -- the one that counts.  The grants below say ROUTINE or TABLE, and do not come here again.
+    -- one that counts.  The grants below say ROUTINE or TABLE, and do not come here again.
     IF EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE object_type = 'FUNCTION')
-       AND EXISTS (SELECT FROM pg_proc WHERE proname = '_relay_claim' AND age(xmin) <= 0) THEN
+       AND EXISTS (SELECT FROM pg_proc WHERE proname IN ('_relay_claim', 'deploy_begin') AND age(xmin) <= 0) THEN
         FOR command IN SELECT acemq._missing_program_grants() LOOP
             EXECUTE command;
         END LOOP;
@@ -41,7 +42,8 @@ BEGIN
             (3, '{schema_compatibility}'),
             (5, '{former_queue, dead_letter}'),
             (6, '{former_consumer, deploy_claim}'),
-            (7, '{idempotency_result}'))
+            (7, '{idempotency_result}'),
+            (8, '{deploy_version}'))
         SELECT pg_get_userbyid(grantee)
         FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig), aclexplode(relacl)
         WHERE extname = 'acemq' AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)
