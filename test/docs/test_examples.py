@@ -57,7 +57,7 @@ def check_moved(vhost):
 
 
 def has_own_test(page):
-    return name_of(page).startswith(("README.md", "docs/guide/", "docs/reference/functions.md"))
+    return name_of(page).startswith(("README.md", "docs/guide/", "docs/stacks/", "docs/reference/functions.md"))
 
 
 def pages_with(kind):

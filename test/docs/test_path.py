@@ -8,7 +8,6 @@ from pages import TOP, files, name_of, text_of
 
 LAST_PAGE = TOP / "docs/guide/10-production.md"
 SPECIAL_CASES = "\n## Special cases\n"
-FIRST_RECIPE = {"drivers": "\n## Python", "migration-tools": "\n## Rails"}
 
 
 def pages_in_table(page, heading):
@@ -17,10 +16,12 @@ def pages_in_table(page, heading):
 
 
 def words_to_read(page):
-    """Up to the special cases, and of a page with recipes only the longest one."""
-    text = text_of(page).partition(SPECIAL_CASES)[0]
-    start = text.index(FIRST_RECIPE[page.stem]) if page.stem in FIRST_RECIPE else len(text)
-    return len(text[:start].split()) + max(len(recipe.split()) for recipe in text[start:].split("\n## "))
+    return len(text_of(page).partition(SPECIAL_CASES)[0].split())
+
+
+def longest_recipe():
+    """A stack's page serves several libraries, so only the longest section of these pages counts."""
+    return max(len(section.split()) for page in files("docs/stacks/*.md") for section in text_of(page).split("\n## "))
 
 
 def test_the_index_has_the_same_path_and_its_pages_mark_their_special_cases():
@@ -33,4 +34,4 @@ def test_the_index_has_the_same_path_and_its_pages_mark_their_special_cases():
 def test_it_has_at_most_12000_words(skipped):
     pages = [*files("README.md", "docs/guide/*.md"), *pages_in_table(LAST_PAGE, "The path to production")]
     words = {name_of(page): words_to_read(page) for page in pages if page.stem not in ("08-sagas", *skipped)}
-    assert sum(words.values()) <= 12000, words
+    assert sum(words.values()) + longest_recipe() <= 12000, words

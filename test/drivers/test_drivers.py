@@ -1,28 +1,28 @@
-"""The programs of docs/how-to/drivers.md run as printed, and their messages arrive intact."""
+"""The manual's programs for drivers run as printed, and their messages arrive intact."""
 
 import json
-import os
-import pathlib
 import re
-import subprocess
-import sys
 import textwrap
 
 import pytest
 
-pytestmark = pytest.mark.long_only
+import pins
+from manual import code_block
 
-DOCS = pathlib.Path(__file__).parents[2] / "docs"
+pytestmark = pytest.mark.long_only
 
 # By the language of the block: its file, and the shell command that runs it.
 PROGRAMS = {
-    "python": ("send.py", f"{sys.executable} send.py"),
+    "python": ("send.py", "python3 send.py"),
     "js": ("send.mjs", "npm install --prefix . --ignore-scripts --no-audit --no-fund pg@8 postgres@3 && node send.mjs"),
     "java": ("Send.java", "java -cp /usr/share/java/postgresql.jar Send.java"),
     "ruby": ("send.rb", "/usr/bin/ruby send.rb"),
     "go": ("send.go", "GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$PWD/cache CGO_ENABLED=0 go run send.go"),
     "php": ("send.php", "php send.php"),
 }
+
+# A command finds what these have installed in $PINS.
+LIBRARIES = {"python": pins.python}
 
 # Each gives a program of the manual its `db`.
 NODE_CLIENTS = {
@@ -31,10 +31,26 @@ NODE_CLIENTS = {
 }
 
 
-def block(language, page="how-to/drivers.md", containing=""):
-    sources = re.findall(rf"^```{language}\n(.*?)^```", (DOCS / page).read_text(encoding="utf-8"), re.M | re.S)
-    (source,) = [source for source in sources if containing in source]
-    return source
+# The page's program for psycopg, with the forms that the page names for SQLAlchemy.
+SQLALCHEMY = r"""
+import json
+from sqlalchemy import create_engine, text
+
+engine = create_engine("postgresql://")
+with engine.begin() as db:
+    db.execute(text("SELECT acemq.outbox_add('orders', 'order.placed', CAST(:sale AS jsonb),"
+                    " ordering_key => :key, headers => CAST(:headers AS jsonb), expiration => :ttl)"),
+               {"sale": json.dumps({"id": 1}), "key": "customer-7",
+                "headers": json.dumps({"tenant": "acme"}), "ttl": "90 s"})
+    db.execute(text("SELECT acemq.outbox_add_bytes('orders', 'order.packed', :body, content_type => :type)"),
+               {"body": b"\x08\x96\x01", "type": "application/x-protobuf"})
+"""
+
+
+def program(language):
+    """The one that sends a JSON and a binary message."""
+    stack = "typescript" if language == "js" else language
+    return code_block(f"stacks/{stack}.md", language, containing="outbox_add_bytes")
 
 
 @pytest.fixture
@@ -43,14 +59,17 @@ def run(db, tmp_path):
     db.vhost.declare("all", "orders")
     db.sql("CREATE ROLE driver LOGIN PASSWORD 'secret'; SELECT acemq.grant_access('driver', 'producer')")
     port = db.cluster.port
-    environment = dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(port), PGDATABASE=db.name, PGUSER="driver",
+    environment = dict(PGHOST="127.0.0.1", PGPORT=str(port), PGDATABASE=db.name, PGUSER="driver",
                        PGPASSWORD="secret",
                        JDBC_URL=f"jdbc:postgresql://127.0.0.1:{port}/{db.name}?user=driver&password=secret")
 
     def run_program(language, source):
         file, command = PROGRAMS[language]
         (tmp_path / file).write_text(source, encoding="utf-8")
-        subprocess.run(command, shell=True, cwd=tmp_path, env=environment, check=True, timeout=600)
+        if language in LIBRARIES:
+            installed = LIBRARIES[language]()
+            environment.update(installed.environment, PINS=str(installed.directory))
+        pins.shell(command, tmp_path, environment)
         db.sql("SELECT acemq.outbox_sweep('60 s')")
         return db.vhost.drain("all")
 
@@ -65,30 +84,33 @@ def check_both_messages(messages):
     assert (packed.body, packed.properties.content_type) == (b"\x08\x96\x01", "application/x-protobuf")
 
 
-@pytest.mark.parametrize("language, driver", [("python", "psycopg"), ("python", "sqlalchemy"), ("js", "pg"),
-                                              ("java", "JDBC"), ("ruby", "pg"), ("go", "pgx")])
-def test_program(run, language, driver):
-    check_both_messages(run(language, block(language, containing=driver)))
+@pytest.mark.parametrize("language", ["python", "js", "java", "ruby", "go"])
+def test_program(run, language):
+    check_both_messages(run(language, program(language)))
+
+
+def test_options_and_bytes_with_sqlalchemy(run):
+    check_both_messages(run("python", SQLALCHEMY))
 
 
 @pytest.mark.parametrize("ending, sales, messages", [("pass", 1, 2), ("raise SystemExit", 0, 0)])
 def test_sqlalchemy_commits_a_row_only_with_its_messages(db, run, ending, sales, messages):
     db.sql("CREATE TABLE sales (id int); GRANT INSERT ON sales TO driver")
     insert = 'as db:\n    db.execute(text("INSERT INTO sales VALUES (1)"))'
-    program = block("python", containing="sqlalchemy").replace("as db:", insert) + f"    {ending}\n"
-    assert (len(run("python", program)), len(db.sql("TABLE sales"))) == (messages, sales)
-    assert run("python", program.replace("engine.begin()", "engine.connect()")) == []
+    source = SQLALCHEMY.replace("as db:", insert) + f"    {ending}\n"
+    assert (len(run("python", source)), len(db.sql("TABLE sales"))) == (messages, sales)
+    assert run("python", source.replace("engine.begin()", "engine.connect()")) == []
 
 
 def test_the_statements_for_node_work_with_postgres_js(run):
-    check_both_messages(run("js", NODE_CLIENTS["Postgres.js"] + block("js").split("await db.connect();")[1]))
+    check_both_messages(run("js", NODE_CLIENTS["Postgres.js"] + program("js").split("await db.connect();")[1]))
 
 
 @pytest.mark.parametrize("client", NODE_CLIENTS)
 def test_json_that_is_cast_through_text_is_encoded_once(db, run, client):
     db.sql("CREATE TABLE invoices (id int); GRANT INSERT ON invoices TO driver")
-    (insert,) = re.findall(r".*INSERT INTO invoices.*", block("js", "how-to/application-consumer.md"))
-    send_many = block("js", "guide/04-send.md").replace("'shop'", "'orders'")
+    (insert,) = re.findall(r".*INSERT INTO invoices.*", code_block("how-to/application-consumer.md", "js"))
+    send_many = code_block("guide/04-send.md", "js").replace("'shop'", "'orders'")
     messages = run("js", NODE_CLIENTS[client] + """
         const orders = [{ id: 1 }, { id: 2, note: 'a "b", {c}' }], order = JSON.stringify({ id: 3 });
         """ + insert + send_many + """
@@ -103,7 +125,7 @@ def test_json_that_is_cast_through_text_is_encoded_once(db, run, client):
 
 @pytest.mark.parametrize("form, added", [("printed", 50), ("without count", 1), ("unread", 0)])
 def test_a_message_for_each_row_with_asyncpg(run, form, added):
-    printed = block("sql").replace("'1 s'", "'0 s'").rstrip(";\n")
+    printed = code_block("how-to/drivers.md", "sql").replace("'1 s'", "'0 s'").rstrip(";\n")
     query = {"printed": printed, "without count": printed.replace("count(", "("),
              "unread": f"WITH unread AS ({printed}) SELECT 1"}[form]
     assert added == len(run("python", textwrap.dedent(f"""

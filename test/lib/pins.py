@@ -1,0 +1,106 @@
+"""Installs the libraries that test/stacks/pinned names, when a test first needs them.
+
+They stay in CACHE, in a directory for each state of the pins.
+"""
+
+import collections
+import fcntl
+import functools
+import hashlib
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+
+PINNED = pathlib.Path(__file__).resolve().parents[1] / "stacks/pinned"
+# Root starts servers as other users, who cannot read its home.
+_CACHES = os.environ.get("XDG_CACHE_HOME") or ("/var/cache" if os.geteuid() == 0 else "~/.cache")
+CACHE = pathlib.Path(_CACHES, "acemq-tests").expanduser()
+
+# The command that prints the machine's version, the oldest one that will do, and else the packages of conda-forge.
+TOOLCHAINS = {
+    "java": ("mvn --version >/dev/null && javac -version", (17, 0), "openjdk=21 maven"),
+    "node": ("npm --version >/dev/null && node --version", (24, 0), "nodejs=24.16"),
+    "go": ("go version", (1, 26), "go-nocgo=1.26"),
+    "rust": ("cargo --version", (1, 94), "rust=1.95"),
+}
+
+# `environment` has only the variables to add to a process's own.
+Installed = collections.namedtuple("Installed", "directory environment")
+
+
+def shell(commands, directory, environment, succeeds=True, timeout=1500):
+    """Run the commands in bash, with these variables added.  Returns all that they print."""
+    done = subprocess.run(["bash", "-ec", commands], cwd=directory, env={**os.environ, **environment}, text=True,
+                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=timeout)
+    assert (done.returncode == 0) == succeeds, f"{commands}\n{done.stdout[-6000:]}"
+    return done.stdout
+
+
+def install(name, files, commands, environment, programs="bin"):
+    """Run the commands once, in a directory with copies of these pinned files.  Its `programs` join the PATH."""
+    key = hashlib.sha256(b"\0".join([commands.encode(), *((PINNED / file).read_bytes() for file in files)]))
+    directory = CACHE / f"{name}-{key.hexdigest()[:12]}"
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with open(f"{directory}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (directory / ".complete").exists():
+            shutil.rmtree(directory, ignore_errors=True)
+            directory.mkdir()
+            for file in files:
+                shutil.copy(PINNED / file, directory)
+            shell(commands, directory, environment)
+            (directory / ".complete").touch()
+    path = environment.get("PATH", os.environ["PATH"])
+    return Installed(directory, {**environment, "PATH": f"{directory / programs}:{path}"})
+
+
+def conda(packages):
+    """The prefix of an environment with these packages of conda-forge."""
+    program = next(filter(shutil.which, ("micromamba", "mamba", "conda")), None)
+    assert program, f"this test takes {packages} from conda-forge: install micromamba"
+    create = f'{program} create -q -y -p "$PWD/prefix" --override-channels -c conda-forge {packages}'
+    return install("conda", [], create, {}).directory / "prefix"
+
+
+@functools.cache
+def toolchain(name):
+    """The variables with which a process finds a version that is new enough."""
+    command, oldest, packages = TOOLCHAINS[name]
+    version = re.search(r"(\d+)\.?(\d*)", subprocess.run(command, shell=True, capture_output=True, text=True).stdout)
+    if version and (int(version[1]), int(version[2] or 0)) >= oldest:
+        return {}
+    return {"PATH": f"{conda(packages)}/bin:{os.environ['PATH']}"}
+
+
+def python():
+    """A virtual environment, whose python3 is first on the PATH."""
+    commands = f"{sys.executable} -m venv . && bin/pip install -q --no-deps -r requirements.txt && bin/pip check"
+    return install(f"python3.{sys.version_info.minor}", ["requirements.txt"], commands, {})
+
+
+def maven(profile=None):
+    """The folder lib has the jars of pom.xml, and of that profile."""
+    commands = "mvn -B -q dependency:copy-dependencies -DoutputDirectory=lib" + (f" -P {profile}" if profile else "")
+    return install("maven", ["pom.xml"], commands, toolchain("java"))
+
+
+def npm():
+    """A project links to its node_modules."""
+    return install("npm", ["package.json", "package-lock.json"], "npm ci --ignore-scripts --no-audit --no-fund",
+                   toolchain("node"), "node_modules/.bin")
+
+
+def go():
+    """A project copies its go.mod and go.sum."""
+    environment = {**toolchain("go"), "CGO_ENABLED": "0", "GOTOOLCHAIN": "local"}
+    return install("go", ["go.mod", "go.sum"], "go mod download", environment)
+
+
+def cargo():
+    """A project copies its Cargo.toml and Cargo.lock.  All projects share the compiled libraries."""
+    commands = "mkdir src && touch src/main.rs && cargo fetch --locked"
+    directory, environment = install("cargo", ["Cargo.toml", "Cargo.lock"], commands, toolchain("rust"))
+    return Installed(directory, {**environment, "CARGO_TARGET_DIR": str(directory / "target")})

@@ -1,0 +1,20 @@
+"""The project around the recipe for dbmate, which serves any language."""
+
+import pins
+from manual import code_blocks
+from stacks import GENERAL_PAGE, RESET, Tool
+
+INSTALL, DEPLOY, TEST_DATABASE = code_blocks(GENERAL_PAGE, "sh", "dbmate")
+
+
+def set_up(project):
+    project.use(pins.install("npm", [], "npm install --prefix . --ignore-scripts dbmate@2 knex@3 pg@8", {},
+                             "node_modules/.bin"))
+    project.run("mkdir db/migrations\n" + INSTALL)
+
+
+def migration(project, number, sql):
+    return {f"db/migrations/2026010{number}000000_step.sql": f"-- migrate:up\n{sql}\n-- migrate:down\n"}
+
+
+TOOLS = [Tool("dbmate", set_up, migration, DEPLOY, RESET, test_database=TEST_DATABASE)]

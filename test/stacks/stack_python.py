@@ -1,0 +1,220 @@
+"""The projects around the recipes of docs/stacks/python.md."""
+
+import dataclasses
+import functools
+
+import pins
+from manual import code_block, edited, printed_files
+from stacks import RESET, Orm, Tool
+
+PAGE = "stacks/python.md"
+
+# ---- Django ----
+
+DJANGO = {
+    "manage.py": """
+        from django.core.management import execute_from_command_line
+        execute_from_command_line()
+    """,
+    "settings.py": """
+        import os
+        from pathlib import Path
+        BASE_DIR = Path(__file__).parent
+        SECRET_KEY = "test"
+        INSTALLED_APPS = ["shop"]
+        DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
+        DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"],
+                                 "PASSWORD": os.environ["PGPASSWORD"], "TEST": {"NAME": "shop_test"}}}
+    """,
+    # Two aliases are two connections, even to one database.
+    "routed.py": """
+        from settings import *
+        class Router:
+            def db_for_write(self, model, **hints):
+                return "other"
+            def allow_migrate(self, alias, app, **hints):
+                return alias == "other"
+        DATABASES["other"] = dict(DATABASES["default"])
+        DATABASE_ROUTERS = [Router()]
+    """,
+    "shop/__init__.py": "",
+    "shop/migrations/__init__.py": "",
+    "shop/models.py": """
+        from django.db import models
+        class Sale(models.Model):
+            total = models.IntegerField()
+            class Meta:
+                db_table = "sales"
+    """,
+    "shop/test_sending.py": """
+        from django.db import connection
+        from django.test import TestCase
+        class Sending(TestCase):
+            def test_it(self):
+                with connection.cursor() as cursor:
+                    cursor.execute("SELECT acemq.outbox_add('orders', 'order.placed', '[1]')")
+                    cursor.execute("SELECT payload::text FROM acemq.test_messages()")
+                    self.assertEqual(cursor.fetchall(), [("[1]",)])
+    """,
+    "main.py": """
+        from datetime import datetime
+        import django
+        django.setup()
+        from shop.sales import place
+        for total in 10, 20, 30, 40:
+            try:
+                place(total, datetime.fromisoformat("2040-01-15T21:00+09:00"))
+            except (django.db.DatabaseError, ZeroDivisionError):
+                print("failed", total)
+    """,
+}
+
+
+def set_up_django(project, driver="psycopg"):
+    project.use(pins.python())
+    project.environment["DJANGO_SETTINGS_MODULE"] = "settings"
+    project.write(DJANGO)
+    project.write(printed_files(PAGE, "shop/migrations/0001_acemq.py", "shop/apps.py", "shop/sales.py",
+                                "shop/tests.py"))
+    if driver == "psycopg2":
+        project.write({"psycopg.py": "raise ImportError"})
+
+
+def django_migration(project, number, sql):
+    return {f"shop/migrations/000{number}_acemq.py": f"""
+        from pathlib import Path
+        from django.db import migrations
+        class Migration(migrations.Migration):
+            dependencies = [("shop", "000{number - 1}_acemq")]
+            operations = [migrations.RunSQL([Path("db/{number}.sql").read_text()])]
+    """}
+
+
+def django(name, driver="psycopg", settings="settings"):
+    def build(project, recipe):
+        set_up_django(project, driver)
+        project.write({"shop/sales.py": recipe + "        1 / (total - 40)\n"})
+        return f"DJANGO_SETTINGS_MODULE={settings} python3 main.py"
+
+    def after_the_block(recipe):
+        add = '        cursor.execute("SELECT acemq.outbox_add'
+        return edited(recipe, add, "    with connections[alias].cursor() as cursor:\n" + add)
+
+    return Orm(name, code_block(PAGE, containing="# shop/sales.py"), after_the_block, build)
+
+
+# ---- SQLAlchemy, FastAPI and Alembic ----
+
+FASTAPI = {
+    "shop.py": """
+        import os
+        from fastapi import Header
+        from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+        from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+        Session = async_sessionmaker(create_async_engine(f"postgresql+{os.environ['DRIVER']}://"))
+        class Base(DeclarativeBase):
+            pass
+        class Sale(Base):
+            __tablename__ = "sales"
+            id: Mapped[int] = mapped_column(primary_key=True)
+            total: Mapped[int]
+        def user_id(user: str = Header()):
+            return user
+    """,
+    "client.py": """
+        import httpx
+        from api import app
+        client = httpx.AsyncClient(transport=httpx.ASGITransport(app, raise_app_exceptions=False))
+        async def post(key, total, user="7", due="2040-01-15T21:00+09:00"):
+            answer = await client.post("http://localhost/sales", json={"total": total, "due": due},
+                                       headers={"Idempotency-Key": key, "User": user})
+            return answer.status_code, answer.text
+    """,
+    "main.py": """
+        import asyncio
+        from client import post
+        async def main():
+            for total in 10, 20, 30, 40:
+                status, _ = await post(str(total), total)
+                print({201: "placed", 500: "failed"}[status], total)
+        asyncio.run(main())
+    """,
+}
+
+ALEMBIC = {
+    "alembic.ini": """
+        [alembic]
+        script_location = migrations
+    """,
+    "migrations/env.py": """
+        import asyncio, os
+        from alembic import context
+        from sqlalchemy import create_engine
+        from sqlalchemy.ext.asyncio import create_async_engine
+        url = os.environ["DATABASE_URL"]
+        def migrate(connection):
+            context.configure(connection=connection)
+            with context.begin_transaction():
+                context.run_migrations()
+        async def main():
+            async with create_async_engine(url).connect() as connection:
+                await connection.run_sync(migrate)
+        if "+asyncpg" in url:
+            asyncio.run(main())
+        else:
+            migrate(create_engine(url).connect())
+    """,
+}
+
+
+def set_up_fastapi(project, driver):
+    project.use(pins.python())
+    project.environment["DRIVER"] = driver
+    project.write(FASTAPI | printed_files(PAGE, "api.py"))
+
+
+def sqlalchemy(driver):
+    def build(project, recipe):
+        set_up_fastapi(project, driver)
+        project.write({"api.py": edited(recipe, "    return ", "        1 / (order.total - 40)\n    return ")})
+        return "python3 main.py"
+
+    def in_another_session(recipe):
+        add = 'execute(text("SELECT acemq.outbox_add'
+        return edited(recipe, f"await db.{add}", f"async with Session.begin() as other: await other.{add}")
+
+    return Orm(f"SQLAlchemy-{driver}", code_block(PAGE, containing="# api.py"), in_another_session, build)
+
+
+def set_up_alembic(project, driver="psycopg"):
+    project.use(pins.python())
+    project.write(ALEMBIC | printed_files(PAGE, "migrations/versions/0001_acemq.py"))
+    for name in "DATABASE_URL", "TEST_DATABASE_URL":
+        project.environment[name] = project.environment[name].replace("://", f"+{driver}://").partition("?")[0]
+
+
+def alembic_migration(project, number, sql):
+    statements = sql.split(";\n") if sql.startswith("CREATE") else [sql]  # asyncpg takes one at a time
+    return {f"migrations/versions/000{number}.py": f"""
+        from alembic import op
+        revision = "000{number}"
+        down_revision = "000{number - 1}"
+        def upgrade():
+            for statement in filter(None, {statements!r}):
+                op.execute(statement)
+    """}
+
+
+def alembic(driver):
+    return Tool(f"Alembic-{driver}", functools.partial(set_up_alembic, driver=driver), alembic_migration,
+                code_block(PAGE, "sh", "Alembic"), RESET, test_database=code_block(PAGE, "sh", "Test"))
+
+
+MIGRATE = Tool("Django", set_up_django, django_migration, code_block(PAGE, "sh", "Django"), RESET,
+               test_database="python3 manage.py test --keepdb")
+
+ORMS = [django("Django"), django("Django-psycopg2", driver="psycopg2"), django("Django-router", settings="routed"),
+        sqlalchemy("psycopg"), sqlalchemy("asyncpg")]
+TOOLS = [MIGRATE,
+         dataclasses.replace(MIGRATE, name="Django-psycopg2", set_up=lambda p: set_up_django(p, "psycopg2")),
+         alembic("psycopg"), alembic("asyncpg")]

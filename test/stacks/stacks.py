@@ -1,0 +1,90 @@
+"""What a module stack_NAME.py tells the shared tests about the recipes on its page, as ORMS and TOOLS."""
+
+import dataclasses
+import importlib
+import os
+import pathlib
+import textwrap
+from collections.abc import Callable
+
+import pins
+from manual import code_block, printed_files
+
+GENERAL_PAGE = "how-to/migration-tools.md"
+TABLES = code_block(GENERAL_PAGE, "sql", containing="CREATE TABLE sales")
+SHARED_FILES = printed_files(GENERAL_PAGE, "db/acemq_definitions.sql", "db/acemq_reset.sql")
+RESET = code_block(GENERAL_PAGE, "sh", "Reset a development database")
+PASSWORD = "never-printed"
+
+
+class Project:
+    """An application's directory, and the variables of its commands."""
+
+    def __init__(self, directory):
+        self.directory = pathlib.Path(directory)
+        self.environment = {"PATH": os.environ["PATH"]}
+
+    def write(self, files):
+        """A text that begins with a line break is dedented."""
+        for name, text in files.items():
+            path = self.directory / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(textwrap.dedent(text).lstrip() if text.startswith("\n") else text, encoding="utf-8")
+            path.chmod(0o755)
+
+    def read(self, name):
+        return (self.directory / name).read_text(encoding="utf-8")
+
+    def use(self, installed):
+        """Let the commands find what a function of pins.py has installed.  Returns its directory."""
+        path = installed.environment["PATH"].removesuffix(os.environ["PATH"]) + self.environment["PATH"]
+        self.environment.update(installed.environment, PATH=path)
+        if (installed.directory / "node_modules").exists():
+            (self.directory / "node_modules").symlink_to(installed.directory / "node_modules")
+        return installed.directory
+
+    def connect(self, db):
+        """Let the commands log in over TCP as the role shop."""
+        server = f"127.0.0.1:{db.cluster.port}"
+        url = f"postgresql://shop:{PASSWORD}@{server}/%s?sslmode=disable"
+        self.environment.update(
+            PATH=f"{db.cluster.bin}:{self.environment['PATH']}", PGHOST="127.0.0.1", PGPORT=str(db.cluster.port),
+            PGDATABASE=db.name, PGUSER="shop", PGPASSWORD=PASSWORD, JDBC_URL=f"jdbc:postgresql://{server}/{db.name}",
+            DATABASE_URL=url % db.name, TEST_DATABASE_URL=url % "shop_test")
+
+    def run(self, commands, succeeds=True):
+        output = pins.shell(commands, self.directory, self.environment, succeeds)
+        assert PASSWORD not in output, output[-6000:]
+        return output
+
+
+@dataclasses.dataclass(frozen=True)
+class Orm:
+    """A recipe that writes a sale and its message.  test_orms.py says what the program around it does."""
+
+    name: str
+    recipe: str  # as printed
+    moved_out: Callable[[str], str]  # edits it, so that outbox_add runs after the commit or on another connection
+    build: Callable[[Project, str], str]  # makes a program around a recipe, and returns the command that runs it
+
+
+@dataclasses.dataclass(frozen=True)
+class Tool:
+    """The recipe for a migration tool."""
+
+    name: str
+    set_up: Callable[[Project], None]  # makes the project, whose migration 1 installs db/acemq_install.sql
+    migration: Callable[[Project, int, str], dict]  # the files to write for the migration with this number and SQL
+    deploy: str  # commands that migrate, run the definitions and call topology_wait
+    reset: str  # commands that empty the database, which a deploy follows
+    roll_back: str = ""  # commands for the previous commit, if they are not those of a deploy
+    test_database: str = ""  # commands that leave the database shop_test, with the definitions
+    definitions: str = "db/acemq_definitions.sql"  # where the tool reads them
+    at_start: bool = False  # whether an instance may run it when it starts, and so needs deploy_try_begin
+    prints: tuple = ("changes", "warnings", "hints")  # what it shows of a deploy that succeeds
+
+
+def cases(kind):
+    """The ORMS or TOOLS of all stacks."""
+    modules = [importlib.import_module(path.stem) for path in sorted(pathlib.Path(__file__).parent.glob("stack_*.py"))]
+    return [case for module in modules for case in getattr(module, kind, [])]
