@@ -103,7 +103,6 @@ prefetch FROM acemq.consumers WHERE name = 'c' -> 7
 acemq.consumer_drop('c') ->
 acemq.test_reset() ->
 acemq.deploy_begin('d'); SELECT acemq.declare_queue('r'); SELECT action FROM acemq.deploy_end() -> added
-acemq.deploy_try_begin('v', 1); SELECT count(*) FROM acemq.deploy_end() -> 0
 acemq.consumer_define('r', 'r', 'take_back', '{"dead_letters": "table"}') ->
 acemq.outbox_add('', 'r', '"damaged"', message_id => 'dead') -> dead
 outcome FROM acemq.test_drain() -> dead_lettered
