@@ -4,6 +4,7 @@
 -- so it is atomic under any migration tool.
 DO $acemq$
 DECLARE
+    setting_names constant pg_catalog.text[] := '{search_path, check_function_bodies, client_min_messages}';
     caller_settings constant pg_catalog.text[] := ARRAY[
         pg_catalog.current_setting('search_path'), pg_catalog.current_setting('check_function_bodies'),
         pg_catalog.current_setting('client_min_messages')];
@@ -62,8 +63,13 @@ ELSIF EXISTS (SELECT FROM pg_depend
     RAISE duplicate_schema USING MESSAGE = 'schema "acemq" already exists',
         DETAIL = 'It is not empty.', HINT = 'Drop or rename the schema.';
 END IF;
+
+-- A migration tool that resets a database leaves this schema, and then replays the older scripts.
 IF installed_release > string_to_array('@VERSION@', '.')::integer[] THEN
-    RAISE object_not_in_prerequisite_state USING HINT = 'Use the script of that version or a later one.',
-        MESSAGE = format('acemq %s is installed, and this script is of @VERSION@', array_to_string(installed_release, '.'));
+    RAISE WARNING 'acemq % is installed, so this script of @VERSION@ changes nothing',
+        array_to_string(installed_release, '.')
+        USING HINT = 'To go back to an earlier release, restore its dump into an empty database.';
+    PERFORM set_config(name, value, true) FROM unnest(setting_names, caller_settings) AS s (name, value);
+    RETURN;
 END IF;
 

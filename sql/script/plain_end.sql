@@ -82,7 +82,6 @@ LOOP
     EXECUTE command;
 END LOOP;
 
-PERFORM set_config(name, value, true)
-FROM unnest('{search_path, check_function_bodies, client_min_messages}'::text[], caller_settings) AS s (name, value);
+PERFORM set_config(name, value, true) FROM unnest(setting_names, caller_settings) AS s (name, value);
 END
 $acemq$;

@@ -52,8 +52,28 @@ def test_the_script_is_closed_by_default_and_can_be_repeated(bare_cluster):
             obj_description(oid) IS NULL OR probin IS NOT NULL
             OR prosecdef AND 'search_path=pg_catalog, pg_temp' <> ALL (coalesce(proconfig, '{}')))""") == []
         fetch(owner, script())
-        fetch(owner, "CREATE OR REPLACE VIEW acemq.installation AS SELECT text '9.0.0' AS version")
-        assert sqlstate(owner, script()) == "55000"
+
+
+def test_the_script_leaves_a_later_release_alone(plain):
+    """A migration tool that has reset the database replays the scripts of all earlier releases."""
+    catalogs = " UNION ALL ".join(f"SELECT oid, xmin FROM pg_{name}" for name in ("proc", "class", "rewrite"))
+    settings = "SELECT name, setting FROM pg_settings WHERE name !~ '^plpgsql'"
+    owner = plain.connect(user=OWNER)
+    fetch(owner, "CREATE OR REPLACE VIEW acemq.installation AS SELECT text '1.100.0' AS version")
+    owner.commit()
+    before = set(plain.sql(catalogs))
+
+    callers = fetch(owner, f"SET search_path = app, public; SET LOCAL client_min_messages = log; {settings}")
+    assert fetch(owner, script() + settings) == callers
+    owner.commit()
+    (warning,) = [notice for notice in owner.notices if notice.startswith("WARNING")]
+    assert "acemq 1.100.0 is installed" in warning
+
+    file = plain.cluster.secret_file("in.sql", script() + "SELECT 'next in ' || current_schema;")
+    for options in [], ["-1"], ["-vON_ERROR_STOP=1"], ["-1", "-vON_ERROR_STOP=1"]:
+        output = client(plain, "psql", "-XAt", *options, "-f", file)
+        assert "DO\nnext in public" in output and "ERROR" not in output
+    assert set(plain.sql(catalogs)) == before
 
 
 def test_the_script_needs_only_an_empty_schema_of_its_own(bare_cluster):
