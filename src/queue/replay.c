@@ -265,9 +265,27 @@ describe_new_body(WireProperties *properties)
 	properties_remove_header(properties, "x-acemq-claim");
 }
 
+/*
+ * Spring drops a message that it cannot convert if it has x-death.  That header may hold the first route, also where
+ * it explains only the copy's arrival, as behind a dead-letter exchange of the user's.  The route takes its room.
+ */
+static void
+remove_deaths(WireProperties *properties, const Received *message, const char *routing_key)
+{
+	WireTable route = {0};
+	Received arrived = *message;
+
+	if (!arrived.is_rerouted)
+		received_read(&arrived, "", routing_key, properties_write(properties), WIRE_ABSENT);
+	if (arrived.is_rerouted)
+		copy_add_first_route(&route, &arrived);
+	properties_remove_header(properties, HEADER_DEATHS);
+	properties_set_headers(properties, &route);
+}
+
 /* The encoded properties of the copy; without the replay headers if a frame has no room for them. */
 static WireBytes
-copy_properties(const Replay *replay, const Received *message)
+copy_properties(const Replay *replay, const Received *message, const char *routing_key)
 {
 	WireProperties properties = message->properties;
 	WireProperties stamped;
@@ -282,6 +300,8 @@ copy_properties(const Replay *replay, const Received *message)
 	/* A handler is to see how it was routed anew.  So is that of a hop, whose first route has led nowhere. */
 	if (replay->exchange[0] != '\0' || received_text(message, HEADER_UNDELIVERED_BY).data != NULL)
 		copy_remove_routes(&properties);
+	else if (replay->restart && wire_table_find(&message->headers, HEADER_DEATHS) != NULL)
+		remove_deaths(&properties, message, routing_key);
 	else if (message->is_rerouted)
 		copy_add_first_route(&stamps, message);
 	if (replay->restart)
@@ -341,7 +361,7 @@ publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
 	received_read(&message, delivery->exchange, delivery->routing_key, delivery->properties, WIRE_ABSENT);
 	if (copy.routing_key == NULL)
 		copy.routing_key = pnstrdup(message.routing_key.data, message.routing_key.len);
-	copy.properties = copy_properties(replay, &message);
+	copy.properties = copy_properties(replay, &message, copy.routing_key);
 	if (replay->new_body != NULL)
 	{
 		if (copy.properties.data == NULL)

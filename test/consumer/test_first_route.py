@@ -182,3 +182,54 @@ def test_replay_warns_once_if_the_first_key_is_unknown(db):
         session = db.connect(autocommit=True)
         fetch(session, f"SELECT * FROM acemq.replay('q.dlq', {options}, dry_run => true)")
         assert ["does not record its first routing key" in notice for notice in session.notices] == [True] * warnings
+
+
+def first_route(message):
+    return tuple(message.headers.get(f"x-acemq-original-{part}") for part in ("exchange", "routing-key"))
+
+
+@pytest.mark.extension_only("replay and resend")
+@pytest.mark.parametrize("own_exchange", [False, True])
+def test_a_restart_removes_x_death_and_keeps_the_first_route(db, own_exchange):
+    """Spring drops a message that it cannot convert if it has that header."""
+    if own_exchange:
+        db.vhost.declare("q.dlq", "own.dlx")
+        db.vhost.declare("q", "mail", "mail.*", x_dead_letter_exchange="own.dlx")
+    else:
+        declare(db)
+
+    def sent_again(statement, **properties):
+        send(db, "m", **properties)
+        reject(db)
+        await_depth(db, "q.dlq", 1)
+        db.sql(f"SELECT * FROM acemq.{statement}")
+        return db.vhost.get("q", WAIT)
+
+    for statement in "replay('q.dlq')", "resend('q.dlq', 'm', '1')":
+        message = sent_again(statement)
+        assert "x-death" not in message.headers and first_route(message) == FIRST, statement
+    assert "x-death" in sent_again("replay('q.dlq', restart => false)").headers
+
+    # The headers about the replay no longer fit into the frame.  Newer brokers add x-last-death-*.
+    room = 300 if db.vhost.broker.version() < (3, 13) else 390
+    message = sent_again("replay('q.dlq')", headers={"filler": "x" * (131072 - room)})
+    assert "acemq-replayed-at" not in message.headers
+    assert "x-death" not in message.headers and first_route(message) == FIRST
+
+
+def test_a_retry_from_the_table_removes_x_death_and_keeps_the_first_route(db):
+    declare(db)
+    for name in "new", "stored by 0.8.0":
+        send(db, name)
+        reject(db)
+    code = "ASSERT m.headers -> 'acemq-replay-count' IS NOT NULL;"
+    call(db, "consumer_define", "dead", "q.dlq", handler(db, code), '{"dead_letters": "table", "max_attempts": 1}')
+    await_until(lambda: db.value("SELECT count(*) FROM acemq.dead_letters WHERE headers ? 'x-death'") == 2, WAIT)
+    db.sql("""UPDATE acemq.dead_letter SET properties = acemq._amqp_edit_headers(
+                  properties, '{x-acemq-original-exchange, x-acemq-original-routing-key}',
+                  acemq._amqp_header('x-acemq-original-exchange', 'S', 'acemq.dlx')
+                  || acemq._amqp_header('x-acemq-original-routing-key', 'S', 'q.dlq'))
+              WHERE message_id <> 'new'""")
+    db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
+    assert routes(db, 2) == {"new": FIRST, "stored by 0.8.0": FIRST}
+    assert not db.value("SELECT headers ? 'x-death' FROM effects WHERE id = 'new'")

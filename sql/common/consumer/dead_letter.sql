@@ -242,6 +242,11 @@ BEGIN
     IF payload IS NOT NULL THEN
         d := acemq._dead_letter_corrected(caller, d, payload);
     END IF;
+    -- As remove_deaths() in src/queue/replay.c.  A row of 0.8.0 may have its first route only there.
+    IF jsonb_exists(d.headers, 'x-death')
+       AND position(acemq._amqp_header('x-acemq-original-exchange', 'S', 'acemq.dlx') IN d.properties) = 0 THEN
+        d.properties := coalesce(acemq._amqp_edit_headers(d.properties, '{x-death}', ''), d.properties);
+    END IF;
     stamp := convert_to(to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24":"MI":"SS.MS"Z"'), 'UTF8');
     PERFORM acemq._outbox_add_copy(queue, d.message_id, coalesce(
         acemq._amqp_edit_headers(d.properties, '{}', acemq._amqp_header('acemq-replayed-at', 'S', stamp)), d.properties), d.body);
