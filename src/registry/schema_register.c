@@ -210,6 +210,23 @@ is_registered(const SchemaEntry *entry)
 	return schema_find_entry(entry, &row);
 }
 
+/* Some drivers send bytes as the text \x7b22...  As acemq._refuse_hex_definition(). */
+static void
+refuse_hex(const SchemaEntry *entry)
+{
+	const char *format;
+
+	if (VARSIZE_ANY_EXHDR(entry->definition) < 2 || memcmp(VARDATA_ANY(entry->definition), "\\x", 2) != 0)
+		return;
+	format = TextDatumGetCString(DirectFunctionCall3(translate, PointerGetDatum(entry->format),
+	                                                 CStringGetTextDatum("-_ "), CStringGetTextDatum("")));
+	if (pg_strcasecmp(format, "avro") == 0 || pg_strcasecmp(format, "json") == 0 ||
+	    pg_strcasecmp(format, "jsonschema") == 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+		                errmsg("argument \"definition\" is hexadecimal, not JSON"),
+		                errhint("Pass it as a string.  Some drivers send bytes in this form.")));
+}
+
 /*
  * Nobody of us can add a row while we have the counter's, so what we find after
  * we have it is the truth.  Others may: then their row counts, or its id is
@@ -226,6 +243,7 @@ add_row(const SchemaEntry *entry, int32 version, int32 *reverted_version)
 
 		schema_check_round(round, entry);
 		schema_enforce_level(entry, new_version);
+		refuse_hex(entry);
 		*reverted_version = new_version > schema_max_version(entry->subject) ? schema_reverted_version(entry) : 0;
 		if (schema_insert(entry, schema_next_id(last_id), new_version, GetCurrentTimestamp()))
 			break;

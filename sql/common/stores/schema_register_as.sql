@@ -1,5 +1,17 @@
 -- Registering a schema under the version that its file states.
 
+-- As refuse_hex() in src/registry/schema_register.c.
+CREATE OR REPLACE FUNCTION acemq._refuse_hex_definition(format text, definition text) RETURNS void
+    LANGUAGE sql
+AS $$
+    SELECT acemq._refuse('22P02', 'definition', 'is hexadecimal, not JSON',
+                         'Pass it as a string.  Some drivers send bytes in this form.')
+    WHERE starts_with(definition, chr(92) || 'x')
+      AND translate(lower(format COLLATE "C"), '-_ ', '') IN ('avro', 'json', 'jsonschema')
+$$;
+COMMENT ON FUNCTION acemq._refuse_hex_definition IS
+    'internal: refuses an Avro or JSON schema that is the text form of a bytea';
+
 CREATE OR REPLACE FUNCTION acemq._require_json_definition(definition text) RETURNS void
     LANGUAGE plpgsql
 AS $$
@@ -81,7 +93,7 @@ BEGIN
             acemq._require_at_least('version', version, 1), acemq._require_text('format', format, 32),
             acemq._require_text('definition', rtrim(definition, E'\r\n'));
     IF translate(lower(format COLLATE "C"), '-_ ', '') = 'jsonschema' THEN
-        PERFORM acemq._require_json_definition(definition);
+        PERFORM acemq._refuse_hex_definition(format, definition), acemq._require_json_definition(definition);
     END IF;
 
     -- A known version needs no lock, so that call waits for nobody, and works on a standby.

@@ -105,6 +105,8 @@ BEGIN
         ELSIF entry.id IS NULL AND EXISTS (SELECT FROM acemq.schema_compatibility WHERE subject = entry.subject AND level <> 'none') THEN
             RAISE feature_not_supported USING MESSAGE = 'compatibility checks need the acemq extension',
                 HINT = 'Delete the subject''s row in acemq.schema_compatibility.';
+        ELSIF entry.id IS NULL THEN
+            PERFORM acemq._refuse_hex_definition(entry.format, entry.definition);
         END IF;
         SELECT coalesce(entry.id, greatest(counter, (SELECT id FROM acemq.schema_registry ORDER BY id DESC LIMIT 1))::bigint + 1)
         INTO next_id;
