@@ -1,18 +1,17 @@
 """A message keeps its first exchange and routing key on every way into and out of a dead-letter queue."""
 
 import json
-import pathlib
-import re
 
 import pytest
 
 from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_effects, call, consume, handler, publish
+from manual import code_blocks
 
 pytestmark = pytest.mark.both_installs
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/how-to/dead-letters.md"
+PAGE = "how-to/dead-letters.md"
 KEY = "mail.welcome"
 FIRST = ("mail", KEY)
 
@@ -120,7 +119,7 @@ def test_a_shovel_and_headers_that_were_passed_on(db):
 
 
 def test_the_recipe_for_an_applications_dead_letters(db):
-    keep, resend = re.findall(r"^```sql\n(.*?)^```", PAGE.read_text(), re.S | re.M)[:2]
+    keep, resend = code_blocks(PAGE, "sql", marked=False)[:2]
     db.sql(keep)
     call(db, "declare_exchange", "mail")
     call(db, "declare_queue", "audit")

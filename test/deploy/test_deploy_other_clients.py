@@ -1,6 +1,5 @@
 """A deploy that removes the binding of another client's queue says so, and can let go of it instead."""
 
-import pathlib
 import re
 
 import pytest
@@ -8,8 +7,9 @@ import pytest
 from checks import await_until
 from consuming import WAIT, call
 from deploying import STRICT
+from manual import code_blocks
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/deploys.md"
+PAGE = "reference/deploys.md"
 BINDING = "events -> shipping (order.placed)"
 
 
@@ -22,7 +22,7 @@ def details(db, file):
 
 @pytest.mark.both_installs
 def test_the_result_names_the_client_and_the_recipe_keeps_its_binding(db):
-    shared, let_go = re.findall(r"```sql\n(.*?)```", PAGE.read_text().split("## Let go of")[1], re.S)
+    shared, let_go = code_blocks(PAGE, "sql", "Let go of another service's binding")
     dropped = re.sub(r".*undeclare.*\n", "", let_go)
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")

@@ -1,17 +1,15 @@
 """The recipes of the manual for a split and a merge, as they are written there."""
 
-import pathlib
-import re
-
 from checks import await_until
 from consuming import WAIT, await_consumer, call
 from deploying import warnings_of
+from manual import code_blocks
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/how-to/reorganize.md"
+PAGE = "how-to/reorganize.md"
 
 
 def test_a_shared_scope_is_retired_without_repeating_or_skipping_a_message(db):
-    begin, split, pause, retire, share, merge = re.findall(r"```sql\n(.*?)```", PAGE.read_text(), re.S)
+    begin, split, pause, retire, share, merge = code_blocks(PAGE, "sql", marked=False)
     retired = split.replace(""", '{"idempotency_scope": "orders"}'""", "")
     widened = retired.replace("SELECT * FROM", "SELECT acemq.bind('payments', 'shop', 'order.placed'); SELECT * FROM")
 

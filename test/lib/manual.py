@@ -6,20 +6,22 @@ import re
 DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
 
 # One pattern for both, so that a comment in a block is not taken for a heading.
-_HEADING_OR_BLOCK = re.compile(r"^(#+) ([^\n]*)|^ *```(\w*)[^\n]*\n(.*?)^ *```", re.M | re.S)
+_HEADING_OR_BLOCK = re.compile(r"^(#+) ([^\n]*)|^ *```(\w*)([^\n]*)\n(.*?)^ *```", re.M | re.S)
 
 
-def code_blocks(page, language=None, heading=None, containing=""):
+def code_blocks(page, language=None, heading=None, containing="", marked=True):
     """The texts of a page's blocks, in order.  `page` is absolute, or relative to docs/.
 
     `language` can list alternatives, as in "js|yaml".  A heading includes the sections below it.
+    marked=False leaves out the blocks with a marker after their language, such as "sql wait".
     """
     found, around = [], {}
-    for level, title, its_language, text in _HEADING_OR_BLOCK.findall((DOCS / page).read_text(encoding="utf-8")):
+    parts = _HEADING_OR_BLOCK.findall((DOCS / page).read_text(encoding="utf-8"))
+    for level, title, its_language, marker, text in parts:
         if level:
             around = {outer: around[outer] for outer in around if len(outer) < len(level)} | {level: title}
         elif language is None or its_language in language.split("|"):
-            if heading in (None, *around.values()) and containing in text:
+            if heading in (None, *around.values()) and containing in text and (marked or not marker):
                 found.append(text)
     assert found, f"{page} has no block with {language=}, {heading=}, {containing=}"
     return found

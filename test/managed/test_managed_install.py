@@ -2,8 +2,6 @@
 
 import json
 import logging
-import pathlib
-import re
 
 import pika
 import psycopg2
@@ -13,11 +11,11 @@ import pytest
 from checks import await_until
 from cluster import fetch
 from managed import OPERATOR, OWNER, plain_database, script
+from manual import code_blocks
 
-PAGES = "".join((pathlib.Path(__file__).parents[2] / page).read_text() for page in (
-    "docs/reference/plain-install.md", "docs/how-to/application-consumer.md", "docs/how-to/move-to-extension.md",
-    "docs/how-to/own-relay.md"))
-SETTINGS, CONSUMER, MOVE, INDEXES = re.findall(r"^```(?:sql|python).*?\n(.*?)^```", PAGES, re.S | re.M)
+PAGES = ("reference/plain-install.md", "how-to/application-consumer.md", "how-to/move-to-extension.md",
+         "how-to/own-relay.md")
+SETTINGS, CONSUMER, MOVE, INDEXES = [block for page in PAGES for block in code_blocks(page, "sql|python")]
 
 
 def client(database, program, *arguments, user=OWNER):

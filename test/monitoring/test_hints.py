@@ -9,6 +9,7 @@ from checks import await_until
 from consuming import WAIT, await_consumer, call, publish_numbers
 from dead_rows import await_rows, consume_to_table
 from doctor import HINT_WORDS, await_clean_doctor, await_finding, findings, hint, statements, words_of
+from manual import code_blocks
 from watchers import TOP
 
 
@@ -49,8 +50,7 @@ def test_the_fault_that_has_stalled_most_runs_is_named(db):
 
 @pytest.mark.long_only
 def test_an_applications_dead_letters_are_reported_again_after_the_recipe(db):
-    page = pathlib.Path(TOP, "docs/how-to/dead-letters.md").read_text()
-    keep, *rest = re.findall(r"^```sql\n(.*?)^```", page, re.S | re.M)
+    keep, *rest = code_blocks("how-to/dead-letters.md", "sql", marked=False)
     db.sql(keep)
     call(db, "topology_wait", "60 s")
     publish_numbers(db, [0], "thumbnails.dlq")

@@ -1,12 +1,12 @@
 """A saga's request that its responder or the broker has dead-lettered."""
 
 import json
-import re
 from pathlib import Path
 
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, publish
 from dead_rows import await_rows, consume_to_table, rows
+from manual import code_block
 
 ROOT = Path(__file__).parents[2]
 
@@ -39,8 +39,7 @@ def test_the_manual_replays_everything_but_a_request_that_has_timed_out(db):
     await_until(lambda: db.value("SELECT state FROM acemq.sagas") == "compensated", WAIT)
     await_until(lambda: db.vhost.count("charge.dlq") == 3, WAIT)
 
-    page = (ROOT / "docs/reference/sagas.md").read_text(encoding="utf-8")
-    db.sql(re.search(r"### Dead-lettered requests.*?```sql not-run(.*?)```", page, re.S)[1])
+    db.sql(code_block("reference/sagas.md", "sql", "Dead-lettered requests"))
     assert db.sql("SELECT id FROM acemq.peek('charge', 9)") == [("event",), ("request",)]
     assert db.vhost.count("charge.dlq") == 0
 

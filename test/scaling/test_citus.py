@@ -52,7 +52,8 @@ def db(request):
         db.sql("CREATE EXTENSION acemq")
         for heading in ("Citus", "Send from the node that has the row", "Handle a message once"):
             said = db.cluster.run("psql", "-h", db.cluster.sockets, "-p", str(db.cluster.port), "-U", "postgres",
-                                  "-v", "ON_ERROR_STOP=1", "-f", db.cluster.secret_file("recipe.sql", recipe(heading)))
+                                  "-v", "ON_ERROR_STOP=1", "-f",
+                                  db.cluster.secret_file("recipe.sql", recipe(heading, "how-to/citus.md")))
             assert "ERROR" not in said
         yield db
 

@@ -5,8 +5,6 @@ A virtual host that is deleted and made again stands for the new broker.
 
 import contextlib
 import os
-import pathlib
-import re
 import signal
 
 import pytest
@@ -16,8 +14,9 @@ from checks import await_until
 from doctor import await_clean_doctor, await_finding, findings
 from either_relay import SWEEP, WAIT
 from managed import Relay, plain_database, served_database
+from manual import code_block
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/how-to/operating.md"
+PAGE = "how-to/operating.md"
 CHECK = "replaced broker"
 LOGGED = "the broker has none of the exchanges and queues"
 EVENTS = """SELECT acemq.outbox_add('events', 'placed', to_jsonb(n), headers => '{"x-tenant": 7}')
@@ -174,7 +173,7 @@ def test_a_copy_of_the_database_may_use_an_empty_broker(site):
 def test_the_runbook_loses_nothing(db, relay_settings):
     """Both services send, and the second is resumed only when the first has sent everything."""
     vhost, name = db.vhost, db.name + "_shipping"
-    (query,) = re.findall(r"```sql\n(SELECT jsonb_build_object.*?)```", PAGE.read_text(), re.S)
+    query = code_block(PAGE, "sql", containing="SELECT jsonb_build_object")
     with (served_database(db.cluster, name, vhost) if db.is_plain
           else db.cluster.database(name, relay_settings(vhost))) as shipping:
         db.sql(service("billing"))
