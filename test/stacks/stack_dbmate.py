@@ -8,8 +8,7 @@ INSTALL, DEPLOY, TEST_DATABASE = code_blocks(GENERAL_PAGE, "sh", "dbmate")
 
 
 def set_up(project):
-    project.use(pins.install("npm", [], "npm install --prefix . --ignore-scripts dbmate@2 knex@3 pg@8", {},
-                             "node_modules/.bin"))
+    project.use(pins.npm())
     project.run("mkdir db/migrations\n" + INSTALL)
 
 

@@ -215,6 +215,6 @@ MIGRATE = Tool("Django", set_up_django, django_migration, code_block(PAGE, "sh",
 
 ORMS = [django("Django"), django("Django-psycopg2", driver="psycopg2"), django("Django-router", settings="routed"),
         sqlalchemy("psycopg"), sqlalchemy("asyncpg")]
-TOOLS = [MIGRATE,
+TOOLS = [dataclasses.replace(MIGRATE, at_start=True),
          dataclasses.replace(MIGRATE, name="Django-psycopg2", set_up=lambda p: set_up_django(p, "psycopg2")),
          alembic("psycopg"), alembic("asyncpg")]

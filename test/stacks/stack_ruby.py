@@ -78,4 +78,4 @@ def migration(project, number, sql):
 
 ORMS = [Orm("ActiveRecord", code_block(PAGE, containing="class Sale"), on_another_connection, build)]
 TOOLS = [Tool("Rails", set_up, migration, code_block(PAGE, "sh", "Deploy and roll back"), RESET,
-              test_database=code_block(PAGE, "sh", "Test"))]
+              test_database=code_block(PAGE, "sh", "Test"), at_start=True)]
