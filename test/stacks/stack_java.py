@@ -1,18 +1,122 @@
 """The projects around the recipes of docs/stacks/java.md."""
 
-import pins
-from manual import code_block
-from stacks import PASSWORD, RESET, Tool
+import shlex
+
+import jvm
+from manual import code_block, edited, printed_files
+from stacks import RESET, Orm, Tool
 
 PAGE = "stacks/java.md"
+RESOURCES = "src/main/resources"
+CALLBACK = f"{RESOURCES}/db/migration/afterMigrate.sql"
+JPA_RECIPE = code_block(PAGE, "java", "Spring Data JPA")
+
+SPRING_LOGIN = ("SPRING_DATASOURCE_URL=$JDBC_URL SPRING_DATASOURCE_USERNAME=$PGUSER"
+                " SPRING_DATASOURCE_PASSWORD=$PGPASSWORD")
+LIQUIBASE_LOGIN = ("LIQUIBASE_COMMAND_URL=$JDBC_URL LIQUIBASE_COMMAND_USERNAME=$PGUSER"
+                   " LIQUIBASE_COMMAND_PASSWORD=$PGPASSWORD")
+
+# The printed classes follow this text.
+SHOP = """
+    package shop;
+
+    import static org.junit.jupiter.api.Assertions.*;
+
+    import jakarta.persistence.*;
+    import java.time.Instant;
+    import java.util.Map;
+    import org.junit.jupiter.api.Test;
+    import org.springframework.beans.factory.annotation.Autowired;
+    import org.springframework.boot.SpringApplication;
+    import org.springframework.boot.autoconfigure.SpringBootApplication;
+    import org.springframework.boot.test.context.SpringBootTest;
+    import org.springframework.data.jpa.repository.*;
+    import org.springframework.data.repository.Repository;
+    import org.springframework.jdbc.core.simple.JdbcClient;
+    import org.springframework.stereotype.Service;
+    import org.springframework.transaction.IllegalTransactionStateException;
+    import org.springframework.transaction.annotation.*;
+    import tools.jackson.databind.json.JsonMapper;
+
+    @SpringBootApplication
+    class Shop {
+        public static void main(String[] args) {
+            try (var context = SpringApplication.run(Shop.class, "--spring.jpa.hibernate.ddl-auto=validate")) {
+                for (int total = 10; total <= 40; total += 10) {
+                    try {
+                        context.getBean(Checkout.class).place(total, Instant.parse("2040-01-15T12:00:00Z"));
+                    } catch (Exception error) {
+                        System.out.println("failed " + total + ": " + error);
+                    }
+                }
+                assertThrows(IllegalTransactionStateException.class,
+                             () -> context.getBean(Outbox.class).schedule(Instant.now(), "reminders", "{}"));
+            }
+        }
+    }
+"""
+
+# An instance that exits once it is up.  Without Hibernate it starts in half the time.
+INSTANCE = """
+    package shop;
+
+    import java.util.List;
+    import org.flywaydb.core.Flyway;
+    import org.springframework.boot.SpringApplication;
+    import org.springframework.boot.autoconfigure.SpringBootApplication;
+
+    @SpringBootApplication
+    class Instance {
+        public static void main(String[] args) {
+            try (var context = SpringApplication.run(Instance.class, args)) {
+                if (List.of(args).contains("clean")) {
+                    context.getBean(Flyway.class).clean();
+                }
+            }
+        }
+    }
+"""
+
+
+def spring(profile, source):
+    """The command that runs a class of this source."""
+    return f"{SPRING_LOGIN} {shlex.join(jvm.java(profile, jvm.compiled(profile, source), RESOURCES))}"
+
+
+def add_command(project, name, command):
+    project.write({f"bin/{name}": f"#!/bin/bash\nset -o pipefail\n{command}\n"})
+    project.environment["PATH"] = f"{project.directory}/bin:{project.environment['PATH']}"
+
+
+def build_jpa(project, recipe):
+    """The sale of 40 ends in a checked exception, after which Spring would commit by default."""
+    recipe = edited(recipe, "Instant due) {", "Instant due) throws Exception {")
+    recipe = edited(recipe, '"reminders", json);', '"reminders", json); if (total == 40) throw new Exception();')
+    return spring("jpa", SHOP + recipe) + " shop.Shop"
+
+
+def in_another_transaction(recipe):
+    return edited(recipe, "String add(", "@Transactional(propagation = Propagation.REQUIRES_NEW) String add(")
+
+
+def set_up_flyway(project):
+    project.run(code_block(PAGE, "sh", "Install") + code_block(PAGE, "sh", "Reset"))
+    project.write(printed_files(PAGE, CALLBACK))
+    add_command(project, "instance", spring("flyway", INSTANCE) + ' shop.Instance "$@"')
+    with_test = SHOP + JPA_RECIPE + code_block(PAGE, "java", "Test")
+    add_command(project, "junit", spring("jpa,flyway", with_test) + ' org.junit.platform.console.ConsoleLauncher "$@"')
+
+
+def flyway_migration(project, number, sql):
+    return {f"{RESOURCES}/db/migration/V{number}__step.sql": sql}
 
 
 def set_up_liquibase(project):
-    project.use(pins.install("npm", [], "npm install --prefix . --ignore-scripts liquibase@4.28.1", {},
-                             "node_modules/liquibase/dist/liquibase"))
-    project.write({"changelog.yaml": code_block(PAGE, "yaml") + "  - includeAll: {path: changes}\n"})
-    project.environment.update(LIQUIBASE_COMMAND_URL=project.environment["JDBC_URL"],
-                               LIQUIBASE_COMMAND_USERNAME="shop", LIQUIBASE_COMMAND_PASSWORD=PASSWORD)
+    project.write({"changelog.yaml": code_block(PAGE, "yaml") + "  - includeAll: {path: changes}\n",
+                   "db/acemq_definitions.sql": code_block(PAGE, "sql", "Flyway")})
+    add_command(project, "liquibase", f"{LIQUIBASE_LOGIN} {shlex.join(jvm.java('liquibase'))}"
+                ' liquibase.integration.commandline.LiquibaseCommandLine --analytics-enabled=false "$@" 2>&1'
+                " | sed '/^WARNING: License service not loaded/d'")  # The commercial edition's jar has that.
 
 
 def liquibase_migration(project, number, sql):
@@ -26,4 +130,15 @@ def liquibase_migration(project, number, sql):
     """}
 
 
-TOOLS = [Tool("Liquibase", set_up_liquibase, liquibase_migration, code_block(PAGE, "sh"), RESET, prints=())]
+ORMS = [Orm("JPA", JPA_RECIPE, in_another_transaction, build_jpa)]
+
+TOOLS = [
+    Tool("Flyway", set_up_flyway, flyway_migration,
+         deploy="instance\n" + code_block(PAGE, "sh", "Flyway"),
+         reset="instance clean --spring.flyway.clean-disabled=false",
+         test_database="createdb shop_test\n"
+                       "TEST_JDBC_URL=${JDBC_URL}_test junit execute --fail-if-no-tests -c shop.CheckoutTest",
+         definitions=CALLBACK, at_start=True, prints=("changes", "warnings")),
+    Tool("Liquibase", set_up_liquibase, liquibase_migration, code_block(PAGE, "sh", "Liquibase"), RESET,
+         at_start=True, prints=("changes", "warnings")),
+]
