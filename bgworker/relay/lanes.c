@@ -120,6 +120,8 @@ lane_forget_if_unused(Lane *lane)
 		return;
 	lane_unmark_ready(lane);
 	pfree(lane->name);
+	if (lane->timers.ids)
+		pfree(lane->timers.ids);
 	if (lane->exchange)
 		pfree(lane->exchange);
 	hash_search(table.lanes, &lane->key, HASH_REMOVE, NULL);
@@ -229,6 +231,28 @@ lane_leave_requeued(Lane *lane, int64 id, TimestampTz since)
 {
 	lane_leave_from(lane, id, since);
 	lane->requeued = true;
+}
+
+bool
+lane_lists_timer(const Lane *lane, int64 id)
+{
+	for (int i = 0; i < lane->timers.count; i++)
+		if (lane->timers.ids[i] == id)
+			return true;
+	return false;
+}
+
+void
+lane_leave_timer(Lane *lane, const OutboxRow *timer, int64 id)
+{
+	LaneTimers *timers = &lane->timers;
+	Size size = sizeof(int64) * (timers->count + 1);
+
+	lane_leave_from(lane, id, row_since(timer));
+	if (lane_lists_timer(lane, timer->id))
+		return;
+	timers->ids = timers->ids ? repalloc(timers->ids, size) : MemoryContextAlloc(table.context, size);
+	timers->ids[timers->count++] = timer->id;
 }
 
 void

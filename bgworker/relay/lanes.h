@@ -89,6 +89,7 @@ struct Lane
 	int64 left_from;
 	TimestampTz left_since; /* none of them could have gone out before */
 	bool requeued;          /* some of them have become due and were given new ids */
+	LaneTimers timers;      /* are read with them, whatever their ids */
 	bool in_left_list;
 	/* Its next row wants a probe channel and many others do too: it is not in lanes_left() meanwhile. */
 	bool probe_backlog;
@@ -133,6 +134,9 @@ extern Lane *lanes_next_left(void);
 extern void lane_leave_from(Lane *lane, int64 id, TimestampTz since);
 /* The same for a row that is about to get a new id, which will not be below `id`. */
 extern void lane_leave_requeued(Lane *lane, int64 id, TimestampTz since);
+/* The same for a timer that keeps its id.  The lane's other rows are then left from `id` on. */
+extern void lane_leave_timer(Lane *lane, const OutboxRow *timer, int64 id);
+extern bool lane_lists_timer(const Lane *lane, int64 id);
 /* They have been read up to (excluding) `next`, 0: all.  The rest could not have gone out before `since`. */
 extern void lane_left_read(Lane *lane, int64 next, TimestampTz since);
 /* The first of them waits for so much memory, or for a lock until then; 0: it does not. */

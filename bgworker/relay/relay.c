@@ -12,6 +12,7 @@
  *		relay_progress.c whether the oldest due message is stuck
  *		relay_fetch.c    table  -> memory
  *		relay_keys.c     ordering keys without a lane
+ *		relay_unread.c   lanes with rows ahead of the forward scan
  *		relay_due.c      rows with a due time
  *		relay_memory.c   the rows in memory
  *		relay_trust.c    which rows need a probe channel

@@ -37,6 +37,7 @@ static struct
 	bool wanted;
 	int64 first_unread;
 	int64 next_id;                 /* of the forward scan */
+	int64 surveyed;                /* the ids below it have been seen by relay_unread.c */
 	bool caught_up;                /* the forward scan has seen everything there was */
 	AcemqRange ranges[MAX_RANGES]; /* late committers, rows given back; merged when full */
 	int nranges;
@@ -203,9 +204,9 @@ static void
 read_again(const TransactionRows *rows)
 {
 	for (int i = 0; i < rows->nranges; i++)
-		if (rows->ranges[i].lo < (uint64) cursor.next_id)
+		if (rows->ranges[i].lo < (uint64) cursor_first_unseen())
 			ranges_add(cursor.ranges, &cursor.nranges, MAX_RANGES, rows->ranges[i].lo,
-			           Min(rows->ranges[i].hi, (uint64) cursor.next_id - 1));
+			           Min(rows->ranges[i].hi, (uint64) cursor_first_unseen() - 1));
 }
 
 /*
@@ -236,7 +237,7 @@ cursor_end_fetch(void)
 
 	if ((pg_atomic_read_u32(&slot->fetch.fetch_epoch) & 1) == 0)
 		return;
-	pg_atomic_write_u64(&slot->commits.scan_cursor, (uint64) (cursor.next_id - 1));
+	pg_atomic_write_u64(&slot->commits.scan_cursor, (uint64) (cursor_first_unseen() - 1));
 	pg_memory_barrier();
 	pg_atomic_fetch_add_u32(&slot->fetch.fetch_epoch, 1);
 	ConditionVariableBroadcast(&slot->fetch.fetch_done);
@@ -275,6 +276,18 @@ cursor_set_first_unread(int64 id)
 	cursor.first_unread = id;
 }
 
+int64
+cursor_first_unseen(void)
+{
+	return Max(cursor.next_id, cursor.surveyed);
+}
+
+void
+cursor_surveyed(int64 next_id)
+{
+	cursor.surveyed = next_id;
+}
+
 /* ---- ids behind the forward scan ---- */
 
 void
@@ -286,7 +299,7 @@ cursor_read_again(int64 id)
 		return;
 	}
 	cursor.next_id = Min(cursor.next_id, id);
-	cursor.first_unread = 0;
+	cursor.first_unread = cursor.surveyed = 0;
 	cursor.caught_up = false;
 	pg_atomic_write_u64(&relay.slot->commits.scan_cursor, (uint64) (cursor.next_id - 1));
 }
@@ -336,6 +349,8 @@ cursor_range_read(int64 next)
 {
 	AcemqRange *range = lowest_range();
 
+	if (range->hi >= (uint64) cursor.next_id)
+		cursor.surveyed = Min(cursor.surveyed, next);
 	range->lo = next;
 	if (range->lo > range->hi || next >= cursor.next_id)
 		*range = cursor.ranges[--cursor.nranges];

@@ -38,6 +38,9 @@ extern void cursor_advance(int64 next_id, bool caught_up);
 /* No row that could go out lies between the forward scan and this id. */
 extern int64 cursor_first_unread(void);
 extern void cursor_set_first_unread(int64 id);
+/* The first id that neither the forward scan nor relay_unread.c has seen.  A late commit lowers it. */
+extern int64 cursor_first_unseen(void);
+extern void cursor_surveyed(int64 next_id);
 
 /* Read a row again: soon, or with the next poll because somebody has it locked. */
 extern void cursor_read_again(int64 id);

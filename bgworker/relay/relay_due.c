@@ -3,11 +3,11 @@
  *		Rows with a due time: when they are read, and where their place is
  *		among rows without one.
  *
- * A row is ordered as if it had been added when it became due.  While all that
- * is older has been read, that is simple: it is due, so it is taken in.  Where its
- * lane is busy it is given the next id, at that moment.  The same happens to what
- * becomes due while nothing can be sent (behind_since).  What becomes due while a
- * backlog is being read does not wait for it, unless its ordering key has older rows there.
+ * A timer is ordered as if it had been added when it became due.  If nothing of
+ * its lane waits in the table, it is simply taken in.  Otherwise the lane lists
+ * it, and later merges it with its other rows by time.  If that list is full, the
+ * timer is given the next id, and is an ordinary row from then on.  The same
+ * happens to what becomes due while nothing can be sent (behind_since).
  */
 #include "relay_due.h"
 
@@ -27,8 +27,6 @@
 
 /* Connecting takes less, and then no row needs a new id. */
 #define PLACE_AFTER_US INT64CONST(100000)
-/* Due for less than that, a row belongs behind nearly all that has been added. */
-#define JUST_DUE_US INT64CONST(1000000)
 /* Each commit of new places is flushed, and nothing is sent meanwhile. */
 #define PLACE_PAUSE_US INT64CONST(20000)
 
@@ -38,7 +36,6 @@ static struct
 	TimestampTz next;        /* 0: none known */
 	int64 after_id;          /* of the rows that are due at that very moment, those behind this id are next */
 	bool known;              /* `next` has been looked up since the connection was made */
-	bool again;              /* from the first one on, when the scan is through */
 	TimestampTz waits_since; /* for a lane that has its share; 0: the scan does not */
 	int64 kept;              /* so many rows has it taken in since then */
 
@@ -128,35 +125,12 @@ due_from(TimestampTz not_before)
 	due.after_id = 0;
 }
 
-/*
- * Where rows that are due are being read from the first one on already, this is
- * done once more afterwards: to begin again each time would never come to those
- * that are due now.
- */
-void
-due_note_first(void)
-{
-	TimestampTz first;
-
-	due.again = due.next != 0 && due.next <= due.read.not_before;
-	if (due.again)
-		return;
-	first = store_next_due(DT_NOBEGIN);
-	if (first != 0 && (due.next == 0 || first < due.next))
-		due_from(first);
-}
-
-/* The same for a stretch of ids of which rows with a due time have been passed over. */
 void
 due_note_among(int64 from, int64 upto)
 {
 	TimestampTz first = store_first_due(from, upto);
 
-	if (first == 0)
-		return;
-	if (due.next != 0 && due.next <= due.read.not_before)
-		due.again = true;
-	else
+	if (first != 0)
 		due_from(first);
 }
 
@@ -182,25 +156,17 @@ due_look_ahead(void)
 	/* Behind what is being read there may be some that are due before: they do not wait for that. */
 	if (due.known && (due.behind_since != 0 || (cursor_caught_up() && cursor_ranges() == 0)))
 		return;
-	first = store_next_due(due.read.not_before);
+	/* After an outage, those that were committed late must be known before any that have new ids. */
+	first = store_next_due(due.known ? due.read.not_before : DT_NOBEGIN);
 	if (first != 0)
 		due_from(first);
 	due.known = true;
 }
 
-const DuePlace *
+TimestampTz
 due_read_upto(void)
 {
-	return &due.read;
-}
-
-/* The scan by due times has dealt with it. */
-bool
-due_was_read(const OutboxRow *row)
-{
-	DuePlace place = {row->not_before, row->id};
-
-	return !due_place_before(due.read, place);
+	return due.read.not_before;
 }
 
 /* Not for long, or as long as the lane sends fast. */
@@ -264,8 +230,6 @@ due_scan(int limit, StoreReader reader, void *arg)
 		due.read = (DuePlace){upto, PG_INT64_MAX};
 		due.next = store_next_due(upto);
 		due.after_id = 0;
-		if (due.again)
-			due_note_first();
 	}
 	else if (scan.done.not_before != 0)
 	{
@@ -274,27 +238,6 @@ due_scan(int limit, StoreReader reader, void *arg)
 		due.next = scan.done.not_before;
 		due.after_id = scan.done.id;
 	}
-}
-
-/*
- * The forward scan may be far behind, and rows of the same key may be ahead of it:
- * the lane does not know of them.  What one turn reads is put in order in memory.
- */
-bool
-due_is_behind(const Lane *lane, const OutboxRow *row)
-{
-	TimestampTz newest;
-
-	/* Who has leased it knows it by its id. */
-	if (lane->kind != LANE_ORDERING_KEY || lane->left_from != 0 || row->leased_until > relay.now)
-		return false;
-	if (store_any_id(cursor_next_id() + RELAY_ROWS_PER_SCAN_MIN) == 0)
-		return false;
-	newest = store_since_of_key(lane->name, cursor_next_id(), true);
-	if (newest == 0 || newest <= row->not_before)
-		return newest != 0;
-	return relay.now - row->not_before < JUST_DUE_US &&
-	       store_since_of_key(lane->name, cursor_next_id(), false) <= row->not_before;
 }
 
 void
@@ -331,28 +274,23 @@ due_falls_behind(bool of_all)
 	place_again();
 }
 
-/*
- * What becomes due from now on does not wait for the backlog that is there: most
- * likely it has nothing to do with it.  For ordering keys see due_is_behind().
- */
 bool
+due_is_catching_up(void)
+{
+	return due.behind_since != 0;
+}
+
+void
 due_catches_up(void)
 {
-	bool was_behind = due.behind_since != 0;
-
 	if (!due.places_missing)
 		due.behind_since = 0;
-	return was_behind;
 }
 
 void
 due_look_for_places(void)
 {
-	/* Not from the first one on each time: many that keep their ids would hide what is behind them for ever. */
-	if (due.places_missing)
-		due.place_at = 0;
-	else
-		place_again();
+	due.place_at = 0;
 }
 
 TimestampTz
@@ -387,8 +325,18 @@ void
 due_place(void)
 {
 	StoreScan scan = {0};
+	TimestampTz unread = store_next_due(due.read.not_before);
 
 	know_behind();
+	/* With new ids, timers would pass the earlier ones that are still to be read. */
+	if (!due.places_missing && (due_rows_left() || (unread != 0 && unread <= due.behind_since)))
+	{
+		due.place_at = PG_INT64_MAX;
+		return;
+	}
+	/* Each round begins with the first, since a timer may have been committed after its time. */
+	if (!due.places_missing)
+		place_again();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	fence_read(); /* the snapshot may show a restore that has just committed */
 	if (fence_may_run())

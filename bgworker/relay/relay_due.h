@@ -29,21 +29,16 @@ extern TimestampTz due_next(void);
 extern bool due_rows_left(void);
 /* A row with this due time has to be read (again). */
 extern void due_from(TimestampTz not_before);
-/* Some that were due long ago may not have been read. */
-extern void due_note_first(void);
-/* The same of the rows with these ids. */
+/* The same for the timers among these ids. */
 extern void due_note_among(int64 from, int64 upto);
 extern void due_look_ahead(void);
 extern void due_scan(int limit, StoreReader reader, void *arg);
-/* Up to here the scan has dealt with all rows. */
-extern const DuePlace *due_read_upto(void);
-extern bool due_was_read(const OutboxRow *row);
+/* The last due time that the scan has come to. */
+extern TimestampTz due_read_upto(void);
 
 /* The scan meets a lane that has its share: shall it wait?  Has it met one? */
 extern bool due_wait_for_lane(void);
 extern bool due_is_waiting(void);
-/* Rows of its ordering key that are older wait to be read. */
-extern bool due_is_behind(const Lane *lane, const OutboxRow *row);
 /* The row is to get the next id; due_write_requeued() does that after the scan. */
 extern void due_requeue(int64 id);
 extern void due_write_requeued(void);
@@ -52,8 +47,9 @@ extern void due_write_requeued(void);
 
 /* From now on rows are added, and become due, that are not read at once; or `of_all` that are in the table there are some. */
 extern void due_falls_behind(bool of_all);
-/* Rows are read again.  False if they had been all the time. */
-extern bool due_catches_up(void);
+/* Whether that is still so; and: rows are read again. */
+extern bool due_is_catching_up(void);
+extern void due_catches_up(void);
 /* Inside db_run(): what has become due meanwhile gets the place of a row that is added now. */
 extern void due_place(void);
 /* When that is to be done, 0: never; and whether that is now. */

@@ -3,11 +3,11 @@
  *		Table -> memory: the scans, and which of the rows they find are taken in.
  *
  * Six sources, in this order: ranges (late committers, rows given back), lanes of
- * which rows were left in the table, rows that have become due, the forward scan,
+ * which rows were left in the table, the forward scan, rows that have become due,
  * ordering keys that have no lane, and a sweep over all ids now and then.
  *
  * Whatever is refused must be found by a later scan: because the scan stops
- * before it, because its lane is read again from it on (lane_leave_from), by its
+ * before it, because its lane is read again from it on (memory_leave_row), by its
  * due time, or by the list of locked rows.
  */
 #include "relay_fetch.h"
@@ -23,6 +23,7 @@
 #include "relay_keys.h"
 #include "relay_memory.h"
 #include "relay_trust.h"
+#include "relay_unread.h"
 #include "topology/applier.h"
 
 /* Lanes read per turn. */
@@ -48,7 +49,7 @@ typedef struct FetchState
 	int offered;
 	int kept;
 	TimestampTz lane_since; /* SOURCE_LANE: of the last row dealt with */
-	bool saw_dated;         /* by a scan of ids: rows that are left to the scan by due times */
+	bool lane_goes_on;      /* SOURCE_LANE: this step does not reach the forward scan */
 } FetchState;
 
 static struct
@@ -140,43 +141,43 @@ fetch_make_room(void)
 /* ---- one row that a scan has found ---- */
 
 /*
- * Rows with a due time leave in the order of these, also when many of them have
- * become due by the time we see them first: after a start, or a pause.  So only
- * the scan in this order takes them in; those that it has dealt with and that
- * came back to the table since come with their lane.
+ * The scan by due times needs to know the unread rows.  It does not wait for that
+ * where a timer may have been the first of its lane before: the rest would pass it.
  */
 static bool
-waits_for_due_scan(const FetchState *state, const OutboxRow *row)
+waits_for_survey(const OutboxRow *row)
 {
-	if (row->not_before == 0 || state->source == SOURCE_DUE)
-		return false;
-	return state->source != SOURCE_LANE || !due_was_read(row);
-}
-
-/* One that the scan by due times meets for the first time. */
-static bool
-becomes_due(const FetchState *state, const Lane *lane, const OutboxRow *row)
-{
-	bool will_be_read = lane->left_from != 0 && lane->left_from <= row->id;
-
-	return state->source == SOURCE_DUE && !memory_keeps_its_id(row) && (!due_was_read(row) || !will_be_read);
+	return !unread_is_surveyed() && !due_is_catching_up() && !memory_keeps_its_id(row);
 }
 
 /*
- * It stays in the table and is read again with its lane.  Lanes are read in the
- * order of ids: a row that has become due is given the next one, as if it had
- * been added now, at the end of this turn.
+ * A lane lists as many timers as it can have had in memory.  Once it has given one
+ * a new id, the next ones follow.
  */
+static bool
+gets_new_id(const Lane *lane, const OutboxRow *row)
+{
+	int most = 2 * Max(RELAY_STRICT_ROWS, lane->kind == LANE_ORDERING_KEY ? 0 : acemq_max_in_flight);
+
+	return (lane->requeued || lane->timers.count >= most) && !memory_keeps_its_id(row) &&
+	       !lane_lists_timer(lane, row->id);
+}
+
+/* It stays in the table and is read again with its lane.  A new id is written at the end of this turn. */
 static void
 leave_row(FetchState *state, Lane *lane, const OutboxRow *row)
 {
-	if (becomes_due(state, lane, row))
+	if (state->source == SOURCE_DUE && gets_new_id(lane, row))
 	{
 		due_requeue(row->id);
 		lane_leave_requeued(lane, cursor_next_id(), row_since(row));
 	}
 	else
-		lane_leave_from(lane, row->id, row_since(row));
+		memory_leave_row(lane, row);
+	/* The forward scan may have taken in later rows. */
+	if (state->source == SOURCE_DUE && !lane->requeued && lane->nwaiting > 0 &&
+	    row_goes_before(row, dlist_tail_element(OutboxRow, node, &lane->waiting)))
+		memory_give_back(lane);
 	if (state->source == SOURCE_FORWARD && lane->kind != LANE_ORDERING_KEY)
 		lanes_set_backlog(lane);
 }
@@ -196,7 +197,7 @@ pass_over_locked(FetchState *state, Lane *lane, const OutboxRow *row)
 		lane_forget_if_unused(lane);
 		return true;
 	}
-	lane_leave_from(lane, row->id, row_since(row));
+	memory_leave_row(lane, row);
 	/* A lane that is held is read anew when that is over; where the reading of this lane stops here, it would again. */
 	if (!lane->held && (state->source == SOURCE_LANE || row->id == lane->left_from))
 		lane_wait_for_lock(lane, cursor_poll_at());
@@ -215,7 +216,7 @@ stays_in_table(FetchState *state, Lane *lane, const OutboxRow *row)
 	{
 		if (!lane->held || row->id < lane->held_row)
 			lane_hold(lane, row, until);
-		lane_leave_from(lane, row->id, row_since(row));
+		memory_leave_row(lane, row);
 		lane_suspect(lane);
 		return true;
 	}
@@ -309,14 +310,18 @@ deal_with(FetchState *state, const OutboxRow *row)
 	Lane *lane;
 	bool dealt_with;
 
-	if (memory_has(row->id))
+	if (memory_has(row->id) || (state->source == SOURCE_DUE && !row_is_timer(row)))
 		return true;
-	if (waits_for_due_scan(state, row))
+	/* Timers leave in the order of their times, so only the scan in that order adds them to a lane. */
+	if (row_is_timer(row) && state->source != SOURCE_DUE && state->source != SOURCE_LANE)
 	{
-		state->saw_dated = true;
 		due_from(row->not_before);
 		return true;
 	}
+	if (state->source == SOURCE_DUE && waits_for_survey(row))
+		return false;
+	if (row->ends_scan && (state->lane_goes_on || unread_may_precede(row)))
+		return false;
 
 	lane = lane_of_row(row);
 	if (state->source != SOURCE_LANE && keys_row_stays(lane, row, state->source == SOURCE_KEYS))
@@ -326,15 +331,19 @@ deal_with(FetchState *state, const OutboxRow *row)
 	}
 	if (row->locked)
 		return pass_over_locked(state, lane, row);
-	if (row->id == lane->left_from)
+	if (row->id == lane->left_from || state->source == SOURCE_DUE)
 		lane_wait_for_lock(lane, 0);
-	if (becomes_due(state, lane, row) && due_is_behind(lane, row))
-	{
-		leave_row(state, lane, row);
-		return true;
-	}
 	if (stays_in_table(state, lane, row))
 		return state->source != SOURCE_LANE || !lane->held;
+	if (state->source == SOURCE_DUE && unread_may_precede(row))
+	{
+		/* Without room for its lane, the timers wait for the forward scan. */
+		dealt_with = lanes_count() <= RELAY_LANES_MAX;
+		if (dealt_with)
+			leave_row(state, lane, row);
+		lane_forget_if_unused(lane);
+		return dealt_with;
+	}
 	if (outbox_row_is_held(row))
 	{
 		leave_row(state, lane, row);
@@ -414,24 +423,10 @@ scan_stretch(int64 from, int64 upto, int limit, const Lane *passed_over, FetchSt
 	if (passed_over)
 		name_lane(passed_over, &exchange, &queue);
 	scan = store_scan_undated(from, upto, exchange, queue, limit, admit_row, state);
-	/* The index on due times has dead rows at its beginning, as a stretch of dead ones has: not both, again and again. */
-	if (state->source == SOURCE_FORWARD && !cursor_caught_up() && scan.last_id != 0)
-		due_note_first();
-	else
-		due_note_among(from, scan.complete ? upto : scan.last_id);
-	return scan;
-}
-
-/* Whatever it finds first, rows leave in the order of their due times. */
-static StoreScan
-scan_ids(int64 from, int64 upto, int limit, FetchState *state)
-{
-	StoreScan scan;
-
-	state->saw_dated = false;
-	scan = store_scan_ids(from, upto, limit, admit_row, state);
-	if (state->saw_dated && !scan.complete)
-		due_note_first();
+	if (!scan.complete)
+		upto = scan.last_id;
+	if (state->source != SOURCE_FORWARD || upto >= cursor_first_unseen())
+		due_note_among(from, upto);
 	return scan;
 }
 
@@ -448,7 +443,7 @@ read_step(FetchState *state, FetchSource source, int64 from, int64 upto)
 	if (upto > step)
 		scan = scan_stretch(from, step, RELAY_ROWS_PER_SCAN, NULL, state);
 	else
-		scan = scan_ids(from, step, RELAY_ROWS_PER_SCAN, state);
+		scan = store_scan_ids(from, step, RELAY_ROWS_PER_SCAN, admit_row, state);
 	if (!scan.complete)
 		return Max(from, scan.last_id + 1);
 	if (step < upto && scan.last_id == 0)
@@ -482,7 +477,7 @@ lane_reads_on_at(const Lane *lane, StoreScan scan, int64 upto)
 
 	/* A row that is not to be sent yet has held the lane. */
 	if (lane->held)
-		return Min(lane->left_from, lane->held_row);
+		return lane->left_from;
 	if (!scan.complete)
 		return Max(lane->left_from, scan.last_id + 1);
 	if (upto < last)
@@ -493,7 +488,7 @@ lane_reads_on_at(const Lane *lane, StoreScan scan, int64 upto)
 			return next;
 	}
 	/* Of its rows that were given new ids some may be further up than the forward scan has come. */
-	return lane->requeued && !cursor_caught_up() ? last + 1 : 0;
+	return lane->timers.count > 0 || (lane->requeued && !cursor_caught_up()) ? last + 1 : 0;
 }
 
 /* One step through the rows that were left of it. */
@@ -510,13 +505,17 @@ fetch_lane(FetchState *state, Lane *lane)
 	state->source = SOURCE_LANE;
 	state->lane = lane;
 	state->lane_since = 0;
+	state->lane_goes_on = lane->kind != LANE_ORDERING_KEY && lane->left_from + RELAY_ID_STEP <= upto;
+	if (lane->timers.count > 0)
+		unread_survey();
 	if (lane->kind == LANE_ORDERING_KEY)
-		scan = store_scan_key(lane->name, lane->left_from, upto, due_read_upto(), RELAY_STRICT_ROWS, admit_row, state);
+		scan = store_scan_key(lane->name, lane->left_from, upto, due_read_upto(), &lane->timers, RELAY_STRICT_ROWS,
+		                      admit_row, state);
 	else
 	{
 		upto = Min(upto, lane->left_from + RELAY_ID_STEP - 1);
 		name_lane(lane, &exchange, &queue);
-		scan = store_scan_exchange(exchange, queue, lane->left_from, upto, due_read_upto(),
+		scan = store_scan_exchange(exchange, queue, lane->left_from, upto, due_read_upto(), &lane->timers,
 		                           Max(RELAY_ROWS_PER_SCAN_MIN, memory_lane_share(lane) - lane->nwaiting), admit_row,
 		                           state);
 	}
@@ -550,10 +549,13 @@ fetch_lanes(FetchState *state)
 }
 
 static void
-fetch_due(FetchState *state)
+fetch_due(FetchState *state, int limit)
 {
+	if (state->full || !due_rows_left())
+		return;
+	unread_survey();
 	state->source = SOURCE_DUE;
-	due_scan(rows_that_fit(), admit_row, state);
+	due_scan(limit, admit_row, state);
 }
 
 /*
@@ -585,7 +587,7 @@ fetch_forward(FetchState *state)
 
 		if (last <= upto)
 			upto = PG_INT64_MAX;
-		scan = upto == PG_INT64_MAX ? scan_ids(cursor_next_id(), upto, limit, state)
+		scan = upto == PG_INT64_MAX ? store_scan_ids(cursor_next_id(), upto, limit, admit_row, state)
 		                            : scan_stretch(cursor_next_id(), upto, limit, NULL, state);
 	}
 
@@ -593,10 +595,28 @@ fetch_forward(FetchState *state)
 	if (scan.complete && upto != PG_INT64_MAX)
 		cursor_advance(upto >= last ? upto + 1 : Max(store_any_id(upto + 1), upto + 1), upto >= last);
 	if (cursor_caught_up())
+	{
 		fetch.scan_waits_since = 0;
+		unread_note_none();
+	}
 
 	/* Most of it belongs to lanes that are held: get past them quickly. */
 	fetch.skimming = state->kept * 2 < state->offered;
+}
+
+/* After a forward scan that has caught up, timers need no survey.  But one that is behind must not starve them. */
+static void
+fetch_forward_and_due(FetchState *state)
+{
+	int limit = rows_that_fit();
+
+	due_look_ahead();
+	if (!cursor_caught_up() || due_is_catching_up())
+		fetch_due(state, limit);
+	if (!state->full)
+		fetch_forward(state);
+	due_catches_up();
+	fetch_due(state, limit);
 }
 
 /* Inside db_run(). */
@@ -608,6 +628,7 @@ fetch_rows(void)
 	XLogRecPtr horizon;
 
 	cursor_begin_fetch();
+	unread_begin_fetch();
 	fetch.look_at = relay.now + LOOK_EVERY_US;
 
 	/*
@@ -635,17 +656,10 @@ fetch_rows(void)
 		cursor_advance(store_any_id(1), cursor_caught_up());
 	fetch_ranges(&state);
 	if (!state.full && cursor_ranges() == 0)
-		fetch_lanes(&state);
-	if (!state.full)
 	{
-		due_look_ahead();
-		fetch_due(&state);
+		fetch_lanes(&state);
+		fetch_forward_and_due(&state);
 	}
-	if (!state.full && cursor_ranges() == 0)
-		fetch_forward(&state);
-	/* The forward scan may have passed a row that is due, and taken in a later one of its lane. */
-	if ((due_catches_up() || state.saw_dated) && !state.full)
-		fetch_due(&state);
 	if (!state.full && cursor_ranges() == 0 && keys_want_scan())
 		keys_scanned(read_step(&state, SOURCE_KEYS, keys_scan_from(), cursor_next_id() - 1));
 	if (!state.full && cursor_ranges() == 0 && sweep.lo != 0)
@@ -655,30 +669,18 @@ fetch_rows(void)
 	return horizon;
 }
 
-/*
- * The scan by due times gives a row a new id if it cannot take it in, and that is behind
- * the later rows of its lane.  Read with the lane, which goes by ids, it keeps its place.
- */
 static bool
-has_due_rows_in_id_order(Lane *lane)
+has_waiting_timer(Lane *lane)
 {
-	bool any_due = false;
-	int64 last_id = PG_INT64_MIN;
 	dlist_iter iter;
 
 	dlist_foreach (iter, &lane->waiting)
-	{
-		const OutboxRow *row = dlist_container(OutboxRow, node, iter.cur);
-
-		if (row->id < last_id)
-			return false;
-		last_id = row->id;
-		any_due |= row->not_before != 0;
-	}
-	return any_due;
+		if (row_is_timer(dlist_container(OutboxRow, node, iter.cur)))
+			return true;
+	return false;
 }
 
-/* They are found again where they came from: by their lane if it will be read anyway, by due time, or by id. */
+/* They are found again by id, or with their lane if it will be read anyway or has to put timers in their places. */
 void
 fetch_undo(void)
 {
@@ -688,16 +690,13 @@ fetch_undo(void)
 	lanes_begin_scan(&status);
 	while ((lane = hash_seq_search(&status)) != NULL)
 	{
-		if (lane->held || lane->left_from != 0 || has_due_rows_in_id_order(lane))
+		if (lane->held || lane->left_from != 0 || has_waiting_timer(lane))
 			memory_give_back(lane);
 		while (lane->nwaiting > 0)
 		{
 			OutboxRow *row = dlist_head_element(OutboxRow, node, &lane->waiting);
 
-			if (row->not_before != 0)
-				due_from(row->not_before);
-			else
-				cursor_read_again(row->id);
+			cursor_read_again(row->id);
 			memory_dequeue(row);
 			memory_set_aside(row);
 		}

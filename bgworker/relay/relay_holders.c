@@ -96,7 +96,7 @@ read_behind_freed(void)
 	{
 		Lane *lane = dlist_container(Lane, left, iter.cur);
 
-		if (lane->locked_until != 0 && is_freed(lane->left_from))
+		if (lane->locked_until != 0 && (is_freed(lane->left_from) || lane->timers.count > 0))
 			lane_wait_for_lock(lane, 0);
 	}
 }

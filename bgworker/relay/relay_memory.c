@@ -5,7 +5,8 @@
  *
  * Every row in memory has an entry in AcemqFetch.fetched, where outbox_cancel
  * looks.  A row that has been on the wire keeps its entry when it is given
- * back: it may be in the broker, so it must not be cancelled.
+ * back: it may be in the broker, so it must not be cancelled.  A failed attempt
+ * stores that fact in the row instead (store_fail).
  */
 #include "relay_memory.h"
 
@@ -14,6 +15,7 @@
 #include "config/guc.h"
 #include "lanes.h"
 #include "relay/table/outbox_store.h"
+#include "relay_cursor.h"
 #include "relay_trust.h"
 
 #define STALLED_ROWS_MAX 8
@@ -117,6 +119,8 @@ take_entry(OutboxRow *row)
 	SentBefore *before = hash_search(memory.sent_before, &row->id, HASH_FIND, NULL);
 	int entry;
 
+	if (row->attempts > 0 || row->planned_at != 0)
+		row->was_sent = row->maybe_delivered = row->leased_until == SetEpochTimestamp();
 	if (before)
 	{
 		entry = before->entry;
@@ -470,6 +474,18 @@ memory_set_aside(OutboxRow *row)
 	keep_some_free();
 }
 
+/* A timer's id is not its place, so its lane lists it.  Stuck copies have no order, and can be very many. */
+void
+memory_leave_row(Lane *lane, const OutboxRow *row)
+{
+	if (row_is_timer(row) && !(row->is_copy && row->attempts > 0))
+		lane_leave_timer(lane, row, cursor_next_id());
+	else if (row->not_before == 0 && row_due(row) != 0)
+		lane_leave_requeued(lane, row->id, row_since(row));
+	else
+		lane_leave_from(lane, row->id, row_since(row));
+}
+
 void
 memory_give_back(Lane *lane)
 {
@@ -478,7 +494,7 @@ memory_give_back(Lane *lane)
 		OutboxRow *row = dlist_head_element(OutboxRow, node, &lane->waiting);
 
 		memory_dequeue(row);
-		lane_leave_from(lane, row->id, row_since(row));
+		memory_leave_row(lane, row);
 		memory_set_aside(row);
 	}
 }

@@ -56,6 +56,8 @@ extern void memory_leave_lane(OutboxRow *row);
 /* Free a row that is neither waiting nor in flight.  One that is set aside is remembered if it may be in the broker. */
 extern void memory_forget(OutboxRow *row);
 extern void memory_set_aside(OutboxRow *row);
+/* The row stays in the table, to be read with its lane. */
+extern void memory_leave_row(Lane *lane, const OutboxRow *row);
 /* The waiting rows of the lane go back to the table, to be read with their lane. */
 extern void memory_give_back(Lane *lane);
 

@@ -91,6 +91,7 @@ failure_of(const OutboxRow *row, const char *error)
 	return (StoreFailure){.id = row->id,
 	                      .attempts = attempts,
 	                      .error = error,
+	                      .maybe_delivered = row->maybe_delivered,
 	                      .next_attempt_at = hop_is_undeliverable(row, attempts) ? relay.now : again,
 	                      .retire = attempts >= acemq_max_attempts && !row->is_copy,
 	                      .postpone = attempts >= acemq_max_attempts && row->is_copy,
@@ -262,7 +263,7 @@ hold_target(const OutboxRow *row, TimestampTz until)
 	ordinary.ladder_due_at = 0;
 	lane = lane_of_row(&ordinary);
 	lane_suspect(lane);
-	lane_leave_from(lane, row->id, row_since(row));
+	memory_leave_row(lane, row);
 	/* Another row of it may have failed before, and wait to be written down. */
 	if (!lane->held || (lane->held_until != HELD_UNTIL_WRITTEN && row->id < lane->held_row))
 		lane_hold(lane, row, until);
@@ -295,13 +296,13 @@ after_failure(OutboxRow *row, const StoreFailure *failure)
 	}
 	else
 	{
-		lane_leave_from(lane, row->id, row_since(row));
+		memory_leave_row(lane, row);
 		if (lane->held_until == HELD_UNTIL_WRITTEN || row->id <= lane->held_row)
 			lane_hold(lane, row, again);
 	}
 	pg_atomic_fetch_add_u64(&relay.slot->relay.failures_written, 1);
-	if (row->maybe_delivered || (row->alone && !failure->retire))
-		memory_set_aside(row); /* cannot be cancelled; goes alone the next time too */
+	if (row->alone && !failure->retire)
+		memory_set_aside(row); /* goes alone the next time too */
 	else
 		memory_forget(row);
 }

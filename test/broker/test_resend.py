@@ -42,7 +42,7 @@ def await_sent(db):
 def test_each_lane_arrives_as_it_did(keeping, seed):
     """Some messages fall due behind later ones.  A body is the name of its lane.
 
-    A message that falls due while the worker is stopped can leave its place, as limits.md says.
+    A message that falls due while the worker is stopped can be passed, as G5 allows.
     Its copy may return there.
     """
     def arrivals(queue):

@@ -69,7 +69,7 @@ store_first_due(int64 from, int64 upto)
 	/* In the order of ids, or all that waits for its time would be gone through. */
 	static SavedPlan statement = {
 	    "SELECT pg_catalog.min(not_before) FROM (SELECT not_before FROM acemq.outbox"
-	    " WHERE retired_at IS NULL AND published_at IS NULL AND not_before IS NOT NULL"
+	    " WHERE retired_at IS NULL AND published_at IS NULL AND NOT " OUTBOX_IS_ORDINARY
 	    " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2 ORDER BY id OFFSET 0) stretch",
 	    2,
 	    {INT8OID, INT8OID}};
@@ -130,26 +130,46 @@ store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, in
 	return count;
 }
 
-#define SINCE_OF_KEY(direction)                                                                                        \
-	"SELECT " SINCE " FROM (SELECT * FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL" STORE_OF_KEY \
-	" AND id OPERATOR(pg_catalog.>=) $2 ORDER BY ordering_key " direction ", id " direction                            \
-	" LIMIT 200) few WHERE not_before IS NULL ORDER BY id " direction " LIMIT 1"
-
-TimestampTz
-store_since_of_key(const char *ordering_key, int64 from, bool newest)
+bool
+store_may_have_key(const char *ordering_key, int64 from)
 {
-	static SavedPlan first = {SINCE_OF_KEY("ASC"), 2, {TEXTOID, INT8OID}};
-	static SavedPlan last = {SINCE_OF_KEY("DESC"), 2, {TEXTOID, INT8OID}};
+	static SavedPlan statement = {
+	    "SELECT FROM (SELECT * FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL" STORE_OF_KEY
+	    " AND id OPERATOR(pg_catalog.>=) $2 ORDER BY ordering_key, id LIMIT 200) few"
+	    " HAVING pg_catalog.bool_or(" OUTBOX_IS_ORDINARY ") OR pg_catalog.count(*) OPERATOR(pg_catalog.=) 200",
+	    2,
+	    {TEXTOID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)), Int64GetDatum(from)};
 
-	return look_up_time(newest ? &last : &first, values);
+	return saved_plan_select(&statement, values, NULL) > 0;
+}
+
+void
+store_keyless_lanes(int64 from, int64 upto, void (*note)(const char *exchange, const char *queue, int64 last_id))
+{
+	static SavedPlan statement = {
+	    "SELECT pg_catalog.concat(exchange), pg_catalog.concat(queue), pg_catalog.max(id) FROM (SELECT id, exchange,"
+	    " CASE WHEN exchange OPERATOR(pg_catalog.=) '' THEN routing_key END AS queue FROM acemq.outbox"
+	    " WHERE retired_at IS NULL AND published_at IS NULL AND ordering_key IS NULL AND ladder_due_at IS NULL"
+	    " AND NOT " OUTBOX_IS_COPY " AND " OUTBOX_IS_ORDINARY
+	    " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2 ORDER BY id) stretch GROUP BY exchange, "
+	    "queue",
+	    2,
+	    {INT8OID, INT8OID}};
+	Datum values[] = {Int64GetDatum(from), Int64GetDatum(upto)};
+	uint64 count = saved_plan_select(&statement, values, NULL);
+	bool isnull;
+
+	for (uint64 i = 0; i < count; i++)
+		note(TextDatumGetCString(spi_value(i, 1, &isnull)), TextDatumGetCString(spi_value(i, 2, &isnull)),
+		     spi_int64(i, 3));
 }
 
 TimestampTz
 store_oldest(int64 from, int64 upto)
 {
 	static SavedPlan statement = {
-	    "SELECT " SINCE " FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL AND not_before IS NULL"
+	    "SELECT " SINCE " FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL AND " OUTBOX_IS_ORDINARY
 	    " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2 ORDER BY id LIMIT 1",
 	    2,
 	    {INT8OID, INT8OID}};

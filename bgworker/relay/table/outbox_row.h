@@ -61,6 +61,7 @@ typedef struct OutboxRow
 	Size size; /* of headers, texts and body: what the row costs in memory, and about what it costs on the wire */
 	const LadderRung *rung; /* the one it takes if it is sent now; NULL: it goes to its target */
 	bool locked;            /* somebody has, or had, the row locked, probably to cancel it */
+	bool ends_scan;         /* a timer that is due after all other rows which a scan of its lane has found */
 	int64 publish_us;       /* from its last publish to that one's outcome */
 
 	RowProbe probe;
@@ -94,6 +95,13 @@ extern bool outbox_row_is_held(const OutboxRow *row);
 /* A name of a row (exchange, key, ...) as the database has it. */
 extern char *outbox_row_name(const char *string);
 
+/* The ids of a lane's timers that are due and wait in the table. */
+typedef struct LaneTimers
+{
+	int64 *ids;
+	int count;
+} LaneTimers;
+
 /* A place in the order of rows with a due time: by this, then by id. */
 typedef struct DuePlace
 {
@@ -105,6 +113,15 @@ static inline bool
 due_place_before(DuePlace a, DuePlace b)
 {
 	return a.not_before != b.not_before ? a.not_before < b.not_before : a.id < b.id;
+}
+
+/* A row that is due at the very moment of its adding is an ordinary one: see outbox_args_delay(). */
+#define OUTBOX_IS_ORDINARY "(not_before OPERATOR(pg_catalog.<>) created_at) IS NOT TRUE"
+
+static inline bool
+row_is_timer(const OutboxRow *row)
+{
+	return row->not_before != 0 && row->not_before != row->created_at;
 }
 
 /* Since when it could have gone out: what scheduling puts off is no delay. */
@@ -124,16 +141,25 @@ row_due(const OutboxRow *row)
 	return row->not_before != 0 || row->attempts > 0 ? row->not_before : row->next_attempt_at;
 }
 
+/* Its time had passed when it was added. */
+static inline bool
+row_is_overdue(const OutboxRow *row)
+{
+	return row_due(row) != 0 && row_due(row) < row->created_at;
+}
+
 /* The order of a lane: as if a row with a due time had been added then. */
 static inline bool
 row_goes_before(const OutboxRow *a, const OutboxRow *b)
 {
-	/* Those that were due already when they were added, too. */
-	if ((a->not_before != 0 || b->not_before != 0) && row_due(a) != 0 && row_due(b) != 0 && row_due(a) != row_due(b))
+	/* Nothing passes an ordinary row that was added before it. */
+	if (!row_is_timer(a->id < b->id ? a : b))
+		return a->id < b->id;
+	if (row_is_overdue(a) && row_is_overdue(b) && row_due(a) != row_due(b))
 		return row_due(a) < row_due(b);
-	if ((a->not_before != 0 || b->not_before != 0) && row_since(a) != row_since(b))
+	if (row_since(a) != row_since(b))
 		return row_since(a) < row_since(b);
-	return a->id < b->id;
+	return a->created_at != b->created_at ? a->created_at < b->created_at : a->id < b->id;
 }
 
 /* When it is read and again when it is sent: the longer it waited, the shorter the rung. */

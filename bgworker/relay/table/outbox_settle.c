@@ -156,20 +156,22 @@ store_fail(const StoreFailure *failure)
 	    /* A declaration has come during an early try, which is therefore repeated (retry_early.sql). */
 	    " attempts = CASE WHEN attempts OPERATOR(pg_catalog.<) 0 AND last_error IS NULL THEN attempts ELSE $2 END,"
 	    /* This lease says that a queue may have the message already, as outbox_resend() and _relay_report() do. */
-	    " leased_until = CASE WHEN leased_until OPERATOR(pg_catalog.=) 'epoch' THEN leased_until END,"
+	    " leased_until = CASE WHEN $8 OR leased_until OPERATOR(pg_catalog.=) 'epoch'"
+	    " THEN 'epoch'::pg_catalog.timestamptz END,"
 	    " leased_by = NULL, not_before = CASE WHEN $7 THEN $4 ELSE not_before END,"
 	    " retired_at = CASE WHEN $5 THEN pg_catalog.clock_timestamp() END,"
 	    " ladder_due_at = CASE WHEN NOT $6 THEN ladder_due_at END WHERE id OPERATOR(pg_catalog.=) $1",
-	    7,
-	    {INT8OID, INT4OID, TEXTOID, TIMESTAMPTZOID, BOOLOID, BOOLOID, BOOLOID}};
+	    8,
+	    {INT8OID, INT4OID, TEXTOID, TIMESTAMPTZOID, BOOLOID, BOOLOID, BOOLOID, BOOLOID}};
 	Datum values[] = {Int64GetDatum(failure->id),
 	                  Int32GetDatum(failure->attempts),
 	                  failure->error ? CStringGetTextDatum(server_text(failure->error)) : (Datum) 0,
 	                  TimestampTzGetDatum(failure->next_attempt_at),
 	                  BoolGetDatum(failure->retire),
 	                  BoolGetDatum(failure->off_ladder),
-	                  BoolGetDatum(failure->postpone)};
-	const char nulls[] = {' ', ' ', failure->error ? ' ' : 'n', failure->retire ? 'n' : ' ', ' ', ' ', ' '};
+	                  BoolGetDatum(failure->postpone),
+	                  BoolGetDatum(failure->maybe_delivered)};
+	const char nulls[] = {' ', ' ', failure->error ? ' ' : 'n', failure->retire ? 'n' : ' ', ' ', ' ', ' ', ' '};
 	int64 locked;
 
 	if (lock_rows(&failure->id, 1, &locked) == 0)
@@ -203,9 +205,9 @@ store_dead_letter(int64 id, WireBytes properties)
 bool
 store_requeue_due(int64 id)
 {
-	static SavedPlan statement = {"UPDATE acemq.outbox SET id = "
-	                              "pg_catalog.nextval('acemq.outbox_id_seq'::pg_catalog.regclass), not_before = NULL,"
-	                              " next_attempt_at = not_before"
+	static SavedPlan statement = {"UPDATE acemq.outbox SET id = CASE WHEN " OUTBOX_IS_ORDINARY " THEN id"
+	                              " ELSE pg_catalog.nextval('acemq.outbox_id_seq'::pg_catalog.regclass) END,"
+	                              " not_before = NULL, next_attempt_at = not_before"
 	                              " WHERE id OPERATOR(pg_catalog.=) $1",
 	                              1,
 	                              {INT8OID}};

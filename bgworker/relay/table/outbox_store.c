@@ -18,14 +18,17 @@
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
 
+#include "base/ids.h"
 #include "outbox/outbox_table.h"
 
 #define ROW_SELECT                                                                                                     \
 	"SELECT " OUTBOX_ROW_COLUMNS " FROM acemq.outbox"                                                                  \
 	" WHERE retired_at IS NULL AND published_at IS NULL"
 
-#define WAS_DUE_AT(time, id)                                                                                           \
-	" AND (not_before IS NULL OR ROW(not_before, id) OPERATOR(pg_catalog.<=) ROW(" time ", " id "))"
+/* The rows that a lane finds by their ids: see memory_leave_row(). */
+#define IS_UNLISTED(due)                                                                                               \
+	" AND (" OUTBOX_IS_ORDINARY " OR attempts OPERATOR(pg_catalog.<>) 0 AND " OUTBOX_IS_COPY                           \
+	" AND not_before OPERATOR(pg_catalog.<=) " due ")"
 
 /* The row is in the lane of this exchange and (null: no) routing key: kind_of_row() of lanes.c in SQL. */
 #define IN_LANE(exchange, key)                                                                                         \
@@ -44,9 +47,8 @@ typedef struct OfferedRow
 
 static OfferedRow offered;
 
-static StoreScan offer_rows(long limit, StoreReader reader, void *arg);
-static StoreScan offer_lane_rows(long limit, StoreReader reader, void *arg);
-static void look_at_row(OutboxRow *row, HeapTuple tuple);
+static StoreScan offer_rows(SPITupleTable *rows, long limit, StoreReader reader, void *arg);
+static StoreScan offer_lane_rows(long limit, TimestampTz due, LaneTimers *timers, StoreReader reader, void *arg);
 static bool can_lock(const OutboxRow *row);
 
 StoreScan
@@ -59,14 +61,14 @@ store_scan_ids(int64 from, int64 upto, int limit, StoreReader reader, void *arg)
 	Datum values[] = {Int64GetDatum(from), Int64GetDatum(upto), Int64GetDatum(limit)};
 
 	saved_plan_select(&statement, values, NULL);
-	return offer_rows(limit, reader, arg);
+	return offer_rows(SPI_tuptable, limit, reader, arg);
 }
 
 StoreScan
 store_scan_undated(int64 from, int64 upto, const char *but_exchange, const char *but_queue, int limit,
                    StoreReader reader, void *arg)
 {
-	static SavedPlan statement = {ROW_SELECT " AND not_before IS NULL"
+	static SavedPlan statement = {ROW_SELECT " AND " OUTBOX_IS_ORDINARY
 	                                         " AND id OPERATOR(pg_catalog.>=) $1 AND id OPERATOR(pg_catalog.<=) $2"
 	                                         " AND " IN_LANE("$3", "$4") " IS NOT TRUE ORDER BY id LIMIT $5",
 	                              5,
@@ -76,49 +78,44 @@ store_scan_undated(int64 from, int64 upto, const char *but_exchange, const char 
 	                  but_queue ? CStringGetTextDatum(outbox_row_name(but_queue)) : (Datum) 0, Int64GetDatum(limit)};
 
 	saved_plan_select(&statement, values, but_queue ? "     " : but_exchange ? "   n " : "  nn ");
-	return offer_rows(limit, reader, arg);
+	return offer_rows(SPI_tuptable, limit, reader, arg);
 }
 
 StoreScan
-store_scan_key(const char *ordering_key, int64 from, int64 upto, const DuePlace *due, int limit, StoreReader reader,
-               void *arg)
+store_scan_key(const char *ordering_key, int64 from, int64 upto, TimestampTz due, LaneTimers *timers, int limit,
+               StoreReader reader, void *arg)
 {
 	static SavedPlan statement = {ROW_SELECT STORE_OF_KEY
-	                              " AND id OPERATOR(pg_catalog.>=) $2 AND id OPERATOR(pg_catalog.<=) $3" WAS_DUE_AT(
-	                                  "$4", "$5") " ORDER BY ordering_key, id LIMIT $6",
-	                              6,
-	                              {TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
-	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)),
-	                  Int64GetDatum(from),
-	                  Int64GetDatum(upto),
-	                  TimestampTzGetDatum(due->not_before),
-	                  Int64GetDatum(due->id),
-	                  Int64GetDatum(limit)};
+	                              " AND id OPERATOR(pg_catalog.>=) $2 AND id OPERATOR(pg_catalog.<=) $3" IS_UNLISTED(
+	                                  "$4") " ORDER BY ordering_key, id LIMIT $5",
+	                              5,
+	                              {TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID}};
+	Datum values[] = {CStringGetTextDatum(outbox_row_name(ordering_key)), Int64GetDatum(from), Int64GetDatum(upto),
+	                  TimestampTzGetDatum(due), Int64GetDatum(limit)};
 
 	saved_plan_select(&statement, values, NULL);
-	return offer_lane_rows(limit, reader, arg);
+	return offer_lane_rows(limit, due, timers, reader, arg);
 }
 
 StoreScan
-store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 upto, const DuePlace *due, int limit,
-                    StoreReader reader, void *arg)
+store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 upto, TimestampTz due,
+                    LaneTimers *timers, int limit, StoreReader reader, void *arg)
 {
 	static SavedPlan statement = {
 	    ROW_SELECT
-	    " AND " IN_LANE("$1", "$2") " AND id OPERATOR(pg_catalog.>=) $3 AND id OPERATOR(pg_catalog.<=) $4" WAS_DUE_AT(
-	        "$5", "$6") " ORDER BY id LIMIT $7",
-	    7,
-	    {TEXTOID, TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID, INT8OID}};
+	    " AND " IN_LANE("$1", "$2") " AND id OPERATOR(pg_catalog.>=) $3 AND id OPERATOR(pg_catalog.<=) $4" IS_UNLISTED(
+	        "$5") " ORDER BY id LIMIT $6",
+	    6,
+	    {TEXTOID, TEXTOID, INT8OID, INT8OID, TIMESTAMPTZOID, INT8OID}};
 	Datum values[] = {CStringGetTextDatum(outbox_row_name(exchange)),
 	                  queue ? CStringGetTextDatum(outbox_row_name(queue)) : (Datum) 0,
 	                  Int64GetDatum(from),
 	                  Int64GetDatum(upto),
-	                  TimestampTzGetDatum(due->not_before),
-	                  Int64GetDatum(due->id),
+	                  TimestampTzGetDatum(due),
 	                  Int64GetDatum(limit)};
 
-	saved_plan_select(&statement, values, queue ? "       " : " n     ");
-	return offer_lane_rows(limit, reader, arg);
+	saved_plan_select(&statement, values, queue ? "      " : " n    ");
+	return offer_lane_rows(limit, due, timers, reader, arg);
 }
 
 StoreScan
@@ -133,18 +130,17 @@ store_scan_due(TimestampTz from, int64 after_id, TimestampTz upto, int limit, St
 	                  Int64GetDatum(limit)};
 
 	saved_plan_select(&statement, values, NULL);
-	return offer_rows(limit, reader, arg);
+	return offer_rows(SPI_tuptable, limit, reader, arg);
 }
 
 /*
- * Offer what the last statement returned.  The scan is complete when the
+ * Offer what a statement returned.  The scan is complete when the
  * statement found less than its limit and the reader refused nothing.
  */
 static StoreScan
-offer_rows(long limit, StoreReader reader, void *arg)
+offer_rows(SPITupleTable *rows, long limit, StoreReader reader, void *arg)
 {
-	SPITupleTable *rows = SPI_tuptable;
-	uint64 count = SPI_processed;
+	uint64 count = rows->numvals;
 	StoreScan scan = {0, (long) count < limit};
 
 	offered.desc = rows->tupdesc;
@@ -153,7 +149,8 @@ offer_rows(long limit, StoreReader reader, void *arg)
 		OutboxRow row;
 
 		offered.tuple = rows->vals[i];
-		look_at_row(&row, rows->vals[i]);
+		outbox_row_read(&row, offered.tuple, offered.desc);
+		row.locked = row.locked && !can_lock(&row);
 		if (!reader(arg, &row))
 		{
 			scan.complete = false;
@@ -165,67 +162,79 @@ offer_rows(long limit, StoreReader reader, void *arg)
 	return scan;
 }
 
-typedef struct LaneRow
+/* The listed timers of a lane, while they are merged with its other rows. */
+typedef struct Merge
 {
-	OutboxRow row;
-	HeapTuple tuple;
-} LaneRow;
+	SPITupleTable *timers; /* in the order of the lane */
+	uint64 next;
+	StoreReader reader;
+	void *arg;
+} Merge;
 
-static int
-in_lane_order(const void *a, const void *b)
+/* Offer the timers that go before this row, or all if it is NULL.  False if one is refused. */
+static bool
+offer_timers(Merge *merge, const OutboxRow *before)
 {
-	const OutboxRow *first = &((const LaneRow *) a)->row;
-	const OutboxRow *second = &((const LaneRow *) b)->row;
-
-	return row_goes_before(first, second) ? -1 : row_goes_before(second, first) ? 1 : 0;
-}
-
-/* The same for rows of a lane: found in the order of ids, offered in that of the lane. */
-static StoreScan
-offer_lane_rows(long limit, StoreReader reader, void *arg)
-{
-	SPITupleTable *rows = SPI_tuptable;
-	uint64 count = SPI_processed;
-	LaneRow *sorted = palloc(sizeof(LaneRow) * Max(count, 1));
-	StoreScan scan = {0, (long) count < limit};
-	bool dated = false;
-	uint64 taken = 0;
-
-	offered.desc = rows->tupdesc;
-	for (uint64 i = 0; i < count; i++)
+	for (; merge->next < merge->timers->numvals; merge->next++)
 	{
-		sorted[i].tuple = rows->vals[i];
-		look_at_row(&sorted[i].row, rows->vals[i]);
-		dated |= sorted[i].row.not_before != 0;
-		scan.last_id = sorted[i].row.id;
-	}
-	if (dated)
-		qsort(sorted, count, sizeof(LaneRow), in_lane_order);
+		OutboxRow timer;
 
-	while (taken < count)
-	{
-		offered.tuple = sorted[taken].tuple;
-		if (!reader(arg, &sorted[taken].row))
+		offered = (OfferedRow){merge->timers->vals[merge->next], merge->timers->tupdesc};
+		outbox_row_read(&timer, offered.tuple, offered.desc);
+		if (before != NULL && !row_goes_before(&timer, before))
 			break;
-		taken++;
+		timer.locked = timer.locked && !can_lock(&timer);
+		timer.ends_scan = before == NULL;
+		if (!merge->reader(merge->arg, &timer))
+			return false;
 	}
-	/* What was taken from behind a refused one is in memory, and passed over the next time. */
-	for (uint64 i = taken; i < count; i++)
-	{
-		scan.complete = false;
-		scan.last_id = Min(scan.last_id, sorted[i].row.id - 1);
-	}
-	pfree(sorted);
-	SPI_freetuptable(rows);
-	return scan;
+	return true;
 }
 
-/* The row of a tuple of offered.desc. */
-static void
-look_at_row(OutboxRow *row, HeapTuple tuple)
+/* A StoreReader. */
+static bool
+offer_after_timers(void *arg, const OutboxRow *row)
 {
-	outbox_row_read(row, tuple, offered.desc);
-	row->locked = row->locked && !can_lock(row);
+	Merge *merge = arg;
+	OfferedRow own = offered;
+
+	if (!offer_timers(merge, row))
+		return false;
+	offered = own;
+	return merge->reader(merge->arg, row);
+}
+
+/* Like offer_rows(), with the lane's timers in their places. */
+static StoreScan
+offer_lane_rows(long limit, TimestampTz due, LaneTimers *timers, StoreReader reader, void *arg)
+{
+	/*
+	 * OFFSET keeps the planner from the index on due times.  The running maximum keeps overdue
+	 * timers in the order of their times, but behind the others that were due when they were added.
+	 */
+	static SavedPlan statement = {
+	    "SELECT * FROM (" ROW_SELECT " AND id OPERATOR(pg_catalog.=) ANY ($1) ORDER BY id OFFSET 0) listed"
+	    " WHERE not_before OPERATOR(pg_catalog.<=) $2 ORDER BY pg_catalog.max(GREATEST(created_at, not_before))"
+	    " OVER (PARTITION BY not_before OPERATOR(pg_catalog.<) created_at ORDER BY not_before, id), not_before, id",
+	    2,
+	    {INT8ARRAYOID, TIMESTAMPTZOID}};
+	SPITupleTable *rows = SPI_tuptable;
+	Merge merge = {.reader = reader, .arg = arg};
+	StoreScan scan;
+	bool isnull;
+
+	if (timers->count == 0)
+		return offer_rows(rows, limit, reader, arg);
+	saved_plan_select(&statement, (Datum[]){ids_array(timers->ids, timers->count), TimestampTzGetDatum(due)}, NULL);
+	merge.timers = SPI_tuptable;
+	scan = offer_rows(rows, limit, offer_after_timers, &merge);
+	if (scan.complete)
+		(void) offer_timers(&merge, NULL);
+	for (timers->count = 0; merge.next < merge.timers->numvals; merge.next++)
+		timers->ids[timers->count++] =
+		    DatumGetInt64(SPI_getbinval(merge.timers->vals[merge.next], merge.timers->tupdesc, 1, &isnull));
+	SPI_freetuptable(merge.timers);
+	return scan;
 }
 
 /*

@@ -35,7 +35,7 @@ typedef struct StoreScan
 extern StoreScan store_scan_ids(int64 from, int64 upto, int limit, StoreReader reader, void *arg);
 
 /*
- * The same without those that have a due time, and without those of one lane if
+ * The same without timers, and without those of one lane if
  * it is named (as in store_scan_exchange; otherwise both are NULL).
  */
 extern StoreScan store_scan_undated(int64 from, int64 upto, const char *but_exchange, const char *but_queue, int limit,
@@ -43,21 +43,21 @@ extern StoreScan store_scan_undated(int64 from, int64 upto, const char *but_exch
 
 /*
  * The same for one ordering key, and for the rows without ordering key of one lane (an exchange, with or without a
- * routing key).  Rows for the ladder count as rows of its exchange.  Of rows with a due time, those up to `due`;
- * these are offered where they belong by that time (row_goes_before), so last_id is the last id below which none was
- * refused.
+ * routing key).  Rows for the ladder count as rows of its exchange.  The listed timers that are due by `due` are
+ * offered in their places (row_goes_before), and those that the reader takes leave the list.  The result is about the
+ * other rows.
  */
-extern StoreScan store_scan_key(const char *ordering_key, int64 from, int64 upto, const DuePlace *due, int limit,
-                                StoreReader reader, void *arg);
-extern StoreScan store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 upto,
-                                     const DuePlace *due, int limit, StoreReader reader, void *arg);
+extern StoreScan store_scan_key(const char *ordering_key, int64 from, int64 upto, TimestampTz due, LaneTimers *timers,
+                                int limit, StoreReader reader, void *arg);
+extern StoreScan store_scan_exchange(const char *exchange, const char *queue, int64 from, int64 upto, TimestampTz due,
+                                     LaneTimers *timers, int limit, StoreReader reader, void *arg);
 
 /* Pending rows that are due after (from, after_id) and not after `upto`, in the order of due time and id. */
 extern StoreScan store_scan_due(TimestampTz from, int64 after_id, TimestampTz upto, int limit, StoreReader reader,
                                 void *arg);
 /* The next not_before after that time, 0 when there is none. */
 extern TimestampTz store_next_due(TimestampTz after);
-/* The first not_before among the rows with from <= id <= upto, 0 when there is none. */
+/* The first not_before among the timers with from <= id <= upto, 0 when there is none. */
 extern TimestampTz store_first_due(int64 from, int64 upto);
 
 /* When the oldest copy that the broker has refused was added, 0 when there is none. */
@@ -77,13 +77,13 @@ extern void store_kept_until(const int64 *ids, int count, TimestampTz *until);
 /* The first pending rows of this key with from <= id < before, without those that are not due: how many. */
 extern int store_key_ids(const char *ordering_key, int64 from, int64 before, int64 *ids, int max);
 
-/*
- * When the newest or the oldest pending row of this key without a due time and with
- * from <= id was added, 0 when there is none.  Behind 200 that have one it is not found.
- */
-extern TimestampTz store_since_of_key(const char *ordering_key, int64 from, bool newest);
+/* False if this key has no pending ordinary row with from <= id.  It is true behind 200 timers too. */
+extern bool store_may_have_key(const char *ordering_key, int64 from);
+/* Report each lane without a key that has such rows with from <= id <= upto. */
+extern void store_keyless_lanes(int64 from, int64 upto,
+                                void (*note)(const char *exchange, const char *queue, int64 last_id));
 
-/* When the first pending row without a due time with from <= id <= upto was added, 0 when there is none. */
+/* When the first pending ordinary row with from <= id <= upto was added, 0 when there is none. */
 extern TimestampTz store_oldest(int64 from, int64 upto);
 
 /*
@@ -101,6 +101,7 @@ typedef struct StoreFailure
 	int attempts;
 	const char *error; /* NULL: there was no attempt, it is only postponed */
 	TimestampTz next_attempt_at;
+	bool maybe_delivered;
 	bool retire;
 	bool postpone;   /* not due before its next attempt, so that it does not hold its lane */
 	bool off_ladder; /* it was to go to its target and from now on is an ordinary row */

@@ -1,0 +1,100 @@
+"""The two rules of G5 for scheduled messages, wherever the relay is when their time comes."""
+
+import random
+
+import pytest
+
+from checks import await_until
+from cluster import fetch
+
+pytestmark = pytest.mark.both_installs
+
+KEYS = [None, *"abcde"]
+# The relay passes over one long lane, and works its way through many short ones.
+IMPORTS = [pytest.param("NULL", id="one_lane"), pytest.param("n::text", id="many_lanes", marks=pytest.mark.long_only)]
+DUE_AT_ONCE = [
+    "acemq.schedule_at(now(), {})", "acemq.schedule_at(clock_timestamp(), {})", "acemq.schedule_in('0', {})",
+    "acemq.schedule_at(greatest(now() - interval '1 h', now()), {})", "acemq.outbox_add({}, not_before => now())"]
+
+
+@pytest.fixture
+def session(db):
+    db.vhost.declare("q", exchange="orders")
+    db.vhost.declare("import", **{"x-max-length": 1})
+    db.sql("SELECT acemq.outbox_add('', 'import', '0'), acemq.outbox_add('orders', 'k', '0')")
+    db.vhost.get("q", 60)
+    return db.connect()
+
+
+def add_import(session, count, key):
+    fetch(session, f"SELECT cardinality(acemq.outbox_add_many('', 'import', array_agg('0'::jsonb), persistent => false,"
+                   f" ordering_keys => array_agg({key}::text))) FROM generate_series(1, {count}) n")
+
+
+def add(session, first, last=None, call="acemq.outbox_add({})"):
+    """These numbers, in each of the lanes."""
+    call = call.format("'orders', coalesce(key, 'none'), to_jsonb(n), ordering_key => key")
+    fetch(session, f"SELECT {call} FROM generate_series(%s, %s) n, unnest(%s) key ORDER BY n",
+          (first, last or first, KEYS))
+
+
+def assert_in_order(db, count):
+    with db.vhost.collect("q") as collector:
+        messages = collector.wait(count * len(KEYS), 240)
+    for key in KEYS:
+        assert [int(m.body) for m in messages if m.routing_key == (key or "none")] == list(range(count)), key
+
+
+@pytest.mark.parametrize("import_key", IMPORTS)
+def test_a_message_that_is_due_when_it_is_added_keeps_its_place(db, session, import_key, by_size):
+    calls = random.Random(1).choices(DUE_AT_ONCE + ["acemq.outbox_add({})"] * 5, k=60)
+    add_import(session, by_size(gate=3000, release=30_000, long=200_000), import_key)
+    for number, call in enumerate(calls):
+        add(session, number, call=call)
+    shown = fetch(session, "SELECT count(not_before) FROM acemq.outbox_pending")
+    assert shown == [(sum(call in DUE_AT_ONCE for call in calls) * len(KEYS),)]
+    session.commit()
+    assert_in_order(db, len(calls))
+
+
+@pytest.mark.parametrize("commits_late", [True, pytest.param(False, marks=pytest.mark.long_only)])
+@pytest.mark.parametrize("import_key", IMPORTS)
+def test_a_timer_waits_for_a_message_at_the_end_of_an_import(db, session, import_key, commits_late, by_size):
+    add(session, 1, call="acemq.schedule_in('1 h', {})")
+    add_import(session, by_size(gate=5000, release=30_000, long=200_000), import_key)
+    add(session, 0)
+    fetch(session, "UPDATE acemq.outbox SET not_before = statement_timestamp() WHERE not_before IS NOT NULL")
+    add(session, 2, call="acemq.schedule_in('5 ms', {})")
+    if commits_late:
+        db.sql("SELECT acemq.outbox_add('orders', 'k', '0')")
+        db.vhost.get("q", 60)
+    session.commit()
+    assert_in_order(db, 3)
+
+
+@pytest.mark.parametrize("cause", ["row lock", "pause", "restart", "failure"])
+@pytest.mark.long_only(except_every=4)
+def test_a_timer_that_had_to_wait_does_not_go_by_its_old_id(db, session, cause):
+    """The timer is added long before the messages that it must follow."""
+    db.sql("SELECT acemq.relay_pause()")
+    db.await_state("paused")
+    add(session, 100, call="acemq.schedule_in('1 h', {})")
+    fetch(session, "SELECT setval('acemq.outbox_id_seq', 100000)")
+    add(session, 0, 99)
+    fetch(session, "UPDATE acemq.outbox SET not_before = statement_timestamp() WHERE not_before IS NOT NULL")
+    session.commit()
+    if cause == "row lock":
+        fetch(session, "SELECT FROM acemq.outbox WHERE body = '100' OR body = '40' AND ordering_key > '' FOR UPDATE")
+    elif cause == "restart":
+        db.restart_worker()
+    elif cause == "failure":
+        with db.vhost.channel() as channel:
+            channel.exchange_delete("orders")
+    db.sql("SELECT acemq.relay_resume()")
+    if cause == "row lock":
+        await_until(lambda: db.vhost.count("q") >= 100, 60)
+        session.rollback()
+    elif cause == "failure":
+        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 0") >= len(KEYS), 60)
+        db.sql("SELECT acemq.declare_exchange('orders'), acemq.bind('q', 'orders', '#')")
+    assert_in_order(db, 101)
