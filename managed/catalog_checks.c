@@ -1,6 +1,6 @@
 /*
  * catalog_checks.c
- *		Which messages need a check of the catalogs, and when the next check is due.
+ *		Which messages need a check for migrations, and when the next check is due.
  *
  * A message must meet the migrations that were committed before it was sent, and looking
  * for those takes longer with each table and function.  A check records in the database
@@ -8,14 +8,16 @@
  * of any consumer and in any session of that server.
  *
  * Checks begin at intervals of CHECK_SHARE times their cost, and messages gather meanwhile.
- * That is of no use if the senders wait for their replies, since no more will come.  Such
- * senders show in that each check covers the same number of new messages.  Then the next
- * begins as soon as so many have arrived.
+ * Idle time earns up to SAVED_CHECKS checks without that wait, for a burst or a short chain.
+ * Gathering is of no use if the senders wait for their replies, since no more will come.
+ * Such senders are assumed when each check covers the same number of new messages.  Then
+ * the next begins as soon as so many have arrived.
  */
 #include "catalog_checks.h"
 
 #define CHECK_SHARE     10
 #define MAX_INTERVAL_MS 200
+#define SAVED_CHECKS    10
 
 /* This limits how long after a migration an earlier message can still meet the old code. */
 #define COVERS_FOR_MS 200
@@ -27,6 +29,7 @@ static struct
 {
 	uint64 begun; /* the last message of the latest check */
 	TimestampTz next_at;
+	TimestampTz paid_at; /* like next_at, less what idle time has earned */
 	int64 cost_us;
 
 	uint64 group;    /* the new messages of the latest check */
@@ -41,9 +44,11 @@ void
 checks_begin(uint64 latest, TimestampTz now)
 {
 	uint64 group = latest - checks.begun;
+	int64 interval = Min(CHECK_SHARE * checks.cost_us, MAX_INTERVAL_MS * 1000);
 
 	checks.begun = latest;
-	checks.next_at = now + Min(CHECK_SHARE * checks.cost_us, MAX_INTERVAL_MS * 1000);
+	checks.next_at = now + interval;
+	checks.paid_at = Min(Max(checks.paid_at, now - SAVED_CHECKS * interval) + interval, checks.next_at);
 	if (group == 0)
 		return;
 	checks.groups_left = group == checks.group ? Max(checks.groups_left - 1, 0) : EQUAL_GROUPS;
@@ -101,5 +106,5 @@ checks_gather_until(uint64 message, uint64 latest, TimestampTz now)
 	/* No handler has been called since the check began, so this sender has not waited for one. */
 	if (is_running(now) && message > checks.begun)
 		checks.groups_left = EQUAL_GROUPS;
-	return checks.groups_left == 0 && latest - checks.begun >= checks.group ? 0 : checks.next_at;
+	return checks.groups_left == 0 && latest - checks.begun >= checks.group ? 0 : checks.paid_at;
 }

@@ -1,6 +1,6 @@
 /*
  * catalog_checks.h
- *		Which messages need a check of the catalogs, and when the next check is due.
+ *		Which messages need a check for migrations, and when the next check is due.
  *
  * A message is known by its Delivery.number, and a server by the time of its start.
  */

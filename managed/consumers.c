@@ -157,6 +157,7 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	    .timeout_ms = handler->timeout / 1000,
 	    .batch_size = handler->batch_size,
 	    .long_rounds = handler->batch_size > 1 && !handler->takes_array,
+	    .is_responder = handler->mode == MODE_SERVE,
 	    .keeps_order = handler->retry_in_place,
 	    .ordered_by = handler->retry_in_place ? selector_parse(text_of(row, "ordered_by")) : NULL,
 	};

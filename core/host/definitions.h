@@ -41,6 +41,7 @@ typedef struct ConsumerSpec
 	int64 timeout_ms;
 	int batch_size;       /* the most messages in one transaction */
 	bool long_rounds;     /* acemq-relay serves it with shared transactions */
+	bool is_responder;    /* acemq-relay serves it, and callers wait for its replies */
 	bool keeps_order;     /* by key, or of a stream */
 	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
 	bool is_stream;

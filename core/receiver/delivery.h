@@ -43,7 +43,7 @@ typedef struct Delivery
 	bool not_json;     /* the server could not parse its payload */
 
 	/* managed/handler_process.c */
-	bool checked; /* since it arrived, a check of the catalogs has ended a session */
+	bool checked; /* since it arrived, a check for migrations has ended a session */
 } Delivery;
 
 /*

@@ -107,6 +107,23 @@ test_one_sender_never_waits(void)
 	CHECK(simulate(20 * MS, 0, 1, SECONDS).gathering == 0);
 }
 
+/* Groups of changing sizes, as from an event that has several subscribers, or from a chain of handlers. */
+static void
+test_a_burst_after_idle_time_does_not_wait(void)
+{
+	int checks = 0;
+
+	(void) simulate(4 * MS, 500, 0, SECONDS);
+	now += 60 * USECS_PER_SEC;
+	for (latest++; checks < 100 && checks_gather_until(latest, latest, now) <= now; latest += 1 + checks % 3)
+	{
+		checks_begin(latest, now);
+		checks_finish(latest, SERVER, now += 4 * MS);
+		checks++;
+	}
+	CHECK(checks >= 10 && checks <= 13);
+}
+
 static void
 test_checks_that_overlap_or_get_lost(void)
 {
@@ -137,6 +154,7 @@ main(void)
 		for (int senders = 1; senders <= 16; senders *= 2)
 			RUN(test_senders_that_wait(cost, senders));
 	}
+	RUN(test_a_burst_after_idle_time_does_not_wait());
 	RUN(test_checks_that_overlap_or_get_lost());
 	return check_report();
 }
