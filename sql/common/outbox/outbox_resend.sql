@@ -79,7 +79,15 @@ BEGIN
     PERFORM acemq._check_kept_since(since);
     SELECT jsonb_object_agg(key, acemq._topic_regex(key)) INTO patterns FROM unnest(routing_keys) key;
     SELECT * INTO added FROM acemq._on_outbox($q$
-        WITH copies AS (
+        WITH kept AS NOT MATERIALIZED (
+            SELECT id, created_at, message_id, routing_key,
+                   greatest(published_at, ladder_due_at)
+                       BETWEEN (SELECT ($1 ->> 'since')::timestamptz)
+                           AND (SELECT ($1 ->> 'until')::timestamptz) AS in_period
+            FROM acemq.outbox
+            WHERE published_at <= (SELECT ($1 ->> 'until')::timestamptz)
+              AND exchange = (SELECT $1 ->> 'exchange')),
+        copies AS (
             INSERT INTO acemq.outbox (
                 exchange, leased_until, next_attempt_at, ladder_due_at,
                 created_at, version, persistent, message_id, routing_key,
@@ -91,14 +99,13 @@ BEGIN
                    created_at, version, persistent, message_id, routing_key,
                    content_type, body, headers, type, origin, correlation_id, causation_id, reply_to,
                    ordering_key, expiration, priority, properties, mandatory
-            FROM (SELECT min(id) AS id FROM acemq.outbox
-                  WHERE published_at <= (SELECT ($1 ->> 'until')::timestamptz)
-                    AND exchange = $1 ->> 'exchange'
-                    AND concat(nullif(routing_key, '') || '.') ~ ($1 ->> 'keys')
+            FROM (SELECT min(id) AS id FROM kept
+                  WHERE created_at >= (SELECT min(created_at) FROM kept WHERE in_period)
                   GROUP BY created_at, message_id, routing_key
-                  HAVING bool_or(greatest(published_at, ladder_due_at)
-                                 BETWEEN (SELECT ($1 ->> 'since')::timestamptz)
-                                     AND (SELECT ($1 ->> 'until')::timestamptz))) first_rows
+                  -- Matching is slow, and without CASE the planner would do it first.
+                  HAVING CASE WHEN bool_or(in_period)
+                              THEN concat(nullif(routing_key, '') || '.') ~ ($1 ->> 'keys') END
+                  ) first_rows
             JOIN acemq.outbox USING (id)
             ORDER BY greatest(max(created_at) OVER (ORDER BY id), not_before, ladder_due_at), id
             RETURNING id::bigint, routing_key),
