@@ -192,7 +192,7 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
             if "Pause the original" in title:
                 follow(db, sql)
                 await_no_consumers(db, [bad[-1][0], "payments"])
-            elif "from starting" in title and db.is_plain:
+            elif "from sending" in title and db.is_plain:
                 db.configure(relay="off")
             elif "Restore the backup" in title:
                 db.cluster.run("pg_restore", *login(db.cluster), "--exit-on-error", "-d", copy.name, dump)
