@@ -1,0 +1,1 @@
+ALTER TABLE acemq.deploy_item ENABLE ALWAYS TRIGGER guard;

@@ -1,0 +1,1 @@
+ALTER TABLE acemq.settings ENABLE ALWAYS TRIGGER replace_row, ENABLE ALWAYS TRIGGER reset_row;
