@@ -10,7 +10,7 @@ quick_tiers=(gcc unit regress pgtap)
 # What another release of Debian may change.
 platform_tiers=(gcc clang unit regress pgtap "${pytest_tiers[@]}")
 gate_tiers=(lint layers fuzz sanitize "${platform_tiers[@]}")
-all_tiers=("${gate_tiers[@]}" cassert)
+all_tiers=("${gate_tiers[@]}" cassert audited)
 # The folders of test/ that run on the server with assertions.
 cassert_folders=(avro consumer receiver request sagas streams testing)
 
@@ -57,6 +57,7 @@ packages_of_tiers() {
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
 	[ -z "$(chosen cassert)" ] || folders+=("${cassert_folders[@]}")
+	[ -z "$(chosen audited)" ] || mapfile -t -O "${#folders[@]}" folders < <(quick_files | cut -d/ -f1)
 	# The previous release's suite has tests of every folder.
 	! beyond_gate || [ -z "$(chosen release)" ] || folders+=("${pytest_tiers[@]}")
 	for tier in "${folders[@]}"; do
@@ -204,6 +205,20 @@ tier_cassert() {
 		check "regression and isolation tests" regress_on "$cassert_config" "$run_dir/cassert-build"
 		check "pgTAP" pgtap_on "$cassert_config"
 		check "consumers, sagas and Avro" cassert_pytest
+	fi
+	close_checks
+}
+
+# With pgaudit, pg_stat_statements and auto_explain at work in every server: see test/lib/cluster.py.
+tier_audited() {
+	local files
+	local -x ACEMQ_TEST_AUDITED=1
+	mapfile -t files < <(quick_files)
+	check "pgaudit is installed" has_extension pgaudit
+	if [ "$checks_failed" = 0 ]; then
+		check "quick tests" run_pytest audited-quick -n 2 --dist loadfile -m quick "${files[@]/#/$tree/test/}"
+		check "batches" run_pytest audited-batches -n 2 --release \
+			"$tree"/test/consumer/test_{consumer_batches,shared_calls}.py
 	fi
 	close_checks
 }

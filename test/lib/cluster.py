@@ -28,6 +28,16 @@ DEFAULTS = {
     "log_checkpoints": "off",
 }
 
+# With ACEMQ_TEST_AUDITED in the environment, every server has the modules that providers often preload.
+_AUDIT_LIBRARIES = ["pgaudit", "pg_stat_statements", "auto_explain"]
+_AUDIT_SETTINGS = {
+    "pgaudit.log": "all",
+    "pg_stat_statements.track": "all",
+    "auto_explain.log_min_duration": "100ms",
+    "auto_explain.log_analyze": "on",
+    "auto_explain.log_nested_statements": "on",
+}
+
 # What an install adds most rows to.
 _FILLED_CATALOGS = "pg_attribute, pg_class, pg_constraint, pg_depend, pg_description, pg_proc, pg_rewrite, pg_type"
 
@@ -75,6 +85,9 @@ class Cluster:
         # Where transactions can be prepared, no commit wakes acemq-relay.  See the fixture two_phase.
         self.settings.setdefault("max_prepared_transactions", 20 if preload else 0)
         self.settings["unix_socket_directories"] = self.sockets
+        if os.environ.get("ACEMQ_TEST_AUDITED"):
+            libraries = ",".join(filter(None, [preload, *_AUDIT_LIBRARIES]))
+            self.settings.update(_AUDIT_SETTINGS, shared_preload_libraries=libraries)
 
     # -- life ---------------------------------------------------------------
 

@@ -132,19 +132,28 @@ CREATE OR REPLACE FUNCTION acemq._consume_each(
 RETURNS integer[] LANGUAGE plpgsql AS $$
 DECLARE
     duplicates constant integer[] := acemq._consume_begin(id, generation, keys, not_after, '');
-    arguments refcursor := 'acemq_arguments'::refcursor;
+    source refcursor := 'acemq_source'::refcursor;
+    arguments refcursor := source;
     one_call text := handler || '(items[place])';
 BEGIN
     IF reply_ids IS NOT NULL THEN
         one_call := format('acemq._consume_answer(%s, id, reply_ids[place], reply_to[place],'
                            ' as_json[place], as_bytes[place])', one_call);
     END IF;
-    OPEN arguments NO SCROLL FOR
+    OPEN source NO SCROLL FOR
         SELECT items, id, inherited, reply_ids, reply_to, as_json, as_bytes,
                ARRAY(SELECT place FROM generate_subscripts(keys, 1) place
                      WHERE place NOT IN (SELECT unnest(duplicates))),
                current_setting('acemq_handler.settings', true), immediate, deferred
         FROM acemq._consume_constraints();
+    -- pgaudit fails a block that ends a query which began outside it.  A cursor for a FETCH has no
+    -- query, and stores the row at its first MOVE.  That copy slows down large messages.
+    IF current_setting('pgaudit.log', true) IS NOT NULL THEN
+        arguments := 'acemq_arguments'::refcursor;
+        OPEN arguments NO SCROLL FOR EXECUTE 'FETCH acemq_source';
+        MOVE FORWARD 0 FROM arguments;
+        CLOSE source;
+    END IF;
     EXECUTE 'DO ' || quote_literal(format($q$
         DECLARE
             arguments refcursor := %L;
