@@ -2,11 +2,9 @@
 
 import json
 
-import psycopg2
-import pytest
-
 from checks import await_until
 from consuming import WAIT, call, consume, publish, role
+from failures import error_of
 from wire import properties_set
 
 PROPERTIES = {"content_type": "text/plain", "content_encoding": "gzip", "delivery_mode": 1, "priority": 7,
@@ -72,9 +70,8 @@ def test_it_holds_the_lane_of_its_exchange_until_it_is_retired(db):
 
 def test_bad_input_fails_at_the_call(db):
     def refused(code, name, *properties, **options):
-        with pytest.raises(psycopg2.Error) as caught:
-            add(db, *properties, **options)
-        assert caught.value.pgcode == code and f'"{name}"' in caught.value.diag.message_primary
+        error = error_of(add, db, *properties, **options)
+        assert error.pgcode == code and f'"{name}"' in error.diag.message_primary
 
     for name, value in [("content-type", "a"), ("headers", {}), ("type", True), ("priority", 256), ("priority", -1),
                         ("delivery_mode", 3), ("expiration", "1 s"), ("expiration", ""), ("expiration", 2 ** 32),

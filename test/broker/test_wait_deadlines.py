@@ -2,8 +2,9 @@
 
 import collections
 
-import psycopg2
 import pytest
+
+from failures import error_of
 
 pytestmark = pytest.mark.both_installs
 
@@ -19,17 +20,11 @@ ALTER FUNCTION acemq.{function} SET search_path = public, pg_catalog
 ADD = "SELECT count(acemq.outbox_add('', 'q', '1')) FROM generate_series(1, 20)"
 
 
-def sqlstate(db, function, timeout_ms):
-    with pytest.raises(psycopg2.Error) as caught:
-        db.sql(f"SELECT acemq.{function}('{timeout_ms} ms')")
-    return caught.value.pgcode
-
-
 def with_a_ticking_clock(db, function):
     db.sql(ADD)
     db.sql(TICKING_CLOCK.format(function=function))
     for timeout_ms in range(1, 21):
-        yield sqlstate(db, function, timeout_ms)
+        yield error_of(db.sql, f"SELECT acemq.{function}('{timeout_ms} ms')").pgcode
     assert db.value("SELECT is_called FROM public.ticks")
 
 
@@ -37,7 +32,7 @@ def with_a_growing_outbox(db, function):
     """C reads the real clock.  Each call has more rows to read first, which delays its steps by microseconds."""
     for _ in range(400):
         db.sql(ADD)
-        yield sqlstate(db, function, 1)
+        yield error_of(db.sql, f"SELECT acemq.{function}('1 ms')").pgcode
 
 
 @pytest.mark.parametrize("function", ["outbox_sweep", "topology_wait"])

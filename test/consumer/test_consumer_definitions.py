@@ -7,6 +7,7 @@ import pytest
 
 from cluster import fetch
 from consuming import call, role
+from failures import error_of
 from unusual import CONFORMING
 
 FUNCTIONS = """
@@ -32,9 +33,7 @@ def db(module_db):
 
 
 def refusal(db, function, *arguments, **options):
-    with pytest.raises(psycopg2.Error) as raised:
-        call(db, function, *arguments, **options)
-    return raised.value.diag
+    return error_of(call, db, function, *arguments, **options).diag
 
 
 def definition(db):

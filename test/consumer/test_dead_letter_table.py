@@ -12,15 +12,15 @@ from cluster import fetch
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, await_lock_wait, call, consumer, handler,
                        publish, publish_numbers, role)
 from dead_rows import await_rows, consume_to_table, define, multiply, rows
+from failures import error_of
 
 RETRY_ALL = "SELECT count(*) FILTER (WHERE acemq.dead_letter_retry(id)) FROM acemq.dead_letters"
 
 
 def refusal(db, statement, params=None):
-    with pytest.raises(psycopg2.Error) as raised:
-        db.sql(statement, params)
-    assert raised.value.diag.message_hint or raised.value.pgcode == "42501"
-    return raised.value.pgcode
+    error = error_of(db.sql, statement, params)
+    assert error.diag.message_hint or error.pgcode == "42501"
+    return error.pgcode
 
 
 @pytest.mark.both_installs

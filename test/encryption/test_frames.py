@@ -8,6 +8,7 @@ import psycopg2
 import pytest
 
 from consuming import call, role
+from failures import error_of
 from keys import KEY, line, seal, unseal, write_keys
 from managed import plain_database
 
@@ -33,10 +34,8 @@ def db(cluster):
 
 
 def failure(db, function, *arguments):
-    with pytest.raises(psycopg2.Error) as raised:
-        call(db, function, *arguments)
-    assert raised.value.diag.message_hint
-    return raised.value.pgcode, raised.value.diag.message_primary
+    error = error_of(call, db, function, *arguments, with_hint=True)
+    return error.pgcode, error.diag.message_primary
 
 
 def encrypt(db, plaintext, ring=RING):

@@ -9,13 +9,8 @@ import pytest
 
 from cluster import fetch
 from consuming import call, consumer, handler, role
+from failures import error_of
 from managed import OPERATOR, OWNER
-
-
-def refused(session, query, parameters=None):
-    with pytest.raises(psycopg2.Error) as error:
-        fetch(session, query, parameters)
-    return error.value.pgcode
 
 
 def report(session, process, consumer_id, handlers=1, **fields):
@@ -40,17 +35,18 @@ def test_a_role_manages_only_its_own_consumers(plain):
                           "consumer_pause('q')", "consumer_resume('q')", "consumer_drop('q')",
                           f"consumer_create('r', 'r', 'handle', run_as => '{alice}')",
                           f"_consumer_drop('{alice}', 'q')"):
-            assert refused(his, f"SELECT acemq.{statement}") == "42501"
+            assert error_of(fetch, his, f"SELECT acemq.{statement}").pgcode == "42501"
 
         # A call cannot name another caller, or a function that its caller may not execute.
         manage = "SELECT acemq._consumer_manage(%s, %s, 'q', 'q', 'handle')"
-        assert refused(his, manage, (alice, "drop")) == refused(his, manage, (None, "drop")) == "23514"
-        assert refused(operator, manage, (OPERATOR, "define")) == "42501"
+        for caller in alice, None:
+            assert error_of(fetch, his, manage, (caller, "drop")).pgcode == "23514"
+        assert error_of(fetch, operator, manage, (OPERATOR, "define")).pgcode == "42501"
         fetch(operator, "SELECT acemq.consumer_pause('q')")
         assert consumer(plain)["state"] == "paused"
 
         plain.sql(f"GRANT pg_write_all_data TO {bob}")
-        assert refused(his, "UPDATE acemq.consumer SET handler = 'other'") == "42501"
+        assert error_of(fetch, his, "UPDATE acemq.consumer SET handler = 'other'").pgcode == "42501"
         fetch(hers, "SELECT acemq.consumer_drop('q')")
         assert plain.sql("SELECT FROM acemq.consumer") == []
 
@@ -62,7 +58,7 @@ def test_the_caller_is_the_current_user_and_not_the_login(plain):
                       RETURN acemq.consumer_define('q', 'q', 'handle', options);
                       ALTER FUNCTION define OWNER TO {alice}""")
         superuser = plain.connect(True)
-        assert refused(superuser, """SELECT define('{"run_as": "postgres"}')""") == "42501"
+        assert error_of(fetch, superuser, """SELECT define('{"run_as": "postgres"}')""").pgcode == "42501"
         fetch(superuser, "SET session_replication_role = replica; SELECT define(NULL)")
         assert consumer(plain)["run_as"] == alice
 
@@ -81,7 +77,7 @@ def test_the_owner_needs_no_access_to_the_schema_of_a_handler(plain):
         assert plain.sql("SELECT count(*), min(max_attempts) FROM acemq.consumers") == [(5, 2)]
         assert read_everything(plain)
         fetch(hers, f"DROP FUNCTION {function}")
-        assert refused(hers, "SELECT acemq.consumer_alter('4', log => true)") == "42883"
+        assert error_of(fetch, hers, "SELECT acemq.consumer_alter('4', log => true)").pgcode == "42883"
 
 
 def test_no_report_makes_the_readers_fail(plain):
@@ -111,7 +107,7 @@ def test_a_malformed_report_of_a_relay_is_refused(plain):
     for statement in ("_relay_queues_checked('{}')", """_relay_queues_checked('[{"name": "no hex"}]')""",
                       "_relay_heartbeat('0.1', 'r', '1 s', '{}', '{state, idle}', '{purged, many}', NULL)",
                       "_relay_heartbeat('0.1', 'r', '1 s', '{}', '{state, idle, in_flight, some}', '{}', NULL)"):
-        assert refused(operator, "SELECT acemq." + statement).startswith("22")
+        assert error_of(fetch, operator, "SELECT acemq." + statement).pgcode.startswith("22")
     assert all(plain.sql(f"SELECT count(*) FROM acemq.{view}") for view in ("status", "metrics", "queues"))
 
 
@@ -124,9 +120,9 @@ def test_what_needs_the_extension_is_refused(plain):
         for statement in (f"""consumer_define('r', 'r', 'handle', '{{"{option}": "{value}"}}')""",
                           f"consumer_create('r', 'r', 'handle', {option} => '{value}')",
                           f"consumer_alter('q', {option} => '{value}')"):
-            assert refused(owner, f"SELECT acemq.{statement}") == "0A000"
-    assert refused(owner, "SELECT acemq.consumer_define('r', 'log', 'handle')") == "0A000"
-    assert refused(owner, "SELECT acemq.consumer_seek('q', 'first')") == "0A000"
+            assert error_of(fetch, owner, f"SELECT acemq.{statement}").pgcode == "0A000"
+    assert error_of(fetch, owner, "SELECT acemq.consumer_define('r', 'log', 'handle')").pgcode == "0A000"
+    assert error_of(fetch, owner, "SELECT acemq.consumer_seek('q', 'first')").pgcode == "0A000"
 
 
 def test_a_consumer_that_no_process_serves_says_so(plain):

@@ -10,6 +10,7 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
+from failures import error_of
 from managed import OPERATOR, OWNER, plain_database, script
 from manual import code_blocks
 
@@ -28,18 +29,12 @@ def psql(database, text, user=OWNER):
     client(database, "psql", "-Xq1", "-vON_ERROR_STOP=1", "-f", database.cluster.secret_file("in.sql", text), user=user)
 
 
-def sqlstate(connection, query):
-    with pytest.raises(psycopg2.Error) as error:
-        fetch(connection, query)
-    return error.value.pgcode
-
-
 @pytest.mark.quick
 def test_the_script_is_closed_by_default_and_can_be_repeated(bare_cluster):
     with plain_database(bare_cluster, "fresh", install=False) as db:
         owner = db.connect(True, user=OWNER)
         fetch(owner, "CREATE SCHEMA acemq CREATE TABLE mine ()")
-        assert sqlstate(owner, script()) == "42P06"
+        assert error_of(fetch, owner, script()).pgcode == "42P06"
         psql(db, f"""DROP TABLE acemq.mine;
                      ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO {OPERATOR};
                      ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO {OPERATOR};
@@ -95,7 +90,7 @@ def test_the_script_needs_only_an_empty_schema_of_its_own(bare_cluster):
 def test_the_script_refuses_other_encodings_and_the_extension(bare_cluster):
     for encoding, state in (("LATIN1", "0A000"), ("UTF8", "42710")):
         with bare_cluster.encoded_database("other", encoding) as cursor:
-            assert sqlstate(cursor.connection, script()) == state
+            assert error_of(fetch, cursor.connection, script()).pgcode == state
 
 
 def test_the_examples(db):
@@ -183,7 +178,8 @@ def test_a_restore_without_privileges_is_closed_again(plain):
             fetch(owner, repair)
             assert fetch(owner, public) == [(False, True)]
         owner.commit()
-        assert sqlstate(copy.connect(True, user=OPERATOR), "SELECT acemq.grant_access(user, 'admin')") == "42501"
+        operator = copy.connect(True, user=OPERATOR)
+        assert error_of(fetch, operator, "SELECT acemq.grant_access(user, 'admin')").pgcode == "42501"
         copy.sql("GRANT EXECUTE ON FUNCTION acemq.relay_pause TO PUBLIC")
         copy.sql(MOVE)
 
@@ -218,7 +214,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         moved.sql("DROP SCHEMA acemq_plain CASCADE")
         psql(moved, "INSERT INTO t VALUES (1); SELECT acemq.outbox_add('e', 'new', '1')")
         psql(moved, "TABLE acemq.status", OPERATOR)
-        assert sqlstate(moved.connect(user=OPERATOR), "SELECT acemq.outbox_add('e', 'k', '1')") == "42501"
+        assert error_of(fetch, moved.connect(user=OPERATOR), "SELECT acemq.outbox_add('e', 'k', '1')").pgcode == "42501"
         assert {m.routing_key for m in vhost.drain("q", 4, 60)} == {"leased", "raw", "public.t.insert", "new"}
         assert moved.sql("SELECT * FROM acemq.idempotency_begin('asked', 'é')") == [("duplicate", "answer")]
         for query in kept:

@@ -5,10 +5,9 @@ import json
 import threading
 
 import pika
-import psycopg2
-import pytest
 
 from cluster import fetch
+from failures import error_of
 
 
 def reply(channel, request, body, **properties):
@@ -58,10 +57,9 @@ def ask(session, payload=1, queue="q", timeout="60 s"):
 
 def fails(sqlstate, function, *arguments, **options):
     """The call raises this SQLSTATE; the text of the error."""
-    with pytest.raises(psycopg2.Error) as raised:
-        function(*arguments, **options)
-    assert raised.value.pgcode == sqlstate, raised.value.pgerror
-    return raised.value.pgerror
+    error = error_of(function, *arguments, **options)
+    assert error.pgcode == sqlstate, error.pgerror
+    return error.pgerror
 
 
 def reply_queues(db):

@@ -13,6 +13,7 @@ from cluster import Cluster, fetch
 from consuming import WAIT, await_consumer, await_lock_wait, call, publish, role
 from copies import restored_copy
 from doctor import await_clean_doctor
+from failures import error_of
 from saga_steps import FAIL, await_all_finished, crash, define, finished, journals, local, start
 
 APPROVAL = {"name": "approval", "wait": "approved", "timeout": "7 days"}
@@ -167,10 +168,8 @@ def test_a_restored_copy_keeps_deadlines_and_early_signals(db, relay_settings):
 
 def test_a_producer_signals_and_bad_input_fails_at_the_call(db):
     def refusal(function, *arguments):
-        with pytest.raises(psycopg2.Error) as caught:
-            call(db, function, *arguments)
-        assert caught.value.diag.message_hint
-        return f"{caught.value.pgcode} {caught.value.diag.message_primary}"
+        error = error_of(call, db, function, *arguments, with_hint=True)
+        return f"{error.pgcode} {error.diag.message_primary}"
 
     for step, problem in [({"sleep": "367 days"}, '"sleep" must be'), ({"sleep": "-1 s"}, '"sleep" must be'),
                           ({"sleep": "soon"}, '"sleep" must be'), ({"wait": "x", "timeout": "2 years"}, '"timeout"'),

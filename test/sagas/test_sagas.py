@@ -10,6 +10,7 @@ from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_consumer, call, publish_all, role
 from copies import restored_copy
+from failures import error_of
 from saga_steps import FAIL, await_all_finished, define, finished, journals, local, remote, start, step_function
 
 
@@ -17,12 +18,6 @@ def answer(db, requests, body, **properties):
     """As a plain AMQP responder does."""
     publish_all(db, [(body, {"correlation_id": r.properties.correlation_id, **properties}) for r in requests],
                 requests[0].properties.reply_to)
-
-
-def sqlstate(db, statement, params=None):
-    with pytest.raises(psycopg2.Error) as caught:
-        db.sql(statement, params)
-    return caught.value.pgcode
 
 
 @pytest.mark.quick
@@ -103,7 +98,7 @@ def test_a_failed_compensation_stops_no_other_and_can_be_retried(db):
     run = finished(db, run_id)
     assert (run["state"], run["unresolved"]) == ("unresolved", ["c", "a"])
     assert "repaired" in run["compensation_errors"]["c"]
-    assert call(db, "saga_purge", "0") == 0 and sqlstate(db, "SELECT acemq.saga_drop('s')") == "55006"
+    assert call(db, "saga_purge", "0") == 0 and error_of(db.sql, "SELECT acemq.saga_drop('s')").pgcode == "55006"
     db.sql("CREATE TABLE repaired ()")
     assert call(db, "saga_retry", run_id)
     assert finished(db, run_id)["state"] == "compensated" and not call(db, "saga_retry", run_id)
@@ -111,7 +106,7 @@ def test_a_failed_compensation_stops_no_other_and_can_be_retried(db):
 
     settled_by_hand = finished(db, start(db, 1, b=FAIL, undo_a=FAIL))["id"]
     assert [call(db, "saga_purge", *given) for given in (["1 h"], ["0", settled_by_hand], ["0"])] == [0, 1, 1]
-    assert sqlstate(db, "SELECT acemq.consumer_drop('saga:s')") == "2BP01"
+    assert error_of(db.sql, "SELECT acemq.consumer_drop('saga:s')").pgcode == "2BP01"
     call(db, "saga_drop", "s")
     assert db.sql("SELECT name FROM acemq.consumers UNION SELECT name FROM acemq.topology") == []
 
@@ -269,7 +264,7 @@ def test_steps_run_as_the_defining_role_and_no_other_may_interfere(db):
     with role(db, "consumer") as owner, role(db, "consumer", "producer") as other:
         db.sql(f"SET ROLE {owner}")
         define(db, *steps[:1])
-        assert sqlstate(db, "SELECT acemq.saga_start('s', '{}')") == "42501"
+        assert error_of(db.sql, "SELECT acemq.saga_start('s', '{}')").pgcode == "42501"
         db.sql("RESET ROLE")
         define(db, *steps)
         db.sql(f"GRANT pg_write_all_data TO {other}; SET ROLE {other}")
@@ -278,12 +273,12 @@ def test_steps_run_as_the_defining_role_and_no_other_may_interfere(db):
         assert "permission denied" in await_until(lambda: db.cluster.sql(problem, None, db.name)[0][0], WAIT)
         assert call(db, "saga_cancel", run) and finished(db, run)["state"] == "compensated"
         assert db.sql("SELECT what, who FROM journal ORDER BY id") == [("a", owner), ("undo_a", owner)]
-        assert sqlstate(db, "SELECT acemq.saga_define('s', %s)", (json.dumps(steps),)) == "42501"
-        assert sqlstate(db, "SELECT acemq.saga_define('t', %s, %s)", (json.dumps(steps), owner)) == "42501"
+        assert error_of(db.sql, "SELECT acemq.saga_define('s', %s)", (json.dumps(steps),)).pgcode == "42501"
+        assert error_of(db.sql, "SELECT acemq.saga_define('t', %s, %s)", (json.dumps(steps), owner)).pgcode == "42501"
         for statement in ("SELECT acemq.saga_drop('s')", "UPDATE acemq.saga SET steps = '[]'",
                           f"SET LOCAL SESSION AUTHORIZATION {other};"
                           "SELECT acemq._saga_end_step(acemq.saga_start('s', '{}') || ':1', NULL)"):
-            assert sqlstate(db, statement) == "42501"
+            assert error_of(db.sql, statement).pgcode == "42501"
         assert db.value("SELECT count(*) FROM acemq.sagas") == 0
         db.sql(f"RESET ROLE; SELECT acemq.grant_access('{other}', 'operator')")
         assert [db.value(f"SET ROLE {who}; SELECT count(*) FROM acemq.sagas") for who in (owner, other)] == [1, 1]
@@ -319,4 +314,4 @@ def test_bad_input_fails_at_the_call(db):
                             ("saga_wait(acemq.saga_start('s', '{}'))", "25001"), ("saga_drop('t')", "42704"),
                             (f"saga_wait('{start(db)}', '50 ms')", "AQ007"),
                             ("saga_cancel(gen_random_uuid())", "42704")]:
-        assert sqlstate(db, "SELECT acemq." + statement) == code, statement
+        assert error_of(db.sql, "SELECT acemq." + statement).pgcode == code, statement

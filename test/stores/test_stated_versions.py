@@ -8,11 +8,11 @@ import pathlib
 import random
 import re
 
-import psycopg2
 import pytest
 
 from cluster import fetch
 from consuming import await_lock_wait, call
+from failures import error_of
 
 pytestmark = pytest.mark.both_installs
 
@@ -20,10 +20,7 @@ REGISTER = "SELECT id, schema_version, definition FROM acemq.schema_register_as(
 
 
 def refusal(db, *arguments):
-    with pytest.raises(psycopg2.Error) as raised:
-        db.sql(REGISTER, arguments)
-    assert raised.value.diag.message_hint
-    return raised.value
+    return error_of(db.sql, REGISTER, arguments, with_hint=True)
 
 
 def layouts(title):

@@ -2,10 +2,8 @@
 
 import json
 
-import psycopg2
-import pytest
-
 from consuming import call, handler
+from failures import error_of
 
 
 def consume(db, code="", name="q", returns="void", queue=None, **options):
@@ -26,7 +24,6 @@ def waiting(db, columns="routing_key"):
 
 def sqlstate(db, statement):
     db.sql("SAVEPOINT attempt")
-    with pytest.raises(psycopg2.Error) as caught:
-        db.sql(statement)
+    error = error_of(db.sql, statement)
     db.sql("ROLLBACK TO attempt")
-    return caught.value.pgcode
+    return error.pgcode

@@ -1,18 +1,10 @@
 """Helpers for tests of declarations."""
 
 import pika
-import psycopg2
-import pytest
 
 SHOP = """SELECT acemq.bind('billing', 'orders', 'order.*'), acemq.declare_queue('billing', 'classic'),
                  acemq.declare_exchange('orders', unroutable => 'drop')"""
 ORDER = "SELECT acemq.outbox_add('orders', 'order.placed', '1')"
-
-
-def failure(db, statement):
-    with pytest.raises(psycopg2.Error) as caught:
-        db.sql(statement)
-    return caught.value
 
 
 def states(db):

@@ -4,8 +4,9 @@ import pytest
 
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, consume, publish
-from declaring import ORDER, SHOP, exists, failure, states
+from declaring import ORDER, SHOP, exists, states
 from either_relay import SWEEP
+from failures import error_of
 
 
 def declare(db, statement=SHOP):
@@ -36,7 +37,7 @@ def test_topology_wait_binds_or_reports_a_queue_that_was_made_by_hand(db):
     assert is_bound(db)
     db.vhost.delete("billing")
     db.vhost.declare("billing", x_max_length=1)
-    assert failure(db, "SELECT acemq.topology_wait('60 s')").pgcode == "AQ006"
+    assert error_of(db.sql, "SELECT acemq.topology_wait('60 s')").pgcode == "AQ006"
     assert states(db)["billing"] == "refused"
 
 

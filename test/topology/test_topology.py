@@ -5,8 +5,9 @@ import pytest
 from checks import await_until
 from cluster import fetch
 from copies import restored_copy
-from declaring import ORDER, SHOP, exists, failure, states
+from declaring import ORDER, SHOP, exists, states
 from either_relay import SWEEP, WAIT
+from failures import error_of
 from proxy import Proxy
 
 
@@ -110,10 +111,10 @@ def test_a_refused_declaration_harms_nothing_else(db):
     db.sql(SWEEP)
     assert states(db) == {"a": "refused", "taken": "refused", "orders": "applied", "billing": "applied",
                           "orders -> billing (order.*)": "applied"}
-    error = failure(db, WAIT)
+    error = error_of(db.sql, WAIT)
     assert error.pgcode == "AQ006" and 'exchange "a"' in str(error) and "x-no-plugin" in str(error)
     assert db.value("SELECT acemq.undeclare('exchange', 'a')")
-    assert "PRECONDITION_FAILED" in str(failure(db, WAIT))
+    assert "PRECONDITION_FAILED" in str(error_of(db.sql, WAIT))
     db.sql("SELECT acemq.declare_queue('taken', 'classic', dead_letter => false)")
     db.sql(WAIT)
     assert db.vhost.count("billing") == 1 and db.status()["reconnects"] == before["reconnects"]
@@ -121,7 +122,7 @@ def test_a_refused_declaration_harms_nothing_else(db):
 
 def test_a_binding_waits_for_the_exchange_of_another_service(db):
     db.sql("SELECT acemq.declare_queue('q', 'classic'), acemq.bind('q', 'theirs')")
-    assert "NOT_FOUND" in str(failure(db, WAIT))
+    assert "NOT_FOUND" in str(error_of(db.sql, WAIT))
     db.vhost.declare_exchange("theirs")
     await_until(lambda: set(states(db).values()) == {"applied"}, 60)
 
@@ -138,7 +139,7 @@ def test_everything_is_declared_again_after_an_outage(db, broker):
         db.await_state("disconnected", timeout=60)
         db.vhost.delete("billing")
         db.sql("SELECT acemq.declare_queue('late', 'classic');" + ORDER)
-        assert failure(db, "SELECT acemq.topology_wait('300 ms')").pgcode == "AQ004"
+        assert error_of(db.sql, "SELECT acemq.topology_wait('300 ms')").pgcode == "AQ004"
         proxy.open()
         db.sql(SWEEP)
         assert db.vhost.count("billing") == 1 and exists(db.vhost, "late")
@@ -155,7 +156,7 @@ def test_undeclare_forgets_bindings_and_deletes_nothing(db):
 
 def test_a_paused_database_declares_nothing(db):
     db.sql("SELECT acemq.relay_pause();" + SHOP)
-    assert failure(db, WAIT).pgcode == "AQ003"
+    assert error_of(db.sql, WAIT).pgcode == "AQ003"
     assert set(states(db).values()) == {"pending"} and not exists(db.vhost, "billing")
     db.sql("SELECT acemq.relay_resume()")
     db.sql(WAIT)
@@ -170,7 +171,7 @@ def test_a_restored_copy_declares_once_it_is_resumed(db, broker, relay_settings)
         if db.is_plain:  # its dump has the broker's answers too, so there is nothing to wait for
             copy.sql(WAIT)
         else:
-            assert failure(copy, WAIT).pgcode == "AQ003"
+            assert error_of(copy.sql, WAIT).pgcode == "AQ003"
         assert states(copy) == dict.fromkeys(states(db), "applied" if db.is_plain else "pending")
         assert not exists(vhost, "billing")
         copy.sql("SELECT acemq.relay_resume();" + ORDER)
@@ -181,11 +182,11 @@ def test_a_restored_copy_declares_once_it_is_resumed(db, broker, relay_settings)
 def test_only_the_topology_set_may_declare(db):
     role = db.name + "_declarer"
     db.sql(f"CREATE ROLE {role}; SELECT acemq.grant_access('{role}', 'producer')")
-    assert failure(db, f"SET LOCAL ROLE {role};" + SHOP).pgcode == "42501"
+    assert error_of(db.sql, f"SET LOCAL ROLE {role};" + SHOP).pgcode == "42501"
     db.sql(f"SELECT acemq.grant_access('{role}', 'topology'); SET ROLE {role};" + SHOP)
     db.sql(WAIT)
     assert states(db)["billing"] == "applied"
-    assert failure(db, "DELETE FROM acemq.declaration").pgcode == "42501"
+    assert error_of(db.sql, "DELETE FROM acemq.declaration").pgcode == "42501"
 
 
 def test_bad_input_fails_at_the_call(db):
@@ -209,5 +210,5 @@ def test_bad_input_fails_at_the_call(db):
         ("unbind_exchange(NULL, 'e')", "22004", "destination"),
         ("undeclare('table', 'q')", "22023", "kind"),
     ]:
-        error = failure(db, "SELECT acemq." + call)
+        error = error_of(db.sql, "SELECT acemq." + call)
         assert error.pgcode == code and f'"{argument}"' in error.diag.message_primary and error.diag.message_hint, call
