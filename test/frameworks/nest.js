@@ -1,11 +1,13 @@
 // A NestJS microservice (node nest.js serve), or a client that prints what the SQL responder answers.
+// The client's argument is a module with its options.
 require("reflect-metadata");
 const { Controller, Module } = require("@nestjs/common");
 const { NestFactory } = require("@nestjs/core");
 const { ClientProxyFactory, EventPattern, MessagePattern, Transport } = require("@nestjs/microservices");
 const { lastValueFrom } = require("rxjs");
 
-const transport = (queue) => ({ transport: Transport.RMQ, options: { urls: [process.env.BROKER_URL], queue } });
+const transport = (queue, more) =>
+  ({ transport: Transport.RMQ, options: { urls: [process.env.BROKER_URL], queue, ...more } });
 
 async function serve() {
   class Orders {
@@ -23,7 +25,8 @@ async function serve() {
 }
 
 async function ask() {
-  const [events, requests] = ["sql_events", "sql_requests"].map((queue) => ClientProxyFactory.create(transport(queue)));
+  const events = ClientProxyFactory.create(transport("sql_events"));
+  const requests = ClientProxyFactory.create(transport("sql_requests", require(process.argv[2])));
 
   await lastValueFrom(events.emit("user.created", { name: "Zoë" }), { defaultValue: null });
   for (const parts of [4, 0])

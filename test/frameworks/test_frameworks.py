@@ -2,40 +2,41 @@
 
 import contextlib
 import os
-import queue
 import re
 import subprocess
-import sys
 from pathlib import Path
-from urllib.parse import urlsplit
 
+import psycopg2
 import pytest
 
+import jvm
+import pins
 import processes
 from checks import await_until
-from consuming import WAIT, await_consumer, call
+from consuming import WAIT, await_consumer, await_effects, call, consume
+from manual import DOCS, code_block, code_blocks, edited
 from rabbit import Broker
 
 pytestmark = pytest.mark.long_only
 
 HERE = Path(__file__).parent
-PAGE = HERE.parents[1] / "docs/how-to/frameworks.md"
-NEST = ("@nestjs/common@11 @nestjs/core@11 @nestjs/microservices@11 amqp-connection-manager@4 amqplib@0.10 "
-        "reflect-metadata@0.2 rxjs@7").split()
+PAGE = DOCS / "how-to/frameworks.md"
+RABBITMQ_4 = "rabbitmq-server=4.2.5 erlang=27"
 
 
 @pytest.fixture(scope="module")
-def broker():
+def broker(broker):
+    """RabbitMQ 4 with MQTT.  It comes from conda-forge if the session's broker is older."""
+    scripts = broker.scripts if broker.version() >= (4, 0) else pins.conda(RABBITMQ_4) / "lib/rabbitmq/sbin"
     port, = processes.free_ports(1)
-    with Broker({"mqtt.listeners.tcp.local": f"127.0.0.1:{port}"}, plugins=["rabbitmq_mqtt"]) as server:
+    with Broker({"mqtt.listeners.tcp.local": f"127.0.0.1:{port}"}, ["rabbitmq_mqtt"], scripts) as server:
+        assert server.version() >= (4, 0)
         server.mqtt_port = port
         yield server
 
 
 def recipe(heading):
-    """The SQL blocks of a section."""
-    section = PAGE.read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return re.findall(r"^```sql.*?\n(.*?)^```", section, re.M | re.S)
+    return code_blocks(PAGE, "sql", heading)
 
 
 def apply(db, *blocks):
@@ -48,8 +49,8 @@ class Programs:
 
     def __init__(self, vhost, scratch):
         self.log = scratch / "log"
-        self.environment = dict(os.environ, BROKER_URL=vhost.url(password=vhost.broker.password),
-                                NODE_PATH=str(scratch / "node_modules"), PYTHONDONTWRITEBYTECODE="1")
+        url = vhost.url(password=vhost.broker.password)
+        self.environment = dict(os.environ, BROKER_URL=url, SPRING_RABBITMQ_ADDRESSES=url, PYTHONDONTWRITEBYTECODE="1")
 
     def run(self, *command):
         """The lines that it prints."""
@@ -57,12 +58,15 @@ class Programs:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout.splitlines()
 
+    def await_output(self, text):
+        await_until(lambda: text in self.log.read_text(), 3 * WAIT, self.log.read_text)
+
     @contextlib.contextmanager
     def serving(self, *command, prints):
         """Starts it, and waits for that output."""
         process = processes.spawn(command, None, HERE, self.log, self.environment)
         try:
-            await_until(lambda: prints in self.log.read_text(), WAIT, self.log.read_text)
+            self.await_output(prints)
             yield
         finally:
             process.kill()
@@ -74,31 +78,46 @@ def programs(db, tmp_path):
     return Programs(db.vhost, tmp_path)
 
 
-def test_celery(db, programs):
+@pytest.fixture
+def python():
+    return pins.python().directory / "bin/python3"
+
+
+@pytest.fixture
+def quotes(db):
+    """The manual's SQL responder, which knows only the price of tea."""
+    responder = code_block("how-to/request-reply.md", "sql", "Answer requests")
+    apply(db, edited(responder, "SELECT acemq.topology_wait();", ""))
+
+
+def test_celery(db, programs, python):
     send, request, serve = recipe("Celery")
     apply(db, send, serve)
-    with programs.serving(sys.executable, "-m", "celery", "--app=celery_tasks", "worker", "--pool=solo",
+    with programs.serving(python, "-m", "celery", "--app=celery_tasks", "worker", "--pool=solo",
                           "--without-gossip", "--without-mingle", prints="adding 2 and 3"):
         if not db.is_plain:  # it has no request()
             assert db.sql(request) == [("SUCCESS", 9)]
-    assert programs.run(sys.executable, "celery_tasks.py") == ["2", "3", "4", "ValueError('division by zero')"]
+    assert programs.run(python, "celery_tasks.py") == ["2", "3", "4", "ValueError('division by zero')"]
     await_consumer(db, "sql_tasks", answered=4, unkeyed=0)
 
 
-def test_celery_refuses_a_queue_declared_with_the_defaults(db, programs):
+def test_celery_refuses_a_queue_declared_with_the_defaults(db, programs, python):
     apply(db, "SELECT acemq.declare_queue('sql_tasks')")
     with pytest.raises(AssertionError, match=r"\(406\) PRECONDITION_FAILED - inequivalent arg"):
-        programs.run(sys.executable, "celery_tasks.py")
+        programs.run(python, "celery_tasks.py")
 
 
 def test_nestjs(db, programs, tmp_path):
-    programs.run("npm", "install", "--prefix", tmp_path, "--ignore-scripts", "--no-audit", "--no-fund", *NEST)
+    directory, environment = pins.npm()
+    programs.environment.update(environment, NODE_PATH=str(directory / "node_modules"))
     send, request, serve = recipe("NestJS")
     apply(db, send, serve)
     with programs.serving("node", "nest.js", "serve", prints='placed {"id":1}'):
         if not db.is_plain:  # it has no request()
             assert db.value(request) == 3
-    assert [line for line in programs.run("node", "nest.js") if "[Nest]" not in line] == [
+    options = tmp_path / "options.js"
+    options.write_text(f"module.exports = {{ {code_block(PAGE, 'js', 'NestJS')} }};")
+    assert [line for line in programs.run("node", "nest.js", options) if "[Nest]" not in line] == [
         "25", "failed: division by zero"]
     await_consumer(db, "sql_events", acked=1)
     assert db.sql("TABLE nest_events") == [("user.created", {"name": "Zoë"})]
@@ -111,24 +130,98 @@ def test_symfony(db, programs):
     assert db.sql("TABLE php_messages") == [("App\\Order", {"id": 8, "uuid": "u-1"})]
 
 
-def test_mqtt(db, broker):
-    from paho.mqtt.client import Client  # installed only for --long
-
-    events = queue.Queue()
-    client = Client()
-    client.on_connect = lambda *_: client.subscribe("cmd/lamp", qos=1)
-    client.on_subscribe = lambda *_: events.put("subscribed")
-    client.on_message = lambda _, __, message: events.put((message.topic, message.payload))
-    client.username_pw_set(f"{db.vhost.name}:{urlsplit(db.vhost.url()).username}", broker.password)
-    client.connect("127.0.0.1", broker.mqtt_port)
-    client.loop_start()
-    try:
-        assert events.get(timeout=WAIT) == "subscribed"
+def test_mqtt(db, broker, programs, python):
+    with programs.serving(python, "mqtt_lamp.py", str(broker.mqtt_port), prints="subscribed"):
         apply(db, "SELECT acemq.outbox_add('amq.topic', 'cmd.unsubscribed', '{}');", *recipe("MQTT"))
-        assert events.get(timeout=WAIT) == ("cmd/lamp", b'{"on": true}')
-        client.publish("sensors/hall", '{"celsius": 21}', qos=1)
+        programs.await_output('cmd/lamp {"on": true}')
         await_consumer(db, "sensors", acked=1)
-    finally:
-        client.disconnect()
-        client.loop_stop()
     assert db.sql("TABLE measurements") == [("sensors.hall", {"celsius": 21})]
+
+
+def test_faststream(db, programs, python, quotes):
+    consume(db, queue="answers")
+    apply(db, "SELECT acemq.declare_queue('double')")
+    call(db, "outbox_add", "", "double", "21", reply_to="answers", correlation_id="question-1")
+    with programs.serving(python, "faststream_service.py", prints="failed: unknown sku"):
+        answer, = await_effects(db, 1)
+    assert (answer["payload"], answer["correlation_id"]) == ({"n": 42}, "question-1")
+
+
+def test_dramatiq(db, programs, python):
+    apply(db, *recipe("Dramatiq"))
+    with programs.serving(python, "dramatiq_tasks.py", prints="added 2 and 3"):
+        consume(db, queue="sums", declare=False, idempotency_key="payload:message_id")
+    assert await_effects(db, 1)[0]["payload"]["args"] == [5]
+    await_consumer(db, "sums", acked=1, unkeyed=0)
+
+
+@pytest.fixture
+def spring(db):
+    """The command that starts SpringAmqp.java, whose queues exist."""
+    queue, = re.findall(r"`(QueueBuilder.*?)`", PAGE.read_text(encoding="utf-8"))
+    source = edited((HERE / "SpringAmqp.java").read_text(), "PRINTED_QUEUE", queue)
+    classes = jvm.compiled("amqp", source + code_block(PAGE, "java", "Spring AMQP"))
+    apply(db, *recipe("Spring AMQP"), "SELECT acemq.declare_queue('shipping'), acemq.declare_queue('charge')")
+    return [*jvm.java("amqp", classes), "com.shop.SpringAmqp"]
+
+
+def test_spring_gets_the_answers_and_errors_of_a_sql_responder(db, programs, spring, quotes):
+    assert [line for line in programs.run(*spring, "ask") if line.startswith(("gold", "tea"))] == [
+        "gold failed: unknown sku", "tea: Price[cents=420]"]
+    await_consumer(db, "quotes", acked=1, unkeyed=0)
+
+
+def test_sql_gets_the_answers_and_errors_of_a_spring_listener(db, programs, spring):
+    consume(db, queue="answers")
+    for cents in 100, 101:
+        call(db, "outbox_add", "", "charge", f'{{"cents": {cents}}}', reply_to="answers", correlation_id=str(cents))
+    with programs.serving(*spring, prints="handled Order[id=7]"):
+        answers = {answer["correlation_id"]: answer for answer in await_effects(db, 2)}
+        assert answers["100"]["payload"] == {"cents": 100}
+        assert "card declined" in answers["101"]["headers"]["acemq-error"]
+        if db.is_plain:  # it has neither request() nor sagas
+            return
+        assert call(db, "request", "", "charge", '{"cents": 100}') == {"cents": 100}
+        for request, error in ('{"cents": 101}', "card declined"), ('{"cents": "many"}', "Conversion"):
+            with pytest.raises(psycopg2.Error, match=f"responder failed: .*{error}"):
+                call(db, "request", "", "charge", request)
+        call(db, "saga_define", "pay", '[{"name": "charge", "action": {"routing_key": "charge"}, "timeout": "1 h"}]')
+        for cents, state in (100, "complete"), (101, "compensated"):
+            run = call(db, "saga_start", "pay", f'{{"cents": {cents}}}')
+            assert db.value("SELECT state FROM acemq.saga_wait(%s, '1 min')", (run,)) == state
+
+
+@pytest.mark.extension_only("replay and resend")
+def test_spring_keeps_a_dead_letter_that_is_sent_again_and_still_wrong(db, programs, spring):
+    def await_dead_letter(payload, replays):
+        query = "SELECT payload, headers ->> 'acemq-replay-count' FROM acemq.peek('shipping.dlq')"
+        await_until(lambda: db.sql(query) == [(payload, replays)], WAIT, programs.log.read_text)
+        await_until(lambda: db.vhost.count("shipping.dlq") == 1, WAIT, "peek has returned it")
+
+    with programs.serving(*spring, prints="handled Order[id=7]"):
+        call(db, "outbox_add", "", "shipping", '{"id": "eight"}', message_id="order-8")
+        await_dead_letter({"id": "eight"}, None)
+        assert db.value("SELECT moved FROM acemq.replay('shipping.dlq')") == 1
+        await_dead_letter({"id": "eight"}, "1")
+        assert call(db, "resend", "shipping.dlq", "order-8", '{"id": "VIII"}')
+        await_dead_letter({"id": "VIII"}, "2")
+        assert call(db, "resend", "shipping.dlq", "order-8", '{"id": 8}')
+        programs.await_output("shipped Order[id=8]")
+
+
+@pytest.mark.parametrize("as_printed", [True, False], ids=["with_the_setting", "without_it"])
+def test_spring_cloud_stream_gives_results_their_own_ids_only_with_the_setting(db, programs, tmp_path, as_printed):
+    if as_printed:
+        (tmp_path / "application.properties").write_text(code_block(PAGE, "properties", "Spring Cloud Stream"))
+    classes = jvm.compiled("stream", (HERE / "CloudStream.java").read_text())
+    db.vhost.declare("q", "results")
+    consume(db, declare=False)
+    with programs.serving(*jvm.java("stream", classes, str(tmp_path)), "com.shop.CloudStream", prints="listening"):
+        call(db, "outbox_add", "orders", "order.placed", '{"id": 7}')
+        if as_printed:
+            results = await_effects(db, 2)
+            assert {result["payload"]["state"] for result in results} == {"paid", "shipped"}
+            assert "order.placed" not in {result["type"] for result in results}
+            await_consumer(db, acked=2, unkeyed=0)
+        else:
+            await_consumer(db, acked=1, duplicates=1)

@@ -26,7 +26,7 @@ import processes
 import wire  # noqa: F401  (makes pika keep exact headers)
 from checks import await_until
 
-_SCRIPTS = os.environ.get("ACEMQ_RABBITMQ_SBIN", "/usr/lib/rabbitmq/bin")  # its Erlang must be on the PATH
+_SCRIPTS = os.environ.get("ACEMQ_RABBITMQ_SBIN", "/usr/lib/rabbitmq/bin")
 _USER = "acemq"
 
 # headers: exact values; kinds: their AMQP kind letters; at: time.monotonic() when it came.
@@ -38,7 +38,8 @@ Message = collections.namedtuple(
 class Broker:
     """One node; use it as a context manager, or call create() and destroy()."""
 
-    def __init__(self, config=None, plugins=()):
+    def __init__(self, config=None, plugins=(), scripts=_SCRIPTS):
+        self.scripts = scripts
         self.user = processes.server_user("rabbitmq")
         self.directory = processes.new_dir("rabbit", self.user, 0o750)
         self.log = os.path.join(self.directory, "out")
@@ -84,7 +85,8 @@ class Broker:
 
     def _environment(self):
         return {
-            "PATH": os.environ.get("PATH", "/usr/bin:/bin"),
+            # Debian and conda-forge both keep the broker's Erlang there.
+            "PATH": f"{self.scripts}/../../erlang/bin:" + os.environ.get("PATH", "/usr/bin:/bin"),
             "LANG": "C.UTF-8",
             "HOME": self.directory,
             "RABBITMQ_NODENAME": f"acemq{self.port}@localhost",
@@ -123,7 +125,7 @@ class Broker:
         if self.epmd is None or self.epmd.poll() is not None:
             self.epmd = processes.spawn(["epmd", "-port", str(self.epmd_port), "-address", "127.0.0.1"], self.user,
                                         self.directory, self.log, self._environment())
-        self.process = processes.spawn([f"{_SCRIPTS}/rabbitmq-server"], self.user, self.directory, self.log,
+        self.process = processes.spawn([f"{self.scripts}/rabbitmq-server"], self.user, self.directory, self.log,
                                        self._environment())
         deadline = time.monotonic() + timeout
         while not self._answers():
@@ -190,7 +192,7 @@ class Broker:
 
     def ctl(self, *arguments, timeout=60):
         """rabbitmqctl; its output.  About a second each: not in loops."""
-        return processes.run_as(self.user, [f"{_SCRIPTS}/rabbitmqctl", "-q", *arguments], self.directory,
+        return processes.run_as(self.user, [f"{self.scripts}/rabbitmqctl", "-q", *arguments], self.directory,
                                 self._environment(), timeout)
 
     def version(self):
