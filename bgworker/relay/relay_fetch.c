@@ -140,6 +140,13 @@ fetch_make_room(void)
 
 /* ---- one row that a scan has found ---- */
 
+/* Then its timers are known, and noting them would only make the scan by due times begin again. */
+static bool
+was_surveyed(const FetchState *state, int64 id)
+{
+	return state->source == SOURCE_FORWARD && id < cursor_first_unseen();
+}
+
 /*
  * The scan by due times needs to know the unread rows.  It does not wait for that
  * where a timer may have been the first of its lane before: the rest would pass it.
@@ -315,7 +322,8 @@ deal_with(FetchState *state, const OutboxRow *row)
 	/* Timers leave in the order of their times, so only the scan in that order adds them to a lane. */
 	if (row_is_timer(row) && state->source != SOURCE_DUE && state->source != SOURCE_LANE)
 	{
-		due_from(row->not_before);
+		if (!was_surveyed(state, row->id))
+			due_from(row->not_before);
 		return true;
 	}
 	if (state->source == SOURCE_DUE && waits_for_survey(row))
@@ -425,7 +433,7 @@ scan_stretch(int64 from, int64 upto, int limit, const Lane *passed_over, FetchSt
 	scan = store_scan_undated(from, upto, exchange, queue, limit, admit_row, state);
 	if (!scan.complete)
 		upto = scan.last_id;
-	if (state->source != SOURCE_FORWARD || upto >= cursor_first_unseen())
+	if (!was_surveyed(state, upto))
 		due_note_among(from, upto);
 	return scan;
 }

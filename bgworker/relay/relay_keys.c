@@ -137,7 +137,8 @@ void
 keys_scanned(int64 next)
 {
 	keys.next = next;
-	if (next < cursor_next_id())
+	/* Timers that have stayed can be ahead of the forward scan. */
+	if (next < (cursor_caught_up() ? cursor_next_id() : cursor_first_unseen()))
 		return;
 	/* All have been read again; some may have stayed. */
 	keys.from = keys.left;
