@@ -80,7 +80,7 @@ BEGIN
     SELECT jsonb_object_agg(key, acemq._topic_regex(key)) INTO patterns FROM unnest(routing_keys) key;
     SELECT * INTO added FROM acemq._on_outbox($q$
         WITH kept AS NOT MATERIALIZED (
-            SELECT id, created_at, message_id, routing_key,
+            SELECT id, created_at, published_at, message_id, routing_key,
                    greatest(published_at, ladder_due_at)
                        BETWEEN (SELECT ($1 ->> 'since')::timestamptz)
                            AND (SELECT ($1 ->> 'until')::timestamptz) AS in_period
@@ -100,7 +100,8 @@ BEGIN
                    content_type, body, headers, type, origin, correlation_id, causation_id, reply_to,
                    ordering_key, expiration, priority, properties, mandatory
             FROM (SELECT min(id) AS id FROM kept
-                  WHERE created_at >= (SELECT min(created_at) FROM kept WHERE in_period)
+                  WHERE published_at >= (SELECT min(least(created_at, published_at)) FROM kept
+                                         WHERE in_period)
                   GROUP BY created_at, message_id, routing_key
                   -- Matching is slow, and without CASE the planner would do it first.
                   HAVING CASE WHEN bool_or(in_period)
