@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+import pins
 from checks import await_until
 from cluster import fetch
 from consuming import publish_all
@@ -49,8 +50,8 @@ def test_the_relay_logs_in_with_each_new_token(cluster, broker, tmp_path):
 
 @pytest.mark.long_only
 def test_the_consumer_for_node_loses_nothing(db, tmp_path):
-    subprocess.run(["npm", "install", "--prefix", tmp_path, "--ignore-scripts", "--no-audit", "--no-fund",
-                    "amqplib@0.10", "pg@8"], check=True, timeout=600)
+    npm = pins.npm()
+    (tmp_path / "node_modules").symlink_to(npm.directory / "node_modules")
     (tmp_path / "consumer.mjs").write_text(program("application-consumer.md", "js"))
     db.sql("CREATE TABLE invoices (id int); SELECT acemq.declare_queue('billing')")
     db.sql("SELECT acemq.topology_wait('60 s')")
@@ -64,7 +65,7 @@ def test_the_consumer_for_node_loses_nothing(db, tmp_path):
     def await_invoices(expected):
         await_until(lambda: [number for number, in db.sql("TABLE invoices ORDER BY 1")] == expected, 60)
 
-    environment = dict(os.environ, **db.cluster.environment(db.name), PGAPPNAME="recipe",
+    environment = dict(os.environ | npm.environment, **db.cluster.environment(db.name), PGAPPNAME="recipe",
                        AMQP_URL=db.vhost.url(password=db.vhost.broker.password))
     with subprocess.Popen(["node", tmp_path / "consumer.mjs"], env=environment) as consumer:
         try:

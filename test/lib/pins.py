@@ -89,18 +89,19 @@ def maven(profile=None):
 
 def npm():
     """A project links to its node_modules."""
+    no_calls_home = {"npm_config_update_notifier": "false", "CHECKPOINT_DISABLE": "1", "DO_NOT_TRACK": "1"}
     return install("npm", ["package.json", "package-lock.json"], "npm ci --ignore-scripts --no-audit --no-fund",
-                   toolchain("node"), "node_modules/.bin")
+                   {**toolchain("node"), **no_calls_home}, "node_modules/.bin")
 
 
 def go():
-    """A project copies its go.mod and go.sum."""
-    environment = {**toolchain("go"), "CGO_ENABLED": "0", "GOTOOLCHAIN": "local"}
-    return install("go", ["go.mod", "go.sum"], "go mod download", environment)
+    """A project copies its go.mod and go.sum.  Compiling takes longer than running, so nothing is optimised."""
+    environment = {**toolchain("go"), "CGO_ENABLED": "0", "GOTOOLCHAIN": "local",
+                   "GOFLAGS": "'-gcflags=all=-N -l -dwarf=false' -ldflags=-s"}
+    return install("go", ["go.mod", "go.sum"], "go build gorm.io/driver/postgres github.com/lib/pq", environment)
 
 
 def cargo():
-    """A project copies its Cargo.toml and Cargo.lock.  All projects share the compiled libraries."""
-    commands = "mkdir src && touch src/main.rs && cargo fetch --locked"
-    directory, environment = install("cargo", ["Cargo.toml", "Cargo.lock"], commands, toolchain("rust"))
-    return Installed(directory, {**environment, "CARGO_TARGET_DIR": str(directory / "target")})
+    """A project copies its Cargo.toml, its Cargo.lock, and the compiled libraries in target."""
+    commands = "mkdir src && touch src/lib.rs && cargo build -q --locked"
+    return install("cargo", ["Cargo.toml", "Cargo.lock"], commands, {**toolchain("rust"), "CARGO_TARGET_DIR": "target"})

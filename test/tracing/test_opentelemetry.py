@@ -1,32 +1,27 @@
 """The export beside the OpenTelemetry SDK for Node.js, and against OTLP's protobuf definitions."""
 
-import os
 import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
+import pins
 from consuming import WAIT, call, consume, publish_all
 
 pytestmark = [pytest.mark.long_only, pytest.mark.timeout(600),
               pytest.mark.extension_only("the plain install exports no spans")]
 
 HERE = Path(__file__).parent
-PACKAGES = ["@opentelemetry/api@1.9", "@opentelemetry/sdk-trace-node@2.0.1", "amqplib@0.10", "pg@8",
-            "@opentelemetry/exporter-trace-otlp-http@0.203.0", "@opentelemetry/otlp-transformer@0.203.0",
-            "@opentelemetry/instrumentation-amqplib@0.50"]
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory):
+def node():
     """A function that runs a program of this folder."""
-    prefix = tmp_path_factory.mktemp("npm")
-    subprocess.run(["npm", "install", "--prefix", prefix, "--ignore-scripts", "--no-audit", "--no-fund", *PACKAGES],
-                   check=True)
+    npm = pins.npm()
 
     def run(program, stdin=b"", **environment):
-        environment.update(PATH=os.environ["PATH"], NODE_PATH=str(prefix / "node_modules"))
+        environment.update(npm.environment, NODE_PATH=str(npm.directory / "node_modules"))
         return subprocess.run(["node", HERE / program], input=stdin, env=environment, timeout=2 * WAIT).returncode
 
     return run
