@@ -14,15 +14,15 @@ pytestmark = pytest.mark.long_only
 # By the language of the block: its file, and the shell command that runs it.
 PROGRAMS = {
     "python": ("send.py", "python3 send.py"),
-    "js": ("send.mjs", "npm install --prefix . --ignore-scripts --no-audit --no-fund pg@8 postgres@3 && node send.mjs"),
+    "js": ("send.mjs", 'ln -sf "$PINS/node_modules" . && node send.mjs'),
     "java": ("Send.java", "java -cp /usr/share/java/postgresql.jar Send.java"),
     "ruby": ("send.rb", "/usr/bin/ruby send.rb"),
-    "go": ("send.go", "GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$PWD/cache CGO_ENABLED=0 go run send.go"),
+    "go": ("send.go", 'cp "$PINS"/go.* . && go run send.go'),
     "php": ("send.php", "php send.php"),
 }
 
 # A command finds what these have installed in $PINS.
-LIBRARIES = {"python": pins.python}
+LIBRARIES = {"python": pins.python, "js": pins.npm, "go": pins.go}
 
 # Each gives a program of the manual its `db`.
 NODE_CLIENTS = {
@@ -30,6 +30,26 @@ NODE_CLIENTS = {
     "Postgres.js": 'import postgres from "postgres"; const db = postgres({ max: 1 }); db.query = db.unsafe;',
 }
 
+# These pages print only the statements, which need a transaction `tx`.
+AROUND = {
+    "js": NODE_CLIENTS["node-postgres"] + """
+        const tx = db;
+        await tx.query("BEGIN");
+        %s
+        await tx.query("COMMIT");
+        await db.end();""",
+    "go": """package main
+        import ("context"; "github.com/jackc/pgx/v5")
+        func main() {
+            ctx := context.Background()
+            db, _ := pgx.Connect(ctx, "")
+            tx, err := db.Begin(ctx)
+            %s
+            if err != nil || tx.Commit(ctx) != nil {
+                panic(err)
+            }
+        }""",
+}
 
 # The page's program for psycopg, with the forms that the page names for SQLAlchemy.
 SQLALCHEMY = r"""
@@ -50,7 +70,7 @@ with engine.begin() as db:
 def program(language):
     """The one that sends a JSON and a binary message."""
     stack = "typescript" if language == "js" else language
-    return code_block(f"stacks/{stack}.md", language, containing="outbox_add_bytes")
+    return AROUND.get(language, "%s") % code_block(f"stacks/{stack}.md", language, containing="outbox_add_bytes")
 
 
 @pytest.fixture

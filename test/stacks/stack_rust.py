@@ -1,0 +1,56 @@
+"""The projects around the recipes of docs/stacks/rust.md."""
+
+import pins
+from manual import code_block, edited, printed_files
+from stacks import RESET, Orm, Tool
+
+PAGE = "stacks/rust.md"
+PLACE = code_block(PAGE, "rust", containing="fn place")
+RUN = "RUST_LOG=sqlx::postgres::notice cargo run -q --frozen\n"
+
+
+def write_program(project, functions, main):
+    """Cargo would confuse projects of one name in a shared target, so each gets a copy of the compiled libraries."""
+    compiled = project.use(pins.cargo())
+    project.run(f"cp -a '{compiled}'/{{Cargo.toml,Cargo.lock,target}} .")
+    project.write({"src/main.rs": f"""
+        #![allow(unused_imports)]
+        use sqlx::PgPool;
+        use sqlx::types::chrono::{{DateTime, Utc}};
+        {functions}
+        #[tokio::main]
+        async fn main() {{
+            env_logger::init();
+            let pool = PgPool::connect(&std::env::var("DATABASE_URL").unwrap()).await.unwrap();
+            {main}
+        }}
+    """})
+
+
+def build(project, recipe):
+    failing = edited(recipe, "tx.commit()", "if total == 40 { return Err(sqlx::Error::RowNotFound); } tx.commit()")
+    write_program(project, failing, """
+        for total in [10, 20, 30, 40] {
+            if let Err(error) = place(&pool, total, "2040-01-15T12:00:00Z".parse().unwrap()).await {
+                println!("failed {total} {error}");
+            }
+        }""")
+    return RUN
+
+
+def set_up(project):
+    write_program(project, code_block(PAGE, "rust", containing="fn migrate"), "migrate(&pool).await.unwrap();")
+    definitions = edited(project.read("db/acemq_definitions.sql"), "PERFORM acemq.deploy_begin('shop');",
+                         code_block(PAGE, "plpgsql"))
+    project.write({**printed_files(PAGE, "build.rs"), "db/acemq_definitions.sql": definitions})
+    project.run(code_block(PAGE, "sh", "Install"))
+
+
+def migration(project, number, sql):
+    return {f"migrations/{number:04}_step.sql": sql}
+
+
+ORMS = [Orm("sqlx", PLACE, lambda recipe: edited(recipe, "execute(&mut *tx)", "execute(pool)"), build)]
+
+TOOLS = [Tool("sqlx", set_up, migration, RUN + code_block(PAGE, "sh", "Deploy and roll back"), RESET, at_start=True,
+              prints=("changes", "warnings"))]
