@@ -15,14 +15,14 @@ pytestmark = pytest.mark.long_only
 PROGRAMS = {
     "python": ("send.py", "python3 send.py"),
     "js": ("send.mjs", 'ln -sf "$PINS/node_modules" . && node send.mjs'),
-    "java": ("Send.java", "java -cp /usr/share/java/postgresql.jar Send.java"),
+    "java": ("Send.java", 'java -cp "$PINS/lib/*" Send.java'),
     "ruby": ("send.rb", "/usr/bin/ruby send.rb"),
     "go": ("send.go", 'cp "$PINS"/go.* . && go run send.go'),
     "php": ("send.php", "php send.php"),
 }
 
 # A command finds what these have installed in $PINS.
-LIBRARIES = {"python": pins.python, "js": pins.npm, "go": pins.go}
+LIBRARIES = {"python": pins.python, "js": pins.npm, "java": pins.maven, "go": pins.go}
 
 # Each gives a program of the manual its `db`.
 NODE_CLIENTS = {
