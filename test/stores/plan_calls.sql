@@ -208,6 +208,7 @@ SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('second', 'sink', 'wor
 -- == abandoned_queue
 SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('abandoned'); SELECT acemq.deploy_end();
 SELECT acemq.deploy_begin(); SELECT acemq.deploy_end();
+SELECT acemq.deploy_try_begin('versioned', 1); SELECT acemq.deploy_end();
 -- == outdated_runs extension
 SELECT acemq._outdated_runs(jsonb_object_agg(name, '')) FROM acemq.saga;
 -- == renamed_role
