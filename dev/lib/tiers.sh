@@ -57,11 +57,11 @@ packages_of_tiers() {
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
 	[ -z "$(chosen cassert)" ] || folders+=("${cassert_folders[@]}")
-	[ -z "$(chosen audited)" ] || mapfile -t -O "${#folders[@]}" folders < <(quick_files | cut -d/ -f1)
 	# The previous release's suite has tests of every folder.
 	! beyond_gate || [ -z "$(chosen release)" ] || folders+=("${pytest_tiers[@]}")
 	for tier in "${folders[@]}"; do
 		lists=("$top/test/$tier/packages.txt")
+		[ "$tier" != audited ] || lists=("$top"/test/*/packages.txt)
 		! beyond_gate || lists+=("$top/test/$tier/packages-long.txt")
 		grep -hso '^[^# ]\+' "${lists[@]}" || :
 	done
