@@ -21,13 +21,12 @@ pytestmark = pytest.mark.long_only
 
 HERE = Path(__file__).parent
 PAGE = DOCS / "how-to/frameworks.md"
-RABBITMQ_4 = "rabbitmq-server=4.2.5 erlang=27"
 
 
 @pytest.fixture(scope="module")
 def broker(broker):
     """RabbitMQ 4 with MQTT.  It comes from conda-forge if the session's broker is older."""
-    scripts = broker.scripts if broker.version() >= (4, 0) else pins.conda(RABBITMQ_4) / "lib/rabbitmq/sbin"
+    scripts = broker.scripts if broker.version() >= (4, 0) else pins.rabbitmq_4()
     port, = processes.free_ports(1)
     with Broker({"mqtt.listeners.tcp.local": f"127.0.0.1:{port}"}, ["rabbitmq_mqtt"], scripts) as server:
         assert server.version() >= (4, 0)

@@ -65,6 +65,11 @@ def conda(packages):
     return install("conda", [], create, {}).directory / "prefix"
 
 
+def rabbitmq_4():
+    """The directory of its scripts."""
+    return conda("rabbitmq-server=4.2.5 erlang=27") / "lib/rabbitmq/sbin"
+
+
 @functools.cache
 def toolchain(name):
     """The variables with which a process finds a version that is new enough."""
