@@ -1,4 +1,4 @@
-"""docs/internals lists the tables of both installs, and the functions that acemq-relay calls."""
+"""docs/internals lists the tables of both installs, and managed/README.md the functions that acemq-relay calls."""
 
 import os
 import re
@@ -27,4 +27,4 @@ def test_the_calls_of_the_program_are_listed():
     # A hint can name a public function too, but not as a part of a statement.
     called |= set(re.findall(r"(?:SELECT |FROM |\()acemq\.(\w+)\(", sources))
     assert len(called) > 30
-    assert set(re.findall(r"`(\w+)\(\)`", prose(INTERNALS / "relay-calls.md"))) == called
+    assert set(re.findall(r"`(\w+)\(\)`", prose(TOP / "managed/README.md"))) == called
