@@ -13,7 +13,7 @@ import pytest
 from checks import await_until
 from cluster import bin_dir
 from consuming import await_consumer, handler, publish_numbers
-from history import PREVIOUS, extension_script, plain_script, source_of
+from history import COMMITS, PREVIOUS, extension_script, plain_script, source_of, this_version
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
 
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
@@ -148,7 +148,7 @@ def test_a_new_relay_waits_for_the_upgrade(db, release):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("release", ["1.1.0"])
+@pytest.mark.parametrize("release", [old for old in COMMITS if old.split(".")[:2] == this_version().split(".")[:2]])
 def test_a_new_relay_serves_an_earlier_schema_of_its_minor_version(db):
     with Relay(db, db.vhost) as relay:
         db.sql(ADD, (1, 3))
