@@ -8,7 +8,10 @@ import functools
 import json
 import pathlib
 import statistics
+import time
 from collections.abc import Callable, Iterator
+
+import pika
 
 import consume
 import latency
@@ -39,6 +42,8 @@ OTHER_OBJECTS = """DO $$ BEGIN
         END IF;
     END LOOP;
 END $$"""
+RESPONDER = """CREATE OR REPLACE FUNCTION echo(request jsonb) RETURNS jsonb LANGUAGE sql AS 'SELECT request';
+SELECT acemq.consumer_define('echo', '1', 'echo', '{"mode": "serve"}')"""
 AGES = "SELECT 1000 * (extract(epoch FROM at)::float8 - (payload #>> '{}')::float8) FROM effects WHERE id > %s"
 
 
@@ -73,12 +78,13 @@ def queues(stage: Stage, count: int) -> Iterator[list[str]]:
 
 
 @contextlib.contextmanager
-def consumers(stage: Stage, release: Release, names: list[str], **options: int) -> Iterator[None]:
+def consumers(stage: Stage, release: Release, names: list[str], command: str = "consume",
+              **options: int) -> Iterator[None]:
     database = release.database
     for name in names:
         database.sql("SELECT acemq.consumer_define(%s, %s, %s, %s)",
                      (f"c{name}", name, f"handle_{name}", json.dumps(consume.GUIDE | options)))
-    with managed.Relay(database, stage.vhost, executable=release.program, command="consume",
+    with managed.Relay(database, stage.vhost, executable=release.program, command=command,
                        PGUSER="postgres") as relay:
         yield
         relay.stop()
@@ -117,7 +123,7 @@ def rows(stage: Stage, sides: dict[str, Release], case: str, keys: int) -> Itera
         runs = alternate(stage.rounds, {name: functools.partial(at_rate, stage, *receiver, rate, keys)
                                         for name, receiver in receivers.items()})
         cpu, p95 = ([[run[key] for run in runs[side]] for side in runs] for key in ("cpu", "p95"))
-        yield figure(f"{rate} a second{case}", "%", *cpu) | {"beside": figure("    p95 latency", "ms", *p95)}
+        yield figure(f"{rate} a second{case}", "%", *cpu) | {"beside": [figure("    p95 latency", "ms", *p95)]}
 
 
 def one_consumer(stage: Stage) -> Iterator[dict]:
@@ -132,7 +138,7 @@ def ten_consumers(stage: Stage) -> Iterator[dict]:
 
 def large_database(stage: Stage) -> Iterator[dict]:
     with applications(stage.size(10 * TABLES)) as sides:
-        yield from rows(stage, sides, ", tenfold database", 1)
+        yield from rows(stage, sides, ", 5,000 tables", 1)
 
 
 def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> float:
@@ -140,6 +146,39 @@ def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> float
         times = stage.baseline("trickle", release.database, routing_key=names[0], count=count, gap_us=1000 * gap_ms,
                                timeout_s=30)
     return statistics.median(times.values())
+
+
+def subscribers(stage: Stage, release: Release, count: int) -> float:
+    """From the publication of a lone event to the last of its three effects."""
+    consume.empty_tables(release.database)
+    with queues(stage, 3) as names, consumers(stage, release, names), stage.vhost.channel() as channel:
+        for name in names:
+            channel.queue_bind(name, EXCHANGE, "all")
+        for number in range(2 * count):
+            time.sleep(0.2)
+            channel.basic_publish(EXCHANGE, "all", str(time.time()), json_properties(number))
+        consume.await_effects(release.database, 6 * count)
+    ages = [age for (age,) in release.database.sql(AGES + " ORDER BY payload", (3 * count,))]
+    return statistics.median(max(ages[first:first + 3]) for first in range(0, len(ages), 3))
+
+
+def json_properties(number: int, **more: str) -> pika.BasicProperties:
+    return pika.BasicProperties("application/json", message_id=str(number), delivery_mode=2, **more)
+
+
+def caller(stage: Stage, release: Release, count: int) -> float:
+    """Its calls a second, while another consumer gets five messages a second."""
+    consume.empty_tables(release.database)
+    release.database.sql(RESPONDER)
+    with queues(stage, 2) as names, consumers(stage, release, names[:1], "run"), stage.vhost.channel() as channel, \
+            stage.running("arrivals", count=10_000, gap_us=200_000, keys=1, window=WINDOW):
+        inbox = channel.queue_declare("", exclusive=True).method.queue
+        replies, times = channel.consume(inbox, auto_ack=True, inactivity_timeout=30), []
+        for number in range(WARM_UP + count):
+            channel.basic_publish(EXCHANGE, names[1], "0", json_properties(number, reply_to=inbox))
+            assert next(replies)[2] == b"0"
+            times.append(time.monotonic())
+    return count / (times[-1] - times[WARM_UP - 1])
 
 
 def drained(stage: Stage, release: Release, prefetch: int, count: int) -> float:
@@ -164,5 +203,7 @@ def unpaused(stage: Stage) -> Iterator[dict]:
         yield compared("Each message awaits the last one's effect, p50", "ms", one_by_one, 0, 100)
         for side in sides.values():
             side.database.sql("DROP TRIGGER announce ON effects")
+        yield compared("A lone event with three subscribers, p50", "ms", subscribers, 15)
+        yield compared("One caller, beside 5 other messages a second", "calls/s", caller, 300)
         yield compared("A backlog, `prefetch` 100", "messages/s", drained, 100, stage.size(5_000))
         yield compared("A backlog, `prefetch` 1", "messages/s", drained, 1, stage.size(150))

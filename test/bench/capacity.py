@@ -14,9 +14,8 @@ from stage import EXCHANGE, QUEUE, ROUTING_KEY, json_body
 def totals(stage, database):
     postmaster = stage.cluster.pid
     postgres = cpu_seconds(postmaster, children=True) + sum(map(cpu_seconds, processes.children_of(postmaster)))
-    return {("PostgreSQL's CPU", "us"): 1e6 * postgres,
-            ("RabbitMQ's CPU", "us"): 1e6 * cpu_seconds(stage.broker.process.pid),
-            ("WAL", "bytes"): database.value("SELECT (pg_current_wal_insert_lsn() - '0/0')::float8")}
+    return (1e6 * postgres, 1e6 * cpu_seconds(stage.broker.process.pid),
+            database.value("SELECT (pg_current_wal_insert_lsn() - '0/0')::float8"))
 
 
 def measure(stage):
@@ -29,8 +28,7 @@ def measure(stage):
         before = totals(stage, database)
         yield
         database.sql("VACUUM acemq.outbox, acemq.idempotency, effects")
-        for (what, unit), total in totals(stage, database).items():
-            costs[f"{name}: {what} per message", unit].append((total - before[what, unit]) / count)
+        costs[name].append([(total - earlier) / count for total, earlier in zip(totals(stage, database), before)])
 
     with stage.database("capacity") as database:
         database.sql(consume.SCHEMA)
@@ -38,7 +36,7 @@ def measure(stage):
             consume.empty_tables(database)
             stage.fresh_queue("quorum")
             stage.pause(database)
-            with phase("add"):
+            with phase("add and commit, with `synchronous_commit = off`"):
                 database.sql(f"DO $$ BEGIN FOR n IN 1..{count} LOOP SET LOCAL synchronous_commit = off;"
                              f" PERFORM acemq.outbox_add('{EXCHANGE}', '{ROUTING_KEY}', '{json_body(300)}');"
                              " COMMIT; END LOOP; END $$")
@@ -47,5 +45,7 @@ def measure(stage):
                 await_until(lambda: database.status()["pending"] == 0, 600, "the messages are sent", 0.5)
             with phase("consume"), consume.consumer(stage, database, QUEUE, "handle"):
                 consume.await_effects(database, count)
-    for (name, unit), values in costs.items():
-        yield figure(name, unit, values)
+    for name, rounds in costs.items():
+        postgres, rabbit, wal = zip(*rounds)
+        yield figure(name, "us", postgres) | {
+            "beside": [figure("    RabbitMQ's CPU", "us", rabbit), figure("    WAL", "bytes", wal)]}

@@ -24,5 +24,5 @@ def line(result):
     ratios = "".join(f"{ratio:7.2f} x {number(baseline):>6} ({min(rounds):.2f} to {max(rounds):.2f})"
                      for ratio, baseline, rounds
                      in zip(result["ratios"], result["baselines"], result["rounds"]["ratios"]))
-    beside = "\n" + line(result["beside"]) if "beside" in result else ""
+    beside = "".join("\n" + line(other) for other in result.get("beside", []))
     return f"{result['name']:52} {number(result['value']):>8} {result['unit']:12}{ratios}{beside}"

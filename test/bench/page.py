@@ -1,10 +1,10 @@
 #!/usr/bin/python3
-"""Compare runs of test/bench/run, and write their figures into docs/reference/performance.md and README.md here.
+"""Compare runs of test/bench/run, and write their figures into the manual and README.md here.
 
     test/bench/page.py first.json second.json
 
 A figure goes into the row that has its name in the first cell.  A ratio on which the runs differ by more than 15 % is
-written as a range.  The value of a figure's `beside` follows its ratios.
+written as a range.  The values of a figure's `beside` follow its ratios.
 """
 
 import argparse
@@ -15,7 +15,7 @@ import re
 import statistics
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
-PAGES = [TOP / "docs/reference/performance.md", TOP / "test/bench/README.md"]
+PAGES = [TOP / "docs/reference/performance.md", TOP / "test/bench/README.md", TOP / "docs/how-to/scaling.md"]
 AGREEMENT = 1.15
 
 
@@ -52,8 +52,7 @@ def write(runs):
         columns = list(zip(*(figure["ratios"] for figure in figures)))
         value = rounded(statistics.mean(figure["value"] for figure in figures), 3 if unit == "instructions" else 2)
         cells = [f"{value} {unit}", *map(ratio_cell, columns)]
-        if "beside" in figures[0]:
-            beside = [figure["beside"] for figure in figures]
+        for beside in zip(*(figure.get("beside", []) for figure in figures)):
             cells.append(f"{rounded(statistics.mean(figure['value'] for figure in beside))} {beside[0]['unit']}")
         found = any(replace_row(page, name, cells) for page in PAGES)
         compared = "".join(f"  {' '.join(f'{r:5.2f}' for r in ratios)} ({max(ratios) / min(ratios) - 1:3.0%} apart)"
