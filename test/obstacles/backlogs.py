@@ -91,10 +91,10 @@ class Claims:
         self.rows_read, self.pages_read = rows - rows_before, pages - pages_before
         return result
 
-    def claim(self):
-        query = """
-            SELECT id, lane FROM acemq._relay_claim('relay', '1 h', %s, 8000000, %s::bigint[], '{}', %s::jsonb ||
-                jsonb_build_object('sweep', %s::jsonb || jsonb_build_object('at', now() - interval '100 ms')))"""
+    def claim(self, after_ms=100):
+        query = f"""
+            SELECT id, lane FROM acemq._relay_claim('relay', '1 h', %s, 8000000, %s::bigint[], '{{}}', %s::jsonb ||
+                jsonb_build_object('sweep', %s::jsonb || jsonb_build_object('at', now() - interval '{after_ms} ms')))"""
         rows = self.call(query, (self.window - len(self.holding), self.holding, json.dumps(self.bookmark), self.sweep))
         self.sweep = next((state for id, state in rows if id is None), None)
         ids = [id for id, _ in rows if id is not None]

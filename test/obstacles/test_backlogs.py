@@ -1,5 +1,7 @@
 """Every due message of a free lane is found, wherever it lies in a backlog, and within the manual's bound (G6)."""
 
+import random
+
 import pytest
 
 from backlogs import SHAPES, STEP, Backlog, Claims, generate
@@ -68,19 +70,38 @@ def test_ten_times_the_backlog_takes_ten_times_the_reading(plain, keys, routing_
     assert check_claims(plain, Backlog(keys, routing_keys, exchanges, "none", 20 * STEP)) < 11 * small
 
 
+def sent_between_held_backlogs(db, key, pauses_ms):
+    """How many of 5,000 messages the claim after each pause takes."""
+    # The length of a step follows from the time since the last claim, and a busy machine must not add to that.
+    claim = db.value("SELECT pg_get_functiondef('acemq._relay_claim'::regproc)")
+    db.sql(claim.replace("clock_timestamp()", "now()"))
+    held = ("INSERT INTO acemq.outbox (exchange, routing_key, body, next_attempt_at) SELECT 'held', '', '',"
+            f" CASE n WHEN 1 THEN now() + interval '1 h' END FROM generate_series(1, {2 * STEP}) n;")
+    db.sql(held + f"INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body)"
+           f" SELECT 'e', '', {key}::text, '' FROM generate_series(1, 5000) n;" + held)
+    claims, sent = Claims(db), []
+    for pause in pauses_ms:
+        ids = claims.claim(pause)
+        claims.confirm(ids)
+        sent.append(len(ids))
+    return sent
+
+
 @pytest.mark.parametrize("key", ["n", *(pytest.param(key, marks=pytest.mark.long_only)
                                         for key in ("NULL", "0", "mod(n, 40)", "mod(n, 300)"))])
 def test_a_healthy_backlog_between_held_ones_fills_the_claims(plain, key):
-    held = ("INSERT INTO acemq.outbox (exchange, routing_key, body, next_attempt_at) SELECT 'held', '', '',"
-            f" CASE n WHEN 1 THEN now() + interval '1 h' END FROM generate_series(1, {2 * STEP}) n;")
-    plain.sql(held + f"INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body)"
-              f" SELECT 'e', '', {key}::text, '' FROM generate_series(1, 5000) n;" + held)
-    claims, sent = Claims(plain), 0
-    for _ in range(4 + 5000 // (200 if key == "0" else 500)):
-        ids = claims.claim()
-        claims.confirm(ids)
-        sent += len(ids)
-    assert sent == 5000
+    polls = 4 + 5000 // (200 if key == "0" else 500)
+    assert sum(sent_between_held_backlogs(plain, key, [100] * polls)) == 5000
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("seed", range(5))
+def test_what_uneven_polls_leave_behind_goes_in_the_next_round(plain, seed):
+    rng = random.Random(seed)
+    polls, one_round = 4 + 5000 // 500, 4 * STEP // MESSAGES_PER_POLL
+    pauses = [100 + rng.expovariate(1 / 12) for _ in range(polls + one_round)]
+    sent = sent_between_held_backlogs(plain, "mod(n, 40)", pauses)
+    assert sum(sent[:polls]) > 4500 and sum(sent) == 5000, sent
 
 
 @pytest.mark.parametrize("event", [
