@@ -43,7 +43,9 @@ def test_arguments_of_exchanges_and_bindings_and_unbind(db):
     db.sql(SWEEP)
     assert [m.body for m in db.vhost.drain('größe "q"')] == [b"1", b"2", b"2"]
     assert [m.body for m in db.vhost.drain("rest")] == [b"3", b"1", b"3"]
-    assert db.sql("SELECT definition -> 'arguments' FROM acemq.topology WHERE kind = 'binding'") == [({"n": 2},)]
+    # An unbind stays in the view until a refresh that has read the old binding has ended.
+    bindings = "SELECT definition -> 'arguments' FROM acemq.topology WHERE kind = 'binding'"
+    await_until(lambda: db.sql(bindings) == [({"n": 2},)], 30, lambda: states(db))
 
 
 def test_exchanges_are_bound_to_exchanges(db):
@@ -61,7 +63,7 @@ def test_exchanges_are_bound_to_exchanges(db):
     db.sql(SWEEP)
     assert [(m.routing_key, m.body) for m in db.vhost.drain("e")] == [("a.x", b"1")]
     db.sql("SELECT acemq.undeclare('exchange', 'e')")
-    assert set(states(db)) == {"in", "h", "e"}
+    await_until(lambda: set(states(db)) == {"in", "h", "e"}, 30, lambda: states(db))
 
 
 @pytest.mark.quick
