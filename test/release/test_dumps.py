@@ -15,9 +15,15 @@ from managed import OWNER, plain_database, script
 pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
 
 RELEASES = [*(("extension", release) for release in COMMITS), *(("plain", release) for release in list(COMMITS)[2:])]
-restores = pytest.mark.parametrize("old", [
-    pytest.param(each, id="-".join(each), marks=[] if "0.5.0" in each else pytest.mark.long_only) for each in RELEASES
-], indirect=True)
+
+
+def every_release(in_gate):
+    return pytest.mark.parametrize("old", [
+        pytest.param(each, id="-".join(each), marks=[] if in_gate in each else pytest.mark.long_only)
+        for each in RELEASES], indirect=True)
+
+
+restores = every_release(in_gate="0.5.0")
 
 # An extension's dump can have a grant on anything, and a data-only dump names the columns of tables.  The other
 # dumps of the plain install create what they name.
@@ -59,7 +65,7 @@ def install_this_version(db, install):
         db.sql("CREATE EXTENSION acemq")
 
 
-@pytest.fixture(scope="module", params=RELEASES, ids="-".join)
+@pytest.fixture(scope="module")
 def old(request, own_cluster):
     """The install, and a database of that release with the rows of its dump."""
     install, release = request.param
@@ -100,7 +106,9 @@ def check_rows(db, dump):
         assert sorted(stored.getvalue().splitlines()) == sorted(rows.splitlines()), table
 
 
+@every_release(in_gate=PREVIOUS)
 def test_nothing_that_a_dump_can_name_is_gone(old, current):
+    """The previous release passed this test, so it has the names of all earlier ones."""
     install, db = old
     before, now = ({name for (name,) in each.sql(NAMED, {"extension": install == "extension"})}
                    for each in (db, current[install]))

@@ -91,8 +91,9 @@ def catalog(db, *options):
     return [line for line in dump.splitlines() if "restrict " not in line]
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [RELEASES[0], *previous_in_gate(RELEASES[1:])])
 def test_the_catalog_is_that_of_a_fresh_install(shop, release, fresh_catalogs):
+    """The oldest release is in the gate too, because its upgrade runs every migration."""
     with plain_database(shop.cluster, "in_place", install=False) as in_place:
         as_role(in_place, OWNER, released_script(release))
         as_role(in_place, OWNER, f"ALTER DEFAULT PRIVILEGES GRANT ALL ON ROUTINES TO had_tester; {script()}")
