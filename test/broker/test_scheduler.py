@@ -254,7 +254,7 @@ def test_malformed_messages(db, queue, broker):
     lost = db.cluster.log_since(mark).count("scheduler: connected to")
     assert counters(db)[0] == 0 and counters(db)[2] <= (len(zoo) + 1) * (1 + lost)
     assert db.vhost.count(ladder.DUE) == 0 and db.vhost.count(queue) == 0
-    assert 1 <= db.cluster.log_since(mark).count("malformed") <= 1 + (time.monotonic() - begun) // 60
+    assert 1 <= db.cluster.log_since(mark).count("malformed message") <= 1 + (time.monotonic() - begun) // 60
     assert db.cluster.sql("SELECT pg_postmaster_start_time()") == started and db.relay_pid() == worker
     assert db.status()["scheduler"] == "consuming"
 
