@@ -10,7 +10,7 @@ import time
 import psycopg2
 import pytest
 
-from cluster import Cluster, Database, fetch
+from cluster import Cluster, Database, fetch, major_version
 from consuming import (await_consumer, calls, consumer, effects, handler, publish, publish_all,
                        publish_numbers, role)
 from managed import OPERATOR, Relay, plain_database
@@ -123,8 +123,12 @@ def test_a_handler_gets_no_setting_that_another_client_has_left(plain, vhost, co
     def leave(statement):
         if statement == "pg_dump":
             in_each_backend(pooler, plain, "SELECT", 1)
-            subprocess.run(["pg_dump", "--schema-only", "--table=seen"], env=process.environment, check=True,
-                           stdout=subprocess.DEVNULL)
+            dump = subprocess.run(["pg_dump", "--schema-only", "--table=seen"], env=process.environment,
+                                  capture_output=True, text=True, check=False)
+            # With PostgreSQL 18 or later, PgBouncer 1.26 drops a client that takes an empty search_path to a
+            # second backend.  pg_dump has left that path in the first one by then.
+            assert dump.returncode == 0 or (
+                major_version() >= 18 and "invalid server parameter" in dump.stderr), dump.stderr
         else:
             in_each_backend(pooler, plain, f"{statement}; SELECT", 2)
 
