@@ -197,8 +197,9 @@ def test_a_batch_is_bounded_in_bytes(db):
 
 @pytest.mark.long_only
 def test_the_largest_batch_with_a_bad_message(db):
+    """The first call is blocked while the others are published, which can outlast the default timeout."""
     consume_at_once(db, numbered(range(19_000)), f"IF {BAD.format(15_000)} THEN RAISE 'bad'; END IF;",
-                    batch_size=10_000)
+                    batch_size=10_000, timeout="5 min")
     await_consumer(db, acked=19_000, dead_lettered=1, in_flight=0)
     assert len(batches(db)[0]) == 10_000 and handled(db) == [n for n in range(19_000) if n != 15_000]
 
