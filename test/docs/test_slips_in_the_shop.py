@@ -99,7 +99,7 @@ def verdict(shop):
     return shop.complaints()[0]
 
 
-@pytest.mark.parametrize("install, slip", cases())
+@pytest.mark.parametrize("install, slip", list(cases()))
 @pytest.mark.sampled
 def test_a_slip_is_harmless_or_named(server, broker, install, slip):
     plan = plan_of(install)
