@@ -74,7 +74,8 @@ def test_a_consumer_takes_the_connection_of_the_scheduler(db):
         await_until(lambda: db.sql("SELECT FROM seen"), 60)
 
 
-@pytest.mark.parametrize("limit", [20, pytest.param(3, marks=long)])
+@pytest.mark.parametrize("limit", [20, 3])
+@long
 def test_queues_are_counted_under_a_channel_limit(site, limit):
     for n in range(40):
         call(site, "declare_queue", f"q{n}", "classic")

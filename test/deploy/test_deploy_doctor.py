@@ -160,9 +160,10 @@ def test_topology_wait_fails_after_a_deploy_that_the_broker_refuses(db):
 
 @pytest.mark.parametrize("change", [
     pytest.param(script(*service("q", "new", idempotency_scope="old")), id="renamed"),
-    pytest.param(script(*service("q", "stays")), id="one of two removed", marks=pytest.mark.long_only),
+    pytest.param(script(*service("q", "stays")), id="one of two removed"),
     pytest.param("SELECT acemq.consumer_drop('old'), acemq.consumer_define('new', 'q', 'handle')",
-                 id="replaced by hand", marks=pytest.mark.long_only)])
+                 id="replaced by hand")])
+@pytest.mark.long_only
 def test_the_subscriptions_of_a_removed_consumer_are_not_another_client(db, change):
     def subscriptions():
         assert finding(db, "shared queues") is None

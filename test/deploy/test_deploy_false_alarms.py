@@ -33,6 +33,7 @@ def test_a_retired_message_does_not_count_as_waiting(db):
         assert passes(db, statements) == is_retired, message
 
 
+@pytest.mark.long_only
 def test_consumers_on_a_headers_exchange_are_duplicates_only_if_a_message_reaches_both(db):
     """The expected result comes from trying every message."""
     def takes(binding, message):

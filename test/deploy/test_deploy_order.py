@@ -20,6 +20,7 @@ def layouts(ordered_by):
 
 
 @pytest.mark.parametrize("ordered_by", ["payload:customer", "routing_key"])
+@pytest.mark.long_only
 def test_it_warns_whatever_is_paused(new_db, ordered_by):
     db = new_db()
     one, two, given_back = layouts(ordered_by)

@@ -33,12 +33,12 @@ def listed_as_only_in(install):
     return {" ".join(name.split()) for name in re.findall(r"`([^`]+)`", sentence)}
 
 
-@pytest.mark.parametrize("options, idle", [({"timeout": '"2 s"'}, 14),
-                                           pytest.param({}, LONGEST_TIMEOUT, marks=pytest.mark.long_only)],
+@pytest.mark.parametrize("options, idle", [({"timeout": '"2 s"'}, 14), ({}, LONGEST_TIMEOUT)],
                          ids=["short", "long"])
 @pytest.mark.compares_installs
 @pytest.mark.timeout(600)
 @pytest.mark.starts_first
+@pytest.mark.long_only
 def test_the_doctor_is_clean_after_an_idle_spell(broker, options, idle):
     """Both installs at once, so that they share the wait."""
     with busy_shop(broker, "extension", **options) as extension, busy_shop(broker, "plain", **options) as plain:

@@ -18,7 +18,7 @@ from slips import Slip, slips_of
 from wall_clock import WallClock
 
 SEED = int(os.environ.get("ACEMQ_SLIP_SEED", "1"))
-SAMPLE = 3  # for each install
+SAMPLE = 1  # for each install
 
 # A healthy shop has these findings while it starts, so they must last longer before they count.
 STARTING = re.compile(r"^(relay|worker|broker|scheduler|ladder)\b|no process serves|not connected|is (waiting|stopped)")

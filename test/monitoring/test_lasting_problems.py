@@ -84,6 +84,7 @@ def test_a_message_that_its_sender_would_drop_is_kept(db, exchange, minutes_late
     assert ("scheduler" in findings(db)) == is_reported
 
 
+@pytest.mark.long_only
 def test_a_password_that_only_new_connections_need(db):
     password = db.vhost.broker.password
     name = uuid.uuid4().hex

@@ -328,6 +328,7 @@ def test_a_short_day(db):
 
 @pytest.mark.both_installs
 @pytest.mark.parametrize("event", [share_the_ladder, give_a_consumer_to_the_neighbour])
+@pytest.mark.long_only
 def test_a_day_beside_another_service(db, event):
     live_through(db, [event], 0)
 

@@ -18,6 +18,7 @@ def series(db, query):
 
 
 @pytest.mark.both_installs
+@pytest.mark.long_only
 def test_a_scrape_counts_the_dead_letters_once(db):
     db.sql("""CREATE FUNCTION work(jsonb) RETURNS void LANGUAGE sql AS '';
               SELECT acemq.consumer_define('rows', 'rows', 'work'), acemq.consumer_pause('rows');

@@ -74,6 +74,7 @@ def test_a_misspelt_ordering_key_is_counted_and_reported(db):
     assert metric(db, "acemq.consume.unordered.total") == {"q": 110}
 
 
+@pytest.mark.long_only
 def test_refused_requests_are_told_from_failures(db):
     code = """IF m.payload = '"declined"' THEN RAISE 'card declined'; END IF;
               IF m.payload = '"own code"' THEN RAISE SQLSTATE 'CD001'; END IF;

@@ -17,6 +17,7 @@ def test_upgrade(release): pass
 """
 
 
+@pytest.mark.long_only
 def test_three_releases_in_a_row_run_every_case(tmp_path):
     def cases(later_releases, *options):
         return set(collected(tmp_path, {"test_a.py": GENERATED % later_releases}, *options))

@@ -170,6 +170,7 @@ def test_a_copy_of_the_database_may_use_an_empty_broker(site):
     assert CHECK not in findings(site)
 
 
+@pytest.mark.long_only
 def test_the_runbook_loses_nothing(db, relay_settings):
     """Both services send, and the second is resumed only when the first has sent everything."""
     vhost, name = db.vhost, db.name + "_shipping"
