@@ -249,8 +249,18 @@ class History:
             (name, sender, self.checked[sender])))
         return [n for _, n in rows]
 
+    def await_backlog(self):
+        """The hung queue has held the lane, and each of its messages now waits for a confirm."""
+        def waiting():
+            return self.db.value("SELECT count(*) FROM acemq.outbox WHERE ordering_key = 'k'")
+
+        while before := waiting():
+            await_until(lambda: waiting() <= max(before - 200, 0), WAIT,
+                        lambda: f"{self.log}: {waiting()} of {before} still wait in the outbox", 0.3)
+
     def check_round(self, sent):
         self.resume()
+        self.await_backlog()
 
         def missing():
             return {(name, sender): sorted(lacking)[:10] for name in self.services for sender in sent
