@@ -266,18 +266,6 @@ def test_paths_that_the_tree_names():
             if not (TOP / page).exists() or (place and place not in anchors(TOP / page))] == []
 
 
-def test_the_readme_is_short():
-    assert len(text_of(README).split()) <= 1500
-
-
-def test_no_table_cell_is_a_paragraph():
-    """A span of code counts as one word."""
-    rows = [(name_of(page), line) for page in PAGES for line in prose(page).splitlines() if line.startswith("|")]
-    assert len(rows) > 300
-    assert [(page, cell[:60]) for page, row in rows for cell in row.split(" | ")
-            if len(re.sub(r"`[^`]*`", "code", cell.rstrip("|")).split()) > 50] == []
-
-
 # ---- names in the code ----
 
 

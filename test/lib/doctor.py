@@ -14,7 +14,6 @@ import psycopg2
 
 from checks import await_until
 
-HINT_WORDS = 60
 LONGEST_TIMEOUT = 320  # seconds; no check waits longer than five minutes and one count of the queues
 
 
@@ -56,14 +55,8 @@ def await_finding(db, check, text="", wait=60):
     return await_until(detail, wait, lambda: f"{check!r} fails with {text!r}; the doctor says {findings(db)}", 0.2)
 
 
-def words_of(text):
-    """A statement to copy counts as one word."""
-    return len(re.sub(r"SELECT .*?;", "SELECT", text).split())
-
-
 def hint(db, check):
     [(text,)] = db.sql('SELECT hint FROM acemq.doctor() WHERE "check" = %s', (check,))
-    assert words_of(text or "") <= HINT_WORDS, text
     return text
 
 

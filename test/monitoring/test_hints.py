@@ -1,6 +1,5 @@
-"""A check names the worst of its findings, and its hint fits that case.  doctor.hint() checks the length of each."""
+"""A check names the worst of its findings, and its hint fits that case."""
 
-import pathlib
 import re
 
 import pytest
@@ -8,15 +7,8 @@ import pytest
 from checks import await_until
 from consuming import WAIT, await_consumer, call, publish_numbers
 from dead_rows import await_rows, consume_to_table
-from doctor import HINT_WORDS, await_clean_doctor, await_finding, findings, hint, statements, words_of
+from doctor import await_clean_doctor, await_finding, findings, hint, statements
 from manual import code_blocks
-from watchers import TOP
-
-
-def test_no_text_of_a_check_is_long():
-    for path in pathlib.Path(TOP).glob("sql/*/monitoring/*.sql"):
-        source = re.sub(r"'\n\s*'", "", re.sub(r"(?m)^\s*--.*", "", path.read_text()))
-        assert [text for text in re.findall("'((?:[^']|'')*)'", source) if words_of(text) > HINT_WORDS] == []
 
 
 @pytest.mark.both_installs

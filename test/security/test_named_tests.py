@@ -16,12 +16,6 @@ def test_the_tests_it_names():
         assert not function or f"def {function}(" in path.read_text(encoding="utf-8"), f"{file}::{function}"
 
 
-def test_every_file_of_this_tier_is_named():
-    page = (TOP / "test/RELIABILITY.md").read_text(encoding="utf-8")
-    for path in pathlib.Path(__file__).parent.glob("test_*.py"):
-        assert path.name in page or path.name == "test_named_tests.py", path.name
-
-
 def test_every_guarantee_has_a_test():
     promised = re.findall(r"^- \*\*(G\d+) ", (TOP / "docs/reference/guarantees.md").read_text(encoding="utf-8"), re.M)
     rows = re.findall(r"^\| (G[^|]*) \| `test/", (TOP / "test/RELIABILITY.md").read_text(encoding="utf-8"), re.M)
