@@ -102,6 +102,8 @@ acemq.consumer_skip('c') -> 55000
 prefetch FROM acemq.consumers WHERE name = 'c' -> 7
 acemq.consumer_drop('c') ->
 acemq.test_reset() ->
+acemq.deploy_try_begin('v', 2); SELECT count(*) FROM acemq.deploy_end() -> 0
+acemq.deploy_try_begin('v', 1) -> false
 acemq.deploy_begin('d'); SELECT acemq.declare_queue('r'); SELECT action FROM acemq.deploy_end() -> added
 acemq.consumer_define('r', 'r', 'take_back', '{"dead_letters": "table"}') ->
 acemq.outbox_add('', 'r', '"damaged"', message_id => 'dead') -> dead

@@ -1,0 +1,1 @@
+-- The tables of 1.2.1 begin as those of 1.2.0.
