@@ -145,7 +145,7 @@ def test_json_that_is_cast_through_text_is_encoded_once(db, run, client):
 
 @pytest.mark.parametrize("form, added", [("printed", 50), ("without count", 1), ("unread", 0)])
 def test_a_message_for_each_row_with_asyncpg(run, form, added):
-    printed = code_block("how-to/drivers.md", "sql").replace("'1 s'", "'0 s'").rstrip(";\n")
+    printed = code_block("how-to/drivers.md", "sql", "Add a message for each row").replace("'1 s'", "'0 s'").rstrip(";\n")
     query = {"printed": printed, "without count": printed.replace("count(", "("),
              "unread": f"WITH unread AS ({printed}) SELECT 1"}[form]
     assert added == len(run("python", textwrap.dedent(f"""

@@ -14,9 +14,9 @@ from failures import error_of
 from managed import OPERATOR, OWNER, plain_database, script
 from manual import code_blocks
 
-PAGES = ("reference/plain-install.md", "how-to/application-consumer.md", "how-to/move-to-extension.md",
-         "how-to/own-relay.md")
-SETTINGS, CONSUMER, MOVE, INDEXES = [block for page in PAGES for block in code_blocks(page, "sql|python")]
+PAGES = ("reference/plain-install.md", "how-to/move-to-extension.md", "how-to/own-relay.md")
+SETTINGS, MOVE, INDEXES = [block for page in PAGES for block in code_blocks(page, "sql")]
+(CONSUMER,) = code_blocks("how-to/application-consumer.md", "python")
 
 
 def client(database, program, *arguments, user=OWNER):
