@@ -216,6 +216,31 @@ def test_an_outage_of_the_provider_strands_no_order(service, delay_ms, outage_se
     assert_each_was_charged_once(service)
 
 
+@pytest.mark.long_only
+def test_an_outage_of_the_database_costs_no_attempt(service):
+    order = service.order("acme")
+    message = service.vhost.get("charges", 60)
+    service.start("worker", MAX_ATTEMPTS="1")
+    service.db.cluster.stop()
+    try:
+        with service.vhost.channel() as channel:
+            channel.basic_publish("", "charges", message.body, message.properties)
+        await_until(lambda: service.log("worker").count(": attempt") > 5 or service.vhost.count("charges.dlq"), 60)
+    finally:
+        service.db.cluster.start()
+    assert service.vhost.count("charges.dlq") == 0
+    service.await_status(order, "paid")
+    assert_each_was_charged_once(service)
+
+
+@pytest.mark.long_only
+def test_the_messages_of_an_order_share_a_key_and_a_repeated_order_adds_none(service):
+    with service.db.relay_stopped():
+        order = service.order("acme")
+        assert service.post(json.dumps(order)) == 200
+        assert service.db.sql("SELECT ordering_key FROM acemq.outbox") == [(f"order-{order['id']}",)] * 2
+
+
 def test_the_deadline_decides_whichever_message_comes_first(service):
     def send(routing_key, order):
         service.db.sql("SELECT acemq.outbox_add('orders', %s, %s::jsonb)", (routing_key, json.dumps(order)))
@@ -424,7 +449,7 @@ def test_the_worker_leaves_a_connection_that_is_read_only(service):
     order = service.order("acme")
     db.sql(f"ALTER ROLE {service.role} SET default_transaction_read_only = on")
     mark = db.cluster.log_mark()
-    service.start("worker", MAX_ATTEMPTS="6", RETRY_DELAY_MS="500")
+    service.start("worker", MAX_ATTEMPTS="1", RETRY_DELAY_MS="500")
     await_until(lambda: "read-only transaction" in db.cluster.log_since(mark), 60)
     db.sql(f"ALTER ROLE {service.role} RESET ALL")
     await_until(lambda: service.status(order) == "paid" or service.vhost.count("charges.dlq"), 60, interval=0.2)

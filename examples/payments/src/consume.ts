@@ -1,8 +1,10 @@
 // Reads a queue with bounded retries. A message is acknowledged only when its work has committed,
 // or when the broker has confirmed its dead letter, so the process may end at any moment.
+// Several messages are handled at once, so a handler must be right in any order.
 
 import { setTimeout } from "node:timers/promises";
 import type { ChannelModel, ConfirmChannel, Message } from "amqplib";
+import { isOutage } from "./database.js";
 import { describe, logError } from "./log.js";
 import { InvalidPayload } from "./payload.js";
 import { integerSetting } from "./settings.js";
@@ -32,14 +34,17 @@ export function fail(reason: unknown): never {
 
 /** The message waits here, because each requeue would count toward the queue's delivery limit. */
 async function handleWithRetries(message: Message, handler: Handler): Promise<void> {
-  for (let attempt = 1; ; attempt++) {
+  let attempt = 1;
+  for (let delayMs = firstDelayMs; ; delayMs = Math.min(2 * delayMs, maxDelayMs)) {
     try {
       return await handler(message);
     } catch (error) {
       logError(`${message.properties.messageId}: attempt ${attempt}`, error);
-      if (error instanceof InvalidPayload || attempt === maxAttempts) throw error;
+      if (error instanceof InvalidPayload) throw error;
+      // An outage of the database is not the message's fault, so it costs no attempt.
+      if (!(await isOutage(error))) attempt++;
+      if (attempt > maxAttempts) throw error;
     }
-    const delayMs = Math.min(firstDelayMs * 2 ** (attempt - 1), maxDelayMs);
     await setTimeout(delayMs, undefined, { signal: stopping });
   }
 }

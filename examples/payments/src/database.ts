@@ -1,6 +1,6 @@
 // The connection pool, which reads PGHOST, PGUSER and so on, and the types of the tables.
 
-import { type Generated, Kysely, PostgresDialect } from "kysely";
+import { type Generated, Kysely, PostgresDialect, sql } from "kysely";
 import pg from "pg";
 import { logError } from "./log.js";
 
@@ -15,7 +15,7 @@ export interface Tables {
 }
 
 // After a failover, a connection may still lead to the old primary, which is now read-only. Kysely
-// keeps it after an error, so its lifetime must be shorter than a message's attempts take together.
+// keeps it after an error, so only its limited lifetime makes the pool open a new one.
 const pool = new pg.Pool({ connectionTimeoutMillis: 10_000, maxLifetimeSeconds: 10 });
 
 // Without these listeners, a lost connection would end the process. The client's one logs it.
@@ -23,3 +23,11 @@ pool.on("error", () => {});
 pool.on("connect", (client) => client.on("error", (error) => logError("database", error)));
 
 export const db = new Kysely<Tables>({ dialect: new PostgresDialect({ pool }) });
+
+/** Whether work that ended with this error met a database that is unreachable or read-only. */
+export async function isOutage(error: unknown): Promise<boolean> {
+  // The server is read-only, has no free connection, or is stopping or starting.
+  if (error instanceof pg.DatabaseError && /^(25006|53300|57P)/.test(error.code ?? "")) return true;
+  // A network error has no SQLSTATE, and could also be the provider's, so try the database.
+  return sql`SELECT 1`.execute(db).then(() => false, () => true);
+}

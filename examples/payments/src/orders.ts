@@ -33,15 +33,17 @@ export async function placeOrder(order: Order): Promise<"placed" | "repeated" | 
     }
 
     const payload = JSON.stringify(order);
+    // Every message about the order needs this key, or it could overtake the first.
+    const key = `order-${order.id}`;
     await sql`
       SELECT acemq.outbox_add('orders', 'order.placed', ${payload}::text::jsonb,
                               version => ${ORDER_VERSION}, correlation_id => ${order.id},
-                              message_id => ${`placed-${order.id}`})
+                              message_id => ${`placed-${order.id}`}, ordering_key => ${key})
     `.execute(tx);
     await sql`
       SELECT acemq.schedule_at(expires_at, 'orders', 'order.overdue', ${payload}::text::jsonb,
                                version => ${ORDER_VERSION}, correlation_id => ${order.id},
-                               message_id => ${expiryId(order)})
+                               message_id => ${expiryId(order)}, ordering_key => ${key})
       FROM orders WHERE id = ${order.id}
     `.execute(tx);
     return "placed";
