@@ -71,10 +71,11 @@ def in_production(definitions, **options):
 
 
 def plan_of(install, **options):
-    """Billing also gets the options that the guide's table and checklist recommend."""
+    """Billing also gets the options that the guide's table and checklist recommend, and keeps a customer's order."""
     definitions = replaced(shop_file("db/definitions.sql"), '"max_attempts": 3',
                            '"max_attempts": 3, "retry_delay": "200 ms", "ordered_by": "payload:customer"')
-    shop = [Part("code", shop_file("db/1_orders.sql")), Part("code", shop_file("db/2_billing.sql") + PROBE),
+    orders = replaced(shop_file("db/1_orders.sql"), "ordering_key => 'order-' || id", "ordering_key => customer")
+    shop = [Part("code", orders), Part("code", shop_file("db/2_billing.sql") + PROBE),
             Part("setup", block_with("CREATE ROLE shop_app")), in_production(definitions, **options)]
     if install == "plain":
         commands = [command_with("acemq-relay run", "02"), command_with("acemq-relay consume", "10")]

@@ -38,3 +38,26 @@ def test_the_sender_keeps_its_version_and_sends_only_the_new_row(db):
     db.sql(program("avro.md", "sql", "outbox_add").replace("(1, 19.90)", "(2, 5)"))
     assert db.sql("SELECT acemq.avro_decode(body) FROM acemq.outbox ORDER BY id") == [
         ({"id": 1, "total": 19.9},), ({"id": 2, "total": 5},)]
+    assert db.sql("SELECT ordering_key FROM acemq.outbox ORDER BY id") == [("order-1",), ("order-2",)]
+
+
+@pytest.mark.long_only
+def test_the_schema_of_an_old_java_class_becomes_the_newest_unless_its_version_is_stated(offline):
+    """A generated class has its schema without white space."""
+    run(offline, "CREATE TABLE orders", "FUNCTION bill(", "currency")
+    of_class = "".join(offline.value("SELECT definition FROM acemq.schema_registry WHERE schema_version = 1").split())
+    newest = "SELECT schema_version, definition ~ 'currency' FROM acemq.schema_latest('order')"
+    call(offline, "schema_register_as", "order", 1, "avro", of_class)
+    assert offline.sql(newest) == [(2, True)]
+    call(offline, "schema_register", "order", "avro", of_class)
+    assert offline.sql(newest) == [(3, False)]
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("aliases", ["[]", '["shop.Status"]'])
+def test_a_moved_type_is_accepted_with_or_without_an_alias(offline, aliases):
+    enum = '{"type": "enum", "name": "%s.Status", "aliases": %s, "symbols": ["PAID"]}'
+    call(offline, "schema_set_compatibility", "status", "full")
+    call(offline, "schema_register_as", "status", 1, "avro", enum % ("shop", "[]"))
+    call(offline, "schema_register_as", "status", 2, "avro", enum % ("sales", aliases))
+    assert call(offline, "avro_decode", call(offline, "avro_encode", "status", '"PAID"', 1), "status", 2) == "PAID"

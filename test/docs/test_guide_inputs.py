@@ -220,6 +220,14 @@ def test_a_later_release_does_not_change_what_the_old_code_sends(sql, function, 
     assert sql(f"SELECT version, payload = {order()} FROM acemq.test_messages()") == [(1, True)]
 
 
+@pytest.mark.parametrize("example, calls, keys", [
+    ("readme", "receive_sale('e-1', {0})", ["sale-7"]),
+    ("shop", "receive_order('e-1', {0}), bill(acemq.make_message({0}))", ["order-7"] * 2)], ids=["readme", "shop"])
+def test_every_message_has_the_key_of_its_row(sql, calls, keys):
+    sql("SELECT " + calls.format(order(id="007")))
+    assert [key for (key,) in sql("SELECT ordering_key FROM acemq.outbox")] == keys
+
+
 @pytest.mark.parametrize("example", ["shop"])
 def test_the_fix_of_the_incident_spares_the_dead_letters_of_another_consumer(sql):
     sql("""SELECT acemq.declare_queue('other'), acemq.bind('other', 'shop', 'order.placed'),

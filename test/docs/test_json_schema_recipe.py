@@ -47,9 +47,11 @@ def outbox(cursor):
 def test_each_version_is_checked_by_its_own_schema(recipe, cursor):
     messages = [(TYPE, 1, VALID), (TYPE, 2, {"cents": 1990})]
     for message in messages:
-        recipe.send(cursor, "orders", *message)
+        recipe.send(cursor, "orders", *message, "order-1")
     recipe.check_outbox(cursor)
     assert outbox(cursor) == messages
+    cursor.execute("RESET ROLE; SELECT DISTINCT ordering_key FROM acemq.outbox")
+    assert cursor.fetchall() == [("order-1",)]
 
 
 @pytest.mark.parametrize("message_type, version, payload, error", [
@@ -61,9 +63,9 @@ def test_each_version_is_checked_by_its_own_schema(recipe, cursor):
     ("order.new", 1, VALID, LookupError),
     ("in.avro", 1, "text", LookupError)])
 def test_a_wrong_message_is_not_sent_and_fails_a_test(recipe, cursor, message_type, version, payload, error):
-    recipe.send(cursor, "orders", TYPE, 1, VALID)
+    recipe.send(cursor, "orders", TYPE, 1, VALID, "order-1")
     with pytest.raises(error):
-        recipe.send(cursor, "orders", message_type, version, payload)
+        recipe.send(cursor, "orders", message_type, version, payload, "order-1")
     assert outbox(cursor) == [(TYPE, 1, VALID)]
 
     cursor.execute("SELECT acemq.outbox_add('orders', 'another.key', %s, type => %s, version => %s)",
@@ -75,12 +77,12 @@ def test_a_wrong_message_is_not_sent_and_fails_a_test(recipe, cursor, message_ty
 @pytest.mark.parametrize("text", ["\ud83d", "a\0"], ids=["half an emoji", "zero byte"])
 def test_what_no_sql_handler_can_read_is_not_sent(recipe, cursor, text):
     with pytest.raises(psycopg2.DataError):
-        recipe.send(cursor, "orders", TYPE, 1, VALID | {"note": text})
+        recipe.send(cursor, "orders", TYPE, 1, VALID | {"note": text}, "order-1")
 
 
 def test_nan_is_not_sent_and_an_empty_outbox_does_not_pass(recipe, cursor):
     with pytest.raises(ValueError):
-        recipe.send(cursor, "orders", TYPE, 1, VALID | {"total": float("nan")})
+        recipe.send(cursor, "orders", TYPE, 1, VALID | {"total": float("nan")}, "order-1")
     with pytest.raises(AssertionError, match="empty"):
         recipe.check_outbox(cursor)
 

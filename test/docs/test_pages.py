@@ -10,9 +10,6 @@ import pytest
 from messages import CALLS, VARIES, checks_of_the_doctor, errors_of, messages
 from pages import PAGES, REFERENCE, TOP, blocks, files, manual, name_of, prose, text_of
 
-README = TOP / "README.md"
-
-
 # ---- the reference, compared with the server ----
 
 

@@ -41,6 +41,9 @@ SECRET = Recipe("row-changes", ["TABLE users (", "TABLE users ADD"],
                 "SELECT payload -> 'after' FROM acemq.test_messages()")
 REPLICA = Recipe("row-changes", ["TABLE users (", "copy_user"], "SELECT name FROM users_copy")
 PRICES = Recipe("row-changes", ["TABLE prices"], "SELECT routing_key FROM acemq.test_messages()")
+PRICE_COPIES = Recipe("row-changes", ["TABLE prices", "copy_price"],
+                      "SELECT amount FROM price_copies WHERE NOT deleted")
+HOLDS = Recipe("scheduling", ["TABLE holds"], "SELECT state FROM holds")
 QUOTE = Recipe("request-reply", ["TABLE prices"], REPLY.format("payload -> 'cents'"))
 REPORTS = Recipe("scheduling", ["TABLE reports"], "SELECT day::text FROM reports")
 SIGNUP = Recipe("routing-slips", ["declare_pipeline", "TABLE subscribers"], "TABLE subscribers", "the mode step")
@@ -142,6 +145,8 @@ def case(name, recipe, statements, rows, error=None):
 
 UPSERT = "INSERT INTO documents VALUES (7, 'Hello') ON CONFLICT (id) DO "
 PRICE = "INSERT INTO prices VALUES (1, 5)"
+FIRST_PRICE_AGAIN = ("SELECT acemq.outbox_add('', 'price-copies', payload) FROM acemq.test_queue('price-copies')"
+                     " WHERE routing_key = 'price.insert'")
 CHECKOUT = "SELECT acemq.saga_start('checkout', '{}', key => 't-3')"
 SALES = "sales@example.com"
 NULL, CHECK, UNIQUE = "not-null constraint", "check constraint", "unique constraint"
@@ -203,6 +208,7 @@ CASES = [
     case("upsert", DEBOUNCE, [UPSERT + "UPDATE SET body = excluded.body"] * 3, [7]),
     case("skipped insert", DEBOUNCE, [UPSERT + "NOTHING"], [7]),
     case("second document", DEBOUNCE, ["INSERT INTO documents VALUES (8)", "UPDATE documents SET body = 'a'"], [7, 8]),
+    case("deleted document", DEBOUNCE, ["SELECT acemq.test_reset()", "DELETE FROM documents"], [7]),
     case("changed key", DEBOUNCE, ["UPDATE documents SET id = 8"], [7], "foreign key"),
 
     case("quoted id", TENANTS, [pay({"id": "1"})], ["acme", "receipt"]),
@@ -217,11 +223,17 @@ CASES = [
     case("renamed column", REPLICA, ["ALTER TABLE users RENAME name TO n", "UPDATE users SET n = 'c'"], ["b"], NULL),
     case("deleted price", PRICES, [PRICE, "DELETE FROM prices"], ["price.delete", "price.insert"]),
     case("changed key", PRICES, [PRICE, "UPDATE prices SET id = 2"], ["price.insert"], "cannot change"),
+    case("skipped price", PRICES, [PRICE, PRICE + " ON CONFLICT DO NOTHING"], ["price.insert"]),
+    case("late event", PRICE_COPIES, [PRICE, "UPDATE prices SET amount = 6", FIRST_PRICE_AGAIN], [6]),
+    case("late event of a deleted row", PRICE_COPIES, [PRICE, "DELETE FROM prices", FIRST_PRICE_AGAIN], []),
+    case("id used again", PRICE_COPIES, [PRICE, "DELETE FROM prices", PRICE], [5]),
+    case("no revision", PRICE_COPIES, [PRICE, send("price-copies", {"id": 1, "deleted": True})], [5], NULL),
 
     case("known sku", QUOTE, [ask("quotes", sku="tea")], [420]),
     case("unknown sku", QUOTE, [ask("quotes", sku="Tea")], [None], "unknown sku"),
     case("no sku", QUOTE, [ask("quotes")], [None], "unknown sku"),
 
+    case("skipped insert", HOLDS, ["INSERT INTO holds VALUES (1, now()) ON CONFLICT DO NOTHING"], ["held"]),
     case("no day", REPORTS, [send("reports", {})], [], NULL),
     case("repeated day", REPORTS, [send("reports", {"day": "2020-01-01"})] * 2, ["2020-01-01"], UNIQUE),
 
@@ -267,6 +279,16 @@ def test_other_input(module_db, recipe, statements, rows, error):
         errors = [error for statement in statements for error in errors_of(session, statement)]
         assert [row[0] for row in fetch(session, f"{recipe.query} ORDER BY 1")] == rows, errors
     assert error in "".join(errors) if error else not errors
+
+
+@pytest.mark.parametrize("recipe, statement, key", [(PAYOUTS, post(), "payout:'acme':k"),
+                                                    (TENANTS, pay({"id": "01"}), "acme:order-1")],
+                         ids=["payouts", "tenants"])
+def test_a_message_has_the_key_of_its_row(module_db, recipe, statement, key):
+    with contextlib.closing(module_db.connect()) as session:
+        fetch(session, definition_of(recipe))
+        assert not errors_of(session, statement)
+        assert fetch(session, "SELECT ordering_key FROM acemq.outbox") == [(key,)]
 
 
 @pytest.mark.parametrize("seed", range(3))

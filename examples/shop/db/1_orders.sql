@@ -12,7 +12,8 @@ BEGIN
     INSERT INTO orders VALUES (id, customer, total, currency);
     PERFORM acemq.outbox_add('shop', 'order.placed',
                              jsonb_build_object('id', id, 'customer', customer, 'total', total, 'currency', currency),
-                             message_id => 'placed-' || id, correlation_id => 'order-' || id, version => 1);
+                             message_id => 'placed-' || id, correlation_id => 'order-' || id,
+                             ordering_key => 'order-' || id, version => 1);
 END $$;
 
 -- A webhook that is delivered twice places one order.

@@ -25,7 +25,8 @@ BEGIN
         RAISE 'no rate for %', m.payload ->> 'currency';
     END IF;
     INSERT INTO invoices VALUES ((m.payload ->> 'id')::bigint, (m.payload ->> 'total')::numeric * rate);
-    PERFORM acemq.outbox_add('shop', 'invoice.written', m.payload, message_id => 'invoiced-' || m.id);
+    PERFORM acemq.outbox_add('shop', 'invoice.written', m.payload, message_id => 'invoiced-' || m.id,
+                             ordering_key => 'order-' || (m.payload ->> 'id')::bigint);
 END $$;
 
 CREATE FUNCTION queue_mail(o jsonb) RETURNS void LANGUAGE sql
