@@ -86,7 +86,8 @@ def test_a_transaction_that_is_open_for_an_hour(shifted, clock):
         if db.is_plain:  # without a relay, the check needs this
             db.sql(f"GRANT pg_read_all_stats TO {OWNER}")
         session.cursor().execute("SELECT acemq.outbox_add('orders', 'k', '1')")
-        assert db.sql(look) == [(True, "no session or replication slot holds vacuum back")]
+        assert db.sql(look) == [(True, "no session has held vacuum back for five minutes, "
+                                       "and no replication slot is over a million transactions behind")]
         clock.set(HOUR)
         ok, detail = db.sql(look)[0]
         assert not ok and f"process {session.get_backend_pid()} (client backend)" in detail

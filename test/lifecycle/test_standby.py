@@ -168,3 +168,15 @@ class _Shop:
     def close(self):
         for connection in self._lent:
             connection.close()
+
+
+@pytest.mark.long_only
+def test_the_doctor_does_not_deny_the_slot_of_a_standby_that_is_down(install, broker):
+    with pair(broker) as (primary, standby, _):
+        primary.sql("SELECT pg_create_physical_replication_slot('standby')")
+        standby.configure(primary_slot_name="standby", hot_standby_feedback="on")
+        await_until(lambda: primary.sql("SELECT FROM pg_replication_slots WHERE xmin IS NOT NULL"), 60)
+        standby.stop()
+        shop(primary, ADD, (1,))
+        [(ok, detail)] = shop(primary, "SELECT ok, detail FROM acemq.doctor() WHERE \"check\" = 'old snapshots'")
+        assert ok and detail.endswith("no replication slot is over a million transactions behind")
