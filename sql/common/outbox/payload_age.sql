@@ -34,15 +34,25 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._keep_payloads IS 'internal: resets the age of payloads, and returns those that are expired all the same';
 
-CREATE OR REPLACE FUNCTION acemq._has_old_payloads(retention interval) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._check_payloads_owner() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     -- _on_outbox() would run that owner's triggers as the owner of the outbox.
-    IF (SELECT count(DISTINCT relowner) > 1 FROM pg_class WHERE oid IN ('acemq.outbox'::regclass, 'acemq.claim_check'::regclass)) THEN
-        RAISE object_not_in_prerequisite_state USING MESSAGE = 'table "acemq.claim_check" has been changed',
+    IF (SELECT count(DISTINCT relowner) > 1 FROM pg_class
+        WHERE oid IN ('acemq.outbox'::regclass, 'acemq.claim_check'::regclass)) THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = 'table "acemq.claim_check" has been changed',
             HINT = 'Give it the owner of acemq.outbox.';
     END IF;
+END $$;
+COMMENT ON FUNCTION acemq._check_payloads_owner IS
+    'internal: fails unless the payloads have the owner of the outbox';
+
+CREATE OR REPLACE FUNCTION acemq._has_old_payloads(retention interval) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
     RETURN EXISTS (SELECT FROM acemq._on_outbox($q$
-        SELECT true FROM acemq.claim_check WHERE created_at <= ($1 #>> '{}')::timestamptz ORDER BY created_at LIMIT 1
+        SELECT true FROM acemq.claim_check WHERE created_at <= ($1 #>> '{}')::timestamptz
+        ORDER BY created_at LIMIT 1
         $q$, to_jsonb(now() - retention / 20)) AS r (is_old boolean));
 END $$;
 COMMENT ON FUNCTION acemq._has_old_payloads IS 'internal: whether any payload is old enough to have its age reset';
@@ -51,18 +61,24 @@ COMMENT ON FUNCTION acemq._has_old_payloads IS 'internal: whether any payload is
 CREATE OR REPLACE FUNCTION acemq._keep_sent_payloads(ids bigint[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '5ms' AS $$
 DECLARE
-    retention constant interval := (SELECT r.retention FROM acemq._retentions() r WHERE kind = 'claim_check');
+    retention constant interval := (
+        SELECT r.retention FROM acemq._retentions() r WHERE kind = 'claim_check');
+    sent text[];
 BEGIN
     IF retention IS NULL OR cardinality(ids) = 0 THEN
         RETURN;
     END IF;
     BEGIN
-        PERFORM acemq._keep_payloads(keys, retention, '-infinity') FROM acemq._on_outbox($q$
+        SELECT keys INTO sent FROM acemq._on_outbox($q$
             SELECT array_agg(encode(substr(body, 4), 'escape')) FROM acemq.outbox
             WHERE id = ANY (($1 #>> '{}')::bigint[])
-              AND CASE WHEN octet_length(body) <= 131 THEN substr(body, 1, 3) = decode('ac0101', 'hex') END
-            $q$, to_jsonb(ids::text)) AS r (keys text[])
-        WHERE CASE WHEN keys IS NOT NULL THEN acemq._has_old_payloads(retention) END;
+              AND CASE WHEN octet_length(body) <= 131
+                       THEN substr(body, 1, 3) = decode('ac0101', 'hex') END
+            $q$, to_jsonb(ids::text)) AS r (keys text[]);
+        IF sent IS NOT NULL THEN
+            PERFORM acemq._check_payloads_owner();
+            PERFORM acemq._keep_payloads(sent, retention, '-infinity');
+        END IF;
     EXCEPTION WHEN OTHERS THEN
         RAISE DEBUG 'acemq: could not reset the age of payloads: %', SQLERRM;
     END;

@@ -294,29 +294,46 @@ COMMENT ON FUNCTION acemq._relay_heartbeat IS 'internal: checks the version of a
 -- Like _purge_expired(), for the two tables that the built-in relay purges in C.
 CREATE OR REPLACE FUNCTION acemq._purge_keys_and_messages(
     batch integer, INOUT places jsonb, OUT more boolean)
-LANGUAGE plpgsql SET lock_timeout = '5ms' AS $$
+LANGUAGE plpgsql SET lock_timeout = '5ms' SET plan_cache_mode = force_generic_plan AS $$
+#variable_conflict use_variable
 DECLARE
     kind text;
+    start timestamptz;
+    cutoff timestamptz := now();
+    pages bigint;
     deleted bigint;
+    last timestamptz;
+    reached jsonb;
 BEGIN
     PERFORM acemq._begin_purge();
     more := false;
     FOREACH kind IN ARRAY ARRAY['idempotency', 'outbox'] LOOP
         CONTINUE WHEN (places -> kind ->> 'resume_at')::timestamptz > now();
         BEGIN
+            start := coalesce(places -> kind ->> 'from', '-infinity');
+            pages := acemq._pages_read(kind);
             IF kind = 'idempotency' THEN
-                DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
-                    SELECT ctid FROM acemq.idempotency WHERE expires_at <= now()
-                    ORDER BY expires_at LIMIT batch FOR UPDATE SKIP LOCKED));
+                WITH gone AS (
+                    DELETE FROM acemq.idempotency WHERE ctid = ANY (ARRAY(
+                        SELECT ctid FROM acemq.idempotency WHERE expires_at BETWEEN start AND cutoff
+                        ORDER BY expires_at LIMIT batch FOR UPDATE SKIP LOCKED))
+                    RETURNING expires_at)
+                SELECT count(*), max(expires_at) INTO deleted, last FROM gone;
             ELSE
-                DELETE FROM acemq.outbox WHERE ctid = ANY (ARRAY(
-                    SELECT ctid FROM acemq.outbox
-                    WHERE published_at < now() - (SELECT outbox_retention FROM acemq._relay_settings())
-                    ORDER BY published_at LIMIT batch FOR UPDATE SKIP LOCKED));
+                SELECT now() - outbox_retention INTO cutoff FROM acemq._relay_settings();
+                WITH gone AS (
+                    DELETE FROM acemq.outbox WHERE ctid = ANY (ARRAY(
+                        SELECT ctid FROM acemq.outbox
+                        WHERE published_at >= start AND published_at < cutoff
+                        ORDER BY published_at LIMIT batch FOR UPDATE SKIP LOCKED))
+                    RETURNING published_at)
+                SELECT count(*), max(published_at) INTO deleted, last FROM gone;
             END IF;
-            GET DIAGNOSTICS deleted = ROW_COUNT;
             more := more OR deleted = batch;
-            places := places - kind;
+            reached := jsonb_build_object('from', last)
+                || CASE WHEN deleted < batch THEN acemq._purge_pause('0') ELSE '{}' END;
+            places := coalesce(places, '{}') || jsonb_build_object(kind, acemq._purge_advance(
+                places -> kind, reached, cutoff, acemq._pages_read(kind) - pages) - 'resume_at');
         EXCEPTION
             WHEN lock_not_available THEN
                 NULL;

@@ -2,15 +2,43 @@
 -- _purge_expired() between their other jobs, so each call does one small batch of each kind.
 --
 -- A pass over a table takes many calls.  The caller keeps its position, a JSON object.  Each _purge_ function gets the
--- position in its own table, and returns the next one.  The position of a pass that has ended has only `resume_at`.
+-- position in its own table, and returns the next one.  The position of a pass that has ended has `resume_at`.
 --
 -- A batch ends after 500 rows or 8 MB, because deleting a large value costs as much as deleting many rows.  Locked rows
--- are left to the next pass.  The key `from` keeps a batch from reading the index entries of the rows that are gone.
+-- are left to a later pass.  The key `from` keeps a batch from reading the index entries of the rows that are gone.
 
 CREATE OR REPLACE FUNCTION acemq._purge_pause(pause interval) RETURNS jsonb LANGUAGE sql AS $$
     SELECT jsonb_build_object('resume_at', clock_timestamp() + pause)
 $$;
 COMMENT ON FUNCTION acemq._purge_pause IS 'internal: the position of a purge that has ended and begins again after a pause';
+
+CREATE OR REPLACE FUNCTION acemq._pages_read(table_name text) RETURNS bigint LANGUAGE sql AS $$
+    SELECT pg_stat_get_xact_blocks_fetched(to_regclass('acemq.' || table_name))
+$$;
+COMMENT ON FUNCTION acemq._pages_read IS 'internal: a count of the session''s reads of a table';
+
+-- An old snapshot keeps deleted rows in the index, so `from` also outlasts a pass.  It moves to the
+-- cutoff if the last batch has read many pages in vain.
+--
+-- Rows that were locked, committed late or stored with an old time are found only by starting over.
+-- That reads again the `pages` that were read `since` the last start.  So each page beyond the
+-- tenth puts it off by a second, for at most ten minutes.
+CREATE OR REPLACE FUNCTION acemq._purge_advance(
+    previous jsonb, place jsonb, cutoff timestamptz, batch_pages bigint)
+RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+    has_ended constant boolean := jsonb_exists(place, 'resume_at');
+    since constant timestamptz := coalesce((previous ->> 'since')::timestamptz, now());
+    pages constant bigint := coalesce((previous -> 'pages')::bigint, 0) + batch_pages;
+BEGIN
+    IF has_ended AND now() NOT BETWEEN since AND since + least(pages - 10, 600) * interval '1 s' THEN
+        RETURN place - 'from';
+    END IF;
+    RETURN place || jsonb_build_object('since', since, 'pages', pages, 'from', coalesce(
+        (place ->> 'from')::timestamptz, CASE WHEN has_ended AND batch_pages > 10 THEN cutoff END,
+        (previous ->> 'from')::timestamptz));
+END $$;
+COMMENT ON FUNCTION acemq._purge_advance IS 'internal: the position of a purge after a batch';
 
 -- The rule of saga_purge().
 CREATE OR REPLACE FUNCTION acemq._purge_runs(retention interval, place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
@@ -89,38 +117,50 @@ DECLARE
     messages record;
     rows_read bigint := coalesce((place -> 'read')::bigint, 0);
 BEGIN
-    IF NOT acemq._has_old_payloads(retention) THEN
+    PERFORM acemq._check_payloads_owner();
+    IF place ->> 'from' IS NULL AND NOT acemq._has_old_payloads(retention) THEN
         RETURN acemq._purge_pause('0');
     END IF;
 
     IF NOT jsonb_exists(place, 'id') THEN
-        needed := ARRAY(SELECT claim FROM acemq.dead_letter WHERE claim > coalesce(place ->> 'claim', '') ORDER BY claim LIMIT batch);
+        needed := ARRAY(SELECT claim FROM acemq.dead_letter
+                        WHERE claim > coalesce(place ->> 'claim', '') ORDER BY claim LIMIT batch);
         spared := spared || acemq._keep_payloads(needed, retention, cutoff);
         rows_read := rows_read + cardinality(needed);
         IF cardinality(needed) = batch THEN
-            RETURN jsonb_build_object('cutoff', cutoff, 'spared', spared::text, 'read', rows_read, 'claim', needed[batch]);
+            RETURN jsonb_build_object('cutoff', cutoff, 'spared', spared::text, 'read', rows_read,
+                                      'claim', needed[batch]);
         END IF;
     END IF;
 
-    -- The messages are read after the payloads are locked, so that one that was added meanwhile keeps its payload.
-    -- They have also been read before, because a relay that sends one meanwhile passes over its locked payload.
+    -- The messages are read after the payloads are locked, so that one that was added meanwhile
+    -- keeps its payload.  They have also been read before, because a relay that sends one meanwhile
+    -- passes over its locked payload.
     IF NOT is_behind THEN
-        SELECT * INTO expired, last FROM acemq._expired_payloads(coalesce(place ->> 'from', '-infinity')::timestamptz, cutoff, spared);
+        SELECT * INTO expired, last FROM acemq._expired_payloads(
+            coalesce(place ->> 'from', '-infinity')::timestamptz, cutoff, spared);
     END IF;
     needed := ARRAY(SELECT claim FROM acemq.dead_letter WHERE claim = ANY (expired));
     SELECT * INTO messages FROM acemq._on_outbox($q$
-        SELECT count(*), max(id::bigint), array_agg(encode(substr(body, 4), 'escape')) FILTER (WHERE CASE
-                   WHEN published_at IS NULL AND octet_length(body) <= 131 THEN substr(body, 1, 3) = decode('ac0101', 'hex') END)
+        SELECT count(*), max(id::bigint),
+               array_agg(encode(substr(body, 4), 'escape')) FILTER (WHERE CASE
+                   WHEN published_at IS NULL AND octet_length(body) <= 131
+                   THEN substr(body, 1, 3) = decode('ac0101', 'hex') END)
         FROM (SELECT id, published_at, body FROM acemq.outbox
-              WHERE id > coalesce(($1 ->> 'after')::bigint, -9223372036854775807) ORDER BY id LIMIT ($1 -> 'batch')::bigint) o
-        $q$, jsonb_build_object('after', place -> 'id', 'batch', batch)) AS r (count bigint, last_id bigint, keys text[]);
+              WHERE id > coalesce(($1 ->> 'after')::bigint, -9223372036854775807)
+              ORDER BY id LIMIT ($1 -> 'batch')::bigint) o
+        $q$, jsonb_build_object('after', place -> 'id', 'batch', batch))
+        AS r (count bigint, last_id bigint, keys text[]);
     needed := needed || messages.keys;
     spared := ARRAY(SELECT DISTINCT unnest(spared || acemq._keep_payloads(needed, retention, cutoff)));
 
-    -- An outbox that fits into one batch is read from its start each time.  That also finds the rows that commit late.
-    place := place || jsonb_build_object('cutoff', cutoff, 'spared', spared::text, 'read', rows_read + messages.count,
+    -- An outbox that fits into one batch is read from its start each time.  That also finds the
+    -- rows that commit late.
+    place := place || jsonb_build_object(
+        'cutoff', cutoff, 'spared', spared::text, 'read', rows_read + messages.count,
         'behind', messages.count = batch,
-        'id', CASE WHEN messages.count = batch OR place ->> 'id' IS NOT NULL THEN coalesce(to_jsonb(messages.last_id), place -> 'id') END);
+        'id', CASE WHEN messages.count = batch OR place ->> 'id' IS NOT NULL
+                   THEN coalesce(to_jsonb(messages.last_id), place -> 'id') END);
     IF is_first AND messages.count < batch THEN
         RETURN acemq._purge_payloads(retention, place);
     ELSIF is_behind OR messages.count = batch THEN
@@ -181,13 +221,16 @@ COMMENT ON FUNCTION acemq._begin_purge IS
 -- `more` says that the caller should come again soon.  An error in one table holds up neither the others nor the caller.
 -- It stays in the position until a pass ends without one, and the caller shows it to the doctor.
 CREATE OR REPLACE FUNCTION acemq._purge_expired(INOUT places jsonb, OUT more boolean)
-LANGUAGE plpgsql SET lock_timeout = '5ms' SET jit = off SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
-SET plan_cache_mode = force_generic_plan AS $$
+LANGUAGE plpgsql SET lock_timeout = '5ms' SET jit = off SET enable_seqscan = off
+SET enable_bitmapscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     kind text;
     retention interval;
     place jsonb;
     error text;
+    table_name text;
+    pages bigint;
+    reached jsonb;
 BEGIN
     PERFORM acemq._begin_purge();
     more := false;
@@ -199,15 +242,25 @@ BEGIN
         END IF;
         -- A copy may be half restored, and may share the directory of payloads with the original.
         EXIT WHEN acemq._is_fenced();
-        place := CASE WHEN places -> kind -> 'retention' = to_jsonb(retention) THEN places -> kind ELSE '{}' END;
+        place := CASE WHEN places -> kind -> 'retention' = to_jsonb(retention)
+                      THEN places -> kind ELSE '{}' END;
         CONTINUE WHEN (place ->> 'resume_at')::timestamptz > now();
         error := place ->> 'error';
         place := place - 'resume_at';
+        table_name := CASE kind WHEN 'saga' THEN 'saga_run' ELSE kind END;
         BEGIN
-            place := CASE kind WHEN 'saga' THEN acemq._purge_runs(retention, place)
-                               WHEN 'dead_letter' THEN acemq._purge_dead_letters(retention, place)
-                               WHEN 'result' THEN acemq._purge_results(place)
-                               ELSE acemq._purge_payloads(retention, place) END;
+            IF kind = 'result' THEN
+                place := acemq._purge_results(place);
+            ELSE
+                pages := acemq._pages_read(table_name);
+                reached := CASE kind
+                    WHEN 'saga' THEN acemq._purge_runs(retention, place)
+                    WHEN 'dead_letter' THEN acemq._purge_dead_letters(retention, place)
+                    ELSE acemq._purge_payloads(retention, place) END;
+                place := acemq._purge_advance(
+                    place, reached, coalesce((place ->> 'cutoff')::timestamptz, now() - retention),
+                    acemq._pages_read(table_name) - pages);
+            END IF;
             error := CASE WHEN NOT jsonb_exists(place, 'resume_at') THEN error END;
         EXCEPTION
             WHEN lock_not_available THEN
@@ -215,13 +268,15 @@ BEGIN
             WHEN OTHERS THEN
                 RAISE WARNING 'acemq: could not delete the rows that acemq.%_retention has expired: %',
                     CASE kind WHEN 'result' THEN 'idempotency' ELSE kind END, SQLERRM
-                    USING HINT = 'Look for a foreign key, trigger or policy on the table.  The purge is tried again in a minute.';
+                    USING HINT = 'Look for a foreign key, trigger or policy on the table.  '
+                                 'The purge is tried again in a minute.';
                 place := acemq._purge_pause('1 min');
                 error := SQLERRM;
         END;
         place := place || jsonb_strip_nulls(jsonb_build_object('error', error));
         more := more OR NOT jsonb_exists(place, 'resume_at');
-        places := coalesce(places, '{}') || jsonb_build_object(kind, place || jsonb_build_object('retention', retention));
+        places := coalesce(places, '{}')
+            || jsonb_build_object(kind, place || jsonb_build_object('retention', retention));
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._purge_expired IS 'internal: deletes a batch of each kind of row that has a retention';
