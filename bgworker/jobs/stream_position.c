@@ -4,8 +4,8 @@
  *
  * Every message of a stream updates its reader's row.  Through SPI that takes a
  * third of the reader's time, and more while an old snapshot keeps dead versions
- * around.  So a row that is still where this process wrote it is updated
- * directly, without firing triggers.
+ * around.  So a process remembers where it has last written each reader's row,
+ * and updates it directly, without firing triggers.
  */
 #include "stream_position.h"
 
@@ -19,6 +19,7 @@
 #include "executor/executor.h"
 #include "storage/bufmgr.h"
 #include "utils/builtins.h"
+#include "utils/hsearch.h"
 #include "utils/snapmgr.h"
 
 #define UPDATE_POSITION(assignments, condition)                                                                        \
@@ -39,7 +40,28 @@ enum
 	COL_FINGERPRINT
 };
 
-static ItemPointerData last_written; /* only a hint */
+typedef struct RowHint
+{
+	pg_uuid_t consumer; /* hash key: must be first */
+	ItemPointerData tid;
+} RowHint;
+
+/* Where this process has last written the row of the job's reader.  It is only a hint. */
+static ItemPointer
+last_written(const JobHeader *job)
+{
+	static HTAB *hints;
+	HASHCTL control = {.keysize = sizeof(pg_uuid_t), .entrysize = sizeof(RowHint)};
+	RowHint *hint;
+	bool found;
+
+	if (hints == NULL)
+		hints = hash_create("acemq stream positions", 16, &control, HASH_ELEM | HASH_BLOBS);
+	hint = hash_search(hints, &job->consumer, HASH_ENTER, &found);
+	if (!found)
+		ItemPointerSetInvalid(&hint->tid);
+	return &hint->tid;
+}
 
 /* Run an UPDATE_POSITION with up to two more arguments, as the table's owner.  True if it found the row. */
 static bool
@@ -54,7 +76,7 @@ update_position(SavedPlan *statement, const JobHeader *job, Datum third, Datum f
 	SPI_connect();
 	found = saved_plan_run(statement, values, NULL) > 0;
 	if (found)
-		last_written = *(ItemPointer) DatumGetPointer(spi_value(0, 1, &isnull));
+		*last_written(job) = *(ItemPointer) DatumGetPointer(spi_value(0, 1, &isnull));
 	SPI_finish();
 	as_owner_end(&save);
 	return found;
@@ -62,17 +84,23 @@ update_position(SavedPlan *statement, const JobHeader *job, Datum third, Datum f
 
 /* Fetch what is at the place of the last update.  Unlike a scan, a fetch does not prune the page by itself. */
 static bool
-fetch_last_written(Relation table, TupleTableSlot *row)
+fetch_last_written(Relation table, ItemPointer tid, TupleTableSlot *row)
 {
+	TableScanDesc scan;
 	Buffer buffer;
 
-	if (!ItemPointerIsValid(&last_written) ||
-	    ItemPointerGetBlockNumber(&last_written) >= RelationGetNumberOfBlocks(table))
+	if (!ItemPointerIsValid(tid) || ItemPointerGetBlockNumber(tid) >= RelationGetNumberOfBlocks(table))
 		return false;
-	buffer = ReadBuffer(table, ItemPointerGetBlockNumber(&last_written));
+	buffer = ReadBuffer(table, ItemPointerGetBlockNumber(tid));
 	compat_prune_page(table, buffer);
 	ReleaseBuffer(buffer);
-	return table_tuple_fetch_row_version(table, &last_written, GetActiveSnapshot(), row);
+	if (table_tuple_fetch_row_version(table, tid, GetActiveSnapshot(), row))
+		return true;
+	/* Another process has served the reader since.  Follow only the versions that it has added. */
+	scan = compat_table_beginscan(table, GetActiveSnapshot());
+	table_tuple_get_latest_tid(scan, tid);
+	table_endscan(scan);
+	return table_tuple_fetch_row_version(table, tid, GetActiveSnapshot(), row);
 }
 
 /* Is it the position of the job's reader, in the job's epoch and before its message? */
@@ -116,13 +144,14 @@ advance_row(Relation table, TupleTableSlot *row, const JobHeader *job)
 	CompatUpdateIndexes indexes;
 	TM_FailureData failure;
 	LockTupleMode mode;
+	ItemPointer tid = last_written(job);
 
 	ExecForceStoreHeapTuple(tuple, row, true);
-	if (compat_tuple_update(table, &last_written, row, GetCurrentCommandId(true), &failure, &mode, &indexes) != TM_Ok)
+	if (compat_tuple_update(table, tid, row, GetCurrentCommandId(true), &failure, &mode, &indexes) != TM_Ok)
 		return false;
 	if (indexes != COMPAT_UPDATE_NO_INDEXES)
 		update_indexes(table, row, indexes);
-	last_written = row->tts_tid;
+	*tid = row->tts_tid;
 	return true;
 }
 
@@ -132,7 +161,7 @@ advance_directly(const JobHeader *job)
 {
 	Relation table = store_table_open(&store_consumer_position, RowExclusiveLock);
 	TupleTableSlot *row = table_slot_create(table, NULL);
-	bool done = fetch_last_written(table, row) && precedes(row, job) && advance_row(table, row, job);
+	bool done = fetch_last_written(table, last_written(job), row) && precedes(row, job) && advance_row(table, row, job);
 
 	ExecDropSingleTupleTableSlot(row);
 	table_close(table, NoLock);
