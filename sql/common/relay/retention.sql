@@ -115,6 +115,7 @@ DECLARE
     last timestamptz;
     needed text[];
     messages record;
+    pages constant bigint := acemq._pages_read('outbox');
     rows_read bigint := coalesce((place -> 'read')::bigint, 0);
 BEGIN
     PERFORM acemq._check_payloads_owner();
@@ -166,8 +167,10 @@ BEGIN
     ELSIF is_behind OR messages.count = batch THEN
         RETURN place;
     ELSIF expired IS NULL THEN
-        -- The next pass reads the same rows again, so the pause grows with them.
-        RETURN acemq._purge_pause((rows_read + messages.count) * interval '100 us');
+        -- The next pass reads the same rows again, so the pause grows with them, and with the sent
+        -- rows that an old snapshot keeps.  A position would hide the messages that commit late.
+        RETURN acemq._purge_pause((rows_read + messages.count) * interval '100 us' + least(
+            (acemq._pages_read('outbox') - pages) * interval '1 ms', '10 min'));
     END IF;
     IF acemq._delete_payloads(ARRAY(SELECT unnest(expired) EXCEPT SELECT unnest(needed))) THEN
         RETURN place || jsonb_build_object('read', rows_read, 'from', last);
