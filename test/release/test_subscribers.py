@@ -55,7 +55,7 @@ def changes(db):
         yield f"UPDATE {table} SET {column} = {column}"
     for table in tables(db):
         yield f"DELETE FROM {table}"
-    yield "TRUNCATE " + ", ".join(tables(db))
+    yield "SELECT acemq.relay_resume(); TRUNCATE " + ", ".join(tables(db))
 
 
 @pytest.mark.long_only
@@ -83,12 +83,14 @@ def test_the_changes_of_every_table_are_applied(install):
                 source.sql(statement + "; INSERT INTO steps VALUES (%s)", (statement,))
                 await_true(f"SELECT count(*) = {number} FROM steps")
                 assert contents(target) == contents(source), statement
+            assert target.value("SELECT fenced FROM acemq._fence()")
+            assert not target.value("SELECT acemq.relay_resume(); SELECT fenced FROM acemq._fence()")
         finally:
             target.sql("DROP SUBSCRIPTION everything")
 
 
 def test_the_deploy_of_another_transaction_defers_no_trigger(own_cluster, install):
-    """From PostgreSQL 16 on, a subscriber applies under the restrictions that a materialized view has in any version."""
+    """From PostgreSQL 16 on, a subscriber has the restrictions that a materialized view has in any version."""
     with upgrading(own_cluster, install, PREVIOUS) as (db, connection, statement):
         fetch(connection, statement)
         assert db.sql("SELECT relname FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid"

@@ -15,9 +15,13 @@ AS $$
 BEGIN
     -- A server that preloads the library refuses unknown settings with the prefix acemq.
     IF TG_WHEN = 'BEFORE' THEN
-        PERFORM set_config('acemq_plain.truncated_identity', ARRAY(SELECT i FROM acemq.identity i)::text, true);
+        PERFORM set_config('acemq_plain.truncated_identity',
+                           ARRAY(SELECT i FROM acemq.identity i)::text, true);
     ELSE
-        INSERT INTO acemq.identity SELECT * FROM unnest(current_setting('acemq_plain.truncated_identity')::acemq.identity[]);
+        -- A logical subscriber may have undone the setting.  That leaves it fenced, as the
+        -- publisher's row does anyway.
+        INSERT INTO acemq.identity SELECT * FROM unnest(
+            nullif(current_setting('acemq_plain.truncated_identity'), '')::acemq.identity[]);
     END IF;
     RETURN NULL;
 END $$;
