@@ -93,5 +93,35 @@
         </dependency>
       </dependencies>
     </profile>
+    <profile>
+      <id>jdbc</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-jdbc</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>pmd</id>
+      <dependencies>
+        <dependency>
+          <groupId>net.sourceforge.pmd</groupId>
+          <artifactId>pmd-cli</artifactId>
+          <version>7.17.0</version>
+          <exclusions>
+            <exclusion>
+              <groupId>net.sourceforge.pmd</groupId>
+              <artifactId>pmd-languages-deps</artifactId>
+            </exclusion>
+          </exclusions>
+        </dependency>
+        <dependency>
+          <groupId>net.sourceforge.pmd</groupId>
+          <artifactId>pmd-java</artifactId>
+          <version>7.17.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>
