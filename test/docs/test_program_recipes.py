@@ -1,15 +1,10 @@
 """The recipes that are programs outside the database run as printed."""
 
-import json
 import os
 import subprocess
 
 import pytest
 
-import pins
-from checks import await_until
-from cluster import fetch
-from consuming import publish_all
 from managed import Relay, create_roles, plain_database
 from pages import program
 
@@ -46,36 +41,3 @@ def test_the_relay_logs_in_with_each_new_token(cluster, broker, tmp_path):
         assert vhost.count("q") >= 2
     finally:
         cluster.sql("DROP ROLE relay")
-
-
-@pytest.mark.long_only
-def test_the_consumer_for_node_loses_nothing(db, tmp_path):
-    npm = pins.npm()
-    (tmp_path / "node_modules").symlink_to(npm.directory / "node_modules")
-    (tmp_path / "consumer.mjs").write_text(program("application-consumer.md", "js"))
-    db.sql("CREATE TABLE invoices (id int); SELECT acemq.declare_queue('billing')")
-    db.sql("SELECT acemq.topology_wait('60 s')")
-    rival = db.connect()
-    fetch(rival, "SELECT acemq.idempotency_claim('billing:busy')")
-
-    def publish(*messages):
-        publish_all(db, [(json.dumps({"id": number}).encode(), {"message_id": message_id})
-                         for message_id, number in messages], "billing")
-
-    def await_invoices(expected):
-        await_until(lambda: [number for number, in db.sql("TABLE invoices ORDER BY 1")] == expected, 60)
-
-    environment = dict(os.environ | npm.environment, **db.cluster.environment(db.name), PGAPPNAME="recipe",
-                       AMQP_URL=db.vhost.url(password=db.vhost.broker.password))
-    with subprocess.Popen(["node", tmp_path / "consumer.mjs"], env=environment) as consumer:
-        try:
-            publish(("a", 1), ("a", 1), ("busy", 2), (None, 3), (None, 4), ("bad", "no number"))
-            await_invoices([1, 3, 4])
-            assert db.vhost.get("billing.dlq", 60).properties.message_id == "bad"
-            db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'recipe'")
-            rival.rollback()
-            publish(("later", 5))
-            await_invoices([1, 2, 3, 4, 5])
-            assert consumer.poll() is None and db.vhost.count("billing.dlq") == 0
-        finally:
-            consumer.kill()

@@ -1,7 +1,6 @@
 """The manual's programs for drivers run as printed, and their messages arrive intact."""
 
 import json
-import re
 import textwrap
 
 import pytest
@@ -127,25 +126,23 @@ def test_the_statements_for_node_work_with_postgres_js(run):
 
 
 @pytest.mark.parametrize("client", NODE_CLIENTS)
-def test_json_that_is_cast_through_text_is_encoded_once(db, run, client):
-    db.sql("CREATE TABLE invoices (id int); GRANT INSERT ON invoices TO driver")
-    (insert,) = re.findall(r".*INSERT INTO invoices.*", code_block("how-to/application-consumer.md", "js"))
+def test_json_that_is_cast_through_text_is_encoded_once(run, client):
     send_many = code_block("guide/04-send.md", "js").replace("'shop'", "'orders'")
     messages = run("js", NODE_CLIENTS[client] + """
         const orders = [{ id: 1 }, { id: 2, note: 'a "b", {c}' }], order = JSON.stringify({ id: 3 });
-        """ + insert + send_many + """
+        """ + send_many + """
         await db.query("SELECT acemq.outbox_add('orders', 'right', $1::text::jsonb)", [order]);
         await db.query("SELECT acemq.outbox_add('orders', 'direct', $1::jsonb)", [order]);
         await db.end();""")
     *right, direct = [json.loads(message.body) for message in messages]
     assert right == [{"id": 1}, {"id": 2, "note": 'a "b", {c}'}, {"id": 3}]
-    assert db.sql("TABLE invoices") == [(3,)]
     assert direct == ('{"id":3}' if client == "Postgres.js" else {"id": 3})
 
 
 @pytest.mark.parametrize("form, added", [("printed", 50), ("without count", 1), ("unread", 0)])
 def test_a_message_for_each_row_with_asyncpg(run, form, added):
-    printed = code_block("how-to/drivers.md", "sql", "Add a message for each row").replace("'1 s'", "'0 s'").rstrip(";\n")
+    printed = code_block("how-to/drivers.md", "sql", "Add a message for each row")
+    printed = printed.replace("'1 s'", "'0 s'").rstrip(";\n")
     query = {"printed": printed, "without count": printed.replace("count(", "("),
              "unread": f"WITH unread AS ({printed}) SELECT 1"}[form]
     assert added == len(run("python", textwrap.dedent(f"""

@@ -1,11 +1,6 @@
 """The script of `acemq-relay sql`, and the manual's blocks for the plain SQL install."""
 
-import json
-import logging
-
-import pika
 import psycopg2
-import psycopg2.pool
 import pytest
 
 from checks import await_until
@@ -16,7 +11,6 @@ from manual import code_blocks
 
 PAGES = ("reference/plain-install.md", "how-to/move-to-extension.md", "how-to/own-relay.md")
 SETTINGS, MOVE, INDEXES = [block for page in PAGES for block in code_blocks(page, "sql")]
-(CONSUMER,) = code_blocks("how-to/application-consumer.md", "python")
 
 
 def client(database, program, *arguments, user=OWNER):
@@ -100,37 +94,6 @@ def test_the_examples(db):
                       "SELECT acemq.outbox_sweep('60 s')"]:
         fetch(owner, statement)
     assert db.vhost.count("billing") == 1
-
-
-def test_the_consumer_loses_nothing_and_requeues_nothing(db):
-    server = db.cluster
-    psql(db, "CREATE TABLE invoices (id int); SELECT acemq.declare_queue('billing')")
-    db.sql("SELECT acemq.topology_wait('60 s')")
-    pool = psycopg2.pool.SimpleConnectionPool(1, 1, host=server.sockets, port=server.port, user=OWNER, dbname=db.name,
-                                              application_name="recipe")
-    names = {"pool": pool, "json": json, "logging": logging, "psycopg2": psycopg2}
-    exec(CONSUMER, names)
-    rival = db.connect()
-    fetch(rival, "SELECT acemq.idempotency_claim('billing:busy')")
-    db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'recipe'")
-    messages = [("a", 1), ("a", 1), ("busy", 2), (None, 3), (None, 4), ("", 5), ("bad", "no number")]
-    deliveries = []
-
-    def await_invoices(expected):
-        await_until(lambda: channel.connection.process_data_events(0.05)
-                    or [id for id, in db.sql("TABLE invoices ORDER BY 1")] == expected, 60)
-
-    with db.vhost.channel() as channel:
-        for message_id, number in messages:
-            properties = pika.BasicProperties(message_id=message_id)
-            channel.basic_publish("", "billing", json.dumps({"id": number}), properties)
-        channel.basic_consume("billing", lambda *delivery: deliveries.append(delivery) or names["handle"](*delivery))
-        await_invoices([1, 3, 4, 5])
-        rival.rollback()
-        await_invoices([1, 2, 3, 4, 5])
-        assert db.vhost.get("billing.dlq", 60).properties.message_id == "bad"
-    assert len(deliveries) == len(messages)
-    pool.closeall()
 
 
 def test_a_schema_only_dump_takes_messages(plain):

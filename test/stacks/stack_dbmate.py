@@ -16,4 +16,4 @@ def migration(project, number, sql):
     return {f"db/migrations/2026010{number}000000_step.sql": f"-- migrate:up\n{sql}\n-- migrate:down\n"}
 
 
-TOOLS = [Tool("dbmate", set_up, migration, DEPLOY, RESET, test_database=TEST_DATABASE)]
+TOOLS = [Tool("dbmate", set_up, migration, DEPLOY, RESET, takes_template=False, test_database=TEST_DATABASE)]

@@ -6,7 +6,7 @@ import shutil
 import managed
 import pins
 from manual import code_block, edited
-from stacks import RESET, TABLES, Orm, Tool
+from stacks import RESET, TABLES, Consumer, Orm, Sender, Tool
 
 PAGE = "stacks/go.md"
 MODULE = ["go.mod", "go.sum"]
@@ -51,15 +51,22 @@ def goose_migration(project, number, sql):
     return {f"db/migrations/{number:05}_step.sql": text}
 
 
-def program(mode, project, recipe, packages=PGX, connect="pgxpool.New(ctx, url)"):
+def use_module(project):
     project.use(pins.go())
     for file in MODULE:
         shutil.copy(pins.PINNED / file, project.directory)
+
+
+def compile_recipes(project, code, packages):
+    use_module(project)
     imports = "".join(f'import "{name}"\n' for name in ["context", "encoding/json", "fmt", "os", "time", *packages])
-    failing = edited(edited(recipe, "func(tx", "fail(sale, func(tx"), "\n\t})\n", "\n\t}))\n")
-    sale = code_block(PAGE, "go", containing="type Sale")
-    project.write({"main.go": "package main\n" + imports + sale + failing + MAIN % connect})
+    project.write({"main.go": "package main\n" + imports + code_block(PAGE, "go", containing="type Sale") + code})
     project.run("go build -o shop")
+
+
+def program(mode, project, recipe, packages=PGX, connect="pgxpool.New(ctx, url)"):
+    failing = edited(edited(recipe, "func(tx", "fail(sale, func(tx"), "\n\t})\n", "\n\t}))\n")
+    compile_recipes(project, failing + MAIN % connect, packages)
     return f'./shop "$DATABASE_URL&default_query_exec_mode={mode}"'
 
 
@@ -98,3 +105,52 @@ ORMS = [
 
 TOOLS = [Tool("goose", set_up_goose, goose_migration, code_block(PAGE, "sh", "Deploy and roll back"), RESET,
               test_database=code_block(PAGE, "sh", "Test"))]
+
+# ---- a row's changes ----
+
+WRITER = """
+func main() {
+    ctx := context.Background()
+    db, _ := pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
+    for {
+        var id int64
+        var amount int32
+        _, err := fmt.Scanln(&id, &amount)
+        if err != nil {
+            return
+        } else if id == 0 {
+            err = place(ctx, db, Sale{Total: amount}, time.Now().Add(time.Hour))
+        } else {
+            err = addToTotal(ctx, db, id, amount)
+        }
+        if err != nil {
+            fmt.Println("failed", err)
+        } else {
+            fmt.Println("done")
+        }
+    }
+}
+"""
+
+
+def build_writer(project, recipes):
+    compile_recipes(project, recipes + WRITER, PGX)
+    return "./shop"
+
+
+def build_consumer(project, source):
+    use_module(project)
+    project.write({"main.go": edited(source, "= time.Second", "= 20 * time.Millisecond")})
+    project.run("go build -o consumer")
+    return "./consumer"
+
+
+def lint(project):
+    use_module(project)
+    assert project.run("gofmt -d .") == ""
+    project.run("go vet")
+
+
+CONSUMERS = [Consumer("Go", PAGE, "go/main.go", build_consumer, lint)]
+SENDERS = [Sender(CONSUMERS[0], code_block(PAGE, "go", "pgx", "func place") + code_block(PAGE, "go", "Change a row"),
+                  build_writer, ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

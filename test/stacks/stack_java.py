@@ -1,10 +1,12 @@
 """The projects around the recipes of docs/stacks/java.md."""
 
+import functools
 import shlex
 
 import jvm
+import pins
 from manual import code_block, edited, printed_files
-from stacks import RESET, Orm, Tool
+from stacks import PROGRAMS, RESET, Consumer, Orm, Sender, Tool
 
 PAGE = "stacks/java.md"
 RESOURCES = "src/main/resources"
@@ -16,8 +18,7 @@ SPRING_LOGIN = ("SPRING_DATASOURCE_URL=$JDBC_URL SPRING_DATASOURCE_USERNAME=$PGU
 LIQUIBASE_LOGIN = ("LIQUIBASE_COMMAND_URL=$JDBC_URL LIQUIBASE_COMMAND_USERNAME=$PGUSER"
                    " LIQUIBASE_COMMAND_PASSWORD=$PGPASSWORD")
 
-# The printed classes follow this text.
-SHOP = """
+IMPORTS = """
     package shop;
 
     import static org.junit.jupiter.api.Assertions.*;
@@ -37,7 +38,10 @@ SHOP = """
     import org.springframework.transaction.IllegalTransactionStateException;
     import org.springframework.transaction.annotation.*;
     import tools.jackson.databind.json.JsonMapper;
+"""
 
+# The printed classes follow this text.
+SHOP = IMPORTS + """
     @SpringBootApplication
     class Shop {
         public static void main(String[] args) {
@@ -136,9 +140,58 @@ TOOLS = [
     Tool("Flyway", set_up_flyway, flyway_migration,
          deploy="instance\n" + code_block(PAGE, "sh", "Flyway"),
          reset="instance clean --spring.flyway.clean-disabled=false",
-         test_database="createdb shop_test\n"
-                       "TEST_JDBC_URL=${JDBC_URL}_test junit execute --fail-if-no-tests -c shop.CheckoutTest",
+         test_database=code_block(PAGE, "sh", "Test")
+         + "TEST_JDBC_URL=${JDBC_URL}_test junit execute --fail-if-no-tests -c shop.CheckoutTest",
          definitions=CALLBACK, at_start=True, prints=("changes", "warnings")),
     Tool("Liquibase", set_up_liquibase, liquibase_migration, code_block(PAGE, "sh", "Liquibase"), RESET,
          at_start=True, prints=("changes", "warnings")),
 ]
+
+# ---- a row's changes ----
+
+WRITER = IMPORTS + """
+    @SpringBootApplication
+    class Writer {
+        public static void main(String[] args) {
+            var context = SpringApplication.run(Writer.class, "--spring.datasource.hikari.maximum-pool-size=1");
+            for (var input = new java.util.Scanner(System.in); input.hasNext();) {
+                int id = input.nextInt(), amount = input.nextInt();
+                try {
+                    if (id == 0) {
+                        context.getBean(Checkout.class).place(amount, Instant.now().plusSeconds(3600));
+                    } else {
+                        context.getBean(Corrections.class).addToTotal(id, amount);
+                    }
+                    System.out.println("done");
+                } catch (Exception error) {
+                    System.out.println("failed " + error);
+                }
+            }
+        }
+    }
+"""
+
+
+def build_writer(project, recipes):
+    return spring("jpa", WRITER + recipes) + " shop.Writer"
+
+
+def build_consumer(project, source, profile="jdbc,amqp"):
+    settings = (PROGRAMS / "spring/application.properties").read_text(encoding="utf-8")
+    project.write({f"{RESOURCES}/application.properties": edited(settings, "=5000", "=500")})
+    source = edited(edited(source, "RETRY_MS = 1000", "RETRY_MS = 20"), "public class", "class")
+    return spring(profile, source) + " reports.Reports"
+
+
+def lint(project):
+    jars = ":".join(map(str, project.use(pins.maven("jdbc,amqp")).glob("lib/*")))
+    project.run(f"javac -Xlint:all,-classfile -Werror -proc:none -cp '{jars}' -d classes Reports.java")
+    project.run(f"{shlex.join(jvm.java('pmd'))} net.sourceforge.pmd.cli.PmdCli check --no-progress --no-cache"
+                f" --aux-classpath '{jars}' -R rulesets/java/quickstart.xml -d Reports.java")
+
+
+# Hibernate's transactions fail with other exceptions than those of JDBC.
+CONSUMERS = [Consumer("Spring", PAGE, "spring/Reports.java", build_consumer, lint),
+             Consumer("Spring-JPA", PAGE, "spring/Reports.java", functools.partial(build_consumer, profile="jpa,amqp"))]
+SENDERS = [Sender(CONSUMERS[0], JPA_RECIPE + code_block(PAGE, "java", "Change a row"), build_writer,
+                  ("entities.refresh(", "entities.lock("))]

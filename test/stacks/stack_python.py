@@ -2,10 +2,11 @@
 
 import dataclasses
 import functools
+import sys
 
 import pins
 from manual import code_block, edited, printed_files
-from stacks import RESET, Orm, Tool
+from stacks import RESET, Consumer, Orm, Sender, Tool
 
 PAGE = "stacks/python.md"
 
@@ -24,7 +25,8 @@ DJANGO = {
         INSTALLED_APPS = ["shop"]
         DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
         DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"],
-                                 "PASSWORD": os.environ["PGPASSWORD"], "TEST": {"NAME": "shop_test"}}}
+                                 "PASSWORD": os.environ["PGPASSWORD"],
+                                 "TEST": {"NAME": "shop_test", "TEMPLATE": os.environ.get("TEST_TEMPLATE")}}}
     """,
     # Two aliases are two connections, even to one database.
     "routed.py": """
@@ -43,6 +45,7 @@ DJANGO = {
         from django.db import models
         class Sale(models.Model):
             total = models.IntegerField()
+            revision = models.IntegerField(default=1)
             class Meta:
                 db_table = "sales"
     """,
@@ -64,8 +67,8 @@ DJANGO = {
         for total in 10, 20, 30, 40:
             try:
                 place(total, datetime.fromisoformat("2040-01-15T21:00+09:00"))
-            except (django.db.DatabaseError, ZeroDivisionError):
-                print("failed", total)
+            except Exception as error:
+                print("failed", total, repr(error))
     """,
 }
 
@@ -118,6 +121,7 @@ FASTAPI = {
             __tablename__ = "sales"
             id: Mapped[int] = mapped_column(primary_key=True)
             total: Mapped[int]
+            revision: Mapped[int] = mapped_column(default=1)
         def user_id(user: str = Header()):
             return user
     """,
@@ -218,3 +222,83 @@ ORMS = [django("Django"), django("Django-psycopg2", driver="psycopg2"), django("
 TOOLS = [dataclasses.replace(MIGRATE, at_start=True),
          dataclasses.replace(MIGRATE, name="Django-psycopg2", set_up=lambda p: set_up_django(p, "psycopg2")),
          alembic("psycopg"), alembic("asyncpg")]
+
+# ---- a row's changes ----
+
+
+def build_django_writer(project, recipes):
+    set_up_django(project)
+    project.write({"shop/sales.py": recipes, "main.py": """
+        import datetime, sys, django
+        django.setup()
+        from shop.sales import Sale, add_to_total, place
+        due = datetime.datetime.fromisoformat("2040-01-15T21:00+09:00")
+        for line in sys.stdin:
+            sale, amount = map(int, line.split())
+            try:
+                add_to_total(sale, amount) if sale else place(amount, due)
+                print("done")
+            except Sale.DoesNotExist:
+                print("failed")
+    """})
+    return "python3 -u main.py"
+
+
+def build_sqlalchemy_writer(project, recipes):
+    set_up_fastapi(project, "asyncpg")
+    project.write({"api.py": recipes, "main.py": """
+        import asyncio, sys, uuid
+        from sqlalchemy.exc import NoResultFound
+        from api import Session, add_to_total
+        from client import post
+        async def main():
+            for line in sys.stdin:
+                sale, amount = map(int, line.split())
+                try:
+                    if sale:
+                        async with Session.begin() as db:
+                            await add_to_total(db, sale, amount)
+                    else:
+                        assert (await post(uuid.uuid4().hex, amount))[0] == 201
+                    print("done")
+                except NoResultFound:
+                    print("failed")
+        asyncio.run(main())
+    """})
+    return "python3 -u main.py"
+
+
+def hurried(source):
+    return edited(source, "RETRY_SECONDS = 1", "RETRY_SECONDS = 0.02")
+
+
+def build_django_consumer(project, source, python=None):
+    project.write({**DJANGO, "shop/management/commands/consume_reports.py": hurried(source)})
+    return f"{python or pins.python().directory / 'bin/python3'} manage.py consume_reports --settings settings"
+
+
+def build_sqlalchemy_consumer(project, source, driver="asyncpg"):
+    project.use(pins.python())
+    project.write({"consumer.py": hurried(source)})
+    return f"DATABASE_URL=postgresql+{driver}:// python3 consumer.py"
+
+
+def lint(project):
+    project.use(pins.python())
+    project.run("flake8 --max-line-length 120 && mypy --strict *.py")
+
+
+PIKA = Consumer("Django", PAGE, "django/consume_reports.py", build_django_consumer, lint)
+AIO_PIKA = Consumer("SQLAlchemy", PAGE, "sqlalchemy/consumer.py", build_sqlalchemy_consumer, lint)
+CONSUMERS = [
+    PIKA, AIO_PIKA,
+    Consumer("SQLAlchemy-psycopg", PAGE, AIO_PIKA.file, functools.partial(AIO_PIKA.build, driver="psycopg")),
+    # With Debian's Django, pika and psycopg2, the gate has nothing to download.
+    Consumer("Django-psycopg2", PAGE, PIKA.file, functools.partial(PIKA.build, python=sys.executable), in_gate=True),
+]
+SENDERS = [
+    Sender(PIKA, code_block(PAGE, containing="# shop/sales.py") + code_block(PAGE, containing="add_to_total(sale_id"),
+           build_django_writer, (".select_for_update()", "")),
+    Sender(AIO_PIKA, code_block(PAGE, containing="# api.py") + code_block(PAGE, containing="add_to_total(db"),
+           build_sqlalchemy_writer, (", with_for_update=True", "")),
+]

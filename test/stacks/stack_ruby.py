@@ -1,7 +1,7 @@
 """The projects around the recipes of docs/stacks/ruby.md."""
 
 from manual import code_block, edited, printed_files
-from stacks import RESET, Orm, Tool
+from stacks import RESET, Consumer, Orm, Sender, Tool
 
 PAGE = "stacks/ruby.md"
 
@@ -32,7 +32,7 @@ RAILS = {
     """,
 }
 
-PLACE_SALES = """
+LOAD_SALE = """
     require "active_record"
     require "active_support/all"
     ActiveRecord::Base.establish_connection(ENV["DATABASE_URL"])
@@ -40,10 +40,12 @@ PLACE_SALES = """
       self.abstract_class = true
     end
     require_relative "sale"
+"""
 
+PLACE_SALES = LOAD_SALE + """
     def place(total)
       Sale.place(total, Time.utc(2040, 1, 15, 12).getlocal)
-    rescue ActiveRecord::StatementInvalid, IOError
+    rescue ActiveRecord::ActiveRecordError, IOError
       puts "failed #{total}"
     end
     [10, 20, 30].each { |total| place(total) }
@@ -78,4 +80,40 @@ def migration(project, number, sql):
 
 ORMS = [Orm("ActiveRecord", code_block(PAGE, containing="class Sale"), on_another_connection, build)]
 TOOLS = [Tool("Rails", set_up, migration, code_block(PAGE, "sh", "Deploy and roll back"), RESET,
-              test_database=code_block(PAGE, "sh", "Test"), at_start=True)]
+              test_database=code_block(PAGE, "sh", "Test"), takes_template=False, at_start=True)]
+
+# ---- a row's changes ----
+
+WRITER = LOAD_SALE + """
+    $stdout.sync = true
+    $stdin.each_line do |line|
+      id, amount = line.split.map(&:to_i)
+      id.zero? ? Sale.place(amount, Time.now + 3600) : Sale.cache { Sale.find(id).add_to_total(amount) }
+      puts "done"
+    rescue ActiveRecord::RecordNotFound
+      puts "failed"
+    end
+"""
+
+
+def build_writer(project, recipes):
+    project.write({"sale.rb": recipes, "main.rb": WRITER})
+    return "/usr/bin/ruby main.rb"
+
+
+def build_consumer(project, source):
+    project.write({**RAILS, "script/consume_reports.rb": edited(source, "RETRY_SECONDS = 1", "RETRY_SECONDS = 0.02"),
+                   "app/models/application_record.rb": """
+                       class ApplicationRecord < ActiveRecord::Base
+                         self.abstract_class = true
+                       end"""})
+    return "bin/rails runner script/consume_reports.rb"
+
+
+def lint(project):
+    project.run("/usr/bin/rubocop --cache false")
+
+
+CONSUMERS = [Consumer("Rails", PAGE, "rails/consume_reports.rb", build_consumer, lint)]
+SENDERS = [Sender(CONSUMERS[0], f"{ORMS[0].recipe}class Sale\n{code_block(PAGE, 'ruby', 'Change a row')}end\n",
+                  build_writer, ("lock!", "reload"))]

@@ -2,17 +2,21 @@
 
 import pins
 from manual import code_block, edited, printed_files
-from stacks import RESET, Orm, Tool
+from stacks import RESET, Consumer, Orm, Sender, Tool
 
 PAGE = "stacks/rust.md"
 PLACE = code_block(PAGE, "rust", containing="fn place")
 RUN = "RUST_LOG=sqlx::postgres::notice cargo run -q --frozen\n"
 
 
-def write_program(project, functions, main):
+def use_libraries(project):
     """Cargo would confuse projects of one name in a shared target, so each gets a copy of the compiled libraries."""
     compiled = project.use(pins.cargo())
     project.run(f"cp -a '{compiled}'/{{Cargo.toml,Cargo.lock,target}} .")
+
+
+def write_program(project, functions, main):
+    use_libraries(project)
     project.write({"src/main.rs": f"""
         #![allow(unused_imports)]
         use sqlx::PgPool;
@@ -54,3 +58,41 @@ ORMS = [Orm("sqlx", PLACE, lambda recipe: edited(recipe, "execute(&mut *tx)", "e
 
 TOOLS = [Tool("sqlx", set_up, migration, RUN + code_block(PAGE, "sh", "Deploy and roll back"), RESET, at_start=True,
               prints=("changes", "warnings"))]
+
+# ---- a row's changes ----
+
+BUILD = "cargo build -q --frozen && mv target/debug/shop . && rm -r target"
+
+
+def build_writer(project, recipes):
+    write_program(project, recipes, """
+        for line in std::io::stdin().lines().map(Result::unwrap) {
+            let (id, amount) = line.split_once(' ').unwrap();
+            let result = match (id.parse().unwrap(), amount.parse().unwrap()) {
+                (0, total) => place(&pool, total, "2040-01-15T12:00:00Z".parse().unwrap()).await,
+                (id, amount) => add_to_total(&pool, id, amount).await,
+            };
+            println!("{}", result.map_or_else(|error| format!("failed {error}"), |()| "done".into()));
+        }""")
+    project.run(BUILD)
+    return "./shop"
+
+
+def build_consumer(project, source):
+    use_libraries(project)
+    source = edited(source, "from_secs(1)", "from_millis(20)")
+    project.write({"src/main.rs": edited(source, "from_secs(5)", "from_secs(1)")})
+    project.run(BUILD)
+    return "./shop"
+
+
+def lint(project):
+    """`cargo clippy` would compile the libraries again."""
+    use_libraries(project)
+    project.run("mkdir src && mv main.rs src && cargo fmt --check")
+    project.run("RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc -q --frozen -- -D warnings")
+
+
+CONSUMERS = [Consumer("Rust", PAGE, "rust/main.rs", build_consumer, lint)]
+SENDERS = [Sender(CONSUMERS[0], PLACE + code_block(PAGE, "rust", "Change a row"), build_writer,
+                  ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

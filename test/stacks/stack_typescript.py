@@ -7,7 +7,7 @@ import shutil
 
 import pins
 from manual import DOCS, code_block, edited, printed_files
-from stacks import RESET, Orm, Tool
+from stacks import PROGRAMS, RESET, Consumer, Orm, Sender, Tool
 
 PAGE = "stacks/typescript.md"
 CHECK_TYPES = "tsc --noEmit --strict --skipLibCheck --allowImportingTsExtensions --module nodenext --types node"
@@ -18,6 +18,7 @@ DRIZZLE_SCHEMA = """
     export const sales = pgTable("sales", {
       id: bigint({ mode: "number" }).primaryKey().generatedByDefaultAsIdentity(),
       total: integer().notNull(),
+      revision: integer().notNull().default(1),
     });
 """
 
@@ -25,6 +26,7 @@ PRISMA_MODEL = """
 model Sale {
   id    BigInt @id @default(autoincrement())
   total Int
+  revision Int @default(1)
   @@map("sales")
 }
 """
@@ -151,3 +153,44 @@ TOOLS = [
          test_database=TEST_DATABASE),
     Tool("Knex", set_up_knex, knex_migration, for_knex(DEPLOY), RESET, test_database=for_knex(TEST_DATABASE)),
 ]
+
+# ---- a row's changes ----
+
+WRITER = """
+    import { createInterface } from "node:readline";
+    import { eq } from "drizzle-orm";
+    import { drizzle } from "drizzle-orm/node-postgres";
+    const db = drizzle(process.env.DATABASE_URL!);
+    db.$client.on("error", () => {});
+    for await (const line of createInterface(process.stdin)) {
+      const [id, amount] = line.split(" ").map(Number);
+      const work = id ? addToTotal(db, id, amount) : place(db, amount, new Date("2040-01-15"));
+      console.log(await work.then(() => "done", (error) => `failed ${error}`));
+    }
+"""
+RECIPES = code_block(PAGE, "ts", "Drizzle", "function place") + code_block(PAGE, "ts", "Change a row")
+
+
+def build_writer(project, recipes):
+    project.use(pins.npm())
+    project.write({**PACKAGE, "schema.ts": DRIZZLE_SCHEMA, "main.ts": recipes + WRITER})
+    return "node main.ts"
+
+
+def build_consumer(project, source):
+    project.use(pins.npm())
+    project.write({**PACKAGE, "consumer.ts": edited(source, "RETRY_MS = 1000", "RETRY_MS = 20")})
+    return "node consumer.ts"
+
+
+def lint(project):
+    """The rules are those of the payment example.  This also checks the types of the sender."""
+    build_writer(project, RECIPES)
+    shutil.copy(PROGRAMS.parent / "payments/eslint.config.js", project.directory)
+    project.write({"tsconfig.json": json.dumps(
+        {"files": ["consumer.ts"], "compilerOptions": {"strict": True, "module": "nodenext", "types": ["node"]}})})
+    project.run(f"{CHECK_TYPES} consumer.ts main.ts && eslint --max-warnings 0 consumer.ts")
+
+
+CONSUMERS = [Consumer("Node", PAGE, "node/consumer.ts", build_consumer, lint)]
+SENDERS = [Sender(CONSUMERS[0], RECIPES, build_writer, ('.for("update")', ""))]

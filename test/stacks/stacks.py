@@ -1,4 +1,4 @@
-"""What a module stack_NAME.py tells the shared tests about the recipes on its page, as ORMS and TOOLS."""
+"""What a module stack_NAME.py tells the shared tests about the recipes on its page."""
 
 import dataclasses
 import importlib
@@ -8,12 +8,13 @@ import textwrap
 from collections.abc import Callable
 
 import pins
-from manual import code_block, printed_files
+from manual import DOCS, code_block, printed_files
 
 GENERAL_PAGE = "how-to/migration-tools.md"
 TABLES = code_block(GENERAL_PAGE, "sql", containing="CREATE TABLE sales")
 SHARED_FILES = printed_files(GENERAL_PAGE, "db/acemq_definitions.sql", "db/acemq_reset.sql")
 RESET = code_block(GENERAL_PAGE, "sh", "Reset a development database")
+PROGRAMS = DOCS.parent / "examples/consumers"
 PASSWORD = "never-printed"
 
 
@@ -43,13 +44,13 @@ class Project:
             (self.directory / "node_modules").symlink_to(installed.directory / "node_modules")
         return installed.directory
 
-    def connect(self, db):
-        """Let the commands log in over TCP as the role shop."""
+    def connect(self, db, role="shop"):
+        """Let the commands log in over TCP."""
         server = f"127.0.0.1:{db.cluster.port}"
-        url = f"postgresql://shop:{PASSWORD}@{server}/%s?sslmode=disable"
+        url = f"postgresql://{role}:{PASSWORD}@{server}/%s?sslmode=disable"
         self.environment.update(
             PATH=f"{db.cluster.bin}:{self.environment['PATH']}", PGHOST="127.0.0.1", PGPORT=str(db.cluster.port),
-            PGDATABASE=db.name, PGUSER="shop", PGPASSWORD=PASSWORD, JDBC_URL=f"jdbc:postgresql://{server}/{db.name}",
+            PGDATABASE=db.name, PGUSER=role, PGPASSWORD=PASSWORD, JDBC_URL=f"jdbc:postgresql://{server}/{db.name}",
             DATABASE_URL=url % db.name, TEST_DATABASE_URL=url % "shop_test")
 
     def run(self, commands, succeeds=True):
@@ -79,12 +80,43 @@ class Tool:
     reset: str  # commands that empty the database, which a deploy follows
     roll_back: str = ""  # commands for the previous commit, if they are not those of a deploy
     test_database: str = ""  # commands that leave the database shop_test, with the definitions
+    takes_template: bool = True  # whether they copy TEST_TEMPLATE, and so need no superuser
     definitions: str = "db/acemq_definitions.sql"  # where the tool reads them
     at_start: bool = False  # whether an instance may run it when it starts, and so needs deploy_try_begin
     prints: tuple = ("changes", "warnings", "hints")  # what it shows of a deploy that succeeds
 
 
+@dataclasses.dataclass(frozen=True)
+class Consumer:
+    """A program of examples/consumers."""
+
+    name: str
+    page: str  # which prints its handler
+    file: str
+    build: Callable[[Project, str], str]  # shortens the delays of a source, and returns the command that runs it
+    lint: Callable[[Project], None] | None = None  # checks a copy of its folder; not repeated for a second driver
+    in_gate: bool = False
+
+    @property
+    def source(self):
+        return (PROGRAMS / self.file).read_text(encoding="utf-8")
+
+
+@dataclasses.dataclass(frozen=True)
+class Sender:
+    """A page's recipes that place and change a sale.
+
+    The program around them reads lines with a sale's id and an amount, where the id 0 places a new sale.  It answers
+    each with "done", or with "failed" and the error.
+    """
+
+    consumer: Consumer
+    recipes: str  # as printed
+    build: Callable[[Project, str], str]  # makes that program, and returns the command that runs it
+    unlocked: tuple  # a text of the recipes, and a replacement with which they use values from before the lock
+
+
 def cases(kind):
-    """The ORMS or TOOLS of all stacks."""
+    """The ORMS, TOOLS, CONSUMERS or SENDERS of all stacks."""
     modules = [importlib.import_module(path.stem) for path in sorted(pathlib.Path(__file__).parent.glob("stack_*.py"))]
     return [case for module in modules for case in getattr(module, kind, [])]

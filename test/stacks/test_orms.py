@@ -22,7 +22,12 @@ FAULTS = r"""
     CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON sales INITIALLY DEFERRED FOR EACH ROW
         WHEN (NEW.total = 20) EXECUTE FUNCTION refuse();
     CREATE TRIGGER refuse BEFORE INSERT ON acemq.outbox FOR EACH ROW
-        WHEN (NEW.exchange = 'orders' AND encode(NEW.body, 'escape') ~ '"total": ?30\M') EXECUTE FUNCTION refuse()
+        WHEN (NEW.exchange = 'orders' AND encode(NEW.body, 'escape') ~ '"total": ?30\M') EXECUTE FUNCTION refuse();
+    CREATE TABLE ordering_keys (key text);
+    CREATE FUNCTION note_key() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+    AS $$ BEGIN INSERT INTO public.ordering_keys VALUES (NEW.ordering_key); RETURN NEW; END $$;
+    CREATE TRIGGER note_key BEFORE INSERT ON acemq.outbox FOR EACH ROW
+        WHEN (NEW.exchange = 'orders') EXECUTE FUNCTION note_key()
 """
 
 _built = {}  # for both installs
@@ -52,11 +57,21 @@ def test_a_row_commits_only_with_its_message(orm, sales, place_sales):
     assert sales.sql("SELECT id, total FROM sales") == [(1001, 10)]
     assert sales.value("SELECT last_value FROM sales_id_seq") == 1004, "a sale failed before its row was written"
     (message,) = messages
-    assert json.loads(message.body).items() >= {"id": 1001, "total": 10}.items()
+    assert json.loads(message.body).items() >= {"id": 1001, "total": 10, "revision": 1}.items()
     assert (message.routing_key, message.properties.message_id) == ("order.placed", "placed-1001")
+    assert sales.sql("TABLE ordering_keys") == [("sale-1001",)]
     assert message.properties.content_type == "application/json"
     assert sales.sql("SELECT not_before, jsonb_typeof(convert_from(body, 'UTF8')::jsonb) FROM acemq.outbox"
                      " WHERE routing_key = 'reminders'") == [(DUE, "object")]
+
+
+def test_a_skipped_write_announces_nothing(orm, sales, place_sales):
+    """To a driver, this trigger looks like ON CONFLICT DO NOTHING."""
+    sales.sql("""CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+                 CREATE TRIGGER skip BEFORE INSERT ON sales FOR EACH ROW EXECUTE FUNCTION skip()""")
+    output, messages = place_sales(orm.recipe)
+    assert sales.value("SELECT last_value FROM sales_id_seq") == 1004, output
+    assert messages == sales.sql("TABLE acemq.outbox") == []
 
 
 def test_a_call_outside_the_transaction_is_noticed(orm, sales, place_sales):

@@ -39,7 +39,7 @@ def test_the_endpoint_gives_a_repeated_request_its_first_answer(sales, tmp_path,
     call(sales, "outbox_sweep", "60 s")
     sent = sorted(tuple(json.loads(message.body).values()) for message in sales.vhost.drain("billing"))
     assert sent == sales.sql("TABLE sales ORDER BY id")
-    assert sorted(total for _, total in sent) == [*range(10), 50, 50]
+    assert sorted(total for _, total, _ in sent) == [*range(10), 50, 50]
 
 
 @pytest.fixture

@@ -98,9 +98,23 @@ def check_warnings(tool, project, shop):
         assert shop.value("SELECT max_attempts FROM acemq.consumers") == attempts
 
 
-def check_test_database(tool, project, shop):
+@contextlib.contextmanager
+def without_superuser(project, shop):
+    """The role has the template database of docs/how-to/testing.md instead."""
+    with shop.cluster.database("shop_template") as template:
+        template.sql("ALTER DATABASE shop_template OWNER TO shop; SELECT acemq.grant_access('shop', 'admin')")
+        template.close()
+        project.environment["TEST_TEMPLATE"] = template.name
+        shop.sql("ALTER ROLE shop NOSUPERUSER CREATEDB")
+        yield
+        shop.sql("ALTER ROLE shop SUPERUSER")
+
+
+def check_test_database(tool, project, shop, install):
     """It has the definitions, and neither sends nor takes a message of the development database."""
-    project.run(tool.test_database)
+    needs_template = install == "extension" and tool.takes_template
+    with without_superuser(project, shop) if needs_template else contextlib.nullcontext():
+        project.run(tool.test_database)
     test = Database(shop.cluster, "shop_test")
     assert call(test, "definitions") == call(shop, "definitions")
     call(test, "outbox_add", "orders", "order.placed", '{"id": 99}')
@@ -114,7 +128,7 @@ def check_test_database(tool, project, shop):
     test.close()
 
 
-def test_install_and_deploy(tool, project, shop):
+def test_install_and_deploy(tool, project, shop, install):
     tool.set_up(project)
     project.write(migration(tool, project, 2, TABLES))
     project.run(tool.deploy)
@@ -125,7 +139,7 @@ def test_install_and_deploy(tool, project, shop):
     project.run(tool.deploy)
     assert call(shop, "definitions") == definitions
     if tool.test_database:
-        check_test_database(tool, project, shop)
+        check_test_database(tool, project, shop, install)
     else:
         assert_receives_all(shop)
 

@@ -16,7 +16,7 @@ def test_the_test_on_pglite_passes_until_the_routing_key_is_wrong(tmp_path):
     project.write({"db/acemq_install.sql": managed.script(), **SHARED_FILES,
                    **printed_files(PAGE, "place.ts", "place.test.ts")})
     set_up_drizzle(project)
-    project.write(drizzle_migration(project, 2, TABLES))
+    project.write(drizzle_migration(project, 2, TABLES + "SELECT acemq.grant_access('shop', 'producer');"))
     project.run(f"{CHECK_TYPES} place.test.ts drizzle.config.ts")
     project.run("node --test place.test.ts")
 

@@ -1,0 +1,174 @@
+"""Runs the instances of a program of examples/consumers, in a database where a test can hold or fail their work."""
+
+import contextlib
+import functools
+import json
+import os
+import re
+import signal
+
+import processes
+from checks import await_until
+from cluster import fetch
+from manual import code_block
+from stacks import PASSWORD, Project
+
+PAGE = "how-to/application-consumer.md"
+MAX_ATTEMPTS = 10
+WAIT = 60  # seconds; only a failing test waits that long
+WORK, COMMIT = 1, 2  # the steps at which a transaction can be held
+
+FAULTS = f"""
+    CREATE TABLE faults (id bigint, revision int, state text, times int);
+    CREATE SEQUENCE attempts;
+    CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+    DECLARE
+        fault faults := (SELECT f FROM faults f WHERE (id, revision) = (NEW.id, NEW.revision));
+    BEGIN
+        IF fault IS NOT NULL AND nextval('attempts') <= fault.times THEN
+            RAISE USING ERRCODE = fault.state;
+        END IF;
+        RETURN NEW;
+    END $$;
+    CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql
+    AS $$ BEGIN PERFORM pg_advisory_xact_lock_shared(TG_ARGV[0]::int); RETURN NEW; END $$;
+    CREATE TRIGGER fail BEFORE INSERT ON sale_copies FOR EACH ROW EXECUTE FUNCTION fail();
+    CREATE TRIGGER hold BEFORE INSERT ON sale_copies FOR EACH ROW EXECUTE FUNCTION hold({WORK});
+    CREATE CONSTRAINT TRIGGER hold_commit AFTER INSERT OR UPDATE ON sale_copies INITIALLY DEFERRED
+        FOR EACH ROW EXECUTE FUNCTION hold({COMMIT})"""
+
+
+@functools.cache
+def built(build, source):
+    """The project and the command that a function of a stack makes of this text.  All tests share them."""
+    project = Project(processes.new_dir("program"))
+    return project, build(project, source)
+
+
+def lock_waits(db, role):
+    return db.value("SELECT count(*) FROM pg_stat_activity WHERE usename = %s AND wait_event_type = 'Lock'", (role,))
+
+
+class Receiver:
+    """A context manager.  The instances log in as the role reports, with the privileges that the manual names."""
+
+    def __init__(self, db, consumer, source=None):
+        self.db = db
+        self.project, self.command = built(consumer.build, source or consumer.source)
+        self.log = processes.write_file(os.path.join(processes.new_dir("receiver"), "log"), "")
+        self.instances = []
+        self.is_supervised = False
+        self.receipts = {}  # by message id, since a relay repeats messages after a restart
+
+    def __enter__(self):
+        self.db.sql(code_block(PAGE, "sql", "Set up the receiver") + code_block(PAGE, containing="CREATE TABLE") + f"""
+            {FAULTS};
+            CREATE ROLE reports LOGIN PASSWORD '{PASSWORD}';
+            GRANT SELECT, INSERT, UPDATE ON sale_copies TO reports;
+            SELECT acemq.grant_access('reports', 'stores'), acemq.grant_access('reports', 'producer')""")
+        self.db.sql("SELECT acemq.topology_wait('2 min')")
+        self.project.connect(self.db, "reports")
+        self.project.environment["AMQP_URL"] = self.db.vhost.url(password=self.db.vhost.broker.password)
+        return self
+
+    def __exit__(self, *_):
+        self.kill()
+        print("\n".join(line for line in self.logged().splitlines() if not line.startswith("\t"))[-5000:])
+        self.db.cluster.ensure_running()
+        self.end_sessions()
+        self.db.sql("DROP OWNED BY reports; DROP ROLE reports")
+        assert PASSWORD not in self.logged() and self.db.vhost.broker.password not in self.logged()
+
+    # ---- the instances ----
+
+    def start(self):
+        self.instances.append(processes.spawn(["bash", "-c", f"exec env {self.command}"], None, self.project.directory,
+                                              self.log, os.environ | self.project.environment, signal.SIGKILL))
+
+    def kill(self):
+        while self.instances:
+            instance = self.instances.pop()
+            instance.kill()
+            instance.wait()
+
+    def terminate(self):
+        for instance in self.instances:
+            instance.terminate()
+
+    def await_exit(self):
+        """A JVM reports the signal even after an orderly shutdown."""
+        while self.instances:
+            assert self.instances[-1].wait(WAIT) in (0, 128 + signal.SIGTERM)
+            self.instances.pop()
+
+    def wait(self, condition, what):
+        """Meanwhile an instance may only exit if it is supervised, and with an error.  It is then started again."""
+        def supervise():
+            for instance in [instance for instance in self.instances if instance.poll() is not None]:
+                assert self.is_supervised and instance.returncode > 0, f"exit status {instance.returncode}"
+                self.instances.remove(instance)
+                self.start()
+            return condition()
+
+        return await_until(supervise, WAIT, what, 0.1)
+
+    def channels(self, queue="reports"):
+        """The broker's processes for the channels that have subscribed."""
+        name = f'rabbit_misc:r(<<"{self.db.vhost.name}">>, queue, <<"{queue}">>)'
+        listed = self.db.vhost.broker.eval(f"{{ok, Q}} = rabbit_amqqueue:lookup({name}),"
+                                           " [pid_to_list(element(1, C)) || C <- rabbit_amqqueue:consumers(Q)]")
+        return set(re.findall(r"<.*?>", listed))
+
+    def await_subscriptions(self, queue="reports"):
+        self.wait(lambda: len(self.channels(queue)) == len(self.instances), "every instance has subscribed")
+
+    def logged(self):
+        with open(self.log, encoding="utf-8", errors="replace") as log:
+            return log.read()
+
+    # ---- faults ----
+
+    def fail(self, sale, revision, state, times=1000):
+        self.db.sql("SELECT setval('attempts', 1, false); INSERT INTO faults VALUES (%s, %s, %s, %s)",
+                    (sale, revision, state, times))
+
+    @contextlib.contextmanager
+    def holding(self, step):
+        with contextlib.closing(self.db.connect(True)) as session:
+            fetch(session, "SELECT pg_advisory_lock(%s)", (step,))
+            yield
+
+    def await_held(self):
+        self.wait(lambda: lock_waits(self.db, "reports") or self.assert_no_dead_letter(), "a transaction is held")
+
+    def end_sessions(self):
+        self.db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'reports'")
+
+    def await_failures(self, count):
+        def failures():
+            self.assert_no_dead_letter()
+            return self.logged().count("could not handle message")
+
+        goal = failures() + count
+        self.wait(lambda: failures() >= goal, f"{count} more failures")
+
+    # ---- results ----
+
+    def handled(self):
+        """The sale and revision of each receipt that the broker has got so far, in order."""
+        for message in self.db.vhost.drain("receipts"):
+            self.receipts.setdefault(message.properties.message_id, message)
+        bodies = [json.loads(message.body) for message in self.receipts.values()]
+        return [(body["id"], body["revision"]) for body in bodies]
+
+    def await_handled(self, sale, revision):
+        self.wait(lambda: (sale, revision) in self.handled(), lambda: f"{sale, revision} is in {self.handled()}")
+        self.db.sql("SELECT acemq.outbox_sweep('2 min')")
+        return self.handled()
+
+    def take_dead_letter(self):
+        (message,) = self.wait(lambda: self.db.vhost.drain("reports.dlq"), "there is a dead letter")
+        return message
+
+    def assert_no_dead_letter(self):
+        assert self.db.vhost.count("reports.dlq") == 0, "a healthy message is a dead letter"
