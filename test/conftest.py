@@ -26,7 +26,7 @@ import processes  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
-pytest_plugins = ["durations", "progress", "repeats", "sizes", "install_rule", "installs", "either_relay"]
+pytest_plugins = ["progress", "repeats", "sizes", "install_rule", "installs", "either_relay"]
 
 _numbers = itertools.count(1)
 _sessions_servers = []

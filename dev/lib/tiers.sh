@@ -248,8 +248,7 @@ run_pytest() {
 	local log=$run_dir/$1.pytest passed failed passed_first=0 failed_first code=0
 	local pytest=("$python" -m pytest -o "cache_dir=$log.cache" -p no:logging --rootdir="$tree/test" -q -ra --tb=short)
 	beyond_gate || pytest+=(--timeout=300)
-	pytest+=(--durations-file="$durations/$1.tsv")
-	"${pytest[@]}" "${@:2}" | tee "$log" || code=$?
+	"${pytest[@]}" --junitxml="$durations/$1.xml" "${@:2}" | tee "$log" || code=$?
 	count_pytest "$log"
 	if [ "$code" = 1 ] && grep -qx 'The failed tests may be repeated.' "$log"; then
 		passed_first=$passed failed_first=$failed code=0
@@ -292,7 +291,7 @@ tier_pytest() {
 
 # Its servers get a run directory of their own, because we could not remove root's files from ours.
 tier_root() {
-	local files options=(--durations-file="$durations/root.tsv")
+	local files options=(--junitxml="$durations/root.xml")
 	mapfile -t files <"$run_dir/need-root"
 	! beyond_gate || options+=("--$size")
 	sudo env -u ACEMQ_RUN_DIR LC_ALL="$LC_ALL" PYTHONDONTWRITEBYTECODE=1 PG_CONFIG="$PG_CONFIG" \
@@ -316,7 +315,7 @@ run_tier() {
 	"tier_$1" 3>&1 >"$run_dir/$1.log" 2>&1 || code=$?
 	say "$code $((SECONDS - begun))" >"$run_dir/$1.result"
 	[ "$code" = 0 ] || verdict=FAILED
-	printf '%d\t0\t%s\t%s\n' "$((SECONDS - begun))" "${verdict,,}" "$1" >>"$durations/tiers.tsv"
+	printf '%d\t%s\t%s\n' "$((SECONDS - begun))" "${verdict,,}" "$1" >>"$durations/tiers.tsv"
 	say "    $1 $verdict after $((SECONDS - begun)) s"
 }
 

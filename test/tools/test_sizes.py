@@ -1,4 +1,4 @@
-"""What the gate, the release check and the long run include, and the record of their durations."""
+"""What the gate, the release check and the long run include."""
 
 import pytest
 
@@ -41,24 +41,3 @@ def test_a_test_knows_its_size(tmp_path, options, values):
 def test_a(by_size, slow_steps, long_run): print(by_size(gate=1, release=2, long=3), slow_steps, long_run)
 """
     assert values in run_pytest(tmp_path, {"test_a.py": sample}, "-s", *options).stdout
-
-
-@pytest.mark.parametrize("workers", ["0", "1"])
-def test_every_duration_is_recorded_once_and_survives_a_crash(tmp_path, workers):
-    sample = """
-import os, time
-@pytest.fixture
-def slow(): time.sleep(0.1)
-@pytest.fixture
-def broken_end(): yield; assert False
-def test_passes(slow): time.sleep(0.1)
-def test_fails(broken_end): pass
-def test_skips(): pytest.skip()
-def test_crashes(): os._exit(1)
-"""
-    run_pytest(tmp_path, {"test_a.py": sample}, "-p", "durations", "--durations-file=times.tsv",
-               "-p", "xdist.plugin", "-n", workers, "--max-worker-restart=0")
-    rows = [line.split("\t") for line in (tmp_path / "times.tsv").read_text().splitlines()]
-    assert [row[2:] for row in rows] == [["passed", "test_a.py::test_passes"], ["failed", "test_a.py::test_fails"],
-                                         ["skipped", "test_a.py::test_skips"]]
-    assert float(rows[0][0]) > float(rows[0][1]) >= 0.1
