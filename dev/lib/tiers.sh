@@ -61,7 +61,7 @@ packages_of_tiers() {
 	! beyond_gate || [ -z "$(chosen release)" ] || folders+=("${pytest_tiers[@]}")
 	for tier in "${folders[@]}"; do
 		lists=("$top/test/$tier/packages.txt")
-		[ "$tier" != audited ] || lists=("$top"/test/*/packages.txt)
+		[[ $tier != audited && $tier-$size != sanitize-release ]] || lists=("$top"/test/*/packages.txt)
 		! beyond_gate || lists+=("$top/test/$tier/packages-long.txt")
 		grep -hso '^[^# ]\+' "${lists[@]}" || :
 	done
@@ -168,13 +168,17 @@ pgtap_on() {
 }
 
 # What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it, messages in.
+# --release runs the quick tests instead, and --long seven whole folders.
 sanitized_broker() {
 	local tests=(broker/test_smoke.py
 		broker/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
 		broker/test_scheduler.py::test_{what_arrives,malformed_messages}
 		consumer/test_consumer_any_bytes.py)
 	local options=()
-	if beyond_gate; then
+	if [ "$size" = release ]; then
+		mapfile -t tests < <(quick_files)
+		options=(-n 2 --dist loadfile -m quick)
+	elif [ "$size" = long ]; then
 		tests=(broker consumer request sagas streams testing topology)
 		options=(-n 2 --dist loadfile)
 	fi
@@ -278,6 +282,8 @@ tier_pytest() {
 		mapfile -t paths < <(part_items | grep -x -e '.*\.py' "${directories[@]/#/-e}")
 		mapfile -t left_out < <(files_of_other_parts)
 		options+=("${left_out[@]/#/--ignore=$tree/test/}")
+		# On another broker, the gate's cases are no repetition.
+		[[ $size != release || -n ${ACEMQ_RABBITMQ_SBIN:-} ]] || options+=(--without-gate)
 		[[ ${paths[*]} != *.py ]] || options+=(--dist load) # one file would keep one worker busy
 		# Four of its cases on two cores add to their ordered lanes faster than the lanes can be sent.
 		[ "$part" != histories ] || options+=(-n 2)

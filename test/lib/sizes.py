@@ -16,6 +16,7 @@ SAMPLES = 3
 def pytest_addoption(parser):
     parser.addoption("--release", action="store_true", help="also the slow tests")
     parser.addoption("--long", action="store_true", help="also the slow tests, with all cases and at full sizes")
+    parser.addoption("--without-gate", action="store_true", help="with --release: only what it adds to the gate")
 
 
 def pytest_configure(config):
@@ -59,6 +60,8 @@ def pytest_collection_modifyitems(config, items):
         cases[item.function, is_second] += 1
         if size == "gate":
             runs = not slow and not is_second
+        elif not slow and not is_second and config.getoption("--without-gate"):
+            runs = "by_size" in item.fixturenames or "slow_steps" in item.fixturenames
         else:
             runs = not slow or not item.get_closest_marker("sampled") or is_in_sample(item)
         (kept if runs else left_out).append(item)

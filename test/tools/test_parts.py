@@ -24,6 +24,12 @@ def test_the_parts_are_all_of_the_long_run():
     assert sorted(items) == sorted([*tiers, *files])
 
 
+def test_every_part_runs_weekly():
+    workflow = (TESTS.parent / ".github/workflows/weekly.yml").read_text()
+    weekly = re.findall(r"\w+", " ".join(re.findall(r"part: (\[[^]]*|\w+)", workflow)))
+    assert sorted(weekly) == sorted(re.findall(r"^\w+", (TESTS / "parts.txt").read_text(), re.M))
+
+
 @pytest.mark.parametrize("arguments", [[], ["no-such-part"], ["sending", "docs"], ["sending", "--full"]])
 def test_a_wrong_call_runs_nothing(arguments):
     assert "--part" in refusal("--part", *arguments)

@@ -41,3 +41,18 @@ def test_a_test_knows_its_size(tmp_path, options, values):
 def test_a(by_size, slow_steps, long_run): print(by_size(gate=1, release=2, long=3), slow_steps, long_run)
 """
     assert values in run_pytest(tmp_path, {"test_a.py": sample}, "-s", *options).stdout
+
+
+def test_a_release_part_repeats_only_the_gates_cases_that_grow(tmp_path):
+    sample = """
+@pytest.fixture
+def count(by_size): pass
+def test_same(bare_cluster, long_run): pass
+def test_larger(count): pass
+def test_more_steps(slow_steps): pass
+@mark.long_only(except_every=2)
+@mark.parametrize("n", range(2))
+def test_slow(n): pass
+"""
+    assert collected(tmp_path, {"test_a.py": sample}, "--release", "--without-gate") == [
+        "larger", "more_steps", "same[plain]", "slow[1]"]
