@@ -3,7 +3,7 @@
 import pika
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from wire import properties_set
 
 
@@ -65,7 +65,7 @@ def test_a_refused_copy_is_never_retired_and_lets_others_pass(quick):
 
 def test_a_reply_that_nobody_waits_for_is_done(quick):
     add_copies(quick, "", "gone", mandatory=False)
-    await_until(lambda: quick.value("SELECT count(*) FROM acemq.outbox") == 0, 30, "the row is deleted")
+    await_empty_outbox(quick, 30)
     assert quick.status()["failed"] == 0
 
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from bad_reply_address import skip_if_harmless
-from checks import await_until, in_order
+from checks import await_empty_outbox, await_until, in_order
 from doctor import findings
 
 
@@ -117,7 +117,7 @@ def test_retire_release_discard(quick):
     vhost.declare("events", exchange="orders", binding="bad")
     assert db.value("SELECT acemq.outbox_release(%s)", (bad[0],)) is True
     assert ids(vhost.drain(queue, 1)) == [bad[0]]
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "the outbox is empty")
+    await_empty_outbox(db, 10)
     assert db.status()["retired"] == 0
 
 
@@ -140,7 +140,7 @@ def test_a_failed_message_holds_only_its_lane(db):
     expected = {"returned": 1, "behind": 0, "unwanted": 0, "no exchange": 1, "closes channel": 1, "by hand": 1}
     await_until(lambda: dict(db.sql("SELECT message_id, attempts FROM acemq.outbox")) == expected, 60)
     assert {m.body for m in vhost.drain("q")} == {b"1"}
-    await_until(lambda: "held lanes" in findings(db), what="the doctor reports the lanes")
+    await_until(lambda: "held lanes" in findings(db), 10, what="the doctor reports the lanes")
     with pytest.raises(Exception) as raised:
         db.sql("SELECT acemq.outbox_sweep('0')")
     assert raised.value.pgcode == ("AQ005" if db.is_plain else "AQ004")
@@ -462,7 +462,7 @@ def test_a_record_that_ends_the_connection(quick):
         await_until(lambda: set(good) <= set(collector.ids), 30, "the others came")
     assert set(collector.ids) == set(good)
     assert re.search("INTERNAL_ERROR|NO_ROUTE", retired(db)[0][2])
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox WHERE retired_at IS NULL") == 0, what="they are deleted")
+    await_empty_outbox(db, rows="acemq.outbox WHERE retired_at IS NULL")
     in_order([int(message.body) for message in collector.messages])
 
 
@@ -521,7 +521,7 @@ def test_truncate_restart_identity(db, broker):
     with db.vhost.collect(queue) as collector:
         await_until(lambda: new <= set(collector.ids), 30, "the new messages came")
     assert set(collector.ids) <= old | new
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "the outbox is empty")
+    await_empty_outbox(db, 10)
 
 
 @pytest.mark.long_only

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from processes import times_slept
 
 pytestmark = pytest.mark.long_only
@@ -97,7 +97,7 @@ def test_idle_cost(cluster, broker, long_run, capsys):
                           extensions=("acemq",)) as db:
         vhost.declare("events", exchange="orders", binding="#")
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "sent")
+        await_empty_outbox(db, 10)
         await_until(lambda: not db.status()["pending_approximate"], 30, "rows are counted")
         (pid,) = cluster.backends("acemq worker", "idle")
         db.sql("SELECT pg_stat_force_next_flush()")

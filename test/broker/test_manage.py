@@ -8,7 +8,7 @@ import pytest
 from psycopg2 import errorcodes
 
 import pika
-from checks import Ledger, await_until, timing_sensitive
+from checks import Ledger, await_empty_outbox, await_until, timing_sensitive
 from cluster import fetch
 from doctor import await_clean_doctor
 from fake_broker import FakeBroker
@@ -319,7 +319,7 @@ def test_a_cancel_that_rolls_back_does_not_delay(db, queue):
     with connection.cursor() as cursor:
         cursor.execute("SELECT acemq.outbox_cancel('back')")
         assert cursor.fetchone()[0]
-        await_until(lambda: db.value("SELECT clock_timestamp() > %s", (due,)), what="it is due")
+        await_until(lambda: db.value("SELECT clock_timestamp() > %s", (due,)), 10, what="it is due")
         time.sleep(0.5)  # that nothing comes while the transaction is open is what is tested
         assert db.vhost.count(queue) == 0
         connection.rollback()
@@ -394,14 +394,14 @@ def test_cancel_and_relay_agree(db, queue, long_run):
 def test_released_goes_out(db, queue, call):
     restart_worker(db, RETRY)
     add(db, "first", exchange="late")
-    await_until(lambda: db.status()["retired"] == 1, what="the message is retired")
+    await_until(lambda: db.status()["retired"] == 1, 10, what="the message is retired")
     for number in range(3):
         add(db, f"other-{number}")
     db.sql("SELECT acemq.outbox_sweep()")
     late = db.vhost.declare("late-queue", exchange="late")
     assert db.value(f"SELECT acemq.{call}") in (True, 1)
     assert ids(db.vhost.drain(late, 1, 20)) == ["first"]
-    await_until(lambda: (db.status()["pending"], db.status()["retired"]) == (0, 0), what="counters are right")
+    await_until(lambda: (db.status()["pending"], db.status()["retired"]) == (0, 0), 10, what="counters are right")
 
 
 def test_retired_messages_are_counted_after_a_start(db):
@@ -424,13 +424,13 @@ def test_a_mended_message_can_be_tried_now(db, queue, call, options):
     """It backs off for an hour, and so does what waits behind it; released, all goes out at once and in order."""
     restart_worker(db, {"retry_delay": "1h", "retry_delay_max": "1h"})
     add(db, "first", exchange="late", **options)
-    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
+    await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, 10, what="the row has failed")
     add(db, "second", exchange="late", **options)
     late = db.vhost.declare("late-queue", exchange="late")
     assert not db.value("SELECT acemq.outbox_release('second')")
     assert db.value(f"SELECT acemq.{call}") in (True, 1)
     assert ids(db.vhost.drain(late, 2, 20)) == ["first", "second"]
-    await_until(lambda: (db.status()["pending"], db.status()["retired"]) == (0, 0), what="counters are right")
+    await_until(lambda: (db.status()["pending"], db.status()["retired"]) == (0, 0), 10, what="counters are right")
 
 
 def test_discard_is_logged(db, queue):
@@ -482,7 +482,7 @@ def test_two_relays_take_turns(db, queue):
         assert len(db.sql("SELECT * FROM acemq.outbox_claim(1, '1 s')")) <= 1
     else:
         assert psycopg_error(db, "SELECT * FROM acemq.outbox_claim()") == "55000"
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 20, "the leases have run out and all is sent")
+    await_empty_outbox(db, 20)
     ledger.check(ids(db.vhost.drain(queue)))
     assert not db.value("SELECT acemq.outbox_mark_published(%s, 'outside')", (rows[6][0],))
 
@@ -505,12 +505,12 @@ def test_a_relay_outside_takes_over_what_was_on_the_wire(db):
         fake.on_publish = lambda conn, message: None
         for number in range(3):
             add(db, f"m{number}")
-        await_until(lambda: fake.ids, what="the first is on the wire")
+        await_until(lambda: fake.ids, 10, what="the first is on the wire")
         db.sql("SELECT acemq.relay_pause()")
         db.await_state("paused")
         fake.conn().cut()
         for _ in range(2):
-            await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_claim(10, '1 s', 'outside')") == 3, what="all can be claimed")
+            await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_claim(10, '1 s', 'outside')") == 3, 10, what="all can be claimed")
             assert not db.value("SELECT acemq.outbox_cancel('m0')")
             db.restart_worker()
     assert db.value("SELECT bool_and(acemq.outbox_mark_published(id, 'outside')) FROM acemq.outbox")

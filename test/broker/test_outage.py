@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from checks import Ledger, await_until
+from checks import Ledger, await_empty_outbox, await_until
 from processes import private_memory
 
 
@@ -92,7 +92,7 @@ def test_application_restarted_again_and_again(db, broker, queue, long_run):
             "SELECT acemq.outbox_add('orders', 'k', n::text) FROM generate_series(1, 2000) n")))
         broker.stop_app()
         broker.start_app()
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 120, "the outbox is empty")
+    await_empty_outbox(db, 120)
     assert db.status()["failed"] == 0
     with db.vhost.collect(queue) as collector:
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "every message came")
@@ -107,7 +107,7 @@ def test_connection_closed_by_the_broker(db, broker, queue):
         ledger.commit(*(row[0] for row in db.sql(
             "SELECT acemq.outbox_add('orders', 'k', n::text) FROM generate_series(1, 500) n")))
         broker.close_connections()
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 60, "the outbox is empty")
+    await_empty_outbox(db)
     assert db.status()["failed"] == 0
     with db.vhost.collect(queue) as collector:
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "every message came")
@@ -156,7 +156,7 @@ def test_worker_terminated(db, queue):
         ledger.commit(*(row[0] for row in db.sql(
             "SELECT acemq.outbox_add('orders', 'k', n::text) FROM generate_series(1, 2000) n")))
         db.kill_relay()
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 60, "the outbox is empty")
+    await_empty_outbox(db)
     with db.vhost.collect(queue) as collector:
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "every message came")
     ledger.check(collector.ids, duplicates=5 * 1000)

@@ -10,14 +10,10 @@ import pika
 import pytest
 
 import ladder
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from managed import relaying_database
 
 SIGNING_KEY = "signing-key-of-the-test"
-
-
-def await_empty(db):
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 20, lambda: db.status())
 
 
 @pytest.fixture
@@ -34,7 +30,7 @@ def by_headers(db):
 def test_a_return_is_not_matched_to_another_row_with_its_id(db, by_headers, second_body):
     db.sql("""SELECT acemq.outbox_add('h', 'k', '0', headers => '{"go": "yes"}')""")
     db.vhost.get(by_headers, 30)
-    await_empty(db)
+    await_empty_outbox(db, 20)
     db.sql("""SELECT acemq.outbox_add('h', 'k', %s, headers => '{"go": "no"}',
                   message_id => acemq.outbox_add('h', 'k', '"A"', headers => '{"go": "yes"}'))""", (second_body,))
     left = "SELECT headers ->> 'go', attempts > 0 FROM acemq.outbox"
@@ -60,7 +56,7 @@ def test_a_direct_reply_is_sent_once(db, sender):
         address = db.vhost.get(requests).properties.reply_to
         if sender == "relay":
             db.sql("SELECT acemq.outbox_add('', %s, '42')", (address,))
-            await_empty(db)
+            await_empty_outbox(db, 20)
         else:
             ladder.put(db.vhost, exchange="", routing_key=address, body=b"42")
             await_until(lambda: ladder.counters(db) == (0, 1, 0), what=lambda: ladder.counters(db))

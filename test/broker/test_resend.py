@@ -8,7 +8,7 @@ import re
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from consuming import WAIT, call
 
@@ -32,10 +32,6 @@ def keeping(db):
     for name in "events", "again":
         db.vhost.declare(name, name)
     return db
-
-
-def await_sent(db):
-    await_until(lambda: not db.sql("SELECT FROM acemq.outbox_pending LIMIT 1"), WAIT)
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in (1, 2, 3))])
@@ -65,14 +61,14 @@ def test_each_lane_arrives_as_it_did(keeping, seed):
             call(db, "schedule_in" if delay else "outbox_add", *delay, "events", rng.choice("ab"), lane, **options)
         joined_at = dict(db.sql("SELECT message_id, greatest(created_at, not_before) FROM acemq.outbox"))
     first = arrivals("events")
-    await_sent(db)
+    await_empty_outbox(db, rows="acemq.outbox_pending")
     db.sql(f"BEGIN; {RESEND}; ROLLBACK")
     for _ in range(2):
         assert db.value(RESEND) == 202
         copies = arrivals("again")
         assert len(copies) == 202 and copies == first
         assert swapped_pairs(copies) <= swapped_pairs(first)
-    await_sent(db)
+    await_empty_outbox(db, rows="acemq.outbox_pending")
     assert [db.vhost.count(queue) for queue in ("events", "again")] == [0, 0]
 
 

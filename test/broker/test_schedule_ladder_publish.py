@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from managed import relaying_database
 from wire import properties_set
 
@@ -105,7 +105,7 @@ def test_what_lies_on_a_rung(db, ladder, queue):
         "x-schedule-exchange": "S", "x-schedule-routing-key": "S", "x-schedule-due-at": "l",
         "x-schedule-content-type": "S"}
     await_until(lambda: counters(db) == [1, 1, 0, 0], what="counted as scheduled, with one hop")
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, what="the row is gone")
+    await_empty_outbox(db)
 
 
 def test_every_option_on_a_rung(db, ladder):
@@ -208,7 +208,7 @@ def test_a_missing_target_holds_the_target_only(db, ladder, queue):
     bound = db.vhost.declare("late-letters", exchange="late")
     assert db.value("SELECT acemq.outbox_release('first')")
     assert [m.properties.message_id for m in db.vhost.drain(bound, 2)] == ["first", "second"]
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, what="all is sent")
+    await_empty_outbox(db, 10)
 
 
 def test_the_order_of_a_key(db, ladder, queue):
@@ -235,7 +235,7 @@ def test_cancelled_before_it_is_on_the_wire(db, ladder):
     assert db.value("SELECT acemq.outbox_cancel(%s)", (taken_back,))
     db.sql("SELECT acemq.relay_resume()")
     assert db.vhost.get("acemq.schedule.1m").properties.message_id == kept
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, what="it is sent")
+    await_empty_outbox(db)
     assert not db.value("SELECT acemq.outbox_cancel(%s)", (kept,))
     assert db.vhost.count("acemq.schedule.1m") == 0
 

@@ -7,7 +7,7 @@ import time
 import psycopg2
 import pytest
 
-from checks import Ledger, await_until, in_order
+from checks import Ledger, await_empty_outbox, await_until, in_order
 from doctor import await_clean_doctor
 
 
@@ -81,7 +81,7 @@ def test_survives_a_restart_of_the_server(db, queue, long_run):
             else:
                 assert time.time() >= due[message_id], "it was not due yet and could not be cancelled"
         await_until(lambda: set(collector.ids) >= ledger.committed, span + 60, "all have come")
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, what="the table is empty")
+        await_empty_outbox(db)
         messages = collector.messages
     # An orderly restart: what is on the wire is confirmed or sent again.
     ledger.check([message.properties.message_id for message in messages], duplicates=1000)
@@ -283,7 +283,7 @@ def test_cancelled_until_it_is_on_the_wire(db, queue):
         thread.join()
     assert len(ledger.committed) + len(ledger.rolled_back) == 600
     assert ledger.committed and ledger.rolled_back
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, what="the table is empty")
+    await_empty_outbox(db)
     ledger.check([message.properties.message_id for message in db.vhost.drain(queue)])
     await_clean_doctor(db)
 

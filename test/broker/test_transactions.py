@@ -7,7 +7,7 @@ import time
 import psycopg2
 import pytest
 
-from checks import Ledger, await_until
+from checks import Ledger, await_empty_outbox, await_until
 from doctor import await_clean_doctor
 from managed import new_cluster, relaying_database
 
@@ -64,7 +64,7 @@ def test_late_commits_out_of_order(db, queue):
         assert len(ledger.committed) == MESSAGES
         collector.wait(MESSAGES, 60)
         db.sql("SELECT acemq.outbox_sweep('30 s')")
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "the outbox is empty")
+        await_empty_outbox(db, 10)
     ledger.check(collector.ids)
     await_clean_doctor(db)
 

@@ -10,7 +10,7 @@ import threading
 import pytest
 
 import ladder
-from checks import Ledger, await_until
+from checks import Ledger, await_empty_outbox, await_until
 from managed import relaying_database
 from rabbit import Vhost
 from rabbit_nodes import Node, leader_of, new_vhost, replicas_of
@@ -91,7 +91,7 @@ def run_through(db, trouble, counter):
         with trouble():
             await_progress(db, ledger, counter)
         await_progress(db, ledger, counter)
-    await_until(lambda: not db.sql("TABLE acemq.outbox_pending"), 120, db.status, interval=0.2)
+    await_empty_outbox(db, 120, rows="acemq.outbox_pending")
     assert db.sql("TABLE acemq.outbox_retired") == []
     return ledger
 
@@ -184,7 +184,7 @@ def test_messages_for_a_classic_queue_are_held(cluster, nodes, vhosts, trouble):
             db.sql("SELECT acemq.outbox_add('', 'other', '1')")
             assert vhosts[0].get("other", timeout=60)
             assert db.value("SELECT attempts FROM acemq.outbox_pending WHERE message_id = 'order'") == attempts
-        await_until(lambda: not db.sql("TABLE acemq.outbox"), 120, db.status)
+        await_empty_outbox(db, 120)
         assert vhosts[0].get("audit", timeout=60).properties.message_id == "order"
         assert len(vhosts[0].drain("events", attempts + 1, 60)) == attempts + 1 and vhosts[0].count("events") == 0
 
@@ -212,7 +212,7 @@ def test_unbinding_a_classic_queue_that_is_down(cluster, nodes, vhosts, trouble)
         db.sql(ADD)
         await_until(lambda: db.sql("SELECT FROM acemq.outbox WHERE attempts > 0"), 60, db.status)
         db.sql("SELECT acemq.unbind('audit', 'orders', ''), acemq.outbox_release_all()")
-        await_until(lambda: not db.sql("TABLE acemq.outbox"), 30, lambda: (db.sql("TABLE acemq.topology"), db.status()))
+        await_empty_outbox(db, 30, lambda: (db.sql("TABLE acemq.topology"), db.status()))
 
 
 def test_a_single_message_leaves_a_partitioned_node(cluster, nodes, vhosts):

@@ -5,6 +5,7 @@ import time
 import psycopg2
 import pytest
 
+from checks import await_empty_outbox
 from consuming import (WAIT, assert_clean, await_consumer, call, calls, consume, consumer, effects,
                        publish, publish_all, publish_numbers, role)
 from receiving import await_numbers, eventually, numbers
@@ -40,7 +41,7 @@ def test_it_waits_for_a_row_without_spending_its_only_attempt(db, kind, meanwhil
     assert await_numbers(db, 3) == in_the_end
     assert {(effect["attempt"], effect["routing_key"]) for effect in effects(db)} == {(1, "q")}
     await_consumer(db, acked=3, retried=0, dead_lettered=0, last_error=None, in_flight=0)
-    eventually(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0)
+    await_empty_outbox(db)
     assert db.vhost.count("out") == 3, "what the postponed calls added was rolled back"
 
 

@@ -7,7 +7,7 @@ import json
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, await_lock_wait, call, consumer, handler,
                        publish, publish_numbers, role)
@@ -137,7 +137,7 @@ def test_two_operators_retry_a_row_once(db):
         await_lock_wait(db, "client backend")
         first.commit()
         assert waiting.result() == [(False,)]
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, WAIT)
+    await_empty_outbox(db)
     assert len(db.vhost.drain("q")) == 1
 
 

@@ -14,7 +14,7 @@ same round has named it and that danger.  A step gives no warnings but those tha
 import json
 import re
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from consuming import WAIT, await_consumer, call, consumer
 from deploying import script, service, warnings_of, without_end
 from doctor import await_finding
@@ -249,18 +249,10 @@ class History:
             (name, sender, self.checked[sender])))
         return [n for _, n in rows]
 
-    def await_backlog(self):
-        """The hung queue has held the lane, and each of its messages now waits for a confirm."""
-        def waiting():
-            return self.db.value("SELECT count(*) FROM acemq.outbox WHERE ordering_key = 'k'")
-
-        while before := waiting():
-            await_until(lambda: waiting() <= max(before - 200, 0), WAIT,
-                        lambda: f"{self.log}: {waiting()} of {before} still wait in the outbox", 0.3)
-
     def check_round(self, sent):
         self.resume()
-        self.await_backlog()
+        # The hung queue has held the lane, and each of its messages now waits for a confirm.
+        await_empty_outbox(self.db, what=lambda: self.log, rows="acemq.outbox WHERE ordering_key = 'k'")
 
         def missing():
             return {(name, sender): sorted(lacking)[:10] for name in self.services for sender in sent

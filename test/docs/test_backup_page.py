@@ -12,7 +12,7 @@ import pytest
 
 import managed
 import processes
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import Cluster
 from consuming import WAIT, await_consumer, await_effects, call, consumer, handler, publish_all, role
 from pages import SHOP, TOP, program, text_of
@@ -325,7 +325,7 @@ def test_an_ordered_receiver_gets_the_lost_messages_before_the_queued_ones(db, r
             follow(sender, BIND, RESEND)
             db.vhost.broker.ctl("purge_queue", "-p", db.vhost.name, "ledger")
             call(sender, "relay_resume")
-            await_until(lambda: not sender.sql("TABLE acemq.outbox_pending"), WAIT)
+            await_empty_outbox(sender, rows="acemq.outbox_pending")
             with resumed(copy, db, relay_settings):
                 assert [effect["id"] for effect in await_effects(copy, send())] == sent
 
@@ -342,7 +342,7 @@ def test_cancelled_reminders_are_not_sent(db, relay_settings):
         listed = follow(copy, LIST_MESSAGES)
         assert all(f"reminder-{n}" in listed for n in (1, 2, 3))
         follow(copy, DELETE, "" if db.is_plain else set_url(relay_settings(db.vhost)), RESUME)
-        await_until(lambda: not copy.sql("TABLE acemq.outbox_pending"), WAIT)
+        await_empty_outbox(copy, rows="acemq.outbox_pending")
         assert [m.properties.message_id for m in db.vhost.drain("reminders")] == ["reminder-3"]
 
 

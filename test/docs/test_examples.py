@@ -14,7 +14,7 @@ import re
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox
 from library_tables import LIBRARY_TABLES
 from managed import OWNER, Relay
 from page_runner import creates_extension, left_as_it_was, owners_database, run_block, run_page
@@ -89,8 +89,7 @@ def check_sent(database):
     """No message that a reader is told to add is refused by the broker."""
     if database.value("SELECT to_regclass('acemq.outbox')") is None:
         return  # The page ends by uninstalling.
-    await_until(lambda: database.value("SELECT count(*) FROM acemq.outbox_pending WHERE not_before IS NULL") == 0, 20,
-                lambda: f"all is sent: {database.sql('SELECT * FROM acemq.outbox_pending')}; {database.status()}")
+    await_empty_outbox(database, 20, rows="acemq.outbox_pending WHERE not_before IS NULL")
     assert database.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 0") == 0
 
 

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from consuming import WAIT, call, role
 from pages import program
@@ -40,7 +40,7 @@ def send(db, count):
 
 def arrivals(db):
     """All that the queue gets, by ordering key."""
-    await_until(lambda: not db.sql("SELECT FROM acemq.outbox_pending"), WAIT)
+    await_empty_outbox(db, rows="acemq.outbox_pending")
     return [m.properties.message_id for m in sorted(db.vhost.drain("ledger"), key=lambda m: m.body)]
 
 

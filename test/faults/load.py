@@ -6,7 +6,7 @@ May depend on: test/lib/checks.py.
 import collections
 import os
 
-from checks import Ledger, await_until, in_order
+from checks import Ledger, await_empty_outbox, await_until, in_order
 from managed import current_status
 
 # acemq.max_in_flight of these tests: small, so that the bound on duplicates means something.  The guarantees
@@ -45,8 +45,7 @@ class Load:
         return [message_id for _, message_id in rows]
 
     def await_empty(self, timeout=30):
-        await_until(lambda: self.db.value("SELECT count(*) FROM acemq.outbox") == 0, timeout,
-                    lambda: f"the outbox is empty; {self.db.status()}")
+        await_empty_outbox(self.db, timeout)
 
     def check(self, ids, losses=0):
         """0 lost, 0 invented, at most a window of duplicates per loss, each lane in order."""

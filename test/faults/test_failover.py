@@ -6,7 +6,7 @@ Against scripted brokers; test/cluster has the same with three real nodes.
 import pytest
 
 import ladder
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from fake_broker import FakeBroker, spec
 from load import Load, pending
 from managed import current_status
@@ -131,7 +131,7 @@ def test_rows_stay_off_the_ladder_while_the_control_queue_is_down(make_database,
         assert pending(db) == dict.fromkeys(later, 0)
 
         fake.behave()
-        await_until(lambda: not pending(db), 60, "the others go onto the ladder")
+        await_empty_outbox(db)  # The others go onto the ladder.
         assert sorted(one.id for one in fake.published if one.routing_key == "acemq.schedule.1h") == sorted(later)
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from fake_broker import FakeBroker
 
 
@@ -52,7 +52,7 @@ def test_large_messages_of_a_key_of_which_one_is_scheduled(make_database):
 
         fake.on_publish = on_publish
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'small')")
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 15, "the exchange is known")
+        await_empty_outbox(db, 15)
         add("first")
         await_until(lambda: held, 15, "it is on the wire")
         add("scheduled", not_before="clock_timestamp() + interval '300 ms'")

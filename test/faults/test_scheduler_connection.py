@@ -38,12 +38,12 @@ def test_switched_off_with_a_message_on_the_wire(install_cluster, fake):
         held = []
         fake.on_publish = lambda conn, message: held.append(message)
         conn = fake.conn("scheduler")
-        await_until(lambda: conn.consumers, what="the control queue is consumed")
+        await_until(lambda: conn.consumers, 10, what="the control queue is consumed")
         conn.deliver(ladder.schedule_headers(due=ladder.in_ms(0)))
-        await_until(lambda: held, what="it is on the wire")
+        await_until(lambda: held, 10, what="it is on the wire")
         db.cluster.configure(acemq__scheduler="off")
         try:
-            await_until(lambda: db.status()["scheduler"] == "off", what="it is switched off")
+            await_until(lambda: db.status()["scheduler"] == "off", 10, what="it is switched off")
             assert conn.alive
             conn.ack(held[0].tag, channel=held[0].channel)
             await_until(lambda: not conn.alive, 8, "it hangs up")

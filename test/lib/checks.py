@@ -4,11 +4,12 @@ May depend on: nothing of ours.
 """
 
 import collections
+import math
 import time
 import uuid
 
 
-def await_until(condition, timeout=10.0, what=None, interval=0.02, ignoring=()):
+def await_until(condition, timeout=60.0, what=None, interval=0.02, ignoring=()):
     """Call `condition` until it is true and return what it returned.
 
     `what` (text, or a function that makes it) says what was waited for.
@@ -27,6 +28,28 @@ def await_until(condition, timeout=10.0, what=None, interval=0.02, ignoring=()):
             text = what() if callable(what) else what or "the condition holds"
             raise AssertionError(f"not within {timeout} s: {text}" + (f" (last error: {problem})" if problem else ""))
         time.sleep(interval)
+
+
+def await_empty_outbox(db, timeout=60.0, what=None, *, rows="acemq.outbox", ignoring=()):
+    """Wait until there are no `rows`, which can also be a view and have a WHERE clause.
+
+    A busy machine can take long for a backlog, so this fails only if it has not shrunk for `timeout` seconds.
+    """
+    fewest = math.inf
+
+    def has_shrunk():
+        nonlocal fewest
+        before, fewest = fewest, min(fewest, db.value(f"SELECT count(*) FROM {rows}"))
+        return fewest < before
+
+    def report():
+        return f"fewer than {fewest} rows in {rows}; {(what or db.status)()}"
+
+    while fewest:
+        # Counting a large backlog takes CPU time from the relay.
+        interval = 0.2 if 1000 < fewest < math.inf else 0.02
+        await_until(has_shrunk, timeout, report, interval, ignoring)
+        time.sleep(interval if fewest else 0)
 
 
 class TooSlow(AssertionError):

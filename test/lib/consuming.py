@@ -12,7 +12,7 @@ import uuid
 import pika
 import psycopg2
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 
 WAIT = 60  # seconds; only a failing test waits that long
 
@@ -113,7 +113,7 @@ def await_lock_wait(db, backend_type="acemq handler"):
 def assert_clean(db, queue="q"):
     """Once nothing is in flight or in the outbox: the queue, its .dlq and its .parked are empty."""
     await_consumer(db, queue, in_flight=0)
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, WAIT, "the outbox is empty")
+    await_empty_outbox(db)
     assert [db.vhost.count(queue + suffix) for suffix in ("", ".dlq", ".parked")] == [0, 0, 0]
 
 

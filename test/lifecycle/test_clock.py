@@ -7,7 +7,7 @@ import psycopg2
 import pytest
 
 import ladder
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from fake_broker import FakeBroker
 from managed import OWNER, new_cluster, relaying_database
 from proxy import Proxy
@@ -48,7 +48,7 @@ def test_the_clock_is_set_back(shifted, clock, broker):
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1', not_before => now() - interval '10 s')")
         assert vhost.get(queue).body == b"1"
         # Confirmed and deleted too: sent again it would be due in an hour.
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, what="the first is deleted")
+        await_empty_outbox(db, 10)
         proxy.shut()
         proxy.end_links()
         db.sql("SELECT acemq.outbox_add('orders', 'k', '2')")
@@ -61,7 +61,7 @@ def test_the_clock_is_set_back(shifted, clock, broker):
         db.sql("SELECT acemq.outbox_add('orders', 'k', '3', not_before => clock_timestamp() + interval '10 min')")
         db.sql("SELECT acemq.outbox_add('orders', 'k', '4')")
         assert vhost.get(queue).body == b"4"
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 1, what="only one waits",
+        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 1, 10, what="only one waits",
                     ignoring=(psycopg2.OperationalError,))
         assert db.value("SELECT convert_from(body, 'UTF8') FROM acemq.outbox") == "3"
         assert vhost.count(queue) == 0
@@ -100,14 +100,14 @@ def test_the_clock_is_set_forward(shifted, clock):
         held = []
         fake.on_publish = lambda conn, message: held.append(message)
         conns = [fake.conn("relay"), fake.conn("scheduler")]
-        await_until(lambda: conns[1].consumers, what="the control queue is consumed")
+        await_until(lambda: conns[1].consumers, 10, what="the control queue is consumed")
         db.sql("SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'relayed')")
         conns[1].deliver(ladder.schedule_headers(due=ladder.in_ms(0)), message_id="scheduled")
-        await_until(lambda: len(held) == 2, what="both are on the wire")
+        await_until(lambda: len(held) == 2, 10, what="both are on the wire")
         clock.set(HOUR)
         time.sleep(2)  # several looks at what is on the wire
         assert all(conn.alive for conn in conns)
         for message in held:
             message.conn.ack(message.tag, channel=message.channel)
-        await_until(lambda: db.status()["ladder_delivered"] == 1 and db.status()["published"] == 1, what="both are done")
+        await_until(lambda: db.status()["ladder_delivered"] == 1 and db.status()["published"] == 1, 10, what="both are done")
         assert sorted(fake.ids) == ["relayed", "scheduled"]

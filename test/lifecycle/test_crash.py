@@ -6,7 +6,7 @@ import signal
 import psycopg2
 import pytest
 
-from checks import Ledger, await_until
+from checks import Ledger, await_empty_outbox, await_until
 from producers import Orders
 
 pytestmark = pytest.mark.quick
@@ -74,7 +74,7 @@ def test_killed(db, queue, victim, long_run):
                         ignoring=(psycopg2.OperationalError, psycopg2.InterfaceError))
         ledger.committed = stored(db)  # a commit may have been made that its client was not told of
         await_until(lambda: ledger.committed <= set(collector.ids), 60, "everything came")
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 30, "the outbox is empty")
+        await_empty_outbox(db, 30)
         ledger.check(collector.ids, duplicates=rounds * WINDOW)
 
 
@@ -109,6 +109,5 @@ def test_a_backend_killed_with_an_open_transaction(db, queue):
     db.close()
     with db.vhost.collect(queue) as collector:
         await_until(lambda: ledger.committed <= set(collector.ids), 30, "everything came")
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 20, "the outbox is empty",
-                    ignoring=(psycopg2.OperationalError, psycopg2.InterfaceError))
+        await_empty_outbox(db, 20, ignoring=(psycopg2.OperationalError, psycopg2.InterfaceError))
         ledger.check(collector.ids, duplicates=WINDOW)

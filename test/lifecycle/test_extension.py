@@ -6,7 +6,7 @@ import threading
 import psycopg2
 import pytest
 
-from checks import Ledger, await_until
+from checks import Ledger, await_empty_outbox, await_until
 
 pytestmark = pytest.mark.extension_only("it tests how the extension's processes follow DDL")
 
@@ -76,7 +76,7 @@ def test_drop_and_create_under_load(db, queue, long_run):
         last = db.value("SELECT acemq.outbox_add('orders', 'k', '1')")
         ledger.commit(last)
         await_until(lambda: last in collector.ids, 30, "the last message came")
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 20, "the outbox is empty")
+        await_empty_outbox(db, 20)
     assert [error for producer in producers for error in producer.unexpected] == []
     assert sum(producer.refused for producer in producers) > 0, "no producer met the gap: the test has shown nothing"
     assert set(collector.ids) <= ledger.committed, "a message of no commit"

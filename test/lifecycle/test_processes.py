@@ -230,7 +230,7 @@ def test_a_broker_that_says_nothing(cluster, shop):
         silent.settimeout(10)
         cluster.sql(f"ALTER DATABASE shop SET acemq.url = 'amqp://user:@127.0.0.1:{silent.getsockname()[1]}'")
         cluster.sql("SELECT acemq.worker_restart()", dbname=shop)
-        await_until(lambda: workers(cluster, shop) - {before})
+        await_until(lambda: workers(cluster, shop) - {before}, 10)
         with silent.accept()[0]:
             for name, limit in (("other", 9), ("shop", 4.5)):
                 begun = time.monotonic()
@@ -434,7 +434,7 @@ def test_a_departure_while_the_broker_does_not_answer(db, broker):
     pid = await_worker(db.cluster, db.name)
     db.await_state("idle")
     # In the middle of a request to the broker the worker has to be cut short, which is one FATAL.
-    await_until(lambda: db.status()["scheduler"] == "consuming", what="the scheduler has asked for all it wants")
+    await_until(lambda: db.status()["scheduler"] == "consuming", 10, what="the scheduler has asked for all it wants")
     mark = db.cluster.log_mark()
     broker.freeze()
     try:

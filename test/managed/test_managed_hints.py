@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from managed import OPERATOR, Relay
 from pooler import PgBouncer
@@ -39,7 +39,7 @@ def listen(db):
 def send_one(db, vhost, statement=ADD):
     db.sql(statement)
     assert vhost.get("q", 60).body == b"1"
-    await_until(lambda: not db.sql("TABLE acemq.outbox"), 60)
+    await_empty_outbox(db)
 
 
 def replace_function(db, function, body):
@@ -168,7 +168,7 @@ def test_steady_traffic_is_claimed_in_batches(plain, vhost):
             began = time.monotonic()
             plain.sql("DO $$ BEGIN FOR i IN 1..30 LOOP PERFORM acemq.outbox_add_many('', 'q', '{1, 2}'); COMMIT;"
                       " PERFORM pg_sleep(0.01); END LOOP; END $$")
-            await_until(lambda: not plain.sql("TABLE acemq.outbox_pending"), 60)
+            await_empty_outbox(plain, rows="acemq.outbox_pending")
             reports = set(plain.sql("DELETE FROM acemq.outbox RETURNING published_at"))
             assert len(reports) <= 2 + (time.monotonic() - began) / 0.04
     assert len(vhost.drain("q")) == 180

@@ -6,7 +6,7 @@ import signal
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from managed import OPERATOR, Relay, create_roles, plain_database
 from wire import properties_set
@@ -44,7 +44,7 @@ def complaints(db):
 
 def on_the_wire(database, vhost):
     database.sql(EVERY_KIND)
-    wait_for(database, "SELECT count(*) = 0 FROM acemq.outbox")
+    await_empty_outbox(database)
     return {m.properties.message_id: (m.exchange, m.routing_key, m.body, properties_set(m.properties), m.kinds,
                                       {**m.headers, "x-acemq-first-seen": 0, "x-acemq-due-at": 0,
                                        "x-acemq-route-id": 0})

@@ -11,7 +11,7 @@ import re
 import time
 from collections.abc import Callable
 
-from checks import await_until, timing_sensitive
+from checks import await_empty_outbox, await_until, timing_sensitive
 from consuming import WAIT, call, publish_all, role
 from receiving import set_for_database
 
@@ -125,7 +125,7 @@ class Flows:
         db.sql("SELECT acemq.consumer_pause(name) FROM acemq.consumers")
         await_until(lambda: db.value("SELECT bool_and(state = 'paused') FROM acemq.consumers"), WAIT)
         self.feed_consumers()
-        await_until(lambda: not db.sql("SELECT FROM acemq.outbox"), WAIT)
+        await_empty_outbox(db)
         db.sql("SELECT acemq.relay_pause()")
         db.await_state("paused", timeout=WAIT)
         db.restart_worker(WAIT)

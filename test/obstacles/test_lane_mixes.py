@@ -11,7 +11,7 @@ import json
 import pytest
 
 import proxy
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from lane_mixes import SHARED, Pile, broken, generate
 from managed import Relay
 
@@ -108,7 +108,7 @@ def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):
         print(waits)
         in_order = sum(pile.size for pile in piles if pile.may_go_first and site.built_in)
         assert max(waits.values()) <= MOST_PUBLISHES + in_order
-        await_until(lambda: not site.sql("SELECT FROM acemq.outbox LIMIT 1"), 120, site.status, interval=0.2)
+        await_empty_outbox(site, 120)
 
     check_queue(site.vhost, "live", len(waits), True)
     for pile in piles:

@@ -10,7 +10,7 @@ import subprocess
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import bin_dir
 from consuming import await_consumer, handler, publish_numbers
 from history import COMMITS, PREVIOUS, extension_script, plain_script, source_of, this_version
@@ -61,10 +61,6 @@ def db(both_installs, bare_cluster, broker, release):
         yield db
 
 
-def await_empty_outbox(db, relay):
-    await_until(lambda: db.value("SELECT count(*) = 0 FROM acemq.outbox"), 120, relay.logged, interval=0.1)
-
-
 @pytest.mark.timeout(600)
 def test_a_running_old_relay_keeps_sending(db, old_program, release):
     with Relay(db, db.vhost, executable=old_program) as relay:
@@ -74,7 +70,7 @@ def test_a_running_old_relay_keeps_sending(db, old_program, release):
         db.upgrade()
         db.sql("SELECT acemq.declare_exchange('e', unroutable => 'drop'), acemq.bind('q', 'e', 'k'),"
                " acemq.outbox_add('e', 'dropped', '0'), acemq.outbox_add('e', 'k', '1001', ordering_key => 'a')")
-        await_empty_outbox(db, relay)
+        await_empty_outbox(db, 120, relay.logged)
         assert relay.call("check").returncode == 0 and relay.stop() == 0
     assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 1002))
 
@@ -143,7 +139,7 @@ def test_a_new_relay_waits_for_the_upgrade(db, release):
         assert f"schema version {release}" in relay.logged()
         assert (relay.call("check").returncode, relay.call("alive").returncode, db.vhost.count("q")) == (1, 0, 0)
         db.upgrade()
-        await_empty_outbox(db, relay)
+        await_empty_outbox(db, 120, relay.logged)
     assert [m.body for m in db.vhost.drain("q")] == [b"1", b"2", b"3"]
 
 
@@ -152,10 +148,10 @@ def test_a_new_relay_waits_for_the_upgrade(db, release):
 def test_a_new_relay_serves_an_earlier_schema_of_its_minor_version(db):
     with Relay(db, db.vhost) as relay:
         db.sql(ADD, (1, 3))
-        await_empty_outbox(db, relay)
+        await_empty_outbox(db, 120, relay.logged)
         db.upgrade()
         db.sql(ADD, (4, 6))
-        await_empty_outbox(db, relay)
+        await_empty_outbox(db, 120, relay.logged)
     assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 7))
 
 

@@ -4,7 +4,7 @@ import concurrent.futures
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from consuming import WAIT, await_effects, call, consume, handler, publish
 from rabbit import Broker, Vhost
@@ -20,7 +20,7 @@ def fill(db, count, size=300):
         db.vhost.declare(queue)
     db.sql("""SELECT count(acemq.outbox_add('', 'q.dlq', jsonb_build_object('n', n, 'text', repeat('x', %s)),
                                             message_id => 'm' || n)) FROM generate_series(1, %s) n""", (size, count))
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 300, interval=0.2)
+    await_empty_outbox(db, 300)
 
 
 def refused(function, *arguments, **options):

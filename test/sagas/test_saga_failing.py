@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from consuming import WAIT, await_consumer, call, consume
 from doctor import await_clean_doctor, findings, hint, statements
 from saga_steps import FAIL, await_all_finished, define, finished, local, remote, start
@@ -112,7 +112,7 @@ def test_a_pause_does_not_hold_a_first_step_that_is_remote(db):
     call(db, "consumer_pause", "saga:s")
     await_consumer(db, "saga:s", state="paused")
     runs = [start(db, n) for n in range(10)]
-    await_until(lambda: not db.sql("TABLE acemq.outbox_pending"), WAIT)
+    await_empty_outbox(db, rows="acemq.outbox_pending")
     call(db, "consumer_resume", "saga:s")
     assert {finished(db, run)["state"] for run in runs} == {"compensated"}
     assert "Start no more runs" in hint(db, CHECK)

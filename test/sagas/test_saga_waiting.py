@@ -8,7 +8,7 @@ import time
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import Cluster, fetch
 from consuming import WAIT, await_consumer, await_lock_wait, call, publish, role
 from copies import restored_copy
@@ -26,10 +26,6 @@ def signal(db, run, name="approved", **data):
 def await_step(db, run, step):
     row = "SELECT to_jsonb(s) FROM acemq.sagas s WHERE id = %s AND step = %s"
     return await_until(lambda: db.sql(row, (run, step)), WAIT)[0][0]
-
-
-def await_empty_outbox(db):
-    await_until(lambda: not db.sql("SELECT 1 FROM acemq.outbox"), WAIT, "no timer is left")
 
 
 def test_a_sleep_ends_after_its_time_and_is_skipped_by_compensation(db):

@@ -6,7 +6,7 @@ import json
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from consuming import WAIT, await_consumer, call, publish_all, role
 from copies import restored_copy
@@ -30,7 +30,7 @@ def test_a_run_completes_through_local_and_served_steps(db):
     refused = finished(db, start(db, 1, b=FAIL))
     assert (refused["state"], refused["failed_at"]) == ("compensated", "b") and "by zero" in refused["failure"]
     assert journals(db) == {0: "a b c", 1: "a undo_a"}
-    await_until(lambda: not db.sql("SELECT 1 FROM acemq.outbox"), WAIT, "the timeouts are withdrawn")
+    await_empty_outbox(db)
 
 
 @pytest.mark.quick

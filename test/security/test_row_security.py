@@ -6,7 +6,7 @@ import re
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 
 
 def as_owner(db, statement):
@@ -107,7 +107,7 @@ def test_a_trigger_that_changes_settings(given_away, queue):
     for body in (b"1", b"2"):
         db.sql("SELECT acemq.outbox_add('orders', 'k', %s)", (body.decode(),))
         assert db.vhost.get(queue).body == body
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 10, "the row is gone")
+        await_empty_outbox(db, 10)
 
 
 def test_a_deferred_trigger_is_refused_by_the_extension(given_away, queue):
@@ -142,7 +142,7 @@ def test_a_trigger_that_fails(given_away, queue, body, words):
     await_until(lambda: db.cluster.log_since(mark).count(logged) >= 2, 20, "it has met it again")
     ids.add(db.value("SELECT acemq.outbox_add('orders', 'k', '2')"))
     as_owner(db, "DROP TRIGGER fail ON acemq.outbox")
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox") == 0, 60, "the rows are gone")
+    await_empty_outbox(db)
     messages = [message.properties.message_id for message in db.vhost.drain(queue)]
     assert set(messages) == ids and len(messages) == 2
     assert "terminating any other active server processes" not in db.cluster.log_since(mark)

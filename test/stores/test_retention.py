@@ -7,7 +7,7 @@ import random
 import pytest
 
 import processes
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from consuming import WAIT, call, handler, role
 
@@ -137,7 +137,7 @@ def test_locked_payloads_hold_up_no_message(db):
         locker = db.connect()
         fetch(locker, "UPDATE acemq.claim_check SET created_at = now() - interval '20 h'; COMMIT; BEGIN;" + lock)
         call(db, "outbox_add", "", "q", body)
-        await_until(lambda: not db.sql("SELECT FROM acemq.outbox"), WAIT, "it is sent")
+        await_empty_outbox(db)
         assert db.vhost.count("q") == number + 1
         locker.close()
 

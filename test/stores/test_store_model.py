@@ -9,7 +9,7 @@ import psycopg2
 import pytest
 
 import processes
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 from managed import installed_database
 from store_model import Model, WrongAnswer
@@ -127,7 +127,7 @@ def test_a_scheduled_message_is_never_early_and_a_cancelled_one_never_arrives(db
                 continue
             if is_cancelled and ending == "SELECT":
                 cancelled.add(victim)
-        await_until(lambda: not db.sql("SELECT FROM acemq.outbox"), 60, "all is sent")
+        await_empty_outbox(db)
         db.sql("SELECT acemq.outbox_add('', 'q', '1', message_id => 'last')")
         await_until(lambda: consumer.wait(1)[-1].properties.message_id == "last", 60, "all has arrived")
         arrived = [(m.properties.message_id, m.wall_time) for m in consumer.wait(1)

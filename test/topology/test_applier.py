@@ -3,7 +3,7 @@
 import psycopg2
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from either_relay import SWEEP, WAIT
 
 OLD = """SELECT acemq.declare_exchange('orders', unroutable => 'drop'), acemq.declare_queue('old', 'classic', false),
@@ -92,5 +92,5 @@ def test_messages_do_not_wait_for_a_refresh(site):
 def test_a_deleted_dead_letter_queue_comes_back_for_its_message(site):
     site.start()
     site.sql(r"INSERT INTO acemq.outbox (exchange, routing_key, body, properties) VALUES ('', 'q.dlq', '1', '\x0000')")
-    await_until(lambda: not site.sql("SELECT FROM acemq.outbox"), 60)
+    await_empty_outbox(site)
     assert site.vhost.get("q.dlq").body == b"1"

@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from managed import Relay
 
 KEYS = 150
@@ -28,5 +28,5 @@ def test_no_retry_is_published_between_the_bindings(site, lacks):
         await_until(lambda: site.sql("SELECT FROM acemq.outbox WHERE attempts > 1"), 60)
         site.sql("SELECT acemq.declare_exchange('e'), acemq.bind('a', 'e', 'k'), acemq.bind('z', 'e', 'k');"
                  "SELECT acemq.bind('m', 'e', n::text) FROM generate_series(1, 40) n")
-        await_until(lambda: not site.sql("SELECT FROM acemq.outbox"), 60, site.status)
+        await_empty_outbox(site)
     assert [site.vhost.count(queue) for queue in "az"] == [KEYS, KEYS]

@@ -10,7 +10,7 @@ import signal
 import pytest
 
 import processes
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from doctor import await_clean_doctor, await_finding, findings
 from either_relay import SWEEP, WAIT
 from managed import Relay, plain_database, served_database
@@ -122,7 +122,7 @@ def test_deleting_the_only_queue_is_no_loss(site):
     link = site.proxy.link("relay")
     site.vhost.delete("billing")
     site.sql("SELECT acemq.outbox_add('', 'billing', '0')")
-    await_until(lambda: not site.sql("SELECT FROM acemq.outbox"), 60)
+    await_empty_outbox(site)
     assert CHECK not in findings(site) and site.proxy.link("relay") is link
 
 
@@ -204,7 +204,7 @@ def test_the_runbook_loses_nothing(db, relay_settings):
             vhost.broker.ctl("import_definitions", file)
         for sent, database in (200, db), (400, shipping):
             database.sql("SELECT acemq.relay_resume()")
-            await_until(lambda: not database.sql("SELECT FROM acemq.outbox"), 60)
+            await_empty_outbox(database)
             await_until(lambda: [vhost.count("billing"), vhost.count("shipping")] == [sent, sent], 30)
             database.sql(WAIT)
             await_clean_doctor(database)

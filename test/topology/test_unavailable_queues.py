@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from doctor import await_clean_doctor, await_finding
 from either_relay import SWEEP, WAIT
 from unavailable import unavailable
@@ -61,7 +61,7 @@ def test_a_stream_that_is_not_restored_yet_misses_nothing(site):
         await_finding(site, "topology", "messages are held until the queue is available")
         await_finding(site, "topology", "queue 'log'")
         assert site.sql("SELECT count(*), max(attempts) FROM acemq.outbox WHERE routing_key <> 'other'") == [(6, 0)]
-    await_until(lambda: not site.sql("SELECT FROM acemq.outbox"), 60)
+    await_empty_outbox(site)
     site.sql("SELECT acemq.outbox_add('', 'log', '7')")
     assert sorted(read_stream(site.vhost, b"7")) == [b"1", b"2", b"3", b"4", b"6", b"7"]
     beside = [int(message.body) for message in site.vhost.drain("beside")]
