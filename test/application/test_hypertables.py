@@ -43,7 +43,6 @@ def test_tables_that_are_made_like_chunks(cluster, install):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_timescaledb(install):
     share = subprocess.check_output([os.path.join(bin_dir(), "pg_config"), "--sharedir"], text=True).strip()
     if not os.path.exists(f"{share}/extension/timescaledb.control"):

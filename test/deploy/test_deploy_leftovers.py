@@ -161,7 +161,6 @@ def test_the_ordinary_recipes_pass_a_strict_deploy(db):
 
 # ---- consumers that can get the same message ----
 
-@pytest.mark.both_installs
 @pytest.mark.long_only
 def test_which_consumers_must_not_share_a_scope(db):
     def pair(keys, function="other", **options):

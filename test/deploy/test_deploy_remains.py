@@ -38,7 +38,6 @@ MESSAGES = [
 ]
 
 
-@pytest.mark.both_installs
 @pytest.mark.long_only
 def test_only_an_abandoned_queue_with_messages_warns(db):
     for (first, second, abandons), (message, is_for_it) in itertools.product(RELEASES, MESSAGES):

@@ -88,7 +88,6 @@ def test_a_kill_at_each_step_of_a_charge(service):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_a_kill_at_each_step_of_a_failure(service):
     with service.recording_fails():
         steps = kill_at_each_step(service, MAX_ATTEMPTS="1")
@@ -105,7 +104,6 @@ def test_a_kill_at_each_step_of_a_failure(service):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_waiting_for_a_dead_workers_lease_costs_no_attempt(service):
     with watched_worker(service, PROVIDER_TIMEOUT_MS="2000") as wire:
         wire.steps_left = 1
@@ -351,7 +349,6 @@ def test_its_own_test_passes_without_a_broker(built_example, cluster, install):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_the_stand_in_serves_a_worker_and_the_test_refuses_its_database(service):
     (port,) = processes.free_ports(1)
     service.start("stand-in", PROVIDER_PORT=str(port))
@@ -368,7 +365,6 @@ def test_the_stand_in_serves_a_worker_and_the_test_refuses_its_database(service)
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_only_an_order_whose_charge_has_not_begun_expires(service):
     def make_overdue(order):
         service.db.sql("UPDATE orders SET expires_at = now() WHERE id = %(id)s", order)
@@ -395,7 +391,6 @@ def test_only_an_order_whose_charge_has_not_begun_expires(service):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_bad_payloads(service):
     worker = service.start("worker", RETRY_DELAY_MS="600000")
     order = service.order("acme")
@@ -475,7 +470,6 @@ def test_a_silent_provider_and_a_missing_dead_letter_queue(service):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_an_order_and_its_event_roll_back_together(service):
     service.start_api(ORDER_EXPIRES_AFTER="no interval")
     order = {"id": "0b9c6f0e-5a52-4c1b-9d53-7f1f4e2a8c11", "customer": "acme", "cents": 1}
@@ -485,7 +479,6 @@ def test_an_order_and_its_event_roll_back_together(service):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_a_deploy_fails_each_time_that_the_broker_refuses_it(built_example, db):
     db.vhost.declare_exchange("orders", "fanout")
     with Payments(built_example, db, db.vhost) as service:

@@ -326,7 +326,6 @@ def test_a_short_day(db):
     live_through(db, BRIEF, 0)
 
 
-@pytest.mark.both_installs
 @pytest.mark.parametrize("event", [share_the_ladder, give_a_consumer_to_the_neighbour])
 @pytest.mark.long_only
 def test_a_day_beside_another_service(db, event):

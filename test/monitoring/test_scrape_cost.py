@@ -17,7 +17,6 @@ def series(db, query):
     return sorted([value if isinstance(value, str) else str(value is None) for value in row] for row in db.sql(query))
 
 
-@pytest.mark.both_installs
 @pytest.mark.long_only
 def test_a_scrape_counts_the_dead_letters_once(db):
     db.sql("""CREATE FUNCTION work(jsonb) RETURNS void LANGUAGE sql AS '';

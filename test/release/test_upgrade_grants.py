@@ -125,7 +125,6 @@ def test_a_role_that_0_7_0_left_out_is_repaired(own_cluster):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_the_role_of_an_older_consumer_can_be_renamed(own_cluster, install):
     own_cluster.sql("DROP ROLE IF EXISTS old_name, new_name; CREATE ROLE old_name LOGIN")
     with upgrading(own_cluster, install, "0.7.0") as (db, connection, statement):

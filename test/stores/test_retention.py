@@ -281,7 +281,6 @@ def test_files_go_with_their_rows(cluster):
 
 
 @pytest.mark.long_only
-@pytest.mark.both_installs
 def test_messages_are_sent_while_a_million_rows_are_deleted(db):
     db.vhost.declare("q")
     add_dead_letters(db, "2 days", 1_000_000)

@@ -260,7 +260,6 @@ def test_a_responder_and_test_reply_answer_alike(app):
 @pytest.mark.parametrize("code", ["PERFORM acemq.outbox_add('', 'q', '1'); RETURN NULL;",
                                   "RETURN acemq.postpone('0');",
                                   "PERFORM acemq.outbox_add('', 'q', '1') FROM (VALUES (1), (2)) v; RETURN NULL;"])
-@pytest.mark.both_installs(long=True)
 @pytest.mark.long_only
 def test_an_endless_loop_ends_with_an_error(app, code):
     consume(app, code, returns="acemq.ack")
