@@ -13,7 +13,7 @@ import time
 
 import psycopg2.errors
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from cluster import fetch
 
 SESSIONS = 4
@@ -193,7 +193,7 @@ class History:
             for run in runs:
                 run.result()
             waiting = "SELECT * FROM acemq.outbox_pending LIMIT 3"
-            await_until(lambda: not db.sql(waiting), 90, lambda: (self.name, db.sql(waiting), db.status()))
+            await_empty_outbox(db, 90, lambda: (self.name, db.sql(waiting), db.status()), rows="acemq.outbox_pending")
             last = db.value("SELECT acemq.outbox_add('', 'q', '0')")
             await_until(lambda: last in collector.ids, 60, "the last message has arrived")
         arrivals = {}
