@@ -50,18 +50,26 @@ typedef struct FetchState
 	int kept;
 	TimestampTz lane_since; /* SOURCE_LANE: of the last row dealt with */
 	bool lane_goes_on;      /* SOURCE_LANE: this step does not reach the forward scan */
+	bool is_backfilling;    /* SOURCE_DUE: overdue timers of many keys keep the broker busy */
 } FetchState;
 
 static struct
 {
 	TimestampTz look_at;          /* for new rows, while there are others to send */
 	TimestampTz scan_waits_since; /* for a lane that has its share, 0: it does not */
+	TimestampTz backfill_at;      /* when the scan by due times goes on: see waits_for_list() */
 	int64 full_at;                /* the row at which a scan stopped for want of room ... */
 	TimestampTz full_since;       /* ... for the first time */
 	bool skimming;                /* most of what the forward scan reads stays in the table: get past it quickly */
 } fetch;
 
 /* ---- when to fetch ---- */
+
+static bool
+wants_timers(void)
+{
+	return due_rows_left() && relay.now >= fetch.backfill_at;
+}
 
 /*
  * Reading pays when there is room for a good part of a window.  What has just
@@ -77,7 +85,7 @@ has_room(void)
 	if (!memory_has_entry() || relay.now < memory_full_until() || waiting >= acemq_max_in_flight)
 		return false;
 	return waiting <= Max(acemq_max_in_flight / 4, memory_stalled_rows()) ||
-	       ((cursor_wanted() || due_rows_left()) && relay.now >= fetch.look_at);
+	       ((cursor_wanted() || wants_timers()) && relay.now >= fetch.look_at);
 }
 
 /* Enough of its share is free to read on. */
@@ -98,7 +106,7 @@ wants_rows(void)
 	if (cursor_has_work() || keys_want_scan())
 		return true;
 	/* While they wait for a lane that has its share, not without a pause. */
-	if (due_rows_left() && (!due_is_waiting() || relay.now >= fetch.look_at))
+	if (wants_timers() && (!due_is_waiting() || relay.now >= fetch.look_at))
 		return true;
 	dlist_foreach (iter, lanes_left())
 	{
@@ -128,7 +136,8 @@ fetch_next_deadline(void)
 {
 	TimestampTz at = earlier_deadline(if_ahead(due_next()), if_ahead(memory_full_until()));
 
-	return cursor_wanted() || due_rows_left() ? earlier_deadline(at, if_ahead(fetch.look_at)) : at;
+	at = earlier_deadline(at, if_ahead(fetch.backfill_at));
+	return cursor_wanted() || wants_timers() ? earlier_deadline(at, if_ahead(fetch.look_at)) : at;
 }
 
 void
@@ -168,6 +177,17 @@ gets_new_id(const Lane *lane, const OutboxRow *row)
 
 	return (lane->requeued || lane->timers.count >= most) && !memory_keeps_its_id(row) &&
 	       !lane_lists_timer(lane, row->id);
+}
+
+/*
+ * A new id costs more than sending, so the scan of a backfill waits for room in the lane's
+ * list.  If only that lane is slow, the others soon run dry, which ends the wait.
+ */
+static bool
+waits_for_list(const FetchState *state, const Lane *lane, const OutboxRow *row)
+{
+	return state->source == SOURCE_DUE && state->is_backfilling && row_is_overdue(row) && !lane->held &&
+	       gets_new_id(lane, row);
 }
 
 /* It stays in the table and is read again with its lane.  A new id is written at the end of this turn. */
@@ -341,6 +361,11 @@ deal_with(FetchState *state, const OutboxRow *row)
 		return pass_over_locked(state, lane, row);
 	if (row->id == lane->left_from || state->source == SOURCE_DUE)
 		lane_wait_for_lock(lane, 0);
+	if (waits_for_list(state, lane, row))
+	{
+		fetch.backfill_at = relay.now + RELAY_SCAN_WAIT_US;
+		return false;
+	}
 	if (stays_in_table(state, lane, row))
 		return state->source != SOURCE_LANE || !lane->held;
 	if (state->source == SOURCE_DUE && unread_may_precede(row))
@@ -560,6 +585,9 @@ static void
 fetch_due(FetchState *state, int limit)
 {
 	if (state->full || !due_rows_left())
+		return;
+	state->is_backfilling = memory_overdue_rows() > Max(acemq_max_in_flight / 2, 2 * RELAY_STRICT_ROWS);
+	if (state->is_backfilling && !wants_timers())
 		return;
 	unread_survey();
 	state->source = SOURCE_DUE;

@@ -169,6 +169,21 @@ memory_waiting(void)
 	return memory.nwaiting;
 }
 
+int
+memory_overdue_rows(void)
+{
+	dlist_iter iter;
+	int count = 0;
+
+	dlist_foreach (iter, &memory.all)
+	{
+		const OutboxRow *row = dlist_container(OutboxRow, all, iter.cur);
+
+		count += row->ordering_key != NULL && row_is_overdue(row) && row->lane != NULL && !lane_lags(row->lane);
+	}
+	return count;
+}
+
 bool
 memory_has(int64 id)
 {

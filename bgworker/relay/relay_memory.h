@@ -16,6 +16,8 @@ extern void memory_reset(void);
 
 extern int memory_rows(void);
 extern int memory_waiting(void);
+/* The timers that were added after their time, of ordering keys that move. */
+extern int memory_overdue_rows(void);
 extern bool memory_has(int64 id);
 /* It has been on the wire, or an attempt is written down: outbox_cancel and its lane know it by its id. */
 extern bool memory_keeps_its_id(const OutboxRow *row);

@@ -74,7 +74,10 @@ unread_survey(void)
 		due_note_among(from, upto);
 		cursor_surveyed(upto + 1);
 	}
-	survey = cursor_first_unseen() > last ? COMPLETE : INCOMPLETE;
+	if (cursor_next_id() > last)
+		survey = NOTHING_UNREAD;
+	else
+		survey = cursor_first_unseen() > last ? COMPLETE : INCOMPLETE;
 }
 
 bool

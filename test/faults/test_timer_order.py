@@ -98,3 +98,22 @@ def test_a_timer_that_had_to_wait_does_not_go_by_its_old_id(db, session, cause):
         await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox WHERE attempts > 0") >= len(KEYS), 60)
         db.sql("SELECT acemq.declare_exchange('orders'), acemq.bind('q', 'orders', '#')")
     assert_in_order(db, 101)
+
+
+@pytest.mark.long_only
+@pytest.mark.extension_only("in the plain install, a message whose time has passed is no timer")
+@pytest.mark.parametrize("keys", [1, 100])
+def test_a_backfill_leaves_in_the_order_of_its_times_beside_a_held_key(db, session, keys):
+    db.configure(retry_delay="1h", retry_delay_max="1h")
+    db.sql("SELECT acemq.outbox_add('', 'nowhere', '0', ordering_key => 'held'),"
+           " acemq.schedule_in('1 ms', 'orders', 'k', '0')")
+    db.vhost.get("q", 60)
+    db.sql(f"""SELECT count(acemq.schedule_at(now() - n * interval '1 s', 'orders', key, to_jsonb(-n),
+                                              ordering_key => key, persistent => false))
+               FROM (SELECT n, CASE WHEN n <= {200 * keys} THEN mod(n, {keys})::text ELSE 'held' END AS key
+                     FROM generate_series(1, {200 * keys + 500}) n ORDER BY md5(n::text)) shuffled""")
+    with db.vhost.collect("q") as collector:
+        messages = collector.wait(200 * keys, 240)
+    for key in range(keys):
+        numbers = [int(m.body) for m in messages if m.routing_key == str(key)]
+        assert len(numbers) == 200 and numbers == sorted(numbers), key

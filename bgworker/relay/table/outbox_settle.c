@@ -202,22 +202,22 @@ store_dead_letter(int64 id, WireBytes properties)
 	saved_plan_run(&statement, values, NULL);
 }
 
-bool
-store_requeue_due(int64 id)
+void
+store_requeue_due(const int64 *ids, int count)
 {
-	static SavedPlan statement = {"UPDATE acemq.outbox SET id = CASE WHEN " OUTBOX_IS_ORDINARY " THEN id"
-	                              " ELSE pg_catalog.nextval('acemq.outbox_id_seq'::pg_catalog.regclass) END,"
-	                              " not_before = NULL, next_attempt_at = not_before"
-	                              " WHERE id OPERATOR(pg_catalog.=) $1",
-	                              1,
-	                              {INT8OID}};
-	Datum values[] = {Int64GetDatum(id)};
-	int64 locked;
+	static SavedPlan statement = {
+	    "UPDATE acemq.outbox SET id = CASE WHEN " OUTBOX_IS_ORDINARY " THEN id"
+	    " ELSE (ARRAY(SELECT pg_catalog.nextval('acemq.outbox_id_seq'::pg_catalog.regclass)"
+	    " FROM pg_catalog.unnest($1)))[pg_catalog.array_position($1, id)] END,"
+	    " not_before = NULL, next_attempt_at = not_before WHERE id OPERATOR(pg_catalog.=) ANY ($1)",
+	    1,
+	    {INT8ARRAYOID}};
 
-	if (lock_rows(&id, 1, &locked) == 0)
-		return false;
-	saved_plan_run(&statement, values, NULL);
-	return true;
+	/*
+	 * The scan has just found them unlocked, and a lock since then only costs this turn.  A lock
+	 * of ours would stay in the new rows' xmax, so that every scan had to lock them again.
+	 */
+	saved_plan_run(&statement, (Datum[]){ids_array(ids, count)}, NULL);
 }
 
 int

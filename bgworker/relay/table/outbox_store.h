@@ -111,8 +111,8 @@ extern bool store_fail(const StoreFailure *failure);
 /* After that, for a hop: readdress it to its step's dead-letter queue, with these properties. */
 extern void store_dead_letter(int64 id, WireBytes properties);
 
-/* Give a due row of a busy lane the next id, so that it waits at the end of its lane as if added now. */
-extern bool store_requeue_due(int64 id);
+/* Give due rows of busy lanes the next ids, in this order, so that they wait as if they were added now. */
+extern void store_requeue_due(const int64 *ids, int count);
 
 /*
  * Remove published rows older than acemq.outbox_retention, at most `limit`; returns
