@@ -1,7 +1,7 @@
 """The builds that a measurement runs: this checkout's, and optionally another one to compare it with.
 
 If ACEMQ_OLD_RELAY names another acemq-relay, that program runs too, on the script that it prints.  Its figures are
-then a row's last baseline.
+then a row's last baseline.  ACEMQ_OLD_SOURCE does the same for the extension, and names another source tree.
 """
 
 import contextlib
@@ -13,6 +13,7 @@ from collections.abc import Iterator
 import managed
 from cluster import Cluster, Database
 from pgbench import QUIET_SETTINGS
+from private_server import PrivateServer
 
 
 @dataclasses.dataclass
@@ -42,3 +43,15 @@ def on_one_server() -> Iterator[dict[str, Release]]:
     with Cluster(QUIET_SETTINGS, preload=None) as cluster:
         yield {name: Release(install(cluster, f"bench_{name}", program), program)
                for name, program in programs().items()}
+
+
+@contextlib.contextmanager
+def extension_servers() -> Iterator[dict[str, Cluster]]:
+    """A server can load only one build of the library, so each has its own."""
+    with contextlib.ExitStack() as stack:
+        servers = {"new": stack.enter_context(Cluster(QUIET_SETTINGS))}
+        if source := os.environ.get("ACEMQ_OLD_SOURCE"):
+            old = PrivateServer(with_acemq=False)
+            subprocess.run(["make", "-s", "-j2", "-C", source, f"PG_CONFIG={old.pg_config}", "install"], check=True)
+            servers["old"] = stack.enter_context(old.cluster(settings=QUIET_SETTINGS))
+        yield servers
