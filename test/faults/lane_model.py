@@ -19,14 +19,15 @@ from cluster import fetch
 SESSIONS = 4
 TRANSACTIONS = 8
 
-# With `own_keys`, each message of a bulk add has a lane to itself, so the relay falls behind while no lane is busy.
-Profile = collections.namedtuple("Profile", "share_scheduled bulk_sizes own_keys interruption")
+# With `per_key`, a bulk add begins a new lane after so many messages, so the relay falls behind while no lane is busy.
+Profile = collections.namedtuple("Profile", "share_scheduled bulk_sizes per_key interruption")
 PROFILES = {
-    "unscheduled": Profile(0, (3, 40, 90), False, "pauses"),
-    "calm": Profile(0.4, (2,), False, None),
-    "busy_lanes": Profile(0.4, (3, 40, 150), False, "pauses"),
-    "many_lanes": Profile(0.4, (5, 30, 700), True, None),
-    "outage": Profile(0.4, (2, 10, 60), False, "outage"),
+    "unscheduled": Profile(0, (3, 40, 90), None, "pauses"),
+    "calm": Profile(0.4, (2,), None, None),
+    "busy_lanes": Profile(0.4, (3, 40, 150), None, "pauses"),
+    "many_lanes": Profile(0.4, (5, 30, 700), 1, None),
+    "outage": Profile(0.4, (2, 10, 60), None, "outage"),
+    "backlog": Profile(0.05, (30, 600, 900), 3, "takeover"),
 }
 
 ADD_EACH = """
@@ -48,6 +49,7 @@ class Message:
     ready_before: float
     number: int
     committed_at: float | None = None
+    held_until: float = 0  # by a back-off or a lease
     was_locked: bool = False
     cancelled: bool = False
 
@@ -92,7 +94,10 @@ class Session:
         history = self.history
         numbers = [next(history.numbers) for _ in range(count)]
         ids = [f"{history.name}-{number}" for number in numbers]
-        keys = ids if history.profile.own_keys and count > 1 else self.random.choices(history.keys, k=count)
+        if history.profile.per_key and count > 1:
+            keys = [ids[n // history.profile.per_key] for n in range(count)]
+        else:
+            keys = self.random.choices(history.keys, k=count)
         began = time.time()
         kind, due, argument = self.choose_time(began)
         self.sql(self.random.choice((ADD_EACH, ADD_MANY)).format(due=argument, count=count), ids, keys)
@@ -172,6 +177,16 @@ class History:
         self.messages = []
         self.numbers = itertools.count()
 
+    def leave_failures_and_leases(self):
+        """As a relay does that has died.  Each is on the first message of a lane from a bulk add."""
+        heads = {message.key: message for message in reversed(self.messages)}
+        heads = [head for head in heads.values() if head.key not in self.keys and head.kind == "ordinary"]
+        for head in self.random.sample(heads, len(heads) // 50):
+            head.held_until = time.time() + self.random.uniform(1, 2.5)
+            change = self.random.choice(("attempts = 1, next_attempt_at", "leased_by = 'dead', leased_until"))
+            self.db.sql(f"UPDATE acemq.outbox SET {change} = to_timestamp(%s) WHERE message_id = %s AND caller_id",
+                        (head.held_until, head.id))
+
     def interrupt_relay(self):
         if self.profile.interruption == "pauses":
             for function in ["relay_pause", "relay_resume"] * self.random.randint(0, 2):
@@ -188,10 +203,17 @@ class History:
         """Returns when each id first arrived, in the order of the queue."""
         db = self.db
         with db.vhost.collect("q") as collector, concurrent.futures.ThreadPoolExecutor(SESSIONS) as threads:
+            is_takeover = self.profile.interruption == "takeover"
+            if is_takeover:
+                db.sql("SELECT acemq.relay_pause()")
+                db.await_state("paused", timeout=60)
             runs = [threads.submit(Session(self, *numbered).run) for numbered in enumerate(connections)]
             self.interrupt_relay()
             for run in runs:
                 run.result()
+            if is_takeover:
+                self.leave_failures_and_leases()
+                db.sql("SELECT acemq.relay_resume()")
             waiting = "SELECT * FROM acemq.outbox_pending LIMIT 3"
             await_empty_outbox(db, 90, lambda: (self.name, db.sql(waiting), db.status()), rows="acemq.outbox_pending")
             last = db.value("SELECT acemq.outbox_add('', 'q', '0')")
@@ -205,7 +227,7 @@ class History:
         for message in self.messages:
             if (message.id in arrivals) != (message.committed_at is not None and not message.cancelled):
                 yield f"{'arrived' if message.id in arrivals else 'lost'}: {message}"
-            if arrivals.get(message.id, message.due) < message.due:
+            if message.id in arrivals and arrivals[message.id] < max(message.due, message.held_until):
                 yield f"early: {message}"
         committed = {message.id: message for message in self.messages if message.committed_at}
         lanes = collections.defaultdict(list)

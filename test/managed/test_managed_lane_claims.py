@@ -29,6 +29,22 @@ def fill(db, draw):
     return list(lanes.values())
 
 
+def settle_some(draw, lanes, held, failed, speed=1, share_failed=0.2):
+    """Checks that a relay has the beginning of each lane.  Returns what it has published, and the other outcomes."""
+    published, outcomes = [], {}
+    for lane in lanes:
+        mine = [id for id in held if id in lane]
+        assert mine == lane[:len(mine)]
+        sent = min(len(mine), draw.randint(0, speed * len(mine)))
+        published += mine[:sent]
+        del lane[:sent]
+        if mine[sent:] and draw.random() < share_failed:
+            outcomes.update(dict.fromkeys(mine[sent:], "unsent") | {mine[sent]: "timed out"})
+            failed.add(mine[sent])
+    held[:] = [id for id in held if id not in published and id not in outcomes]
+    return published, outcomes
+
+
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(1, 12))])
 def test_a_relay_always_has_the_beginning_of_a_lane(plain, seed):
     draw = random.Random(seed)
@@ -41,19 +57,9 @@ def test_a_relay_always_has_the_beginning_of_a_lane(plain, seed):
         held += [id for id, in plain.sql(CLAIM, (relay, WINDOW - len(held), held))]
         assert len(held) <= WINDOW and not failed & set(held)
 
-        published, outcomes = [], {}
-        for lane in lanes:
-            mine = [id for id in held if id in lane]
-            assert mine == lane[:len(mine)]
-            sent = draw.randint(0, len(mine))
-            published += mine[:sent]
-            del lane[:sent]
-            if mine[sent:] and draw.random() < 0.2:
-                outcomes.update(dict.fromkeys(mine[sent:], "unsent") | {mine[sent]: "timed out"})
-                failed.add(mine[sent])
+        published, outcomes = settle_some(draw, lanes, held, failed)
         plain.sql("UPDATE acemq.settings SET retry_delay = '5 min';" + REPORT,
                   (relay, published, list(outcomes), list(outcomes.values())))
-        held[:] = [id for id in held if id not in published and id not in outcomes]
         assert not set(holding["first"]) & set(holding["second"])
         if step % 10 == 0:
             plain.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE next_attempt_at > now()")
@@ -87,3 +93,58 @@ def test_a_claim_without_a_sweep_leaves_no_new_message_behind(plain):
         taken = plain.sql("""SELECT id FROM acemq._relay_claim('r', '1 h', 1000, 1000000, '{}', '{}',
                                                                '{"sweep": null}')""")
         assert taken == (ids if count < 200 else [(None,), *ids[:len(taken) - 1]])
+
+
+AFTER_FULL_CLAIM = """
+    SELECT id FROM acemq._relay_claim(%s, '1 h', %s, 8000000, %s::bigint[], '{}', jsonb_build_object(
+        'sweep', jsonb_build_object('was_full', true, 'may_rest', %s, 'at', now(), 'issued', 1)))
+    WHERE id IS NOT NULL"""
+
+
+def add_in_random_places(db, keys, due_times):
+    """Message n was added at second n.  The order of the table is not that of the ids."""
+    db.sql("SELECT setval('acemq.outbox_id_seq', 1);"
+           "INSERT INTO acemq.outbox (id, created_at, not_before, exchange, routing_key, ordering_key, body)"
+           " SELECT n - 1, to_timestamp(n - 1), to_timestamp(due), 'e', '', key, ''"
+           " FROM unnest(%s::text[], %s::int[]) WITH ORDINALITY m (key, due, n) ORDER BY hashint8(n)",
+           (keys, due_times))
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(1, 12))])
+def test_the_front_of_a_backlog_keeps_each_lane_in_order(plain, seed):
+    """Three relays meet timers, failures, row locks and lost answers, with and without a search."""
+    draw, lanes, locker = random.Random(seed), collections.defaultdict(list), plain.connect()
+    keys = [draw.choices([str(n // 3 + draw.randrange(20)), None, "busy"], (30, 1, 1))[0] for n in range(3000)]
+    due_times = [n + draw.choice([1, 9, 400]) if draw.random() < 0.03 else None for n in range(len(keys))]
+    add_in_random_places(plain, keys, due_times)
+    for id in sorted(range(len(keys)), key=lambda id: due_times[id] or id):
+        lanes[keys[id]].append(id)
+    plain.sql("UPDATE acemq.settings SET retry_delay = '5 min'")
+    holding, failed = {"a": [], "b": [], "c": []}, set()
+    for step in range(50):
+        relay, held = draw.choice(list(holding.items()))
+        locked = draw.choice(sorted(lane[0] for key, lane in lanes.items() if key and lane)[:40])
+        fetch(locker, "SELECT FROM acemq.outbox WHERE id = %s FOR UPDATE", (locked,))
+        for _ in range(2 if step % 7 == 3 else 1):
+            ids = [id for id, in plain.sql(AFTER_FULL_CLAIM, (relay, 60 - len(held), held, step % 3 == 0))]
+        locker.rollback()
+        assert not {locked, *failed, *sum(holding.values(), [])} & set(ids)
+        held += ids
+        assert len(held) <= 60
+        published, outcomes = settle_some(draw, lanes.values(), held, failed, speed=3, share_failed=0.1)
+        plain.sql(REPORT, (relay, published, list(outcomes), list(outcomes.values())))
+        if step % 5 == 0:
+            plain.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE next_attempt_at > now()")
+            failed.clear()
+    assert sum(map(len, lanes.values())) < len(keys) - 500
+
+
+@pytest.mark.parametrize("timer_key, due", [(None, 9000), ("reminder", 9000), ("reminder", 50)])
+def test_due_timers_leave_the_shortcut_on(plain, timer_key, due):
+    """Reading the backlog's lane would return at least a claim's messages from the index on lanes."""
+    add_in_random_places(plain, [timer_key] * 10 + [None] * 2000, [due] * 10 + [None] * 2000)
+    session = plain.connect()
+    ids = [id for id, in fetch(session, AFTER_FULL_CLAIM, ("a", 1000, [], False))]
+    [(read,)] = fetch(session, "SELECT pg_stat_get_xact_tuples_returned('acemq.outbox_by_lane'::regclass)")
+    first = 0 if timer_key else 10
+    assert sorted(ids) == list(range(first, first + 888)) and read < 100

@@ -2,6 +2,7 @@
 
 import collections
 import itertools
+import json
 import random
 
 import pytest
@@ -118,3 +119,32 @@ def test_live_traffic_does_not_make_a_drain_search_at_full_pace(undisturbed, is_
     drain.run(8)
     assert len(drain.sent) - sent > 8 * 400
     assert drain.rows_read < 8 * (DRAIN_STEP + 5 * drain.claims.window)
+
+
+@pytest.mark.long_only(except_every=3)
+@pytest.mark.parametrize("is_mail", ["mod(n, 100) = 0", "mod(n, 20) = 0", "n BETWEEN 9000 AND 10000"])
+def test_a_small_backlog_does_not_take_as_long_as_a_large_one(plain, is_mail):
+    drain = Drain(plain)
+    mails = drain.add(SIZE, f"CASE WHEN {is_mail} THEN 'mail' ELSE 'import' END")["mail"]
+    drain.run(15)
+    assert mails <= set(drain.sent)
+
+
+@pytest.mark.parametrize("event, within_ms", [
+    ("SELECT acemq.outbox_add('mail', '', '1')", 100),
+    ("UPDATE acemq.outbox SET not_before = now() WHERE id = 1", 100),
+    ("UPDATE acemq.outbox SET next_attempt_at = now() WHERE id = 2", 1001)], ids=["added", "due", "retry"])
+def test_a_search_that_rests_begins_again(plain, event, within_ms):
+    plain.sql("INSERT INTO acemq.outbox (exchange, routing_key, body, not_before, next_attempt_at)"
+              " VALUES ('timer', '', '', now() + '1 h', NULL), ('retry', '', '', NULL, now() + '4 min')")
+    drain = Drain(plain)
+    claims, backlog = drain.claims, drain.add(STEP, "'import'")["import"]
+    for _ in range(4):
+        claims.confirm(claims.claim())
+    assert json.loads(claims.sweep)["may_rest"]
+    plain.sql(event)
+    taken = set()
+    for _ in range(4):
+        taken.update(claims.claim(within_ms))
+        claims.confirm(claims.holding)
+    assert len(taken - backlog) == 1

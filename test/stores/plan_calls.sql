@@ -69,6 +69,8 @@ SELECT acemq.outbox_add('', 'q', '1', ordering_key => n::text) FROM generate_ser
 SELECT acemq._relay_claim('r', '1 min', 1, 1000, '{}', '{}', NULL);
 INSERT INTO acemq.outbox (exchange, routing_key, body) SELECT '', 'q', '' FROM generate_series(1, 70);
 SELECT acemq._relay_claim('r', '1 min', 400, 1000000, '{}', '{}', NULL);
+INSERT INTO acemq.outbox (exchange, routing_key, body) SELECT '', 'r', '' FROM generate_series(1, 400);
+SELECT acemq._relay_claim('s', '1 min', 200, 1000000, '{}', '{}', '{"sweep": {"was_full": true}}');
 INSERT INTO acemq.outbox (created_at, not_before, exchange, routing_key, body)
 SELECT '2020-01-01', CASE WHEN n > 70 THEN now() END, '', 'q', '' FROM generate_series(1, 140) n;
 SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', '{}',
@@ -86,6 +88,7 @@ INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body, attempts, n
 VALUES ('late', '', 'k', '', 1, now() + interval '1 h', 'NOT_FOUND');
 SELECT acemq._relay_declarations(NULL);
 -- == relay_report
+SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');
 :leased; SELECT acemq._relay_report('r', '{0}', ARRAY[:row], '{failed}', '{test}');
 :keep_for_a_day; SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');
 -- == relay_heartbeat

@@ -4,6 +4,7 @@ A schedule is FAULT@STEP#N, or several of those joined by "+".  It places the fa
 previous fault, so it replays although the timing varies.  "freeze@clock#N" stops acemq-relay at a reading of the clock.
 
 A message is named by its lane and its number.  Lane u has no ordering key, and lane s is scheduled.
+Messages of the lane "-" only fill a backlog: each has a key of its own, and gets no faults.
 """
 
 import collections
@@ -157,6 +158,7 @@ class Sending(Run):
     FIRST_STEPS = ("claim", *PUBLISHES)
     STEPS = (*FIRST_STEPS, "confirm", "returned", "open", "closed", "report", "heartbeat")
     PAUSE, RESUME = "SELECT acemq.relay_pause()", "SELECT acemq.relay_resume()"
+    FIRST_LANES = "abuauabuass"
 
     def __init__(self, site, schedule):
         super().__init__(site, schedule)
@@ -169,7 +171,7 @@ class Sending(Run):
     def _act(self):
         self.site.reconnect(self._freeze_at)
         self.site.edit_steps(self._edit)
-        self._add("abuauabuass")
+        self._add(self.FIRST_LANES)
         self._finish(self.add_followers)
 
     def _add(self, lanes):
@@ -181,7 +183,7 @@ class Sending(Run):
             self._expected.update(ids)
             self.site.db.sql("""
                 SELECT acemq.outbox_add(current_database(), 'ok', '0', message_id => id || %s,
-                                        ordering_key => nullif(left(id, 1), 'u'),
+                                        ordering_key => CASE WHEN id ^@ '-' THEN id ELSE nullif(left(id, 1), 'u') END,
                                         not_before => CASE WHEN id ~ 's' THEN now() + '300 ms' END)
                 FROM unnest(%s) id""", (self.site.suffix, ids))
 
@@ -223,6 +225,17 @@ class Sending(Run):
         self._excused += [f"G17, cancelled after a late report: {id}" for id in sorted(excused)]
         self._report("G17, cancelled but arrived", sorted(self._cancelled & set(arrived) - excused))
         self._expected -= self._cancelled
+        super()._judge(arrived)
+
+
+class SendingBacklog(Sending):
+    """The lanes lie amid so many others that the claims of acemq-relay take the front of the outbox."""
+
+    FIRST_LANES = "-" * 60 + ("-" * 24).join(["aabu", "aa", "aabu", "aa", "aab", "aas"]) + "-" * 100
+
+    def _judge(self, arrived):
+        early = self.site.db.value("SELECT ARRAY(SELECT id FROM early_claims)")
+        self._report("G6, claimed during its back-off", self.site.own(early))
         super()._judge(arrived)
 
 
@@ -285,6 +298,7 @@ Scenario = collections.namedtuple("Scenario", "name run relays window queue_type
 SCENARIOS = {scenario.name: scenario for scenario in [
     Scenario("send", Sending, relays=1, window=16),
     Scenario("send-narrow", Sending, relays=2, window=6),
+    Scenario("send-backlog", SendingBacklog, relays=2, window=40),
     Scenario("consume", Consuming, 1, 16, "classic", {"ordered_by": "correlation_id"}),
     Scenario("consume-batches", Consuming, 1, 16, "quorum", {"ordered_by": "correlation_id", "batch_size": 3}),
     Scenario("consume-unordered", Consuming, 2, 16, "classic", {}),

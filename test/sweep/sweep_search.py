@@ -34,8 +34,9 @@ class Sweep(contextlib.ExitStack):
         self._free = queue.LifoQueue()
         vhost = broker.vhost()
         self.callback(broker.delete_vhost, vhost)
-        for _ in range(sites):
-            self._free.put(self.enter_context(Site(cluster, vhost, install, self._scenario)))
+        self.sites = [self.enter_context(Site(cluster, vhost, install, self._scenario)) for _ in range(sites)]
+        for site in self.sites:
+            self._free.put(site)
         self._threads = concurrent.futures.ThreadPoolExecutor(sites)
         self.callback(self._threads.shutdown, cancel_futures=True)
 
@@ -59,7 +60,7 @@ class Sweep(contextlib.ExitStack):
         """The schedules that add a fault to this run, at a step after its last one."""
         if "@clock" in result.schedule:  # the trace does not show where it was
             return []
-        is_sending = self._scenario.run is Sending
+        is_sending = issubclass(self._scenario.run, Sending)
         placed = [position for position, point in enumerate(result.trace) if "@" in point]
         prefix = f"{result.schedule}+" if placed else ""
         found = []
@@ -74,7 +75,7 @@ class Sweep(contextlib.ExitStack):
 
     def missing_steps(self, result):
         """The kinds of step that even a run without faults must have, but this one has not."""
-        if self._scenario.run is Sending:
+        if issubclass(self._scenario.run, Sending):
             frames, calls = {"probe", "publish", "confirm"}, {"claim", "report"}
         else:
             frames, calls = {"subscribe", "deliver", "ack"}, {"begin", "examine", "copy", "flush"}

@@ -26,6 +26,14 @@ HANDLER = """
         IF m.id ^@ 'b2' OR m.id ^@ 'a2' AND m.attempt = 1 THEN RAISE 'refused'; END IF;
     END $$"""
 
+# Only acemq-relay leases rows.
+WATCH_CLAIMS = """
+    GRANT INSERT ON early_claims TO PUBLIC;
+    CREATE FUNCTION note_claim() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN INSERT INTO public.early_claims VALUES (NEW.message_id); RETURN NULL; END $$;
+    CREATE TRIGGER note_claim AFTER UPDATE ON acemq.outbox FOR EACH ROW
+    WHEN (NEW.leased_by IS NOT NULL AND OLD.next_attempt_at > clock_timestamp()) EXECUTE FUNCTION note_claim()"""
+
 # The extension's worker has neither `process` nor `to_database`.
 Node = collections.namedtuple("Node", "process to_broker to_database")
 
@@ -44,10 +52,12 @@ class Site(contextlib.ExitStack):
         self.db = self.enter_context(installed_database(cluster, self.name, install))
         self.operator = self.enter_context(contextlib.closing(Database(cluster, self.name)))
         self.db.sql(HANDLER)
+        self.db.sql("CREATE TABLE early_claims (id text)")
         self.channel = self.enter_context(vhost.channel())
         self._declare()
         settings = {"scheduler": "off", "max_in_flight": scenario.window, "retry_delay": "200ms"}
         if self.db.is_plain:
+            self.db.sql(WATCH_CLAIMS)
             settings = self.db.store_settings(settings)
             self.nodes = [self._program(vhost, settings) for _ in range(scenario.relays)]
         else:

@@ -8,6 +8,7 @@ import time
 import pytest
 
 import history
+from broken_front import ignore_lanes
 from sweep_runs import SCENARIOS
 from sweep_search import Sweep, large_cluster
 
@@ -52,6 +53,17 @@ def test_a_schedule_that_has_failed(install, install_cluster, broker, scenario, 
             if not schedules:
                 return
     pytest.fail(f"{schedules} no longer reach their steps: {[result.trace for result in results]}")
+
+
+@pytest.mark.long_only
+@pytest.mark.plain_only("the shortcut is part of the claims of acemq-relay")
+@pytest.mark.parametrize("kind, fault, guarantee", [("failed", "misroute", "G6"), ("leased", "kill", "G5")])
+def test_the_sweep_notices_a_shortcut_that_ignores_lanes(install, install_cluster, broker, kind, fault, guarantee):
+    broker.ensure_running()
+    schedules = [f"{fault}@publish.{id}#1" for id in ("a1", "a3", "a5", "b1")] * 5
+    with Sweep(install_cluster, broker, install, "send-backlog", sites=1) as sweep:
+        ignore_lanes(sweep.sites[0].db, kind)
+        assert any(guarantee in found for result in sweep.play(schedules) for found in result.violations)
 
 
 def play_until(sweep, schedules, deadline):

@@ -50,41 +50,51 @@ END $$;
 COMMENT ON FUNCTION acemq._relay_poll IS
     'internal: like _relay_has_work(), and requests a notification if there is none';
 
--- Unlike outbox_claim() it may return several rows of an ordering key.  Each install's choose_messages.sql selects them.
+-- Unlike outbox_claim() it may return several rows of an ordering key.  Each install's
+-- choose_messages.sql selects them.
 --
 --   batch     the free room in the relay's window, as is max_bytes
---   holding   the rows that the relay has already.  Others with its name are from a claim whose answer was lost
---   stalled   those of them that get no confirm, and rows that it has released because of a hold on their route
+--   holding   the rows that the relay has already.  Others with its name are from a claim whose
+--             answer was lost
+--   stalled   those of them that get no confirm, and rows that it has released because of a hold on
+--             their route
 --
--- The result cannot gain columns.  So if the bookmark has the key `sweep`, a row without an id may bring the next value
--- of that key in the column `lane`.
+-- The result cannot gain columns.  So if the bookmark has the key `sweep`, a row without an id may
+-- bring the next value of that key in the column `lane`.
 --
--- One row of nulls means that declarations have to be applied first.  managed/sender.c reads the columns by position.
+-- One row of nulls means that declarations have to be applied first.  managed/sender.c reads the
+-- columns by position.
 CREATE OR REPLACE FUNCTION acemq._relay_claim(
-    relay text, lease interval, batch integer, max_bytes bigint, holding bigint[], stalled bigint[], bookmark jsonb)
+    relay text, lease interval, batch integer, max_bytes bigint, holding bigint[], stalled bigint[],
+    bookmark jsonb)
 RETURNS TABLE (
     id bigint, lane text, is_strict boolean, doubted boolean, leased_before boolean, now timestamptz,
-    created_at timestamptz, due_at timestamptz, ladder_due_at timestamptz, message_id text, exchange text,
-    routing_key text, content_type text, type text, version integer, correlation_id text, causation_id text, origin text,
-    reply_to text, priority smallint, expiration text, persistent boolean, mandatory boolean, headers jsonb,
-    properties bytea, body bytea)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
-SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+    created_at timestamptz, due_at timestamptz, ladder_due_at timestamptz, message_id text,
+    exchange text, routing_key text, content_type text, type text, version integer,
+    correlation_id text, causation_id text, origin text, reply_to text, priority smallint,
+    expiration text, persistent boolean, mandatory boolean, headers jsonb, properties bytea, body bytea)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms'
+SET jit = off SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
+SET enable_bitmapscan = off SET enable_sort = off SET enable_hashjoin = off SET enable_mergejoin = off
+AS $$
 #variable_conflict use_column
 DECLARE
     at constant timestamptz := clock_timestamp();
+    fence record;
     ids bigint[];
     old_leases timestamptz[];
-    sweep jsonb;
+    chosen record;
+    lease_end timestamptz;
     sorted_ids bigint[]; -- for width_bucket(), which is a binary search
     places bigint[]; -- the position of each of those in `ids` and `old_leases`
 BEGIN
     PERFORM acemq._relay_check_allowed();
-    IF (SELECT fenced OR paused FROM acemq._fence()) THEN
+    fence := acemq._fence();
+    IF fence.fenced OR fence.paused THEN
         RETURN;
     END IF;
-    -- It waits, so that a claim that stays open is an error, which the relay reports, and not an empty outbox.
+    -- It waits, so that a claim that stays open is an error, which the relay reports, and not an
+    -- empty outbox.
     LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
     PERFORM acemq._begin_claim();
     -- The relay has to see the warning of a commit that gave up waiting for a standby.
@@ -93,45 +103,48 @@ BEGIN
     SET LOCAL tcp_user_timeout = '30s';
     SET LOCAL tcp_keepalives_idle = '10s';
 
-    -- PostgreSQL may ignore a new index on lanes until the transactions that are older have ended.
-    IF bookmark @> '{"oldest_first": true}' OR EXISTS (
-        SELECT FROM pg_index WHERE indexrelid = to_regclass('acemq.outbox_by_lane') AND indcheckxmin
-           AND age(xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)) THEN
+    IF bookmark @> '{"oldest_first": true}' THEN
         SELECT * INTO ids, old_leases
         FROM acemq._oldest_messages(at, relay, batch, max_bytes, holding, stalled,
                                     lower(acemq._bookmarked_ids(bookmark)));
     ELSE
-        SELECT * INTO ids, old_leases, sweep
-        FROM acemq._choose_messages(at, relay, batch, max_bytes, holding, stalled, bookmark);
-        IF sweep IS NOT NULL AND jsonb_exists(bookmark, 'sweep') THEN
-            lane := sweep::text;
+        chosen := acemq._choose_messages(at, relay, batch, max_bytes, holding, stalled, bookmark);
+        ids := chosen.ids;
+        old_leases := chosen.old_leases;
+        IF chosen.sweep IS NOT NULL AND jsonb_exists(bookmark, 'sweep') THEN
+            lane := chosen.sweep::text;
             RETURN NEXT;
             lane := NULL;
         END IF;
     END IF;
 
     -- After the rows, so that it sees what was committed with them.
-    IF EXISTS (SELECT FROM acemq.declaration WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)) THEN
+    IF EXISTS (SELECT FROM acemq.declaration
+               WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)) THEN
         RETURN NEXT;
-    ELSIF ids IS NOT NULL THEN
+    ELSIF ids <> '{}' THEN
+        lease_end := clock_timestamp() + lease;
         SELECT array_agg(id), array_agg(place) INTO sorted_ids, places
         FROM (SELECT * FROM unnest(ids) WITH ORDINALITY AS c (id, place) ORDER BY id) sorted;
         RETURN QUERY
         WITH leased AS (
-            UPDATE acemq.outbox o SET leased_by = relay, leased_until = (SELECT clock_timestamp() + lease)
+            UPDATE acemq.outbox o SET leased_by = relay, leased_until = lease_end
             WHERE o.id = ANY (ids) AND coalesce(retired_at, published_at) IS NULL
             RETURNING o.*, places[width_bucket(o.id::bigint, sorted_ids)] AS place)
-        SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key), ordering_key IS NOT NULL,
-               -- A doubted message goes alone.  After these errors that would only slow down many keys: they
-               -- close no channel, or the relay probes the exchange anyway.
+        SELECT id, acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key),
+               ordering_key IS NOT NULL,
+               -- A doubted message goes alone.  After these errors that would only slow down many
+               -- keys: they close no channel, or the relay probes the exchange anyway.
                CASE WHEN next_attempt_at IS NULL AND attempts = 0 THEN false
                     ELSE (ordering_key IS NOT NULL AND last_error ^@ ANY (ARRAY[
                               acemq._error_text('returned'), acemq._error_text('nacked'),
                               acemq._error_text('channel_closed') || ': NOT_FOUND'])) IS NOT TRUE END,
-               old_leases[place] IS NOT NULL, at, created_at,
-               greatest(created_at, not_before), ladder_due_at, message_id, exchange, routing_key, content_type, type, version,
-               correlation_id, causation_id, origin, reply_to, priority, expiration::text, persistent, mandatory,
-               CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object' THEN headers - 'acemq-reply-to' ELSE headers END,
+               old_leases[place] IS NOT NULL, at, created_at, greatest(created_at, not_before),
+               ladder_due_at, message_id, exchange, routing_key, content_type, type, version,
+               correlation_id, causation_id, origin, reply_to, priority, expiration::text, persistent,
+               mandatory,
+               CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object'
+                    THEN headers - 'acemq-reply-to' ELSE headers END,
                properties, body
         FROM leased ORDER BY place;
     END IF;
@@ -150,9 +163,11 @@ COMMENT ON FUNCTION acemq._relay_claim IS 'internal: leases a batch of messages 
 -- A failed or postponed message may be in a queue too, after a nack or from an earlier attempt.  The
 -- program then lists it again as unknown, which the schema of 0.9.0 ignores.  Programs before 0.9.1
 -- show a nack only by its reason.
-CREATE OR REPLACE FUNCTION acemq._relay_report(relay text, published bigint[], ids bigint[], outcomes text[], reasons text[])
-RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' SET jit = off
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+CREATE OR REPLACE FUNCTION acemq._relay_report(
+    relay text, published bigint[], ids bigint[], outcomes text[], reasons text[])
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET lock_timeout = '800ms' SET jit = off SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
     s record;
@@ -165,17 +180,28 @@ DECLARE
 BEGIN
     PERFORM acemq._relay_check_allowed();
     LOCK acemq._claim_lock IN ROW SHARE MODE; -- see _relay_has_row_locks()
-    -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is claimed again later.
-    locked := ARRAY(SELECT id FROM acemq.outbox o WHERE id = ANY (published || ids) AND CASE WHEN xmax <> '0' THEN
-                        NOT EXISTS (SELECT FROM acemq.outbox WHERE id = o.id FOR UPDATE SKIP LOCKED) END);
     PERFORM acemq._keep_sent_payloads(published);
-    SELECT * INTO s FROM acemq._relay_settings();
+    s := acemq._relay_settings();
+    -- Most reports have only published rows that nobody has locked.
+    IF s.outbox_retention = '0' AND ids = '{}' THEN
+        DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND xmax = '0';
+        GET DIAGNOSTICS settled = ROW_COUNT;
+        IF settled = cardinality(published) THEN
+            RETURN;
+        END IF;
+    END IF;
+    -- Waiting for somebody's row lock would stop all lanes.  Such a row keeps its lease, and is
+    -- claimed again later.
+    locked := ARRAY(
+        SELECT id FROM acemq.outbox o WHERE id = ANY (published || ids) AND CASE WHEN xmax <> '0' THEN
+            NOT EXISTS (SELECT FROM acemq.outbox WHERE id = o.id FOR UPDATE SKIP LOCKED) END);
     IF s.outbox_retention > '0' THEN
         UPDATE acemq.outbox SET published_at = at, attempts = abs(attempts), next_attempt_at = NULL,
                                 leased_until = NULL, leased_by = NULL
         WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     ELSE
-        DELETE FROM acemq.outbox WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
+        DELETE FROM acemq.outbox
+        WHERE id = ANY (published) AND leased_by = relay AND id <> ALL (locked);
     END IF;
     GET DIAGNOSTICS settled = ROW_COUNT;
     FOR row_id, outcome, reason, may_have_arrived IN
@@ -189,17 +215,23 @@ BEGIN
             -- This lease stays expired if the clock is set back.
             leased_until = CASE WHEN may_have_arrived THEN timestamptz 'epoch' END,
             attempts = CASE WHEN attempts >= 0 THEN attempts + (outcome = 'failed')::integer
-                            WHEN outcome IN ('failed', 'timed out') AND last_error IS NOT NULL THEN -attempts
-                            ELSE attempts END,
+                            WHEN outcome IN ('failed', 'timed out') AND last_error IS NOT NULL
+                            THEN -attempts ELSE attempts END,
             last_error = coalesce(nullif(reason, ''), last_error),
-            -- A consumer's retry, dead letter or reply is never retired.  It only stops holding its lane.
+            -- A consumer's retry, dead letter or reply is never retired.  It only stops holding
+            -- its lane.
             (retired_at, next_attempt_at, not_before) = (
                 SELECT CASE WHEN exhausted AND NOT is_copy THEN at END,
-                       CASE WHEN exhausted THEN NULL WHEN outcome IN ('failed', 'timed out') THEN again_at ELSE next_attempt_at END,
-                       CASE WHEN outcome = 'postponed' THEN least(ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min'))
+                       CASE WHEN exhausted THEN NULL
+                            WHEN outcome IN ('failed', 'timed out') THEN again_at
+                            ELSE next_attempt_at END,
+                       CASE WHEN outcome = 'postponed' THEN least(
+                                ladder_due_at, at + least(greatest(at - created_at, '100 ms'), '1 min'))
                             WHEN exhausted AND is_copy THEN again_at ELSE not_before END
-                FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts, properties IS NOT NULL AND mandatory IS NOT TRUE,
-                             acemq._back_off_end(attempts, next_attempt_at, at, s.retry_delay, s.retry_delay_max))
+                FROM (SELECT outcome = 'failed' AND attempts + 1 >= s.max_attempts,
+                             properties IS NOT NULL AND mandatory IS NOT TRUE,
+                             acemq._back_off_end(attempts, next_attempt_at, at, s.retry_delay,
+                                                 s.retry_delay_max))
                      AS verdict (exhausted, is_copy, again_at))
         WHERE id = row_id AND leased_by = relay AND id <> ALL (locked);
         settled := settled + FOUND::integer;
@@ -215,7 +247,8 @@ BEGIN
         END IF;
     END IF;
 END $$;
-COMMENT ON FUNCTION acemq._relay_report IS 'internal: records what became of the messages that acemq-relay has leased';
+COMMENT ON FUNCTION acemq._relay_report IS
+    'internal: records what became of the messages that acemq-relay has leased';
 
 CREATE OR REPLACE FUNCTION acemq._renew_leases(relay text, lease interval, ids bigint[]) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE

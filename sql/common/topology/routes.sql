@@ -153,7 +153,8 @@ COMMENT ON FUNCTION acemq._says_unavailable IS 'internal: whether the broker say
 -- A relay asks often, so there is no row if the answer is still the one with the version `known`.  Otherwise there is at
 -- least one, which may have only the version.  Messages that were due before `since` do not wait.
 CREATE OR REPLACE FUNCTION acemq._holds(known text)
-RETURNS TABLE (version text, revision text, name text, exchange text, pattern text, is_topic boolean, since timestamptz)
+RETURNS TABLE (version text, revision text, name text, exchange text, pattern text, is_topic boolean,
+               since timestamptz)
 LANGUAGE plpgsql STABLE SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
@@ -161,21 +162,24 @@ DECLARE
     revisions uuid[];
     times timestamptz[];
 BEGIN
-    SELECT array_agg(id ORDER BY id), array_agg(revision ORDER BY id), array_agg(since ORDER BY id) INTO ids, revisions, times
+    SELECT array_agg(id), array_agg(revision), array_agg(since) INTO ids, revisions, times
     FROM (SELECT id, revision, since FROM acemq.declaration_repeat
           UNION ALL
           SELECT revision, revision, '-infinity' FROM acemq.declaration_result
           WHERE starts_with(error, acemq._error_text('holds_messages'))) cause;
     version := '';
     IF ids IS NOT NULL THEN
-        version := encode(sha256(array_send(ids || ARRAY(SELECT revision FROM acemq.declaration ORDER BY 1))), 'hex');
+        ids := ARRAY(SELECT unnest(ids) ORDER BY 1)
+               || ARRAY(SELECT revision FROM acemq.declaration ORDER BY 1);
+        version := encode(sha256(array_send(ids)), 'hex');
     END IF;
     IF version = known THEN
         RETURN;
     END IF;
     RETURN QUERY
     SELECT version, revision::text, format('%s "%s"', kind, name), exchange, pattern, is_topic, since
-    FROM (SELECT revision, min(since) AS since FROM unnest(revisions, times) AS c (revision, since) GROUP BY revision) cause
+    FROM (SELECT revision, min(since) AS since
+          FROM unnest(revisions, times) AS c (revision, since) GROUP BY revision) cause
          JOIN acemq._routes_to(revisions) USING (revision) JOIN acemq.declaration USING (revision)
     ORDER BY since, kind DESC;
     IF NOT FOUND THEN

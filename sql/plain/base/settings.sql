@@ -11,9 +11,13 @@ CREATE OR REPLACE FUNCTION acemq._relay_settings(
  STABLE
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    stored constant acemq.settings := acemq._settings();
 BEGIN
-    SELECT s.max_attempts, s.retry_delay, s.retry_delay_max, s.outbox_retention
-    INTO max_attempts, retry_delay, retry_delay_max, outbox_retention FROM acemq._settings() s;
+    max_attempts := stored.max_attempts;
+    retry_delay := stored.retry_delay;
+    retry_delay_max := stored.retry_delay_max;
+    outbox_retention := stored.outbox_retention;
 END $$;
 COMMENT ON FUNCTION acemq._relay_settings IS 'internal: the settings for retries and retention';
 

@@ -6,6 +6,8 @@
 -- 2. Read each of those lanes from its first message (lanes.sql).
 -- 3. Share out the room in the relay's window.  The claim takes the first message of each lane, then
 --    the second, and so on.  When it leaves one out, it closes that lane, which keeps the order.
+--
+-- Most messages take a shortcut past steps 2 and 3 (shortcuts.sql).
 
 -- A hold on a message applies to its whole route, unless the headers CC or BCC give that message
 -- further routing keys (core/topology/holds.c), or it goes onto the ladder.
@@ -75,27 +77,56 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._share_window IS 'internal: takes messages of the lanes that were found';
 
--- A relay that keeps up finds only a few new messages.  Steps 2 and 3 would take them all if none
--- has failed, or is leased or locked, and if they are less than a single lane's share of the window.
--- `ids` are the first due messages, and `has_more` says that there may be others.
-CREATE OR REPLACE FUNCTION acemq._take_all(
-    c acemq._claim, max_bytes bigint, ids bigint[], has_more boolean)
-RETURNS bigint[] LANGUAGE plpgsql AS $$
+-- The three steps, for all but the result of _take_front(), which may be NULL.
+CREATE OR REPLACE FUNCTION acemq._take_lanes(
+    c acemq._claim, max_bytes bigint, stalled bigint[], bookmark jsonb, front bigint[], lanes bigint[],
+    OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
+LANGUAGE plpgsql AS $$
 DECLARE
-    too_many constant integer := least(c.batch / 5 - cardinality(c.holding), 200);
+    many constant integer := 64; -- so many due messages of a kind need a sweep
+    immediate acemq._found;
+    scheduled acemq._found;
+    search acemq._search;
+    is_full boolean;
 BEGIN
-    IF has_more AND cardinality(ids) < too_many THEN
-        ids := ARRAY(SELECT id FROM acemq._due_ids(c.ids, '{}', c.at) id
-                     WHERE id NOT IN (SELECT unnest(c.holding)) LIMIT too_many);
+    SELECT ARRAY(SELECT id FROM acemq._due_ids(c.ids, '{}', c.at) id
+                 WHERE id NOT IN (SELECT unnest(c.holding)) LIMIT many),
+           ARRAY(SELECT id FROM acemq._due_ids('{}', c.times, c.at) id
+                 WHERE id NOT IN (SELECT unnest(c.holding)) LIMIT many)
+    INTO immediate.swept, scheduled.swept;
+    IF immediate.swept || scheduled.swept = '{}' THEN
+        RETURN;
     END IF;
-    IF cardinality(ids) NOT BETWEEN 1 AND too_many - 1 THEN
-        RETURN NULL;
+    c.latest := acemq._latest_back_off(c.at);
+    IF stalled <> '{}' THEN
+        c := acemq._with_holds(c, stalled);
     END IF;
-    RETURN (SELECT ids FROM acemq.outbox o, acemq._facts(o, c) WHERE o.id = ANY (ids || c.holding)
-            HAVING bool_and(NOT has_failed AND leased_until IS NULL AND o.xmax = '0' OR o.id = ANY (c.holding))
-               AND count(*)::float8 / c.batch + sum(size)::float8 / max_bytes < 0.2);
+    IF many IN (cardinality(immediate.swept), cardinality(scheduled.swept)) THEN
+        search := acemq._find_lanes(c, many, (bookmark ->> 'settled')::bigint, bookmark -> 'sweep',
+                                    immediate, scheduled);
+        immediate := search.immediate;
+        scheduled := search.scheduled;
+    END IF;
+    IF front IS NOT NULL THEN
+        immediate.swept := acemq._beyond_front(c, immediate.swept, front, lanes);
+        immediate.newest := acemq._beyond_front(c, immediate.newest, front, lanes);
+        immediate.long := acemq._beyond_front(c, immediate.long, front, lanes);
+        scheduled.swept := acemq._beyond_front(c, scheduled.swept, front, lanes);
+        scheduled.newest := acemq._beyond_front(c, scheduled.newest, front, lanes);
+        scheduled.long := acemq._beyond_front(c, scheduled.long, front, lanes);
+    END IF;
+
+    SELECT * INTO ids, old_leases, is_full FROM acemq._share_window(c, max_bytes, immediate, scheduled)
+    WHERE immediate.swept || immediate.scouted || immediate.newest || immediate.long
+          || scheduled.swept || scheduled.scouted || scheduled.newest || scheduled.long <> '{}';
+    is_full := is_full OR front IS NOT NULL;
+    sweep := search.state || jsonb_strip_nulls(jsonb_build_object(
+        'immediate', acemq._after_claim(search.immediate, ids || front, is_full),
+        'scheduled', acemq._after_claim(search.scheduled, ids, is_full),
+        'may_rest', ids IS NULL
+                    AND least(immediate.state -> 'rounds', scheduled.state -> 'rounds') >= '2'));
 END $$;
-COMMENT ON FUNCTION acemq._take_all IS 'internal: all due messages, or NULL if a claim has to read the lanes';
+COMMENT ON FUNCTION acemq._take_lanes IS 'internal: finds free lanes, and takes their first messages';
 
 -- The relay keeps `sweep` for its next claim.
 CREATE OR REPLACE FUNCTION acemq._choose_messages(
@@ -103,51 +134,47 @@ CREATE OR REPLACE FUNCTION acemq._choose_messages(
     bookmark jsonb, OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
-    many constant integer := 64; -- so many due messages of a kind need a sweep
+    -- The front leaves a ninth of the window free, as step 3 does if all messages have one route.
+    room constant integer := batch - (batch + cardinality(holding) + 8) / 9;
+    last constant jsonb := bookmark -> 'sweep';
     c acemq._claim := ROW(
         at, relay, batch, holding, NULL, NULL, NULL,
         acemq._bookmarked_ids(bookmark),
         acemq._bookmarked_times(bookmark) * multirange(tstzrange(NULL, at + '1 us')));
-    immediate acemq._found;
-    scheduled acemq._found;
-    search acemq._search;
-    taken record;
+    front bigint[];
+    lanes bigint[];
 BEGIN
-    SELECT ARRAY(SELECT id FROM acemq._due_ids(c.ids, '{}', at) id
-                 WHERE id NOT IN (SELECT unnest(holding)) LIMIT many),
-           ARRAY(SELECT id FROM acemq._due_ids('{}', c.times, at) id
-                 WHERE id NOT IN (SELECT unnest(holding)) LIMIT many)
-    INTO immediate.swept, scheduled.swept;
-    IF immediate.swept || scheduled.swept = '{}' OR batch < 1 OR max_bytes < 1 THEN
+    IF stalled = '{}' AND last -> 'was_full' = 'true' AND room > batch / 2 THEN
+        SELECT * INTO front, lanes FROM acemq._take_front(c, max_bytes / 2, room);
+    ELSIF stalled = '{}' AND max_bytes > 0 THEN
+        ids := acemq._take_all(c, max_bytes);
+    END IF;
+    IF ids IS NOT NULL OR batch < 1 OR max_bytes < 1 THEN
         RETURN;
-    END IF;
-    IF stalled || scheduled.swept = '{}' THEN
-        ids := acemq._take_all(c, max_bytes, immediate.swept, cardinality(immediate.swept) = many);
-        IF ids IS NOT NULL THEN
-            old_leases := array_fill(NULL::timestamptz, ARRAY[cardinality(ids)]);
-            RETURN;
-        END IF;
-    END IF;
-    c.latest := acemq._latest_back_off(at);
-    IF stalled <> '{}' THEN
-        c := acemq._with_holds(c, stalled);
-    END IF;
-    IF many IN (cardinality(immediate.swept), cardinality(scheduled.swept)) THEN
-        search := acemq._find_lanes(c, many, (bookmark ->> 'settled')::bigint, bookmark -> 'sweep',
-                                    immediate, scheduled);
-        sweep := search.state;
-        immediate := search.immediate;
-        scheduled := search.scheduled;
+    ELSIF front IS NOT NULL THEN
+        c.batch := batch / 2;
+        max_bytes := max_bytes / 2;
     END IF;
 
-    taken := acemq._share_window(c, max_bytes, immediate, scheduled);
-    ids := taken.ids;
-    old_leases := taken.old_leases;
-    IF sweep IS NOT NULL THEN
-        sweep := sweep || jsonb_strip_nulls(jsonb_build_object(
-            'immediate', acemq._after_claim(immediate, ids, taken.is_full),
-            'scheduled', acemq._after_claim(scheduled, ids, taken.is_full)));
+    IF front IS NOT NULL AND acemq._search_rests(c, last) THEN
+        sweep := last;
+    -- PostgreSQL may ignore a new index on lanes until the transactions that are older have ended.
+    ELSIF EXISTS (
+        SELECT FROM pg_index WHERE indexrelid = to_regclass('acemq.outbox_by_lane') AND indcheckxmin
+           AND age(xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)) THEN
+        SELECT * INTO ids, old_leases
+        FROM acemq._oldest_messages(at, relay, batch, max_bytes, holding, stalled, lower(c.ids));
+        RETURN;
+    ELSE
+        SELECT * INTO ids, old_leases, sweep
+        FROM acemq._take_lanes(c, max_bytes, stalled, bookmark, front, lanes);
     END IF;
+    -- Both lists begin each lane at its first message, so this keeps the order.
+    IF front IS NOT NULL THEN
+        ids := (ids || ARRAY(SELECT id FROM unnest(front) id
+                             WHERE id NOT IN (SELECT unnest(ids)) ORDER BY id))[1 : room];
+    END IF;
+    sweep := sweep || jsonb_build_object('was_full', cardinality(ids) > room / 2);
 END $$;
 COMMENT ON FUNCTION acemq._choose_messages IS
     'internal: the messages that a claim is to lease, in order, and their expired leases';

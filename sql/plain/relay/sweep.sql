@@ -42,12 +42,12 @@ COMMENT ON FUNCTION acemq._just_due IS 'internal: the scheduled messages that fe
 -- One step.  It reads `most_rows` messages of the ranges after `place`, which is NULL at the
 -- beginning and at the end.  A short lane is listed once for each of its messages that was seen.
 -- A long one is remembered until it is sent or held.  Otherwise 5,000 messages of one key amid held
--- ones would get only one claim in each round.  It leaves out the messages of `busy_route` from the
+-- ones would get only one claim in each round.  It leaves out the messages of `busy_routes` from the
 -- id `busy_from` on.
 CREATE OR REPLACE FUNCTION acemq._free_lanes(
     c acemq._claim, ids int8multirange, times tstzmultirange, most_rows integer, most_lanes integer,
     INOUT place jsonb, INOUT long_lanes bigint[], OUT short_lanes bigint[],
-    busy_route bigint = NULL, busy_from bigint = NULL)
+    busy_routes bigint[] = NULL, busy_from bigint = NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
     long constant integer := 16; -- messages in one step
@@ -61,7 +61,7 @@ BEGIN
         SELECT entry, lane, max(id) AS id, min(exchange) AS exchange, min(route) AS route,
                least(sum(n), greatest(long, most_lanes))::integer AS n
         FROM (SELECT id, entry, lane, exchange, route, 1 AS n FROM seen
-              WHERE NOT waits AND (route = busy_route AND id >= busy_from) IS NOT TRUE
+              WHERE NOT waits AND (route = ANY (busy_routes) AND id >= busy_from) IS NOT TRUE
               UNION ALL
               SELECT o.id, entry, lane, f.exchange, route, long
               FROM acemq.outbox o, acemq._facts(o, c) f WHERE o.id = ANY (long_lanes)) m
@@ -110,22 +110,24 @@ DECLARE
     step integer := greatest(shortest_step, least(longest_step, seconds * pace));
     was_crowded constant boolean := (state -> 'is_crowded')::boolean;
     is_crowded boolean;
-    busy_route bigint;
+    busy_routes bigint[];
     place jsonb;
 BEGIN
     lanes.long := coalesce(state ->> 'long', '{}')::bigint[];
     IF state -> 'is_draining' = 'true' THEN
         -- Most of these lanes are free, so it is cheaper to let step 2 find those that are not.
-        -- A route with more lanes here than the scout would pick is left to the sweep.  Sorting
-        -- its lanes is most of the scout's work if each message has its own key.
+        -- Routes with many lanes here are left to the sweep, if together they have more than the
+        -- scout would pick.  Sorting their lanes would be most of the scout's work.
         WITH next AS MATERIALIZED (
             SELECT o.id, lane, route
             FROM acemq._due_after(ids, times, c.at, state -> 'sweep') o, acemq._facts(o, c)
             WHERE o.id NOT IN (SELECT unnest(c.holding)) LIMIT drained)
         SELECT ARRAY(SELECT id FROM next),
-               (SELECT route FROM (SELECT DISTINCT route, lane FROM next) each_lane
-                GROUP BY route HAVING count(*) > scouted_lanes LIMIT 1)
-        INTO lanes.swept, busy_route;
+               (SELECT array_agg(route) FROM (
+                    SELECT route, count(*) FROM (SELECT DISTINCT route, lane FROM next) each_lane
+                    GROUP BY route HAVING count(*) > scouted_lanes / 4) busy
+                HAVING sum(count) > scouted_lanes)
+        INTO lanes.swept, busy_routes;
         step := least(step, longest_step_of_drain);
     ELSE
         SELECT * INTO place, lanes.long, lanes.swept
@@ -138,7 +140,7 @@ BEGIN
     IF is_crowded THEN
         SELECT * INTO place, lanes.long, lanes.scouted
         FROM acemq._free_lanes(c, ids, times, step, scouted_lanes, state -> 'scout', lanes.long,
-                               busy_route, lanes.swept[1]);
+                               busy_routes, lanes.swept[1]);
     END IF;
 
     -- A lane that was found in passing may have more messages, so that is news too.
