@@ -26,10 +26,11 @@ Route = collections.namedtuple("Route", "client program proxies")
 
 
 @contextlib.contextmanager
-def route(stage, milliseconds):
+def route(stage, milliseconds, cluster=None):
     """With round trips of this length.  Only the server's user can enter the directory of the database's proxy."""
-    sockets = processes.new_dir("link", stage.cluster.user, 0o700)
-    name = f".s.PGSQL.{stage.cluster.port}"
+    cluster = cluster or stage.cluster
+    sockets = processes.new_dir("link", cluster.user, 0o700)
+    name = f".s.PGSQL.{cluster.port}"
 
     def delaying(listener, **target):
         return stage.running("delay", pass_fds=[listener.fileno()], listener=listener.fileno(),
@@ -37,7 +38,7 @@ def route(stage, milliseconds):
 
     with socket.create_server(os.path.join(sockets, name), family=socket.AF_UNIX) as database, \
             socket.create_server(("127.0.0.1", 0)) as broker, \
-            delaying(database, socket=os.path.join(stage.cluster.sockets, name)) as first, delaying(broker) as second:
+            delaying(database, socket=os.path.join(cluster.sockets, name)) as first, delaying(broker) as second:
         port = broker.getsockname()[1]
         yield Route({"sockets": sockets, "port": port},
                     {"PGHOST": sockets, "ACEMQ_URL": stage.vhost.url(password=stage.broker.password, port=port)},

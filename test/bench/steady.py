@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator
 
 import managed
 import quiet
-import relay
 import releases
 from cluster import Database
 from figures import figure
@@ -42,6 +41,13 @@ def compare(stage: Stage, sides: dict[str, Release], run: Callable[..., dict], *
     return {key: [[values[key] for values in runs[name]] for name in sides] for key in runs["new"][0]}
 
 
+def backend_seconds(database: Database) -> float:
+    """The CPU time of the relays' backends so far."""
+    pids = database.sql("SELECT pid FROM pg_stat_activity"
+                        " WHERE application_name = 'acemq-relay' AND datname = current_database()")
+    return sum(int(pathlib.Path(f"/proc/{pid}/schedstat").read_text().split()[0]) for pid, in pids) / 1e9
+
+
 @contextlib.contextmanager
 def relaying(stage: Stage, release: Release) -> Iterator[Callable[[], float]]:
     """Run the relay.  The block gets a function that returns the CPU seconds of its backend."""
@@ -52,8 +58,7 @@ def relaying(stage: Stage, release: Release) -> Iterator[Callable[[], float]]:
         for _ in range(quiet.WARM_UP):
             database.sql(ADD)
             stage.vhost.drain(QUEUE, 1, timeout=60)
-        pid = database.value("SELECT pid FROM pg_stat_activity WHERE application_name = 'acemq-relay'")
-        yield lambda: int(pathlib.Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
+        yield functools.partial(backend_seconds, database)
         running.stop()
 
 
@@ -73,7 +78,7 @@ def at_rate(stage: Stage, release: Release, rate: int) -> dict[str, float]:
         write(release.database, f"--rate={rate}", f"--time={SECONDS}", "--random-seed=1")
         share = (cpu_seconds() - before) / (time.monotonic() - began)
         warm = list(ages.result().values())[rate // 2:]
-    return {"cpu": 100 * share, "p95": statistics.quantiles(warm, n=20)[-1]}
+    return {"cpu": 100 * share, "p50": statistics.median(warm), "p95": statistics.quantiles(warm, n=20)[-1]}
 
 
 def traffic(stage: Stage) -> Iterator[dict]:
@@ -82,7 +87,8 @@ def traffic(stage: Stage) -> Iterator[dict]:
         for rate in (50, 500):
             runs = compare(stage, sides, at_rate, rate)
             yield figure(f"{rate} messages a second, CPU time", "% of a core", *runs["cpu"])
-            yield figure(f"{rate} messages a second, latency, p95", "ms", *runs["p95"])
+            for quantile in "p50", "p95":
+                yield figure(f"{rate} messages a second, latency, {quantile}", "ms", *runs[quantile])
 
 
 def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> dict[str, float]:
@@ -111,13 +117,3 @@ def writers(stage: Stage) -> Iterator[dict]:
         runs = compare(stage, sides, saturated)
     yield figure("Eight writers at full speed", "commits/s", *runs["added"])
     yield figure("Sent beside those writers", "messages/s", *runs["sent"])
-
-
-def drained(stage: Stage, release: Release, count: int, key: str | None) -> dict[str, float]:
-    return {"rate": relay.program_rate(stage, release.database, stage.size(count), key, executable=release.program)}
-
-
-def backlog(stage: Stage) -> Iterator[dict]:
-    with installs() as sides:
-        yield figure("A backlog", "messages/s", *compare(stage, sides, drained, 15_000, None)["rate"])
-        yield figure("A backlog of one ordering key", "messages/s", *compare(stage, sides, drained, 1000, "k")["rate"])
