@@ -231,8 +231,8 @@ class Sending(Run):
 class SendingBacklog(Sending):
     """The lanes lie amid so many others that the claims of acemq-relay take the front of the outbox."""
 
-    # The first message probes the exchange, and that step is to get faults too.
-    FIRST_LANES = "u" + "-" * 60 + ("-" * 24).join(["aabu", "aa", "aabu", "aa", "aab", "aas"]) + "-" * 100
+    # Lane p has only the message that probes the exchange, because that step is to get faults too.
+    FIRST_LANES = "p" + "-" * 60 + ("-" * 24).join(["aabu", "aa", "aabu", "aa", "aab", "aas"]) + "-" * 100
 
     def _judge(self, arrived):
         early = self.site.db.value("SELECT ARRAY(SELECT id FROM early_claims)")

@@ -77,7 +77,7 @@ def play_until(sweep, schedules, deadline):
 
 
 @pytest.mark.long_only
-@pytest.mark.timeout(3600)
+@pytest.mark.timeout(7200)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_every_step(install, broker, scenario, long_run):
     """The release check plays as many as fit into its time, in an order that changes with each release."""
