@@ -343,7 +343,7 @@ BEGIN
     FOREACH kind IN ARRAY ARRAY['idempotency', 'outbox'] LOOP
         CONTINUE WHEN (places -> kind ->> 'resume_at')::timestamptz > now();
         BEGIN
-            start := coalesce(places -> kind ->> 'from', '-infinity');
+            start := coalesce(places -> kind ->> 'from', '-infinity')::timestamptz;
             pages := acemq._pages_read(kind);
             IF kind = 'idempotency' THEN
                 WITH gone AS (
