@@ -188,8 +188,16 @@ def test_instances_migrate_at_once(old):
 
 
 def test_an_older_script_refuses(fresh, release):
-    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="is installed"):
-        as_role(fresh, OWNER, released_script(release))
+    """From 1.2.0 on, it only warns."""
+    before = catalog(fresh)
+    with contextlib.closing(fresh.connect(True, user=OWNER)) as session:
+        if RELEASES.index(release) < RELEASES.index("1.2.0"):
+            with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="is installed"):
+                fetch(session, released_script(release))
+        else:
+            fetch(session, released_script(release))
+            assert f"this script of {release} changes nothing" in "".join(session.notices)
+    assert catalog(fresh) == before
 
 
 def test_running_it_again_repairs_functions(empty):

@@ -233,97 +233,98 @@ CREATE VIEW public.waiting AS
    FROM acemq.outbox_pending;
 ALTER TABLE public.waiting OWNER TO postgres;
 COPY acemq.claim_check (key, payload, created_at) FROM stdin;
-5f32eeca-55ad-4c19-86b8-8a2af992c24d	\\x01020304	2027-01-02 23:58:28.602715+00
+6ca36ba9-8beb-4f7d-b851-196898b03bf8	\\x01020304	2027-01-03 02:22:22.95682+00
 \.
 COPY acemq.consumer (name, id, queue, handler, takes_message, run_as, paused, concurrency, prefetch, max_attempts, retry_delay, retry_backoff, retry_delay_max, give_up_after, timeout, idempotency_key, idempotency_scope, ordered_by, log, mode, pipeline, slip_form, stream_offset, on_error, takes_body, batch_size, deploy, moving_from, dead_letters, stop_after, stopped, skips, drain_failures, shared_calls) FROM stdin;
-audit	0c1f5e83-9735-4614-83b5-d507bfb86cd1	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-returns	26e29957-50dd-4ca6-8106-05f6ad7d1672	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
-billing	62a39fcc-d968-406a-a625-ceabec69587b	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-ledger	93daf4ac-a294-4da5-9b63-bebab96a07a6	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-payments	7a8bae8e-5818-42c1-b24e-05871a7694ac	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:refund	17a707d6-e62c-48ad-a2dd-f0648f426871	acemq.saga.refund.6b398f12cce262a4-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:checkout	96e00a00-262e-4721-b518-626ff89cd6bd	acemq.saga.checkout.6b398f12cce262a4-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+audit	81458fd1-f8cf-475c-8c6a-d2b636abd90a	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+returns	c6a127b1-ce8a-4c76-9292-4a49800661e2	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
+billing	f701f099-779b-40a9-aa58-aa46e2e608e2	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+ledger	bf4cd5a1-01a1-4af7-abe9-224fc890f6cb	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+payments	133817c4-5871-4410-b7da-8a5f188f136f	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:refund	a0a5df3b-641a-43a9-b093-9a26697049d8	acemq.saga.refund.6b39b0d52e6f4692-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:checkout	915de9cc-027b-40b5-b8a7-0861ee79ca08	acemq.saga.checkout.6b39b0d52e6f4692-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
 \.
 COPY acemq.consumer_position (consumer, epoch, handled, fingerprint, start, error) FROM stdin;
-93daf4ac-a294-4da5-9b63-bebab96a07a6	787	1	9030297463294856438	0	\N
+bf4cd5a1-01a1-4af7-abe9-224fc890f6cb	786	1	2329519230171286774	0	\N
 \.
 COPY acemq.dead_letter (id, failed_at, attempts, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, error, error_code, error_context, key, claim, headers, payload, properties, body, claimed_body) FROM stdin;
-1	2027-01-02 23:58:25.129425+00	1	26e29957-50dd-4ca6-8106-05f6ad7d1672	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2d8d717200e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N
+1	2027-01-03 02:22:20.576784+00	1	c6a127b1-ce8a-4c76-9292-4a49800661e2	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2d95adc5b0e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N
 \.
 COPY acemq.declaration (kind, name, definition, revision, changed_in, deploy) FROM stdin;
-queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	03a23fe9-2d14-4a98-8a89-805a2736b660	740	queues
-queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	d1992f64-c7ed-4a72-9924-dc9f1698c7d6	740	queues
-queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	ea4c2879-9a38-431b-87fb-c065a4c33dd9	740	queues
-queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	09811473-ff30-4088-a576-bae3dae860ca	745	shared queue
-exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	55afe2ed-6fc2-46e9-b2be-06df518d496c	784	\N
-queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	fe378174-d07d-4f52-94cf-4f5757c9868f	784	\N
-binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	0f77829f-c98d-4b02-8eb9-5ac7807ae3c3	784	\N
-queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	ab878cc0-1c9f-406f-81a8-83a5dbf9023d	784	\N
-queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	528b0c5c-acbd-46ae-87a1-a06a874ba977	784	\N
-queue	acemq.saga.checkout.6b398f12cce262a4-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b398f12cce262a4-16394.dlq"}, "dead_letter": true}	52bb7f0f-7259-4688-aa3e-7cb8131be98c	789	\N
-queue	acemq.saga.refund.6b398f12cce262a4-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b398f12cce262a4-16394.dlq"}, "dead_letter": true}	9f354f3c-6e60-4445-977f-b582299de23b	808	\N
-exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	15543ff0-d5cb-449e-a944-02d8db5345ba	821	\N
-binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	6526de4c-37c7-4303-ac66-f755b4598a81	821	\N
+queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	0a2ab1e4-af2c-488b-8f11-c0379e4a2d63	740	queues
+queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	095f3d1e-7f14-499c-8726-e5bd032294c5	740	queues
+queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	999ce83e-c453-478c-a563-a53361d2c396	740	queues
+queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	79c05ebc-a980-424e-984f-65916045dc1f	745	shared queue
+exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	f4232879-dfa0-40ad-81ae-e43ec3b261ee	783	\N
+queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	050b28ec-6cf8-4ce4-87c2-2cf9446fdfdd	783	\N
+binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	7b931325-dd17-4f21-a4a2-8adbe1f89431	783	\N
+queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	3ddf347f-0cd9-4188-9b93-82345e0f813c	783	\N
+queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	07645ad6-fca4-4022-82cd-5c058c90d49d	783	\N
+queue	acemq.saga.checkout.6b39b0d52e6f4692-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b39b0d52e6f4692-16394.dlq"}, "dead_letter": true}	2e187e2d-f425-40fa-9156-e68b351ae1c0	788	\N
+queue	acemq.saga.refund.6b39b0d52e6f4692-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b39b0d52e6f4692-16394.dlq"}, "dead_letter": true}	a0db920e-33fc-4218-9cdd-9f9579462904	808	\N
+exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	a0433473-ff8d-44dd-a0dd-0e3afd30916f	821	\N
+binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	bf631c04-f722-4acb-9e12-e43b81e2d8e2	821	\N
 \.
 COPY acemq.deploy_claim (kind, name, deploy, definition, taken_at, has_lapsed) FROM stdin;
-queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-02 23:58:24.490336+00	f
+queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-03 02:22:20.231809+00	f
 \.
 COPY acemq.deploy_version (name, version, kept_sagas) FROM stdin;
+queues	2	{}
 \.
 COPY acemq.former_consumer (id, removed_at, has_successor, name, run_as, consumer, stream_state, saga_name, saga_versions) FROM stdin;
-d7966ced-4fdc-43fc-abb9-7f95f5c267e5	2027-01-02 23:58:25.59758+00	f	archive	had_consumer	{"id": "fec9e1f6-1feb-4270-8291-62591d77f54d", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
+0c6e68c9-f0cd-4cf9-9f5d-e90391228e00	2027-01-03 02:22:20.762317+00	f	archive	had_consumer	{"id": "19d4cc4d-da81-4935-a2c9-2a687617c1fb", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
 \.
 COPY acemq.former_queue (name, definition, since, by_deploy, last_consumer) FROM stdin;
-obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-02 23:58:24.315954+00	t	\N
+obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-03 02:22:20.104113+00	t	\N
 \.
 COPY acemq.idempotency (message_id, state, claimed_by, recorded_at, expires_at) FROM stdin;
-audit:audited	CONFIRMED	\N	2027-01-02 23:58:25.058112+00	2097-01-03 23:58:25.058112+00
-billing:handled	CONFIRMED	\N	2027-01-02 23:58:27.221537+00	2097-01-03 23:58:27.221537+00
-claimed	CLAIMED	me	2027-01-02 23:58:28.62239+00	2095-12-31 23:58:28.62239+00
-confirmed	CONFIRMED	\N	2027-01-02 23:58:28.634243+00	2095-12-31 23:58:28.634243+00
+audit:audited	CONFIRMED	\N	2027-01-03 02:22:20.442147+00	2097-01-04 02:22:20.442147+00
+billing:handled	CONFIRMED	\N	2027-01-03 02:22:21.702154+00	2097-01-04 02:22:21.702154+00
+claimed	CLAIMED	me	2027-01-03 02:22:22.968084+00	2096-01-01 02:22:22.968084+00
+confirmed	CONFIRMED	\N	2027-01-03 02:22:22.977523+00	2096-01-01 02:22:22.977523+00
 \.
 COPY acemq.idempotency_result (message_id, recorded_at, request_hash, owner, result) FROM stdin;
-confirmed	2027-01-02 23:58:28.634243+00	\\x1f58b9145b24d108d7ac38887338b3ea3229833b9c1e418250343f907bfd1047	\N	answer
+confirmed	2027-01-03 02:22:22.977523+00	\\x1f58b9145b24d108d7ac38887338b3ea3229833b9c1e418250343f907bfd1047	\N	answer
 \.
 COPY acemq.identity (system_identifier, database, paused) FROM stdin;
-7726363946640368292	16394	f
+7726401065384363666	16394	f
 \.
 COPY acemq.outbox (id, created_at, attempts, version, persistent, caller_id, message_id, exchange, routing_key, content_type, body, headers, type, origin, correlation_id, causation_id, reply_to, ordering_key, expiration, priority, not_before, ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, properties, mandatory) FROM stdin;
-8	2027-01-02 23:58:27.225035+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-02 23:59:16.173127+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2d8d720bd0e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
-10	2027-01-02 23:58:27.273286+00	0	1	t	t	01a2d8d7-20e0-752b-a32b-60fb4a2a09d2:2:1		acemq.saga.checkout.6b398f12cce262a4-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2d8d7-20e0-752b-a32b-60fb4a2a09d2:2	f34be7db-5876-4759-a8ae-ae6e5d6c98f7	\N	\N	\N	\N	2027-01-22 23:58:27.273284+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-13	2027-01-02 23:58:27.892832+00	0	1	t	f	f857b242-0eb1-4f14-9c5c-d7211585c142	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022466383537623234322d306562312d346631342d396335632d643732313135383563313432	t
-14	2027-01-02 23:58:28.336898+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-02 23:58:28.401476+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
-15	2027-01-02 23:58:28.589978+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-16	2027-01-02 23:58:28.592565+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-17	2027-01-02 23:58:28.603049+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010135663332656563612d353561642d346331392d383662382d386132616639393263323464	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-18	2027-01-02 23:58:28.60832+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-19	2027-01-02 23:58:28.613967+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
-20	2027-01-02 23:58:28.616347+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+8	2027-01-03 02:22:21.703558+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-03 02:23:19.079396+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2d95ae0bd0e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
+10	2027-01-03 02:22:21.754522+00	0	1	t	t	01a2d95a-e0c3-7671-a216-554c161cba09:2:1		acemq.saga.checkout.6b39b0d52e6f4692-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2d95a-e0c3-7671-a216-554c161cba09:2	98d85113-c36e-4289-9f88-3a4392998ea3	\N	\N	\N	\N	2027-01-23 02:22:21.754521+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+13	2027-01-03 02:22:22.397154+00	0	1	t	f	366df412-b186-4df0-8acb-cb5928b07466	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022433363664663431322d623138362d346466302d386163622d636235393238623037343636	t
+14	2027-01-03 02:22:22.72325+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-03 02:22:22.763456+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
+15	2027-01-03 02:22:22.949711+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+16	2027-01-03 02:22:22.952516+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+17	2027-01-03 02:22:22.957158+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010136636133366261392d386265622d346637642d623835312d313936383938623033626638	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+18	2027-01-03 02:22:22.96172+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+19	2027-01-03 02:22:22.963845+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
+20	2027-01-03 02:22:22.965945+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.saga (name, version, steps) FROM stdin;
 checkout	1	[{"name": "reserve", "action": "public.reserve", "attempts": 1, "timeout_ms": 30000}, {"name": "pay", "action": {"routing_key": "payments"}, "attempts": 3, "timeout_ms": 1728000000}, {"name": "ship", "action": "public.ship", "attempts": 1, "timeout_ms": 30000}]
 refund	1	[{"name": "refund", "action": "public.refund", "attempts": 1, "timeout_ms": 30000}]
 \.
 COPY acemq.saga_run (id, started_at, finished_at, version, step_index, attempt, request, in_doubt, name, key, state, data, completed, failed_at, failure, to_compensate, unresolved, compensation_errors, sent_at, uncallable_since, waits_until, signals, problem, retry_at, correlation_id, unanswered, last_request) FROM stdin;
-01a2d8d7-20e0-752b-a32b-60fb4a2a09d2	2027-01-02 23:58:27.038677+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-02 23:58:27.249851+00	\N	\N	\N	\N	\N	\N	\N	\N
-01a2d8d7-22a2-7d0f-b3ae-236de43a3b64	2027-01-02 23:58:27.49015+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-02 23:58:27.49015+00	2027-01-02 23:58:27.72684+00	\N	\N	permission denied for table refunds	2027-01-02 23:58:28.740055+00	\N	\N	\N
-01a2d8d7-23fd-76dc-a6de-ec091242fb46	2027-01-02 23:58:27.837094+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-02 23:58:27.837094+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2d95a-e0c3-7671-a216-554c161cba09	2027-01-03 02:22:21.378457+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-03 02:22:21.734888+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2d95a-e2cf-7f31-9c83-dc7f2758751b	2027-01-03 02:22:21.902674+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-03 02:22:21.902674+00	2027-01-03 02:22:22.162202+00	\N	\N	permission denied for table refunds	2027-01-03 02:22:23.169738+00	\N	\N	\N
+01a2d95a-e48a-7b58-b544-e19ef339a2d1	2027-01-03 02:22:22.345474+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-03 02:22:22.345474+00	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.schema_compatibility (subject, level) FROM stdin;
 invoice	backward
 \.
 COPY acemq.schema_registry (id, subject, schema_version, format, definition, fingerprint, registered_at) FROM stdin;
-1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-02 23:58:28.648257+00
-2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-02 23:58:28.663586+00
+1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-03 02:22:22.987872+00
+2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-03 02:22:22.989294+00
 \.
 COPY acemq.schema_registry_seq (only_row, last_id) FROM stdin;
 1	2
 \.
 COPY public.effects (what, payload, attempt, who) FROM stdin;
-ledger	1	1	had_consumer
-ledger	2	1	had_consumer
 billing	"handled"	1	had_consumer
 reserve	{"order": 1}	\N	had_consumer
+ledger	1	1	had_consumer
+ledger	2	1	had_consumer
 \.
 COPY public.orders (id) FROM stdin;
 1

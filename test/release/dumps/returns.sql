@@ -12,7 +12,7 @@ BEGIN
     INSERT INTO public.returned VALUES (m.payload);
 END $$;
 
--- The second deploy leaves a queue behind.
+-- The second deploy leaves a queue behind, and stores its version.
 BEGIN;
 SELECT acemq.deploy_begin('queues');
 SELECT acemq.declare_queue(name) FROM unnest('{returns_v1,returns_v2,audit,obsolete}'::text[]) name;
@@ -20,7 +20,7 @@ SELECT acemq.deploy_end();
 COMMIT;
 SELECT acemq.topology_wait();
 BEGIN;
-SELECT acemq.deploy_begin('queues');
+SELECT acemq.deploy_try_begin('queues', 2);
 SELECT acemq.declare_queue(name) FROM unnest('{returns_v1,returns_v2,audit}'::text[]) name;
 SELECT acemq.deploy_end();
 COMMIT;
