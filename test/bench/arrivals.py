@@ -115,30 +115,25 @@ def at_rate(stage: Stage, database: Database, receiving: Callable, rate: int, ke
     return {"cpu": 100 * share, "p95": statistics.quantiles(ages, n=20)[-1]}
 
 
-def rows(stage: Stage, sides: dict[str, Release], case: str, keys: int) -> Iterator[dict]:
-    ours = sides["new"].database
-    ours_and_old = [(side.database, functools.partial(consumers, stage, side)) for side in sides.values()]
-    receivers = dict(enumerate([ours_and_old[0], (ours, functools.partial(clients, stage, ours)), *ours_and_old[1:]]))
-    for rate in (50, 500):
-        runs = alternate(stage.rounds, {name: functools.partial(at_rate, stage, *receiver, rate, keys)
-                                        for name, receiver in receivers.items()})
-        cpu, p95 = ([[run[key] for run in runs[side]] for side in runs] for key in ("cpu", "p95"))
-        yield figure(f"{rate} a second{case}", "%", *cpu) | {"beside": [figure("    p95 latency", "ms", *p95)]}
+def receivers(stage: Stage, sides: dict[str, Release]) -> list[tuple[Database, Callable]]:
+    """Ours, the client, and the other build if there is one."""
+    database = sides["new"].database
+    ours, *old = [(side.database, functools.partial(consumers, stage, side)) for side in sides.values()]
+    return [ours, (database, functools.partial(clients, stage, database)), *old]
 
 
-def one_consumer(stage: Stage) -> Iterator[dict]:
-    with applications(TABLES) as sides:
-        yield from rows(stage, sides, "", 1)
-
-
-def ten_consumers(stage: Stage) -> Iterator[dict]:
-    with applications(TABLES) as sides:
-        yield from rows(stage, sides, ", ten consumers", CONSUMERS)
-
-
-def large_database(stage: Stage) -> Iterator[dict]:
-    with applications(stage.size(10 * TABLES)) as sides:
-        yield from rows(stage, sides, ", 5,000 tables", 1)
+def measure(stage: Stage) -> Iterator[dict]:
+    """Each round has all rows, so that they can be compared with each other."""
+    with applications(TABLES) as usual, applications(stage.size(10 * TABLES)) as large:
+        cases = [("", usual, 1), (", 5,000 tables", large, 1), (", ten consumers", usual, CONSUMERS)]
+        runs = alternate(stage.rounds, {
+            (f"{rate} a second{case}", number): functools.partial(at_rate, stage, *receiver, rate, keys)
+            for rate in (50, 500) for case, sides, keys in cases
+            for number, receiver in enumerate(receivers(stage, sides))})
+    for name in dict.fromkeys(name for name, _ in runs):
+        row = [rounds for (other, _), rounds in runs.items() if other == name]
+        cpu, p95 = ([[run[key] for run in rounds] for rounds in row] for key in ("cpu", "p95"))
+        yield figure(name, "%", *cpu) | {"beside": [figure("    p95 latency", "ms", *p95)]}
 
 
 def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> float:

@@ -154,16 +154,26 @@ def compare(stage, sides, **messages):
     return runs
 
 
+def shared_calls(stage, name, database, count):
+    """The handler of single messages with a batch_size.  A message that fails has one attempt."""
+    return {name: ours(stage, database, count, "handle", SHARED),
+            f"{name}, `concurrency` 2": ours(stage, database, count, "handle", SHARED | {"concurrency": 2}),
+            f"{name}, 1 message in 1,000 fails": failing(
+                stage, database, count, "fail_rarely", SHARED | {"max_attempts": 1}, count // 1000)}
+
+
 def single_messages(stage):
+    """These rows share their rounds and their baseline, so that they can be compared with each other."""
     count, fewer = stage.size(25_000), stage.size(10_000)
     with databases(stage) as (extension, plain):
-        runs = compare(stage, {"default": ours(stage, extension, count, "handle"),
-                               "guide": ours(stage, extension, count, "handle", GUIDE),
-                               "client": client(stage, plain, stage.size(4_000)),
-                               "program": ours(stage, plain, fewer, "handle", GUIDE)})
-    yield figure("Consumer", "messages/s", runs["guide"], runs["client"])
-    yield figure("Consumer, default options", "messages/s", runs["default"], runs["client"])
-    yield figure("`acemq-relay`, consumer", "messages/s", runs["program"], runs["client"])
+        runs = compare(stage, shared_calls(stage, "Shared transactions", extension, count)
+                       | {"Consumer, default options": ours(stage, extension, count, "handle"),
+                          "Consumer": ours(stage, extension, count, "handle", GUIDE),
+                          "client": client(stage, plain, stage.size(4_000)),
+                          "`acemq-relay`, consumer": ours(stage, plain, fewer, "handle", GUIDE)}
+                       | shared_calls(stage, "`acemq-relay`, shared transactions", plain, count))
+    for name in sorted(runs.keys() - {"client"}):
+        yield figure(name, "messages/s", runs[name], runs["client"])
 
 
 def failures(stage):
@@ -171,23 +181,6 @@ def failures(stage):
     with databases(stage) as (_, plain):
         runs = compare(stage, {"failing": failing(stage, plain, count, "fail", {"dead_letters": "table"}, count)})
     yield figure("`acemq-relay`, every message fails", "messages/s", runs["failing"])
-
-
-def shared_calls(stage):
-    """The handler of single messages with a batch_size.  A message that fails has one attempt."""
-    count = stage.size(25_000)
-    with databases(stage) as (extension, plain):
-        def sides(name, database):
-            return {f"{name}, `concurrency` 2": ours(stage, database, count, "handle", SHARED | {"concurrency": 2}),
-                    f"{name}, 1 message in 1,000 fails": failing(
-                        stage, database, count, "fail_rarely", SHARED | {"max_attempts": 1}, count // 1000),
-                    name: ours(stage, database, count, "handle", SHARED)}
-
-        runs = compare(stage, sides("Shared transactions", extension)
-                       | {"client": client(stage, plain, stage.size(4_000))}
-                       | sides("`acemq-relay`, shared transactions", plain))
-    for name in sorted(runs.keys() - {"client"}):
-        yield figure(name, "messages/s", runs[name], runs["client"])
 
 
 def batches(stage):
