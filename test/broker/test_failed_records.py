@@ -399,7 +399,7 @@ def test_a_lane_goes_on_after_a_lease(db, report):
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
     leased, behind = (add(db, "orders", "k", ordering_key="k") for _ in range(2))
-    (claimed,) = db.sql("SELECT id FROM acemq.outbox_claim(1, '1 hour', 'other')")
+    (claimed,) = db.claim("SELECT id FROM acemq.outbox_claim(1, '1 hour', 'other')")
     db.sql("SELECT acemq.relay_resume()")
     marker = add(db, "orders", "k", ordering_key="marker")
     assert ids(db.vhost.drain(queue, 1)) == [marker]

@@ -342,7 +342,7 @@ def test_a_lease_that_ran_out_bars_the_cancel_until_the_relay_has_tried(db, queu
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
     add(db, "leased", exchange="nowhere")
-    assert len(db.sql("SELECT id FROM acemq.outbox_claim(1, '1 s', 'outside')")) == 1
+    assert len(db.claim("SELECT id FROM acemq.outbox_claim(1, '1 s', 'outside')")) == 1
     await_until(lambda: db.value("SELECT clock_timestamp() > leased_until FROM acemq.outbox WHERE message_id = 'leased'"),
                 5, "the lease has run out")
     assert not db.value("SELECT acemq.outbox_cancel('leased')")
@@ -466,7 +466,7 @@ def test_two_relays_take_turns(db, queue):
     ledger = Ledger()
     for number in range(20):
         ledger.commit(add(db, f"m{number}"))
-    rows = db.sql("SELECT id, message_id, exchange, routing_key, content_type, headers, body FROM acemq.outbox_claim(8, '2 s', 'outside')")
+    rows = db.claim("SELECT id, message_id, exchange, routing_key, content_type, headers, body FROM acemq.outbox_claim(8, '2 s', 'outside')")
     assert [row[1] for row in rows] == [f"m{number}" for number in range(8)]
     assert psycopg_error(db, "SELECT * FROM acemq.outbox_claim(0)") == "22023"
 

@@ -89,7 +89,7 @@ def test_a_rung_that_differs(db, queue, broker):
     await_until(lambda: counters(db)[0] >= hops + 4 and db.status()["ladder_scheduled"] == 1, what="hops through the shorter rung")
     db.sql("SELECT acemq.relay_pause()")
     db.value("SELECT acemq.schedule_in('11 s', 'orders', 'k', '{}', via => 'ladder', message_id => 'outside')")
-    assert db.sql("SELECT routing_key, acemq.outbox_mark_published(id) FROM acemq.outbox_claim()") == [
+    assert db.claim("SELECT routing_key, acemq.outbox_mark_published(id) FROM acemq.outbox_claim()") == [
         (rung if db.is_plain else "acemq.schedule.1s", True)]
     db.sql("SELECT acemq.relay_resume()")
     assert db.vhost.count(rung) == 0

@@ -34,7 +34,7 @@ def test_an_external_relay_sends_the_due_time(db):
     db.sql("""SELECT acemq.schedule_at('2020-01-02 UTC', '', 'q', '{}', message_id => 'due'),
                      acemq.outbox_add('', 'other', '{}', message_id => 'ordinary');
               UPDATE acemq.outbox SET created_at = '2020-01-01 UTC'""")
-    assert dict(db.sql("SELECT message_id, headers -> 'x-acemq-due-at' FROM acemq.outbox_claim()")) == {
+    assert dict(db.claim("SELECT message_id, headers -> 'x-acemq-due-at' FROM acemq.outbox_claim()")) == {
         "due": 1577923200000, "ordinary": None}
 
 

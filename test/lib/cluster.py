@@ -409,6 +409,10 @@ class Database:
         ((value,),) = self.sql(query, params)
         return value
 
+    def claim(self, query):
+        """The rows of a query that calls outbox_claim, which returns none while acemq-relay has the lock for claims."""
+        return self.sql(f"LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE; {query}")
+
     def status(self):
         """The row of acemq.status as a dict."""
         ((row,),) = self.sql("SELECT to_jsonb(s) FROM acemq.status s")

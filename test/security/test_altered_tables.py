@@ -81,15 +81,15 @@ def test_a_claim_reads_an_altered_outbox(db, what):
     run(db, alter)
     if "null" not in what:
         with pytest.raises(psycopg2.Error) as refused:
-            db.sql("SELECT * FROM acemq.outbox_claim()")
+            db.claim("SELECT * FROM acemq.outbox_claim()")
         assert refused.value.pgcode == "55000" and said in str(refused.value), refused.value
     else:
-        assert db.sql("SELECT * FROM acemq.outbox_claim()") == []
+        assert db.claim("SELECT * FROM acemq.outbox_claim()") == []
         attempts, error = db.sql("SELECT attempts, last_error FROM acemq.outbox")[0]
         assert attempts == 1 and "is null" in error
     run(db, put_back)
     db.sql("UPDATE acemq.outbox SET next_attempt_at = NULL")
-    assert [row[1] for row in db.sql("SELECT * FROM acemq.outbox_claim()")] == ["waits"]
+    assert [row[1] for row in db.claim("SELECT * FROM acemq.outbox_claim()")] == ["waits"]
     assert restarts(db) == before
 
 

@@ -155,7 +155,7 @@ def test_a_trigger_that_swallows(given_away):
     db.sql(f"ALTER TABLE acemq.identity OWNER TO {db.owner}")  # where relaying is paused
     db.sql("SELECT acemq.relay_pause()")
     cancel, first, second = (db.value("SELECT acemq.outbox_add('nowhere', 'k', '1')") for _ in range(3))
-    claimed = [number for (number,) in db.sql("SELECT id FROM acemq.outbox_claim(2, '1 h', 'me') ORDER BY id")]
+    claimed = [number for (number,) in db.claim("SELECT id FROM acemq.outbox_claim(2, '1 h', 'me') ORDER BY id")]
     db.sql("CREATE FUNCTION public.swallow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'")
     as_owner(db, "CREATE TRIGGER swallow BEFORE UPDATE OR DELETE ON acemq.outbox FOR EACH ROW EXECUTE FUNCTION public.swallow()")
     pending = db.status()["pending"]
