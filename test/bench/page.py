@@ -24,6 +24,11 @@ def rounded(value, digits=2):
     return f"{value:,.0f}" if value >= 10 else f"{value:#.{digits}g}"
 
 
+def ratios_of(figure: dict) -> list[float]:
+    """Those of the medians, so that rows with the same baseline agree with each other."""
+    return [figure["value"] / baseline for baseline in figure["baselines"]]
+
+
 def ratio_cell(ratios):
     if max(ratios) > AGREEMENT * min(ratios):
         return f"{rounded(min(ratios))} to {rounded(max(ratios))} x"
@@ -49,7 +54,7 @@ def write(runs):
             by_name[figure["name"]].append(figure)
     for name, figures in by_name.items():
         unit = figures[0]["unit"]
-        columns = list(zip(*(figure["ratios"] for figure in figures)))
+        columns = list(zip(*map(ratios_of, figures)))
         value = rounded(statistics.mean(figure["value"] for figure in figures), 3 if unit == "instructions" else 2)
         cells = [f"{value} {unit}", *map(ratio_cell, columns)]
         for beside in zip(*(figure.get("beside", []) for figure in figures)):
