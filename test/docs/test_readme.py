@@ -1,6 +1,7 @@
 """The README's examples run as they are written, and are safe to copy."""
 
 import contextlib
+import json
 
 import psycopg2
 import pytest
@@ -15,9 +16,9 @@ README = TOP / "README.md"
 RECEIVE = "SELECT receive_sale(%s, %s::text::jsonb)"
 
 # What docs/how-to/install.md asks for: to configure, to write and to read.
-PERMISSIONS = ("orders|billing|acemq.dlx|billing.dlq|billing.parked",
-               "orders|billing|acemq.dlx|billing.dlq|billing.parked|amq.default",
-               "orders|billing|acemq.dlx|billing.dlq")
+PERMISSIONS = ("orders|acemq.dlx|(welcome|billing)(.dlq|.parked)?",
+               "orders|acemq.dlx|(welcome|billing)(.dlq|.parked)?|amq.default",
+               "orders|acemq.dlx|welcome|billing|billing.dlq")
 
 
 @pytest.fixture
@@ -45,7 +46,11 @@ def follow_readme(install, install_cluster, broker, relay_settings):
 @pytest.mark.quick
 @pytest.mark.both_installs
 def test_the_examples(follow_readme, broker):
-    db = follow_readme(broker.vhost())
+    vhost = broker.vhost()
+    db = follow_readme(vhost)
+    (welcome,) = vhost.drain("welcome", 1, 60)
+    assert [(json.loads(welcome.body)["email"],)] == db.sql("TABLE signups")
+
     assert db.value(RECEIVE, ("event-1", '{"id": 9, "total": 1}')) == "duplicate"
 
     # A failed delivery leaves its key free, and one that is still running holds it.
