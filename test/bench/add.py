@@ -24,23 +24,23 @@ CALL = (f"acemq.outbox_add('orders', 'order.placed', '{PAYLOAD}', content_type =
         f" headers => '{HEADERS}')")
 MANY = " FROM generate_series(1, 1000)"
 
-SHAPES = {"one per transaction": (INSERT, f"SELECT {CALL}"),
-          "1,000 in a statement": (INSERT + MANY, f"SELECT count({CALL})" + MANY)}
+SHAPES = {"Add one message per transaction": (INSERT, f"SELECT {CALL}", 1),
+          "Add 1,000 in a statement": (INSERT + MANY, f"SELECT count({CALL})" + MANY, 1000)}
 
 
-def microseconds(stage, database, statement):
+def rate(stage, database, statement, messages):
     database.sql("TRUNCATE acemq.outbox, hand_written")
     database.sql("CHECKPOINT")
-    return pgbench(stage.cluster, database, statement + ";\n", 1)
+    return messages * 1e6 / pgbench(stage.cluster, database, statement + ";\n", 1)
 
 
 def measure(stage):
     with stage.cluster.database("add") as extension, plain_database(stage.cluster, "plain_add") as plain:
         for database in (extension, plain):
             database.sql(HAND_WRITTEN)
-        for shape, (insert, call) in SHAPES.items():
-            runs = alternate(stage.rounds, {"extension": functools.partial(microseconds, stage, extension, call),
-                                            "insert": functools.partial(microseconds, stage, extension, insert),
-                                            "plain": functools.partial(microseconds, stage, plain, call)})
-            yield figure(f"`outbox_add`, {shape}", "us", runs["extension"], runs["insert"])
-            yield figure(f"Plain install, {shape}", "us", runs["plain"], runs["insert"])
+        for shape, (insert, call, messages) in SHAPES.items():
+            runs = alternate(stage.rounds, {"extension": functools.partial(rate, stage, extension, call, messages),
+                                            "insert": functools.partial(rate, stage, extension, insert, messages),
+                                            "plain": functools.partial(rate, stage, plain, call, messages)})
+            yield figure(f"Extension: {shape}", "messages/s", runs["extension"], runs["insert"])
+            yield figure(f"Plain install: {shape}", "messages/s", runs["plain"], runs["insert"])

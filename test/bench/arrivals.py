@@ -127,13 +127,13 @@ def measure(stage: Stage) -> Iterator[dict]:
     with applications(TABLES) as usual, applications(stage.size(10 * TABLES)) as large:
         cases = [("", usual, 1), (", 5,000 tables", large, 1), (", ten consumers", usual, CONSUMERS)]
         runs = alternate(stage.rounds, {
-            (f"{rate} a second{case}", number): functools.partial(at_rate, stage, *receiver, rate, keys)
+            (f"Consume {rate} a second{case}", number): functools.partial(at_rate, stage, *receiver, rate, keys)
             for rate in (50, 500) for case, sides, keys in cases
             for number, receiver in enumerate(receivers(stage, sides))})
     for name in dict.fromkeys(name for name, _ in runs):
         row = [rounds for (other, _), rounds in runs.items() if other == name]
         cpu, p95 = ([[run[key] for run in rounds] for rounds in row] for key in ("cpu", "p95"))
-        yield figure(name, "%", *cpu) | {"beside": [figure("    p95 latency", "ms", *p95)]}
+        yield figure(name, "% of a core", *cpu) | {"beside": [figure("    p95 latency", "ms", *p95)]}
 
 
 def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> float:

@@ -166,12 +166,12 @@ def single_messages(stage):
     """These rows share their rounds and their baseline, so that they can be compared with each other."""
     count, fewer = stage.size(25_000), stage.size(10_000)
     with databases(stage) as (extension, plain):
-        runs = compare(stage, shared_calls(stage, "Shared transactions", extension, count)
-                       | {"Consumer, default options": ours(stage, extension, count, "handle"),
-                          "Consumer": ours(stage, extension, count, "handle", GUIDE),
+        runs = compare(stage, shared_calls(stage, "Extension: Shared transactions", extension, count)
+                       | {"Extension: Consume, default options": ours(stage, extension, count, "handle"),
+                          "Extension: Consume a backlog": ours(stage, extension, count, "handle", GUIDE),
                           "client": client(stage, plain, stage.size(4_000)),
-                          "`acemq-relay`, consumer": ours(stage, plain, fewer, "handle", GUIDE)}
-                       | shared_calls(stage, "`acemq-relay`, shared transactions", plain, count))
+                          "Plain install: Consume a backlog": ours(stage, plain, fewer, "handle", GUIDE)}
+                       | shared_calls(stage, "Plain install: Shared transactions", plain, count))
     for name in sorted(runs.keys() - {"client"}):
         yield figure(name, "messages/s", runs[name], runs["client"])
 
@@ -180,7 +180,7 @@ def failures(stage):
     count = stage.size(500)
     with databases(stage) as (_, plain):
         runs = compare(stage, {"failing": failing(stage, plain, count, "fail", {"dead_letters": "table"}, count)})
-    yield figure("`acemq-relay`, every message fails", "messages/s", runs["failing"])
+    yield figure("Plain install: Every message fails", "messages/s", runs["failing"])
 
 
 def batches(stage):
@@ -190,6 +190,6 @@ def batches(stage):
                                "extension": ours(stage, extension, count, "handle_many", BATCHES),
                                "client": arrays(stage, plain, count),
                                "program": ours(stage, plain, count, "handle_many", BATCHES)})
-    yield figure("Batch handler", "messages/s", runs["extension"], runs["client"])
-    yield figure("`acemq-relay`, batch handler", "messages/s", runs["program"], runs["client"])
-    yield figure("Batch handler, 1 message in 1,000 fails", "messages/s", runs["failing"], runs["extension"])
+    yield figure("Extension: Batch handler", "messages/s", runs["extension"], runs["client"])
+    yield figure("Plain install: Batch handler", "messages/s", runs["program"], runs["client"])
+    yield figure("Extension: Batch handler, 1 message in 1,000 fails", "messages/s", runs["failing"], runs["extension"])

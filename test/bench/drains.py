@@ -115,7 +115,7 @@ def compare(stage: Stage, shapes: dict[str, Shape]) -> Iterator[dict]:
     with releases.on_one_server() as sides:
         for name, shape in shapes.items():
             runs = steady.compare(stage, sides, drained, shape)
-            yield figure(name, "us", *runs["cpu"]) | {"beside": [figure("  rate", "messages/s", *runs["rate"])]}
+            yield figure(name, "messages/s", *runs["rate"]) | {"beside": [figure("  CPU time", "us", *runs["cpu"])]}
             if "p95" in runs:
                 yield figure("Live traffic beside the backlog with three routing keys, p95", "ms", *runs["p95"])
 

@@ -49,5 +49,5 @@ def measure(stage):
         consumer = consume.ours(stage, database, stage.size(25_000), "handle", consume.GUIDE)
         runs = consume.compare(stage, {"traced": traced(stage, database, consumer), "consumer": consumer,
                                        "saga": saga(database, stage.size(12_000))}, traceparent=TRACEPARENT)
-    yield figure("Consumer with spans, all sampled", "messages/s", runs["traced"], runs["consumer"])
-    yield figure("Local saga steps", "steps/s", runs["saga"], runs["consumer"])
+    yield figure("Extension: With spans, all sampled", "messages/s", runs["traced"], runs["consumer"])
+    yield figure("Extension: Local saga steps", "steps/s", runs["saga"], runs["consumer"])

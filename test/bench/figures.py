@@ -3,15 +3,22 @@
 May depend on: nothing of ours.
 """
 
+import math
 import statistics
 
 
+def ratio_of(unit: str, ours: float, baseline: float) -> float:
+    """Higher is better.  A unit that ends in /s is a rate, and any other is a cost."""
+    dividend, divisor = (ours, baseline) if unit.endswith("/s") else (baseline, ours)
+    return dividend / divisor if divisor else math.inf
+
+
 def figure(name, unit, ours, *baselines):
-    """One row, from the rounds' values.  A ratio is taken within each round, because the machine's speed varies."""
-    ratios = [[value / base for value, base in zip(ours, baseline)] for baseline in baselines]
-    return {"name": name, "unit": unit, "value": statistics.median(ours),
-            "baselines": [statistics.median(baseline) for baseline in baselines],
-            "ratios": [statistics.median(rounds) for rounds in ratios],
+    """One row, from the rounds' values.  Its ratios are those of the medians, so that they agree with its values."""
+    ratios = [[ratio_of(unit, value, base) for value, base in zip(ours, baseline)] for baseline in baselines]
+    value, medians = statistics.median(ours), [statistics.median(baseline) for baseline in baselines]
+    return {"name": name, "unit": unit, "value": value, "baselines": medians,
+            "ratios": [ratio_of(unit, value, median) for median in medians],
             "rounds": {"ours": ours, "baselines": baselines, "ratios": ratios}}
 
 

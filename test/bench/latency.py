@@ -28,7 +28,7 @@ def sending(stage):
             stage.fresh_queue("quorum")
             runs.append(stage.baseline("latency", database, queue=QUEUE, body=BODY, window=WINDOW, timeout_s=60,
                                        count=200 if stage.quick else 400))
-    yield figure("Commit to delivery, p50", "ms", [run["commit_p50"] for run in runs],
+    yield figure("Extension: Commit to delivery", "ms", [run["commit_p50"] for run in runs],
                  [run["plain_p50"] for run in runs])
 
 
@@ -47,8 +47,8 @@ def consuming(stage):
             "extension": lambda: median(extension, consume.consumer(stage, extension, QUEUE, "handle", consume.GUIDE)),
             "client": lambda: median(plain, stage.running("service", plain, queue=QUEUE, count=count, window=100)),
             "program": lambda: median(plain, consume.consumer(stage, plain, QUEUE, "handle", consume.GUIDE))})
-    yield figure("Publish to effect, p50", "ms", runs["extension"], runs["client"])
-    yield figure("`acemq-relay`, publish to effect, p50", "ms", runs["program"], runs["client"])
+    yield figure("Extension: Publish to effect", "ms", runs["extension"], runs["client"])
+    yield figure("Plain install: Publish to effect", "ms", runs["program"], runs["client"])
 
 
 def measure(stage):

@@ -1,10 +1,11 @@
 #!/usr/bin/python3
-"""Compare runs of test/bench/run, and write their figures into the manual and README.md here.
+"""Compare runs of test/bench/run, and write their figures into the tables of the pages.
 
     test/bench/page.py first.json second.json
 
-A figure goes into the row that has its name in the first cell.  A ratio on which the runs differ by more than 15 % is
-written as a range.  The values of a figure's `beside` follow its ratios.
+A figure goes into each row that has its name in the first cell.  If the name begins with "Extension: " or
+"Plain install: ", the rest names the row, and the figure goes into that install's column.  The values of its `beside`
+go into the next cells.  A ratio on which the runs differ by more than 15 % is written as a range.
 """
 
 import argparse
@@ -13,9 +14,12 @@ import json
 import pathlib
 import re
 import statistics
+from collections.abc import Sequence
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
-PAGES = [TOP / "docs/reference/performance.md", TOP / "test/bench/README.md", TOP / "docs/how-to/scaling.md"]
+PAGES = [TOP / "README.md", TOP / "docs/reference/performance.md", TOP / "docs/how-to/scaling.md",
+         TOP / "test/bench/README.md"]
+INSTALLS = ["Extension", "Plain install"]  # in the order of their columns
 AGREEMENT = 1.15
 
 
@@ -24,45 +28,45 @@ def rounded(value, digits=2):
     return f"{value:,.0f}" if value >= 10 else f"{value:#.{digits}g}"
 
 
-def ratios_of(figure: dict) -> list[float]:
-    """Those of the medians, so that rows with the same baseline agree with each other."""
-    return [figure["value"] / baseline for baseline in figure["baselines"]]
-
-
-def ratio_cell(ratios):
+def ratio_text(ratios: tuple[float, ...]) -> str:
     if max(ratios) > AGREEMENT * min(ratios):
         return f"{rounded(min(ratios))} to {rounded(max(ratios))} x"
     return f"{rounded(statistics.mean(ratios))} x"
 
 
-def replace_row(page: pathlib.Path, name: str, cells: list[str]) -> bool:
-    """A row without columns for ratios gets only the value."""
-    def replaced(row: re.Match[str]) -> str:
-        return f"| {name} | {' | '.join(cells[:row[1].count('|')])} |"
+def value_text(figures: Sequence[dict]) -> str:
+    unit = figures[0]["unit"]
+    value = statistics.mean(figure["value"] for figure in figures)
+    return f"{rounded(value, 3 if unit == 'instructions' else 2)} {unit}"
 
-    text, found = re.subn(rf"^\| {re.escape(name)} \|((?:[^|\n]*\|){{1,{len(cells)}}})",
-                          replaced, page.read_text(), flags=re.M)
+
+def replace_cells(page: pathlib.Path, name: str, cells: list[str]) -> bool:
+    """Cells for which the table has no column are left out."""
+    install, _, case = name.rpartition(": ")
+    first = INSTALLS.index(install) if install in INSTALLS else 0
+
+    def replaced(row: re.Match[str]) -> str:
+        old = [cell.strip() for cell in row[1].split("|")]
+        new = old[:first] + cells + old[first + len(cells):]
+        return f"| {case} |" + "".join(f" {cell} |" if cell else " |" for cell in new[:len(old)])
+
+    text, found = re.subn(rf"^\| {re.escape(case)} \|(.*)\|$", replaced, page.read_text(), flags=re.M)
     page.write_text(text)
     return found > 0
 
 
 def write(runs):
-    """Replace the value and the ratios of each row that the runs have measured, and print the runs' ratios."""
+    """Replace the cells that the runs have measured, and print them."""
     by_name = collections.defaultdict(list)
     for run in runs:
         for figure in run["figures"]:
             by_name[figure["name"]].append(figure)
     for name, figures in by_name.items():
-        unit = figures[0]["unit"]
-        columns = list(zip(*map(ratios_of, figures)))
-        value = rounded(statistics.mean(figure["value"] for figure in figures), 3 if unit == "instructions" else 2)
-        cells = [f"{value} {unit}", *map(ratio_cell, columns)]
-        for beside in zip(*(figure.get("beside", []) for figure in figures)):
-            cells.append(f"{rounded(statistics.mean(figure['value'] for figure in beside))} {beside[0]['unit']}")
-        found = any(replace_row(page, name, cells) for page in PAGES)
-        compared = "".join(f"  {' '.join(f'{r:5.2f}' for r in ratios)} ({max(ratios) / min(ratios) - 1:3.0%} apart)"
-                           for ratios in columns)
-        print(f"{name:52}{compared}{'' if found else '  not on the page'}")
+        ratios = ", ".join(map(ratio_text, zip(*(figure["ratios"] for figure in figures))))
+        cells = [value_text(figures) + (f" ({ratios})" if ratios else ""),
+                 *map(value_text, zip(*(figure.get("beside", []) for figure in figures)))]
+        pages = [page for page in PAGES if replace_cells(page, name, cells)]
+        print(f"{name:60} {', '.join(cells)}{'' if pages else '  not on a page'}")
 
 
 def main():

@@ -161,9 +161,18 @@ def per_message(side: Side, query: str, runs: int, messages: int) -> float:
     return side.counter.read("producer") / runs / messages
 
 
+def first_call(side: Side) -> float:
+    """That of a new session, without its login."""
+    session = side.database.connect(autocommit=True, application_name="newcomer")
+    side.counter.read("newcomer")
+    fetch(session, f"SELECT {add.CALL}")
+    return side.counter.read("newcomer")
+
+
 def adding(_stage: Stage) -> Iterator[dict]:
     with installs() as sides:
         yield compared("`outbox_add`", [per_message(side, f"SELECT {add.CALL}", 100, 1) for side in sides])
+        yield compared("`outbox_add`, the first of a session", [first_call(side) for side in sides])
         in_one = [per_message(side, f"SELECT count({add.CALL}){add.MANY}", 1, MANY) for side in sides]
         yield compared("`outbox_add`, many in a statement", in_one)
         together = (f"SELECT cardinality(acemq.outbox_add_many('orders', 'order.placed', headers => '{add.HEADERS}',"

@@ -116,6 +116,6 @@ def measure(stage):
                                         "program": lambda: program_rate(stage, plain, count),
                                         "one key": lambda: built_in_rate(stage, extension, few, "key"),
                                         "one by one": lambda: publisher_rate(stage, few, 1)})
-    yield figure("Relay", "messages/s", runs["built in"], runs["publisher"])
-    yield figure("`acemq-relay`", "messages/s", runs["program"], runs["publisher"])
-    yield figure("Relay, one ordering key", "messages/s", runs["one key"], runs["one by one"])
+    yield figure("Extension: Send a backlog", "messages/s", runs["built in"], runs["publisher"])
+    yield figure("Plain install: Send a backlog", "messages/s", runs["program"], runs["publisher"])
+    yield figure("Extension: Send one ordering key", "messages/s", runs["one key"], runs["one by one"])

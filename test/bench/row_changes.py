@@ -28,8 +28,8 @@ TRIGGERS = {"whole": "acemq.outbox_trigger('changes', 'user')",
             "omitting": "acemq.outbox_trigger('changes', 'user', 'password_hash')"}
 
 
-def microseconds(database: Database, function: str) -> float:
-    """For each row of an UPDATE whose trigger calls this function."""
+def rate(database: Database, function: str) -> float:
+    """The rows a second of an UPDATE whose trigger calls this function."""
     database.sql(f"""
         TRUNCATE acemq.outbox, users;
         INSERT INTO users SELECT n, 'user ' || n, md5(n::text), n, now() FROM generate_series(1, {ROWS}) n;
@@ -39,14 +39,14 @@ def microseconds(database: Database, function: str) -> float:
     database.sql("UPDATE users SET balance = balance + 1")
     seconds = time.monotonic() - began
     assert database.value("SELECT count(*) FROM acemq.outbox") == ROWS
-    return seconds * 1e6 / ROWS
+    return ROWS / seconds
 
 
 def measure(stage: Stage) -> Iterator[dict[str, Any]]:
     with stage.cluster.database("rows") as extension, plain_database(stage.cluster, "plain_rows") as plain:
-        for name, database in ("`outbox_trigger`", extension), ("Plain install, `outbox_trigger`", plain):
+        for name, database in ("Extension", extension), ("Plain install", plain):
             database.sql(SETUP)
-            runs = alternate(stage.rounds, {side: functools.partial(microseconds, database, function)
+            runs = alternate(stage.rounds, {side: functools.partial(rate, database, function)
                                             for side, function in TRIGGERS.items()})
-            yield figure(f"{name}, a row", "us", runs["whole"], runs["baseline"])
-            yield figure(f"{name}, omitting a column", "us", runs["omitting"], runs["baseline"])
+            yield figure(f"{name}: `outbox_trigger`", "rows/s", runs["whole"], runs["baseline"])
+            yield figure(f"{name}: `outbox_trigger`, omitting a column", "rows/s", runs["omitting"], runs["baseline"])

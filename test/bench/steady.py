@@ -86,9 +86,8 @@ def traffic(stage: Stage) -> Iterator[dict]:
     with installs() as sides:
         for rate in (50, 500):
             runs = compare(stage, sides, at_rate, rate)
-            yield figure(f"{rate} messages a second, CPU time", "% of a core", *runs["cpu"])
-            for quantile in "p50", "p95":
-                yield figure(f"{rate} messages a second, latency, {quantile}", "ms", *runs[quantile])
+            yield figure(f"Send {rate} a second", "% of a core", *runs["cpu"]) | {
+                "beside": [figure(f"    {quantile} latency", "ms", *runs[quantile]) for quantile in ("p95", "p50")]}
 
 
 def one_by_one(stage: Stage, release: Release, gap_ms: int, count: int) -> dict[str, float]:
@@ -101,7 +100,7 @@ def lone(stage: Stage) -> Iterator[dict]:
     with installs() as sides:
         runs = compare(stage, sides, one_by_one, 200, 15)
         ours, *old = runs["commit_p50"]
-        yield figure("Latency when idle, p50", "ms", ours, runs["plain_p50"][0], *old)
+        yield figure("Plain install: Call to delivery", "ms", ours, runs["plain_p50"][0], *old)
         runs = compare(stage, sides, one_by_one, 0, 100)
         yield figure("Each message awaits the last one's delivery, p50", "ms", *runs["commit_p50"])
 

@@ -99,8 +99,8 @@ def register_known(side: Side) -> None:
     assert side.run("EXECUTE register (%s, %s)", (str(number), SCHEMA)) == [(number,)]
 
 
-CASES = {"claim and confirm": claim_and_confirm, "claim a duplicate": claim_duplicate,
-         "begin and finish": begin_and_finish, "register a known schema": register_known}
+CASES = {"Claim and confirm": claim_and_confirm, "Claim a duplicate": claim_duplicate,
+         "Begin and finish": begin_and_finish, "Register a known schema": register_known}
 
 
 def fill(database: Database, keys: int) -> None:
@@ -114,13 +114,13 @@ def prepared(database: Database, statements: str, keys: int) -> Side:
     return Side(session.get_backend_pid(), functools.partial(fetch, session), keys)
 
 
-def microseconds(case: Callable[[Side], None], side: Side) -> float:
-    """schedstat counts nanoseconds, while the clock ticks of cpu_seconds() are too coarse for a short round."""
+def rate(case: Callable[[Side], None], side: Side) -> float:
+    """Per second of CPU time.  schedstat counts nanoseconds, while the ticks of cpu_seconds() are too coarse."""
     schedstat = pathlib.Path(f"/proc/{side.pid}/schedstat")
     before = int(schedstat.read_text().split()[0])
     for _ in range(CALLS):
         case(side)
-    return (int(schedstat.read_text().split()[0]) - before) / 1000 / CALLS
+    return CALLS * 1e9 / (int(schedstat.read_text().split()[0]) - before)
 
 
 def compare(stage: Stage, databases: dict[str, Database], keys: int, suffix: str = "") -> Iterator[dict]:
@@ -129,9 +129,9 @@ def compare(stage: Stage, databases: dict[str, Database], keys: int, suffix: str
         fill(database, keys)
         sides = {statements: prepared(database, statements, keys) for statements in (OURS, BY_HAND)}
         for name, case in CASES.items():
-            runs = alternate(stage.rounds, {statements: functools.partial(microseconds, case, side)
+            runs = alternate(stage.rounds, {statements: functools.partial(rate, case, side)
                                             for statements, side in sides.items()})
-            yield figure(f"{install}, {name}{suffix}", "us", runs[OURS], runs[BY_HAND])
+            yield figure(f"{install}: {name}{suffix}", "times/s", runs[OURS], runs[BY_HAND])
 
 
 def measure(stage: Stage) -> Iterator[dict]:
@@ -146,4 +146,4 @@ def measure(stage: Stage) -> Iterator[dict]:
 def preloaded(stage: Stage) -> Iterator[dict]:
     """The plain install on a server that loads the library for another database."""
     with plain_database(stage.cluster, "preloaded") as database:
-        yield from compare(stage, {"Plain install beside the library": database}, stage.size(KEYS))
+        yield from compare(stage, {"Plain install": database}, stage.size(KEYS), ", beside the library")
