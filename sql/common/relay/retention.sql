@@ -1,11 +1,39 @@
--- Deletes the saga runs, dead letters and claim checks whose retention has passed.  The worker and acemq-relay call
--- _purge_expired() between their other jobs, so each call does one small batch of each kind.
+-- Deletes the saga runs, dead letters and claim checks whose retention has passed, and the results
+-- of idempotency keys that are gone.  The worker and acemq-relay call _purge_expired() between their
+-- other jobs, so each call does one small batch of each kind.  A batch is limited in bytes too,
+-- because deleting a large value costs as much as deleting many rows.  Locked rows are left to a
+-- later pass.
 --
--- A pass over a table takes many calls.  The caller keeps its position, a JSON object.  Each _purge_ function gets the
--- position in its own table, and returns the next one.  The position of a pass that has ended has `resume_at`.
+-- A *pass* over a table takes many calls.  The caller keeps `places`, a JSON object with a position
+-- for each kind: saga, dead_letter, claim_check and result.  _purge_keys_and_messages() adds the kinds
+-- idempotency and outbox for acemq-relay.  Each _purge_ function gets the position in its own table,
+-- and returns the next one.  A running relay brings the positions of the previous release to an
+-- upgraded schema, so their keys keep their names.  Each may be missing.
 --
--- A batch ends after 500 rows or 8 MB, because deleting a large value costs as much as deleting many rows.  Locked rows
--- are left to a later pass.  The key `from` keeps a batch from reading the index entries of the rows that are gone.
+--   retention  the setting for which the position holds.  With another one the purge starts over
+--   resume_at  the pass has ended, and the next one may begin at this time
+--   error      the text of the last error, until a pass ends without one
+--
+-- All kinds but the results are read in the order of a time.  See _purge_advance().
+--
+--   from       where the next batch begins, so that it skips the index entries of deleted rows
+--   since      when the purge last started over from the oldest row
+--   pages      how many pages of the table it has read since then
+--
+-- A pass over the claim checks first looks for the payloads that are still needed, in the dead
+-- letters and then in the outbox.  See sql/common/outbox/payload_age.sql.
+--
+--   cutoff     payloads up to this time have expired.  It stays the same during a pass
+--   claim      the payload's key up to which the dead letters have been read
+--   id         the id up to which the outbox has been read, or null if it fits into one batch.  The
+--              key is missing until the dead letters have been read
+--   behind     whether the outbox has more rows to read.  Payloads are deleted only while it is false
+--   spared     payloads that are needed, but were locked when their age was to be reset
+--   read       how many rows the pass has read.  The pause after it grows with them
+--
+-- A pass over the results has `read` too.  See _delete_orphaned_results().
+--
+--   key, time  the idempotency key of the last result that was read, and when it was recorded
 
 CREATE OR REPLACE FUNCTION acemq._purge_pause(pause interval) RETURNS jsonb LANGUAGE sql AS $$
     SELECT jsonb_build_object('resume_at', clock_timestamp() + pause)
@@ -21,21 +49,28 @@ COMMENT ON FUNCTION acemq._pages_read IS 'internal: a count of the session''s re
 -- cutoff if the last batch has read many pages in vain.
 --
 -- Rows that were locked, committed late or stored with an old time are found only by starting over.
--- That reads again the `pages` that were read `since` the last start.  So each page beyond the
--- tenth puts it off by a second, for at most ten minutes.
+-- That reads again the `pages` that were read `since` the last start, so each of them puts it off.
 CREATE OR REPLACE FUNCTION acemq._purge_advance(
     previous jsonb, place jsonb, cutoff timestamptz, batch_pages bigint)
 RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
+    few_pages constant integer := 10; -- so many are cheap enough to read in every pass
+    delay_per_page constant interval := '1 s';
+    most_counted_pages constant integer := 600; -- the delay is at most ten minutes
+
     has_ended constant boolean := jsonb_exists(place, 'resume_at');
     since constant timestamptz := coalesce((previous ->> 'since')::timestamptz, now());
     pages constant bigint := coalesce((previous -> 'pages')::bigint, 0) + batch_pages;
+    start_over_at constant timestamptz :=
+        since + least(pages - few_pages, most_counted_pages) * delay_per_page;
 BEGIN
-    IF has_ended AND now() NOT BETWEEN since AND since + least(pages - 10, 600) * interval '1 s' THEN
+    -- The time is before `since` if the clock was set back.
+    IF has_ended AND now() NOT BETWEEN since AND start_over_at THEN
         RETURN place - 'from';
     END IF;
     RETURN place || jsonb_build_object('since', since, 'pages', pages, 'from', coalesce(
-        (place ->> 'from')::timestamptz, CASE WHEN has_ended AND batch_pages > 10 THEN cutoff END,
+        (place ->> 'from')::timestamptz,
+        CASE WHEN has_ended AND batch_pages > few_pages THEN cutoff END,
         (previous ->> 'from')::timestamptz));
 END $$;
 COMMENT ON FUNCTION acemq._purge_advance IS 'internal: the position of a purge after a batch';
@@ -43,6 +78,8 @@ COMMENT ON FUNCTION acemq._purge_advance IS 'internal: the position of a purge a
 -- The rule of saga_purge().
 CREATE OR REPLACE FUNCTION acemq._purge_runs(retention interval, place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
+    most_rows constant integer := 500;
+    most_bytes constant integer := 8000000;
     start constant timestamptz := coalesce(place ->> 'from', '-infinity');
     ids uuid[];
     last timestamptz;
@@ -51,8 +88,8 @@ BEGIN
     FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
           FROM (SELECT id, finished_at, pg_column_size(data) AS size FROM acemq.saga_run
                 WHERE finished_at BETWEEN start AND now() - retention AND state <> 'unresolved'
-                ORDER BY finished_at LIMIT 500 FOR UPDATE SKIP LOCKED) expired) batch
-    WHERE bytes_before < 8000000;
+                ORDER BY finished_at LIMIT most_rows FOR UPDATE SKIP LOCKED) expired) batch
+    WHERE bytes_before < most_bytes;
     IF ids IS NOT NULL THEN
         DELETE FROM acemq.saga_run WHERE id = ANY (ids);
         IF FOUND THEN
@@ -66,6 +103,8 @@ COMMENT ON FUNCTION acemq._purge_runs IS 'internal: deletes a batch of finished 
 
 CREATE OR REPLACE FUNCTION acemq._purge_dead_letters(retention interval, place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
+    most_rows constant integer := 500;
+    most_bytes constant integer := 8000000;
     start constant timestamptz := coalesce(place ->> 'from', '-infinity');
     ids bigint[];
     last timestamptz;
@@ -73,8 +112,9 @@ BEGIN
     SELECT array_agg(id), max(failed_at) INTO ids, last
     FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
           FROM (SELECT id, failed_at, pg_column_size(body) + coalesce(pg_column_size(claimed_body), 0) AS size FROM acemq.dead_letter
-                WHERE failed_at BETWEEN start AND now() - retention ORDER BY failed_at LIMIT 500 FOR UPDATE SKIP LOCKED) expired) batch
-    WHERE bytes_before < 8000000;
+                WHERE failed_at BETWEEN start AND now() - retention
+                ORDER BY failed_at LIMIT most_rows FOR UPDATE SKIP LOCKED) expired) batch
+    WHERE bytes_before < most_bytes;
     IF ids IS NOT NULL THEN
         DELETE FROM acemq.dead_letter WHERE id = ANY (ids);
         IF FOUND THEN
@@ -88,16 +128,26 @@ COMMENT ON FUNCTION acemq._purge_dead_letters IS 'internal: deletes a batch of o
 -- Without the directory, the row of a file stays, so that a session that has it can delete both.
 CREATE OR REPLACE FUNCTION acemq._expired_payloads(start timestamptz, cutoff timestamptz, spared text[], OUT keys text[], OUT last timestamptz)
 LANGUAGE plpgsql AS $$
+DECLARE
+    most_rows constant integer := 500;
+    most_bytes constant integer := 8000000;
+    file_bytes constant integer := 100000; -- what a payload counts as if it is a file
 BEGIN
     SELECT * INTO keys, last FROM acemq._on_outbox($q$
         SELECT array_agg(key::text), max(created_at::timestamptz)
         FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
-              FROM (SELECT key, created_at, coalesce(pg_column_size(payload), 100000) AS size FROM acemq.claim_check
+              FROM (SELECT key, created_at,
+                           coalesce(pg_column_size(payload), ($1 -> 'file_bytes')::integer) AS size
+                    FROM acemq.claim_check
                     WHERE created_at BETWEEN ($1 ->> 'start')::timestamptz AND ($1 ->> 'cutoff')::timestamptz
                       AND key <> ALL (($1 ->> 'spared')::text[]) AND (payload IS NOT NULL OR ($1 -> 'files')::boolean)
-                    ORDER BY created_at LIMIT 500 FOR UPDATE SKIP LOCKED) expired) batch
-        WHERE bytes_before < 8000000
-        $q$, jsonb_build_object('start', start, 'cutoff', cutoff, 'spared', spared::text, 'files', acemq._has_claim_check_directory()))
+                    ORDER BY created_at LIMIT ($1 -> 'most_rows')::bigint
+                    FOR UPDATE SKIP LOCKED) expired) batch
+        WHERE bytes_before < ($1 -> 'most_bytes')::bigint
+        $q$, jsonb_build_object(
+            'start', start, 'cutoff', cutoff, 'spared', spared::text,
+            'files', acemq._has_claim_check_directory(),
+            'most_rows', most_rows, 'most_bytes', most_bytes, 'file_bytes', file_bytes))
         AS r (keys text[], last timestamptz);
 END $$;
 COMMENT ON FUNCTION acemq._expired_payloads IS 'internal: locks the next batch of old payloads';
@@ -106,7 +156,11 @@ COMMENT ON FUNCTION acemq._expired_payloads IS 'internal: locks the next batch o
 CREATE OR REPLACE FUNCTION acemq._purge_payloads(retention interval, place jsonb) RETURNS jsonb
 LANGUAGE plpgsql SET row_security = off AS $$
 DECLARE
-    batch constant integer := 1000;
+    batch constant integer := 1000; -- dead letters or messages
+    pause_per_row constant interval := '100 us';
+    pause_per_page constant interval := '1 ms';
+    longest_pause_for_pages constant interval := '10 min';
+
     cutoff constant timestamptz := coalesce((place ->> 'cutoff')::timestamptz, now() - retention);
     spared text[] := coalesce(place ->> 'spared', '{}');
     is_first constant boolean := NOT jsonb_exists(place, 'behind');
@@ -142,6 +196,7 @@ BEGIN
             coalesce(place ->> 'from', '-infinity')::timestamptz, cutoff, spared);
     END IF;
     needed := ARRAY(SELECT claim FROM acemq.dead_letter WHERE claim = ANY (expired));
+    -- The body of a message with a claim check is a mark of 3 bytes, and a key of up to 128.
     SELECT * INTO messages FROM acemq._on_outbox($q$
         SELECT count(*), max(id::bigint),
                array_agg(encode(substr(body, 4), 'escape')) FILTER (WHERE CASE
@@ -169,8 +224,8 @@ BEGIN
     ELSIF expired IS NULL THEN
         -- The next pass reads the same rows again, so the pause grows with them, and with the sent
         -- rows that an old snapshot keeps.  A position would hide the messages that commit late.
-        RETURN acemq._purge_pause((rows_read + messages.count) * interval '100 us' + least(
-            (acemq._pages_read('outbox') - pages) * interval '1 ms', '10 min'));
+        RETURN acemq._purge_pause((rows_read + messages.count) * pause_per_row + least(
+            (acemq._pages_read('outbox') - pages) * pause_per_page, longest_pause_for_pages));
     END IF;
     IF acemq._delete_payloads(ARRAY(SELECT unnest(expired) EXCEPT SELECT unnest(needed))) THEN
         RETURN place || jsonb_build_object('read', rows_read, 'from', last);
@@ -194,6 +249,7 @@ COMMENT ON FUNCTION acemq._delete_payloads IS 'internal: deletes payloads and th
 
 CREATE OR REPLACE FUNCTION acemq._purge_results(place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
+    pause_per_row constant interval := '1 ms';
     more boolean := acemq._has_results();
 BEGIN
     IF more THEN
@@ -203,7 +259,7 @@ BEGIN
         RETURN place;
     END IF;
     -- The next pass reads the same rows again, so the pause grows with them.
-    RETURN acemq._purge_pause(coalesce(place ->> 'read', '0')::bigint * interval '1 ms');
+    RETURN acemq._purge_pause(coalesce(place ->> 'read', '0')::bigint * pause_per_row);
 END $$;
 COMMENT ON FUNCTION acemq._purge_results IS 'internal: deletes a batch of results whose keys are gone';
 
@@ -227,6 +283,7 @@ CREATE OR REPLACE FUNCTION acemq._purge_expired(INOUT places jsonb, OUT more boo
 LANGUAGE plpgsql SET lock_timeout = '5ms' SET jit = off SET enable_seqscan = off
 SET enable_bitmapscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
+    pause_after_error constant interval := '1 min';
     kind text;
     retention interval;
     place jsonb;
@@ -273,7 +330,7 @@ BEGIN
                     CASE kind WHEN 'result' THEN 'idempotency' ELSE kind END, SQLERRM
                     USING HINT = 'Look for a foreign key, trigger or policy on the table.  '
                                  'The purge is tried again in a minute.';
-                place := acemq._purge_pause('1 min');
+                place := acemq._purge_pause(pause_after_error);
                 error := SQLERRM;
         END;
         place := place || jsonb_strip_nulls(jsonb_build_object('error', error));

@@ -1,13 +1,73 @@
--- Which messages a claim of acemq-relay takes.  Every due message of a free lane is found within one
--- round of a sweep, and no backlog makes a claim read more than one step of that round.
+-- Which messages a claim of acemq-relay takes.  _choose_messages(), at the end of this file, takes
+-- the first of these four paths that applies.  The terms are explained below the table.
+--
+-- Path    It applies if                     It reads at most           Its test
+-- ------  --------------------------------  -------------------------  ----------------------------
+-- front   nothing is stalled, the last      six windows of messages    test_the_front_of_a_backlog_
+--         claim was full, more than 2/9     and one of timers.  The    keeps_each_lane_in_order
+--         of the window is free, and the    path `lanes` runs too,
+--         oldest messages that can go       unless its search rests
+--         fill over half of the room
+--
+-- few     nothing is stalled, `front` was   200 messages beside those  test_the_shortcut_for_a_few_
+--         not tried, no timer is due, and   that the relay has, and    messages_takes_what_the_
+--         the waiting messages have no      one timer                  lanes_would_give
+--         obstacle, need less than a fifth
+--         of the batch, and fewer than 200
+--         of them are new
+--
+-- oldest  PostgreSQL still ignores the      all due messages, if       test_claims_go_on_while_the_
+--         index outbox_by_lane, which an    their lanes are held       index_on_lanes_is_ignored
+--         upgrade has just built
+--
+-- lanes   no other path does                64 messages and 64         test_a_relay_always_has_the_
+--                                           timers, a step of the      beginning_of_a_lane
+--                                           search if there are as
+--                                           many, and the beginning
+--                                           of each lane that it finds
+--
+-- `front` and `few` are in shortcuts.sql, and `lanes` is in this file.  `oldest` is in
+-- sql/common/relay/oldest_messages.sql.  It also replaces `front` when that needs `lanes`, and a
+-- program before 0.9.0 always gets it.  Its test is in test/obstacles/test_backlogs.py, and the
+-- others are in test/managed/test_managed_lane_claims.py.
+--
+-- Terms
+--
+--   lane      the messages that must stay in order: those of one ordering key, or else those of one
+--             exchange, or of one queue of the default exchange.  _facts() in lanes.sql has the rule
+--   route     an exchange and a routing key
+--   timer     a scheduled message, whose due time was still ahead when it was added
+--   window    the most messages that a relay may have at one time.  It has `holding` already
+--   batch     the free part of the window.  `max_bytes` is the same in bytes
+--   room      the batch, less a ninth of the window
+--   full      said of a claim that has searched a backlog, and filled over half of its room
+--   stalled   the messages that get no confirm, or that the relay cannot send on their route now
+--   held      said of a lane whose next message cannot go: it is stalled or locked, waits for a
+--             retry, or is leased to another relay.  Any other lane is *free*
+--   obstacle  a message that may hold its lane.  _front() in shortcuts.sql has the rule
+--
+-- Why the order is kept
+--
+-- A lane is in the order of its ids, and a timer counts as added when it fell due.  Claims run one
+-- at a time, and a relay sends each lane in the order of the claims' results.  So it is enough that
+-- a claim takes a message only if all before it in its lane are in this relay's window, or earlier
+-- in this result.
+--
+--   front   reads from the first id on, and leaves out each lane with an obstacle or an earlier timer
+--   few     takes all waiting messages by id, and has found no obstacle and no due timer
+--   oldest  reads all lanes together in order, leaves out the held ones, and stops at the first
+--           lease of another relay
+--   lanes   reads each lane from its first message, and closes it at the first that it leaves out
+--
+-- There is one exception.  A message without an ordering key is passed while a user has locked it.
+--
+-- The path `lanes`
 --
 -- 1. Find lanes.  Usually few messages are due, and the claim looks at all of them.  Otherwise it
---    searches (sweep.sql).  Whichever lanes it finds, the order is safe, because step 2 keeps it.
+--    searches (sweep.sql), and finds every free lane within one round of that search.  Which lanes
+--    it finds decides who waits, but never the order within a lane.
 -- 2. Read each of those lanes from its first message (lanes.sql).
--- 3. Share out the room in the relay's window.  The claim takes the first message of each lane, then
---    the second, and so on.  When it leaves one out, it closes that lane, which keeps the order.
---
--- Most messages take a shortcut past steps 2 and 3 (shortcuts.sql).
+-- 3. Share out the batch.  The claim takes the first message of each lane, then the second, and so on.
 
 -- A hold on a message applies to its whole route, unless the headers CC or BCC give that message
 -- further routing keys (core/topology/holds.c), or it goes onto the ladder.
@@ -77,13 +137,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._share_window IS 'internal: takes messages of the lanes that were found';
 
--- The three steps, for all but the result of _take_front(), which may be NULL.
+-- The path `lanes`.  If it runs beside the path `front`, then `front` and `lanes` are the result of
+-- _take_front(), and it serves the other messages.  Otherwise `front` is NULL.
 CREATE OR REPLACE FUNCTION acemq._take_lanes(
     c acemq._claim, max_bytes bigint, stalled bigint[], bookmark jsonb, front bigint[], lanes bigint[],
     OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
     many constant integer := 64; -- so many due messages of a kind need a sweep
+    whole_round constant jsonb := '2'; -- see `rounds` in sweep.sql
     immediate acemq._found;
     scheduled acemq._found;
     search acemq._search;
@@ -123,12 +185,13 @@ BEGIN
     sweep := search.state || jsonb_strip_nulls(jsonb_build_object(
         'immediate', acemq._after_claim(search.immediate, ids || front, is_full),
         'scheduled', acemq._after_claim(search.scheduled, ids, is_full),
-        'may_rest', ids IS NULL
-                    AND least(immediate.state -> 'rounds', scheduled.state -> 'rounds') >= '2'));
+        'may_rest', ids IS NULL AND least(immediate.state -> 'rounds',
+                                          scheduled.state -> 'rounds') >= whole_round));
 END $$;
 COMMENT ON FUNCTION acemq._take_lanes IS 'internal: finds free lanes, and takes their first messages';
 
--- The relay keeps `sweep` for its next claim.
+-- Chooses the path.  The bookmark has the ranges of ids and due times in which messages can be.  The
+-- relay keeps `sweep`, whose keys are listed in sweep.sql, and returns it in its next bookmark.
 CREATE OR REPLACE FUNCTION acemq._choose_messages(
     at timestamptz, relay text, batch integer, max_bytes bigint, holding bigint[], stalled bigint[],
     bookmark jsonb, OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
@@ -144,21 +207,29 @@ DECLARE
     front bigint[];
     lanes bigint[];
 BEGIN
-    IF stalled = '{}' AND last -> 'was_full' = 'true' AND room > batch / 2 THEN
-        SELECT * INTO front, lanes FROM acemq._take_front(c, max_bytes / 2, room);
-    ELSIF stalled = '{}' AND max_bytes > 0 THEN
-        ids := acemq._take_all(c, max_bytes);
-    END IF;
-    IF ids IS NOT NULL OR batch < 1 OR max_bytes < 1 THEN
+    IF batch < 1 OR max_bytes < 1 THEN
         RETURN;
-    ELSIF front IS NOT NULL THEN
-        c.batch := batch / 2;
-        max_bytes := max_bytes / 2;
+    END IF;
+
+    IF stalled = '{}' AND last -> 'was_full' = 'true' AND room > batch / 2 THEN
+        -- The path `front`.  If it applies, it leaves half of the batch to `lanes`.
+        SELECT * INTO front, lanes FROM acemq._take_front(c, max_bytes / 2, room);
+        IF front IS NOT NULL THEN
+            c.batch := batch / 2;
+            max_bytes := max_bytes / 2;
+        END IF;
+    ELSIF stalled = '{}' THEN
+        -- The path `few`.
+        ids := acemq._take_all(c, max_bytes);
+        IF ids IS NOT NULL THEN
+            RETURN;
+        END IF;
     END IF;
 
     IF front IS NOT NULL AND acemq._search_rests(c, last) THEN
         sweep := last;
-    -- PostgreSQL may ignore a new index on lanes until the transactions that are older have ended.
+    -- The path `oldest`.  PostgreSQL may ignore a new index until all older transactions have ended.
+    -- Without it, `lanes` would read the outbox once for each lane.
     ELSIF EXISTS (
         SELECT FROM pg_index WHERE indexrelid = to_regclass('acemq.outbox_by_lane') AND indcheckxmin
            AND age(xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)) THEN
@@ -166,10 +237,13 @@ BEGIN
         FROM acemq._oldest_messages(at, relay, batch, max_bytes, holding, stalled, lower(c.ids));
         RETURN;
     ELSE
+        -- The path `lanes`.
         SELECT * INTO ids, old_leases, sweep
         FROM acemq._take_lanes(c, max_bytes, stalled, bookmark, front, lanes);
     END IF;
-    -- Both lists begin each lane at its first message, so this keeps the order.
+
+    -- The front fills the rest of the room.  Both lists begin each lane at its first message, so
+    -- joining them and cutting off the end keeps the order.
     IF front IS NOT NULL THEN
         ids := (ids || ARRAY(SELECT id FROM unnest(front) id
                              WHERE id NOT IN (SELECT unnest(ids)) ORDER BY id))[1 : room];

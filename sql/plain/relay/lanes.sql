@@ -1,6 +1,9 @@
--- Step 2 of a claim (choose_messages.sql): reading lanes.  The planner inlines these functions.
+-- Step 2 of the path `lanes` (choose_messages.sql): reading lanes.  The planner inlines these functions.
 
--- `entry` and `due` are the first two columns of the index outbox_by_lane.
+-- `entry` and `due` are the first two columns of the index outbox_by_lane.  `lane` and `route` are
+-- hashes.  Lane 0 has the messages without a key that go onto the ladder, the broker's queues for
+-- delays.  A message `is_strict` if it has an ordering key.  It `waits` if its next attempt is not
+-- yet due, or if another relay has leased it.
 CREATE OR REPLACE FUNCTION acemq._facts(o acemq.outbox, c acemq._claim)
 RETURNS TABLE (id bigint, entry text, due timestamptz, lane bigint, exchange integer, route bigint,
                size integer, is_strict boolean, has_failed boolean, waits boolean)

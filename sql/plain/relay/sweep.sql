@@ -1,4 +1,4 @@
--- Step 1 of a claim (choose_messages.sql) if many messages are due: finding free lanes.
+-- Step 1 of the path `lanes` (choose_messages.sql) if many messages are due: the search for free lanes.
 --
 -- The *sweep* is a position that goes round the due messages, a step in each claim.  Where it finds
 -- more free messages than a claim is sure to take, it is *crowded*, and stays.  It is *draining* if
@@ -6,6 +6,33 @@
 --
 -- Scheduled messages have a sweep of their own.  With a single one, a crowd of new messages would
 -- keep it from the reminders that fell due before them, or the reverse.
+--
+-- In one claim, the sweep and the scout of each kind read up to 10,000 messages each, and the first
+-- message of each lane among them.  _just_added() reads up to 10,000 more, and _just_due() 64.
+--
+-- The state of the search is a JSON object, which the relay keeps from one claim to the next.  A claim
+-- that does not search, and does not rest, returns none.  A running relay brings the state of the
+-- previous release to an upgraded schema, so the keys keep their names.  Each may be missing.
+--
+--   at           when the last search ran
+--   issued       the last id that the outbox's sequence had given out by then
+--   counts       that id, the id up to which all writers had ended, and the number of stalled
+--                messages.  Any change in them is news: see _find_lanes()
+--   was_full     the last claim was full, so the next one tries the path `front`
+--   may_rest     the last search gave its claim no message, and each sweep has made a whole round
+--                without news.  See _search_rests()
+--   immediate    the state of the sweep over the messages without a due time
+--   scheduled    the state of the sweep over the timers
+--
+-- The last two are objects with these keys:
+--
+--   sweep        the position of the sweep, as due_after.sql describes it
+--   scout        the position of the scout
+--   rounds       how often the sweep or scout has reached the end since the last news.  The first
+--                of those rounds began anywhere, so 2 means that a whole one has found nothing new
+--   long         one id of each long lane that is remembered: see _free_lanes()
+--   is_crowded   the sweep has found free messages for over half of a batch, and stays
+--   is_draining  it was crowded twice in a row, and the last claim came out full with some of them
 
 -- The live traffic, which would otherwise wait for the next round.  Each route gets its turn, so
 -- that a mail is found between the commits of an import.  `added` counts the ids taken since the
@@ -101,12 +128,13 @@ DECLARE
     -- Live traffic is news.  At full pace the scout would then cost more than the sending.
     longest_step_of_drain constant integer := greatest(2000, 2 * c.batch);
     scouted_lanes constant integer := least(64, 1 + c.batch / 4);
+    many_lanes constant integer := scouted_lanes / 4; -- of one route
     crowd constant integer := c.batch / 2;
     drained constant integer := c.batch - c.batch / 5; -- about what one route gets
+    whole_round constant integer := 2; -- see `rounds` above
 
-    -- The rounds that have ended since the last news.  The second of them was a whole one.
     rounds integer := coalesce((state -> 'rounds')::integer, 1);
-    pace constant integer := CASE WHEN rounds < 2 THEN full_pace ELSE idle_pace END;
+    pace constant integer := CASE WHEN rounds < whole_round THEN full_pace ELSE idle_pace END;
     step integer := greatest(shortest_step, least(longest_step, seconds * pace));
     was_crowded constant boolean := (state -> 'is_crowded')::boolean;
     is_crowded boolean;
@@ -125,7 +153,7 @@ BEGIN
         SELECT ARRAY(SELECT id FROM next),
                (SELECT array_agg(route) FROM (
                     SELECT route, count(*) FROM (SELECT DISTINCT route, lane FROM next) each_lane
-                    GROUP BY route HAVING count(*) > scouted_lanes / 4) busy
+                    GROUP BY route HAVING count(*) > many_lanes) busy
                 HAVING sum(count) > scouted_lanes)
         INTO lanes.swept, busy_routes;
         step := least(step, longest_step_of_drain);
@@ -170,7 +198,7 @@ CREATE OR REPLACE FUNCTION acemq._find_lanes(
     state jsonb, immediate acemq._found, scheduled acemq._found)
 RETURNS acemq._search LANGUAGE plpgsql AS $$
 DECLARE
-    newer_share constant integer := 1 + c.batch / 8;
+    newer_share constant integer := 1 + c.batch / 8; -- what the newer of two drains gets
     last_at constant timestamptz := (state ->> 'at')::timestamptz;
     seconds constant float8 := date_part('epoch', c.at - last_at);
     issued constant bigint := pg_sequence_last_value('acemq.outbox_id_seq');
