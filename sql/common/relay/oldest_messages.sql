@@ -84,8 +84,10 @@ BEGIN
         relay_has_locks := NULL;
         FOR due IN
             SELECT *, ordering_key IS NOT NULL AND bool_or(locked) OVER of_key AS key_locked, first_value(n) OVER of_key AS first_n
-            FROM (SELECT *, row_number() OVER () AS n, leased_until > at AND leased_by IS DISTINCT FROM relay AS of_another,
-                         CASE WHEN locker = '0' OR leased_until > at AND leased_by IS DISTINCT FROM relay THEN false
+            FROM (SELECT *, row_number() OVER () AS n,
+                         leased_until > at AND leased_by IS DISTINCT FROM relay COLLATE "C" AS of_another,
+                         CASE WHEN locker = '0' OR leased_until > at
+                                   AND leased_by IS DISTINCT FROM relay COLLATE "C" THEN false
                               ELSE acemq._is_locked(d.id) END AS locked
                   FROM acemq._due_rows(at, wanted, holding, held, start) d) probed
             WINDOW of_key AS (PARTITION BY ordering_key COLLATE "C" ORDER BY n) ORDER BY n

@@ -18,8 +18,10 @@ CREATE OR REPLACE FUNCTION acemq._relay_record(relay text, status jsonb, counter
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF EXISTS (SELECT FROM acemq.relays r WHERE (name, r.status, r.counters) = ($1, $2, $3) AND seen_at > now() - interval '3 s'
-               AND seen_at > ALL (SELECT s.seen_at FROM acemq.relays s WHERE s.status ->> 'state' = 'stopped')) THEN
+    IF EXISTS (SELECT FROM acemq.relays r
+               WHERE (name, r.status, r.counters) = ($1 COLLATE "C", $2, $3)
+                 AND seen_at > now() - interval '3 s'
+                 AND seen_at > ALL (SELECT s.seen_at FROM acemq.relays s WHERE s.status ->> 'state' = 'stopped')) THEN
         RETURN;
     END IF;
     -- A malformed report is to fail here, and not in every reader.
@@ -28,7 +30,7 @@ BEGIN
     VALUES ($1, $2, $3, CASE WHEN jsonb_exists($2, 'last_error') THEN now() END,
             -- Listing them costs more than all the rest, and every three seconds is often enough.
             coalesce((SELECT coalesce(transactions, '{}') FROM acemq.relays
-                      WHERE name = $1 AND seen_at >= date_bin('3 s', now(), 'epoch')),
+                      WHERE name = $1 COLLATE "C" AND seen_at >= date_bin('3 s', now(), 'epoch')),
                      (SELECT jsonb_object_agg(key, since) FROM acemq._open_transactions())))
     ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, status = $2, counters = $3, transactions = excluded.transactions,
         since = CASE WHEN r.status -> 'state' = $2 -> 'state' THEN r.since ELSE excluded.since END,
