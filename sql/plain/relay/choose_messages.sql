@@ -26,10 +26,12 @@
 --                                           many, and the beginning
 --                                           of each lane that it finds
 --
--- `front` and `few` are in shortcuts.sql, and `lanes` is in this file.  `oldest` is in
--- sql/common/relay/oldest_messages.sql.  It also replaces `front` when that needs `lanes`, and a
--- program before 0.9.0 always gets it.  Its test is in test/obstacles/test_backlogs.py, and the
--- others are in test/managed/test_managed_lane_claims.py.
+-- While the index is ignored, `oldest` also replaces `front`, unless the search rests.  A program
+-- before 0.9.0 always gets `oldest`.
+--
+-- `front` and `few` are in shortcuts.sql, `oldest` is in sql/common/relay/oldest_messages.sql, and
+-- `lanes` is in this file.  The test of `oldest` is in test/obstacles/test_backlogs.py, and the others
+-- are in test/managed/test_managed_lane_claims.py.
 --
 -- Terms
 --
@@ -40,8 +42,10 @@
 --   window    the most messages that a relay may have at one time.  It has `holding` already
 --   batch     the free part of the window.  `max_bytes` is the same in bytes
 --   room      the batch, less a ninth of the window
---   full      said of a claim that has searched a backlog, and filled over half of its room
+--   search    how `lanes` finds lanes if 64 or more messages, or as many timers, are due (sweep.sql).
+--             Beside `front` it *rests* for a second once it has found nothing (shortcuts.sql)
 --   stalled   the messages that get no confirm, or that the relay cannot send on their route now
+--   full      said of a claim that has searched or rested, and filled over half of its room
 --   held      said of a lane whose next message cannot go: it is stalled or locked, waits for a
 --             retry, or is leased to another relay.  Any other lane is *free*
 --   obstacle  a message that may hold its lane.  _front() in shortcuts.sql has the rule
@@ -67,7 +71,8 @@
 --    searches (sweep.sql), and finds every free lane within one round of that search.  Which lanes
 --    it finds decides who waits, but never the order within a lane.
 -- 2. Read each of those lanes from its first message (lanes.sql).
--- 3. Share out the batch.  The claim takes the first message of each lane, then the second, and so on.
+-- 3. Share out the batch.  The claim takes the first message of each lane, then the second, and so
+--    on.  The more a lane has in the window, the more room it must leave to the others.
 
 -- A hold on a message applies to its whole route, unless the headers CC or BCC give that message
 -- further routing keys (core/topology/holds.c), or it goes onto the ladder.

@@ -2,7 +2,8 @@
 --
 -- The *sweep* is a position that goes round the due messages, a step in each claim.  Where it finds
 -- more free messages than a claim is sure to take, it is *crowded*, and stays.  It is *draining* if
--- the claims there come out full.  Meanwhile a second position, the *scout*, goes round in its place.
+-- the claims there take over half of their batch.  Meanwhile a second position, the *scout*, goes
+-- round in its place.
 --
 -- Scheduled messages have a sweep of their own.  With a single one, a crowd of new messages would
 -- keep it from the reminders that fell due before them, or the reverse.
@@ -32,7 +33,8 @@
 --                of those rounds began anywhere, so 2 means that a whole one has found nothing new
 --   long         one id of each long lane that is remembered: see _free_lanes()
 --   is_crowded   the sweep has found free messages for over half of a batch, and stays
---   is_draining  it was crowded twice in a row, and the last claim came out full with some of them
+--   is_draining  it was crowded twice in a row, and the last claim took over half of its batch, with
+--                some of those messages
 
 -- The live traffic, which would otherwise wait for the next round.  Each route gets its turn, so
 -- that a mail is found between the commits of an import.  `added` counts the ids taken since the
