@@ -55,7 +55,7 @@ CREATE OR REPLACE FUNCTION acemq._purge_advance(
 RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
     few_pages constant integer := 10; -- so many are cheap enough to read in every pass
-    delay_per_page constant interval := '1 s';
+    delay_per_page constant interval := interval '1 s';
     most_counted_pages constant integer := 600; -- the delay is at most ten minutes
 
     has_ended constant boolean := jsonb_exists(place, 'resume_at');
@@ -157,9 +157,9 @@ CREATE OR REPLACE FUNCTION acemq._purge_payloads(retention interval, place jsonb
 LANGUAGE plpgsql SET row_security = off AS $$
 DECLARE
     batch constant integer := 1000; -- dead letters or messages
-    pause_per_row constant interval := '100 us';
-    pause_per_page constant interval := '1 ms';
-    longest_pause_for_pages constant interval := '10 min';
+    pause_per_row constant interval := interval '100 us';
+    pause_per_page constant interval := interval '1 ms';
+    longest_pause_for_pages constant interval := interval '10 min';
 
     cutoff constant timestamptz := coalesce((place ->> 'cutoff')::timestamptz, now() - retention);
     spared text[] := coalesce(place ->> 'spared', '{}');
@@ -249,7 +249,7 @@ COMMENT ON FUNCTION acemq._delete_payloads IS 'internal: deletes payloads and th
 
 CREATE OR REPLACE FUNCTION acemq._purge_results(place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
-    pause_per_row constant interval := '1 ms';
+    pause_per_row constant interval := interval '1 ms';
     more boolean := acemq._has_results();
 BEGIN
     IF more THEN
@@ -283,7 +283,7 @@ CREATE OR REPLACE FUNCTION acemq._purge_expired(INOUT places jsonb, OUT more boo
 LANGUAGE plpgsql SET lock_timeout = '5ms' SET jit = off SET enable_seqscan = off
 SET enable_bitmapscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    pause_after_error constant interval := '1 min';
+    pause_after_error constant interval := interval '1 min';
     kind text;
     retention interval;
     place jsonb;

@@ -150,7 +150,7 @@ CREATE OR REPLACE FUNCTION acemq._take_lanes(
 LANGUAGE plpgsql AS $$
 DECLARE
     many constant integer := 64; -- so many due messages of a kind need a sweep
-    whole_round constant jsonb := '2'; -- see `rounds` in sweep.sql
+    whole_round constant jsonb := jsonb '2'; -- see `rounds` in sweep.sql
     immediate acemq._found;
     scheduled acemq._found;
     search acemq._search;

@@ -96,7 +96,7 @@ COMMENT ON FUNCTION acemq._take_front IS 'internal: the oldest messages of lanes
 CREATE OR REPLACE FUNCTION acemq._search_rests(c acemq._claim, sweep jsonb) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    longest_rest constant interval := '1 s';
+    longest_rest constant interval := interval '1 s';
 BEGIN
     RETURN sweep -> 'may_rest' = 'true'
        AND c.at - (sweep ->> 'at')::timestamptz BETWEEN '0' AND longest_rest
