@@ -26,6 +26,10 @@
 --                                           many, and the beginning
 --                                           of each lane that it finds
 --
+-- `front` is tried if its first three conditions hold.  It cannot take an ordering key that has more
+-- than 16 of the oldest messages.  It gives up if those messages have half of `max_bytes`, or if
+-- enough earlier timers are due to fill the room.
+--
 -- While the index is ignored, `oldest` also replaces `front`, unless the search rests.  A program
 -- before 0.9.0 always gets `oldest`.
 --
