@@ -353,7 +353,7 @@ acemq_test_reset(PG_FUNCTION_ARGS)
 {
 	static const char *const tables[] = {"outbox",       "idempotency",       "claim_check",     "saga_run",
 	                                     "dead_letter",  "former_queue",      "former_consumer", "test_arrival",
-	                                     "saga_failure", "idempotency_result"};
+	                                     "saga_failure", "idempotency_result", "state"};
 
 	PreventCommandIfReadOnly("acemq.test_reset()");
 	SPI_connect();

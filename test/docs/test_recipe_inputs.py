@@ -40,9 +40,9 @@ TENANTS = Recipe("tenants", ["TABLE invoices", "mark_paid"],
 SECRET = Recipe("row-changes", ["TABLE users (", "TABLE users ADD"],
                 "SELECT payload -> 'after' FROM acemq.test_messages()")
 REPLICA = Recipe("row-changes", ["TABLE users (", "copy_user"], "SELECT name FROM users_copy")
-PRICES = Recipe("row-changes", ["TABLE prices"], "SELECT routing_key FROM acemq.test_messages()")
-PRICE_COPIES = Recipe("row-changes", ["TABLE prices", "copy_price"],
-                      "SELECT amount FROM price_copies WHERE NOT deleted")
+NOTES = Recipe("row-changes", ["TABLE users (", "copy_user"], "SELECT name FROM notes JOIN users_copy USING (id)")
+ORDERS = Recipe("copies", ["TABLE customers", "DEFERRED\nFOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('orders',",
+                           "TABLE order_copies ("], "SELECT total FROM order_copies WHERE NOT deleted")
 HOLDS = Recipe("scheduling", ["TABLE holds"], "SELECT state FROM holds")
 QUOTE = Recipe("request-reply", ["TABLE prices"], REPLY.format("payload -> 'cents'"))
 REPORTS = Recipe("scheduling", ["TABLE reports"], "SELECT day::text FROM reports")
@@ -144,9 +144,11 @@ def case(name, recipe, statements, rows, error=None):
 
 
 UPSERT = "INSERT INTO documents VALUES (7, 'Hello') ON CONFLICT (id) DO "
-PRICE = "INSERT INTO prices VALUES (1, 5)"
-FIRST_PRICE_AGAIN = ("SELECT acemq.outbox_add('', 'price-copies', payload) FROM acemq.test_queue('price-copies')"
-                     " WHERE routing_key = 'price.insert'")
+NOTE = ("CREATE TABLE notes (id bigint REFERENCES users_copy ON DELETE CASCADE);"
+        " INSERT INTO notes SELECT id FROM users_copy")
+AGAIN = "SELECT acemq.outbox_add('', '{0}', payload) FROM acemq.test_queue('{0}') WHERE {1}"
+ORDER = "SET CONSTRAINTS ALL IMMEDIATE; UPDATE orders SET total = 5"
+FIRST_ORDER_AGAIN = AGAIN.format("finance", "payload -> 'total' = '5'")
 CHECKOUT = "SELECT acemq.saga_start('checkout', '{}', key => 't-3')"
 SALES = "sales@example.com"
 NULL, CHECK, UNIQUE = "not-null constraint", "check constraint", "unique constraint"
@@ -221,13 +223,13 @@ CASES = [
     case("upsert", REPLICA, ["INSERT INTO users VALUES (2, 'c') ON CONFLICT (id) DO UPDATE SET name = 'c'"], ["c"]),
     case("new column", REPLICA, ["ALTER TABLE users ADD age int", "UPDATE users SET name = 'c'"], ["c"]),
     case("renamed column", REPLICA, ["ALTER TABLE users RENAME name TO n", "UPDATE users SET n = 'c'"], ["b"], NULL),
-    case("deleted price", PRICES, [PRICE, "DELETE FROM prices"], ["price.delete", "price.insert"]),
-    case("changed key", PRICES, [PRICE, "UPDATE prices SET id = 2"], ["price.insert"], "cannot change"),
-    case("skipped price", PRICES, [PRICE, PRICE + " ON CONFLICT DO NOTHING"], ["price.insert"]),
-    case("late event", PRICE_COPIES, [PRICE, "UPDATE prices SET amount = 6", FIRST_PRICE_AGAIN], [6]),
-    case("late event of a deleted row", PRICE_COPIES, [PRICE, "DELETE FROM prices", FIRST_PRICE_AGAIN], []),
-    case("id used again", PRICE_COPIES, [PRICE, "DELETE FROM prices", PRICE], [5]),
-    case("no revision", PRICE_COPIES, [PRICE, send("price-copies", {"id": 1, "deleted": True})], [5], NULL),
+    case("update of a row with children", NOTES, [NOTE, "UPDATE users SET name = 'c'"], ["c"]),
+    case("repeated insert", NOTES, [NOTE, AGAIN.format("users-copy", "payload -> 'after' -> 'id' = '2'")], ["b"]),
+    case("deleted user", REPLICA, ["DELETE FROM users"], []),
+    case("late event", ORDERS, [ORDER, "UPDATE orders SET total = 6", FIRST_ORDER_AGAIN], [6]),
+    case("late event of a deleted row", ORDERS, [ORDER, "DELETE FROM orders", FIRST_ORDER_AGAIN], []),
+    case("id used again", ORDERS, [ORDER, "DELETE FROM orders", "INSERT INTO orders VALUES (7, 1, 5)"], [5]),
+    case("no revision", ORDERS, [ORDER, send("finance", {"id": 7, "deleted": True})], [5], NULL),
 
     case("known sku", QUOTE, [ask("quotes", sku="tea")], [420]),
     case("unknown sku", QUOTE, [ask("quotes", sku="Tea")], [None], "unknown sku"),

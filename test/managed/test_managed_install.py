@@ -152,6 +152,12 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
     psql(plain, """
         CREATE TABLE t (id int PRIMARY KEY);
         CREATE TRIGGER publish AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e');
+        CREATE TABLE s (id int PRIMARY KEY) PARTITION BY HASH (id);
+        CREATE TABLE s0 PARTITION OF s FOR VALUES WITH (MODULUS 1, REMAINDER 0);
+        CREATE CONSTRAINT TRIGGER publish AFTER INSERT OR UPDATE OR DELETE ON s INITIALLY DEFERRED
+        FOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('e', 's', 's', 'id');
+        CREATE CONSTRAINT TRIGGER late AFTER DELETE ON s INITIALLY DEFERRED
+        FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('e');
         SELECT acemq.declare_exchange('e'), acemq.declare_queue('q'), acemq.bind('q', 'e', '#'),
                acemq.outbox_add('e', 'leased', '1'), acemq.outbox_add_raw('e', 'raw', ''),
                acemq.schedule_in('1 day', 'e', 'later', '1'), acemq.outbox_add('e', 'retired', '1'),
@@ -159,6 +165,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         SELECT acemq.idempotency_begin('asked', 'é'), acemq.idempotency_finish('asked', 'answer');
         UPDATE acemq.outbox SET retired_at = now() WHERE routing_key = 'retired';
         SELECT acemq.outbox_claim(1, '1 ms');
+        INSERT INTO s VALUES (1), (2);
         SELECT acemq.deploy_try_begin('shop', 7); SELECT acemq.deploy_end();
         CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
         SELECT acemq.declare_queue('work'), acemq.consumer_define('c', 'work', 'handle', '{"dead_letters": "table"}');
@@ -166,7 +173,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         FROM acemq.consumer""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
         "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t",
-        "dead_letter t", "deploy_version t",
+        "dead_letter t", "deploy_version t", "state t WHERE id = '1'",
         "outbox t WHERE routing_key IN ('later', 'retired')")]
     with plain_database(cluster, "moved", install=False) as moved:
         for name, value in relay_settings(vhost).items():
@@ -175,10 +182,11 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         assert moved.status()["state"] == "fenced"
         moved.sql(MOVE)
         moved.sql("DROP SCHEMA acemq_plain CASCADE")
-        psql(moved, "INSERT INTO t VALUES (1); SELECT acemq.outbox_add('e', 'new', '1')")
+        psql(moved, "INSERT INTO t VALUES (1); DELETE FROM s WHERE id = 2; SELECT acemq.outbox_add('e', 'new', '1')")
         psql(moved, "TABLE acemq.status", OPERATOR)
         assert error_of(fetch, moved.connect(user=OPERATOR), "SELECT acemq.outbox_add('e', 'k', '1')").pgcode == "42501"
-        assert {m.routing_key for m in vhost.drain("q", 4, 60)} == {"leased", "raw", "public.t.insert", "new"}
+        assert {m.routing_key for m in vhost.drain("q", 8, 60)} == {
+            "leased", "raw", "public.t.insert", "new", "s.changed", "s.deleted", "public.s.delete"}
         assert moved.sql("SELECT * FROM acemq.idempotency_begin('asked', 'é')") == [("duplicate", "answer")]
         for query in kept:
             assert moved.sql(query) == plain.sql(query) != []

@@ -39,7 +39,9 @@ GROUP BY 1, 2;
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_producer'$$,
               ARRAY['outbox_add', 'schedule_at', 'schedule_in', 'outbox_cancel', 'outbox_sweep', 'partition', 'partitioned_routing_key',
                     'outbox_add_bytes', 'outbox_add_many', 'outbox_add_raw', 'outbox_trigger', 'slip_start', 'pipeline_start', 'saga_start', 'saga_id', 'saga_signal', 'saga_wait', 'saga_cancel',
-                    'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version'], 'a producer');
+                    'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version',
+                    'state_add', 'state_trigger', 'state_send_all', '_state_check', '_state_query', '_state_send', '_state_clock',
+                    '_state_lock', '_state_stamp', '_state_ids', '_state_all_ids', '_state_writers'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'consumer_skip',
@@ -74,7 +76,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operat
                     '_relay_holds', '_relay_take_repeats',
                     '_relay_witnesses', '_relay_witnesses_gone',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
-                    'schema_set_compatibility', 'outbox_resend',
+                    'schema_set_compatibility', 'outbox_resend', 'state_purge',
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
                     'consumer_skip',
                     'dead_letter_retry', '_dead_letter_retry', 'dead_letter_discard', '_dead_letter_discard',

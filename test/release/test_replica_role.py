@@ -42,13 +42,15 @@ def truncate(db):
 
 def fill(db, install):
     db.sql(f"""SELECT acemq.deploy_try_begin('shop', 7), acemq.consumer_define('c', 'q', '{handler(db)}');
-               SELECT acemq.deploy_end(), acemq.outbox_add('', 'q', '1'), acemq.schema_register('s', 'f', 'd')""")
+               SELECT acemq.deploy_end(), acemq.outbox_add('', 'q', '1'), acemq.schema_register('s', 'f', 'd');
+               CREATE OR REPLACE TEMPORARY VIEW one AS SELECT 1 AS id; SELECT acemq.state_add('', 'n', 'one', 1)""")
     if install == "plain":
         db.sql("UPDATE acemq.settings SET max_attempts = 3")
 
 
 def contents(db, install):
-    tables = ["outbox", "consumer", "deploy_version", "schema_registry_seq", *["settings"] * (install == "plain")]
+    tables = ["outbox", "consumer", "deploy_version", "schema_registry_seq", "state",
+              *["settings"] * (install == "plain")]
     return {table: db.sql(f"SELECT t::text FROM acemq.{table} t") for table in tables}
 
 

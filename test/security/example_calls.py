@@ -11,6 +11,7 @@ KEY = "'00000000-0000-0000-0000-000000000001'"  # as text or as a uuid
 STATE = rf"""
 CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS '';
 CREATE FUNCTION echo(jsonb) RETURNS jsonb RETURN $1;
+CREATE VIEW published AS SELECT 1 AS id;
 SELECT acemq.declare_exchange('x'), acemq.declare_exchange('y'), acemq.declare_queue('q'), acemq.bind('q', 'x'),
        acemq.declare_stream('log'), acemq.declare_pipeline('line', '{{first}}');
 SELECT acemq.consumer_create('stopped', 'q', 'handle', on_error => 'stop');
@@ -84,6 +85,18 @@ EXAMPLES = {
     "outbox_add_raw": call(*ADD),
     "outbox_add_many": call("''", "'q'", "ARRAY['1', '2']"),
     "outbox_trigger": call("'x'"),
+    "state_add": call("'x'", "'n'", "'published'", "1"),
+    "state_trigger": call("'x'", "'n'", "'public.published'", "'id'"),
+    "state_send_all": call("'x'", "'n'", "'published'", error="2D000"),
+    "_state_check": call("'x'", "'n'", "'published'", "1", "NULL"),
+    "_state_query": call("'published'", "'SELECT id::text, $1 FROM published'", "'1'"),
+    "_state_send": call("'x'", "'n'", "'published'", "'1'", "1", "NULL", "true"),
+    "_state_clock": call(),
+    "_state_lock": call("'n'", "'1'", "NULL"),
+    "_state_stamp": call("'n'", "'1'", "'channel'", "'deleted'", "true", "true"),
+    "_state_ids": call("'n'"),
+    "_state_all_ids": call("'n'", "'published'", "'bigint'"),
+    "_state_writers": call(),
     "outbox_cancel": call("'due'"),
     "outbox_sweep": call("'10 ms'", error="AQ003"),
     "schedule_at": call("now()", *ADD),
@@ -222,6 +235,7 @@ EXAMPLES = {
     "outbox_mark_failed": call("{leased}", "'test'", "'r'"),
     "idempotency_purge": call(),
     "claim_check_purge": call("'1 day'"),
+    "state_purge": call("'n'", "'1 day'"),
     "schema_import": call("9", "'t'", "'avro'", "'\"long\"'"),
     "schema_set_compatibility": call("'s'", "'backward'"),
     "queue_info": call("'real.dlq'"),

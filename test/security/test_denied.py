@@ -91,7 +91,7 @@ def test_every_relation(shop, role):
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
                            "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue",
-                           "former_consumer", "deploy_claim", "deploy_version", "idempotency_result"}}.get(role, set())
+                           "former_consumer", "deploy_claim", "deploy_version", "idempotency_result", "state"}}.get(role, set())
     relations = dict(shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                               " AND relkind IN ('r', 'v', 'S')"))
     if shop.is_plain:  # pg_dump reads all its tables, and needs the role that installed it or the set backup

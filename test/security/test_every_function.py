@@ -44,19 +44,19 @@ FOR EACH ROW EXECUTE FUNCTION report_trigger()
 FUNCTIONS = """
 SELECT proname, ARRAY(SELECT CASE WHEN typtype <> 'p' THEN format_type(t.oid, NULL) END
                       FROM unnest(proargtypes) WITH ORDINALITY a (oid, n) JOIN pg_type t USING (oid) ORDER BY n),
-       prorettype = 'trigger'::regtype
+       CASE WHEN prorettype = 'trigger'::regtype THEN 'trigger' WHEN prokind = 'p' THEN 'CALL' ELSE 'SELECT' END
 FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND has_function_privilege(%s, oid, 'EXECUTE') ORDER BY 1, 2
 """
 
 
-def statement_of(name, types, is_trigger, values):
+def statement_of(name, types, kind, values):
     arguments = [argument.format(**values) for argument in EXAMPLES[name].arguments]
-    if is_trigger:
+    if kind == "trigger":
         return (f"CREATE TEMPORARY TABLE changed (id integer PRIMARY KEY); CREATE TRIGGER t AFTER INSERT ON changed"
                 f" FOR EACH ROW EXECUTE FUNCTION acemq.{name}({', '.join(arguments)}); INSERT INTO changed VALUES (1)")
     assert len(arguments) <= len(types), name
     cast = [f"({argument})::{to}" if to else argument for argument, to in zip(arguments, types)]
-    return f"SELECT acemq.{name}({', '.join(cast)})"
+    return f"{kind} acemq.{name}({', '.join(cast)})"
 
 
 def run(session, statement):
@@ -109,9 +109,9 @@ def test_every_function_runs_each_probe_as_its_owner(db, tables):
         fetch(session, f"{CALLERS_TABLE}; COMMIT")
 
         wrong, failed, reached = [], [], set()
-        for name, types, is_trigger in functions:
+        for name, types, kind in functions:
             example = EXAMPLES[name]
-            error, probes = run(session, f"{example.before}; {statement_of(name, types, is_trigger, values)}")
+            error, probes = run(session, f"{example.before}; {statement_of(name, types, kind, values)}")
             wrong += [(name, table, user) for table, user in probes if user != owners[table]]
             reached |= {table for table, _ in probes}
             if (error and error.pgcode) != example.error and not is_unavailable(db, tables, error):

@@ -113,6 +113,14 @@ SELECT acemq.idempotency_begin('k', ''), acemq.idempotency_finish('k', ''), acem
 INSERT INTO acemq.idempotency_result VALUES ('k', now(), '');
 INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());
 SELECT acemq.idempotency_purge();
+-- == state
+INSERT INTO published VALUES (1);
+SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'published', 2, queue => 'sink');
+-- == state_send_all
+-- This is how acemq.state_send_all(), which commits, reads the table.
+SELECT count(*) FROM acemq._state_all_ids('n', 'published', 'bigint');
+-- == state_purge
+SELECT acemq.state_purge('n', '0');
 -- == claim_check
 SELECT acemq.claim_check_get(acemq.claim_check_put('1')), acemq.claim_check_delete('unknown'), acemq.claim_check_decode(body),
        acemq.claim_check_key(body), acemq.outbox_add_bytes('', 'sink', body, message_id => 'm')

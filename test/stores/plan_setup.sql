@@ -3,6 +3,8 @@
 -- == schema
 CREATE TABLE changed (id int PRIMARY KEY);
 CREATE TRIGGER publish AFTER INSERT ON changed FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('');
+CREATE TABLE published (id int PRIMARY KEY);
+CREATE TRIGGER publish AFTER INSERT ON published FOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('', 'n', 'published', 'id');
 CREATE FUNCTION echo(jsonb) RETURNS jsonb LANGUAGE sql AS 'SELECT $1';
 CREATE FUNCTION work(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN IF $1 = '"fail"' THEN RAISE 'failed'; END IF; END $$;
 CREATE FUNCTION work_all(acemq.message[]) RETURNS void LANGUAGE sql AS '';
@@ -30,6 +32,8 @@ FROM unnest('{sent, retired, scheduled}'::text[]) kind, generate_series(%(first)
 INSERT INTO acemq.idempotency SELECT scope || n, 'CONFIRMED', NULL, now(), now() + '1 day'
 FROM unnest('{rows:, billing:}'::text[]) scope, generate_series(%(first)s, %(last)s) n;
 INSERT INTO acemq.idempotency_result SELECT 'rows:' || n, now(), '' FROM generate_series(%(first)s, %(last)s) n;
+
+INSERT INTO acemq.state SELECT 'n', 10 + n FROM generate_series(%(first)s, %(last)s) n;
 
 INSERT INTO acemq.claim_check SELECT 'key' || n, '1' FROM generate_series(%(first)s, %(last)s) n;
 

@@ -22,7 +22,8 @@ from plan_log import SETTINGS, PlanLog, squeeze
 from plan_work import HERE, SETUP, await_true, run_calls, run_traffic
 
 # The tables that grow with traffic.  The others hold definitions, or a row for each process.
-TABLES = ["outbox", "idempotency", "idempotency_result", "claim_check", "dead_letter", "saga_run", "schema_registry"]
+TABLES = ["outbox", "idempotency", "idempotency_result", "claim_check", "dead_letter", "saga_run", "schema_registry",
+          "state"]
 
 MAX_ROWS = 1000  # that a statement may read from one of them: the largest batch
 FILL_ROWS = 1300
@@ -40,6 +41,7 @@ MAY_SCAN = [
     # These count, change or return the rows that they read.
     ("^claim_check_purge ", "dead_letter_claim"),
     ("^claim_check_purge .*UPDATE acemq.claim_check", "claim_check_pkey"),
+    ("^state_(purge|send_all) ", "state_pkey"),
     ("^outbox_resend ", "outbox_(published_idx|pkey)"),
     (" _backlog ", "outbox_(unscheduled|due|retired_idx)"),
     (" _outdated_runs ", "saga_run_open"),

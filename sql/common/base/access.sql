@@ -15,6 +15,8 @@ AS $$
         ('producer', 'EXECUTE', 'outbox_add', '{
             outbox_add, outbox_add_bytes, outbox_add_many, outbox_add_raw,
             outbox_trigger, outbox_cancel, outbox_sweep, schedule_at, schedule_in,
+            state_add, state_trigger, state_send_all, _state_check, _state_query, _state_send,
+            _state_clock, _state_lock, _state_stamp, _state_ids, _state_all_ids, _state_writers,
             slip_start, pipeline_start, saga_start, saga_id, saga_signal, saga_wait, saga_cancel, partition, partitioned_routing_key,
             accept, retry, postpone, reject, park, make_message, version}'::text[]),
 
@@ -58,7 +60,7 @@ AS $$
             _relay_claim, _relay_report, _relay_heartbeat, _relay_purge, _relay_declarations, _relay_declared, _relay_drops,
             _relay_witnesses, _relay_witnesses_gone,
             _relay_holds, _relay_take_repeats, _relay_has_work, _relay_poll,
-            idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge,
+            idempotency_purge, schema_import, schema_set_compatibility, claim_check_purge, state_purge,
             consumer_skip,
             consumer_pause, consumer_resume, _consumer_manage, _consumer_stats, _consume_report, queue_info, peek, replay, slip,
             dead_letter_retry, _dead_letter_retry, dead_letter_discard, _dead_letter_discard,

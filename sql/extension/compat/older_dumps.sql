@@ -43,7 +43,8 @@ BEGIN
             (5, '{former_queue, dead_letter}'),
             (6, '{former_consumer, deploy_claim}'),
             (7, '{idempotency_result}'),
-            (8, '{deploy_version}'))
+            (8, '{deploy_version}'),
+            (9, '{state}'))
         SELECT pg_get_userbyid(grantee)
         FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig), aclexplode(relacl)
         WHERE extname = 'acemq' AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)

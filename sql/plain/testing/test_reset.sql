@@ -9,6 +9,7 @@ AS $$
     DELETE FROM acemq.idempotency_result;
     DELETE FROM acemq.claim_check;
     DELETE FROM acemq.dead_letter;
+    DELETE FROM acemq.state;
     UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL;
     UPDATE acemq.consumer SET stopped = NULL, skips = NULL, drain_failures = NULL
     WHERE num_nonnulls(stopped, skips, drain_failures) > 0;
@@ -17,4 +18,4 @@ AS $$
     DELETE FROM acemq.test_arrival;
 $$;
 COMMENT ON FUNCTION acemq.test_reset() IS
-    'deletes messages, dead letters, idempotency keys, claim checks and saga runs, but keeps definitions';
+    'deletes messages, dead letters, idempotency keys, claim checks, revisions and saga runs, but keeps definitions';

@@ -1,0 +1,92 @@
+-- The table acemq.state, which has a row for each published id.  That row is also the id's lock.
+--
+-- The writers of a user's table have no privilege on it, so these functions are SECURITY DEFINER.
+-- They never read the source, because that would run its owner's code.
+
+CREATE OR REPLACE FUNCTION acemq._state_clock() RETURNS bigint LANGUAGE sql
+    RETURN extract(epoch FROM clock_timestamp()) * 1000000;
+COMMENT ON FUNCTION acemq._state_clock IS 'internal: the time in microseconds, as in a revision';
+
+-- This writes the row even if nothing will be sent, so that a writer with an older snapshot gets
+-- 40001.  It returns null instead if the current statement has already noted this `reading`: see
+-- state_trigger().  The time tells apart equal transaction ids of a restored database.
+CREATE OR REPLACE FUNCTION acemq._state_lock(name text, id text, reading jsonb) RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    revision bigint;
+BEGIN
+    INSERT INTO acemq.state AS s (name, id, read_in, reads)
+    VALUES (name, id, concat(pg_current_xact_id(), ' ', extract(epoch FROM statement_timestamp())),
+            reading)
+    ON CONFLICT ON CONSTRAINT state_pkey DO UPDATE
+    SET read_in = excluded.read_in,
+        reads = coalesce(CASE WHEN s.read_in = excluded.read_in THEN s.reads || reading END, reading)
+    WHERE (s.read_in = excluded.read_in AND s.reads @> reading) IS NOT TRUE
+    RETURNING s.revision INTO revision;
+    RETURN revision;
+END $$;
+COMMENT ON FUNCTION acemq._state_lock IS 'internal: locks an id, and returns its last revision';
+
+-- A channel is a version, a source and an exchange.  Each has its own digest, so that none
+-- suppresses another's message.  If only one queue gets a new row, no digest holds for all
+-- subscribers.  The clock keeps revisions ascending when a restore has lost the last ones.
+CREATE OR REPLACE FUNCTION acemq._state_stamp(
+    name text, id text, channel text, digest text, is_for_all boolean, is_forced boolean)
+RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    revision bigint;
+BEGIN
+    UPDATE acemq.state s
+    SET revision = greatest(s.revision + 1, acemq._state_clock()),
+        deleted_at = CASE WHEN digest = 'deleted' THEN coalesce(s.deleted_at, clock_timestamp()) END,
+        digests = CASE WHEN is_for_all OR s.digests ->> channel = digest
+                       THEN s.digests || jsonb_build_object(channel, digest)
+                       ELSE s.digests - channel END
+    WHERE s.name = name AND s.id = id
+      AND (is_forced OR s.digests ->> channel IS DISTINCT FROM digest)
+    RETURNING s.revision INTO revision;
+    RETURN revision;
+END $$;
+COMMENT ON FUNCTION acemq._state_stamp IS
+    'internal: gives a locked id its next revision; null if the channel has last sent this digest';
+
+CREATE OR REPLACE FUNCTION acemq._state_ids(name text) RETURNS SETOF text
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
+AS $$
+    SELECT id FROM acemq.state s WHERE s.name = $1 COLLATE "C"
+$$;
+COMMENT ON FUNCTION acemq._state_ids IS 'internal: the ids that have been sent under a name';
+
+CREATE OR REPLACE FUNCTION acemq._state_writers() RETURNS TABLE (transaction text, pid integer)
+    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT virtualtransaction, pid FROM pg_locks JOIN pg_database d ON d.oid = database
+    WHERE relation = 'acemq.state'::regclass AND datname = current_database()
+      AND mode = 'RowExclusiveLock'
+$$;
+COMMENT ON FUNCTION acemq._state_writers IS
+    'internal: the open and prepared transactions that have locked an id';
+
+CREATE OR REPLACE FUNCTION acemq.state_purge(name text, older_than interval) RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    cutoff constant timestamptz := clock_timestamp() - acemq._duration('older_than', older_than, 0);
+    purged bigint;
+BEGIN
+    PERFORM acemq._require_text('name', name);
+    DELETE FROM acemq.state WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM acemq.state s WHERE s.name = $1 COLLATE "C" AND deleted_at < cutoff
+        FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS purged = ROW_COUNT;
+    RETURN purged;
+END $$;
+COMMENT ON FUNCTION acemq.state_purge(text, interval) IS
+    'forgets the ids of a name that were deleted longer ago than older_than, and returns how many';

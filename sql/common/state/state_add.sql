@@ -1,0 +1,150 @@
+-- Sending the current row of a view or table, the source, with a revision.
+--
+-- The rule is to lock the id first, and to read its row afterwards.  Every writer keeps that lock
+-- until it commits, so the highest revision has seen the changes of all other writers.
+--
+-- The source is read as the caller.  state.sql has the parts that need the owner's privileges.
+
+-- A domain has the output function of its base type.
+CREATE OR REPLACE FUNCTION acemq._state_check(
+    exchange text, name text, source regclass, version integer, queue text) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    id_type text;
+    reserved text;
+BEGIN
+    IF (name <> '' AND version >= 1 AND queue IS DISTINCT FROM '' AND source IS NOT NULL
+        AND octet_length(exchange || concat(name, queue)) <= 60) IS NOT TRUE THEN
+        PERFORM acemq._check_broker_name('exchange', exchange, true),
+                acemq._check_broker_name('name', name, false, 255 - length('.changed')),
+                acemq._require('source', source), acemq._require_at_least('version', version, 1),
+                acemq._check_broker_name('queue', coalesce(queue, 'none'));
+    END IF;
+    SELECT max(CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::regproc[]) THEN 'bigint'
+                    WHEN typoutput = ANY ('{textout, varcharout}'::regproc[]) THEN 'text'
+                    WHEN typoutput = 'bpcharout'::regproc THEN 'bpchar'
+                    WHEN typoutput = 'uuid_out'::regproc THEN 'uuid' ELSE 'other' END)
+               FILTER (WHERE attname = 'id'),
+           max(attname::text) FILTER (WHERE attname <> 'id')
+    INTO id_type, reserved FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+    WHERE attrelid = source AND attname IN ('id', 'revision', 'deleted');
+
+    IF reserved IS NOT NULL THEN
+        PERFORM acemq._refuse('42701', 'source', format('has a column "%s"', reserved),
+            format('The message has a field of that name. Publish a view of %s that renames the '
+                   'column or leaves it out.', source));
+    ELSIF id_type = 'other' THEN
+        PERFORM acemq._refuse('42804', 'source', 'has an id that is not an integer, text or uuid',
+            format('Publish a view of %s that casts the column "id" to text.', source));
+    ELSIF id_type IS NOT NULL THEN
+        RETURN id_type;
+    ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = source)
+          AND pg_describe_object('pg_class'::regclass, source, 0) IS NOT NULL THEN
+        PERFORM acemq._refuse('40001', 'source', 'is newer than the snapshot of this transaction',
+                              'Retry the transaction.');
+    END IF;
+    PERFORM acemq._refuse('42703', 'source', 'has no column "id"',
+                          format('Publish a view of %s that names its key "id".', source));
+END $$;
+COMMENT ON FUNCTION acemq._state_check IS
+    'internal: checks the arguments of state_add, and returns the type as which ids are compared';
+
+-- With row_security off, a policy raises an error instead of hiding rows.  The functions that a
+-- view calls can rely on its schema, so the query must qualify every function and operator.
+CREATE OR REPLACE FUNCTION acemq._state_query(source regclass, query text, wanted text)
+RETURNS TABLE (id text, body text)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET row_security = off
+    SET timezone = 'UTC' SET datestyle = 'ISO, MDY' SET intervalstyle = 'postgres'
+    SET extra_float_digits = 1 SET bytea_output = 'hex' SET quote_all_identifiers = off
+    SET lc_monetary = 'C'
+AS $$
+DECLARE
+    -- The locale says what a stored amount means, so this returns to the session's first one.
+    locale constant text := set_config('lc_monetary', NULL, true);
+    path constant text := pg_catalog.set_config('search_path', pg_catalog.format(
+        'pg_catalog, %s, pg_temp',
+        (pg_catalog.pg_identify_object('pg_class'::regclass, source, 0)).schema), true);
+BEGIN
+    RETURN QUERY EXECUTE query USING wanted;
+END $$;
+COMMENT ON FUNCTION acemq._state_query IS
+    'internal: runs a query on the source, with settings that do not depend on the caller';
+
+CREATE OR REPLACE FUNCTION acemq._state_send(
+    exchange text, name text, source regclass, id text, version integer, queue text,
+    is_forced boolean, writer oid = NULL, writes text = NULL) RETURNS bigint
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
+AS $$
+DECLARE
+    id_type constant text := acemq._state_check(exchange, name, source, version, queue);
+    key constant text := CASE id_type WHEN 'bigint' THEN id::bigint::text
+                                      WHEN 'uuid' THEN id::uuid::text ELSE id END;
+    channel constant text := concat_ws(' ', version, source, exchange);
+    revision bigint := acemq._state_lock(name, key, CASE WHEN writes IS NOT NULL THEN
+                                         jsonb_build_object(writer || ' ' || channel, writes) END);
+    rows_found integer;
+    spelling text COLLATE "C";
+    body text;
+    type text;
+    lane text := concat_ws(':', exchange, name, key);
+BEGIN
+    IF revision IS NULL THEN
+        RETURN NULL;
+    END IF;
+    SELECT count(*), max(r.id), max(r.body) INTO rows_found, spelling, body
+    FROM acemq._state_query(source, format(
+        'SELECT pg_catalog.concat(s.id), pg_catalog.row_to_json(s.*)::text
+         FROM %s s WHERE s.id OPERATOR(pg_catalog.=) $1::%s LIMIT 2', source, id_type), key) r;
+    IF rows_found > 1 THEN
+        RAISE cardinality_violation USING
+            MESSAGE = format('source %s has more than one row with the id "%s"', source, key),
+            HINT = 'Collect the rows of a joined table in one column, as with json_agg().';
+    END IF;
+
+    -- A case-insensitive id can find a row that spells it differently.  Copies compare bytes, so
+    -- this spelling is deleted if it was ever sent, and the row goes out under its own.
+    body := CASE WHEN spelling = key THEN body END;
+    revision := CASE WHEN spelling IS NULL OR spelling = key OR revision > 0 THEN acemq._state_stamp(
+        name, key, channel, coalesce(encode(sha256(convert_to(body, 'UTF8')), 'base64'), 'deleted'),
+        queue IS NULL, is_forced) END;
+    IF revision IS NOT NULL THEN
+        type := name || CASE WHEN body IS NULL THEN '.deleted' ELSE '.changed' END;
+        body := format('%s,"revision":%s,"deleted":%s}',
+                       coalesce(left(body, -1),
+                                '{"id":' || CASE id_type WHEN 'bigint' THEN key
+                                                         ELSE to_json(key)::text END),
+                       revision, (body IS NULL)::text);
+        -- Without a key, all messages to one queue share a lane, which holds up no other.
+        PERFORM acemq.outbox_add(
+            CASE WHEN queue IS NULL THEN exchange ELSE '' END, coalesce(queue, type), body::json,
+            type => type, version => version, ordering_key => CASE
+                WHEN queue IS NOT NULL THEN NULL
+                WHEN octet_length(convert_to(lane, 'UTF8')) <= 255 THEN lane
+                ELSE encode(sha256(convert_to(lane, 'UTF8')), 'hex') END);
+    END IF;
+    IF spelling <> key THEN
+        RETURN acemq._state_send(exchange, name, source, spelling, version, queue,
+                                 is_forced OR revision IS NOT NULL);
+    END IF;
+    RETURN revision;
+END $$;
+COMMENT ON FUNCTION acemq._state_send IS
+    'internal: locks an id, reads its row, and adds a message if that has changed or is_forced';
+
+CREATE OR REPLACE FUNCTION acemq.state_add(
+    exchange text, name text, source regclass, id anycompatible, version integer DEFAULT 1,
+    queue text DEFAULT NULL) RETURNS bigint
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF id IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'argument "id" must not be null',
+            HINT = 'Pass the id of the row to send.';
+    END IF;
+    RETURN acemq._state_send(exchange, name, source, concat(id) COLLATE "C", coalesce(version, 1),
+                             queue, queue IS NOT NULL);
+END $$;
+COMMENT ON FUNCTION acemq.state_add IS
+    'adds a message with the current row of a view or table, unless that was the last one sent, '
+    'and returns its revision or null. With queue, it always sends, and only to that queue';

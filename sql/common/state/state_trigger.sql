@@ -1,0 +1,65 @@
+-- state_add() for the ids that a changed row belongs to.
+--
+-- An order with n changed lines must not be read n times.  If the transaction has not written the
+-- trigger's table since it last read an id, that read has seen the change.  The statistics count
+-- those writes.  TRUNCATE resets the counts, but it also gives the table a new file.
+CREATE OR REPLACE FUNCTION acemq.state_trigger() RETURNS trigger
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET array_nulls = on
+AS $$
+DECLARE
+    writes constant text := CASE WHEN current_setting('track_counts')::boolean THEN
+        pg_relation_filenode(TG_RELID) || ' ' || pg_stat_get_xact_tuples_inserted(TG_RELID)
+        + pg_stat_get_xact_tuples_updated(TG_RELID) + pg_stat_get_xact_tuples_deleted(TG_RELID) END;
+    source_name text := TG_ARGV[2];
+    source regclass;
+    ids text[] COLLATE "C";
+    id text COLLATE "C";
+    revision bigint;
+BEGIN
+    IF TG_WHEN <> 'AFTER' OR TG_LEVEL <> 'ROW' THEN
+        RAISE trigger_protocol_violated USING
+            MESSAGE = 'acemq.state_trigger() must be fired after each row',
+            HINT = 'Use AFTER INSERT OR UPDATE OR DELETE ... FOR EACH ROW. After a TRUNCATE, call '
+                   'acemq.state_send_all().';
+    ELSIF TG_NARGS NOT IN (4, 5) OR TG_ARGV[4] !~ '^[0-9]{1,9}$' OR '' IN (source_name, TG_ARGV[3])
+    THEN
+        RAISE invalid_parameter_value USING
+            MESSAGE = format('trigger "%s" has invalid arguments', TG_NAME),
+            HINT = 'Use acemq.state_trigger(''exchange'', ''name'', ''view'', ''column'' [, version]).';
+    END IF;
+
+    IF cardinality(parse_ident(source_name)) = 1 THEN
+        source_name := (pg_identify_object('pg_class'::regclass, coalesce(
+            pg_partition_root(TG_RELID), TG_RELID), 0)).schema || '.' || source_name;
+    END IF;
+    source := to_regclass(source_name);
+    IF source IS NULL THEN
+        RAISE undefined_table USING
+            MESSAGE = format('source %s of trigger "%s" does not exist', source_name, TG_NAME),
+            HINT = 'Name its schema, unless that is the table''s. Put a name with capital letters '
+                   'in double quotes.';
+    END IF;
+
+    BEGIN
+        -- The array's text keeps the padding of a char(n), which a cast to text would remove.
+        EXECUTE format('SELECT ARRAY[($1).%1$I, ($2).%1$I]::text', btrim(TG_ARGV[3], '"'))
+        INTO ids USING OLD, NEW;
+    EXCEPTION WHEN undefined_column THEN
+        RAISE undefined_column USING
+            MESSAGE = format('column "%s", which trigger "%s" reads, does not exist',
+                             TG_ARGV[3], TG_NAME),
+            HINT = format('Name the column of table "%s" that holds the id, in its exact case.',
+                          TG_TABLE_NAME);
+    END;
+    -- All writers lock two ids in the same order.
+    id := least(ids[1], ids[2]);
+    FOREACH id IN ARRAY ARRAY[id, nullif(greatest(ids[1], ids[2]), id)] LOOP
+        CONTINUE WHEN id IS NULL;
+        revision := acemq._state_send(TG_ARGV[0], TG_ARGV[1], source, id,
+                                      coalesce(TG_ARGV[4]::integer, 1), NULL, false, TG_RELID, writes);
+    END LOOP;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq.state_trigger() IS
+    'calls state_add() for the old and the new value of a column, as an AFTER trigger. The trigger '
+    'takes the exchange, the name, the source, the column, and optionally the version';

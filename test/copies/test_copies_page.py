@@ -1,0 +1,182 @@
+"""docs/how-to/copies.md as it is printed: through all that the page covers, each copy ends equal to the view."""
+
+import concurrent.futures
+import contextlib
+
+import pytest
+
+import managed
+from checks import await_until
+
+from manual import edited
+from order_services import (Service, ShufflingSubscriber, Subscriber, WrongCopy, compare, printed, repair,
+                            send_to)
+from order_writers import ROLES, add_orders, write
+
+pytestmark = pytest.mark.both_installs
+
+
+class Shop:
+    """The page's first sections.  Each phase of writes then takes orders of its own."""
+
+    def __init__(self, stack, install, install_cluster, broker, seed, size):
+        broker.ensure_running()
+        vhost = broker.vhost()
+        stack.callback(broker.delete_vhost, vhost)
+        self.standby = managed.new_cluster()
+        stack.callback(self.standby.destroy)
+        primary = stack.enter_context(managed.new_cluster())
+        managed.create_roles(primary)
+        primary.sql(f"ALTER ROLE {managed.OWNER} CREATEROLE")
+        self.seed, self.size, self.next = seed, size, 10
+        self.sender = Service(stack, primary, vhost, install)
+        self.finance, self.search, self.shuffled = self.subscribers = [
+            kind(stack, install_cluster, vhost, install) for kind in (Subscriber, Subscriber, ShufflingSubscriber)]
+
+        self.sender.run(printed("TABLE customers"))
+        add_orders(self.sender.db, 10, 10 + 6 * size)
+        for script in (printed("CREATE VIEW", "Publish a view"), printed("CREATE ROLE"), ROLES, printed("topology_wait")):
+            self.sender.run(script)
+
+    def write(self, beside=lambda: None):
+        first, self.next = self.next, self.next + self.size
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            other = pool.submit(beside)
+            write(self.sender.db, self.seed, first, self.next)
+            other.result()
+
+    def join(self, subscriber, queue):
+        subscriber.subscribe(queue)
+        send_to(self.sender, queue)
+
+    def add_the_customer(self, subscribers):
+        for subscriber in subscribers:
+            subscriber.run(printed("ADD customer"))
+        self.sender.run(printed("customer_locks"))
+
+    def lose_writes(self):
+        """They reach the copies.  The order 8 is among them, whatever the seed."""
+        self.write()
+        self.sender.run("INSERT INTO orders VALUES (8, 1, 1); UPDATE orders SET total = total + 1 WHERE id = 7")
+        compare(self.sender, self.subscribers)
+
+    def recover(self):
+        self.sender.run("UPDATE orders SET total = total + 100 WHERE id = 7")
+        compare(self.sender, self.subscribers, "id = 7")  # its revision has ascended
+        with pytest.raises(WrongCopy):
+            compare(self.sender, self.subscribers, "id = 8")
+        self.next -= self.size  # the same orders again
+        self.write(beside=lambda: repair(self.sender, self.subscribers))
+        compare(self.sender, self.subscribers)
+
+
+def join_and_write(shop):
+    shop.join(shop.finance, "finance")
+    shop.write(beside=lambda: shop.join(shop.shuffled, "shuffled"))
+    compare(shop.sender, [shop.finance, shop.shuffled])
+    shop.search.subscribe("search")
+    shop.add_the_customer(shop.subscribers)
+    shop.write()
+    compare(shop.sender, shop.subscribers)
+
+
+def restore_a_receiver(shop):
+    dump = shop.finance.dump()
+    shop.write()
+    shop.sender.run("DELETE FROM orders WHERE id IN (SELECT max(id) FROM order_state WHERE id < 20)")
+    compare(shop.sender, shop.subscribers)
+    shop.sender.run("SELECT acemq.state_purge('order', '0')" if shop.seed % 2 else "SELECT")
+    shop.finance.restore(dump)
+    repair(shop.sender, [shop.finance], "finance")
+    compare(shop.sender, shop.subscribers)
+
+
+def restore_the_sender(shop):
+    dump = shop.sender.dump()
+    shop.lose_writes()
+    shop.sender.restore(dump)
+    shop.recover()
+
+
+def promote_a_standby_that_lags(shop):
+    shop.standby.copy_of(shop.sender.cluster)
+    shop.standby.configure(primary_conninfo="")
+    await_until(lambda: shop.standby.sql("SHOW primary_conninfo") == [("",)] and not shop.standby.backends("walreceiver"))
+    shop.lose_writes()
+    shop.sender.fail_over(shop.standby)
+    shop.recover()
+
+
+def change_the_version_and_truncate(shop):
+    sender = shop.sender
+    for script in (printed("ALTER seats"), printed("VIEW order_state_v2"), printed("topology_wait")):
+        sender.run(script)
+    sender.vhost.declare("second", exchange="orders.v2")
+    shop.write(beside=lambda: sender.run(
+        "CALL acemq.state_send_all('orders.v2', 'order', 'order_state_v2', version => 2, queue => 'second')"))
+    compare(sender, shop.subscribers)
+    messages = sender.vhost.drain("second")
+    assert {message.headers["x-acemq-version"] for message in messages} == {2}
+    assert sender.db.sql("""
+        SELECT * FROM (SELECT DISTINCT ON (b -> 'id') b - 'revision' FROM unnest(%s::jsonb[]) b
+                       ORDER BY b -> 'id', b -> 'revision' DESC) last (body) WHERE body -> 'deleted' = 'false'
+        ORDER BY body -> 'id'""", ([message.body.decode() for message in messages],)) == sender.db.sql(
+        """SELECT to_jsonb(v) || '{"deleted": false}' FROM order_state_v2 v ORDER BY id""")
+
+    sender.run("TRUNCATE orders, lines; INSERT INTO orders VALUES (7, 1, 30)")
+    sender.run("CALL acemq.state_send_all('orders', 'order', 'order_state')")
+    compare(sender, shop.subscribers)
+
+
+@pytest.fixture
+def new_shop(install, install_cluster, broker):
+    with contextlib.ExitStack() as stack:
+        yield lambda seed, size: Shop(stack, install, install_cluster, broker, seed, size)
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in (2, 3, 4))])
+def test_each_copy_ends_equal_to_the_view(new_shop, by_size, seed):
+    shop = new_shop(seed, by_size(gate=30, release=200, long=1000))
+    for phase in (join_and_write, restore_a_receiver, restore_the_sender, promote_a_standby_that_lags,
+                  change_the_version_and_truncate):
+        phase(shop)
+
+
+MISTAKES = {
+    "lock": ("acemq._state_lock", "WHERE (s.read_in", None),
+    "write of the lock's row": ("acemq._state_lock", "WHERE (s.read_in", "WHERE false AND (s.read_in"),
+    "clock": ("acemq._state_stamp", "acemq._state_clock()", "0"),
+    "customer's lock": ("lock_customer", "IF NEW", "IF false AND NEW"),
+}
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("missing", MISTAKES)
+def test_the_scenario_fails_without(new_shop, missing):
+    shop = new_shop(1, 30 if missing == "clock" else 500)
+    for subscriber, queue in zip(shop.subscribers, ("finance", "search", "shuffled")):
+        subscriber.subscribe(queue)
+    function, old, new = MISTAKES[missing]
+    if missing != "clock":
+        shop.add_the_customer(shop.subscribers)
+    definition = shop.sender.db.value("SELECT pg_get_functiondef(%s::regproc)", (function,))
+    if missing == "lock":
+        definition = edited(definition, "BEGIN", "BEGIN IF EXISTS (SELECT FROM acemq.state s WHERE (s.name, s.id) ="
+                            " (_state_lock.name, _state_lock.id)) THEN RETURN 1; END IF;")
+    elif missing == "write of the lock's row":
+        definition = edited(edited(definition, old, new), "RETURN revision", "RETURN 1")
+    else:
+        definition = edited(definition, old, new)
+    shop.sender.run(definition)
+    if missing == "clock":
+        shop.add_the_customer(shop.subscribers)
+        dump = shop.sender.dump()
+        shop.lose_writes()
+        shop.sender.restore(dump)
+    with pytest.raises(WrongCopy):
+        if missing == "clock":
+            shop.recover()
+        else:
+            for _ in range(6):
+                shop.write()
+                compare(shop.sender, shop.subscribers)
