@@ -40,7 +40,7 @@ def described_functions():
     assert len(entries) > 40
     return [(name, " ".join(arguments.split()), set(re.findall(r"\w+", sets)))
             for name, signatures, sets in entries
-            for arguments in re.findall(rf"^{name}\((.*?)\)\s+RETURNS", signatures, re.M | re.S)]
+            for arguments in re.findall(rf"^(?:CALL )?{name}\((.*?)\)(?:\s+RETURNS|$)", signatures, re.M | re.S)]
 
 
 def test_every_function_is_described(database):

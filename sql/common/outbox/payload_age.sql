@@ -6,13 +6,7 @@
 -- and the others are deleted by age.  After an outage, a message may be sent before a pass has seen it, so the relays reset
 -- the age too.  No index finds the messages of a payload, so a pass first reads the dead letters and then the outbox, a
 -- batch at a time.  That order follows a message that is retried meanwhile.  Once the pass is at the end of the outbox,
--- each call also deletes a batch.  The position has these keys:
---
---   cutoff      payloads up to this time have expired
---   claim, id   how far the dead letters and the outbox have been read
---   behind      false once the end of the outbox has been reached
---   read        how many rows have been read
---   spared      payloads that are needed, but were locked when their age was to be reset
+-- each call also deletes a batch.  relay/retention.sql lists the keys of the position.
 
 -- Resetting every age in every pass would rewrite the same rows twice a minute, so a young payload is left alone.
 CREATE OR REPLACE FUNCTION acemq._keep_payloads(keys text[], retention interval, cutoff timestamptz) RETURNS text[]
