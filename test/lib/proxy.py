@@ -16,11 +16,13 @@ May depend on: processes.py, checks.py, pika (names of methods).
 
 import collections
 import contextlib
+import ctypes
 import select
 import socket
 import struct
 import threading
 import time
+from collections.abc import Iterator
 
 import pika.spec
 
@@ -31,6 +33,7 @@ _METHOD, _HEADER, _BODY, _HEARTBEAT = 1, 2, 3, 8
 _KINDS = {_HEADER: "header", _BODY: "body", _HEARTBEAT: "heartbeat"}
 _OVERHEAD = 8               # of a frame: type, channel, size; end
 _PENDING = 256 * 1024       # so much is read ahead of the other side
+_SO_ATTACH_FILTER = 26
 _KERNEL_BUFFER = 64 * 1024  # small, so that a stall is felt soon
 
 
@@ -276,6 +279,15 @@ class Link:
             self.to_broker._put(self._end)
             self.worker.shutdown(socket.SHUT_WR)
 
+    def vanish(self):
+        """Each side finds the other's machine gone: a filter on our sockets drops even keepalives."""
+        drop_all = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # ret 0
+        with self.proxy.command():
+            for pipe in self.pipes:
+                pipe.swallow()
+                pipe.source.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER,
+                                       struct.pack("HP", 1, ctypes.addressof(drop_all)))
+
     # -- for the proxy's thread ---------------------------------------------
 
     def note(self, pipe, frame):
@@ -485,3 +497,53 @@ class Proxy:
             for pipe in link.pipes:
                 pipe._swallowing = True
         self.links.append(link)
+
+
+class _ChunkReader:
+    def feed(self, data: bytes) -> list[Frame]:
+        return [Frame("chunk", 0, data)]
+
+
+class Tunnel(Proxy):
+    """A proxy for any protocol, which can silence connections without ending them."""
+
+    def readers(self) -> tuple[_ChunkReader, _ChunkReader]:
+        return _ChunkReader(), _ChunkReader()
+
+    def vanish(self) -> None:
+        """The open connections vanish.  New ones work, as after a failover."""
+        with self.command():
+            for link in self.links:
+                link.vanish()
+
+    def vanish_at(self, text: bytes, passes: bool = False) -> threading.Event:
+        """Vanish when the server sends this text, or just after it if it `passes`."""
+        fired = threading.Event()
+
+        def vanish() -> None:
+            self.editor = None
+            self.vanish()
+            fired.set()
+
+        def edit(pipe: Pipe, frame: Frame) -> bytes:
+            if pipe.direction == "to_worker" and text in frame.data:
+                pipe.inject_first(vanish)
+                return frame.data if passes else b""
+            return frame.data
+
+        self.editor = edit
+        return fired
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Like a pooler without its PostgreSQL server, it lets clients log in, and answers no statement."""
+        ready = set(self.links)
+
+        def edit(pipe: Pipe, frame: Frame) -> bytes:
+            if pipe.direction == "to_worker" and b"Z\0\0\0\5" in frame.data:  # ReadyForQuery
+                ready.add(pipe.link)
+            return b"" if pipe.direction == "to_broker" and pipe.link in ready else frame.data
+
+        self.editor = edit
+        yield
+        self.editor = None
