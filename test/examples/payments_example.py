@@ -6,6 +6,7 @@ import http.server
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import threading
@@ -16,6 +17,7 @@ from checks import await_until
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 CREDIT_LIMIT = 10000
+ROLE_LIMITS = "".join(re.findall(r"ALTER ROLE .*;", (EXAMPLES / "payments/README.md").read_text()))
 
 
 def npm(directory, *arguments):
@@ -39,6 +41,7 @@ class Provider(http.server.HTTPServer):
         self.charges = []  # (customer, cents)
         self.keys = set()
         self.fails_after_charging = False
+        self.refusals = {}  # by customer: an iterator of statuses, which are answered without a charge
         self.success_body = b'{"paid": true}'
         self.is_available = lambda: True  # asked during each call, which it may also delay
 
@@ -55,6 +58,8 @@ class Provider(http.server.HTTPServer):
         self.calls.append(customer)
         if not self.is_available():
             return 503
+        if status := next(self.refusals.get(customer, iter(())), None):
+            return status
         if cents > CREDIT_LIMIT:
             return 402
         if key is None or key not in self.keys:
@@ -79,7 +84,7 @@ class ChargeRequest(http.server.BaseHTTPRequestHandler):
 
 
 class Payments(contextlib.ExitStack):
-    """The service in one database, with only the privileges that its README names.  Its processes end with it."""
+    """The service in one database, whose role is set up as its README says.  Its processes end with it."""
 
     def __init__(self, directory, db, vhost):
         super().__init__()
@@ -104,6 +109,7 @@ class Payments(contextlib.ExitStack):
                         SELECT acemq.grant_access('{self.owner}', 'admin'),
                                acemq.grant_access('{self.role}', 'producer'),
                                acemq.grant_access('{self.role}', 'stores')""")
+        self.db.sql(ROLE_LIMITS.replace("payments", self.role))
         printed = self.deploy()
         self.db.sql(f"GRANT SELECT, INSERT, UPDATE ON orders TO {self.role}")
         return printed

@@ -17,8 +17,10 @@ import pytest
 import processes
 from checks import await_until
 from managed import plain_database
+from manual import edited
 from pages import TOP, blocks
-from payments_example import CREDIT_LIMIT, EXAMPLES, Payments, kill, npm
+from payments_example import CREDIT_LIMIT, EXAMPLES, ROLE_LIMITS, Payments, kill, npm
+from proxy import Tunnel
 from tripwire import BASIC_ACK, Tripwire
 
 pytestmark = pytest.mark.timeout(900)
@@ -289,7 +291,7 @@ def test_sigterm_finishes_the_calls_and_leaves_no_claim(service):
     retried = service.order("retried")
     await_until(lambda: "attempt 1" in service.log("worker"), 60)
     under_way = service.order("under-way")
-    await_until(lambda: "under-way" in provider.calls, 60)
+    await_until(lambda: "under-way" in provider.calls and "holds the key" in service.log("worker"), 60)
 
     worker.terminate()
     await_until(lambda: "stopping" in service.log("worker") or worker.poll() is not None, 60)
@@ -329,6 +331,123 @@ def test_a_lost_connection_is_logged_briefly(service):
     service.order("after")
     log = service.log("api")
     assert len(log.splitlines()) <= 3 and "secretKey" not in log, log
+
+
+# ---- refusals ----
+
+
+@pytest.mark.long_only
+def test_permanent_refusals_hold_up_no_other_order(service):
+    """There are twice as many as the prefetch.  A dead letter that is sent again is treated like the first."""
+    service.start("worker", RETRY_DELAY_MS="600000")
+    orders = []
+    for number, status in zip(range(20), itertools.cycle([400, 404, 410, 413, 422])):
+        service.provider.refusals[f"refused-{number}"] = iter([status] * 2)
+        orders.append(service.order(f"refused-{number}"))
+    service.await_status(service.order("healthy"), "paid")
+    for _ in range(2):
+        dead = service.vhost.drain("charges.dlq", 20, 60)
+        assert all("the provider answered 4" in message.headers["x-acemq-error"] for message in dead)
+        assert {service.status(order) for order in orders} == {"placed"}
+        for message in dead:
+            service.db.sql("SELECT acemq.outbox_add('', 'charges', %s::jsonb)", (message.body.decode(),))
+    for order in orders:
+        service.await_status(order, "paid")
+    assert_each_was_charged_once(service)
+
+
+@pytest.mark.long_only
+def test_a_refusal_that_can_pass_is_tried_again(service):
+    service.start("worker")
+    for status in 401, 403, 407, 408, 409, 423, 425, 429, 499:
+        service.provider.refusals[f"answer-{status}"] = iter([status])
+        service.await_status(service.order(f"answer-{status}"), "paid")
+    assert service.vhost.count("charges.dlq") == 0
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("doubt", ["error", "timeout", "kill", "lost claim"])
+def test_a_refusal_is_tried_again_if_another_call_may_have_charged(service, doubt):
+    db, provider = service.db, service.provider
+    workers = [service.start("worker", MAX_ATTEMPTS="25", PROVIDER_TIMEOUT_MS="2000")]
+
+    def first_call():
+        provider.is_available = lambda: True
+        if doubt == "timeout":
+            await_until(lambda: "timeout" in service.log("worker"), 60)
+        elif doubt == "kill":
+            kill(workers[0])
+            service.start("worker")
+        elif doubt == "lost claim":
+            db.sql("DELETE FROM acemq.idempotency")
+        return True
+
+    provider.is_available = first_call
+    provider.refusals["acme"] = iter([{"error": 500, "lost claim": 422}.get(doubt), 422])
+    order = service.order("acme")
+    await_until(lambda: service.status(order) == "paid" or service.vhost.count("charges.dlq"), 60, interval=0.1)
+    assert len(provider.calls) >= 3 and service.vhost.count("charges.dlq") == 0
+    assert_each_was_charged_once(service)
+
+
+@pytest.mark.long_only
+def test_an_order_expires_if_its_deadline_passes_during_a_refused_call(service):
+    service.provider.is_available = lambda: service.db.sql("UPDATE orders SET expires_at = now() RETURNING id")
+    service.provider.refusals["acme"] = iter([422])
+    service.start("worker", RETRY_DELAY_MS="600000")
+    order = service.order("acme")
+    service.await_dead_letters(1)
+    assert service.status(order) == "expired"
+
+
+# ---- a silent database ----
+
+HURRIED = {"DATABASE_TIMEOUT_MS": "3000", "PROVIDER_TIMEOUT_MS": "1000", "STOP_TIMEOUT_MS": "3000"}
+
+
+@pytest.fixture
+def tunnel(service):
+    """The role's limits are shortened too."""
+    service.db.sql(edited(edited(ROLE_LIMITS, "15 s", "2 s"), "30 s", "4 s").replace("payments", service.role))
+    with Tunnel(service.db.cluster.port) as made:
+        yield made
+
+
+@pytest.mark.long_only
+def test_the_service_goes_on_when_the_database_vanishes(service, tunnel):
+    """The worker's session stays, and with it the locks of an open transaction."""
+    settings = HURRIED | {"PGPORT": str(tunnel.port)}
+    worker = service.start("worker", MAX_ATTEMPTS="25", **settings)
+    for answer in b"claimed", b"charging", b"BEGIN", b"held", b"COMMIT":
+        vanished = tunnel.vanish_at(answer)
+        failures = service.log("worker").count("timeout")
+        service.await_status(service.order(answer.decode()), "paid")
+        await_until(lambda before=failures: service.log("worker").count("timeout") > before, 60, "it has logged why")
+        assert vanished.is_set()
+    assert_each_was_charged_once(service)
+
+    api = service.start_api(**settings)
+    order = json.dumps({"id": "0b9c6f0e-5a52-4c1b-9d53-7f1f4e2a8c11", "customer": "acme", "cents": 1})
+    tunnel.vanish_at(b"INSERT 0 1")
+    assert service.post(order) == 500
+    await_until(lambda: service.post(order) == 201, 60)
+    tunnel.vanish()
+    for process in worker, api:
+        process.terminate()
+        process.wait(60)
+
+
+@pytest.mark.long_only
+def test_a_silent_database_costs_no_attempt_and_a_slow_statement_does(service, tunnel):
+    service.start("worker", MAX_ATTEMPTS="2", PGPORT=str(tunnel.port), **HURRIED)
+    with tunnel.paused():
+        order = service.order("acme")
+        await_until(lambda: service.log("worker").count(": attempt 1") > 2, 60)
+    service.await_status(order, "paid")
+    service.db.sql("""CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END';
+                      CREATE TRIGGER slow BEFORE UPDATE ON orders EXECUTE FUNCTION slow()""")
+    service.order("slow")
+    assert "statement timeout" in service.vhost.get("charges.dlq", 60).headers["x-acemq-error"]
 
 
 # ---- a copy outside the checkout ----

@@ -5,9 +5,9 @@ import { setTimeout } from "node:timers/promises";
 import { sql } from "kysely";
 import { db } from "./database.js";
 import { logError } from "./log.js";
-import { beginCharging, settleOrder } from "./orders.js";
-import type { Order } from "./payload.js";
-import { providerTimeoutMs, requestCharge } from "./provider.js";
+import { beginCharging, reopenOrder, settleOrder } from "./orders.js";
+import { InvalidPayload, type Order } from "./payload.js";
+import { providerTimeoutMs, Refusal, requestCharge } from "./provider.js";
 import { stopping } from "./shutdown.js";
 
 // The lease must outlast the call. If this worker dies, others wait that long.
@@ -21,6 +21,7 @@ async function claim(key: string, owner: string): Promise<boolean> {
     `.execute(db);
     const result = rows[0]?.result;
     if (result !== "in_progress") return result === "claimed";
+    console.error(`waiting for another worker, which holds the key ${key}`);
     await setTimeout(1000, undefined, { signal: stopping });
   }
 }
@@ -32,8 +33,9 @@ export async function chargeOrder(order: Order): Promise<void> {
   const owner = randomUUID();
   if (!(await claim(key, owner))) return;
 
+  let isDue, isFirst;
   try {
-    const isDue = await beginCharging(order);
+    ({ isDue, isFirst } = await beginCharging(order));
     // No transaction is open during the call.
     const outcome = isDue ? await requestCharge(key, order) : undefined;
     await db.transaction().execute(async (tx) => {
@@ -45,10 +47,16 @@ export async function chargeOrder(order: Order): Promise<void> {
       if (!rows[0]?.held) throw new Error(`the claim on ${key} was lost`);
     });
   } catch (error) {
+    // A refusal says nothing about an earlier call, or about that of a worker that took the key over.
+    const isUncharged = isFirst && error instanceof Refusal;
     // If this fails too, the next attempt waits for the lease to expire.
-    await sql`SELECT acemq.idempotency_forget(${key}, owner => ${owner})`
-      .execute(db)
-      .catch((cause: unknown) => logError(`could not release ${key}`, cause));
-    throw error;
+    const held = await db.transaction().execute(async (tx) => {
+      const { rows } = await sql<{ held: boolean }>`
+        SELECT acemq.idempotency_forget(${key}, owner => ${owner}) AS held
+      `.execute(tx);
+      if (rows[0]?.held && isUncharged) await reopenOrder(tx, order);
+      return rows[0]?.held;
+    }).catch((cause: unknown) => logError(`could not release ${key}`, cause));
+    throw held && isUncharged ? new InvalidPayload(error.message) : error;
   }
 }

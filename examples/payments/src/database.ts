@@ -3,6 +3,7 @@
 import { type Generated, Kysely, PostgresDialect, sql } from "kysely";
 import pg from "pg";
 import { logError } from "./log.js";
+import { integerSetting } from "./settings.js";
 
 export interface Tables {
   orders: {
@@ -14,9 +15,15 @@ export interface Tables {
   };
 }
 
-// After a failover, a connection may still lead to the old primary, which is now read-only. Kysely
-// keeps it after an error, so only its limited lifetime makes the pool open a new one.
-const pool = new pg.Pool({ connectionTimeoutMillis: 10_000, maxLifetimeSeconds: 10 });
+const timeoutMs = integerSetting("DATABASE_TIMEOUT_MS", 20_000);
+
+// After a failover, a connection may lead to the old primary, which is read-only or silent. Kysely
+// keeps it after an error, so only a lifetime below the timeout makes the pool open a new one.
+const pool = new pg.Pool({
+  query_timeout: timeoutMs,
+  connectionTimeoutMillis: timeoutMs / 2,
+  maxLifetimeSeconds: timeoutMs / 2 / 1000,
+});
 
 // Without these listeners, a lost connection would end the process. The client's one logs it.
 pool.on("error", () => {});

@@ -1,8 +1,11 @@
 // Every release runs this before it starts the API and the worker, also after a rollback.
 
 import { sql } from "kysely";
-import { db } from "./database.js";
-import { deployDefinitions, migrate } from "./schema.js";
+
+// These modules read the setting when they are loaded. A deploy's statements may take longer.
+process.env.DATABASE_TIMEOUT_MS ??= "90000";
+const { db } = await import("./database.js");
+const { deployDefinitions, migrate } = await import("./schema.js");
 
 try {
   await migrate();

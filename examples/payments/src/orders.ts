@@ -61,9 +61,9 @@ export async function expireOrder(order: Order): Promise<void> {
     .execute();
 }
 
-/** Returns false if the order has expired or is settled, and so must not be charged. */
-export async function beginCharging(order: Order): Promise<boolean> {
-  const { status } = await db
+/** An order that has expired or is settled is not due. One that was charging may have been charged. */
+export async function beginCharging(order: Order): Promise<{ isDue: boolean; isFirst: boolean }> {
+  const { status, before } = await db
     .updateTable("orders")
     .set({
       status: sql`CASE WHEN status <> 'placed' THEN status
@@ -73,9 +73,15 @@ export async function beginCharging(order: Order): Promise<boolean> {
     .where("id", "=", order.id)
     .where("customer", "=", order.customer)
     .where("cents", "=", order.cents)
-    .returning("status")
+    .returning(["status", sql`(SELECT status FROM orders WHERE id = ${order.id})`.as("before")])
     .executeTakeFirstOrThrow(() => new Error(`order ${order.id} is unknown or differs from its row`));
-  return status === "charging";
+  return { isDue: status === "charging", isFirst: before === "placed" };
+}
+
+/** Undoes beginCharging(), during which the order's expiry may have been ignored. */
+export async function reopenOrder(tx: Transaction<Tables>, order: Order): Promise<void> {
+  const status = sql<"placed">`CASE WHEN expires_at <= now() THEN 'expired' ELSE 'placed' END`;
+  await tx.updateTable("orders").set({ status }).where("id", "=", order.id).execute();
 }
 
 export async function settleOrder(

@@ -7,7 +7,14 @@ const url = new URL(setting("PROVIDER_URL"));
 
 export const providerTimeoutMs = integerSetting("PROVIDER_TIMEOUT_MS", 10_000);
 
-/** After an error, the customer may or may not have been charged. */
+// These say that the request itself is wrong. Others can pass, as 401, 403 and 429 do, or leave the
+// result open, as 408 and 409 do.
+const PERMANENT = [400, 404, 405, 406, 410, 411, 413, 414, 415, 422, 431, 451];
+
+/** This call has charged nothing, and another would be refused too. */
+export class Refusal extends Error {}
+
+/** After any other error, the customer may or may not have been charged. */
 export async function requestCharge(key: string, order: Order): Promise<"paid" | "declined"> {
   const response = await fetch(url, {
     method: "POST",
@@ -20,5 +27,6 @@ export async function requestCharge(key: string, order: Order): Promise<"paid" |
   // Providers also answer 200 for a charge that is pending or has failed.
   if (response.ok && (JSON.parse(text) as { paid?: unknown }).paid === true) return "paid";
   if (response.status === 402) return "declined";
-  throw new Error(`the provider answered ${response.status}: ${text}`);
+  const answer = `the provider answered ${response.status}: ${text}`;
+  throw PERMANENT.includes(response.status) ? new Refusal(answer) : new Error(answer);
 }

@@ -1,6 +1,9 @@
 // SIGTERM and SIGINT ask the process to finish the work that it has begun, and then to exit.
 
 import { once, setMaxListeners } from "node:events";
+import { integerSetting } from "./settings.js";
+
+const stopTimeoutMs = integerSetting("STOP_TIMEOUT_MS", 25_000);
 
 const controller = new AbortController();
 
@@ -12,4 +15,8 @@ for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => controller.
 export async function untilStopping(): Promise<void> {
   if (!stopping.aborted) await once(stopping, "abort");
   console.log("stopping");
+  setTimeout(() => {
+    console.error("exiting: a client or a server has not answered in time");
+    process.exit(1);
+  }, stopTimeoutMs).unref();
 }

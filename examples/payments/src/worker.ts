@@ -9,8 +9,9 @@ import { orderIn } from "./payload.js";
 import { setting } from "./settings.js";
 import { untilStopping } from "./shutdown.js";
 
-const broker = await amqp.connect(setting("AMQP_URL"));
+const broker = await amqp.connect(setting("AMQP_URL"), { timeout: 10_000 });
 broker.on("error", fail);
+broker.on("blocked", (reason) => console.error(`dead letters wait for the broker: ${reason}`));
 
 const consumers = [
   await consume(broker, "expiries", (message) => expireOrder(orderIn(message))),
