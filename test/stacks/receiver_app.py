@@ -7,19 +7,26 @@ import os
 import re
 import signal
 
+import pytest
+
 import processes
 from checks import await_until
 from cluster import fetch
 from manual import code_block
-from stacks import PASSWORD, Project
+from stacks import PASSWORD, Project, cases
 
 PAGE = "how-to/application-consumer.md"
+ROLE = code_block(PAGE, containing="ALTER ROLE")
 MAX_ATTEMPTS = 10
 WAIT = 60  # seconds; only a failing test waits that long
 WORK, COMMIT = 1, 2  # the steps at which a transaction can be held
 
+each_program = pytest.mark.parametrize("consumer", [
+    pytest.param(consumer, id=consumer.name, marks=[] if consumer.in_gate else pytest.mark.long_only)
+    for consumer in cases("CONSUMERS")])
+
 FAULTS = f"""
-    CREATE TABLE faults (id bigint, revision int, state text, times int);
+    CREATE TABLE faults (id bigint, revision bigint, state text, times int);
     CREATE SEQUENCE attempts;
     CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
     DECLARE
@@ -45,12 +52,25 @@ def built(build, source):
     return project, build(project, source)
 
 
+def send(db, *revisions, total=5):
+    """Changes of sale 1, whose ids are their revisions."""
+    db.sql("""SELECT acemq.outbox_add('orders', 'order.changed',
+                                      jsonb_build_object('id', 1, 'total', %s, 'revision', n),
+                                      message_id => n::text, ordering_key => 'sent', correlation_id => 'café ' || n)
+              FROM unnest(%s) n""", (total, list(revisions)))
+    db.sql("SELECT acemq.outbox_sweep('2 min')")
+
+
+def in_order(last):
+    return [(1, revision) for revision in range(1, last + 1)]
+
+
 def lock_waits(db, role):
     return db.value("SELECT count(*) FROM pg_stat_activity WHERE usename = %s AND wait_event_type = 'Lock'", (role,))
 
 
 class Receiver:
-    """A context manager.  The instances log in as the role reports, with the privileges that the manual names."""
+    """A context manager.  The instances log in as the role reports, which is set up as the manual says."""
 
     def __init__(self, db, consumer, source=None):
         self.db = db
@@ -61,14 +81,15 @@ class Receiver:
         self.receipts = {}  # by message id, since a relay repeats messages after a restart
 
     def __enter__(self):
-        self.db.sql(code_block(PAGE, "sql", "Set up the receiver") + code_block(PAGE, containing="CREATE TABLE") + f"""
+        self.db.sql(code_block(PAGE, containing="declare_exchange") + code_block(PAGE, containing="CREATE TABLE") + f"""
             {FAULTS};
             CREATE ROLE reports LOGIN PASSWORD '{PASSWORD}';
             GRANT SELECT, INSERT, UPDATE ON sale_copies TO reports;
-            SELECT acemq.grant_access('reports', 'stores'), acemq.grant_access('reports', 'producer')""")
+            {ROLE}""")
         self.db.sql("SELECT acemq.topology_wait('2 min')")
         self.project.connect(self.db, "reports")
-        self.project.environment["AMQP_URL"] = self.db.vhost.url(password=self.db.vhost.broker.password)
+        self.environment = self.project.environment | {
+            "AMQP_URL": self.db.vhost.url(password=self.db.vhost.broker.password)}
         return self
 
     def __exit__(self, *_):
@@ -81,9 +102,13 @@ class Receiver:
 
     # ---- the instances ----
 
+    def connect_through(self, port):
+        self.project.connect(self.db, "reports", port)
+        self.environment |= self.project.environment
+
     def start(self):
         self.instances.append(processes.spawn(["bash", "-c", f"exec env {self.command}"], None, self.project.directory,
-                                              self.log, os.environ | self.project.environment, signal.SIGKILL))
+                                              self.log, os.environ | self.environment, signal.SIGKILL))
 
     def kill(self):
         while self.instances:

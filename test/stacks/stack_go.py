@@ -151,6 +151,7 @@ def lint(project):
     project.run("go vet")
 
 
-CONSUMERS = [Consumer("Go", PAGE, "go/main.go", build_consumer, lint)]
+PAUSE = "_, err := tx.Exec(ctx, `", "if *sale.Total == 0 { time.Sleep(%d * time.Second) }; "
+CONSUMERS = [Consumer("Go", PAGE, "go/main.go", build_consumer, PAUSE, lint)]
 SENDERS = [Sender(CONSUMERS[0], code_block(PAGE, "go", "pgx", "func place") + code_block(PAGE, "go", "Change a row"),
                   build_writer, ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

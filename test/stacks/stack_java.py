@@ -178,6 +178,7 @@ def build_writer(project, recipes):
 
 def build_consumer(project, source, profile="jdbc,amqp"):
     settings = (PROGRAMS / "spring/application.properties").read_text(encoding="utf-8")
+    settings = settings.replace("socketTimeout=40", "socketTimeout=${TIMEOUT_SECONDS:40}")
     project.write({f"{RESOURCES}/application.properties": edited(settings, "=5000", "=500")})
     source = edited(edited(source, "RETRY_MS = 1000", "RETRY_MS = 20"), "public class", "class")
     return spring(profile, source) + " reports.Reports"
@@ -190,8 +191,10 @@ def lint(project):
                 f" --aux-classpath '{jars}' -R rulesets/java/quickstart.xml -d Reports.java")
 
 
+PAUSE = "var receipt", "if (sale.total() == 0) java.util.concurrent.locks.LockSupport.parkNanos(%d_000_000_000L); "
 # Hibernate's transactions fail with other exceptions than those of JDBC.
-CONSUMERS = [Consumer("Spring", PAGE, "spring/Reports.java", build_consumer, lint),
-             Consumer("Spring-JPA", PAGE, "spring/Reports.java", functools.partial(build_consumer, profile="jpa,amqp"))]
+CONSUMERS = [Consumer("Spring", PAGE, "spring/Reports.java", build_consumer, PAUSE, lint),
+             Consumer("Spring-JPA", PAGE, "spring/Reports.java", functools.partial(build_consumer, profile="jpa,amqp"),
+                      PAUSE)]
 SENDERS = [Sender(CONSUMERS[0], JPA_RECIPE + code_block(PAGE, "java", "Change a row"), build_writer,
                   ("entities.refresh(", "entities.lock("))]

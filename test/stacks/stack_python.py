@@ -288,13 +288,18 @@ def lint(project):
     project.run("flake8 --max-line-length 120 && mypy --strict *.py")
 
 
-PIKA = Consumer("Django", PAGE, "django/consume_reports.py", build_django_consumer, lint)
-AIO_PIKA = Consumer("SQLAlchemy", PAGE, "sqlalchemy/consumer.py", build_sqlalchemy_consumer, lint)
+PIKA = Consumer("Django", PAGE, "django/consume_reports.py", build_django_consumer,
+                ("cursor.execute(\"SELECT acemq.outbox_add", "__import__('time').sleep(%d * (total == 0)); "),
+                lint)
+AIO_PIKA = Consumer("SQLAlchemy", PAGE, "sqlalchemy/consumer.py", build_sqlalchemy_consumer,
+                    ("await db.execute(text(\"\"\"", "await asyncio.sleep(%d * (sale.total == 0)); "), lint)
 CONSUMERS = [
     PIKA, AIO_PIKA,
-    Consumer("SQLAlchemy-psycopg", PAGE, AIO_PIKA.file, functools.partial(AIO_PIKA.build, driver="psycopg")),
+    dataclasses.replace(AIO_PIKA, name="SQLAlchemy-psycopg", lint=None,
+                        build=functools.partial(AIO_PIKA.build, driver="psycopg")),
     # With Debian's Django, pika and psycopg2, the gate has nothing to download.
-    Consumer("Django-psycopg2", PAGE, PIKA.file, functools.partial(PIKA.build, python=sys.executable), in_gate=True),
+    dataclasses.replace(PIKA, name="Django-psycopg2", lint=None, in_gate=True,
+                        build=functools.partial(PIKA.build, python=sys.executable)),
 ]
 SENDERS = [
     Sender(PIKA, code_block(PAGE, containing="# shop/sales.py") + code_block(PAGE, containing="add_to_total(sale_id"),

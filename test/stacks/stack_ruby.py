@@ -114,6 +114,7 @@ def lint(project):
     project.run("/usr/bin/rubocop --cache false")
 
 
-CONSUMERS = [Consumer("Rails", PAGE, "rails/consume_reports.rb", build_consumer, lint)]
+PAUSE = "query(<<~SQL", "sleep %d if total == 0; "
+CONSUMERS = [Consumer("Rails", PAGE, "rails/consume_reports.rb", build_consumer, PAUSE, lint)]
 SENDERS = [Sender(CONSUMERS[0], f"{ORMS[0].recipe}class Sale\n{code_block(PAGE, 'ruby', 'Change a row')}end\n",
                   build_writer, ("lock!", "reload"))]

@@ -93,6 +93,8 @@ def lint(project):
     project.run("RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc -q --frozen -- -D warnings")
 
 
-CONSUMERS = [Consumer("Rust", PAGE, "rust/main.rs", build_consumer, lint)]
+PAUSE = ('sqlx::query(\n        "INSERT',
+         "if Some(0) == sale.total.into() { tokio::time::sleep(Duration::from_millis(%d000)).await; }")
+CONSUMERS = [Consumer("Rust", PAGE, "rust/main.rs", build_consumer, PAUSE, lint)]
 SENDERS = [Sender(CONSUMERS[0], PLACE + code_block(PAGE, "rust", "Change a row"), build_writer,
                   ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

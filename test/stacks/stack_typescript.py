@@ -192,5 +192,6 @@ def lint(project):
     project.run(f"{CHECK_TYPES} consumer.ts main.ts && eslint --max-warnings 0 consumer.ts")
 
 
-CONSUMERS = [Consumer("Node", PAGE, "node/consumer.ts", build_consumer, lint)]
+PAUSE = "await tx.query(\n", "if (sale.total === 0) await setTimeout(%d000); "
+CONSUMERS = [Consumer("Node", PAGE, "node/consumer.ts", build_consumer, PAUSE, lint)]
 SENDERS = [Sender(CONSUMERS[0], RECIPES, build_writer, ('.for("update")', ""))]

@@ -44,12 +44,13 @@ class Project:
             (self.directory / "node_modules").symlink_to(installed.directory / "node_modules")
         return installed.directory
 
-    def connect(self, db, role="shop"):
+    def connect(self, db, role="shop", port=None):
         """Let the commands log in over TCP."""
-        server = f"127.0.0.1:{db.cluster.port}"
+        port = port or db.cluster.port
+        server = f"127.0.0.1:{port}"
         url = f"postgresql://{role}:{PASSWORD}@{server}/%s?sslmode=disable"
         self.environment.update(
-            PATH=f"{db.cluster.bin}:{self.environment['PATH']}", PGHOST="127.0.0.1", PGPORT=str(db.cluster.port),
+            PATH=f"{db.cluster.bin}:{self.environment['PATH']}", PGHOST="127.0.0.1", PGPORT=str(port),
             PGDATABASE=db.name, PGUSER=role, PGPASSWORD=PASSWORD, JDBC_URL=f"jdbc:postgresql://{server}/{db.name}",
             DATABASE_URL=url % db.name, TEST_DATABASE_URL=url % "shop_test")
 
@@ -94,6 +95,7 @@ class Consumer:
     page: str  # which prints its handler
     file: str
     build: Callable[[Project, str], str]  # shortens the delays of a source, and returns the command that runs it
+    pause: tuple[str, str]  # a text of the handler, and a statement to put before it, which sleeps %d s for the total 0
     lint: Callable[[Project], None] | None = None  # checks a copy of its folder; not repeated for a second driver
     in_gate: bool = False
 

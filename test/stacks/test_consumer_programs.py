@@ -1,5 +1,8 @@
 """Each program of examples/consumers does what docs/how-to/application-consumer.md says."""
 
+import contextlib
+import json
+import re
 import subprocess
 from pathlib import Path
 
@@ -7,31 +10,19 @@ import pytest
 
 from cluster import fetch
 from consuming import publish
-from manual import code_block, code_blocks, edited
-from receiver_app import MAX_ATTEMPTS, PAGE, WAIT, WORK, Receiver
-from stacks import PROGRAMS, Project, cases
+from manual import DOCS, code_block, code_blocks, edited
+from pooler import PgBouncer
+from receiver_app import MAX_ATTEMPTS, PAGE, ROLE, WAIT, WORK, Receiver, each_program, in_order, send
+from stacks import PASSWORD, PROGRAMS, Project, cases
 
-CONSUMERS = cases("CONSUMERS")
-LINTED = [consumer for consumer in CONSUMERS if consumer.lint]
+LINTED = [consumer for consumer in cases("CONSUMERS") if consumer.lint]
 DEADLOCK, TIMEOUT, NO_GRANT = "40P01", "57014", "42501"
-
-each_program = pytest.mark.parametrize("consumer", [
-    pytest.param(consumer, id=consumer.name, marks=[] if consumer.in_gate else pytest.mark.long_only)
-    for consumer in CONSUMERS])
 
 
 @pytest.fixture
 def app(db, consumer):
     with Receiver(db, consumer) as receiver:
         yield receiver
-
-
-def send(db, *revisions):
-    """Changes of sale 1, whose ids are their revisions."""
-    db.sql("""SELECT acemq.outbox_add('orders', 'order.changed', jsonb_build_object('id', 1, 'total', 5, 'revision', n),
-                                      message_id => n::text, ordering_key => 'sent', correlation_id => 'café ' || n)
-              FROM unnest(%s) n""", (list(revisions),))
-    db.sql("SELECT acemq.outbox_sweep('2 min')")
 
 
 def send_foreign(db, body, message_id=None, kind="order.placed", version=1, **properties):
@@ -41,10 +32,6 @@ def send_foreign(db, body, message_id=None, kind="order.placed", version=1, **pr
 
 def sale(**fields):
     return {"id": 1, "total": 5, "revision": 1} | fields
-
-
-def in_order(last):
-    return [(1, revision) for revision in range(1, last + 1)]
 
 
 @each_program
@@ -61,6 +48,7 @@ def test_each_message_takes_effect_once_and_in_order(app, db):
     app.start()
     app.wait(lambda: db.cluster.log_since(mark).count("'reports:1'") > 2 * MAX_ATTEMPTS, "it asks for the key again")
     assert app.handled() == [] and db.vhost.count("reports") == 7
+    assert "holds the key" in app.logged()
     rival.rollback()
     assert app.await_handled(1, 7) == in_order(7)
     correlations = [receipt.headers["x-acemq-correlation"] for receipt in app.receipts.values()]
@@ -92,8 +80,10 @@ def test_a_lasting_error_ends_in_a_dead_letter_that_can_be_sent_again(app, db):
 @pytest.mark.long_only
 def test_bad_data_is_a_dead_letter_at_once(app, db):
     bodies = [b"", b"{", b"\xff\x00", None, [], 7, {}, {"id": 1, "revision": 1}, sale(total=2 ** 31), sale(total=None),
+              {"id": 1, "total": 5}, sale(revision=2 ** 63),
               *(sale(id=value) for value in (None, "", "no number", 1.5, 2 ** 63, [1]))]
     bad = [*({"body": body} for body in bodies), {"kind": "order.packed"}, {"kind": None}, {"version": 2},
+           *({"kind": "order.deleted", "body": body} for body in ({"id": 1}, {"revision": 1})),
            {"body": b"\xac\xed\x00\x05", "content_type": "application/x-java-serialized-object"}]
     app.start()
     for number, message in enumerate(bad, 1):
@@ -104,6 +94,34 @@ def test_bad_data_is_a_dead_letter_at_once(app, db):
     send_foreign(db, sale(id=large, added_later="é"), "it's 100% \\ é")
     assert app.await_handled(large, 1) == [(large, 1)]
     assert db.sql("TABLE sale_copies") == [(large, 5, 1, False)]
+
+
+@each_program
+@pytest.mark.long_only
+def test_it_keeps_a_copy_of_a_published_view(app, db):
+    """The messages arrive in the order of sending, and then backwards, so that a deletion comes first."""
+    db.vhost.declare("spare", "orders")
+    db.sql("""CREATE TABLE sales (id bigint PRIMARY KEY, total int, note text);
+              CREATE VIEW sale_state AS TABLE sales;
+              CREATE CONSTRAINT TRIGGER publish AFTER INSERT OR UPDATE OR DELETE ON sales INITIALLY DEFERRED
+              FOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('orders', 'order', 'sale_state', 'id')""")
+    for change in ("INSERT INTO sales VALUES (1, 5), (2, 6), (3, 7)", "UPDATE sales SET total = 8 WHERE id = 1",
+                   "DELETE FROM sales WHERE id > 1", "INSERT INTO sales VALUES (3, 9)"):
+        db.sql(change)
+    messages = db.vhost.drain("spare", 7, WAIT)
+    bodies = [json.loads(message.body) for message in messages]
+    sent = [(body["id"], body["revision"]) for body in bodies]
+    last = dict(sorted(sent))
+    copies = [(1, 8, last[1], False), (2, None, last[2], True), (3, 9, last[3], False)]
+    app.start()
+    assert app.await_handled(*sent[-1]) == sent
+    assert db.sql("TABLE sale_copies ORDER BY id") == copies
+
+    db.sql("TRUNCATE sale_copies")
+    for message in reversed(messages):
+        send_foreign(db, message.body, kind=message.headers["x-acemq-type"])
+    app.wait(lambda: app.assert_no_dead_letter() or app.handled() == sent + sent[::-1], "each has a second receipt")
+    assert db.sql("TABLE sale_copies ORDER BY id") == copies
 
 
 @each_program
@@ -120,7 +138,7 @@ def test_an_outage_costs_no_attempt(app, db, slow_steps):
             db.sql(f"ALTER ROLE reports {outage}")
             app.end_sessions()
             app.await_failures(3)
-            db.sql("ALTER ROLE reports RESET ALL; ALTER ROLE reports LOGIN CONNECTION LIMIT -1")
+            db.sql("ALTER ROLE reports RESET ALL; ALTER ROLE reports LOGIN CONNECTION LIMIT -1;" + ROLE)
             app.await_held()
         if slow_steps:
             db.cluster.stop("immediate")
@@ -229,6 +247,37 @@ def test_a_single_active_consumer_keeps_two_instances_in_order(db, consumer):
         assert app.await_handled(1, 30) == in_order(30)
 
 
+def pooler_setting(driver):
+    return re.search(rf"^\| {driver} \| `(.*?)`", (DOCS / PAGE).read_text(encoding="utf-8"), re.M)[1]
+
+
+@each_program
+@pytest.mark.long_only
+@pytest.mark.sampled
+def test_it_works_behind_a_pooler_with_the_printed_setting(db, consumer):
+    """The pooler forgets all prepared statements after each transaction."""
+    source = consumer.source
+    if consumer.name.startswith("SQLAlchemy"):
+        setting = pooler_setting("SQLAlchemy with " + ("psycopg" if "psycopg" in consumer.name else "asyncpg"))
+        source = edited(source, '["DATABASE_URL"]', f'["DATABASE_URL"], {setting}')
+    elif consumer.name == "Rust":
+        source = re.sub(r"(?=\.(execute|fetch_one)\()", pooler_setting("sqlx"), source)
+    pooler = PgBouncer(db.cluster, db.cluster.sockets, "reports")
+    with open(pooler.config, "a", encoding="utf-8") as config:
+        config.write("ignore_startup_parameters = extra_float_digits\n")
+    with Receiver(db, consumer, source) as app, contextlib.closing(pooler):
+        pooler.restart()
+        app.connect_through(pooler.port)
+        app.environment = {name: value.replace(PASSWORD, "secret") for name, value in app.environment.items()}
+        app.environment["JDBC_URL"] += "?" + pooler_setting("pgjdbc")
+        if consumer.name == "Go":
+            app.environment["DATABASE_URL"] += "&" + pooler_setting("pgx")
+        send(db, *range(1, 21))
+        app.start()
+        assert app.await_handled(1, 20) == in_order(20)
+        assert "prepared statement" not in app.logged()
+
+
 @pytest.mark.long_only
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("consumer", LINTED, ids=lambda consumer: consumer.name)
@@ -245,4 +294,5 @@ def test_the_manual_prints_each_programs_own_code():
         source = " ".join(consumer.source.split())
         assert " ".join(upsert.split()) in source
         handlers = code_blocks(consumer.page, heading="Receive")
-        assert any(" ".join(handler.split()) in source for handler in handlers), consumer.name
+        assert any(" ".join(handler.split()) in source and "outbox_add" in handler
+                   for handler in handlers), consumer.name

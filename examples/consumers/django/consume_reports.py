@@ -2,20 +2,27 @@
 
 import json
 import logging
+import math
 import os
 import signal
+import socket
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pika
 from django.core.exceptions import ValidationError
 from django.core.management.base import BaseCommand, CommandError
-from django.db import InterfaceError, OperationalError, connection, transaction
+from django.db import InterfaceError, OperationalError, connection, connections, transaction
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.spec import Basic, BasicProperties
 
 QUEUE = "reports"
 MAX_ATTEMPTS = 10
 RETRY_SECONDS = 1
+TIMEOUT_SECONDS = 40
 
 logger = logging.getLogger(__name__)
 
@@ -26,7 +33,8 @@ def handle(properties: BasicProperties, body: bytes) -> None:
     if kind not in ("order.placed", "order.changed", "order.deleted") or version != 1:
         raise ValueError(f"unknown message: {kind}, version {version}")
     match json.loads(body):
-        case {"id": int(sale_id), "total": int(total), "revision": int(revision)}:
+        case {"id": int(sale_id), "revision": int(revision), **rest} if isinstance(
+                total := rest.get("total"), int | None):
             receipt = json.dumps({"id": sale_id, "revision": revision})
         case _:
             raise ValueError("the body is not a sale")
@@ -41,6 +49,25 @@ def handle(properties: BasicProperties, body: bytes) -> None:
                        [receipt, f"sale-{sale_id}", headers.get("x-acemq-correlation")])
 
 
+@contextmanager
+def time_limit() -> Iterator[None]:
+    """The drivers would wait for ever, so another thread cuts their connection."""
+    db, ended = connections["default"], threading.Event()
+
+    def watch() -> None:
+        while not ended.wait(TIMEOUT_SECONDS):
+            logger.error("the database or the handler has timed out")
+            with suppress(Exception), socket.fromfd(db.connection.fileno(), socket.AF_INET, socket.SOCK_STREAM) as link:
+                link.shutdown(socket.SHUT_RDWR)
+
+    threading.Thread(target=watch).start()
+    try:
+        yield
+    finally:
+        ended.set()
+
+
+@time_limit()
 def handle_once(properties: BasicProperties, body: bytes) -> bool:
     """Commit the message's key with its work. Return False while another instance holds the key."""
     with transaction.atomic(), connection.cursor() as cursor:
@@ -79,7 +106,8 @@ class Command(BaseCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         signal.signal(signal.SIGTERM, self.stop)
         signal.signal(signal.SIGINT, self.stop)
-        # pika sends no heartbeat during a transaction. If one can take a minute, raise ?heartbeat= in the URL.
+        connection.settings_dict["OPTIONS"].setdefault("connect_timeout", 5)
+        # pika sends no heartbeat during a transaction. If you raise TIMEOUT_SECONDS, raise ?heartbeat= in the URL.
         broker = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"]))
         channel = broker.channel()
         channel.basic_qos(prefetch_count=1)
@@ -98,16 +126,24 @@ class Command(BaseCommand):
     def settle(self, channel: BlockingChannel, method: Basic.Deliver, properties: BasicProperties, body: bytes) -> None:
         """Retry in place, so that no later message passes. The broker takes back what is left unsettled."""
         assert method.delivery_tag is not None
-        attempts = 0
+        attempts = timeouts = 0
         while channel.is_open and not self.stopping:
+            deadline = math.inf
             try:
+                if timeouts:  # a pooler accepts connections even while its server is away
+                    with time_limit(), connection.cursor() as cursor:
+                        cursor.execute("SELECT 1")
+                deadline = time.monotonic() + TIMEOUT_SECONDS
                 if handle_once(properties, body):
                     channel.basic_ack(method.delivery_tag)
                     return
+                logger.warning("message %s waits for another instance, which holds the key", properties.message_id)
             except Exception as error:
                 logger.exception("could not handle message %s", properties.message_id)
                 connection.close()  # after a failover it may lead to the old primary
-                if not is_outage(error):
+                is_late = time.monotonic() >= deadline
+                timeouts += is_late
+                if not is_outage(error) or (is_late and timeouts > 1):  # the first timeout may be a failover
                     attempts += 1
                     if is_bad_data(error) or attempts == MAX_ATTEMPTS:
                         channel.basic_reject(method.delivery_tag, requeue=False)

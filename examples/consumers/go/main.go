@@ -24,11 +24,13 @@ const (
 	queue       = "reports"
 	maxAttempts = 10
 	retryDelay  = time.Second
+	timeout     = 40 * time.Second
 )
 
 var (
-	errBadData = errors.New("bad data") // makes a dead letter at once
-	errWait    = errors.New("waiting")  // costs no attempt
+	errBadData = errors.New("bad data")  // makes a dead letter at once
+	errWait    = errors.New("waiting")   // costs no attempt
+	errLate    = errors.New("timed out") // costs one from the second time on, since the first may be a failover
 )
 
 func handle(ctx context.Context, tx pgx.Tx, d amqp.Delivery) error {
@@ -37,9 +39,9 @@ func handle(ctx context.Context, tx pgx.Tx, d amqp.Delivery) error {
 	if !known || fmt.Sprint(version) != "1" { // acemq sends an int32, and other clients any width
 		return fmt.Errorf("%w: unknown message %v, version %v", errBadData, kind, version)
 	}
-	var sale struct { // a missing field stays nil, which the table refuses
-		ID              *int64
-		Total, Revision *int32
+	var sale struct { // a missing field stays nil, which the table allows only for the total of a deletion
+		ID, Revision *int64
+		Total        *int32
 	}
 	if err := json.Unmarshal(d.Body, &sale); err != nil {
 		return fmt.Errorf("%w: %w", errBadData, err)
@@ -54,7 +56,7 @@ func handle(ctx context.Context, tx pgx.Tx, d amqp.Delivery) error {
 		return err
 	}
 	_, err = tx.Exec(ctx, `
-		SELECT acemq.outbox_add('', 'receipts', jsonb_build_object('id', $1::bigint, 'revision', $2::int),
+		SELECT acemq.outbox_add('', 'receipts', jsonb_build_object('id', $1::bigint, 'revision', $2::bigint),
 			ordering_key => 'sale-' || $1, correlation_id => $3)`,
 		sale.ID, sale.Revision, d.Headers["x-acemq-correlation"])
 	return err
@@ -85,17 +87,25 @@ func handleOnce(ctx context.Context, tx pgx.Tx, d amqp.Delivery) error {
 
 // attempt runs one transaction, and classifies the database's errors.
 func attempt(ctx context.Context, db *pgxpool.Pool, d amqp.Delivery) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout) // a shutdown lets it finish
+	defer cancel()
 	conn, err := db.Acquire(ctx)
 	if err != nil {
 		return fmt.Errorf("%w for the database: %w", errWait, err)
 	}
 	defer conn.Release()
-	ctx = context.WithoutCancel(ctx) // a shutdown lets the transaction finish
-	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return handleOnce(ctx, tx, d) })
+	hasBegun := false // a pooler accepts connections even while its server is away
+	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		hasBegun = true
+		return handleOnce(ctx, tx, d)
+	})
 	switch {
 	case err == nil:
 		return nil
-	case conn.Conn().IsClosed() || hasState(err, "25006"): // unreachable or read-only
+	case hasBegun && ctx.Err() != nil:
+		db.Reset()
+		return fmt.Errorf("%w: %w", errLate, err)
+	case !hasBegun || conn.Conn().IsClosed() || hasState(err, "25006"): // unreachable or read-only
 		db.Reset() // after a failover the connections may lead to the old primary
 		return fmt.Errorf("%w for the database: %w", errWait, err)
 	case hasState(err, "22", "23", "P0"): // an invalid value, a violated constraint or a RAISE
@@ -112,14 +122,16 @@ func hasState(err error, prefixes ...string) bool {
 
 // settle retries in place, so that no later message passes. The broker takes back what is left unsettled.
 func settle(ctx context.Context, db *pgxpool.Pool, channel *amqp.Channel, d amqp.Delivery) error {
-	attempts := 0
+	attempts, wasLate := 0, false
 	for ctx.Err() == nil && !channel.IsClosed() {
 		err := attempt(ctx, db, d)
 		if err == nil {
 			return d.Ack(false)
 		}
 		log.Printf("could not handle message %q: %v", d.MessageId, err)
-		if !errors.Is(err, errWait) {
+		if errors.Is(err, errLate) && !wasLate {
+			wasLate = true
+		} else if !errors.Is(err, errWait) {
 			attempts++
 		}
 		if errors.Is(err, errBadData) || attempts == maxAttempts {

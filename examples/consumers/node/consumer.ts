@@ -8,13 +8,14 @@ import { z } from "zod";
 const QUEUE = "reports";
 const MAX_ATTEMPTS = 10;
 const RETRY_MS = 1000;
+const TIMEOUT_MS = 40_000;
 
 const Envelope = z.object({
   "x-acemq-type": z.enum(["order.placed", "order.changed", "order.deleted"]),
   "x-acemq-version": z.literal(1),
   "x-acemq-correlation": z.string().optional(),
 });
-const Sale = z.object({ id: z.string(), total: z.int(), revision: z.int() });
+const Sale = z.object({ id: z.string(), total: z.int().nullish(), revision: z.int() });
 
 async function handle(tx: PoolClient, message: Message): Promise<void> {
   const headers = Envelope.parse(message.properties.headers);
@@ -27,7 +28,7 @@ async function handle(tx: PoolClient, message: Message): Promise<void> {
     [sale.id, sale.total, sale.revision, headers["x-acemq-type"] === "order.deleted"],
   );
   await tx.query(
-    `SELECT acemq.outbox_add('', 'receipts', jsonb_build_object('id', $1::bigint, 'revision', $2::int),
+    `SELECT acemq.outbox_add('', 'receipts', jsonb_build_object('id', $1::bigint, 'revision', $2::bigint),
                              ordering_key => 'sale-' || $1, correlation_id => $3)`,
     [sale.id, sale.revision, headers["x-acemq-correlation"]],
   );
@@ -63,20 +64,23 @@ function isBadData(error: unknown): boolean {
 }
 
 // Runs one transaction. "wait" costs no attempt: the key is busy, or the database unreachable or read-only.
-async function attempt(message: Message): Promise<"done" | "wait" | "failed" | "bad data"> {
+async function attempt(message: Message): Promise<"done" | "wait" | "late" | "failed" | "bad data"> {
   let tx: PoolClient | undefined;
+  let deadline = Infinity;
   try {
     tx = await pool.connect();
     await tx.query("BEGIN");
+    deadline = performance.now() + TIMEOUT_MS;
     const isDone = await handleOnce(tx, message);
     await tx.query("COMMIT");
     tx.release();
+    if (!isDone) console.error("waiting for another instance, which holds the key of", message.properties.messageId);
     return isDone ? "done" : "wait";
   } catch (error) {
     console.error("could not handle message", message.properties.messageId, error);
     const isReachable = await tx?.query("ROLLBACK").then(() => true, () => false);
     tx?.release(true); // after a failover the connection may lead to the old primary
-    if (!isReachable || sqlstate(error) === "25006") return "wait";
+    if (!isReachable || sqlstate(error) === "25006") return performance.now() < deadline ? "wait" : "late";
     return isBadData(error) ? "bad data" : "failed";
   }
 }
@@ -84,10 +88,11 @@ async function attempt(message: Message): Promise<"done" | "wait" | "failed" | "
 // Retries in place, so that no later message passes. The broker takes back what is left unsettled.
 async function settle(message: Message): Promise<void> {
   let attempts = 0;
+  let timeouts = 0; // the first may be a failover
   while (!stopping) {
     const outcome = await attempt(message);
     if (outcome === "done") return channel.ack(message);
-    if (outcome === "failed") attempts++;
+    if (outcome === "failed" || (outcome === "late" && ++timeouts > 1)) attempts++;
     if (outcome === "bad data" || attempts === MAX_ATTEMPTS) return channel.reject(message, false);
     await setTimeout(RETRY_MS);
   }
@@ -99,7 +104,7 @@ async function stop(): Promise<void> {
   await current;
   await channel.off("close", exitUnsubscribed).close();
   await broker.close();
-  await pool.end();
+  process.exit(); // pool.end() would wait for a database that has vanished
 }
 
 function exitUnsubscribed(): never {
@@ -111,11 +116,11 @@ let stopping = false;
 let current = Promise.resolve();
 
 const env = z.object({ DATABASE_URL: z.string(), AMQP_URL: z.string() }).parse(process.env);
-const pool = new Pool({ connectionString: env.DATABASE_URL, connectionTimeoutMillis: 5000 });
+const pool = new Pool({ connectionString: env.DATABASE_URL, connectionTimeoutMillis: 5000, query_timeout: TIMEOUT_MS });
 // Without these listeners, a lost connection would end the process.
 pool.on("error", console.error).on("connect", (client) => client.on("error", console.error));
 
-const broker = await connect(env.AMQP_URL);
+const broker = await connect(env.AMQP_URL, { timeout: TIMEOUT_MS });
 const channel = await broker.createChannel();
 channel.on("error", console.error).on("close", exitUnsubscribed);
 await channel.prefetch(1);

@@ -3,12 +3,14 @@
 require "bunny"
 require "json"
 require "pg"
+require "timeout"
 
 # Keeps a copy of each sale, with Active Record and Bunny. Change QUEUE and handle for your own work.
 class ReportsConsumer
   QUEUE = "reports"
   MAX_ATTEMPTS = 10
   RETRY_SECONDS = 1
+  TIMEOUT_SECONDS = 40
   LOST_CONNECTION = [PG::ConnectionBad, PG::UnableToSend, ActiveRecord::ConnectionNotEstablished].freeze
   BAD_DATA = [JSON::ParserError, NoMatchingPatternError, ActiveModel::RangeError, ActiveRecord::RecordInvalid].freeze
 
@@ -16,7 +18,8 @@ class ReportsConsumer
     headers = properties.headers.to_h
     headers["x-acemq-type"] => "order.placed" | "order.changed" | "order.deleted" => type
     headers["x-acemq-version"] => 1
-    JSON.parse(body, symbolize_names: true) => { id: Integer => id, total: Integer => total, revision: Integer => rev }
+    JSON.parse(body, symbolize_names: true) => { id: Integer => id, revision: Integer => rev, **values }
+    values[:total] => Integer | nil => total
     query(<<~SQL, id, total, rev, type == "order.deleted")
       INSERT INTO sale_copies (id, total, revision, deleted) VALUES ($1, $2, $3, $4)
       ON CONFLICT (id) DO UPDATE
@@ -31,7 +34,7 @@ class ReportsConsumer
   def run
     %w[TERM INT].each { |signal| trap(signal) { @stopping = true } }
     @busy = Mutex.new
-    broker = Bunny.new(ENV.fetch("AMQP_URL"), automatically_recover: false).start
+    broker = Bunny.new(ENV.fetch("AMQP_URL"), automatically_recover: false, verify_peer: true).start
     subscribe(broker)
     until @stopping
       raise "the subscription has ended" if @cancelled || !@channel.open? || !broker.open?
@@ -55,12 +58,12 @@ class ReportsConsumer
 
   # Retries in place, so that no later message passes. The broker takes back what is left unsettled.
   def settle(tag, properties, body)
-    attempts = 0
+    outcomes = []
     until @stopping
-      outcome = attempt(properties, body)
+      outcomes << (outcome = attempt(properties, body))
       return @channel.ack(tag) if outcome == :done
 
-      attempts += 1 if outcome == :failed
+      attempts = outcomes.count(:failed) + outcomes.grep(:late).drop(1).size # the first may be a failover
       return @channel.reject(tag, false) if outcome == :bad_data || attempts == MAX_ATTEMPTS
 
       sleep RETRY_SECONDS
@@ -69,12 +72,28 @@ class ReportsConsumer
 
   # Runs one transaction. :wait costs no attempt: the key is busy, or the database unreachable or read-only.
   def attempt(properties, body)
-    db = ApplicationRecord.connection
+    db = Timeout.timeout(TIMEOUT_SECONDS) { ApplicationRecord.connection.tap(&:raw_connection) }
+    watchdog = cut_when_late(db)
     db.transaction { handle_once(properties, body) }
   rescue StandardError => e
     warn "could not handle message #{properties.message_id.inspect}: #{e.full_message}"
     db&.throw_away! # after a failover the connection may lead to the old primary
-    db ? classify(e) : :wait
+    return :wait unless watchdog
+
+    watchdog[:is_late] ? :late : classify(e)
+  ensure
+    watchdog&.kill
+  end
+
+  # Timeout.timeout would not do for a transaction, because its rollback could wait for ever.
+  def cut_when_late(db)
+    socket = db.raw_connection.socket_io
+    Thread.new do
+      sleep TIMEOUT_SECONDS
+      Thread.current[:is_late] = true
+      warn "the database or the handler has timed out"
+      socket.shutdown
+    end
   end
 
   # Records the message's key with its work.
@@ -82,8 +101,8 @@ class ReportsConsumer
     unless properties.message_id.to_s.empty? # without an id, a duplicate cannot be recognised
       key = "#{QUEUE}:#{properties.message_id}"
       claim = query("SELECT acemq.idempotency_claim($1)::text", key)
-      return :done if claim == "duplicate"
-      return :wait if claim == "in_progress"
+      warn "waiting for another instance, which holds the key #{key}" if claim == "in_progress"
+      return claim == "duplicate" ? :done : :wait unless claim == "claimed"
 
       query("SELECT acemq.idempotency_confirm($1)", key)
     end

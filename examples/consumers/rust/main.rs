@@ -2,7 +2,7 @@
 
 use std::{env, fmt, time::Duration};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use futures_util::StreamExt;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, BasicRejectOptions};
 use lapin::types::{AMQPValue, FieldTable};
@@ -10,16 +10,18 @@ use lapin::{ConnectionProperties, message::Delivery};
 use serde::Deserialize;
 use sqlx::{Connection, PgConnection, PgPool, postgres::PgPoolOptions};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, timeout, timeout_at};
 
 const QUEUE: &str = "reports";
 const MAX_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 #[derive(Deserialize)]
 struct Sale {
     id: i64,
-    total: i32,
-    revision: i32,
+    total: Option<i32>,
+    revision: i64,
 }
 
 async fn handle(tx: &mut PgConnection, message: &Delivery) -> Result<()> {
@@ -73,6 +75,8 @@ enum Failure {
     BadData,
     /// The message is tried again, which costs no attempt.
     Wait,
+    /// This costs an attempt from the second time on, since the first may be a failover.
+    TimedOut,
 }
 
 impl fmt::Display for Failure {
@@ -95,7 +99,9 @@ async fn handle_once(db: &mut PgConnection, message: &Delivery) -> Result<()> {
         if claim == "duplicate" {
             return Ok(());
         }
-        ensure!(claim == "claimed", Failure::Wait); // another instance holds the key
+        if claim != "claimed" {
+            return Err(anyhow!("another instance holds the key").context(Failure::Wait));
+        }
         sqlx::query("SELECT acemq.idempotency_confirm($1)")
             .bind(&key)
             .execute(&mut *tx)
@@ -113,14 +119,20 @@ fn message_id(message: &Delivery) -> &str {
 /// Runs one transaction, and classifies the database's errors.
 async fn attempt(pool: &PgPool, message: &Delivery) -> Result<()> {
     let mut db = pool.acquire().await.context(Failure::Wait)?;
-    let Err(error) = handle_once(&mut db, message).await else {
+    let deadline = Instant::now() + TIMEOUT;
+    let result = timeout_at(deadline, handle_once(&mut db, message)).await;
+    let Err(error) = result.unwrap_or_else(|late| Err(late.into())) else {
         return Ok(());
     };
     let state = match error.downcast_ref() {
         Some(sqlx::Error::Database(refusal)) => refusal.code().unwrap_or_default(),
         _ => "".into(),
     };
-    if state == "25006" || db.ping().await.is_err() {
+    let ping = timeout_at(deadline, db.ping()).await;
+    if Instant::now() >= deadline {
+        db.close_on_drop();
+        Err(error.context(Failure::TimedOut))
+    } else if state == "25006" || !matches!(ping, Ok(Ok(()))) {
         // Read-only or unreachable. After a failover the connection may lead to the old primary.
         db.close_on_drop();
         Err(error.context(Failure::Wait))
@@ -134,7 +146,7 @@ async fn attempt(pool: &PgPool, message: &Delivery) -> Result<()> {
 
 /// Retries in place, so that no later message passes. The broker takes back what is left unsettled.
 async fn settle(pool: &PgPool, message: &Delivery, is_running: impl Fn() -> bool) -> Result<()> {
-    let mut attempts = 0;
+    let (mut attempts, mut was_late) = (0, false);
     while is_running() {
         let Err(error) = attempt(pool, message).await else {
             message.ack(BasicAckOptions::default()).await?;
@@ -145,7 +157,8 @@ async fn settle(pool: &PgPool, message: &Delivery, is_running: impl Fn() -> bool
         match error.downcast_ref() {
             Some(Failure::Wait) => {}
             Some(Failure::BadData) => attempts = MAX_ATTEMPTS,
-            None => attempts += 1,
+            Some(Failure::TimedOut) if !was_late => was_late = true,
+            _ => attempts += 1,
         }
         if attempts == MAX_ATTEMPTS {
             message
@@ -164,9 +177,12 @@ async fn main() -> Result<()> {
     let mut stop = tokio::spawn(async move { sigterm.recv().await });
     let pool = PgPoolOptions::new()
         .acquire_timeout(Duration::from_secs(5))
+        // A pooler accepts connections even while its server is away.
+        .after_connect(|db, _| Box::pin(db.ping()))
         .connect_lazy(&env::var("DATABASE_URL").context("DATABASE_URL")?)?;
     let url = env::var("AMQP_URL").context("AMQP_URL")?;
-    let broker = lapin::Connection::connect(&url, ConnectionProperties::default()).await?;
+    let login = lapin::Connection::connect(&url, ConnectionProperties::default());
+    let broker = timeout(TIMEOUT, login).await.context("no broker")??;
     let channel = broker.create_channel().await?;
     channel.basic_qos(1, BasicQosOptions::default()).await?;
     let options = BasicConsumeOptions::default();

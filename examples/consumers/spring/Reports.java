@@ -4,6 +4,7 @@ import com.rabbitmq.client.Channel;
 import com.zaxxer.hikari.HikariDataSource;
 import java.io.IOException;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
@@ -44,15 +45,17 @@ public class Reports {
     private final JdbcClient db;
     private final TransactionTemplate transaction;
     private final HikariDataSource pool;
+    private final Duration timeout;
     private final AtomicBoolean stopping = new AtomicBoolean();
 
     Reports(JdbcClient db, TransactionTemplate transaction, HikariDataSource pool) {
         this.db = db;
         this.transaction = transaction;
         this.pool = pool;
+        this.timeout = Duration.ofSeconds(Long.parseLong(pool.getDataSourceProperties().getProperty("socketTimeout")));
     }
 
-    record SaleMessage(long id, int total, int revision) {}
+    record SaleMessage(long id, Integer total, long revision) {}
 
     private void handle(Message message) {
         var headers = message.getMessageProperties().getHeaders();
@@ -95,15 +98,20 @@ public class Reports {
         var id = message.getMessageProperties().getMessageId();
         var tag = message.getMessageProperties().getDeliveryTag();
         var attempts = 0;
+        var timeouts = 0; // the first may be a failover
         while (channel.isOpen() && !stopping.get()) {
+            var began = System.nanoTime();
             try {
                 if (transaction.execute(status -> handleOnce(message))) {
                     channel.basicAck(tag, false);
                     return;
                 }
+                LOG.warn("message {} waits for another instance, which holds the key", id);
             } catch (RuntimeException error) {
                 LOG.warn("could not handle message {}", id, error);
-                if (!isOutage(error)) {
+                var isLate = isLate(error, began);
+                timeouts += isLate ? 1 : 0;
+                if (!isOutage(error) || isLate && timeouts > 1) {
                     attempts++;
                     if (isBadData(error) || attempts == MAX_ATTEMPTS) {
                         channel.basicReject(tag, false);
@@ -121,6 +129,11 @@ public class Reports {
     /** The database is unreachable, shutting down or read-only. */
     private static boolean isOutage(Exception error) {
         return error instanceof CannotCreateTransactionException || sqlState(error).matches("(08|57P|25006).*");
+    }
+
+    /** The transaction had a connection, and has run out of time. */
+    private boolean isLate(Exception error, long began) {
+        return !(error instanceof CannotCreateTransactionException) && System.nanoTime() - began >= timeout.toNanos();
     }
 
     /** Waiting does not cure an invalid value, a violated constraint or a RAISE. */

@@ -4,20 +4,28 @@ import asyncio
 import logging
 import os
 import signal
+import time
+from collections.abc import Awaitable
+from typing import TypeVar
 
 import aio_pika
 from aio_pika.abc import AbstractIncomingMessage
 from pydantic import BaseModel
-from sqlalchemy import text
+from sqlalchemy import event, text
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 QUEUE = "reports"
 MAX_ATTEMPTS = 10
 RETRY_SECONDS = 1
+TIMEOUT_SECONDS = 40
+
+T = TypeVar("T")
 
 logger = logging.getLogger(__name__)
 engine = create_async_engine(os.environ["DATABASE_URL"])
+# A pooler accepts connections even while its server is away.
+event.listen(engine.sync_engine, "connect", lambda connection, _: engine.dialect.do_ping(connection))
 stopping = asyncio.Event()
 unsubscribed = asyncio.Event()
 busy = asyncio.Lock()
@@ -25,7 +33,7 @@ busy = asyncio.Lock()
 
 class SaleMessage(BaseModel):
     id: int
-    total: int
+    total: int | None = None
     revision: int
 
 
@@ -46,17 +54,18 @@ async def handle(db: AsyncSession, message: AbstractIncomingMessage) -> None:
          "correlation": message.headers.get("x-acemq-correlation")})
 
 
-class Unreachable(Exception):
-    """No connection could be opened. The drivers raise errors of many classes for that."""
+async def limited(work: Awaitable[T]) -> T:
+    """asyncio.timeout() would wait for the cleanup, such as a rollback, which can take for ever too."""
+    task = asyncio.ensure_future(work)
+    try:
+        return await asyncio.wait_for(asyncio.shield(task), TIMEOUT_SECONDS)
+    finally:
+        task.cancel()
 
 
-async def handle_once(message: AbstractIncomingMessage) -> bool:
+async def handle_once(db: AsyncSession, message: AbstractIncomingMessage) -> bool:
     """Commit the message's key with its work. Return False while another instance holds the key."""
-    async with AsyncSession(engine) as db, db.begin():
-        try:
-            await db.connection()
-        except Exception as error:
-            raise Unreachable from error
+    async with db:
         if message.message_id:  # without an id, a duplicate cannot be recognised
             key = {"key": f"{QUEUE}:{message.message_id}"}
             claim: str | None = await db.scalar(text("SELECT acemq.idempotency_claim(:key)"), key)
@@ -64,6 +73,7 @@ async def handle_once(message: AbstractIncomingMessage) -> bool:
                 return claim == "duplicate"
             await db.execute(text("SELECT acemq.idempotency_confirm(:key)"), key)
         await handle(db, message)
+        await db.commit()
     return True
 
 
@@ -75,7 +85,7 @@ def is_outage(error: Exception) -> bool:
     """The database is unreachable, shutting down or read-only."""
     if isinstance(error, DBAPIError):
         return error.connection_invalidated or sqlstate(error).startswith(("08", "57P", "25006"))
-    return isinstance(error, (Unreachable, ConnectionError))
+    return isinstance(error, ConnectionError)
 
 
 def is_bad_data(error: Exception) -> bool:
@@ -85,19 +95,30 @@ def is_bad_data(error: Exception) -> bool:
     return isinstance(error, ValueError)
 
 
+async def close_connections() -> None:
+    """asyncpg waits for the server to close its end."""
+    await asyncio.wait([asyncio.create_task(engine.dispose())], timeout=5)
+
+
 async def settle(message: AbstractIncomingMessage) -> None:
     """Retry in place, so that no later message passes. The broker takes back what is left unsettled."""
-    attempts = 0
+    attempts = timeouts = 0
     async with busy:
         while not stopping.is_set():
+            db, deadline = AsyncSession(engine), None
             try:
-                if await handle_once(message):
+                await limited(db.connection())  # any error here is an outage, whatever its class
+                deadline = time.monotonic() + TIMEOUT_SECONDS
+                if await limited(handle_once(db, message)):
                     await message.ack()
                     return
+                logger.warning("message %s waits for another instance, which holds the key", message.message_id)
             except Exception as error:
                 logger.exception("could not handle message %s", message.message_id)
-                await engine.dispose()  # after a failover its connections may lead to the old primary
-                if not is_outage(error):
+                is_late = deadline is not None and time.monotonic() >= deadline
+                timeouts += is_late
+                await close_connections()  # after a failover they may lead to the old primary
+                if deadline and (timeouts > 1 if is_late else not is_outage(error)):  # the first may be a failover
                     attempts += 1
                     if is_bad_data(error) or attempts == MAX_ATTEMPTS:
                         await message.reject(requeue=False)
@@ -113,7 +134,8 @@ def on_unsubscribed(*_: object) -> None:
 async def main() -> None:
     for number in signal.SIGTERM, signal.SIGINT:
         asyncio.get_running_loop().add_signal_handler(number, stopping.set)
-    async with await aio_pika.connect(os.environ["AMQP_URL"]) as broker, broker.channel() as channel:
+    broker = await aio_pika.connect(os.environ["AMQP_URL"], timeout=TIMEOUT_SECONDS)
+    async with broker, broker.channel() as channel:
         await channel.set_qos(prefetch_count=1)
         # aio-pika raises nothing when the broker ends a subscription.
         underlay = await channel.get_underlay_channel()
@@ -123,7 +145,7 @@ async def main() -> None:
         await queue.consume(settle)
         await stopping.wait()
         async with busy:  # waits for the current message
-            await engine.dispose()
+            await close_connections()
         if unsubscribed.is_set():
             raise ConnectionError("the subscription has ended")
 
