@@ -41,6 +41,11 @@
 #define RETRY_FIRST_MS 1000
 #define RETRY_MAX_MS   60000
 #define REFRESH_MS     60000
+/*
+ * From a sign of a deletion to its refresh.  If a quorum queue is back within some 30 ms, RabbitMQ 3.10 does not
+ * cancel its consumers, but gives them a subscription that never delivers.
+ */
+#define DELETION_PAUSE_MS 200
 /* While a queue that is not available holds messages. */
 #define HELD_RETRY_FIRST_MS 250
 #define HELD_RETRY_MAX_MS   4000
@@ -150,14 +155,15 @@ topology_suspect(TopologySymptom symptom)
 {
 	Suspicion *suspicion = &applier.suspicions[symptom];
 	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz earliest = symptom == SYMPTOM_REPEATED ? now : after_ms(DELETION_PAUSE_MS);
 
 	if (now >= TimestampTzPlusMilliseconds(suspicion->due_at, REFRESH_MS))
-		*suspicion = (Suspicion){now};
+		*suspicion = (Suspicion){earliest};
 	else if (now >= suspicion->due_at)
 	{
 		int64 pause_ms = backoff_delay_ms(++suspicion->count, RETRY_FIRST_MS, REFRESH_MS);
 
-		suspicion->due_at = Max(now, TimestampTzPlusMilliseconds(suspicion->due_at, pause_ms));
+		suspicion->due_at = Max(earliest, TimestampTzPlusMilliseconds(suspicion->due_at, pause_ms));
 	}
 	applier.refresh_at = earlier_deadline(applier.refresh_at, suspicion->due_at);
 }

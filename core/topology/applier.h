@@ -49,7 +49,7 @@ typedef enum TopologySymptom
 	TOPOLOGY_SYMPTOMS
 } TopologySymptom;
 
-/* Have everything declared again: at once, but less and less often while the symptom recurs.  No I/O. */
+/* Have everything declared again: in a moment, but less and less often while the symptom recurs.  No I/O. */
 extern void topology_suspect(TopologySymptom symptom);
 
 #endif /* ACEMQ_TOPOLOGY_APPLIER_H */
