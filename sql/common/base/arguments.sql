@@ -16,7 +16,7 @@ COMMENT ON FUNCTION acemq._require IS 'internal: refuses a null';
 
 CREATE OR REPLACE FUNCTION acemq._require_text(argument text, value text, max_chars integer = NULL) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    IF value IS NULL OR value = '' THEN
+    IF value IS NULL OR value COLLATE "C" = '' THEN
         PERFORM acemq._require(argument, value), acemq._refuse('22023', argument, 'must not be empty', 'Pass some text.');
     ELSIF length(value) > max_chars THEN
         PERFORM acemq._refuse('22001', argument, 'is too long', format('Use at most %s characters, or a hash.', max_chars));
@@ -75,7 +75,7 @@ BEGIN
     IF value IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = format('argument "%s" must not be null', argument),
             HINT = 'Pass a name.';
-    ELSIF value = '' AND NOT may_be_empty THEN
+    ELSIF value COLLATE "C" = '' AND NOT may_be_empty THEN
         RAISE invalid_parameter_value USING MESSAGE = format('argument "%s" must not be empty', argument),
             HINT = 'Pass a name.';
     ELSIF octet_length(convert_to(value, 'UTF8')) > max_bytes THEN

@@ -13,7 +13,8 @@ BEGIN
     ELSE
         RAISE WARNING USING MESSAGE = message, HINT = hint, ERRCODE = code, DETAIL = detail;
     END IF;
-    PERFORM set_config('acemq_deploy.warnings', format(E'%s\n- %s.  %s', noted, message, hint), true) WHERE noted <> '';
+    PERFORM set_config('acemq_deploy.warnings', format(E'%s\n- %s.  %s', noted, message, hint), true)
+    WHERE noted COLLATE "C" <> '';
     RETURN message;
 END
 $$;

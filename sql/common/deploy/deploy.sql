@@ -61,15 +61,15 @@ BEGIN
     -- Waits for another deploy of this name.
     INSERT INTO acemq.deploy VALUES (name, pg_current_xact_id(), now(), false)
     ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET open_in = excluded.open_in, began_at = now(), is_ending = false;
-    DELETE FROM acemq.deploy_version v WHERE v.name = deploy_begin.name;
+    DELETE FROM acemq.deploy_version v WHERE v.name = deploy_begin.name COLLATE "C";
     PERFORM acemq._undo_stand_ins();
 
     -- Items are left if the last run lacked deploy_end().
-    WITH earlier AS (DELETE FROM acemq.deploy_item i WHERE i.deploy = deploy_begin.name RETURNING i.*)
+    WITH earlier AS (DELETE FROM acemq.deploy_item i WHERE i.deploy = deploy_begin.name COLLATE "C" RETURNING i.*)
     SELECT array_agg(e.kind || ' ' || e.name) INTO newcomers FROM earlier e WHERE e.is_newcomer;
     INSERT INTO acemq.deploy_item
-    SELECT d.deploy, d.kind, d.name, false, d.definition, d.kind || ' ' || d.name IN (SELECT unnest(newcomers))
-    FROM acemq._deployable d WHERE d.deploy = deploy_begin.name;
+    SELECT d.deploy, d.kind, d.name, false, d.definition, d.kind || ' ' || d.name IN (SELECT unnest(newcomers COLLATE "C"))
+    FROM acemq._deployable d WHERE d.deploy = deploy_begin.name COLLATE "C";
 END
 $$;
 COMMENT ON FUNCTION acemq.deploy_begin IS

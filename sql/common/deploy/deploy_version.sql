@@ -10,11 +10,11 @@ DECLARE
 BEGIN
     PERFORM acemq._check_broker_name('name', name), acemq._require('version', version);
     -- An instance that is already known to be old takes no lock, so it neither waits nor gets 40001.
-    SELECT * INTO stored FROM acemq.deploy_version v WHERE v.name = name AND v.version > version;
+    SELECT * INTO stored FROM acemq.deploy_version v WHERE v.name = name COLLATE "C" AND v.version > version;
     IF NOT FOUND THEN
         INSERT INTO acemq.deploy VALUES (name, NULL, now(), false)
         ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET is_ending = false WHERE false; -- only locks
-        SELECT * INTO stored FROM acemq.deploy_version v WHERE v.name = name;
+        SELECT * INTO stored FROM acemq.deploy_version v WHERE v.name = name COLLATE "C";
     END IF;
     IF stored.version > version THEN
         -- Not _warn(), because the old instance must start under acemq.deploy_strict too.

@@ -88,14 +88,15 @@ BEGIN
             HINT = 'Pass a message id or a correlation id.';
     END IF;
     RETURN QUERY
-    WITH stored AS (SELECT * FROM acemq._find_in_outbox(id) UNION ALL SELECT * FROM acemq._find_dead_letters(id)),
-    known (all_ids) AS MATERIALIZED (SELECT ARRAY(SELECT $1 UNION SELECT s.message_id FROM stored s)),
+    WITH stored AS (SELECT * FROM acemq._find_in_outbox(id)
+                    UNION ALL SELECT * FROM acemq._find_dead_letters(id COLLATE "default")),
+    known (all_ids) AS MATERIALIZED (SELECT ARRAY(SELECT $1 COLLATE "default" UNION SELECT s.message_id FROM stored s)),
     -- The keys that one call finds are held in memory together, and every consumer may have one for every message.
     parts AS (SELECT array_agg(i.id) AS ids FROM known, unnest(all_ids) WITH ORDINALITY AS i (id, number) GROUP BY number / 100)
     TABLE stored
     UNION ALL SELECT k.* FROM parts, acemq._find_handled(ids) k
     UNION ALL SELECT k.* FROM known, acemq._find_application_keys(all_ids) k
-    UNION ALL SELECT * FROM acemq._find_runs(id)
+    UNION ALL SELECT * FROM acemq._find_runs(id COLLATE "default")
     ORDER BY 3, 1;
 END $$;
 COMMENT ON FUNCTION acemq.find_message IS

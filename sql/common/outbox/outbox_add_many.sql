@@ -39,8 +39,9 @@ BEGIN
             acemq._check_one_each('ordering_keys', ordering_keys, cardinality(payloads));
 
     ids := acemq._add_together(
-        exchange, routing_key, payloads, type, headers, message_ids, correlation_id, causation_id,
-        version, content_type, priority, expiration, reply_to, persistent, ordering_keys, not_before);
+        exchange COLLATE "default", routing_key, payloads, type, headers, message_ids,
+        correlation_id, causation_id, version, content_type, priority, expiration, reply_to,
+        persistent, ordering_keys, not_before);
     IF ids IS NULL THEN
         ids := ARRAY(
             SELECT acemq.outbox_add(

@@ -47,7 +47,7 @@ CREATE OR REPLACE FUNCTION acemq._relay_name(relay text) RETURNS text LANGUAGE p
 BEGIN
     IF relay IS NULL THEN
         RETURN acemq._session_name();
-    ELSIF btrim(relay, E' \t\r\n') = '' THEN
+    ELSIF btrim(relay, E' \t\r\n') COLLATE "C" = '' THEN
         PERFORM acemq._require_text('relay', '');
     END IF;
     RETURN relay;
@@ -146,7 +146,7 @@ BEGIN
     reason := left(reason, 1027);
     WHILE octet_length(reason) > 1023 LOOP
         reason := CASE WHEN getdatabaseencoding() <> 'SQL_ASCII' THEN left(reason, -1)
-                       ELSE regexp_replace(reason, E'([\\xC0-\\xFF][\\x80-\\xBF]{1,3}|.)$', '') END;
+                       ELSE regexp_replace(reason COLLATE "default", E'([\\xC0-\\xFF][\\x80-\\xBF]{1,3}|.)$', '') END;
     END LOOP;
     PERFORM acemq._change_leased($q$
         UPDATE acemq.outbox
@@ -227,7 +227,7 @@ BEGIN
     -- A row that we could not have holds its lane.
     FOR o IN
         SELECT r.*, c.lane
-        FROM (SELECT u.*, bool_and(u.id = ANY (locked)) OVER (PARTITION BY lane ORDER BY place) AS is_free
+        FROM (SELECT u.*, bool_and(u.id = ANY (locked)) OVER (PARTITION BY lane COLLATE "C" ORDER BY place) AS is_free
               FROM unnest(ids, lanes) WITH ORDINALITY AS u (id, lane, place)) c
         JOIN acemq._on_outbox($q$
             SELECT id::bigint, message_id::text, exchange::text, routing_key::text, content_type::text, headers::jsonb, body::bytea,
@@ -243,7 +243,7 @@ BEGIN
                    ladder_due_at timestamptz, due_at timestamptz) USING (id)
         WHERE is_free ORDER BY place
     LOOP
-        CONTINUE WHEN o.lane = ANY (failed_lanes);
+        CONTINUE WHEN o.lane COLLATE "C" = ANY (failed_lanes);
         rung := CASE WHEN o.ladder_due_at > at THEN acemq._rung_for(o.ladder_due_at, at) END;
         -- A row that was inserted directly may be unfit to send.  That fails the row, not the claim.
         BEGIN
@@ -307,7 +307,7 @@ BEGIN
     IF id IS NULL THEN
         PERFORM acemq._require('id', id);
     END IF;
-    RETURN acemq._settle_leased(id, acemq._relay_name(relay));
+    RETURN acemq._settle_leased(id, acemq._relay_name(relay COLLATE "default"));
 END $$;
 COMMENT ON FUNCTION acemq.outbox_mark_published(bigint, text) IS
     'reports that the broker has confirmed a leased message. Returns false if the message is gone or another relay has it';

@@ -75,9 +75,9 @@ DECLARE
     patterns jsonb;
     added record;
 BEGIN
-    PERFORM acemq._check_resend(exchange, since, until, to_exchange, routing_keys);
+    PERFORM acemq._check_resend(exchange COLLATE "default", since, until, to_exchange, routing_keys);
     PERFORM acemq._check_kept_since(since);
-    SELECT jsonb_object_agg(key, acemq._topic_regex(key)) INTO patterns FROM unnest(routing_keys) key;
+    SELECT jsonb_object_agg(key, acemq._topic_regex(key COLLATE "default")) INTO patterns FROM unnest(routing_keys) key;
     SELECT * INTO added FROM acemq._on_outbox($q$
         WITH kept AS NOT MATERIALIZED (
             SELECT id, created_at, published_at, message_id, routing_key,

@@ -72,15 +72,15 @@ BEGIN
     PERFORM acemq._check_broker_name('name', name, max_bytes => 246);
     FOR label, step IN SELECT s.label, s.step #>> '{}' FROM acemq._numbered_steps(to_jsonb(steps)) s LOOP
         label := format('%s ("%s")', label, left(step, 60));
-        PERFORM acemq._check_step(step ~ '^[A-Za-z0-9][A-Za-z0-9._-]*$', label, 'invalid name',
+        PERFORM acemq._check_step(step COLLATE "default" ~ '^[A-Za-z0-9][A-Za-z0-9._-]*$', label, 'invalid name',
                                   'Begin with a letter or digit, and go on with those, ".", "-" or "_".'),
                 acemq._check_step(octet_length(convert_to(name || '.' || step, 'UTF8')) <= 248, label, 'name is too long',
                                   'The names of pipeline and step may have 247 bytes together.'),
-                acemq._check_step(step <> ALL (seen), label, 'name is used twice', 'Give each step its own name.');
+                acemq._check_step(step COLLATE "C" <> ALL (seen), label, 'name is used twice', 'Give each step its own name.');
         seen := seen || step;
         PERFORM acemq.declare_queue(name || '.' || step, dead_letter => false), acemq.bind(name || '.' || step, name, step);
     END LOOP;
-    PERFORM acemq._declare('exchange', name, jsonb_build_object(
+    PERFORM acemq._declare('exchange', name COLLATE "default", jsonb_build_object(
         'type', 'direct', 'unroutable', 'retry', 'arguments', '{}'::jsonb, 'route', array_to_string(seen, ',')));
 END $$;
 COMMENT ON FUNCTION acemq.declare_pipeline IS
@@ -92,14 +92,14 @@ CREATE OR REPLACE FUNCTION acemq.pipeline_start(
 ) RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     route constant text := (SELECT d.definition ->> 'route' FROM acemq.declaration d
-                            WHERE d.kind = 'exchange' AND d.name = pipeline_start.name);
+                            WHERE d.kind = 'exchange' AND d.name = pipeline_start.name COLLATE "C");
 BEGIN
     IF route IS NULL THEN
         RAISE undefined_object USING MESSAGE = format('pipeline "%s" does not exist', name),
             HINT = 'Call acemq.declare_pipeline() in this database first.';
     END IF;
-    RETURN acemq._pipeline_add(route, name, split_part(route, ',', 1), payload, type, headers, message_id,
-                               correlation_id, causation_id, version);
+    RETURN acemq._pipeline_add(route, name, split_part(route COLLATE "default", ',', 1), payload, type, headers,
+                               message_id, correlation_id, causation_id, version);
 END $$;
 COMMENT ON FUNCTION acemq.pipeline_start IS
     'adds a message for the first step of a pipeline to the outbox, and returns the id of the run';

@@ -93,14 +93,15 @@ BEGIN
             acemq._require_at_least('version', version, 1), acemq._require_text('format', format, 32),
             acemq._require_text('definition', rtrim(definition, E'\r\n'));
     IF translate(lower(format COLLATE "C"), '-_ ', '') = 'jsonschema' THEN
-        PERFORM acemq._refuse_hex_definition(format, definition), acemq._require_json_definition(definition);
+        PERFORM acemq._refuse_hex_definition(format COLLATE "default", definition),
+                acemq._require_json_definition(definition COLLATE "default");
     END IF;
 
     -- A known version needs no lock, so that call waits for nobody, and works on a standby.
-    id := acemq._id_of_version(subject, version, definition);
+    id := acemq._id_of_version(subject COLLATE "default", version, definition);
     IF id IS NULL THEN
         PERFORM acemq._schema_lock();
-        id := coalesce(acemq._id_of_version(subject, version, definition),
+        id := coalesce(acemq._id_of_version(subject COLLATE "default", version, definition),
                        acemq._schema_add_version(subject, format, definition, version));
     END IF;
     RETURN acemq.schema_by_id(id);

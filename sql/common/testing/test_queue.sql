@@ -66,7 +66,7 @@ DECLARE
     arrival record;
     m acemq.message;
 BEGIN
-    FOR arrival IN SELECT * FROM acemq._test_arrivals(queue) LOOP
+    FOR arrival IN SELECT * FROM acemq._test_arrivals(queue COLLATE "default") LOOP
         m := coalesce(arrival.message, (acemq._test_read(arrival.row_id, queue, true)).message);
         m.queue := queue;
         RETURN NEXT m;

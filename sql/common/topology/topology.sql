@@ -15,7 +15,7 @@ COMMENT ON COLUMN acemq.topology.error IS 'the broker''s reason for refusing it'
 CREATE OR REPLACE FUNCTION acemq._check_choice(argument text, value text, VARIADIC choices text[])
 RETURNS void LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF value IS NULL OR value <> ALL (choices) THEN
+    IF value IS NULL OR value COLLATE "C" <> ALL (choices) THEN
         RAISE invalid_parameter_value
             USING MESSAGE = format('unrecognized value for argument "%s": "%s"', argument, value),
                   HINT = format('Valid values: "%s".', array_to_string(choices, '", "'));
@@ -59,12 +59,12 @@ BEGIN
     unroutable := lower(coalesce(unroutable, 'retry') COLLATE "C");
     PERFORM acemq._check_broker_name('name', name), acemq._check_choice('unroutable', unroutable, 'retry', 'drop');
     -- Only the broker knows which types its plugins add.
-    IF type LIKE 'x-%' THEN
+    IF type COLLATE "C" LIKE 'x-%' THEN
         PERFORM acemq._check_broker_name('type', type);
     ELSE
         PERFORM acemq._check_choice('type', type, 'topic', 'direct', 'fanout', 'headers', 'x-...');
     END IF;
-    PERFORM acemq._declare('exchange', name,
+    PERFORM acemq._declare('exchange', name COLLATE "default",
         jsonb_build_object('type', type, 'unroutable', unroutable, 'arguments', coalesce(arguments, '{}')));
 END $$;
 COMMENT ON FUNCTION acemq.declare_exchange IS 'declares a durable exchange when this transaction commits';
@@ -73,13 +73,13 @@ CREATE OR REPLACE FUNCTION acemq.declare_queue(name text, type text = 'quorum', 
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     old_limit constant jsonb := (SELECT d.definition #> '{arguments, x-delivery-limit}'
-                                 FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = $1);
+                                 FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = $1 COLLATE "C");
 BEGIN
     type := lower(coalesce(type, 'quorum') COLLATE "C");
     dead_letter := coalesce(dead_letter, true);
     PERFORM acemq._check_broker_name('name', name, max_bytes => CASE WHEN dead_letter THEN 251 ELSE 255 END),
             acemq._check_choice('type', type, 'quorum', 'classic'), acemq._check_arguments(arguments);
-    IF arguments ->> 'x-queue-type' <> type THEN
+    IF arguments ->> 'x-queue-type' <> type COLLATE "C" THEN
         RAISE invalid_parameter_value USING MESSAGE = '"x-queue-type" in argument "arguments" conflicts with argument "type"',
             HINT = 'Choose the type with argument "type", or call acemq.declare_stream().';
     END IF;
@@ -92,10 +92,10 @@ BEGIN
         arguments := arguments
             || jsonb_build_object('x-dead-letter-exchange', 'acemq.dlx', 'x-dead-letter-routing-key', name || '.dlq');
     END IF;
-    PERFORM acemq._declare('queue', name,
+    PERFORM acemq._declare('queue', name COLLATE "default",
         jsonb_build_object('type', type, 'dead_letter', dead_letter, 'arguments', arguments));
     IF arguments -> 'x-delivery-limit' IS DISTINCT FROM old_limit THEN
-        PERFORM acemq._warn_of_delivery_limit(name);
+        PERFORM acemq._warn_of_delivery_limit(name COLLATE "default");
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq.declare_queue IS
@@ -115,7 +115,7 @@ BEGIN
             format('argument "%s" must be positive', CASE WHEN max_bytes <= 0 THEN 'max_bytes' ELSE 'segment_bytes' END);
     END IF;
     seconds := ceil(extract(epoch FROM max_age));
-    PERFORM acemq._declare('queue', name, jsonb_build_object('type', 'stream', 'arguments', jsonb_strip_nulls(
+    PERFORM acemq._declare('queue', name COLLATE "default", jsonb_build_object('type', 'stream', 'arguments', jsonb_strip_nulls(
         jsonb_build_object(
             'x-queue-type', 'stream', 'x-max-length-bytes', max_bytes, 'x-stream-max-segment-size-bytes', segment_bytes,
             -- The broker compares the text, so it has to be the one that the AceMQ libraries write.
@@ -166,7 +166,7 @@ DECLARE
                                                  'routing_key', coalesce(routing_key, ''), 'arguments', coalesce(arguments, '{}'));
     -- See consumer_move.sql.  A deploy does this once for all its calls.
     has_stand_in constant boolean := (acemq._open_deploy()).name IS NULL
-        AND EXISTS (SELECT FROM acemq.consumer WHERE queue = ANY (moving_from) AND target = ANY (moving_from));
+        AND EXISTS (SELECT FROM acemq.consumer WHERE queue = ANY (moving_from) AND target COLLATE "C" = ANY (moving_from));
 BEGIN
     PERFORM acemq._check_broker_name(target_field, target),
             acemq._check_broker_name(CASE WHEN to_exchange THEN 'source' ELSE 'exchange' END, source),
@@ -225,20 +225,20 @@ BEGIN
     kind := lower(kind COLLATE "C");
     PERFORM acemq._check_choice('kind', kind, 'exchange', 'queue', 'stream', 'binding'),
             acemq._check_broker_name('name', name, max_bytes => 2000);
-    kind := replace(kind, 'stream', 'queue');
-    PERFORM acemq._note_former_queue(name) WHERE kind = 'queue';
+    kind := replace(kind COLLATE "C", 'stream', 'queue');
+    PERFORM acemq._note_former_queue(name COLLATE "default") WHERE kind COLLATE "C" = 'queue';
     -- Waits for whoever is replacing the declaration, so that the next statement sees the new row.
-    PERFORM FROM acemq.declaration d WHERE d.kind = undeclare.kind AND d.name = undeclare.name FOR UPDATE;
+    PERFORM FROM acemq.declaration d WHERE d.kind = undeclare.kind COLLATE "C" AND d.name = undeclare.name COLLATE "C" FOR UPDATE;
     -- The bindings that deploy_end() has not removed itself are still wanted, or belong to somebody else.
     IF (acemq._open_deploy()).is_ending THEN
-        DELETE FROM acemq.declaration d WHERE d.kind = undeclare.kind AND d.name = undeclare.name;
+        DELETE FROM acemq.declaration d WHERE d.kind = undeclare.kind COLLATE "C" AND d.name = undeclare.name COLLATE "C";
         RETURN FOUND;
     END IF;
     -- An unbind that is still pending stays, because the broker keeps the queue and the exchange.
     DELETE FROM acemq.declaration d
-    WHERE d.kind = undeclare.kind AND d.name = undeclare.name
+    WHERE d.kind = undeclare.kind COLLATE "C" AND d.name = undeclare.name COLLATE "C"
        OR acemq._without_stand_ins(d.definition) @> jsonb_build_object(undeclare.kind, undeclare.name, 'bound', true)
-       OR undeclare.kind = 'exchange' AND d.definition @> jsonb_build_object('destination', undeclare.name, 'bound', true);
+       OR undeclare.kind COLLATE "C" = 'exchange' AND d.definition @> jsonb_build_object('destination', undeclare.name, 'bound', true);
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.undeclare IS 'forgets a declaration and its bindings, without deleting anything in the broker';

@@ -23,7 +23,7 @@ BEGIN
     -- The lock keeps saga_drop() out.  A second look finds a saga that was dropped and defined while we waited.
     FOR look IN 1 .. 2 LOOP
         SELECT s.version, s.steps, c.queue INTO saga FROM acemq.saga s, acemq.consumer c
-        WHERE s.name = saga_start.name AND c.name = 'saga:' || saga_start.name
+        WHERE s.name = saga_start.name COLLATE "C" AND c.name = 'saga:' || saga_start.name COLLATE "C"
         ORDER BY s.version DESC LIMIT 1 FOR KEY SHARE OF s;
         EXIT WHEN FOUND;
     END LOOP;
@@ -37,7 +37,7 @@ BEGIN
                 acemq._saga_inherited_correlation())
         ON CONFLICT DO NOTHING RETURNING * INTO r;
         EXIT WHEN FOUND;
-        SELECT * INTO r FROM acemq.saga_run t WHERE t.name = saga_start.name AND t.key = saga_start.key;
+        SELECT * INTO r FROM acemq.saga_run t WHERE t.name = saga_start.name COLLATE "C" AND t.key = saga_start.key COLLATE "C";
         IF FOUND THEN
             RETURN r.id;
         END IF;

@@ -85,7 +85,7 @@ BEGIN
     locked := acemq._saga_for_update(id);
     r := locked.run;
     SELECT n - 1 INTO step_index FROM jsonb_array_elements(locked.steps) WITH ORDINALITY AS s (step, n)
-    WHERE step ->> 'wait' = name;
+    WHERE step ->> 'wait' = name COLLATE "C";
 
     -- A run that is older or newer than the step is no mistake of the caller's.
     IF step_index IS NULL AND NOT EXISTS (SELECT FROM acemq.saga s WHERE s.name = r.name AND s.steps @> waiting_step) THEN

@@ -24,7 +24,7 @@ DECLARE
 BEGIN
     -- Whoever has deleted the rows while we waited may have added the message again.
     WHILE is_out IS NULL LOOP
-        ids := acemq._rows_of(message_id);
+        ids := acemq._rows_of(message_id COLLATE "default");
         -- Look without a lock first.  The relay's report passes over a locked row, which is then sent again.
         IF ids IS NOT DISTINCT FROM ids_before
            OR EXISTS (SELECT FROM acemq.outbox WHERE id = ANY (ids) AND (properties IS NULL OR mandatory)

@@ -30,7 +30,8 @@ RETURNS text
 AS $$
 BEGIN
     PERFORM acemq._require('due', due), acemq._require_near('due', due);
-    RETURN acemq._schedule(due, via, type, acemq._message(exchange, routing_key, payload, type, headers, message_id, correlation_id,
+    RETURN acemq._schedule(due, via COLLATE "default", type, acemq._message(
+        exchange COLLATE "default", routing_key, payload, type, headers, message_id, correlation_id,
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, text, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
@@ -48,7 +49,8 @@ RETURNS text
 AS $$
 BEGIN
     PERFORM acemq._require('due', due), acemq._require_near('due', due);
-    RETURN acemq._schedule(due, via, type, acemq._message(exchange, routing_key, payload, type, headers, message_id, correlation_id,
+    RETURN acemq._schedule(due, via COLLATE "default", type, acemq._message(
+        exchange COLLATE "default", routing_key, payload, type, headers, message_id, correlation_id,
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, json, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
@@ -66,7 +68,8 @@ RETURNS text
 AS $$
 BEGIN
     PERFORM acemq._require('due', due), acemq._require_near('due', due);
-    RETURN acemq._schedule(due, via, type, acemq._message(exchange, routing_key, payload, type, headers, message_id, correlation_id,
+    RETURN acemq._schedule(due, via COLLATE "default", type, acemq._message(
+        exchange COLLATE "default", routing_key, payload, type, headers, message_id, correlation_id,
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, jsonb, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)
@@ -84,7 +87,8 @@ RETURNS text
 AS $$
 BEGIN
     PERFORM acemq._require('due', due), acemq._require_near('due', due);
-    RETURN acemq._schedule(due, via, type, acemq._message(exchange, routing_key, payload, type, headers, message_id, correlation_id,
+    RETURN acemq._schedule(due, via COLLATE "default", type, acemq._message(
+        exchange COLLATE "default", routing_key, payload, type, headers, message_id, correlation_id,
         causation_id, version, content_type, priority, expiration, reply_to, persistent, ordering_key, due));
 END $$;
 COMMENT ON FUNCTION acemq.schedule_at(timestamptz, text, text, bytea, text, jsonb, text, text, text, integer, text, integer, interval, text, boolean, text, text)

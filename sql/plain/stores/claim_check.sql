@@ -57,7 +57,7 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_get(key text) RETURNS bytea
 AS $$
 BEGIN
     PERFORM acemq._require_key(key);
-    RETURN (SELECT payload FROM acemq.claim_check c WHERE c.key = $1);
+    RETURN (SELECT payload FROM acemq.claim_check c WHERE c.key = $1 COLLATE "C");
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_get(text) IS
     'returns the payload that is stored under a key, or null if there is none';
@@ -67,7 +67,7 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_delete(key text) RETURNS boolean
 AS $$
 BEGIN
     PERFORM acemq._require_key(key);
-    DELETE FROM acemq.claim_check c WHERE c.key = $1;
+    DELETE FROM acemq.claim_check c WHERE c.key = $1 COLLATE "C";
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_delete(text) IS

@@ -170,11 +170,11 @@ BEGIN
     SELECT id, version, coalesce(registered_at, entry.registered_at) INTO entry.id, entry.schema_version, entry.registered_at;
     stored := acemq._schema_add(entry);
     problem := CASE WHEN stored.id <> id THEN format('this definition is registered for subject "%s" under another id', subject)
-                    WHEN (stored.subject, stored.fingerprint) <> (subject, entry.fingerprint) THEN format('the schema id %s is taken', id)
+                    WHEN (stored.subject, stored.fingerprint) <> (subject COLLATE "C", entry.fingerprint) THEN format('the schema id %s is taken', id)
                     WHEN stored.schema_version <> version THEN format('the schema with id %s has another version', id) END;
     IF problem IS NOT NULL THEN
         RAISE unique_violation USING MESSAGE = problem,
-            HINT = CASE WHEN stored.subject <> subject AND stored.fingerprint = entry.fingerprint
+            HINT = CASE WHEN stored.subject <> subject COLLATE "C" AND stored.fingerprint = entry.fingerprint
                         THEN 'An id can belong to only one subject. Skip this import, since the id already stands for '
                              'this definition. To write messages with the id, use the subject and version that have it.'
                         ELSE 'Ids and versions never change: import before anything is registered.' END,
@@ -192,7 +192,7 @@ AS $$
 DECLARE
     stored acemq.schema_registry;
 BEGIN
-    SELECT * INTO stored FROM acemq.schema_registry r WHERE r.subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 1;
+    SELECT * INTO stored FROM acemq.schema_registry r WHERE r.subject = $1 COLLATE "C" ORDER BY schema_version DESC, id DESC LIMIT 1;
     IF NOT FOUND THEN
         PERFORM acemq._require('subject', subject), acemq._not_found('AQ001',
             format('no schema is registered for subject "%s"', subject), 'Register one with acemq.schema_register().');
@@ -225,7 +225,7 @@ CREATE OR REPLACE FUNCTION acemq.schema_versions(subject text) RETURNS SETOF ace
 AS $$
 BEGIN
     PERFORM acemq._require('subject', subject);
-    RETURN QUERY SELECT * FROM acemq.schema_registry r WHERE r.subject = $1 ORDER BY schema_version, id;
+    RETURN QUERY SELECT * FROM acemq.schema_registry r WHERE r.subject = $1 COLLATE "C" ORDER BY schema_version, id;
 END $$;
 COMMENT ON FUNCTION acemq.schema_versions(text) IS 'returns all versions of the subject, in ascending order';
 
