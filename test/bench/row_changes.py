@@ -1,4 +1,4 @@
-"""What outbox_trigger() costs on each install, against a trigger of that install that only calls outbox_add().
+"""What outbox_trigger() and state_trigger() cost, against a trigger of the same install that only calls outbox_add().
 
 May depend on: stage.py, figures.py, test/lib.
 """
@@ -17,6 +17,7 @@ from stage import Stage
 ROWS = 5000
 SETUP = """
     CREATE TABLE users (id bigint PRIMARY KEY, name text, password_hash text, balance numeric, seen timestamptz);
+    CREATE VIEW user_state AS SELECT id, name, balance, seen FROM users;
     CREATE FUNCTION only_add() RETURNS trigger LANGUAGE plpgsql AS $$
     BEGIN
         PERFORM acemq.outbox_add('changes', 'user.update', json_build_object('before', OLD, 'after', NEW),
@@ -25,13 +26,14 @@ SETUP = """
     END $$"""
 TRIGGERS = {"whole": "acemq.outbox_trigger('changes', 'user')",
             "baseline": "only_add()",
-            "omitting": "acemq.outbox_trigger('changes', 'user', 'password_hash')"}
+            "omitting": "acemq.outbox_trigger('changes', 'user', 'password_hash')",
+            "state": "acemq.state_trigger('changes', 'user', 'user_state', 'id')"}
 
 
 def rate(database: Database, function: str) -> float:
     """The rows a second of an UPDATE whose trigger calls this function."""
     database.sql(f"""
-        TRUNCATE acemq.outbox, users;
+        TRUNCATE acemq.outbox, acemq.state, users;
         INSERT INTO users SELECT n, 'user ' || n, md5(n::text), n, now() FROM generate_series(1, {ROWS}) n;
         CREATE OR REPLACE TRIGGER publish AFTER UPDATE ON users FOR EACH ROW EXECUTE FUNCTION {function}""")
     database.sql("CHECKPOINT")
@@ -50,3 +52,4 @@ def measure(stage: Stage) -> Iterator[dict[str, Any]]:
                                             for side, function in TRIGGERS.items()})
             yield figure(f"{name}: `outbox_trigger`", "rows/s", runs["whole"], runs["baseline"])
             yield figure(f"{name}: `outbox_trigger`, omitting a column", "rows/s", runs["omitting"], runs["baseline"])
+            yield figure(f"{name}: `state_trigger`", "rows/s", runs["state"], runs["baseline"])

@@ -26,7 +26,11 @@ class Service:
         self.stack, self.cluster, self.vhost, self.is_plain = stack, cluster, vhost, install == "plain"
         self.owner = managed.OWNER if self.is_plain else "postgres"
         self.db = self._new_database(installed=True)
-        self.db.serve(self.owner) if self.is_plain else None
+        self._serve()
+
+    def _serve(self):
+        if self.is_plain:
+            self.db.serve(self.owner)
 
     def _new_database(self, installed):
         name = f"service_{os.getpid()}_{next(_numbers)}"
@@ -60,7 +64,7 @@ class Service:
         self.db = self._new_database(installed=False)
         self.cluster.run("pg_restore", "--exit-on-error", "--dbname", self._conninfo(), dump)
         self.run("SELECT acemq.relay_resume()")
-        self.db.serve(self.owner) if self.is_plain else None
+        self._serve()
 
     def fail_over(self, standby):
         self.cluster.crash()

@@ -1,7 +1,7 @@
 """Concurrent writers of the tables of docs/how-to/copies.md.
 
-They work in rounds.  In each, all take their snapshots together, and then write the same two orders.  Later rounds move on
-to other orders, so that no later write repairs what a race has left behind.
+They work in rounds.  In each, all take their snapshots together, and then write the same two orders.  Later rounds move
+on to other orders, so that no later write repairs what a race has left behind.
 """
 
 import concurrent.futures
@@ -44,9 +44,10 @@ STATEMENTS = [
     "UPDATE public.lines SET order_id = {other} WHERE id = " + FIRST_LINE,
     "DELETE FROM public.lines WHERE id = " + FIRST_LINE,
     "COPY public.lines (order_id, seats) FROM STDIN",
-    *[NEW_LINE, PUBLISH] * 4,
+    NEW_LINE,
+    PUBLISH,
 ]
-EXPECTED = (psycopg2.errors.SerializationFailure, psycopg2.errors.DeadlockDetected, psycopg2.IntegrityError)
+EXPECTED = (psycopg2.errors.SerializationFailure, psycopg2.errors.DeadlockDetected)
 
 
 def add_orders(db, first, last):
@@ -56,50 +57,58 @@ def add_orders(db, first, last):
               WHERE mod(n, 5) <> 0""", {"first": first, "last": last})
 
 
-def run(session, draw, statement, first):
-    ids = draw.sample([first, first + 1], 2)
-    values = {"id": ids[0], "other": ids[1], "customer": first + draw.randrange(2), "n": draw.randrange(1, 1000)}
+def plan(draw, number, first):
+    """A writer's statements for a round, each with its values and whether its savepoint is rolled back."""
+    # In every third round the writers add lines to a draft, which sends nothing, while one of them publishes it.
+    is_draft_round = first % 3 == 0
+    for _ in range(1 if is_draft_round else draw.randint(1, 3)):
+        ids = [first, first + 1] if is_draft_round else draw.sample([first, first + 1], 2)
+        choices = [RENAME] if number == 0 else [PUBLISH if number == 1 else NEW_LINE] if is_draft_round else STATEMENTS
+        values = {"id": ids[0], "other": ids[1], "n": draw.randrange(1, 1000),
+                  "customer": first + (1 if is_draft_round else draw.randrange(2))}
+        yield draw.choice(choices), values, draw.random() < 0.15
+
+
+def run(session, statement, values):
     if statement.startswith("COPY"):
         session.cursor().copy_expert(statement, io.StringIO("{id}\t{n}\n{other}\t{n}\n".format(**values)))
     else:
         fetch(session, statement.format(**values))
 
 
-def write_round(session, draw, statements, first, together):
+def write_round(session, draw, number, first, together, expected):
+    """Returns whether it has committed.  All is drawn beforehand, so that a failure does not change later rounds."""
+    steps, is_immediate, ends_well = list(plan(draw, number, first)), draw.random() < 0.4, draw.random() < 0.9
     fetch(session, f"SET TRANSACTION ISOLATION LEVEL {draw.choice(LEVELS)}; SELECT")
     together.wait()
-    if draw.random() < 0.4:
-        fetch(session, "SET CONSTRAINTS ALL IMMEDIATE")
-    # Drawn beforehand, so that a failure does not change the later rounds.
-    steps = [(draw.choice(statements), draw.random(), random.Random(draw.random())) for _ in range(draw.randint(1, 3))]
-    ends_well = draw.random() < 0.9
     try:
-        for statement, luck, own_draw in steps:
+        fetch(session, f"SET CONSTRAINTS ALL {'IMMEDIATE' if is_immediate else 'DEFERRED'}")
+        for statement, values, is_undone in steps:
             fetch(session, "SAVEPOINT step")
             try:
-                run(session, own_draw, statement, first)
+                run(session, statement, values)
             except psycopg2.IntegrityError:
-                luck = 0
-            fetch(session, "ROLLBACK TO step" if luck < 0.15 else "RELEASE step")
+                is_undone = True
+            fetch(session, "ROLLBACK TO step" if is_undone else "RELEASE step")
         if ends_well:
             session.commit()
         return ends_well
-    except EXPECTED:
+    except expected:
         return False
     finally:
         session.rollback()
 
 
-def write(db, seed, first, last):
+def write(db, seed, first, last, expected=EXPECTED):
     """Run a round for each pair of the orders from `first` to `last`."""
     together = threading.Barrier(WRITERS + 1, timeout=120)
 
     def writer(number):
         draw = random.Random(f"{seed} {first} {number}")
-        user, statements = ("shop_app", STATEMENTS) if number else ("support", [RENAME])
+        user = "shop_app" if number else "support"
         with contextlib.closing(db.connect(user=user, options="-c search_path= -c timezone=Asia/Tokyo")) as session:
             try:
-                return sum(write_round(session, draw, statements, one, together) for one in range(first, last, 2))
+                return sum(write_round(session, draw, number, one, together, expected) for one in range(first, last, 2))
             except BaseException:
                 together.abort()
                 raise

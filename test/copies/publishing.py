@@ -9,7 +9,8 @@ TABLES = """
     CREATE TABLE orders (id int PRIMARY KEY, total int, note text);
     CREATE TABLE lines (order_id bigint, seats int);
     CREATE INDEX ON lines (order_id);
-    CREATE VIEW order_state AS SELECT id, total, (SELECT sum(seats) FROM lines WHERE order_id = o.id) AS seats FROM orders o;
+    CREATE VIEW order_state AS
+    SELECT id, total, (SELECT sum(seats) FROM lines WHERE order_id = o.id) AS seats FROM orders o;
 """
 SENT = "SELECT convert_from(body, 'UTF8')::json FROM acemq.outbox ORDER BY id"
 

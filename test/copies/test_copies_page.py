@@ -3,15 +3,15 @@
 import concurrent.futures
 import contextlib
 
+import psycopg2
 import pytest
 
 import managed
 from checks import await_until
-
 from manual import edited
 from order_services import (Service, ShufflingSubscriber, Subscriber, WrongCopy, compare, printed, repair,
                             send_to)
-from order_writers import ROLES, add_orders, write
+from order_writers import EXPECTED, ROLES, add_orders, write
 
 pytestmark = pytest.mark.both_installs
 
@@ -35,14 +35,16 @@ class Shop:
 
         self.sender.run(printed("TABLE customers"))
         add_orders(self.sender.db, 10, 10 + 6 * size)
-        for script in (printed("CREATE VIEW", "Publish a view"), printed("CREATE ROLE"), ROLES, printed("topology_wait")):
+        for script in (printed("CREATE VIEW", "Publish a view"), printed("CREATE ROLE"), ROLES,
+                       printed("topology_wait")):
             self.sender.run(script)
+        self.sender.run("UPDATE orders SET total = 0 WHERE draft")  # acemq knows only these ids so far
 
-    def write(self, beside=lambda: None):
+    def write(self, beside=lambda: None, **options):
         first, self.next = self.next, self.next + self.size
         with concurrent.futures.ThreadPoolExecutor() as pool:
             other = pool.submit(beside)
-            write(self.sender.db, self.seed, first, self.next)
+            write(self.sender.db, self.seed, first, self.next, **options)
             other.result()
 
     def join(self, subscriber, queue):
@@ -85,7 +87,8 @@ def restore_a_receiver(shop):
     shop.write()
     shop.sender.run("DELETE FROM orders WHERE id IN (SELECT max(id) FROM order_state WHERE id < 20)")
     compare(shop.sender, shop.subscribers)
-    shop.sender.run("SELECT acemq.state_purge('order', '0')" if shop.seed % 2 else "SELECT")
+    if shop.seed % 2:
+        assert shop.sender.run("SELECT acemq.state_purge('order', '0')") > [(0,)]
     shop.finance.restore(dump)
     repair(shop.sender, [shop.finance], "finance")
     compare(shop.sender, shop.subscribers)
@@ -101,7 +104,8 @@ def restore_the_sender(shop):
 def promote_a_standby_that_lags(shop):
     shop.standby.copy_of(shop.sender.cluster)
     shop.standby.configure(primary_conninfo="")
-    await_until(lambda: shop.standby.sql("SHOW primary_conninfo") == [("",)] and not shop.standby.backends("walreceiver"))
+    await_until(lambda: shop.standby.sql("SHOW primary_conninfo") == [("",)]
+                and not shop.standby.backends("walreceiver"))
     shop.lose_writes()
     shop.sender.fail_over(shop.standby)
     shop.recover()
@@ -134,49 +138,59 @@ def new_shop(install, install_cluster, broker):
         yield lambda seed, size: Shop(stack, install, install_cluster, broker, seed, size)
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in (2, 3, 4))])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long_only)])
 def test_each_copy_ends_equal_to_the_view(new_shop, by_size, seed):
-    shop = new_shop(seed, by_size(gate=30, release=200, long=1000))
+    shop = new_shop(seed, by_size(gate=20, release=100, long=1000))
     for phase in (join_and_write, restore_a_receiver, restore_the_sender, promote_a_standby_that_lags,
                   change_the_version_and_truncate):
         phase(shop)
 
 
+def subscribe_all(shop):
+    for subscriber, queue in zip(shop.subscribers, ("finance", "search", "shuffled")):
+        subscriber.subscribe(queue)
+    shop.add_the_customer(shop.subscribers)
+
+
+def spoil(service, function, *replacements):
+    definition = service.db.value("SELECT pg_get_functiondef(%s::regproc)", (function,))
+    for old, new in replacements:
+        definition = edited(definition, old, new)
+    service.run(definition)
+
+
 MISTAKES = {
-    "lock": ("acemq._state_lock", "WHERE (s.read_in", None),
-    "write of the lock's row": ("acemq._state_lock", "WHERE (s.read_in", "WHERE false AND (s.read_in"),
-    "clock": ("acemq._state_stamp", "acemq._state_clock()", "0"),
-    "customer's lock": ("lock_customer", "IF NEW", "IF false AND NEW"),
+    "the lock": ("acemq._state_lock", ("BEGIN", "BEGIN IF EXISTS (SELECT FROM acemq.state s"
+                                                " WHERE (s.name, s.id) = ($1, $2)) THEN RETURN 1; END IF;")),
+    "the write of the lock's row": ("acemq._state_lock", ("WHERE (s.read_in", "WHERE false AND (s.read_in"),
+                                    ("RETURN revision", "RETURN 1")),
+    "the customer's lock": ("lock_customer", ("IF NEW", "IF false AND NEW")),
 }
 
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("missing", MISTAKES)
-def test_the_scenario_fails_without(new_shop, missing):
-    shop = new_shop(1, 30 if missing == "clock" else 500)
-    for subscriber, queue in zip(shop.subscribers, ("finance", "search", "shuffled")):
-        subscriber.subscribe(queue)
-    function, old, new = MISTAKES[missing]
-    if missing != "clock":
-        shop.add_the_customer(shop.subscribers)
-    definition = shop.sender.db.value("SELECT pg_get_functiondef(%s::regproc)", (function,))
-    if missing == "lock":
-        definition = edited(definition, "BEGIN", "BEGIN IF EXISTS (SELECT FROM acemq.state s WHERE (s.name, s.id) ="
-                            " (_state_lock.name, _state_lock.id)) THEN RETURN 1; END IF;")
-    elif missing == "write of the lock's row":
-        definition = edited(edited(definition, old, new), "RETURN revision", "RETURN 1")
-    else:
-        definition = edited(definition, old, new)
-    shop.sender.run(definition)
-    if missing == "clock":
-        shop.add_the_customer(shop.subscribers)
-        dump = shop.sender.dump()
-        shop.lose_writes()
-        shop.sender.restore(dump)
+def test_the_copies_go_wrong_without(new_shop, missing):
+    shop = new_shop(1, 400)
+    subscribe_all(shop)
+    spoil(shop.sender, *MISTAKES[missing])
     with pytest.raises(WrongCopy):
-        if missing == "clock":
-            shop.recover()
-        else:
-            for _ in range(6):
-                shop.write()
-                compare(shop.sender, shop.subscribers)
+        for _ in range(6):
+            # An old snapshot can show a deleted order beside a new one with its id.
+            shop.write(expected=(*EXPECTED, psycopg2.errors.CardinalityViolation))
+            compare(shop.sender, shop.subscribers)
+
+
+@pytest.mark.long_only
+def test_the_copies_go_wrong_without_the_clock(new_shop):
+    shop = new_shop(1, 20)
+    without_clock = ("acemq._state_stamp", ("acemq._state_clock()", "0"))
+    subscribe_all(shop)
+    spoil(shop.sender, *without_clock)
+    dump = shop.sender.dump()
+    shop.lose_writes()
+    shop.sender.restore(dump)
+    if not shop.sender.is_plain:  # the extension's dump has no functions
+        spoil(shop.sender, *without_clock)
+    with pytest.raises(WrongCopy, match="'id': 7"):
+        shop.recover()

@@ -154,7 +154,8 @@ HIDING = "ALTER TABLE lines ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON lines 
     (HIDING + "GRANT SELECT ON order_state TO {0}", None),  # the view's owner sees all rows
     ("GRANT SELECT ON orders, lines TO {0}", "42501"),
     ("GRANT SELECT (id, total) ON order_state TO {0}", "42501"),
-    (HIDING + "GRANT SELECT ON orders, lines, order_state TO {0}; ALTER VIEW order_state SET (security_invoker)", "42501"),
+    (HIDING + "GRANT SELECT ON orders, lines, order_state TO {0}; ALTER VIEW order_state SET (security_invoker)",
+     "42501"),
     (HIDING + "GRANT SELECT ON orders, lines TO {0}; ALTER VIEW order_state OWNER TO {0}", "42501"),
 ])
 def test_a_role_sends_the_whole_row_or_nothing(session, module_db, grants, code):
@@ -173,8 +174,8 @@ def test_the_writers_settings_change_neither_the_source_nor_the_body(shop):
         CREATE TABLE shadow.part PARTITION OF things DEFAULT;
         CREATE FUNCTION counted() RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN count(*) FROM things; END';
         CREATE VIEW "State" AS
-        SELECT id, counted(), at, at::date AS day, interval '-1 day 2 h', 0.1::float8 + 0.2 AS f, bytea '\x00', 1.5::money,
-               tstzrange(at, NULL), 'things'::regclass, '"\u0000"'::json AS s
+        SELECT id, counted(), at, at::date AS day, interval '-1 day 2 h', 0.1::float8 + 0.2 AS f, bytea '\x00',
+               1.5::money, tstzrange(at, NULL), 'things'::regclass, '"\u0000"'::json AS s
         FROM things, (VALUES (timestamptz '2030-01-02 23:00+00')) v (at);
         CREATE VIEW shadow."State" AS SELECT 'a' AS id;"""
              + trigger("things", "x", "n", '"State"', "id") + "RESET search_path")
@@ -183,7 +184,7 @@ def test_the_writers_settings_change_neither_the_source_nor_the_body(shop):
     for name, value in UNUSUAL.items():
         fetch(session, "SELECT pg_catalog.set_config(%s, %s, false)", (name, value))
     session.commit()
-    settings = "SELECT pg_catalog.current_setting(s) FROM pg_catalog.unnest('{search_path, timezone, row_security}'::text[]) s"
+    settings = "SELECT name, setting FROM pg_catalog.pg_settings"
     before = fetch(session, settings)
     fetch(session, """INSERT INTO "Own".things VALUES ('a', 1)""")
     assert fetch(session, settings) == before
@@ -215,7 +216,8 @@ def test_an_id_is_read_once_for_each_table_and_trigger(session, writes):
         CREATE TABLE parts (LIKE lines) PARTITION BY HASH (seats);
         CREATE TABLE part0 PARTITION OF parts FOR VALUES WITH (MODULUS 2, REMAINDER 0);
         CREATE TABLE part1 PARTITION OF parts FOR VALUES WITH (MODULUS 2, REMAINDER 1);
-        CREATE VIEW counting AS SELECT id, total, nextval('reads') > 0 AS read, (SELECT count(*) FROM parts) FROM orders;
+        CREATE VIEW counting AS
+        SELECT id, total, nextval('reads') > 0 AS read, (SELECT count(*) FROM parts) FROM orders;
     """ + "".join(trigger(table, exchange, "n", "counting", column, name=exchange, deferred=True)
                   for exchange in "xy" for table, column in (("orders", "id"), ("parts", "order_id"))))
     bodies = sent(session, writes.format(n=300) + "; SET CONSTRAINTS ALL IMMEDIATE")
@@ -259,7 +261,8 @@ def test_the_purge_forgets_old_deletions_of_its_name(shop):
     fetch(shop.connect(), "INSERT INTO orders VALUES (2)")  # is not waited for
     with role(shop, "operator") as name:
         assert fetch(shop.connect(True, user=name), "SELECT acemq.state_purge('order', '1 day')") == [(1,)]
-    assert shop.sql("SELECT name, id FROM acemq.state ORDER BY 1, 2") == [*(("order", id) for id in "2345"), ("other", "1")]
+    assert shop.sql("SELECT name, id FROM acemq.state ORDER BY 1, 2") == [
+        *(("order", id) for id in "2345"), ("other", "1")]
 
 
 @pytest.mark.parametrize("type, value, stored", [

@@ -166,5 +166,5 @@ def test_ten_times_the_rows_take_no_more_memory(shop, pool):
         assert call.result() and f"sent {rows - 1000} of {rows} ids" in session.notices[-3]
         return most
 
-    small, large = peak(4000), peak(40000)
-    assert large < small + 1000, "kB"
+    small, large = peak(2000), peak(20000)
+    assert large < small + 500, "kB"
