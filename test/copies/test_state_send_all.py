@@ -51,6 +51,15 @@ def test_it_sends_every_row_and_each_id_that_has_gone(shop):
     assert sent(shop.connect(True), f"DO $$ DECLARE r bigint; BEGIN {SEND_ALL[:-1]}, revision => r); END $$") == bodies
 
 
+def test_it_warns_of_a_name_or_exchange_that_no_trigger_has(shop):
+    shop.sql(triggers())
+    session = shop.connect(True)
+    for exchange, name in [("x", "order"), ("x", "orders"), ("x", "orde"), ("", "order"), ("order", "order_state")]:
+        fetch(session, "CALL acemq.state_send_all(%s, %s, 'order_state')", (exchange, name))
+        assert any("no trigger" in notice for notice in session.notices) == ((exchange, name) != ("x", "order"))
+        session.notices.clear()
+
+
 @pytest.mark.parametrize("statements, code", [
     (f"BEGIN; {SEND_ALL}", "2D000"),
     ("CALL acemq.state_send_all('x', '', 'order_state')", "22023"),

@@ -89,7 +89,7 @@ EXAMPLES = {
     "state_trigger": call("'x'", "'n'", "'public.published'", "'id'"),
     "state_send_all": call("'x'", "'n'", "'published'", error="2D000"),
     "_state_check": call("'x'", "'n'", "'published'", "1", "NULL"),
-    "_state_query": call("'published'", "'SELECT id::text, $1 FROM published'", "'1'"),
+    "_state_query": call("'published'", "'SELECT ARRAY[id::text, $1] FROM published'", "'1'"),
     "_state_send": call("'x'", "'n'", "'published'", "'1'", "1", "NULL", "true"),
     "_state_clock": call(),
     "_state_lock": call("'n'", "'1'", "NULL"),

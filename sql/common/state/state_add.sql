@@ -14,6 +14,7 @@ DECLARE
     id_type text;
     reserved text;
 BEGIN
+    -- Short names need no closer look.
     IF (name <> '' AND version >= 1 AND queue IS DISTINCT FROM '' AND source IS NOT NULL
         AND octet_length(exchange || concat(name, queue)) <= 60) IS NOT TRUE THEN
         PERFORM acemq._check_broker_name('exchange', exchange, true),
@@ -37,15 +38,17 @@ BEGIN
     ELSIF id_type = 'other' THEN
         PERFORM acemq._refuse('42804', 'source', 'has an id that is not an integer, text or uuid',
             format('Publish a view of %s that casts the column "id" to text.', source));
-    ELSIF id_type IS NOT NULL THEN
-        RETURN id_type;
-    ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = source)
-          AND pg_describe_object('pg_class'::regclass, source, 0) IS NOT NULL THEN
-        PERFORM acemq._refuse('40001', 'source', 'is newer than the snapshot of this transaction',
-                              'Retry the transaction.');
+    ELSIF id_type IS NULL THEN
+        -- Unlike a query, the function sees a relation that is newer than the snapshot.
+        IF NOT EXISTS (SELECT FROM pg_class WHERE oid = source)
+           AND pg_describe_object('pg_class'::regclass, source, 0) IS NOT NULL THEN
+            PERFORM acemq._refuse('40001', 'source', 'is newer than this transaction''s snapshot',
+                                  'Retry the transaction.');
+        END IF;
+        PERFORM acemq._refuse('42703', 'source', 'has no column "id"',
+                              format('Publish a view of %s that names its key "id".', source));
     END IF;
-    PERFORM acemq._refuse('42703', 'source', 'has no column "id"',
-                          format('Publish a view of %s that names its key "id".', source));
+    RETURN id_type;
 END $$;
 COMMENT ON FUNCTION acemq._state_check IS
     'internal: checks the arguments of state_add, and returns the type as which ids are compared';
@@ -53,19 +56,16 @@ COMMENT ON FUNCTION acemq._state_check IS
 -- With row_security off, a policy raises an error instead of hiding rows.  The functions that a
 -- view calls can rely on its schema, so the query must qualify every function and operator.
 CREATE OR REPLACE FUNCTION acemq._state_query(source regclass, query text, wanted text)
-RETURNS TABLE (id text, body text)
+RETURNS SETOF text[]
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET row_security = off
     SET timezone = 'UTC' SET datestyle = 'ISO, MDY' SET intervalstyle = 'postgres'
     SET extra_float_digits = 1 SET bytea_output = 'hex' SET quote_all_identifiers = off
     SET lc_monetary = 'C'
 AS $$
-DECLARE
-    -- The locale says what a stored amount means, so this returns to the session's first one.
-    locale constant text := set_config('lc_monetary', NULL, true);
-    path constant text := pg_catalog.set_config('search_path', pg_catalog.format(
-        'pg_catalog, %s, pg_temp',
-        (pg_catalog.pg_identify_object('pg_class'::regclass, source, 0)).schema), true);
 BEGIN
+    -- The locale says what a stored amount means, so this returns to the session's first one.
+    PERFORM set_config('lc_monetary', NULL, true), set_config('search_path', format(
+        'pg_catalog, %s, pg_temp', (pg_identify_object('pg_class'::regclass, source, 0)).schema), true);
     RETURN QUERY EXECUTE query USING wanted;
 END $$;
 COMMENT ON FUNCTION acemq._state_query IS
@@ -92,9 +92,9 @@ BEGIN
     IF revision IS NULL THEN
         RETURN NULL;
     END IF;
-    SELECT count(*), max(r.id), max(r.body) INTO rows_found, spelling, body
+    SELECT count(*), max(r[1]), max(r[2]) INTO rows_found, spelling, body
     FROM acemq._state_query(source, format(
-        'SELECT pg_catalog.concat(s.id), pg_catalog.row_to_json(s.*)::text
+        'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C", pg_catalog.row_to_json(s.*)::text]
          FROM %s s WHERE s.id OPERATOR(pg_catalog.=) $1::%s LIMIT 2', source, id_type), key) r;
     IF rows_found > 1 THEN
         RAISE cardinality_violation USING

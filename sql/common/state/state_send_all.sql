@@ -10,9 +10,9 @@ BEGIN
     LOOP
         BEGIN
             RETURN QUERY
-            SELECT id COLLATE "C" FROM acemq._state_query(source, format(
-                'SELECT CASE WHEN s.id IS NOT NULL THEN pg_catalog.concat(s.id) END, $1 FROM %s s',
-                source), NULL)
+            SELECT r[1] COLLATE "C" FROM acemq._state_query(source, format(
+                'SELECT ARRAY[CASE WHEN s.id IS NOT NULL THEN pg_catalog.concat(s.id) END]
+                 FROM %s s', source), NULL) r
             UNION
             -- Another source of this name can have ids of another type.
             SELECT id FROM acemq._state_ids(name) id
@@ -42,7 +42,9 @@ DECLARE
     item record;
 BEGIN
     BEGIN
-        COMMIT; -- always fails here, and says whether the caller has a transaction open
+        -- This COMMIT always fails, and its error says whether the caller has a transaction open.
+        PERFORM 'pragma:disable:check'; -- for plpgsql_check
+        COMMIT;
     EXCEPTION WHEN invalid_transaction_termination THEN
         IF SQLERRM OPERATOR(pg_catalog.=) 'invalid transaction termination' THEN
             RAISE invalid_transaction_termination USING
@@ -69,6 +71,15 @@ BEGIN
         PERFORM pg_sleep(0.05);
         COMMIT AND CHAIN;
     END LOOP;
+
+    -- A receiver that got nothing would take all its rows for lost.
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = 'acemq.state_trigger'::regproc AND position(
+                       convert_to(exchange, getdatabaseencoding()) || decode('00', 'hex')
+                       || convert_to(name, getdatabaseencoding()) || decode('00', 'hex') IN tgargs) = 1)
+    THEN
+        RAISE WARNING 'no trigger publishes the name "%" on exchange "%"', name, exchange
+            USING HINT = 'Unless you call acemq.state_add() yourself, pass the trigger''s arguments.';
+    END IF;
 
     patience := ceil(extract(epoch FROM current_setting('deadlock_timeout')::interval) * 100);
     PERFORM set_config('lock_timeout', patience::text, true);

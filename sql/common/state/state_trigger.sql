@@ -14,7 +14,7 @@ DECLARE
     source regclass;
     ids text[] COLLATE "C";
     id text COLLATE "C";
-    revision bigint;
+    ignored bigint;
 BEGIN
     IF TG_WHEN <> 'AFTER' OR TG_LEVEL <> 'ROW' THEN
         RAISE trigger_protocol_violated USING
@@ -55,8 +55,8 @@ BEGIN
     id := least(ids[1], ids[2]);
     FOREACH id IN ARRAY ARRAY[id, nullif(greatest(ids[1], ids[2]), id)] LOOP
         CONTINUE WHEN id IS NULL;
-        revision := acemq._state_send(TG_ARGV[0], TG_ARGV[1], source, id,
-                                      coalesce(TG_ARGV[4]::integer, 1), NULL, false, TG_RELID, writes);
+        ignored := acemq._state_send(TG_ARGV[0], TG_ARGV[1], source, id,
+                                     coalesce(TG_ARGV[4]::integer, 1), NULL, false, TG_RELID, writes);
     END LOOP;
     RETURN NULL;
 END $$;
