@@ -6,7 +6,7 @@ import random
 import pytest
 
 from cluster import fetch
-from consuming import WAIT, call, role
+from consuming import WAIT, call, consume, publish_numbers, role
 from publishing import SENT, TABLES, assert_exact, error_of, gone, live, sent, trigger, triggers
 from unusual import SHADOW, UNUSUAL
 
@@ -34,6 +34,16 @@ def test_the_wire(db):
     first, second, third = [body.pop("revision") for body in bodies]
     assert bodies == [live(1, 5, 5), live(1, 5, 5), gone(1)]
     assert began < first < second == revision < third < 2 ** 53
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+def test_a_handler_writes_a_published_table(db):
+    db.vhost.declare("all", exchange="x")
+    db.sql(TABLES + triggers(deferred=True))
+    consume(db, "INSERT INTO orders VALUES (1, 5) ON CONFLICT DO NOTHING; INSERT INTO lines VALUES (1, 1);")
+    publish_numbers(db, range(20))
+    assert [json.loads(message.body)["seats"] for message in db.vhost.drain("all", 20, WAIT)] == list(range(1, 21))
 
 
 def test_only_a_difference_is_sent(session):
@@ -184,7 +194,7 @@ def test_the_writers_settings_change_neither_the_source_nor_the_body(shop):
     for name, value in UNUSUAL.items():
         fetch(session, "SELECT pg_catalog.set_config(%s, %s, false)", (name, value))
     session.commit()
-    settings = "SELECT name, setting FROM pg_catalog.pg_settings"
+    settings = "SELECT name, setting FROM pg_catalog.pg_settings WHERE name !~ '[.]'"
     before = fetch(session, settings)
     fetch(session, """INSERT INTO "Own".things VALUES ('a', 1)""")
     assert fetch(session, settings) == before

@@ -64,8 +64,9 @@ RETURNS SETOF text[]
 AS $$
 BEGIN
     -- The locale says what a stored amount means, so this returns to the session's first one.
-    PERFORM set_config('lc_monetary', NULL, true), set_config('search_path', format(
-        'pg_catalog, %s, pg_temp', (pg_identify_object('pg_class'::regclass, source, 0)).schema), true);
+    PERFORM set_config('lc_monetary', NULL, true), set_config('search_path', concat(
+        'pg_catalog, ', (pg_identify_object('pg_class'::regclass, source, 0)).schema, ', pg_temp'),
+        true);
     RETURN QUERY EXECUTE query USING wanted;
 END $$;
 COMMENT ON FUNCTION acemq._state_query IS

@@ -25,7 +25,8 @@ BEGIN
     THEN
         RAISE invalid_parameter_value USING
             MESSAGE = format('trigger "%s" has invalid arguments', TG_NAME),
-            HINT = 'Use acemq.state_trigger(''exchange'', ''name'', ''view'', ''column'' [, version]).';
+            HINT = 'Use acemq.state_trigger(''exchange'', ''name'', ''view'', ''column'' '
+                   '[, version]).';
     END IF;
 
     IF cardinality(parse_ident(source_name)) = 1 THEN
