@@ -1,5 +1,6 @@
 -- Which messages a claim of acemq-relay takes.  _choose_messages(), at the end of this file, takes
--- the first of these four paths that applies.  The terms are explained below the table.
+-- the first of these four paths that applies.  Only `front` can be combined with another.  The terms
+-- are explained below the table.
 --
 -- Path    It applies if                     It reads at most           Its test
 -- ------  --------------------------------  -------------------------  ----------------------------
