@@ -14,7 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         part: [static, cassert, audited, sending, faults, sweep, obstacles, stores, handlers, receiving,
-               deploys, histories, sagas, managed, manual, mistakes, clients, programs, clusters, images,
+               deploys, histories, sagas, managed, manual, mistakes, clients, programs, limits, clusters, images,
                upgrades, previous]
         size: [release]
         include:
