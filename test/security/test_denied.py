@@ -45,11 +45,13 @@ def functions(db):
     """
     return db.sql("""
         SELECT p.oid::regprocedure::text,
-               format('SELECT acemq.%I(%s) FROM (SELECT 1%s OFFSET 0) v', p.proname,
+               CASE WHEN p.prokind = 'p' THEN
+                   format('CALL acemq.%I(%s)', p.proname, array_to_string(array_fill(text 'NULL', ARRAY[p.pronargs]), ', '))
+               ELSE format('SELECT acemq.%I(%s) FROM (SELECT 1%s OFFSET 0) v', p.proname,
                       (SELECT string_agg(format('%s v.a%s', CASE WHEN o = p.pronargs AND p.provariadic <> 0 THEN 'VARIADIC' END, o),
                                          ', ' ORDER BY o) FROM unnest(p.proargtypes) WITH ORDINALITY a (t, o)),
                       (SELECT string_agg(format(', NULL::%s AS a%s', format_type(t, NULL), o), '' ORDER BY o)
-                       FROM unnest(p.proargtypes) WITH ORDINALITY a (t, o))),
+                       FROM unnest(p.proargtypes) WITH ORDINALITY a (t, o))) END,
                ARRAY(SELECT r.rolname::text FROM pg_roles r WHERE r.rolname LIKE 'denied%'
                      AND has_function_privilege(r.oid, p.oid, 'EXECUTE'))
         FROM pg_proc p
