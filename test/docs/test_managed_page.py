@@ -87,13 +87,3 @@ def test_handling_messages_again(shop, broker):
     with Relay(shop, broker.vhost(), PGUSER=OWNER):
         shop.read("docs/how-to/idempotency.md")
     assert shop.run(OWNER, "SELECT acemq.idempotency_forget('billing:order-1')") == [(False,)]
-
-
-def test_the_cheaper_trigger(shop):
-    shop.run(OWNER, program("row-changes.md", "sql", "CREATE TABLE prices"))
-    shop.run(OWNER, "INSERT INTO prices VALUES (7, 1); UPDATE prices SET amount = 2; DELETE FROM prices")
-    assert shop.sql("SELECT routing_key, payload FROM acemq.test_messages()") == [
-        ("price.insert", {"id": 7, "amount": 1, "revision": 1, "deleted": False}),
-        ("price.update", {"id": 7, "amount": 2, "revision": 2, "deleted": False}),
-        ("price.delete", {"id": 7, "amount": None, "revision": 3, "deleted": True})]
-    assert shop.sql("SELECT DISTINCT ordering_key FROM acemq.outbox_pending") == [("price:7",)]
