@@ -17,6 +17,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 
 import processes  # noqa: E402
+from checks import await_until  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from managed import OWNER, Relay, plain_database, script  # noqa: E402
 from rabbit import Broker  # noqa: E402
@@ -35,7 +36,10 @@ def client(db, program, *arguments):
 
 
 def run_script(db, path):
+    """Run the file, and wait until its backend has ended.  psql does not, and a restore's fence lifts only then."""
     client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", path)
+    await_until(lambda: not db.cluster.sql("SELECT pid FROM pg_stat_activity WHERE application_name = 'psql'"
+                                           " AND datname = %s", (db.name,)), what="the session of psql has ended")
 
 
 def create_roles(cluster):
