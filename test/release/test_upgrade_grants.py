@@ -6,7 +6,7 @@ import pytest
 
 from cluster import fetch
 from consuming import handler
-from history import PREVIOUS, TOP
+from history import PREVIOUS, TOP, previous_in_gate
 from make_dump import client, run_script
 from managed import plain_database
 from upgrades import RELEASES, long_only, upgrading
@@ -31,7 +31,7 @@ def test_grants_by_hand_are_kept(own_cluster, install):
 
 
 @pytest.mark.both_installs
-@pytest.mark.parametrize("access", ["stores", "operator"])
+@pytest.mark.parametrize("access", ["producer", "stores", "operator"])
 def test_a_role_with_a_set_gets_its_new_functions(own_cluster, install, access):
     own_cluster.sql("DROP ROLE IF EXISTS earlier, later; CREATE ROLE earlier; CREATE ROLE later")
     with upgrading(own_cluster, install, "1.0.0") as (db, connection, statement):
@@ -40,6 +40,25 @@ def test_a_role_with_a_set_gets_its_new_functions(own_cluster, install, access):
         fetch(connection, statement)
         fetch(connection, f"SELECT acemq.grant_access('later', '{access}')")
         assert before < executable(db, "earlier") == executable(db, "later")
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("release", previous_in_gate(RELEASES))
+def test_an_earlier_producer_can_publish_a_view(own_cluster, install, release):
+    own_cluster.sql("DROP ROLE IF EXISTS writer; CREATE ROLE writer LOGIN")
+    with upgrading(own_cluster, install, release) as (db, connection, statement):
+        fetch(connection, "SELECT acemq.grant_access('writer', 'producer')")
+        fetch(connection, statement)
+        db.sql("GRANT CREATE ON SCHEMA public TO writer")
+        writer = db.connect(True, user="writer")
+        fetch(writer, """CREATE TABLE orders AS SELECT 1 AS id;
+                         SELECT acemq.state_add('x', 'order', 'orders', 1);
+                         CREATE TRIGGER publish AFTER INSERT OR UPDATE OR DELETE ON orders
+                         FOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('x', 'order', 'orders', 'id');
+                         UPDATE orders SET id = 2""")
+        fetch(writer, "CALL acemq.state_send_all('x', 'order', 'orders')")
+        assert db.sql("SELECT routing_key, count(*) FROM acemq.outbox GROUP BY 1 ORDER BY 1") == [
+            ("order.changed", 3), ("order.deleted", 2)]
 
 
 @pytest.mark.both_installs
