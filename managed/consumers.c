@@ -250,8 +250,8 @@ poll_definitions(const char *action)
 	if (outcome == STORE_FAILED)
 	{
 		if (strcmp(error, logged) != 0)
-			log_line("could not read the consumers: %s. Consuming needs the plain SQL install of version " ACEMQ_VERSION
-			         " and acemq.grant_access(role, 'consumer').",
+			log_line("could not read the consumers: %s. Consuming needs the plain SQL install of version " OLDEST_SCHEMA
+			         " or later and acemq.grant_access(role, 'consumer').",
 			         error);
 		strlcpy(logged, error, sizeof(logged));
 		consumers.allowed = consumers.required;

@@ -130,6 +130,7 @@ fail_with_result(const PGresult *result)
 	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
 	const char *hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
+	const char *misfit;
 
 	if (state == NULL || message == NULL)
 	{
@@ -140,8 +141,11 @@ fail_with_result(const PGresult *result)
 	database.met_pooler |= result_sqlerrcode(result) == ERRCODE_UNDEFINED_PSTATEMENT ||
 	                       result_sqlerrcode(result) == ERRCODE_DUPLICATE_PSTATEMENT;
 
-	/* The last is the error of _relay_heartbeat(), whose hint in 0.3.0 names no command. */
-	if (strcmp(state, "3F000") == 0 || strcmp(state, "42883") == 0 || strstr(message, ERROR_TEXT_OLD_SCHEMA))
+	/* The error of _relay_heartbeat() takes OLDEST_SCHEMA for our version, and its hint in 0.3.0 names no command. */
+	misfit = strstr(message, ERROR_TEXT_OLD_SCHEMA);
+	if (misfit != NULL)
+		message = psprintf(PROGRAM_NAME " " ACEMQ_VERSION " %s", misfit);
+	if (strcmp(state, "3F000") == 0 || strcmp(state, "42883") == 0 || misfit != NULL)
 		hint = "Run \"" PROGRAM_NAME " sql | psql\" as the database's owner, or with the extension run "
 		       "\"ALTER EXTENSION acemq UPDATE\".  A running relay then continues by itself.";
 	else if (strcmp(state, "42501") == 0)

@@ -13,6 +13,9 @@
 
 #define PROGRAM_NAME "acemq-relay"
 
+/* The first schema that has all that the program calls.  Raise it when the program comes to need a later one. */
+#define OLDEST_SCHEMA "1.2.0"
+
 /* The exit status for a wrong argument or setting, which a restart cannot fix. */
 #define EXIT_USAGE 2
 

@@ -171,7 +171,7 @@ bookmark(void)
 static void
 heartbeat(const char *state)
 {
-	const char *values[] = {ACEMQ_VERSION, relay.name, relay.lease, sender_ids(), state ? status(state) : NULL,
+	const char *values[] = {OLDEST_SCHEMA, relay.name, relay.lease, sender_ids(), state ? status(state) : NULL,
 	                        counters(),    bookmark()};
 	TimestampTz renewed_until = after_ms(relay.lease_ms / 2);
 	FenceState before = service.fence;
@@ -432,7 +432,7 @@ only_consumes(void)
 static bool
 may_consume(void)
 {
-	const char *values[] = {ACEMQ_VERSION, relay.name};
+	const char *values[] = {OLDEST_SCHEMA, relay.name};
 	PGresult *result = database_call("SELECT (string_to_array(installed, '.'))[1:2]::int[] <"
 	                                 " (string_to_array($1, '.'))[1:2]::int[], installed,"
 	                                 " acemq._consume_definitions($2, '0', 'release') -> 'fenced' = 'true'"

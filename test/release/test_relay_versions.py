@@ -13,10 +13,13 @@ import pytest
 from checks import await_empty_outbox, await_until
 from cluster import bin_dir
 from consuming import await_consumer, handler, publish_numbers
-from history import COMMITS, PREVIOUS, extension_script, plain_script, source_of, this_version
+from history import COMMITS, PREVIOUS, extension_script, plain_script, previous_in_gate, source_of, this_version
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
+from upgrades import long_only
 
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
+# The schemas that have all that today's program calls.
+SERVED = list(COMMITS)[list(COMMITS).index("1.2.0"):]
 
 
 @pytest.fixture
@@ -34,7 +37,7 @@ def old_program(release):
 
 @pytest.fixture(scope="module")
 def bare_cluster(server):
-    for release in (PREVIOUS, "1.0.0", "0.8.0"):
+    for release in (*SERVED, "1.1.1", "1.0.0", "0.8.0"):
         shutil.copy(extension_script(release), server.extensions)
     with server.cluster(preload=None) as cluster:
         create_roles(cluster)
@@ -131,28 +134,48 @@ def test_an_old_relay_leaves_a_consumer_that_stops_to_a_new_one(db, old_program,
             await_consumer(db, in_flight=0, acked=1, dead_lettered=0)
 
 
-@pytest.mark.parametrize("release", ["1.0.0", pytest.param("0.8.0", marks=pytest.mark.long_only)])
+@pytest.mark.parametrize("release", ["1.1.1", long_only("1.0.0"), long_only("0.8.0")])
 def test_a_new_relay_waits_for_the_upgrade(db, release):
     db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:
         relay.await_log(db.command)
-        assert f"schema version {release}" in relay.logged()
+        assert f"acemq-relay {this_version()} does not fit schema version {release}" in relay.logged()
         assert (relay.call("check").returncode, relay.call("alive").returncode, db.vhost.count("q")) == (1, 0, 0)
         db.upgrade()
         await_empty_outbox(db, 120, relay.logged)
     assert [m.body for m in db.vhost.drain("q")] == [b"1", b"2", b"3"]
 
 
-@pytest.mark.long_only
-@pytest.mark.parametrize("release", [old for old in COMMITS if old.split(".")[:2] == this_version().split(".")[:2]])
-def test_a_new_relay_serves_an_earlier_schema_of_its_minor_version(db):
+@pytest.mark.parametrize("release", previous_in_gate(SERVED))
+def test_a_new_relay_sends_from_an_earlier_schema(db):
     with Relay(db, db.vhost) as relay:
+        checked = relay.call("check")
+        assert checked.returncode == 0, checked.stderr
         db.sql(ADD, (1, 3))
+        db.sql("SELECT acemq.declare_exchange('e'), acemq.bind('q', 'e', 'k'),"
+               " acemq.outbox_add('e', 'k', '4', ordering_key => 'a')")
         await_empty_outbox(db, 120, relay.logged)
         db.upgrade()
-        db.sql(ADD, (4, 6))
+        db.sql(ADD, (5, 6))
         await_empty_outbox(db, 120, relay.logged)
     assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 7))
+
+
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
+@pytest.mark.parametrize("release", previous_in_gate(SERVED))
+def test_a_new_relay_consumes_for_an_earlier_schema(db):
+    """Its role has only the set `consumer`, for which `check` compares the versions itself."""
+    db.sql("SELECT acemq.revoke_access(%s, 'operator')", (OPERATOR,))
+    db.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_define('q', 'q', %s, %s)", (
+        OPERATOR, handler(db, "ASSERT m.id <> 'm5';"), f'{{"run_as": "{OPERATOR}", "dead_letters": "table"}}'))
+    with Relay(db, db.vhost, command="consume") as relay:
+        checked = relay.call("check")
+        assert checked.returncode == 0, checked.stderr
+        publish_numbers(db, range(10))
+        await_consumer(db, acked=9, dead_lettered=1)
+        db.upgrade()
+        publish_numbers(db, range(10, 20))
+        await_consumer(db, acked=19, dead_lettered=1, state="consuming")
 
 
 def test_a_schema_serves_every_program_up_to_its_minor_version(db):
