@@ -25,6 +25,21 @@ TOOLCHAINS = {
     "node": ("npm --version >/dev/null && node --version", (24, 0), "nodejs=24.16"),
     "go": ("go version", (1, 26), "go-nocgo=1.26"),
     "rust": ("cargo --version", (1, 94), "rust=1.95"),
+    "dotnet": ("dotnet --list-runtimes | grep -q 'AspNetCore.App 10' && dotnet --list-sdks | grep '^10'", (10, 0),
+               "dotnet-sdk=10.0 dotnet-aspnetcore=10.0"),
+}
+
+# MSBuild takes variables for properties, so the names in mixed case apply to every project.
+DOTNET = {
+    # Nothing calls home.
+    "DOTNET_CLI_TELEMETRY_OPTOUT": "1", "TESTINGPLATFORM_TELEMETRY_OPTOUT": "1", "NuGetAudit": "false",
+    "DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE": "true", "NUGET_CERT_REVOCATION_MODE": "offline",
+    # No build server outlives its command, and no program leaves a socket for debuggers.
+    "DOTNET_CLI_USE_MSBUILD_SERVER": "0", "MSBUILDDISABLENODEREUSE": "1", "UseSharedCompilation": "false",
+    "DOTNET_EnableDiagnostics": "0",
+    "DOTNET_NOLOGO": "1", "DOTNET_GENERATE_ASPNET_CERTIFICATE": "false", "DOTNET_CLI_UI_LANGUAGE": "en",
+    "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT": "1",  # needs no libicu
+    "RestoreLockedMode": "true",
 }
 
 # `environment` has only the variables to add to a process's own.
@@ -77,7 +92,10 @@ def toolchain(name):
     version = re.search(r"(\d+)\.?(\d*)", subprocess.run(command, shell=True, capture_output=True, text=True).stdout)
     if version and (int(version[1]), int(version[2] or 0)) >= oldest:
         return {}
-    return {"PATH": f"{conda(packages)}/bin:{os.environ['PATH']}"}
+    prefix = conda(packages)
+    if name == "dotnet":  # Its packages put nothing into bin.
+        return {"PATH": f"{prefix}/lib/dotnet:{os.environ['PATH']}", "DOTNET_ROOT": f"{prefix}/lib/dotnet"}
+    return {"PATH": f"{prefix}/bin:{os.environ['PATH']}"}
 
 
 def python():
@@ -110,3 +128,10 @@ def cargo():
     """A project copies its Cargo.toml, its Cargo.lock, and the compiled libraries in target."""
     commands = "mkdir src && touch src/lib.rs && cargo build -q --locked"
     return install("cargo", ["Cargo.toml", "Cargo.lock"], commands, {**toolchain("rust"), "CARGO_TARGET_DIR": "target"})
+
+
+def dotnet(folder: str = "dotnet") -> Installed:
+    """A project copies the .csproj and packages.lock.json of that pinned folder, and its dotnet-tools.json if any."""
+    files = sorted(f"{folder}/{path.name}" for path in (PINNED / folder).iterdir() if path.is_file())
+    commands = "dotnet restore && if [ -e dotnet-tools.json ]; then dotnet tool restore; fi"
+    return install(folder, files, commands, {**toolchain("dotnet"), **DOTNET})
