@@ -51,7 +51,8 @@ DECLARE
                 ('{1, 2, 0}', true, '{deploy_claim, deploy_item, identity, settings}'),
                 ('{1, 2, 0}', false, '{}'),
                 ('{1, 2, 1}', false, '{deploy}'),
-                ('{1, 3, 0}', false, '{}')
+                ('{1, 3, 0}', false, '{}'),
+                ('{1, 4, 0}', false, '{}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(

@@ -49,6 +49,10 @@ acemq.outbox_resend('other', now() - interval '1 min', now(), 'again') -> 22023
 acemq.outbox_purge('1 day') -> 0
 count(*) <= 1 FROM acemq.outbox_sent -> true
 acemq.outbox_add_many('e', 'k', '{1, 2}', message_ids => '{a, b}') -> {a,b}
+acemq.state_add('e', 'n', 'published', 1) > 0 -> true
+acemq.state_add('e', 'n', 'published', 1) IS NULL -> true
+acemq.state_add('e', 'n', 'published', 2, queue => 'q') > 0 -> true
+acemq.state_purge('n', '0') -> 1
 acemq.partition('k', 1) -> 0
 acemq.partitioned_routing_key('base', 'k', 1) -> base.0
 acemq.idempotency_claim('k', '1 min', 'me') -> claimed
@@ -149,12 +153,22 @@ acemq.relay_pause() IS NOT NULL -> true
 acemq.worker_restart() IS NOT NULL -> true
 """
 
+# Neither can be called in a query.
+PUBLISHING = [
+    "CREATE TEMP TABLE published (id int); INSERT INTO published VALUES (1);"
+    "CREATE TRIGGER t AFTER UPDATE ON published FOR EACH ROW"
+    " EXECUTE FUNCTION acemq.state_trigger('e', 'early', 'published', 'id'); UPDATE published SET id = 1",
+    "CALL acemq.state_send_all('e', 'early', 'published')"]
+
 # The first is a trigger of the dumps.  The others wait for the worker, which itself waits for the update.
 NOT_CALLED = {"outbox_trigger", "outbox_sweep", "topology_wait"}
 
 
 def check(db, calls):
     session = db.connect(autocommit=True, user="had_admin")
+    for statement in PUBLISHING:
+        fetch(session, statement)
+    assert db.value("SELECT count(*) FROM acemq.outbox WHERE routing_key = 'early.changed'") == 2
     found = []
     for line in filter(None, calls.splitlines()):
         query, _, expected = line.rpartition(" ->")
@@ -183,7 +197,7 @@ def test_everything_public_is_called(own_cluster):
         db.sql("CREATE EXTENSION acemq VERSION %s", (PREVIOUS,))
         names = db.sql("SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace UNION"
                        " SELECT viewname FROM pg_views WHERE schemaname = 'acemq'")
-    called = set(re.findall(r"acemq\.(\w+)", BOTH_INSTALLS + EXTENSION_ONLY))
+    called = set(re.findall(r"acemq\.(\w+)", BOTH_INSTALLS + EXTENSION_ONLY + "".join(PUBLISHING)))
     assert {name for (name,) in names if not name.startswith("_")} - called == NOT_CALLED
 
 
