@@ -287,3 +287,14 @@ def test_the_values_that_survive_as_the_manual_says(session, type, value, stored
                    "SELECT acemq.state_add('x', 'n', 't', 1)", (value,))
     assert fetch(session, "SELECT v::text FROM acemq.outbox, jsonb_populate_record(NULL::t,"
                           " convert_from(body, 'UTF8')::jsonb)") == [(stored,)]
+
+
+def test_a_virtual_column_is_refused(session):
+    """A trigger sees null there, so it would send nothing.  Before PostgreSQL 18, the catalog is made to say so."""
+    if session.server_version >= 180000:
+        fetch(session, "CREATE TABLE parts (n int, order_id int GENERATED ALWAYS AS (nullif(n, 0)) VIRTUAL)")
+    else:
+        fetch(session, "CREATE TABLE parts (n int, order_id int);"
+                       "UPDATE pg_attribute SET attgenerated = 'v' WHERE attrelid = 'parts'::regclass AND attnum = 2")
+    error = error_of(session, trigger("parts", "x", "order", "order_state", "order_id") + "INSERT INTO parts VALUES (1)")
+    assert error.pgcode == "0A000" and "STORED" in error.diag.message_hint

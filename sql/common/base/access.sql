@@ -17,6 +17,7 @@ AS $$
             outbox_trigger, outbox_cancel, outbox_sweep, schedule_at, schedule_in,
             state_add, state_trigger, state_send_all, _state_check, _state_query, _state_send,
             _state_clock, _state_lock, _state_stamp, _state_ids, _state_all_ids, _state_writers,
+            _state_read, _state_send_set, _state_spare,
             slip_start, pipeline_start, saga_start, saga_id, saga_signal, saga_wait, saga_cancel, partition, partitioned_routing_key,
             accept, retry, postpone, reject, park, make_message, version}'::text[]),
 
@@ -113,7 +114,8 @@ COMMENT ON FUNCTION acemq._grantable_objects IS 'internal: the schema and its ob
 -- Whoever could run acemq-relay of an earlier release must be able to run this one, also with only a
 -- part of a set, or with grants on single functions.  So what the program has come to need since it
 -- first sent (0.3.0) or consumed (0.5.0) follows the grants on a function that it has always called.
--- In the same way, deploy_try_begin() follows deploy_begin().
+-- In the same way, deploy_try_begin() follows deploy_begin(), and what state_add() has come to call
+-- since 1.3.0 follows _state_send().
 --
 -- A new function needs no entry here.  List it in its set, and name it _relay_* or _consume_*.
 CREATE OR REPLACE FUNCTION acemq._missing_program_grants() RETURNS SETOF text
@@ -127,7 +129,10 @@ AS $$
             _consume_definitions, _consume_report, _consume_begin, _consume_end, _consume_without,
             _consume_answer, _consume_flush, _consume_schema, _consume_examine, _consume_copy,
             _consume_claim, _consume_field}'),
-        ('topology', '^deploy_try_begin$', 'deploy_begin', '{}')),
+        ('topology', '^deploy_try_begin$', 'deploy_begin', '{}'),
+        ('producer', '^_state_', '_state_send', '{
+            _state_check, _state_query, _state_send, _state_clock, _state_lock, _state_stamp,
+            _state_ids, _state_all_ids, _state_writers}')),
     objects AS (SELECT * FROM acemq._grantable_objects())
     SELECT format('GRANT %s ON %s %s TO %s', privilege, needed.kind,
                   string_agg(DISTINCT needed.name, ', '),

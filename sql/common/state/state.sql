@@ -29,8 +29,9 @@ END $$;
 COMMENT ON FUNCTION acemq._state_lock IS 'internal: locks an id, and returns its last revision';
 
 -- A channel is a version, a source and an exchange.  Each has its own digest, so that none
--- suppresses another's message.  If only one queue gets a new row, no digest holds for all
--- subscribers.  The clock keeps revisions ascending when a restore has lost the last ones.
+-- suppresses another's message.  A digest suppresses one only if all subscribers got that row.  So
+-- the first row that goes to single queues is noted as "queue DIGEST", and one that differs from
+-- what others got as "mixed".  The clock keeps revisions ascending when a restore has lost the last.
 CREATE OR REPLACE FUNCTION acemq._state_stamp(
     name text, id text, channel text, digest text, is_for_all boolean, is_forced boolean)
 RETURNS bigint
@@ -44,9 +45,10 @@ BEGIN
     UPDATE acemq.state s
     SET revision = greatest(s.revision + 1, acemq._state_clock()),
         deleted_at = CASE WHEN digest = 'deleted' THEN coalesce(s.deleted_at, clock_timestamp()) END,
-        digests = CASE WHEN is_for_all OR s.digests ->> channel = digest
-                       THEN s.digests || jsonb_build_object(channel, digest)
-                       ELSE s.digests - channel END
+        digests = s.digests || jsonb_build_object(channel, CASE
+            WHEN is_for_all OR s.digests ->> channel = digest THEN digest
+            WHEN s.digests ->> channel <> 'queue ' || digest THEN 'mixed'
+            ELSE 'queue ' || digest END)
     WHERE s.name = name AND s.id = id
       AND (is_forced OR s.digests ->> channel IS DISTINCT FROM digest)
     RETURNING s.revision INTO revision;
@@ -54,6 +56,47 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._state_stamp IS
     'internal: gives a locked id its next revision; null if the channel has last sent this digest';
+
+-- Unlike a cast to regclass, this needs no privilege on the schema.
+CREATE OR REPLACE FUNCTION acemq._state_relation(qualified_name text) RETURNS regclass
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT c.oid
+    FROM parse_ident(qualified_name) part, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE nspname = part[1]::name AND relname = part[2]::name
+$$;
+COMMENT ON FUNCTION acemq._state_relation IS 'internal: the table or view of that name, or null';
+
+-- Whether a locked id, for which the channel's source has no row, must not be sent as deleted.  That
+-- is so if it was never sent, or if it is another source's, as with a schema for each tenant.
+--
+-- A source with both another version and another exchange has other subscribers.  One with the same
+-- of both may be the view that this one has replaced, so it counts only while all rows are sent.
+CREATE OR REPLACE FUNCTION acemq._state_spare(name text, id text, channel text, is_forced boolean)
+RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    parts constant text := '^([0-9]+) (("[^"]*"|[^" ])+) (.*)$'; -- 2 is the source, 4 the exchange
+BEGIN
+    DELETE FROM acemq.state s WHERE s.name = name AND s.id = id AND s.revision = 0;
+    IF NOT FOUND THEN
+        UPDATE acemq.state s SET digests = s.digests - channel
+        WHERE s.name = name AND s.id = id AND s.digests - channel <> '{}' AND EXISTS (
+            SELECT FROM jsonb_each_text(s.digests) sent, regexp_match(sent.key, parts) other,
+                        regexp_match(channel, parts) own
+            WHERE sent.value NOT LIKE '%deleted' AND other[2] <> own[2]
+              AND acemq._state_relation(other[2]) IS NOT NULL
+              AND CASE WHEN (other[1], other[4]) = (own[1], own[4]) THEN is_forced
+                       ELSE (other[1] = own[1] OR other[4] = own[4])
+                            AND coalesce(s.digests ->> channel, 'deleted') LIKE '%deleted' END);
+    END IF;
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION acemq._state_spare IS
+    'internal: whether an id without a row was never sent, or was sent by another source';
 
 CREATE OR REPLACE FUNCTION acemq._state_ids(name text) RETURNS SETOF text
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -55,83 +55,120 @@ COMMENT ON FUNCTION acemq._state_check IS
 
 -- With row_security off, a policy raises an error instead of hiding rows.  The functions that a
 -- view calls can rely on its schema, so the query must qualify every function and operator.
-CREATE OR REPLACE FUNCTION acemq._state_query(source regclass, query text, wanted text)
-RETURNS SETOF text[]
+CREATE OR REPLACE FUNCTION acemq._state_read(
+    source regclass, query text, wanted text, path text = NULL) RETURNS SETOF text[]
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET row_security = off
     SET timezone = 'UTC' SET datestyle = 'ISO, MDY' SET intervalstyle = 'postgres'
     SET extra_float_digits = 1 SET bytea_output = 'hex' SET quote_all_identifiers = off
-    SET lc_monetary = 'C'
+    SET lc_monetary = 'C' SET jit = off
 AS $$
 BEGIN
     -- The locale says what a stored amount means, so this returns to the session's first one.
-    PERFORM set_config('lc_monetary', NULL, true), set_config('search_path', concat(
-        'pg_catalog, ', (pg_identify_object('pg_class'::regclass, source, 0)).schema, ', pg_temp'),
+    PERFORM set_config('lc_monetary', NULL, true), set_config('search_path', coalesce(path, concat(
+        'pg_catalog, ', (pg_identify_object('pg_class'::regclass, source, 0)).schema, ', pg_temp')),
         true);
     RETURN QUERY EXECUTE query USING wanted;
 END $$;
-COMMENT ON FUNCTION acemq._state_query IS
+COMMENT ON FUNCTION acemq._state_read IS
     'internal: runs a query on the source, with settings that do not depend on the caller';
 
-CREATE OR REPLACE FUNCTION acemq._state_send(
-    exchange text, name text, source regclass, id text, version integer, queue text,
-    is_forced boolean, writer oid = NULL, writes text = NULL) RETURNS bigint
+-- One query reads all ids, with a subquery for each, because PostgreSQL does not push
+-- `id = ANY (...)` into the grouped side of a join.  A single id is a constant, so that planning
+-- drops partitions.  With `may_spare`, an id without a row is not always deleted: see _state_spare().
+CREATE OR REPLACE FUNCTION acemq._state_send_set(
+    exchange text, name text, source regclass, ids text[], version integer, queue text,
+    is_forced boolean, may_spare boolean, writer oid = NULL, writes text = NULL) RETURNS bigint
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
 AS $$
 DECLARE
     id_type constant text := acemq._state_check(exchange, name, source, version, queue);
-    key constant text := CASE id_type WHEN 'bigint' THEN id::bigint::text
-                                      WHEN 'uuid' THEN id::uuid::text ELSE id END;
     channel constant text := concat_ws(' ', version, source, exchange);
-    revision bigint := acemq._state_lock(name, key, CASE WHEN writes IS NOT NULL THEN
-                                         jsonb_build_object(writer || ' ' || channel, writes) END);
-    rows_found integer;
+    keys text[];
+    last_revisions bigint[];
+    place integer := 0;
+    key text;
+    revision bigint;
+    found_rows text[] COLLATE "C"; -- the id and the body of each
     spelling text COLLATE "C";
     body text;
     type text;
-    lane text := concat_ws(':', exchange, name, key);
+    lane text;
+    added_id text; -- an assignment is a simple expression, while PERFORM would be a query
 BEGIN
-    IF revision IS NULL THEN
+    FOREACH key IN ARRAY ids LOOP
+        key := CASE id_type WHEN 'bigint' THEN key::bigint::text
+                            WHEN 'uuid' THEN key::uuid::text ELSE key END;
+        revision := acemq._state_lock(name, key, CASE WHEN writes IS NOT NULL THEN
+                                      jsonb_build_object(writer || ' ' || channel, writes) END);
+        CONTINUE WHEN revision IS NULL;
+        keys := keys || key;
+        last_revisions := last_revisions || revision;
+    END LOOP;
+    IF keys IS NULL THEN
         RETURN NULL;
     END IF;
-    SELECT count(*), max(r[1]), max(r[2]) INTO rows_found, spelling, body
-    FROM acemq._state_query(source, format(
-        'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C", pg_catalog.row_to_json(s.*)::text]
-         FROM %s s WHERE s.id OPERATOR(pg_catalog.=) $1::%s LIMIT 2', source, id_type), key) r;
-    IF rows_found > 1 THEN
-        RAISE cardinality_violation USING
-            MESSAGE = format('source %s has more than one row with the id "%s"', source, key),
-            HINT = 'Collect the rows of a joined table in one column, as with json_agg().';
-    END IF;
 
-    -- A case-insensitive id can find a row that spells it differently.  Copies compare bytes, so
-    -- this spelling is deleted if it was ever sent, and the row goes out under its own.
-    body := CASE WHEN spelling = key THEN body END;
-    revision := CASE WHEN spelling IS NULL OR spelling = key OR revision > 0 THEN acemq._state_stamp(
-        name, key, channel, coalesce(encode(sha256(convert_to(body, 'UTF8')), 'base64'), 'deleted'),
-        queue IS NULL, is_forced) END;
-    IF revision IS NOT NULL THEN
-        type := name || CASE WHEN body IS NULL THEN '.deleted' ELSE '.changed' END;
-        body := format('%s,"revision":%s,"deleted":%s}',
-                       coalesce(left(body, -1),
-                                '{"id":' || CASE id_type WHEN 'bigint' THEN key
-                                                         ELSE to_json(key)::text END),
-                       revision, (body IS NULL)::text);
-        -- Without a key, all messages to one queue share a lane, which holds up no other.
-        PERFORM acemq.outbox_add(
-            CASE WHEN queue IS NULL THEN exchange ELSE '' END, coalesce(queue, type), body::json,
-            type => type, version => version, ordering_key => CASE
-                WHEN queue IS NOT NULL THEN NULL
-                WHEN octet_length(convert_to(lane, 'UTF8')) <= 255 THEN lane
-                ELSE encode(sha256(convert_to(lane, 'UTF8')), 'hex') END);
-    END IF;
-    IF spelling <> key THEN
-        RETURN acemq._state_send(exchange, name, source, spelling, version, queue,
-                                 is_forced OR revision IS NOT NULL);
-    END IF;
+    FOR found_rows IN SELECT acemq._state_read(source, format(
+        'SELECT ARRAY(SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C",
+                                   pg_catalog.row_to_json(s.*)::text]
+                      FROM %s s WHERE s.id OPERATOR(pg_catalog.=) '
+        || CASE cardinality(keys) WHEN 1 THEN '$1::%s LIMIT 2)'
+           ELSE 'k.id::%s LIMIT 2) FROM pg_catalog.unnest($1::text[]) k (id)' END, source, id_type),
+        CASE cardinality(keys) WHEN 1 THEN keys[1] ELSE keys::text END)
+    LOOP
+        place := place + 1;
+        key := keys[place];
+        spelling := found_rows[1][1];
+        IF cardinality(found_rows) > 2 THEN
+            RAISE cardinality_violation USING
+                MESSAGE = format('source %s has more than one row with the id "%s"', source, key),
+                HINT = 'Collect the rows of a joined table in one column, as with json_agg().';
+        END IF;
+
+        -- A case-insensitive id can find a row that spells it differently.  Copies compare bytes,
+        -- so this spelling is deleted if it was ever sent, and the row goes out under its own.
+        body := CASE WHEN spelling = key THEN found_rows[1][2] END;
+        revision := CASE
+            WHEN body IS NULL AND may_spare AND acemq._state_spare(name, key, channel, is_forced)
+              OR spelling <> key AND last_revisions[place] = 0 THEN NULL
+            ELSE acemq._state_stamp(
+                name, key, channel,
+                coalesce(encode(sha256(convert_to(body, 'UTF8')), 'base64'), 'deleted'),
+                queue IS NULL, is_forced) END;
+        IF revision IS NOT NULL THEN
+            type := name || CASE WHEN body IS NULL THEN '.deleted' ELSE '.changed' END;
+            lane := concat_ws(':', exchange, name, key);
+            body := format('%s,"revision":%s,"deleted":%s}',
+                           coalesce(left(body, -1),
+                                    '{"id":' || CASE id_type WHEN 'bigint' THEN key
+                                                             ELSE to_json(key)::text END),
+                           revision, (body IS NULL)::text);
+            -- Without a key, all messages to one queue share a lane, which holds up no other.
+            added_id := acemq.outbox_add(
+                CASE WHEN queue IS NULL THEN exchange ELSE '' END, coalesce(queue, type), body::json,
+                type => type, version => version, ordering_key => CASE
+                    WHEN queue IS NOT NULL THEN NULL
+                    WHEN octet_length(convert_to(lane, 'UTF8')) <= 255 THEN lane
+                    ELSE encode(sha256(convert_to(lane, 'UTF8')), 'hex') END);
+        END IF;
+        IF spelling <> key THEN
+            revision := acemq._state_send_set(exchange, name, source, ARRAY[spelling], version, queue,
+                                              is_forced OR revision IS NOT NULL, may_spare);
+        END IF;
+    END LOOP;
     RETURN revision;
 END $$;
+COMMENT ON FUNCTION acemq._state_send_set IS
+    'internal: locks ids, reads their rows, and adds a message for each that has changed or is_forced';
+
+CREATE OR REPLACE FUNCTION acemq._state_send(
+    exchange text, name text, source regclass, id text, version integer, queue text,
+    is_forced boolean, writer oid = NULL, writes text = NULL) RETURNS bigint
+    LANGUAGE sql
+    RETURN acemq._state_send_set(exchange, name, source, ARRAY[id], version, queue, is_forced, false,
+                                 writer, writes);
 COMMENT ON FUNCTION acemq._state_send IS
-    'internal: locks an id, reads its row, and adds a message if that has changed or is_forced';
+    'internal: _state_send_set() for an id that the caller has named, and its revision';
 
 CREATE OR REPLACE FUNCTION acemq.state_add(
     exchange text, name text, source regclass, id anycompatible, version integer DEFAULT 1,

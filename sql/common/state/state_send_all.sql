@@ -1,8 +1,9 @@
 -- Sending all rows of a source, beside its writers.
 --
--- It must not make a writer the victim of a deadlock.  So each id has a transaction of its own,
--- which gives up a wait long before a writer looks for a deadlock, releases its locks and tries
--- again.  That matters when a writer has locked a whole table.
+-- It must not make a writer the victim of a deadlock.  So each transaction takes only as many ids as
+-- it can send long before a writer looks for one.  A set gives up a wait for a lock at once, and is
+-- repeated smaller.  A single id waits a little longer, releases its locks and tries again.  That
+-- matters when a writer has locked a whole table.
 
 CREATE OR REPLACE FUNCTION acemq._state_all_ids(name text, source regclass, id_type text)
 RETURNS SETOF text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -10,7 +11,7 @@ BEGIN
     LOOP
         BEGIN
             RETURN QUERY
-            SELECT r[1] COLLATE "C" FROM acemq._state_query(source, format(
+            SELECT r[1] COLLATE "C" FROM acemq._state_read(source, format(
                 'SELECT ARRAY[CASE WHEN s.id IS NOT NULL THEN pg_catalog.concat(s.id) END]
                  FROM %s s', source), NULL) r
             UNION
@@ -40,6 +41,9 @@ DECLARE
     writers pg_catalog.text[];
     waits integer := 0;
     item record;
+    ids pg_catalog.text[];
+    size integer := 1; -- of the next set
+    began pg_catalog.timestamptz;
 BEGIN
     BEGIN
         -- This COMMIT always fails, and its error says whether the caller has a transaction open.
@@ -85,34 +89,40 @@ BEGIN
     PERFORM set_config('lock_timeout', patience::text, true);
     -- At the first commit, PostgreSQL stores the rest of this list, in a file if it is large.
     FOR item IN
-        SELECT id, row_number() OVER (ORDER BY length(id) NULLS FIRST, id COLLATE "C") AS number,
-               count(*) OVER () AS total
-        FROM acemq._state_all_ids(name COLLATE "C", source, id_type) id ORDER BY number
+        SELECT array_agg(id ORDER BY number) AS ids, max(number) AS number, max(total) AS total
+        FROM (SELECT id, count(*) OVER () AS total,
+                     row_number() OVER (ORDER BY length(id) NULLS FIRST, id COLLATE "C") AS number
+              FROM acemq._state_all_ids(name COLLATE "C", source, id_type) id) numbered
+        GROUP BY (number - 1) / 1000 ORDER BY (number - 1) / 1000
     LOOP
-        IF item.id IS NULL THEN
+        ids := item.ids;
+        IF ids[1] IS NULL THEN
             RAISE null_value_not_allowed USING
                 MESSAGE = format('source %s has a row whose id is null', source),
                 HINT = 'Give the row an id, or leave it out of the view.';
         END IF;
-        LOOP
+        WHILE cardinality(ids) > 0 LOOP
             COMMIT AND CHAIN;
             SET LOCAL search_path = pg_catalog, pg_temp;
-            PERFORM set_config('lock_timeout', patience::text, true);
+            PERFORM set_config('lock_timeout', CASE size WHEN 1 THEN patience ELSE 1 END::text, true);
+            began := clock_timestamp();
             BEGIN
-                PERFORM acemq._state_send(exchange, name, source, item.id COLLATE "C",
-                                          coalesce(version, 1), queue, true);
-                EXIT;
+                PERFORM acemq._state_send_set(exchange, name, source, ids[1 : size] COLLATE "C",
+                                              coalesce(version, 1), queue, true, true);
+                ids := ids[size + 1 : ];
+                -- The next set should take half the patience.
+                size := greatest(1, least(250, 2 * size, size::bigint * patience / greatest(
+                    1, 2000 * extract(epoch FROM clock_timestamp() - began))));
             EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-                PERFORM pg_sleep(0.05);
+                PERFORM pg_sleep(0.05) WHERE size = 1;
+                size := greatest(1, size / 4);
             END;
+            -- The last commit makes all the others durable.
+            IF item.number < item.total OR cardinality(ids) > 0 THEN
+                SET LOCAL synchronous_commit = off;
+            END IF;
         END LOOP;
-        -- The last commit makes all the others durable.
-        IF item.number < item.total THEN
-            SET LOCAL synchronous_commit = off;
-        END IF;
-        IF item.number % 1000 = 0 OR item.number = item.total THEN
-            RAISE NOTICE 'sent % of % ids', item.number, item.total;
-        END IF;
+        RAISE NOTICE 'sent % of % ids', item.number, item.total;
     END LOOP;
     COMMIT;
     RAISE NOTICE 'all rows were sent, beginning at revision %', revision;

@@ -52,6 +52,15 @@ BEGIN
             HINT = format('Name the column of table "%s" that holds the id, in its exact case.',
                           TG_TABLE_NAME);
     END;
+    IF ids = '{NULL, NULL}' THEN
+        IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attgenerated = 'v'
+                                              AND attname = btrim(TG_ARGV[3], '"')::name) THEN
+            RAISE feature_not_supported USING
+                MESSAGE = format('column "%s", which trigger "%s" reads, is virtual',
+                                 TG_ARGV[3], TG_NAME),
+                HINT = 'A trigger gets no value for it. Make the generated column STORED.';
+        END IF;
+    END IF;
     -- All writers lock two ids in the same order.
     id := least(ids[1], ids[2]);
     FOREACH id IN ARRAY ARRAY[id, nullif(greatest(ids[1], ids[2]), id)] LOOP
