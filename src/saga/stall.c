@@ -113,16 +113,39 @@ matches(const Rule *rule, const ErrorData *error)
 	return rule->message == NULL || (error->message != NULL && says(error->message, rule->message));
 }
 
+/*
+ * Does a trigger of ours refuse its arguments or its view?  It has RAISE and SQLSTATEs in
+ * common with the step, so the context tells: its first line names where the error arose.
+ */
+static bool
+is_trigger_fault(const ErrorData *error)
+{
+	const char *context = error->context != NULL ? error->context : "";
+	const char *sqlstate = unpack_sql_state(error->sqlerrcode);
+
+	if (!is_listed(sqlstate, "0A000 22001 22023 39P01") && strncmp(sqlstate, "42", 2) != 0)
+		return false;
+	if (is_listed(error->filename, "outbox_trigger.c"))
+		return true;
+	return (strstr(context, "acemq.state_trigger()") != NULL || strstr(context, "acemq.outbox_trigger()") != NULL) &&
+	       strstr(pnstrdup(context, strcspn(context, "\n")), "acemq.") != NULL &&
+	       (is_listed(error->funcname, "exec_stmt_raise parse_ident") || is_listed(error->filename, "outbox_args.c"));
+}
+
 bool
 error_is_own(const ErrorData *error)
 {
-	return is_listed(error->funcname, "exec_stmt_raise") || error->sqlerrcode == ERRCODE_ACEMQ_REJECT ||
+	return (is_listed(error->funcname, "exec_stmt_raise") && !is_trigger_fault(error)) ||
+	       error->sqlerrcode == ERRCODE_ACEMQ_REJECT ||
 	       (error->sqlerrcode == ERRCODE_INTERNAL_ERROR && is_listed(error->filename, "plpy_elog.c"));
 }
 
 bool
 error_stalls_run(const ErrorData *error)
 {
+	if (is_trigger_fault(error))
+		return true;
+
 	/* What the function raises itself is its decision. */
 	if (error_is_own(error))
 		return false;

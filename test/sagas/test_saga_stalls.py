@@ -174,3 +174,47 @@ def test_the_doctor_names_only_functions_that_runs_may_still_need(cluster):
                 found = finding(db, "saga functions")
                 db.sql("ROLLBACK")
                 assert f"public.{function}(jsonb)" in found if function in needed.split() else not found, place
+
+
+# The arguments of a trigger, and what breaks it afterwards.
+BROKEN_TRIGGERS = [
+    ("state_trigger('x', 'n', 'v{n}', 'id')", "ALTER VIEW v{n} RENAME TO renamed{n}"),
+    ("state_trigger('x', 'n', 'v{n}', 'id')", "ALTER TABLE t{n} RENAME id TO key"),
+    ("state_trigger('x', 'n', 'v{n}', 'id')", "ALTER VIEW v{n} RENAME id TO key"),
+    ("state_trigger('x', 'n', 'v{n}', 'id')", "ALTER VIEW v{n} RENAME share TO deleted"),
+    ("state_trigger('x', 'n', 'v{n}')", ""),
+    ("state_trigger('x', '', 'v{n}', 'id')", ""),
+    ("state_trigger('x', 'n', 'v{n}', 'id', 0)", ""),
+    ("state_trigger('x', 'n', 'two words', 'id')", ""),
+    ("state_trigger('amq.default', 'n', 'v{n}', 'id')", ""),
+    (f"state_trigger('{'x' * 256}', 'n', 'v{{n}}', 'id')", ""),
+    ("outbox_trigger('x', 'p', 'secret')", "ALTER TABLE t{n} RENAME secret TO hidden"),
+    ("outbox_trigger()", ""),
+    ("outbox_trigger('x', 'p', 'a b')", ""),
+    ("outbox_trigger('amq.default')", ""),
+    (f"outbox_trigger('x', '{'p' * 255}')", ""),
+]
+# These triggers are right.  The view fails for the value, which is the step's failure.
+BAD_VALUES = {"0": "22012", "-1": "22023", "-2": "42501"}
+
+
+@pytest.mark.parametrize("timing", ["", "INITIALLY DEFERRED"], ids=["immediate", "deferred"])
+def test_a_trigger_of_acemq_that_is_set_up_wrongly_stalls_the_run(db, timing):
+    db.sql("""CREATE FUNCTION checked(n int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+                  IF n < 0 THEN RAISE USING ERRCODE = CASE n WHEN -1 THEN '22023' ELSE '42501' END; END IF;
+                  RETURN 1 / n;
+              END $$""")
+    define(db, local(db, "a"), local(db, "b"))
+    cases = [(*case, "1") for case in BROKEN_TRIGGERS] + [(BROKEN_TRIGGERS[0][0], "", value) for value in BAD_VALUES]
+    for n, (arguments, migration, value) in enumerate(cases):
+        db.sql(f"""CREATE TABLE t{n} (id int, secret int); CREATE VIEW v{n} AS SELECT id, checked(id) AS share FROM t{n};
+                   CREATE CONSTRAINT TRIGGER t AFTER INSERT ON t{n} {timing} FOR EACH ROW
+                   EXECUTE FUNCTION acemq.{arguments}; {migration}""".format(n=n))
+    for n, (_, _, value) in enumerate(cases):
+        start(db, n, b=f"INSERT INTO t{n} VALUES ({value})")
+    undecided = "SELECT FROM acemq.sagas WHERE problem IS NULL AND finished_at IS NULL"
+    await_until(lambda: not db.sql(undecided), WAIT)
+    states = db.sql("SELECT state FROM acemq.sagas ORDER BY data -> 'n'")
+    assert [(case, state) for case, (state,) in zip(cases, states)] == [
+        (case, "running" if case[2] == "1" else "compensated") for case in cases]
+    assert f"{len(BROKEN_TRIGGERS)} stalled" in finding(db, "stalled sagas")
