@@ -1,80 +1,24 @@
 """The recipes of docs/how-to/frameworks.md, as printed, against the real frameworks and in both directions."""
 
-import contextlib
-import os
 import re
-import subprocess
-from pathlib import Path
 
 import psycopg2
 import pytest
 
 import jvm
 import pins
-import processes
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, consume
 from manual import DOCS, code_block, code_blocks, edited
-from rabbit import Broker
+from other_side import HERE, apply
 
 pytestmark = pytest.mark.long_only
 
-HERE = Path(__file__).parent
 PAGE = DOCS / "how-to/frameworks.md"
-
-
-@pytest.fixture(scope="module")
-def broker(broker):
-    """RabbitMQ 4 with MQTT.  It comes from conda-forge if the session's broker is older."""
-    scripts = broker.scripts if broker.version() >= (4, 0) else pins.rabbitmq_4()
-    port, = processes.free_ports(1)
-    with Broker({"mqtt.listeners.tcp.local": f"127.0.0.1:{port}"}, ["rabbitmq_mqtt"], scripts) as server:
-        assert server.version() >= (4, 0)
-        server.mqtt_port = port
-        yield server
 
 
 def recipe(heading):
     return code_blocks(PAGE, "sql", heading)
-
-
-def apply(db, *blocks):
-    db.sql("".join(blocks))
-    call(db, "topology_wait", f"{WAIT} s")
-
-
-class Programs:
-    """Runs the programs of this folder against a test's virtual host."""
-
-    def __init__(self, vhost, scratch):
-        self.log = scratch / "log"
-        url = vhost.url(password=vhost.broker.password)
-        self.environment = dict(os.environ, BROKER_URL=url, SPRING_RABBITMQ_ADDRESSES=url, PYTHONDONTWRITEBYTECODE="1")
-
-    def run(self, *command):
-        """The lines that it prints."""
-        done = subprocess.run(command, cwd=HERE, env=self.environment, capture_output=True, text=True, timeout=600)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout.splitlines()
-
-    def await_output(self, text):
-        await_until(lambda: text in self.log.read_text(), 3 * WAIT, self.log.read_text)
-
-    @contextlib.contextmanager
-    def serving(self, *command, prints):
-        """Starts it, and waits for that output."""
-        process = processes.spawn(command, None, HERE, self.log, self.environment)
-        try:
-            self.await_output(prints)
-            yield
-        finally:
-            process.kill()
-            process.wait()
-
-
-@pytest.fixture
-def programs(db, tmp_path):
-    return Programs(db.vhost, tmp_path)
 
 
 @pytest.fixture
