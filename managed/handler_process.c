@@ -682,9 +682,11 @@ send_opening(HandlerProcess *process)
 	PGconn *conn = process->conn;
 	Statement open = {
 	    OPEN, 3, {parameter_int(PQbackendPID(conn)), plan_check(process), parameter_int(checks_server())}};
+	const char *read_committed = "BEGIN ISOLATION LEVEL READ COMMITTED";
+	bool reads_latest = definition_reads_latest(process->round.calls[0].attempts[0]->consumer);
 
-	return send_text(conn, "BEGIN ISOLATION LEVEL READ COMMITTED") && statement_send(conn, &open, NULL) &&
-	       send_text(conn, "COMMIT") && send_text(conn, "BEGIN") &&
+	return send_text(conn, read_committed) && statement_send(conn, &open, NULL) && send_text(conn, "COMMIT") &&
+	       send_text(conn, reads_latest ? read_committed : "BEGIN") &&
 	       send_text(conn, "SELECT acemq._consume_quit_if_outdated()") && PQsendFlushRequest(conn);
 }
 

@@ -9,7 +9,7 @@ RELEASES := $(shell ls -v $(SOURCE)/sql/migrations)
 releases_after = $(shell ls -v $(SOURCE)/sql/migrations | awk 'is_later; $$0 == "$(1)" { is_later = 1 }')
 
 # A feature may use those before it.  dev/check-layers reads this line.
-SQL_FEATURES = base wire stores outbox state topology consumer request slip saga deploy relay monitoring testing compat
+SQL_FEATURES = base wire stores outbox topology consumer state request slip saga deploy relay monitoring testing compat
 
 files = $(call sources,sql/$(1)/*.sql)
 functions = $(foreach feature,$(SQL_FEATURES),$(call files,$(1)/$(feature)))

@@ -61,6 +61,7 @@ typedef struct Run
 	int position;    /* of that message among several, from 1; 0 outside their calls */
 	OutboxContext inherited;
 	bool in_handler;
+	bool needs_read_committed; /* nothing has run, because the transaction has another level */
 } Run;
 
 static bool session_used;
@@ -419,6 +420,9 @@ process(void *argument)
 		return false;
 	}
 	prepare(run);
+	run->needs_read_committed = IsolationUsesXactSnapshot() && definition_reads_latest(attempt->consumer);
+	if (run->needs_read_committed)
+		return false;
 	if (attempt->consumer->takes_array)
 		called = handle_many(run);
 	else if (run->batch->njobs > 1)
@@ -558,6 +562,11 @@ run_to_verdict(Batch *batch)
 		if (schema_change_begin_call())
 			definition_forget();
 		error = handler_session_transact(process, &run);
+		if (error == NULL && run.needs_read_committed)
+		{
+			SetConfigOption("default_transaction_isolation", "read committed", PGC_USERSET, PGC_S_SESSION);
+			error = handler_session_transact(process, &run);
+		}
 		if (error == NULL)
 			break;
 		if (conflicts == 0)

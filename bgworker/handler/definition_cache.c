@@ -60,7 +60,8 @@ read_row(void)
 	consumer->queue = spi_text(0, ++column);
 	consumer->own_queue = spi_text(0, ++column);
 	consumer->run_as = spi_text(0, ++column);
-	consumer->handler = textToQualifiedNameList(cstring_to_text(spi_text(0, ++column)));
+	consumer->function = spi_text(0, ++column);
+	consumer->handler = textToQualifiedNameList(cstring_to_text(consumer->function));
 	consumer->takes_message = spi_bool(0, ++column);
 	consumer->takes_body = spi_bool(0, ++column);
 	consumer->mode = (HandlerMode) spi_int64(0, ++column);

@@ -5,6 +5,7 @@
 #ifndef ACEMQ_DEFINITION_H
 #define ACEMQ_DEFINITION_H
 
+#include "base/acemq.h"
 #include "jobs/job.h"
 #include "message/selector.h"
 
@@ -45,7 +46,7 @@ typedef struct Definition
 	char *run_as;
 	char *activity; /* what pg_stat_activity shows as the query */
 	List *handler;  /* its qualified name */
-	char *function; /* the same as SQL text, in acemq-relay */
+	char *function; /* the same as SQL text */
 	bool takes_message;
 	bool takes_body;
 	bool takes_array; /* of either acemq.message or jsonb */
@@ -74,5 +75,15 @@ typedef struct Definition
 
 	ResolvedHandler resolved; /* the cache of invoke.c */
 } Definition;
+
+/*
+ * The handler of a published view runs at READ COMMITTED, whatever its role's default.  It must
+ * see the latest rows, and at SERIALIZABLE its reads would make the view's writers fail.
+ */
+static inline bool
+definition_reads_latest(const Definition *consumer)
+{
+	return strcmp(consumer->function, ACEMQ_SCHEMA "._state_handle") == 0;
+}
 
 #endif /* ACEMQ_DEFINITION_H */

@@ -368,6 +368,18 @@ outbox_record(const OutboxMessage *message)
 	warn_if_not_preloaded();
 }
 
+void
+outbox_record_json(const void *const args[ARG_NOT_BEFORE])
+{
+	OutboxMessage message;
+	LOCAL_FCINFO(call, ARG_NOT_BEFORE);
+
+	for (int i = 0; i < ARG_NOT_BEFORE; i++)
+		call->args[i] = (NullableDatum){PointerGetDatum(args[i]), args[i] == NULL};
+	outbox_args_read(call, 0, ARG_NOT_BEFORE, PAYLOAD_JSON, &message);
+	outbox_record(&message);
+}
+
 /* An operator must be able to name the copy of a message that has no id.  The name must fit into an index entry. */
 static text *
 row_name(const char *message_id)

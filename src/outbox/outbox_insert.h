@@ -20,6 +20,9 @@
  */
 extern void outbox_record(const OutboxMessage *message);
 
+/* outbox_add() with a json payload, for a trigger.  The positions are OutboxArg, and NULL is the default. */
+extern void outbox_record_json(const void *const args[ARG_NOT_BEFORE]);
+
 /* A message whose properties are encoded already: a copy of a delivery, a reply, a next hop. */
 typedef struct EncodedMessage
 {

@@ -9,6 +9,7 @@
 
 #include "base/compat.h"
 #include "outbox_insert.h"
+#include "portable_output.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"
@@ -26,9 +27,7 @@
 #include "miscadmin.h"
 #include "parser/scansup.h"
 #include "utils/builtins.h"
-#include "utils/bytea.h"
 #include "utils/datum.h"
-#include "utils/float.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/json.h"
@@ -397,39 +396,12 @@ append_row(StringInfo body, const Source *source, TupleTableSlot *row)
 	appendBinaryStringInfo(body, VARDATA_ANY(json), (int) VARSIZE_ANY_EXHDR(json));
 }
 
-/* Change a setting until AtEOXact_GUC(); NULL restores its value at login. */
-static void
-override_if(bool needed, const char *name, const char *value)
-{
-	if (needed)
-		(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-}
-
-/* Make every writer render a value alike, as postgres_fdw does.  Returns the level for AtEOXact_GUC(). */
-static int
-use_portable_output(const Source *source)
-{
-	int level = NewGUCNestLevel();
-	long offset;
-
-	override_if(DateStyle != USE_ISO_DATES, "datestyle", "ISO");
-	override_if(IntervalStyle != INTSTYLE_POSTGRES, "intervalstyle", "postgres");
-	override_if(!pg_get_timezone_offset(session_timezone, &offset) || offset != 0, "timezone", "GMT");
-	override_if(extra_float_digits < 1, "extra_float_digits", "1");
-	override_if(bytea_output != BYTEA_OUTPUT_HEX, "bytea_output", "hex");
-	override_if(quote_all_identifiers, "quote_all_identifiers", "off");
-	override_if(source->has_object_names, "search_path", "pg_catalog, pg_temp");
-	/* The locale says what the stored number means, so there is no neutral one. */
-	override_if(source->has_money, "lc_monetary", NULL);
-	return level;
-}
-
 /* The event as a json value. */
 static text *
 event_body(const Source *source, const Operation *operation, TupleTableSlot *before, TupleTableSlot *after)
 {
 	long long unix_ms = GetCurrentTimestamp() / 1000 + timestamptz_to_time_t(0) * 1000;
-	int level = use_portable_output(source);
+	int level = portable_output_begin(source->has_object_names, source->has_money);
 	StringInfoData body;
 
 	initStringInfo(&body);
@@ -465,13 +437,8 @@ add_event(const Source *source, const Operation *operation, TupleTableSlot *befo
 	    [ARG_HEADERS] = event_headers(key),
 	    [ARG_ORDERING_KEY] = cstring_to_text(key),
 	};
-	OutboxMessage message;
-	LOCAL_FCINFO(call, ARG_NOT_BEFORE);
 
-	for (int i = 0; i < ARG_NOT_BEFORE; i++)
-		call->args[i] = (NullableDatum){PointerGetDatum(args[i]), args[i] == NULL};
-	outbox_args_read(call, 0, ARG_NOT_BEFORE, PAYLOAD_JSON, &message);
-	outbox_record(&message);
+	outbox_record_json(args);
 }
 
 /* A changed key is a delete and an insert, each in the lane of its key. */

@@ -18,3 +18,13 @@ def shop(both_installs, offline):
     """The same tables, committed."""
     offline.sql(TABLES)
     return offline
+
+
+@pytest.fixture
+def live_shop(both_installs, db):
+    """The same tables in a database that sends and consumes.  The queue `all` gets the exchange `x`."""
+    db.vhost.declare("all", exchange="x")
+    db.sql(TABLES)
+    if db.is_plain:
+        db.serve("postgres")
+    return db

@@ -7,10 +7,11 @@ import random
 
 import managed
 import processes
-from checks import await_empty_outbox, await_until
+from checks import await_until
 from cluster import fetch
 from consuming import WAIT, publish
 from manual import code_block, edited
+from publishing import settle
 
 _numbers = itertools.count(1)
 
@@ -112,7 +113,7 @@ class WrongCopy(AssertionError):
 
 
 def catch_up(sender, subscribers):
-    await_empty_outbox(sender.db)
+    settle(sender.db)
     for subscriber in subscribers:
         subscriber.catch_up()
 

@@ -16,7 +16,7 @@ from cluster import fetch
 
 WRITERS = 3
 LEVELS = ["READ COMMITTED", "READ COMMITTED", "REPEATABLE READ", "REPEATABLE READ", "SERIALIZABLE"]
-# shop_app has what the page grants, and may write orders and lines.  support may only rename customers.
+# shop_app has what the page grants, if anything, and may write orders and lines.  support may only rename customers.
 ROLES = """
     CREATE ROLE support LOGIN;
     GRANT SELECT, INSERT, UPDATE, DELETE ON orders, lines TO shop_app;

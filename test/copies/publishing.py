@@ -1,9 +1,14 @@
 """A parent, a child and their view, for the tests of the state_ functions."""
 
+import itertools
+import json
+
 import psycopg2
 import pytest
 
+from checks import await_empty_outbox, await_until
 from cluster import fetch
+from consuming import WAIT
 
 TABLES = """
     CREATE TABLE orders (id int PRIMARY KEY, total int, note text);
@@ -12,7 +17,10 @@ TABLES = """
     CREATE VIEW order_state AS
     SELECT id, total, (SELECT sum(seats) FROM lines WHERE order_id = o.id) AS seats FROM orders o;
 """
+QUERIES = {"orders": "SELECT changed.id", "lines": "SELECT changed.order_id"}
 SENT = "SELECT convert_from(body, 'UTF8')::json FROM acemq.outbox ORDER BY id"
+
+_markers = itertools.count(-900000001, -1)
 
 
 def trigger(table, *arguments, name="publish", deferred=False):
@@ -57,3 +65,41 @@ def live(id, total=None, seats=None):
 
 def gone(id):
     return {"id": id, "deleted": True}
+
+
+def define(source="order_state", tables=None, exchange="x", name="order", **options):
+    """The statement.  A list or a dictionary is passed as JSON."""
+    def literal(value):
+        return "'" + (json.dumps(value) if isinstance(value, (dict, list)) else str(value)).replace("'", "''") + "'"
+
+    arguments = [*map(literal, (exchange, name, source, QUERIES if tables is None else tables)),
+                 *(f"{option} => {literal(value)}" for option, value in options.items())]
+    return f"SELECT acemq.state_define({', '.join(arguments)});"
+
+
+def drained(session, statements="SELECT"):
+    """As sent(), once test_drain() has run the views' consumers."""
+    return sent(session, f"{statements}; SELECT FROM acemq.test_drain()")
+
+
+def settle(db):
+    """Wait until the views' consumers have handled all keys, and the outbox is empty.
+
+    A marker is an id that counts as sent and has no row, so that the consumer deletes it.  It takes two, because
+    a key's ids can return to the queue behind the first.
+    """
+    for name, queue in 2 * db.sql("SELECT v.name, queue FROM acemq.state_view v JOIN acemq.consumer c"
+                                  " ON c.name = 'state:' || key"):
+        marker = str(next(_markers))
+        db.sql("INSERT INTO acemq.state (name, id, revision) VALUES (%s, %s, 1);"
+               "SELECT acemq.outbox_add('', %s, jsonb_build_object('id', %s))", (name, marker, queue, marker))
+        await_until(lambda: db.sql("DELETE FROM acemq.state WHERE id = %s AND deleted_at IS NOT NULL RETURNING id",
+                                   (marker,)), 2 * WAIT, lambda: db.sql("SELECT to_jsonb(c) FROM acemq.consumers c"))
+    await_empty_outbox(db)
+
+
+def received(db, queue="all"):
+    """The bodies that have arrived since the last call, without the markers."""
+    settle(db)
+    bodies = [json.loads(message.body) for message in db.vhost.drain(queue)]
+    return [body for body in bodies if not str(body["id"]).startswith("-9000")]

@@ -8,7 +8,9 @@ import pytest
 
 import managed
 from checks import await_until
+from cluster import fetch
 from manual import edited
+from order_scripts import ADD_TO_THE_COPY, StateDefine, StateTrigger
 from order_services import (Service, ShufflingSubscriber, Subscriber, WrongCopy, compare, printed, repair,
                             send_to)
 from order_writers import EXPECTED, ROLES, add_orders, write
@@ -19,7 +21,7 @@ pytestmark = pytest.mark.both_installs
 class Shop:
     """The page's first sections.  Each phase of writes then takes orders of its own."""
 
-    def __init__(self, stack, install, install_cluster, broker, seed, size):
+    def __init__(self, stack, install, install_cluster, broker, way, seed, size):
         broker.ensure_running()
         vhost = broker.vhost()
         stack.callback(broker.delete_vhost, vhost)
@@ -28,15 +30,14 @@ class Shop:
         primary = stack.enter_context(managed.new_cluster())
         managed.create_roles(primary)
         primary.sql(f"ALTER ROLE {managed.OWNER} CREATEROLE")
-        self.seed, self.size, self.next = seed, size, 10
+        self.way, self.seed, self.size, self.next = way, seed, size, 10
         self.sender = Service(stack, primary, vhost, install)
         self.finance, self.search, self.shuffled = self.subscribers = [
             kind(stack, install_cluster, vhost, install) for kind in (Subscriber, Subscriber, ShufflingSubscriber)]
 
         self.sender.run(printed("TABLE customers"))
         add_orders(self.sender.db, 10, 10 + 6 * size)
-        for script in (printed("CREATE VIEW", "Publish a view"), printed("CREATE ROLE"), ROLES,
-                       printed("topology_wait")):
+        for script in (way.publish, ROLES, printed("topology_wait")):
             self.sender.run(script)
         self.sender.run("UPDATE orders SET total = 0 WHERE draft")  # acemq knows only these ids so far
 
@@ -53,8 +54,8 @@ class Shop:
 
     def add_the_customer(self, subscribers):
         for subscriber in subscribers:
-            subscriber.run(printed("ADD customer"))
-        self.sender.run(printed("customer_locks"))
+            subscriber.run(ADD_TO_THE_COPY)
+        self.sender.run(self.way.add_the_customer)
 
     def lose_writes(self):
         """They reach the copies.  The order 8 is among them, whatever the seed."""
@@ -72,10 +73,15 @@ class Shop:
         compare(self.sender, self.subscribers)
 
 
+def assert_no_diff(shop):
+    assert shop.sender.run("SELECT * FROM acemq.state_diff('orders', 'order', 'order_state')") == []
+
+
 def join_and_write(shop):
     shop.join(shop.finance, "finance")
     shop.write(beside=lambda: shop.join(shop.shuffled, "shuffled"))
     compare(shop.sender, [shop.finance, shop.shuffled])
+    assert_no_diff(shop)
     shop.search.subscribe("search")
     shop.add_the_customer(shop.subscribers)
     shop.write()
@@ -113,7 +119,7 @@ def promote_a_standby_that_lags(shop):
 
 def change_the_version_and_truncate(shop):
     sender = shop.sender
-    for script in (printed("ALTER seats"), printed("VIEW order_state_v2"), printed("topology_wait")):
+    for script in (*shop.way.change_a_type, shop.way.add_a_version, printed("topology_wait")):
         sender.run(script)
     sender.vhost.declare("second", exchange="orders.v2")
     shop.write(beside=lambda: sender.run(
@@ -135,15 +141,43 @@ def change_the_version_and_truncate(shop):
 @pytest.fixture
 def new_shop(install, install_cluster, broker):
     with contextlib.ExitStack() as stack:
-        yield lambda seed, size: Shop(stack, install, install_cluster, broker, seed, size)
+        yield lambda way, seed, size: Shop(stack, install, install_cluster, broker, way, seed, size)
 
 
-@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long_only)])
-def test_each_copy_ends_equal_to_the_view(new_shop, by_size, seed):
-    shop = new_shop(seed, by_size(gate=20, release=100, long=1000))
+@pytest.mark.parametrize("way, seed", [(StateDefine, 1), *(
+    pytest.param(*case, marks=pytest.mark.long_only) for case in [(StateDefine, 2), (StateTrigger, 1), (StateTrigger, 2)])])
+def test_each_copy_ends_equal_to_the_view(new_shop, by_size, way, seed):
+    shop = new_shop(way, seed, by_size(gate=20, release=100, long=1000))
     for phase in (join_and_write, restore_a_receiver, restore_the_sender, promote_a_standby_that_lags,
                   change_the_version_and_truncate):
         phase(shop)
+        assert_no_diff(shop)
+
+
+def test_the_move_from_state_trigger_loses_no_change(new_shop, by_size):
+    """The last step of the page, which sends all rows, would hide a loss.  So it is left out."""
+    shop = new_shop(StateTrigger, 3, by_size(gate=20, release=100, long=1000))
+    join_and_write(shop)
+
+    def move():
+        definition = StateDefine.add_the_customer.partition("NOT draft;")[2].partition("COMMIT")[0]
+        for step in (definition, "DROP TRIGGER publish ON customers", "DROP TRIGGER lock_customer ON orders",
+                     *printed("DROP TRIGGER").split(";")[:3]):
+            await_until(lambda step=step: shop.sender.run(step + "; SELECT"), ignoring=EXPECTED)
+
+    shop.write(beside=move)
+    shop.write()
+    compare(shop.sender, shop.subscribers)
+    assert_no_diff(shop)
+
+
+def test_the_printed_test_finds_a_query_that_looks_its_row_up(offline):
+    test = printed("state_diff").replace("ROLLBACK;", "")
+    offline.sql(printed("TABLE customers") + printed("CREATE VIEW", "Publish a view"))
+    for query, missed in [("SELECT changed.order_id", []), ("SELECT order_id FROM lines WHERE id = changed.id", [("8",)])]:
+        offline.sql(edited(printed("CREATE VIEW", "Publish a view").partition("NOT draft;")[2], "SELECT changed.order_id", query))
+        with contextlib.closing(offline.connect(True)) as session:
+            assert fetch(session, test) == missed
 
 
 def subscribe_all(shop):
@@ -171,7 +205,7 @@ MISTAKES = {
 @pytest.mark.long_only
 @pytest.mark.parametrize("missing", MISTAKES)
 def test_the_copies_go_wrong_without(new_shop, missing):
-    shop = new_shop(1, 400)
+    shop = new_shop(StateTrigger, 1, 400)
     subscribe_all(shop)
     spoil(shop.sender, *MISTAKES[missing])
     with pytest.raises(WrongCopy):
@@ -183,7 +217,7 @@ def test_the_copies_go_wrong_without(new_shop, missing):
 
 @pytest.mark.long_only
 def test_the_copies_go_wrong_without_the_clock(new_shop):
-    shop = new_shop(1, 20)
+    shop = new_shop(StateTrigger, 1, 20)
     without_clock = ("acemq._state_stamp", ("acemq._state_clock()", "0"))
     subscribe_all(shop)
     spoil(shop.sender, *without_clock)

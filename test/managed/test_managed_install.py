@@ -166,14 +166,17 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         UPDATE acemq.outbox SET retired_at = now() WHERE routing_key = 'retired';
         SELECT acemq.outbox_claim(1, '1 ms');
         INSERT INTO s VALUES (1), (2);
+        CREATE TABLE d (id serial PRIMARY KEY);
+        SELECT acemq.state_define('e', 'd', 'd', '{"d": "SELECT changed.id"}');
+        INSERT INTO d DEFAULT VALUES;
         SELECT acemq.deploy_try_begin('shop', 7); SELECT acemq.deploy_end();
         CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
         SELECT acemq.declare_queue('work'), acemq.consumer_define('c', 'work', 'handle', '{"dead_letters": "table"}');
         SELECT acemq._dead_letter_add(id, 'parked', acemq.make_message('1'), 'why', NULL, NULL, '\\x0000', '1')
-        FROM acemq.consumer""")
+        FROM acemq.consumer WHERE name = 'c'""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
-        "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "declaration t",
-        "dead_letter t", "deploy_version t", "state t WHERE id = '1'",
+        "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "state_view t",
+        "declaration t WHERE name !~ '^acemq'", "dead_letter t", "deploy_version t", "state t WHERE id = '1'",
         "outbox t WHERE routing_key IN ('later', 'retired')")]
     with plain_database(cluster, "moved", install=False) as moved:
         for name, value in relay_settings(vhost).items():
@@ -193,4 +196,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         await_until(lambda: moved.sql("SELECT pending, retired FROM acemq.status") == [(1, 1)], 60)
         psql(moved, """CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
                        SELECT acemq.consumer_resume('c'), acemq.dead_letter_retry(1)""", "postgres")
-        await_until(lambda: moved.value("SELECT acked FROM acemq.consumers") == 1, 60)
+        await_until(lambda: moved.value("SELECT acked FROM acemq.consumers WHERE name = 'c'") == 1, 60)
+        assert moved.value("INSERT INTO d DEFAULT VALUES; SELECT lastval()") == 2
+        moved.sql("SELECT acemq.consumer_resume('state:e:d:1')")
+        assert [m.body[:7] for m in vhost.drain("q", 2, 60)] == [b'{"id":1', b'{"id":2']

@@ -41,7 +41,9 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_produc
                     'outbox_add_bytes', 'outbox_add_many', 'outbox_add_raw', 'outbox_trigger', 'slip_start', 'pipeline_start', 'saga_start', 'saga_id', 'saga_signal', 'saga_wait', 'saga_cancel',
                     'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version',
                     'state_add', 'state_trigger', 'state_send_all', '_state_check', '_state_query', '_state_send', '_state_clock',
-                    '_state_lock', '_state_stamp', '_state_ids', '_state_all_ids', '_state_writers'], 'a producer');
+                    '_state_lock', '_state_stamp', '_state_ids', '_state_all_ids', '_state_writers',
+                    'state_diff', '_state_read', '_state_send_set', '_state_spare', '_state_digests', '_state_handle', '_state_view_of',
+                    '_state_find', '_state_changed', '_state_check_snapshot', '_state_is_defined', '_state_quotes_hint'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'consumer_skip',
@@ -49,6 +51,9 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consum
                     'former_consumer_drop', '_former_consumer_drop',
                     'consumer_define', 'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version',
                     'deploy_begin', 'deploy_try_begin', 'deploy_end', '_deploy_leftovers', '_deploy_finish', '_consumer_move',
+                    'state_define', 'state_drop', 'state_diff', '_state_define', '_state_resolve', '_state_entries', '_state_quotes_hint',
+                    '_state_store', '_state_try', '_state_changed', '_state_alter_triggers', '_state_keys', '_state_remove',
+                    '_state_digests', '_state_read',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
               ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',

@@ -12,6 +12,8 @@ STATE = rf"""
 CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS '';
 CREATE FUNCTION echo(jsonb) RETURNS jsonb RETURN $1;
 CREATE VIEW published AS SELECT 1 AS id;
+CREATE TABLE watched (id integer);
+SELECT acemq.state_define('x', 'w', 'watched', jsonb_build_object('watched', 'SELECT changed.id'));
 SELECT acemq.declare_exchange('x'), acemq.declare_exchange('y'), acemq.declare_queue('q'), acemq.bind('q', 'x'),
        acemq.declare_stream('log'), acemq.declare_pipeline('line', '{{first}}');
 SELECT acemq.consumer_create('stopped', 'q', 'handle', on_error => 'stop');
@@ -53,6 +55,8 @@ VALUES = {
     "responder": "SELECT id FROM acemq.consumer WHERE name = 'responder'",
     "consumer_row": "SELECT c FROM acemq.consumer c WHERE name = 'c'",
     "generation": "SELECT xmin::text FROM acemq.consumer WHERE name = 'c'",
+    "view_row": "SELECT v FROM acemq.state_view v",
+    "view_queue": "SELECT queue FROM acemq.consumer WHERE name = 'state:x:w:1'",
     "former": "SELECT id FROM acemq.former_consumer",
     "revision": "SELECT revision FROM acemq.declaration WHERE kind = 'queue' AND name = 'q'",
     "claim": "SELECT max(key) FROM acemq.claim_check WHERE key <> 'old'",
@@ -76,6 +80,8 @@ ADD = ("''", "'q'", "'1'")
 CONSUMER = ("{consumer}", "{generation}")
 DEPLOY = "SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('new')"
 SETTINGS = "current_setting('acemq_handler.settings', true)"
+TABLES = "jsonb_build_object('public.watched', 'SELECT changed.id')"
+ENTRIES = f"acemq._state_entries({TABLES}, jsonb_build_object())"
 PROPERTIES = r"'\x0000'"
 
 EXAMPLES = {
@@ -97,6 +103,19 @@ EXAMPLES = {
     "_state_ids": call("'n'"),
     "_state_all_ids": call("'n'", "'published'", "'bigint'"),
     "_state_writers": call(),
+    "state_diff": call("'x'", "'n'", "'published'"),
+    "_state_digests": call("current_user", "'x'", "'n'", "'published'", "1"),
+    "_state_read": call("'published'", "'SELECT ARRAY[id::text, $1] FROM published'", "'1'"),
+    "_state_send_set": call("'x'", "'n'", "'published'", "ARRAY['1', '2']", "1", "NULL", "true", "true"),
+    "_state_spare": call("'n'", "'1'", "'1 public.published x'", "true"),
+    "_state_is_defined": call("'x'", "'w'", "'watched'", "1"),
+    "_state_view_of": call("{view_queue}"),
+    "_state_handle": call("ARRAY[jsonb_populate_record(acemq.make_message(jsonb_build_object('id', 1)),"
+                          " jsonb_build_object('queue', {view_queue}))]"),
+    "_state_find": call("{view_row}", "'public.watched'", "jsonb_build_array(jsonb_build_object('id', 1))"),
+    "_state_changed": call("'watched'", "jsonb_build_array('id')", "'$1'"),
+    "_state_check_snapshot": call(),
+    "_state_quotes_hint": call("'watched'", TABLES),
     "outbox_cancel": call("'due'"),
     "outbox_sweep": call("'10 ms'", error="AQ003"),
     "schedule_at": call("now()", *ADD),
@@ -130,6 +149,17 @@ EXAMPLES = {
     "slip": call(MESSAGE),
     "saga_define": call("'new'", "jsonb_build_array(jsonb_build_object('name', 'a', 'action', 'echo'))"),
     "saga_drop": call("'unused'"),
+    "state_define": call("'x'", "'new'", "'watched'", TABLES),
+    "state_drop": call("'x'", "'w'"),
+    "_state_define": call("'x'", "'w'", "'watched'", TABLES, "2", "NULL", "NULL", "ARRAY['public']"),
+    "_state_resolve": call("'tables'", TABLES, "'public'"),
+    "_state_entries": call(TABLES, "jsonb_build_object()"),
+    "_state_store": call("current_user", "'x'", "'w'", "'watched'", "2", ENTRIES, "'public'", "NULL"),
+    "_state_try": call("'watched'", "'bigint'", ENTRIES, "'public'", "current_user"),
+    "_state_alter_triggers": call("ARRAY['SELECT']"),
+    "_state_remove": call("current_user", "'x'", "'w'", "1"),
+    "_state_keys": call("'x:w:1'", "'public.watched'", "'1'", "'id'"),
+    "_state_lastval": call(),
     "deploy_begin": call(),
     "deploy_try_begin": call("'shop'", "1"),
     "deploy_end": call(before=DEPLOY),

@@ -45,7 +45,7 @@ DECLARE
 BEGIN
     -- Another queue would strand a saga's runs.  The trigger keep_for_saga refuses the other modes for its consumer.
     PERFORM acemq._consumer_require(c.mode <> 'saga', 'mode', c.mode, 'Define a saga with acemq.saga_define().');
-    PERFORM acemq._deploy_note('consumer', name);
+    PERFORM acemq._consumer_check_no_view(name), acemq._deploy_note('consumer', name);
     IF acemq._consumer_insert(c) THEN
         RETURN;
     END IF;

@@ -36,6 +36,20 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_for_update IS 'internal: locks and returns a consumer that the caller may change';
 
+CREATE OR REPLACE FUNCTION acemq._consumer_check_no_view(name text) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM acemq.state_view WHERE 'state:' || key = $1 COLLATE "C") THEN
+        RAISE dependent_objects_still_exist USING
+            MESSAGE = format('consumer "%s" belongs to a published view', name),
+            HINT = 'Use acemq.state_define() or acemq.state_drop().';
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_check_no_view IS
+    'internal: refuses a change that would leave the triggers of a view without their consumer';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_with_options(c acemq.consumer, options jsonb) RETURNS acemq.consumer
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -211,6 +225,7 @@ DECLARE
 BEGIN
     PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
                                     c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
+    PERFORM acemq._consumer_check_no_view(name) WHERE handler <> acemq._consumer_function(c);
     handler := coalesce(handler::oid, acemq._consumer_function(c));
     IF handler IS NULL THEN
         RAISE undefined_function USING MESSAGE = format('function "%s" does not exist', acemq._consumer_signature(c)),
@@ -254,7 +269,7 @@ AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_for_update(caller, name);
 BEGIN
-    PERFORM acemq._consumer_removed(c);
+    PERFORM acemq._consumer_check_no_view(name), acemq._consumer_removed(c);
     DELETE FROM acemq.consumer t WHERE t.name = c.name;
     DELETE FROM acemq.consumer_role WHERE consumer = c.id;
 END

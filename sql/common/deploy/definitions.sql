@@ -1,4 +1,5 @@
--- acemq.definitions(): the SQL that recreates this database's topology, schemas, consumers and sagas.
+-- acemq.definitions(): the SQL that recreates this database's topology, schemas, consumers, sagas and
+-- published views.
 --
 -- Each helper returns the statements of one deploy, or with NULL those of none, in the order in which they must run.
 -- Defaults are left out.
@@ -12,9 +13,10 @@ AS $$
         FROM acemq.declaration, acemq._without_stand_ins(definition) meant, jsonb_to_record(meant) AS d (
             type text, unroutable text, route text, dead_letter boolean, arguments jsonb,
             exchange text, queue text, destination text, routing_key text, bound boolean)
-        -- An unbind stays only until the broker has done it.  A saga's queue is named after the database.
+        -- An unbind stays only until the broker has done it.  The queue of a saga or view is named after the database.
         WHERE meant IS NOT NULL AND bound IS NOT FALSE
-          AND (kind, name) NOT IN (SELECT 'queue', c.queue FROM acemq.consumer c WHERE c.mode = 'saga')),
+          AND (kind, name) NOT IN (SELECT 'queue', c.queue FROM acemq.consumer c
+                                   WHERE c.mode = 'saga' OR c.name IN (SELECT 'state:' || key FROM acemq.state_view))),
     declared AS (SELECT * FROM every_declared WHERE deploy IS NOT DISTINCT FROM of_deploy)
     SELECT statement FROM (
         SELECT 1, name, acemq._statement('declare_exchange', quoted, acemq._named_argument('type', type, 'topic'),
@@ -104,7 +106,9 @@ AS $$
     SELECT acemq._statement('consumer_define', acemq._literal(name), acemq._literal(queue),
                             acemq._literal(acemq._consumer_signature(c)) || '::regprocedure',
                             acemq._literal(acemq._changed_options(c)::text))
-    FROM acemq.consumer c WHERE mode <> 'saga' AND deploy IS NOT DISTINCT FROM of_deploy ORDER BY name
+    FROM acemq.consumer c
+    WHERE mode <> 'saga' AND name NOT IN (SELECT 'state:' || key FROM acemq.state_view)
+      AND deploy IS NOT DISTINCT FROM of_deploy ORDER BY name
 $$;
 COMMENT ON FUNCTION acemq._consumer_definitions IS 'internal: the statements that define consumers';
 
@@ -138,6 +142,37 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._saga_definitions IS 'internal: the statements that define sagas and change the options of their consumers';
 
+-- The queries find their names in the search_path, so the statement sets that for its call alone.
+CREATE OR REPLACE FUNCTION acemq._state_definitions(of_deploy text) RETURNS SETOF text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT statement
+    FROM acemq.state_view v
+    JOIN acemq.consumer c ON c.name = 'state:' || v.key AND c.deploy IS NOT DISTINCT FROM of_deploy,
+    LATERAL (
+        SELECT 1, format(
+            'SELECT set_config(%1$L, %2$s, true), acemq.state_define(%3$s), set_config(%1$L, path, true) '
+            'FROM current_setting(%1$L) path;', 'search_path', acemq._literal(v.search_path),
+            concat_ws(', ', acemq._literal(v.exchange), acemq._literal(v.name), acemq._literal(v.source),
+                      acemq._literal(coalesce(jsonb_object_agg(t.key, value -> 'query'), '{}')::text),
+                      'version => ' || nullif(v.version, 1),
+                      acemq._named_argument('columns', (jsonb_object_agg(t.key, value -> 'columns')
+                                                        FILTER (WHERE value -> 'columns' <> 'null'))::text),
+                      acemq._named_argument('run_as', c.run_as)))
+        FROM jsonb_each(v.tables) t
+        UNION ALL
+        SELECT 2, acemq._statement('consumer_alter', acemq._literal(c.name), string_agg(
+                      acemq._named_argument(option, to_jsonb(c) ->> option), ', ' ORDER BY option COLLATE "C"))
+        FROM jsonb_concat(acemq._consumer_defaults(c.name, false, c.batch_size), acemq._state_options()) defaults,
+             jsonb_object_keys(defaults - 'run_as') option
+        WHERE to_jsonb(c) -> option <> to_jsonb(jsonb_populate_record(c, defaults)) -> option
+        HAVING count(*) > 0
+    ) AS statements (part, statement)
+    ORDER BY v.key, part
+$$;
+COMMENT ON FUNCTION acemq._state_definitions IS
+    'internal: the statements that publish views and change the options of their consumers';
+
 CREATE OR REPLACE FUNCTION acemq.definitions() RETURNS text
     LANGUAGE sql SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
@@ -150,11 +185,12 @@ AS $$
         UNION ALL SELECT 2, * FROM acemq._schema_definitions() WITH ORDINALITY WHERE deploy IS NULL
         UNION ALL SELECT 3, * FROM acemq._consumer_definitions(deploy) WITH ORDINALITY
         UNION ALL SELECT 4, * FROM acemq._saga_definitions(deploy) WITH ORDINALITY
-        UNION ALL SELECT 5, 'SELECT * FROM acemq.deploy_end();', 1 WHERE deploy IS NOT NULL
+        UNION ALL SELECT 5, * FROM acemq._state_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 6, 'SELECT * FROM acemq.deploy_end();', 1 WHERE deploy IS NOT NULL
     ) AS statements (part, statement, n)
 $$;
 COMMENT ON FUNCTION acemq.definitions IS
-    'returns SQL that recreates the topology, schemas, compatibility levels, consumers and sagas';
+    'returns SQL that recreates the topology, schemas, compatibility levels, consumers, sagas and published views';
 
 CREATE OR REPLACE FUNCTION acemq._warn_without_definitions() RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -4,18 +4,28 @@
 -- not named.  It runs as its caller and uses the public functions for that, so it needs no privilege checks of its own.
 -- While the deploy `is_ending`, those functions keep the state of what they remove: see former_consumer.sql.
 
--- A saga stands for its consumer and its queue.
+-- A saga or a published view stands for its consumer and its queue.
 CREATE OR REPLACE VIEW acemq._deployable AS
 SELECT d.kind, d.name, d.deploy, d.definition
 FROM acemq.declaration d
 WHERE NOT d.definition @> '{"bound": false}'
-  AND (d.kind <> 'queue' OR d.name NOT IN (SELECT c.queue FROM acemq.consumer c WHERE c.mode = 'saga'))
+  AND (d.kind <> 'queue' OR d.name NOT IN (
+           SELECT c.queue FROM acemq.consumer c
+           WHERE c.mode = 'saga' OR c.name IN (SELECT 'state:' || v.key FROM acemq.state_view v)))
 UNION ALL
 SELECT 'consumer', c.name, c.deploy,
        pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures, shared_calls}'::text[]
        || pg_catalog.jsonb_build_object('batch_size', coalesce(c.batch_size, c.shared_calls),
                                         'takes_array', c.batch_size IS NOT NULL)
-FROM acemq.consumer c WHERE c.mode <> 'saga'
+FROM acemq.consumer c
+WHERE c.mode <> 'saga' AND c.name NOT IN (SELECT 'state:' || v.key FROM acemq.state_view v)
+UNION ALL
+SELECT 'state', v.key, c.deploy,
+       pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures}'::text[]
+       || pg_catalog.jsonb_build_object(
+              'published_as', pg_catalog.jsonb_build_array(v.exchange, v.name, v.version),
+              'source', v.source, 'tables', v.tables, 'search_path', v.search_path)
+FROM acemq.state_view v JOIN acemq.consumer c ON c.name = 'state:' || v.key
 UNION ALL
 SELECT 'saga', s.name, c.deploy,
        pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures}'::text[]
@@ -90,7 +100,7 @@ BEGIN
     END IF;
     -- Its present owner may be removing it right now.  Consumers are locked by the functions that define them.
     PERFORM FROM acemq.declaration d WHERE d.kind = kind AND d.name = name AND d.deploy IS DISTINCT FROM deploy FOR UPDATE;
-    IF kind IN ('consumer', 'saga')
+    IF kind IN ('consumer', 'saga', 'state')
        AND EXISTS (SELECT FROM acemq.deploy_item i WHERE i.deploy = deploy AND i.kind = kind AND i.name = name AND i.is_named) THEN
         PERFORM acemq._warn(format('%s "%s" is defined twice in deploy "%s"', kind, name, deploy),
                             'Only the last definition counts.  Remove one, or give it another name.');
@@ -118,8 +128,8 @@ BEGIN
     PERFORM acemq._drop_lapsed_claims(this);
     PERFORM acemq._take_named(this);
     FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND NOT is_named
-                ORDER BY array_position('{consumer, saga, binding, queue, exchange}', kind), name LOOP
-        IF item.kind IN ('consumer', 'saga') THEN
+                ORDER BY array_position('{consumer, saga, state, binding, queue, exchange}', kind), name LOOP
+        IF item.kind IN ('consumer', 'saga', 'state') THEN
             PERFORM FROM acemq.consumer WHERE name = item.before ->> 'name' AND deploy = this FOR UPDATE;
         ELSE
             PERFORM FROM acemq.declaration WHERE kind = item.kind AND name = item.name AND deploy = this FOR UPDATE;
@@ -181,7 +191,7 @@ BEGIN
     PERFORM acemq._spare_bindings(this);
     PERFORM acemq._warn_of_changes(this, successions);
     FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this
-                ORDER BY array_position('{exchange, queue, binding, consumer, saga}', kind), name LOOP
+                ORDER BY array_position('{exchange, queue, binding, consumer, saga, state}', kind), name LOOP
         SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
         kind := item.kind;
         name := item.name;
@@ -196,7 +206,7 @@ BEGIN
         IF kind = 'consumer' THEN
             detail := nullif(concat_ws('; ', detail, nullif(successions -> name ->> 'note', '')), '');
             UPDATE acemq.former_queue SET last_consumer = item.before WHERE name = item.before ->> 'queue' AND since = now();
-        ELSIF action = 'removed' AND kind <> 'saga' THEN
+        ELSIF action = 'removed' AND kind NOT IN ('saga', 'state') THEN
             consumed_elsewhere := coalesce(consumed_elsewhere, acemq._queues_consumed_elsewhere(this));
             detail := acemq._removal_note(item, consumed_elsewhere);
         END IF;
@@ -242,7 +252,7 @@ BEGIN
         RETURN NULL;
     END IF;
     leftovers := ARRAY(SELECT format('%s "%s"', kind, name) FROM acemq.deploy_item WHERE deploy = this AND NOT is_named
-                       ORDER BY array_position('{consumer, saga, binding, queue, exchange}', kind), name);
+                       ORDER BY array_position('{consumer, saga, state, binding, queue, exchange}', kind), name);
     PERFORM acemq._warn(format('deploy "%s" is committed without acemq.deploy_end()', this),
         detail => CASE WHEN leftovers = '{}' THEN 'It removes nothing.'
                        ELSE format('It has not named %s%s, which it does not remove.', array_to_string(leftovers[1:5], ', '),
@@ -277,6 +287,9 @@ BEGIN
                 EXCEPTION WHEN object_in_use THEN
                     kept := kept || jsonb_build_object(name, SQLERRM);
                 END;
+            ELSIF kind = 'state' THEN
+                d := d -> 'published_as';
+                PERFORM acemq.state_drop(d ->> 0, d ->> 1, (d ->> 2)::integer);
             ELSIF kind <> 'binding' THEN
                 PERFORM acemq.undeclare(kind, name);
             ELSIF jsonb_exists(d, 'queue') THEN

@@ -11,8 +11,8 @@ CREATE OR REPLACE FUNCTION acemq._set_owner(item acemq.deploy_item, deploy text)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF item.kind IN ('consumer', 'saga') THEN
-        UPDATE acemq.consumer SET deploy = $2 WHERE name = CASE item.kind WHEN 'saga' THEN 'saga:' ELSE '' END || item.name;
+    IF item.kind IN ('consumer', 'saga', 'state') THEN
+        UPDATE acemq.consumer SET deploy = $2 WHERE name = CASE item.kind WHEN 'consumer' THEN '' ELSE item.kind || ':' END || item.name;
     ELSE
         UPDATE acemq.declaration SET deploy = $2 WHERE kind = item.kind AND name = item.name;
     END IF;
@@ -42,7 +42,7 @@ BEGIN
             CONTINUE;
         END IF;
         DELETE FROM acemq.deploy_claim WHERE kind = item.kind AND name = item.name AND deploy = this;
-        IF NOT FOUND OR item.kind IN ('consumer', 'saga') OR acemq._differences(item.before, after) IS NOT NULL THEN
+        IF NOT FOUND OR item.kind IN ('consumer', 'saga', 'state') OR acemq._differences(item.before, after) IS NOT NULL THEN
             taken := taken || jsonb_build_object('owner', owner, 'kind', item.kind, 'name', item.name);
         END IF;
         INSERT INTO acemq.deploy_claim (kind, name, deploy, definition) VALUES (item.kind, item.name, owner, item.before)
@@ -50,7 +50,7 @@ BEGIN
         DO UPDATE SET definition = excluded.definition, taken_at = excluded.taken_at;
     END LOOP;
 
-    FOR other IN SELECT t.owner, bool_or(kind IN ('consumer', 'saga')) AS has_consumer, count(*),
+    FOR other IN SELECT t.owner, bool_or(kind IN ('consumer', 'saga', 'state')) AS has_consumer, count(*),
                         array_to_string((array_agg(format('%s "%s"', kind, name) ORDER BY kind = 'binding', kind, name))[1:5], ', ') AS names
                  FROM jsonb_to_recordset(taken) AS t (owner text, kind text, name text) GROUP BY t.owner ORDER BY t.owner LOOP
         is_renamed := other.has_consumer AND NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = other.owner);

@@ -20,7 +20,7 @@ BEGIN
     FROM acemq._find($q$
         SELECT format('%s "%s" of deploy "%s"', kind, name, deploy) FROM acemq.deploy_item JOIN acemq._deployable USING (deploy, kind, name)
         WHERE NOT is_named AND deploy IN (SELECT name FROM acemq.deploy WHERE open_in IS NOT NULL AND began_at <> now())
-        $q$, VARIADIC ARRAY['deploy_item', 'deploy', 'consumer', 'declaration', 'saga']);
+        $q$, VARIADIC ARRAY['deploy_item', 'deploy', 'consumer', 'declaration', 'saga', 'state_view']);
 END
 $$;
 COMMENT ON FUNCTION acemq._check_deploys IS 'internal: checks for what a wrong definitions file has left running';

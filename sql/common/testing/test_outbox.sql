@@ -36,6 +36,7 @@ BEGIN
         WHERE state IN ('running', 'compensating');
     END IF;
     PERFORM acemq._saga_try_due(substr(name, 6), queue, NULL) FROM acemq.consumer WHERE mode = 'saga';
+    PERFORM acemq._state_adopt(warns => false); -- a test database is often a copy of a template
     RETURN clock_timestamp();
 END $$;
 COMMENT ON FUNCTION acemq._test_advance IS 'internal: lets time pass for scheduled messages and saga runs';

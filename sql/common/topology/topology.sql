@@ -212,9 +212,10 @@ BEGIN
                               AND name NOT IN (SELECT name FROM acemq._queue_depths())
         FOR UPDATE SKIP LOCKED));
     -- A saga's queue is left with nothing but late replies and timeouts, or belongs to the original of this database.
+    -- The keys in a view's queue are of no use to anybody else.
     INSERT INTO acemq.former_queue (name, definition, by_deploy)
     SELECT name, definition - 'meant_for', (acemq._open_deploy()).is_ending IS TRUE
-    FROM acemq.declaration WHERE kind = 'queue' AND name = queue AND name NOT LIKE 'acemq.saga.%'
+    FROM acemq.declaration WHERE kind = 'queue' AND name = queue AND name !~ '^acemq[.](saga|state)[.]'
     ON CONFLICT DO NOTHING;
 END $$;
 COMMENT ON FUNCTION acemq._note_former_queue IS 'internal: updates acemq.former_queue for a queue that is about to be undeclared';

@@ -45,7 +45,8 @@ BEGIN
             (6, '{former_consumer, deploy_claim}'),
             (7, '{idempotency_result}'),
             (8, '{deploy_version}'),
-            (9, '{state}'))
+            (9, '{state}'),
+            (10, '{state_view}'))
         SELECT pg_get_userbyid(grantee)
         FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig), aclexplode(relacl)
         WHERE extname = 'acemq' AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)

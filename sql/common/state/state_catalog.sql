@@ -1,0 +1,140 @@
+-- A definition of state_define() compared with the catalogs, for that call and for the doctor.
+-- Nothing here takes a lock on a user's table, or runs a user's code.
+
+-- pg_depend omits a reference to a whole row, as in json_agg(l), so that is looked up in the view's
+-- parse tree.  It counts for all columns, as does a virtual column, which a trigger cannot compare.
+-- A trigger does not fire for the tables that inherit from its own, unless they are partitions or
+-- TimescaleDB's chunks.
+CREATE OR REPLACE FUNCTION acemq._state_reads(source regclass)
+RETURNS TABLE (relation regclass, columns name[])
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH RECURSIVE used (class, object, part, rule) AS (
+        SELECT 'pg_class'::regclass::oid, source::oid, 0, NULL::oid
+        UNION
+        SELECT refclassid, refobjid, refobjsubid, r.oid FROM used
+        LEFT JOIN pg_class v ON (class, object, relkind) = (v.tableoid, v.oid, 'v')
+        LEFT JOIN pg_rewrite r ON (ev_class, ev_type) = (v.oid, '1')
+        JOIN pg_depend ON (classid, objid) = (coalesce(r.tableoid, class), coalesce(r.oid, object))
+        WHERE r.oid IS NOT NULL OR class = 'pg_proc'::regclass),
+    tables AS (
+        SELECT c.oid, array_agg(part) AS parts, bool_or(
+                   c.oid = source OR attgenerated = 'v'
+                   OR ev_action::text ~ format('varattno 0 .vartype %s ', reltype)) AS is_whole
+        FROM used JOIN pg_class c ON (class, object) = (c.tableoid, c.oid)
+        LEFT JOIN pg_attribute ON (attrelid, attnum) = (c.oid, part)
+        LEFT JOIN pg_rewrite r ON r.oid = rule
+        WHERE relkind IN ('r', 'p', 'm', 'f') GROUP BY c.oid),
+    reads (relation, columns) AS (
+        SELECT oid, ARRAY(SELECT attname FROM pg_attribute
+                          WHERE attrelid = oid AND attnum > 0 AND NOT attisdropped
+                            AND attgenerated <> 'v' AND (is_whole OR attnum = ANY (parts)))
+        FROM tables
+        UNION
+        SELECT inhrelid, columns FROM reads JOIN pg_inherits ON inhparent = relation
+        JOIN pg_class c ON c.oid = inhrelid
+        WHERE NOT relispartition AND relnamespace::regnamespace::text <> '_timescaledb_internal')
+    SELECT * FROM reads
+$$;
+COMMENT ON FUNCTION acemq._state_reads IS
+    'internal: the tables that the catalogs show a view to read, and their columns';
+
+CREATE OR REPLACE FUNCTION acemq._state_problems(v acemq.state_view)
+RETURNS TABLE (code text, problem text, hint text)
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH named AS (
+        SELECT key AS name, c.oid AS relation, relkind, entry.*
+        FROM jsonb_each(v.tables) LEFT JOIN pg_class c ON c.oid = acemq._state_relation(key),
+             jsonb_to_record(value) AS entry (query text, keys name[], columns name[])),
+    reads AS (
+        SELECT r.relation, r.columns AS read, n.name, n.keys, n.columns
+        FROM acemq._state_reads(acemq._state_relation(v.source)) r LEFT JOIN named n
+        ON n.relation = r.relation OR n.relation IN (SELECT pg_partition_ancestors(r.relation)))
+    SELECT '42P01', format('%s does not exist', name),
+           'Create it again, or call acemq.state_define() with the present names.'
+    FROM (SELECT v.source UNION ALL SELECT name FROM named) AS wanted (name)
+    WHERE acemq._state_relation(name) IS NULL
+    UNION ALL
+    SELECT '22023', format('argument "tables" lacks %s, which %s reads', relation, v.source),
+           'Give acemq.state_define() a query for it, or null if its rows never change.'
+    FROM reads WHERE name IS NULL
+    UNION ALL
+    SELECT '42710', format('argument "tables" names both %s and its partition %s', a.name, b.name),
+           'Name only the partitioned table.'
+    FROM named a JOIN named b
+    ON a.name <> b.name AND a.relation IN (SELECT pg_partition_ancestors(b.relation))
+    UNION ALL
+    SELECT '42809', format('argument "tables" has a query for %s, which is not a local table', name),
+           'Name the tables behind a view. For a materialized view or a foreign table, pass null, '
+           'and call acemq.state_send_all() after it has changed.'
+    FROM named WHERE query IS NOT NULL AND relkind NOT IN ('r', 'p')
+    UNION ALL
+    SELECT CASE WHEN attname IS NULL THEN '42703' ELSE '0A000' END,
+           format('column %I of %s %s', wanted, name,
+                  CASE WHEN attname IS NULL THEN 'does not exist' ELSE 'is virtual' END),
+           CASE WHEN attname IS NULL THEN 'Call acemq.state_define() with the present columns.'
+                ELSE 'A trigger gets no value for it. Make the generated column STORED.' END
+    FROM named CROSS JOIN unnest(keys || columns) wanted
+    LEFT JOIN pg_attribute ON (attrelid, attname) = (relation, wanted) AND attnum > 0
+    WHERE relation IS NOT NULL AND (attname IS NULL OR attgenerated = 'v')
+    UNION ALL
+    SELECT '22023', format('argument "columns" lacks %I of %s, which %s reads', wanted, name, v.source),
+           'Add the column to the list of acemq.state_define(), or leave the list out.'
+    FROM reads, unnest(read) wanted WHERE columns IS NOT NULL AND wanted <> ALL (keys || columns)
+$$;
+COMMENT ON FUNCTION acemq._state_problems IS
+    'internal: where a definition does not fit its view and tables';
+
+CREATE OR REPLACE FUNCTION acemq._state_trigger_name(key text) RETURNS text LANGUAGE sql STABLE
+    RETURN 'acemq_state_' || left(encode(sha256(convert_to(key, 'UTF8')), 'hex'), 12);
+COMMENT ON FUNCTION acemq._state_trigger_name IS
+    'internal: how the names of a definition''s triggers begin';
+
+-- Only the plain install has _state_lastval().  A partition or a chunk has a copy of the trigger.
+CREATE OR REPLACE FUNCTION acemq._state_triggers() RETURNS SETOF pg_trigger
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT t.* FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid
+    WHERE tgfoid IN ('acemq._state_keys'::regproc, to_regproc('acemq._state_lastval'))
+      AND tgparentid = 0 AND relnamespace::regnamespace::text <> '_timescaledb_internal'
+$$;
+COMMENT ON FUNCTION acemq._state_triggers IS 'internal: the triggers that state_define() has created';
+
+-- A trigger that is already right gets no command, because that would lock its table.  The arguments
+-- of _state_keys() are the definition's key, the table, the number of keys and their columns.  With a
+-- list, the columns to compare follow.  The triggers fire in the order of their names.
+CREATE OR REPLACE FUNCTION acemq._state_trigger_changes(key text, tables jsonb)
+RETURNS TABLE (relation regclass, command text)
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH wanted AS (
+        SELECT acemq._state_relation(t.key) AS relation, f.*
+        FROM jsonb_each(tables) t,
+             jsonb_to_record(value) AS entry (query text, keys text[], columns text[]),
+             LATERAL (VALUES
+                 (acemq._state_trigger_name($1), 'acemq._state_lastval', '{}'),
+                 (acemq._state_trigger_name($1) || '_keys', 'acemq._state_keys',
+                  ARRAY[$1, t.key, cardinality(keys)::text] || keys
+                  || CASE WHEN columns IS NOT NULL THEN keys || columns END)
+             ) AS f (name, function, arguments)
+        WHERE query IS NOT NULL AND to_regproc(function) IS NOT NULL),
+    present AS (SELECT * FROM acemq._state_triggers()
+                WHERE starts_with(tgname, acemq._state_trigger_name($1))),
+    disabled AS (SELECT tgname, coalesce(relid, tgrelid) AS tgrelid
+                 FROM pg_trigger LEFT JOIN pg_partition_ancestors(tgrelid) ON true
+                 WHERE starts_with(tgname, acemq._state_trigger_name($1)) AND tgenabled IN ('D', 'R'))
+    SELECT coalesce(relation, tgrelid), CASE WHEN name IS NULL
+        THEN format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass)
+        ELSE format('CREATE OR REPLACE TRIGGER %I AFTER INSERT OR UPDATE OR DELETE ON %s '
+                    'FOR EACH ROW EXECUTE FUNCTION %s(%s)', name, relation, function, literals) END
+    FROM wanted FULL JOIN present ON (tgrelid, tgname) = (relation::oid, name::name),
+         LATERAL (SELECT string_agg(quote_literal(a), ', '),
+                         string_agg(convert_to(a, getdatabaseencoding()) || decode('00', 'hex'), '')
+                  FROM unnest(arguments) a) AS given (literals, bytes)
+    WHERE name IS NULL OR relation IS NOT NULL AND (
+        tgargs IS DISTINCT FROM coalesce(bytes, '') OR (tgname, tgrelid) IN (TABLE disabled))
+    ORDER BY name IS NOT NULL, 1, 2
+$$;
+COMMENT ON FUNCTION acemq._state_trigger_changes IS
+    'internal: the commands that make the triggers match a definition';

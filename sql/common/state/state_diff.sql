@@ -1,0 +1,46 @@
+-- Finding the rows that have missed a change.
+
+-- A short row could be guessed from its digest, so this is only for those who may read the source.
+-- 1.3.0 kept no digest of a row that it sent to a single queue.
+CREATE OR REPLACE FUNCTION acemq._state_digests(
+    caller acemq._caller, exchange text, name text, source regclass, version integer)
+RETURNS TABLE (id text, digest text)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET quote_all_identifiers = off SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    PERFORM acemq._state_check(exchange, name, source, version, NULL);
+    IF NOT has_table_privilege(caller, source, 'SELECT') THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for source %s', source),
+            HINT = 'Grant the role SELECT on it.';
+    END IF;
+    RETURN QUERY
+    SELECT s.id COLLATE "default",
+           coalesce(replace(digests ->> concat_ws(' ', version, source, exchange), 'queue ', ''),
+                    CASE WHEN digests = '{}' AND revision > 0 AND deleted_at IS NULL THEN 'mixed' END)
+    FROM acemq.state s WHERE s.name = $3 COLLATE "C";
+END $$;
+COMMENT ON FUNCTION acemq._state_digests IS 'internal: the digest of the row that each id was last sent with';
+
+CREATE OR REPLACE FUNCTION acemq.state_diff(
+    exchange text, name text, source regclass, version integer DEFAULT 1) RETURNS TABLE (id text)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    -- The first call checks the arguments, so it must come before the source is read.
+    RETURN QUERY
+    SELECT key FROM (
+        SELECT d.id, d.digest, NULL FROM acemq._state_digests(
+            current_user::acemq._caller, exchange COLLATE "default", name, source, coalesce(version, 1)) d
+        UNION ALL
+        SELECT r[1], NULL, r[2] FROM acemq._state_read(source, format(
+            'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C", pg_catalog.encode(pg_catalog.sha256(
+                 pg_catalog.convert_to(pg_catalog.row_to_json(s.*)::text, %L)), %L)] FROM %s s',
+            'UTF8', 'base64', source), NULL) r) AS both_sides (key, sent, present)
+    GROUP BY key HAVING coalesce(max(sent), 'deleted') <> coalesce(max(present), 'deleted')
+                     OR count(present) > 1
+    ORDER BY length(key), key COLLATE "C";
+END $$;
+COMMENT ON FUNCTION acemq.state_diff IS
+    'lists the ids whose row in a view or table differs from what was last sent. It locks no row '
+    'and writes nothing';

@@ -1,1 +1,0 @@
--- The tables of 1.4.0 begin as those of 1.3.0.

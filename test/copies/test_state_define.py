@@ -1,0 +1,296 @@
+"""state_define, state_drop and state_diff: what they send and what they refuse, with test_drain() as the broker."""
+
+import json
+
+import pytest
+
+from cluster import fetch
+from consuming import role
+from publishing import (QUERIES, SENT, assert_exact, define, drained, error_of, gone, live, sent, trigger,
+                        triggers)
+from unusual import SHADOW, UNUSUAL
+
+DIFF = "SELECT * FROM acemq.state_diff('x', 'order', 'order_state')"
+CUSTOMERS = """
+    CREATE TABLE customers (id int PRIMARY KEY, name text, visits int, extra json);
+    CREATE VIEW named AS SELECT o.id, c.name FROM orders o JOIN customers c ON c.id = o.total;
+"""
+NAMED = {"orders": "SELECT changed.id", "customers": "SELECT id FROM orders WHERE total = changed.id"}
+
+
+def keys(session, statements):
+    return [body["keys"] for body in sent(session, statements)]
+
+
+def test_each_change_arrives(session):
+    assert drained(session, define() + "INSERT INTO orders VALUES (1, 5), (2, 5)") == [live(1, 5), live(2, 5)]
+    assert drained(session, "INSERT INTO lines VALUES (1, 3), (NULL, 1)") == [live(1, 5, 3)]
+    assert drained(session, "UPDATE lines SET order_id = 2") == [live(2, 5, 4), live(1, 5)]
+    assert drained(session, "UPDATE orders SET note = 'private'") == []
+    assert drained(session, "UPDATE orders SET id = 3 WHERE id = 1") == [gone(1), live(3, 5)]
+    assert drained(session, "DELETE FROM orders WHERE id = 3") == [gone(3)]
+    assert fetch(session, DIFF) == []
+
+
+def test_an_id_that_was_never_sent_is_not_deleted(shop):
+    session = shop.connect(True)
+    assert drained(session, define() + "INSERT INTO lines VALUES (9, 1); INSERT INTO orders VALUES (8);"
+                                       "DELETE FROM orders") == []
+    assert sent(session, "CALL acemq.state_send_all('x', 'order', 'order_state')") == []
+    assert shop.sql("TABLE acemq.state") == []
+
+
+def test_an_update_that_changes_nothing_that_matters_sends_no_key(session):
+    fetch(session, CUSTOMERS + "INSERT INTO customers SELECT 1, string_agg(md5(n::text), ''), 0, '{}'"
+                               " FROM generate_series(1, 1000) n;" + define("named", NAMED))
+    assert keys(session, "UPDATE customers SET name = name || '', visits = 0, extra = '{}'") == []
+    assert keys(session, "UPDATE customers SET extra = '{ }'") == [[{"id": "1"}]]
+    fetch(session, define("named", NAMED, columns={"customers": ["name"]}))
+    assert keys(session, "UPDATE customers SET visits = 1, extra = NULL") == []
+    assert keys(session, "UPDATE customers SET name = NULL") == [[{"id": "1"}]]
+    assert keys(session, "UPDATE customers SET id = 2") == [[{"id": "1"}, {"id": "2"}]]
+    assert keys(session, "ALTER TABLE customers RENAME name TO title; UPDATE customers SET title = 'a'") == [[{"id": "2"}]]
+
+
+@pytest.mark.parametrize("type, value", [
+    ("text", "é'\"\\,{}%s\n"), ("text", ""), ("char(4)", "ab"), ("numeric(9, 2)", "1.50"), ("float8", "0.30000000000000004"),
+    ("timestamptz", "2026-02-03 04:05:06.789+00"), ("date", "2026-02-03"), ("interval", "-1 day +2 hours"),
+    ("bytea", "\\x00ff"), ("boolean", "t"), ("int[]", "{1,NULL}"), ("jsonb", '{"a": 1}'), ("jsonb", "null"),
+    ("bit(3)", "101"), ("mood", "ok"), ("pair", "(,)"), ("positive", "3"), ("int4range", "[1,3)")])
+def test_a_key_keeps_its_type_and_value_under_any_settings(session, type, value):
+    fetch(session, "CREATE TYPE mood AS ENUM ('ok'); CREATE TYPE pair AS (a int, b int);"
+                   "CREATE DOMAIN positive AS int CHECK (VALUE > 0);"
+                   f'CREATE TABLE owners (id int, k {type}); CREATE TABLE parts ("the ""K"" %s" {type});'
+                   'CREATE VIEW v AS SELECT id, (SELECT count(*) FROM parts WHERE "the ""K"" %s" = k) AS n FROM owners;'
+                   + define("v", {"owners": None,
+                                  "parts": 'SELECT id FROM owners WHERE k = CHANGED . "the ""K"" %s"; \n'}))
+    fetch(session, "INSERT INTO owners VALUES (1, %s);" + SHADOW, (value,))
+    for name in UNUSUAL.keys() - {"default_transaction_isolation", "DateStyle"}:
+        fetch(session, "SELECT set_config(%s, %s, true)", (name, UNUSUAL[name]))
+    fetch(session, "SET LOCAL datestyle = 'SQL, DMY'; INSERT INTO parts SELECT k FROM owners; RESET ALL;"
+                   "SELECT FROM acemq.test_drain()")
+    assert [(body["id"], body["n"]) for (body,) in fetch(session, SENT)] == [(1, 1)]
+
+
+def with_query(query, table="lines"):
+    return define(tables={**QUERIES, table: query})
+
+
+EF = 'CREATE TABLE "Parts" ("Id" int, "OrderId" int);'
+ONLY_COLUMNS = "changed.COLUMN"
+MISTAKES = [
+    (define(tables={"orders": "SELECT changed.id"}), "22023", "lacks public.lines"),
+    ("CREATE VIEW outer_view AS TABLE order_state;" + define("outer_view", {"orders": None}), "22023", "lacks public.lines"),
+    ("CREATE FUNCTION f() RETURNS bigint RETURN (SELECT count(*) FROM lines);"
+     "CREATE VIEW v AS SELECT id, f() FROM orders;" + define("v", {"orders": None}), "22023", "lacks public.lines"),
+    ("CREATE TABLE more () INHERITS (lines);" + define(), "22023", "lacks public.more"),
+    (with_query("SELECT changed.id", "public.orders"), "42710", "names public.orders twice"),
+    (with_query("SELECT changed.id", "ORDERS"), "42710", "twice"),
+    ("CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;"
+     + define("p", {"p": "SELECT changed.id", "p1": "SELECT changed.id"}), "42710", "its partition"),
+    (with_query("SELECT 1", "nowhere"), "42P01", "nowhere"),
+    (with_query("SELECT 1", "a.b.c.d"), "42P01", "a.b.c.d"),
+    (with_query("SELECT 1", "order_state"), "42809", "not a local table"),
+    (with_query("SELECT changed.order_id, changed.seats"), "42601", "one column"),
+    (with_query("SELECT changed.*"), "42P10", "one column"),
+    (with_query("SELECT changed.nothing"), "42703", "nothing"),
+    (with_query("SELECT id FROM missing"), "42P01", "missing"),
+    (with_query("SELECT id FROM orders WHERE note = $1"), "42P02", ONLY_COLUMNS),
+    (with_query("SELECT gen_random_uuid()"), "42846", "uuid to bigint"),
+    (with_query(""), "42601", "public.lines"),
+    (with_query("DELETE FROM orders RETURNING id"), "42601", "public.lines"),
+    (with_query("SELECT order_id"), "42703", ONLY_COLUMNS),
+    (with_query("SELECT order_id WHERE changed.order_id > 0"), "42702", ONLY_COLUMNS),
+    (with_query("SELECT to_jsonb(changed) ->> 'order_id'"), "42702", ONLY_COLUMNS),
+    (with_query("SELECT (changed).order_id"), "42702", ONLY_COLUMNS),
+    (with_query("SELECT to_jsonb(changed.*) ->> 'order_id'"), "42P10", ONLY_COLUMNS),
+    (with_query("SELECT changed.to_jsonb ->> 'order_id'"), "42P10", ONLY_COLUMNS),
+    (with_query("SELECT id FROM orders WHERE note = (SELECT concat(changed.*))"), "42P10", ONLY_COLUMNS),
+    (with_query(7), "22023", "as a string"),
+    (define(tables=["orders"]), "22023", "JSON object"),
+    (EF + with_query('SELECT changed."OrderId"', "Parts"), "42P01", '"Parts"'),
+    (EF + with_query("SELECT changed.OrderId", '"Parts"'), "42703", '"OrderId"'),
+    (EF + with_query('SELECT "OrderId" FROM public.Parts WHERE "Id" = changed.seats'), "42P01", '"Parts"'),
+    (define(columns={"lines": []}), "22023", "lacks seats of public.lines"),
+    ("CREATE VIEW v AS SELECT id, to_json(o) FROM orders o;"
+     + define("v", {"orders": "SELECT changed.id"}, columns={"orders": ["total"]}), "22023", "lacks note"),
+    (define(columns={"lines": ["Seats"]}), "42703", '"seats"'),
+    (define(columns={"lines": "seats"}), "22023", "no array"),
+    (EF + define(columns={'"Parts"': ["Id"]}), "22023", "no query"),
+    *((f'CREATE VIEW v AS SELECT 1 AS id, 2 AS "{name}";' + define("v", {}), "42701", name)
+      for name in ("Deleted", "REVISION", "deleted")),
+    ('CREATE VIEW v AS SELECT 1 AS "Id";' + define("v", {}), "42703", '"id"'),
+    ("CREATE TEMP VIEW v AS SELECT 1 AS id;" + define("v", {}), "42809", "temporary"),
+    (define(name=""), "22023", "name"),
+    (define(version=0), "22023", "version"),
+    (define(exchange="amq.default"), "22023", "exchange"),
+    (define(run_as="nobody"), "42704", "nobody"),
+    ("SELECT acemq.state_define('x', 'order', NULL, '{}')", "22004", "source"),
+    ("SELECT acemq.state_define(NULL, 'order', 'orders', '{}')", "22004", "exchange"),
+    ("SELECT acemq.state_define('x', 'order', 'orders', NULL)", "22023", "tables"),
+    ("SELECT acemq.state_drop('x', 'order')", "42704", "not defined"),
+    ("SELECT acemq.state_diff('x', 'order', NULL)", "22004", "source"),
+    ("SELECT acemq.state_diff('x', 'order', 'lines')", "42703", '"id"'),
+    (define() + "SELECT acemq.consumer_drop('state:x:order:1')", "2BP01", "state_drop"),
+    (define() + "CREATE FUNCTION f(jsonb) RETURNS void RETURN pg_sleep(0);"
+     "SELECT acemq.consumer_define('state:x:order:1', 'q', 'f')", "2BP01", "state_drop"),
+    (define() + "CREATE FUNCTION f(jsonb) RETURNS void RETURN pg_sleep(0);"
+     "SELECT acemq.consumer_alter('state:x:order:1', 'f')", "2BP01", "state_drop"),
+]
+
+
+@pytest.mark.parametrize("statements, code, words", MISTAKES, ids=map(str, range(len(MISTAKES))))
+def test_a_mistake_is_refused_at_the_call(session, statements, code, words):
+    error = error_of(session, statements)
+    assert error.pgcode == code and words in f"{error.diag.message_primary} {error.diag.message_hint}", error
+    assert error.diag.message_hint
+
+
+def test_a_virtual_column_is_no_key(session):
+    if session.server_version >= 180000:
+        fetch(session, "ALTER TABLE lines ADD virtual bigint GENERATED ALWAYS AS (order_id) VIRTUAL")
+    else:
+        fetch(session, "ALTER TABLE lines ADD virtual bigint; UPDATE pg_attribute SET attgenerated = 'v'"
+                       " WHERE attrelid = 'lines'::regclass AND attname = 'virtual'")
+    error = error_of(session, with_query("SELECT changed.virtual"))
+    assert error.pgcode == "0A000" and "STORED" in error.diag.message_hint
+
+
+def test_the_released_functions_take_a_column_in_another_case(session):
+    assert sent(session, 'CREATE VIEW v AS SELECT 1 AS id, 2 AS "Deleted"; SELECT acemq.state_add(\'x\', \'n\', \'v\', 1)') == [
+        {"id": 1, "Deleted": 2, "deleted": False}]
+
+
+def test_all_names_resolve_in_the_callers_path(session):
+    fetch(session, CUSTOMERS + 'CREATE SCHEMA "The Views"; ALTER VIEW named SET SCHEMA "The Views";'
+                   'CREATE TABLE "The Views".orders (id int, total int); INSERT INTO orders VALUES (1, 1);'
+                   'SET LOCAL search_path = public, "The Views";' + define("named", NAMED) + "SET LOCAL search_path = ''")
+    assert drained(session, "INSERT INTO public.customers VALUES (1, 'a')") == [{"id": 1, "name": "a", "deleted": False}]
+
+
+@pytest.mark.parametrize("exchange, name", [("", "order"), ("a:b", "c"), ("é" * 127, "n" * 247), ("x", "a b'\"")])
+def test_any_exchange_and_name(session, exchange, name):
+    fetch(session, define(exchange=exchange, name=name, version=2) + define(exchange="a", name="b:c", version=2))
+    assert drained(session, "INSERT INTO orders VALUES (1)") == [live(1)] * 2
+    assert (exchange, name + ".changed", 2) in fetch(session, "SELECT exchange, routing_key, version FROM acemq.outbox")
+    fetch(session, "SELECT acemq.state_drop(%s, %s, 2)", (exchange, name))
+    assert drained(session, "DELETE FROM orders") == [gone(1)]
+
+
+def test_a_drop_leaves_nothing(session):
+    fetch(session, define() + "INSERT INTO orders VALUES (1); SELECT acemq.state_drop('x', 'order')")
+    assert fetch(session, "SELECT tgname::text FROM pg_trigger WHERE tgrelid IN ('orders'::regclass, 'lines'::regclass)"
+                          " UNION ALL SELECT name FROM acemq.consumers UNION ALL SELECT name FROM acemq.topology"
+                          " UNION ALL SELECT name FROM acemq.queues UNION ALL SELECT routing_key FROM acemq.outbox") == []
+
+
+def test_another_view_takes_a_name_over_with_a_warning(session):
+    fetch(session, define() + define() + CUSTOMERS + "INSERT INTO customers VALUES (1, 'a'); INSERT INTO orders VALUES (1, 1);"
+                   "SELECT FROM acemq.test_drain()")
+    assert not any("takes over" in notice for notice in session.notices)
+    fetch(session, define("named", NAMED))
+    assert "public.named takes over" in session.notices[-1]
+    assert keys(session, "INSERT INTO lines VALUES (1, 1)") == []
+    assert drained(session, "DELETE FROM orders") == [gone(1)]
+
+
+def test_a_tenant_does_not_delete_the_id_of_another(session):
+    """Both views show the lines, whose query also returns the other's ids."""
+    fetch(session, "CREATE TABLE others (LIKE orders);"
+                   "CREATE VIEW other_state AS SELECT id, (SELECT sum(seats) FROM lines WHERE order_id = id) FROM others;"
+          + define() + define("other_state", {"others": "SELECT changed.id", "lines": QUERIES["lines"]}, "y"))
+    assert drained(session, "INSERT INTO orders VALUES (1)") == [live(1)]
+    assert drained(session, "INSERT INTO lines VALUES (1, 2)") == [live(1, None, 2)]
+
+
+def test_the_role_is_chosen_and_kept(shop):
+    role_of = "SELECT run_as, max_attempts FROM acemq.consumers"
+    with role(shop, "consumer") as owner, role(shop) as reader, role(shop, "consumer", "producer") as stranger:
+        shop.sql(f"ALTER TABLE orders OWNER TO {owner}; ALTER TABLE lines OWNER TO {owner};"
+                 f"ALTER VIEW order_state OWNER TO {owner}")
+        session = shop.connect(True, user=owner)
+        assert "grant_access" in error_of(session, define()).diag.message_hint
+        assert "SET ROLE" in error_of(session, define(run_as=reader)).diag.message_hint
+        shop.sql(f"GRANT {reader} TO {owner}; SELECT acemq.grant_access('{reader}', 'producer')")
+        assert f'"{reader}" must be able to read' in error_of(session, define(run_as=reader)).diag.message_hint
+        shop.sql(f"GRANT SELECT ON order_state TO {reader}, {stranger}")
+        fetch(session, define(run_as=reader) + "SELECT acemq.consumer_alter('state:x:order:1', max_attempts => 3)")
+        assert fetch(session, "SELECT current_user") == [(owner,)] and fetch(session, DIFF) == []
+        shop.sql(define())
+        assert shop.sql(role_of) == [(reader, 3)]
+        assert drained(shop.connect(True), "INSERT INTO orders VALUES (1)") == [live(1)]
+
+        for statement in (define(), define(run_as=stranger), "SELECT acemq.state_drop('x', 'order')", define(name="own")):
+            error = error_of(shop.connect(True, user=stranger), statement)
+            assert error.pgcode == "42501" and error.diag.message_hint
+        fetch(session, "SELECT acemq.state_drop('x', 'order')")
+
+
+def test_row_security_hides_no_row_silently(shop):
+    with role(shop, "producer") as reader:
+        shop.sql(CUSTOMERS + f"GRANT SELECT ON named, orders TO {reader};" + define("named", NAMED, run_as=reader))
+        session = shop.connect(True)
+        drained(session, "INSERT INTO orders VALUES (1, 1); INSERT INTO customers VALUES (1, 'a')")
+        shop.sql("ALTER TABLE orders ENABLE ROW LEVEL SECURITY; DELETE FROM acemq.outbox; UPDATE customers SET name = 'b'")
+        assert shop.sql("SELECT outcome, error ~ 'row-level security' FROM acemq.test_drain()") == [("retried", True)]
+        error = error_of(session, define("named", NAMED))
+        assert error.pgcode == "42501" and "row security" in error.diag.message_hint
+
+        shop.sql("ALTER VIEW named SET (security_invoker); DELETE FROM acemq.outbox; UPDATE orders SET note = 'a';"
+                 f"GRANT SELECT ON customers TO {reader}")
+        assert shop.sql("SELECT outcome, error ~ 'row-level security' FROM acemq.test_drain()") == [("retried", True)]
+
+
+@pytest.mark.parametrize("payload, outcome", [
+    ({"table": "public.orders", "keys": [{"id": "1); DROP TABLE lines; --"}]}, "retried"),
+    ({"table": "public.orders", "keys": [{"id": "1", "query": "DROP TABLE lines"}], "query": "SELECT 1 / 0"}, "acked"),
+    ({"table": "public.orders", "keys": [{"other": "1"}]}, "rejected"),
+    ({"table": "public.orders"}, "rejected"),
+    ({"table": "public.gone", "keys": []}, "rejected"),
+    ({"table": "pg_catalog.pg_class", "keys": [{}]}, "acked"),
+    ({"id": "1 OR true"}, "retried"),
+    (None, "rejected")])
+def test_a_message_is_only_data(session, payload, outcome):
+    fetch(session, define())
+    fetch(session, "SELECT acemq.outbox_add('', queue, %s::jsonb) FROM acemq.consumers", (json.dumps(payload),))
+    assert fetch(session, "SELECT outcome FROM acemq.test_drain()") == [(outcome,)]
+    assert fetch(session, "TABLE lines") == fetch(session, "TABLE acemq.state") == []
+
+
+@pytest.mark.parametrize("way", ["state_define", "state_trigger"])
+def test_the_diff_lists_what_was_missed(shop, way):
+    session = shop.connect(True)
+    fetch(session, "INSERT INTO orders SELECT generate_series(1, 5);" + (define() if way == "state_define" else triggers()))
+    assert len(fetch(session, DIFF)) == 5
+    fetch(session, "CALL acemq.state_send_all('x', 'order', 'order_state', queue => 'first')")
+    assert fetch(session, DIFF) == [] and not any("WARNING" in notice and "no trigger" in notice for notice in session.notices)
+    drained(session, "UPDATE orders SET total = 1 WHERE id < 3")
+    fetch(session, "SET session_replication_role = replica; UPDATE orders SET total = 2 WHERE id IN (2, 3);"
+                   "DELETE FROM orders WHERE id = 4; INSERT INTO orders VALUES (10); RESET session_replication_role")
+    writer = shop.connect()
+    fetch(writer, "SELECT FROM orders FOR UPDATE; SELECT FROM acemq.state FOR UPDATE")
+    assert fetch(session, f"SET default_transaction_read_only = on; COMMIT; {DIFF}") == [("2",), ("3",), ("4",), ("10",)]
+    writer.rollback()
+
+    # The first subscriber has still missed the changes that a second one gets.
+    fetch(session, "RESET default_transaction_read_only")
+    fetch(session, "CALL acemq.state_send_all('x', 'order', 'order_state', queue => 'second')")
+    assert fetch(session, DIFF) == [("2",), ("3",), ("4",)]
+    fetch(session, "CALL acemq.state_send_all('x', 'order', 'order_state')")
+    assert fetch(session, DIFF) == []
+
+
+def test_sending_all_rows_warns_of_other_arguments(shop):
+    shop.sql(define())
+    session = shop.connect(True)
+    for arguments in ["'x', 'order', 'order_state'", "'x', 'order', 'orders'", "'x', 'order', 'order_state', 2",
+                      "'y', 'order', 'order_state'"]:
+        fetch(session, f"CALL acemq.state_send_all({arguments})")
+        assert any("no trigger" in notice for notice in session.notices) == (arguments != "'x', 'order', 'order_state'")
+        session.notices.clear()
+
+
+def test_both_ways_side_by_side_send_each_state_once(session):
+    fetch(session, define() + trigger("orders", "x", "order", "order_state", "id"))
+    assert drained(session, "INSERT INTO orders VALUES (1)") == [live(1)]
+    assert_exact(session)
