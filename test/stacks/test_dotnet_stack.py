@@ -19,7 +19,7 @@ from consuming import call
 from manual import code_block, edited
 from proxy import Tunnel
 from receiver_app import WAIT, built, lock_waits
-from stack_dotnet import (CHANGE_RECIPE, DAPPER_RECIPE, EF_RECIPE, EXPORT, FORMAT, INSTALL, MODEL, PAGE,
+from stack_dotnet import (CHANGE_RECIPE, DAPPER_RECIPE, DEPLOY, EF_RECIPE, EXPORT, FORMAT, INSTALL, MODEL, PAGE, RUN,
                           TEST_DATABASE, compiled, ef_migration, in_class, migration_class, set_up_dbup, set_up_ef,
                           write_program)
 from stacks import PROGRAMS, TABLES, Project
@@ -28,6 +28,7 @@ pytestmark = pytest.mark.long_only
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 PARENT = f"00-{TRACE}-00f067aa0ba902b7-01"
+VIEW = code_block(PAGE, "csharp", containing="CREATE VIEW")
 XUNIT = in_class("public class CheckoutTests", code_block(PAGE, "csharp", "Test"))
 
 # The application has read the sale earlier in the transaction, and a rival has changed it since.
@@ -282,9 +283,67 @@ def test_the_test_with_xunit_repeats_unless_respawn_empties_acemq(project):
     assert re.search(r"Actual: .*\[\]", project.run(EXPORT + "dotnet test", succeeds=False))
 
 
+ORDERS = edited(MODEL, "Set<Sale>();\n", """Set<Sale>();
+    public DbSet<Order> Orders => Set<Order>();
+    public DbSet<Line> Lines => Set<Line>();
+""") + """
+public class Order
+{
+    public long Id { get; set; }
+    public required string Customer { get; set; }
+    public List<Line> Lines { get; } = [];
+}
+
+public class Line
+{
+    public long Id { get; set; }
+    public long OrderId { get; set; }
+    public int Seats { get; set; }
+}
+"""
+
+WRITES = """
+    if (args[0] == "add")
+    {
+        foreach (var customer in "abcd")
+            db.Add(new Order { Customer = $"{customer}", Lines = { new() { Seats = 1 }, new() { Seats = 2 } } });
+    }
+    else
+    {
+        (await db.Orders.SingleAsync(order => order.Id == 1)).Customer = "renamed";
+        await db.Lines.Where(line => line.OrderId == 2 && line.Seats == 2)
+            .ExecuteUpdateAsync(set => set.SetProperty(line => line.OrderId, 3));
+        await db.Orders.Where(order => order.Id == 4).ExecuteDeleteAsync();
+    }
+    await db.SaveChangesAsync();
+"""
+
+
+@pytest.mark.usefixtures("relay")
+def test_a_view_of_the_tables_that_ef_generates_is_published(project, shop):
+    set_up_ef(project, WRITES, ORDERS)
+    project.write(ef_migration(project, 2, TABLES.partition(";")[2]))
+    project.run(EXPORT + "dotnet ef migrations add Orders --namespace Generated")
+    publish = code_block(PAGE, "plpgsql") + "PERFORM acemq.declare_queue('copy'), acemq.bind('copy', 'orders', '#');"
+    project.write({**migration_class(10 ** 14 - 1, VIEW), "db/acemq_definitions.sql": edited(
+        project.read("db/acemq_definitions.sql"), "FOR change IN", f"{publish} FOR change IN")})
+    assert "WARNING" not in project.run(DEPLOY)
+    bodies = []
+
+    def copy() -> dict:
+        bodies.extend(json.loads(message.body) for message in shop.vhost.drain("copy"))
+        return {body["id"]: None if body["deleted"] else (body["customer"], body["seats"])
+                for body in sorted(bodies, key=lambda body: body["revision"])}
+
+    for action, expected in [("add", {1: ("a", 3), 2: ("b", 3), 3: ("c", 3), 4: ("d", 3)}),
+                             ("change", {1: ("renamed", 3), 2: ("b", 1), 3: ("c", 5), 4: None})]:
+        project.run(f"{EXPORT}{RUN} {action}")
+        await_until(lambda expected=expected: copy() == expected, WAIT, lambda: f"the copy has changed from {copy()}")
+
+
 def test_the_printed_code_and_the_examples_are_formatted(tmp_path):
     application, migrator = Project(tmp_path / "application"), Project(tmp_path / "migrator")
-    application.write({"Tests.cs": XUNIT, **migration_class(1, INSTALL)})
+    application.write({"Tests.cs": XUNIT, **migration_class(1, INSTALL + VIEW)})
     build(application, EF_RECIPE + DAPPER_RECIPE + CHANGE_RECIPE)
     migrator.write({"db/acemq_install.sql": ""})
     set_up_dbup(migrator)
