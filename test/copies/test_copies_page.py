@@ -172,12 +172,13 @@ def test_the_move_from_state_trigger_loses_no_change(new_shop, by_size):
 
 
 def test_the_printed_test_finds_a_query_that_looks_its_row_up(offline):
-    test = printed("state_diff").replace("ROLLBACK;", "")
-    offline.sql(printed("TABLE customers") + printed("CREATE VIEW", "Publish a view"))
-    for query, missed in [("SELECT changed.order_id", []), ("SELECT order_id FROM lines WHERE id = changed.id", [("8",)])]:
-        offline.sql(edited(printed("CREATE VIEW", "Publish a view").partition("NOT draft;")[2], "SELECT changed.order_id", query))
-        with contextlib.closing(offline.connect(True)) as session:
-            assert fetch(session, test) == missed
+    publish = printed("CREATE VIEW", "Publish a view")
+    for query, missed in [("SELECT changed.order_id", 0), ("SELECT order_id FROM lines WHERE id = changed.id", 1)]:
+        with contextlib.closing(offline.connect()) as session:
+            fetch(session, printed("TABLE customers") + edited(publish, "SELECT changed.order_id", query))
+            for statement in ("UPDATE orders SET total = 1;", printed("DELETE FROM lines")):
+                fetch(session, statement + "SELECT FROM acemq.test_drain()")
+            assert fetch(session, printed("state_diff")) == [(missed,)]
 
 
 def subscribe_all(shop):

@@ -16,9 +16,9 @@ README = TOP / "README.md"
 RECEIVE = "SELECT receive_sale(%s, %s::text::jsonb)"
 
 # What docs/how-to/install.md asks for: to configure, to write and to read.
-PERMISSIONS = ("orders|acemq.dlx|(welcome|billing)(.dlq|.parked)?",
-               "orders|acemq.dlx|(welcome|billing)(.dlq|.parked)?|amq.default",
-               "orders|acemq.dlx|welcome|billing|billing.dlq")
+PERMISSIONS = ("orders|sales|acemq.dlx|(welcome|billing)(.dlq|.parked)?|acemq.state.*",
+               "orders|sales|acemq.dlx|(welcome|billing)(.dlq|.parked)?|acemq.state.*|amq.default",
+               "orders|acemq.dlx|welcome|billing|billing.dlq|acemq.state.*")
 
 
 @pytest.fixture
@@ -51,6 +51,7 @@ def test_the_examples(follow_readme, broker):
     (welcome,) = vhost.drain("welcome", 1, 60)
     assert [(json.loads(welcome.body)["email"],)] == db.sql("TABLE signups")
 
+    db.sql("SELECT acemq.declare_queue('copy'), acemq.bind('copy', 'sales', 'sale.*')")
     assert db.value(RECEIVE, ("event-1", '{"id": 9, "total": 1}')) == "duplicate"
 
     # A failed delivery leaves its key free, and one that is still running holds it.
@@ -67,11 +68,13 @@ def test_the_examples(follow_readme, broker):
     handled = db.value("SELECT min(message_id) FROM acemq.idempotency WHERE message_id LIKE 'billing:%'")
     db.sql(send, ('{"id": 9, "total": 1}', handled.removeprefix("billing:")))
     db.sql(send, ('{"id": 3, "total": -5}', "negative"))
-    counters = "SELECT duplicates, retried, dead_lettered FROM acemq.consumers"
+    counters = "SELECT duplicates, retried, dead_lettered FROM acemq.consumers WHERE name = 'billing'"
     await_until(lambda: db.sql(counters) == [(1, 2, 1)], 60, lambda: db.sql(counters), 0.1)
     assert db.sql("TABLE invoices ORDER BY 1") == [(1, 99.5), (2, 5)]
     assert db.sql("SELECT message_id, payload, error_code FROM acemq.dead_letters") == [
         ("negative", {"id": 3, "total": -5}, "23514")]
+    assert any(json.loads(vhost.drain("copy", 1, 60)[0].body).items() >= {"id": 2, "total": 5, "billed": True}.items()
+               for _ in range(2))
     problems = """SELECT * FROM acemq.doctor() WHERE NOT ok AND "check" <> 'dead letters'"""
     await_until(lambda: not db.sql(problems), 60, lambda: db.sql(problems), 0.1)
 

@@ -41,8 +41,8 @@ SECRET = Recipe("row-changes", ["TABLE users (", "TABLE users ADD"],
                 "SELECT payload -> 'after' FROM acemq.test_messages()")
 REPLICA = Recipe("row-changes", ["TABLE users (", "copy_user"], "SELECT name FROM users_copy")
 NOTES = Recipe("row-changes", ["TABLE users (", "copy_user"], "SELECT name FROM notes JOIN users_copy USING (id)")
-ORDERS = Recipe("copies", ["TABLE customers", "DEFERRED\nFOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('orders',",
-                           "TABLE order_copies ("], "SELECT total FROM order_copies WHERE NOT deleted")
+ORDERS = Recipe("copies", ["TABLE customers", "AS seats\nFROM orders o", "TABLE order_copies ("],
+                "SELECT total FROM order_copies WHERE NOT deleted")
 HOLDS = Recipe("scheduling", ["TABLE holds"], "SELECT state FROM holds")
 QUOTE = Recipe("request-reply", ["TABLE prices"], REPLY.format("payload -> 'cents'"))
 REPORTS = Recipe("scheduling", ["TABLE reports"], "SELECT day::text FROM reports")
@@ -147,7 +147,7 @@ UPSERT = "INSERT INTO documents VALUES (7, 'Hello') ON CONFLICT (id) DO "
 NOTE = ("CREATE TABLE notes (id bigint REFERENCES users_copy ON DELETE CASCADE);"
         " INSERT INTO notes SELECT id FROM users_copy")
 AGAIN = "SELECT acemq.outbox_add('', '{0}', payload) FROM acemq.test_queue('{0}') WHERE {1}"
-ORDER = "SET CONSTRAINTS ALL IMMEDIATE; UPDATE orders SET total = 5"
+ORDER = "UPDATE orders SET total = 5"
 FIRST_ORDER_AGAIN = AGAIN.format("finance", "payload -> 'total' = '5'")
 CHECKOUT = "SELECT acemq.saga_start('checkout', '{}', key => 't-3')"
 SALES = "sales@example.com"

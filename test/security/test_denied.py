@@ -88,12 +88,13 @@ def test_every_relation(shop, role):
     readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas", "former_consumers",
                              "outbox_sent", "queues", "dead_letters"},
                 "consumer": {"consumers", "sagas", "former_consumers", "dead_letters"}, "topology": {"topology"},
-                "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq"},
+                "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq", "state_lastval"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
                            "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue",
-                           "former_consumer", "deploy_claim", "deploy_version", "idempotency_result", "state"}}.get(role, set())
+                           "former_consumer", "deploy_claim", "deploy_version", "idempotency_result", "state",
+                           "state_view"}}.get(role, set())
     relations = dict(shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                               " AND relkind IN ('r', 'v', 'S')"))
     if shop.is_plain:  # pg_dump reads all its tables, and needs the role that installed it or the set backup
@@ -155,6 +156,7 @@ def test_default_privileges_open_nothing(cluster):
                       " AS r (name, acl), aclexplode(r.acl) a WHERE a.grantee NOT IN (0, 'postgres'::regrole)"
                       " AND (a.grantee, r.name) NOT IN (('pg_database_owner'::regrole, 'acemq'),"
                       " ('pg_database_owner'::regrole, 'acemq.outbox_id_seq'),"
+                      " ('pg_database_owner'::regrole, 'acemq.state_lastval'),"
                       " ('pg_database_owner'::regrole, 'acemq.dead_letter_id_seq'))") == []
         db.sql("SELECT acemq.grant_access('an App', 'producer')")
         with contextlib.closing(db.connect(user="an App")) as session, pytest.raises(psycopg2.errors.InsufficientPrivilege):

@@ -119,6 +119,16 @@ SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'publi
 -- == state_send_all
 -- This is how acemq.state_send_all(), which commits, reads the table.
 SELECT count(*) FROM acemq._state_all_ids('n', 'published', 'bigint');
+-- == state_set
+SELECT acemq._state_send_set('', 'n', 'published', '{1, 2, 11, 11}', 1, NULL, true, true), acemq.state_add('', 'n', 'published', 3),
+       acemq._state_spare('n', '3', '1 public.other ', true);
+-- == state_diff
+SELECT count(*) FROM acemq.state_diff('', 'n', 'published');
+-- == state_drop
+SELECT acemq.state_define('', 'defined', 'changed', '{"changed": "SELECT changed.id"}');
+UPDATE acemq.consumer SET queue = 'of the original' WHERE handler = 'acemq._state_handle';
+INSERT INTO changed VALUES (2);
+SELECT acemq.relay_resume(), acemq.state_drop('', 'defined');
 -- == state_purge
 SELECT acemq.state_purge('n', '0');
 -- == claim_check

@@ -37,7 +37,8 @@ BEGIN
                    'column or leaves it out.', source));
     ELSIF id_type = 'other' THEN
         PERFORM acemq._refuse('42804', 'source', 'has an id that is not an integer, text or uuid',
-            format('Publish a view of %s that casts the column "id" to text.', source));
+            format('Publish a view of %s that casts the column "id" to text, and create an index on '
+                   'that expression. Without one, each change scans the table.', source));
     ELSIF id_type IS NULL THEN
         -- Unlike a query, the function sees a relation that is newer than the snapshot.
         IF NOT EXISTS (SELECT FROM pg_class WHERE oid = source)

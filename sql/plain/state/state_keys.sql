@@ -65,10 +65,14 @@ BEGIN
         RETURN NULL;
     END IF;
 
-    ignored := acemq.outbox_add('', acemq._state_queue(TG_ARGV[0]), jsonb_build_object(
-        'table', TG_ARGV[1],
-        'keys', CASE WHEN old_keys <> new_keys THEN jsonb_build_array(old_keys, new_keys)
-                     ELSE jsonb_build_array(coalesce(old_keys, new_keys)) END));
+    -- This message needs none of the checks of outbox_add(), which would double the trigger's cost.
+    INSERT INTO acemq.outbox (exchange, routing_key, body)
+    VALUES ('', acemq._state_queue(TG_ARGV[0]), convert_to(format(
+        '{"table": %s, "keys": [%s]}', to_json(TG_ARGV[1]),
+        concat_ws(', ', old_keys, nullif(new_keys, old_keys))), 'UTF8'));
+    IF acemq._is_hint_requested() THEN
+        PERFORM acemq._send_hint(NULL);
+    END IF;
     IF current_setting('acemq_state.lastval', true) <> '' THEN
         ignored := nextval('acemq.state_lastval');
         ignored := setval('acemq.state_lastval', current_setting('acemq_state.lastval')::bigint);
