@@ -49,7 +49,7 @@ class Shape:
         return self.tables[-1]
 
     def _reference(self, holder, target):
-        """Gives `holder` columns for the key of `target`.  The condition that joins their rows {holder} and {target}."""
+        """Gives `holder` columns for the key of `target`.  Returns the condition for rows {holder} and {target}."""
         columns = [f"ref{len(holder.columns) + n}" for n in range(len(target.keys))]
         holder.columns += columns
         return " AND ".join(f"{{holder}}.{column} = {{target}}.{key}" for column, key in zip(columns, target.keys))
@@ -70,7 +70,8 @@ class Shape:
             if upward:
                 columns = ", ".join(f"{row}.{column}" for column in other.columns if column != "unread")
                 source = (f"(WITH RECURSIVE path AS (SELECT {columns} FROM {source} UNION SELECT {columns} FROM"
-                          f" {other.name} {row} JOIN path ON {upward.format(holder='path', target=row)}) TABLE path) {row}")
+                          f" {other.name} {row} JOIN path ON {upward.format(holder='path', target=row)})"
+                          f" TABLE path) {row}")
             document = self._document(other, row)
             parts.append(f"(SELECT jsonb_agg({document} ORDER BY {', '.join(f'{row}.{key}' for key in other.keys)})"
                          f" FROM {source})")
@@ -87,7 +88,8 @@ class Shape:
             if upward:
                 keys = ", ".join(f"{{0}}.{key}" for key in other.keys)
                 source = (f"(WITH RECURSIVE below AS (SELECT {keys} UNION SELECT {keys.format('n')} FROM {other.name} n"
-                          f" JOIN below ON {upward.format(holder='n', target='below')}) TABLE below) b{owner}, {source}")
+                          f" JOIN below ON {upward.format(holder='n', target='below')})"
+                          f" TABLE below) b{owner}, {source}")
             row = f"b{owner}" if upward else "{0}"
             self._add_queries(other, f"{select} FROM {source} WHERE {condition.format(row=row, owner=owner)}")
 
@@ -135,7 +137,8 @@ def schedule(draw, tables, writers=3):
     for _ in range(writers):
         plans.append([f"BEGIN ISOLATION LEVEL {draw.choice(LEVELS)}", "SELECT"])
         for _ in range(draw.randint(1, 3)):
-            plans[-1] += ["SAVEPOINT step", statement(draw, tables), "ROLLBACK TO step" if draw.random() < 0.1 else "SELECT"]
+            plans[-1] += ["SAVEPOINT step", statement(draw, tables),
+                          "ROLLBACK TO step" if draw.random() < 0.1 else "SELECT"]
         plans[-1].append("COMMIT" if draw.random() < 0.9 else "ROLLBACK")
     turns = [number for number, plan in enumerate(plans) for _ in plan]
     return [(number, plans[number].pop(0)) for number in draw.sample(turns, len(turns))]

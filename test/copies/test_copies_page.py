@@ -145,7 +145,8 @@ def new_shop(install, install_cluster, broker):
 
 
 @pytest.mark.parametrize("way, seed", [(StateDefine, 1), *(
-    pytest.param(*case, marks=pytest.mark.long_only) for case in [(StateDefine, 2), (StateTrigger, 1), (StateTrigger, 2)])])
+    pytest.param(*case, marks=pytest.mark.long_only)
+    for case in [(StateDefine, 2), (StateTrigger, 1), (StateTrigger, 2)])])
 def test_each_copy_ends_equal_to_the_view(new_shop, by_size, way, seed):
     shop = new_shop(way, seed, by_size(gate=20, release=100, long=1000))
     for phase in (join_and_write, restore_a_receiver, restore_the_sender, promote_a_standby_that_lags,

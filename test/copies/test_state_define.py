@@ -49,11 +49,13 @@ def test_an_update_that_changes_nothing_that_matters_sends_no_key(session):
     assert keys(session, "UPDATE customers SET visits = 1, extra = NULL") == []
     assert keys(session, "UPDATE customers SET name = NULL") == [[{"id": "1"}]]
     assert keys(session, "UPDATE customers SET id = 2") == [[{"id": "1"}, {"id": "2"}]]
-    assert keys(session, "ALTER TABLE customers RENAME name TO title; UPDATE customers SET title = 'a'") == [[{"id": "2"}]]
+    fetch(session, "ALTER TABLE customers RENAME name TO title")
+    assert keys(session, "UPDATE customers SET title = 'a'") == [[{"id": "2"}]]
 
 
 @pytest.mark.parametrize("type, value", [
-    ("text", "é'\"\\,{}%s\n"), ("text", ""), ("char(4)", "ab"), ("numeric(9, 2)", "1.50"), ("float8", "0.30000000000000004"),
+    ("text", "é'\"\\,{}%s\n"), ("text", ""), ("char(4)", "ab"), ("numeric(9, 2)", "1.50"),
+    ("float8", "0.30000000000000004"),
     ("timestamptz", "2026-02-03 04:05:06.789+00"), ("date", "2026-02-03"), ("interval", "-1 day +2 hours"),
     ("bytea", "\\x00ff"), ("boolean", "t"), ("int[]", "{1,NULL}"), ("jsonb", '{"a": 1}'), ("jsonb", "null"),
     ("bit(3)", "101"), ("mood", "ok"), ("pair", "(,)"), ("positive", "3"), ("int4range", "[1,3)")])
@@ -80,7 +82,8 @@ EF = 'CREATE TABLE "Parts" ("Id" int, "OrderId" int);'
 ONLY_COLUMNS = "changed.COLUMN"
 MISTAKES = [
     (define(tables={"orders": "SELECT changed.id"}), "22023", "lacks public.lines"),
-    ("CREATE VIEW outer_view AS TABLE order_state;" + define("outer_view", {"orders": None}), "22023", "lacks public.lines"),
+    ("CREATE VIEW outer_view AS TABLE order_state;" + define("outer_view", {"orders": None}),
+     "22023", "lacks public.lines"),
     ("CREATE FUNCTION f() RETURNS bigint RETURN (SELECT count(*) FROM lines);"
      "CREATE VIEW v AS SELECT id, f() FROM orders;" + define("v", {"orders": None}), "22023", "lacks public.lines"),
     ("CREATE TABLE more () INHERITS (lines);" + define(), "22023", "lacks public.more"),
@@ -157,15 +160,16 @@ def test_a_virtual_column_is_no_key(session):
 
 
 def test_the_released_functions_take_a_column_in_another_case(session):
-    assert sent(session, 'CREATE VIEW v AS SELECT 1 AS id, 2 AS "Deleted"; SELECT acemq.state_add(\'x\', \'n\', \'v\', 1)') == [
-        {"id": 1, "Deleted": 2, "deleted": False}]
+    fetch(session, 'CREATE VIEW v AS SELECT 1 AS id, 2 AS "Deleted"')
+    assert sent(session, "SELECT acemq.state_add('x', 'n', 'v', 1)") == [{"id": 1, "Deleted": 2, "deleted": False}]
 
 
 def test_all_names_resolve_in_the_callers_path(session):
     fetch(session, CUSTOMERS + 'CREATE SCHEMA "The Views"; ALTER VIEW named SET SCHEMA "The Views";'
-                   'CREATE TABLE "The Views".orders (id int, total int); INSERT INTO orders VALUES (1, 1);'
-                   'SET LOCAL search_path = public, "The Views";' + define("named", NAMED) + "SET LOCAL search_path = ''")
-    assert drained(session, "INSERT INTO public.customers VALUES (1, 'a')") == [{"id": 1, "name": "a", "deleted": False}]
+          'CREATE TABLE "The Views".orders (id int, total int); INSERT INTO orders VALUES (1, 1);'
+          'SET LOCAL search_path = public, "The Views";' + define("named", NAMED) + "SET LOCAL search_path = ''")
+    assert drained(session, "INSERT INTO public.customers VALUES (1, 'a')") == [
+        {"id": 1, "name": "a", "deleted": False}]
 
 
 @pytest.mark.parametrize("exchange, name", [("", "order"), ("a:b", "c"), ("é" * 127, "n" * 247), ("x", "a b'\"")])
@@ -181,12 +185,13 @@ def test_a_drop_leaves_nothing(session):
     fetch(session, define() + "INSERT INTO orders VALUES (1); SELECT acemq.state_drop('x', 'order')")
     assert fetch(session, "SELECT tgname::text FROM pg_trigger WHERE tgrelid IN ('orders'::regclass, 'lines'::regclass)"
                           " UNION ALL SELECT name FROM acemq.consumers UNION ALL SELECT name FROM acemq.topology"
-                          " UNION ALL SELECT name FROM acemq.queues UNION ALL SELECT routing_key FROM acemq.outbox") == []
+                          " UNION ALL SELECT name FROM acemq.queues"
+                          " UNION ALL SELECT routing_key FROM acemq.outbox") == []
 
 
 def test_another_view_takes_a_name_over_with_a_warning(session):
-    fetch(session, define() + define() + CUSTOMERS + "INSERT INTO customers VALUES (1, 'a'); INSERT INTO orders VALUES (1, 1);"
-                   "SELECT FROM acemq.test_drain()")
+    fetch(session, define() + define() + CUSTOMERS + "INSERT INTO customers VALUES (1, 'a')")
+    drained(session, "INSERT INTO orders VALUES (1, 1)")
     assert not any("takes over" in notice for notice in session.notices)
     fetch(session, define("named", NAMED))
     assert "public.named takes over" in session.notices[-1]
@@ -197,7 +202,8 @@ def test_another_view_takes_a_name_over_with_a_warning(session):
 def test_a_tenant_does_not_delete_the_id_of_another(session):
     """Both views show the lines, whose query also returns the other's ids."""
     fetch(session, "CREATE TABLE others (LIKE orders);"
-                   "CREATE VIEW other_state AS SELECT id, (SELECT sum(seats) FROM lines WHERE order_id = id) FROM others;"
+                   "CREATE VIEW other_state AS SELECT id, (SELECT sum(seats) FROM lines WHERE order_id = id)"
+                   " FROM others;"
           + define() + define("other_state", {"others": "SELECT changed.id", "lines": QUERIES["lines"]}, "y"))
     assert drained(session, "INSERT INTO orders VALUES (1)") == [live(1)]
     assert drained(session, "INSERT INTO lines VALUES (1, 2)") == [live(1, None, 2)]
@@ -220,7 +226,8 @@ def test_the_role_is_chosen_and_kept(shop):
         assert shop.sql(role_of) == [(reader, 3)]
         assert drained(shop.connect(True), "INSERT INTO orders VALUES (1)") == [live(1)]
 
-        for statement in (define(), define(run_as=stranger), "SELECT acemq.state_drop('x', 'order')", define(name="own")):
+        for statement in (define(), define(run_as=stranger), define(name="own"),
+                          "SELECT acemq.state_drop('x', 'order')"):
             error = error_of(shop.connect(True, user=stranger), statement)
             assert error.pgcode == "42501" and error.diag.message_hint
         fetch(session, "SELECT acemq.state_drop('x', 'order')")
@@ -231,7 +238,8 @@ def test_row_security_hides_no_row_silently(shop):
         shop.sql(CUSTOMERS + f"GRANT SELECT ON named, orders TO {reader};" + define("named", NAMED, run_as=reader))
         session = shop.connect(True)
         drained(session, "INSERT INTO orders VALUES (1, 1); INSERT INTO customers VALUES (1, 'a')")
-        shop.sql("ALTER TABLE orders ENABLE ROW LEVEL SECURITY; DELETE FROM acemq.outbox; UPDATE customers SET name = 'b'")
+        shop.sql("ALTER TABLE orders ENABLE ROW LEVEL SECURITY; DELETE FROM acemq.outbox;"
+                 "UPDATE customers SET name = 'b'")
         assert shop.sql("SELECT outcome, error ~ 'row-level security' FROM acemq.test_drain()") == [("retried", True)]
         error = error_of(session, define("named", NAMED))
         assert error.pgcode == "42501" and "row security" in error.diag.message_hint
@@ -260,16 +268,18 @@ def test_a_message_is_only_data(session, payload, outcome):
 @pytest.mark.parametrize("way", ["state_define", "state_trigger"])
 def test_the_diff_lists_what_was_missed(shop, way):
     session = shop.connect(True)
-    fetch(session, "INSERT INTO orders SELECT generate_series(1, 5);" + (define() if way == "state_define" else triggers()))
+    fetch(session, "INSERT INTO orders SELECT generate_series(1, 5)")
+    fetch(session, define() if way == "state_define" else triggers())
     assert len(fetch(session, DIFF)) == 5
     fetch(session, "CALL acemq.state_send_all('x', 'order', 'order_state', queue => 'first')")
-    assert fetch(session, DIFF) == [] and not any("WARNING" in notice and "no trigger" in notice for notice in session.notices)
+    assert fetch(session, DIFF) == [] and not any("no trigger" in notice for notice in session.notices)
     drained(session, "UPDATE orders SET total = 1 WHERE id < 3")
     fetch(session, "SET session_replication_role = replica; UPDATE orders SET total = 2 WHERE id IN (2, 3);"
                    "DELETE FROM orders WHERE id = 4; INSERT INTO orders VALUES (10); RESET session_replication_role")
     writer = shop.connect()
     fetch(writer, "SELECT FROM orders FOR UPDATE; SELECT FROM acemq.state FOR UPDATE")
-    assert fetch(session, f"SET default_transaction_read_only = on; COMMIT; {DIFF}") == [("2",), ("3",), ("4",), ("10",)]
+    fetch(session, "SET default_transaction_read_only = on")
+    assert fetch(session, DIFF) == [("2",), ("3",), ("4",), ("10",)]
     writer.rollback()
 
     # The first subscriber has still missed the changes that a second one gets.

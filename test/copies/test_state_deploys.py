@@ -1,7 +1,5 @@
 """A published view is a definition like the others: in deploys, definitions(), dumps and copies of the database."""
 
-import pytest
-
 from cluster import fetch
 from consuming import await_consumer
 from copies import restored_copy, second_database
@@ -12,7 +10,8 @@ CONSUMER = "state:x:order:1"
 
 
 def deploy(session, statements="", name="default"):
-    return fetch(session, f"SELECT acemq.deploy_begin('{name}'); {statements} SELECT action, kind, name FROM acemq.deploy_end()")
+    return fetch(session, f"SELECT acemq.deploy_begin('{name}'); {statements}"
+                          "SELECT action, kind, name FROM acemq.deploy_end()")
 
 
 def test_a_deploy_adds_changes_and_removes_it(session):
@@ -45,7 +44,8 @@ def test_a_deploy_keeps_what_another_names_too(session):
 
 
 def test_definitions_recreate_it_under_any_search_path(session):
-    stored = "SELECT to_jsonb(v), to_jsonb(c) - 'id' FROM acemq.state_view v JOIN acemq.consumer c ON c.name = 'state:' || key ORDER BY key"
+    stored = ("SELECT to_jsonb(v), to_jsonb(c) - 'id' FROM acemq.state_view v"
+              " JOIN acemq.consumer c ON c.name = 'state:' || key ORDER BY key")
     deploy(session, define(tables={**QUERIES, "lines": "SELECT id FROM orders\nWHERE id = changed.order_id -- why?"},
                            columns={"lines": ["seats"]}))
     fetch(session, define(name="it's", version=2, tables={"orders": None, "lines": None})

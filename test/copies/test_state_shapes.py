@@ -22,7 +22,8 @@ def check(db, shape, seed, rounds):
     with role(db) as writer:
         for schema in ("twin", "published"):
             db.sql(f"CREATE SCHEMA {schema}; SET search_path = {schema}; {shape.create()}; {rows};"
-                   f"GRANT USAGE ON SCHEMA {schema} TO {writer}; GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO {writer}")
+                   f"GRANT USAGE ON SCHEMA {schema} TO {writer};"
+                   f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO {writer}")
         db.sql(f"CREATE VIEW document AS {shape.view};" + define("document", shape.queries, columns=shape.lists))
         db.sql("CALL acemq.state_send_all('x', 'order', 'document')")
         with writers(db, writer, "twin") as without_triggers, writers(db, writer, "published") as with_triggers:
@@ -52,8 +53,8 @@ class PrintedShape:
         ("countries", "id", ""), ("stock", "seller sku", ""), ("addresses", "id", ""), ("regions", "id", "parent_id")]]
     view = """
         SELECT id, value,
-               (SELECT json_agg(json_build_array(l, s, ARRAY(SELECT value FROM options WHERE line_id = l.id ORDER BY id))
-                                ORDER BY l.id)
+               (SELECT json_agg(json_build_array(
+                           l, s, ARRAY(SELECT value FROM options WHERE line_id = l.id ORDER BY id)) ORDER BY l.id)
                 FROM lines l LEFT JOIN stock s USING (seller, sku) WHERE order_id = o.id) AS lines,
                (SELECT ARRAY[c.value, n.value] FROM customers c LEFT JOIN countries n ON n.id = country_id
                 WHERE c.id = customer_id) AS customer,
@@ -65,7 +66,8 @@ class PrintedShape:
         FROM orders o"""
 
     def __init__(self):
-        self.queries = dict(re.findall(r"^\| .* \| `(\w+)` \| `(.*SELECT.*)` \|$", (DOCS / "how-to/copies.md").read_text(), re.M))
+        page = (DOCS / "how-to/copies.md").read_text()
+        self.queries = dict(re.findall(r"^\| .* \| `(\w+)` \| `(.*SELECT.*)` \|$", page, re.M))
         assert self.queries.keys() == {table.name for table in self.tables}
 
 

@@ -11,11 +11,11 @@ from cluster import fetch
 from consuming import WAIT, await_consumer, role
 from doctor import await_clean_doctor, findings
 from order_services import printed
-from publishing import QUERIES, copy_of, define, drained, error_of, live, received, settle
+from publishing import QUERIES, TABLES, copy_of, define, drained, error_of, live, received, settle
 
 CONSUMER = "state:x:order:1"
 SEND_ALL = "CALL acemq.state_send_all('x', 'order', 'order_state')"
-VIEW = "CREATE VIEW order_state AS SELECT id, total, (SELECT sum(seats) FROM lines WHERE {} = o.id) AS seats FROM orders o;"
+VIEW = TABLES[TABLES.index("CREATE VIEW"):]
 
 
 def assert_copy(db, bodies):
@@ -63,16 +63,17 @@ def test_a_call_that_changes_no_trigger_blocks_no_writer(shop):
     shop.sql(define(columns={"lines": ["seats"]}))
     writer, migration = shop.connect(), shop.connect(options="-c lock_timeout=10s")
     fetch(writer, "INSERT INTO orders VALUES (1); INSERT INTO lines VALUES (1)")
-    fetch(migration, VIEW.format("order_id").replace("CREATE", "CREATE OR REPLACE").replace("seats FROM", "seats, note FROM")
+    fetch(migration, VIEW.replace("CREATE", "CREATE OR REPLACE").replace("seats FROM", "seats, note FROM")
           + define(tables={"public.orders": "select changed.id -- a comment", "lines": QUERIES["lines"]},
                    columns={"lines": ["seats", "seats"]}))
-    fetch(shop.connect(True, options="-c lock_timeout=10s"), "INSERT INTO orders VALUES (2); INSERT INTO lines VALUES (2)")
+    fetch(shop.connect(True, options="-c lock_timeout=10s"),
+          "INSERT INTO orders VALUES (2); INSERT INTO lines VALUES (2)")
 
 
 # The migration, what the doctor says, and the steps that restore the view and its definition.
 MIGRATIONS = {
     "the view is dropped": ("ALTER TABLE orders DROP total CASCADE; ALTER TABLE orders ADD total int",
-                            "public.order_state does not exist", VIEW.format("order_id") + define()),
+                            "public.order_state does not exist", VIEW + define()),
     "the view is renamed": ("ALTER VIEW order_state RENAME TO other", "public.order_state does not exist",
                             "ALTER VIEW other RENAME TO order_state"),
     "a key is renamed": ("ALTER TABLE lines RENAME order_id TO to_json", "column order_id of public.lines does not",
@@ -80,7 +81,7 @@ MIGRATIONS = {
     "a table is renamed": ("ALTER TABLE orders RENAME TO sales; CREATE VIEW orders AS TABLE sales", "",
                            define(tables={"sales": QUERIES["orders"], "lines": QUERIES["lines"]})),
     "a trigger is disabled": ("ALTER TABLE lines DISABLE TRIGGER USER", "trigger on public.lines is missing", define()),
-    "a table is replaced": ("DROP TABLE lines CASCADE; CREATE TABLE lines (order_id int, seats int);" + VIEW.format("order_id"),
+    "a table is replaced": ("DROP TABLE lines CASCADE; CREATE TABLE lines (order_id int, seats int);" + VIEW,
                             "trigger on public.lines is missing", define()),
     "the view reads another table": ("CREATE TABLE more () INHERITS (lines)", "lacks public.more",
                                      define(tables={**QUERIES, "more": QUERIES["lines"]})),
@@ -128,7 +129,8 @@ def test_the_doctor_reports_what_else_has_drifted(session):
 
 def test_a_row_that_fails_holds_up_no_other(live_shop):
     db = live_shop
-    db.sql("CREATE TABLE rates (n int); INSERT INTO rates VALUES (0); INSERT INTO orders SELECT n, n FROM generate_series(1, 30) n;"
+    db.sql("CREATE TABLE rates (n int); INSERT INTO rates VALUES (0);"
+           "INSERT INTO orders SELECT n, n FROM generate_series(1, 30) n;"
            "DROP VIEW order_state; CREATE VIEW order_state AS SELECT id, 100 / (total - n) AS share FROM orders, rates;"
            + define(tables={"orders": "SELECT changed.id", "rates": "SELECT id FROM orders"})
            + f"SELECT acemq.consumer_alter('{CONSUMER}', max_attempts => 1)")
@@ -149,13 +151,15 @@ def test_a_key_of_many_ids_is_sent_in_parts(live_shop, by_size):
 
 @pytest.mark.long_only
 def test_ten_times_the_ids_of_a_key_take_no_more_memory(shop):
-    shop.sql("CREATE TABLE rates (n int);" + define(tables={**QUERIES, "rates": "SELECT generate_series(1, changed.n)"}))
+    shop.sql("CREATE TABLE rates (n int);"
+             + define(tables={**QUERIES, "rates": "SELECT generate_series(1, changed.n)"}))
 
     def peak(ids):
         session, most = shop.connect(options="-c work_mem=64kB"), 0
         with concurrent.futures.ThreadPoolExecutor() as pool:
             call = pool.submit(fetch, session, f"INSERT INTO rates VALUES ({ids});"
-                               "SELECT acemq._state_handle(array_agg(jsonb_populate_record(m, jsonb_build_object('queue', routing_key))))"
+                               "SELECT acemq._state_handle(array_agg("
+                               "    jsonb_populate_record(m, jsonb_build_object('queue', routing_key))))"
                                " FROM acemq.test_messages() m; SELECT count(*) FROM acemq.outbox")
             while not concurrent.futures.wait([call], 0.02).done:
                 with open(f"/proc/{session.info.backend_pid}/status", encoding="ascii") as status:

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 import os
 import re
 import shutil
@@ -90,6 +91,29 @@ def test_a_running_old_relay_keeps_consuming(db, old_program):
         db.upgrade()
         publish_numbers(db, range(10, 20))
         await_consumer(db, acked=19, dead_lettered=1, state="consuming")
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
+@pytest.mark.parametrize("release", ["1.3.0"])
+@pytest.mark.parametrize("level", ["read committed", long_only("repeatable read")])
+def test_an_old_relay_runs_the_consumer_of_a_view(db, old_program, level):
+    """The role has its privileges from before the upgrade."""
+    db.sql(f"""SELECT acemq.grant_access('{OPERATOR}', 'consumer'), acemq.grant_access('{OPERATOR}', 'producer');
+               CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE rates (n int);
+               CREATE VIEW priced AS SELECT id, n FROM orders, rates; GRANT ALL ON orders, rates, priced TO {OPERATOR};
+               ALTER DATABASE old SET default_transaction_isolation = '{level}'""")
+    db.vhost.declare("copy", exchange="x")
+    with Relay(db, db.vhost, executable=old_program):
+        db.upgrade()
+        db.cluster.sql("""SELECT acemq.state_define('x', 'order', 'priced',
+                              '{"orders": "SELECT changed.id", "rates": "SELECT id FROM orders"}')""",
+                       dbname=db.name, user=OPERATOR)
+        for statement in ("INSERT INTO rates VALUES (1); INSERT INTO orders SELECT generate_series(1, 20)",
+                          "UPDATE rates SET n = 2", "DELETE FROM rates"):
+            db.sql(statement)
+            assert {json.loads(m.body)["id"] for m in db.vhost.drain("copy", 20, 60)} == set(range(1, 21))
+    assert db.sql("SELECT * FROM acemq.state_diff('x', 'order', 'priced')") == []
 
 
 @pytest.mark.timeout(600)

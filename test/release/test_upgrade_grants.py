@@ -31,7 +31,7 @@ def test_grants_by_hand_are_kept(own_cluster, install):
 
 
 @pytest.mark.both_installs
-@pytest.mark.parametrize("access", ["producer", "stores", "operator"])
+@pytest.mark.parametrize("access", ["producer", "consumer", "stores", "operator"])
 def test_a_role_with_a_set_gets_its_new_functions(own_cluster, install, access):
     own_cluster.sql("DROP ROLE IF EXISTS earlier, later; CREATE ROLE earlier; CREATE ROLE later")
     with upgrading(own_cluster, install, "1.0.0") as (db, connection, statement):
@@ -59,6 +59,25 @@ def test_an_earlier_producer_can_publish_a_view(own_cluster, install, release):
         fetch(writer, "CALL acemq.state_send_all('x', 'order', 'orders')")
         assert db.sql("SELECT routing_key, count(*) FROM acemq.outbox GROUP BY 1 ORDER BY 1") == [
             ("order.changed", 3), ("order.deleted", 2)]
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
+def test_a_role_that_could_define_consumers_can_define_a_view(own_cluster, install, release):
+    own_cluster.sql("DROP ROLE IF EXISTS deployer, sender; CREATE ROLE deployer LOGIN;"
+                    "CREATE ROLE sender LOGIN ROLE deployer; ALTER ROLE deployer NOINHERIT")
+    with upgrading(own_cluster, install, release) as (db, connection, statement):
+        fetch(connection, "SELECT acemq.grant_access('deployer', 'consumer'), acemq.grant_access('sender', 'producer')")
+        fetch(connection, statement)
+        db.sql("GRANT CREATE ON SCHEMA public TO deployer")
+        deployer = db.connect(True, user="deployer")
+        fetch(deployer, """CREATE TABLE orders (id int); GRANT SELECT ON orders TO sender;
+                           SELECT acemq.state_define('x', 'order', 'orders', '{"orders": "SELECT changed.id"}',
+                                                     run_as => 'sender');
+                           INSERT INTO orders VALUES (1)""")
+        assert fetch(deployer, "SELECT * FROM acemq.state_diff('x', 'order', 'orders')") == [("1",)]
+        assert db.sql("SELECT outcome FROM acemq.test_drain()") == [("acked",)]
+        fetch(deployer, "SELECT acemq.state_drop('x', 'order')")
 
 
 @pytest.mark.both_installs

@@ -207,7 +207,8 @@ def test_a_trigger_of_acemq_that_is_set_up_wrongly_stalls_the_run(db, timing):
     define(db, local(db, "a"), local(db, "b"))
     cases = [(*case, "1") for case in BROKEN_TRIGGERS] + [(BROKEN_TRIGGERS[0][0], "", value) for value in BAD_VALUES]
     for n, (arguments, migration, value) in enumerate(cases):
-        db.sql(f"""CREATE TABLE t{n} (id int, secret int); CREATE VIEW v{n} AS SELECT id, checked(id) AS share FROM t{n};
+        db.sql(f"""CREATE TABLE t{n} (id int, secret int);
+                   CREATE VIEW v{n} AS SELECT id, checked(id) AS share FROM t{n};
                    CREATE CONSTRAINT TRIGGER t AFTER INSERT ON t{n} {timing} FOR EACH ROW
                    EXECUTE FUNCTION acemq.{arguments}; {migration}""".format(n=n))
     for n, (_, _, value) in enumerate(cases):

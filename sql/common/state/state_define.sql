@@ -51,7 +51,8 @@ AS $$
     SELECT 'In SQL these names need double quotes: ' || string_agg(quote_ident(name), ', ') || '.'
     FROM (SELECT nspname FROM pg_namespace
           UNION SELECT relname FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'f')
-          UNION SELECT attname FROM jsonb_object_keys(tables) t JOIN pg_attribute ON attrelid = t::regclass
+          UNION SELECT attname FROM jsonb_object_keys(tables) t
+                JOIN pg_attribute ON attrelid = t::regclass
           ORDER BY 1) AS known (name)
     WHERE name !~ '^[a-z0-9_]*$' AND lower(name) IN (
         SELECT lower(word COLLATE "C") FROM regexp_split_to_table(
@@ -88,12 +89,14 @@ BEGIN
         names := ARRAY(SELECT attname FROM pg_attribute
                        WHERE attrelid = t.key::regclass AND attnum > 0 AND NOT attisdropped);
         -- A listed column has its exact name, or is quoted as in SQL.
-        listed := ARRAY(SELECT DISTINCT CASE WHEN name <> ALL (names) AND name ~ '^("[^"]+")+$'
-                                             THEN (parse_ident(name))[1] ELSE concat(name) END COLLATE "C"
-                        FROM jsonb_array_elements_text(t.list) name ORDER BY 1);
+        listed := ARRAY(
+            SELECT DISTINCT CASE WHEN name <> ALL (names) AND name ~ '^("[^"]+")+$'
+                                 THEN (parse_ident(name))[1] ELSE concat(name) END COLLATE "C"
+            FROM jsonb_array_elements_text(t.list) name ORDER BY 1);
         FOR wrong IN SELECT unnest(listed) EXCEPT SELECT unnest(names) LOOP
             RAISE undefined_column USING
-                MESSAGE = format('column "%s" of %s in argument "columns" does not exist', wrong, t.key),
+                MESSAGE = format('column "%s" of %s in argument "columns" does not exist',
+                                 wrong, t.key),
                 HINT = format('Its columns are %s.', to_json(names));
         END LOOP;
         result := result || jsonb_build_object(t.key, jsonb_build_object(
@@ -137,16 +140,19 @@ BEGIN
             SET LOCAL search_path = pg_catalog, pg_temp;
         EXCEPTION WHEN OTHERS THEN
             RAISE USING ERRCODE = replace(SQLSTATE, '22012', '42P10'),
-                MESSAGE = format('could not plan %s: %s', coalesce('the query for ' || t.name, source::text),
+                MESSAGE = format('could not plan %s: %s',
+                                 coalesce('the query for ' || t.name, source::text),
                                  CASE SQLSTATE WHEN '22012' THEN 'it uses the whole row "changed"'
                                                ELSE SQLERRM END),
                 HINT = CASE WHEN SQLSTATE = '42501' OR query IS NULL
                     THEN format('The consumer''s role "%s" must be able to read all rows. Grant it '
                                 'SELECT, or give a role in argument "run_as" to which row security '
                                 'does not apply.', role)
-                    ELSE concat_ws(' ', 'Select one column with the view''s ids, and use the row only '
-                                   'as changed.COLUMN.', CASE WHEN SQLSTATE IN ('42703', '42P01', '42601')
-                                   THEN acemq._state_quotes_hint(query, tables) END) END;
+                    ELSE concat_ws(
+                        ' ', 'Select one column with the view''s ids, and use the row only as '
+                             'changed.COLUMN.',
+                        CASE WHEN SQLSTATE IN ('42703', '42P01', '42601')
+                             THEN acemq._state_quotes_hint(query, tables) END) END;
         END;
     END LOOP;
     PERFORM set_config('role', caller_role, true) WHERE current_setting('role') <> caller_role;

@@ -20,7 +20,8 @@ BEGIN
                     CASE WHEN digests = '{}' AND revision > 0 AND deleted_at IS NULL THEN 'mixed' END)
     FROM acemq.state s WHERE s.name = $3 COLLATE "C";
 END $$;
-COMMENT ON FUNCTION acemq._state_digests IS 'internal: the digest of the row that each id was last sent with';
+COMMENT ON FUNCTION acemq._state_digests IS
+    'internal: the digest of the row that each id was last sent with';
 
 CREATE OR REPLACE FUNCTION acemq.state_diff(
     exchange text, name text, source regclass, version integer DEFAULT 1) RETURNS TABLE (id text)
@@ -31,7 +32,8 @@ BEGIN
     RETURN QUERY
     SELECT key FROM (
         SELECT d.id, d.digest, NULL FROM acemq._state_digests(
-            current_user::acemq._caller, exchange COLLATE "default", name, source, coalesce(version, 1)) d
+            current_user::acemq._caller, exchange COLLATE "default", name, source,
+            coalesce(version, 1)) d
         UNION ALL
         SELECT r[1], NULL, r[2] FROM acemq._state_read(source, format(
             'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C", pg_catalog.encode(pg_catalog.sha256(

@@ -46,7 +46,8 @@ BEGIN
        AND NOT has_sequence_privilege('public', 'acemq.state_lastval', 'SELECT') THEN
         GRANT SELECT ON SEQUENCE acemq.state_lastval TO PUBLIC;
     END IF;
-    FOR v IN SELECT s.*, c.queue FROM acemq.state_view s JOIN acemq.consumer c ON c.name = 'state:' || key
+    FOR v IN SELECT s.*, c.queue FROM acemq.state_view s
+             JOIN acemq.consumer c ON c.name = 'state:' || key
              WHERE c.queue <> acemq._state_queue(key) ORDER BY key FOR UPDATE OF c LOOP
         PERFORM acemq.undeclare('queue', v.queue);
         UPDATE acemq.consumer SET queue = acemq._state_queue(v.key) WHERE name = 'state:' || v.key;
@@ -57,8 +58,9 @@ BEGIN
             $q$, jsonb_build_array(v.queue, acemq._state_queue(v.key))) AS (id bigint);
         CONTINUE WHEN NOT warns;
         RAISE WARNING 'the changes of % that waited in the broker are not sent from this database',
-            v.source USING HINT = format('After the commit, run: CALL acemq.state_send_all(%L, %L, %L, %s)',
-                                         v.exchange, v.name, v.source, v.version);
+            v.source USING HINT = format(
+                'After the commit, run: CALL acemq.state_send_all(%L, %L, %L, %s)',
+                v.exchange, v.name, v.source, v.version);
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._state_adopt IS
@@ -83,7 +85,8 @@ DECLARE
     role name;
     was_paused boolean;
 BEGIN
-    IF EXISTS (SELECT FROM acemq.consumer t WHERE t.name = name AND handler = 'acemq._state_handle') THEN
+    IF EXISTS (SELECT FROM acemq.consumer t
+               WHERE t.name = name AND handler = 'acemq._state_handle') THEN
         c := acemq._consumer_for_update(caller, name);
     END IF;
     role := coalesce(run_as, c.run_as, caller);
@@ -175,7 +178,8 @@ BEGIN
     DELETE FROM acemq.state_view v WHERE v.key = key;
     IF NOT FOUND THEN
         RAISE undefined_object USING
-            MESSAGE = format('version %s of "%s" is not defined on exchange "%s"', version, name, exchange),
+            MESSAGE = format('version %s of "%s" is not defined on exchange "%s"',
+                             version, name, exchange),
             HINT = 'Pass the exchange, the name and the version of acemq.state_define().';
     END IF;
     queue := (acemq._consumer_for_update(caller, 'state:' || key)).queue;

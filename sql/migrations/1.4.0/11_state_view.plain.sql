@@ -1,4 +1,4 @@
--- pg_dump reads the sequence.  A role may have its privileges for that without holding the set "backup".
+-- pg_dump reads the sequence.  A role may have its privileges for that without the set "backup".
 carried_grants := carried_grants || ARRAY(
     SELECT format('GRANT SELECT ON acemq.state_lastval TO %s',
                   CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
