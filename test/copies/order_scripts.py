@@ -21,7 +21,7 @@ SECOND_VIEW = """
 class StateDefine:
     publish = printed("CREATE VIEW", "Publish a view") + "CREATE ROLE shop_app LOGIN"
     add_the_customer = printed("CREATE OR REPLACE VIEW")
-    change_a_type = [f"{statement};" for statement in printed("ALTER seats").split(";")[:-1]]
+    change_a_type = printed("ALTER seats").split(";")[:-1]
     add_a_version = SECOND_VIEW + """
         SELECT acemq.state_define('orders.v2', 'order', 'order_state_v2', version => 2,
             tables => '{"orders": "SELECT changed.id", "lines": "SELECT changed.order_id"}')"""

@@ -149,13 +149,16 @@ def test_a_mistake_is_refused_at_the_call(session, statements, code, words):
     assert error.diag.message_hint
 
 
-def test_a_virtual_column_is_no_key(session):
-    if session.server_version >= 180000:
-        fetch(session, "ALTER TABLE lines ADD virtual bigint GENERATED ALWAYS AS (order_id) VIRTUAL")
-    else:
-        fetch(session, "ALTER TABLE lines ADD virtual bigint; UPDATE pg_attribute SET attgenerated = 'v'"
-                       " WHERE attrelid = 'lines'::regclass AND attname = 'virtual'")
-    error = error_of(session, with_query("SELECT changed.virtual"))
+def test_a_virtual_column_is_no_key_and_a_list_has_the_columns_behind_it(session):
+    """Before PostgreSQL 18, the catalog is made to call a stored column virtual."""
+    kind = "VIRTUAL" if session.server_version >= 180000 else "STORED"
+    fetch(session, f"ALTER TABLE orders ADD twice int GENERATED ALWAYS AS (2 * total) {kind};"
+                   "CREATE VIEW v AS SELECT id, twice FROM orders; UPDATE pg_attribute SET attgenerated = 'v'"
+                   " WHERE attrelid = 'orders'::regclass AND attname = 'twice'")
+    by_id = {"orders": "SELECT changed.id"}
+    fetch(session, define("v", by_id, columns={"orders": ["total"]}) + "SAVEPOINT s")
+    assert "lacks total" in str(error_of(session, define("v", by_id, columns={"orders": ["note"]})))
+    error = error_of(session, "ROLLBACK TO s;" + define("v", {"orders": "SELECT changed.twice"}))
     assert error.pgcode == "0A000" and "STORED" in error.diag.message_hint
 
 

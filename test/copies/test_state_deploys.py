@@ -27,6 +27,19 @@ def test_a_deploy_adds_changes_and_removes_it(session):
     assert sent(session, "INSERT INTO orders VALUES (2)") == fetch(session, "TABLE acemq.topology") == []
 
 
+def test_a_view_that_returns_warns_of_the_changes_that_it_has_missed(session):
+    def warns(statements):
+        session.notices.clear()
+        deploy(session, statements)
+        return "CALL acemq.state_send_all('x', 'order', 'public.order_state', 1)" in "".join(session.notices)
+
+    fetch(session, "SET LOCAL acemq.deploy_strict = on")
+    assert not warns(define())
+    drained(session, "INSERT INTO orders VALUES (1)")
+    assert [warns(statements) for statements in (define(), "", define(), define() + define(version=2))] == [
+        False, False, True, False]
+
+
 def test_a_pause_outlasts_a_rollback(session):
     deploy(session, define() + f"SELECT acemq.consumer_pause('{CONSUMER}');")
     deploy(session)

@@ -43,7 +43,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_produc
                     'state_add', 'state_trigger', 'state_send_all', '_state_check', '_state_query', '_state_send', '_state_clock',
                     '_state_lock', '_state_stamp', '_state_ids', '_state_all_ids', '_state_writers',
                     'state_diff', '_state_read', '_state_send_set', '_state_spare', '_state_digests', '_state_handle', '_state_view_of',
-                    '_state_find', '_state_changed', '_state_check_snapshot', '_state_is_defined', '_state_quotes_hint'], 'a producer');
+                    '_state_find', '_state_changed', '_state_check_snapshot', '_state_is_published', '_state_quotes_hint'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'consumer_skip',

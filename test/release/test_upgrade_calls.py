@@ -22,6 +22,8 @@ from upgraded import connect_to
 BOTH_INSTALLS = r"""
 acemq.relay_resume() IS NOT NULL -> true
 acemq.version() LIKE '%SQL%' -> true
+acemq.state_add('parcels', 'parcel', 'parcels', 1) IS NULL -> true
+acemq.state_purge('parcel', '0') -> 1
 name FROM acemq.former_consumers -> archive
 acemq.former_consumer_drop(id) FROM acemq.former_consumers -> true
 acemq.test_reset() ->

@@ -24,7 +24,7 @@ def test_grants_by_hand_are_kept(own_cluster, install):
     own_cluster.sql("DROP ROLE IF EXISTS by_hand; CREATE ROLE by_hand")
     with upgrading(own_cluster, install, PREVIOUS) as (db, connection, statement):
         before = db.sql(MEMBERS)
-        fetch(connection, f"GRANT EXECUTE ON FUNCTION {', '.join(signature for _, signature, _ in before)} TO by_hand")
+        fetch(connection, f"GRANT EXECUTE ON ROUTINE {', '.join(signature for _, signature, _ in before)} TO by_hand")
         fetch(connection, statement)
         lost = {name for name, _, may in db.sql(MEMBERS) if not may} & {name for name, _, _ in before}
         assert len(before) > 100 and lost == set()

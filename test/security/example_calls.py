@@ -108,7 +108,7 @@ EXAMPLES = {
     "_state_read": call("'published'", "'SELECT ARRAY[id::text, $1] FROM published'", "'1'"),
     "_state_send_set": call("'x'", "'n'", "'published'", "ARRAY['1', '2']", "1", "NULL", "true", "true"),
     "_state_spare": call("'n'", "'1'", "'1 public.published x'", "true"),
-    "_state_is_defined": call("'x'", "'w'", "'watched'", "1"),
+    "_state_is_published": call("'x'", "'w'", "'watched'", "1"),
     "_state_view_of": call("{view_queue}"),
     "_state_handle": call("ARRAY[jsonb_populate_record(acemq.make_message(jsonb_build_object('id', 1)),"
                           " jsonb_build_object('queue', {view_queue}))]"),

@@ -42,7 +42,7 @@ MAY_SCAN = [
     # These count, change or return the rows that they read.
     ("^claim_check_purge ", "dead_letter_claim"),
     ("^claim_check_purge .*UPDATE acemq.claim_check", "claim_check_pkey"),
-    ("^state_(purge|send_all|diff) ", "state_pkey"),
+    ("^state_(purge|send_all|diff) | _state_was_sent ", "state_pkey"),
     ("^outbox_resend ", "outbox_(published_idx|pkey)"),
     (" _backlog ", "outbox_(unscheduled|due|retired_idx)"),
     (" _outdated_runs ", "saga_run_open"),

@@ -19,7 +19,7 @@ AS $$
             _state_clock, _state_lock, _state_stamp, _state_ids, _state_all_ids, _state_writers,
             _state_read, _state_send_set, _state_spare, state_diff, _state_digests,
             _state_handle, _state_view_of, _state_find, _state_changed, _state_check_snapshot,
-            _state_is_defined, _state_quotes_hint,
+            _state_is_published, _state_quotes_hint,
             slip_start, pipeline_start, saga_start, saga_id, saga_signal, saga_wait, saga_cancel, partition, partitioned_routing_key,
             accept, retry, postpone, reject, park, make_message, version}'::text[]),
 

@@ -24,7 +24,8 @@ SELECT 'state', v.key, c.deploy,
        pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures}'::text[]
        || pg_catalog.jsonb_build_object(
               'published_as', pg_catalog.jsonb_build_array(v.exchange, v.name, v.version),
-              'source', v.source, 'tables', v.tables, 'search_path', v.search_path)
+              'source', v.source, 'search_path', v.search_path)
+       || v.tables -- a key for each, so that a deploy lists only those that have changed
 FROM acemq.state_view v JOIN acemq.consumer c ON c.name = 'state:' || v.key
 UNION ALL
 SELECT 'saga', s.name, c.deploy,

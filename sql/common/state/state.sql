@@ -106,6 +106,13 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._state_ids IS 'internal: the ids that have been sent under a name';
 
+CREATE OR REPLACE FUNCTION acemq._state_was_sent(name text, channel text) RETURNS boolean
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+    SELECT EXISTS (SELECT FROM acemq.state s WHERE s.name = $1 COLLATE "C" AND jsonb_exists(digests, $2))
+$$;
+COMMENT ON FUNCTION acemq._state_was_sent IS 'internal: whether a channel has sent any id';
+
 CREATE OR REPLACE FUNCTION acemq._state_writers() RETURNS TABLE (transaction text, pid integer)
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

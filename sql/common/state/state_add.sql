@@ -94,7 +94,7 @@ DECLARE
     body text;
     type text;
     lane text;
-    added_id text; -- an assignment is a simple expression, while PERFORM would be a query
+    ignored text; -- an assignment is a simple expression, while PERFORM would be a query
 BEGIN
     FOREACH key IN ARRAY ids LOOP
         key := CASE id_type WHEN 'bigint' THEN key::bigint::text
@@ -145,7 +145,7 @@ BEGIN
                                                              ELSE to_json(key)::text END),
                            revision, (body IS NULL)::text);
             -- Without a key, all messages to one queue share a lane, which holds up no other.
-            added_id := acemq.outbox_add(
+            ignored := acemq.outbox_add(
                 CASE WHEN queue IS NULL THEN exchange ELSE '' END, coalesce(queue, type), body::json,
                 type => type, version => version, ordering_key => CASE
                     WHEN queue IS NOT NULL THEN NULL

@@ -2,7 +2,7 @@
 -- Nothing here takes a lock on a user's table, or runs a user's code.
 
 -- pg_depend omits a reference to a whole row, as in json_agg(l), so that is looked up in the view's
--- parse tree.  It counts for all columns, as does a virtual column, which a trigger cannot compare.
+-- parse tree.  A trigger cannot compare a virtual column, so those behind it count in its place.
 -- A trigger does not fire for the tables that inherit from its own, unless they are partitions or
 -- TimescaleDB's chunks.
 CREATE OR REPLACE FUNCTION acemq._state_reads(source regclass)
@@ -15,14 +15,17 @@ AS $$
         SELECT refclassid, refobjid, refobjsubid, r.oid FROM used
         LEFT JOIN pg_class v ON (class, object, relkind) = (v.tableoid, v.oid, 'v')
         LEFT JOIN pg_rewrite r ON (ev_class, ev_type) = (v.oid, '1')
-        JOIN pg_depend ON (classid, objid) = (coalesce(r.tableoid, class), coalesce(r.oid, object))
-        WHERE r.oid IS NOT NULL OR class = 'pg_proc'::regclass),
+        LEFT JOIN pg_attribute
+        ON (class, object, part, attgenerated) = ('pg_class'::regclass, attrelid, attnum, 'v')
+        LEFT JOIN pg_attrdef e ON (adrelid, adnum) = (attrelid, attnum)
+        JOIN pg_depend ON classid = coalesce(r.tableoid, e.tableoid, class)
+                      AND objid = coalesce(r.oid, e.oid, object)
+        WHERE coalesce(r.oid, e.oid) IS NOT NULL OR class = 'pg_proc'::regclass),
     tables AS (
         SELECT c.oid, array_agg(part) AS parts, bool_or(
-                   c.oid = source OR attgenerated = 'v'
-                   OR ev_action::text ~ format('varattno 0 .vartype %s ', reltype)) AS is_whole
+                   c.oid = source OR ev_action::text ~ format('varattno 0 .vartype %s ', reltype)
+               ) AS is_whole
         FROM used JOIN pg_class c ON (class, object) = (c.tableoid, c.oid)
-        LEFT JOIN pg_attribute ON (attrelid, attnum) = (c.oid, part)
         LEFT JOIN pg_rewrite r ON r.oid = rule
         WHERE relkind IN ('r', 'p', 'm', 'f') GROUP BY c.oid),
     reads (relation, columns) AS (
@@ -56,9 +59,10 @@ AS $$
     FROM (SELECT v.source UNION ALL SELECT name FROM named) AS wanted (name)
     WHERE acemq._state_relation(name) IS NULL
     UNION ALL
-    SELECT '22023', format('argument "tables" lacks %s, which %s reads', relation, v.source),
-           'Give acemq.state_define() a query for it, or null if its rows never change.'
-    FROM reads WHERE name IS NULL
+    SELECT '22023', format('argument "tables" lacks %s, which %s reads',
+                           string_agg(DISTINCT relation::text, ', '), v.source),
+           'Give acemq.state_define() a query for each table, or null if its rows never change.'
+    FROM reads WHERE name IS NULL HAVING count(*) > 0
     UNION ALL
     SELECT '42710', format('argument "tables" names both %s and its partition %s', a.name, b.name),
            'Name only the partitioned table.'

@@ -53,11 +53,11 @@ BEGIN
     ELSIF entry IS NULL OR EXISTS (
         SELECT FROM jsonb_array_elements(keys) key, jsonb_array_elements_text(entry -> 'keys') name
         WHERE jsonb_exists(key, name) IS NOT TRUE) THEN
+        -- A dead letter keeps only the message, and the usual cure, a retry, would fail again.
         RAISE SQLSTATE 'AQ100' USING
-            MESSAGE = format('the keys of table %s do not fit the definition of %s',
-                             table_name, v.source),
-            HINT = 'After a migration, call acemq.state_define() and acemq.state_send_all(), and '
-                   'discard the dead letters.';
+            MESSAGE = format('the keys of table %s do not fit the definition of %s, so send all its '
+                             'rows and discard this message', table_name, v.source),
+            HINT = 'After a migration, call acemq.state_define() and acemq.state_send_all().';
     END IF;
     RETURN QUERY SELECT r[1] FROM acemq._state_read(NULL, format(
         E'SELECT ARRAY[pg_catalog.concat(q.id) COLLATE "default"]

@@ -8,7 +8,7 @@ CREATE OR REPLACE FUNCTION acemq._state_resolve(argument text, given jsonb, path
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
 AS $$
 DECLARE
-    result jsonb := '{}';
+    result jsonb := '{}'::jsonb;
     written text;
     value jsonb;
     relation regclass;
@@ -69,7 +69,7 @@ AS $$
 DECLARE
     letter constant text := E'([a-z_]|[^\\x01-\\x7f])';
     pattern constant text := format(E'changed"{0,1}\\s*[.]\\s*(("[^"]+")+|%1$s(%1$s|[0-9$])*)', letter);
-    result jsonb := '{}';
+    result jsonb := '{}'::jsonb;
     t record;
     names text[];
     listed text[];

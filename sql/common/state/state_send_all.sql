@@ -77,11 +77,8 @@ BEGIN
     END LOOP;
 
     -- A receiver that got nothing would take all its rows for lost.
-    IF NOT acemq._state_is_defined(exchange COLLATE "default", name, source, coalesce(version, 1))
-       AND NOT EXISTS (
-        SELECT FROM pg_trigger WHERE tgfoid = 'acemq.state_trigger'::regproc AND position(
-            convert_to(exchange, getdatabaseencoding()) || decode('00', 'hex')
-            || convert_to(name, getdatabaseencoding()) || decode('00', 'hex') IN tgargs) = 1) THEN
+    IF NOT acemq._state_is_published(exchange COLLATE "default", name, source, coalesce(version, 1))
+    THEN
         RAISE WARNING 'no trigger publishes the name "%" on exchange "%"', name, exchange
             USING HINT = 'Unless you call acemq.state_add() yourself, pass the arguments of '
                          'acemq.state_define() or of the trigger.';

@@ -11,14 +11,29 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._state_key IS 'internal: the key of a definition in acemq.state_view';
 
-CREATE OR REPLACE FUNCTION acemq._state_is_defined(
+CREATE OR REPLACE FUNCTION acemq._state_is_published(
     exchange text, name text, source regclass, version integer) RETURNS boolean
     LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT EXISTS (SELECT FROM acemq.state_view v
                    WHERE key = acemq._state_key($1, $2, $4) AND acemq._state_relation(v.source) = $3)
+        OR EXISTS (SELECT FROM pg_trigger WHERE tgfoid = 'acemq.state_trigger'::regproc AND position(
+               convert_to($1, getdatabaseencoding()) || decode('00', 'hex')
+               || convert_to($2, getdatabaseencoding()) || decode('00', 'hex') IN tgargs) = 1)
 $$;
-COMMENT ON FUNCTION acemq._state_is_defined IS 'internal: whether state_define() had these arguments';
+COMMENT ON FUNCTION acemq._state_is_published IS
+    'internal: whether state_define() had these arguments, or a state_trigger() the first two';
+
+CREATE OR REPLACE FUNCTION acemq._state_warn_of_gap(v acemq.state_view, cause text) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    -- No deploy can avoid this, so it must not fail a strict one.
+    RAISE WARNING 'the copies of % may lack changes, because %', v.source, cause USING HINT = format(
+        'After the commit, run: CALL acemq.state_send_all(%L, %L, %L, %s)',
+        v.exchange, v.name, v.source, v.version);
+END $$;
+COMMENT ON FUNCTION acemq._state_warn_of_gap IS 'internal: warns that all rows must be sent again';
 
 -- The timeout must suffice to turn one key into a message for each of its ids.
 CREATE OR REPLACE FUNCTION acemq._state_options() RETURNS jsonb LANGUAGE sql IMMUTABLE
@@ -46,7 +61,7 @@ BEGIN
        AND NOT has_sequence_privilege('public', 'acemq.state_lastval', 'SELECT') THEN
         GRANT SELECT ON SEQUENCE acemq.state_lastval TO PUBLIC;
     END IF;
-    FOR v IN SELECT s.*, c.queue FROM acemq.state_view s
+    FOR v IN SELECT s, s.key, c.queue FROM acemq.state_view s
              JOIN acemq.consumer c ON c.name = 'state:' || key
              WHERE c.queue <> acemq._state_queue(key) ORDER BY key FOR UPDATE OF c LOOP
         PERFORM acemq.undeclare('queue', v.queue);
@@ -56,11 +71,8 @@ BEGIN
             UPDATE acemq.outbox SET routing_key = $1 ->> 1
             WHERE exchange = '' AND routing_key = $1 ->> 0 RETURNING id
             $q$, jsonb_build_array(v.queue, acemq._state_queue(v.key))) AS (id bigint);
-        CONTINUE WHEN NOT warns;
-        RAISE WARNING 'the changes of % that waited in the broker are not sent from this database',
-            v.source USING HINT = format(
-                'After the commit, run: CALL acemq.state_send_all(%L, %L, %L, %s)',
-                v.exchange, v.name, v.source, v.version);
+        PERFORM acemq._state_warn_of_gap(v.s, 'this database has left its keys in the broker behind')
+        WHERE warns;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._state_adopt IS
@@ -146,6 +158,10 @@ BEGIN
         RAISE USING ERRCODE = p.code, MESSAGE = p.problem, HINT = p.hint;
     END LOOP;
 
+    IF NOT acemq._state_is_published(exchange, name, source, version) THEN
+        PERFORM acemq._state_warn_of_gap(v, 'it has not been published for a while')
+        WHERE acemq._state_was_sent(name, concat_ws(' ', version, source, exchange));
+    END IF;
     PERFORM acemq._deploy_note('state', v.key);
     INSERT INTO acemq.state_view SELECT v.* ON CONFLICT DO NOTHING;
     PERFORM acemq._state_adopt(warns => true);

@@ -25,7 +25,7 @@ AS $$
 DECLARE
     first_compared constant integer := 3 + TG_ARGV[2]::integer;
     has_list boolean := TG_OP = 'UPDATE' AND TG_NARGS > first_compared;
-    keys text[] := '{}';
+    keys text[] := '{}'::text[];
     spelt text := ''; -- these two are SQL, with %1$s in place of the row
     compared text := '';
     field text;

@@ -136,6 +136,11 @@ CREATE TABLE public.outage (
     going_on boolean
 );
 ALTER TABLE public.outage OWNER TO postgres;
+CREATE TABLE public.parcels (
+    id integer NOT NULL,
+    weight integer
+);
+ALTER TABLE public.parcels OWNER TO postgres;
 CREATE TABLE public.refunds (
     data jsonb
 );
@@ -233,105 +238,110 @@ CREATE VIEW public.waiting AS
    FROM acemq.outbox_pending;
 ALTER TABLE public.waiting OWNER TO postgres;
 COPY acemq.claim_check (key, payload, created_at) FROM stdin;
-4ef13c12-4430-4ea9-b344-a85d53e75a07	\\x01020304	2027-01-04 09:26:31.701094+00
+7bde0a8e-768c-4d30-86ba-4dd8aaa24035	\\x01020304	2027-01-04 10:37:36.935822+00
 \.
 COPY acemq.consumer (name, id, queue, handler, takes_message, run_as, paused, concurrency, prefetch, max_attempts, retry_delay, retry_backoff, retry_delay_max, give_up_after, timeout, idempotency_key, idempotency_scope, ordered_by, log, mode, pipeline, slip_form, stream_offset, on_error, takes_body, batch_size, deploy, moving_from, dead_letters, stop_after, stopped, skips, drain_failures, shared_calls) FROM stdin;
-audit	daa1e228-d250-4899-9560-69ee4b55cd43	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-returns	dadb6c72-4a91-4683-99f7-c8f85a606c13	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
-billing	d8422d3c-c6fd-403c-abd3-c8f01b729495	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-ledger	9122654c-a280-4f16-bcf8-295f42d832c8	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-payments	c8c2766f-ff64-441e-8a1e-063891419512	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:refund	a515984c-bbb1-4905-84c0-07501fd78efd	acemq.saga.refund.6b3b65c58a2c0083-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:checkout	51fc895d-ef93-4003-84ff-918448fad202	acemq.saga.checkout.6b3b65c58a2c0083-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+audit	bc8da5ad-293a-4d2a-b9a0-e99bbbde6b60	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+returns	329f81c5-7766-45b1-b283-ca7cbd838c9b	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
+billing	dc41251e-28ac-4762-8fa2-f56d271be5cf	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+ledger	9bc3a854-b249-49be-9185-3630ea652df7	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+payments	4b561308-c755-4eb8-8b38-145e33dba86b	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:refund	e9143c0c-fde7-423a-bc6d-06debe705608	acemq.saga.refund.6b3b766b13b51a86-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:checkout	3c17b092-ffef-43b9-95ed-5ddeb797928a	acemq.saga.checkout.6b3b766b13b51a86-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
 \.
 COPY acemq.consumer_position (consumer, epoch, handled, fingerprint, start, error) FROM stdin;
-9122654c-a280-4f16-bcf8-295f42d832c8	786	1	6872670249297972470	0	\N
+9bc3a854-b249-49be-9185-3630ea652df7	787	1	-3478111018921685770	0	\N
 \.
 COPY acemq.dead_letter (id, failed_at, attempts, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, error, error_code, error_context, key, claim, headers, payload, properties, body, claimed_body) FROM stdin;
-1	2027-01-04 09:26:30.633732+00	1	dadb6c72-4a91-4683-99f7-c8f85a606c13	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2e0058fa70e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N
+1	2027-01-04 10:37:35.131317+00	1	329f81c5-7766-45b1-b283-ca7cbd838c9b	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2e046a1360e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N
 \.
 COPY acemq.declaration (kind, name, definition, revision, changed_in, deploy) FROM stdin;
-queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	a48ae652-745d-4e2a-81ae-4d189bd81379	740	queues
-queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	f9ddf000-51a6-454e-8b1b-92a2a8b297f2	740	queues
-queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	39f17aa9-6d13-4e24-9694-c162da7b42f3	740	queues
-queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	7ffae006-090a-4cf5-a540-132c97902799	745	shared queue
-exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	d392c86c-1045-4f26-97b4-089825c3a05e	783	\N
-queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	4a6ef233-8c7e-4209-9902-60189cadb21d	783	\N
-binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	c2d8b952-995a-431f-8b30-d07a63988f7c	783	\N
-queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	c8a1b639-7bca-4d01-8b5f-b9c5dbfacb94	783	\N
-queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	50da2ca3-b930-4204-9d44-9fd656760fcf	783	\N
-queue	acemq.saga.checkout.6b3b65c58a2c0083-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b3b65c58a2c0083-16394.dlq"}, "dead_letter": true}	54dba2fc-1903-4bef-93ff-84226b92ecef	788	\N
-queue	acemq.saga.refund.6b3b65c58a2c0083-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b3b65c58a2c0083-16394.dlq"}, "dead_letter": true}	d3343c85-0834-4506-b4b0-8ff341aaf961	806	\N
-exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	0e0836e5-bd52-4095-868c-b0618fc7127b	819	\N
-binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	09733221-de6b-4a29-8a9c-04c71bb33220	819	\N
+queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	b172377c-ff21-41ac-9bce-a38a3f301a9d	740	queues
+queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	25c830b7-9ef5-4689-ac8f-97cbc0bcae7e	740	queues
+queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	88c9b37a-f518-4703-afe5-9a07edc6b956	740	queues
+queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	5cd6ce4a-2e7b-4be9-b206-6d52833b66ac	745	shared queue
+exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	6bae8deb-d2c1-4dc9-be34-f882d4cc48af	784	\N
+queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	3eca4c1b-9a5b-4e9a-8949-c6015359fa4e	784	\N
+binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	090e3995-84a9-4699-84b7-6b704e6339df	784	\N
+queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	0de44d71-7527-4166-8e96-2caef3f4d3bb	784	\N
+queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	1f1a056b-65bb-4cdd-a093-2b1677ab4963	784	\N
+queue	acemq.saga.checkout.6b3b766b13b51a86-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b3b766b13b51a86-16394.dlq"}, "dead_letter": true}	a68c5657-e677-4b95-a0fd-2c4881b976d3	789	\N
+queue	acemq.saga.refund.6b3b766b13b51a86-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b3b766b13b51a86-16394.dlq"}, "dead_letter": true}	5b582deb-914a-4283-9519-716099d81c2c	809	\N
+exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	febda928-7f46-4ec6-8ca5-e3f8d811c80c	822	\N
+binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	481957a0-6fc4-4fd8-b081-a0b2bd7cde68	822	\N
 \.
 COPY acemq.deploy_claim (kind, name, deploy, definition, taken_at, has_lapsed) FROM stdin;
-queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-04 09:26:30.560295+00	f
+queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-04 10:37:34.874399+00	f
 \.
 COPY acemq.deploy_version (name, version, kept_sagas) FROM stdin;
 queues	2	{}
 \.
 COPY acemq.former_consumer (id, removed_at, has_successor, name, run_as, consumer, stream_state, saga_name, saga_versions) FROM stdin;
-1b2f7379-4b2e-4445-a605-117ce8023e8d	2027-01-04 09:26:30.865915+00	f	archive	had_consumer	{"id": "61a3e40d-f037-416a-9b9b-d1219a2ec5bc", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
+7e393378-ae82-4d61-b269-3c17e1b623c4	2027-01-04 10:37:35.307519+00	f	archive	had_consumer	{"id": "a5fae7eb-e67a-49fc-b2dd-bb0886d2f6f8", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
 \.
 COPY acemq.former_queue (name, definition, since, by_deploy, last_consumer) FROM stdin;
-obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-04 09:26:30.530098+00	t	\N
+obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-04 10:37:34.823881+00	t	\N
 \.
 COPY acemq.idempotency (message_id, state, claimed_by, recorded_at, expires_at) FROM stdin;
-audit:audited	CONFIRMED	\N	2027-01-04 09:26:30.632441+00	2097-01-05 09:26:30.632441+00
-billing:handled	CONFIRMED	\N	2027-01-04 09:26:31.029936+00	2097-01-05 09:26:31.029936+00
-claimed	CLAIMED	me	2027-01-04 09:26:31.703189+00	2096-01-02 09:26:31.703189+00
-confirmed	CONFIRMED	\N	2027-01-04 09:26:31.704352+00	2096-01-02 09:26:31.704352+00
+audit:audited	CONFIRMED	\N	2027-01-04 10:37:35.095964+00	2097-01-05 10:37:35.095964+00
+billing:handled	CONFIRMED	\N	2027-01-04 10:37:36.107347+00	2097-01-05 10:37:36.107347+00
+claimed	CLAIMED	me	2027-01-04 10:37:36.948211+00	2096-01-02 10:37:36.948211+00
+confirmed	CONFIRMED	\N	2027-01-04 10:37:36.957223+00	2096-01-02 10:37:36.957223+00
 \.
 COPY acemq.idempotency_result (message_id, recorded_at, request_hash, owner, result) FROM stdin;
-confirmed	2027-01-04 09:26:31.704352+00	\\x1f58b9145b24d108d7ac38887338b3ea3229833b9c1e418250343f907bfd1047	\N	answer
+confirmed	2027-01-04 10:37:36.957223+00	\\x1f58b9145b24d108d7ac38887338b3ea3229833b9c1e418250343f907bfd1047	\N	answer
 \.
 COPY acemq.identity (system_identifier, database, paused) FROM stdin;
-7726881484785320067	16394	f
+7726899787948432006	16394	f
 \.
 COPY acemq.outbox (id, created_at, attempts, version, persistent, caller_id, message_id, exchange, routing_key, content_type, body, headers, type, origin, correlation_id, causation_id, reply_to, ordering_key, expiration, priority, not_before, ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, properties, mandatory) FROM stdin;
-8	2027-01-04 09:26:31.030676+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-04 09:27:36.356092+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2e005914a0e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
-10	2027-01-04 09:26:31.246295+00	0	1	t	t	01a2e005-914c-7a95-b91b-f0a83891d26c:2:1		acemq.saga.checkout.6b3b65c58a2c0083-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2e005-914c-7a95-b91b-f0a83891d26c:2	5dc83f1f-376b-4075-9191-7d0f0419fa7a	\N	\N	\N	\N	2027-01-24 09:26:31.246295+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-13	2027-01-04 09:26:31.525923+00	0	1	t	f	50008456-7f04-47b6-937d-96bd6a9a0ee2	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022435303030383435362d376630342d343762362d393337642d393662643661396130656532	t
-14	2027-01-04 09:26:31.589443+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-04 09:26:31.603691+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
-15	2027-01-04 09:26:31.699534+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-16	2027-01-04 09:26:31.700422+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-17	2027-01-04 09:26:31.701386+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010134656631336331322d343433302d346561392d623334342d613835643533653735613037	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-18	2027-01-04 09:26:31.70216+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-19	2027-01-04 09:26:31.702504+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
-20	2027-01-04 09:26:31.702833+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+11	2027-01-04 10:37:36.108254+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-04 10:38:37.742646+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2e046a4ad0e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
+13	2027-01-04 10:37:36.117657+00	0	1	t	t	01a2e046-a4b8-7afa-a717-2c0488575ae1:2:1		acemq.saga.checkout.6b3b766b13b51a86-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2e046-a4b8-7afa-a717-2c0488575ae1:2	8d5dc865-5fba-4901-9ae7-ba3c43801611	\N	\N	\N	\N	2027-01-24 10:37:36.117657+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+16	2027-01-04 10:37:36.532566+00	0	1	t	f	dd7fd97b-1fc1-4187-a5cb-b06f6d84973a	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022464643766643937622d316663312d343138372d613563622d623036663664383439373361	t
+17	2027-01-04 10:37:36.706872+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-04 10:37:36.7284+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
+18	2027-01-04 10:37:36.928951+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+19	2027-01-04 10:37:36.933769+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+20	2027-01-04 10:37:36.936057+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010137626465306138652d373638632d346433302d383662612d346464386161613234303335	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+21	2027-01-04 10:37:36.937108+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+22	2027-01-04 10:37:36.937564+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
+23	2027-01-04 10:37:36.947622+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.saga (name, version, steps) FROM stdin;
 checkout	1	[{"name": "reserve", "action": "public.reserve", "attempts": 1, "timeout_ms": 30000}, {"name": "pay", "action": {"routing_key": "payments"}, "attempts": 3, "timeout_ms": 1728000000}, {"name": "ship", "action": "public.ship", "attempts": 1, "timeout_ms": 30000}]
 refund	1	[{"name": "refund", "action": "public.refund", "attempts": 1, "timeout_ms": 30000}]
 \.
 COPY acemq.saga_run (id, started_at, finished_at, version, step_index, attempt, request, in_doubt, name, key, state, data, completed, failed_at, failure, to_compensate, unresolved, compensation_errors, sent_at, uncallable_since, waits_until, signals, problem, retry_at, correlation_id, unanswered, last_request) FROM stdin;
-01a2e005-914c-7a95-b91b-f0a83891d26c	2027-01-04 09:26:30.987946+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-04 09:26:31.24487+00	\N	\N	\N	\N	\N	\N	\N	\N
-01a2e005-9288-7a04-861b-79ce3d519f67	2027-01-04 09:26:31.303567+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-04 09:26:31.303567+00	2027-01-04 09:26:31.333769+00	\N	\N	permission denied for table refunds	2027-01-04 09:26:32.33645+00	\N	\N	\N
-01a2e005-9356-7bbf-99a7-c8762fef677d	2027-01-04 09:26:31.509831+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-04 09:26:31.509831+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2e046-a4b8-7afa-a717-2c0488575ae1	2027-01-04 10:37:35.799796+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-04 10:37:36.106628+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2e046-a681-7b34-a0f1-1c8bc08d10e9	2027-01-04 10:37:36.257187+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-04 10:37:36.257187+00	2027-01-04 10:37:36.39405+00	\N	\N	permission denied for table refunds	2027-01-04 10:37:37.40154+00	\N	\N	\N
+01a2e046-a75b-7166-a7d3-5b18f03beaa1	2027-01-04 10:37:36.475053+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-04 10:37:36.475053+00	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.schema_compatibility (subject, level) FROM stdin;
 invoice	backward
 \.
 COPY acemq.schema_registry (id, subject, schema_version, format, definition, fingerprint, registered_at) FROM stdin;
-1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-04 09:26:31.705852+00
-2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-04 09:26:31.706623+00
+1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-04 10:37:36.963165+00
+2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-04 10:37:36.964156+00
 \.
 COPY acemq.schema_registry_seq (only_row, last_id) FROM stdin;
 1	2
 \.
 COPY acemq.state (name, id, revision, deleted_at, digests, read_in, reads) FROM stdin;
+parcel	1	1799059054928264	\N	{"1 public.parcels parcels": "585BFgpeFTnPLp9mkQFvBoJ2Ze9RLVwRrVkkQ0xPNYM="}	751 1799059054.917466	{"17460 1 public.parcels parcels": "17460 2"}
+parcel	2	1799059054936963	2027-01-04 10:37:34.936965+00	{"1 public.parcels parcels": "deleted"}	751 1799059054.936281	{"17460 1 public.parcels parcels": "17460 3"}
 \.
 COPY public.effects (what, payload, attempt, who) FROM stdin;
+reserve	{"order": 1}	\N	had_consumer
 billing	"handled"	1	had_consumer
 ledger	1	1	had_consumer
 ledger	2	1	had_consumer
-reserve	{"order": 1}	\N	had_consumer
 \.
 COPY public.orders (id) FROM stdin;
 1
 \.
 COPY public.outage (going_on) FROM stdin;
+\.
+COPY public.parcels (id, weight) FROM stdin;
+1	5
 \.
 COPY public.refunds (data) FROM stdin;
 \.
@@ -339,9 +349,12 @@ COPY public.returned (payload) FROM stdin;
 "audited"
 \.
 SELECT pg_catalog.setval('acemq.dead_letter_id_seq', 1, true);
-SELECT pg_catalog.setval('acemq.outbox_id_seq', 20, true);
+SELECT pg_catalog.setval('acemq.outbox_id_seq', 23, true);
 ALTER TABLE ONLY public.orders
     ADD CONSTRAINT orders_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY public.parcels
+    ADD CONSTRAINT parcels_pkey PRIMARY KEY (id);
+CREATE TRIGGER publish AFTER INSERT OR DELETE OR UPDATE ON public.parcels FOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('parcels', 'parcel', 'parcels', 'id');
 GRANT USAGE ON SCHEMA acemq TO had_consumer;
 GRANT USAGE ON SCHEMA acemq TO had_topology;
 GRANT USAGE ON SCHEMA acemq TO had_requester;
@@ -839,4 +852,5 @@ GRANT SELECT ON TABLE acemq.topology TO had_admin;
 GRANT SELECT ON TABLE acemq.topology TO had_operator;
 GRANT ALL ON TABLE public.effects TO had_consumer;
 GRANT ALL ON TABLE public.outage TO had_consumer;
+GRANT ALL ON TABLE public.parcels TO PUBLIC;
 GRANT ALL ON TABLE public.returned TO had_consumer;

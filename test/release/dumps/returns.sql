@@ -36,6 +36,17 @@ COMMIT;
 SELECT acemq.outbox_add('', 'returns_v1', '"damaged"', message_id => 'damaged', correlation_id => 'order-1');
 SELECT acemq.outbox_add('', 'audit', '"audited"', message_id => 'audited');
 
+-- A published table with a deleted row, whose messages count as sent.
+BEGIN;
+CREATE TABLE parcels (id int PRIMARY KEY, weight int);
+GRANT ALL ON parcels TO PUBLIC;
+CREATE TRIGGER publish AFTER INSERT OR UPDATE OR DELETE ON parcels
+FOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('parcels', 'parcel', 'parcels', 'id');
+INSERT INTO parcels VALUES (1, 5), (2, 7);
+DELETE FROM parcels WHERE id = 2;
+DELETE FROM acemq.outbox WHERE exchange = 'parcels';
+COMMIT;
+
 \connect - had_consumer
 SELECT acemq.consumer_define('audit', 'audit', 'take_back', '{"ordered_by": "routing_key"}');
 BEGIN;
