@@ -14,7 +14,8 @@ from cluster import fetch
 
 WAYS = ["child", "parent", "two references", "tree"]
 LEVELS = ["READ COMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
-VALUES = 5
+# With fewer values, one change reaches most ids, and repairs what another has missed.  A pair has as many as one.
+VALUES, PAIR_VALUES = 16, 4
 
 
 @dataclasses.dataclass
@@ -43,14 +44,14 @@ class Shape:
 
     def _new_table(self):
         name = self.draw.choice(["t{}", '"Table {}"']).format(len(self.tables))
-        keys = self.draw.choice([["id"], ['"Id"'], ["a", "b"]])
+        keys = self.draw.choice([["id"], ['"Id"'], ["seller", "sku"]])
         self.tables.append(Table(name, keys, [*keys, "value", "unread"], self.draw.random() < 0.3))
         self.links[name] = []
         return self.tables[-1]
 
     def _reference(self, holder, target):
         """Gives `holder` columns for the key of `target`.  Returns the condition for rows {holder} and {target}."""
-        columns = [f"ref{len(holder.columns) + n}" for n in range(len(target.keys))]
+        columns = [f"ref{len(holder.columns)}_" + key.strip('"').lower() for key in target.keys]
         holder.columns += columns
         return " AND ".join(f"{{holder}}.{column} = {{target}}.{key}" for column, key in zip(columns, target.keys))
 
@@ -110,24 +111,24 @@ class Shape:
 
 def statement(draw, tables):
     table = draw.choice(tables)
-    most = VALUES if len(table.keys) == 1 else VALUES // 2 + 1
 
     def value(column):
+        most = PAIR_VALUES if column.endswith(("seller", "sku")) else VALUES
         return "NULL" if column not in table.keys and draw.random() < 0.05 else str(draw.randrange(most))
 
     row = " AND ".join(f"{key} = {value(key)}" for key in table.keys)
-    column = draw.choice(table.columns)
+    column = draw.choices(table.columns, [1 if name in ("value", "unread") else 2 for name in table.columns])[0]
     insert = f"INSERT INTO {table.name} VALUES ({', '.join(map(value, table.columns))})"
     update = f"UPDATE {table.name} SET {column} = {value(column)} WHERE "
     return draw.choice([
         insert, insert + " ON CONFLICT DO NOTHING",
         insert + f" ON CONFLICT ({', '.join(table.keys)}) DO UPDATE SET {column} = excluded.{column}",
-        update + row, update + row, update + row, update + f"value = {value('value')}",
+        *[update + row] * 6, update + f"value = {value('value')}",
         f"DELETE FROM {table.name} WHERE {row}"])
 
 
 def fill(draw, tables):
-    inserts = (statement(draw, [table]) for table in tables for _ in range(60))
+    inserts = (statement(draw, [table]) for table in tables for _ in range(200))
     return ";".join(one for one in inserts if one.endswith("DO NOTHING"))
 
 

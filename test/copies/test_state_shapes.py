@@ -21,7 +21,7 @@ def check(db, shape, seed, rounds):
     rows = fill(draw, shape.tables)
     with role(db) as writer:
         for schema in ("twin", "published"):
-            db.sql(f"CREATE SCHEMA {schema}; SET search_path = {schema}; {shape.create()}; {rows};"
+            db.sql(f"CREATE SCHEMA {schema}; SET search_path = {schema}; SET jit = off; {shape.create()}; {rows};"
                    f"GRANT USAGE ON SCHEMA {schema} TO {writer};"
                    f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO {writer}")
         db.sql(f"CREATE VIEW document AS {shape.view};" + define("document", shape.queries, columns=shape.lists))
@@ -37,9 +37,10 @@ def check(db, shape, seed, rounds):
     assert len(bodies) > rounds / 4 and db.sql("SELECT error FROM acemq.dead_letters") == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(2, 11))])
 def test_a_generated_view(live_shop, by_size, seed):
-    check(live_shop, Shape(seed), seed, by_size(gate=15, release=40, long=300))
+    check(live_shop, Shape(seed), seed, by_size(gate=25, release=40, long=300))
 
 
 class PrintedShape:
@@ -77,8 +78,9 @@ def test_the_printed_queries(live_shop, by_size):
 
 
 @pytest.mark.long_only
-def test_a_copy_goes_wrong_without_the_old_keys(live_shop):
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_a_copy_goes_wrong_without_the_old_keys(live_shop, seed):
     handler = live_shop.value("SELECT pg_get_functiondef('acemq._state_handle'::regproc)")
     live_shop.sql(edited(handler, "payload -> 'keys'", "jsonb_build_array(payload -> 'keys' -> -1)"))
     with pytest.raises(WrongCopy):
-        check(live_shop, Shape(1), 1, 40)
+        check(live_shop, Shape(seed), seed, 40)
