@@ -96,12 +96,16 @@ COMMENT ON FUNCTION acemq._state_trigger_name IS
     'internal: how the names of a definition''s triggers begin';
 
 -- Only the plain install has _state_lastval().  A partition or a chunk has a copy of the trigger.
-CREATE OR REPLACE FUNCTION acemq._state_triggers() RETURNS SETOF pg_trigger
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+-- pg_trigger has no index on the function, so pg_depend finds them without reading other triggers.
+CREATE OR REPLACE FUNCTION acemq._state_triggers(with_copies boolean DEFAULT false)
+RETURNS SETOF pg_trigger
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
-    SELECT t.* FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid
-    WHERE tgfoid IN ('acemq._state_keys'::regproc, to_regproc('acemq._state_lastval'))
-      AND tgparentid = 0 AND relnamespace::regnamespace::text <> '_timescaledb_internal'
+    SELECT t.* FROM pg_depend, LATERAL (SELECT * FROM pg_trigger WHERE oid = objid OFFSET 0) t
+    WHERE (classid, refclassid) = ('pg_trigger'::regclass, 'pg_proc'::regclass)
+      AND refobjid IN ('acemq._state_keys'::regproc::oid, to_regproc('acemq._state_lastval')::oid)
+      AND (with_copies OR tgparentid = 0 AND '_timescaledb_internal' <> (
+               SELECT relnamespace::regnamespace::text FROM pg_class c WHERE c.oid = tgrelid))
 $$;
 COMMENT ON FUNCTION acemq._state_triggers IS 'internal: the triggers that state_define() has created';
 
@@ -126,7 +130,8 @@ AS $$
     present AS (SELECT * FROM acemq._state_triggers()
                 WHERE starts_with(tgname, acemq._state_trigger_name($1))),
     disabled AS (SELECT tgname, coalesce(relid, tgrelid) AS tgrelid
-                 FROM pg_trigger LEFT JOIN pg_partition_ancestors(tgrelid) ON true
+                 FROM acemq._state_triggers(with_copies => true)
+                 LEFT JOIN pg_partition_ancestors(tgrelid) ON true
                  WHERE starts_with(tgname, acemq._state_trigger_name($1)) AND tgenabled IN ('D', 'R'))
     SELECT coalesce(relation, tgrelid), CASE WHEN name IS NULL
         THEN format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass)
