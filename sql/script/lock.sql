@@ -53,7 +53,8 @@ DECLARE
                 ('{1, 2, 1}', false, '{deploy}'),
                 ('{1, 3, 0}', false, '{}'),
                 ('{1, 4, 0}', true, '{identity}'),
-                ('{1, 4, 0}', false, '{}')
+                ('{1, 4, 0}', false, '{}'),
+                ('{1, 5, 0}', false, '{}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(

@@ -24,6 +24,7 @@ acemq.relay_resume() IS NOT NULL -> true
 acemq.version() LIKE '%SQL%' -> true
 acemq.state_add('parcels', 'parcel', 'parcels', 1) IS NULL -> true
 acemq.state_purge('parcel', '0') -> 1
+count(*) FROM acemq.state_diff('depots', 'depot', 'depot_sizes') -> 0
 name FROM acemq.former_consumers -> archive
 acemq.former_consumer_drop(id) FROM acemq.former_consumers -> true
 acemq.test_reset() ->
@@ -55,6 +56,9 @@ acemq.state_add('e', 'n', 'published', 1) > 0 -> true
 acemq.state_add('e', 'n', 'published', 1) IS NULL -> true
 acemq.state_add('e', 'n', 'published', 2, queue => 'q') > 0 -> true
 acemq.state_purge('n', '0') -> 1
+acemq.state_define('e', 'defined', 'defined', '{"defined": "SELECT changed.id"}') ->
+id FROM acemq.state_diff('e', 'defined', 'defined') -> 1
+acemq.state_drop('e', 'defined') ->
 acemq.partition('k', 1) -> 0
 acemq.partitioned_routing_key('base', 'k', 1) -> base.0
 acemq.idempotency_claim('k', '1 min', 'me') -> claimed
@@ -167,6 +171,7 @@ NOT_CALLED = {"outbox_trigger", "outbox_sweep", "topology_wait"}
 
 
 def check(db, calls):
+    db.sql("CREATE TABLE defined AS SELECT 1 AS id; ALTER TABLE defined OWNER TO had_admin")
     session = db.connect(autocommit=True, user="had_admin")
     for statement in PUBLISHING:
         fetch(session, statement)

@@ -47,6 +47,21 @@ DELETE FROM parcels WHERE id = 2;
 DELETE FROM acemq.outbox WHERE exchange = 'parcels';
 COMMIT;
 
+-- A published view of two tables, whose messages count as sent too.
+BEGIN;
+CREATE TABLE depots (id int PRIMARY KEY, town text);
+CREATE TABLE shelves (id int PRIMARY KEY, depot int, label text);
+CREATE VIEW depot_sizes AS
+SELECT id, town, (SELECT count(*) FROM shelves WHERE depot = depots.id) AS shelves FROM depots;
+GRANT ALL ON depots, shelves, depot_sizes TO PUBLIC;
+INSERT INTO depots VALUES (1, 'Bern'), (2, 'Graz');
+INSERT INTO shelves VALUES (1, 1, 'top');
+SELECT acemq.state_define('depots', 'depot', 'depot_sizes',
+    '{"depots": "SELECT changed.id", "shelves": "SELECT changed.depot"}', columns => '{"shelves": ["depot"]}');
+SELECT acemq.state_add('depots', 'depot', 'depot_sizes', id) FROM depots;
+DELETE FROM acemq.outbox WHERE exchange = 'depots';
+COMMIT;
+
 \connect - had_consumer
 SELECT acemq.consumer_define('audit', 'audit', 'take_back', '{"ordered_by": "routing_key"}');
 BEGIN;

@@ -1,0 +1,1 @@
+-- The tables of 1.5.0 begin as those of 1.4.0.
