@@ -66,6 +66,8 @@ def test_messages_for_a_misspelt_exchange_can_be_withdrawn_but_not_cancelled(sen
         failed = "SELECT count(*) FROM acemq.outbox WHERE last_error IS NOT NULL AND leased_by IS NULL"
         await_until(lambda: db.value(failed) == (7 if max_attempts > 1 else 14), WAIT)
         live = send(db, 14)
+        if max_attempts == 1:  # Nothing holds these back, and a restart would repeat those that await their confirms.
+            await_empty_outbox(db, rows="acemq.outbox_pending")
         # With the extension, only the row remembers across a restart that the message has arrived.
         with db.relay_stopped():
             assert cancelled() == []
