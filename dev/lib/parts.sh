@@ -14,11 +14,17 @@ require_part() {
 
 # Prints the tiers and files of the chosen part.
 part_items() {
-	awk -v part="$part" '/^[a-z]/ && $1 == part { for (i = 2; i <= NF; i++) print $i }' "$top/test/parts.txt"
+	awk -v part="$part" '/^[a-z]/ && $1 == part { for (i = 2; i <= NF; i++) if ($i !~ /^@/) print $i }' "$top/test/parts.txt"
 }
 
-files_of_other_parts() {
-	grep -v -e '^#' -e "^$part " "$top/test/parts.txt" | grep -o '[^ ]*\.py'
+# Prints pytest's options that leave out the cases of other parts, one a line.  The argument is the folder of the tests.
+part_selection() {
+	awk -v part="$part" -v tests="$1" '
+		!/^[a-z]/ { next }
+		$1 == part { if ($2 ~ /^@/) marker = substr($2, 2); next }
+		$2 ~ /^@/ { unmarked = unmarked (unmarked ? " and " : "") "not " substr($2, 2) }
+		{ for (i = 2; i <= NF; i++) if ($i ~ /\.py$/) ignored = ignored "--ignore=" tests "/" $i "\n" }
+		END { printf "%s-m\n%s\n", (marker ? "" : ignored), (marker ? marker : unmarked) }' "$top/test/parts.txt"
 }
 
 # run_release_check [FIRST-PART]: one part at a time, because two runs can choose the same port.

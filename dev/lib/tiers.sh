@@ -267,7 +267,7 @@ run_pytest() {
 # Six files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
 # The slow tests need more of the machine.
 tier_pytest() {
-	local options=(-n 6) paths left_out
+	local options=(-n 6) paths selection
 	# In reverse, the run ends with folders of short files that keep the cores busy.
 	mapfile -t paths < <(printf '%s\n' "${directories[@]}" | sort -r)
 	case $size in
@@ -280,8 +280,8 @@ tier_pytest() {
 	esac
 	if [ -n "$part" ]; then
 		mapfile -t paths < <(part_items | grep -x -e '.*\.py' "${directories[@]/#/-e}")
-		mapfile -t left_out < <(files_of_other_parts)
-		options+=("${left_out[@]/#/--ignore=$tree/test/}")
+		mapfile -t selection < <(part_selection "$tree/test")
+		options+=("${selection[@]}")
 		# On another broker, the gate's cases are no repetition.
 		[[ $size != release || -n ${ACEMQ_RABBITMQ_SBIN:-} ]] || options+=(--without-gate)
 		[[ ${paths[*]} != *.py ]] || options+=(--dist load) # one file would keep one worker busy

@@ -19,7 +19,7 @@ from manual import DOCS, code_block, edited
 from other_side import HERE, apply
 from proxy import Proxy
 
-pytestmark = pytest.mark.long_only
+pytestmark = [pytest.mark.long_only, pytest.mark.dotnet]
 
 PAGE = DOCS / "how-to/dotnet-frameworks.md"
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"

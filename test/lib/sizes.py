@@ -25,6 +25,7 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "sampled: --release runs a third of the cases that are long_only")
     config.addinivalue_line("markers", "starts_first: it waits for minutes, so its file must not come last")
     config.addinivalue_line("markers", "needs_root: needs a mount, a namespace, a chroot or a file of root")
+    config.addinivalue_line("markers", "dotnet: needs .NET and NuGet, and runs in the part of that name")
 
 
 def size_of(config):

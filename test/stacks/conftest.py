@@ -5,8 +5,16 @@ import contextlib
 import pytest
 
 import managed
+import stack_dotnet
 from cluster import Database
 from stacks import PASSWORD, SHARED_FILES, TABLES, Project
+
+
+def pytest_itemcollected(item):
+    """Mark the cases that the shared tests take from stack_dotnet.py."""
+    recipes = [*stack_dotnet.ORMS, *stack_dotnet.TOOLS, *stack_dotnet.CONSUMERS, *stack_dotnet.SENDERS]
+    if hasattr(item, "callspec") and any(value in recipes for value in item.callspec.params.values()):
+        item.add_marker(pytest.mark.dotnet)
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from stack_dotnet import (CHANGE_RECIPE, DAPPER_RECIPE, DEPLOY, EF_RECIPE, EXPOR
                           write_program)
 from stacks import PROGRAMS, TABLES, Project
 
-pytestmark = pytest.mark.long_only
+pytestmark = [pytest.mark.long_only, pytest.mark.dotnet]
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 PARENT = f"00-{TRACE}-00f067aa0ba902b7-01"

@@ -4,6 +4,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -16,12 +17,44 @@ def refusal(*arguments):
     return done.stderr
 
 
+def parts():
+    lines = [line.split() for line in (TESTS / "parts.txt").read_text().splitlines() if not line.startswith("#")]
+    return {name: items for name, *items in lines}
+
+
+def collected(*arguments):
+    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "--collect-only", "--long", "-p", "no:cacheprovider",
+                           "--rootdir=.", *arguments], cwd=TESTS, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return [line for line in done.stdout.splitlines() if "::" in line]
+
+
+def cases_of(part):
+    script = f'top=..; part={part}; . ../dev/lib/parts.sh; part_items; part_selection "$PWD"'
+    return collected(*subprocess.check_output(["bash", "-c", script], cwd=TESTS, text=True).splitlines())
+
+
 def test_the_parts_are_all_of_the_long_run():
     tiers = re.search(r"\(tiers: (.*)\)", refusal("no-such-tier"))[1].split()
-    lines = [line for line in (TESTS / "parts.txt").read_text().splitlines() if not line.startswith("#")]
-    items = [item for line in lines for item in line.split()[1:]]
+    items = [item for items in parts().values() if not items[0].startswith("@") for item in items]
     files = {item for item in items if (TESTS / item).is_file()}
     assert sorted(items) == sorted([*tiers, *files])
+
+
+def test_a_marker_is_used_only_in_the_folders_of_its_part():
+    """Elsewhere its cases would be in no part."""
+    for first, *folders in parts().values():
+        if first.startswith("@"):
+            users = [path for path in TESTS.glob("*/*.py") if f"mark.{first[1:]}" in path.read_text(encoding="utf-8")]
+            assert {path.parent.name for path in users} == set(folders)
+
+
+@pytest.mark.long_only
+def test_each_case_of_the_recipes_is_in_one_part():
+    others = [case for part in ("clients", "programs", "limits") for case in cases_of(part)]
+    dotnet = cases_of("dotnet")
+    assert sorted(others + dotnet) == sorted(collected(*parts()["clients"]))
+    assert sorted(dotnet) == sorted(case for case in others + dotnet if "dotnet" in case)
 
 
 def test_every_part_runs_weekly():
