@@ -4,6 +4,7 @@ dumps/VERSION.sql was written by that release's library and pg_dump (make_dump.p
 """
 
 import io
+import json
 import re
 import shutil
 
@@ -73,7 +74,7 @@ def test_unfinished_work_is_finished_once(shop, broker):
     publish_all(shop, [(n, {"message_id": f"entry-{n}", "headers": {"x-acemq-id": f"entry-{n}"}}) for n in (1, 2, 3)],
                 "ledger")
     as_role(shop, "had_operator", "SELECT acemq.relay_resume()")
-    as_role(shop, "had_consumer", "SELECT acemq.consumer_resume(name) FROM acemq.consumers")
+    as_role(shop, "had_consumer", "SELECT acemq.consumer_resume(name) FROM acemq.consumers WHERE name !~ '^state:'")
     as_role(shop, "had_producer", "SELECT acemq.outbox_add('invoices', 'invoice.due', to_jsonb(id), message_id => id)"
                                   " FROM unnest('{handled,new}'::text[]) id")
 
@@ -96,6 +97,18 @@ def test_a_dead_letter_a_move_and_a_stalled_run_go_on(shop, broker):
     check_returns(shop)
     await_until(lambda: shop.sql("SELECT state FROM runs WHERE key = 'stalled'") == [("complete",)], 90)
     assert shop.sql("TABLE refunds") == [({"order": 3},)]
+
+
+@both_ways
+@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("1.4.0"):]))
+def test_a_published_view_goes_on(shop, broker):
+    vhost = connect_to(broker, shop)
+    vhost.declare("copy", exchange="depots")
+    shop.sql("SELECT acemq.relay_resume()")
+    shop.sql("INSERT INTO shelves VALUES (2, 2, 'low')")
+    (message,) = vhost.drain("copy", 1, timeout=60)
+    assert json.loads(message.body).items() >= {"id": 2, "town": "Graz", "shelves": 1}.items()
+    assert shop.sql("SELECT * FROM acemq.state_diff('depots', 'depot', 'depot_sizes')") == []
 
 
 @both_ways
