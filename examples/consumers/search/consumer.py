@@ -1,0 +1,233 @@
+"""Keeps an index of Elasticsearch or OpenSearch equal to a published view, with pika. Change NAME for your own view.
+
+SEARCH_URL ends in an alias of the index, as in https://user:secret@localhost:9200/products-1, and the queue has that
+name too. Instead of a user and a password, you can set SEARCH_API_KEY. AMQP_URL is the broker's address.
+"""
+
+import base64
+import contextlib
+import json
+import logging
+import os
+import re
+import signal
+import ssl
+import sys
+from collections import deque
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Any, NamedTuple
+from urllib.parse import quote, unquote, unquote_to_bytes, urlsplit
+
+import pika
+from pika.adapters.blocking_connection import BlockingChannel
+from pika.exceptions import AMQPError
+from pika.spec import Basic, BasicProperties
+
+NAME, VERSION = "product", 1
+PREFETCH = 1000
+BATCH_BYTES = 5_000_000
+RETRY_SECONDS = 1
+TIMEOUT_SECONDS = 40  # pika sends no heartbeat during a request, so keep this below the broker's 60 s
+
+logger = logging.getLogger("search")
+# Integers stay text, because Python refuses those of more than 4,300 digits.
+parse = json.JSONDecoder(parse_int=str).decode
+
+
+class Write(NamedTuple):
+    tag: int  # of the delivery
+    id: str
+    lines: bytes  # of the bulk request
+
+
+class Result(NamedTuple):
+    status: int
+    error: str
+
+
+def prepare(tag: int, headers: dict[str, Any], body: bytes) -> Write:
+    """A deletion is stored like a change, because the engine forgets the revision of a document that it deletes."""
+    kind, version = headers.get("x-acemq-type"), headers.get("x-acemq-version")
+    if kind not in (f"{NAME}.changed", f"{NAME}.deleted") or version != VERSION:
+        raise ValueError(f"unknown message: {kind!r}, version {version!r}")
+    match parse(body.decode()):
+        case {"id": str(key), "revision": str(revision), "deleted": bool()}:
+            # For one such id or revision, the engine would refuse the whole request.
+            if not 0 < len(key.encode()) <= 512:
+                raise ValueError(f"the id must have 1 to 512 bytes: {key[:1000]!r}")
+            if not 0 <= int(revision) < 2**63:
+                raise ValueError(f"the revision of {key!r} is out of range")
+            # With external_gte a repeat is written again, so that its success vouches for the replicas too.
+            action = f'{{"index":{{"_id":{json.dumps(key)},"version":{int(revision)},"version_type":"external_gte"}}}}'
+            # Valid JSON has line ends only between its tokens. Encoding it anew would round long numbers.
+            return Write(tag, key, b"%b\n%b\n" % (action.encode(), body.replace(b"\n", b" ")))
+    raise ValueError('the body needs "id", "revision" and "deleted"')
+
+
+def is_bad_data(result: Result) -> bool:
+    """Waiting does not cure a value that the mapping refuses. But some faults of the index get a 400 too."""
+    return result.status in (400, 413) and not re.match(
+        "index_closed_exception|illegal_argument_exception: (no write index|pipeline with id)", result.error)
+
+
+class Index:
+    """Raises ValueError for a wrong setting, without quoting it."""
+
+    def __init__(self, address: str, api_key: str):
+        try:
+            url = urlsplit(address.strip())
+            if url.scheme not in ("http", "https") or not url.hostname or "@" in url.path or url.query or url.fragment:
+                raise ValueError
+            self.connection = (
+                HTTPSConnection(url.hostname, url.port or 443, timeout=TIMEOUT_SECONDS,
+                                context=ssl.create_default_context())
+                if url.scheme == "https" else HTTPConnection(url.hostname, url.port or 80, timeout=TIMEOUT_SECONDS))
+        except (ValueError, HTTPException):
+            raise ValueError("SEARCH_URL must be http[s]://[USER:PASSWORD@]HOST[:PORT]/ALIAS,"
+                             " with a percent-encoded password") from None
+        path = quote(url.path.rstrip("/"), safe="/%")
+        self.alias = unquote(path.rpartition("/")[2])
+        if not self.alias:
+            raise ValueError("SEARCH_URL must end in the alias of the index, as in /products-1")
+        # Without require_alias, the engine would create a missing index, with a mapping that it guesses.
+        self.target = f"{path}/_bulk?require_alias=true&filter_path=error,items.*.status,items.*.error"
+        self.headers = {"Content-Type": "application/x-ndjson"}
+        self.secret = api_key.strip().removeprefix("ApiKey ")
+        if self.secret:
+            if url.username:
+                raise ValueError("set either SEARCH_API_KEY or a user in SEARCH_URL, not both")
+            if not re.fullmatch(r"[A-Za-z0-9+/_-]+=*", self.secret):
+                raise ValueError('SEARCH_API_KEY must be the key\'s "encoded" form, which is one word of Base64')
+            self.headers["Authorization"] = f"ApiKey {self.secret}"
+        elif url.username:
+            self.secret = base64.b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}")).decode()
+            self.headers["Authorization"] = f"Basic {self.secret}"
+
+    def post(self, writes: list[Write]) -> list[Result]:
+        """Return a result for each write. A redirect is not followed, because it could lead the login elsewhere."""
+        try:
+            if not self.connection.sock:
+                self.connection.connect()
+            # A server may refuse a large request and hang up before it has read all of it.
+            with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+                self.connection.request("POST", self.target, b"".join(write.lines for write in writes), self.headers)
+            answer = self.connection.getresponse()
+            text = answer.read().decode(errors="replace")
+        except (OSError, HTTPException) as error:
+            self.connection.close()
+            return [Result(0, f"no answer: {error!r}")] * len(writes)
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            items = [item["index"] for item in json.loads(text)["items"]]
+            if answer.status == 200 and len(items) == len(writes):
+                return [Result(item["status"], "{type}: {reason}".format_map(item["error"]) if "error" in item else "")
+                        for item in items]
+        self.connection.close()
+        if answer.status == 413:
+            return [Result(413, "the request is too large")] * len(writes)
+        text = answer.getheader("Location") or text
+        if self.secret:  # a proxy's error page may quote the request
+            text = text.replace(self.secret, "...")
+        return [Result(0, f"unexpected answer {answer.status}: {text[:500]}")] * len(writes)
+
+
+class Consumer:
+    def __init__(self, index: Index):
+        self.index = index
+        self.waiting: deque[Write] = deque()
+        self.batch_size = PREFETCH
+        self.stopping = False
+
+    def run(self, parameters: pika.URLParameters) -> None:
+        for number in signal.SIGTERM, signal.SIGINT:
+            signal.signal(number, self.stop)
+        with pika.BlockingConnection(parameters) as broker:
+            channel = broker.channel()
+            channel.basic_qos(prefetch_count=PREFETCH)
+            channel.basic_consume(self.index.alias, self.receive)
+            logger.info("reading the queue %s", self.index.alias)
+            while not self.stopping:
+                if not (channel.is_open and channel.consumer_tags):  # pika raises nothing then
+                    sys.exit("the subscription has ended")
+                if self.waiting:
+                    self.settle(channel, self.next_batch())
+                known = len(self.waiting)
+                broker.process_data_events(time_limit=0 if known else 1)
+                if not self.waiting:
+                    self.index.connection.close()  # before a proxy drops it as idle
+                while known < len(self.waiting):  # take all that has arrived
+                    known = len(self.waiting)
+                    broker.process_data_events(time_limit=0)
+            channel.queue_declare(self.index.alias, passive=True)  # its reply follows the last acknowledgement
+
+    def stop(self, *_: object) -> None:
+        self.stopping = True
+
+    def receive(self, channel: BlockingChannel, method: Basic.Deliver, message: BasicProperties, body: bytes) -> None:
+        try:
+            self.waiting.append(prepare(method.delivery_tag, message.headers or {}, body))
+        except (ValueError, RecursionError) as error:
+            logger.error("rejected message %r: %s", message.message_id, error)
+            channel.basic_reject(method.delivery_tag, requeue=False)
+
+    def next_batch(self) -> list[Write]:
+        batch = [self.waiting.popleft()]
+        size = len(batch[0].lines)
+        while self.waiting and len(batch) < self.batch_size and (
+                size := size + len(self.waiting[0].lines)) <= BATCH_BYTES:
+            batch.append(self.waiting.popleft())
+        return batch
+
+    def settle(self, channel: BlockingChannel, batch: list[Write]) -> None:
+        """Keep what may succeed later, behind the others. A requeue would count toward the queue's delivery limit."""
+        written, kept, problem = [], [], None
+        for write, result in zip(batch, self.index.post(batch)):
+            if result.status in (200, 201, 409):  # 409: the index has a higher revision
+                written.append(write.tag)
+            elif result.status == 413 and len(batch) > 1:
+                kept.append(write)
+            elif is_bad_data(result):
+                logger.error("rejected document %r: %r", write.id, result.error)
+                channel.basic_reject(write.tag, requeue=False)
+            else:
+                kept.append(write)
+                problem = result.error or f"status {result.status}"
+        self.waiting.extend(kept)
+        self.acknowledge(channel, written)
+        # Halving finds a size that the engine takes, and in the end the one document that it does not.
+        self.batch_size = max(len(batch) // 2, 1) if len(kept) == len(batch) else min(2 * self.batch_size, PREFETCH)
+        if problem:
+            logger.warning("%d documents wait: %r", len(self.waiting), problem)
+            channel.connection.sleep(RETRY_SECONDS)
+
+    def acknowledge(self, channel: BlockingChannel, tags: list[int]) -> None:
+        """One acknowledgement covers all earlier deliveries, if none of them is waiting."""
+        last = max(tags, default=0)
+        if tags and all(write.tag > last for write in self.waiting):
+            channel.basic_ack(last, multiple=True)
+        else:
+            for tag in tags:
+                channel.basic_ack(tag)
+
+
+def main() -> None:
+    logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
+    logger.setLevel(logging.INFO)
+    try:
+        index = Index(os.environ.get("SEARCH_URL", ""), os.environ.get("SEARCH_API_KEY", ""))
+    except ValueError as error:
+        sys.exit(str(error))
+    try:
+        address = os.environ["AMQP_URL"].strip()
+        if not re.fullmatch(r"amqps?://[^/?#]+(/[^@#]*)?", address):
+            raise ValueError
+        parameters = pika.URLParameters(address)
+    except (KeyError, ValueError, TypeError):  # their texts can quote the password
+        sys.exit("AMQP_URL must be amqp[s]://USER:PASSWORD@HOST[:PORT][/VHOST], with a percent-encoded password")
+    try:
+        Consumer(index).run(parameters)
+    except (AMQPError, OSError) as error:
+        sys.exit(f"could not read the queue {index.alias}: {error!r}")
+
+
+if __name__ == "__main__":
+    main()
