@@ -95,12 +95,21 @@ COMMENT ON FUNCTION acemq._declaration_requests IS 'internal: the requests to th
 -- A declaration gets the first error of its requests, unless it has to hold messages (see routes.sql).  Its last request
 -- decides that, because the earlier ones are about its .dlq.  Only the broker ends a hold: a request without an answer
 -- does not.
+--
+-- Messages flow through an object that another client has declared as transient, so that refusal
+-- looks harmless.  The advice is part of the error, which the doctor and topology_wait() both show.
+-- acemq declares only durable objects, so the values, which a long name cuts off, need no look.
 CREATE OR REPLACE FUNCTION acemq._declaration_errors(revisions uuid[], errors text[]) RETURNS TABLE (revision uuid, error text)
 LANGUAGE sql STABLE AS $$
     SELECT revision, CASE WHEN acemq._says_unavailable(last_answer) AND NOT definition @> '{"bound": false}'
                           THEN acemq._error_text('holds_messages') || ': ' || last_answer
                           WHEN starts_with(r.error, acemq._error_text('holds_messages'))
                                AND last_answer !~ '^(40[3-6] |$)' THEN r.error
+                          WHEN first_error ~ '^406 [A-Z_]+ - inequivalent arg ''durable'' '
+                          THEN first_error || '; it is transient, so a restart of the broker can '
+                               'delete it; acemq then creates it as durable, the other services get '
+                               '406, and their messages are lost; make it durable in every service '
+                               'first, or do not declare it'
                           ELSE first_error END
     FROM (SELECT revision, (array_agg(error ORDER BY n DESC))[1] AS last_answer,
                  (array_agg(error ORDER BY n) FILTER (WHERE error <> ''))[1] AS first_error

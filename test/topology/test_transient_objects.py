@@ -1,0 +1,95 @@
+"""Another service declares a shared exchange or queue as transient, as most clients do by default."""
+
+import pytest
+
+from checks import await_empty_outbox, await_until
+from declaring import ORDER, SHOP
+from doctor import await_clean_doctor, await_finding
+from either_relay import SWEEP, WAIT
+from failures import error_of
+
+ADVICE = ("a restart of the broker can delete it", "the other services get 406", "messages are lost",
+          "make it durable in every service first, or do not declare it")
+
+
+def start_other_service(db, exchange="orders", durable=False):
+    with db.vhost.channel() as channel:
+        channel.exchange_declare(exchange, "topic", durable=durable)
+        channel.queue_declare("theirs", durable=True)
+        channel.queue_bind("theirs", exchange, "#")
+
+
+def check_advice(db):
+    error = error_of(db.sql, WAIT)
+    assert error.pgcode == "AQ006"
+    for text in error.diag.message_primary, await_finding(db, "topology"):
+        assert "inequivalent arg 'durable'" in text
+        assert [text.count(part) for part in ADVICE] == [1] * len(ADVICE), text
+
+
+@pytest.mark.both_installs
+def test_the_refusal_says_what_will_happen_and_the_cure_loses_nothing(db):
+    start_other_service(db)
+    db.sql(SHOP)
+    check_advice(db)
+    db.sql(ORDER)
+    db.sql(SWEEP)
+    assert len(db.vhost.drain("theirs", 1)) == 1
+
+    db.sql("SELECT acemq.relay_pause()")
+    db.await_state("paused")
+    db.sql(ORDER)
+    with db.vhost.channel() as channel:
+        channel.exchange_delete("orders")
+    start_other_service(db, durable=True)
+    db.restart_worker(60)
+    db.sql("SELECT acemq.relay_resume()")
+    db.sql(SWEEP)
+    assert [db.vhost.count("theirs"), db.vhost.count("billing")] == [1, 2]
+    await_clean_doctor(db, wait=90)
+
+
+@pytest.mark.long_only
+def test_a_reason_that_the_broker_cuts_short_gets_the_advice(db):
+    """A reply has 255 bytes, so this one ends before the values."""
+    start_other_service(db, "x" * 250)
+    db.sql("SELECT acemq.declare_exchange(repeat('x', 250))")
+    check_advice(db)
+
+
+@pytest.mark.long_only
+def test_a_transient_queue_gets_the_advice(db):
+    if db.vhost.broker.version() >= (4, 3):
+        pytest.skip("RabbitMQ 4.3 refuses transient queues")
+    with db.vhost.channel() as channel:
+        channel.queue_declare("theirs")
+    db.sql("SELECT acemq.declare_queue('theirs', 'classic', dead_letter => false)")
+    check_advice(db)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("name, durable, call", [
+    ("durable", True, "declare_exchange('durable', 'fanout')"),
+    ("orders", False, "bind('missing', 'orders')")])
+def test_other_refusals_get_no_such_advice(db, name, durable, call):
+    start_other_service(db, name, durable)
+    db.sql(f"SELECT acemq.{call}")
+    assert "transient" not in str(error_of(db.sql, WAIT)) + await_finding(db, "topology")
+
+
+@pytest.mark.long_only
+def test_without_the_declaration_messages_wait_for_the_other_service(db):
+    start_other_service(db)
+    db.sql("SELECT acemq.declare_exchange('orders', unroutable => 'drop')")
+    check_advice(db)
+    db.sql("SELECT acemq.undeclare('exchange', 'orders')")
+    db.sql(WAIT)
+    db.vhost.broker.stop_app()
+    try:
+        db.sql(ORDER)
+    finally:
+        db.vhost.broker.start_app()
+    await_until(lambda: db.sql("SELECT FROM acemq.outbox WHERE attempts = 0") == [], 60)
+    start_other_service(db)
+    await_empty_outbox(db)
+    assert len(db.vhost.drain("theirs", 1)) == 1
