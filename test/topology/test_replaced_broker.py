@@ -4,6 +4,7 @@ A virtual host that is deleted and made again stands for the new broker.
 """
 
 import contextlib
+import json
 import os
 import signal
 
@@ -11,10 +12,11 @@ import pytest
 
 import processes
 from checks import await_empty_outbox, await_until
-from doctor import await_clean_doctor, await_finding, findings
+from consuming import await_consumer, call
+from doctor import await_clean_doctor, await_finding, findings, hint
 from either_relay import SWEEP, WAIT
-from managed import Relay, plain_database, served_database
-from manual import code_block
+from managed import OPERATOR, Relay, plain_database, served_database
+from manual import DOCS, code_block
 
 PAGE = "how-to/operating.md"
 CHECK = "replaced broker"
@@ -91,6 +93,38 @@ def test_the_doctor_fails_until_resume_and_sending_goes_on(site):
     site.sql("SELECT acemq.relay_resume()")
     reconnect(site)
     assert CHECK not in findings(site)
+
+
+@pytest.mark.both_installs
+def test_the_report_leads_to_the_repair_of_copies(site):
+    """The broker loses a change and a deletion that were sent, and the keys of two that were not."""
+    consumer = "state:events:item:1"
+    start(site, service("billing") + """, acemq.bind('billing', 'events', 'item.*');
+        CREATE TABLE items AS SELECT id, 0 AS n FROM generate_series(1, 4) id;
+        CREATE VIEW item_state AS TABLE items""")
+    site.sql("GRANT SELECT ON items, item_state TO PUBLIC")
+    role = site.value("SELECT current_user") if site.built_in else OPERATOR
+    site.sql("SELECT acemq.grant_access(%s, 'producer'), acemq.grant_access(%s, 'consumer')", (role, role))
+    call(site, "state_define", "events", "item", "item_state", '{"items": "SELECT changed.id"}', run_as=role)
+    send_all = "CALL acemq.state_send_all('events', 'item', 'item_state')"
+    site.sql(send_all)
+    site.vhost.drain("billing", 4, 60)
+    site.sql("UPDATE items SET n = 1 WHERE id = 1; DELETE FROM items WHERE id = 2")
+    await_until(lambda: site.vhost.count("billing") == 2, 60)
+    call(site, "consumer_pause", consumer)
+    await_consumer(site, consumer, state="paused")
+    site.sql("UPDATE items SET n = 1 WHERE id = 3; DELETE FROM items WHERE id = 4")
+    site.sql(SWEEP)
+    with outage(site):
+        replace(site.vhost)
+    await_finding(site, CHECK)
+
+    steps = (DOCS / PAGE).read_text(encoding="utf-8").split("# If the doctor reports")[1].split("\n#")[0]
+    for text in hint(site, CHECK), steps:
+        assert "published view" in text and "state_send_all" in text
+    site.sql(send_all)
+    rows = [json.loads(message.body) for message in site.vhost.drain("billing", 4, 60)]
+    assert {row["id"]: row.get("n") for row in rows} == {1: 1, 2: None, 3: 1, 4: None}
 
 
 def test_a_relay_that_restarts_reports_it_and_keeps_the_report(site):

@@ -9,6 +9,7 @@ AS $$
         'Sending goes on, but the old broker''s messages are missing, and so are those that any service '
         'sent before a queue was bound again.  Start all services, and compare their data: see '
         'docs/how-to/operating.md#if-the-doctor-reports-a-replaced-broker.  '
+        'For each published view, in any service, run CALL acemq.state_send_all(...) without a queue.  '
         'Then call acemq.relay_resume() to clear this report; that also ends a pause.'
     FROM acemq._find('SELECT found_at::text FROM acemq.broker_loss', VARIADIC ARRAY['broker_loss'])
 $$;

@@ -13,7 +13,8 @@ BEGIN
             'no connection for declarations: ' || (facts ->> 'cannot_declare'),
             'Open connections still work, but new ones fail.  Check the relay''s password and '
             'certificates, and the broker''s limits.  The relay keeps trying.  Until then, a binding '
-            'that is pending in acemq.topology misses the messages of other senders.';
+            'that is pending in acemq.topology misses the messages of other senders.  If those '
+            'publish a view, run CALL acemq.state_send_all(...) there afterwards.';
     ELSIF damage IS NOT NULL THEN
         RETURN QUERY SELECT 'topology', false, 'declarations cannot be applied: ' || damage,
             'Undo the change to acemq''s objects that the error names.  The relay keeps trying.';
