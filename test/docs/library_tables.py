@@ -24,6 +24,8 @@ LIBRARY_TABLES = """
         NULL, attempts integer NOT NULL DEFAULT 0, last_error text);
     CREATE TABLE acemq_idempotency (message_id varchar(255) PRIMARY KEY, state varchar(16) NOT NULL, claimed_by
         varchar(64), recorded_at timestamptz NOT NULL, expires_at timestamptz NOT NULL);
+    CREATE TABLE old_requests (id uuid PRIMARY KEY, received_at timestamptz NOT NULL);
+    CREATE TABLE orders (id bigint PRIMARY KEY, state text NOT NULL, pay_by timestamptz NOT NULL);
     INSERT INTO ruby_outbox SELECT 'ruby-' || n, 'orders', 'k', CASE n WHEN 3 THEN 'rAEC' ELSE '{"n": 1}' END, CASE n
         WHEN 3 THEN 'base64' ELSE 'utf-8' END, CASE n WHEN 3 THEN 'application/octet-stream' ELSE 'application/json'
         END, format(HEADERS, 'ruby-' || n), now() + n * interval '1 s', CASE n WHEN 1 THEN now() END, CASE n WHEN 2 THEN

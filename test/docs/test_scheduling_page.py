@@ -66,6 +66,45 @@ def test_holds_that_are_moved_around_their_deadlines_all_expire_and_none_early(d
     assert db.sql("SELECT retried, dead_lettered FROM acemq.consumers") == [(0, 0)]
 
 
+def start_offers(db):
+    db.sql(block_with("TABLE offers"))
+    call(db, "topology_wait", "1 min")
+    db.vhost.declare("copy", exchange="catalog")
+
+
+def await_offers(db, copy, expected):
+    """Reads the queue as a copy does, until that has these ids."""
+    def has_them():
+        for row in (json.loads(message.body) for message in db.vhost.drain("copy")):
+            copy[row["id"]] = max(copy.get(row["id"], (0, True)), (row["revision"], row["deleted"]))
+        return {key for key, (_, deleted) in copy.items() if not deleted} == expected
+
+    await_until(has_them, 60, lambda: f"{expected} in {copy}")
+
+
+def test_offers_appear_and_end_in_the_copy_without_a_write(db):
+    start_offers(db)
+    copy, early = {}, db.connect()
+    fetch(early, "SELECT now()")
+    db.sql("""INSERT INTO offers VALUES (1, 5, now() + interval '1 s', 'infinity'),
+                                        (2, 5, '-infinity', now() + interval '2 s'),
+                                        (3, 5, now() + interval '1 s', now() + interval '2 s'),
+                                        (4, 5, now(), now() + interval '1 s'),
+                                        (5, 5, now() + interval '1 h', now() + interval '2 h');
+              UPDATE offers SET ends_at = now() + interval '1 h' WHERE id = 4""")
+    await_consumer(db, "offers", acked=5, dead_lettered=0)
+    await_offers(db, copy, {1, 4})
+    assert db.sql("SELECT FROM acemq.state_diff('catalog', 'offer', 'offer_state')") == []
+
+    # With now() in the view, a transaction that began earlier would undo what the timers have sent.
+    assert fetch(early, "SELECT count(acemq.state_add('catalog', 'offer', 'offer_state', id))"
+                        " FROM generate_series(1, 4) id") == [(0,)]
+    early.rollback()
+
+    db.sql("UPDATE offers SET ends_at = now() + interval '1 s' WHERE id = 1")
+    await_offers(db, copy, {4})
+
+
 def start_series(db, now, at="06:00"):
     """The recipe reads its clock from a table. That is far ahead, so nothing falls due by itself."""
     db.sql("CREATE TABLE clock AS SELECT %s::timestamptz AS now", (now,))
