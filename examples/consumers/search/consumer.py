@@ -64,6 +64,12 @@ def prepare(tag: int, headers: dict[str, Any], body: bytes) -> Write:
     raise ValueError('the body needs "id", "revision" and "deleted"')
 
 
+def describe(error: dict[str, Any]) -> str:
+    """A reason can quote a whole value, so each is cut short."""
+    text = f"{error['type']}: {error.get('reason')!s:.500}"
+    return f"{text}; {describe(error['caused_by'])}" if "caused_by" in error else text
+
+
 def is_bad_data(result: Result) -> bool:
     """Waiting does not cure a value that the mapping refuses. But some faults of the index get a 400 too."""
     return result.status in (400, 413) and not re.match(
@@ -116,11 +122,10 @@ class Index:
         except (OSError, HTTPException) as error:
             self.connection.close()
             return [Result(0, f"no answer: {error!r}")] * len(writes)
-        with contextlib.suppress(ValueError, LookupError, TypeError):
+        with contextlib.suppress(ValueError, LookupError, TypeError):  # not the answer of an engine
             items = [item["index"] for item in json.loads(text)["items"]]
             if answer.status == 200 and len(items) == len(writes):
-                return [Result(item["status"], "{type}: {reason}".format_map(item["error"]) if "error" in item else "")
-                        for item in items]
+                return [Result(item["status"], describe(item["error"]) if "error" in item else "") for item in items]
         self.connection.close()
         if answer.status == 413:
             return [Result(413, "the request is too large")] * len(writes)
