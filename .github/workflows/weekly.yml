@@ -14,8 +14,8 @@ jobs:
       fail-fast: false
       matrix:
         part: [static, cassert, audited, sending, faults, sweep, obstacles, stores, handlers, receiving,
-               deploys, histories, sagas, managed, manual, mistakes, clients, programs, limits, dotnet, clusters,
-               images, upgrades, previous]
+               deploys, histories, sagas, managed, manual, mistakes, clients, programs, limits, dotnet, search,
+               clusters, images, upgrades, previous]
         size: [release]
         include:
           - {part: sanitize, size: long}
