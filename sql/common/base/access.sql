@@ -19,7 +19,8 @@ AS $$
             _state_clock, _state_lock, _state_stamp, _state_ids, _state_all_ids, _state_writers,
             _state_read, _state_send_set, _state_spare, state_diff, _state_digests,
             _state_handle, _state_view_of, _state_find, _state_changed, _state_check_snapshot,
-            _state_is_published, _state_quotes_hint,
+            _state_is_published, _state_quotes_hint, _state_digest, _state_channel,
+            _state_target_of, _state_lock_ids, _state_rows, _state_send_row,
             slip_start, pipeline_start, saga_start, saga_id, saga_signal, saga_wait, saga_cancel, partition, partitioned_routing_key,
             accept, retry, postpone, reject, park, make_message, version}'::text[]),
 
@@ -28,7 +29,7 @@ AS $$
             consumer_skip, _consumer_manage, _consumer_stats, _consume_report, slip,
             state_define, state_drop, state_diff, _state_define, _state_resolve, _state_entries,
             _state_quotes_hint, _state_store, _state_try, _state_changed, _state_alter_triggers,
-            _state_keys, _state_lastval, _state_remove, _state_digests, _state_read,
+            _state_keys, _state_lastval, _state_remove, _state_digests, _state_read, _state_digest,
             saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
             deploy_begin, deploy_try_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
             _consume_definitions, _consume_begin, _consume_end, _consume_without, _consume_answer, _consume_flush,
@@ -119,8 +120,8 @@ COMMENT ON FUNCTION acemq._grantable_objects IS 'internal: the schema and its ob
 -- Whoever could run acemq-relay of an earlier release must be able to run this one, also with only a
 -- part of a set, or with grants on single functions.  So what the program has come to need since it
 -- first sent (0.3.0) or consumed (0.5.0) follows the grants on a function that it has always called.
--- In the same way, deploy_try_begin() follows deploy_begin(), and what state_add() has come to call
--- since 1.3.0 follows _state_send().
+-- In the same way, deploy_try_begin() follows deploy_begin().  What sending a view's rows has come to
+-- need since 1.3.0 follows _state_send(), and what defining one has since 1.4.0 _state_define().
 --
 -- A new function needs no entry here.  List it in its set, and name it _relay_* or _consume_*.
 CREATE OR REPLACE FUNCTION acemq._missing_program_grants() RETURNS SETOF text
@@ -137,7 +138,11 @@ AS $$
         ('topology', '^deploy_try_begin$', 'deploy_begin', '{}'),
         ('producer', '^_state_', '_state_send', '{
             _state_check, _state_query, _state_send, _state_clock, _state_lock, _state_stamp,
-            _state_ids, _state_all_ids, _state_writers}')),
+            _state_ids, _state_all_ids, _state_writers}'),
+        ('consumer', '^_state_', '_state_define', '{
+            _state_define, _state_resolve, _state_entries, _state_quotes_hint, _state_try,
+            _state_alter_triggers, _state_keys, _state_lastval, _state_remove, _state_digests,
+            _state_read}')),
     objects AS (SELECT * FROM acemq._grantable_objects())
     SELECT format('GRANT %s ON %s %s TO %s', privilege, needed.kind,
                   string_agg(DISTINCT needed.name, ', '),

@@ -40,7 +40,8 @@ CREATE OR REPLACE FUNCTION acemq._consumer_check_no_view(name text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF EXISTS (SELECT FROM acemq.state_view WHERE 'state:' || key = $1 COLLATE "C") THEN
+    IF EXISTS (SELECT FROM acemq.consumer c
+               WHERE c.name = $1 COLLATE "C" AND c.handler = 'acemq._state_handle') THEN
         RAISE dependent_objects_still_exist USING
             MESSAGE = format('consumer "%s" belongs to a published view', name),
             HINT = 'Use acemq.state_define() or acemq.state_drop().';
@@ -263,15 +264,24 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
 
+CREATE OR REPLACE FUNCTION acemq._consumer_delete(c acemq.consumer) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM acemq._consumer_removed(c);
+    DELETE FROM acemq.consumer t WHERE t.name = c.name;
+    DELETE FROM acemq.consumer_role WHERE consumer = c.id;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_delete IS 'internal: deletes a locked consumer';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_drop(caller acemq._caller, name text) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_for_update(caller, name);
 BEGIN
-    PERFORM acemq._consumer_check_no_view(name), acemq._consumer_removed(c);
-    DELETE FROM acemq.consumer t WHERE t.name = c.name;
-    DELETE FROM acemq.consumer_role WHERE consumer = c.id;
+    PERFORM acemq._consumer_check_no_view(name), acemq._consumer_delete(c);
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_drop IS 'internal: consumer_drop() on behalf of the caller';

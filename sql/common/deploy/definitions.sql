@@ -16,7 +16,7 @@ AS $$
         -- An unbind stays only until the broker has done it.  The queue of a saga or view is named after the database.
         WHERE meant IS NOT NULL AND bound IS NOT FALSE
           AND (kind, name) NOT IN (SELECT 'queue', c.queue FROM acemq.consumer c
-                                   WHERE c.mode = 'saga' OR c.name IN (SELECT 'state:' || key FROM acemq.state_view))),
+                                   WHERE c.mode = 'saga' OR c.name IN (SELECT consumer FROM acemq._published_view))),
     declared AS (SELECT * FROM every_declared WHERE deploy IS NOT DISTINCT FROM of_deploy)
     SELECT statement FROM (
         SELECT 1, name, acemq._statement('declare_exchange', quoted, acemq._named_argument('type', type, 'topic'),
@@ -107,7 +107,7 @@ AS $$
                             acemq._literal(acemq._consumer_signature(c)) || '::regprocedure',
                             acemq._literal(acemq._changed_options(c)::text))
     FROM acemq.consumer c
-    WHERE mode <> 'saga' AND name NOT IN (SELECT 'state:' || key FROM acemq.state_view)
+    WHERE mode <> 'saga' AND name NOT IN (SELECT consumer FROM acemq._published_view)
       AND deploy IS NOT DISTINCT FROM of_deploy ORDER BY name
 $$;
 COMMENT ON FUNCTION acemq._consumer_definitions IS 'internal: the statements that define consumers';
@@ -147,8 +147,8 @@ CREATE OR REPLACE FUNCTION acemq._state_definitions(of_deploy text) RETURNS SETO
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT statement
-    FROM acemq.state_view v
-    JOIN acemq.consumer c ON c.name = 'state:' || v.key AND c.deploy IS NOT DISTINCT FROM of_deploy,
+    FROM acemq._published_view v
+    JOIN acemq.consumer c ON c.name = v.consumer AND c.deploy IS NOT DISTINCT FROM of_deploy,
     LATERAL (
         SELECT 1, format(
             'SELECT set_config(%1$L, %2$s, true), acemq.state_define(%3$s), set_config(%1$L, path, true) '

@@ -11,14 +11,14 @@ FROM acemq.declaration d
 WHERE NOT d.definition @> '{"bound": false}'
   AND (d.kind <> 'queue' OR d.name NOT IN (
            SELECT c.queue FROM acemq.consumer c
-           WHERE c.mode = 'saga' OR c.name IN (SELECT 'state:' || v.key FROM acemq.state_view v)))
+           WHERE c.mode = 'saga' OR c.name IN (SELECT v.consumer FROM acemq._published_view v)))
 UNION ALL
 SELECT 'consumer', c.name, c.deploy,
        pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures, shared_calls}'::text[]
        || pg_catalog.jsonb_build_object('batch_size', coalesce(c.batch_size, c.shared_calls),
                                         'takes_array', c.batch_size IS NOT NULL)
 FROM acemq.consumer c
-WHERE c.mode <> 'saga' AND c.name NOT IN (SELECT 'state:' || v.key FROM acemq.state_view v)
+WHERE c.mode <> 'saga' AND c.name NOT IN (SELECT v.consumer FROM acemq._published_view v)
 UNION ALL
 SELECT 'state', v.key, c.deploy,
        pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures}'::text[]
@@ -26,7 +26,7 @@ SELECT 'state', v.key, c.deploy,
               'published_as', pg_catalog.jsonb_build_array(v.exchange, v.name, v.version),
               'source', v.source, 'search_path', v.search_path)
        || v.tables -- a key for each, so that a deploy lists only those that have changed
-FROM acemq.state_view v JOIN acemq.consumer c ON c.name = 'state:' || v.key
+FROM acemq._published_view v JOIN acemq.consumer c ON c.name = v.consumer
 UNION ALL
 SELECT 'saga', s.name, c.deploy,
        pg_catalog.to_jsonb(c) - '{id, paused, deploy, stopped, skips, drain_failures}'::text[]

@@ -7,6 +7,24 @@ CREATE OR REPLACE FUNCTION acemq._state_clock() RETURNS bigint LANGUAGE sql
     RETURN extract(epoch FROM clock_timestamp()) * 1000000;
 COMMENT ON FUNCTION acemq._state_clock IS 'internal: the time in microseconds, as in a revision';
 
+CREATE OR REPLACE FUNCTION acemq._state_digest(body text) RETURNS text LANGUAGE sql STABLE
+    RETURN coalesce(encode(sha256(convert_to(body, 'UTF8')), 'base64'), 'deleted');
+COMMENT ON FUNCTION acemq._state_digest IS 'internal: the digest of a row''s JSON, or of a deletion';
+
+-- A channel is a version, a source and an exchange.  Each has its own digest of an id, so that none
+-- suppresses another's message.
+CREATE OR REPLACE FUNCTION acemq._state_channel(version integer, source text, exchange text)
+RETURNS text LANGUAGE sql STABLE
+    RETURN concat_ws(' ', version, source, exchange);
+COMMENT ON FUNCTION acemq._state_channel IS 'internal: a key of acemq.state.digests';
+
+CREATE OR REPLACE FUNCTION acemq._state_channel_parts(channel text)
+RETURNS TABLE (version text, source text, exchange text) LANGUAGE sql IMMUTABLE AS $$
+    SELECT part[1], part[2], part[4]
+    FROM regexp_match(channel, '^([0-9]+) (("[^"]*"|[^" ])+) (.*)$') part
+$$;
+COMMENT ON FUNCTION acemq._state_channel_parts IS 'internal: the reverse of _state_channel()';
+
 -- This writes the row even if nothing will be sent, so that a writer with an older snapshot gets
 -- 40001.  It returns null instead if the current statement has already noted this `reading`: see
 -- state_trigger().  The time tells apart equal transaction ids of a restored database.
@@ -28,10 +46,9 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._state_lock IS 'internal: locks an id, and returns its last revision';
 
--- A channel is a version, a source and an exchange.  Each has its own digest, so that none
--- suppresses another's message.  A digest suppresses one only if all subscribers got that row.  So
--- the first row that goes to single queues is noted as "queue DIGEST", and one that differs from
--- what others got as "mixed".  The clock keeps revisions ascending when a restore has lost the last.
+-- A digest suppresses a message only if all subscribers got that row.  So the first row that goes to
+-- single queues is noted as "queue DIGEST", and one that differs from what others got as "mixed".
+-- The clock keeps revisions ascending when a restore has lost the last.
 CREATE OR REPLACE FUNCTION acemq._state_stamp(
     name text, id text, channel text, digest text, is_for_all boolean, is_forced boolean)
 RETURNS bigint
@@ -78,19 +95,18 @@ RETURNS boolean
     SET enable_seqscan = off SET jit = off
 AS $$
 #variable_conflict use_variable
-DECLARE
-    parts constant text := '^([0-9]+) (("[^"]*"|[^" ])+) (.*)$'; -- 2 is the source, 4 the exchange
 BEGIN
     DELETE FROM acemq.state s WHERE s.name = name AND s.id = id AND s.revision = 0;
     IF NOT FOUND THEN
         UPDATE acemq.state s SET digests = s.digests - channel
         WHERE s.name = name AND s.id = id AND s.digests - channel <> '{}' AND EXISTS (
-            SELECT FROM jsonb_each_text(s.digests) sent, regexp_match(sent.key, parts) other,
-                        regexp_match(channel, parts) own
-            WHERE sent.value NOT LIKE '%deleted' AND other[2] <> own[2]
-              AND acemq._state_relation(other[2]) IS NOT NULL
-              AND CASE WHEN (other[1], other[4]) = (own[1], own[4]) THEN is_forced
-                       ELSE (other[1] = own[1] OR other[4] = own[4])
+            SELECT FROM jsonb_each_text(s.digests) sent, acemq._state_channel_parts(sent.key) other,
+                        acemq._state_channel_parts(channel) own
+            WHERE sent.value NOT LIKE '%deleted' AND other.source <> own.source
+              AND acemq._state_relation(other.source) IS NOT NULL
+              AND CASE WHEN other.version = own.version AND other.exchange = own.exchange
+                       THEN is_forced
+                       ELSE (other.version = own.version OR other.exchange = own.exchange)
                             AND coalesce(s.digests ->> channel, 'deleted') LIKE '%deleted' END);
     END IF;
     RETURN FOUND;

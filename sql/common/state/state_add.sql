@@ -1,7 +1,8 @@
 -- Sending the current row of a view or table, the source, with a revision.
 --
 -- The rule is to lock the id first, and to read its row afterwards.  Every writer keeps that lock
--- until it commits, so the highest revision has seen the changes of all other writers.
+-- until it commits, so the highest revision has seen the changes of all other writers.  Each sender
+-- therefore combines three steps: _state_lock_ids(), _state_rows() and _state_send_row().
 --
 -- The source is read as the caller.  state.sql has the parts that need the owner's privileges.
 
@@ -54,6 +55,18 @@ END $$;
 COMMENT ON FUNCTION acemq._state_check IS
     'internal: checks the arguments of state_add, and returns the type as which ids are compared';
 
+CREATE OR REPLACE FUNCTION acemq._state_target_of(
+    exchange text, name text, source regclass, version integer, queue text)
+RETURNS acemq._state_target
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
+AS $$
+BEGIN
+    RETURN ROW(exchange, name, source, version, queue,
+               acemq._state_check(exchange, name, source, version, queue),
+               acemq._state_channel(version, source::text, exchange));
+END $$;
+COMMENT ON FUNCTION acemq._state_target_of IS 'internal: checks and bundles the arguments of state_add';
+
 -- With row_security off, a policy raises an error instead of hiding rows.  The functions that a
 -- view calls can rely on its schema, so the query must qualify every function and operator.
 CREATE OR REPLACE FUNCTION acemq._state_read(
@@ -73,103 +86,118 @@ END $$;
 COMMENT ON FUNCTION acemq._state_read IS
     'internal: runs a query on the source, with settings that do not depend on the caller';
 
--- One query reads all ids, with a subquery for each, because PostgreSQL does not push
--- `id = ANY (...)` into the grouped side of a join.  A single id is a constant, so that planning
--- drops partitions.  With `may_spare`, an id without a row is not always deleted: see _state_spare().
-CREATE OR REPLACE FUNCTION acemq._state_send_set(
-    exchange text, name text, source regclass, ids text[], version integer, queue text,
-    is_forced boolean, may_spare boolean, writer oid = NULL, writes text = NULL) RETURNS bigint
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
+-- This leaves out an id that the current statement has read already: see _state_lock().
+CREATE OR REPLACE FUNCTION acemq._state_lock_ids(
+    t acemq._state_target, ids text[], reading jsonb = NULL) RETURNS text[]
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    id_type constant text := acemq._state_check(exchange, name, source, version, queue);
-    channel constant text := concat_ws(' ', version, source, exchange);
-    keys text[];
-    last_revisions bigint[];
+    locked text[] := '{}'::text[];
+    id text;
+BEGIN
+    FOREACH id IN ARRAY ids LOOP
+        id := CASE t.id_type WHEN 'bigint' THEN id::bigint::text
+                             WHEN 'uuid' THEN id::uuid::text ELSE id END;
+        IF acemq._state_lock(t.name, id, reading) IS NOT NULL THEN
+            locked := locked || id;
+        END IF;
+    END LOOP;
+    RETURN locked;
+END $$;
+COMMENT ON FUNCTION acemq._state_lock_ids IS 'internal: locks ids, and returns them as they are stored';
+
+-- One query reads all ids, with a subquery for each, because PostgreSQL does not push
+-- `id = ANY (...)` into the grouped side of a join.  A single id is a constant, so that planning
+-- drops partitions.  A case-insensitive id can find a row that spells it differently.  Copies compare
+-- bytes, so such an id has no body.
+CREATE OR REPLACE FUNCTION acemq._state_rows(t acemq._state_target, ids text[])
+RETURNS TABLE (id text, body text, spelling text)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
     place integer := 0;
-    key text;
-    revision bigint;
     found_rows text[] COLLATE "C"; -- the id and the body of each
-    spelling text COLLATE "C";
-    body text;
+BEGIN
+    FOR found_rows IN SELECT acemq._state_read(t.source, format(
+        'SELECT ARRAY(SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C",
+                                   pg_catalog.row_to_json(s.*)::text]
+                      FROM %s s WHERE s.id OPERATOR(pg_catalog.=) '
+        || CASE cardinality(ids) WHEN 1 THEN '$1::%s LIMIT 2)'
+           ELSE 'k.id::%s LIMIT 2) FROM pg_catalog.unnest($1::text[]) k (id)' END,
+        t.source, t.id_type), CASE cardinality(ids) WHEN 1 THEN ids[1] ELSE ids::text END)
+    LOOP
+        place := place + 1;
+        id := ids[place];
+        IF cardinality(found_rows) > 2 THEN
+            RAISE cardinality_violation USING
+                MESSAGE = format('source %s has more than one row with the id "%s"', t.source, id),
+                HINT = 'Collect the rows of a joined table in one column, as with json_agg().';
+        END IF;
+        spelling := found_rows[1][1];
+        body := CASE WHEN spelling = id COLLATE "C" THEN found_rows[1][2] END;
+        RETURN NEXT;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._state_rows IS
+    'internal: for each id, the JSON of its row and the id as that row spells it';
+
+-- Another spelling than the row's is deleted if it was ever sent, and the row goes out under its own.
+CREATE OR REPLACE FUNCTION acemq._state_send_row(
+    t acemq._state_target, id text, body text, spelling text, is_forced boolean) RETURNS bigint
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    is_misspelt constant boolean := spelling <> id COLLATE "C";
+    revision constant bigint := CASE
+        WHEN is_misspelt IS NOT TRUE OR NOT acemq._state_spare(t.name, id, t.channel, is_forced)
+        THEN acemq._state_stamp(t.name, id, t.channel, acemq._state_digest(body), t.queue IS NULL,
+                                is_forced) END;
     type text;
     lane text;
     ignored text; -- an assignment is a simple expression, while PERFORM would be a query
 BEGIN
-    FOREACH key IN ARRAY ids LOOP
-        key := CASE id_type WHEN 'bigint' THEN key::bigint::text
-                            WHEN 'uuid' THEN key::uuid::text ELSE key END;
-        revision := acemq._state_lock(name, key, CASE WHEN writes IS NOT NULL THEN
-                                      jsonb_build_object(writer || ' ' || channel, writes) END);
-        CONTINUE WHEN revision IS NULL;
-        keys := keys || key;
-        last_revisions := last_revisions || revision;
-    END LOOP;
-    IF keys IS NULL THEN
-        RETURN NULL;
+    IF revision IS NOT NULL THEN
+        type := t.name || CASE WHEN body IS NULL THEN '.deleted' ELSE '.changed' END;
+        lane := concat_ws(':', t.exchange, t.name, id);
+        body := format('%s,"revision":%s,"deleted":%s}',
+                       coalesce(left(body, -1), '{"id":' || CASE t.id_type WHEN 'bigint' THEN id
+                                                            ELSE to_json(id)::text END),
+                       revision, (body IS NULL)::text);
+        -- Without a key, all messages to one queue share a lane, which holds up no other.
+        ignored := acemq.outbox_add(
+            CASE WHEN t.queue IS NULL THEN t.exchange ELSE '' END, coalesce(t.queue, type),
+            body::json, type => type, version => t.version, ordering_key => CASE
+                WHEN t.queue IS NOT NULL THEN NULL
+                WHEN octet_length(convert_to(lane, 'UTF8')) <= 255 THEN lane
+                ELSE encode(sha256(convert_to(lane, 'UTF8')), 'hex') END);
     END IF;
-
-    FOR found_rows IN SELECT acemq._state_read(source, format(
-        'SELECT ARRAY(SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C",
-                                   pg_catalog.row_to_json(s.*)::text]
-                      FROM %s s WHERE s.id OPERATOR(pg_catalog.=) '
-        || CASE cardinality(keys) WHEN 1 THEN '$1::%s LIMIT 2)'
-           ELSE 'k.id::%s LIMIT 2) FROM pg_catalog.unnest($1::text[]) k (id)' END, source, id_type),
-        CASE cardinality(keys) WHEN 1 THEN keys[1] ELSE keys::text END)
-    LOOP
-        place := place + 1;
-        key := keys[place];
-        spelling := found_rows[1][1];
-        IF cardinality(found_rows) > 2 THEN
-            RAISE cardinality_violation USING
-                MESSAGE = format('source %s has more than one row with the id "%s"', source, key),
-                HINT = 'Collect the rows of a joined table in one column, as with json_agg().';
-        END IF;
-
-        -- A case-insensitive id can find a row that spells it differently.  Copies compare bytes,
-        -- so this spelling is deleted if it was ever sent, and the row goes out under its own.
-        body := CASE WHEN spelling = key THEN found_rows[1][2] END;
-        revision := CASE
-            WHEN body IS NULL AND may_spare AND acemq._state_spare(name, key, channel, is_forced)
-              OR spelling <> key AND last_revisions[place] = 0 THEN NULL
-            ELSE acemq._state_stamp(
-                name, key, channel,
-                coalesce(encode(sha256(convert_to(body, 'UTF8')), 'base64'), 'deleted'),
-                queue IS NULL, is_forced) END;
-        IF revision IS NOT NULL THEN
-            type := name || CASE WHEN body IS NULL THEN '.deleted' ELSE '.changed' END;
-            lane := concat_ws(':', exchange, name, key);
-            body := format('%s,"revision":%s,"deleted":%s}',
-                           coalesce(left(body, -1),
-                                    '{"id":' || CASE id_type WHEN 'bigint' THEN key
-                                                             ELSE to_json(key)::text END),
-                           revision, (body IS NULL)::text);
-            -- Without a key, all messages to one queue share a lane, which holds up no other.
-            ignored := acemq.outbox_add(
-                CASE WHEN queue IS NULL THEN exchange ELSE '' END, coalesce(queue, type), body::json,
-                type => type, version => version, ordering_key => CASE
-                    WHEN queue IS NOT NULL THEN NULL
-                    WHEN octet_length(convert_to(lane, 'UTF8')) <= 255 THEN lane
-                    ELSE encode(sha256(convert_to(lane, 'UTF8')), 'hex') END);
-        END IF;
-        IF spelling <> key THEN
-            revision := acemq._state_send_set(exchange, name, source, ARRAY[spelling], version, queue,
-                                              is_forced OR revision IS NOT NULL, may_spare);
-        END IF;
-    END LOOP;
+    IF is_misspelt THEN
+        RETURN acemq._state_send(t.exchange, t.name, t.source, spelling, t.version, t.queue,
+                                 is_forced OR revision IS NOT NULL);
+    END IF;
     RETURN revision;
 END $$;
-COMMENT ON FUNCTION acemq._state_send_set IS
-    'internal: locks ids, reads their rows, and adds a message for each that has changed or is_forced';
+COMMENT ON FUNCTION acemq._state_send_row IS
+    'internal: adds the message of a locked id if its row has changed or is_forced, and returns its revision';
 
 CREATE OR REPLACE FUNCTION acemq._state_send(
     exchange text, name text, source regclass, id text, version integer, queue text,
     is_forced boolean, writer oid = NULL, writes text = NULL) RETURNS bigint
-    LANGUAGE sql
-    RETURN acemq._state_send_set(exchange, name, source, ARRAY[id], version, queue, is_forced, false,
-                                 writer, writes);
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    t constant acemq._state_target := acemq._state_target_of(exchange, name, source, version, queue);
+    locked constant text[] := acemq._state_lock_ids(t, ARRAY[id], CASE
+        WHEN writes IS NOT NULL THEN jsonb_build_object(writer || ' ' || t.channel, writes) END);
+BEGIN
+    IF cardinality(locked) = 0 THEN
+        RETURN NULL;
+    END IF;
+    RETURN (SELECT acemq._state_send_row(t, r.id, body, spelling, is_forced)
+            FROM acemq._state_rows(t, locked) r);
+END $$;
 COMMENT ON FUNCTION acemq._state_send IS
-    'internal: _state_send_set() for an id that the caller has named, and its revision';
+    'internal: sends an id that the caller has named, as deleted if it has no row, and returns its revision';
 
 CREATE OR REPLACE FUNCTION acemq.state_add(
     exchange text, name text, source regclass, id anycompatible, version integer DEFAULT 1,

@@ -10,17 +10,24 @@ CREATE OR REPLACE FUNCTION acemq._state_queue_suffix() RETURNS text LANGUAGE sql
 $$;
 COMMENT ON FUNCTION acemq._state_queue_suffix IS 'internal: tells this database from its copies';
 
--- As in src/outbox/state_keys.c.
+-- As in src/state/state_keys.c.
 CREATE OR REPLACE FUNCTION acemq._state_queue(key text) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN 'acemq.state.' || key || acemq._state_queue_suffix();
 COMMENT ON FUNCTION acemq._state_queue IS 'internal: the queue that a view has in this database alone';
+
+CREATE OR REPLACE VIEW acemq._published_view AS
+SELECT v.key, 'state:' || v.key AS consumer, v.exchange, v.name, v.version, v.source, v.tables,
+       v.search_path
+FROM acemq.state_view v;
+COMMENT ON VIEW acemq._published_view IS
+    'internal: the definitions of state_define(), with the name of the consumer that each has';
 
 CREATE OR REPLACE FUNCTION acemq._state_view_of(queue text) RETURNS acemq.state_view
     LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RETURN (SELECT v FROM acemq.state_view v JOIN acemq.consumer c ON c.name = 'state:' || v.key
-            WHERE c.queue = $1 COLLATE "C");
+    RETURN (SELECT v FROM acemq.state_view v JOIN acemq._published_view p USING (key)
+            JOIN acemq.consumer c ON c.name = p.consumer WHERE c.queue = $1 COLLATE "C");
 END $$;
 COMMENT ON FUNCTION acemq._state_view_of IS 'internal: the definition whose consumer reads a queue';
 
@@ -96,6 +103,7 @@ DECLARE
     queue constant text := (messages[1]).queue;
     v constant acemq.state_view := acemq._state_view_of(queue);
     most constant integer := CASE cardinality(messages) WHEN 1 THEN 1 ELSE 1000 END;
+    t acemq._state_target;
     part record;
 BEGIN
     IF v.key IS NULL THEN
@@ -115,8 +123,10 @@ BEGIN
         GROUP BY (number - 1) / 1000
     LOOP
         IF part.total <= most THEN
-            PERFORM acemq._state_send_set(v.exchange COLLATE "default", v.name, v.source::regclass,
-                                          part.ids, v.version, NULL, false, true);
+            t := acemq._state_target_of(v.exchange, v.name, v.source::regclass, v.version, NULL);
+            PERFORM acemq._state_send_row(t, id, body, spelling, is_forced => false)
+            FROM acemq._state_rows(t, acemq._state_lock_ids(t, part.ids))
+            WHERE spelling IS NOT NULL OR NOT acemq._state_spare(t.name, id, t.channel, false);
         ELSE
             PERFORM acemq.outbox_add_many(
                 '', queue, ARRAY(SELECT jsonb_build_object('id', id) FROM unnest(part.ids) id));

@@ -6,17 +6,18 @@ CREATE OR REPLACE FUNCTION acemq._state_digests(
     caller acemq._caller, exchange text, name text, source regclass, version integer)
 RETURNS TABLE (id text, digest text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET quote_all_identifiers = off SET enable_seqscan = off SET jit = off
+    SET enable_seqscan = off SET jit = off
 AS $$
+DECLARE
+    t constant acemq._state_target := acemq._state_target_of(exchange, name, source, version, NULL);
 BEGIN
-    PERFORM acemq._state_check(exchange, name, source, version, NULL);
     IF NOT has_table_privilege(caller, source, 'SELECT') THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for source %s', source),
             HINT = 'Grant the role SELECT on it.';
     END IF;
     RETURN QUERY
     SELECT s.id COLLATE "default",
-           coalesce(replace(digests ->> concat_ws(' ', version, source, exchange), 'queue ', ''),
+           coalesce(replace(digests ->> t.channel, 'queue ', ''),
                     CASE WHEN digests = '{}' AND revision > 0 AND deleted_at IS NULL THEN 'mixed' END)
     FROM acemq.state s WHERE s.name = $3 COLLATE "C";
 END $$;
@@ -36,9 +37,9 @@ BEGIN
             coalesce(version, 1)) d
         UNION ALL
         SELECT r[1], NULL, r[2] FROM acemq._state_read(source, format(
-            'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C", pg_catalog.encode(pg_catalog.sha256(
-                 pg_catalog.convert_to(pg_catalog.row_to_json(s.*)::text, %L)), %L)] FROM %s s',
-            'UTF8', 'base64', source), NULL) r) AS both_sides (key, sent, present)
+            'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "C",
+                          acemq._state_digest(pg_catalog.row_to_json(s.*)::text)] FROM %s s',
+            source), NULL) r) AS both_sides (key, sent, present)
     GROUP BY key HAVING coalesce(max(sent), 'deleted') <> coalesce(max(present), 'deleted')
                      OR count(present) > 1
     ORDER BY length(key), key COLLATE "C";

@@ -35,8 +35,8 @@ CREATE OR REPLACE PROCEDURE acemq.state_send_all(
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    id_type constant pg_catalog.text := acemq._state_check(exchange, name COLLATE "C", source,
-                                                           coalesce(version, 1), queue);
+    t constant acemq._state_target := acemq._state_target_of(exchange, name COLLATE "C", source,
+                                                             coalesce(version, 1), queue);
     patience integer; -- a tenth of deadlock_timeout, in milliseconds
     writers pg_catalog.text[];
     waits integer := 0;
@@ -91,7 +91,7 @@ BEGIN
         SELECT array_agg(id ORDER BY number) AS ids, max(number) AS number, max(total) AS total
         FROM (SELECT id, count(*) OVER () AS total,
                      row_number() OVER (ORDER BY length(id) NULLS FIRST, id COLLATE "C") AS number
-              FROM acemq._state_all_ids(name COLLATE "C", source, id_type) id) numbered
+              FROM acemq._state_all_ids(t.name, source, t.id_type) id) numbered
         GROUP BY (number - 1) / 1000 ORDER BY (number - 1) / 1000
     LOOP
         ids := item.ids;
@@ -106,8 +106,9 @@ BEGIN
             PERFORM set_config('lock_timeout', CASE size WHEN 1 THEN patience ELSE 1 END::text, true);
             began := clock_timestamp();
             BEGIN
-                PERFORM acemq._state_send_set(exchange, name, source, ids[1 : size] COLLATE "C",
-                                              coalesce(version, 1), queue, true, true);
+                PERFORM acemq._state_send_row(t, id, body, spelling, is_forced => true)
+                FROM acemq._state_rows(t, acemq._state_lock_ids(t, ids[1 : size] COLLATE "C"))
+                WHERE spelling IS NOT NULL OR NOT acemq._state_spare(t.name, id, t.channel, true);
                 ids := ids[size + 1 : ];
                 -- The next set should take half the patience.
                 size := greatest(1, least(250, 2 * size, size::bigint * patience / greatest(

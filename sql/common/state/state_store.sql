@@ -61,11 +61,11 @@ BEGIN
        AND NOT has_sequence_privilege('public', 'acemq.state_lastval', 'SELECT') THEN
         GRANT SELECT ON SEQUENCE acemq.state_lastval TO PUBLIC;
     END IF;
-    FOR v IN SELECT s, s.key, c.queue FROM acemq.state_view s
-             JOIN acemq.consumer c ON c.name = 'state:' || key
+    FOR v IN SELECT s, key, c.name, c.queue FROM acemq.state_view s
+             JOIN acemq._published_view p USING (key) JOIN acemq.consumer c ON c.name = p.consumer
              WHERE c.queue <> acemq._state_queue(key) ORDER BY key FOR UPDATE OF c LOOP
         PERFORM acemq.undeclare('queue', v.queue);
-        UPDATE acemq.consumer SET queue = acemq._state_queue(v.key) WHERE name = 'state:' || v.key;
+        UPDATE acemq.consumer SET queue = acemq._state_queue(v.key) WHERE name = v.name;
         PERFORM acemq._state_declare_queue(v.key);
         PERFORM FROM acemq._on_outbox($q$
             UPDATE acemq.outbox SET routing_key = $1 ->> 1
@@ -92,7 +92,7 @@ CREATE OR REPLACE FUNCTION acemq._state_consumer(caller acemq._caller, key text,
 RETURNS name LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
-    name constant text := 'state:' || key;
+    name constant text := (SELECT consumer FROM acemq._published_view p WHERE p.key = key);
     c acemq.consumer;
     role name;
     was_paused boolean;
@@ -160,7 +160,7 @@ BEGIN
 
     IF NOT acemq._state_is_published(exchange, name, source, version) THEN
         PERFORM acemq._state_warn_of_gap(v, 'it has not been published for a while')
-        WHERE acemq._state_was_sent(name, concat_ws(' ', version, source, exchange));
+        WHERE acemq._state_was_sent(name, acemq._state_channel(version, v.source, exchange));
     END IF;
     PERFORM acemq._deploy_note('state', v.key);
     INSERT INTO acemq.state_view SELECT v.* ON CONFLICT DO NOTHING;
@@ -188,7 +188,8 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     key constant text := acemq._state_key(exchange, name, version);
-    queue text;
+    consumer constant text := (SELECT p.consumer FROM acemq._published_view p WHERE p.key = key);
+    c acemq.consumer;
 BEGIN
     PERFORM acemq._require('exchange', exchange), acemq._require('name', name);
     DELETE FROM acemq.state_view v WHERE v.key = key;
@@ -198,14 +199,14 @@ BEGIN
                              version, name, exchange),
             HINT = 'Pass the exchange, the name and the version of acemq.state_define().';
     END IF;
-    queue := (acemq._consumer_for_update(caller, 'state:' || key)).queue;
-    PERFORM acemq._consumer_drop(caller, 'state:' || key), acemq.undeclare('queue', queue);
+    c := acemq._consumer_for_update(caller, consumer);
+    PERFORM acemq._consumer_delete(c), acemq.undeclare('queue', c.queue);
     -- The broker may never have got the queue, and would refuse these for good.
     PERFORM FROM acemq._on_outbox($q$
         DELETE FROM acemq.outbox WHERE id IN (
             SELECT id FROM acemq.outbox WHERE exchange = '' AND routing_key = $1 ->> 0
             FOR UPDATE SKIP LOCKED) RETURNING id
-        $q$, jsonb_build_array(queue)) AS (id bigint);
+        $q$, jsonb_build_array(c.queue)) AS (id bigint);
     RETURN ARRAY(SELECT command FROM acemq._state_trigger_changes(key, '{}'));
 END $$;
 COMMENT ON FUNCTION acemq._state_remove IS

@@ -3,7 +3,7 @@
 -- Such a dump grants only the tables that its release had, and pg_dump fails unless it can read the newer ones too.
 -- A restore runs its grants last, so only an event trigger can complete the set.  In the same way, a role that
 -- could run acemq-relay gets the functions that the program calls now, and one with deploy_begin() gets
--- deploy_try_begin().  One that could send a view's rows gets the functions that this takes now.
+-- deploy_try_begin().  One that could send or define a view gets the functions that this takes now.
 CREATE OR REPLACE FUNCTION acemq._restore_backup_access() RETURNS event_trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -24,7 +24,8 @@ BEGIN
     -- one that counts.  The grants below say ROUTINE or TABLE, and do not come here again.
     IF EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE object_type = 'FUNCTION')
        AND EXISTS (SELECT FROM pg_proc
-                   WHERE proname IN ('_relay_claim', 'deploy_begin', '_state_send') AND age(xmin) <= 0) THEN
+                   WHERE proname IN ('_relay_claim', 'deploy_begin', '_state_send', '_state_define')
+                     AND age(xmin) <= 0) THEN
         FOR command IN SELECT acemq._missing_program_grants() LOOP
             EXECUTE command;
         END LOOP;

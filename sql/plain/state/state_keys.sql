@@ -1,4 +1,4 @@
--- The triggers that state_define() puts on each table, as src/outbox/state_keys.c has them in one.
+-- The triggers that state_define() puts on each table, as src/state/state_keys.c has them in one.
 
 -- This fires first, and runs as the writer: the owner of acemq may not read the writer's sequence.
 CREATE OR REPLACE FUNCTION acemq._state_lastval() RETURNS trigger

@@ -9,8 +9,8 @@
 #include "base/acemq.h"
 
 #include "db/our_table.h"
-#include "outbox_insert.h"
-#include "portable_output.h"
+#include "outbox/outbox_insert.h"
+#include "outbox/portable_output.h"
 
 #include "access/xact.h"
 #include "access/xlog.h"

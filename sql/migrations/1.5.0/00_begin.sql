@@ -1,1 +1,0 @@
--- The tables of 1.5.0 begin as those of 1.4.0.
