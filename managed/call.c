@@ -443,6 +443,7 @@ facts_of(const Call *call, const CallFailure *failure)
 	                      .messages = call->count,
 	                      .waited_for_lock = failure->blocked || lock_timeout,
 	                      .suspect = failed_position(call, failure->error),
+	                      .is_view = definition_is_view(call->attempts[0]->consumer),
 	                      .consumer_broken = is_about_statement(failure->error),
 	                      .overlaps = delivery->job.repeats,
 	                      .conflicts = delivery->conflicts,

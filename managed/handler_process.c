@@ -683,7 +683,7 @@ send_opening(HandlerProcess *process)
 	Statement open = {
 	    OPEN, 3, {parameter_int(PQbackendPID(conn)), plan_check(process), parameter_int(checks_server())}};
 	const char *read_committed = "BEGIN ISOLATION LEVEL READ COMMITTED";
-	bool reads_latest = definition_reads_latest(process->round.calls[0].attempts[0]->consumer);
+	bool reads_latest = definition_is_view(process->round.calls[0].attempts[0]->consumer);
 
 	return send_text(conn, read_committed) && statement_send(conn, &open, NULL) && send_text(conn, "COMMIT") &&
 	       send_text(conn, reads_latest ? read_committed : "BEGIN") &&

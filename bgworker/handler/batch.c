@@ -420,7 +420,7 @@ process(void *argument)
 		return false;
 	}
 	prepare(run);
-	run->needs_read_committed = IsolationUsesXactSnapshot() && definition_reads_latest(attempt->consumer);
+	run->needs_read_committed = IsolationUsesXactSnapshot() && definition_is_view(attempt->consumer);
 	if (run->needs_read_committed)
 		return false;
 	if (attempt->consumer->takes_array)
@@ -492,16 +492,26 @@ split(Batch *batch, const ErrorData *error, const Blame *blame)
 	batch->failed = true;
 }
 
+/* A view's wait for a lock is too short for the samples that handler_session_was_blocked() counts. */
+static bool
+is_lock_timeout(const ErrorData *error)
+{
+	return error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE && error->funcname != NULL &&
+	       strcmp(error->funcname, "ProcessInterrupts") == 0;
+}
+
 /* Gather the facts of an error that follows so many conflicts, and act on the decision. */
 static Blame
 take_error(const Run *run, const ErrorData *error, int conflicts, int64 conflict_us)
 {
 	Batch *batch = run->batch;
 	Attempt *attempt = run->attempt;
+	bool is_view = attempt->consumer != NULL && definition_is_view(attempt->consumer);
 	FailureFacts facts = {.sqlerrcode = error->sqlerrcode,
 	                      .messages = list_length(batch->attempts),
 	                      .suspect = run->position,
-	                      .waited_for_lock = handler_session_was_blocked(),
+	                      .is_view = is_view,
+	                      .waited_for_lock = handler_session_was_blocked() || (is_view && is_lock_timeout(error)),
 	                      .session_outdated = schema_has_changed(),
 	                      .met_migration = schema_may_explain_failure(),
 	                      .overlaps = count_overlaps(batch),

@@ -4,7 +4,7 @@
  *
  * A message loses an attempt only if it has failed alone, and nothing else explains
  * the failure.  Each explanation that leads to a repeat has a limit, so that a message
- * which always fails is given up in the end.
+ * which always fails is given up in the end.  Only a published view outwaits every lock.
  *
  * The extension and acemq-relay gather the facts in different ways, but both decide here.
  */
@@ -75,6 +75,12 @@ blame_failure(const FailureFacts *facts)
 	bool may_repeat = facts->conflicts < MAX_CONFLICT_REPEATS && facts->conflict_us < facts->timeout_us;
 	Blame conflict = {BLAME_CONFLICT, (int64) facts->conflicts * PAUSE_STEP_US};
 
+	/*
+	 * A view's handler soon gives up a wait for a lock, and must come back however long that is held.
+	 * Its batch stays whole, so that equal jobs still merge, and other consumers get a turn in between.
+	 */
+	if (facts->is_view && was_blocked(facts))
+		return (Blame){BLAME_BATCH, .batch_limit = facts->messages};
 	if (facts->messages > 1)
 		return split_batch(facts);
 

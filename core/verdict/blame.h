@@ -17,13 +17,14 @@
  */
 #define MAX_OVERLAPS 20
 
-/* What a host knows of a failed call.  For a batch of several messages, only the first four matter. */
+/* What a host knows of a failed call.  For a batch of several messages, only the first five matter. */
 typedef struct FailureFacts
 {
 	int sqlerrcode;
 	int messages;         /* in the transaction */
 	bool waited_for_lock; /* on a table or row, for most of its time */
 	int suspect;          /* if each message has a call: the position, from 1, of the one that failed; else 0 */
+	bool is_view;         /* the consumer of a published view */
 
 	bool session_outdated; /* the session may have cached something that DDL has changed since */
 	bool met_migration;    /* DDL that may explain the failure has committed during the call */

@@ -77,11 +77,12 @@ typedef struct Definition
 } Definition;
 
 /*
- * The handler of a published view runs at READ COMMITTED, whatever its role's default.  It must
- * see the latest rows, and at SERIALIZABLE its reads would make the view's writers fail.
+ * Is it the consumer of a published view?  Its handler runs at READ COMMITTED, whatever its
+ * role's default.  It must see the latest rows, and at SERIALIZABLE its reads would make the view's
+ * writers fail.
  */
 static inline bool
-definition_reads_latest(const Definition *consumer)
+definition_is_view(const Definition *consumer)
 {
 	return strcmp(consumer->function, ACEMQ_SCHEMA "._state_handle") == 0;
 }

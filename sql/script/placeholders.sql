@@ -41,6 +41,7 @@ BEGIN
         '_saga_order_call(uuid, integer, text, timestamptz)',
         '_saga_set_timeout(integer)',
         '_saga_succeeded(acemq.saga_run, jsonb, text, jsonb)',
+        '_state_find(acemq.state_view, text, jsonb)',
         '_topology_definitions()'
     ] LOOP
         EXECUTE format('CREATE FUNCTION acemq.%s RETURNS void LANGUAGE plpgsql AS %L', signature,

@@ -6,6 +6,8 @@ COMMENT ON VIEW acemq.installation IS 'the version of the plain SQL install';
 
 DROP FUNCTION acemq._changes_view;
 
+PERFORM acemq._state_note_fingerprints();
+
 -- Only the dumps of 1.1.0 need this sequence, which that release created unlogged.  Before
 -- PostgreSQL 15.19 and 18.6, a recovery that replays the creation of such a sequence can damage it,
 -- and then pg_dump fails.  That release's producers lock it, and the upgrade does not wait for them.

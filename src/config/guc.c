@@ -8,7 +8,8 @@
  * in the configuration file; a worker reads what ALTER DATABASE says when it
  * starts (acemq.worker_restart()).  Limits on rows are PGC_SUSET as well: a
  * session must not lift them for itself.  The session's own are acemq.origin,
- * acemq.owner, acemq.deploy_strict, the trace context and acemq.idempotency_*.
+ * acemq.owner, acemq.deploy_strict, acemq.state_auto_refresh, the trace context
+ * and acemq.idempotency_*.
  *
  * May depend on: broker_url.h, utf8.h.
  *
@@ -53,7 +54,9 @@ int acemq_max_databases = 16;
 char *acemq_kill_point = "";
 #endif
 
-static bool deploy_strict = false; /* only SQL reads it */
+/* Only SQL reads these. */
+static bool deploy_strict = false;
+static bool state_auto_refresh = true;
 
 #define MS_PER_DAY      (24 * 3600 * 1000)
 #define S_PER_TEN_YEARS (10 * 366 * 24 * 3600)
@@ -261,6 +264,8 @@ acemq_guc_init(bool preloading)
 	                           NULL, NULL);
 	DefineCustomBoolVariable("acemq.deploy_strict", "Whether a deploy that would warn fails instead.", NULL,
 	                         &deploy_strict, false, PGC_USERSET, 0, NULL, NULL, NULL);
+	DefineCustomBoolVariable("acemq.state_auto_refresh", "Whether state_define() refreshes copies that may be stale.",
+	                         NULL, &state_auto_refresh, true, PGC_USERSET, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("acemq.relay", "Whether this database's worker relays.", NULL, &acemq_relay, true,
 	                         PGC_SUSET, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("acemq.scheduler",

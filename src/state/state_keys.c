@@ -3,8 +3,8 @@
  *		The trigger of a view that state_define() publishes: it sends the keys of a changed row.
  *
  * It must never fail or delay the writer.  So it reads no table, and leaves a column that is gone
- * out of the message, which makes the consumer fail instead.  sql/common/state/state_consume.sql
- * describes the message, and state_catalog.sql the trigger's arguments.
+ * out of the message, which makes the consumer fail instead.  docs/internals/published-views.md
+ * describes the message, and sql/common/state/state_catalog.sql the trigger's arguments.
  */
 #include "base/acemq.h"
 
@@ -130,19 +130,22 @@ add_message(const TriggerData *data, int first_compared)
 	outbox_record_json(args);
 }
 
-/* False if lastval() is not defined, or the writer may not read it.  Only an error says so. */
-static bool
-read_lastval(Datum *value)
+/*
+ * 0 if lastval() is not defined, or the writer may not read it.  Only an error says so, and to roll
+ * that back walks all deferred triggers of the transaction.  Once 0 is restored, the next row has none.
+ */
+static Datum
+read_lastval(void)
 {
 	MemoryContext memory = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
-	volatile bool is_read = true;
+	volatile Datum value = Int64GetDatum(0);
 
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(memory);
 	PG_TRY();
 	{
-		*value = DirectFunctionCall1(lastval, (Datum) 0);
+		value = DirectFunctionCall1(lastval, (Datum) 0);
 		ReleaseCurrentSubTransaction();
 	}
 	PG_CATCH();
@@ -152,12 +155,11 @@ read_lastval(Datum *value)
 			PG_RE_THROW();
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
-		is_read = false;
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(memory);
 	CurrentResourceOwner = owner;
-	return is_read;
+	return value;
 }
 
 /* lastval() returns what this session last saw of the sequence for which it last called nextval(). */
@@ -181,7 +183,6 @@ acemq_state_keys(PG_FUNCTION_ARGS)
 	const TriggerData *data = (TriggerData *) fcinfo->context;
 	int first_compared = -1;
 	Datum last_value;
-	bool has_last_value;
 
 	if (CALLED_AS_TRIGGER(fcinfo) && TRIGGER_FIRED_FOR_ROW(data->tg_event) && TRIGGER_FIRED_AFTER(data->tg_event) &&
 	    data->tg_trigger->tgnargs >= FIRST_KEY)
@@ -191,9 +192,8 @@ acemq_state_keys(PG_FUNCTION_ARGS)
 	if (TRIGGER_FIRED_BY_UPDATE(data->tg_event) && is_unchanged(data, first_compared))
 		return PointerGetDatum(NULL);
 
-	has_last_value = read_lastval(&last_value);
+	last_value = read_lastval();
 	add_message(data, first_compared);
-	if (has_last_value)
-		restore_lastval(last_value);
+	restore_lastval(last_value);
 	return PointerGetDatum(NULL);
 }

@@ -21,7 +21,9 @@ SECOND_VIEW = """
 class StateDefine:
     publish = printed("CREATE VIEW", "Publish a view") + "CREATE ROLE shop_app LOGIN"
     add_the_customer = printed("CREATE OR REPLACE VIEW")
-    change_a_type = printed("ALTER seats").split(";")[:-1]
+    define = add_the_customer.partition("NOT draft;")[2].partition("COMMIT")[0]
+    change_a_type = [printed("ALTER seats"), define]
+    after_truncate = printed("state_refresh", "Writes that fire no trigger")
     add_a_version = SECOND_VIEW + """
         SELECT acemq.state_define('orders.v2', 'order', 'order_state_v2', version => 2,
             tables => '{"orders": "SELECT changed.id", "lines": "SELECT changed.order_id"}')"""
@@ -73,6 +75,7 @@ class StateTrigger:
         FROM orders o WHERE NOT draft;
         GRANT SELECT ON order_state TO shop_app;
         COMMIT;"""]
+    after_truncate = "CALL acemq.state_send_all('orders', 'order', 'order_state')"
     add_a_version = SECOND_VIEW + """
         GRANT SELECT ON order_state_v2 TO shop_app;
         CREATE CONSTRAINT TRIGGER publish_v2 AFTER INSERT OR UPDATE OR DELETE ON orders INITIALLY DEFERRED

@@ -83,18 +83,25 @@ def drained(session, statements="SELECT"):
 
 
 def settle(db):
-    """Wait until the views' consumers have handled all keys, and the outbox is empty.
+    """Wait until the views' consumers have finished all jobs, and the outbox is empty.
 
-    A marker is an id that counts as sent and has no row, so that the consumer deletes it.  It takes two, because
-    a key's ids can return to the queue behind the first.
+    A marker is an id that counts as sent and has no row, so that the consumer deletes it.  A refresh takes it for another
+    source's.  A long job returns to the queue, so this ends only after two turns that have added nothing but markers.
     """
-    for name, queue in 2 * db.sql("SELECT v.name, queue FROM acemq.state_view v JOIN acemq.consumer c"
-                                  " ON c.name = 'state:' || key"):
-        marker = str(next(_markers))
-        db.sql("INSERT INTO acemq.state (name, id, revision) VALUES (%s, %s, 1);"
-               "SELECT acemq.outbox_add('', %s, jsonb_build_object('id', %s))", (name, marker, queue, marker))
-        await_until(lambda: db.sql("DELETE FROM acemq.state WHERE id = %s AND deleted_at IS NOT NULL RETURNING id",
-                                   (marker,)), 2 * WAIT, lambda: db.sql("SELECT to_jsonb(c) FROM acemq.consumers c"))
+    views = db.sql("SELECT v.name, queue FROM acemq.state_view v JOIN acemq.consumer c ON c.name = 'state:' || key")
+    last_id = "SELECT last_value FROM acemq.outbox_id_seq"
+    quiet_turns = 0
+    while quiet_turns < 2:
+        before = db.value(last_id)
+        await_empty_outbox(db)
+        for name, queue in views:
+            marker = str(next(_markers))
+            db.sql("""INSERT INTO acemq.state (name, id, revision, digests) VALUES (%s, %s, 1, '{"0 a.b c": ""}');
+                      SELECT acemq.outbox_add('', %s, jsonb_build_object('id', %s))""", (name, marker, queue, marker))
+            await_until(lambda: db.sql("DELETE FROM acemq.state WHERE id = %s AND deleted_at IS NOT NULL RETURNING id",
+                                       (marker,)),
+                        2 * WAIT, lambda: db.sql("SELECT to_jsonb(c) FROM acemq.consumers c"))
+        quiet_turns = quiet_turns + 1 if db.value(last_id) - before <= 2 * len(views) else 0
     await_empty_outbox(db)
 
 

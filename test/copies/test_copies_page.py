@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import random
 
 import psycopg2
 import pytest
@@ -10,6 +11,7 @@ import managed
 from checks import await_until
 from cluster import fetch
 from manual import edited
+from order_damages import DAMAGES, migrate, restless_parent
 from order_scripts import ADD_TO_THE_COPY, VIEW, StateDefine, StateTrigger
 from order_services import (Service, ShufflingSubscriber, Subscriber, WrongCopy, compare, printed, repair,
                             send_to)
@@ -134,7 +136,7 @@ def change_the_version_and_truncate(shop):
         """SELECT to_jsonb(v) || '{"deleted": false}' FROM order_state_v2 v ORDER BY id""")
 
     sender.run("TRUNCATE orders, lines; INSERT INTO orders VALUES (7, 1, 30)")
-    sender.run("CALL acemq.state_send_all('orders', 'order', 'order_state')")
+    sender.run(shop.way.after_truncate)
     compare(sender, shop.subscribers)
 
 
@@ -155,14 +157,50 @@ def test_each_copy_ends_equal_to_the_view(new_shop, by_size, way, seed):
         assert_no_diff(shop)
 
 
+def damage_and_heal(shop, names):
+    """No later write repairs a damage, because each phase has orders of its own."""
+    sender, draw = shop.sender, random.Random(shop.seed)
+    add_orders(sender.db, 11 + 6 * shop.size, 10 + 40 * shop.size)
+    sender.run("INSERT INTO orders SELECT -n, 1, n FROM generate_series(1000, 2200) n")
+    shop.write()
+    for name in draw.sample(names, len(names)):
+        for damage, call in DAMAGES[name]:
+            with restless_parent(sender.db) if draw.random() < 0.5 else contextlib.nullcontext():
+                migrate(sender, damage)
+                shop.write()
+                shop.write(beside=lambda: migrate(sender, call))
+                shop.write()
+            compare(sender, shop.subscribers)
+            assert_no_diff(shop)
+    assert sender.db.sql("SELECT error FROM acemq.dead_letters") == []
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(2, 5))])
+def test_one_call_heals_each_copy(new_shop, by_size, seed):
+    shop = new_shop(StateDefine, seed, by_size(gate=6, release=20, long=200))
+    subscribe_all(shop)
+    damage_and_heal(shop, list(DAMAGES))
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_the_copies_stay_wrong_without_the_refresh(new_shop, damage):
+    shop = new_shop(StateDefine, 1, 20)
+    subscribe_all(shop)
+    compare(shop.sender, shop.subscribers)
+    spoil(shop.sender, "acemq.state_refresh", ("PERFORM acemq.outbox_add", "PERFORM concat"))
+    with pytest.raises(WrongCopy):
+        damage_and_heal(shop, [damage])
+
+
 def test_the_move_from_state_trigger_loses_no_change(new_shop, by_size):
-    """The last step of the page, which sends all rows, would hide a loss.  So it is left out."""
+    """The last step of the page, a refresh, would hide a loss.  So it is left out."""
     shop = new_shop(StateTrigger, 3, by_size(gate=20, release=100, long=1000))
     join_and_write(shop)
 
     def move():
-        definition = StateDefine.add_the_customer.partition("NOT draft;")[2].partition("COMMIT")[0]
-        for step in (definition, "DROP TRIGGER publish ON customers", "DROP TRIGGER lock_customer ON orders",
+        for step in (StateDefine.define, "DROP TRIGGER publish ON customers", "DROP TRIGGER lock_customer ON orders",
                      *printed("DROP TRIGGER").split(";")[:3]):
             await_until(lambda step=step: shop.sender.run(step + "; SELECT"), ignoring=EXPECTED)
 

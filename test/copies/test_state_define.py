@@ -25,7 +25,7 @@ def keys(session, statements):
 def test_each_change_arrives(session):
     assert drained(session, define() + "INSERT INTO orders VALUES (1, 5), (2, 5)") == [live(1, 5), live(2, 5)]
     assert drained(session, "INSERT INTO lines VALUES (1, 3), (NULL, 1)") == [live(1, 5, 3)]
-    assert drained(session, "UPDATE lines SET order_id = 2") == [live(2, 5, 4), live(1, 5)]
+    assert drained(session, "UPDATE lines SET order_id = 2") == [live(1, 5), live(2, 5, 4)]
     assert drained(session, "UPDATE orders SET note = 'private'") == []
     assert drained(session, "UPDATE orders SET id = 3 WHERE id = 1") == [gone(1), live(3, 5)]
     assert drained(session, "DELETE FROM orders WHERE id = 3") == [gone(3)]
@@ -74,6 +74,26 @@ def test_a_key_keeps_its_type_and_value_under_any_settings(session, type, value)
     assert [(body["id"], body["n"]) for (body,) in fetch(session, SENT)] == [(1, 1)]
 
 
+@pytest.mark.parametrize("id", ["k::text", "concat(k)", "k::varchar"])
+@pytest.mark.parametrize("type, value", [("char(4)", "ab"), ("inet", "10.0.0.1"), ("boolean", "t"), ("varchar(4)", "a "),
+                                         ("numeric(4, 1)", "7"), ("name", "n")])
+def test_a_key_finds_the_id_that_is_its_cast_or_its_output(session, type, value, id):
+    fetch(session, f"CREATE TABLE t (k {type}); CREATE VIEW v AS SELECT {id} AS id FROM t;"
+          + define("v", {"t": "SELECT changed.k"}))
+    bodies = drained(session, f"INSERT INTO t VALUES ('{value}')")
+    ((wanted,),) = fetch(session, "TABLE v")
+    assert bodies == [{"id": wanted, "deleted": False}] and drained(session, "DELETE FROM t") == [gone(wanted)]
+
+
+@pytest.mark.parametrize("query", [
+    "VALUES (changed.order_id)", "(SELECT changed.order_id) UNION (SELECT NULL)", "SELECT changed.order_id::text",
+    "SELECT changed.order_id * 1.0", "WITH job AS (SELECT changed.order_id AS after) TABLE job",
+    "SELECT id FROM orders q WHERE q.id = changed.order_id ORDER BY 1 LIMIT 1"])
+def test_each_form_of_a_query_works(session, query):
+    drained(session, with_query(query) + "INSERT INTO orders VALUES (1)")
+    assert drained(session, "INSERT INTO lines VALUES (1, 2)") == [live(1, None, 2)]
+
+
 def with_query(query, table="lines"):
     return define(tables={**QUERIES, table: query})
 
@@ -100,6 +120,12 @@ MISTAKES = [
     (with_query("SELECT id FROM missing"), "42P01", "missing"),
     (with_query("SELECT id FROM orders WHERE note = $1"), "42P02", ONLY_COLUMNS),
     (with_query("SELECT gen_random_uuid()"), "42846", "uuid to bigint"),
+    (with_query("changed.order_id"), "42601", "public.lines"),
+    (with_query("changed.order_id + 0"), "42601", "public.lines"),
+    ("CREATE FUNCTION g(int) RETURNS bigint RETURN 1; CREATE SCHEMA far;"
+     "CREATE FUNCTION f(int) RETURNS bigint LANGUAGE sql STABLE AS 'SELECT g($1)';"
+     "CREATE VIEW far.v AS SELECT id, f(id) FROM orders;" + define("far.v", {"orders": None}),
+     "42883", "the view's schema"),
     (with_query(""), "42601", "public.lines"),
     (with_query("DELETE FROM orders RETURNING id"), "42601", "public.lines"),
     (with_query("SELECT order_id"), "42703", ONLY_COLUMNS),
@@ -132,6 +158,9 @@ MISTAKES = [
     ("SELECT acemq.state_define(NULL, 'order', 'orders', '{}')", "22004", "exchange"),
     ("SELECT acemq.state_define('x', 'order', 'orders', NULL)", "22023", "tables"),
     ("SELECT acemq.state_drop('x', 'order')", "42704", "not defined"),
+    ("SELECT acemq.state_refresh('x', 'order')", "42704", "not defined"),
+    (define() + "SELECT acemq.state_refresh('x', 'order', 2)", "42704", "version 2"),
+    ("SELECT acemq.state_refresh('x', NULL)", "22004", "name"),
     ("SELECT acemq.state_diff('x', 'order', NULL)", "22004", "source"),
     ("SELECT acemq.state_diff('x', 'order', 'lines')", "42703", '"id"'),
     (define() + "SELECT acemq.consumer_drop('state:x:order:1')", "2BP01", "state_drop"),
@@ -293,12 +322,24 @@ def test_the_diff_lists_what_was_missed(shop, way):
     assert fetch(session, DIFF) == []
 
 
-def test_sending_all_rows_warns_of_other_arguments(shop):
+def test_the_diff_shows_no_id_of_another_view(shop):
+    with role(shop, "consumer") as name:
+        shop.sql(define() + f"CREATE VIEW own AS SELECT 0 AS id; GRANT SELECT ON own TO {name};"
+                 "INSERT INTO acemq.state (name, id, revision) VALUES ('order', '2', 1)")  # as 1.3.0 left it
+        drained(shop.connect(True), "INSERT INTO orders VALUES (1)")
+        session = shop.connect(True, user=name)
+        assert fetch(session, "SELECT id FROM acemq._state_digests(current_user, 'x', 'order', 'own', 1)") == []
+        assert fetch(session, "SELECT id FROM acemq.state_diff('x', 'order', 'own')") == [("0",)]
+        assert shop.sql(DIFF) == [("2",)]
+
+
+@pytest.mark.parametrize("call", ["CALL acemq.state_send_all", "SELECT acemq.state_diff"])
+def test_a_call_for_all_rows_warns_of_other_arguments(shop, call):
     shop.sql(define())
     session = shop.connect(True)
     for arguments in ["'x', 'order', 'order_state'", "'x', 'order', 'orders'", "'x', 'order', 'order_state', 2",
                       "'y', 'order', 'order_state'"]:
-        fetch(session, f"CALL acemq.state_send_all({arguments})")
+        fetch(session, f"{call}({arguments})")
         assert any("no trigger" in notice for notice in session.notices) == (arguments != "'x', 'order', 'order_state'")
         session.notices.clear()
 

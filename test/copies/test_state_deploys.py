@@ -27,13 +27,13 @@ def test_a_deploy_adds_changes_and_removes_it(session):
     assert sent(session, "INSERT INTO orders VALUES (2)") == fetch(session, "TABLE acemq.topology") == []
 
 
-def test_a_view_that_returns_warns_of_the_changes_that_it_has_missed(session):
+def test_a_view_that_returns_without_a_refresh_warns_of_what_it_has_missed(session):
     def warns(statements):
         session.notices.clear()
         deploy(session, statements)
         return "CALL acemq.state_send_all('x', 'order', 'public.order_state', 1)" in "".join(session.notices)
 
-    fetch(session, "SET LOCAL acemq.deploy_strict = on")
+    fetch(session, "SET LOCAL acemq.deploy_strict = on; SET LOCAL acemq.state_auto_refresh = off")
     assert not warns(define())
     drained(session, "INSERT INTO orders VALUES (1)")
     assert [warns(statements) for statements in (define(), "", define(), define() + define(version=2))] == [

@@ -72,6 +72,14 @@ def test_what_it_refuses(shop, statements, code):
     assert error.pgcode == code and error.diag.message_hint and shop.sql(SENT) == []
 
 
+@pytest.mark.parametrize("value, code", [("1 / (id - 777)", "22012"), ("checked(id)", "P0004")])
+def test_it_names_the_id_whose_row_fails(shop, value, code):
+    shop.sql(ORDERS.format(1000) + "CREATE FUNCTION checked(id int) RETURNS int LANGUAGE plpgsql STABLE"
+             f" AS 'BEGIN ASSERT id <> 777; RETURN 1; END'; CREATE VIEW v AS SELECT id, {value} FROM orders")
+    error = error_of(shop.connect(True), "CALL acemq.state_send_all('x', 'order', 'v')")
+    assert error.pgcode == code and 'id "777" of public.v' in error.diag.message_primary and error.diag.message_hint
+
+
 def check_open_transaction(db, pool, *ends):
     db.sql(triggers() + ORDERS.format(2))
     writer = db.connect(True)

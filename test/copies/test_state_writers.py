@@ -1,5 +1,6 @@
 """What the triggers of state_define do to writers, through migrations, and what the consumer does meanwhile."""
 
+import collections
 import concurrent.futures
 import contextlib
 import re
@@ -10,11 +11,9 @@ from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_consumer, role
 from doctor import await_clean_doctor, findings
-from order_services import printed
 from publishing import QUERIES, TABLES, copy_of, define, drained, error_of, live, received, settle
 
 CONSUMER = "state:x:order:1"
-SEND_ALL = "CALL acemq.state_send_all('x', 'order', 'order_state')"
 VIEW = TABLES[TABLES.index("CREATE VIEW"):]
 
 
@@ -51,8 +50,60 @@ def test_lastval_is_kept(shop, autocommit):
             fetch(session, "UPDATE orders SET total = random() * 1e9; INSERT INTO lines VALUES (1), (1)")
             assert fetch(session, "SELECT lastval(), currval('ids')") == [(value, value)]
         fetch(session, "INSERT INTO hidden DEFAULT VALUES; INSERT INTO lines VALUES (1)")  # the writer may not read it
-        assert error_of(session, "SELECT lastval()").pgcode == "42501"
+        assert fetch(session, "SELECT lastval()") == [(0,)]
         session.close()
+
+
+@pytest.mark.parametrize("before", ["SELECT", "INSERT INTO hidden DEFAULT VALUES"], ids=["undefined", "unreadable"])
+def test_a_bulk_write_rolls_back_one_subtransaction(shop, before):
+    """Each rollback walks the deferred triggers of all rows, so one for each row would take quadratic time."""
+    with role(shop) as writer:
+        shop.sql("ALTER TABLE lines ADD FOREIGN KEY (order_id) REFERENCES orders DEFERRABLE INITIALLY DEFERRED;"
+                 "CREATE TABLE hidden (n int GENERATED ALWAYS AS IDENTITY); INSERT INTO orders VALUES (1);"
+                 f"GRANT ALL ON lines, hidden TO {writer};" + define())
+        for rows in (20, 200):
+            with contextlib.closing(shop.connect(user=writer)) as session:
+                session.notices = collections.deque()
+                fetch(session, f"{before}; SET client_min_messages = debug5;"
+                               f"INSERT INTO lines SELECT 1, generate_series(1, {rows})")
+                assert sum("AbortSubTransaction(1)" in notice for notice in session.notices) == 1
+
+
+@pytest.mark.parametrize("mode", ["ALWAYS", "REPLICA"])
+@pytest.mark.parametrize("table", ["p", "p1"])
+def test_a_replaced_trigger_still_fires_for_a_subscription(session, table, mode):
+    """A subscription's worker writes with this setting."""
+    fetch(session, "CREATE TABLE p (id int, n int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;"
+          + define("p", {"p": "SELECT changed.id"}))
+    for (name,) in fetch(session, "SELECT tgname FROM pg_trigger WHERE tgrelid = 'p'::regclass"):
+        fetch(session, f"ALTER TABLE {table} ENABLE {mode} TRIGGER {name}")
+    fetch(session, define("p", {"p": "SELECT changed.id"}, columns={"p": ["n"]}))
+    assert drained(session, "SET session_replication_role = replica; INSERT INTO p VALUES (1, 2);"
+                            "RESET session_replication_role") == [{"id": 1, "n": 2, "deleted": False}]
+
+
+@pytest.mark.parametrize("loss, words", [
+    ("DROP VIEW order_state;" + VIEW, "SELECT on public.order_state"),
+    ("REVOKE USAGE ON SCHEMA public FROM PUBLIC;", "USAGE on schema public")])
+def test_a_privilege_that_the_consumer_has_lost_is_reported(shop, loss, words):
+    with role(shop, "producer") as reader:
+        shop.sql(f"GRANT SELECT (id, total, seats) ON order_state TO {reader};" + define(run_as=reader))
+        assert "published views" not in findings(shop)
+        shop.sql(loss)
+        assert f'role "{reader}" lacks {words}' in findings(shop)["published views"]
+        assert error_of(shop.connect(True), define()).pgcode == "42501"
+
+
+def test_a_new_partition_takes_the_set_that_the_manual_names(shop):
+    partition = "CREATE TABLE p1 PARTITION OF p DEFAULT"
+    with role(shop) as owner:
+        shop.sql(f"CREATE TABLE p (id int) PARTITION BY LIST (id); ALTER TABLE p OWNER TO {owner};"
+                 f"GRANT CREATE ON SCHEMA public TO {owner};" + define("p", {"p": "SELECT changed.id"}))
+        session = shop.connect(True, user=owner)
+        assert error_of(session, partition).pgcode == "42501"
+        shop.sql(f"SELECT acemq.grant_access('{owner}', 'consumer')")
+        fetch(session, partition + "; INSERT INTO p VALUES (1)")
+        assert drained(shop.connect(True), "UPDATE p SET id = 2") == [{"id": 2, "deleted": False}]
 
 
 def test_a_migration_can_write_and_then_alter(session):
@@ -75,7 +126,7 @@ MIGRATIONS = {
     "the view is dropped": ("ALTER TABLE orders DROP total CASCADE; ALTER TABLE orders ADD total int",
                             "public.order_state does not exist", VIEW + define()),
     "the view is renamed": ("ALTER VIEW order_state RENAME TO other", "public.order_state does not exist",
-                            "ALTER VIEW other RENAME TO order_state"),
+                            "ALTER VIEW other RENAME TO order_state;" + define()),
     "a key is renamed": ("ALTER TABLE lines RENAME order_id TO to_json", "column order_id of public.lines does not",
                          define(tables={**QUERIES, "lines": "SELECT changed.to_json"})),
     "a table is renamed": ("ALTER TABLE orders RENAME TO sales; CREATE VIEW orders AS TABLE sales", "",
@@ -104,9 +155,7 @@ def test_writes_go_on_and_the_steps_of_the_page_recover(live_shop, case):
         await_until(lambda: db.value("SELECT count(*) FROM acemq.dead_letters") >= 2, WAIT)
 
     db.sql(steps)
-    db.sql(SEND_ALL)
     assert_copy(db, bodies + received(db))
-    db.sql(printed("dead_letter_discard").replace("state:orders:", "state:x:"))
     await_clean_doctor(db)
 
 
@@ -164,7 +213,7 @@ def test_ten_times_the_ids_of_a_key_take_no_more_memory(shop):
             while not concurrent.futures.wait([call], 0.02).done:
                 with open(f"/proc/{session.info.backend_pid}/status", encoding="ascii") as status:
                     most = max(most, int(re.search(r"RssAnon:\s*(\d+)", status.read())[1]))
-        assert call.result() == [(ids + 1,)]
+        assert call.result() == [(2,)]  # the key, and what is left of it
         session.close()
         return most
 

@@ -12,7 +12,7 @@ from cluster import Cluster, Database, bin_dir
 
 OWNER = "plain_owner"
 OPERATOR = "plain_relay"
-SESSION_SETTINGS = ("owner", "deploy_strict", "traceparent", "tracestate")
+SESSION_SETTINGS = ("owner", "deploy_strict", "state_auto_refresh", "traceparent", "tracestate")
 
 install = "extension"  # of the running test: see install_rule.py
 

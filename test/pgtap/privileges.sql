@@ -43,7 +43,11 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_produc
                     'state_add', 'state_trigger', 'state_send_all', '_state_check', '_state_query', '_state_send', '_state_clock',
                     '_state_lock', '_state_stamp', '_state_ids', '_state_all_ids', '_state_writers',
                     'state_diff', '_state_read', '_state_send_set', '_state_spare', '_state_digests', '_state_handle', '_state_view_of',
-                    '_state_find', '_state_changed', '_state_check_snapshot', '_state_is_published', '_state_quotes_hint'], 'a producer');
+                    '_state_key_pages', '_state_changed', '_state_check_snapshot', '_state_is_published', '_state_quotes_hint',
+                    '_state_digest', '_state_channel', '_state_target_of', '_state_lock_ids', '_state_rows', '_state_send_row',
+                    '_state_warn_of_spelling', '_state_jobs', '_state_is_obsolete', '_state_next_job', '_state_send_changed',
+                    '_state_take_over', 'state_refresh', '_state_begin_refresh', '_state_refresh_page', '_state_sent_ids',
+                    '_state_differing'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'consumer_skip',
@@ -53,7 +57,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consum
                     'deploy_begin', 'deploy_try_begin', 'deploy_end', '_deploy_leftovers', '_deploy_finish', '_consumer_move',
                     'state_define', 'state_drop', 'state_diff', '_state_define', '_state_resolve', '_state_entries', '_state_quotes_hint',
                     '_state_store', '_state_try', '_state_changed', '_state_alter_triggers', '_state_keys', '_state_remove',
-                    '_state_digests', '_state_read',
+                    '_state_digests', '_state_read', '_state_digest', '_state_rows', '_state_key_pages', '_state_heal',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
               ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',

@@ -82,6 +82,8 @@ DEPLOY = "SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('new')"
 SETTINGS = "current_setting('acemq_handler.settings', true)"
 TABLES = "jsonb_build_object('public.watched', 'SELECT changed.id')"
 ENTRIES = f"acemq._state_entries({TABLES}, jsonb_build_object())"
+TARGET = "ROW('x', 'w', 'watched', 1, NULL, 'bigint', '1 public.watched x')"
+KEY_JOB = "jsonb_build_object('table', 'public.gone', 'keys', jsonb_build_array())"
 PROPERTIES = r"'\x0000'"
 
 EXAMPLES = {
@@ -112,7 +114,24 @@ EXAMPLES = {
     "_state_view_of": call("{view_queue}"),
     "_state_handle": call("ARRAY[jsonb_populate_record(acemq.make_message(jsonb_build_object('id', 1)),"
                           " jsonb_build_object('queue', {view_queue}))]"),
-    "_state_find": call("{view_row}", "'public.watched'", "jsonb_build_array(jsonb_build_object('id', 1))"),
+    "_state_digest": call("'1'"),
+    "_state_channel": call("1", "'public.watched'", "'x'"),
+    "_state_target_of": call("'x'", "'n'", "'published'", "1", "NULL"),
+    "_state_lock_ids": call(TARGET, "ARRAY['1']", "NULL"),
+    "_state_rows": call(TARGET, "ARRAY['1']"),
+    "_state_send_row": call(TARGET, "'1'", "NULL", "NULL", "true"),
+    "_state_warn_of_spelling": call(TARGET),
+    "_state_jobs": call("{view_row}", "ARRAY[acemq.make_message(jsonb_build_object('id', 1))]"),
+    "_state_is_obsolete": call("{view_row}", KEY_JOB, "now()", error="AQ100"),
+    "_state_next_job": call(KEY_JOB, "'1'"),
+    "_state_send_changed": call(TARGET, "ARRAY['1']", "false"),
+    "_state_take_over": call(TARGET, "ARRAY['1']"),
+    "state_refresh": call("'x'", "'w'"),
+    "_state_begin_refresh": call(TARGET, "{view_queue}", "NULL"),
+    "_state_refresh_page": call(TARGET, "jsonb_build_object('refresh', 'view')", "true"),
+    "_state_sent_ids": call(TARGET, "NULL", "10"),
+    "_state_differing": call(TARGET, "ARRAY['1']", "NULL"),
+    "_state_key_pages": call(TARGET, "'public.watched'", "jsonb_build_object('query', 'SELECT 1')", "'public'", "NULL"),
     "_state_changed": call("'watched'", "jsonb_build_array('id')", "'$1'"),
     "_state_check_snapshot": call(),
     "_state_quotes_hint": call("'watched'", TABLES),
@@ -156,6 +175,7 @@ EXAMPLES = {
     "_state_entries": call(TABLES, "jsonb_build_object()"),
     "_state_store": call("current_user", "'x'", "'w'", "'watched'", "2", ENTRIES, "'public'", "NULL"),
     "_state_try": call("'watched'", "'bigint'", ENTRIES, "'public'", "current_user"),
+    "_state_heal": call("current_user", "'x'", "'w'", "1", "'it has changed'"),
     "_state_alter_triggers": call("ARRAY['SELECT']"),
     "_state_remove": call("current_user", "'x'", "'w'", "1"),
     "_state_keys": call("'x:w:1'", "'public.watched'", "'1'", "'id'"),

@@ -122,12 +122,17 @@ SELECT count(*) FROM acemq._state_all_ids('n', 'published', 'bigint');
 -- == state_set
 SELECT acemq._state_send_set('', 'n', 'published', '{1, 2, 11, 11}', 1, NULL, true, true), acemq.state_add('', 'n', 'published', 3),
        acemq._state_spare('n', '3', '1 public.other ', true);
+-- == state_refresh
+SELECT acemq._state_send_changed(t, '{1, 2}', true), acemq._state_refresh_page(t, '{"refresh": "view"}', true),
+       acemq._state_differing(t, '{1, 2}', '{a, b}'), acemq._state_sent_ids(t, '5', 10)
+FROM acemq._state_target_of('', 'n', 'published', 1, NULL) t;
 -- == state_diff
 SELECT count(*) FROM acemq.state_diff('', 'n', 'published');
 -- == state_drop
 SELECT acemq.state_define('', 'defined', 'changed', '{"changed": "SELECT changed.id"}');
 UPDATE acemq.consumer SET queue = 'of the original' WHERE handler = 'acemq._state_handle';
 INSERT INTO changed VALUES (2);
+SELECT acemq._state_heal(current_user, '', 'defined', 1, 'it has changed'), acemq.state_refresh('', 'defined');
 SELECT acemq.relay_resume(), acemq.state_drop('', 'defined');
 -- == state_purge
 SELECT acemq.state_purge('n', '0');

@@ -42,6 +42,11 @@ static const Case single_messages[] = {
     {"too many waits", {TIMED_OUT, 1, .waited_for_lock = true, .overlaps = 20}, {BLAME_MESSAGE}},
     {"a lock and a migration", {TIMED_OUT, 1, .waited_for_lock = true, .met_migration = true}, {BLAME_LOCK, SECOND}},
 
+    {"a view's wait, however long",
+     {LOCK_TAKEN, 1, .waited_for_lock = true, .is_view = true, .conflicts = 100, .overlaps = 20},
+     {BLAME_BATCH, .batch_limit = 1}},
+    {"a view's own error about a lock", {LOCK_TAKEN, 1, .is_view = true, .conflicts = 100}, {BLAME_MESSAGE}},
+
     {"a migration", {RAISED, 1, .met_migration = true}, {BLAME_MIGRATION}},
     {"too many migrations", {RAISED, 1, .met_migration = true, .overlaps = 20}, {BLAME_MESSAGE}},
     {"an outdated session", {RAISED, 1, .session_outdated = true}, {BLAME_MIGRATION}},

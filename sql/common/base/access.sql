@@ -18,9 +18,11 @@ AS $$
             state_add, state_trigger, state_send_all, _state_check, _state_query, _state_send,
             _state_clock, _state_lock, _state_stamp, _state_ids, _state_all_ids, _state_writers,
             _state_read, _state_send_set, _state_spare, state_diff, _state_digests,
-            _state_handle, _state_view_of, _state_find, _state_changed, _state_check_snapshot,
+            _state_handle, _state_view_of, _state_key_pages, _state_changed, _state_check_snapshot,
             _state_is_published, _state_quotes_hint, _state_digest, _state_channel,
-            _state_target_of, _state_lock_ids, _state_rows, _state_send_row,
+            _state_target_of, _state_lock_ids, _state_rows, _state_send_row, _state_warn_of_spelling,
+            _state_jobs, _state_is_obsolete, _state_next_job, _state_send_changed, _state_take_over,
+            state_refresh, _state_begin_refresh, _state_refresh_page, _state_sent_ids, _state_differing,
             slip_start, pipeline_start, saga_start, saga_id, saga_signal, saga_wait, saga_cancel, partition, partitioned_routing_key,
             accept, retry, postpone, reject, park, make_message, version}'::text[]),
 
@@ -30,6 +32,7 @@ AS $$
             state_define, state_drop, state_diff, _state_define, _state_resolve, _state_entries,
             _state_quotes_hint, _state_store, _state_try, _state_changed, _state_alter_triggers,
             _state_keys, _state_lastval, _state_remove, _state_digests, _state_read, _state_digest,
+            _state_rows, _state_key_pages, _state_heal,
             saga_define, saga_drop, _saga_handle, _saga_begin_step, _saga_end_step,
             deploy_begin, deploy_try_begin, deploy_end, _deploy_leftovers, _deploy_finish, _consumer_move,
             _consume_definitions, _consume_begin, _consume_end, _consume_without, _consume_answer, _consume_flush,
@@ -136,7 +139,7 @@ AS $$
             _consume_answer, _consume_flush, _consume_schema, _consume_examine, _consume_copy,
             _consume_claim, _consume_field}'),
         ('topology', '^deploy_try_begin$', 'deploy_begin', '{}'),
-        ('producer', '^_state_', '_state_send', '{
+        ('producer', '^_state_|^state_refresh$', '_state_send', '{
             _state_check, _state_query, _state_send, _state_clock, _state_lock, _state_stamp,
             _state_ids, _state_all_ids, _state_writers}'),
         ('consumer', '^_state_', '_state_define', '{

@@ -3,19 +3,8 @@
 -- While a deploy is open, the setting acemq_deploy.warnings is not empty, and each warning is appended to it, here or in
 -- src/base/warning.c.  It is local to the transaction, so rolling back to a savepoint forgets the warnings since.
 
--- Without the library, PostgreSQL accepts any text for the setting, and RESET leaves an empty one.
-CREATE OR REPLACE FUNCTION acemq._deploy_is_strict() RETURNS boolean
-    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    setting constant text := current_setting('acemq.deploy_strict', true);
-BEGIN
-    RETURN coalesce(nullif(setting, '')::boolean, false);
-EXCEPTION WHEN invalid_text_representation THEN
-    RAISE invalid_parameter_value USING MESSAGE = 'parameter "acemq.deploy_strict" requires a Boolean value',
-        DETAIL = format('Its value is "%s".', setting), HINT = 'Set it to on or off.';
-END
-$$;
+CREATE OR REPLACE FUNCTION acemq._deploy_is_strict() RETURNS boolean LANGUAGE sql STABLE
+    RETURN acemq._switch('acemq.deploy_strict', false);
 COMMENT ON FUNCTION acemq._deploy_is_strict IS 'internal: the setting acemq.deploy_strict';
 
 -- The list is part of the message, because many tools print nothing else of an error.

@@ -18,18 +18,39 @@ $$;
 COMMENT ON FUNCTION acemq._state_drift IS
     'internal: where the views, tables and triggers no longer fit these definitions';
 
+-- What the queries and the view's functions read is not in the catalogs: only state_define() tries that.
+CREATE OR REPLACE FUNCTION acemq._state_missing_grants(source text, role name) RETURNS SETOF text
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY SELECT format('role "%s" lacks %s', role, privilege)
+    FROM pg_class c, to_regrole(quote_ident(role)) r, LATERAL (VALUES
+        ('USAGE on schema ' || relnamespace::regnamespace, has_schema_privilege(r, relnamespace, 'USAGE')),
+        ('SELECT on ' || source, (SELECT bool_and(has_column_privilege(r, attrelid, attnum, 'SELECT'))
+                                  FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0))
+        ) AS needs (privilege, is_held)
+    WHERE c.oid = acemq._state_relation(source) AND NOT is_held;
+END $$;
+COMMENT ON FUNCTION acemq._state_missing_grants IS 'internal: what a role lacks to read a source';
+
 CREATE OR REPLACE FUNCTION acemq._check_published_views() RETURNS SETOF acemq._check
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RETURN QUERY SELECT 'published views', drift.count = 0,
         acemq._findings_text(drift.count, 'out of step', drift.example),
-        'Correct the view or the arguments, call acemq.state_define() again, and then '
-        'acemq.state_send_all().  Drop the triggers of a view that you no longer publish.'
+        'Correct the view, the arguments or the grants, and call acemq.state_define() again.  Drop '
+        'the triggers of a view that you no longer publish.'
     FROM acemq._find('SELECT array_agg(v)::text FROM acemq.state_view v',
                      VARIADIC ARRAY['state_view']) AS stored,
-         LATERAL (SELECT count(*), min(finding) AS example
-                  FROM acemq._state_drift(stored.example::acemq.state_view[]) finding) AS drift;
+         acemq._find($q$ SELECT jsonb_agg(jsonb_build_array(source, run_as))::text
+                         FROM acemq._published_view JOIN acemq.consumer c ON c.name = consumer $q$,
+                     VARIADIC ARRAY['state_view', 'consumer']) AS readers,
+         LATERAL (SELECT count(*), min(finding) AS example FROM (
+                      SELECT acemq._state_drift(stored.example::acemq.state_view[])
+                      UNION ALL
+                      SELECT acemq._state_missing_grants(reader ->> 0, (reader ->> 1)::name)
+                      FROM jsonb_array_elements(readers.example::jsonb) reader) AS f (finding)) AS drift;
 END $$;
 COMMENT ON FUNCTION acemq._check_published_views IS
     'internal: checks that the definitions of state_define() still fit their views and triggers';

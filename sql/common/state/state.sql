@@ -25,6 +25,18 @@ RETURNS TABLE (version text, source text, exchange text) LANGUAGE sql IMMUTABLE 
 $$;
 COMMENT ON FUNCTION acemq._state_channel_parts IS 'internal: the reverse of _state_channel()';
 
+-- Sources with the same version and exchange have the same subscribers, whose copy of an id is that of
+-- the source that sent it last.  The first condition saves the parsing in the usual case.
+CREATE OR REPLACE FUNCTION acemq._state_rivals(digests jsonb, channel text)
+RETURNS TABLE (channel text, source text, is_live boolean) LANGUAGE sql STABLE AS $$
+    SELECT key, other.source, value NOT LIKE '%deleted'
+    FROM jsonb_each_text($1), acemq._state_channel_parts(key) other, acemq._state_channel_parts($2) own
+    WHERE $1 - $2 <> '{}' AND key <> $2 AND other.version = own.version
+      AND other.exchange = own.exchange
+$$;
+COMMENT ON FUNCTION acemq._state_rivals IS
+    'internal: the other channels of an id that differ from this one only in their source';
+
 -- This writes the row even if nothing will be sent, so that a writer with an older snapshot gets
 -- 40001.  It returns null instead if the current statement has already noted this `reading`: see
 -- state_trigger().  The time tells apart equal transaction ids of a restored database.
@@ -114,6 +126,24 @@ END $$;
 COMMENT ON FUNCTION acemq._state_spare IS
     'internal: whether an id without a row was never sent, or was sent by another source';
 
+-- A view may return after another has replaced it.  Its old digest must then suppress nothing.
+-- With `= ANY (ids)`, the index scan of a table that looks empty would use only the name.
+CREATE OR REPLACE FUNCTION acemq._state_take_over(t acemq._state_target, ids text[]) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    UPDATE acemq.state s
+    SET digests = digests - ARRAY(SELECT channel FROM acemq._state_rivals(digests, t.channel))
+                  || jsonb_build_object(t.channel, 'mixed')
+    WHERE ctid = ANY (ARRAY(
+        SELECT (SELECT ctid FROM acemq.state r WHERE r.name = t.name AND r.id = k.id COLLATE "C"
+                AND EXISTS (SELECT FROM acemq._state_rivals(r.digests, t.channel) OFFSET 0))
+        FROM unnest(ids) AS k (id)));
+END $$;
+COMMENT ON FUNCTION acemq._state_take_over IS
+    'internal: makes this channel send the locked ids that a rival has sent, and forgets the rival';
+
 CREATE OR REPLACE FUNCTION acemq._state_ids(name text) RETURNS SETOF text
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off
@@ -126,8 +156,13 @@ CREATE OR REPLACE FUNCTION acemq._state_was_sent(name text, channel text) RETURN
     LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
     SELECT EXISTS (SELECT FROM acemq.state s WHERE s.name = $1 COLLATE "C" AND jsonb_exists(digests, $2))
+        OR EXISTS (SELECT FROM (SELECT DISTINCT jsonb_object_keys(digests) FROM acemq.state s
+                                WHERE s.name = $1 COLLATE "C") AS channels (other),
+                               acemq._state_rivals(jsonb_build_object(other, ''), $2) rival
+                   WHERE acemq._state_relation(rival.source) IS NULL)
 $$;
-COMMENT ON FUNCTION acemq._state_was_sent IS 'internal: whether a channel has sent any id';
+COMMENT ON FUNCTION acemq._state_was_sent IS
+    'internal: whether a channel has sent any id, or a rival whose source is gone';
 
 CREATE OR REPLACE FUNCTION acemq._state_writers() RETURNS TABLE (transaction text, pid integer)
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -81,7 +81,11 @@ BEGIN
     PERFORM set_config('lc_monetary', NULL, true), set_config('search_path', coalesce(path, concat(
         'pg_catalog, ', (pg_identify_object('pg_class'::regclass, source, 0)).schema, ', pg_temp')),
         true);
-    RETURN QUERY EXECUTE query USING wanted;
+    IF wanted IS NULL THEN
+        RETURN QUERY EXECUTE query; -- so that a user's query with $1 is refused
+    ELSE
+        RETURN QUERY EXECUTE query USING wanted;
+    END IF;
 END $$;
 COMMENT ON FUNCTION acemq._state_read IS
     'internal: runs a query on the source, with settings that do not depend on the caller';

@@ -71,7 +71,7 @@ AS $$
     UNION ALL
     SELECT '42809', format('argument "tables" has a query for %s, which is not a local table', name),
            'Name the tables behind a view. For a materialized view or a foreign table, pass null, '
-           'and call acemq.state_send_all() after it has changed.'
+           'and call acemq.state_refresh() after it has changed.'
     FROM named WHERE query IS NOT NULL AND relkind NOT IN ('r', 'p')
     UNION ALL
     SELECT CASE WHEN attname IS NULL THEN '42703' ELSE '0A000' END,
@@ -111,7 +111,8 @@ COMMENT ON FUNCTION acemq._state_triggers IS 'internal: the triggers that state_
 
 -- A trigger that is already right gets no command, because that would lock its table.  The arguments
 -- of _state_keys() are the definition's key, the table, the number of keys and their columns.  With a
--- list, the columns to compare follow.  The triggers fire in the order of their names.
+-- list, the columns to compare follow.  The triggers fire in the order of their names.  Replacing one
+-- resets its mode, so one that fired for a logical subscription is enabled always again.
 CREATE OR REPLACE FUNCTION acemq._state_trigger_changes(key text, tables jsonb)
 RETURNS TABLE (relation regclass, command text)
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
@@ -129,20 +130,24 @@ AS $$
         WHERE query IS NOT NULL AND to_regproc(function) IS NOT NULL),
     present AS (SELECT * FROM acemq._state_triggers()
                 WHERE starts_with(tgname, acemq._state_trigger_name($1))),
-    disabled AS (SELECT tgname, coalesce(relid, tgrelid) AS tgrelid
-                 FROM acemq._state_triggers(with_copies => true)
-                 LEFT JOIN pg_partition_ancestors(tgrelid) ON true
-                 WHERE starts_with(tgname, acemq._state_trigger_name($1)) AND tgenabled IN ('D', 'R'))
+    copies AS (SELECT tgname, tgrelid AS copy, coalesce(relid, tgrelid) AS tgrelid, tgenabled
+               FROM acemq._state_triggers(with_copies => true)
+               LEFT JOIN pg_partition_ancestors(tgrelid) ON true
+               WHERE starts_with(tgname, acemq._state_trigger_name($1)) AND tgenabled <> 'O')
     SELECT coalesce(relation, tgrelid), CASE WHEN name IS NULL
         THEN format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass)
         ELSE format('CREATE OR REPLACE TRIGGER %I AFTER INSERT OR UPDATE OR DELETE ON %s '
-                    'FOR EACH ROW EXECUTE FUNCTION %s(%s)', name, relation, function, literals) END
+                    'FOR EACH ROW EXECUTE FUNCTION %s(%s)%s', name, relation, function, literals, (
+            SELECT string_agg(format('; ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', copy::regclass, name), '')
+            FROM copies c WHERE (c.tgname, c.tgrelid) = (present.tgname, present.tgrelid)
+                            AND c.tgenabled IN ('A', 'R'))) END
     FROM wanted FULL JOIN present ON (tgrelid, tgname) = (relation::oid, name::name),
          LATERAL (SELECT string_agg(quote_literal(a), ', '),
                          string_agg(convert_to(a, getdatabaseencoding()) || decode('00', 'hex'), '')
                   FROM unnest(arguments) a) AS given (literals, bytes)
     WHERE name IS NULL OR relation IS NOT NULL AND (
-        tgargs IS DISTINCT FROM coalesce(bytes, '') OR (tgname, tgrelid) IN (TABLE disabled))
+        tgargs IS DISTINCT FROM coalesce(bytes, '')
+        OR (tgname, tgrelid) IN (SELECT tgname, tgrelid FROM copies WHERE tgenabled IN ('D', 'R')))
     ORDER BY name IS NOT NULL, 1, 2
 $$;
 COMMENT ON FUNCTION acemq._state_trigger_changes IS

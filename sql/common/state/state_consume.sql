@@ -1,7 +1,7 @@
 -- The consumer of a view that state_define() publishes.  It runs as the consumer's role.
 --
--- A trigger sends {"table": ..., "keys": [...]}, with the old and the new values of the columns that
--- the table's query uses.  The query turns them into ids, which are then sent as by state_add().
+-- Its messages are jobs, which docs/internals/published-views.md lists.  A job gives one page of ids
+-- at a time, and then returns to the back of the queue.  So a fresh change waits for about one page.
 -- Only the queue says which definition applies, and a message holds nothing but values.
 
 -- It never changes within a database.  IMMUTABLE lets a trigger's saved plan keep it.
@@ -31,48 +31,92 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._state_view_of IS 'internal: the definition whose consumer reads a queue';
 
--- A FROM list in which `changed` has a row for each element of the JSON array `keys`.  The parser then
--- refuses all uses but changed.COLUMN: any name without the prefix is ambiguous, and the whole row
--- includes a division by zero, which the planner evaluates.
-CREATE OR REPLACE FUNCTION acemq._state_changed(relation regclass, columns jsonb, keys text)
-RETURNS text LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
-    SELECT format(
-        '(SELECT %s pg_catalog.int4div(1, 0) AS " "
-          FROM (SELECT DISTINCT * FROM pg_catalog.jsonb_array_elements(%s::pg_catalog.jsonb)) k (j)
-         ) changed, (SELECT %s NULL AS changed, NULL AS changed) " "',
-        string_agg(format('(k.j OPERATOR(pg_catalog.->>) %L)::%s %s AS %1$I,', attname,
-                          format_type(atttypid, -1),
-                          'COLLATE ' || nullif(attcollation, 0)::regcollation), ' '),
-        keys, string_agg(format('NULL AS %I,', attname), ' '))
-    FROM pg_attribute WHERE attrelid = relation AND jsonb_exists(columns, attname)
-$$;
-COMMENT ON FUNCTION acemq._state_changed IS 'internal: the SQL that gives a query its changed rows';
-
--- OFFSET makes the query run once for each key, and so use its indexes.
-CREATE OR REPLACE FUNCTION acemq._state_find(v acemq.state_view, table_name text, keys jsonb)
-RETURNS SETOF text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-    entry constant jsonb := v.tables -> table_name;
+-- Keys no longer matter if a deploy has removed their table from the view, or has changed their columns
+-- and begun a refresh.  A job that has a page once fitted, so it is older than that deploy too.
+CREATE OR REPLACE FUNCTION acemq._state_is_obsolete(
+    v acemq.state_view, job jsonb, added_at timestamptz) RETURNS boolean
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
 BEGIN
-    -- A deploy has removed this table from the view since.
-    IF entry ->> 'query' IS NULL AND to_regclass(table_name) IS NOT NULL THEN
-        RETURN;
-    ELSIF entry IS NULL OR EXISTS (
-        SELECT FROM jsonb_array_elements(keys) key, jsonb_array_elements_text(entry -> 'keys') name
-        WHERE jsonb_exists(key, name) IS NOT TRUE) THEN
-        -- A dead letter keeps only the message, and the usual cure, a retry, would fail again.
-        RAISE SQLSTATE 'AQ100' USING
-            MESSAGE = format('the keys of table %s do not fit the definition of %s, so send all its '
-                             'rows and discard this message', table_name, v.source),
-            HINT = 'After a migration, call acemq.state_define() and acemq.state_send_all().';
+    IF v.tables -> (job ->> 'table') ->> 'query' IS NULL AND to_regclass(job ->> 'table') IS NOT NULL
+       OR added_at <= v.refreshed_at OR jsonb_exists(job, 'page') AND v.refreshed_at IS NOT NULL THEN
+        RETURN true;
     END IF;
-    RETURN QUERY SELECT r[1] FROM acemq._state_read(NULL, format(
-        E'SELECT ARRAY[pg_catalog.concat(q.id) COLLATE "default"]
-          FROM %s, LATERAL (SELECT * FROM (%s\n) q OFFSET 0) q (id) WHERE q.id IS NOT NULL',
-        acemq._state_changed(table_name::regclass, entry -> 'keys', '$1'), entry ->> 'query'),
-        keys::text, v.search_path) r;
+    -- A dead letter keeps only the message, and the usual cure, a retry, would fail again.
+    RAISE SQLSTATE 'AQ100' USING
+        MESSAGE = format('the keys of table %s do not fit the definition of %s, so define or refresh '
+                         'the view instead of retrying this message', job ->> 'table', v.source),
+        HINT = 'After a migration, call acemq.state_define().';
 END $$;
-COMMENT ON FUNCTION acemq._state_find IS 'internal: the ids that the keys of a table belong to';
+COMMENT ON FUNCTION acemq._state_is_obsolete IS
+    'internal: true for keys that do not fit the definition and may be dropped; else raises an error';
+
+-- Equal jobs become the one that has come furthest, so that it ends however often its key changes.
+-- Unless all stood at the same id, it then begins `again`.  Most keys have few ids, so a new job gets a
+-- short page.  Those that go on share one of 1,000.
+CREATE OR REPLACE FUNCTION acemq._state_jobs(v acemq.state_view, messages acemq.message[])
+RETURNS jsonb[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN ARRAY(
+        WITH merged AS (
+            SELECT (array_agg(payload ORDER BY payload -> 'page' DESC NULLS LAST))[1] AS job,
+                   count(DISTINCT coalesce(payload -> 'after', 'null')) > 1
+                   OR bool_or(payload @> '{"again": true}') AS again
+            FROM unnest(messages), jsonb_extract_path(v.tables, payload ->> 'table') entry
+            WHERE CASE
+                WHEN payload ->> 'id' IS NOT NULL OR payload ->> 'refresh' IS NOT NULL THEN true
+                WHEN entry ->> 'query' IS NOT NULL AND jsonb_exists(payload, 'keys') AND NOT EXISTS (
+                    SELECT FROM jsonb_array_elements(payload -> 'keys') key,
+                                jsonb_array_elements_text(entry -> 'keys') name
+                    WHERE NOT jsonb_exists(key, name)) THEN true
+                ELSE NOT acemq._state_is_obsolete(v, payload, first_seen) END
+            GROUP BY payload - '{page, after, again}'::text[])
+        SELECT job || jsonb_build_object('again', again, 'size', CASE
+                   WHEN jsonb_exists(job, 'page')
+                   THEN greatest(20, 1000 / count(job -> 'page') OVER ()) ELSE 20 END)
+        FROM merged);
+END $$;
+COMMENT ON FUNCTION acemq._state_jobs IS
+    'internal: the distinct jobs of a batch, each with the size of its next page';
+
+CREATE OR REPLACE FUNCTION acemq._state_next_job(job jsonb, last text) RETURNS jsonb
+    LANGUAGE sql STABLE
+    RETURN CASE WHEN last IS NOT NULL THEN job - 'size' || jsonb_build_object(
+                    'after', last, 'page', coalesce((job ->> 'page')::integer, 0) + 1)
+                WHEN job @> '{"again": true}'
+                THEN job - '{size, after, again}'::text[] || '{"page": 0}' END;
+COMMENT ON FUNCTION acemq._state_next_job IS
+    'internal: what is left of a job after a page that ends with this id; null if nothing is';
+
+-- If it `isolates`, a set that fails is halved until the ids that fail are alone.
+CREATE OR REPLACE FUNCTION acemq._state_send_changed(
+    t acemq._state_target, ids text[], isolates boolean) RETURNS text[]
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    half constant integer := cardinality(ids) / 2;
+    locked text[];
+BEGIN
+    locked := acemq._state_lock_ids(t, ids);
+    PERFORM acemq._state_take_over(t, locked);
+    PERFORM acemq._state_send_row(t, id, body, spelling, is_forced => false)
+    FROM acemq._state_rows(t, locked)
+    WHERE spelling IS NOT NULL OR NOT acemq._state_spare(t.name, id, t.channel, false);
+    RETURN '{}'::text[];
+EXCEPTION
+    WHEN lock_not_available OR transaction_rollback THEN
+        RAISE;
+    WHEN OTHERS OR assert_failure THEN
+        IF NOT isolates THEN
+            RAISE;
+        ELSIF half = 0 THEN
+            RETURN ids;
+        END IF;
+        RETURN acemq._state_send_changed(t, ids[ : half], true)
+               || acemq._state_send_changed(t, ids[half + 1 : ], true);
+END $$;
+COMMENT ON FUNCTION acemq._state_send_changed IS
+    'internal: sends the ids whose rows differ from what was last sent, and returns those that fail';
 
 -- Both hosts call the handler at READ COMMITTED, but test_drain() and acemq-relay 1.3.0 may not.
 -- To an older snapshot, a table that has been rewritten looks empty.
@@ -93,46 +137,63 @@ END $$;
 COMMENT ON FUNCTION acemq._state_check_snapshot IS
     'internal: raises an error if this transaction has read a table that its snapshot cannot see';
 
--- Ids go back into the queue, as a message {"id": ...} each, if there are too many for one
--- transaction.  So do those of a single message: a batch that fails is split until its messages are
--- alone, and then a row that fails must take no other with it.
+-- An id that fails becomes a job of its own, which is retried and then a dead letter.  So do all ids
+-- of a job that has failed before, because a timeout cannot be caught here.
+--
+-- A migration may wait for a table that this has read, while this waits for one that the migration has
+-- locked.  The handler gives up long before the migration looks for a deadlock.  Its host then repeats
+-- the call: see blame.c.  The SET clause ends the local setting with the call.
 CREATE OR REPLACE FUNCTION acemq._state_handle(messages acemq.message[]) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET lock_timeout = 0
 AS $$
 DECLARE
     queue constant text := (messages[1]).queue;
-    v constant acemq.state_view := acemq._state_view_of(queue);
-    most constant integer := CASE cardinality(messages) WHEN 1 THEN 1 ELSE 1000 END;
+    has_failed constant boolean := EXISTS (
+        SELECT FROM unnest(messages) WHERE attempt > 1 AND payload ->> 'id' IS NULL);
+    v acemq.state_view;
     t acemq._state_target;
-    part record;
+    jobs jsonb[];
+    later jsonb[];
+    named text[]; -- these fail the call
+    ids text[];
 BEGIN
+    PERFORM set_config('lock_timeout', ceil(
+        extract(epoch FROM current_setting('deadlock_timeout')::interval) * 250)::text, true);
+    v := acemq._state_view_of(queue);
     IF v.key IS NULL THEN
         RAISE undefined_object USING MESSAGE = format('queue "%s" has no published view', queue),
             HINT = 'Call acemq.state_define().';
     END IF;
-    FOR part IN
-        WITH keys AS (
-            SELECT payload ->> 'table' AS table_name, jsonb_agg(key) AS keys
-            FROM unnest(messages) LEFT JOIN jsonb_array_elements(payload -> 'keys') key ON true
-            WHERE payload ->> 'id' IS NULL GROUP BY 1),
-        ids (id) AS (
-            SELECT payload ->> 'id' FROM unnest(messages) WHERE payload ->> 'id' IS NOT NULL
-            UNION SELECT acemq._state_find(v, table_name, keys) COLLATE "C" FROM keys)
-        SELECT array_agg(id ORDER BY id) AS ids, max(total) AS total
-        FROM (SELECT id, row_number() OVER () AS number, count(*) OVER () AS total FROM ids) numbered
-        GROUP BY (number - 1) / 1000
-    LOOP
-        IF part.total <= most THEN
-            t := acemq._state_target_of(v.exchange, v.name, v.source::regclass, v.version, NULL);
-            PERFORM acemq._state_send_row(t, id, body, spelling, is_forced => false)
-            FROM acemq._state_rows(t, acemq._state_lock_ids(t, part.ids))
-            WHERE spelling IS NOT NULL OR NOT acemq._state_spare(t.name, id, t.channel, false);
-        ELSE
-            PERFORM acemq.outbox_add_many(
-                '', queue, ARRAY(SELECT jsonb_build_object('id', id) FROM unnest(part.ids) id));
-        END IF;
-    END LOOP;
+    jobs := acemq._state_jobs(v, messages);
+    t := acemq._state_target_of(v.exchange, v.name, v.source::regclass, v.version, NULL);
+
+    PERFORM acemq._state_begin_refresh(t, queue, job -> 'writers')
+    FROM unnest(jobs) job WHERE job ->> 'refresh' = 'begin';
+    WITH pages AS (
+        SELECT p.* FROM (SELECT job ->> 'table', jsonb_agg(job) FROM unnest(jobs) job
+                         WHERE job ->> 'table' IS NOT NULL GROUP BY 1) AS keys (name, list),
+                        acemq._state_key_pages(t, name, v.tables -> name, v.search_path, list) p
+        UNION ALL
+        SELECT job, p.* FROM (SELECT job FROM unnest(jobs) job
+                              WHERE job ->> 'refresh' IN ('sent', 'view') OFFSET 0) AS passes,
+                             acemq._state_refresh_page(t, job, compares => NOT has_failed) p)
+    SELECT ARRAY(SELECT (job ->> 'id') COLLATE "C" FROM unnest(jobs) job
+                 WHERE job ->> 'id' IS NOT NULL ORDER BY 1),
+           ARRAY(SELECT DISTINCT unnest(pages.ids) COLLATE "C" FROM pages ORDER BY 1),
+           array_remove(ARRAY(SELECT acemq._state_next_job(job, last) FROM pages), NULL)
+    INTO named, ids, later;
+    IF cardinality(messages) = 1 AND cardinality(ids) = 1 AND later = '{}' THEN
+        SELECT ids, '{}'::text[] INTO named, ids; -- this message is as good as a job for that id
+    END IF;
+
+    -- These go first, so that the next page can begin while the relay sends this one.
+    PERFORM acemq.outbox_add_many('', queue, later) WHERE later <> '{}';
+    PERFORM acemq._state_send_changed(t, named, isolates => false) WHERE named <> '{}';
+    IF ids <> '{}' AND NOT has_failed THEN
+        ids := acemq._state_send_changed(t, ids, isolates => true);
+    END IF;
+    PERFORM acemq.outbox_add('', queue, jsonb_build_object('id', id)) FROM unnest(ids) id;
     PERFORM acemq._state_check_snapshot();
 END $$;
 COMMENT ON FUNCTION acemq._state_handle IS
-    'internal: the handler of a published view, which sends the rows that keys belong to';
+    'internal: the handler of a published view, which does a page of each job';

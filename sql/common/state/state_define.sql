@@ -110,16 +110,20 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._state_entries IS 'internal: the value of acemq.state_view.tables';
 
--- Plans the view and the queries as the consumer will, without reading a row.  Inside a SECURITY
--- DEFINER function the role cannot be set, so there the caller stands in for it.
+-- Runs the consumer's own statements for no id and no key, which plans them.  Inside a SECURITY DEFINER
+-- function the role cannot be set, so there the caller stands in for it.  22012 comes from the trap of
+-- _state_changed().
 CREATE OR REPLACE FUNCTION acemq._state_try(
     source regclass, id_type text, tables jsonb, path text, role name) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET row_security = off SET jit = off
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     caller_role constant text := current_setting('role');
+    target acemq._state_target;
     t record;
 BEGIN
+    target.source := source;
+    target.id_type := id_type;
     BEGIN
         PERFORM set_config('role', role, true) WHERE role <> current_user;
     EXCEPTION WHEN insufficient_privilege THEN
@@ -129,22 +133,22 @@ BEGIN
              SELECT * FROM jsonb_each(tables) WHERE value ->> 'query' IS NOT NULL LOOP
         DECLARE
             query constant text := t.entry ->> 'query';
-            statement text := format('SELECT pg_catalog.row_to_json(s.*) FROM %s s LIMIT 0', source);
         BEGIN
-            IF query IS NOT NULL THEN
-                statement := format(E'SELECT (%s\n)::%s FROM %s', query, id_type, acemq._state_changed(
-                    t.name::regclass, t.entry -> 'keys', quote_literal('[]')));
+            IF query IS NULL THEN
+                PERFORM FROM acemq._state_rows(target, '{}');
+            ELSE
+                PERFORM FROM acemq._state_key_pages(target, t.name, t.entry, path, NULL);
             END IF;
-            PERFORM set_config('search_path', path, true);
-            EXECUTE statement;
-            SET LOCAL search_path = pg_catalog, pg_temp;
         EXCEPTION WHEN OTHERS THEN
             RAISE USING ERRCODE = replace(SQLSTATE, '22012', '42P10'),
                 MESSAGE = format('could not plan %s: %s',
                                  coalesce('the query for ' || t.name, source::text),
                                  CASE SQLSTATE WHEN '22012' THEN 'it uses the whole row "changed"'
                                                ELSE SQLERRM END),
-                HINT = CASE WHEN SQLSTATE = '42501' OR query IS NULL
+                HINT = CASE WHEN query IS NULL AND SQLSTATE IN ('42P01', '42883', '42704')
+                    THEN 'A function of the view finds names only in the view''s schema. Qualify '
+                         'them, or give the function a SET search_path.'
+                    WHEN SQLSTATE = '42501' OR query IS NULL
                     THEN format('The consumer''s role "%s" must be able to read all rows. Grant it '
                                 'SELECT, or give a role in argument "run_as" to which row security '
                                 'does not apply.', role)
@@ -192,6 +196,8 @@ BEGIN
                                  path, run_as);
     PERFORM acemq._state_try(source, stored.id_type, tables, path, stored.role);
     PERFORM acemq._state_alter_triggers(stored.commands);
+    PERFORM acemq._state_heal(current_user::acemq._caller, exchange, name, version, stored.staleness)
+    WHERE stored.staleness IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION acemq._state_define IS 'internal: state_define() with the caller''s schemas';
 
@@ -204,8 +210,8 @@ AS $$
                                coalesce(version, 1), columns, run_as, pg_catalog.current_schemas(false))
 $$;
 COMMENT ON FUNCTION acemq.state_define IS
-    'publishes a view, by making its triggers, its queue and its consumer match. For each table, '
-    'tables has the query that finds the ids to which a changed row belongs';
+    'publishes a view, by making its triggers, its queue and its consumer match, and refreshes copies '
+    'that may be stale. For each table, tables has the query that finds the ids of a changed row';
 
 CREATE OR REPLACE FUNCTION acemq.state_drop(exchange text, name text, version integer DEFAULT 1)
 RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$

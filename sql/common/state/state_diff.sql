@@ -1,7 +1,8 @@
 -- Finding the rows that have missed a change.
 
 -- A short row could be guessed from its digest, so this is only for those who may read the source.
--- 1.3.0 kept no digest of a row that it sent to a single queue.
+-- 1.3.0 kept no digest of a row that it sent to a single queue.  Such an id may be another source's,
+-- so only those get it who may list all ids anyway.
 CREATE OR REPLACE FUNCTION acemq._state_digests(
     caller acemq._caller, exchange text, name text, source regclass, version integer)
 RETURNS TABLE (id text, digest text)
@@ -15,11 +16,13 @@ BEGIN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for source %s', source),
             HINT = 'Grant the role SELECT on it.';
     END IF;
+    PERFORM acemq._state_warn_of_spelling(t);
     RETURN QUERY
-    SELECT s.id COLLATE "default",
-           coalesce(replace(digests ->> t.channel, 'queue ', ''),
-                    CASE WHEN digests = '{}' AND revision > 0 AND deleted_at IS NULL THEN 'mixed' END)
-    FROM acemq.state s WHERE s.name = $3 COLLATE "C";
+    SELECT s.id COLLATE "default", coalesce(replace(digests ->> t.channel, 'queue ', ''), 'mixed')
+    FROM acemq.state s WHERE s.name = t.name AND (
+        jsonb_exists(digests, t.channel)
+        OR digests = '{}' AND revision > 0 AND deleted_at IS NULL
+           AND has_function_privilege(caller, 'acemq._state_ids'::regproc, 'EXECUTE'));
 END $$;
 COMMENT ON FUNCTION acemq._state_digests IS
     'internal: the digest of the row that each id was last sent with';

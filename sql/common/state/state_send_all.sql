@@ -44,6 +44,8 @@ DECLARE
     ids pg_catalog.text[];
     size integer := 1; -- of the next set
     began pg_catalog.timestamptz;
+    detail pg_catalog.text;
+    hint pg_catalog.text;
 BEGIN
     BEGIN
         -- This COMMIT always fails, and its error says whether the caller has a transaction open.
@@ -77,12 +79,7 @@ BEGIN
     END LOOP;
 
     -- A receiver that got nothing would take all its rows for lost.
-    IF NOT acemq._state_is_published(exchange COLLATE "default", name, source, coalesce(version, 1))
-    THEN
-        RAISE WARNING 'no trigger publishes the name "%" on exchange "%"', name, exchange
-            USING HINT = 'Unless you call acemq.state_add() yourself, pass the arguments of '
-                         'acemq.state_define() or of the trigger.';
-    END IF;
+    PERFORM acemq._state_warn_of_spelling(t);
 
     patience := ceil(extract(epoch FROM current_setting('deadlock_timeout')::interval) * 100);
     PERFORM set_config('lock_timeout', patience::text, true);
@@ -113,9 +110,19 @@ BEGIN
                 -- The next set should take half the patience.
                 size := greatest(1, least(250, 2 * size, size::bigint * patience / greatest(
                     1, 2000 * extract(epoch FROM clock_timestamp() - began))));
-            EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-                PERFORM pg_sleep(0.05) WHERE size = 1;
-                size := greatest(1, size / 4);
+            EXCEPTION
+                WHEN lock_not_available OR deadlock_detected THEN
+                    PERFORM pg_sleep(0.05) WHERE size = 1;
+                    size := greatest(1, size / 4);
+                WHEN OTHERS OR assert_failure THEN
+                    GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+                    IF size = 1 THEN
+                        RAISE USING ERRCODE = SQLSTATE,
+                            MESSAGE = format('could not send id "%s" of %s: %s', ids[1], source,
+                                             concat_ws('. ', SQLERRM, nullif(detail, ''))),
+                            HINT = coalesce(nullif(hint, ''), 'Correct the row or the view.');
+                    END IF;
+                    size := greatest(1, size / 4);
             END;
             -- The last commit makes all the others durable.
             IF item.number < item.total OR cardinality(ids) > 0 THEN

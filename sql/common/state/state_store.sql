@@ -24,18 +24,36 @@ $$;
 COMMENT ON FUNCTION acemq._state_is_published IS
     'internal: whether state_define() had these arguments, or a state_trigger() the first two';
 
-CREATE OR REPLACE FUNCTION acemq._state_warn_of_gap(v acemq.state_view, cause text) RETURNS void
-    LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION acemq._state_warn_of_spelling(t acemq._state_target) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    -- No deploy can avoid this, so it must not fail a strict one.
-    RAISE WARNING 'the copies of % may lack changes, because %', v.source, cause USING HINT = format(
-        'After the commit, run: CALL acemq.state_send_all(%L, %L, %L, %s)',
-        v.exchange, v.name, v.source, v.version);
+    IF NOT acemq._state_is_published(t.exchange, t.name, t.source, t.version) THEN
+        RAISE WARNING 'no trigger publishes the name "%" on exchange "%"', t.name, t.exchange
+            USING HINT = 'Unless you call acemq.state_add() yourself, pass the arguments of '
+                         'acemq.state_define() or of the trigger.';
+    END IF;
 END $$;
-COMMENT ON FUNCTION acemq._state_warn_of_gap IS 'internal: warns that all rows must be sent again';
+COMMENT ON FUNCTION acemq._state_warn_of_spelling IS 'internal: warns of arguments that nothing publishes';
 
--- The timeout must suffice to turn one key into a message for each of its ids.
+CREATE OR REPLACE FUNCTION acemq._state_definition(exchange text, name text, version integer)
+RETURNS acemq.state_view LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    v acemq.state_view;
+BEGIN
+    PERFORM acemq._require('exchange', exchange), acemq._require('name', name);
+    SELECT * INTO v FROM acemq.state_view WHERE key = acemq._state_key($1, $2, $3);
+    IF NOT FOUND THEN
+        RAISE undefined_object USING
+            MESSAGE = format('version %s of "%s" is not defined on exchange "%s"',
+                             version, name, exchange),
+            HINT = 'Pass the exchange, the name and the version of acemq.state_define().';
+    END IF;
+    RETURN v;
+END $$;
+COMMENT ON FUNCTION acemq._state_definition IS 'internal: the definition with these names, which must exist';
+
+-- The timeout must suffice to run a key's query and to send a page.
 CREATE OR REPLACE FUNCTION acemq._state_options() RETURNS jsonb LANGUAGE sql IMMUTABLE
     RETURN '{"batch_size": 250, "idempotency_key": "none", "timeout": "5 min", "max_attempts": 10,
              "dead_letters": "table"}'::jsonb;
@@ -82,7 +100,7 @@ CREATE OR REPLACE FUNCTION acemq._state_resumed() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM acemq._state_adopt(warns => true);
+    PERFORM acemq._state_adopt(warns => true), acemq._state_note_fingerprints();
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._state_resumed IS 'internal: the trigger adopt_views of acemq.identity';
@@ -132,7 +150,8 @@ COMMENT ON FUNCTION acemq._state_consumer IS 'internal: creates or keeps the con
 -- The last three settings would change what is stored, or look like a restore.
 CREATE OR REPLACE FUNCTION acemq._state_store(
     caller acemq._caller, exchange text, name text, source regclass, version integer, tables jsonb,
-    path text, run_as name, OUT id_type text, OUT role name, OUT commands text[])
+    path text, run_as name,
+    OUT id_type text, OUT role name, OUT commands text[], OUT staleness text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
     SET quote_all_identifiers = off SET intervalstyle = postgres SET row_security = on
 AS $$
@@ -140,8 +159,11 @@ AS $$
 DECLARE
     v constant acemq.state_view := ROW(
         acemq._state_key(exchange, name, version), exchange, name, version,
-        (pg_identify_object('pg_class'::regclass, source, 0)).identity, tables, path);
-    former_source text;
+        (pg_identify_object('pg_class'::regclass, source, 0)).identity, tables, path,
+        acemq._state_fingerprint(source), NULL);
+    former acemq.state_view;
+    was_published boolean;
+    is_new boolean;
     p record;
 BEGIN
     id_type := acemq._state_check(exchange, name, source, version, NULL);
@@ -158,27 +180,37 @@ BEGIN
         RAISE USING ERRCODE = p.code, MESSAGE = p.problem, HINT = p.hint;
     END LOOP;
 
-    IF NOT acemq._state_is_published(exchange, name, source, version) THEN
-        PERFORM acemq._state_warn_of_gap(v, 'it has not been published for a while')
-        WHERE acemq._state_was_sent(name, acemq._state_channel(version, v.source, exchange));
-    END IF;
+    was_published := acemq._state_is_published(exchange, name, source, version);
     PERFORM acemq._deploy_note('state', v.key);
     INSERT INTO acemq.state_view SELECT v.* ON CONFLICT DO NOTHING;
+    is_new := FOUND;
     PERFORM acemq._state_adopt(warns => true);
-    SELECT s.source INTO former_source FROM acemq.state_view s WHERE s.key = v.key FOR UPDATE;
+    SELECT * INTO former FROM acemq.state_view s WHERE s.key = v.key FOR UPDATE;
     role := acemq._state_consumer(caller, v.key, run_as);
-    UPDATE acemq.state_view s SET source = v.source, tables = v.tables, search_path = v.search_path
-    WHERE s.key = v.key AND s <> v;
+    UPDATE acemq.state_view s
+    SET source = v.source, tables = v.tables, search_path = v.search_path, fingerprint = v.fingerprint
+    WHERE s.key = v.key AND (s.source, s.tables, s.search_path, s.fingerprint)
+                            IS DISTINCT FROM (v.source, v.tables, v.search_path, v.fingerprint);
     PERFORM acemq._warn(
         format('%s takes over the name "%s" on exchange "%s", and %s is no longer published',
-               v.source, name, exchange, former_source),
+               v.source, name, exchange, former.source),
         'To publish both, give each a name of its own. To replace the old view, drop it before '
-        'this call, and then call acemq.state_send_all().')
-    WHERE acemq._state_relation(former_source) <> source;
+        'this call, or drop it later and then call acemq.state_refresh().')
+    WHERE acemq._state_relation(former.source) <> source;
     commands := ARRAY(SELECT command FROM acemq._state_trigger_changes(v.key, tables));
+
+    staleness := CASE
+        WHEN NOT was_published THEN 'it has not been published for a while'
+        WHEN (former.source, former.tables, former.fingerprint)
+             IS DISTINCT FROM (v.source, v.tables, v.fingerprint) THEN 'it or a query has changed'
+        WHEN commands <> '{}' AND NOT is_new THEN 'a trigger was missing or disabled' END;
+    IF staleness IS NOT NULL THEN
+        staleness := CASE WHEN acemq._state_has_copies(v, former.source) THEN staleness END;
+    END IF;
 END $$;
 COMMENT ON FUNCTION acemq._state_store IS
-    'internal: checks and stores a definition, and returns the commands for its triggers';
+    'internal: checks and stores a definition, and returns the commands for its triggers and why its '
+    'copies may be stale';
 
 CREATE OR REPLACE FUNCTION acemq._state_remove(
     caller acemq._caller, exchange text, name text, version integer) RETURNS text[]
@@ -187,18 +219,11 @@ CREATE OR REPLACE FUNCTION acemq._state_remove(
 AS $$
 #variable_conflict use_variable
 DECLARE
-    key constant text := acemq._state_key(exchange, name, version);
+    key constant text := (acemq._state_definition(exchange, name, version)).key;
     consumer constant text := (SELECT p.consumer FROM acemq._published_view p WHERE p.key = key);
     c acemq.consumer;
 BEGIN
-    PERFORM acemq._require('exchange', exchange), acemq._require('name', name);
     DELETE FROM acemq.state_view v WHERE v.key = key;
-    IF NOT FOUND THEN
-        RAISE undefined_object USING
-            MESSAGE = format('version %s of "%s" is not defined on exchange "%s"',
-                             version, name, exchange),
-            HINT = 'Pass the exchange, the name and the version of acemq.state_define().';
-    END IF;
     c := acemq._consumer_for_update(caller, consumer);
     PERFORM acemq._consumer_delete(c), acemq.undeclare('queue', c.queue);
     -- The broker may never have got the queue, and would refuse these for good.

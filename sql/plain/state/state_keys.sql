@@ -1,6 +1,7 @@
 -- The triggers that state_define() puts on each table, as src/state/state_keys.c has them in one.
 
 -- This fires first, and runs as the writer: the owner of acemq may not read the writer's sequence.
+-- A caught error walks all deferred triggers of the transaction.  After 0, the next row has none.
 CREATE OR REPLACE FUNCTION acemq._state_lastval() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -10,7 +11,7 @@ BEGIN
     BEGIN
         value := lastval();
     EXCEPTION WHEN object_not_in_prerequisite_state OR insufficient_privilege THEN
-        value := '';
+        value := '0';
     END;
     value := set_config('acemq_state.lastval', value, true);
     RETURN NULL;

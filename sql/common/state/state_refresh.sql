@@ -1,0 +1,119 @@
+-- A refresh: the view's consumer compares each row with what was last sent, and sends the difference.
+--
+-- It has two passes.  "sent" goes through the ids in acemq.state, and finds the rows that have changed
+-- or gone.  "view" goes through the view's ids, and finds the new ones.  Both compare without a lock,
+-- so they leave a row that is right alone.  Whoever sends a row meanwhile has read it later.
+
+CREATE OR REPLACE FUNCTION acemq.state_refresh(exchange text, name text, version integer DEFAULT 1)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    v constant acemq.state_view := acemq._state_definition(exchange COLLATE "default", name,
+                                                           coalesce(version, 1));
+BEGIN
+    PERFORM acemq.outbox_add(''::text, acemq._state_queue(v.key), '{"refresh": "begin"}'::jsonb);
+END $$;
+COMMENT ON FUNCTION acemq.state_refresh IS
+    'has the consumer of a published view send each row that differs from what was last sent, and a '
+    'deletion for each that has gone, once this transaction commits';
+
+-- An open transaction may be sending a row that it has read before the refresh, and no pass would see
+-- its digest.  So the passes begin once those `writers` have ended.
+CREATE OR REPLACE FUNCTION acemq._state_begin_refresh(
+    t acemq._state_target, queue text, writers jsonb) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    SELECT jsonb_agg(DISTINCT w.transaction) INTO writers
+    FROM acemq._state_writers() w JOIN pg_locks l ON l.virtualtransaction = w.transaction
+    WHERE l.relation = t.source AND w.pid IS DISTINCT FROM pg_backend_pid()
+      AND jsonb_exists(writers, w.transaction) IS NOT FALSE;
+    IF writers IS NULL THEN
+        PERFORM acemq.outbox_add('', queue, jsonb_build_object('refresh', pass))
+        FROM unnest(ARRAY['sent', 'view']) pass;
+    ELSE
+        PERFORM acemq.outbox_add('', queue, jsonb_build_object('refresh', 'begin', 'writers', writers),
+                                 not_before => clock_timestamp() + interval '250 ms');
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._state_begin_refresh IS
+    'internal: adds the passes of a refresh, or looks again later if rows of the view are being sent';
+
+-- The ids that the copies have from this source, or from one that is gone.  An id that another existing
+-- source has sent must not be deleted, so it is left to the pass "view".  1.3.0 kept no digest of a row
+-- that it sent to a single queue.
+CREATE OR REPLACE FUNCTION acemq._state_sent_ids(
+    t acemq._state_target, after text, size integer, OUT ids text[], OUT last text)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$
+BEGIN
+    SELECT CASE count(*) WHEN size THEN max(id) END, coalesce(array_agg(id) FILTER (WHERE coalesce(
+               (SELECT bool_and(acemq._state_relation(source) IS NULL)
+                FROM acemq._state_rivals(digests, t.channel) WHERE is_live),
+               digests ->> t.channel NOT LIKE '%deleted',
+               digests = '{}' AND revision > 0 AND deleted_at IS NULL)), '{}')
+    INTO last, ids
+    FROM (SELECT * FROM acemq.state s
+          WHERE s.name = t.name AND s.id >= coalesce(after, '') AND s.id IS DISTINCT FROM after
+          ORDER BY s.id LIMIT size) AS page;
+END $$;
+COMMENT ON FUNCTION acemq._state_sent_ids IS
+    'internal: a page of the ids that a refresh must look up, and the last one unless no more follow';
+
+-- Without the digests of their rows, the ids only need to have been sent.
+CREATE OR REPLACE FUNCTION acemq._state_differing(t acemq._state_target, ids text[], present text[])
+RETURNS text[]
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT k.id FROM unnest(ids, present) AS k (id, digest) WHERE (
+            SELECT coalesce(digests ->> t.channel = k.digest, digests ->> t.channel NOT LIKE '%deleted')
+                   AND NOT EXISTS (SELECT FROM acemq._state_rivals(digests, t.channel))
+            FROM acemq.state s WHERE s.name = t.name AND s.id = k.id COLLATE "C") IS NOT TRUE);
+END $$;
+COMMENT ON FUNCTION acemq._state_differing IS
+    'internal: those ids whose last message from this channel did not have this row';
+
+-- Pages with little to send are joined for a moment, to save turns through the queue.  If a row raises
+-- an error, its whole page counts as differing, and the sending finds out which row it is.
+CREATE OR REPLACE FUNCTION acemq._state_refresh_page(
+    t acemq._state_target, job jsonb, compares boolean, OUT ids text[], OUT last text)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    size constant integer := 1000;
+    until constant timestamptz := clock_timestamp() + interval '50 ms';
+    page text[];
+BEGIN
+    SELECT '{}'::text[], job ->> 'after' INTO ids, last;
+    LOOP
+        IF job ->> 'refresh' = 'view' THEN
+            page := ARRAY(SELECT r[1] FROM acemq._state_read(t.source, format(
+                'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "default"] FROM %s s WHERE s.id %s
+                 ORDER BY s.id USING OPERATOR(pg_catalog.<) LIMIT %s', t.source,
+                CASE WHEN last IS NULL THEN 'IS NOT NULL'
+                     ELSE 'OPERATOR(pg_catalog.>) $1::' || t.id_type END, size), last) r);
+            last := page[size];
+            page := acemq._state_differing(t, page, NULL);
+        ELSE
+            SELECT * INTO page, last FROM acemq._state_sent_ids(t, last, size);
+            BEGIN
+                IF compares THEN
+                    SELECT acemq._state_differing(t, array_agg(id), array_agg(acemq._state_digest(body)))
+                    INTO page FROM acemq._state_rows(t, page);
+                END IF;
+            EXCEPTION
+                WHEN lock_not_available OR transaction_rollback THEN
+                    RAISE;
+                WHEN OTHERS OR assert_failure THEN
+                    NULL;
+            END;
+        END IF;
+        ids := ids || page;
+        EXIT WHEN last IS NULL OR cardinality(ids) >= size / 10 OR clock_timestamp() > until;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._state_refresh_page IS
+    'internal: the next ids that a pass finds to differ, and the last that it has seen unless it ends';
