@@ -171,14 +171,14 @@ def test_it_takes_only_its_prefetch_of_a_backlog_and_stops_in_an_outage(scene):
     scene.engine.whole = lambda _request: Answer(503)
     with scene.vhost.channel() as channel:
         properties = pika.BasicProperties(headers={"x-acemq-type": "product.changed", "x-acemq-version": 1})
-        for _ in range(1100):
+        for _ in range(1600):
             channel.basic_publish("", QUEUE, b'{"id": 1, "revision": 5, "deleted": false}', properties)
-        scene.await_unsettled(1100)
+        scene.await_unsettled(1600)
     program = scene.start()
-    program.await_log("1000 documents wait", 3)
+    program.await_log("1500 documents wait", 3)
     assert scene.vhost.count(QUEUE) == 100
     assert program.stop() == 0
-    await_until(lambda: scene.vhost.count(QUEUE) == 1100)
+    await_until(lambda: scene.vhost.count(QUEUE) == 1600)
 
 
 @pytest.mark.parametrize("number, status, left", [(signal.SIGTERM, 0, 0), (signal.SIGKILL, -9, 1)],
@@ -241,6 +241,13 @@ def test_addresses_and_logins_as_people_type_them(scene):
             f'rabbit_amqqueue:consumers_all(<<"{scene.vhost.name}">>)').strip("[]"))
         request = scene.engine.requests[-1]
         assert (request.path.partition("/_bulk?")[0], request.authorization) == (path, authorization)
+
+
+def test_the_address_of_the_broker_may_have_options(scene):
+    address = scene.vhost.url(password=scene.vhost.broker.password) + "?heartbeat=30"
+    scene.start(AMQP_URL=address).await_log("reading the queue")
+    program = scene.start(AMQP_URL=address.replace(f"/{scene.vhost.name}?", "?"))
+    assert program.process.wait(60) == 1 and "no queue 'products-1' in vhost '/'" in program.logged()
 
 
 def test_a_wrong_setting_is_named_without_its_secret(scene):

@@ -14,6 +14,7 @@ import signal
 import ssl
 import sys
 from collections import deque
+from collections.abc import Callable
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any, NamedTuple
 from urllib.parse import quote, unquote, unquote_to_bytes, urlsplit
@@ -24,7 +25,8 @@ from pika.exceptions import AMQPError
 from pika.spec import Basic, BasicProperties
 
 NAME, VERSION = "product", 1
-PREFETCH = 1000
+BATCH_MESSAGES = 500
+PREFETCH = 3 * BATCH_MESSAGES  # one batch in the engine, one ready, and one on its way
 BATCH_BYTES = 5_000_000
 RETRY_SECONDS = 1
 TIMEOUT_SECONDS = 40  # pika sends no heartbeat during a request, so keep this below the broker's 60 s
@@ -109,7 +111,7 @@ class Index:
             self.secret = base64.b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}")).decode()
             self.headers["Authorization"] = f"Basic {self.secret}"
 
-    def post(self, writes: list[Write]) -> list[Result]:
+    def post(self, writes: list[Write], meanwhile: Callable[[], None]) -> list[Result]:
         """Return a result for each write. A redirect is not followed, because it could lead the login elsewhere."""
         try:
             if not self.connection.sock:
@@ -117,6 +119,7 @@ class Index:
             # A server may refuse a large request and hang up before it has read all of it.
             with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
                 self.connection.request("POST", self.target, b"".join(write.lines for write in writes), self.headers)
+            meanwhile()
             answer = self.connection.getresponse()
             text = answer.read().decode(errors="replace")
         except (OSError, HTTPException) as error:
@@ -139,7 +142,7 @@ class Consumer:
     def __init__(self, index: Index):
         self.index = index
         self.waiting: deque[Write] = deque()
-        self.batch_size = PREFETCH
+        self.batch_size = BATCH_MESSAGES
         self.stopping = False
 
     def run(self, parameters: pika.URLParameters) -> None:
@@ -155,17 +158,21 @@ class Consumer:
                     sys.exit("the subscription has ended")
                 if self.waiting:
                     self.settle(channel, self.next_batch())
-                known = len(self.waiting)
-                broker.process_data_events(time_limit=0 if known else 1)
+                    continue
+                broker.process_data_events(time_limit=1)
+                self.take_arrivals(broker)
                 if not self.waiting:
                     self.index.connection.close()  # before a proxy drops it as idle
-                while known < len(self.waiting):  # take all that has arrived
-                    known = len(self.waiting)
-                    broker.process_data_events(time_limit=0)
             channel.queue_declare(self.index.alias, passive=True)  # its reply follows the last acknowledgement
 
     def stop(self, *_: object) -> None:
         self.stopping = True
+
+    def take_arrivals(self, broker: pika.BlockingConnection) -> None:
+        known = -1
+        while known < len(self.waiting):
+            known = len(self.waiting)
+            broker.process_data_events(time_limit=0)
 
     def receive(self, channel: BlockingChannel, method: Basic.Deliver, message: BasicProperties, body: bytes) -> None:
         try:
@@ -185,7 +192,8 @@ class Consumer:
     def settle(self, channel: BlockingChannel, batch: list[Write]) -> None:
         """Keep what may succeed later, behind the others. A requeue would count toward the queue's delivery limit."""
         written, kept, problem = [], [], None
-        for write, result in zip(batch, self.index.post(batch)):
+        results = self.index.post(batch, meanwhile=lambda: self.take_arrivals(channel.connection))
+        for write, result in zip(batch, results):
             if result.status in (200, 201, 409):  # 409: the index has a higher revision
                 written.append(write.tag)
             elif result.status == 413 and len(batch) > 1:
@@ -199,7 +207,8 @@ class Consumer:
         self.waiting.extend(kept)
         self.acknowledge(channel, written)
         # Halving finds a size that the engine takes, and in the end the one document that it does not.
-        self.batch_size = max(len(batch) // 2, 1) if len(kept) == len(batch) else min(2 * self.batch_size, PREFETCH)
+        size = len(batch) // 2 if len(kept) == len(batch) else 2 * self.batch_size
+        self.batch_size = min(max(size, 1), BATCH_MESSAGES)
         if problem:
             logger.warning("%d documents wait: %r", len(self.waiting), problem)
             channel.connection.sleep(RETRY_SECONDS)
@@ -223,7 +232,7 @@ def main() -> None:
         sys.exit(str(error))
     try:
         address = os.environ["AMQP_URL"].strip()
-        if not re.fullmatch(r"amqps?://[^/?#]+(/[^@#]*)?", address):
+        if not re.fullmatch(r"amqps?://([^/?#:]*:[^/?#]*@)?[^/?#@]+([/?][^@#]*)?", address):
             raise ValueError
         parameters = pika.URLParameters(address)
     except (KeyError, ValueError, TypeError):  # their texts can quote the password
