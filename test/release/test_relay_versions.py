@@ -16,6 +16,7 @@ from cluster import bin_dir
 from consuming import await_consumer, handler, publish_numbers
 from history import COMMITS, PREVIOUS, extension_script, plain_script, previous_in_gate, source_of, this_version
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
+from priced_view import CHANGE_VIEW, ORDERS, REFRESH, ROWS, TABLES, await_exact_copy, define, without_triggers
 from upgrades import long_only
 
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
@@ -114,6 +115,27 @@ def test_an_old_relay_runs_the_consumer_of_a_view(db, old_program, level):
             db.sql(statement)
             assert {json.loads(m.body)["id"] for m in db.vhost.drain("copy", 20, 60)} == set(range(1, 21))
     assert db.sql("SELECT * FROM acemq.state_diff('x', 'order', 'priced')") == []
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
+@pytest.mark.parametrize("release", ["1.4.0"])
+@pytest.mark.parametrize("program", ["old", long_only("new")])
+def test_a_running_relay_serves_a_view_across_the_upgrade_and_then_refreshes_it(request, db, program):
+    """The role has its privileges from before the upgrade.  Each pass of the refresh takes several pages."""
+    executable = request.getfixturevalue("old_program") if program == "old" else None
+    db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'consumer'), acemq.grant_access('{OPERATOR}', 'producer');"
+           + TABLES + define(OPERATOR))
+    db.vhost.declare("copy", exchange="x")
+    with Relay(db, db.vhost, executable=executable), db.vhost.collect("copy") as collector:
+        for statements in ORDERS.format(1, 30), "UPDATE rates SET rate = 2":
+            db.sql(statements)
+            await_exact_copy(db, collector)
+        db.upgrade()
+        for statements in ("UPDATE rates SET rate = 3", without_triggers(ORDERS.format(31, ROWS)) + REFRESH,
+                           without_triggers("DELETE FROM orders WHERE id % 100 = 0") + CHANGE_VIEW + define()):
+            db.sql(statements)
+            await_exact_copy(db, collector)
 
 
 @pytest.mark.timeout(600)
