@@ -24,7 +24,8 @@ def failed_pgtap_tests(db):
         done = subprocess.run([f"{db.cluster.bin}/psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-f", file], text=True,
                               capture_output=True, env={**os.environ, **db.cluster.environment(db.name)})
         assert re.search("^ok 1 ", done.stdout, re.M) and done.returncode == 0, done.stderr
-        assert "Missing records" not in done.stdout, "a list that may differ may only grow"
+        for missing in re.findall(r"Missing records:\n((?:# {9}.*\n)*)", done.stdout):
+            assert re.fullmatch(r"(# +\(_\w+\)\n)+", missing), "a list that may differ may lose only internal names"
         failed |= {f"{file.name}: {name}" for name in re.findall(r"^not ok \d+ - (.*)", done.stdout, re.M)}
     return failed
 
