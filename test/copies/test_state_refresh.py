@@ -192,6 +192,17 @@ def test_it_waits_for_a_transaction_that_has_read_an_older_row(shop):
     assert copy_of(body for (body,) in fetch(session, SENT)) == {1: {"id": 1, "total": 1, "seats": None}}
 
 
+def test_no_digest_reaches_a_role_that_may_not_read_the_view(shop):
+    page = ("SELECT sent ->> '1' IS NOT NULL FROM acemq._state_target_of('x', 'order', 'order_state', 1, NULL) t,"
+            " acemq._state_sent_page(current_user, t, NULL, 10)")
+    shop.sql(define() + "INSERT INTO orders VALUES (1);" + DRAIN)
+    with role(shop, "producer") as name:
+        session = shop.connect(True, user=name)
+        for columns, sees_digest in [("id, total", False), ("seats", True)]:
+            shop.sql(f"GRANT SELECT ({columns}) ON order_state TO {name}")
+            assert fetch(session, page) == [(sees_digest,)]
+
+
 def test_it_takes_the_set_producer_and_a_commit(shop):
     shop.sql("INSERT INTO orders VALUES (1);" + define())
     with role(shop, "producer") as producer, role(shop, "consumer") as consumer:

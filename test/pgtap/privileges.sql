@@ -46,8 +46,8 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_produc
                     '_state_key_pages', '_state_changed', '_state_check_snapshot', '_state_is_published', '_state_quotes_hint',
                     '_state_digest', '_state_channel', '_state_target_of', '_state_lock_ids', '_state_rows', '_state_send_row',
                     '_state_warn_of_spelling', '_state_jobs', '_state_is_obsolete', '_state_next_job', '_state_send_changed',
-                    '_state_take_over', 'state_refresh', '_state_begin_refresh', '_state_refresh_page', '_state_sent_ids',
-                    '_state_differing'], 'a producer');
+                    '_state_take_over', 'state_refresh', '_state_begin_refresh', '_state_refresh_page', '_state_sent_page',
+                    '_state_unsent', '_state_differing'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'consumer_skip',

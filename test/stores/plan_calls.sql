@@ -124,7 +124,7 @@ SELECT acemq._state_send_set('', 'n', 'published', '{1, 2, 11, 11}', 1, NULL, tr
        acemq._state_spare('n', '3', '1 public.other ', true);
 -- == state_refresh
 SELECT acemq._state_send_changed(t, '{1, 2}', true), acemq._state_refresh_page(t, '{"refresh": "view"}', true),
-       acemq._state_differing(t, '{1, 2}', '{a, b}'), acemq._state_sent_ids(t, '5', 10)
+       acemq._state_sent_page(current_user, t, '5', 10)
 FROM acemq._state_target_of('', 'n', 'published', 1, NULL) t;
 -- == state_diff
 SELECT count(*) FROM acemq.state_diff('', 'n', 'published');

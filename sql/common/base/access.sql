@@ -22,7 +22,8 @@ AS $$
             _state_is_published, _state_quotes_hint, _state_digest, _state_channel,
             _state_target_of, _state_lock_ids, _state_rows, _state_send_row, _state_warn_of_spelling,
             _state_jobs, _state_is_obsolete, _state_next_job, _state_send_changed, _state_take_over,
-            state_refresh, _state_begin_refresh, _state_refresh_page, _state_sent_ids, _state_differing,
+            state_refresh, _state_begin_refresh, _state_refresh_page, _state_sent_page,
+            _state_unsent, _state_differing,
             slip_start, pipeline_start, saga_start, saga_id, saga_signal, saga_wait, saga_cancel, partition, partitioned_routing_key,
             accept, retry, postpone, reject, park, make_message, version}'::text[]),
 

@@ -24,12 +24,11 @@ CREATE OR REPLACE FUNCTION acemq._state_missing_grants(source text, role name) R
 AS $$
 BEGIN
     RETURN QUERY SELECT format('role "%s" lacks %s', role, privilege)
-    FROM pg_class c, to_regrole(quote_ident(role)) r, LATERAL (VALUES
-        ('USAGE on schema ' || relnamespace::regnamespace, has_schema_privilege(r, relnamespace, 'USAGE')),
-        ('SELECT on ' || source, (SELECT bool_and(has_column_privilege(r, attrelid, attnum, 'SELECT'))
-                                  FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0))
-        ) AS needs (privilege, is_held)
-    WHERE c.oid = acemq._state_relation(source) AND NOT is_held;
+    FROM pg_class c, LATERAL (VALUES
+        ('USAGE on schema ' || relnamespace::regnamespace, has_schema_privilege(role, relnamespace, 'USAGE')),
+        ('SELECT on ' || source, acemq._state_may_read(role, c.oid))) AS needs (privilege, is_held)
+    WHERE c.oid = acemq._state_relation(source) AND NOT is_held
+      AND to_regrole(quote_ident(role)) IS NOT NULL; -- the consumer reports a missing role
 END $$;
 COMMENT ON FUNCTION acemq._state_missing_grants IS 'internal: what a role lacks to read a source';
 

@@ -88,12 +88,14 @@ COMMENT ON FUNCTION acemq._state_stamp IS
 
 -- Unlike a cast to regclass, this needs no privilege on the schema.
 CREATE OR REPLACE FUNCTION acemq._state_relation(qualified_name text) RETURNS regclass
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT c.oid
-    FROM parse_ident(qualified_name) part, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE nspname = part[1]::name AND relname = part[2]::name
-$$;
+DECLARE
+    part constant name[] := parse_ident(qualified_name)::name[];
+BEGIN
+    RETURN (SELECT oid FROM pg_class WHERE relname = part[2]
+            AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = part[1]));
+END $$;
 COMMENT ON FUNCTION acemq._state_relation IS 'internal: the table or view of that name, or null';
 
 -- Whether a locked id, for which the channel's source has no row, must not be sent as deleted.  That

@@ -1,5 +1,7 @@
 -- A definition of state_define() compared with the catalogs, for that call and for the doctor.
--- Nothing here takes a lock on a user's table, or runs a user's code.
+-- Nothing here takes a lock on a user's table, or runs a user's code.  The doctor calls these functions
+-- for each view, and planning their queries takes longer than running them, so they keep their plans.
+-- Hash and merge joins would read whole catalogs.
 
 -- pg_depend omits a reference to a whole row, as in json_agg(l), so that is looked up in the view's
 -- parse tree.  A trigger cannot compare a virtual column, so those behind it count in its place.
@@ -7,8 +9,13 @@
 -- TimescaleDB's chunks.
 CREATE OR REPLACE FUNCTION acemq._state_reads(source regclass)
 RETURNS TABLE (relation regclass, columns name[])
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+    SET plan_cache_mode = force_generic_plan SET jit = off SET enable_seqscan = off
+    SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
     WITH RECURSIVE used (class, object, part, rule) AS (
         SELECT 'pg_class'::regclass::oid, source::oid, 0, NULL::oid
         UNION
@@ -37,15 +44,20 @@ AS $$
         SELECT inhrelid, columns FROM reads JOIN pg_inherits ON inhparent = relation
         JOIN pg_class c ON c.oid = inhrelid
         WHERE NOT relispartition AND relnamespace::regnamespace::text <> '_timescaledb_internal')
-    SELECT * FROM reads
-$$;
+    SELECT relation::regclass, columns FROM reads;
+END $$;
 COMMENT ON FUNCTION acemq._state_reads IS
     'internal: the tables that the catalogs show a view to read, and their columns';
 
 CREATE OR REPLACE FUNCTION acemq._state_problems(v acemq.state_view)
 RETURNS TABLE (code text, problem text, hint text)
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+    SET plan_cache_mode = force_generic_plan SET jit = off SET enable_seqscan = off
+    SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
     WITH named AS (
         SELECT key AS name, c.oid AS relation, relkind, entry.*
         FROM jsonb_each(v.tables) LEFT JOIN pg_class c ON c.oid = acemq._state_relation(key),
@@ -85,10 +97,18 @@ AS $$
     UNION ALL
     SELECT '22023', format('argument "columns" lacks %I of %s, which %s reads', wanted, name, v.source),
            'Add the column to the list of acemq.state_define(), or leave the list out.'
-    FROM reads, unnest(read) wanted WHERE columns IS NOT NULL AND wanted <> ALL (keys || columns)
-$$;
+    FROM reads, unnest(read) wanted WHERE columns IS NOT NULL AND wanted <> ALL (keys || columns);
+END $$;
 COMMENT ON FUNCTION acemq._state_problems IS
     'internal: where a definition does not fit its view and tables';
+
+CREATE OR REPLACE FUNCTION acemq._state_may_read(role name, source regclass) RETURNS boolean
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT bool_and(has_column_privilege(role, source, attnum, 'SELECT'))
+    FROM pg_attribute WHERE attrelid = source AND attnum > 0
+$$;
+COMMENT ON FUNCTION acemq._state_may_read IS 'internal: whether a role may read all columns of a source';
 
 CREATE OR REPLACE FUNCTION acemq._state_trigger_name(key text) RETURNS text LANGUAGE sql STABLE
     RETURN 'acemq_state_' || left(encode(sha256(convert_to(key, 'UTF8')), 'hex'), 12);
@@ -99,14 +119,17 @@ COMMENT ON FUNCTION acemq._state_trigger_name IS
 -- pg_trigger has no index on the function, so pg_depend finds them without reading other triggers.
 CREATE OR REPLACE FUNCTION acemq._state_triggers(with_copies boolean DEFAULT false)
 RETURNS SETOF pg_trigger
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+    SET plan_cache_mode = force_generic_plan
 AS $$
+BEGIN
+    RETURN QUERY
     SELECT t.* FROM pg_depend, LATERAL (SELECT * FROM pg_trigger WHERE oid = objid OFFSET 0) t
     WHERE (classid, refclassid) = ('pg_trigger'::regclass, 'pg_proc'::regclass)
       AND refobjid IN ('acemq._state_keys'::regproc::oid, to_regproc('acemq._state_lastval')::oid)
       AND (with_copies OR tgparentid = 0 AND '_timescaledb_internal' <> (
-               SELECT relnamespace::regnamespace::text FROM pg_class c WHERE c.oid = tgrelid))
-$$;
+               SELECT relnamespace::regnamespace::text FROM pg_class c WHERE c.oid = tgrelid));
+END $$;
 COMMENT ON FUNCTION acemq._state_triggers IS 'internal: the triggers that state_define() has created';
 
 -- A trigger that is already right gets no command, because that would lock its table.  The arguments
@@ -115,8 +138,12 @@ COMMENT ON FUNCTION acemq._state_triggers IS 'internal: the triggers that state_
 -- resets its mode, so one that fired for a logical subscription is enabled always again.
 CREATE OR REPLACE FUNCTION acemq._state_trigger_changes(key text, tables jsonb)
 RETURNS TABLE (relation regclass, command text)
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+    SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
     WITH wanted AS (
         SELECT acemq._state_relation(t.key) AS relation, f.*
         FROM jsonb_each(tables) t,
@@ -134,7 +161,7 @@ AS $$
                FROM acemq._state_triggers(with_copies => true)
                LEFT JOIN pg_partition_ancestors(tgrelid) ON true
                WHERE starts_with(tgname, acemq._state_trigger_name($1)) AND tgenabled <> 'O')
-    SELECT coalesce(relation, tgrelid), CASE WHEN name IS NULL
+    SELECT coalesce(relation, tgrelid::regclass), CASE WHEN name IS NULL
         THEN format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass)
         ELSE format('CREATE OR REPLACE TRIGGER %I AFTER INSERT OR UPDATE OR DELETE ON %s '
                     'FOR EACH ROW EXECUTE FUNCTION %s(%s)%s', name, relation, function, literals, (
@@ -148,7 +175,7 @@ AS $$
     WHERE name IS NULL OR relation IS NOT NULL AND (
         tgargs IS DISTINCT FROM coalesce(bytes, '')
         OR (tgname, tgrelid) IN (SELECT tgname, tgrelid FROM copies WHERE tgenabled IN ('D', 'R')))
-    ORDER BY name IS NOT NULL, 1, 2
-$$;
+    ORDER BY name IS NOT NULL, 1, 2;
+END $$;
 COMMENT ON FUNCTION acemq._state_trigger_changes IS
     'internal: the commands that make the triggers match a definition';

@@ -38,46 +38,70 @@ END $$;
 COMMENT ON FUNCTION acemq._state_begin_refresh IS
     'internal: adds the passes of a refresh, or looks again later if rows of the view are being sent';
 
--- The ids that the copies have from this source, or from one that is gone.  An id that another existing
--- source has sent must not be deleted, so it is left to the pass "view".  1.3.0 kept no digest of a row
--- that it sent to a single queue.
-CREATE OR REPLACE FUNCTION acemq._state_sent_ids(
-    t acemq._state_target, after text, size integer, OUT ids text[], OUT last text)
+-- The ids that the copies have from this source, or from one that is gone, each with its digest.  One
+-- that another existing source has sent must not be deleted, so it is left to the pass "view".  1.3.0
+-- kept no digest of a row that it sent to a single queue.  As in _state_digests(), only those get the
+-- digests who may read the source.
+CREATE OR REPLACE FUNCTION acemq._state_sent_page(
+    caller acemq._caller, t acemq._state_target, after text, size integer, OUT sent json, OUT last text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$
+DECLARE
+    own constant text := (acemq._state_target_of(t.exchange, t.name, t.source, t.version, NULL)).channel;
+    may_read constant boolean := acemq._state_may_read(caller, t.source);
 BEGIN
-    SELECT CASE count(*) WHEN size THEN max(id) END, coalesce(array_agg(id) FILTER (WHERE coalesce(
-               (SELECT bool_and(acemq._state_relation(source) IS NULL)
-                FROM acemq._state_rivals(digests, t.channel) WHERE is_live),
-               digests ->> t.channel NOT LIKE '%deleted',
-               digests = '{}' AND revision > 0 AND deleted_at IS NULL)), '{}')
-    INTO last, ids
-    FROM (SELECT * FROM acemq.state s
+    SELECT CASE count(*) WHEN size THEN max(id) END,
+           json_object_agg(id, CASE WHEN may_read AND (digests - own = '{}' OR NOT EXISTS (
+               SELECT FROM acemq._state_rivals(digests, own))) THEN digests ->> own END)
+           FILTER (WHERE coalesce(
+               CASE WHEN digests - own <> '{}' THEN (
+                   SELECT bool_and(acemq._state_relation(source) IS NULL)
+                   FROM acemq._state_rivals(digests, own) WHERE is_live) END,
+               digests ->> own NOT LIKE '%deleted',
+               digests = '{}' AND revision > 0 AND deleted_at IS NULL))
+    INTO last, sent
+    FROM (SELECT id, digests, revision, deleted_at FROM acemq.state s
           WHERE s.name = t.name AND s.id >= coalesce(after, '') AND s.id IS DISTINCT FROM after
           ORDER BY s.id LIMIT size) AS page;
 END $$;
-COMMENT ON FUNCTION acemq._state_sent_ids IS
+COMMENT ON FUNCTION acemq._state_sent_page IS
     'internal: a page of the ids that a refresh must look up, and the last one unless no more follow';
 
--- Without the digests of their rows, the ids only need to have been sent.
-CREATE OR REPLACE FUNCTION acemq._state_differing(t acemq._state_target, ids text[], present text[])
-RETURNS text[]
+CREATE OR REPLACE FUNCTION acemq._state_unsent(t acemq._state_target, ids text[]) RETURNS text[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     RETURN ARRAY(
-        SELECT k.id FROM unnest(ids, present) AS k (id, digest) WHERE (
-            SELECT coalesce(digests ->> t.channel = k.digest, digests ->> t.channel NOT LIKE '%deleted')
-                   AND NOT EXISTS (SELECT FROM acemq._state_rivals(digests, t.channel))
+        SELECT k.id FROM unnest(ids) AS k (id) WHERE (
+            SELECT digests ->> t.channel NOT LIKE '%deleted' AND (digests - t.channel = '{}'
+                       OR NOT EXISTS (SELECT FROM acemq._state_rivals(digests, t.channel)))
             FROM acemq.state s WHERE s.name = t.name AND s.id = k.id COLLATE "C") IS NOT TRUE);
 END $$;
-COMMENT ON FUNCTION acemq._state_differing IS
-    'internal: those ids whose last message from this channel did not have this row';
+COMMENT ON FUNCTION acemq._state_unsent IS
+    'internal: those ids of which the copies may have no row from this source';
 
--- Pages with little to send are joined for a moment, to save turns through the queue.  If a row raises
--- an error, its whole page counts as differing, and the sending finds out which row it is.
+-- If a row raises an error, all count as differing, and the sending finds out which row it is.
+CREATE OR REPLACE FUNCTION acemq._state_differing(t acemq._state_target, sent json) RETURNS text[]
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN ARRAY(SELECT r[1] FROM acemq._state_read(t.source, format(
+        'SELECT ARRAY[k.id] FROM pg_catalog.json_each_text($1::pg_catalog.json) k (id, digest)
+         WHERE (k.digest OPERATOR(pg_catalog.=) (
+             SELECT acemq._state_digest(pg_catalog.row_to_json(s.*)::text) FROM %s s
+             WHERE s.id OPERATOR(pg_catalog.=) k.id::%s)) IS NOT TRUE',
+        t.source, t.id_type), coalesce(sent::text, '{}')) r);
+EXCEPTION
+    WHEN lock_not_available OR transaction_rollback THEN
+        RAISE;
+    WHEN OTHERS OR assert_failure THEN
+        RETURN ARRAY(SELECT json_object_keys(sent));
+END $$;
+COMMENT ON FUNCTION acemq._state_differing IS 'internal: those ids whose row no longer has this digest';
+
+-- Pages with little to send are joined for a moment, to save turns through the queue.
 CREATE OR REPLACE FUNCTION acemq._state_refresh_page(
     t acemq._state_target, job jsonb, compares boolean, OUT ids text[], OUT last text)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -86,6 +110,7 @@ DECLARE
     size constant integer := 1000;
     until constant timestamptz := clock_timestamp() + interval '50 ms';
     page text[];
+    sent json;
 BEGIN
     SELECT '{}'::text[], job ->> 'after' INTO ids, last;
     LOOP
@@ -96,22 +121,13 @@ BEGIN
                 CASE WHEN last IS NULL THEN 'IS NOT NULL'
                      ELSE 'OPERATOR(pg_catalog.>) $1::' || t.id_type END, size), last) r);
             last := page[size];
-            page := acemq._state_differing(t, page, NULL);
+            ids := ids || acemq._state_unsent(t, page);
         ELSE
-            SELECT * INTO page, last FROM acemq._state_sent_ids(t, last, size);
-            BEGIN
-                IF compares THEN
-                    SELECT acemq._state_differing(t, array_agg(id), array_agg(acemq._state_digest(body)))
-                    INTO page FROM acemq._state_rows(t, page);
-                END IF;
-            EXCEPTION
-                WHEN lock_not_available OR transaction_rollback THEN
-                    RAISE;
-                WHEN OTHERS OR assert_failure THEN
-                    NULL;
-            END;
+            SELECT * INTO sent, last
+            FROM acemq._state_sent_page(current_user::acemq._caller, t, last, size);
+            ids := ids || CASE WHEN compares THEN acemq._state_differing(t, sent)
+                               ELSE ARRAY(SELECT json_object_keys(sent)) END;
         END IF;
-        ids := ids || page;
         EXIT WHEN last IS NULL OR cardinality(ids) >= size / 10 OR clock_timestamp() > until;
     END LOOP;
 END $$;
