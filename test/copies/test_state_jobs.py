@@ -74,7 +74,7 @@ def test_the_jobs_of_a_batch_merge_into_the_one_that_has_come_furthest(session):
                                  ([{**near, "again": True}, near], near, True)]:
         ((jobs,),) = fetch(session, "SELECT to_jsonb(acemq._state_jobs(v, ARRAY(SELECT acemq.make_message(p)"
                            " FROM jsonb_array_elements(%s) p))) FROM acemq.state_view v", (json.dumps(payloads),))
-        assert jobs == [{**job, "again": again, "size": 1000 if "page" in job else 20}]
+        assert jobs == [{**job, "again": again, "size": 1000} if "page" in job else {**job, "size": 20}]
 
 
 def test_refreshes_overlap_writes_and_kills(live_shop, by_size):

@@ -146,9 +146,10 @@ COMMENT ON FUNCTION acemq._state_rows IS
     'internal: for each id, the JSON of its row and the id as that row spells it';
 
 -- Another spelling than the row's is deleted if it was ever sent, and the row goes out under its own.
+-- This runs for each row, so it leaves the search_path to its callers.
 CREATE OR REPLACE FUNCTION acemq._state_send_row(
     t acemq._state_target, id text, body text, spelling text, is_forced boolean) RETURNS bigint
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql
 AS $$
 DECLARE
     is_misspelt constant boolean := spelling <> id COLLATE "C";

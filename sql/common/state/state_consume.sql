@@ -55,25 +55,30 @@ COMMENT ON FUNCTION acemq._state_is_obsolete IS
 -- Unless all stood at the same id, it then begins `again`.  Most keys have few ids, so a new job gets a
 -- short page.  Those that go on share one of 1,000.
 CREATE OR REPLACE FUNCTION acemq._state_jobs(v acemq.state_view, messages acemq.message[])
-RETURNS jsonb[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+RETURNS jsonb[]
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+AS $$
 BEGIN
     RETURN ARRAY(
         WITH merged AS (
-            SELECT (array_agg(payload ORDER BY payload -> 'page' DESC NULLS LAST))[1] AS job,
-                   count(DISTINCT coalesce(payload -> 'after', 'null')) > 1
+            SELECT payload - '{page, after, again}'::text[] AS job,
+                   max(ARRAY[lpad(payload ->> 'page', 10, '0'), payload ->> 'after'] COLLATE "C")
+                   FILTER (WHERE jsonb_exists(payload, 'page')) AS furthest,
+                   min(concat(payload -> 'after')) <> max(concat(payload -> 'after'))
                    OR bool_or(payload @> '{"again": true}') AS again
-            FROM unnest(messages), jsonb_extract_path(v.tables, payload ->> 'table') entry
+            FROM unnest(messages)
             WHERE CASE
-                WHEN payload ->> 'id' IS NOT NULL OR payload ->> 'refresh' IS NOT NULL THEN true
-                WHEN entry ->> 'query' IS NOT NULL AND jsonb_exists(payload, 'keys') AND NOT EXISTS (
+                WHEN jsonb_exists_any(payload, '{id, refresh}') THEN true
+                WHEN v.tables -> (payload ->> 'table') ->> 'query' IS NOT NULL
+                 AND jsonb_exists(payload, 'keys') AND NOT EXISTS (
                     SELECT FROM jsonb_array_elements(payload -> 'keys') key,
-                                jsonb_array_elements_text(entry -> 'keys') name
+                                jsonb_array_elements_text(v.tables -> (payload ->> 'table') -> 'keys') name
                     WHERE NOT jsonb_exists(key, name)) THEN true
                 ELSE NOT acemq._state_is_obsolete(v, payload, first_seen) END
-            GROUP BY payload - '{page, after, again}'::text[])
-        SELECT job || jsonb_build_object('again', again, 'size', CASE
-                   WHEN jsonb_exists(job, 'page')
-                   THEN greatest(20, 1000 / count(job -> 'page') OVER ()) ELSE 20 END)
+            GROUP BY 1)
+        SELECT job || CASE WHEN furthest IS NULL THEN '{"size": 20}' ELSE jsonb_build_object(
+                   'page', furthest[1]::integer, 'after', furthest[2], 'again', again,
+                   'size', greatest(20, 1000 / count(furthest) OVER ())) END
         FROM merged);
 END $$;
 COMMENT ON FUNCTION acemq._state_jobs IS
@@ -152,9 +157,11 @@ DECLARE
         SELECT FROM unnest(messages) WHERE attempt > 1 AND payload ->> 'id' IS NULL);
     v acemq.state_view;
     t acemq._state_target;
-    jobs jsonb[];
+    job jsonb;
+    keys jsonb[];
+    page record;
     later jsonb[];
-    named text[]; -- these fail the call
+    named text[]; -- an error of these ids fails the call
     ids text[];
 BEGIN
     PERFORM set_config('lock_timeout', ceil(
@@ -164,35 +171,47 @@ BEGIN
         RAISE undefined_object USING MESSAGE = format('queue "%s" has no published view', queue),
             HINT = 'Call acemq.state_define().';
     END IF;
-    jobs := acemq._state_jobs(v, messages);
     t := acemq._state_target_of(v.exchange, v.name, v.source::regclass, v.version, NULL);
 
-    PERFORM acemq._state_begin_refresh(t, queue, job -> 'writers')
-    FROM unnest(jobs) job WHERE job ->> 'refresh' = 'begin';
-    WITH pages AS (
-        SELECT p.* FROM (SELECT job ->> 'table', jsonb_agg(job) FROM unnest(jobs) job
-                         WHERE job ->> 'table' IS NOT NULL GROUP BY 1) AS keys (name, list),
-                        acemq._state_key_pages(t, name, v.tables -> name, v.search_path, list) p
-        UNION ALL
-        SELECT job, p.* FROM (SELECT job FROM unnest(jobs) job
-                              WHERE job ->> 'refresh' IN ('sent', 'view') OFFSET 0) AS passes,
-                             acemq._state_refresh_page(t, job, compares => NOT has_failed) p)
-    SELECT ARRAY(SELECT (job ->> 'id') COLLATE "C" FROM unnest(jobs) job
-                 WHERE job ->> 'id' IS NOT NULL ORDER BY 1),
-           ARRAY(SELECT DISTINCT unnest(pages.ids) COLLATE "C" FROM pages ORDER BY 1),
-           array_remove(ARRAY(SELECT acemq._state_next_job(job, last) FROM pages), NULL)
-    INTO named, ids, later;
+    FOREACH job IN ARRAY acemq._state_jobs(v, messages) LOOP
+        IF jsonb_exists(job, 'id') THEN
+            named := named || (job ->> 'id');
+        ELSIF job ->> 'refresh' = 'begin' THEN
+            PERFORM acemq._state_begin_refresh(t, queue, job -> 'writers');
+        ELSIF jsonb_exists(job, 'refresh') THEN
+            page := acemq._state_refresh_page(t, job, compares => NOT has_failed);
+            ids := ids || page.ids;
+            later := later || acemq._state_next_job(job, page.last);
+        ELSE
+            keys := keys || job;
+        END IF;
+    END LOOP;
+    FOR page IN
+        SELECT p.* FROM (SELECT k ->> 'table', jsonb_agg(k) FROM unnest(keys) k GROUP BY 1) g (name, jobs),
+                        acemq._state_key_pages(t, name, v.tables -> name, v.search_path, jobs) p
+    LOOP
+        ids := ids || page.ids;
+        later := later || acemq._state_next_job(page.job, page.last);
+    END LOOP;
+    later := array_remove(later, NULL);
+    ids := ARRAY(SELECT DISTINCT unnest(ids) COLLATE "C" ORDER BY 1);
     IF cardinality(messages) = 1 AND cardinality(ids) = 1 AND later = '{}' THEN
-        SELECT ids, '{}'::text[] INTO named, ids; -- this message is as good as a job for that id
+        named := ids; -- this message is as good as a job for that id
+        ids := NULL;
     END IF;
 
     -- These go first, so that the next page can begin while the relay sends this one.
-    PERFORM acemq.outbox_add_many('', queue, later) WHERE later <> '{}';
-    PERFORM acemq._state_send_changed(t, named, isolates => false) WHERE named <> '{}';
-    IF ids <> '{}' AND NOT has_failed THEN
-        ids := acemq._state_send_changed(t, ids, isolates => true);
+    IF later <> '{}' THEN
+        PERFORM acemq.outbox_add_many('', queue, later);
     END IF;
-    PERFORM acemq.outbox_add('', queue, jsonb_build_object('id', id)) FROM unnest(ids) id;
+    IF named <> '{}' THEN
+        PERFORM acemq._state_send_changed(
+            t, ARRAY(SELECT unnest(named) COLLATE "C" ORDER BY 1), isolates => false);
+    END IF;
+    IF ids <> '{}' THEN
+        PERFORM acemq.outbox_add('', queue, jsonb_build_object('id', id)) FROM unnest(
+            CASE WHEN has_failed THEN ids ELSE acemq._state_send_changed(t, ids, isolates => true) END) id;
+    END IF;
     PERFORM acemq._state_check_snapshot();
 END $$;
 COMMENT ON FUNCTION acemq._state_handle IS
