@@ -11,8 +11,7 @@ from manual import edited
 from order_scripts import StateDefine
 from order_writers import EXPECTED
 
-DEFINE, REFRESH = StateDefine.define, StateDefine.after_truncate
-VIEW = StateDefine.add_the_customer.removeprefix("BEGIN;").partition(DEFINE)[0]
+VIEW, DEFINE, REFRESH = StateDefine.view, StateDefine.define, StateDefine.after_truncate
 DOUBLED = edited(VIEW, "id, total,", "id, 2 * total AS total,")
 SCALED = "CREATE OR REPLACE FUNCTION scaled(n numeric) RETURNS numeric LANGUAGE sql STABLE AS 'SELECT {} * n';"
 DROP_TRIGGERS = r"""

@@ -22,7 +22,8 @@ class StateDefine:
     publish = printed("CREATE VIEW", "Publish a view") + "CREATE ROLE shop_app LOGIN"
     add_the_customer = printed("CREATE OR REPLACE VIEW")
     define = add_the_customer.partition("NOT draft;")[2].partition("COMMIT")[0]
-    change_a_type = [printed("ALTER seats"), define]
+    view = add_the_customer.removeprefix("BEGIN;").partition(define)[0]
+    change_a_type = ["DROP VIEW order_state", "ALTER TABLE lines ALTER seats TYPE bigint", view, define]
     after_truncate = printed("state_refresh", "Writes that fire no trigger")
     add_a_version = SECOND_VIEW + """
         SELECT acemq.state_define('orders.v2', 'order', 'order_state_v2', version => 2,

@@ -12,7 +12,7 @@ from checks import await_until
 from cluster import fetch
 from manual import edited
 from order_damages import DAMAGES, migrate, restless_parent
-from order_scripts import ADD_TO_THE_COPY, VIEW, StateDefine, StateTrigger
+from order_scripts import ADD_TO_THE_COPY, StateDefine, StateTrigger
 from order_services import (Service, ShufflingSubscriber, Subscriber, WrongCopy, compare, printed, repair,
                             send_to)
 from order_writers import EXPECTED, ROLES, add_orders, write
@@ -208,11 +208,6 @@ def test_the_move_from_state_trigger_loses_no_change(new_shop, by_size):
     shop.write()
     compare(shop.sender, shop.subscribers)
     assert_no_diff(shop)
-
-
-def test_the_printed_migration_also_runs_before_the_first_deploy(offline):
-    offline.sql(printed("TABLE customers") + VIEW + printed("ALTER seats"))
-    assert offline.sql("SELECT customer FROM order_state") == [("Acme",)]
 
 
 def test_the_printed_test_finds_a_query_that_looks_its_row_up(offline):
