@@ -85,8 +85,8 @@ def drained(session, statements="SELECT"):
 def settle(db):
     """Wait until the views' consumers have finished all jobs, and the outbox is empty.
 
-    A marker is an id that counts as sent and has no row, so that the consumer deletes it.  A refresh takes it for another
-    source's.  A long job returns to the queue, so this ends only after two turns that have added nothing but markers.
+    A marker is an id that counts as sent and has no row, so that the consumer deletes it.  A refresh takes it for
+    another source's.  A long job returns to the queue, so this ends after two turns that have added only markers.
     """
     views = db.sql("SELECT v.name, queue FROM acemq.state_view v JOIN acemq.consumer c ON c.name = 'state:' || key")
     last_id = "SELECT last_value FROM acemq.outbox_id_seq"

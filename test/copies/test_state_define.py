@@ -75,8 +75,8 @@ def test_a_key_keeps_its_type_and_value_under_any_settings(session, type, value)
 
 
 @pytest.mark.parametrize("id", ["k::text", "concat(k)", "k::varchar"])
-@pytest.mark.parametrize("type, value", [("char(4)", "ab"), ("inet", "10.0.0.1"), ("boolean", "t"), ("varchar(4)", "a "),
-                                         ("numeric(4, 1)", "7"), ("name", "n")])
+@pytest.mark.parametrize("type, value", [("char(4)", "ab"), ("inet", "10.0.0.1"), ("boolean", "t"),
+                                         ("varchar(4)", "a "), ("numeric(4, 1)", "7"), ("name", "n")])
 def test_a_key_finds_the_id_that_is_its_cast_or_its_output(session, type, value, id):
     fetch(session, f"CREATE TABLE t (k {type}); CREATE VIEW v AS SELECT {id} AS id FROM t;"
           + define("v", {"t": "SELECT changed.k"}))

@@ -104,12 +104,12 @@ def test_a_refresh_outlasts_a_killed_broker(live_shop, broker):
     assert db.sql("SELECT error FROM acemq.dead_letters") == []
 
 
-WAITERS = "SELECT DISTINCT waitstart FROM pg_locks WHERE NOT granted AND waitstart IS NOT NULL AND relation = %s::regclass"
+WAITERS = "SELECT waitstart FROM pg_locks WHERE waitstart IS NOT NULL AND relation = %s::regclass"
 
 
 @pytest.mark.parametrize("first, second", [("rates", "orders"), ("orders", "rates")])
 def test_a_migration_loses_no_deadlock(live_shop, first, second):
-    """A handler that went on waiting would have looked for a deadlock by then, and left the next one to the migration."""
+    """A handler that went on waiting would have looked for a deadlock, and left the next one to the migration."""
     db, migration = live_shop, live_shop.connect()
     publish(db, 50)
     fetch(migration, f"ALTER TABLE {first} ADD a int")

@@ -11,6 +11,7 @@ from unusual import UNUSUAL
 
 REFRESH = "SELECT acemq.state_refresh('x', 'order');"
 DRAIN = "SELECT FROM acemq.test_drain();"
+ONE_ATTEMPT = "SELECT acemq.consumer_alter('state:x:order:1', max_attempts => 1);"
 DEAD = "SELECT payload FROM acemq.dead_letters ORDER BY id"
 
 OBJECTS = """
@@ -59,8 +60,8 @@ CHANGES = {
 
 @pytest.fixture
 def published(session):
-    fetch(session, OBJECTS + VIEW + DEFINE + "INSERT INTO orders VALUES (1, 1), (2, 2); INSERT INTO lines VALUES (1, 1);"
-          + DRAIN)
+    fetch(session, OBJECTS + VIEW + DEFINE + "INSERT INTO orders VALUES (1, 1), (2, 2);"
+          "INSERT INTO lines VALUES (1, 1);" + DRAIN)
     return session
 
 
@@ -107,7 +108,8 @@ def test_a_right_row_is_neither_locked_nor_written(shop):
 
 
 ID_TYPES = {"int": "n - 1200", "bigint": "n * 10000000000", "uuid": "md5(n::text)::uuid", "char(9)": "n",
-            "text": "translate(n::text, '01234', 'aB é\"')", "varchar COLLATE \"en-x-icu\"": "translate(n::text, '12', 'aB')"}
+            "text": "translate(n::text, '01234', 'aB é\"')",
+            "varchar COLLATE \"en-x-icu\"": "translate(n::text, '12', 'aB')"}
 
 
 @pytest.mark.long_only(except_every=6)
@@ -133,8 +135,7 @@ def test_a_row_that_fails_holds_up_no_other(session, volatility):
                 " AS 'BEGIN ASSERT id NOT IN ({}); RETURN {}; END';")
     by_id = define("v", {"orders": "SELECT changed.id"})
     fetch(session, function.format(0, 1) + "CREATE VIEW v AS SELECT id, f(id) FROM orders;" + by_id
-          + "SELECT acemq.consumer_alter('state:x:order:1', max_attempts => 1);"
-          "INSERT INTO orders SELECT generate_series(1, 60);" + DRAIN)
+          + ONE_ATTEMPT + "INSERT INTO orders SELECT generate_series(1, 60);" + DRAIN)
     bodies = drained(session, function.format("7, 40", 2) + by_id)
     assert {body["id"] for body in bodies} == set(range(1, 61)) - {7, 40}
     assert [payload["id"] for (payload,) in fetch(session, DEAD) if "id" in payload] == ["40", "7"]
@@ -146,8 +147,7 @@ def test_a_row_that_fails_holds_up_no_other(session, volatility):
 def test_a_view_whose_rows_have_all_failed_is_refreshed(session):
     view = "CREATE OR REPLACE VIEW v AS SELECT id, 1 / (id - {}) AS n FROM orders;"
     by_id = define("v", {"orders": "SELECT changed.id"})
-    assert drained(session, view.format(1) + by_id + "SELECT acemq.consumer_alter('state:x:order:1', max_attempts => 1);"
-                   "INSERT INTO orders VALUES (1)") == []
+    assert drained(session, view.format(1) + by_id + ONE_ATTEMPT + "INSERT INTO orders VALUES (1)") == []
     assert drained(session, view.format(0) + by_id) == [{"id": 1, "n": 1, "deleted": False}]
     assert fetch(session, DEAD) == []
 
@@ -166,7 +166,7 @@ def test_it_deletes_no_row_of_another_source(session, exchange, version):
           + f"SELECT acemq.state_add('{exchange}', 'order', 'others', 2, {version});"
           f"SELECT acemq.state_add('{exchange}', 'order', 'texts', 'a', {version});"
           "INSERT INTO orders VALUES (1), (3);" + DRAIN)
-    moves = f"SELECT acemq.state_add('{exchange}', 'order', 'others', 3, {version});" * (exchange == "x" and version == 1)
+    moves = "SELECT acemq.state_add('x', 'order', 'others', 3);" * ((exchange, version) == ("x", 1))
     fetch(session, "TRUNCATE orders; INSERT INTO others VALUES (3);" + moves)
     assert drained(session, REFRESH) == [gone(1)] + [gone(3)] * (not moves)
     assert fetch(session, DEAD) == []
@@ -183,7 +183,8 @@ def test_a_view_that_returns_replaces_the_rows_of_its_successor(session):
 
 def test_it_waits_for_a_transaction_that_has_read_an_older_row(shop):
     session, sender = shop.connect(True), shop.connect()
-    fetch(session, "INSERT INTO orders VALUES (1, 1);" + define(tables={"orders": None, "lines": None}) + REFRESH + DRAIN)
+    fetch(session, "INSERT INTO orders VALUES (1, 1);" + define(tables={"orders": None, "lines": None})
+          + REFRESH + DRAIN)
     fetch(session, "UPDATE orders SET total = 2; INSERT INTO orders VALUES (2)")
     fetch(sender, "SELECT acemq.state_add('x', 'order', 'order_state', id) FROM orders")
     fetch(session, "UPDATE orders SET total = 1; DELETE FROM orders WHERE id = 2;" + REFRESH + DRAIN)

@@ -25,7 +25,8 @@ AS $$
 BEGIN
     RETURN QUERY SELECT format('role "%s" lacks %s', role, privilege)
     FROM pg_class c, LATERAL (VALUES
-        ('USAGE on schema ' || relnamespace::regnamespace, has_schema_privilege(role, relnamespace, 'USAGE')),
+        ('USAGE on schema ' || relnamespace::regnamespace,
+         has_schema_privilege(role, relnamespace, 'USAGE')),
         ('SELECT on ' || source, acemq._state_may_read(role, c.oid))) AS needs (privilege, is_held)
     WHERE c.oid = acemq._state_relation(source) AND NOT is_held
       AND to_regrole(quote_ident(role)) IS NOT NULL; -- the consumer reports a missing role

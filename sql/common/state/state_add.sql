@@ -183,7 +183,7 @@ BEGIN
     RETURN revision;
 END $$;
 COMMENT ON FUNCTION acemq._state_send_row IS
-    'internal: adds the message of a locked id if its row has changed or is_forced, and returns its revision';
+    'internal: sends a locked id if its row has changed or is_forced, and returns its revision';
 
 CREATE OR REPLACE FUNCTION acemq._state_send(
     exchange text, name text, source regclass, id text, version integer, queue text,
@@ -202,7 +202,7 @@ BEGIN
             FROM acemq._state_rows(t, locked) r);
 END $$;
 COMMENT ON FUNCTION acemq._state_send IS
-    'internal: sends an id that the caller has named, as deleted if it has no row, and returns its revision';
+    'internal: sends a single id, as deleted if it has no row, and returns its revision';
 
 CREATE OR REPLACE FUNCTION acemq.state_add(
     exchange text, name text, source regclass, id anycompatible, version integer DEFAULT 1,

@@ -165,7 +165,8 @@ BEGIN
         THEN format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass)
         ELSE format('CREATE OR REPLACE TRIGGER %I AFTER INSERT OR UPDATE OR DELETE ON %s '
                     'FOR EACH ROW EXECUTE FUNCTION %s(%s)%s', name, relation, function, literals, (
-            SELECT string_agg(format('; ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', copy::regclass, name), '')
+            SELECT string_agg(format('; ALTER TABLE %s ENABLE ALWAYS TRIGGER %I',
+                                     copy::regclass, name), '')
             FROM copies c WHERE (c.tgname, c.tgrelid) = (present.tgname, present.tgrelid)
                             AND c.tgenabled IN ('A', 'R'))) END
     FROM wanted FULL JOIN present ON (tgrelid, tgname) = (relation::oid, name::name),

@@ -23,7 +23,8 @@ AS $$
         WHERE prokind <> 'a'
         UNION ALL
         SELECT concat_ws(' ', attrelid, attnum, attname, atttypid, atttypmod)
-        FROM acemq._state_reads(source) JOIN pg_attribute ON attrelid = relation AND attname = ANY (columns))
+        FROM acemq._state_reads(source)
+        JOIN pg_attribute ON attrelid = relation AND attname = ANY (columns))
     SELECT acemq._state_digest(string_agg(part, ' ' ORDER BY part COLLATE "C")) FROM parts
 $$;
 COMMENT ON FUNCTION acemq._state_fingerprint IS

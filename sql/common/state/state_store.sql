@@ -51,7 +51,8 @@ BEGIN
     END IF;
     RETURN v;
 END $$;
-COMMENT ON FUNCTION acemq._state_definition IS 'internal: the definition with these names, which must exist';
+COMMENT ON FUNCTION acemq._state_definition IS
+    'internal: the definition with these names, which must exist';
 
 -- The timeout must suffice to run a key's query and to send a page.
 CREATE OR REPLACE FUNCTION acemq._state_options() RETURNS jsonb LANGUAGE sql IMMUTABLE
