@@ -93,7 +93,7 @@ def measure(stage: Stage) -> Iterator[dict[str, Any]]:
             seconds_until_quiet(database, SEND_ALL)
             rounds = [one_round(database, number) for number in range(stage.rounds)]
             rates = {side: [ROWS / times[side] for times in rounds] for side in rounds[0]}
-            yield figure(f"{name}: a refresh in which every row differs", "rows/s", rates["every"], rates["all"])
-            yield figure(f"{name}: a refresh in which none does", "rows/s", rates["none"], rates["diff"])
-            yield figure(f"{name}: the longest delay behind a parent", "ms",
+            yield figure(f"{name}: A refresh in which every row differs", "rows/s", rates["every"], rates["all"])
+            yield figure(f"{name}: A refresh in which none does", "rows/s", rates["none"], rates["diff"])
+            yield figure(f"{name}: The longest delay behind a parent", "ms",
                          [longest_delay(database, 3 if stage.quick else 10) for _ in range(stage.rounds)])

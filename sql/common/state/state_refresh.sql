@@ -108,7 +108,7 @@ CREATE OR REPLACE FUNCTION acemq._state_refresh_page(
 AS $$
 DECLARE
     size constant integer := 1000;
-    until constant timestamptz := clock_timestamp() + interval '50 ms';
+    until constant timestamptz := clock_timestamp() + interval '100 ms';
     page text[];
     sent json;
 BEGIN
