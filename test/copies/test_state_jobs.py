@@ -120,7 +120,7 @@ def test_a_migration_loses_no_deadlock(live_shop, first, second):
     assert_copy(db, received(db))
 
 
-def test_no_wait_for_a_lock_is_too_long(live_shop):
+def test_no_wait_for_a_lock_is_too_long(live_shop, slow_steps):
     """Another consumer would give up after 20 timeouts."""
     db, migration, waits = live_shop, live_shop.connect(), set()
     db.sql(f"ALTER DATABASE {db.name} SET deadlock_timeout = '200 ms'")
@@ -129,6 +129,9 @@ def test_no_wait_for_a_lock_is_too_long(live_shop):
     fetch(migration, "LOCK rates")
     db.sql("UPDATE orders SET note = 'new' WHERE id = 1")
     await_until(lambda: waits.update(db.sql(WAITERS, ("rates",))) or len(waits) > 60, WAIT, interval=0.01)
+    if slow_steps:
+        await_until(lambda: db.sql("SELECT FROM acemq.consumers WHERE problem ~ 'no progress.* lock'"), WAIT,
+                    lambda: db.sql("SELECT problem FROM acemq.consumers"))
     migration.commit()
     assert [body["note"] for body in received(db)] == ["new"]
     assert db.sql("SELECT retried, dead_lettered FROM acemq.consumers") == [(0, 0)]

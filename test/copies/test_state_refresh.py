@@ -144,6 +144,12 @@ def test_a_row_that_fails_holds_up_no_other(session, volatility):
     assert fetch(session, DEAD) == []
 
 
+def test_the_only_new_row_fails_under_its_own_id(session):
+    fetch(session, "CREATE VIEW v AS SELECT id, 1 / id AS n FROM orders; INSERT INTO orders VALUES (0);"
+          + define("v", {"orders": "SELECT changed.id"}) + ONE_ATTEMPT + REFRESH + DRAIN)
+    assert fetch(session, DEAD) == [({"id": "0"},)]
+
+
 def test_a_view_whose_rows_have_all_failed_is_refreshed(session):
     view = "CREATE OR REPLACE VIEW v AS SELECT id, 1 / (id - {}) AS n FROM orders;"
     by_id = define("v", {"orders": "SELECT changed.id"})

@@ -8,10 +8,11 @@ import re
 import pytest
 
 from checks import await_until
-from cluster import fetch
+from cluster import Cluster, fetch
 from consuming import WAIT, await_consumer, role
 from doctor import await_clean_doctor, findings
-from publishing import QUERIES, TABLES, copy_of, define, drained, error_of, live, received, settle
+from managed import installed_database
+from publishing import QUERIES, TABLES, assert_exact, copy_of, define, drained, error_of, live, received, settle
 
 CONSUMER = "state:x:order:1"
 VIEW = TABLES[TABLES.index("CREATE VIEW"):]
@@ -92,6 +93,7 @@ def test_a_privilege_that_the_consumer_has_lost_is_reported(shop, loss, words):
         shop.sql(loss)
         assert f'role "{reader}" lacks {words}' in findings(shop)["published views"]
         assert error_of(shop.connect(True), define()).pgcode == "42501"
+    assert "published views" not in findings(shop)  # a role that is gone is the consumer's problem
 
 
 def test_a_new_partition_takes_the_set_that_the_manual_names(shop):
@@ -244,3 +246,25 @@ def test_an_old_snapshot_deletes_no_row_after_a_rewrite(shop, rewrite):
         shop.sql(rewrite)
         assert fetch(old, "SELECT error ~ 'snapshot' FROM acemq.test_drain()") == [(True,)]
     assert drained(shop.connect(True), "UPDATE lines SET seats = 2") == [live(1, None, 2)]
+
+
+@pytest.mark.long_only
+def test_a_table_that_a_subscription_fills_is_published(install):
+    with Cluster({"wal_level": "logical", "acemq.relay": "off"}) as cluster:
+        with cluster.database("source", extensions=()) as source, installed_database(cluster, "target", install) as db:
+            source.sql(TABLES + "INSERT INTO orders VALUES (1); CREATE PUBLICATION orders FOR TABLE orders")
+            source.sql("SELECT pg_create_logical_replication_slot('orders', 'pgoutput')")
+            db.sql(TABLES + define())
+            for (name,) in db.sql("SELECT tgname FROM pg_trigger WHERE tgrelid = 'orders'::regclass"):
+                db.sql(f"ALTER TABLE orders ENABLE ALWAYS TRIGGER {name}")
+            db.sql(define(columns={"orders": ["total"]}))
+            db.sql("CREATE SUBSCRIPTION orders CONNECTION %s PUBLICATION orders WITH (create_slot = off)",
+                   (f"host={cluster.sockets} port={cluster.port} dbname=source user=postgres",))
+            try:
+                await_until(lambda: db.sql("TABLE orders"), WAIT, cluster.log_since)
+                source.sql("INSERT INTO orders VALUES (2), (3); UPDATE orders SET total = 5 WHERE id = 2")
+                await_until(lambda: db.sql("SELECT FROM orders WHERE total = 5"), WAIT, cluster.log_since)
+                db.sql("SELECT FROM acemq.test_drain()")
+                assert_exact(db.connect(True))
+            finally:
+                db.sql("DROP SUBSCRIPTION orders")

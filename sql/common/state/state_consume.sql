@@ -195,8 +195,8 @@ BEGIN
     END LOOP;
     later := array_remove(later, NULL);
     ids := ARRAY(SELECT DISTINCT unnest(ids) COLLATE "C" ORDER BY 1);
-    IF cardinality(messages) = 1 AND cardinality(ids) = 1 AND later = '{}' THEN
-        named := ids; -- this message is as good as a job for that id
+    IF cardinality(messages) = 1 AND keys <> '{}' AND cardinality(ids) = 1 AND later = '{}' THEN
+        named := ids; -- these keys are as good as a job for that id
         ids := NULL;
     END IF;
 
