@@ -175,7 +175,7 @@ def unsettled(vhost: Any, queue: str) -> int:
     """The messages of a queue, with those that a consumer holds.  The broker's statistics would be seconds old."""
     return int(vhost.broker.eval(
         f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost.name}">>, queue, <<"{queue}">>)),'
-        " {ok, {_, N}, _} = ra:leader_query(amqqueue:get_pid(Q), fun rabbit_fifo:query_messages_total/1), N"))
+        " {ok, {_, N}, _} = ra:leader_query(amqqueue:get_pid(Q), {rabbit_fifo, query_messages_total, []}), N"))
 
 
 @contextlib.contextmanager

@@ -288,7 +288,8 @@ def test_it_passes_its_linter_and_type_checker(consumer, tmp_path):
 
 
 def test_the_manual_prints_each_programs_own_code():
-    assert {(PROGRAMS / consumer.file).parent for consumer in LINTED} == set(filter(Path.is_dir, PROGRAMS.iterdir()))
+    folders = {(PROGRAMS / consumer.file).parent for consumer in LINTED} | {PROGRAMS / "search"}  # see test/search
+    assert folders == set(filter(Path.is_dir, PROGRAMS.iterdir()))
     upsert = code_block(PAGE, containing="ON CONFLICT").partition("\n")[2].rstrip(";\n")
     for consumer in LINTED:
         source = " ".join(consumer.source.split())

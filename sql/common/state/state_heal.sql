@@ -45,7 +45,9 @@ COMMENT ON FUNCTION acemq._state_note_fingerprints IS
 
 -- A view that has never sent a row, nor failed to, has no copies yet.
 CREATE OR REPLACE FUNCTION acemq._state_has_copies(v acemq.state_view, former_source text)
-RETURNS boolean LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+RETURNS boolean
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
     SELECT EXISTS (SELECT FROM acemq.dead_letter
                    WHERE consumer = (SELECT consumer FROM acemq._published_view WHERE key = v.key))
         OR bool_or(acemq._state_was_sent(v.name, acemq._state_channel(v.version, source, v.exchange)))
