@@ -157,12 +157,18 @@ def test_each_copy_ends_equal_to_the_view(new_shop, by_size, way, seed):
         assert_no_diff(shop)
 
 
+def fill_for_damages(shop):
+    subscribe_all(shop)
+    add_orders(shop.sender.db, 11 + 6 * shop.size, 10 + 40 * shop.size)
+    shop.sender.run("INSERT INTO orders SELECT -n, 1, n FROM generate_series(1000, 2200) n")
+    shop.sender.run("CALL acemq.state_send_all('orders', 'order', 'order_state')")
+    shop.write()
+    compare(shop.sender, shop.subscribers)
+
+
 def damage_and_heal(shop, names):
     """No later write repairs a damage, because each phase has orders of its own."""
     sender, draw = shop.sender, random.Random(shop.seed)
-    add_orders(sender.db, 11 + 6 * shop.size, 10 + 40 * shop.size)
-    sender.run("INSERT INTO orders SELECT -n, 1, n FROM generate_series(1000, 2200) n")
-    shop.write()
     for name in draw.sample(names, len(names)):
         for damage, call in DAMAGES[name]:
             with restless_parent(sender.db) if draw.random() < 0.5 else contextlib.nullcontext():
@@ -179,7 +185,7 @@ def damage_and_heal(shop, names):
 @pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(2, 5))])
 def test_one_call_heals_each_copy(new_shop, by_size, seed):
     shop = new_shop(StateDefine, seed, by_size(gate=6, release=20, long=200))
-    subscribe_all(shop)
+    fill_for_damages(shop)
     damage_and_heal(shop, list(DAMAGES))
 
 
@@ -187,8 +193,7 @@ def test_one_call_heals_each_copy(new_shop, by_size, seed):
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_the_copies_stay_wrong_without_the_refresh(new_shop, damage):
     shop = new_shop(StateDefine, 1, 20)
-    subscribe_all(shop)
-    compare(shop.sender, shop.subscribers)
+    fill_for_damages(shop)
     spoil(shop.sender, "acemq.state_refresh", ("PERFORM acemq.outbox_add", "PERFORM concat"))
     with pytest.raises(WrongCopy):
         damage_and_heal(shop, [damage])

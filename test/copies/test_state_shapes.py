@@ -80,7 +80,7 @@ def test_the_printed_queries(live_shop, by_size):
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_copy_goes_wrong_without_the_old_keys(live_shop, seed):
-    handler = live_shop.value("SELECT pg_get_functiondef('acemq._state_handle'::regproc)")
-    live_shop.sql(edited(handler, "payload -> 'keys'", "jsonb_build_array(payload -> 'keys' -> -1)"))
+    function = live_shop.value("SELECT pg_get_functiondef('acemq._state_key_pages'::regproc)")
+    live_shop.sql(edited(function, """'" keys"'""", """'jsonb_build_array(" keys" -> -1)'"""))
     with pytest.raises(WrongCopy):
         check(live_shop, Shape(seed), seed, 40)

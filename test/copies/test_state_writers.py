@@ -128,7 +128,8 @@ MIGRATIONS = {
     "the view is dropped": ("ALTER TABLE orders DROP total CASCADE; ALTER TABLE orders ADD total int",
                             "public.order_state does not exist", VIEW + define()),
     "the view is renamed": ("ALTER VIEW order_state RENAME TO other", "public.order_state does not exist",
-                            "ALTER VIEW other RENAME TO order_state;" + define()),
+                            "ALTER VIEW other RENAME TO order_state;"
+                            "SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters"),
     "a key is renamed": ("ALTER TABLE lines RENAME order_id TO to_json", "column order_id of public.lines does not",
                          define(tables={**QUERIES, "lines": "SELECT changed.to_json"})),
     "a table is renamed": ("ALTER TABLE orders RENAME TO sales; CREATE VIEW orders AS TABLE sales", "",
@@ -154,7 +155,8 @@ def test_writes_go_on_and_the_steps_of_the_page_recover(live_shop, case):
            "DELETE FROM orders WHERE id = 2")
     assert finding in findings(db)["published views"]
     if "order_state" in finding or "column" in finding:
-        await_until(lambda: db.value("SELECT count(*) FROM acemq.dead_letters") >= 2, WAIT)
+        await_until(lambda: db.value("SELECT count(*) FROM acemq.dead_letters")
+                    >= (4 if "order_state" in finding else 2), WAIT)
 
     db.sql(steps)
     assert_copy(db, bodies + received(db))
