@@ -158,6 +158,8 @@ def test_writes_go_on_and_the_steps_of_the_page_recover(live_shop, case):
         await_until(lambda: db.value("SELECT count(*) FROM acemq.dead_letters")
                     >= (4 if "order_state" in finding else 2), WAIT)
 
+    # A message of the same commit can arrive before the handler's session has heard of a new name, and is then retried.
+    db.sql(f"SELECT acemq.consumer_alter('{CONSUMER}', max_attempts => 10)")
     db.sql(steps)
     assert_copy(db, bodies + received(db))
     await_clean_doctor(db)

@@ -34,11 +34,14 @@ COMMENT ON FUNCTION acemq._state_fingerprint IS
 CREATE OR REPLACE FUNCTION acemq._state_note_fingerprints() RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v record;
 BEGIN
-    IF EXISTS (SELECT FROM acemq.state_view WHERE fingerprint IS NULL) THEN
-        UPDATE acemq.state_view SET fingerprint = acemq._state_fingerprint(acemq._state_relation(source))
-        WHERE fingerprint IS NULL;
-    END IF;
+    FOR v IN SELECT key, s.source FROM acemq.state_view s JOIN acemq._published_view p USING (key)
+             JOIN acemq.consumer c ON c.name = p.consumer WHERE fingerprint IS NULL ORDER BY key LOOP
+        UPDATE acemq.state_view
+        SET fingerprint = acemq._state_fingerprint(acemq._state_relation(v.source)) WHERE key = v.key;
+    END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._state_note_fingerprints IS
     'internal: gives the definitions of 1.4.0 the fingerprint that their views have now';
