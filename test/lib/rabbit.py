@@ -331,6 +331,8 @@ class Vhost:
         found = []
         deadline = time.monotonic() + timeout
         with self.channel() as channel:
+            if count is not None:  # A relay declares a queue some time after the commit.
+                channel = _await_queue(channel.connection, queue, timeout)
             while count is None or len(found) < count:
                 method, properties, body = channel.basic_get(queue, auto_ack=True)
                 if method is not None:
@@ -345,6 +347,16 @@ class Vhost:
 
     def collect(self, queue):
         return Collector(self, queue)
+
+
+def _await_queue(connection, queue, timeout):
+    """A new channel, once the queue exists.  The broker closes each one that asks too early."""
+    def ask():
+        channel = connection.channel()
+        channel.queue_declare(queue, passive=True)
+        return channel
+
+    return await_until(ask, timeout, f"queue {queue} exists", ignoring=(pika.exceptions.ChannelClosedByBroker,))
 
 
 class Collector:
