@@ -1,7 +1,6 @@
 """What the triggers of state_define do to writers, through migrations, and what the consumer does meanwhile."""
 
 import collections
-import concurrent.futures
 import contextlib
 import re
 
@@ -210,16 +209,14 @@ def test_ten_times_the_ids_of_a_key_take_no_more_memory(shop):
              + define(tables={**QUERIES, "rates": "SELECT generate_series(1, changed.n)"}))
 
     def peak(ids):
-        session, most = shop.connect(options="-c work_mem=64kB"), 0
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            call = pool.submit(fetch, session, f"INSERT INTO rates VALUES ({ids});"
-                               "SELECT acemq._state_handle(array_agg("
-                               "    jsonb_populate_record(m, jsonb_build_object('queue', routing_key))))"
-                               " FROM acemq.test_messages() m; SELECT count(*) FROM acemq.outbox")
-            while not concurrent.futures.wait([call], 0.02).done:
-                with open(f"/proc/{session.info.backend_pid}/status", encoding="ascii") as status:
-                    most = max(most, int(re.search(r"RssAnon:\s*(\d+)", status.read())[1]))
-        assert call.result() == [(2,)]  # the key, and what is left of it
+        session = shop.connect(options="-c work_mem=64kB")
+        assert fetch(session, f"INSERT INTO rates VALUES ({ids});"
+                     "SELECT acemq._state_handle(array_agg("
+                     "    jsonb_populate_record(m, jsonb_build_object('queue', routing_key))))"
+                     " FROM acemq.test_messages() m;"
+                     "SELECT count(*) FROM acemq.outbox") == [(2,)]  # the key, and what is left of it
+        with open(f"/proc/{session.info.backend_pid}/status", encoding="ascii") as status:
+            most = int(re.search(r"VmHWM:\s*(\d+)", status.read())[1])
         session.close()
         return most
 
