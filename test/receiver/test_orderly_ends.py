@@ -7,7 +7,7 @@ import pytest
 
 from consuming import assert_clean, await_consumer, call, consume, handler, publish_numbers
 from preload import preempted_database
-from receiving import AT_GATE, await_numbers, closed_gate, eventually, numbers, prefetches
+from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, prefetches
 
 FAIL_BAD = "ASSERT m.id NOT IN (TABLE public.bad);"
 STOPS = {"ordered_by": "routing_key", "on_error": "stop", "idempotency_key": "none"}
@@ -146,15 +146,21 @@ def test_a_lower_prefetch_keeps_the_order_through_further_stops(db, count, way):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("queue_type, handled_first", [("quorum", 150), ("classic", 50)])
-def test_a_lower_prefetch_applies_before_the_backlog_ends(db, queue_type, handled_first):
-    """It is the cure for a slow handler that runs into the broker's consumer_timeout."""
+@pytest.mark.parametrize("queue_type, taken, handled_first", [("quorum", 100, 150), ("classic", 5, 50)])
+def test_a_lower_prefetch_applies_before_the_backlog_ends(db, queue_type, taken, handled_first):
+    """It is the cure for a slow handler that runs into the broker's consumer_timeout.
+
+    The gate makes the handler slow.  A quick one can keep the larger prefetch until it falls behind.
+    """
     db.vhost.declare("q", x_queue_type=queue_type)
-    consume(db, f"ASSERT (m.payload ->> 'n')::int < {handled_first} AND (m.redelivered OR m.id <> 'm0');",
+    consume(db, f"ASSERT (m.payload ->> 'n')::int < {handled_first} AND (m.redelivered OR m.id <> 'm0');" + AT_GATE,
             declare=False, ordered_by="routing_key", max_attempts=2, retry_delay="4 min")
     publish_numbers(db, range(500))
     await_consumer(db, in_flight=100, retried=1)
-    call(db, "consumer_alter", "q", prefetch=5)
+    with closed_gate(db):
+        call(db, "consumer_alter", "q", prefetch=5)
+        await_at_gate(db)
+        await_consumer(db, in_flight=taken)
     await_consumer(db, acked=handled_first, in_flight=5)
     assert numbers(db) == list(range(handled_first))
 
