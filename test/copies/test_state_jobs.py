@@ -96,6 +96,7 @@ def test_refreshes_overlap_writes_and_kills(live_shop, by_size):
 def test_a_refresh_outlasts_a_killed_broker(live_shop, broker):
     db = live_shop
     publish(db, 30000)
+    broker.save_queues()
     db.sql(REFRESH)
     await_until(lambda: db.value("SELECT count(*) > 3000 FROM acemq.state"), WAIT, interval=0.01)
     broker.kill()

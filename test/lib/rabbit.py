@@ -152,7 +152,7 @@ class Broker:
         self.process = None
 
     def kill(self):
-        """SIGKILL: what the node had not written is lost."""
+        """SIGKILL: what the node had not written is lost.  See save_queues()."""
         self._signal(signal.SIGKILL)
         self.process.wait()
         self.process = None
@@ -214,6 +214,11 @@ class Broker:
 
     def start_app(self):
         self.eval("ok = rabbit:start()", timeout=120)
+
+    def save_queues(self):
+        """Restart the broker.  RabbitMQ 3.10 can lose a quorum queue that was declared some seconds before kill()."""
+        self.stop_app()
+        self.start_app()
 
     def freeze(self):
         """SIGSTOP: connections stay open and nobody answers."""

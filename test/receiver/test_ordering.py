@@ -52,8 +52,7 @@ def test_order_across_faults(db):
 def test_order_across_a_broker_crash(db, broker, long_run):
     """The worker is made to reconnect the moment the broker listens, before the queue has recovered."""
     db.vhost.declare("q", x_queue_type="quorum")
-    broker.stop_app()  # RabbitMQ 3.10 can lose a queue that was declared just before a crash
-    broker.start_app()
+    broker.save_queues()
     consume(db, AT_GATE, declare=False, ordered_by="routing_key", prefetch=10, timeout="10 min")
     for turn in range(5 if long_run else 1):
         with closed_gate(db):

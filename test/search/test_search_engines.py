@@ -108,6 +108,8 @@ def test_the_index_ends_equal_to_the_view(catalogue, by_size):
     seed = f"{catalogue.engine.kind}/{catalogue.db.is_plain}"
     faults = [kill_the_engine, kill_the_broker] * by_size(gate=1, release=1, long=4)
     random.Random(seed).shuffle(faults)
+    catalogue.db.sql("SELECT acemq.topology_wait('60 s')")
+    catalogue.vhost.broker.save_queues()
     run_history(catalogue, seed, by_size(gate=100, release=200, long=1000), faults)
 
 
