@@ -54,7 +54,8 @@ DECLARE
                 ('{1, 3, 0}', false, '{}'),
                 ('{1, 4, 0}', true, '{identity}'),
                 ('{1, 4, 0}', false, '{}'),
-                ('{1, 5, 0}', false, '{state_view}')
+                ('{1, 5, 0}', false, '{state_view}'),
+                ('{2, 0, 0}', false, '{}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(

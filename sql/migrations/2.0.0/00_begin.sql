@@ -1,0 +1,1 @@
+-- The tables of 2.0.0 begin as those of 1.5.0.
