@@ -249,7 +249,7 @@ def test_every_page_is_in_the_index(page):
 
 def test_paths_that_the_tree_names():
     """Hints, alerts, comments and tests name pages. Released files cannot change, so they are left out."""
-    released = ("sql/released/", "test/release/dumps/")
+    released = "test/release/dumps/"
     folders = "bgworker core debian dev docker docs managed monitoring sql src test".split()
     sources = files("*", *(f"{folder}/**/*" for folder in folders))
     named = set()

@@ -23,7 +23,7 @@ def every_release(in_gate):
         for each in RELEASES], indirect=True)
 
 
-restores = every_release(in_gate="0.5.0")
+restores = every_release(in_gate=PREVIOUS)
 
 # An extension's dump can have a grant on anything, and a data-only dump names the columns of tables.  The other
 # dumps of the plain install create what they name.
@@ -113,7 +113,7 @@ def test_nothing_that_a_dump_can_name_is_gone(old, current):
     before, now = ({name for (name,) in each.sql(NAMED, {"extension": install == "extension"})}
                    for each in (db, current[install]))
     gone = sorted(before - now)
-    assert len(before) > 50 and not gone, f"these need a placeholder, see sql/script/placeholders.sql: {gone}"
+    assert len(before) > 50 and not gone, f"these need a placeholder, see sql/script/retired.sql: {gone}"
 
 
 def test_a_placeholder_makes_no_call_ambiguous(current):
@@ -143,6 +143,8 @@ def test_with_blanket_grants(old, empty, tmp_path):
     check_rows(empty, tmp_path / "dump.sql")
     if install == "plain":
         install_this_version(empty, install)
+    else:  # its dump has no grants on what is new
+        empty.sql("SELECT acemq.grant_access('blanket', 'admin')")
     assert "acemq.outbox" in client(empty, "pg_dump", "--username=blanket", "--data-only", "--exclude-table=public.*")
     assert empty.cluster.sql("SELECT acemq.outbox_add('e', 'k', '1', message_id => 'new'), count(*) > 0"
                              " FROM acemq.doctor()", dbname=empty.name, user="blanket") == [("new", True)]

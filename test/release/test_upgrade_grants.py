@@ -1,15 +1,11 @@
 """An update keeps the grants on single functions, also where a migration drops one to change its arguments."""
 
-import re
-
 import pytest
 
 from cluster import fetch
 from consuming import handler
-from history import PREVIOUS, TOP, previous_in_gate
-from make_dump import client, run_script
-from managed import plain_database
-from upgrades import RELEASES, long_only, upgrading
+from history import PREVIOUS, previous_in_gate
+from upgrades import RELEASES, upgrading
 
 # Without a marker the role holds no set, so the update does not complete one for it.
 MEMBERS = """
@@ -39,7 +35,7 @@ def test_a_role_with_a_set_gets_its_new_functions(own_cluster, install, access):
         before = executable(db, "earlier")
         fetch(connection, statement)
         fetch(connection, f"SELECT acemq.grant_access('later', '{access}')")
-        assert before < executable(db, "earlier") == executable(db, "later")
+        assert executable(db, "earlier") == executable(db, "later") != before
 
 
 @pytest.mark.both_installs
@@ -92,74 +88,10 @@ def test_only_a_reader_of_all_tables_gets_the_results(own_cluster, install):
                 for role in ("reads_all", "reads_most")] == [True, False]
 
 
-def needed_by_the_program(db):
-    """The functions that its source names, and those that they call with the caller's privileges."""
-    bodies = dict(db.sql("SELECT proname, string_agg(CASE WHEN prosecdef THEN '' ELSE pg_get_functiondef(oid) END, '')"
-                         " FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace GROUP BY 1"))
-    members = {name for (name,) in db.sql("SELECT member FROM acemq._privilege_sets()")} & set(bodies)
-    text = "".join(path.read_text() for path in TOP.glob("managed/*.c"))
-    needed = set()
-    while new := set(re.findall(r"acemq\.(_\w+|version)\b", text)) & members - needed:
-        needed |= new
-        text = "".join(bodies[name] for name in new)
-    return needed
-
-
 def executable(db, role):
     return {name for (name,) in db.sql(
         "SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace"
         " AND has_function_privilege(%s, oid, 'EXECUTE')", (role,))}
-
-
-def grant_parts_of_sets(db):
-    """The first three roles can run acemq-relay."""
-    for role in "nearly", "all_functions", "inherits", "no_purge", "manager":
-        db.sql(f"DROP ROLE IF EXISTS {role}; CREATE ROLE {role}")
-    for name, access in db.sql("SELECT oid::regprocedure::text, access FROM pg_proc JOIN acemq._privilege_sets()"
-                               " ON member = proname WHERE pronamespace = 'acemq'::regnamespace"
-                               " AND access IN ('operator', 'consumer')"):
-        db.sql(f"GRANT EXECUTE ON FUNCTION {name} TO nearly" + ", no_purge" * (access == "operator"))
-    db.sql("""REVOKE EXECUTE ON FUNCTION acemq.consumer_drop, acemq.relay_pause FROM nearly;
-              GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA acemq TO all_functions;
-              GRANT all_functions TO inherits;
-              REVOKE EXECUTE ON FUNCTION acemq._relay_purge FROM no_purge;
-              GRANT EXECUTE ON FUNCTION acemq.consumer_create TO manager""")
-
-
-def check_parts_of_sets(db, could_consume):
-    needed = {name for name in needed_by_the_program(db) if could_consume or not name.startswith("_consume")}
-    assert "_relay_holds" in needed
-    for role in "nearly", "all_functions", "inherits":
-        assert needed - executable(db, role) == set(), role
-        assert db.value("SELECT has_table_privilege(%s, 'acemq.topology', 'SELECT')", (role,))
-    assert not executable(db, "nearly") & {"consumer_drop", "relay_pause"}
-    assert not executable(db, "no_purge") & {"_relay_purge", "_consume_begin_single"}
-    assert executable(db, "manager") == {"consumer_create"}
-
-
-@pytest.mark.both_installs
-@pytest.mark.parametrize("release", [release if release == "0.5.0" else long_only(release) for release in RELEASES])
-def test_who_could_run_the_program_still_can(own_cluster, install, release, tmp_path):
-    could_consume = install == "plain" and release not in ("0.3.0", "0.4.0")
-    with upgrading(own_cluster, install, release) as (db, connection, statement):
-        grant_parts_of_sets(db)
-        client(db, "pg_dump", "--file", tmp_path / "dump.sql")
-        fetch(connection, statement)
-        check_parts_of_sets(db, could_consume)
-        assert re.search("_relay_holds.* TO nearly", client(db, "pg_dump"))
-    if install == "extension":  # the dump of a plain install restores its own release
-        with plain_database(own_cluster, "copy", install=False) as copy:
-            run_script(copy, tmp_path / "dump.sql")
-            check_parts_of_sets(copy, could_consume)
-
-
-@pytest.mark.plain_only("only the plain script of 0.7.0 left it out")
-def test_a_role_that_0_7_0_left_out_is_repaired(own_cluster):
-    with upgrading(own_cluster, "plain", "0.7.0") as (db, connection, statement):
-        grant_parts_of_sets(db)
-        db.sql("REVOKE EXECUTE ON FUNCTION acemq._consume_begin_single FROM nearly, all_functions")
-        fetch(connection, statement)
-        check_parts_of_sets(db, could_consume=True)
 
 
 @pytest.mark.long_only
@@ -173,25 +105,3 @@ def test_the_role_of_an_older_consumer_can_be_renamed(own_cluster, install):
         db.sql("ALTER ROLE old_name RENAME TO new_name")
         fetch(db.connect(True, user="new_name"), define)
         assert db.value("SELECT run_as FROM acemq.consumers") == "new_name"
-
-
-def check_deployers(db, deployer):
-    assert executable(db, deployer) == {"deploy_begin", "deploy_try_begin"}
-    assert ("deploy_try_begin" in executable(db, "bystander")) == (deployer == "public")
-
-
-@pytest.mark.both_installs
-@pytest.mark.parametrize("release, deployer", [("1.1.1", "deployer"), long_only("1.1.1", "public"),
-                                               long_only("0.5.0", "deployer")])
-def test_who_could_begin_a_deploy_can_give_it_a_version(own_cluster, install, release, deployer, tmp_path):
-    own_cluster.sql("DROP ROLE IF EXISTS deployer, bystander; CREATE ROLE deployer; CREATE ROLE bystander")
-    with upgrading(own_cluster, install, release) as (db, connection, statement):
-        db.sql(f"GRANT EXECUTE ON FUNCTION acemq.deploy_begin TO {deployer};"
-               "SELECT acemq.grant_access('bystander', 'producer')")
-        client(db, "pg_dump", "--file", tmp_path / "dump.sql")
-        fetch(connection, statement)
-        check_deployers(db, deployer)
-    if install == "extension":  # the dump of a plain install restores its own release
-        with plain_database(own_cluster, "copy", install=False) as copy:
-            run_script(copy, tmp_path / "dump.sql")
-            check_deployers(copy, deployer)

@@ -120,7 +120,7 @@ SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'publi
 -- This is how acemq.state_send_all(), which commits, reads the table.
 SELECT count(*) FROM acemq._state_all_ids('n', 'published', 'bigint');
 -- == state_set
-SELECT acemq._state_send_set('', 'n', 'published', '{1, 2, 11, 11}', 1, NULL, true, true), acemq.state_add('', 'n', 'published', 3),
+SELECT acemq.state_add('', 'n', 'published', 3),
        acemq._state_spare('n', '3', '1 public.other ', true);
 -- == state_refresh
 SELECT acemq._state_send_changed(t, '{1, 2}', true), acemq._state_refresh_page(t, '{"refresh": "view"}', true),

@@ -1,0 +1,66 @@
+-- The internal functions that a release had and this version does not have, by the types of their
+-- input arguments.  List a function here when you remove it or change its arguments.
+CREATE FUNCTION acemq._retired_functions(OUT signature text, OUT needs_placeholder boolean)
+    RETURNS SETOF record LANGUAGE sql
+AS $$
+    -- The extension had these, and the plain install may have had them too.
+    SELECT unnest(ARRAY[
+        '_as_meant(jsonb)',
+        '_begin_move(acemq.consumer, acemq.consumer)',
+        '_begin_moves(text)',
+        '_choose_messages(timestamptz, text, integer, bigint, bigint[], bigint[], bigint)',
+        '_consumer_alter(name, text, regproc, jsonb)',
+        '_consumer_alter(name, text, regproc, integer, integer, integer, interval, float8, interval, interval, interval,
+        text, text, text, name, boolean, text, text, text, text, text)',
+        '_consumer_create(name, text, text, regproc, jsonb)',
+        '_consumer_create(name, text, text, regproc, integer, integer, integer, interval, float8, interval, interval,
+        interval, text, text, text, name, boolean, text, text, text, text, text)',
+        '_consumer_define(name, text, text, regproc, jsonb)',
+        '_consumer_definitions()',
+        '_consumer_drop(name, text)',
+        '_consumer_pause(name, text)',
+        '_consumer_resume(name, text)',
+        '_consumer_seek(name, text, text)',
+        '_declare_binding(text, text, text, jsonb, boolean)',
+        '_deploy_warning(text, text)',
+        '_inherit(text, acemq.former_consumer, boolean)',
+        '_missing_program_grants()',
+        '_note_progress()',
+        '_predecessor(text, acemq.consumer)',
+        '_relay_drops(text)',
+        '_restore_backup_access()',
+        '_saga_advance(acemq.saga_run, jsonb, text)',
+        '_saga_define(name, text, jsonb, name, name[])',
+        '_saga_definitions()',
+        '_saga_drop(name, text)',
+        '_saga_has_runs(text)',
+        '_saga_message_failed(text, text, boolean)',
+        '_saga_order_call(uuid, integer, text, timestamptz)',
+        '_saga_set_timeout(integer)',
+        '_saga_succeeded(acemq.saga_run, jsonb, text, jsonb)',
+        '_state_find(acemq.state_view, text, jsonb)',
+        '_state_query(regclass, text, text)',
+        '_state_send_set(text, text, regclass, text[], integer, text, boolean, boolean, oid, text)',
+        '_topology_definitions()'
+    ]), to_regclass('acemq.settings') IS NULL
+    UNION ALL
+    -- Only the plain install had these.
+    SELECT unnest(ARRAY[
+        '_consume_end(text)',
+        '_consume_met_migration(pg_snapshot, text, text)',
+        '_consume_schema()'
+    ]), false WHERE to_regclass('acemq.settings') IS NOT NULL
+$$;
+
+-- They cannot be dropped yet, because a function or view that is about to be replaced may depend on
+-- one.  A new name keeps them out of the way of the function files, and placeholders.sql drops them.
+DO $$
+DECLARE
+    retired regprocedure;
+BEGIN
+    FOR retired IN SELECT to_regprocedure('acemq.' || signature) FROM acemq._retired_functions() LOOP
+        CONTINUE WHEN retired IS NULL;
+        EXECUTE format('ALTER FUNCTION %s RENAME TO %I', retired, '_set_aside_' || retired::oid);
+    END LOOP;
+END
+$$;
