@@ -130,8 +130,7 @@ groups:
             {{ if $labels.consumer }}That view shows them with their errors. Fix the cause, and follow the hint of
             acemq.doctor(), which says when to call acemq.dead_letter_retry() and when
             acemq.dead_letter_discard().{{ else }}Fix the cause, and follow the hint of acemq.doctor().
-            Never send back a saga's request, whose reply_to begins with "acemq.saga.". For the others, read
-            docs/how-to/dead-letters.md#what-is-sent-again before you call acemq.replay().{{ end }}
+            Read docs/how-to/dead-letters.md#what-is-sent-again before you call acemq.replay().{{ end }}
 
       - record: acemq:messages_set_aside:total
         expr: >-
@@ -150,7 +149,6 @@ groups:
           description: >-
             They are in acemq.dead_letters, or in {{ $labels.queue }}.dlq or {{ $labels.queue }}.parked. Fix the cause,
             and read the hint of acemq.doctor() before you send any of them back.
-            Never send back a saga's request, whose reply_to begins with "acemq.saga.".
 
       # A consumer keeps such a queue empty, so AcemqDeadLettersWaiting does not see these.
       - alert: AcemqDeadLettersConsumed

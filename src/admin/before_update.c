@@ -107,3 +107,5 @@ NEEDS_UPDATE(acemq_outbox_release);
 NEEDS_UPDATE(acemq_outbox_release_all);
 NEEDS_UPDATE(acemq_outbox_discard);
 NEEDS_UPDATE(acemq_outbox_purge);
+NEEDS_UPDATE(acemq_replay);
+NEEDS_UPDATE(acemq_discard);

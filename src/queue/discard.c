@@ -20,7 +20,7 @@
 #include "message/content.h"
 #include "wire/header_json.h"
 
-PG_FUNCTION_INFO_V1(acemq_discard);
+PG_FUNCTION_INFO_V1(acemq_queue_discard);
 
 #define BATCH_MESSAGES 500
 
@@ -146,7 +146,7 @@ run_pass(BackendLink *link, void *arg)
 }
 
 Datum
-acemq_discard(PG_FUNCTION_ARGS)
+acemq_queue_discard(PG_FUNCTION_ARGS)
 {
 	Discard discard = {.fcinfo = fcinfo, .queue = arg_queue(fcinfo)};
 

@@ -62,6 +62,7 @@ struct QueueReader
 	int64 held;         /* unacknowledged on this channel */
 	int64 held_earlier; /* on the channels before it */
 	bool has_kept;      /* the caller has declined some of those */
+	bool is_classic;    /* for certain */
 	Holding *holding;
 	uint32 consumers; /* at the start */
 	int64 depth;      /* at the start, less what was acknowledged */
@@ -251,6 +252,7 @@ queue_reader_begin(BackendLink *link, const char *queue, bool requeues)
 		     errdetail_broker(denial.code, denial.text),
 		     errhint("Reading a message and leaving it in a quorum queue counts toward the delivery limit. "
 		             "Move the messages to a classic queue first, with acemq.replay() and no filter. " TABLE_HINT)));
+	reader->is_classic = requeues;
 	write_note(reader);
 	backend_link_open_channel(link, reader->channel);
 	return reader;
@@ -382,7 +384,7 @@ queue_reader_end(QueueReader *reader)
 	int64 ready = staying > 0 ? queue_inspect(reader->link, reader->queue).messages : 0;
 
 	/* A quorum queue counts each unacknowledged message as a consumer.  Closing would drop acknowledgements on their way. */
-	if (!reader->has_kept && !await_counts(reader, 0, reader->consumers + staying))
+	if (!(reader->is_classic && reader->has_kept) && !await_counts(reader, 0, reader->consumers + staying))
 		warn_caller(
 		    ERRCODE_WARNING,
 		    psprintf("could not confirm that the moved messages have left queue \"%s\"", server_text(reader->queue)),

@@ -31,7 +31,7 @@
 #include "shmem/shmem.h"
 #include "topology/declaration.h"
 
-PG_FUNCTION_INFO_V1(acemq_replay);
+PG_FUNCTION_INFO_V1(acemq_queue_replay);
 PG_FUNCTION_INFO_V1(acemq_resend);
 
 #define BATCH_MESSAGES 500
@@ -39,6 +39,7 @@ PG_FUNCTION_INFO_V1(acemq_resend);
 #define PROGRESS_MS    5000
 
 #define HEADER_REPLAY_COUNT "acemq-replay-count"
+#define SAGA_QUEUE_PREFIX   "acemq.saga."
 
 enum
 {
@@ -76,6 +77,7 @@ typedef struct Replay
 	const char *reason;
 	TimestampTz next_notice;
 	bool has_warned;
+	int64 saga_requests; /* selected, but skipped */
 
 	/* One time for a batch, so that equal messages have equal copies and need not wait for each other. */
 	char replayed_at[HEADER_TIME_SIZE];
@@ -163,8 +165,7 @@ read_arguments(FunctionCallInfo fcinfo, Replay *replay)
 	read_destination(fcinfo, replay);
 	selection_read_tests(&replay->selection, fcinfo, ARG_ERROR_LIKE, ARG_FILTER);
 	replay->max_messages = arg_max_messages(fcinfo, ARG_MAX_MESSAGES);
-	replay->deadline =
-	    PG_ARGISNULL(ARG_DEADLINE) ? DT_NOEND : after_ms(arg_interval_ms(fcinfo, ARG_DEADLINE, "deadline", 1));
+	replay->deadline = after_ms(arg_interval_ms(fcinfo, ARG_DEADLINE, "deadline", 1));
 
 	arg_not_null(fcinfo, ARG_RESTART, "restart");
 	arg_not_null(fcinfo, ARG_DRY_RUN, "dry_run");
@@ -207,6 +208,20 @@ warn_without_first_key(Replay *replay, const Received *message)
 	            "Pass \"routing_key\", or leave out \"exchange\".");
 }
 
+/* A saga's request stays, because its copy would not expire, and could take effect after its compensation. */
+static bool
+chooses(Replay *replay, const Received *message, bool redelivered)
+{
+	const int prefix_len = sizeof(SAGA_QUEUE_PREFIX) - 1;
+
+	if (!selection_matches(&replay->selection, message, replay->shown_queue, redelivered))
+		return false;
+	if (message->reply_to.len < prefix_len || memcmp(message->reply_to.data, SAGA_QUEUE_PREFIX, prefix_len) != 0)
+		return true;
+	replay->saga_requests++;
+	return false;
+}
+
 static void
 choose_batch(Replay *replay, Batch *batch)
 {
@@ -223,7 +238,7 @@ choose_batch(Replay *replay, Batch *batch)
 
 		if (batch->count == wanted)
 			broker_delivery_free(backend_link_conn(replay->link), delivery); /* it was only read ahead */
-		else if (selection_matches(&replay->selection, &message, replay->shown_queue, delivery->redelivered))
+		else if (chooses(replay, &message, delivery->redelivered))
 		{
 			warn_without_first_key(replay, &message);
 			batch->deliveries[batch->count++] = delivery;
@@ -538,6 +553,12 @@ run_replay(Replay *replay)
 		                errhint("The broker is short of memory or disk space.")));
 	backend_link_run(run_pass, replay, DT_NOEND);
 	MemoryContextDelete(replay->per_message);
+	if (replay->saga_requests > 0)
+		warn_caller(ERRCODE_WARNING,
+		            psprintf("requests of sagas stay in queue \"%s\": %lld", replay->shown_queue,
+		                     (long long) replay->saga_requests),
+		            "Their runs repeat or compensate the steps.",
+		            "Remove them with acemq.discard(). acemq.saga_retry() repeats a failed compensation.");
 	if (replay->refusal != NULL)
 		ereport(ERROR,
 		        (errcode(ERRCODE_ACEMQ_MESSAGE_REFUSED),
@@ -548,7 +569,7 @@ run_replay(Replay *replay)
 }
 
 Datum
-acemq_replay(PG_FUNCTION_ARGS)
+acemq_queue_replay(PG_FUNCTION_ARGS)
 {
 	Replay replay = {0};
 	TupleDesc row;

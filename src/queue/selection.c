@@ -16,6 +16,7 @@
 #include "utils/lsyscache.h"
 #include "utils/regproc.h"
 
+#include "db/sql_args.h"
 #include "message/content.h"
 #include "wire/header_json.h"
 
@@ -25,8 +26,7 @@ selection_read_ids(Selection *selection, FunctionCallInfo fcinfo, int ids)
 	ArrayType *array;
 	Datum *elements;
 
-	if (PG_ARGISNULL(ids))
-		return;
+	arg_not_null(fcinfo, ids, "ids");
 	array = PG_GETARG_ARRAYTYPE_P(ids);
 	if (array_contains_nulls(array))
 		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("argument \"ids\" must not contain nulls"),
@@ -36,6 +36,9 @@ selection_read_ids(Selection *selection, FunctionCallInfo fcinfo, int ids)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"ids\" must not be empty"),
 		                errhint("Pass at least one message id.")));
 
+	/* The default has two dimensions, so that no list of real ids equals it. */
+	if (ARR_NDIM(array) == 2 && selection->id_count == 1 && strcmp(TextDatumGetCString(elements[0]), "*") == 0)
+		return;
 	selection->ids = palloc(selection->id_count * sizeof(char *));
 	for (int i = 0; i < selection->id_count; i++)
 		selection->ids[i] = TextDatumGetCString(elements[i]);
@@ -66,19 +69,21 @@ read_filter(Oid function)
 void
 selection_read_tests(Selection *selection, FunctionCallInfo fcinfo, int error_like, int filter)
 {
-	selection->error_like = PG_ARGISNULL(error_like) ? NULL : PG_GETARG_TEXT_PP(error_like);
-	selection->filter = PG_ARGISNULL(filter) ? NULL : read_filter(PG_GETARG_OID(filter));
+	text *pattern = arg_text(fcinfo, error_like, "error_like");
+
+	arg_not_null(fcinfo, filter, "filter");
+	selection->error_like = strcmp(text_to_cstring(pattern), "*") == 0 ? NULL : pattern;
+	selection->filter = OidIsValid(PG_GETARG_OID(filter)) ? read_filter(PG_GETARG_OID(filter)) : NULL;
 }
 
 int64
 arg_max_messages(FunctionCallInfo fcinfo, int n)
 {
-	int64 max_messages = PG_ARGISNULL(n) ? PG_INT64_MAX : PG_GETARG_INT64(n);
-
-	if (max_messages < 1)
+	arg_not_null(fcinfo, n, "max_messages");
+	if (PG_GETARG_INT64(n) < 1)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 		                errmsg("argument \"max_messages\" must be at least 1"), errhint("Leave it out for no limit.")));
-	return max_messages;
+	return PG_GETARG_INT64(n);
 }
 
 bool

@@ -18,11 +18,11 @@ typedef struct Selection
 	FmgrInfo *filter;
 } Selection;
 
-/* Set conditions from the function's arguments at these positions.  A null argument sets none. */
+/* Set conditions from the function's arguments at these positions.  A default sets none, and a null is refused. */
 extern void selection_read_ids(Selection *selection, FunctionCallInfo fcinfo, int ids);
 extern void selection_read_tests(Selection *selection, FunctionCallInfo fcinfo, int error_like, int filter);
 
-/* The argument `max_messages`; PG_INT64_MAX if it is null. */
+/* The argument `max_messages`; PG_INT64_MAX by default. */
 extern int64 arg_max_messages(FunctionCallInfo fcinfo, int n);
 
 extern bool selection_has_condition(const Selection *selection);

@@ -47,8 +47,8 @@ def test_the_queues_of_consumers_and_applications(db):
     publish(db, {}, "charges", expiration="1")
     publish(db, {}, "quotes.parked")
     await_finding(db, CHECK, '2 with dead or parked messages, such as queue "charges.dlq" holds 1')
-    assert ("acemq.replay(" in hint(db, CHECK)) != db.is_plain and "saga's request" in hint(db, CHECK)
-    assert not hint(db, CHECK).startswith("Never") and "acemq.saga." not in hint(db, CHECK), "there is no saga here"
+    assert ("acemq.replay(" in hint(db, CHECK)) != db.is_plain == ("saga's request" in hint(db, CHECK))
+    assert "acemq.saga." not in hint(db, CHECK), "there is no saga here"
     db.vhost.drain("charges.dlq")
     db.vhost.drain("quotes.parked")
     if not db.is_plain:

@@ -33,7 +33,7 @@ def numbers_once_back(db, wanted):
 def test_discard_removes_returns_and_logs_what_is_selected(db):
     dead_letters(db, 1300)
     assert discard(db, ids=["m7", "nowhere", "m3", "m7"], dry_run=True) == [3, 7]
-    assert discard(db, ids=["nowhere"]) == discard(db, error_like="%") == []
+    assert discard(db, ids=["nowhere"]) == discard(db, ids=["*"]) == discard(db, error_like="%") == []
     mark = db.cluster.log_mark()
     with role(db, "operator") as operator:
         db.sql(f"SET ROLE {operator}")
@@ -54,7 +54,9 @@ def test_bad_calls_remove_nothing(db):
     db.vhost.declare("quorum.dlq", x_queue_type="quorum")
     for sqlstate, text, options in [
         ("22023", "needs a selection", {}),
-        ("22023", "needs a selection", {"ids": None, "max_messages": 3}),
+        ("22023", "needs a selection", {"max_messages": 3}),
+        *(("22004", f'"{name}" must not be null', {"ids": ["m1"], "error_like": "%", name: None})
+          for name in ("ids", "error_like", "filter", "max_messages")),
         ("22023", "must not be empty", {"ids": []}),
         ("22004", "nulls", {"ids": ["m1", None]}),
         ("22004", "dry_run", {"ids": ["m1"], "dry_run": None}),

@@ -46,6 +46,21 @@ def test_a_quorum_queue_is_only_read_to_be_emptied(db):
     assert "x-delivery-count" not in db.vhost.get("q").headers
 
 
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_the_requests_of_sagas_stay_among_many(db, kind):
+    db.vhost.declare("q")
+    db.vhost.declare("q.dlq", x_queue_type=kind)
+    # In turn, the queue of a saga as a property, that as a header, and two queues with similar names.
+    senders = [{"reply_to": "acemq.saga.s"}, {"headers": {"acemq-reply-to": "acemq.saga.s"}},
+               {"reply_to": "acemq.saga"}, {"reply_to": "my.acemq.saga.s"}]
+    publish_all(db, [({"n": n}, senders[n % 4]) for n in range(2400)], "q.dlq")
+    await_depth(db, "q.dlq", 2400)
+    for moved in (1200, 0):
+        assert replay(db) == (moved, 1200, "drained")
+        await_depth(db, "q.dlq", 1200)
+    assert numbers(db, "q") == [n for n in range(2400) if n % 4 > 1]
+
+
 @pytest.mark.parametrize("count", [24, 3600])
 def test_replay_001_what_the_filter_declines_is_ready_on_return(db, count):
     dead_letters(db, count)
@@ -133,7 +148,7 @@ def test_bad_calls_and_loops_move_nothing(db):
         ("22023", "needs a destination", {"queue": "q"}),
         ("22023", "max_messages", {"max_messages": 0}),
         ("22023", "returns boolean", {"filter": "now"}),
-        ("22004", "dry_run", {"dry_run": None}),
+        *(("22004", name, {name: None}) for name in ("error_like", "filter", "max_messages", "deadline", "dry_run")),
         ("22001", "exchange", {"exchange": "e" * 256}),
         ("42704", "does not exist", {"queue": "other.dlq"}),
         ("AQ005", "NO_ROUTE", {"routing_key": "nobody"}),

@@ -1,14 +1,11 @@
 """A saga's request that its responder or the broker has dead-lettered."""
 
 import json
-from pathlib import Path
 
 from checks import await_until
+from cluster import fetch
 from consuming import WAIT, await_consumer, await_effects, call, publish
 from dead_rows import await_rows, consume_to_table, rows
-from manual import code_block
-
-ROOT = Path(__file__).parents[2]
 
 
 def test_a_bulk_retry_runs_no_step_of_a_compensated_run(db):
@@ -28,7 +25,7 @@ def test_a_bulk_retry_runs_no_step_of_a_compensated_run(db):
     assert [effect["id"] for effect in await_effects(db, 1)] == ["other"] and rows(db) == [of_the_saga]
 
 
-def test_the_manual_replays_everything_but_a_request_that_has_timed_out(db):
+def test_a_replay_moves_everything_but_a_request_that_has_timed_out(db):
     call(db, "declare_queue", "charge", "classic")
     call(db, "topology_wait", "60 s")
     call(db, "saga_define", "s", json.dumps([{"name": "pay", "action": {"routing_key": "charge"}, "timeout": "1 s"}]))
@@ -39,12 +36,13 @@ def test_the_manual_replays_everything_but_a_request_that_has_timed_out(db):
     await_until(lambda: db.value("SELECT state FROM acemq.sagas") == "compensated", WAIT)
     await_until(lambda: db.vhost.count("charge.dlq") == 3, WAIT)
 
-    db.sql(code_block("reference/sagas.md", "sql", "Dead-lettered requests"))
+    request = db.value("SELECT id FROM acemq.peek('charge.dlq') WHERE reply_to <> 'out'")
+    session = db.connect(autocommit=True)
+    assert fetch(session, "SELECT acemq.resend('charge.dlq', %s), acemq.resend('charge.dlq', %s, '{}')",
+                 (request, request)) == [(False, False)]
+    for options in ("dry_run => true", "restart => false"):
+        assert fetch(session, f"SELECT * FROM acemq.replay('charge.dlq', {options})") == [(2, 1, "drained")]
+    assert [notice.count('requests of sagas stay in queue "charge.dlq": 1') for notice in session.notices] == [1] * 4
     assert db.sql("SELECT id FROM acemq.peek('charge', 9)") == [("event",), ("request",)]
+    assert db.sql("SELECT id FROM acemq.discard('charge.dlq', %s)", ([request],)) == [(request,)]
     assert db.vhost.count("charge.dlq") == 0
-
-
-def test_no_alert_advises_a_replay_before_it_warns_of_sagas():
-    alerts = (ROOT / "monitoring/alerts.yaml").read_text(encoding="utf-8").split("- alert:")
-    advice = [alert.partition("acemq.replay()")[0] for alert in alerts if "acemq.replay()" in alert]
-    assert advice and all("Never send back a saga's request" in text for text in advice)

@@ -83,7 +83,7 @@ COMMENT ON FUNCTION acemq._replay_target IS
     'internal: the queue that has replaced the one of these dead letters; null if none has';
 
 -- Searching a long queue is costly, so that is not advised if its consumer is known to serve no requests,
--- or if this database has no saga.  A request may still be from another database's saga.
+-- or if this database has no saga.
 CREATE OR REPLACE FUNCTION acemq._dead_queue_hint(queue text) RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -93,12 +93,10 @@ AS $$
             'next ones.  See docs/how-to/dead-letters.md#keep-an-applications-dead-letters-as-rows.', queue)
         ELSE format(concat(
             CASE WHEN only_serves IS NOT FALSE AND has_sagas
-            THEN 'Never replay a saga''s request: first run SELECT count(*) FROM (SELECT array_agg(id) AS ids '
+            THEN 'To remove the requests of sagas, which are not replayed, run SELECT count(*) FROM (SELECT array_agg(id) AS ids '
                  'FROM acemq.peek(%1$s, 1000000) WHERE starts_with(reply_to, ''acemq.saga.'') '
                  'HAVING count(*) > 0) requests, acemq.discard(%1$s, ids);  ' END,
-            'Fix the errors that acemq.peek(%1$s) shows, and acemq.discard() what must not take effect',
-            CASE WHEN only_serves IS NOT FALSE AND has_sagas IS NOT TRUE
-            THEN ', such as a saga''s request from another database' END, '.  ',
+            'Fix the errors that acemq.peek(%1$s) shows, and acemq.discard() what must not take effect.  ',
             CASE WHEN only_serves IS NULL
             THEN 'An application gets a replayed message with the queue''s name as routing key; if it '
                  'dispatches on the key, see docs/how-to/dead-letters.md#what-is-sent-again.  Otherwise'

@@ -53,19 +53,20 @@ COMMENT ON FUNCTION acemq.outbox_release(text) IS
 
 -- acemq.outbox_release_all: the same for all messages that are retired or back off.
 --
---   exchange   only those for this exchange; NULL: all
+--   exchange   only those for this exchange; the default, which no exchange can be called: all
 --
 -- Returns how many there were.
-CREATE OR REPLACE FUNCTION acemq.outbox_release_all(exchange text DEFAULT NULL) RETURNS bigint
+CREATE OR REPLACE FUNCTION acemq.outbox_release_all(exchange text DEFAULT 'amq.any') RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
+    PERFORM acemq._require('exchange', exchange);
     -- The third condition is that of the index outbox_stuck.
     RETURN acemq._release(concat($q$ (retired_at IS NOT NULL OR next_attempt_at IS NOT NULL
                                       OR properties IS NOT NULL AND mandatory IS NOT TRUE
                                          AND last_error IS NOT NULL
                                          AND retired_at IS NULL AND published_at IS NULL) $q$,
-                                 CASE WHEN exchange IS NOT NULL THEN $q$ AND exchange = $1 #>> '{}' $q$ END), coalesce(exchange, ''));
+                                 CASE WHEN exchange COLLATE "C" <> 'amq.any' THEN $q$ AND exchange = $1 #>> '{}' $q$ END), exchange);
 END $$;
 COMMENT ON FUNCTION acemq.outbox_release_all(text) IS
     'does what outbox_release() does for all messages, or for those of one exchange, and returns how many there were';

@@ -129,7 +129,8 @@ END $$;
 COMMENT ON FUNCTION acemq.saga_retry IS
     'repeats the failed compensations of an unresolved run. For an unfinished run, it sends the message for the current step again. Returns false if there is nothing to repeat';
 
-CREATE OR REPLACE FUNCTION acemq.saga_purge(older_than interval, id uuid = NULL)
+-- The default is not the nil UUID, which a failed look-up gives in Go and .NET.
+CREATE OR REPLACE FUNCTION acemq.saga_purge(older_than interval, id uuid = 'ffffffff-ffff-ffff-ffff-ffffffffffff')
 RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off SET jit = off AS $$
 DECLARE
@@ -137,7 +138,8 @@ DECLARE
     purged bigint;
 BEGIN
     PERFORM acemq._consumer_require(older_than >= '0', 'older_than', older_than, 'Use an interval such as ''30 days''.');
-    IF id IS NULL THEN
+    PERFORM acemq._require('id', id);
+    IF id = 'ffffffff-ffff-ffff-ffff-ffffffffffff' THEN
         DELETE FROM acemq.saga_run WHERE finished_at <= cutoff AND state <> 'unresolved';
     ELSE
         DELETE FROM acemq.saga_run r WHERE r.id = saga_purge.id AND r.finished_at <= cutoff;
