@@ -19,6 +19,7 @@
 #include "claim_check/claim_check_store.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
+#include "lastval.h"
 #include "outbox_args.h"
 #include "outbox_table.h"
 #include "shmem/shmem.h"
@@ -93,10 +94,13 @@ difference(const OutboxMessage *message)
 {
 	bool isnull;
 
+	if (!spi_bool(0, 2))
+		ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
+		                errmsg("argument \"message_id\" is in use for another destination: \"%s\"",
+		                       text_to_cstring(message->message_id)),
+		                errhint("Derive an id for each destination, or bind both queues to one routing key.")));
 	if (spi_bool(0, 1))
 		return "is retired and will not be sent";
-	if (!spi_bool(0, 2))
-		return "has another destination";
 	if (!same_due_time(message, spi_int64(0, 4), spi_int64(0, 5)))
 		return "has another due time";
 	if (!same_bytes(redeemed(DatumGetByteaPP(spi_value(0, 3, &isnull))), redeemed(message->body)))
@@ -104,7 +108,7 @@ difference(const OutboxMessage *message)
 	return NULL;
 }
 
-/* Raise a WARNING unless the message repeats the first one, and that one will be or has been sent. */
+/* Refuse or warn unless the message repeats the first one, and that one will be or has been sent. */
 static void
 outbox_repeat_check(const OutboxMessage *message)
 {
@@ -359,12 +363,14 @@ void
 outbox_record(const OutboxMessage *message)
 {
 	bool offloads = message->properties == NULL && claim_check_offloads(message->body);
+	NullableDatum last = lastval_save();
 	int64 id;
 
 	if (offloads ? insert_checked_in(message, &id) : insert_row(message, &id))
 		wake_note_added(id);
 	else if (message->caller_id)
 		outbox_repeat_check(message);
+	lastval_restore(last);
 	warn_if_not_preloaded();
 }
 
@@ -411,6 +417,7 @@ outbox_record_encoded(const EncodedMessage *encoded)
 	    .not_before = encoded->not_before,
 	    .properties = cstring_to_text_with_len(encoded->properties, encoded->properties_len),
 	};
+	NullableDatum last = lastval_save();
 	RowValues row;
 	int64 id;
 
@@ -423,5 +430,6 @@ outbox_record_encoded(const EncodedMessage *encoded)
 		ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
 		                errmsg("a trigger on table acemq.outbox has kept a message from being added")));
 	wake_note_added(id);
+	lastval_restore(last);
 	warn_if_not_preloaded();
 }

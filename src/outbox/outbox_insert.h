@@ -12,8 +12,9 @@
 
 /*
  * Nothing is added if the caller's message id is in the table already (or a
- * trigger of the table's owner swallows the row).  The relay hears of the row at
- * commit, the caller (once a session) if there is none.
+ * trigger of the table's owner swallows the row).  An id that is there for another
+ * destination is an error.  The relay hears of the row at commit, the caller (once a
+ * session) if there is none.
  *
  * A body of acemq.claim_check_threshold bytes or more goes into the claim-check
  * store, and the row says under which key.

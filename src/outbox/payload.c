@@ -12,7 +12,6 @@
 #include "base/compat.h"
 #include "base/server_text.h"
 #include "base/utf8.h"
-#include "base/warning.h"
 #include "claim_check/claim_check_store.h"
 #include "config/guc.h"
 #include "wire/label.h"
@@ -83,14 +82,14 @@ is_one_of(const text *content_type, const char *const *patterns)
 
 /* A driver that sends bytes as an untyped parameter gets the text overload, and the bytes are mangled. */
 static void
-warn_if_binary(const text *content_type)
+refuse_if_binary(const text *content_type)
 {
 	if (is_one_of(content_type, binary_types))
-		warn_caller(ERRCODE_WARNING,
-		            psprintf("argument \"payload\" is text, not bytea, but content type \"%s\" is binary",
-		                     text_to_cstring(content_type)),
-		            "Bytes that are passed as text do not arrive unchanged.",
-		            "Call acemq.outbox_add_bytes(), or cast the payload to bytea.");
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+		                errmsg("argument \"payload\" is text, not bytea, but content type \"%s\" is binary",
+		                       text_to_cstring(content_type)),
+		                errhint("Call acemq.outbox_add_bytes(), or cast the payload to bytea.  For text, use "
+		                        "convert_to(payload, 'UTF8').")));
 }
 
 /*
@@ -223,7 +222,7 @@ encode(Datum payload, PayloadKind kind, const text *content_type)
 		case PAYLOAD_TEXT:
 			if (content_type == NULL || is_one_of(content_type, json_types))
 				return text_body(payload, true);
-			warn_if_binary(content_type);
+			refuse_if_binary(content_type);
 			return text_body(payload, false);
 		case PAYLOAD_JSON:
 			return text_body(payload, false);

@@ -8,14 +8,11 @@
  */
 #include "base/acemq.h"
 
-#include "db/our_table.h"
 #include "outbox/outbox_insert.h"
 #include "outbox/portable_output.h"
 
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "catalog/pg_authid.h"
-#include "commands/sequence.h"
 #include "commands/trigger.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
@@ -24,7 +21,6 @@
 #include "utils/guc.h"
 #include "utils/json.h"
 #include "utils/lsyscache.h"
-#include "utils/resowner.h"
 
 PG_FUNCTION_INFO_V1(acemq_state_keys);
 
@@ -111,7 +107,7 @@ static void
 add_message(const TriggerData *data, int first_compared)
 {
 	char **arguments = data->tg_trigger->tgargs;
-	int level = portable_output_begin(false, false);
+	int level = portable_output_begin(true, true);
 	char *keys = keys_of(data, first_compared, data->tg_trigslot);
 	char *new_keys = TRIGGER_FIRED_BY_UPDATE(data->tg_event) ? keys_of(data, first_compared, data->tg_newslot) : keys;
 	const void *args[ARG_NOT_BEFORE] = {NULL};
@@ -130,59 +126,11 @@ add_message(const TriggerData *data, int first_compared)
 	outbox_record_json(args);
 }
 
-/*
- * 0 if lastval() is not defined, or the writer may not read it.  Only an error says so, and to roll
- * that back walks all deferred triggers of the transaction.  Once 0 is restored, the next row has none.
- */
-static Datum
-read_lastval(void)
-{
-	MemoryContext memory = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	volatile Datum value = Int64GetDatum(0);
-
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(memory);
-	PG_TRY();
-	{
-		value = DirectFunctionCall1(lastval, (Datum) 0);
-		ReleaseCurrentSubTransaction();
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(memory);
-		if (geterrcode() != ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE && geterrcode() != ERRCODE_INSUFFICIENT_PRIVILEGE)
-			PG_RE_THROW();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(memory);
-	CurrentResourceOwner = owner;
-	return value;
-}
-
-/* lastval() returns what this session last saw of the sequence for which it last called nextval(). */
-static void
-restore_lastval(Datum value)
-{
-	Oid sequence = our_table_id("state_lastval");
-	Oid writer;
-	int context;
-
-	(void) nextval_internal(sequence, false);
-	GetUserIdAndSecContext(&writer, &context);
-	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, context | SECURITY_LOCAL_USERID_CHANGE);
-	(void) DirectFunctionCall2(setval_oid, ObjectIdGetDatum(sequence), value);
-	SetUserIdAndSecContext(writer, context);
-}
-
 Datum
 acemq_state_keys(PG_FUNCTION_ARGS)
 {
 	const TriggerData *data = (TriggerData *) fcinfo->context;
 	int first_compared = -1;
-	Datum last_value;
 
 	if (CALLED_AS_TRIGGER(fcinfo) && TRIGGER_FIRED_FOR_ROW(data->tg_event) && TRIGGER_FIRED_AFTER(data->tg_event) &&
 	    data->tg_trigger->tgnargs >= FIRST_KEY)
@@ -192,8 +140,6 @@ acemq_state_keys(PG_FUNCTION_ARGS)
 	if (TRIGGER_FIRED_BY_UPDATE(data->tg_event) && is_unchanged(data, first_compared))
 		return PointerGetDatum(NULL);
 
-	last_value = read_lastval();
 	add_message(data, first_compared);
-	restore_lastval(last_value);
 	return PointerGetDatum(NULL);
 }

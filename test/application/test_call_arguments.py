@@ -54,11 +54,14 @@ def test_an_untyped_parameter_of_outbox_add_bytes_is_bytea(db):
     assert db.vhost.get("q", WAIT).body == b"\x08\x96\x01"
 
 
-def test_text_under_a_binary_content_type_warns(offline):
+def test_text_under_a_binary_content_type_is_refused(offline):
     add = "SELECT acemq.outbox_add('e', 'k', '1', content_type => %s)"
     for binary in ("application/x-protobuf", " Application/Octet-Stream; a=b", "avro/binary", "application/x+cbor",
                    "application/vnd.acemq.avro", "application/vnd.acemq.encrypted"):
-        assert "bytea" in warnings(offline, add, (binary,)), binary
+        for statement in (add, add.replace("outbox_add(", "schedule_in('1 h', ")):
+            with pytest.raises(psycopg2.errors.InvalidParameterValue, match='(?s)"payload" is text.*HINT.*add_bytes'):
+                offline.sql(statement, (binary,))
+        assert not warnings(offline, add.replace("'1'", "convert_to('1', 'UTF8')"), (binary,))
     for textual in ("text/plain", "image/svg+xml", "application/avro+json", None):
         assert not warnings(offline, add, (textual,)), textual
     assert offline.value("SELECT count(*) FROM acemq.outbox") == 10
@@ -70,8 +73,6 @@ def test_a_different_message_under_a_used_id_warns(offline, claim_check_threshol
     plain, hour = "outbox_add('e', 'k', '1'", "schedule_in('1 h', 'e', 'k', '1'"
     past, future = (f"schedule_at('{year}-01-01', 'e', 'k', '1'" for year in (2020, 2090))
     cases = [(plain, plain, None), (hour, hour, None), (past, past, None), (future, future, None),
-             (plain, "outbox_add('f', 'k', '1'", "another destination"),
-             (plain, "outbox_add('e', 'l', '1'", "another destination"),
              (plain, "outbox_add('e', 'k', '2'", "another body"),
              (plain, hour, "another due time"), (hour, plain, "another due time"), (hour, future, "another due time"),
              (hour + ", via => 'ladder'", future + ", via => 'ladder'", "another due time")]
@@ -82,6 +83,18 @@ def test_a_different_message_under_a_used_id_warns(offline, claim_check_threshol
 
     offline.sql("UPDATE acemq.outbox SET retired_at = now()")
     assert "is retired" in warnings(offline, f"SELECT acemq.{plain}, message_id => '0')")
+
+
+@pytest.mark.parametrize("state", ["attempts = 0", "retired_at = now()"])
+def test_a_used_id_for_another_destination_is_refused(offline, state):
+    offline.sql(f"SELECT acemq.outbox_add('e', 'k', '1', message_id => 'm'); UPDATE acemq.outbox SET {state}")
+    for second in ("outbox_add('f', 'k', '1', message_id => 'm')", "outbox_add('e', 'l', '1', message_id => 'm')",
+                   "schedule_in('1 h', '', 'q', '1', message_id => 'm')",
+                   "outbox_add_many('e', 'l', '{1,2}', message_ids => '{n,m}')",
+                   """outbox_add_raw('e', 'l', '1', '{"message_id": "m"}')"""):
+        with pytest.raises(psycopg2.errors.UniqueViolation, match='(?s)"message_id" .* destination: "m".*HINT'):
+            offline.sql(f"SELECT acemq.{second}")
+    assert offline.value("SELECT count(*) FROM acemq.outbox") == 1
 
 
 def test_a_job_that_schedules_its_next_run_under_its_own_id_is_warned(offline):

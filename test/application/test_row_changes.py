@@ -171,15 +171,12 @@ def test_a_consumer_rebuilds_the_table_in_another_database(db, long_run, truncat
         await_clean_doctor(replica)
 
 
-def test_how_a_writer_gets_its_id(db):
-    """The ways that the manual offers in place of lastval()."""
-    db.sql("""CREATE TABLE t (id serial PRIMARY KEY); SELECT setval('t_id_seq', 100);
-              GRANT ALL ON t, t_id_seq TO PUBLIC;
+def test_a_deferred_trigger(db):
+    db.sql("""CREATE TABLE t (id int PRIMARY KEY); GRANT ALL ON t TO PUBLIC;
               CREATE CONSTRAINT TRIGGER publish AFTER INSERT ON t DEFERRABLE INITIALLY DEFERRED
               FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('', 't')""")
     db.vhost.declare("t.insert")
     with writer_role(db) as name:
         db.sql(f"SET ROLE {name}")
-        assert db.value("INSERT INTO t DEFAULT VALUES; SELECT lastval()") == 101
-        assert db.value("SELECT currval('t_id_seq')") == 101
+        db.sql("INSERT INTO t VALUES (101)")
     assert json.loads(db.vhost.get("t.insert", WAIT).body)["after"] == {"id": 101}

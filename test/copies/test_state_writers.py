@@ -55,7 +55,7 @@ def test_lastval_is_kept(shop, autocommit):
 
 
 @pytest.mark.parametrize("before", ["SELECT", "INSERT INTO hidden DEFAULT VALUES"], ids=["undefined", "unreadable"])
-def test_a_bulk_write_rolls_back_one_subtransaction(shop, before):
+def test_a_bulk_write_rolls_back_at_most_one_subtransaction(shop, before):
     """Each rollback walks the deferred triggers of all rows, so one for each row would take quadratic time."""
     with role(shop) as writer:
         shop.sql("ALTER TABLE lines ADD FOREIGN KEY (order_id) REFERENCES orders DEFERRABLE INITIALLY DEFERRED;"
@@ -66,7 +66,24 @@ def test_a_bulk_write_rolls_back_one_subtransaction(shop, before):
                 session.notices = collections.deque()
                 fetch(session, f"{before}; SET client_min_messages = debug5;"
                                f"INSERT INTO lines SELECT 1, generate_series(1, {rows})")
-                assert sum("AbortSubTransaction(1)" in notice for notice in session.notices) == 1
+                assert sum("AbortSubTransaction(1)" in notice for notice in session.notices) == shop.is_plain
+
+
+def test_other_roles_do_not_see_the_last_id(shop):
+    shop.sql("CREATE SEQUENCE ids START 500;" + define())
+    assert shop.value("INSERT INTO orders VALUES (nextval('ids')); SELECT lastval()") == 500
+    with role(shop) as stranger:
+        assert fetch(shop.connect(True, user=stranger),
+                     "SELECT last_value FROM pg_sequences WHERE sequencename = 'state_lastval'") == [(None,)]
+
+
+def test_a_regclass_key_does_not_depend_on_the_search_path(live_shop):
+    live_shop.sql("CREATE SCHEMA far; CREATE TABLE far.away ();"
+                  "CREATE TABLE marks (id int PRIMARY KEY, target regclass);"
+                  + define("marks", {"marks": "SELECT id FROM marks WHERE target = changed.target"}))
+    settle(live_shop)
+    fetch(live_shop.connect(True), "SET search_path = far, public; INSERT INTO marks VALUES (1, 'away')")
+    assert list(copy_of(received(live_shop))) == [1]
 
 
 @pytest.mark.parametrize("mode", ["ALWAYS", "REPLICA"])

@@ -6,7 +6,7 @@ CREATE OR REPLACE FUNCTION acemq._add_together(
     correlation_id text, causation_id text, version integer, content_type text, priority integer,
     expiration interval, reply_to text, persistent boolean, ordering_keys text[],
     not_before timestamptz)
-RETURNS text[] LANGUAGE plpgsql SET jit = off AS $$
+RETURNS text[] LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 #variable_conflict use_column
 DECLARE
     s constant acemq.settings := acemq._settings();
@@ -16,6 +16,7 @@ DECLARE
     ids text[];
     o acemq.outbox;
     added bigint;
+    last_id bigint := CASE WHEN pg_trigger_depth() > 0 THEN acemq._save_lastval() END;
 BEGIN
     IF cardinality(bodies) = 0 OR content_type COLLATE "C" ILIKE '%charset%' OR EXISTS (
         SELECT FROM unnest(bodies, message_ids, ordering_keys) AS m (body, id, key)
@@ -57,6 +58,7 @@ BEGIN
             PERFORM acemq._warn_unless_repeated(o);
         END LOOP;
     END IF;
+    last_id := acemq._restore_lastval(last_id);
     RETURN ids;
 END $$;
 COMMENT ON FUNCTION acemq._add_together IS

@@ -47,6 +47,7 @@ DECLARE
     operation text;
     lane text;
     added_id text;
+    last_id text := current_setting('acemq_outbox.lastval', true);
 BEGIN
     IF TG_WHEN <> 'AFTER' OR TG_LEVEL <> 'ROW' AND TG_OP <> 'TRUNCATE' THEN
         RAISE trigger_protocol_violated USING
@@ -199,6 +200,16 @@ BEGIN
         END LOOP;
     END IF;
 
+    -- See lastval.sql.
+    IF last_id IS DISTINCT FROM 'unreadable' THEN
+        BEGIN
+            last_id := lastval();
+        EXCEPTION
+            WHEN object_not_in_prerequisite_state THEN last_id := '0';
+            WHEN insufficient_privilege THEN last_id := 'unreadable';
+        END;
+        last_id := set_config('acemq_outbox.lastval', last_id, true);
+    END IF;
     -- A changed key is a delete and an insert, each in the lane of its key.
     FOREACH operation IN ARRAY
         CASE WHEN TG_OP = 'UPDATE' AND row_keys[1] <> row_keys[2] THEN '{delete,insert}'
@@ -220,6 +231,9 @@ BEGIN
                    to_json(current_database()), to_json(source_schema), to_json(source_table))::json,
             headers => jsonb_build_object('ordering-key', lane), ordering_key => lane);
     END LOOP;
+    IF last_id <> 'unreadable' THEN
+        last_id := set_config('acemq_outbox.lastval', '', true);
+    END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_trigger() IS

@@ -6,6 +6,7 @@ CREATE OR REPLACE FUNCTION acemq._pipeline_add(
     expiration interval = NULL, reply_to text = NULL, persistent boolean = NULL, ordering_key text = NULL
 ) RETURNS text
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET plan_cache_mode = force_generic_plan -- see _add()
 AS $$
 DECLARE
     s constant acemq.settings := acemq._settings();

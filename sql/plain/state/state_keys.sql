@@ -74,10 +74,7 @@ BEGIN
     IF acemq._is_hint_requested() THEN
         PERFORM acemq._send_hint(NULL);
     END IF;
-    IF current_setting('acemq_state.lastval', true) <> '' THEN
-        ignored := nextval('acemq.state_lastval');
-        ignored := setval('acemq.state_lastval', current_setting('acemq_state.lastval')::bigint);
-    END IF;
+    ignored := acemq._restore_lastval(nullif(current_setting('acemq_state.lastval', true), '')::bigint);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._state_keys() IS
