@@ -5,6 +5,8 @@ CREATE FUNCTION acemq._retired_functions(OUT signature text, OUT needs_placehold
 AS $$
     -- The extension had these, and the plain install may have had them too.
     SELECT unnest(ARRAY[
+        '_add_together(text, text, jsonb[], text, jsonb, text[], text, text, integer, text, integer, interval, text,
+        boolean, text[], timestamptz)',
         '_as_meant(jsonb)',
         '_begin_move(acemq.consumer, acemq.consumer)',
         '_begin_moves(text)',
@@ -38,9 +40,17 @@ AS $$
         '_saga_order_call(uuid, integer, text, timestamptz)',
         '_saga_set_timeout(integer)',
         '_saga_succeeded(acemq.saga_run, jsonb, text, jsonb)',
+        '_state_check(text, text, regclass, integer, text)',
         '_state_find(acemq.state_view, text, jsonb)',
+        '_state_lock(text, text, jsonb)',
+        '_state_lock_ids(acemq._state_target, text[], jsonb)',
         '_state_query(regclass, text, text)',
+        '_state_send(text, text, regclass, text, integer, text, boolean, oid, text)',
+        '_state_send_row(acemq._state_target, text, text, text, boolean)',
         '_state_send_set(text, text, regclass, text[], integer, text, boolean, boolean, oid, text)',
+        '_state_spare(text, text, text, boolean)',
+        '_state_stamp(text, text, text, text, boolean, boolean)',
+        '_state_take_over(acemq._state_target, text[])',
         '_topology_definitions()'
     ]), to_regclass('acemq.settings') IS NULL
     UNION ALL

@@ -239,10 +239,10 @@ def spoil(service, function, *replacements):
 
 
 MISTAKES = {
-    "the lock": ("acemq._state_lock", ("BEGIN", "BEGIN IF EXISTS (SELECT FROM acemq.state s"
-                                                " WHERE (s.name, s.id) = ($1, $2)) THEN RETURN 1; END IF;")),
-    "the write of the lock's row": ("acemq._state_lock", ("WHERE (s.read_in", "WHERE false AND (s.read_in"),
-                                    ("RETURN revision", "RETURN 1")),
+    "the lock": ("acemq._state_lock_set", ("BEGIN", "BEGIN IF EXISTS (SELECT FROM acemq.state s WHERE (s.name, s.id)"
+                                                    " = (t.name, ids[1])) THEN RETURN ids; END IF;")),
+    "the write of the lock's row": ("acemq._state_lock_set", ("WHERE (s.read_in", "WHERE false AND (s.read_in"),
+                                    ("RETURN ids", "RETURN given"), ("DECLARE", "DECLARE given text[] := ids;")),
     "the customer's lock": ("lock_customer", ("IF NEW", "IF false AND NEW")),
 }
 
@@ -263,7 +263,7 @@ def test_the_copies_go_wrong_without(new_shop, missing):
 @pytest.mark.long_only
 def test_the_copies_go_wrong_without_the_clock(new_shop):
     shop = new_shop(StateTrigger, 1, 20)
-    without_clock = ("acemq._state_stamp", ("acemq._state_clock()", "0"))
+    without_clock = ("acemq._state_send_rows", ("acemq._state_clock()", "0"))
     subscribe_all(shop)
     spoil(shop.sender, *without_clock)
     dump = shop.sender.dump()

@@ -120,8 +120,9 @@ SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'publi
 -- This is how acemq.state_send_all(), which commits, reads the table.
 SELECT count(*) FROM acemq._state_all_ids('n', 'published', 'bigint');
 -- == state_set
-SELECT acemq.state_add('', 'n', 'published', 3),
-       acemq._state_spare('n', '3', '1 public.other ', true);
+SELECT acemq.state_add('', 'n', 'published', 11, 2);
+SELECT acemq._state_send_ids(t, '{1, 2, 11, 11}', true, true, true)
+FROM acemq._state_target_of('', 'n', 'published', 1, NULL) t;
 -- == state_refresh
 SELECT acemq._state_send_changed(t, '{1, 2}', true), acemq._state_refresh_page(t, '{"refresh": "view"}', true),
        acemq._state_sent_page(current_user, t, '5', 10)

@@ -13,6 +13,36 @@ END $$;
 COMMENT ON FUNCTION acemq._check_one_each IS
     'internal: refuses an array that does not have one element for each payload';
 
+-- The payloads are jsonb, or json for a caller that must keep their bytes.  A single message is
+-- cheaper without the bulk path.
+CREATE OR REPLACE FUNCTION acemq._add_many(
+    exchange text, routing_key text, payloads anyarray, type text, headers jsonb = NULL,
+    message_ids text[] = NULL, correlation_id text = NULL, causation_id text = NULL,
+    version integer = 1, content_type text = NULL, priority integer = NULL,
+    expiration interval = NULL, reply_to text = NULL, persistent boolean = true,
+    ordering_keys text[] = NULL, not_before timestamptz = NULL)
+RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE
+    ids text[];
+BEGIN
+    IF cardinality(payloads) > 1 THEN
+        ids := acemq._add_at_once(
+            exchange, routing_key, payloads, type, headers, message_ids, correlation_id,
+            causation_id, version, content_type, priority, expiration, reply_to, persistent,
+            ordering_keys, not_before);
+    END IF;
+    IF ids IS NULL THEN
+        ids := ARRAY(
+            SELECT acemq.outbox_add(
+                exchange, routing_key, m.payload, type, headers, m.id, correlation_id, causation_id,
+                version, content_type, priority, expiration, reply_to, persistent, m.key, not_before)
+            FROM unnest(payloads, message_ids, ordering_keys) WITH ORDINALITY AS m (payload, id, key)
+            ORDER BY ordinality);
+    END IF;
+    RETURN ids;
+END $$;
+COMMENT ON FUNCTION acemq._add_many IS 'internal: outbox_add_many() for arrays that fit together';
+
 CREATE OR REPLACE FUNCTION acemq.outbox_add_many(
     exchange text, routing_key text, payloads jsonb[],
     type text DEFAULT NULL, headers jsonb DEFAULT NULL, message_ids text[] DEFAULT NULL,
@@ -23,8 +53,6 @@ CREATE OR REPLACE FUNCTION acemq.outbox_add_many(
 RETURNS text[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE
-    ids text[];
 BEGIN
     IF payloads IS NULL THEN
         PERFORM acemq._refuse(
@@ -38,19 +66,10 @@ BEGIN
     PERFORM acemq._check_one_each('message_ids', message_ids, cardinality(payloads)),
             acemq._check_one_each('ordering_keys', ordering_keys, cardinality(payloads));
 
-    ids := acemq._add_together(
+    RETURN acemq._add_many(
         exchange COLLATE "default", routing_key, payloads, type, headers, message_ids,
         correlation_id, causation_id, version, content_type, priority, expiration, reply_to,
         persistent, ordering_keys, not_before);
-    IF ids IS NULL THEN
-        ids := ARRAY(
-            SELECT acemq.outbox_add(
-                exchange, routing_key, m.payload, type, headers, m.id, correlation_id, causation_id,
-                version, content_type, priority, expiration, reply_to, persistent, m.key, not_before)
-            FROM unnest(payloads, message_ids, ordering_keys) WITH ORDINALITY AS m (payload, id, key)
-            ORDER BY ordinality);
-    END IF;
-    RETURN ids;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_add_many IS
     'adds a message for each payload, all or none, and returns their ids in order. The options are those of outbox_add(), with an element for each message in message_ids and ordering_keys';

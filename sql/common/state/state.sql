@@ -37,54 +37,101 @@ $$;
 COMMENT ON FUNCTION acemq._state_rivals IS
     'internal: the other channels of an id that differ from this one only in their source';
 
--- This writes the row even if nothing will be sent, so that a writer with an older snapshot gets
--- 40001.  It returns null instead if the current statement has already noted this `reading`: see
+-- This writes each row even if nothing will be sent, so that a writer with an older snapshot gets
+-- 40001.  It leaves out an id for which the current statement has already noted this `reading`: see
 -- state_trigger().  The time tells apart equal transaction ids of a restored database.
-CREATE OR REPLACE FUNCTION acemq._state_lock(name text, id text, reading jsonb) RETURNS bigint
+--
+-- A view may return after another has replaced it.  Its old digest must then suppress nothing.  So a
+-- sender that `takes_over` forgets the rivals of its ids, and sends those ids in any case.
+CREATE OR REPLACE FUNCTION acemq._state_lock_set(
+    t acemq._state_target, ids text[], reading jsonb, takes_over boolean) RETURNS text[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    revision bigint;
+    reader constant text := concat(pg_current_xact_id(), ' ', extract(epoch FROM statement_timestamp()));
+    shared tid[]; -- the rows that have another channel's digest
 BEGIN
-    INSERT INTO acemq.state AS s (name, id, read_in, reads)
-    VALUES (name, id, concat(pg_current_xact_id(), ' ', extract(epoch FROM statement_timestamp())),
-            reading)
-    ON CONFLICT ON CONSTRAINT state_pkey DO UPDATE
-    SET read_in = excluded.read_in,
-        reads = coalesce(CASE WHEN s.read_in = excluded.read_in THEN s.reads || reading END, reading)
-    WHERE (s.read_in = excluded.read_in AND s.reads @> reading) IS NOT TRUE
-    RETURNING s.revision INTO revision;
-    RETURN revision;
-END $$;
-COMMENT ON FUNCTION acemq._state_lock IS 'internal: locks an id, and returns its last revision';
+    -- Two spellings of a number are one id, which a statement may write only once.
+    WITH locked AS (
+        INSERT INTO acemq.state AS s (name, id, read_in, reads)
+        SELECT t.name, CASE t.id_type WHEN 'bigint' THEN k.id::bigint::text
+                                      WHEN 'uuid' THEN k.id::uuid::text ELSE k.id END COLLATE "C",
+               reader, reading
+        FROM unnest(ids) WITH ORDINALITY k (id) GROUP BY 2 ORDER BY min(ordinality)
+        ON CONFLICT ON CONSTRAINT state_pkey DO UPDATE
+        SET read_in = reader,
+            reads = coalesce(CASE WHEN s.read_in = reader THEN s.reads || reading END, reading)
+        WHERE (s.read_in = reader AND s.reads @> reading) IS NOT TRUE
+        RETURNING s.id, s.ctid, takes_over AND s.digests - t.channel <> '{}' AS is_shared)
+    SELECT coalesce(array_agg(id), '{}'), array_agg(ctid) FILTER (WHERE is_shared) INTO ids, shared
+    FROM locked;
 
+    IF shared IS NOT NULL THEN
+        UPDATE acemq.state
+        SET digests = digests - ARRAY(SELECT channel FROM acemq._state_rivals(digests, t.channel))
+                      || jsonb_build_object(t.channel, 'mixed')
+        WHERE ctid = ANY (shared)
+          AND EXISTS (SELECT FROM acemq._state_rivals(digests, t.channel) OFFSET 0);
+    END IF;
+    RETURN ids;
+END $$;
+COMMENT ON FUNCTION acemq._state_lock_set IS
+    'internal: locks ids in the given order, and returns them as they are stored';
+
+-- Without `bodies`, the ids are sent as deleted.
+--
 -- A digest suppresses a message only if all subscribers got that row.  So the first row that goes to
 -- single queues is noted as "queue DIGEST", and one that differs from what others got as "mixed".
--- The clock keeps revisions ascending when a restore has lost the last.
-CREATE OR REPLACE FUNCTION acemq._state_stamp(
-    name text, id text, channel text, digest text, is_for_all boolean, is_forced boolean)
-RETURNS bigint
+-- The clock keeps revisions ascending when a restore has lost the last.  The subquery finds each id
+-- by the primary key, whatever the table's statistics say.
+CREATE OR REPLACE FUNCTION acemq._state_send_rows(
+    t acemq._state_target, ids text[], bodies text[], is_forced boolean) RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET enable_seqscan = off SET jit = off
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
-#variable_conflict use_variable
 DECLARE
-    revision bigint;
+    clock constant bigint := acemq._state_clock();
+    type constant text := t.name || CASE WHEN bodies IS NULL THEN '.deleted' ELSE '.changed' END;
+    highest bigint;
+    payloads json[];
+    lanes text[];
+    ignored text[]; -- an assignment is a simple expression, while PERFORM would be a query
 BEGIN
-    UPDATE acemq.state s
-    SET revision = greatest(s.revision + 1, acemq._state_clock()),
-        deleted_at = CASE WHEN digest = 'deleted' THEN coalesce(s.deleted_at, clock_timestamp()) END,
-        digests = s.digests || jsonb_build_object(channel, CASE
-            WHEN is_for_all OR s.digests ->> channel = digest THEN digest
-            WHEN s.digests ->> channel <> 'queue ' || digest THEN 'mixed'
-            ELSE 'queue ' || digest END)
-    WHERE s.name = name AND s.id = id
-      AND (is_forced OR s.digests ->> channel IS DISTINCT FROM digest)
-    RETURNING s.revision INTO revision;
-    RETURN revision;
+    WITH stamped AS (
+        UPDATE acemq.state s
+        SET revision = greatest(s.revision + 1, clock),
+            deleted_at = CASE WHEN body IS NULL THEN coalesce(s.deleted_at, clock_timestamp()) END,
+            digests = s.digests || jsonb_build_object(t.channel, CASE
+                WHEN t.queue IS NULL OR s.digests ->> t.channel = digest THEN digest
+                WHEN s.digests ->> t.channel <> 'queue ' || digest THEN 'mixed'
+                ELSE 'queue ' || digest END)
+        FROM (SELECT id, body, acemq._state_digest(body) AS digest
+              FROM (SELECT unnest(ids), unnest(bodies)) k (id, body) OFFSET 0) given
+        WHERE s.ctid = (SELECT ctid FROM acemq.state r
+                        WHERE r.name = t.name AND r.id = given.id COLLATE "C")
+          AND (is_forced OR s.digests ->> t.channel IS DISTINCT FROM digest)
+        RETURNING s.revision, t.exchange || ':' || t.name || ':' || s.id AS lane, coalesce(
+            left(body, -1),
+            '{"id":' || CASE t.id_type WHEN 'bigint' THEN s.id ELSE to_json(s.id)::text END) AS fields)
+    SELECT max(revision),
+           array_agg(concat(fields, ',"revision":', revision,
+                            ',"deleted":' || (bodies IS NULL)::text || '}')::json),
+           -- Without a key, all messages to one queue share a lane, which holds up no other.
+           array_agg(CASE WHEN octet_length(convert_to(lane, 'UTF8')) <= 255 THEN lane
+                          ELSE encode(sha256(convert_to(lane, 'UTF8')), 'hex') END)
+           FILTER (WHERE t.queue IS NULL)
+    INTO highest, payloads, lanes FROM stamped;
+    IF highest IS NOT NULL THEN
+        ignored := acemq._add_many(
+            CASE WHEN t.queue IS NULL THEN t.exchange ELSE '' END COLLATE "default",
+            coalesce(t.queue, type), payloads, type, version => t.version, ordering_keys => lanes);
+    END IF;
+    RETURN highest;
 END $$;
-COMMENT ON FUNCTION acemq._state_stamp IS
-    'internal: gives a locked id its next revision; null if the channel has last sent this digest';
+COMMENT ON FUNCTION acemq._state_send_rows IS
+    'internal: sends the locked ids whose rows have changed, or all if is_forced, and returns the '
+    'highest revision that it has given';
 
 -- Unlike a cast to regclass, this needs no privilege on the schema.
 CREATE OR REPLACE FUNCTION acemq._state_relation(qualified_name text) RETURNS regclass
@@ -98,53 +145,41 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._state_relation IS 'internal: the table or view of that name, or null';
 
--- Whether a locked id, for which the channel's source has no row, must not be sent as deleted.  That
--- is so if it was never sent, or if it is another source's, as with a schema for each tenant.
+-- The channel's source has no row for these locked ids.  One of them is spared its deletion if it was
+-- never sent, or if it is another source's, as with a schema for each tenant.
 --
 -- A source with both another version and another exchange has other subscribers.  One with the same
 -- of both may be the view that this one has replaced, so it counts only while all rows are sent.
-CREATE OR REPLACE FUNCTION acemq._state_spare(name text, id text, channel text, is_forced boolean)
-RETURNS boolean
+CREATE OR REPLACE FUNCTION acemq._state_deletions(
+    t acemq._state_target, ids text[], is_forced boolean) RETURNS text[]
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET enable_seqscan = off SET jit = off
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
-#variable_conflict use_variable
+DECLARE
+    places constant tid[] := ARRAY(
+        SELECT (SELECT ctid FROM acemq.state r WHERE r.name = t.name AND r.id = k.id COLLATE "C")
+        FROM unnest(ids) k (id));
 BEGIN
-    DELETE FROM acemq.state s WHERE s.name = name AND s.id = id AND s.revision = 0;
-    IF NOT FOUND THEN
-        UPDATE acemq.state s SET digests = s.digests - channel
-        WHERE s.name = name AND s.id = id AND s.digests - channel <> '{}' AND EXISTS (
+    WITH never_sent AS (
+        DELETE FROM acemq.state WHERE ctid = ANY (places) AND revision = 0 RETURNING id),
+    of_others AS (
+        UPDATE acemq.state s SET digests = s.digests - t.channel
+        WHERE ctid = ANY (places) AND revision <> 0 AND s.digests - t.channel <> '{}' AND EXISTS (
             SELECT FROM jsonb_each_text(s.digests) sent, acemq._state_channel_parts(sent.key) other,
-                        acemq._state_channel_parts(channel) own
+                        acemq._state_channel_parts(t.channel) own
             WHERE sent.value NOT LIKE '%deleted' AND other.source <> own.source
               AND acemq._state_relation(other.source) IS NOT NULL
               AND CASE WHEN other.version = own.version AND other.exchange = own.exchange
                        THEN is_forced
                        ELSE (other.version = own.version OR other.exchange = own.exchange)
-                            AND coalesce(s.digests ->> channel, 'deleted') LIKE '%deleted' END);
-    END IF;
-    RETURN FOUND;
+                            AND coalesce(s.digests ->> t.channel, 'deleted') LIKE '%deleted' END)
+        RETURNING id)
+    SELECT array_agg(id) INTO ids FROM unnest(ids) k (id)
+    WHERE id COLLATE "C" NOT IN (TABLE never_sent UNION ALL TABLE of_others);
+    RETURN ids;
 END $$;
-COMMENT ON FUNCTION acemq._state_spare IS
-    'internal: whether an id without a row was never sent, or was sent by another source';
-
--- A view may return after another has replaced it.  Its old digest must then suppress nothing.
--- With `= ANY (ids)`, the index scan of a table that looks empty would use only the name.
-CREATE OR REPLACE FUNCTION acemq._state_take_over(t acemq._state_target, ids text[]) RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
-AS $$
-BEGIN
-    UPDATE acemq.state s
-    SET digests = digests - ARRAY(SELECT channel FROM acemq._state_rivals(digests, t.channel))
-                  || jsonb_build_object(t.channel, 'mixed')
-    WHERE ctid = ANY (ARRAY(
-        SELECT (SELECT ctid FROM acemq.state r WHERE r.name = t.name AND r.id = k.id COLLATE "C"
-                AND EXISTS (SELECT FROM acemq._state_rivals(r.digests, t.channel) OFFSET 0))
-        FROM unnest(ids) AS k (id)));
-END $$;
-COMMENT ON FUNCTION acemq._state_take_over IS
-    'internal: makes this channel send the locked ids that a rival has sent, and forgets the rival';
+COMMENT ON FUNCTION acemq._state_deletions IS
+    'internal: those ids without a row that must be sent as deleted; null if there are none';
 
 CREATE OR REPLACE FUNCTION acemq._state_ids(name text) RETURNS SETOF text
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

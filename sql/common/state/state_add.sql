@@ -2,14 +2,16 @@
 --
 -- The rule is to lock the id first, and to read its row afterwards.  Every writer keeps that lock
 -- until it commits, so the highest revision has seen the changes of all other writers.  Each sender
--- therefore combines three steps: _state_lock_ids(), _state_rows() and _state_send_row().
+-- therefore calls _state_send_ids(), which takes each step for a whole set of ids.
 --
 -- The source is read as the caller.  state.sql has the parts that need the owner's privileges.
 
 -- A domain has the output function of its base type.
-CREATE OR REPLACE FUNCTION acemq._state_check(
-    exchange text, name text, source regclass, version integer, queue text) RETURNS text
+CREATE OR REPLACE FUNCTION acemq._state_target_of(
+    exchange text, name text, source regclass, version integer, queue text)
+RETURNS acemq._state_target
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET quote_all_identifiers = off
 AS $$
 DECLARE
     id_type text;
@@ -50,19 +52,7 @@ BEGIN
         PERFORM acemq._refuse('42703', 'source', 'has no column "id"',
                               format('Publish a view of %s that names its key "id".', source));
     END IF;
-    RETURN id_type;
-END $$;
-COMMENT ON FUNCTION acemq._state_check IS
-    'internal: checks the arguments of state_add, and returns the type as which ids are compared';
-
-CREATE OR REPLACE FUNCTION acemq._state_target_of(
-    exchange text, name text, source regclass, version integer, queue text)
-RETURNS acemq._state_target
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
-AS $$
-BEGIN
-    RETURN ROW(exchange, name, source, version, queue,
-               acemq._state_check(exchange, name, source, version, queue),
+    RETURN ROW(exchange, name, source, version, queue, id_type,
                acemq._state_channel(version, source::text, exchange));
 END $$;
 COMMENT ON FUNCTION acemq._state_target_of IS 'internal: checks and bundles the arguments of state_add';
@@ -89,26 +79,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._state_read IS
     'internal: runs a query on the source, with settings that do not depend on the caller';
-
--- This leaves out an id that the current statement has read already: see _state_lock().
-CREATE OR REPLACE FUNCTION acemq._state_lock_ids(
-    t acemq._state_target, ids text[], reading jsonb = NULL) RETURNS text[]
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    locked text[] := '{}'::text[];
-    id text;
-BEGIN
-    FOREACH id IN ARRAY ids LOOP
-        id := CASE t.id_type WHEN 'bigint' THEN id::bigint::text
-                             WHEN 'uuid' THEN id::uuid::text ELSE id END;
-        IF acemq._state_lock(t.name, id, reading) IS NOT NULL THEN
-            locked := locked || id;
-        END IF;
-    END LOOP;
-    RETURN locked;
-END $$;
-COMMENT ON FUNCTION acemq._state_lock_ids IS 'internal: locks ids, and returns them as they are stored';
 
 -- One query reads all ids, with a subquery for each, because PostgreSQL does not push
 -- `id = ANY (...)` into the grouped side of a join.  A single id is a constant, so that planning
@@ -145,64 +115,54 @@ END $$;
 COMMENT ON FUNCTION acemq._state_rows IS
     'internal: for each id, the JSON of its row and the id as that row spells it';
 
+-- An id without a row is sent as deleted, unless the sender `spares` it: see _state_deletions().
 -- Another spelling than the row's is deleted if it was ever sent, and the row goes out under its own.
--- This runs for each row, so it leaves the search_path to its callers.
-CREATE OR REPLACE FUNCTION acemq._state_send_row(
-    t acemq._state_target, id text, body text, spelling text, is_forced boolean) RETURNS bigint
-    LANGUAGE plpgsql
+-- The rows are sent a megabyte at a time, so that a page of large ones fits into memory.
+CREATE OR REPLACE FUNCTION acemq._state_send_ids(
+    t acemq._state_target, ids text[], is_forced boolean = false, spares boolean = false,
+    takes_over boolean = false, reading jsonb = NULL) RETURNS bigint
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    is_misspelt constant boolean := spelling <> id COLLATE "C";
-    revision constant bigint := CASE
-        WHEN is_misspelt IS NOT TRUE OR NOT acemq._state_spare(t.name, id, t.channel, is_forced)
-        THEN acemq._state_stamp(t.name, id, t.channel, acemq._state_digest(body), t.queue IS NULL,
-                                is_forced) END;
-    type text;
-    lane text;
-    ignored text; -- an assignment is a simple expression, while PERFORM would be a query
-BEGIN
-    IF revision IS NOT NULL THEN
-        type := t.name || CASE WHEN body IS NULL THEN '.deleted' ELSE '.changed' END;
-        lane := concat_ws(':', t.exchange, t.name, id);
-        body := format('%s,"revision":%s,"deleted":%s}',
-                       coalesce(left(body, -1), '{"id":' || CASE t.id_type WHEN 'bigint' THEN id
-                                                            ELSE to_json(id)::text END),
-                       revision, (body IS NULL)::text);
-        -- Without a key, all messages to one queue share a lane, which holds up no other.
-        ignored := acemq.outbox_add(
-            CASE WHEN t.queue IS NULL THEN t.exchange ELSE '' END, coalesce(t.queue, type),
-            body::json, type => type, version => t.version, ordering_key => CASE
-                WHEN t.queue IS NOT NULL THEN NULL
-                WHEN octet_length(convert_to(lane, 'UTF8')) <= 255 THEN lane
-                ELSE encode(sha256(convert_to(lane, 'UTF8')), 'hex') END);
-    END IF;
-    IF is_misspelt THEN
-        RETURN acemq._state_send(t.exchange, t.name, t.source, spelling, t.version, t.queue,
-                                 is_forced OR revision IS NOT NULL);
-    END IF;
-    RETURN revision;
-END $$;
-COMMENT ON FUNCTION acemq._state_send_row IS
-    'internal: sends a locked id if its row has changed or is_forced, and returns its revision';
-
-CREATE OR REPLACE FUNCTION acemq._state_send(
-    exchange text, name text, source regclass, id text, version integer, queue text,
-    is_forced boolean, writer oid = NULL, writes text = NULL) RETURNS bigint
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    t constant acemq._state_target := acemq._state_target_of(exchange, name, source, version, queue);
-    locked constant text[] := acemq._state_lock_ids(t, ARRAY[id], CASE
-        WHEN writes IS NOT NULL THEN jsonb_build_object(writer || ' ' || t.channel, writes) END);
+    locked constant text[] := acemq._state_lock_set(t, ids, reading, takes_over);
+    r record;
+    missing text[];
+    present text[];
+    bodies text[];
+    bytes bigint := 0;
+    revision bigint;
 BEGIN
     IF cardinality(locked) = 0 THEN
         RETURN NULL;
     END IF;
-    RETURN (SELECT acemq._state_send_row(t, r.id, body, spelling, is_forced)
-            FROM acemq._state_rows(t, locked) r);
+    FOR r IN SELECT * FROM acemq._state_rows(t, locked) LOOP
+        IF r.body IS NOT NULL THEN
+            present := present || r.id;
+            bodies := bodies || r.body;
+            bytes := bytes + octet_length(r.body);
+            CONTINUE WHEN bytes < 1024 * 1024;
+            revision := acemq._state_send_rows(t, present, bodies, is_forced);
+            SELECT NULL, NULL, 0 INTO present, bodies, bytes;
+        ELSIF r.spelling IS NULL THEN
+            missing := missing || r.id;
+        ELSE
+            revision := acemq._state_send_rows(
+                t, acemq._state_deletions(t, ARRAY[r.id], is_forced), NULL, is_forced);
+            revision := acemq._state_send_ids(t, ARRAY[r.spelling], is_forced OR revision IS NOT NULL);
+        END IF;
+    END LOOP;
+    IF missing IS NOT NULL THEN
+        revision := acemq._state_send_rows(
+            t, CASE WHEN spares THEN acemq._state_deletions(t, missing, is_forced) ELSE missing END,
+            NULL, is_forced);
+    END IF;
+    IF present IS NOT NULL THEN
+        revision := acemq._state_send_rows(t, present, bodies, is_forced);
+    END IF;
+    RETURN revision;
 END $$;
-COMMENT ON FUNCTION acemq._state_send IS
-    'internal: sends a single id, as deleted if it has no row, and returns its revision';
+COMMENT ON FUNCTION acemq._state_send_ids IS
+    'internal: locks, reads and sends ids. For a single one, it returns the revision if it has sent it';
 
 CREATE OR REPLACE FUNCTION acemq.state_add(
     exchange text, name text, source regclass, id anycompatible, version integer DEFAULT 1,
@@ -214,8 +174,9 @@ BEGIN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "id" must not be null',
             HINT = 'Pass the id of the row to send.';
     END IF;
-    RETURN acemq._state_send(exchange, name, source, concat(id) COLLATE "C", coalesce(version, 1),
-                             queue, queue IS NOT NULL);
+    RETURN acemq._state_send_ids(
+        acemq._state_target_of(exchange, name COLLATE "C", source, coalesce(version, 1), queue),
+        ARRAY[concat(id) COLLATE "C"], is_forced => queue IS NOT NULL);
 END $$;
 COMMENT ON FUNCTION acemq.state_add IS
     'adds a message with the current row of a view or table, unless that was the last one sent, '

@@ -9,13 +9,8 @@ CREATE OR REPLACE FUNCTION acemq._state_send_changed(
 AS $$
 DECLARE
     half constant integer := cardinality(ids) / 2;
-    locked text[];
 BEGIN
-    locked := acemq._state_lock_ids(t, ids);
-    PERFORM acemq._state_take_over(t, locked);
-    PERFORM acemq._state_send_row(t, id, body, spelling, is_forced => false)
-    FROM acemq._state_rows(t, locked)
-    WHERE spelling IS NOT NULL OR NOT acemq._state_spare(t.name, id, t.channel, false);
+    PERFORM acemq._state_send_ids(t, ids, spares => true, takes_over => true);
     RETURN '{}'::text[];
 EXCEPTION
     WHEN lock_not_available OR transaction_rollback THEN

@@ -103,9 +103,8 @@ BEGIN
             PERFORM set_config('lock_timeout', CASE size WHEN 1 THEN patience ELSE 1 END::text, true);
             began := clock_timestamp();
             BEGIN
-                PERFORM acemq._state_send_row(t, id, body, spelling, is_forced => true)
-                FROM acemq._state_rows(t, acemq._state_lock_ids(t, ids[1 : size] COLLATE "C"))
-                WHERE spelling IS NOT NULL OR NOT acemq._state_spare(t.name, id, t.channel, true);
+                PERFORM acemq._state_send_ids(t, ids[1 : size] COLLATE "C", is_forced => true,
+                                              spares => true);
                 ids := ids[size + 1 : ];
                 -- The next set should take half the patience.
                 size := greatest(1, least(250, 2 * size, size::bigint * patience / greatest(

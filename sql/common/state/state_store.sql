@@ -167,7 +167,7 @@ DECLARE
     is_new boolean;
     p record;
 BEGIN
-    id_type := acemq._state_check(exchange, name, source, version, NULL);
+    id_type := (acemq._state_target_of(exchange, name, source, version, NULL)).id_type;
     PERFORM acemq._refuse('22023', 'exchange', format('cannot be "%s"', exchange),
                           'Name an exchange of your own.')
     WHERE exchange = 'amq.default' OR starts_with(exchange, 'amq.rabbitmq.');

@@ -14,6 +14,7 @@ DECLARE
     source regclass;
     ids text[] COLLATE "C";
     id text COLLATE "C";
+    t acemq._state_target;
     ignored bigint;
 BEGIN
     IF TG_WHEN <> 'AFTER' OR TG_LEVEL <> 'ROW' THEN
@@ -65,8 +66,10 @@ BEGIN
     id := least(ids[1], ids[2]);
     FOREACH id IN ARRAY ARRAY[id, nullif(greatest(ids[1], ids[2]), id)] LOOP
         CONTINUE WHEN id IS NULL;
-        ignored := acemq._state_send(TG_ARGV[0], TG_ARGV[1], source, id,
-                                     coalesce(TG_ARGV[4]::integer, 1), NULL, false, TG_RELID, writes);
+        t := acemq._state_target_of(TG_ARGV[0], TG_ARGV[1] COLLATE "C", source,
+                                    coalesce(TG_ARGV[4]::integer, 1), NULL);
+        ignored := acemq._state_send_ids(t, ARRAY[id], reading => CASE
+            WHEN writes IS NOT NULL THEN jsonb_build_object(TG_RELID || ' ' || t.channel, writes) END);
     END LOOP;
     RETURN NULL;
 END $$;

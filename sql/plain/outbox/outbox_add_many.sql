@@ -1,8 +1,8 @@
 -- The fast path of outbox_add_many().  What the messages share is checked once, and one statement
 -- inserts them.  If any element could be refused or needs a claim check, this returns null, and the
 -- caller adds them one by one.  So the first bad element raises the error, as in single calls.
-CREATE OR REPLACE FUNCTION acemq._add_together(
-    exchange text, routing_key text, payloads jsonb[], type text, headers jsonb, message_ids text[],
+CREATE OR REPLACE FUNCTION acemq._add_at_once(
+    exchange text, routing_key text, payloads anyarray, type text, headers jsonb, message_ids text[],
     correlation_id text, causation_id text, version integer, content_type text, priority integer,
     expiration interval, reply_to text, persistent boolean, ordering_keys text[],
     not_before timestamptz)
@@ -18,7 +18,7 @@ DECLARE
     added bigint;
     last_id bigint := CASE WHEN pg_trigger_depth() > 0 THEN acemq._save_lastval() END;
 BEGIN
-    IF cardinality(bodies) = 0 OR content_type COLLATE "C" ILIKE '%charset%' OR EXISTS (
+    IF content_type COLLATE "C" ILIKE '%charset%' OR EXISTS (
         SELECT FROM unnest(bodies, message_ids, ordering_keys) AS m (body, id, key)
         WHERE m.body IS NULL OR octet_length(m.body) > max_size
            OR octet_length(m.id) NOT BETWEEN 1 AND 255 OR octet_length(m.key) > 255)
@@ -61,5 +61,5 @@ BEGIN
     last_id := acemq._restore_lastval(last_id);
     RETURN ids;
 END $$;
-COMMENT ON FUNCTION acemq._add_together IS
+COMMENT ON FUNCTION acemq._add_at_once IS
     'internal: adds ordinary messages with one INSERT and returns their ids, or adds none and returns null';
