@@ -245,7 +245,7 @@ groups:
         annotations:
           summary: "The broker of {{ $labels.datname }} has lost its queues, and the messages in them"
           description: >-
-            Sending goes on, but services have missed events, and the copies of published views can be stale.
+            Messages wait for five minutes. Services have missed events, and the copies of published views can be stale.
             acemq.doctor() gives the time and the steps.
 
       - alert: AcemqMessagesAstray

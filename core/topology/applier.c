@@ -458,11 +458,9 @@ report_broker_loss(Pass *pass)
 		return requester_relay_is_alive();
 	if (GetCurrentTimestamp() < pass->busy_until || !take_result(pass, declarations_record_broker_loss()))
 		return false;
-	ereport(
-	    WARNING,
-	    (errmsg(
-	         "acemq: the broker has none of the exchanges and queues that were declared, so it may have been replaced"),
-	     errhint("Messages may be missing. See the check \"replaced broker\" of acemq.doctor().")));
+	ereport(WARNING, (errmsg("acemq: the broker has lost what was declared, so it may have been replaced"),
+	                  errhint("Messages wait for five minutes, and earlier ones may be missing. "
+	                          "See the check \"replaced broker\" of acemq.doctor().")));
 	return true;
 }
 

@@ -1,4 +1,4 @@
-"""A broker that is replaced by an empty one is reported, and the manual's steps replace it without a loss.
+"""A broker that is replaced by an empty one is reported and gets no message too early, and the manual replaces it.
 
 A virtual host that is deleted and made again stands for the new broker.
 """
@@ -20,7 +20,7 @@ from manual import DOCS, code_block
 
 PAGE = "how-to/operating.md"
 CHECK = "replaced broker"
-LOGGED = "the broker has none of the exchanges and queues"
+LOGGED = "the broker has lost what was declared"
 EVENTS = """SELECT acemq.outbox_add('events', 'placed', to_jsonb(n), headers => '{"x-tenant": 7}')
             FROM generate_series(1, 200) n"""
 
@@ -40,6 +40,31 @@ def start(site, declarations=service("billing"), **settings):
     site.sql(declarations)
     site.start(**settings)
     site.sql(WAIT)
+
+
+def witness(site):
+    return site.value("""SELECT format('acemq.witness.%s-%s', system_identifier, oid)
+                         FROM pg_control_system(), pg_database WHERE datname = current_database()""")
+
+
+def forbid_witness(vhost):
+    vhost.broker.eval(f'V = <<"{vhost.name}">>, U = <<"acemq">>, All = <<".*">>, '
+                      'ok = rabbit_auth_backend_internal:set_permissions(U, V, <<"^(?!acemq.witness)">>, All, All, U)')
+
+
+def subscribe(vhost, queue):
+    """Another service connects."""
+    with vhost.channel() as channel:
+        channel.exchange_declare("events", "topic", durable=True)
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "events", "placed")
+
+
+def send_past(site):
+    """A message for a queue overtakes the older ones only if those are held."""
+    message = site.value("SELECT acemq.outbox_add('', 'billing', '0')")
+    await_until(lambda: not site.sql("SELECT FROM acemq.outbox_pending WHERE message_id = %s", (message,)))
+    return site.value("SELECT count(*) FROM acemq.outbox_pending WHERE attempts = 0")
 
 
 def send_one(site):
@@ -75,14 +100,76 @@ def stopped(site):
     site.start()
 
 
-def test_the_doctor_fails_until_resume_and_sending_goes_on(site):
+@pytest.mark.parametrize("end", ["SELECT acemq.relay_resume()", pytest.param(
+    "UPDATE acemq.broker_loss SET held_until = held_until - interval '5 min'", marks=pytest.mark.long_only)],
+    ids=["resume", "time"])
+def test_the_backlog_waits_for_the_second_subscriber(site, end):
+    start(site)
+    with outage(site):
+        replace(site.vhost)
+        site.sql(EVENTS)
+        subscribe(site.vhost, "first")
+    assert send_past(site) == 200 and site.vhost.count("first") == 0
+    assert CHECK in findings(site)
+    assert site.value("SELECT (held_until - found_at)::text FROM acemq.broker_loss") == "00:05:00"
+    with stopped(site):
+        pass
+    assert send_past(site) == 200
+
+    subscribe(site.vhost, "second")
+    site.sql(end)
+    await_empty_outbox(site)
+    assert [site.vhost.count(queue) for queue in ("first", "second", "billing")] == [200, 200, 202]
+
+
+@pytest.mark.long_only
+def test_each_loss_has_its_wait(site):
+    start(site)
+    for _ in range(2):
+        with outage(site):
+            replace(site.vhost)
+            site.sql(EVENTS)
+        assert send_past(site) == 200
+        site.sql("UPDATE acemq.broker_loss SET held_until = now()")
+        await_empty_outbox(site)
+
+
+@pytest.mark.long_only
+def test_a_user_that_may_not_declare_the_witness(site):
+    """The first broker has had it."""
+    start(site)
+    for _ in range(2):
+        with outage(site):
+            replace(site.vhost)
+            forbid_witness(site.vhost)
+            site.sql(EVENTS)
+        assert send_past(site) == 200
+        site.sql("SELECT acemq.relay_resume()")
+        await_empty_outbox(site)
+        site.sql(WAIT)
+        reconnect(site)
+        await_clean_doctor(site)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("has_witness", [True, False])
+def test_a_restart_of_the_broker_holds_nothing(site, has_witness):
+    if not has_witness:
+        forbid_witness(site.vhost)
+    start(site)
+    with outage(site):
+        site.vhost.broker.restart()
+        site.sql(EVENTS)
+    await_empty_outbox(site)
+    assert site.vhost.count("billing") == 200 and CHECK not in findings(site)
+
+
+def test_the_doctor_fails_until_resume(site):
     start(site)
     assert CHECK not in findings(site)
     with outage(site):
         replace(site.vhost)
-        site.sql(EVENTS)
-    site.sql(SWEEP)
-    assert site.vhost.count("billing") == 200
+    send_one(site)
     detail = findings(site)[CHECK]
     assert site.logged().count(LOGGED) == 1
     assert "missing" in site.value('SELECT hint FROM acemq.doctor() WHERE "check" = %s', (CHECK,))
@@ -92,6 +179,8 @@ def test_the_doctor_fails_until_resume_and_sending_goes_on(site):
     assert findings(site)[CHECK] == detail
     site.sql("SELECT acemq.relay_resume()")
     reconnect(site)
+    site.sql(EVENTS)
+    await_empty_outbox(site)
     assert CHECK not in findings(site)
 
 
@@ -122,6 +211,7 @@ def test_the_report_leads_to_the_repair_of_copies(site):
     steps = (DOCS / PAGE).read_text(encoding="utf-8").split("# If the doctor reports")[1].split("\n#")[0]
     for text in hint(site, CHECK), steps:
         assert "published view" in text and "state_send_all" in text
+    site.sql("SELECT acemq.relay_resume()")
     site.sql(send_all)
     rows = [json.loads(message.body) for message in site.vhost.drain("billing", 4, 60)]
     assert {row["id"]: row.get("n") for row in rows} == {1: 1, 2: None, 3: 1, 4: None}
@@ -142,7 +232,8 @@ def test_a_relay_that_restarts_reports_it_and_keeps_the_report(site):
 
 @pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("left", ["last", "events", "billing"])
-def test_one_object_that_is_left_is_no_loss(site, left):
+def test_without_a_witness_one_object_that_is_left_is_no_loss(site, left):
+    forbid_witness(site.vhost)
     start(site, service("billing") + ", acemq.declare_queue('last', 'classic', false)")
     with outage(site), site.vhost.channel() as channel:
         for name in {"events", "billing", "last"} - {left}:
@@ -167,6 +258,7 @@ def test_a_refresh_does_not_hide_the_loss_while_the_old_connection_looks_open(si
     site.proxy.link("relay").to_broker.swallow()
     with site.vhost.channel() as channel:
         channel.exchange_delete("events")
+        channel.exchange_delete(witness(site))
         channel.queue_delete("billing")
     # A repeat causes a refresh.  acemq-relay learns of it when it has something to send.
     site.sql(service("billing") + ", acemq.outbox_add('', 'elsewhere', '0')")

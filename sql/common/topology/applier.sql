@@ -74,6 +74,11 @@ LANGUAGE sql STABLE AS $$
                  OR revision IN (SELECT revision FROM acemq.declaration_repeat WHERE awaited))
             AND (NOT definition @> '{"bound": false}' OR revision NOT IN (SELECT revision FROM acemq._held_unbinds()))
           UNION ALL
+          -- See broker_loss.sql.  Only a pass that has looked for the witness may restore it.
+          SELECT revision, 'exchange', name, '{"type": "fanout"}', NULL FROM acemq._own_witness()
+          WHERE EXISTS (SELECT FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
+                        WHERE kind <> 'queue' AND (also_applied OR r.revision IS NULL AND NOT is_applied))
+          UNION ALL
           SELECT '00000000-0000-0000-0000-000000000000', NULL, name, '{}', name FROM unnest(missing_queues) name) d,
          jsonb_to_record(definition) AS f (type text, queue text, destination text, exchange text, routing_key text,
                                            bound boolean, arguments jsonb),
@@ -149,7 +154,11 @@ CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]
           AND (error IS NULL AND name NOT IN (SELECT name FROM acemq.binding_request WHERE bound)
                OR error = acemq._error_text('unbind_spared'))
         FOR UPDATE OF d SKIP LOCKED));
-    DELETE FROM acemq.declaration_result WHERE revision NOT IN (SELECT revision FROM acemq.declaration);
+    INSERT INTO acemq.declaration_result (revision)
+    SELECT revision FROM unnest(revisions, errors) AS a (revision, error) JOIN acemq._own_witness() USING (revision)
+    WHERE error = '' ON CONFLICT DO NOTHING;
+    DELETE FROM acemq.declaration_result WHERE revision NOT IN (
+        SELECT revision FROM acemq.declaration UNION ALL SELECT revision FROM acemq._own_witness());
     SELECT acemq._update_held_unbinds();
 $$;
 COMMENT ON FUNCTION acemq._record_answers IS 'internal: records the broker''s answers to those requests; an empty error is none';

@@ -6,6 +6,8 @@
 --   - is a queue that exists but is not available, as a stream is for a moment after a restart of the broker, or
 --   - was declared again, perhaps to restore it, and has not been sent to the broker since.
 --
+-- Messages for all declared exchanges and bindings also wait after the broker was replaced: see broker_loss.sql.
+--
 -- The database lists those routes, and core/topology/holds.c compares messages with them.  The answer errs on the side of
 -- "could": it ignores the headers of a message, and cannot know bindings and policies that were made elsewhere.
 
@@ -161,12 +163,16 @@ DECLARE
     ids uuid[];
     revisions uuid[];
     times timestamptz[];
+    is_replaced constant boolean := EXISTS (SELECT FROM acemq.broker_loss WHERE held_until > now());
 BEGIN
     SELECT array_agg(id), array_agg(revision), array_agg(since) INTO ids, revisions, times
     FROM (SELECT id, revision, since FROM acemq.declaration_repeat
           UNION ALL
           SELECT revision, revision, '-infinity' FROM acemq.declaration_result
-          WHERE starts_with(error, acemq._error_text('holds_messages'))) cause;
+          WHERE starts_with(error, acemq._error_text('holds_messages'))
+          UNION ALL
+          SELECT revision, revision, '-infinity' FROM acemq.declaration
+          WHERE is_replaced AND kind <> 'queue') cause;
     version := '';
     IF ids IS NOT NULL THEN
         ids := ARRAY(SELECT unnest(ids) ORDER BY 1)
@@ -177,7 +183,9 @@ BEGIN
         RETURN;
     END IF;
     RETURN QUERY
-    SELECT version, revision::text, format('%s "%s"', kind, name), exchange, pattern, is_topic, since
+    SELECT version, revision::text,
+           CASE WHEN is_replaced AND kind <> 'queue' THEN 'each service''s queue on the replaced broker'
+                ELSE format('%s "%s"', kind, name) END, exchange, pattern, is_topic, since
     FROM (SELECT revision, min(since) AS since
           FROM unnest(revisions, times) AS c (revision, since) GROUP BY revision) cause
          JOIN acemq._routes_to(revisions) USING (revision) JOIN acemq.declaration USING (revision)
