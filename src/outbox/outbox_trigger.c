@@ -3,7 +3,7 @@
  *		acemq.outbox_trigger(): a message for each change of a user's table.
  *
  * Rows are rendered by row_to_json() with the writer's privileges, so no column
- * needs an operator and no column list can go stale.
+ * needs an operator.
  */
 #include "base/acemq.h"
 
@@ -41,6 +41,9 @@ PG_FUNCTION_INFO_V1(acemq_outbox_trigger);
 
 /* Lets a consumer keep the order that the relay keeps. */
 #define ORDERING_HEADER "ordering-key"
+
+/* Begins a list of the columns to send.  A list without it names those to omit. */
+#define SEND_ONLY "only:"
 
 /* What a trigger works out once per statement. */
 typedef struct Source
@@ -83,7 +86,7 @@ check_definition(FunctionCallInfo fcinfo)
 	if (data->tg_trigger->tgnargs < 1 || data->tg_trigger->tgnargs > 3)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 		                errmsg("trigger \"%s\" must pass one to three arguments", data->tg_trigger->tgname),
-		                errhint("Use acemq.outbox_trigger('exchange' [, 'prefix' [, 'columns,to,omit']]).")));
+		                errhint("Use acemq.outbox_trigger('exchange' [, 'prefix' [, 'only: columns,to,send']]).")));
 }
 
 /* Does a TRUNCATE of this table fire the same function? */
@@ -218,18 +221,20 @@ read_names(Source *source, Relation table)
 	source->name = psprintf("%s.%s", schema, name);
 }
 
-/* Positions of the columns in the third argument.  A misspelt or renamed secret must not be published. */
+/* Positions of the columns that the third argument leaves out.  A misspelt or renamed secret must not be published. */
 static Bitmapset *
 omitted_columns(const Trigger *trigger, TupleDesc desc)
 {
-	Bitmapset *omitted = NULL;
+	Bitmapset *listed = NULL;
+	const char *list = trigger->tgnargs > 2 ? trigger->tgargs[2] : "";
+	bool sends = strncmp(list, SEND_ONLY, strlen(SEND_ONLY)) == 0;
 	List *names = NIL;
 	ListCell *cell;
 
-	if (trigger->tgnargs > 2 && !SplitGUCList(pstrdup(trigger->tgargs[2]), ',', &names))
+	if (!SplitGUCList(pstrdup(list + (sends ? strlen(SEND_ONLY) : 0)), ',', &names) || (sends && names == NIL))
 		ereport(ERROR,
 		        (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-		         errmsg("trigger \"%s\" has an invalid list of columns to omit", trigger->tgname),
+		         errmsg("trigger \"%s\" has an invalid list of columns", trigger->tgname),
 		         errhint("Separate the names with commas, and double-quote one that contains a blank or a comma.")));
 	foreach (cell, names)
 	{
@@ -240,11 +245,11 @@ omitted_columns(const Trigger *trigger, TupleDesc desc)
 			attnum = SPI_fnumber(desc, downcase_truncate_identifier(name, (int) strlen(name), false));
 		if (attnum <= 0)
 			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_COLUMN),
-			                errmsg("column \"%s\", which trigger \"%s\" omits, does not exist", name, trigger->tgname),
+			                errmsg("column \"%s\", which trigger \"%s\" lists, does not exist", name, trigger->tgname),
 			                errhint("Correct the third argument with CREATE OR REPLACE TRIGGER.")));
-		omitted = bms_add_member(omitted, attnum - 1);
+		listed = bms_add_member(listed, attnum - 1);
 	}
-	return omitted;
+	return sends ? bms_del_members(bms_add_range(NULL, 0, desc->natts - 1), listed) : listed;
 }
 
 /* Note the rare types whose text depends on settings that are costly to change. */

@@ -10,6 +10,7 @@ import psycopg2
 import pytest
 
 from checks import await_until
+from cluster import fetch
 from consuming import WAIT, await_consumer, call, role
 from doctor import await_clean_doctor
 from managed import current_status, relaying_database
@@ -78,11 +79,47 @@ def test_prefix_and_omitted_columns(offline):
         offline.sql("DELETE FROM t")
 
 
+@pytest.mark.both_installs
+@pytest.mark.parametrize("secrets", [1, 200])
+def test_only_the_listed_columns_are_sent(offline, secrets):
+    offline.sql('CREATE TABLE t (id int PRIMARY KEY, gone int, secret text, "apiKey" text, "a, b" text)')
+    publish_changes(offline, """'changes', '', 'only: "a, b",apiKey , ID, id'""")
+    offline.sql("ALTER TABLE t DROP gone" + "".join(f", ADD later{n} text DEFAULT 's'" for n in range(secrets)))
+    offline.sql("INSERT INTO t VALUES (1, 's', 'k', 'x'); ALTER TABLE t RENAME secret TO password; DELETE FROM t")
+    row = {"id": 1, "apiKey": "k", "a, b": "x"}
+    assert added(offline, "payload - '{op, ts_ms, source}'::text[]") == [
+        {"before": None, "after": row}, {"before": row, "after": None}]
+    offline.sql('ALTER TABLE t RENAME "apiKey" TO key')
+    with pytest.raises(psycopg2.errors.UndefinedColumn, match="apiKey"):
+        offline.sql("INSERT INTO t VALUES (2)")
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("listed", ["id", "id, later"])
+def test_a_column_that_is_newer_than_the_writers_snapshot(offline, listed):
+    """The plain install cannot see it in the catalogs, and lets the writer retry."""
+    offline.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    publish_changes(offline, "'changes', '', 'only: id'")
+    with contextlib.closing(offline.connect(True)) as writer:
+        fetch(writer, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT")
+        offline.sql("ALTER TABLE t ADD later int DEFAULT 1, ADD secret text DEFAULT 's'")
+        publish_changes(offline, f"'changes', '', 'only: {listed}'")
+        if offline.is_plain:
+            with pytest.raises(psycopg2.errors.SerializationFailure):
+                fetch(writer, "INSERT INTO t VALUES (1)")
+            fetch(writer, "ROLLBACK; BEGIN ISOLATION LEVEL REPEATABLE READ")
+        fetch(writer, "INSERT INTO t VALUES (1); COMMIT")
+    assert added(offline, "payload -> 'after'") == [dict.fromkeys(listed.split(", "), 1)]
+
+
 def test_a_wrong_trigger_fails_the_write(offline):
     offline.sql("CREATE TABLE t (id int)")
     for definition, sqlstate in (({"when": "BEFORE INSERT"}, "39P01"), ({"each": "STATEMENT"}, "39P01"),
                                  ({"arguments": ""}, "22023"), ({"arguments": "'e', '', 'id', 'id'"}, "22023"),
                                  ({"arguments": "'e', '', 'a b'"}, "22023"),
+                                 ({"arguments": "'e', '', 'only: '"}, "22023"),
+                                 ({"arguments": "'e', '', 'only id'"}, "22023"),
+                                 ({"arguments": "'e', '', 'only: xmin'"}, "42703"),
                                  ({"arguments": "'e', '', 'xmin'"}, "42703"),
                                  ({"arguments": f"'e', '{'p' * 250}'"}, "22001")):
         offline.sql("BEGIN")

@@ -30,7 +30,7 @@ UPDATE = "UPDATE users SET balance = balance + 1"
 SIDES = {side: (TRIGGER + function, UPDATE, "DROP TRIGGER publish ON users") for side, function in {
     "whole": "acemq.outbox_trigger('changes', 'user')",
     "baseline": "only_add()",
-    "omitting": "acemq.outbox_trigger('changes', 'user', 'password_hash')",
+    "omitting": "acemq.outbox_trigger('changes', 'user', 'only: id, name, balance, seen')",
     "state": "acemq.state_trigger('changes', 'user', 'user_state', 'id')"}.items()} | {
     "keys": ("""SELECT acemq.state_define('changes', 'user', 'user_state', '{"users": "SELECT changed.id"}')""",
              UPDATE, "SELECT acemq.state_drop('changes', 'user')"),

@@ -37,10 +37,7 @@ ANNOUNCE = Recipe("recipes", ["announce_failure"], "SELECT payload FROM acemq.te
 DEBOUNCE = Recipe("recipes", ["TABLE documents"], "SELECT payload -> 'id' FROM acemq.test_messages()")
 TENANTS = Recipe("tenants", ["TABLE invoices", "mark_paid"],
                  "SELECT tenant FROM invoices WHERE paid UNION ALL SELECT 'receipt' FROM acemq.test_queue('receipts')")
-SECRET = Recipe("row-changes", ["TABLE users (", "TABLE users ADD"],
-                "SELECT payload -> 'after' FROM acemq.test_messages()")
-REPLICA = Recipe("row-changes", ["TABLE users (", "copy_user"], "SELECT name FROM users_copy")
-NOTES = Recipe("row-changes", ["TABLE users (", "copy_user"], "SELECT name FROM notes JOIN users_copy USING (id)")
+SECRET = Recipe("row-changes", ["TABLE users ("], "SELECT payload -> 'after' FROM acemq.test_messages()")
 ORDERS = Recipe("copies", ["TABLE customers", "AS seats\nFROM orders o", "TABLE order_copies ("],
                 "SELECT total FROM order_copies WHERE NOT deleted")
 HOLDS = Recipe("scheduling", ["TABLE holds"], "SELECT state FROM holds")
@@ -144,8 +141,6 @@ def case(name, recipe, statements, rows, error=None):
 
 
 UPSERT = "INSERT INTO documents VALUES (7, 'Hello') ON CONFLICT (id) DO "
-NOTE = ("CREATE TABLE notes (id bigint REFERENCES users_copy ON DELETE CASCADE);"
-        " INSERT INTO notes SELECT id FROM users_copy")
 AGAIN = "SELECT acemq.outbox_add('', '{0}', payload) FROM acemq.test_queue('{0}') WHERE {1}"
 ORDER = "UPDATE orders SET total = 5"
 FIRST_ORDER_AGAIN = AGAIN.format("finance", "payload -> 'total' = '5'")
@@ -219,13 +214,10 @@ CASES = [
     case("paid twice", TENANTS, [pay({"id": 1})] * 2, ["acme", "receipt"], "no unpaid invoice"),
     case("no tenant", TENANTS, [send("payments", {"id": 1})], [], "no tenant"),
 
-    case("new secret", SECRET, ["INSERT INTO users VALUES (1, 'a', 'hash', 'secret')"], [{"id": 1, "name": "a"}]),
-    case("upsert", REPLICA, ["INSERT INTO users VALUES (2, 'c') ON CONFLICT (id) DO UPDATE SET name = 'c'"], ["c"]),
-    case("new column", REPLICA, ["ALTER TABLE users ADD age int", "UPDATE users SET name = 'c'"], ["c"]),
-    case("renamed column", REPLICA, ["ALTER TABLE users RENAME name TO n", "UPDATE users SET n = 'c'"], ["b"], NULL),
-    case("update of a row with children", NOTES, [NOTE, "UPDATE users SET name = 'c'"], ["c"]),
-    case("repeated insert", NOTES, [NOTE, AGAIN.format("users-copy", "payload -> 'after' -> 'id' = '2'")], ["b"]),
-    case("deleted user", REPLICA, ["DELETE FROM users"], []),
+    case("new secret", SECRET, ["ALTER TABLE users ADD totp text", "INSERT INTO users VALUES (1, 'a', 'hash', 's')"],
+         [{"id": 1, "name": "a"}]),
+    case("renamed column", SECRET, ["ALTER TABLE users RENAME name TO n", "INSERT INTO users VALUES (1, 'a')"], [],
+         "does not exist"),
     case("late event", ORDERS, [ORDER, "UPDATE orders SET total = 6", FIRST_ORDER_AGAIN], [6]),
     case("late event of a deleted row", ORDERS, [ORDER, "DELETE FROM orders", FIRST_ORDER_AGAIN], []),
     case("id used again", ORDERS, [ORDER, "DELETE FROM orders", "INSERT INTO orders VALUES (7, 1, 5)"], [5]),

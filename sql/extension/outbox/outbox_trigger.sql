@@ -4,4 +4,4 @@ CREATE OR REPLACE FUNCTION acemq.outbox_trigger() RETURNS trigger
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_outbox_trigger';
 COMMENT ON FUNCTION acemq.outbox_trigger() IS
-    'adds a message for each change, as an AFTER trigger. The trigger takes the exchange, and optionally a routing key prefix and the columns to omit';
+    'adds a message for each change, as an AFTER trigger. The trigger takes the exchange, a routing key prefix and the columns to send';

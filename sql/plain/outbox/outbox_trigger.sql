@@ -15,12 +15,17 @@ CREATE OR REPLACE FUNCTION acemq.outbox_trigger() RETURNS trigger
 AS $$
 DECLARE
     column_pattern constant text := E'"(([^"]|"")*)"|([^\\s,"]+)';
+    -- After "only:" come the columns to send.  A list without it names those to omit.
+    sends constant boolean := starts_with(TG_ARGV[2], 'only:') IS TRUE;
+    list constant text := CASE WHEN sends THEN ltrim(substr(TG_ARGV[2], 6)) ELSE TG_ARGV[2] END;
     words text[] := '{}';
     word text;
     omitted text[] := '{}';
     column_name text;
     column_number smallint;
     column_type oid;
+    names name[];
+    unlisted name[];
     -- Searching the text of a large row costs more than EXECUTE.
     must_select boolean := greatest(pg_column_size(OLD), pg_column_size(NEW), 0) > 4096;
 
@@ -53,16 +58,18 @@ BEGIN
         RAISE trigger_protocol_violated USING
             MESSAGE = 'acemq.outbox_trigger() must be fired after each row or after TRUNCATE',
             HINT = 'Use AFTER INSERT OR UPDATE OR DELETE ... FOR EACH ROW, or AFTER TRUNCATE.';
-    ELSIF TG_NARGS = 3 AND TG_ARGV[2] ~ '^[A-Za-z0-9_]+(, *[A-Za-z0-9_]+)*$' THEN
-        words := string_to_array(replace(TG_ARGV[2], ' ', ''), ',');
-    ELSIF TG_NARGS = 3 AND regexp_replace(TG_ARGV[2], column_pattern, 'c', 'g')
-                           ~ E'^\\s*(c\\s*(,\\s*c\\s*)*){0,1}$' THEN
+    ELSIF TG_NARGS = 3 AND list ~ '^[A-Za-z0-9_]+(, *[A-Za-z0-9_]+)*$' THEN
+        words := string_to_array(replace(list, ' ', ''), ',');
+    ELSIF TG_NARGS = 3 AND regexp_replace(list, column_pattern, 'c', 'g')
+                           ~ E'^\\s*(c\\s*(,\\s*c\\s*)*){0,1}$'
+          AND NOT (sends AND list !~ E'\\S') THEN
         words := ARRAY(SELECT coalesce(replace(m[1], '""', '"'), m[3])
-                       FROM regexp_matches(TG_ARGV[2], column_pattern, 'g') m);
+                       FROM regexp_matches(list, column_pattern, 'g') m);
     ELSIF TG_NARGS NOT IN (1, 2) THEN
         RAISE invalid_parameter_value USING
             MESSAGE = format('trigger "%s" has invalid arguments', TG_NAME),
-            HINT = 'Use acemq.outbox_trigger(''exchange'' [, ''prefix'' [, ''columns,to,omit'']]).';
+            HINT = 'Use acemq.outbox_trigger(''exchange'' [, ''prefix'' '
+                   '[, ''only: columns,to,send'']]).';
     END IF;
 
     -- A partition publishes under the name of the table on which the trigger was created.
@@ -101,6 +108,35 @@ BEGIN
         source_table := parts[2];
     END IF;
 
+    -- Turn the columns to send into those to omit.  An unknown name stays, and is refused below.
+    IF sends THEN
+        names := ARRAY(SELECT CASE WHEN NOT attisdropped THEN attname END FROM pg_attribute
+                       WHERE attrelid = TG_RELID AND attnum > 0);
+        -- A column that this query has missed would be sent.
+        IF current_setting('transaction_isolation') <> 'read committed'
+           AND (pg_identify_object_as_address('pg_class'::regclass, TG_RELID, cardinality(names) + 1)
+               ).object_names[3] IS NOT NULL THEN
+            RAISE serialization_failure USING
+                MESSAGE = format('a column of table "%s" is newer than the snapshot of this '
+                                 'transaction', TG_TABLE_NAME),
+                HINT = 'Retry the transaction.';
+        END IF;
+        unlisted := array_remove(names, NULL);
+        FOREACH word IN ARRAY words LOOP
+            unlisted := CASE WHEN word::name = ANY (names) THEN array_remove(unlisted, word::name)
+                             WHEN lower(word COLLATE "C")::name = ANY (names)
+                             THEN array_remove(unlisted, lower(word COLLATE "C")::name)
+                             ELSE word::name || unlisted END;
+        END LOOP;
+        words := unlisted;
+        -- EXECUTE costs less than looking up and cutting out so many.
+        IF cardinality(unlisted) > 12 AND unlisted <@ names THEN
+            must_select := true;
+            omitted := unlisted;
+            words := '{}';
+        END IF;
+    END IF;
+
     -- A misspelt or renamed secret must not be published.
     FOREACH word IN ARRAY words LOOP
         FOREACH column_name IN ARRAY ARRAY[word, lower(word COLLATE "C")] LOOP
@@ -110,7 +146,7 @@ BEGIN
         END LOOP;
         IF column_type IS NULL THEN
             RAISE undefined_column USING
-                MESSAGE = format('column "%s", which trigger "%s" omits, does not exist',
+                MESSAGE = format('column "%s", which trigger "%s" lists, does not exist',
                                  word, TG_NAME),
                 HINT = 'Correct the third argument with CREATE OR REPLACE TRIGGER.';
         END IF;
@@ -237,4 +273,4 @@ BEGIN
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_trigger() IS
-    'adds a message for each change, as an AFTER trigger. The trigger takes the exchange, and optionally a routing key prefix and the columns to omit';
+    'adds a message for each change, as an AFTER trigger. The trigger takes the exchange, a routing key prefix and the columns to send';
