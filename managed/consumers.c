@@ -226,9 +226,9 @@ is_allowed(void)
 	return allowed;
 }
 
-/* The setting is for acemq._needs_newer_program(), and is made inside an argument so that it comes before the call. */
+/* The setting is for acemq._caller_misfit(), and is made inside an argument so that it comes before the call. */
 #define POLL_ARGUMENTS                                                                                                 \
-	"CASE WHEN pg_catalog.set_config('acemq_relay.version', '" ACEMQ_VERSION "', true) <> '' THEN $1::text END,"       \
+	"CASE WHEN pg_catalog.set_config('acemq_relay.version', '" OLDEST_SCHEMA "', true) <> '' THEN $1::text END,"       \
 	" $2::text::interval, $3"
 
 /* `action` is for the leases: see acemq._consume_lease(). */

@@ -141,7 +141,7 @@ fail_with_result(const PGresult *result)
 	database.met_pooler |= result_sqlerrcode(result) == ERRCODE_UNDEFINED_PSTATEMENT ||
 	                       result_sqlerrcode(result) == ERRCODE_DUPLICATE_PSTATEMENT;
 
-	/* The error of _relay_heartbeat() takes OLDEST_SCHEMA for our version, and its hint in 0.3.0 names no command. */
+	/* The error of _relay_heartbeat() takes OLDEST_SCHEMA for our version, and its hint names no command. */
 	misfit = strstr(message, ERROR_TEXT_OLD_SCHEMA);
 	if (misfit != NULL)
 		message = psprintf(PROGRAM_NAME " " ACEMQ_VERSION " %s", misfit);

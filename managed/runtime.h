@@ -13,7 +13,7 @@
 
 #define PROGRAM_NAME "acemq-relay"
 
-/* The first schema that has all that the program calls.  Raise it when the program comes to need a later one. */
+/* The release that last changed the program's calls.  acemq._program_misfit() has the same number. */
 #define OLDEST_SCHEMA "1.2.0"
 
 /* The exit status for a wrong argument or setting, which a restart cannot fix. */

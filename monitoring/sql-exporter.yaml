@@ -20,5 +20,5 @@ jobs:
           concat(labels->>'routing.key') AS routing_key, concat(labels->>'saga') AS saga,
           concat(labels->>'state') AS state, concat(labels->>'le') AS le,
           concat(labels->>'target') AS target, concat(labels->>'check') AS "check",
-          concat(nullif(labels->>'step', coalesce(labels->>'le', labels->>'target', labels->>'check'))) AS step
+          concat(labels->>'step') AS step
           FROM acemq.metrics WHERE NOT pg_is_in_recovery()

@@ -15,7 +15,7 @@ jobs:
       matrix:
         part: [static, cassert, audited, sending, faults, sweep, obstacles, stores, handlers, receiving,
                deploys, histories, sagas, managed, manual, mistakes, clients, programs, limits, dotnet, search,
-               clusters, images, upgrades, previous]
+               clusters, images, upgrades]
         size: [release]
         include:
           - {part: sanitize, size: long}

@@ -57,8 +57,6 @@ packages_of_tiers() {
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
 	[ -z "$(chosen cassert)" ] || folders+=("${cassert_folders[@]}")
-	# The previous release's suite has tests of every folder.
-	! beyond_gate || [ -z "$(chosen release)" ] || folders+=("${pytest_tiers[@]}")
 	for tier in "${folders[@]}"; do
 		lists=("$top/test/$tier/packages.txt")
 		[[ $tier != audited && $tier-$size != sanitize-release ]] || lists=("$top"/test/*/packages.txt)

@@ -10,6 +10,7 @@ DECLARE
         pg_catalog.current_setting('client_min_messages')];
     installed_release integer[] := '{0}';
     old_objects pg_catalog.text[] := '{}';
+    old_members pg_catalog.text[] := '{}';
     carried_grants pg_catalog.text[] := '{}';
     command pg_catalog.text;
 BEGIN
@@ -58,6 +59,9 @@ IF to_regclass('acemq.installation') IS NOT NULL THEN
         SELECT tableoid || '/' || oid FROM pg_namespace WHERE nspname = 'acemq'
         UNION ALL SELECT tableoid || '/' || oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
         UNION ALL SELECT tableoid || '/' || oid FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace);
+    IF to_regproc('acemq._privilege_sets') IS NOT NULL THEN
+        old_members := ARRAY(SELECT concat_ws(' ', access, privilege, member) FROM acemq._privilege_sets());
+    END IF;
 ELSIF EXISTS (SELECT FROM pg_depend
               WHERE refclassid = 'pg_namespace'::regclass AND refobjid = 'acemq'::regnamespace AND deptype = 'n') THEN
     RAISE duplicate_schema USING MESSAGE = 'schema "acemq" already exists',

@@ -58,7 +58,8 @@ AS $$
     SELECT unnest(ARRAY[
         '_consume_end(text)',
         '_consume_met_migration(pg_snapshot, text, text)',
-        '_consume_schema()'
+        '_consume_schema()',
+        '_needs_newer_program(acemq.consumer)'
     ]), false WHERE to_regclass('acemq.settings') IS NOT NULL
 $$;
 

@@ -15,9 +15,22 @@ BEGIN
 END
 $$;
 
--- The end of this script must tell its own objects from these, whose privileges are the user's.
-CREATE TABLE acemq._before_update AS
-SELECT tableoid || '/' || oid AS object FROM pg_namespace WHERE nspname = 'acemq'
-UNION ALL SELECT tableoid || '/' || oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
-UNION ALL SELECT tableoid || '/' || oid FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace
-UNION ALL SELECT tableoid || '/' || oid FROM pg_type WHERE typnamespace = 'acemq'::regnamespace;
+-- The end of this script must tell its own objects from these, whose privileges are the user's.  A table
+-- could not hold the list, because a publication FOR ALL TABLES would send its rows to the subscribers.
+SELECT set_config('acemq_update.old_objects', ARRAY(
+    SELECT tableoid || '/' || oid FROM pg_namespace WHERE nspname = 'acemq'
+    UNION ALL SELECT tableoid || '/' || oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
+    UNION ALL SELECT tableoid || '/' || oid FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace
+    UNION ALL SELECT tableoid || '/' || oid FROM pg_type WHERE typnamespace = 'acemq'::regnamespace)::text, true);
+
+-- Before 0.3.0 the sets were defined in C.
+DO $$
+DECLARE
+    members text[] := '{}';
+BEGIN
+    IF to_regproc('acemq._privilege_sets') IS NOT NULL THEN
+        members := ARRAY(SELECT concat_ws(' ', access, privilege, member) FROM acemq._privilege_sets());
+    END IF;
+    PERFORM set_config('acemq_update.old_members', members::text, true);
+END
+$$;

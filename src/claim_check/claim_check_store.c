@@ -195,8 +195,6 @@ claims_of_dead_letters(void)
 	AsOwner save;
 	bool isnull;
 
-	if (!our_table_exists(table.name))
-		return PointerGetDatum(construct_empty_array(TEXTOID));
 	store_table_as_owner(&table, AccessShareLock, &save);
 	saved_plan_in_index_order();
 	saved_plan_run_fresh(&select_claims, NULL, NULL, true);

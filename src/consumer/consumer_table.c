@@ -126,8 +126,7 @@ call_implementation(FunctionCallInfo fcinfo)
 	caller_type = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum("_caller"),
 	                              ObjectIdGetDatum(form->pronamespace));
 	found = find_implementation(form, caller_type, &last);
-	/* As up to 0.5.0.  Second, because such a function is now a placeholder. */
-	if (!OidIsValid(found) && !OidIsValid(found = find_implementation(form, NAMEOID, &last)))
+	if (!OidIsValid(found))
 		elog(ERROR, "function acemq._%s is missing", NameStr(form->proname));
 	fmgr_info(found, &implementation);
 	namestrcpy(&caller, GetUserNameFromId(GetUserId(), false));

@@ -23,12 +23,6 @@ our_table_missing(const char *name)
 	                errhint("Create the extension in this database: CREATE EXTENSION %s.", ACEMQ_EXTENSION)));
 }
 
-bool
-our_table_exists(const char *name)
-{
-	return OidIsValid(get_relname_relid(name, get_namespace_oid(ACEMQ_SCHEMA, true)));
-}
-
 Oid
 our_table_id(const char *name)
 {

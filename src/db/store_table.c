@@ -37,8 +37,7 @@ const StoreTable store_schema_registry = {"schema_registry",
 
 const StoreTable store_schema_registry_seq = {"schema_registry_seq", 2, {{INT4OID, true}, {INT4OID, true}}};
 
-const StoreTable store_claim_check = {
-    "claim_check", 3, {{TEXTOID, true}, {BYTEAOID, false, true}, {TIMESTAMPTZOID, true}}};
+const StoreTable store_claim_check = {"claim_check", 3, {{TEXTOID, true}, {BYTEAOID, false}, {TIMESTAMPTZOID, true}}};
 
 const StoreTable store_identity = {"identity", 3, {{INT8OID, true}, {OIDOID, true}, {BOOLOID, true}}};
 
@@ -55,7 +54,7 @@ store_table_has_form(Relation rel, const StoreTable *table)
 		Form_pg_attribute attribute = TupleDescAttr(desc, i);
 
 		if (attribute->attisdropped || attribute->atttypid != table->columns[i].type ||
-		    !(table->columns[i].was_not_null || compat_null_rule_is(desc, i, table->columns[i].not_null)))
+		    !compat_null_rule_is(desc, i, table->columns[i].not_null))
 			return false;
 	}
 	return true;

@@ -20,7 +20,6 @@ typedef struct StoreColumn
 {
 	Oid type;
 	bool not_null;
-	bool was_not_null; /* in an earlier version, so either form is accepted */
 } StoreColumn;
 
 typedef struct StoreTable

@@ -121,8 +121,6 @@ results_may_exist(void)
 	Relation table;
 	bool has_pages;
 
-	if (!our_table_exists(result_table.name))
-		return false;
 	if (!ConditionalLockRelationOid(our_table_id(result_table.name), AccessShareLock))
 		return true;
 	table = our_table_open(result_table.name, AccessShareLock);

@@ -51,13 +51,12 @@ read_as(Oid role)
 	return last;
 }
 
-/* The sequence is missing until an extension from before 1.4.0 is updated. */
 NullableDatum
 lastval_save(void)
 {
 	NullableDatum last;
 
-	if (DatumGetInt32(DirectFunctionCall1(pg_trigger_depth, (Datum) 0)) == 0 || !our_table_exists("state_lastval"))
+	if (DatumGetInt32(DirectFunctionCall1(pg_trigger_depth, (Datum) 0)) == 0)
 		return (NullableDatum){.isnull = true};
 	last = read_as(GetUserId());
 	/* The trigger's function may be SECURITY DEFINER. */

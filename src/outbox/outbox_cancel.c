@@ -37,15 +37,14 @@ PG_FUNCTION_INFO_V1(acemq_cancel_by_caller_id);
 #define NO_COPY        " AND NOT " OUTBOX_IS_COPY
 #define WAITING_IDS                                                                                                    \
 	"CASE WHEN $1 LIKE '" OUTBOX_GENERATED_ID "' THEN " IDS(WAITING NO_COPY) " ELSE " IDS(INSERTED) " END"
-#define ALL_IDS(indexed, waiting_ids) "coalesce(" IDS("caller_id") " || " IDS(indexed) ", " waiting_ids ")"
+#define ALL_IDS "coalesce(" IDS("caller_id") " || " IDS(INDEXED NO_COPY) ", " WAITING_IDS ")"
 #define LOOKUP(ids)                                                                                                    \
 	"SELECT * FROM unnest(" ids ") seen LEFT JOIN LATERAL (SELECT retired_at IS NOT NULL, "                            \
 	"published_at IS NOT NULL OR leased_until IS NOT NULL, next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL "   \
 	"FROM acemq.outbox WHERE id = seen FOR UPDATE) locked ON true"
 
 /* A consumer's copy has the id of a message that was published long ago: it is not the caller's to cancel. */
-static SavedPlan lookup = {LOOKUP(ALL_IDS(INDEXED NO_COPY, WAITING_IDS)), 1, {TEXTOID}};
-static SavedPlan lookup_before_update = {LOOKUP(ALL_IDS(INDEXED, IDS(WAITING))), 1, {TEXTOID}};
+static SavedPlan lookup = {LOOKUP(ALL_IDS), 1, {TEXTOID}};
 static SavedPlan lookup_caller_id = {LOOKUP(IDS("caller_id")), 1, {TEXTOID}};
 static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
 
@@ -198,7 +197,7 @@ cancel(text *message_id, bool is_caller_id)
 	saved_plan_in_index_order();
 	SPI_connect();
 	if (!is_caller_id)
-		find = outbox_table_has_properties() ? &lookup : &lookup_before_update;
+		find = &lookup;
 	done = cancel_rows(find, message_id, &cancelled);
 	SPI_finish();
 	as_owner_end(&save);

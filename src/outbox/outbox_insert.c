@@ -263,7 +263,6 @@ static const OutboxColumn encoded_columns[] = {OUTBOX_CREATED_AT,   OUTBOX_MESSA
                                                OUTBOX_ORDERING_KEY, OUTBOX_NOT_BEFORE,   OUTBOX_PROPERTIES,
                                                OUTBOX_MANDATORY,    OUTBOX_CALLER_ID,    OUTBOX_REPLY_TO};
 
-/* insert_plan names only the columns of 0.1.0, so adding works before the extension is updated. */
 static bool
 insert_with_executor(const RowValues *row, int64 *id)
 {

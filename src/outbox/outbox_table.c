@@ -408,8 +408,6 @@ check_columns(Relation rel)
 		const ColumnRule *rule = &column_rules[i];
 		Form_pg_attribute attribute = find_column(RelationGetDescr(rel), i);
 
-		if (attribute == NULL && i >= OUTBOX_PROPERTIES)
-			continue;
 		if (attribute == NULL || !is_read_as(attribute->atttypid, rule->type))
 			ereport(ERROR,
 			        (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -426,12 +424,6 @@ outbox_table_lock_columns(LOCKMODE lock)
 
 	check_columns(rel);
 	table_close(rel, NoLock);
-}
-
-bool
-outbox_table_has_properties(void)
-{
-	return get_attnum(our_table_id("outbox"), column_rules[OUTBOX_PROPERTIES].name) != InvalidAttrNumber;
 }
 
 /* Not by its name, which the owner may change. */

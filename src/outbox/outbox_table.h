@@ -44,7 +44,7 @@ typedef enum OutboxColumn
 	OUTBOX_LEASED_UNTIL,
 	OUTBOX_LEASED_BY,
 	OUTBOX_LAST_ERROR,
-	OUTBOX_PROPERTIES, /* this and the next are missing until 0.1.0's table is updated */
+	OUTBOX_PROPERTIES,
 	OUTBOX_MANDATORY,
 	OUTBOX_COLUMNS
 } OutboxColumn;
@@ -101,8 +101,5 @@ extern Relation outbox_table_open(const OutboxShape **shape);
 extern void outbox_table_lock_columns(LOCKMODE lock);
 /* The same of the open table, and its primary key, by which it can be scanned in order of id without the executor. */
 extern Relation outbox_table_open_key(Relation rel);
-
-/* False while the table is that of 0.1.0: statements must not name the column then. */
-extern bool outbox_table_has_properties(void);
 
 #endif /* ACEMQ_OUTBOX_TABLE_H */

@@ -12,7 +12,7 @@
 #include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(acemq_saga_count);
-PG_FUNCTION_INFO_V1(acemq_saga_has_runs);
+PG_FUNCTION_INFO_V1(acemq_saga_runs_exist);
 PG_FUNCTION_INFO_V1(acemq_saga_inherited_correlation);
 PG_FUNCTION_INFO_V1(acemq_saga_is_unsent);
 PG_FUNCTION_INFO_V1(acemq_saga_redirect);
@@ -50,7 +50,7 @@ acemq_saga_inherited_correlation(PG_FUNCTION_ARGS)
 
 /* With a new snapshot, as a foreign key would check it. */
 Datum
-acemq_saga_has_runs(PG_FUNCTION_ARGS)
+acemq_saga_runs_exist(PG_FUNCTION_ARGS)
 {
 	static SavedPlan find_run = {"SELECT FROM acemq.saga_run WHERE name = $1 LIMIT 1", 1, {TEXTOID}};
 	static SavedPlan find_open_run = {"SELECT FROM acemq.saga_run WHERE name = $1"
@@ -58,7 +58,7 @@ acemq_saga_has_runs(PG_FUNCTION_ARGS)
 	                                  1,
 	                                  {TEXTOID}};
 	Datum name = PG_GETARG_DATUM(0);
-	bool only_open = PG_NARGS() > 1 && PG_GETARG_BOOL(1); /* the SQL objects of 0.5.0 lack this argument */
+	bool only_open = PG_GETARG_BOOL(1);
 	bool found;
 
 	SPI_connect();

@@ -334,12 +334,9 @@ acemq_test_run_as(PG_FUNCTION_ARGS)
 static void
 write_table(const char *name, const char *statement)
 {
-	Relation table;
+	Relation table = our_table_open(name, RowExclusiveLock);
 	AsOwner save;
 
-	if (!our_table_exists(name))
-		return;
-	table = our_table_open(name, RowExclusiveLock);
 	as_owner_begin_of(&save, table);
 	table_close(table, NoLock);
 	if (SPI_execute(statement, false, 0) < 0)
@@ -362,11 +359,9 @@ acemq_test_reset(PG_FUNCTION_ARGS)
 		write_table(tables[i], psprintf("DELETE FROM acemq.%s", tables[i]));
 
 	/* No message is left in a consumer's old queue, nor the one at which it has stopped. */
-	if (our_table_exists("former_queue"))
-		write_table("consumer", "UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL");
-	if (our_table_exists("consumer") && get_attnum(our_table_id("consumer"), "stopped") != InvalidAttrNumber)
-		write_table("consumer", "UPDATE acemq.consumer SET stopped = NULL, skips = NULL, drain_failures = NULL"
-		                        " WHERE num_nonnulls(stopped, skips, drain_failures) > 0");
+	write_table("consumer", "UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL");
+	write_table("consumer", "UPDATE acemq.consumer SET stopped = NULL, skips = NULL, drain_failures = NULL"
+	                        " WHERE num_nonnulls(stopped, skips, drain_failures) > 0");
 	SPI_finish();
 	wake_note_uncounted();
 	PG_RETURN_VOID();

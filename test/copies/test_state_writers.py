@@ -256,7 +256,7 @@ def test_the_consumer_ignores_its_roles_isolation_level(live_shop, level):
 @pytest.mark.parametrize("rewrite", ["ALTER TABLE orders ALTER note TYPE varchar(9)",
                                      "ALTER TABLE lines ADD r float8 DEFAULT random()"])
 def test_an_old_snapshot_deletes_no_row_after_a_rewrite(shop, rewrite):
-    """test_drain() and the program of 1.3.0 keep the session's isolation level."""
+    """test_drain() keeps the session's isolation level."""
     shop.sql(define() + "INSERT INTO orders VALUES (1); SELECT FROM acemq.test_drain(); DELETE FROM acemq.outbox;"
              "INSERT INTO lines VALUES (1, 1)")
     with contextlib.closing(shop.connect()) as old:

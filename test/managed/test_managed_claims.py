@@ -70,12 +70,11 @@ def test_a_claim_looks_past_any_number_of_locked_rows(either, claim):
         assert either.sql(claim) == [(1,)]
 
 
-@pytest.mark.parametrize("bookmark", ["NULL", """'{"oldest_first": true}'"""], ids=["program", "older program"])
-def test_a_claim_passes_the_row_lock_of_a_user_but_not_that_of_a_relay(either, bookmark):
+def test_a_claim_passes_the_row_lock_of_a_user_but_not_that_of_a_relay(either):
     """The lane has no key.  Its first message is locked, and has a lease that the claim may take over."""
-    claim = f"SELECT id FROM acemq._relay_claim('program', '1 min', 100, 100000, '{{}}', '{{}}', {bookmark})"
+    claim = "SELECT id FROM acemq._relay_claim('program', '1 min', 100, 100000, '{}', '{}', NULL)"
     report = "SELECT acemq._relay_report('{}', '{{}}', '{{1}}', '{{{}}}', '{{reason}}')"
-    renewal = "SELECT acemq._relay_heartbeat('1.1.0', 'program', '1 h', '{1}', NULL, '{}', NULL)"
+    renewal = "SELECT acemq._relay_heartbeat('1.2.0', 'program', '1 h', '{1}', NULL, '{}', NULL)"
     either.sql("SELECT acemq.outbox_add('', 'q', '1') FROM generate_series(1, 3)")
     locker = either.connect()
     for holder, lease, statement, claimed in [
@@ -101,8 +100,7 @@ def test_the_program_never_retires_the_copy_of_a_consumer(either):
                       " ORDER BY id") == [(False, True, None)] * 2 + [(True, None, None)] * 2
 
 
-@pytest.mark.parametrize("claim", [OWN, PROGRAM, PROGRAM.replace("NULL", """'{"oldest_first": true}'""")],
-                         ids=["own", "program", "older program"])
+@pytest.mark.parametrize("claim", [OWN, PROGRAM], ids=["own", "program"])
 def test_no_back_off_is_longer_than_the_setting(either, claim):
     """The second message has failed while the clock was eight hours ahead."""
     either.sql("INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, next_attempt_at)"
@@ -116,13 +114,6 @@ def test_nor_is_that_of_a_stuck_copy(either):
                    FROM (VALUES ('a retry', 0), ('stuck', 10)) AS copies (queue, attempts);
                    SELECT acemq._relay_purge()""")
     assert either.sql(PROGRAM) == [(2,)]
-
-
-def test_the_nack_that_an_older_program_reports_prevents_a_cancel(two_rows):
-    two_rows.sql("UPDATE acemq.outbox SET leased_by = 'program', leased_until = 'infinity';"
-                 "SELECT acemq._relay_report('program', '{}', '{1,2}', '{failed,failed}',"
-                 " '{the broker refused the message (basic.nack),returned by the broker}')")
-    assert two_rows.sql("SELECT acemq.outbox_cancel(message_id) FROM acemq.outbox ORDER BY id") == [(False,), (True,)]
 
 
 @pytest.mark.parametrize("timing", ["", "INITIALLY DEFERRED"])
@@ -143,6 +134,6 @@ def test_an_error_in_the_bookmark_is_reported_and_leases_are_renewed(two_rows):
     two_rows.sql(PROGRAM)
     two_rows.sql("ALTER FUNCTION acemq._occupied_ids RENAME TO missing")
     answer = two_rows.value(
-        "SELECT bookmark::jsonb FROM acemq._relay_heartbeat('0.8.0', 'program', '1 h', '{1}', NULL, '{}', NULL)")
-    assert answer["renewed"] and answer["oldest_first"] and "_occupied_ids" in answer["stall"]
+        "SELECT bookmark::jsonb FROM acemq._relay_heartbeat('1.2.0', 'program', '1 h', '{1}', NULL, '{}', NULL)")
+    assert answer["renewed"] and "_occupied_ids" in answer["stall"]
     assert two_rows.value("SELECT leased_until > now() + interval '50 min' FROM acemq.outbox WHERE id = 1")

@@ -53,6 +53,7 @@ def test_a_poll_that_reads_no_table_misses_no_message(plain):
 def test_the_version_changes_with_the_definitions(plain):
     session = plain.connect(True, user=OPERATOR)
     plain.sql("SELECT acemq.grant_access(%s, 'consumer')", (OPERATOR,))
+    fetch(session, "SET acemq_relay.version = '1.2.0'")
     define = f"""SELECT acemq.consumer_define('q', 'q', '{handler(plain, "")}', '{{"run_as": "{OPERATOR}" %s}}')"""
     read = "SELECT acemq._consume_version('p', '1 h', 'take'), acemq._consume_definitions('p', '1 h', 'take')"
     for change in [define % "", "SELECT acemq.declare_queue('other')", "DELETE FROM acemq.declaration",
@@ -60,6 +61,7 @@ def test_the_version_changes_with_the_definitions(plain):
                    "UPDATE acemq.consumer_lease SET until = now()", "SELECT acemq.consumer_pause('q')",
                    "SELECT acemq.relay_pause()", "UPDATE acemq.identity SET database = 1",
                    "UPDATE acemq.settings SET origin = 'x'", f"ALTER ROLE {OPERATOR} NOLOGIN",
+                   "CREATE OR REPLACE VIEW acemq.installation AS SELECT text '1.1.0' AS version",
                    "SELECT acemq.consumer_drop('q')"]:
         (before,) = fetch(session, read)
         plain.sql(change)

@@ -142,7 +142,6 @@ def test_a_message_that_follows_a_failure_sees_a_migration_in_between(db):
 
 
 def test_only_the_first_round_of_a_session_can_go_unchecked(plain):
-    """The program of 0.7.0 asks for that on all its connections while it replaces one."""
     is_outdated = "SELECT is_outdated FROM acemq._consume_open(pg_backend_pid(), may_check => false)"
     plain.sql("CREATE TABLE item (amount int); SELECT acemq._consume_outdated_at(false)")
     with contextlib.closing(plain.connect(autocommit=True)) as session:

@@ -97,19 +97,10 @@ def test_sql_exporter(shop, source):
             shop.sql("GRANT SELECT ON acemq.metrics TO prometheus")
 
 
-def test_rows_differ_in_released_labels(shop):
-    """The sql_exporter configuration of 0.2.0 knows only these, and one duplicate series fails its whole scrape."""
-    known = "consumer exchange message.type outcome pipeline queue routing.key saga state step".split()
-    series = [(name, *map(labels.get, known)) for name, labels in shop.sql("SELECT name, labels FROM acemq.metrics")]
-    assert len(series) == len(set(series))
-
-
 def await_same_as_view(shop, prometheus):
     def differences():
         found = []
         for name, labels, value in shop.sql("SELECT name, labels, value FROM acemq.metrics"):
-            if "le" in labels or "check" in labels:
-                labels["step"] = ""  # the exporters drop it
             labels = ",".join(f'{prometheus_name(key)}={json.dumps(text)}' for key, text in labels.items())
             shown = prometheus.value(f'{prometheus_name(name)}{{datname="shop",{labels}}}')
             if shown is None or not (MOVING.search(name) or shown == pytest.approx(value)):

@@ -6,9 +6,6 @@ import pytest
 
 from backlogs import SHAPES, STEP, Backlog, Claims, generate
 from checks import await_until
-from cluster import fetch
-from history import plain_script
-from managed import OWNER, plain_database, script
 
 pytestmark = pytest.mark.plain_only("these are the claims of acemq-relay")
 
@@ -118,25 +115,3 @@ def test_the_sweep_slows_down_until_a_lane_is_freed(plain, event):
     assert claims.rows_read < 1000
     plain.sql(event)
     assert 9001 in sum((claims.claim() for _ in range(5)), [])
-
-
-def test_claims_go_on_while_the_index_on_lanes_is_ignored(bare_cluster):
-    """A transaction that has written stays open across the upgrade that builds it."""
-    with plain_database(bare_cluster, "upgraded", install=False) as db:
-        bare_cluster.sql(plain_script("0.7.0").read_text(), dbname=db.name, user=OWNER)
-        db.sql("INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body)"
-               " SELECT 'e', '', n, '' FROM generate_series(1, 3000) n; DELETE FROM acemq.outbox WHERE id % 10 = 0")
-        db.sql("VACUUM acemq.outbox")
-        writer = db.connect()
-        fetch(writer, "SELECT pg_current_xact_id()")
-        db.sql("UPDATE acemq.outbox SET leased_by = 'a heap-only update' WHERE id = 1")
-        bare_cluster.sql(script(), dbname=db.name, user=OWNER)
-        assert db.value("SELECT indcheckxmin FROM pg_index WHERE indexrelid = 'acemq.outbox_by_lane'::regclass")
-
-        claims = Claims(db, 100)
-        for end in (lambda: None, writer.commit):
-            end()
-            ids = claims.claim()
-            assert len(ids) > 50 and claims.rows_read < 5 * 3000
-            claims.confirm(ids)
-        assert claims.sweep

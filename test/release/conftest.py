@@ -1,13 +1,10 @@
 """Fixtures of the release tests."""
 
-import shutil
-
 import pytest
 
-from history import extension_script
 from managed import create_roles
 from private_server import PrivateServer
-from upgrades import RELEASES
+from upgrades import RELEASES, offer
 
 
 @pytest.fixture(scope="module")
@@ -18,8 +15,7 @@ def server():
 @pytest.fixture(scope="module")
 def own_cluster(server):
     """It can install the earlier releases, and sends nothing.  A file that needs another one overrides this."""
-    for release in RELEASES:
-        shutil.copy(extension_script(release), server.extensions)
+    offer(server, *RELEASES)
     with server.cluster(settings={"acemq.relay": "off", "acemq.scheduler": "off"}) as cluster:
         create_roles(cluster)
         yield cluster

@@ -17,26 +17,6 @@ def test_control_is_made_of_its_template():
 
 
 @pytest.mark.needs_root
-def test_the_user_is_added_while_the_dynamic_one_of_0_3_0_exists(tmp_path):
-    """The maintainer script runs twice, in a mount namespace whose /etc is a copy."""
-    subprocess.run(["gcc", "-shared", "-fPIC", "-o", tmp_path / "libnss_dynamic.so.2",
-                    f"{TOP}/test/release/dynamic_user.c"], check=True)
-    steps = f"""
-        cp -a /etc .
-        sed -i /acemq-relay/d etc/passwd etc/group etc/shadow etc/gshadow
-        printf 'passwd: files dynamic\\ngroup: files dynamic\\n' > etc/nsswitch.conf
-        mount --bind etc /etc
-        mount -t tmpfs tmpfs /var/log
-        export LD_LIBRARY_PATH=$PWD
-        id -u acemq-relay
-        sh {TOP}/debian/acemq-relay.postinst configure 0.3.0-1
-        sh {TOP}/debian/acemq-relay.postinst configure 0.4.0-1
-        id -u acemq-relay"""
-    dynamic, fixed = subprocess.check_output(["unshare", "--mount", "sh", "-ec", steps], cwd=tmp_path).split()
-    assert int(dynamic) == 61234 and int(fixed) < 1000
-
-
-@pytest.mark.needs_root
 @pytest.mark.long_only
 def test_package():
     """A clean bookworm builds it, installs it and passes the tier regress and the demo's round trip with it."""

@@ -4,13 +4,13 @@ import contextlib
 import io
 import pathlib
 import re
-import shutil
 
 import pytest
 
-from history import COMMITS, PREVIOUS, extension_script, migrations, this_version
+from history import COMMITS, PREVIOUS, migrations, this_version
 from make_dump import DUMPS, client, create_roles, plain_dump, run_script
 from managed import OWNER, plain_database, script
+from upgrades import offer
 
 pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
 
@@ -45,8 +45,7 @@ BLANKET_GRANTS = """
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    for release in COMMITS:
-        shutil.copy(extension_script(release), server.extensions)
+    offer(server, *COMMITS)
     with server.cluster(settings={"timezone": "UTC"}) as cluster:
         create_roles(cluster)
         cluster.sql("CREATE ROLE blanket LOGIN")

@@ -1,27 +1,26 @@
-"""acemq-relay and the schema can be upgraded in either order, while messages flow."""
+"""One number pairs acemq-relay with the schema.  While it stays, they can be upgraded in either order."""
 
 import contextlib
-import itertools
-import json
 import os
 import re
-import shutil
 import subprocess
 
 import psycopg2
 import pytest
 
 from checks import await_empty_outbox, await_until
-from cluster import bin_dir
+from cluster import bin_dir, fetch
 from consuming import await_consumer, handler, publish_numbers
-from history import COMMITS, PREVIOUS, extension_script, plain_script, previous_in_gate, source_of, this_version
+from history import PREVIOUS, TOP, plain_script, previous_in_gate, source_of, this_version
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
 from priced_view import CHANGE_VIEW, ORDERS, REFRESH, ROWS, TABLES, await_exact_copy, define, without_triggers
-from upgrades import long_only
+from upgrades import RELEASES, long_only, offer
 
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
+NUMBER = re.search(r'OLDEST_SCHEMA "(.*)"', (TOP / "managed/runtime.h").read_text())[1]
 # The schemas that have all that today's program calls.
-SERVED = list(COMMITS)[list(COMMITS).index("1.2.0"):]
+SERVED = RELEASES[RELEASES.index(NUMBER):]
+TOO_OLD = "this acemq-relay is too old"
 
 
 @pytest.fixture
@@ -39,8 +38,7 @@ def old_program(release):
 
 @pytest.fixture(scope="module")
 def bare_cluster(server):
-    for release in (*SERVED, "1.1.1", "1.0.0", "0.8.0"):
-        shutil.copy(extension_script(release), server.extensions)
+    offer(server, *RELEASES)
     with server.cluster(preload=None) as cluster:
         create_roles(cluster)
         yield cluster
@@ -96,30 +94,6 @@ def test_a_running_old_relay_keeps_consuming(db, old_program):
 
 @pytest.mark.timeout(600)
 @pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
-@pytest.mark.parametrize("release", ["1.3.0"])
-@pytest.mark.parametrize("level", ["read committed", long_only("repeatable read")])
-def test_an_old_relay_runs_the_consumer_of_a_view(db, old_program, level):
-    """The role has its privileges from before the upgrade."""
-    db.sql(f"""SELECT acemq.grant_access('{OPERATOR}', 'consumer'), acemq.grant_access('{OPERATOR}', 'producer');
-               CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE rates (n int);
-               CREATE VIEW priced AS SELECT id, n FROM orders, rates; GRANT ALL ON orders, rates, priced TO {OPERATOR};
-               ALTER DATABASE old SET default_transaction_isolation = '{level}'""")
-    db.vhost.declare("copy", exchange="x")
-    with Relay(db, db.vhost, executable=old_program):
-        db.upgrade()
-        db.cluster.sql("""SELECT acemq.state_define('x', 'order', 'priced',
-                              '{"orders": "SELECT changed.id", "rates": "SELECT id FROM orders"}')""",
-                       dbname=db.name, user=OPERATOR)
-        for statement in ("INSERT INTO rates VALUES (1); INSERT INTO orders SELECT generate_series(1, 20)",
-                          "UPDATE rates SET n = 2", "DELETE FROM rates"):
-            db.sql(statement)
-            assert {json.loads(m.body)["id"] for m in db.vhost.drain("copy", 20, 60)} == set(range(1, 21))
-    assert db.sql("SELECT * FROM acemq.state_diff('x', 'order', 'priced')") == []
-
-
-@pytest.mark.timeout(600)
-@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
-@pytest.mark.parametrize("release", ["1.4.0"])
 @pytest.mark.parametrize("program", ["old", long_only("new")])
 def test_a_running_relay_serves_a_view_across_the_upgrade_and_then_refreshes_it(request, db, program):
     """The role has its privileges from before the upgrade.  Each pass of the refresh takes several pages."""
@@ -138,49 +112,7 @@ def test_a_running_relay_serves_a_view_across_the_upgrade_and_then_refreshes_it(
             await_exact_copy(db, collector)
 
 
-@pytest.mark.timeout(600)
-@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
-@pytest.mark.parametrize("release", ["1.0.0"])
-def test_an_old_relay_gives_each_call_a_transaction_despite_a_batch_size(db, old_program):
-    """The role has its privileges from before the upgrade."""
-    db.sql("SELECT acemq.grant_access(%s, 'consumer')", (OPERATOR,))
-    db.upgrade()
-    db.sql("SELECT acemq.consumer_define('q', 'q', %s, %s)", (
-        handler(db, "ASSERT m.id <> 'm15';"), f'{{"run_as": "{OPERATOR}", "dead_letters": "table", "batch_size": 50}}'))
-    counts = "SELECT count(*), count(DISTINCT id), count(DISTINCT xmin::text) FROM effects"
-    publish_numbers(db, [*range(100), 7])
-    with Relay(db, db.vhost, executable=old_program) as relay:
-        await_consumer(db, acked=99, duplicates=1, dead_lettered=1, in_flight=0, state="consuming")
-        assert relay.stop() == 0
-    assert db.sql(counts) == [(99, 99, 99)]
-
-    publish_numbers(db, range(90, 200))
-    with Relay(db, db.vhost):
-        await_until(lambda: db.sql(counts)[0][:2] == (199, 199), 60)
-    assert db.sql(counts)[0][2] < 199
-
-
-@pytest.mark.timeout(600)
-@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
-@pytest.mark.parametrize("order", ["none", "routing_key"])
-@pytest.mark.long_only
-@pytest.mark.parametrize("release", ["0.8.0"])
-def test_an_old_relay_leaves_a_consumer_that_stops_to_a_new_one(db, old_program, order):
-    db.upgrade()
-    db.sql("SELECT acemq.grant_access(%s, 'consumer'),"
-           " acemq.consumer_create('q', 'q', %s, run_as => %s, ordered_by => %s)",
-           (OPERATOR, handler(db, "ASSERT m.id <> 'm1';"), OPERATOR, order))
-    with Relay(db, db.vhost, "--lease=1s", executable=old_program):
-        await_consumer(db, state="consuming")
-        db.sql("SELECT acemq.consumer_alter('q', on_error => 'stop')")
-        publish_numbers(db, range(3))
-        assert "upgrade this program" in await_consumer(db, state="stopped", in_flight=0, acked=0)["problem"]
-        with Relay(db, db.vhost):
-            await_until(lambda: db.sql("SELECT 1 FROM acemq.consumers WHERE problem ~ 'failed at message .m1.'"), 60)
-            await_consumer(db, in_flight=0, acked=1, dead_lettered=0)
-
-
-@pytest.mark.parametrize("release", ["1.1.1", long_only("1.0.0"), long_only("0.8.0")])
+@pytest.mark.parametrize("release", ["1.1.1", long_only("0.8.0")])
 def test_a_new_relay_waits_for_the_upgrade(db, release):
     db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:
@@ -224,11 +156,58 @@ def test_a_new_relay_consumes_for_an_earlier_schema(db):
         await_consumer(db, acked=19, dead_lettered=1, state="consuming")
 
 
-def test_a_schema_serves_every_program_up_to_its_minor_version(db):
+@pytest.mark.timeout(600)
+@pytest.mark.long_only
+@pytest.mark.parametrize("release", ["0.3.0", "0.8.0", "1.1.1"])
+def test_a_relay_that_is_too_old_stops_sending_and_loses_nothing(db, old_program):
+    with Relay(db, db.vhost, "--lease=2s", executable=old_program) as relay:
+        db.sql(ADD, (1, 500))
+        await_until(lambda: db.vhost.count("q"), 60)
+        db.upgrade()
+        relay.await_log(TOO_OLD)
+        db.sql(ADD, (501, 510))
+        checked = relay.call("check")
+        assert checked.returncode == 1 and f"Replace it with acemq-relay {this_version()}" in checked.stderr
+        assert db.value("SELECT count(*) FROM acemq.outbox WHERE id > 500 AND leased_by IS NULL") == 10
+        with Relay(db, db.vhost):
+            await_empty_outbox(db, 120, relay.logged)
+    assert list(dict.fromkeys(int(m.body) for m in db.vhost.drain("q"))) == list(range(1, 511))
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.long_only
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
+@pytest.mark.parametrize("order", ["none", "routing_key"])
+@pytest.mark.parametrize("release", ["0.8.0", "1.1.1"])
+def test_a_relay_that_is_too_old_leaves_its_consumers_to_a_new_one(db, old_program, order):
+    db.sql("SELECT acemq.grant_access(%s, 'consumer'),"
+           " acemq.consumer_create('q', 'q', %s, run_as => %s, ordered_by => %s)",
+           (OPERATOR, handler(db), OPERATOR, order))
+    with Relay(db, db.vhost, "--lease=2s", executable=old_program, command="consume"):
+        publish_numbers(db, range(3))
+        await_consumer(db, acked=3)
+        db.upgrade()
+        assert TOO_OLD in await_consumer(db, state="stopped", in_flight=0)["problem"]
+        publish_numbers(db, range(3, 6))
+        await_until(lambda: db.vhost.count("q") == 3, 60)
+        with Relay(db, db.vhost):
+            await_consumer(db, acked=6, dead_lettered=0)
+
+
+def test_the_schema_serves_the_numbers_from_the_programs_to_its_own(db, install):
     db.upgrade()
-    installed = tuple(map(int, re.search(r"SQL (\d+)\.(\d+)", db.value("SELECT acemq.version()")).groups()))
-    for version in itertools.product((0, 1, 2, 10), (0, 1, 9, 10), (0, 11)):
-        refused = pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="does not fit schema version")
-        with refused if version[:2] > installed else contextlib.nullcontext():
-            db.sql("SELECT acemq._relay_heartbeat(%s, 'r', '1 min', '{}', NULL, '{}', NULL)",
-                   (".".join(map(str, version)),))
+    major, minor, _ = map(int, this_version().split("."))
+    session = db.connect(True, user=OPERATOR)
+    db.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_create('q', 'q', %s, run_as => %s)",
+           (OPERATOR, handler(db), OPERATOR))
+    too_new = "does not fit schema version"
+    for stated, refusal in [("", TOO_OLD), ("0.10.0", TOO_OLD), (RELEASES[-len(SERVED) - 1], TOO_OLD), (NUMBER, None),
+                            (PREVIOUS, None), (f"{major}.{minor}.11", None), (f"{major}.{minor + 1}.0", too_new),
+                            ("10.0.0", too_new)]:
+        refused = pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match=refusal)
+        with refused if refusal else contextlib.nullcontext():
+            fetch(session, "SELECT acemq._relay_heartbeat(%s, 'r', '1 min', '{}', NULL, '{}', NULL)", (stated,))
+        if install == "plain":
+            ((problem,),) = fetch(session, """SET acemq_relay.version = %s;
+                SELECT acemq._consume_definitions('p', '1 min', 'take') #>> '{consumers, 0, problem}'""", (stated,))
+            assert refusal in problem if refusal else problem is None, stated

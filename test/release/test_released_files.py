@@ -1,4 +1,4 @@
-"""What a release has shipped stays: its migrations, and the C symbols that its scripts name."""
+"""What a release has shipped stays: its commit, and its migrations."""
 
 import re
 import subprocess
@@ -41,11 +41,3 @@ def test_released_migrations_are_unchanged():
     script = extension_script(PREVIOUS).read_text()
     unchanged = "".join(migrations(release, ".plain.sql") for release in FOLDERS) in script
     assert unchanged, "a released *.extension.sql has changed; put the change into the newest folder"
-
-
-@pytest.mark.parametrize("release", COMMITS)
-@pytest.mark.extension_only("only the extension has a library")
-def test_the_library_has_the_symbols_of_a_release(server, release):
-    named = set(re.findall(r"'MODULE_PATHNAME',\s*'(\w+)'", extension_script(release).read_text()))
-    exported = subprocess.check_output(["nm", "--dynamic", "--defined-only", server.library], text=True).split()
-    assert len(named) > 30 and named - set(exported) == set()

@@ -1,12 +1,12 @@
 """A user's column whose type is a view that has gained columns since 0.4.0."""
 
 import re
-import shutil
 
 import pytest
 
-from history import TOP, extension_script
+from history import TOP
 from make_dump import client
+from upgrades import offer
 
 pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
 
@@ -15,7 +15,7 @@ STORED = "SELECT (run).name, (run).state, (run).problem, (run).version FROM arch
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(extension_script("0.4.0"), server.extensions)
+    offer(server, "0.4.0")
     with server.cluster() as cluster:
         yield cluster
 

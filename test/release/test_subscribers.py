@@ -7,7 +7,7 @@ from cluster import Cluster, fetch
 from consuming import WAIT, handler
 from history import PREVIOUS
 from managed import OWNER, create_roles, installed_database
-from upgrades import upgrading
+from upgrades import offer, upgrading
 
 pytestmark = pytest.mark.both_installs
 
@@ -102,3 +102,20 @@ def test_the_deploy_of_another_transaction_defers_no_trigger(own_cluster, instal
                   $$;
                   CREATE MATERIALIZED VIEW applied AS SELECT apply()""")
         assert db.sql("TABLE applied") == [("shop",)]
+
+
+@pytest.mark.long_only
+def test_an_upgrade_publishes_no_table_that_a_subscriber_lacks(server, install):
+    offer(server, PREVIOUS)
+    with server.cluster(settings={"wal_level": "logical", "acemq.relay": "off"}) as cluster:
+        create_roles(cluster)
+        with upgrading(cluster, install, PREVIOUS) as (db, connection, statement):
+            db.sql("CREATE PUBLICATION everything FOR ALL TABLES; CREATE TABLE own (id int)")
+            db.sql("SELECT pg_create_logical_replication_slot('everything', 'pgoutput', temporary => true)")
+            fetch(connection, statement)
+            db.sql("INSERT INTO own VALUES (1)")
+            sent = db.sql("SELECT data FROM pg_logical_slot_get_binary_changes('everything', NULL, NULL,"
+                          " 'proto_version', '1', 'publication_names', 'everything') WHERE get_byte(data, 0) = 82")
+            # A message R has a table's oid, schema and name.
+            published = {b".".join(bytes(data)[5:].split(b"\0")[:2]).decode() for (data,) in sent}
+            assert published - tables(db).keys() == {"public.own"}

@@ -7,12 +7,12 @@ a difference is shown with a pair of versions that is made up here.
 
 import os
 import re
-import shutil
 
 import pytest
 
 from catalog import differences, facts
-from history import extension_script, released_versions, this_version
+from history import PREVIOUS, released_versions, this_version
+from upgrades import offer
 
 pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
 
@@ -114,11 +114,11 @@ def test_a_fault_is_seen(installation, made_up, right, wrong):
 
 
 def test_every_release_is_kept():
-    """A version that CHANGELOG.md lists below the present one was released, so its script's checksum is here and a way from it."""
+    """Those that CHANGELOG.md lists below the present one were released, so their scripts' checksums are here."""
     with open(os.path.join(TOP, "CHANGELOG.md"), encoding="utf-8") as changes:
-        versions = re.findall(r"^## (\S+)", changes.read(), re.M)
+        versions = re.findall(r"^## (\d\S+)", changes.read(), re.M)
     assert versions[0] == this_version()
-    assert sorted(versions[1:]) == released_versions()
+    assert versions[1] == PREVIOUS and set(versions[1:]) <= set(released_versions())
 
 
 def test_from_every_release(installation):
@@ -126,5 +126,5 @@ def test_from_every_release(installation):
     fresh = installation.facts(this_version())
     assert ("extension", "acemq", this_version()) in {fact[:3] for fact in fresh}
     for version in released_versions():
-        shutil.copy(extension_script(version), installation.server.extensions)
+        offer(installation.server, version)
         assert differences(fresh, installation.facts(version, this_version())) == [], f"from {version}"

@@ -1,21 +1,21 @@
-"""Every public function and view of the previous release gives the same results at each stage of an upgrade.
+"""Every public function and view of the previous release gives the same results after an upgrade.
 
-The calls are made by a role with that release's grants, in the database of its dump.  One stage is the time between
-the server's restart and the update, when the old SQL objects meet the new library.
+The calls are made by a role with that release's grants, in the database of its dump.  Between the server's restart and
+the update, when the old SQL objects meet the new library, only adding and the idempotency store must work.
 """
 
 import re
-import shutil
 
 import psycopg2
 import pytest
 
 from cluster import fetch
 from consuming import publish_all
-from history import PREVIOUS, extension_script
+from history import PREVIOUS
 from make_dump import DUMPS, client, create_roles, plain_dump, run_script
 from managed import OWNER, plain_database, script
-from upgraded import connect_to
+from upgraded import connect_to, received
+from upgrades import offer
 
 # Each line is a query without its SELECT, and its one value as text or its SQLSTATE.  Lines build on earlier ones.
 # Other statements of its transaction may come before the query.
@@ -58,6 +58,7 @@ acemq.state_add('e', 'n', 'published', 2, queue => 'q') > 0 -> true
 acemq.state_purge('n', '0') -> 1
 acemq.state_define('e', 'defined', 'defined', '{"defined": "SELECT changed.id"}') ->
 id FROM acemq.state_diff('e', 'defined', 'defined') -> 1
+acemq.state_refresh('e', 'defined') ->
 acemq.state_drop('e', 'defined') ->
 acemq.partition('k', 1) -> 0
 acemq.partitioned_routing_key('base', 'k', 1) -> base.0
@@ -176,6 +177,10 @@ def check(db, calls):
     for statement in PUBLISHING:
         fetch(session, statement)
     assert db.value("SELECT count(*) FROM acemq.outbox WHERE routing_key = 'early.changed'") == 2
+    check_calls(session, calls)
+
+
+def check_calls(session, calls):
     found = []
     for line in filter(None, calls.splitlines()):
         query, _, expected = line.rpartition(" ->")
@@ -192,7 +197,7 @@ def check(db, calls):
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(extension_script(PREVIOUS), server.extensions)
+    offer(server, PREVIOUS)
     with server.cluster(settings={"acemq.relay": "off", "acemq.max_attempts": 1}) as cluster:
         create_roles(cluster)
         yield cluster
@@ -208,7 +213,7 @@ def test_everything_public_is_called(own_cluster):
     assert {name for (name,) in names if not name.startswith("_")} - called == NOT_CALLED
 
 
-@pytest.mark.parametrize("stage", ["not updated yet", "updated", "restored"])
+@pytest.mark.parametrize("stage", ["updated", "restored"])
 @pytest.mark.extension_only("it updates the extension")
 def test_the_extension(own_cluster, broker, stage):
     with own_cluster.database("shop", extensions=()) as db:
@@ -217,6 +222,8 @@ def test_the_extension(own_cluster, broker, stage):
         run_script(db, DUMPS / f"{PREVIOUS}.sql")
         if stage == "updated":
             db.sql("ALTER EXTENSION acemq UPDATE")
+        else:  # the dump has no grants on what is new
+            db.sql("SELECT acemq.grant_access('had_admin', 'admin')")
         vhost = connect_to(broker, db)
         vhost.declare("work")
         vhost.declare("work.dlq")
@@ -224,12 +231,32 @@ def test_the_extension(own_cluster, broker, stage):
         check(db, BOTH_INSTALLS + EXTENSION_ONLY)
 
 
-@pytest.mark.parametrize("stage", ["not updated yet", "updated"])
+@pytest.mark.extension_only("only the extension has a library")
+def test_adding_before_the_update(server, broker):
+    """The application goes on between the restart and ALTER EXTENSION, and its session outlives the update."""
+    offer(server, PREVIOUS)
+    adding = [line for line in BOTH_INSTALLS.splitlines()
+              if re.match(r"\(*acemq\.(outbox_add|schedule_|idempotency_|state_add\('e')", line)]
+    with server.cluster() as cluster, cluster.database("shop", extensions=[f"acemq VERSION '{PREVIOUS}'"]) as db:
+        vhost = connect_to(broker, db)
+        db.await_state("needs restart", timeout=60)
+        session = db.connect(autocommit=True)
+        for statement in PUBLISHING:
+            fetch(session, statement)
+        check_calls(session, "\n".join(adding))
+        add = "SELECT acemq.outbox_add('orders', 'k', '1', message_id => %s)"
+        fetch(session, add, ("before",))
+        assert len(adding) > 20 and vhost.count("events") == 0
+
+        db.sql("ALTER EXTENSION acemq UPDATE")
+        fetch(session, add, ("after",))
+        assert list(received(vhost, 2)) == ["before", "after"]
+
+
 @pytest.mark.plain_only("it runs the plain script")
-def test_the_plain_install(own_cluster, stage):
+def test_the_plain_install(own_cluster):
     with plain_database(own_cluster, "shop", install=False) as db:
         client(db, "psql", "-X", "-v", "ON_ERROR_STOP=1", "-U", OWNER, "-f", plain_dump(PREVIOUS))
         db.sql("DELETE FROM acemq.relays")  # or test_reset() refuses
-        if stage == "updated":
-            own_cluster.sql(script(), dbname=db.name, user=OWNER)
+        own_cluster.sql(script(), dbname=db.name, user=OWNER)
         check(db, BOTH_INSTALLS)

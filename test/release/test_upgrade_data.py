@@ -5,15 +5,13 @@ dumps/0.1.0.sql was written by that release's library and pg_dump (make_dump.py)
 
 import io
 import re
-import shutil
 
-import psycopg2
 import pytest
 
 from checks import await_until
-from history import extension_script
 from make_dump import DUMPS, PRIVILEGE_SETS, client, create_roles, run_script
 from upgraded import DUE, GRANTS, as_role, check_stores, connect_to, received
+from upgrades import offer
 
 pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
 
@@ -22,7 +20,7 @@ DUMP = DUMPS / "0.1.0.sql"
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    shutil.copy(extension_script("0.1.0"), server.extensions)
+    offer(server, "0.1.0")
     with server.cluster(settings={"timezone": "UTC"}) as cluster:
         create_roles(cluster)
         yield cluster
@@ -115,29 +113,6 @@ def test_a_restored_dump_is_fenced(empty, broker):
     vhost = connect_to(broker, empty)
     empty.await_state("fenced", timeout=60)
     assert vhost.count("events") == 0
-
-
-def test_adding_before_the_update(old, broker):
-    """The application goes on between the restart and ALTER EXTENSION, and its sessions outlive the update."""
-    vhost = connect_to(broker, old)
-    old.await_state("needs restart", timeout=60)
-    application = old.connect(autocommit=True, user="had_producer").cursor()
-    application.execute("SELECT place_order(2)")
-    application.execute("SELECT acemq.schedule_in('1 ms', 'orders', 'k', '1', message_id => 'soon')")
-    application.execute("SELECT acemq.outbox_add('orders', 'order.placed', '{\"id\": 1}', message_id => 'order-1')")
-    assert old.value("SELECT acemq.outbox_cancel('later')")
-    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="ALTER EXTENSION acemq UPDATE"):
-        old.sql("SELECT acemq.outbox_release('retired')")
-    check_stores(old)
-    assert old.sql("""SELECT ok FROM acemq.doctor() WHERE "check" = 'versions'""") == [(False,)]
-    assert old.value("SELECT count(*) FROM acemq.metrics") > 0
-    assert vhost.count("events") == 0
-
-    old.sql("ALTER EXTENSION acemq UPDATE")
-    assert old.value("SELECT acemq.outbox_release('retired')")
-    application.execute("SELECT place_order(3)")
-    expected = DUE | {"order-2", "soon", "retired", "order-3"}
-    assert received(vhost, len(expected)).keys() == expected
 
 
 def test_roles_get_the_new_functions_of_their_sets(old):

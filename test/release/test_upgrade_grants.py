@@ -1,10 +1,11 @@
-"""An update keeps the grants on single functions, also where a migration drops one to change its arguments."""
+"""An update keeps the grants on single functions, and gives the holders of a set its new members."""
 
 import pytest
 
 from cluster import fetch
 from consuming import handler
 from history import PREVIOUS, previous_in_gate
+from upgraded import GRANTS
 from upgrades import RELEASES, upgrading
 
 # Without a marker the role holds no set, so the update does not complete one for it.
@@ -26,16 +27,37 @@ def test_grants_by_hand_are_kept(own_cluster, install):
         assert len(before) > 100 and lost == set()
 
 
+def check_whole_sets(db, connection, statement):
+    sets = [access for (access,) in db.sql("SELECT access FROM acemq._privilege_sets() WHERE is_marker")]
+
+    def grant_to(prefix):
+        for access in sets:
+            db.sql(f"DROP ROLE IF EXISTS {prefix}_{access}; CREATE ROLE {prefix}_{access};"
+                   f"SELECT acemq.grant_access('{prefix}_{access}', '{access}')")
+
+    grant_to("earlier")
+    fetch(connection, statement)
+    grant_to("later")
+    assert len(sets) >= 10
+    for access in sets:
+        assert set(db.sql(GRANTS, (f"earlier_{access}",))) >= set(db.sql(GRANTS, (f"later_{access}",))), access
+
+
 @pytest.mark.both_installs
-@pytest.mark.parametrize("access", ["producer", "consumer", "stores", "operator"])
-def test_a_role_with_a_set_gets_its_new_functions(own_cluster, install, access):
-    own_cluster.sql("DROP ROLE IF EXISTS earlier, later; CREATE ROLE earlier; CREATE ROLE later")
-    with upgrading(own_cluster, install, "1.0.0") as (db, connection, statement):
-        fetch(connection, f"SELECT acemq.grant_access('earlier', '{access}')")
-        before = executable(db, "earlier")
-        fetch(connection, statement)
-        fetch(connection, f"SELECT acemq.grant_access('later', '{access}')")
-        assert executable(db, "earlier") == executable(db, "later") != before
+@pytest.mark.parametrize("release", [RELEASES[0], *previous_in_gate(RELEASES[1:])])
+def test_a_role_with_a_set_gets_its_new_members(own_cluster, install, release):
+    with upgrading(own_cluster, install, release) as upgrade:
+        check_whole_sets(*upgrade)
+
+
+@pytest.mark.both_installs
+def test_an_old_function_can_join_a_set(own_cluster, install):
+    """The previous release is made to lack a member of each set that has functions."""
+    with upgrading(own_cluster, install, PREVIOUS) as (db, connection, statement):
+        definition = db.value("SELECT pg_get_functiondef('acemq._privilege_sets'::regproc)")
+        fetch(connection, definition.replace(", version}", "}"))
+        assert db.value("SELECT count(*) FROM acemq._privilege_sets() WHERE member = 'version'") < 2
+        check_whole_sets(db, connection, statement)
 
 
 @pytest.mark.both_installs
@@ -86,12 +108,6 @@ def test_only_a_reader_of_all_tables_gets_the_results(own_cluster, install):
         fetch(connection, statement)
         assert [db.value("SELECT has_table_privilege(%s, 'acemq.idempotency_result', 'SELECT')", (role,))
                 for role in ("reads_all", "reads_most")] == [True, False]
-
-
-def executable(db, role):
-    return {name for (name,) in db.sql(
-        "SELECT proname FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace"
-        " AND has_function_privilege(%s, oid, 'EXECUTE')", (role,))}
 
 
 @pytest.mark.long_only

@@ -300,17 +300,6 @@ def test_the_upgrade_repairs_a_damaged_sequence(empty, content):
     assert empty.sql(HINT_GRANTS) == grants
 
 
-def test_a_second_run_changes_the_sequence_that_a_producer_had_locked(empty):
-    as_role(empty, OWNER, released_script("1.1.0"))
-    producer, owner = empty.connect(), empty.connect(True, user=OWNER)
-    fetch(producer, ADD)
-    fetch(owner, script())
-    assert "stays unlogged" in owner.notices.pop() and empty.sql(UNLOGGED) == [("hint_request",)]
-    fetch(producer, f"{ADD}; COMMIT; BEGIN; {ADD}")
-    assert fetch(owner, f"SET lock_timeout = '7s'; {script()} SHOW lock_timeout") == [("7s",)]
-    assert owner.notices == [] and empty.sql(UNLOGGED) == []
-
-
 def test_the_upgrade_brings_back_a_sequence_that_a_dump_had_to_leave_out(own_cluster):
     with restored(own_cluster, "1.1.0", upgraded=False) as db:
         as_role(db, OWNER, f"DROP SEQUENCE acemq.hint_request; {script()}")

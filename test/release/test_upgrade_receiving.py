@@ -6,17 +6,17 @@ dumps/VERSION.sql was written by that release's library and pg_dump (make_dump.p
 import io
 import json
 import re
-import shutil
 
 import pika
 import pytest
 
 from checks import await_until
 from consuming import publish_all
-from history import COMMITS, extension_script, previous_in_gate
+from history import COMMITS, previous_in_gate
 from make_dump import DUMPS, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
 from prepared import prepared_database
 from upgraded import DUE, GRANTS, as_role, check_consumer_roles, check_returns, check_stores, connect_to, received
+from upgrades import offer
 
 pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
 
@@ -25,8 +25,7 @@ RELEASES = list(COMMITS)[1:]
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
-    for release in RELEASES:
-        shutil.copy(extension_script(release), server.extensions)
+    offer(server, *RELEASES)
     with server.cluster(settings={"timezone": "UTC"}) as cluster:
         create_roles(cluster)
         yield cluster
@@ -46,6 +45,9 @@ def shop(own_cluster, release, how):
         run_script(db, DUMPS / f"{release}.sql")
         if how == "updated":
             db.sql("ALTER EXTENSION acemq UPDATE")
+        else:  # as the manual asks, since the dump has no grants on what is new
+            for access in PRIVILEGE_SETS + SETS_SINCE_0_2_0:
+                db.sql("SELECT acemq.grant_access(%s, %s)", (f"had_{access}", access))
 
     with prepared_database(own_cluster, "shop", f"{release} {how}", prepare) as db:
         yield db
@@ -59,7 +61,8 @@ def test_rows_are_unchanged(shop, release):
     dump = (DUMPS / f"{release}.sql").read_text()
     tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
     assert len(tables) == {"0.2.0": 10, "0.3.0": 11, "0.4.0": 11, "0.5.0": 13, "1.1.0": 16,
-                           "1.1.1": 16, "1.2.0": 17, "1.2.1": 17, "1.3.0": 18, "1.4.0": 19}.get(release, 15)
+                           "1.1.1": 16, "1.2.0": 17, "1.2.1": 17, "1.3.0": 18, "1.4.0": 19,
+                           "1.5.0": 19}.get(release, 15)
     for table, rows in tables:
         stored = io.StringIO()
         shop.connect().cursor().copy_expert(f"COPY {table} TO STDOUT", stored)
@@ -135,7 +138,7 @@ def test_an_existing_saga_keeps_each_reply_ahead_of_its_timeout(shop, broker):
     assert shop.sql(states) == [("complete",)]
 
 
-@pytest.mark.parametrize("how", ["not updated yet", "updated", "restored"])
+@both_ways
 def test_roles_and_views_work_as_before(shop):
     check_stores(shop)
     assert as_role(shop, "had_producer", "SELECT place_order(2)") == [("order-2",)]
@@ -158,7 +161,7 @@ def test_roles_get_the_new_functions_of_their_sets(shop):
         assert set(shop.sql(GRANTS, (f"had_{access}",))) == set(shop.sql(GRANTS, (f"gets_{access}",))), access
 
 
-@pytest.mark.parametrize("how", ["not updated yet", "updated", "restored"])
+@both_ways
 @pytest.mark.parametrize("release", ["0.5.0"])
 def test_roles_manage_consumers_and_sagas_as_before(shop):
     check_consumer_roles(shop)

@@ -1,30 +1,31 @@
 """A view that 1.4.0 has published goes on after an upgrade or a restore, and its roles can refresh it."""
 
 import contextlib
-import shutil
 
 import pytest
 
 import managed
 from checks import await_empty_outbox, await_until
 from consuming import await_consumer
-from history import extension_script, plain_script
+from history import plain_script
 from make_dump import DUMPS, client, create_roles, plain_dump, run_script
 from managed import OPERATOR, OWNER, Relay, plain_database, script
 from priced_view import (CHANGE_VIEW, CONSUMER, DIFF, ORDERS, REFRESH, ROWS, TABLES, await_exact_copy, define,
                          without_triggers)
 from upgraded import as_role, connect_to
-from upgrades import long_only, upgrading
+from upgrades import long_only, offer, upgrading
 
 RELEASE = "1.4.0"
 WAITING = "SELECT convert_from(body, 'UTF8')::jsonb FROM acemq.outbox ORDER BY id"
+GRANT = """SELECT acemq.grant_access('sender', 'producer'), acemq.grant_access('deployer', 'consumer'),
+                  acemq.grant_access('application', 'producer'), acemq.grant_access('application', 'consumer')"""
 BEGIN = {"refresh": "begin"}
 
 
 @pytest.fixture(scope="module")
 def own_cluster(server):
     """Unlike the folder's, it sends once a database has a broker."""
-    shutil.copy(extension_script(RELEASE), server.extensions)
+    offer(server, RELEASE)
     with server.cluster() as cluster:
         create_roles(cluster)
         managed.create_roles(cluster)
@@ -42,9 +43,7 @@ def upgrade(db, install):
 
 def publish(db, definer, run_as=None):
     """The definer owns the tables.  All three rows count as sent."""
-    db.sql(f"""GRANT CREATE ON SCHEMA public TO {definer};
-               SELECT acemq.grant_access('sender', 'producer'), acemq.grant_access('deployer', 'consumer'),
-                      acemq.grant_access('application', 'producer'), acemq.grant_access('application', 'consumer')""")
+    db.sql(f"GRANT CREATE ON SCHEMA public TO {definer};" + GRANT)
     as_role(db, definer, TABLES + define(run_as) + ORDERS.format(1, 3))
     assert len(drained(db)) == 3
 
@@ -78,6 +77,8 @@ def shop(request, own_cluster, install, tmp_path):
         db = stack.enter_context(restored(db, tmp_path / "dump.sql"))
         if install == "plain":  # its dump restores its own release
             upgrade(db, install)
+        else:  # it has no grants on what is new
+            db.sql(GRANT)
         db.sql("SELECT acemq.relay_resume()")
         return db
 

@@ -1,16 +1,42 @@
 """A database of an earlier release on either install, and the statement that upgrades it."""
 
 import contextlib
+import pathlib
+import re
+import subprocess
 
 import pytest
 
 from cluster import fetch
-from history import COMMITS, plain_script
+from history import COMMITS, TOP, extension_script, plain_script
 from managed import OWNER, script
 from prepared import prepared_database
 
 INSTALLS = ["extension", "plain"]
 RELEASES = list(COMMITS)[2:]
+
+
+# Today's library reads this function to close a new install, and the scripts before 0.3.0 lack it.
+OBJECTS = re.search(r"CREATE OR REPLACE FUNCTION acemq._grantable_objects.*?\$\$;",
+                    (TOP / "sql/common/base/access.sql").read_text(), re.S)[0]
+CLOSE = "SELECT acemq._extension_created();"
+
+
+def offer(server, *releases):
+    """Let the server install these releases, as they are after a restart with today's library.
+
+    PostgreSQL creates no function whose symbol is missing.  So such a function is created with another one, which it
+    then loses.
+    """
+    exported = subprocess.check_output(["nm", "--dynamic", "--defined-only", server.library], text=True).split()
+    for release in releases:
+        text = re.sub(r"'MODULE_PATHNAME',\s*'(\w+)'",
+                      lambda found: found[0] if found[1] in exported else "'MODULE_PATHNAME', 'acemq_version'",
+                      extension_script(release).read_text())
+        if "_grantable_objects" not in text:
+            text = text.replace(CLOSE, f"{OBJECTS} {CLOSE} DROP FUNCTION acemq._grantable_objects;")
+        text += "\nUPDATE pg_proc SET prosrc = 'acemq_removed' WHERE prosrc = 'acemq_version' AND proname <> 'version';"
+        pathlib.Path(server.extensions, f"acemq--{release}.sql").write_text(text)
 
 
 @contextlib.contextmanager

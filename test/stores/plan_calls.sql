@@ -64,7 +64,6 @@ SELECT :add; SELECT acemq.outbox_claim(10);
 
 -- == relay_claim
 SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], NULL);
-SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], '{"oldest_first": true}');
 SELECT acemq.outbox_add('', 'q', '1', ordering_key => n::text) FROM generate_series(1, 3) n;
 SELECT acemq._relay_claim('r', '1 min', 1, 1000, '{}', '{}', NULL);
 INSERT INTO acemq.outbox (exchange, routing_key, body) SELECT '', 'q', '' FROM generate_series(1, 70);
@@ -92,8 +91,8 @@ SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');
 :leased; SELECT acemq._relay_report('r', '{0}', ARRAY[:row], '{failed}', '{test}');
 :keep_for_a_day; SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');
 -- == relay_heartbeat
-:leased; SELECT acemq._relay_heartbeat('0.3.0', 'r', '1 min', ARRAY[:row], '{state, idle}', '{}', NULL);
-SELECT acemq._relay_heartbeat('0.9.0', 'r', '1 min', '{}', NULL, '{}', jsonb_build_object(
+:leased; SELECT acemq._relay_heartbeat('1.2.0', 'r', '1 min', ARRAY[:row], '{state, idle}', '{}', NULL);
+SELECT acemq._relay_heartbeat('1.2.0', 'r', '1 min', '{}', NULL, '{}', jsonb_build_object(
     'epoch', acemq._outbox_epoch(), 'issued_at', now(), 'writers', '[]'::jsonb, 'look_at', now())::text);
 -- == relay_declarations
 SELECT acemq._relay_declarations(true), acemq._relay_declarations(false);

@@ -1,5 +1,5 @@
 -- The doctor's checks for work that can fail while messages flow.  The facts named cannot_* are
--- the errors of the chores in core/stats/slot.h.  acemq-relay reports them since 1.0.0.
+-- the errors of the chores in core/stats/slot.h.
 
 CREATE OR REPLACE FUNCTION acemq._check_topology(facts jsonb) RETURNS SETOF acemq._check
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

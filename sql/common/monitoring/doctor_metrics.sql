@@ -1,4 +1,4 @@
--- The doctor as a gauge.  metrics.sql says why the label is repeated as `step`.
+-- The doctor as a gauge.
 
 -- A check that raises an error or waits for a lock must not fail the scrape.  The gauge is absent
 -- then, which the alert AcemqDoctorSilent reports.  A standby leaves the checks to its primary.
@@ -8,7 +8,7 @@ RETURNS TABLE (name text, labels jsonb, value double precision)
 AS $$
 BEGIN
     RETURN QUERY
-    SELECT 'acemq.doctor.failing', jsonb_build_object('check', "check", 'step', "check"),
+    SELECT 'acemq.doctor.failing', jsonb_build_object('check', "check"),
            (ok IS FALSE)::int::float8
     FROM acemq.doctor() WHERE NOT pg_is_in_recovery();
     -- The rows stay, and the locks are released, which a scrape's transaction would otherwise keep.

@@ -8,11 +8,10 @@ AS $$
 BEGIN
     RETURN QUERY
     WITH unread AS (
-        -- acemq-relay 0.4.0 reports only "stalled".
         SELECT convert_from(decode(name, 'hex'), 'UTF8') AS name, messages
         FROM jsonb_to_recordset(acemq._queue_report())
-             AS (name text, messages bigint, consumers integer, unix_us bigint, stalled boolean, held boolean)
-        WHERE (held OR stalled) AND consumers = 0 AND to_timestamp(unix_us / 1e6) > clock_timestamp() - interval '1 minute'),
+             AS (name text, messages bigint, consumers integer, unix_us bigint, held boolean)
+        WHERE held AND consumers = 0 AND to_timestamp(unix_us / 1e6) > clock_timestamp() - interval '1 minute'),
     declared AS MATERIALIZED (SELECT * FROM jsonb_populate_recordset(NULL::acemq.declaration, acemq._rows_now('declaration'))),
     consumer AS MATERIALIZED (SELECT * FROM jsonb_populate_recordset(NULL::acemq.consumer, acemq._rows_now('consumer'))),
     known AS MATERIALIZED (

@@ -3,9 +3,6 @@
 --
 -- The extension never counts the outbox, so it costs the same however many rows wait.  An unknown number has no row:
 -- without a slot in shared memory only the states and the doctor's checks are there.
---
--- Rows of one name must differ in a label that the sql_exporter configuration of 0.2.0 lists, or its whole scrape
--- fails.  That is why `le`, `target` and `check` are repeated as `step`.
 
 -- Through _find(), so that in the extension a scrape does not wait for a lock on the table.  The alert subtracts the
 -- refused requests from all rows, so one snapshot counts both.
@@ -129,7 +126,7 @@ AS $$
         ('saga', 'acemq.saga.run.duration.count', events),
         ('saga', 'acemq.saga.run.duration.sum', duration_us / 1e6)) AS m (kind, name, value) USING (kind)
     UNION ALL
-    SELECT 'acemq.request.duration.bucket', labels || jsonb_build_object('le', le, 'step', le), count::float8
+    SELECT 'acemq.request.duration.bucket', labels || jsonb_build_object('le', le), count::float8
     FROM series, jsonb_each(buckets) AS b (le, count)
 $$;
 COMMENT ON FUNCTION acemq._event_metrics IS 'internal: the metrics of publishes, requests, replays, pipelines and sagas';
@@ -152,7 +149,7 @@ AS $$
                                    ('acemq.consume.duration.count', events),
                                    ('acemq.consume.duration.sum', seconds)) AS m (name, value)
     UNION ALL
-    SELECT 'acemq.consume.duration.bucket', labels || jsonb_build_object('le', le, 'step', le), count::float8
+    SELECT 'acemq.consume.duration.bucket', labels || jsonb_build_object('le', le), count::float8
     FROM consumers, jsonb_each(c -> 'buckets') AS b (le, count)
     UNION ALL
     SELECT 'acemq.consume.attempts.count', labels, sum(events) FROM outcomes GROUP BY labels
@@ -172,8 +169,8 @@ AS $$
                             ('acemq.messages.retried.total', 'retried'),
                             ('acemq.messages.set.aside.failed', 'set_aside_failed')) AS m (name, key)
     UNION ALL
-    -- Beside their total, because the exporter queries of earlier releases find only the row without a target.
-    SELECT 'acemq.messages.set.aside.failed', labels || jsonb_build_object('target', target, 'step', target), sum(failed)
+    -- Beside their total, which is the row without a target.
+    SELECT 'acemq.messages.set.aside.failed', labels || jsonb_build_object('target', target), sum(failed)
     FROM consumers, (VALUES ('retried', ''), ('in_progress', ''), ('rejected', '.dlq'), ('dead_lettered', '.dlq'),
                             ('parked', '.parked')) AS o (outcome, suffix),
          concat(c ->> 'queue', suffix) AS target, CAST(c ->> (outcome || '_not_kept') AS float8) AS failed

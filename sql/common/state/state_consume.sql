@@ -27,7 +27,7 @@ END $$;
 COMMENT ON FUNCTION acemq._state_send_changed IS
     'internal: sends the ids whose rows differ from what was last sent, and returns those that fail';
 
--- Both hosts call the handler at READ COMMITTED, but test_drain() and acemq-relay 1.3.0 may not.
+-- Both hosts call the handler at READ COMMITTED, but test_drain() may not.
 -- To an older snapshot, a table that has been rewritten looks empty.
 CREATE OR REPLACE FUNCTION acemq._state_check_snapshot() RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -1,7 +1,6 @@
 -- What status, metrics and doctor() cannot read in SQL; src/admin/readers.c lists the keys.
 --
--- No privilege set has these functions.  Their callers are SECURITY DEFINER, so the grants in the dump of an
--- earlier release suffice.
+-- No privilege set has these functions.  Their callers are SECURITY DEFINER.
 
 CREATE OR REPLACE FUNCTION acemq._read_relay() RETURNS jsonb
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_read_relay';

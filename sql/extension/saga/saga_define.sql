@@ -132,7 +132,7 @@ RETURNS void LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_call_with_caller';
 COMMENT ON FUNCTION acemq.saga_define IS 'defines a saga, or replaces its steps for the runs that start from now on';
 
 CREATE OR REPLACE FUNCTION acemq._saga_has_runs(name text, only_open boolean) RETURNS boolean
-LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_has_runs';
+LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_saga_runs_exist';
 COMMENT ON FUNCTION acemq._saga_has_runs IS 'internal: whether the saga has runs now, whatever the transaction''s snapshot';
 
 CREATE OR REPLACE FUNCTION acemq._saga_drop(caller acemq._caller, name text)

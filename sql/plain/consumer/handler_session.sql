@@ -63,16 +63,15 @@ COMMENT ON FUNCTION acemq._consume_settings_since IS
     'internal: the time before which a pooled session with these settings must not have begun';
 
 -- Begins a round of calls, in a transaction of its own.  `client_pid` is what the program was told when it connected,
--- which is this backend unless a pooler is in between.  Only the program of 0.6.0 reads `snapshot`.  This function has
--- no SET clause, since it reads the settings.
+-- which is this backend unless a pooler is in between.  This function has no SET clause, since it reads the settings.
 --
 -- Constant DDL must not end each new session before its first call.  So the program turns `may_check`
--- off if a check for the same messages has already ended a session.  That of 0.7.0 does so for any
--- messages and on all connections, and therefore only a session's first round can go unchecked.
+-- off if a check for the same messages has already ended a session.  Only a session's first round
+-- can go unchecked, since a pooler may hand out an old one.
 -- With null, the program has just checked on its other connection, which holds for any round.
 CREATE OR REPLACE FUNCTION acemq._consume_open(
     client_pid bigint, may_check boolean = true,
-    OUT backend integer, OUT began_at timestamptz, OUT snapshot text, OUT outdated_at timestamptz, OUT is_outdated boolean)
+    OUT backend integer, OUT began_at timestamptz, OUT outdated_at timestamptz, OUT is_outdated boolean)
     LANGUAGE plpgsql
 AS $$
 DECLARE
@@ -134,7 +133,6 @@ BEGIN
         END IF;
     END IF;
     PERFORM set_config('acemq_handler.outdated', is_outdated::text, false);
-    snapshot := pg_current_snapshot();
     began_at := clock_timestamp();
 END $$;
 COMMENT ON FUNCTION acemq._consume_open IS 'internal: checks the session before a round of calls, and notes its settings';

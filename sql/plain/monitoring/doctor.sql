@@ -1,11 +1,10 @@
 -- The plain install's doctor().  Most of its checks are in sql/common/monitoring/doctor.sql.
 
 -- A process reports CLUSTER/VHOST, with an empty cluster until it has connected.  A cluster that was never named has a
--- different name on each node, like rabbit@host, so such a name tells nothing.  Up to 0.5.0 there is only a relay's URL,
--- which is of use if nothing in it is percent-encoded.
+-- different name on each node, like rabbit@host, so such a name tells nothing.
 CREATE OR REPLACE FUNCTION acemq._check_vhosts() RETURNS SETOF acemq._check LANGUAGE sql AS $$
     WITH reported (process, place) AS (
-        SELECT name, coalesce(status ->> 'vhost', regexp_replace(substring(status ->> 'broker' FROM '//[^/]*(/[^ %]*) '), '^/$', '//'))
+        SELECT name, status ->> 'vhost'
         FROM acemq.relays
         WHERE seen_at > clock_timestamp() - interval '9 s' AND status ->> 'state' IN ('idle', 'relaying', 'blocked')
         UNION ALL

@@ -1,5 +1,5 @@
 -- Which messages a claim of acemq-relay takes.  _choose_messages(), at the end of this file, takes
--- the first of these four paths that applies.  Only `front` can be combined with another.  The terms
+-- the first of these three paths that applies.  Only `front` can be combined with another.  The terms
 -- are explained below the table.
 --
 -- Path    It applies if                     It reads at most           Its test
@@ -17,10 +17,6 @@
 --         of the batch, and fewer than 200
 --         of them are new
 --
--- oldest  PostgreSQL still ignores the      all due messages, if       test_claims_go_on_while_the_
---         index outbox_by_lane, which an    their lanes are held       index_on_lanes_is_ignored
---         upgrade has just built
---
 -- lanes   no other path does                64 messages and 64         test_a_relay_always_has_the_
 --                                           timers, a step of the      beginning_of_a_lane
 --                                           search if there are as
@@ -31,12 +27,8 @@
 -- than 16 of the oldest messages.  It gives up if those messages have half of `max_bytes`, or if
 -- enough earlier timers are due to fill the room.
 --
--- While the index is ignored, `oldest` also replaces `front`, unless the search rests.  A program
--- before 0.9.0 always gets `oldest`.
---
--- `front` and `few` are in shortcuts.sql, `oldest` is in sql/common/relay/oldest_messages.sql, and
--- `lanes` is in this file.  The test of `oldest` is in test/obstacles/test_backlogs.py, and the others
--- are in test/managed/test_managed_lane_claims.py.
+-- `front` and `few` are in shortcuts.sql, and `lanes` is in this file.  Their tests are in
+-- test/managed/test_managed_lane_claims.py.
 --
 -- Terms
 --
@@ -64,8 +56,6 @@
 --
 --   front   reads from the first id on, and leaves out each lane with an obstacle or an earlier timer
 --   few     takes all waiting messages by id, and has found no obstacle and no due timer
---   oldest  reads all lanes together in order, leaves out the held ones, and stops at the first
---           lease of another relay
 --   lanes   reads each lane from its first message, and closes it at the first that it leaves out
 --
 -- There is one exception.  A message without an ordering key is passed while a user has locked it.
@@ -238,14 +228,6 @@ BEGIN
 
     IF front IS NOT NULL AND acemq._search_rests(c, last) THEN
         sweep := last;
-    -- The path `oldest`.  PostgreSQL may ignore a new index until all older transactions have ended.
-    -- Without it, `lanes` would read the outbox once for each lane.
-    ELSIF EXISTS (
-        SELECT FROM pg_index WHERE indexrelid = to_regclass('acemq.outbox_by_lane') AND indcheckxmin
-           AND age(xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)) THEN
-        SELECT * INTO ids, old_leases
-        FROM acemq._oldest_messages(at, relay, batch, max_bytes, holding, stalled, lower(c.ids));
-        RETURN;
     ELSE
         -- The path `lanes`.
         SELECT * INTO ids, old_leases, sweep
