@@ -49,6 +49,10 @@ COMMENT ON FUNCTION acemq._state_check_snapshot IS
 -- An id that fails becomes a job of its own, which is retried and then a dead letter.  So do all ids
 -- of a job that has failed before, because a timeout cannot be caught here.
 --
+-- A long job waits while the relay is behind, or it would fill the outbox ahead of fresh changes.  It
+-- returns to the queue for that, at a round time, so that all waiting jobs meet in a batch and merge.
+-- After five seconds it gets a page anyway, so that nothing stops it.
+--
 -- A migration may wait for a table that this has read, while this waits for one that the migration has
 -- locked.  The handler gives up long before the migration looks for a deadlock.  Its host then repeats
 -- the call: see blame.c.  The SET clause ends the local setting with the call.
@@ -57,8 +61,10 @@ CREATE OR REPLACE FUNCTION acemq._state_handle(messages acemq.message[]) RETURNS
 AS $$
 DECLARE
     queue constant text := (messages[1]).queue;
-    has_failed constant boolean := EXISTS (
-        SELECT FROM unnest(messages) WHERE attempt > 1 AND payload ->> 'id' IS NULL);
+    has_failed boolean;
+    since timestamptz; -- when the long jobs began to wait
+    waits boolean; -- null until a long job asks
+    waiting jsonb[];
     v acemq.state_view;
     t acemq._state_target;
     job jsonb;
@@ -76,26 +82,48 @@ BEGIN
             HINT = 'Call acemq.state_define().';
     END IF;
     t := acemq._state_target_of(v.exchange, v.name, v.source::regclass, v.version, NULL);
+    SELECT count(*) FILTER (WHERE attempt > 1 AND payload ->> 'id' IS NULL) > 0,
+           least(min((payload ->> 'since')::timestamptz), clock_timestamp())
+    INTO has_failed, since FROM unnest(messages);
+    -- A new message would forget the failure, and in test_drain() no relay sends anything.
+    IF has_failed OR since < clock_timestamp() - interval '5 s'
+       OR current_setting('acemq_test.is_draining', true) = 'on' THEN
+        waits := false;
+    END IF;
 
     FOREACH job IN ARRAY acemq._state_jobs(v, messages) LOOP
         IF jsonb_exists(job, 'id') THEN
             named := named || (job ->> 'id');
         ELSIF job ->> 'refresh' = 'begin' THEN
             PERFORM acemq._state_begin_refresh(t, queue, job -> 'writers');
-        ELSIF jsonb_exists(job, 'refresh') THEN
-            page := acemq._state_refresh_page(t, job, compares => NOT has_failed);
-            ids := ids || page.ids;
-            later := later || acemq._state_next_job(job, page.last);
-        ELSE
+        ELSIF NOT jsonb_exists_any(job, '{page, refresh}') THEN
             keys := keys || job;
+        ELSE
+            waits := coalesce(waits, acemq._state_is_behind(t));
+            IF waits THEN
+                waiting := waiting || job;
+            ELSIF jsonb_exists(job, 'refresh') THEN
+                page := acemq._state_refresh_page(t, job, compares => NOT has_failed);
+                ids := ids || page.ids;
+                later := later || page.rest;
+            ELSE
+                keys := keys || job;
+            END IF;
         END IF;
     END LOOP;
     FOR page IN
         SELECT p.* FROM (SELECT k ->> 'table', jsonb_agg(k) FROM unnest(keys) k GROUP BY 1) g (name, jobs),
                         acemq._state_key_pages(t, name, v.tables -> name, v.search_path, jobs) p
     LOOP
-        ids := ids || page.ids;
-        later := later || acemq._state_next_job(page.job, page.last);
+        IF page.last IS NOT NULL THEN -- a new job may only now prove to be long
+            waits := coalesce(waits, acemq._state_is_behind(t));
+        END IF;
+        IF page.last IS NOT NULL AND waits THEN
+            waiting := waiting || page.job;
+        ELSE
+            ids := ids || page.ids;
+            later := later || acemq._state_next_job(page.job, page.last);
+        END IF;
     END LOOP;
     later := array_remove(later, NULL);
     ids := ARRAY(SELECT DISTINCT unnest(ids) COLLATE "C" ORDER BY 1);
@@ -107,6 +135,12 @@ BEGIN
     -- These go first, so that the next page can begin while the relay sends this one.
     IF later <> '{}' THEN
         PERFORM acemq.outbox_add_many('', queue, later);
+    END IF;
+    IF waits THEN
+        PERFORM acemq.outbox_add_many(
+            '', queue, ARRAY(SELECT '{"page": 0}' || (w - 'size') || jsonb_build_object('since', since)
+                             FROM unnest(waiting) w),
+            not_before => date_bin('100 ms', clock_timestamp(), 'epoch') + interval '100 ms');
     END IF;
     IF named <> '{}' THEN
         PERFORM acemq._state_send_changed(

@@ -32,10 +32,12 @@ AS $$
 BEGIN
     RETURN ARRAY(
         WITH merged AS (
-            SELECT payload - '{page, after, again}'::text[] AS job,
-                   max(ARRAY[lpad(payload ->> 'page', 10, '0'), payload ->> 'after'] COLLATE "C")
+            SELECT payload - '{page, after, again, reach, since}'::text[] AS job,
+                   max(ARRAY[lpad(payload ->> 'page', 10, '0'), payload ->> 'after',
+                             payload ->> 'reach'] COLLATE "C")
                    FILTER (WHERE jsonb_exists(payload, 'page')) AS furthest,
-                   min(concat(payload -> 'after')) <> max(concat(payload -> 'after'))
+                   min(coalesce(payload -> 'after', 'null')::text)
+                   <> max(coalesce(payload -> 'after', 'null')::text)
                    OR bool_or(payload @> '{"again": true}') AS again
             FROM unnest(messages)
             WHERE CASE
@@ -49,7 +51,8 @@ BEGIN
             GROUP BY 1)
         SELECT job || CASE WHEN furthest IS NULL THEN '{"size": 20}' ELSE jsonb_build_object(
                    'page', furthest[1]::integer, 'after', furthest[2], 'again', again,
-                   'size', greatest(20, 1000 / count(furthest) OVER ())) END
+                   'size', greatest(20, 1000 / count(furthest) OVER ()))
+                   || jsonb_strip_nulls(jsonb_build_object('reach', furthest[3]::integer)) END
         FROM merged);
 END $$;
 COMMENT ON FUNCTION acemq._state_jobs IS
@@ -60,6 +63,6 @@ CREATE OR REPLACE FUNCTION acemq._state_next_job(job jsonb, last text) RETURNS j
     RETURN CASE WHEN last IS NOT NULL THEN job - 'size' || jsonb_build_object(
                     'after', last, 'page', coalesce((job ->> 'page')::integer, 0) + 1)
                 WHEN job @> '{"again": true}'
-                THEN job - '{size, after, again}'::text[] || '{"page": 0}' END;
+                THEN job - '{size, after, again, reach}'::text[] || '{"page": 0}' END;
 COMMENT ON FUNCTION acemq._state_next_job IS
     'internal: what is left of a job after a page that ends with this id; null if nothing is';

@@ -102,26 +102,39 @@ END $$;
 COMMENT ON FUNCTION acemq._state_differing IS 'internal: those ids whose row no longer has this digest';
 
 -- Pages with little to send are joined for a moment, to save turns through the queue.
+--
+-- For each query on the view's ids, a merge join reads a child table from its start.  So the queries
+-- must be few.  Their `reach` doubles while they take under a second and find less than a page.
 CREATE OR REPLACE FUNCTION acemq._state_refresh_page(
-    t acemq._state_target, job jsonb, compares boolean, OUT ids text[], OUT last text)
+    t acemq._state_target, job jsonb, compares boolean, OUT ids text[], OUT rest jsonb)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     size constant integer := 1000;
     until constant timestamptz := clock_timestamp() + interval '100 ms';
+    reach integer := greatest(size, CASE WHEN compares THEN (job ->> 'reach')::integer END);
+    last text := job ->> 'after';
+    began timestamptz;
     page text[];
+    unsent text[];
     sent json;
 BEGIN
-    SELECT '{}'::text[], job ->> 'after' INTO ids, last;
+    ids := '{}'::text[];
     LOOP
         IF job ->> 'refresh' = 'view' THEN
+            began := clock_timestamp();
             page := ARRAY(SELECT r[1] FROM acemq._state_read(t.source, format(
                 'SELECT ARRAY[pg_catalog.concat(s.id) COLLATE "default"] FROM %s s WHERE s.id %s
                  ORDER BY s.id USING OPERATOR(pg_catalog.<) LIMIT %s', t.source,
                 CASE WHEN last IS NULL THEN 'IS NOT NULL'
-                     ELSE 'OPERATOR(pg_catalog.>) $1::' || t.id_type END, size), last) r);
-            last := page[size];
-            ids := ids || acemq._state_unsent(t, page);
+                     ELSE 'OPERATOR(pg_catalog.>) $1::' || t.id_type END, reach), last) r);
+            unsent := acemq._state_unsent(t, page);
+            ids := ids || unsent[ : size];
+            last := coalesce(unsent[size], page[reach]);
+            reach := CASE WHEN cardinality(unsent) >= size THEN array_position(page, last)
+                          WHEN clock_timestamp() > began + interval '1 s' THEN reach
+                          ELSE least(2 * reach, 128 * size) END;
+            job := job || jsonb_build_object('reach', reach);
         ELSE
             SELECT * INTO sent, last
             FROM acemq._state_sent_page(current_user::acemq._caller, t, last, size);
@@ -130,6 +143,7 @@ BEGIN
         END IF;
         EXIT WHEN last IS NULL OR cardinality(ids) >= size / 10 OR clock_timestamp() > until;
     END LOOP;
+    rest := acemq._state_next_job(job, last);
 END $$;
 COMMENT ON FUNCTION acemq._state_refresh_page IS
-    'internal: the next ids that a pass finds to differ, and the last that it has seen unless it ends';
+    'internal: the next ids that a pass finds to differ, and what is left of its job';

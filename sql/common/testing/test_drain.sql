@@ -173,6 +173,7 @@ DECLARE
 BEGIN
     -- What the test has done so far counts as committed, and must not run as part of a handler.
     PERFORM acemq._test_execute(current_user, path, 'SELECT NULL::pg_catalog.text', NULL);
+    PERFORM set_config('acemq_test.is_draining', 'on', true); -- see _state_handle()
     present := acemq._test_advance(advance);
     messages_left := 5000 + 100::bigint * cardinality(acemq._test_due(present, 0, false) || acemq._test_due(present, 0, true));
     LOOP
@@ -204,6 +205,7 @@ BEGIN
             END IF;
         END LOOP;
     END LOOP;
+    PERFORM set_config('acemq_test.is_draining', '', true);
     PERFORM acemq._test_run_as(current_user, path, NULL, NULL, NULL, NULL, NULL, NULL);
 END $$;
 COMMENT ON FUNCTION acemq._test_drain IS 'internal: test_drain() with the search path for the handlers';
