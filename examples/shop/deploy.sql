@@ -1,7 +1,6 @@
 -- The last step of a release, after its migrations: psql -f deploy.sql
 
 \set ON_ERROR_STOP on
-SET acemq.deploy_strict = on;
 \ir db/definitions.sql
 
 -- This fails if the broker refuses a declaration. It is not in the definitions file, because a

@@ -55,7 +55,7 @@ char *acemq_kill_point = "";
 #endif
 
 /* Only SQL reads these. */
-static bool deploy_strict = false;
+static bool deploy_strict = true;
 static bool state_auto_refresh = true;
 
 #define MS_PER_DAY      (24 * 3600 * 1000)
@@ -263,7 +263,7 @@ acemq_guc_init(bool preloading)
 	                           "Empty: a random UUID of the session.", &acemq_owner, "", PGC_USERSET, 0, check_owner,
 	                           NULL, NULL);
 	DefineCustomBoolVariable("acemq.deploy_strict", "Whether a deploy that would warn fails instead.", NULL,
-	                         &deploy_strict, false, PGC_USERSET, 0, NULL, NULL, NULL);
+	                         &deploy_strict, true, PGC_USERSET, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("acemq.state_auto_refresh", "Whether state_define() refreshes copies that may be stale.",
 	                         NULL, &state_auto_refresh, true, PGC_USERSET, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("acemq.relay", "Whether this database's worker relays.", NULL, &acemq_relay, true,

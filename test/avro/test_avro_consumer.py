@@ -63,7 +63,7 @@ def test_a_message_whose_jsonb_exceeds_the_body_limit_arrives(db):
 def test_selectors_read_avro_fields(db):
     frame = Schema(db, record(k="int", n="int")).frame
     consume(db, "PERFORM pg_advisory_xact_lock((m.payload->>'n')::int);", concurrency=2,
-            ordered_by="payload:k", idempotency_key="payload:n")
+            on_error="dead_letter", ordered_by="payload:k", idempotency_key="payload:n")
     db.sql("SELECT pg_advisory_lock(1)")
     publish(db, frame + varint(7) + varint(1), **AVRO)
     await_until(lambda: db.sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"), 60,

@@ -40,7 +40,7 @@ def test_random_deliveries(encoded_db, undecoded, long_run):
     for queue in ("accepts", "fails", "serves"):
         db.vhost.declare(queue, "all", kind="fanout")
     consume(db, "PERFORM acemq.schedule_in('1 day', '', 'later', '{}');", "accepts", idempotency_key="none",
-            ordered_by="payload:k")
+            on_error="dead_letter", ordered_by="payload:k")
     consume(db, "RAISE 'é %', left(m.type, 300);", "fails", max_attempts=2, retry_delay="0")
     consume(db, "RETURN m.headers;", "serves", "jsonb", mode="serve", idempotency_key="header:x-acemq-type")
     messages = [(body, Raw(n, rng)) for n, body in enumerate(BODIES * (60 if long_run else 5))]

@@ -143,6 +143,7 @@ def test_order_by_key_holds_through_retries(db):
     db.vhost.declare("q")
     code = "ASSERT NOT EXISTS (SELECT FROM unnest(messages) WHERE attempt = 1 AND (payload ->> 'n')::int % 97 = 5);"
     define(db, batch_handler(db, code),
+           on_error="dead_letter",
            ordered_by="payload:key", concurrency=3, max_attempts=2, retry_delay="10 ms", batch_size=30)
     publish_all(db, [({"n": n, "key": n * n % 31}, {"message_id": str(n)}) for n in range(1000)])
     await_consumer(db, acked=1000, retried=11)

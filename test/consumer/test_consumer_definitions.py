@@ -58,11 +58,12 @@ def test_alter_changes_only_what_is_given(db):
     mode = "Serve" if db.is_plain else "Step"
     if db.is_plain:  # it has no steps
         del changes["pipeline"], changes["slip_form"]
+    changes["on_error"] = "dead_letter"
     call(db, "consumer_alter", "c", "answer", mode=mode, **changes)
     assert definition(db) == {**before, **changes, "handler": "public.answer", "takes_message": False,
                               "mode": mode.lower(), "retry_delay_max": "00:06:00"}
     call(db, "consumer_alter", "c", ordered_by="none", give_up_after="0", pipeline="", slip_form="")
-    assert definition(db).keys() == before.keys()
+    assert definition(db).keys() == {*before, "on_error"}
 
 
 @pytest.mark.parametrize("options", [

@@ -10,7 +10,7 @@ from consuming import (WAIT, assert_clean, await_consumer, call, calls, consume,
                        publish, publish_all, publish_numbers, role)
 from receiving import await_numbers, eventually, numbers
 
-KINDS = {"unordered": {}, "ordered": {"ordered_by": "header:key"},
+KINDS = {"unordered": {}, "ordered": {"on_error": "dead_letter", "ordered_by": "header:key"},
          "stream": {"stream_offset": "first", "on_error": "dead_letter"}}
 UNTIL_READY = "RETURN CASE WHEN m.id = 'm0' AND NOT EXISTS (SELECT FROM ready) THEN acemq.postpone('50 ms') END;"
 

@@ -212,13 +212,13 @@ def test_a_low_delivery_limit_warns_when_it_meets_an_ordered_consumer_that_stops
         return f"consumer_define('c', 'q', 'handle', '{json.dumps(options)}')"
 
     handler(db)
-    both = defined(on_error="stop", **ORDERED)
+    both, gaps = defined(**ORDERED), defined(on_error="dead_letter", **ORDERED)
     for limit, expected in {0: 1, 3: 1, 19: 1, 20: 0, 100: 0, -1: 0}.items():
         queue = f"""declare_queue('q', arguments => '{{"x-delivery-limit": {limit}}}')"""
         assert warnings(queue, both, queue, both, "consumer_alter('c', prefetch => 5)") == expected
         assert warnings(both, queue) == expected
-        assert warnings(queue, defined(**ORDERED), "consumer_alter('c', on_error => 'stop')") == expected
-        assert warnings(queue, defined(on_error="stop"), defined(**ORDERED)) == 0
+        assert warnings(queue, gaps, "consumer_alter('c', on_error => 'stop')") == expected
+        assert warnings(queue, defined(on_error="stop"), gaps) == 0
 
 
 def test_a_successor_stays_stopped(db):

@@ -59,7 +59,8 @@ def test_order_by_key_holds_through_retries(db, seed):
     rng = random.Random(seed)
     keys, bad = [rng.randrange(12) for _ in range(400)], rng.sample(range(400), 8)
     share(db, f"IF m.attempt = 1 AND {N} = ANY (ARRAY{bad}) THEN RETURN acemq.retry('later'); END IF; RETURN NULL;",
-          "acemq.ack", ordered_by="payload:key", concurrency=2 + seed, max_attempts=2, retry_delay="10 ms")
+          "acemq.ack", on_error="dead_letter",
+          ordered_by="payload:key", concurrency=2 + seed, max_attempts=2, retry_delay="10 ms")
     publish_all(db, [({"n": n, "key": key}, {"message_id": str(n)}) for n, key in enumerate(keys)])
     await_consumer(db, acked=400, retried=8)
     assert db.sql(f"SELECT {N}, attempt FROM effects m ORDER BY payload -> 'key', n") == [

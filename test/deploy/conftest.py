@@ -11,6 +11,12 @@ _numbers = itertools.count(1)
 
 
 @pytest.fixture
+def lenient(monkeypatch):
+    """The sessions of the test accept warnings, so that it can see what such a deploy does."""
+    monkeypatch.setenv("PGOPTIONS", "-c acemq.deploy_strict=off")
+
+
+@pytest.fixture
 def new_db(cluster, install):
     """Function that returns a new database with the handler."""
     databases = []

@@ -12,6 +12,7 @@ from cluster import fetch
 from consuming import WAIT, await_lock_wait, consumer
 
 STRICT = "SET LOCAL acemq.deploy_strict = on;"
+LENIENT = "SET LOCAL acemq.deploy_strict = off;"
 
 
 def script(*calls, name="shop"):
@@ -32,11 +33,11 @@ def versioned(version, *calls, name="shop"):
 
 
 def warnings_of(db, statements):
-    """Run the statements in one transaction; the warnings, each with its detail and hint."""
+    """Run the statements in one transaction; the warnings and notices, each with its detail and hint."""
     connection = db.connect(True)
     fetch(connection, statements)
     connection.close()
-    return [notice for notice in connection.notices if notice.startswith("WARNING")]
+    return [notice for notice in connection.notices if notice.startswith("WARNING") or "HINT:" in notice]
 
 
 def without_end(file):

@@ -10,7 +10,7 @@ from consuming import WAIT, await_consumer, await_effects, call, handler, publis
 from deploying import STRICT, application, await_moved, deploy, script, send, service, warnings_of
 from wall_clock import clocked_database
 
-pytestmark = pytest.mark.both_installs
+pytestmark = [pytest.mark.both_installs, pytest.mark.usefixtures("lenient")]
 
 
 def finding(db, check):
@@ -105,7 +105,8 @@ def test_two_handlers_on_one_queue(db):
     handler(db, name="other")
     deploy(db, *service("q"), "consumer_define('helper', 'q', 'handle')")
     assert finding(db, "competing consumers") is None
-    call(db, "consumer_define", "old 'one'", "q", "other")
+    call(db, "consumer_define", "old 'one'", "elsewhere", "other")
+    db.sql("UPDATE acemq.consumer SET queue = 'q'")  # as an earlier release has accepted it
     detail, [cure] = finding(db, "competing consumers")
     assert """queue "q" has the consumers "old 'one'", "billing", "helper\"""" in detail
     db.sql(cure)

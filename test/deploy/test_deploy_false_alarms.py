@@ -23,8 +23,8 @@ def passes(db, statements):
 
 
 def test_a_retired_message_does_not_count_as_waiting(db):
-    cases = [(application("old"), [], "outbox_add('', 'old', '1')"),
-             (application("old"), [], "schedule_in('1 h', '', 'old', '1')"),
+    cases = [(application("old"), application("new"), "outbox_add('', 'old', '1')"),
+             (application("old"), application("new"), "schedule_in('1 h', '', 'old', '1')"),
              (application("old"), [], "schedule_in('1 h', 'orders', 'placed', '1')"),
              (service("old"), service("old", keys=["paid"]), "outbox_add('orders', 'placed', '1')")]
     for (first, second, message), is_retired in itertools.product(cases, [False, True]):

@@ -7,6 +7,7 @@ from cluster import fetch
 from consuming import call, consumer, role
 from deploying import behind, changes, db_without_broker, declared, deploy, script, service
 
+pytestmark = pytest.mark.usefixtures("lenient")
 db = db_without_broker
 on_both = pytest.mark.both_installs
 

@@ -10,6 +10,7 @@ from deploying import (SAGA, add_dead_letter, advance, assert_warns, behind, cha
                        deploy, former, positions, reader, script, service, warnings_of, without_end)
 from doctor import findings
 
+pytestmark = pytest.mark.usefixtures("lenient")
 db = db_without_broker
 
 

@@ -5,6 +5,7 @@ import pytest
 from consuming import call, handler
 from deploying import STRICT, assert_warns, db_without_broker, deploy, script, service, warnings_of
 
+pytestmark = pytest.mark.usefixtures("lenient")
 db = db_without_broker
 AGAIN = "may handle a message again"
 

@@ -13,6 +13,8 @@ from deploying import (SAGA, STRICT, add_dead_letter, advance, assert_warns, cha
                        positions, reader, script, service, try_out, warnings_of)
 from doctor import findings
 
+pytestmark = pytest.mark.usefixtures("lenient")
+
 
 @pytest.fixture
 def db(new_db):
@@ -141,7 +143,8 @@ def test_who_inherits_a_pause(db):
     for before, after, is_paused, warns in [
             (old, beside, True, False), (old, service("b", "new", **shared), True, False),
             (old, service("a", "new", handler="other"), True, True), (old, service("b", "new"), True, True),
-            (old + beside, beside, False, False), (old + service("a", "new"), service("a", "new"), False, False),
+            (old + service("a", "new", **shared), beside, False, False),
+            (old + service("a", "new"), service("a", "new"), False, False),
             (old + elsewhere, merged, True, True), (old + elsewhere, beside, True, True),
             (old + service("c", "third", ["paid"], **shared), merged, True, True)]:
         warnings, rows = try_out(db, f"{script(*before)}; SELECT acemq.consumer_pause('old'); {script(*after)}",
@@ -248,8 +251,7 @@ def test_a_new_deploy_does_not_unbind_the_queue_of_a_program(db):
         deploy(db, *subscriber, *service("a"))
         if is_stored_by_0_7_0:
             db.sql("UPDATE acemq.deploy_claim SET has_lapsed = true")
-        with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match='is kept for deploy "mail"'):
-            db.sql(STRICT + script(*service("a")))
+        assert_warns(db, f"BEGIN; {STRICT} {script(*service('a'))}; ROLLBACK", 'is kept for deploy "mail"')
         assert changes(deploy(db, *service("a"))) == [
             ("kept", "queue", "mail"), ("kept", "binding", "orders -> mail (placed)")]
         deploy(db)

@@ -11,6 +11,7 @@ from deploying import (STRICT, await_moved, broker_bindings, declared, deploy, s
                        warnings_of)
 from doctor import await_clean_doctor
 
+pytestmark = pytest.mark.usefixtures("lenient")
 HEARTBEAT = 10  # seconds; the default
 
 

@@ -8,6 +8,7 @@ import pytest
 from consuming import await_consumer, await_effects, call, handler
 from deploying import STRICT, await_moved, deploy, script, service, try_out, warnings_of
 
+pytestmark = pytest.mark.usefixtures("lenient")
 CURE = "stop the senders and let the queues drain"
 
 

@@ -30,7 +30,7 @@ from doctor import await_clean_doctor
 from deploy_history import History
 from deploy_leftovers import Leftovers
 
-pytestmark = pytest.mark.both_installs
+pytestmark = [pytest.mark.both_installs, pytest.mark.usefixtures("lenient")]
 
 SEEDS = [int(seed) for seed in os.environ.get("ACEMQ_SEEDS", "1 2 3 4").split()]
 

@@ -1,10 +1,13 @@
 """The recipes of the manual for a split and a merge, as they are written there."""
 
+import pytest
+
 from checks import await_until
 from consuming import WAIT, await_consumer, call
 from deploying import warnings_of
 from manual import code_blocks
 
+pytestmark = pytest.mark.usefixtures("lenient")
 PAGE = "how-to/reorganize.md"
 
 

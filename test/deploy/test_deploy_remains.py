@@ -7,17 +7,17 @@ import psycopg2
 import pytest
 
 from consuming import call
-from deploying import STRICT, application, db_without_broker, deploy, script, service, warnings_of
+from deploying import LENIENT, STRICT, application, db_without_broker, deploy, script, service, warnings_of
 
 db = db_without_broker
 
 DELAY_QUEUE = """declare_queue('old', 'classic', false, '{"x-message-ttl": 5, "x-dead-letter-exchange": "orders"}')"""
 
-# Two releases, and whether the second abandons the queue "old".
+# Two releases, and whether the second gives the work of the queue "old" to another without finishing it.
 RELEASES = [
     (application("old"), application("new"), True),
-    (["declare_queue('old')"], ["declare_queue('new')"], True),
-    (application("old"), [], True),
+    (["declare_queue('old')"], ["declare_queue('new')"], False),
+    (application("old"), [], False),
     (application("old"), service("new"), True),
     (service("old"), application("new"), True),
     (application("old"), application("old"), False),
@@ -52,7 +52,7 @@ def test_only_an_abandoned_queue_with_messages_warns(db):
 
     deploy(db, *application("old"))
     call(db, "schedule_in", "1 h", "", "old", "1")
-    assert [len(warnings_of(db, script(*application("new")))) for _ in range(2)] == [1, 0]
+    assert [len(warnings_of(db, LENIENT + script(*application("new")))) for _ in range(2)] == [1, 0]
 
 
 @pytest.mark.extension_only("sagas need the extension")

@@ -10,7 +10,7 @@ from consuming import call, role
 from deploying import STRICT, db_without_broker, deploy, script, service, warnings_of, without_end
 
 db = db_without_broker
-pytestmark = pytest.mark.both_installs
+pytestmark = [pytest.mark.both_installs, pytest.mark.usefixtures("lenient")]
 REFUSED = psycopg2.errors.ObjectNotInPrerequisiteState
 
 

@@ -12,7 +12,7 @@ from deploying import (SAGA, STRICT, assert_warns, db_without_broker, declared, 
 from failures import error_of
 
 db = db_without_broker
-pytestmark = pytest.mark.both_installs
+pytestmark = [pytest.mark.both_installs, pytest.mark.usefixtures("lenient")]
 
 
 def release(version, name="shop"):

@@ -336,7 +336,7 @@ def random_consumer(rng, name, role, feature):
     if returns in ("jsonb", "bytea"):
         options["mode"] = "serve"
     if rng.random() < 0.2:
-        options["ordered_by"] = "routing_key"
+        options.update(ordered_by="routing_key", on_error="dead_letter")
     return Consumer(name, role, argument, returns, rng.choice(list(LANGUAGES)), feature, options)
 
 

@@ -3,7 +3,6 @@
 import os
 import subprocess
 
-import psycopg2
 import pytest
 
 from checks import await_until
@@ -17,11 +16,10 @@ PAGE = "how-to/migration-tools.md"
 TABLES = code_block(PAGE, containing="CREATE TABLE sales")
 DEFINITIONS = code_block(PAGE, "sql", containing="deploy_end")
 TRY_BEGIN = code_block(PAGE, "plpgsql", "Deploy when an instance starts")
-KEPT_QUEUE = code_block(PAGE, "plpgsql", "Roll back a release")
 CHECK = code_block(PAGE, "sh", "Roll back a release")
 SQUASH = code_block(PAGE, "sh", "Squash migrations")
 
-SUBSCRIBER = KEPT_QUEUE + "PERFORM acemq.bind('shipping', 'orders', 'order.placed');"
+SUBSCRIBER = "PERFORM acemq.declare_queue('shipping'), acemq.bind('shipping', 'orders', 'order.placed');"
 ROLE = "page_migrator"
 
 
@@ -69,14 +67,12 @@ def await_counted_backlog(db):
 
 
 def test_a_release_is_rolled_back_and_goes_out_again(db, shell):
-    release, rollback, again = definitions(2, SUBSCRIBER), definitions(3, KEPT_QUEUE), definitions(4, SUBSCRIBER)
+    release, rollback, again = definitions(2, SUBSCRIBER), definitions(3), definitions(4, SUBSCRIBER)
     deploy(db, TABLES + definitions(1))
     deploy(db, release)
     assert (shell(CHECK, release).returncode, sell(db)) == (0, 1)
 
     await_counted_backlog(db)
-    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState):
-        deploy(db, definitions(3))
     for _instance in range(2):
         deploy(db, rollback)
     assert (shell(CHECK, rollback).returncode, sell(db)) == (0, 1)
@@ -98,12 +94,11 @@ def test_a_sql_subscriber_keeps_its_backlog_through_a_rollback(db):
     await_consumer(db, "shipping", state="paused")
     sell(db)
     await_counted_backlog(db)
-    deploy(db, definitions(3, KEPT_QUEUE))
+    deploy(db, definitions(3))
     assert sell(db) == 1
-    with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match="is paused"):
-        deploy(db, definitions(4, subscriber))
-    db.sql("SELECT acemq.former_consumer_drop(id) FROM acemq.former_consumers WHERE name = 'shipping'")
     deploy(db, definitions(4, subscriber))
+    await_consumer(db, "shipping", state="paused")
+    call(db, "consumer_resume", "shipping")
     await_consumer(db, "shipping", acked=1)
 
 

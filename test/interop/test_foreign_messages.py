@@ -85,7 +85,7 @@ def test_a_park_reason_names_the_cause(db):
 
 def test_the_limit_on_an_expanded_body_is_exact(db):
     db.configure(max_body_size="8kB")
-    consume(db, ordered_by="payload:k")
+    consume(db, on_error="dead_letter", ordered_by="payload:k")
     publish_all(db, [(gzip.compress(b"[1]".ljust(size)), label(JSON, "gzip")) for size in (8192, 8193)]
                 + [(b"[2]".ljust(16384), label("text/plain"))])
     assert [effect["payload"] for effect in await_effects(db, 2)] == [[1], [2]]
@@ -95,7 +95,7 @@ def test_the_limit_on_an_expanded_body_is_exact(db):
 @pytest.mark.extension_only("the plain install has no setting max_payload_size")
 def test_the_limit_on_a_parsed_body_is_exact(db):
     db.configure(max_payload_size="16kB")
-    consume(db, ordered_by="payload:k")
+    consume(db, on_error="dead_letter", ordered_by="payload:k")
     publish_all(db, [(b"[2]".ljust(size), label("text/plain")) for size in (16384, 16385)]
                 + [(b"%PDF".ljust(20000), label("application/octet-stream"))])
     assert [effect["payload"] for effect in await_effects(db, 2)] == [[2], None]
@@ -126,7 +126,8 @@ def test_the_parts_of_a_compound_key_cannot_run_together(db):
 
 def test_properties_select_and_a_compound_key_orders(db):
     consume(db, "IF m.payload = '1' AND NOT EXISTS (SELECT FROM effects WHERE payload = '3') THEN RAISE 'no'; END IF;",
-            idempotency_key="property:timestamp", ordered_by="property:app_id, header:k", max_attempts=1000,
+            idempotency_key="property:timestamp", on_error="dead_letter",
+            ordered_by="property:app_id, header:k", max_attempts=1000,
             retry_delay="50 ms", retry_backoff=1)
     publish_all(db, [(n, {"timestamp": n, "app_id": app, "headers": {"k": k}}) for n, app, k in [
         (1, "a", "bc"), (2, "a", "bc"), (3, "ab", "c"), (3, "x", "y"), (None, "x", "y")]])

@@ -38,7 +38,7 @@ def parked(db, queue):
 @pytest.mark.parametrize("queue, content_type, ordered_by", [
     ("labelled", "application/json", "none"), ("ordered", None, "payload:k"), ("generic", "text/plain", "none")])
 def test_json_that_exhausts_the_memory_is_parked_once(capped, queue, content_type, ordered_by):
-    consume(capped, queue=queue, ordered_by=ordered_by)
+    consume(capped, queue=queue, on_error="dead_letter", ordered_by=ordered_by)
     mark = capped.cluster.log_mark()
     body = b"[" + b'{"a":1,"b":2},' * (15 * MB // 14 - 1) + b"0]"
     publish_all(capped, [(body, {"content_type": content_type}), ({}, {})], queue)

@@ -169,7 +169,8 @@ def test_the_function_runs_as_the_reader_and_keeps_the_order(db):
     configure(db, "claim_check_fetch", 'public."Fetch it"')
     db.restart_worker(WAIT)
     with role(db, "stores") as reader:
-        consume(db, run_as=reader, ordered_by="payload:k", concurrency=2, timeout="2 s", max_attempts=2,
+        consume(db, run_as=reader, on_error="dead_letter",
+                ordered_by="payload:k", concurrency=2, timeout="2 s", max_attempts=2,
                 retry_delay="0")
         publish_all(db, [(CHECKED + b"slow", {"message_id": "m"})] * 2 + [({"k": 1}, {})])
         assert [effect["payload"].get("by") for effect in await_effects(db, 2)] == [reader, None]

@@ -115,7 +115,7 @@ def test_a_cancelled_wait_for_the_standby_acknowledges_nothing(own, vhost):
 
 def test_through_a_pooler_order_holds_and_no_session_state_is_left(plain, vhost):
     define(plain, vhost, "SET work_mem = 77; PERFORM pg_advisory_lock(5, 5);" + FAILS_AT_SEVENS,
-           max_attempts=2, retry_delay="1 ms", ordered_by="routing_key", timeout="41 s")
+           max_attempts=2, retry_delay="1 ms", on_error="dead_letter", ordered_by="routing_key", timeout="41 s")
     with contextlib.closing(PgBouncer(plain.cluster, plain.cluster.sockets, OPERATOR, resets=False)) as pooler:
         pooler.restart()
         with relay(plain, "consume", **pooler.environment()) as process:

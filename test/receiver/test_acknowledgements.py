@@ -119,7 +119,7 @@ def test_without_its_standby_a_server_returns_its_deliveries_once(broker, fault,
     with own_server(broker, synchronous_commit="local") as db, contextlib.ExitStack() as stack:
         stack.callback(standby.destroy)
         db.vhost.declare("q", x_queue_type="quorum", x_delivery_limit=1)
-        consume(db, code, declare=False, ordered_by="routing_key", timeout="10 min")
+        consume(db, code, declare=False, on_error="dead_letter", ordered_by="routing_key", timeout="10 min")
         standby.copy_of(db.cluster)
         db.cluster.configure(synchronous_standby_names="*")
         ((sender,),) = eventually(lambda: db.sql("SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"))

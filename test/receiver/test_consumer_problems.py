@@ -22,7 +22,7 @@ def test_one_blocked_message_is_reported_while_others_flow(db):
     """It is repeated after each timeout, or its handler catches the timeout and waits on."""
     db.sql("CREATE TABLE account AS SELECT generate_series(0, 2) AS id")
     update = "UPDATE account SET id = id WHERE id = (m.payload ->> 'n')::int;"
-    consume(db, update, "repeated", timeout="1 s", ordered_by="payload:n")
+    consume(db, update, "repeated", timeout="1 s", on_error="dead_letter", ordered_by="payload:n")
     consume(db, f"BEGIN {update} EXCEPTION WHEN query_canceled THEN {update} END;", "endless",
             timeout="1 s", concurrency=2)
     mark = db.cluster.log_mark()

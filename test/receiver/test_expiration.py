@@ -11,7 +11,8 @@ from receiving import AT_GATE, await_at_gate, closed_gate, eventually
 EXPIRED = "could not be handled: it has expired"
 
 # The message "first" fails and is held in place, and with it the later ones of an ordered consumer.
-HOLD = dict(code="IF m.id = 'first' THEN RAISE 'no'; END IF;", ordered_by="routing_key", max_attempts=2,
+HOLD = dict(code="IF m.id = 'first' THEN RAISE 'no'; END IF;", on_error="dead_letter",
+            ordered_by="routing_key", max_attempts=2,
             retry_delay="5 min")
 
 
@@ -66,7 +67,8 @@ def test_an_expired_request_gets_no_answer(db):
 
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_no_retry_is_planned_beyond_the_expiration(db, ordered_by):
-    consume(db, "RAISE 'boom';", ordered_by=ordered_by, max_attempts=3, retry_delay="100 ms", retry_backoff=1000)
+    consume(db, "RAISE 'boom';", on_error="dead_letter",
+            ordered_by=ordered_by, max_attempts=3, retry_delay="100 ms", retry_backoff=1000)
     publish(db, {}, expiration="60000")
     dead = db.vhost.get("q.dlq", WAIT)
     assert dead.headers["x-acemq-error"] == "it would expire before its next attempt: boom" and calls(db) == 2

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from checks import await_until
 from cluster import fetch
 from consuming import assert_clean, await_consumer, call, consume, consumer, handler, publish_all, publish_numbers, role
 from doctor import await_clean_doctor
@@ -75,6 +76,37 @@ def test_a_retry_holds_back_only_its_key(db):
     assert numbers(db) == [2, 3]
 
 
+@pytest.mark.both_installs
+def test_later_messages_wait_for_one_that_has_failed(db):
+    consume(db, "IF m.payload ->> 'n' = '1' THEN RAISE 'not yet'; END IF;", ordered_by="payload:key")
+    publish_keyed(db, 3, 1)
+    await_until(lambda: consumer(db)["state"] == "stopped" or len(numbers(db)) == 2, 60)
+    assert numbers(db) == [0]
+    handler(db, name="handle_q")
+    call(db, "consumer_resume", "q")
+    assert await_numbers(db, 3) == [0, 1, 2]
+    assert_clean(db)
+
+
+@pytest.mark.both_installs
+def test_which_definitions_stop_by_default(db):
+    def on_error(function, *arguments, **options):
+        call(db, function, "q", *arguments, **options)
+        return consumer(db)["on_error"]
+
+    function, responder = handler(db), handler(db, "RETURN '1';", "answer", "jsonb")
+    assert on_error("consumer_define", "q", function, '{"ordered_by": "id"}') == "stop"
+    assert on_error("consumer_define", "q", function, '{"ordered_by": "id", "on_error": "dead_letter"}') != "stop"
+    assert on_error("consumer_alter", max_attempts=2) != "stop"
+    assert on_error("consumer_define", "q", responder, '{"ordered_by": "id", "mode": "serve"}') is None
+    assert on_error("consumer_define", "q", function) is None
+    assert on_error("consumer_alter", ordered_by="id") == "stop"
+
+    db.sql("UPDATE acemq.consumer SET on_error = NULL")  # as 1.5.0 has stored it
+    assert on_error("consumer_create", "q", function, ordered_by="id") is None
+    assert on_error("consumer_alter", max_attempts=2) == "stop"
+
+
 def test_a_single_active_consumer_hands_over_in_order(db):
     db.vhost.declare("q", x_queue_type="quorum", x_single_active_consumer=True)
     function = handler(db, "PERFORM pg_sleep(0.005);")
@@ -112,7 +144,8 @@ def test_a_key_that_cannot_be_read_at_once(db):
     db.sql("SET acemq.claim_check_threshold = 1")
     db.sql("SELECT acemq.outbox_add('', 'q', jsonb_build_object('n', n, 'key', n % 2)) FROM generate_series(0, 199) n")
     call(db, "outbox_sweep", "60 s")
-    consume(db, "PERFORM pg_sleep(random() / 50);", declare=False, ordered_by="payload:key", concurrency=4, prefetch=8)
+    consume(db, "PERFORM pg_sleep(random() / 50);", declare=False, on_error="dead_letter",
+            ordered_by="payload:key", concurrency=4, prefetch=8)
     await_numbers(db, 10)
     session = db.connect()
     fetch(session, "LOCK acemq.outbox")
@@ -141,7 +174,8 @@ def test_random_work_on_a_small_pool(db, long_run):
     set_for_database(db, "acemq.max_handlers", "2")
     with role(db, "consumer") as other:
         for queue in queues:
-            consume(db, code, queue, ordered_by="payload:key", idempotency_key=key, max_attempts=2, retry_delay="0")
+            consume(db, code, queue, on_error="dead_letter",
+                    ordered_by="payload:key", idempotency_key=key, max_attempts=2, retry_delay="0")
         for turn in range(rounds):
             for queue in queues:
                 publish_all(db, map(message, range(turn * 40, turn * 40 + 40)), queue)

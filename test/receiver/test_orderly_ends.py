@@ -154,7 +154,7 @@ def test_a_lower_prefetch_applies_before_the_backlog_ends(db, queue_type, taken,
     """
     db.vhost.declare("q", x_queue_type=queue_type)
     consume(db, f"ASSERT (m.payload ->> 'n')::int < {handled_first} AND (m.redelivered OR m.id <> 'm0');" + AT_GATE,
-            declare=False, ordered_by="routing_key", max_attempts=2, retry_delay="4 min")
+            declare=False, on_error="dead_letter", ordered_by="routing_key", max_attempts=2, retry_delay="4 min")
     publish_numbers(db, range(500))
     await_consumer(db, in_flight=100, retried=1)
     with closed_gate(db):

@@ -262,7 +262,8 @@ def test_doctor_reports_a_consumer_whose_messages_all_fail(db):
 
 
 @pytest.mark.parametrize("code, options, problem", [("RAISE 'bad';", {"max_attempts": 1}, "were all dead-lettered"),
-                                                    ("", {"ordered_by": "payload:key"}, "key that ordered_by names")])
+                                                    ("", {"on_error": "dead_letter",
+                                                          "ordered_by": "payload:key"}, "key that ordered_by names")])
 def test_a_resume_clears_a_problem_that_past_messages_have_left(db, code, options, problem):
     """On a quiet queue no good message comes to clear it.  More bad ones bring it back."""
     consume(db, code, **options)

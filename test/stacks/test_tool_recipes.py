@@ -9,14 +9,16 @@ import history
 from checks import await_until
 from cluster import Database
 from consuming import await_consumer, call
-from manual import DOCS, code_block, edited
+from manual import code_block, edited
 from stacks import GENERAL_PAGE, TABLES, cases
 
 pytestmark = [pytest.mark.long_only, pytest.mark.starts_first, pytest.mark.usefixtures("relay"),
               pytest.mark.parametrize("tool", cases("TOOLS"), ids=lambda tool: tool.name)]
 
 TRY_BEGIN = code_block(GENERAL_PAGE, containing="deploy_try_begin").strip()
-(STRICT,) = re.findall(r"`(SET LOCAL acemq.deploy_strict.*?)`", (DOCS / GENERAL_PAGE).read_text(encoding="utf-8"))
+LENIENT = "SET LOCAL acemq.deploy_strict = off;"
+SUBSCRIBERS = """PERFORM acemq.declare_queue('shipping'), acemq.bind('shipping', 'orders', 'order.placed'),
+    acemq.declare_queue('audit'), acemq.consumer_define('audit', 'audit', 'bill_badly');"""
 BAD_HANDLER = "CREATE FUNCTION bill_badly(jsonb) RETURNS void LANGUAGE sql AS 'SELECT';\n"
 SEED = """DO $$
     DECLARE sale sales;
@@ -84,11 +86,11 @@ def check_refusal(tool, project):
 
 
 def check_warnings(tool, project, shop):
-    """The tool prints a warning with its hint, or fails with them if the file is strict."""
-    lenient = project.read(tool.definitions).replace(STRICT, "")
-    (line,) = re.findall(r"PERFORM acemq.consumer_define[^;]*;", lenient)
-    doubled = lenient.replace(line, line + edited(line, '"max_attempts": 3', '"max_attempts": 4'))
-    for text, succeeds, attempts in (edited(doubled, "BEGIN\n", f"BEGIN {STRICT}\n"), False, 3), (doubled, True, 4):
+    """The tool fails with a warning and its hint, or prints them if the file accepts warnings."""
+    file = project.read(tool.definitions)
+    (line,) = re.findall(r"PERFORM acemq.consumer_define[^;]*;", file)
+    doubled = file.replace(line, line + edited(line, '"max_attempts": 3', '"max_attempts": 4'))
+    for text, succeeds, attempts in (doubled, False, 3), (edited(doubled, "BEGIN\n", f"BEGIN {LENIENT}\n"), True, 4):
         with changed(project, {tool.definitions: text}):
             output = project.run(tool.deploy, succeeds)
         if "warnings" in tool.prints or not succeeds:
@@ -168,7 +170,7 @@ def install_and_upgrade(tool, project, shop):
 
 def check_rollback(tool, project, shop, later_migration):
     good = project.read(tool.definitions)
-    bad = edited(good, "'bill'", "'bill_badly'")
+    bad = edited(edited(good, "'bill'", "'bill_badly'"), "PERFORM acemq.bind(", SUBSCRIBERS + "PERFORM acemq.bind(")
 
     def handler_after(commands, definitions, version):
         project.write({tool.definitions: with_version(definitions, version if tool.at_start else None)})
@@ -177,6 +179,7 @@ def check_rollback(tool, project, shop, later_migration):
 
     with changed(project, later_migration):
         assert handler_after(tool.deploy, bad, 2) == "bill_badly"
+    shop.sql("SELECT acemq.consumer_pause('audit'), acemq.schedule_in('1 h', '', 'shipping', '1')")
     if tool.at_start:
         assert handler_after(tool.deploy, good, 1) == "bill_badly", "an old instance has undone the release"
     assert handler_after("export ROLLBACK=yes\n" + (tool.roll_back or tool.deploy), good, 3) == "bill"

@@ -300,7 +300,8 @@ SCENARIOS = {scenario.name: scenario for scenario in [
     Scenario("send", Sending, relays=1, window=16),
     Scenario("send-narrow", Sending, relays=2, window=6),
     Scenario("send-backlog", SendingBacklog, relays=2, window=40),
-    Scenario("consume", Consuming, 1, 16, "classic", {"ordered_by": "correlation_id"}),
-    Scenario("consume-batches", Consuming, 1, 16, "quorum", {"ordered_by": "correlation_id", "batch_size": 3}),
+    Scenario("consume", Consuming, 1, 16, "classic", {"on_error": "dead_letter", "ordered_by": "correlation_id"}),
+    Scenario("consume-batches", Consuming, 1, 16, "quorum", {"on_error": "dead_letter",
+                                                             "ordered_by": "correlation_id", "batch_size": 3}),
     Scenario("consume-unordered", Consuming, 2, 16, "classic", {}),
 ]}

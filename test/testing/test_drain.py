@@ -117,7 +117,7 @@ def test_time_moves_only_for_what_waits_already(app):
 
 def test_an_ordered_consumer_holds_a_key_behind_its_retry(app):
     consume(app, "IF m.id = 'a1' AND m.attempt < 3 THEN RAISE 'not yet'; END IF;",
-            ordered_by="payload:k", max_attempts=3)
+            on_error="dead_letter", ordered_by="payload:k", max_attempts=3)
     for message_id in ("a1", "b1", "a2", "b2"):
         add(app, {"k": message_id[0]}, message_id=message_id)
     for later in ("a3", "a4", "b3"):

@@ -46,7 +46,6 @@ export async function migrate(): Promise<void> {
 /** Returns the changes. */
 export async function deployDefinitions(): Promise<unknown[]> {
   const changes = await db.transaction().execute(async (tx) => {
-    await sql`SET LOCAL acemq.deploy_strict = on`.execute(tx);
     await sql`SELECT acemq.deploy_begin('payments')`.execute(tx);
     await definitions.execute(tx);
     return sql`SELECT * FROM acemq.deploy_end()`.execute(tx);

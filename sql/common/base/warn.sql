@@ -1,7 +1,6 @@
 -- Warnings.  An open deploy notes them: see sql/common/deploy/deploy_strict.sql.
 
--- A warning from here fails a strict deploy.  So a new warning about a call that an earlier release
--- accepts uses RAISE instead.
+-- A warning from here fails a deploy.  What cannot lose or repeat a message is for _notice().
 CREATE OR REPLACE FUNCTION acemq._warn(message text, hint text, detail text = NULL, code text = '01000') RETURNS text
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -19,3 +18,17 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq._warn IS 'internal: raises a warning, notes it for the open deploy, and returns its message';
+
+CREATE OR REPLACE FUNCTION acemq._notice(message text, hint text, warns boolean = false) RETURNS text
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF warns THEN
+        RETURN acemq._warn(message, hint);
+    END IF;
+    RAISE NOTICE USING MESSAGE = message, HINT = hint;
+    RETURN message;
+END
+$$;
+COMMENT ON FUNCTION acemq._notice IS
+    'internal: raises a notice, which fails no deploy, or else a warning, and returns its message';

@@ -49,10 +49,11 @@ BEGIN
     IF old.idempotency_key = 'none' THEN
         RETURN;
     ELSIF c.idempotency_key <> old.idempotency_key THEN
-        PERFORM acemq._warn(
+        PERFORM acemq._notice(
             format('consumer "%s" has another idempotency_key than before, so it may handle a message again', c.name),
             format('Keep the option "idempotency_key": %s for as long as a message that it has handled may be sent again.',
-                   to_json(old.idempotency_key)))
+                   to_json(old.idempotency_key)),
+            warns => c.idempotency_key <> 'none')
         WHERE acemq._lacks_keys(old.idempotency_scope, NULL, NULL);
     ELSIF c.idempotency_scope <> old.idempotency_scope THEN
         PERFORM acemq._warn(

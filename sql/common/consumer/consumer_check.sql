@@ -1,7 +1,8 @@
 -- What a consumer's definition has to fulfil.  The functions of consumer_manage.sql call these as the owner.
 
 -- This is the list of options: consumer_define() accepts these keys, and definitions() prints them.  Each is a column
--- of acemq.consumer.  The default of run_as is the caller.  _consumer_checked() sets those that depend on the handler.
+-- of acemq.consumer.  The default of run_as is the caller.  _consumer_checked() sets those that depend on the handler
+-- or on other options.
 CREATE OR REPLACE FUNCTION acemq._consumer_defaults(name text, is_stream boolean, batch_size integer = NULL) RETURNS jsonb
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -179,6 +180,30 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_check_role IS 'internal: checks that the caller may run a consumer as the role';
 
+-- Only what has changed since the definition `old` is refused, so a stored pair can be deployed again.
+CREATE OR REPLACE FUNCTION acemq._consumer_check_rivals(c acemq.consumer, old acemq.consumer)
+    RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._refuse('42710', 'queue',
+        format('gives consumer "%s" the queue of "%s", which has another handler', c.name, o.name),
+        'Each would get only some of the messages.  Give each handler a queue of its own.')
+    FROM acemq.consumer o
+    WHERE o.queue = c.queue AND o.handler <> c.handler AND o.stream_offset IS NULL
+      AND (c.queue, c.handler) IS DISTINCT FROM (old.queue, old.handler);
+
+    SELECT acemq._refuse('42710', 'idempotency_scope',
+        format('of consumer "%s" is "%s", so its keys can equal those of the scope "%s" of "%s"',
+               c.name, c.idempotency_scope, o.idempotency_scope, o.name),
+        'A key is stored as SCOPE:KEY.  Choose a scope without a colon; its default is the name.')
+    FROM acemq.consumer o
+    WHERE (starts_with(c.idempotency_scope, nullif(o.idempotency_scope, '') || ':')
+           OR starts_with(o.idempotency_scope, nullif(c.idempotency_scope, '') || ':'))
+      AND 'none' NOT IN (o.idempotency_key, c.idempotency_key)
+      AND (old.idempotency_scope = c.idempotency_scope AND old.idempotency_key <> 'none') IS NOT TRUE;
+$$;
+COMMENT ON FUNCTION acemq._consumer_check_rivals IS
+    'internal: refuses a stored consumer that would take the messages or the keys of another';
+
 CREATE OR REPLACE FUNCTION acemq._takes_array(handler regproc) RETURNS boolean
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -204,6 +229,8 @@ BEGIN
     c.takes_body := f.argument = 'bytea'::regtype;
     c.batch_size := coalesce(c.batch_size, c.shared_calls, CASE WHEN takes_array THEN 100 END);
     c.prefetch := coalesce(c.prefetch, (acemq._consumer_defaults(c.name, false, c.batch_size) ->> 'prefetch')::int);
+    -- The later messages of a key would overtake a dead letter.  A responder's caller is told of a failure.
+    c.on_error := coalesce(c.on_error, CASE WHEN c.ordered_by IS NOT NULL AND c.mode IN ('handle', 'step') THEN 'stop' END);
 
     PERFORM acemq._consumer_check_options(c);
     PERFORM acemq._consumer_check_waits(c);

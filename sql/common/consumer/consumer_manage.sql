@@ -100,6 +100,17 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_new IS 'internal: the checked row of a new consumer, with defaults for the omitted options';
 
+-- A deploy checks what it has named at its end, because it may yet remove or change the rival.
+CREATE OR REPLACE FUNCTION acemq._consumer_stored(c acemq.consumer, old acemq.consumer) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._consumer_check_rivals(c, old)
+    WHERE NOT EXISTS (SELECT FROM acemq._open_deploy() d JOIN acemq.deploy_item i ON i.deploy = d.name
+                      WHERE i.kind = 'consumer' AND i.name = c.name);
+    SELECT acemq._consumer_note_role(c);
+$$;
+COMMENT ON FUNCTION acemq._consumer_stored IS 'internal: what follows the insert or update of a consumer';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_insert(c acemq.consumer) RETURNS boolean
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -111,7 +122,7 @@ BEGIN
         RAISE program_limit_exceeded USING MESSAGE = 'a database can have at most 256 consumers',
             HINT = 'Bind several routing keys to one queue, and let its handler tell them apart.';
     END IF;
-    PERFORM acemq._consumer_note_role(c);
+    PERFORM acemq._consumer_stored(c, NULL);
     PERFORM acemq._consumer_added(c);
     PERFORM acemq._warn_of_delivery_limit(c.queue);
     RETURN true;
@@ -130,7 +141,7 @@ BEGIN
     -- Assigning "paused" would resume a stream reader that has stopped at an error.
     SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
     EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
-    PERFORM acemq._consumer_note_role(c);
+    PERFORM acemq._consumer_stored(c, old);
     PERFORM acemq._warn_of_delivery_limit(c.queue)
     WHERE (c.queue, c.ordered_by, c.on_error) IS DISTINCT FROM (old.queue, old.ordered_by, old.on_error);
 END
@@ -203,6 +214,9 @@ BEGIN
     -- The same definition again changes nothing, so that a migration can be rerun.
     existing.dead_letters := c.dead_letters;  -- only consumer_define() has these options
     existing.stop_after := c.stop_after;
+    IF existing.on_error IS NULL AND c.ordered_by IS NOT NULL AND options ->> 'on_error' IS NULL THEN
+        existing.on_error := c.on_error;  -- it was stored with an earlier default
+    END IF;
     IF existing.shared_calls IS NOT NULL
        AND to_jsonb(c.prefetch) = acemq._consumer_defaults(name, false) -> 'prefetch'
        AND to_jsonb(existing.prefetch) = acemq._consumer_defaults(name, false, existing.shared_calls) -> 'prefetch' THEN

@@ -98,23 +98,25 @@ BEGIN
     UPDATE acemq.consumer SET paused = true WHERE name = heir AND NOT paused;
     IF FOUND THEN
         RETURN NEXT format('it is paused, as "%s" was', old_name);
-        PERFORM acemq._warn(format('consumer "%s" is paused, as "%s" was when it was removed', heir, old_name),
-                            format('If it is to run, call this after the commit: %s',
-                                   acemq._statement('consumer_resume', acemq._literal(heir))))
+        PERFORM acemq._notice(format('consumer "%s" is paused, as "%s" was when it was removed', heir, old_name),
+                              format('If it is to run, call this after the commit: %s',
+                                     acemq._statement('consumer_resume', acemq._literal(heir))))
         WHERE NOT is_stated;
     END IF;
 END
 $$;
 COMMENT ON FUNCTION acemq._inherit_pause IS 'internal: pauses a consumer because its predecessor was paused, and returns a note on that';
 
+-- A reader that returns under its own name, as in a rollback, is expected to continue.
 CREATE OR REPLACE FUNCTION acemq._warn_of_position(heir text, old_name text, p acemq.consumer_position) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._warn(
+    SELECT acemq._notice(
         format('consumer "%s" continues %s in stream "%s", at the position of "%s", and does not begin at "%s"', heir,
                coalesce('after offset ' || p.handled, 'from ' || p.start), queue, old_name, stream_offset),
         format('If it is to begin anew, as when you rebuild its table, run this once before acemq.deploy_end() or the commit: %s',
-               acemq._statement('consumer_seek', acemq._literal(heir), acemq._literal(stream_offset))))
+               acemq._statement('consumer_seek', acemq._literal(heir), acemq._literal(stream_offset))),
+        warns => heir <> old_name)
     FROM acemq.consumer
     WHERE name = heir AND (p.handled IS NOT NULL OR p.error IS NOT NULL OR p.start <> acemq._stream_start(stream_offset))
 $$;

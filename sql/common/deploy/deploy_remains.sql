@@ -40,6 +40,7 @@ COMMENT ON FUNCTION acemq._abandoned_queues IS
 -- A subscription in the last count proves nothing: it may be that of the release being replaced.
 -- _warn_of_waiting_messages() covers the messages that are addressed to an exchange.
 -- Neither counts retired messages, which are not sent and which the doctor reports.
+-- The messages wait in the queue, so removing a subscriber is safe.  Renaming its queue skips them.
 CREATE OR REPLACE FUNCTION acemq._warn_of_abandoned_messages(deploy text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
@@ -49,13 +50,14 @@ BEGIN
     IF queues = '{}' THEN
         RETURN;
     END IF;
-    PERFORM acemq._warn(
+    PERFORM acemq._notice(
         format('queue "%s" is removed, but messages remain for it: %s', name,
                concat_ws(', and ', nullif(counted.messages, 0) || ' in the broker at the last count',
                          unsent.messages || ' scheduled or waiting in the outbox')),
         'Keep its declare_queue() in the file, without bindings, and let your application read it '
         'until acemq.queues and acemq.outbox_pending show nothing for it.  '
-        || acemq._move_messages_hint(name))
+        || acemq._move_messages_hint(name),
+        warns => name IN (SELECT old_queue FROM acemq._binding_heirs(deploy, queues) WHERE newly))
     FROM unnest(queues) name
     LEFT JOIN acemq._queue_depths() counted USING (name)
     LEFT JOIN acemq._on_outbox($q$

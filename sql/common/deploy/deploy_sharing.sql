@@ -20,7 +20,8 @@ END
 $$;
 COMMENT ON FUNCTION acemq._set_owner IS 'internal: gives a definition to a deploy';
 
--- Two files may share an exchange or a queue for good, so taking the same declaration again is worth no warning.
+-- Two files may share an exchange or a queue for good, so taking the same declaration again is worth no notice.
+-- Only a deploy that changes what it takes can break the other one.
 CREATE OR REPLACE FUNCTION acemq._take_named(this text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -43,24 +44,28 @@ BEGIN
         END IF;
         DELETE FROM acemq.deploy_claim WHERE kind = item.kind AND name = item.name AND deploy = this;
         IF NOT FOUND OR item.kind IN ('consumer', 'saga', 'state') OR acemq._differences(item.before, after) IS NOT NULL THEN
-            taken := taken || jsonb_build_object('owner', owner, 'kind', item.kind, 'name', item.name);
+            taken := taken || jsonb_build_object('owner', owner, 'kind', item.kind, 'name', item.name,
+                                                 'differs', acemq._differences(item.before, after) IS NOT NULL);
         END IF;
         INSERT INTO acemq.deploy_claim (kind, name, deploy, definition) VALUES (item.kind, item.name, owner, item.before)
         ON CONFLICT ON CONSTRAINT deploy_claim_pkey
         DO UPDATE SET definition = excluded.definition, taken_at = excluded.taken_at;
     END LOOP;
 
-    FOR other IN SELECT t.owner, bool_or(kind IN ('consumer', 'saga', 'state')) AS has_consumer, count(*),
+    FOR other IN SELECT t.owner, bool_or(kind IN ('consumer', 'saga', 'state')) AS has_consumer, count(*), bool_or(differs) AS differs,
                         array_to_string((array_agg(format('%s "%s"', kind, name) ORDER BY kind = 'binding', kind, name))[1:5], ', ') AS names
-                 FROM jsonb_to_recordset(taken) AS t (owner text, kind text, name text) GROUP BY t.owner ORDER BY t.owner LOOP
+                 FROM jsonb_to_recordset(taken) AS t (owner text, kind text, name text, differs boolean)
+                 GROUP BY t.owner ORDER BY t.owner LOOP
         is_renamed := other.has_consumer AND NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = other.owner);
         DELETE FROM acemq.deploy_claim WHERE deploy = other.owner AND is_renamed;
-        PERFORM acemq._warn(
+        PERFORM acemq._notice(
             format('deploy "%s" takes definitions from deploy "%s": %s%s', this, other.owner, other.names,
                    CASE WHEN other.count > 5 THEN format(' and %s more', other.count - 5) END),
             'If you have misspelt the name, run the file under the right name, and then an empty deploy under the wrong one.  '
-            'If two files share a declaration, give it the same values in both.',
-            detail => CASE WHEN is_renamed THEN format('Deploy "%s" has nothing left, and counts as renamed until it runs again.', other.owner) END);
+            'If two files share a declaration, give it the same values in both.'
+            || CASE WHEN is_renamed THEN format('  Deploy "%s" has nothing left, and counts as renamed until it runs again.', other.owner)
+                    ELSE '' END,
+            warns => other.differs);
     END LOOP;
 END
 $$;
@@ -95,8 +100,8 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    PERFORM acemq._warn(format('%s "%s" is kept for deploy "%s", which has nothing else', item.kind, item.name, claim.deploy),
-                        'If that deploy is no longer in use, run an empty deploy under its name.')
+    PERFORM acemq._notice(format('%s "%s" is kept for deploy "%s", which has nothing else', item.kind, item.name, claim.deploy),
+                          'If that deploy is no longer in use, run an empty deploy under its name.')
     WHERE NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = claim.deploy);
     DELETE FROM acemq.deploy_claim WHERE (kind, name, deploy) = (claim.kind, claim.name, claim.deploy);
     IF item.kind IN ('exchange', 'queue') AND claim.definition::text <> item.before::text THEN
@@ -131,7 +136,7 @@ BEGIN
             DELETE FROM acemq.declaration WHERE kind = 'binding' AND name = b.name;
         ELSIF NOT EXISTS (SELECT FROM acemq.consumer WHERE queue = b.definition ->> 'queue') THEN
             -- The broker does not count the readers of a stream.
-            PERFORM acemq._warn(
+            PERFORM acemq._notice(
                 format('stream "%s" loses binding "%s", also for any readers elsewhere', b.definition ->> 'queue', b.name),
                 'If it has such readers, call acemq.undeclare() for the stream before this deploy.  That leaves its bindings in the broker.')
             WHERE b.is_stream;

@@ -4,7 +4,7 @@
 -- src/base/warning.c.  It is local to the transaction, so rolling back to a savepoint forgets the warnings since.
 
 CREATE OR REPLACE FUNCTION acemq._deploy_is_strict() RETURNS boolean LANGUAGE sql STABLE
-    RETURN acemq._switch('acemq.deploy_strict', false);
+    RETURN acemq._switch('acemq.deploy_strict', true);
 COMMENT ON FUNCTION acemq._deploy_is_strict IS 'internal: the setting acemq.deploy_strict';
 
 -- The list is part of the message, because many tools print nothing else of an error.

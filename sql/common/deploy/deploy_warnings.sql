@@ -364,6 +364,9 @@ CREATE OR REPLACE FUNCTION acemq._warn_of_changes(deploy text, successions jsonb
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = on
 AS $$
 BEGIN
+    PERFORM acemq._consumer_check_rivals(c, jsonb_populate_record(NULL::acemq.consumer, i.before))
+    FROM acemq.deploy_item i JOIN acemq.consumer c USING (name)
+    WHERE i.deploy = $1 AND i.kind = 'consumer' ORDER BY i.before IS NOT NULL, name;
     PERFORM acemq._warn_of_splits(deploy, successions),
             acemq._warn_of_waiting_messages(deploy, successions),
             acemq._warn_of_new_readers(deploy, successions),
