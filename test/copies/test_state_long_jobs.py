@@ -48,8 +48,6 @@ def stall(session, job=RENAME):
 @pytest.mark.parametrize("job", [RENAME, REFRESH], ids=["parent", "refresh"])
 def test_a_job_waits_until_its_pages_have_left(session, job):
     stall(session, job)
-    assert fetch(session, "SELECT bool_and(not_before > created_at - interval '10 ms') FROM acemq.outbox"
-                          " WHERE exchange = ''") == [(True,)]
     fetch(session, "DELETE FROM acemq.outbox WHERE exchange = 'x'")
     assert turns(session) >= 1000
 
@@ -66,15 +64,30 @@ def test_a_fresh_change_passes_a_waiting_job_and_a_long_one_joins_it(session):
     assert [(job["after"], job["again"]) for (job,) in fetch(session, JOBS)] == [("1020", True)]
 
 
+BEGAN_AN_HOUR_AGO = """
+    UPDATE acemq.outbox SET body = convert_to((convert_from(body, 'UTF8')::jsonb
+        || jsonb_build_object('since', clock_timestamp() - interval '1 h'))::text, 'UTF8') WHERE exchange = '';"""
+
+
+def test_a_job_waits_however_slow_the_relay_is(session):
+    stall(session)
+    fetch(session, BEGAN_AN_HOUR_AGO + "UPDATE acemq.outbox SET created_at = created_at - interval '1 h';"
+          "DELETE FROM acemq.outbox WHERE id IN (SELECT id FROM acemq.outbox ORDER BY id LIMIT 5)")
+    assert turns(session, 3) == 0
+
+
+FAIL = "UPDATE acemq.outbox SET attempts = 1, next_attempt_at = now() + interval '1 h' WHERE exchange = 'x';"
+FOLLOW = "SELECT acemq.outbox_add('x', 'k', '1', ordering_key => ordering_key) FROM acemq.outbox WHERE exchange = 'x'"
+
+
 @pytest.mark.parametrize("change", [
-    "UPDATE acemq.outbox SET attempts = 1, next_attempt_at = now() + interval '1 h' WHERE exchange = 'x';"
-    "SELECT acemq.outbox_add('x', 'k', '1', ordering_key => ordering_key) FROM acemq.outbox WHERE exchange = 'x'",
+    FAIL + FOLLOW,
+    FAIL + "SELECT setval('acemq.outbox_id_seq', nextval('acemq.outbox_id_seq') + 1000000);" + FOLLOW,
     "UPDATE acemq.outbox SET retired_at = now() WHERE exchange = 'x'",
     "UPDATE acemq.outbox SET published_at = now() WHERE exchange = 'x'",
     "UPDATE acemq.outbox SET ordering_key = replace(ordering_key, 'order', 'orders') WHERE exchange = 'x'",
-    """UPDATE acemq.outbox SET body = convert_to((convert_from(body, 'UTF8')::jsonb
-       || jsonb_build_object('since', clock_timestamp() - interval '5 s'))::text, 'UTF8') WHERE exchange = '' """,
-], ids=["held", "retired", "kept", "another view's", "stuck"])
+    BEGAN_AN_HOUR_AGO + "UPDATE acemq.outbox SET created_at = clock_timestamp() + interval '1 min'",
+], ids=["held", "held for long", "retired", "kept", "another view's", "always fresh"])
 def test_what_does_not_stop_a_job(session, change):
     stall(session)
     fetch(session, change)
@@ -89,10 +102,10 @@ def test_no_job_waits_in_test_drain(session):
 @pytest.mark.long_only
 def test_a_hot_parent_leaves_a_slow_relay_no_backlog(live_shop, by_size):
     db, session, backlog = live_shop, live_shop.connect(True), [0]
-    db.configure(max_in_flight=8)
-    db.sql(priced(8000))
+    db.configure(max_in_flight=1)
+    db.sql(priced(4000))
     await_consumer(db, "state:x:order:1", state="consuming")
-    goal = db.value("SELECT last_value FROM acemq.outbox_id_seq") + by_size(gate=12000, release=12000, long=60000)
+    goal = db.value("SELECT last_value FROM acemq.outbox_id_seq") + by_size(gate=6000, release=6000, long=40000)
 
     def has_added_enough():
         fetch(session, RENAME)
@@ -100,7 +113,7 @@ def test_a_hot_parent_leaves_a_slow_relay_no_backlog(live_shop, by_size):
         return db.value("SELECT last_value FROM acemq.outbox_id_seq") > goal
 
     await_until(has_added_enough, 10 * WAIT, interval=0.05)
-    assert max(backlog) <= 3100  # two pages, and one more if the relay has needed five seconds
+    assert max(backlog) <= 2500  # two pages, and the first ids of some new jobs
     db.configure(max_in_flight=None)
     db.sql("UPDATE rates SET rate = 1 WHERE id = 0")
     assert copy_of(received(db)) == dict(db.sql("SELECT id, row_to_json(v) FROM priced v"))
@@ -144,7 +157,6 @@ def test_a_refresh_reads_few_rows_for_each_of_a_view_with_a_child(shop, by_size,
     session = shop.connect(options="-c max_parallel_workers_per_gather=0")  # their reads would not count
     assert drained(session, REFRESH) == [{"id": rows - 1, "seats": children, "deleted": False}]
     ((read,),) = fetch(session, ROWS_READ)
-    print("READ", view, rows, read / rows)
     assert read / rows < (30 if rows > 100_000 else 5 + 3 * children)
 
 

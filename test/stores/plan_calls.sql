@@ -124,7 +124,7 @@ SELECT acemq._state_send_ids(t, '{1, 2, 11, 11}', true, true, true)
 FROM acemq._state_target_of('', 'n', 'published', 1, NULL) t;
 -- == state_refresh
 SELECT acemq._state_send_changed(t, '{1, 2}', true), acemq._state_refresh_page(t, '{"refresh": "view"}', true),
-       acemq._state_sent_page(current_user, t, '5', 10), acemq._state_is_behind(t)
+       acemq._state_sent_page(current_user, t, '5', 10), acemq._state_is_behind(t, now())
 FROM acemq._state_target_of('', 'n', 'published', 1, NULL) t;
 -- == state_diff
 SELECT count(*) FROM acemq.state_diff('', 'n', 'published');

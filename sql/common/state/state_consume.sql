@@ -50,8 +50,8 @@ COMMENT ON FUNCTION acemq._state_check_snapshot IS
 -- of a job that has failed before, because a timeout cannot be caught here.
 --
 -- A long job waits while the relay is behind, or it would fill the outbox ahead of fresh changes.  It
--- returns to the queue for that, at a round time, so that all waiting jobs meet in a batch and merge.
--- After five seconds it gets a page anyway, so that nothing stops it.
+-- returns to the queue after a pause, in which equal jobs gather in the next batch.  Delayed messages
+-- would come from a slow broker one by one, and never merge.
 --
 -- A migration may wait for a table that this has read, while this waits for one that the migration has
 -- locked.  The handler gives up long before the migration looks for a deadlock.  Its host then repeats
@@ -86,8 +86,7 @@ BEGIN
            least(min((payload ->> 'since')::timestamptz), clock_timestamp())
     INTO has_failed, since FROM unnest(messages);
     -- A new message would forget the failure, and in test_drain() no relay sends anything.
-    IF has_failed OR since < clock_timestamp() - interval '5 s'
-       OR current_setting('acemq_test.is_draining', true) = 'on' THEN
+    IF has_failed OR current_setting('acemq_test.is_draining', true) = 'on' THEN
         waits := false;
     END IF;
 
@@ -99,7 +98,7 @@ BEGIN
         ELSIF NOT jsonb_exists_any(job, '{page, refresh}') THEN
             keys := keys || job;
         ELSE
-            waits := coalesce(waits, acemq._state_is_behind(t));
+            waits := coalesce(waits, acemq._state_is_behind(t, since));
             IF waits THEN
                 waiting := waiting || job;
             ELSIF jsonb_exists(job, 'refresh') THEN
@@ -116,7 +115,7 @@ BEGIN
                         acemq._state_key_pages(t, name, v.tables -> name, v.search_path, jobs) p
     LOOP
         IF page.last IS NOT NULL THEN -- a new job may only now prove to be long
-            waits := coalesce(waits, acemq._state_is_behind(t));
+            waits := coalesce(waits, acemq._state_is_behind(t, since));
         END IF;
         IF page.last IS NOT NULL AND waits THEN
             waiting := waiting || page.job;
@@ -132,15 +131,14 @@ BEGIN
         ids := NULL;
     END IF;
 
+    IF waits THEN
+        PERFORM pg_sleep(0.1);
+        later := later || ARRAY(SELECT '{"page": 0}' || (w - 'size') || jsonb_build_object('since', since)
+                                FROM unnest(waiting) w);
+    END IF;
     -- These go first, so that the next page can begin while the relay sends this one.
     IF later <> '{}' THEN
         PERFORM acemq.outbox_add_many('', queue, later);
-    END IF;
-    IF waits THEN
-        PERFORM acemq.outbox_add_many(
-            '', queue, ARRAY(SELECT '{"page": 0}' || (w - 'size') || jsonb_build_object('since', since)
-                             FROM unnest(waiting) w),
-            not_before => date_bin('100 ms', clock_timestamp(), 'epoch') + interval '100 ms');
     END IF;
     IF named <> '{}' THEN
         PERFORM acemq._state_send_changed(
