@@ -36,6 +36,9 @@
 #define FINISH_CALL(result)                                                                                            \
 	"acemq._consume_finish(pg_catalog.current_setting('acemq_handler.settings', true), (" result ")::text)"
 
+/* The mark of the error of acemq._consume_check(). */
+#define BROKEN_SCHEMA "acemq.schema_validator"
+
 /* The arguments of acemq._consume_answer() that differ between messages. */
 #define REPLY_VALUES 4
 
@@ -261,6 +264,30 @@ make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not
 		                               handler_expression(consumer));
 	else
 		call_each(call);
+
+	/* The text is the same for messages without a schema, so that one prepared statement serves a round. */
+	if (consumers_setup()->subjects.count == 0)
+		return;
+	call->statement.values[call->statement.count++] = call->checks != NULL ? parameter_of(call->checks) : WIRE_ABSENT;
+	call->statement.sql = psprintf("%s WHERE $%d::bytea[] IS NULL OR acemq._consume_check($%d)", call->statement.sql,
+	                               call->statement.count, call->statement.count);
+}
+
+/* Note what the server must check against a schema, for the message at this position from 1. */
+static void
+add_check(Call *call, int position, const Content *content)
+{
+	const Attempt *attempt = call->attempts[position - 1];
+	WireBytes json = attempt_json_to_check(attempt, content);
+
+	if (json.data == NULL)
+		return;
+	if (call->checks == NULL)
+		call->checks = parameter_array(BYTEAOID);
+	parameter_array_add(call->checks, wire_bytes(psprintf("%d", position)));
+	parameter_array_add(call->checks, attempt->message.type);
+	parameter_array_add(call->checks, wire_bytes(psprintf("%d", attempt->message.version)));
+	parameter_array_add(call->checks, json);
 }
 
 /* A copy that outlives the next poll, without the selector. */
@@ -295,6 +322,7 @@ extend(Call *call, int limit, StringInfo argument, StringInfo keys)
 			return;
 		parameter_array_add(keys, wire_bytes(key));
 		append_value(argument, attempt, &content);
+		add_check(call, call->count + 1, &content);
 	}
 }
 
@@ -327,6 +355,7 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 		StringInfo keys = NULL;
 
 		append_value(argument, first, &call->content);
+		add_check(call, 1, &call->content);
 		if (has_batches(consumer))
 		{
 			keys = parameter_array(TEXTOID);
@@ -426,7 +455,8 @@ static int
 failed_position(const Call *call, const PGresult *error)
 {
 	const char *named = PQresultErrorField(error, PG_DIAG_COLUMN_NAME);
-	long position = call->is_shared && named != NULL && is_marked(error, "acemq.message") ? strtol(named, NULL, 10) : 0;
+	bool has_position = is_marked(error, BROKEN_SCHEMA) || (call->is_shared && is_marked(error, "acemq.message"));
+	long position = named != NULL && has_position ? strtol(named, NULL, 10) : 0;
 
 	return position >= 1 && position <= call->count ? (int) position : 0;
 }
@@ -650,6 +680,11 @@ call_judge(Call *call, const CallFailure *failure, JobResult *report)
 		FailureFacts facts = facts_of(call, failure);
 
 		return follow_blame(call, failure, &facts, (Findings){0}, report);
+	}
+	if (is_marked(failure->error, BROKEN_SCHEMA))
+	{
+		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY));
+		return examine(call, &(CallFailure){0}, report);
 	}
 	return examine(call, failure, report);
 }

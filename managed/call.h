@@ -25,6 +25,7 @@ typedef struct Call
 	/* Of the first message. */
 	Content content;
 	const char *key;
+	StringInfo checks; /* the argument of acemq._consume_check(), or NULL */
 } Call;
 
 /* What is known of a call that has failed. */

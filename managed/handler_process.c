@@ -749,7 +749,7 @@ send_round(HandlerProcess *process)
 		sent = sent && send_preparations(process, steps, names);
 	for (int call = 0; call < round->ncalls; call++)
 	{
-		bool is_prepared = round->calls[call].is_shared == round->calls[0].is_shared;
+		bool is_prepared = strcmp(round->calls[call].statement.sql, round->calls[0].statement.sql) == 0;
 
 		steps[1] = round->calls[call].statement;
 		for (int i = 0; i < STATEMENTS_PER_CALL; i++)

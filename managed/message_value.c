@@ -16,6 +16,7 @@
 
 #include "base/compat.h"
 #include "base/json_text.h"
+#include "consumers.h"
 #include "database.h"
 #include "host/encoding.h"
 #include "message/decode.h"
@@ -139,6 +140,17 @@ content_parse_as_json(const Received *message, Content *content)
 	content->json = json;
 	if (!content_type_is_json(message->properties.content_type) && !has_json_tokens(json))
 		content->problem = "the body is not JSON";
+}
+
+bool
+content_has_schema(const Received *message)
+{
+	const WireTable *subjects = &consumers_setup()->subjects;
+
+	for (int i = 0; i < subjects->count; i++)
+		if (wire_bytes_equal(message->type, subjects->fields[i].value.string.data))
+			return true;
+	return false;
 }
 
 /* Take the scalar at the lexer as a key.  False if its text is not what the server would make of it. */

@@ -14,9 +14,11 @@
 
 #include "config/guc.h"
 #include "handler_session.h"
+#include "host/encoding.h"
 #include "jobs/dead_letter.h"
 #include "jobs/stream_position.h"
 #include "registry/schema_rows.h"
+#include "validator/validator.h"
 
 #include "access/xact.h"
 #include "catalog/pg_type.h"
@@ -135,6 +137,25 @@ read_content(Admission *admission, const Attempt *attempt, Content *content)
 		content_parse(&attempt->message, content);
 }
 
+/* False with a verdict. */
+static bool
+check_content(Attempt *attempt, const Content *content, const char *key)
+{
+	const Received *message = &attempt->message;
+	WireBytes json;
+	Refusal refusal;
+
+	if (!attempt_check_content(attempt, content, key))
+		return false;
+	if ((json = attempt_json_to_check(attempt, content)).data == NULL)
+		return true;
+	refusal = validator_check(header_bytes_to_text(message->type.data, message->type.len), message->version, json,
+	                          content->payload, true);
+	if (refusal.message != NULL)
+		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, refusal.message);
+	return refusal.message == NULL;
+}
+
 void
 admit_first(Admission *admission, Attempt *attempt, Content *content)
 {
@@ -158,7 +179,7 @@ admit_first(Admission *admission, Attempt *attempt, Content *content)
 		return;
 	if (!key_in_payload)
 		read_content(admission, attempt, content);
-	(void) attempt_check_content(attempt, content, key);
+	(void) check_content(attempt, content, key);
 }
 
 /* The key comes last here, because it cannot be taken back.  To wait for it could block two batches on each other. */
@@ -171,7 +192,7 @@ admit_next(Admission *admission, Attempt *attempt, Content *content)
 		return false;
 	read_content(admission, attempt, content);
 	key = attempt_key(attempt, content);
-	if (!attempt_check_content(attempt, content, key))
+	if (!check_content(attempt, content, key))
 		return false;
 	if (key != NULL && !record_key(admission, attempt, key, false) && attempt->verdict != VERDICT_DUPLICATE)
 		return false;

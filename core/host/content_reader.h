@@ -20,6 +20,9 @@ extern void content_parse_as_json(const Received *message, Content *content);
 extern void content_redeem(Content *content);
 extern void content_parse_as_avro(const Received *message, Content *content);
 
+/* Are messages of this type checked against a JSON schema? */
+extern bool content_has_schema(const Received *message);
+
 /* A field of the payload as text, like #>>; NULL if it is missing, null or empty. */
 extern char *content_field(const Content *content, char *const *path, int depth);
 

@@ -5,9 +5,12 @@
 #include "attempt.h"
 
 #include "base/error_texts.h"
+#include "host/content_reader.h"
 #include "host/encoding.h"
 #include "log_text.h"
 #include "stop.h"
+#include "wire/envelope.h"
+#include "wire/label.h"
 
 #include "utils/timestamp.h"
 
@@ -89,6 +92,7 @@ attempt_check_content(Attempt *attempt, const Content *content, const char *key)
 	const char *obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
 
 	attempt->unkeyed = consumer->key != NULL && key == NULL;
+	attempt->has_schema = content_has_schema(&attempt->message);
 
 	/* A saga judges for itself whether a reply is late. */
 	if (attempt->message.expires_at != 0 && consumer->mode != MODE_SAGA &&
@@ -104,6 +108,23 @@ attempt_check_content(Attempt *attempt, const Content *content, const char *key)
 	else
 		return true;
 	return false;
+}
+
+/* A reply has the type of its request, and all that a saga gets from others are replies. */
+WireBytes
+attempt_json_to_check(const Attempt *attempt, const Content *content)
+{
+	const Received *message = &attempt->message;
+	WireBytes label = message->properties.content_type;
+	WireBytes json = content->body;
+	bool too_large;
+
+	if (!attempt->has_schema || attempt->consumer->mode == MODE_SAGA ||
+	    received_text(message, HEADER_IS_REPLY).data != NULL ||
+	    !(content_type_is_json(label) || content_type_is_generic(label)) ||
+	    content_decode_json(message, &json, &too_large) != NULL)
+		return WIRE_ABSENT;
+	return json;
 }
 
 /* acemq.postpone() has put the delay into the ack's reason, as in "1.5 s". */

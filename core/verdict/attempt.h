@@ -52,6 +52,7 @@ typedef struct Attempt
 	bool is_deliberate;  /* the handler has raised that error itself */
 	text *key;           /* as acemq.idempotency holds it, once it was written; else NULL */
 	bool unkeyed;
+	bool has_schema;         /* its type has a JSON schema, as attempt_check_content() has found */
 	const struct Skip *skip; /* of VERDICT_SKIP */
 } Attempt;
 
@@ -64,6 +65,9 @@ extern void attempt_decide(Attempt *attempt, Verdict verdict, const char *cause,
 /* The checks that come before the key and the body are read, and those that come after.  False with a verdict. */
 extern bool attempt_check_envelope(Attempt *attempt);
 extern bool attempt_check_content(Attempt *attempt, const Content *content, const char *key);
+
+/* The UTF-8 that the host must then check against the schema of the message's type; absent if there is none. */
+extern WireBytes attempt_json_to_check(const Attempt *attempt, const Content *content);
 
 /* The idempotency key; NULL if the message has none, or the consumer wants none. */
 extern const char *attempt_key(const Attempt *attempt, const Content *content);

@@ -29,8 +29,9 @@ echo(WireTable *headers, const char *name, WireBytes value)
 
 /* A new envelope, overlaid with the request's bytes, which need not be text. */
 static void
-set_headers(WireProperties *properties, const Received *request, const char *id, const char *error)
+set_headers(WireProperties *properties, const Attempt *attempt, const char *id, const char *error)
 {
+	const Received *request = &attempt->message;
 	Envelope envelope = {
 	    .message_id = id, .version = 1, .origin = copy_store_origin(), .first_seen = GetCurrentTimestamp()};
 	WireTable headers = {0};
@@ -44,6 +45,7 @@ set_headers(WireProperties *properties, const Received *request, const char *id,
 	echo(&headers, "x-acemq-causation", request->id);
 	echo(&headers, "traceparent", received_text(request, "traceparent"));
 	echo(&headers, "tracestate", received_text(request, "tracestate"));
+	echo(&headers, HEADER_IS_REPLY, wire_bytes(attempt->has_schema ? "true" : NULL));
 	echo(&headers, "acemq-error", wire_bytes(error));
 	properties_set_headers(properties, &headers);
 	trace_context_apply(properties);
@@ -88,7 +90,7 @@ reply_make(const Attempt *attempt, WireBytes body, const char *content_type, con
 	properties.correlation_id = request->properties.correlation_id;
 	if (properties.correlation_id.data == NULL && request->correlation_id.len <= ACEMQ_MAX_SHORTSTR)
 		properties.correlation_id = request->correlation_id;
-	set_headers(&properties, request, id, error);
+	set_headers(&properties, attempt, id, error);
 	return (Copy){COPY_REPLY,
 	              &attempt->job->header.consumer,
 	              attempt->consumer->queue,

@@ -116,7 +116,8 @@ def roll_back(shop, vhost):
     heading("3. A rollback undoes the schema, the key, the row and the message")
     shop.run("""
         BEGIN;
-        SELECT schema_version FROM acemq.schema_register_as('order.placed', 2, 'json-schema', '{"required": ["id"]}');
+        SELECT schema_version FROM acemq.schema_register_as('order.placed', 2, 'json-schema', '{"type": "object",
+            "required": ["id", "total"], "properties": {"total": {"type": "number"}, "note": {"type": "string"}}}');
         SELECT receive_sale('event-2', '{"id": 2, "total": 12.00}');
         ROLLBACK;
         SELECT acemq.outbox_sweep('60 s');

@@ -11,6 +11,7 @@
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_extension.h"
+#include "catalog/pg_proc.h"
 #include "storage/sinval.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -21,6 +22,12 @@ our_table_missing(const char *name)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("table \"%s.%s\" does not exist", ACEMQ_SCHEMA, name),
 	                errhint("Create the extension in this database: CREATE EXTENSION %s.", ACEMQ_EXTENSION)));
+}
+
+bool
+our_table_exists(const char *name)
+{
+	return OidIsValid(get_relname_relid(name, get_namespace_oid(ACEMQ_SCHEMA, true)));
 }
 
 Oid
@@ -49,6 +56,20 @@ our_table_open(const char *name, LOCKMODE lock)
 		if (rel != NULL)
 			table_close(rel, lock);
 	}
+}
+
+Oid
+our_function_id(const char *name, int nargs, const Oid *types)
+{
+	Oid function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
+	                               PointerGetDatum(buildoidvector(types, nargs)),
+	                               ObjectIdGetDatum(get_namespace_oid(ACEMQ_SCHEMA, false)));
+
+	if (!OidIsValid(function))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+		                errmsg("cannot call acemq.%s() before the extension is updated", name),
+		                errhint("Run ALTER EXTENSION acemq UPDATE.")));
+	return function;
 }
 
 Oid

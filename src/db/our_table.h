@@ -13,6 +13,7 @@
 #include "storage/lockdefs.h"
 #include "utils/rel.h"
 
+extern bool our_table_exists(const char *name);
 /* Error if there is no such table. */
 extern Oid our_table_id(const char *name);
 /* Locked to the end of the transaction, and the one that has the name now. */
@@ -20,6 +21,9 @@ extern Relation our_table_open(const char *name, LOCKMODE lock);
 
 /* The error of both. */
 pg_noreturn extern void our_table_missing(const char *name);
+
+/* A SQL function of the extension, whatever the caller's privileges.  Error before the update that adds it. */
+extern Oid our_function_id(const char *name, int nargs, const Oid *types);
 
 /* InvalidOid if there is no such table. */
 extern Oid our_table_owner(Oid table);

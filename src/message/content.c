@@ -11,6 +11,7 @@
 #include "claim_check/claim_check_store.h"
 #include "message/decode.h"
 #include "registry/schema_avro.h"
+#include "validator/validator.h"
 #include "wire/claim_check_frame.h"
 #include "wire/header_json.h"
 
@@ -163,6 +164,12 @@ content_parse_as_avro(const Received *message, Content *content)
 	content->problem = payload != NULL ? NULL : pstrdup(problem);
 	content->failed_avro = payload == NULL;
 	MemoryContextDelete(scratch);
+}
+
+bool
+content_has_schema(const Received *message)
+{
+	return validator_any() && validator_exists(header_bytes_to_text(message->type.data, message->type.len));
 }
 
 char *

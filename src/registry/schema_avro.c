@@ -100,7 +100,7 @@ refresh_cache(void)
 	cache.schemas = create_table(sizeof(int32), sizeof(Schema), HASH_BLOBS);
 	cache.versions = create_table(KEY_SIZE, sizeof(Version), HASH_STRINGS);
 	cache.registry = our_table_id("schema_registry");
-	cache.level_table = schema_level_table();
+	cache.level_table = our_table_id(SCHEMA_LEVEL_TABLE);
 	cache.valid = true;
 }
 

@@ -15,6 +15,7 @@
 
 #include "base/warning.h"
 #include "db/as_owner.h"
+#include "db/our_table.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "db/store_table.h"
@@ -23,6 +24,7 @@
 #include "schema_rows.h"
 
 #include "access/htup_details.h"
+#include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
 #include "miscadmin.h"
@@ -35,7 +37,6 @@ PG_FUNCTION_INFO_V1(acemq_schema_registry_seq_truncate);
 PG_FUNCTION_INFO_V1(acemq_schema_register);
 PG_FUNCTION_INFO_V1(acemq_schema_lock);
 PG_FUNCTION_INFO_V1(acemq_schema_add_version);
-PG_FUNCTION_INFO_V1(acemq_schema_set_compatibility);
 PG_FUNCTION_INFO_V1(acemq_schema_import);
 
 #define MAX_FORMAT 32
@@ -242,7 +243,7 @@ add_row(const SchemaEntry *entry, int32 version, int32 *reverted_version)
 		int32 new_version = version != 0 ? version : schema_next_version(entry->subject);
 
 		schema_check_round(round, entry);
-		schema_enforce_level(entry, new_version);
+		schema_require_level(entry, new_version);
 		refuse_hex(entry);
 		*reverted_version = new_version > schema_max_version(entry->subject) ? schema_reverted_version(entry) : 0;
 		if (schema_insert(entry, schema_next_id(last_id), new_version, GetCurrentTimestamp()))
@@ -279,15 +280,25 @@ register_new(const SchemaEntry *entry, int32 version)
 	return row;
 }
 
+/* Have messages checked against this row, if it is a JSON schema.  Before the update, nothing is checked. */
+static Datum
+enforced(Datum row)
+{
+	Oid types[] = {HeapTupleHeaderGetTypeId(DatumGetHeapTupleHeader(row)), BOOLOID};
+
+	if (our_table_exists("schema_validator"))
+		OidFunctionCall2Coll(our_function_id("_schema_enforce", 2, types), DEFAULT_COLLATION_OID, row,
+		                     BoolGetDatum(false));
+	return row;
+}
+
 Datum
 acemq_schema_register(PG_FUNCTION_ARGS)
 {
 	SchemaEntry entry = schema_entry_args(fcinfo, 0);
 	Datum row;
 
-	if (schema_find_entry(&entry, &row))
-		PG_RETURN_DATUM(row);
-	PG_RETURN_DATUM(register_new(&entry, 0));
+	return enforced(schema_find_entry(&entry, &row) ? row : register_new(&entry, 0));
 }
 
 Datum
@@ -296,7 +307,7 @@ acemq_schema_lock(PG_FUNCTION_ARGS)
 	AsOwner save;
 	int32 last_id;
 
-	PreventCommandIfReadOnly("acemq.schema_register_as() of a version that is not registered yet");
+	PreventCommandIfReadOnly("a change of the schema registry");
 	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
 	SPI_connect();
 	last_id = schema_counter_lock();
@@ -311,24 +322,6 @@ acemq_schema_add_version(PG_FUNCTION_ARGS)
 	SchemaEntry entry = schema_entry_args(fcinfo, 0);
 
 	PG_RETURN_INT32(schema_row_int(register_new(&entry, PG_GETARG_INT32(3)), SCHEMA_ID));
-}
-
-/* Takes the counter's row, so that a concurrent registration either commits first or sees the level. */
-Datum
-acemq_schema_set_compatibility(PG_FUNCTION_ARGS)
-{
-	text *subject = schema_subject_arg(fcinfo, 0);
-	text *level = arg_text(fcinfo, 1, "level");
-	AsOwner save;
-
-	PreventCommandIfReadOnly("acemq.schema_set_compatibility()");
-	store_table_as_owner(&store_schema_registry_seq, RowExclusiveLock, &save);
-	SPI_connect();
-	(void) schema_counter_lock();
-	schema_store_level(subject, level);
-	SPI_finish();
-	as_owner_end(&save);
-	PG_RETURN_VOID();
 }
 
 typedef struct Import
@@ -451,5 +444,5 @@ acemq_schema_import(PG_FUNCTION_ARGS)
 	as_owner_end(&save);
 	if (!schema_find_id(import.id, &row))
 		elog(ERROR, "the schema with id %d is gone right after it was imported", import.id);
-	PG_RETURN_DATUM(row);
+	return enforced(row);
 }

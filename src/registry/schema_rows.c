@@ -71,10 +71,6 @@ static SavedPlan versions = {ROWS "WHERE subject = $1 ORDER BY schema_version, i
 static SavedPlan latest = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 1", 1, {TEXTOID}};
 static SavedPlan by_version = {
     ROWS "WHERE subject = $1 AND schema_version = $2 ORDER BY id DESC LIMIT 1", 2, {TEXTOID, INT4OID}};
-static SavedPlan next = {ROWS
-                         "WHERE subject = $1 AND (schema_version, id) > ($2, $3) ORDER BY schema_version, id LIMIT 1",
-                         3,
-                         {TEXTOID, INT4OID, INT4OID}};
 static SavedPlan recent = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 20", 1, {TEXTOID}};
 static SavedPlan highest = {ROWS "ORDER BY id DESC LIMIT 1", 0, {0}};
 
@@ -159,12 +155,6 @@ schema_find_entry(const SchemaEntry *entry, Datum *row)
 {
 	return find_row(&by_fingerprint, (Datum[]){PointerGetDatum(entry->subject), PointerGetDatum(entry->fingerprint)},
 	                row);
-}
-
-bool
-schema_find_next(text *subject, int32 version, int32 id, Datum *row)
-{
-	return find_row(&next, (Datum[]){PointerGetDatum(subject), Int32GetDatum(version), Int32GetDatum(id)}, row);
 }
 
 List *

@@ -71,9 +71,6 @@ extern Datum schema_get_version(text *subject, int32 version);
 extern int32 schema_max_id(void);
 extern int32 schema_max_version(text *subject);
 
-/* The subject's row that follows this version and id, in the order of versions. */
-extern bool schema_find_next(text *subject, int32 version, int32 id, Datum *row);
-
 /* The last 20 rows of a subject, the latest first. */
 extern List *schema_find_recent(text *subject);
 

@@ -38,6 +38,8 @@ CALLS = [
     "(acemq.schema_latest('s')).format, (acemq.schema_by_id(70)).subject, definition FROM acemq.schema_versions('s')",
     f"acemq.schema_set_compatibility('v', 'full'), acemq.schema_register('v', 'avro', $${AVRO}$$) IS NULL",
     """* FROM acemq.schema_check('v', '"int"')""",
+    """(acemq.schema_register_as('j', 1, 'json-schema', '{"pattern": "^[é]+.$", "maximum": 0.25}')).format""",
+    """acemq.schema_validate('j', '"éa"'), * FROM acemq.schema_check('j', '{"maximum": 0.125}', 'full')""",
     """acemq.avro_decode(acemq.avro_encode('v', '{"at": "2026-03-01T08:00:00"}'))""",
     "acemq.claim_check_get(k), acemq.claim_check_delete(k) FROM acemq.claim_check_put('é') k",
     "acemq.claim_check_decode(b), length(acemq.claim_check_key(b)) FROM acemq.claim_check_encode('é', 0) b",
@@ -54,7 +56,7 @@ CALLS = [
     "acemq.diagram(), acemq.version()",
     "acemq.relay_pause(), acemq.relay_resume()",
 ]
-NOT_IN_PLAIN = "schema_set_compatibility|schema_check|avro_decode|peek|replay"
+NOT_IN_PLAIN = "'v'|avro_decode|peek|replay"
 
 
 def session_with(db, settings):

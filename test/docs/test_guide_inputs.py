@@ -113,7 +113,7 @@ def billing_cases(exchange):
     yield "a message with quoted numbers", [placed(id="7", total="398.50")], [(7, 398.5)]
     yield "a repeated message", [placed(), DRAIN, placed()], [(1, 30)]
     yield "a late message", [placed(), DRAIN, EXPIRE_KEYS, placed()], REPEATED
-    yield "a message of the next version", [placed(version=2, total=3000)], RAISED
+    yield "a message of the next version", [placed(version=2, total=3000)], "AQ001"
     yield "a new kind of event", [send(exchange, "order.refunded")], []
 
 
@@ -157,7 +157,9 @@ CASES = {
     "readme": [*webhook_cases("receive_sale", readme_block("FUNCTION receive_sale"), BAD_IDS + BAD_TOTALS),
                *billing_cases("orders")],
     "shop": [*webhook_cases("receive_order", shop_file("db/1_orders.sql"), BAD_IDS + BAD_TOTALS + BAD_CUSTOMERS),
-             *billing_cases("shop"), ("no currency", [send("shop", "order.placed", currency=MISSING)], RAISED)],
+             *billing_cases("shop"), ("no currency", [send("shop", "order.placed", currency=MISSING)], RAISED),
+             ("a registered next version", ["SELECT acemq.schema_register('order.placed', 'json-schema', '{}')",
+                                            send("shop", "order.placed", version=2)], RAISED)],
     "mail": mail_cases(),
     "dated_mail": mail_cases(),
     "hello": [("no text", [send("", "hello")], NULL)],
@@ -165,6 +167,15 @@ CASES = {
     "migration_tools": handler_cases(BAD_IDS, (7,)),
     "idempotency": handler_cases(BAD_IDS + BAD_TOTALS, (7, 398.5)),
 }
+
+# The registered schemas refuse these before a handler sees them.  That of the README also gives the total a type.
+BREAK_THE_SCHEMA = {
+    "readme": 'a message whose (id is missing|total is (missing|null|".*"))|.* with quoted numbers',
+    "shop": "a message whose .* is missing|no currency"}
+for example, names in BREAK_THE_SCHEMA.items():
+    CASES[example] = [(name, steps, "22023" if re.fullmatch(names, name) else expected)
+                      for name, steps, expected in CASES[example]]
+
 MARKS = {"checkout": pytest.mark.extension_only("the plain SQL install has no sagas")}
 
 
@@ -214,7 +225,8 @@ def test_other_input(sql, example, steps, expected):
 @pytest.mark.parametrize("example, function, table", [("readme", "receive_sale", "sales"),
                                                       ("shop", "receive_order", "orders")])
 def test_a_later_release_does_not_change_what_the_old_code_sends(sql, function, table):
-    sql("""SELECT acemq.schema_register('order.placed', 'json-schema', '{"required": ["cents"]}')""")
+    sql("""SELECT acemq.schema_set_compatibility('order.placed', 'none'),
+                  acemq.schema_register('order.placed', 'json-schema', '{"required": ["cents"]}')""")
     sql(f"ALTER TABLE {table} ADD secret text DEFAULT 'private'")
     sql(f"SELECT {function}('e-1', {order()})")
     assert sql(f"SELECT version, payload = {order()} FROM acemq.test_messages()") == [(1, True)]

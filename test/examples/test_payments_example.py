@@ -517,8 +517,8 @@ def test_bad_payloads(service):
     repeats = [order, {**order, "cents": 1}, {**order, "customer": "other"}]
     assert [service.post(json.dumps(repeat)) for repeat in repeats] == [200, 409, 409]
     assert service.post(" " * 20000) == 413
-    bad = {"{": "not JSON", "null": "must be object", json.dumps({**order, "cents": -1}): "order/cents",
-           json.dumps({**order, "customer": "\0"}): "order/customer", json.dumps({**order, "id": "7"}): "order/id"}
+    bad = {"{": "type json", "null": '$ breaks "type"', json.dumps({**order, "cents": -1}): "$.cents",
+           json.dumps({**order, "customer": "\0"}): "Unicode escape", json.dumps({**order, "id": "7"}): "$.id"}
     properties = pika.BasicProperties(message_id="own", expiration="600000", headers={"tenant": "a", "CC": ["charges"]})
     with service.vhost.channel() as channel:
         for body, error in bad.items():

@@ -169,6 +169,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         CREATE TABLE d (id serial PRIMARY KEY);
         SELECT acemq.state_define('e', 'd', 'd', '{"d": "SELECT changed.id"}');
         INSERT INTO d DEFAULT VALUES;
+        SELECT acemq.schema_set_compatibility('j', 'full'), acemq.schema_register('j', 'json-schema', 'false');
         SELECT acemq.deploy_try_begin('shop', 7); SELECT acemq.deploy_end();
         CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
         SELECT acemq.declare_queue('work'), acemq.consumer_define('c', 'work', 'handle', '{"dead_letters": "table"}');
@@ -176,6 +177,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         FROM acemq.consumer WHERE name = 'c'""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
         "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "state_view t",
+        "schema_compatibility t", "schema_validator t",
         "declaration t WHERE name !~ '^acemq'", "dead_letter t", "deploy_version t", "state t WHERE id = '1'",
         "outbox t WHERE routing_key IN ('later', 'retired')")]
     with plain_database(cluster, "moved", install=False) as moved:

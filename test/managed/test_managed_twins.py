@@ -121,6 +121,6 @@ def test_every_function_and_column_of_the_extension_exists(both):
                               " AND proname !~ '^(_|consumer_|saga_|avro_|request)'")
     assert {name for name, in refusing} == {
         "peek", "replay", "resend", "discard", "queue_info", "worker_restart",
-        "schema_check", "schema_set_compatibility", "encrypt", "decrypt"}
+        "encrypt", "decrypt"}
     for call in ("consumer_seek('a', 'first')", "saga_start('a', '{}')", "peek('a')", "avro_decode('')"):
         assert outcome(both[1], "SELECT acemq." + call)[0] == "0A000"

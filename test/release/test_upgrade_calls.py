@@ -78,6 +78,8 @@ acemq.idempotency_purge() -> 0
 (acemq.schema_latest('s')).id -> 100
 count(*) FROM acemq.schema_versions('s') -> 2
 (acemq.schema_register_as('stated', 3, 'avro', '"int"')).schema_version -> 3
+(acemq.schema_register_as('json', 1, 'json-schema', 'false')).schema_version -> 1
+acemq.schema_validate('json', '1') -> 22023
 acemq.claim_check_get(acemq.claim_check_put('\x01')) -> \x01
 acemq.claim_check_decode(acemq.claim_check_encode('\x02', 0)) -> \x02
 acemq.claim_check_delete(acemq.claim_check_key(acemq.claim_check_encode('\x03', 0))) -> true

@@ -22,7 +22,7 @@ SELECT acemq.consumer_create('responder', 'requests', 'echo', mode => 'serve');
 SELECT acemq.outbox_add('', 'q', '1', message_id => id, correlation_id => id, reply_to => 'q')
 FROM unnest('{{due, leased, retired, sent, old}}'::text[]) id;
 SELECT acemq.idempotency_begin({KEY}::text, 'request'), acemq.schema_register('s', 'avro', '"int"'),
-       acemq.claim_check_put('1');
+       acemq.schema_register('j', 'json-schema', 'true'), acemq.claim_check_put('1');
 """
 
 EXTENSION_STATE = """
@@ -205,6 +205,7 @@ EXAMPLES = {
     "_consume_definitions": call("'p'", "'1 h'", "'take'"),
     "_consume_each": call("ARRAY[jsonb '1']", *CONSUMER, "ARRAY['k']", "'infinity'", "ARRAY['']", "'handle'"),
     "_consume_examine": call(*CONSUMER, "'k'", "'1'", "''"),
+    "_consume_check": call("ARRAY['1', 'j', '1', '1']::bytea[]"),
     "_consume_field": call("'1'", "ARRAY['a']"),
     "_consume_finish": call(SETTINGS, "NULL"),
     "_consume_flush": call(),
@@ -250,6 +251,7 @@ EXAMPLES = {
     "schema_latest": call("'s'"),
     "schema_by_id": call("1"),
     "schema_versions": call("'s'"),
+    "schema_validate": call("'j'", "'1'"),
     "schema_check": call("'s'", "'\"long\"'"),
     "avro_encode": call("'s'", "'1'"),
     "avro_decode": call(r"'\x000000000102'"),

@@ -146,6 +146,9 @@ SELECT acemq.claim_check_purge('1 day');
 SELECT acemq.schema_register('s', 'json', '1'), acemq.schema_import(9, 't', 'json', '1');
 SELECT acemq.schema_register_as('s', 3, 'json', '3');
 SELECT acemq.schema_latest('s'), acemq.schema_versions('s'), acemq.schema_by_id(9);
+-- == json_schema
+SELECT acemq.schema_set_compatibility('j', 'full'), acemq.schema_register_as('j', 1, 'json-schema', '{}');
+SELECT acemq.schema_check('j', 'true'), acemq.schema_validate('j', '1', 2), acemq.outbox_add('', 'sink', '1', 'j');
 -- == avro extension
 SELECT acemq.schema_register('s', 'avro', '"int"');
 SELECT acemq.avro_decode(acemq.avro_encode('s', '1'), 's', 1), acemq.avro_bundle('"int"', '{}'),

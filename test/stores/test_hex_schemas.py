@@ -34,7 +34,8 @@ def test_hex_is_refused_and_the_text_is_accepted(module_db, registrars):
         error = error_of(call, module_db, function, definition=as_hex(definition), **arguments)
         assert error.pgcode == "22P02" and '"definition"' in error.diag.message_primary
         assert "as a string" in error.diag.message_hint
-        call(module_db, function, definition=definition, **arguments)
+        if "schema" not in format.lower() or "{" in definition:  # the others are no JSON Schema
+            call(module_db, function, definition=definition, **arguments)
 
 
 def test_other_formats_may_be_hex(module_db, registrars):

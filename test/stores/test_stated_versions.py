@@ -77,7 +77,7 @@ def test_only_a_compatibility_level_needs_ascending_versions(module_db):
     module_db.sql(REGISTER, ("order", 2, "avro", '"long"'))
     module_db.sql("INSERT INTO acemq.schema_compatibility VALUES ('order', 'backward')")
     error = refusal(module_db, "order", 1, "avro", '"int"')
-    assert error.pgcode == ("0A000" if module_db.is_plain else "22023") and "Write version" not in str(error)
+    assert error.pgcode == "22023" and "Write version" not in str(error)
     module_db.sql("UPDATE acemq.schema_compatibility SET level = 'none' WHERE subject = 'order'")
     assert module_db.sql(REGISTER, ("order", 1, "avro", '"int"'))[0][1] == 1
 

@@ -19,7 +19,7 @@ async function answer(request: IncomingMessage): Promise<[status: number, text: 
   if (Number(length) > MAX_BODY_BYTES) return [413, "order is too large"];
 
   try {
-    const result = await placeOrder(parseOrder(await buffer(request)));
+    const result = await placeOrder(await parseOrder(await buffer(request)));
     if (result === "conflicting") return [409, "a different order has this id"];
     return result === "placed" ? [201, "placed"] : [200, "placed already"];
   } catch (error) {

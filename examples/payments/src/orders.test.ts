@@ -12,7 +12,7 @@ await sql`SELECT acemq.test_reset()`.execute(db);
 await migrate();
 await deployDefinitions();
 
-// These modules read their settings and the registered schema when they are loaded.
+// These modules read their settings when they are loaded.
 process.env.PROVIDER_PORT = "0";
 const provider = await import("./stand-in.js");
 process.env.PROVIDER_URL = provider.url;
@@ -32,7 +32,7 @@ await test("an order is charged once, although it and its message are repeated",
   assert.equal(await placeOrder(order), "repeated");
   assert.equal(await placeOrder({ ...order, cents: 1 }), "conflicting");
 
-  const received = (await bodiesIn("charges")).map(parseOrder);
+  const received = await Promise.all((await bodiesIn("charges")).map(parseOrder));
   assert.deepEqual(received, [order]);
   for (const delivery of [...received, ...received]) await chargeOrder(delivery);
 

@@ -1,8 +1,8 @@
 // Checks payloads against their schema in acemq's registry.
 
-import { Ajv, type SchemaObject, type ValidateFunction } from "ajv";
 import type { Message } from "amqplib";
 import { sql } from "kysely";
+import pg from "pg";
 import { db } from "./database.js";
 
 export interface Order {
@@ -17,34 +17,22 @@ export const ORDER_VERSION = 1;
 /** Another attempt with the same payload would fail too. */
 export class InvalidPayload extends Error {}
 
-const ajv = new Ajv();
-
-async function loadValidator(): Promise<ValidateFunction<Order>> {
-  const { rows } = await sql<{ schema: SchemaObject }>`
-    SELECT definition::json AS schema FROM acemq.schema_versions('order')
-    WHERE schema_version = ${ORDER_VERSION}`.execute(db);
-  if (!rows[0]) throw new Error("the order's schema is not registered: deploy first");
-  return ajv.compile<Order>(rows[0].schema);
-}
-
-// A registered version never changes, so it is read only once.
-const isOrder = await loadValidator();
-
-export function parseOrder(body: Buffer): Order {
-  let payload: unknown;
+export async function parseOrder(body: Buffer): Promise<Order> {
+  const text = body.toString();
   try {
-    payload = JSON.parse(body.toString());
-  } catch {
-    throw new InvalidPayload("order is not JSON");
+    await sql`
+      SELECT acemq.schema_validate('order', ${text}::text::jsonb, ${ORDER_VERSION})`.execute(db);
+  } catch (error) {
+    // Class 22 has both malformed JSON and a payload that breaks the schema.
+    const isInvalid = error instanceof pg.DatabaseError && error.code?.startsWith("22");
+    throw isInvalid ? new InvalidPayload(error.message) : error;
   }
-  if (!isOrder(payload)) {
-    throw new InvalidPayload(ajv.errorsText(isOrder.errors, { dataVar: "order" }));
-  }
-  return { id: payload.id, customer: payload.customer, cents: payload.cents };
+  const { id, customer, cents } = JSON.parse(text) as Order;
+  return { id, customer, cents };
 }
 
 /** After a rollback, the queue can hold a later version, whose fields may mean something else. */
-export function orderIn(message: Message): Order {
+export async function orderIn(message: Message): Promise<Order> {
   const version = Number(message.properties.headers?.["x-acemq-version"] ?? 1);
   if (version !== ORDER_VERSION) throw new InvalidPayload(`unknown version ${version}`);
   return parseOrder(message.content);

@@ -14,8 +14,8 @@ broker.on("error", fail);
 broker.on("blocked", (reason) => console.error(`dead letters wait for the broker: ${reason}`));
 
 const consumers = [
-  await consume(broker, "expiries", (message) => expireOrder(orderIn(message))),
-  await consume(broker, "charges", (message) => chargeOrder(orderIn(message))),
+  await consume(broker, "expiries", async (message) => expireOrder(await orderIn(message))),
+  await consume(broker, "charges", async (message) => chargeOrder(await orderIn(message))),
 ];
 console.log("ready for messages");
 

@@ -12,6 +12,19 @@ $$;
 COMMENT ON FUNCTION acemq._refuse_hex_definition IS
     'internal: refuses an Avro or JSON schema that is the text form of a bytea';
 
+CREATE OR REPLACE FUNCTION acemq._require_definition(definition text) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    PERFORM acemq._require_text('definition', definition);
+    IF octet_length(definition) > 16 * 1024 * 1024 THEN
+        PERFORM acemq._refuse('54000', 'definition',
+            format('has %s bytes, which is more than the registry keeps', octet_length(definition)),
+            'Register parts of at most 16 MB.');
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._require_definition IS 'internal: refuses an empty definition, and a huge one';
+
 CREATE OR REPLACE FUNCTION acemq._require_json_definition(definition text) RETURNS void
     LANGUAGE plpgsql
 AS $$
@@ -83,16 +96,15 @@ CREATE OR REPLACE FUNCTION acemq.schema_register_as(
 AS $$
 DECLARE
     id integer;
+    added integer;
+    entry acemq.schema_registry;
 BEGIN
-    IF octet_length(definition) > 16 * 1024 * 1024 THEN
-        PERFORM acemq._refuse('54000', 'definition', 'is larger than 16 MB',
-                              'Register parts of at most 16 MB.');
-    END IF;
+    PERFORM acemq._require_definition(definition);
     definition := acemq._without_byte_order_mark(definition);
     PERFORM acemq._require_text('subject', subject, 255), acemq._require('version', version),
             acemq._require_at_least('version', version, 1), acemq._require_text('format', format, 32),
             acemq._require_text('definition', rtrim(definition, E'\r\n'));
-    IF translate(lower(format COLLATE "C"), '-_ ', '') = 'jsonschema' THEN
+    IF acemq._is_json_schema(format) THEN
         PERFORM acemq._refuse_hex_definition(format COLLATE "default", definition),
                 acemq._require_json_definition(definition COLLATE "default");
     END IF;
@@ -101,10 +113,13 @@ BEGIN
     id := acemq._id_of_version(subject COLLATE "default", version, definition);
     IF id IS NULL THEN
         PERFORM acemq._schema_lock();
-        id := coalesce(acemq._id_of_version(subject COLLATE "default", version, definition),
-                       acemq._schema_add_version(subject, format, definition, version));
+        id := acemq._id_of_version(subject COLLATE "default", version, definition);
+        added := CASE WHEN id IS NULL
+                      THEN acemq._schema_add_version(subject, format, definition, version) END;
     END IF;
-    RETURN acemq.schema_by_id(id);
+    entry := acemq.schema_by_id(coalesce(id, added));
+    PERFORM acemq._schema_enforce(entry, id IS NULL);
+    RETURN entry;
 END $$;
 COMMENT ON FUNCTION acemq.schema_register_as(text, integer, text, text) IS
     'registers a definition under a given version, unless it is there already, and returns its row';

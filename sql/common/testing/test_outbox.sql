@@ -187,6 +187,7 @@ BEGIN
     END IF;
     PERFORM acemq.outbox_add_bytes('', m.reply_to, body, type => m.type, content_type => content_type,
         correlation_id => m.correlation_id, causation_id => m.id, headers => jsonb_strip_nulls(jsonb_build_object(
+            'acemq-is-reply', (SELECT 'true' FROM acemq.schema_validator WHERE subject = m.type LIMIT 1),
             'acemq-error', error, 'traceparent', m.headers -> 'traceparent', 'tracestate', m.headers -> 'tracestate')));
 END $$;
 COMMENT ON FUNCTION acemq._test_add_reply IS 'internal: adds the reply to the request in a row';

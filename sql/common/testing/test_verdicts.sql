@@ -160,7 +160,11 @@ BEGIN
             reason := format('its idempotency key %s is missing', c.idempotency_key);
         ELSIF c.mode = 'serve' AND m.reply_to IS NULL THEN
             reason := 'the request has no reply address';
-        ELSIF c.mode = 'step' THEN
+        ELSIF c.mode <> 'saga' AND m.payload IS NOT NULL AND NOT jsonb_exists(m.headers, 'acemq-is-reply')
+              AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
+            reason := (acemq._schema_refusal(m.type, m.version, convert_to(m.payload::text, 'UTF8'), true))[2];
+        END IF;
+        IF reason IS NULL AND c.mode = 'step' THEN
             reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);
         END IF;
         verdict := CASE WHEN reason IS NULL THEN 'accept' ELSE 'reject' END;

@@ -1,4 +1,4 @@
--- Avro and compatibility levels, on top of the schema registry.  See docs/how-to/avro.md.
+-- Avro, on top of the schema registry.  See docs/how-to/avro.md.
 
 CREATE OR REPLACE FUNCTION acemq._schema_registry_changed() RETURNS trigger
     LANGUAGE c VOLATILE PARALLEL UNSAFE
@@ -22,16 +22,3 @@ CREATE OR REPLACE FUNCTION acemq.avro_bundle(definition text, others text[]) RET
     AS 'MODULE_PATHNAME', 'acemq_avro_bundle';
 COMMENT ON FUNCTION acemq.avro_bundle(text, text[]) IS
     'returns one self-contained Avro definition, by copying in the named types that it uses from the other definitions';
-
-CREATE OR REPLACE FUNCTION acemq.schema_check(subject text, definition text, level text DEFAULT NULL)
-    RETURNS TABLE (version integer, path text, problem text)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
-    AS 'MODULE_PATHNAME', 'acemq_schema_check';
-COMMENT ON FUNCTION acemq.schema_check(text, text, text) IS
-    'lists the reasons why an Avro definition is invalid, or incompatible with the subject at the given level. The default level is that of the subject';
-
-CREATE OR REPLACE FUNCTION acemq.schema_set_compatibility(subject text, level text) RETURNS void
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'acemq_schema_set_compatibility';
-COMMENT ON FUNCTION acemq.schema_set_compatibility(text, text) IS
-    'sets the compatibility level that schema_register() requires of new definitions of the subject';

@@ -15,11 +15,7 @@ COMMENT ON FUNCTION acemq._not_found IS 'internal: raises the error for a missin
 CREATE OR REPLACE FUNCTION acemq._schema_entry(subject text, format text, definition text) RETURNS acemq.schema_registry LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM acemq._require_text('subject', subject, 255), acemq._require_text('format', format, 32),
-            acemq._require_text('definition', definition);
-    IF octet_length(definition) > 16 * 1024 * 1024 THEN
-        PERFORM acemq._refuse('54000', 'definition', format('has %s bytes, which is more than the registry keeps', octet_length(definition)),
-                              'Register parts of at most 16 MB.');
-    END IF;
+            acemq._require_definition(definition);
     RETURN ROW(NULL, subject, NULL, format, definition, encode(sha256(convert_to(definition, 'UTF8')), 'hex'),
                clock_timestamp())::acemq.schema_registry;
 END $$;
@@ -102,11 +98,10 @@ BEGIN
         IF FOUND THEN
             UPDATE acemq.schema_registry_seq SET last_id = stored.id WHERE last_id < stored.id;
             RETURN;
-        ELSIF entry.id IS NULL AND EXISTS (SELECT FROM acemq.schema_compatibility WHERE subject = entry.subject AND level <> 'none') THEN
-            RAISE feature_not_supported USING MESSAGE = 'compatibility checks need the acemq extension',
-                HINT = 'Delete the subject''s row in acemq.schema_compatibility.';
         ELSIF entry.id IS NULL THEN
-            PERFORM acemq._refuse_hex_definition(entry.format, entry.definition);
+            PERFORM acemq._schema_require_level(entry.subject::text COLLATE "default", entry.format,
+                                                entry.definition, entry.schema_version),
+                    acemq._refuse_hex_definition(entry.format, entry.definition);
         END IF;
         SELECT coalesce(entry.id, greatest(counter, (SELECT id FROM acemq.schema_registry ORDER BY id DESC LIMIT 1))::bigint + 1)
         INTO next_id;
@@ -134,9 +129,12 @@ CREATE OR REPLACE FUNCTION acemq.schema_register(subject text, format text, defi
 AS $$
 DECLARE
     entry constant acemq.schema_registry := acemq._schema_entry(subject, format, definition);
+    stored constant acemq.schema_registry := coalesce(
+        (SELECT r FROM acemq.schema_registry r WHERE (r.subject, r.fingerprint) = (entry.subject, entry.fingerprint)),
+        acemq._schema_add(entry));
 BEGIN
-    RETURN coalesce((SELECT r FROM acemq.schema_registry r WHERE (r.subject, r.fingerprint) = (entry.subject, entry.fingerprint)),
-                    acemq._schema_add(entry));
+    PERFORM acemq._schema_enforce(stored, false);
+    RETURN stored;
 END $$;
 COMMENT ON FUNCTION acemq.schema_register(text, text, text) IS
     'registers a definition under a subject, unless it is there already, and returns its row';
@@ -180,6 +178,7 @@ BEGIN
                         ELSE 'Ids and versions never change: import before anything is registered.' END,
             DETAIL = format('Id %s is version %s of subject "%s".', stored.id, stored.schema_version, stored.subject);
     END IF;
+    PERFORM acemq._schema_enforce(stored, false);
     RETURN stored;
 END $$;
 COMMENT ON FUNCTION acemq.schema_import(integer, text, text, text, integer, timestamptz) IS

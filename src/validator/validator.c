@@ -1,0 +1,206 @@
+/*
+ * validator.c
+ *		A session's copy of acemq.schema_validator, so that a valid message needs no query.
+ *
+ * Whatever the copy does not accept is left to acemq._schema_refusal(), which has the rules.  A
+ * trigger turns each change of the table into an invalidation, as for the cache of schema_avro.c.
+ */
+#include "validator.h"
+
+#include "db/as_owner.h"
+#include "db/our_table.h"
+#include "db/saved_plan.h"
+
+#include "access/table.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_type.h"
+#include "mb/pg_wchar.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/hsearch.h"
+#include "utils/inval.h"
+#include "utils/memutils.h"
+
+#define VALIDATOR_TABLE "schema_validator"
+
+typedef struct Subject
+{
+	char name[255 * MAX_MULTIBYTE_CHAR_LEN + 2]; /* a longer type is cut, and still differs from all subjects */
+	List *versions;                              /* those that messages have had */
+	List *paths;                                 /* one for each of them */
+} Subject;
+
+static struct
+{
+	MemoryContext context;
+	HTAB *subjects;
+	Oid table;
+	Oid signal; /* the table that the trigger invalidates */
+	uint64 changes;
+	uint64 changes_seen;
+} cache = {.changes = 1};
+
+static void
+invalidate(Datum unused, Oid table)
+{
+	cache.changes += table == cache.table || table == cache.signal || !OidIsValid(table);
+}
+
+/* The values of a query's column, which is of variable length and not null, in the cache's memory. */
+static List *
+read_column(SavedPlan *query, Datum *values)
+{
+	Relation table = our_table_open(VALIDATOR_TABLE, AccessShareLock);
+	MemoryContext caller = CurrentMemoryContext;
+	List *column = NIL;
+	AsOwner save;
+	bool isnull;
+
+	as_owner_begin_of(&save, table);
+	table_close(table, NoLock);
+	saved_plan_in_index_order();
+	SPI_connect();
+	saved_plan_run_fresh(query, values, NULL, true);
+	MemoryContextSwitchTo(cache.context);
+	for (uint64 i = 0; i < SPI_processed; i++)
+		column = lappend(column, PG_DETOAST_DATUM_COPY(spi_value(i, 1, &isnull)));
+	SPI_finish();
+	MemoryContextSwitchTo(caller);
+	as_owner_end(&save);
+	return column;
+}
+
+static void
+load_subjects(void)
+{
+	static SavedPlan select = {"SELECT DISTINCT subject::text FROM acemq." VALIDATOR_TABLE, 0, {0}};
+	HASHCTL options = {.keysize = offsetof(Subject, versions), .entrysize = sizeof(Subject)};
+	uint64 changes = cache.changes;
+	ListCell *cell;
+
+	if (cache.context == NULL)
+	{
+		cache.context = AllocSetContextCreate(CacheMemoryContext, "acemq validators", ALLOCSET_SMALL_SIZES);
+		CacheRegisterRelcacheCallback(invalidate, 0);
+	}
+	MemoryContextReset(cache.context);
+	options.hcxt = cache.context;
+	cache.subjects = hash_create("acemq validators", 16, &options, HASH_ELEM | HASH_CONTEXT | HASH_STRINGS);
+	cache.table = our_table_id(VALIDATOR_TABLE);
+	cache.signal = our_table_id("schema_compatibility");
+	foreach (cell, read_column(&select, NULL))
+	{
+		Subject *subject = hash_search(cache.subjects, text_to_cstring(lfirst(cell)), HASH_ENTER, NULL);
+
+		subject->versions = subject->paths = NIL;
+	}
+	cache.changes_seen = changes;
+}
+
+bool
+validator_any(void)
+{
+	AcceptInvalidationMessages();
+	if (cache.changes_seen != cache.changes)
+	{
+		/* The table is missing until the extension has been updated. */
+		if (!our_table_exists(VALIDATOR_TABLE))
+			return false;
+		load_subjects();
+	}
+	return hash_get_num_entries(cache.subjects) > 0;
+}
+
+bool
+validator_exists(const char *subject)
+{
+	return validator_any() && hash_search(cache.subjects, subject, HASH_FIND, NULL) != NULL;
+}
+
+/* NULL if that version has none. */
+static void *
+path_of(const char *name, int32 version)
+{
+	static SavedPlan select = {"SELECT path::jsonpath FROM acemq." VALIDATOR_TABLE
+	                           " WHERE subject = $1 AND version = $2 AND path IS NOT NULL",
+	                           2,
+	                           {TEXTOID, INT4OID}};
+	Subject *subject = validator_any() ? hash_search(cache.subjects, name, HASH_FIND, NULL) : NULL;
+	MemoryContext caller;
+	List *found;
+
+	for (int i = 0; subject != NULL && i < list_length(subject->versions); i++)
+		if (list_nth_int(subject->versions, i) == version)
+			return list_nth(subject->paths, i);
+	if (subject == NULL ||
+	    (found = read_column(&select, (Datum[]){CStringGetTextDatum(name), Int32GetDatum(version)})) == NIL)
+		return NULL;
+	caller = MemoryContextSwitchTo(cache.context);
+	subject->paths = lappend(subject->paths, linitial(found));
+	subject->versions = lappend_int(subject->versions, version);
+	MemoryContextSwitchTo(caller);
+	return linitial(found);
+}
+
+/* NULL if jsonb cannot hold it.  The parser holds nothing but memory, so its errors need no subtransaction. */
+static Jsonb *
+parse(WireBytes json)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	Jsonb *volatile payload = NULL;
+
+	PG_TRY();
+	{
+		char *text = pg_any_to_server(pnstrdup(json.data, json.len), json.len, PG_UTF8);
+
+		payload = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(text)));
+	}
+	PG_CATCH();
+	{
+		int category = ERRCODE_TO_CATEGORY(geterrcode());
+
+		MemoryContextSwitchTo(caller);
+		if (category == ERRCODE_OPERATOR_INTERVENTION || category == ERRCODE_TRANSACTION_ROLLBACK)
+			PG_RE_THROW();
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	return payload;
+}
+
+static bool
+is_accepted(const char *subject, int32 version, WireBytes json, Jsonb *payload)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq validation", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	void *path = path_of(subject, version);
+	bool accepted =
+	    path != NULL && (payload != NULL || (payload = parse(json)) != NULL) &&
+	    DatumGetBool(DirectFunctionCall2(jsonb_path_exists_opr, JsonbPGetDatum(payload), PointerGetDatum(path)));
+
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
+	return accepted;
+}
+
+Refusal
+validator_check(const char *subject, int32 version, WireBytes json, Jsonb *payload, bool is_received)
+{
+	Datum *texts;
+	int count;
+	Datum refusal;
+	const char *state;
+
+	if (is_accepted(subject, version, json, payload))
+		return (Refusal){0};
+	refusal =
+	    OidFunctionCall4Coll(our_function_id("_schema_refusal", 4, (Oid[]){TEXTOID, INT4OID, BYTEAOID, BOOLOID}),
+	                         DEFAULT_COLLATION_OID, CStringGetTextDatum(subject), Int32GetDatum(version),
+	                         PointerGetDatum(cstring_to_text_with_len(json.data, json.len)), BoolGetDatum(is_received));
+	deconstruct_array(DatumGetArrayTypeP(refusal), TEXTOID, -1, false, TYPALIGN_INT, &texts, NULL, &count);
+	if (count == 0)
+		return (Refusal){0};
+	state = TextDatumGetCString(texts[0]);
+	return (Refusal){MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]), TextDatumGetCString(texts[1]),
+	                 TextDatumGetCString(texts[2])};
+}

@@ -1,0 +1,199 @@
+"""A JSON payload that breaks the schema of its type and version is not added."""
+
+import json
+
+import pytest
+
+from cluster import fetch
+from consuming import role
+from failures import error_of
+
+pytestmark = pytest.mark.both_installs
+
+REGISTER = "SELECT acemq.schema_register_as(%s, %s, 'json-schema', %s)"
+ORDER = {"type": "object", "required": ["id", "total"], "additionalProperties": False, "properties": {
+    "id": {"type": "integer"}, "total": {"type": "integer", "minimum": 0}, "note": {"type": "string", "maxLength": 5},
+    "lines": {"type": "array", "items": {"$ref": "#/$defs/a%20line"}}, "at": {"type": "string", "format": "date"},
+    "gift": {"anyOf": [{"$ref": "#/$defs/a%20line"}, {"type": "null"}]}, "card": {}, "cvc": {}},
+    "dependentRequired": {"card": ["cvc"]}, "dependencies": {"cvc": ["card"]},
+    "$defs": {"a line": {"properties": {"sku code": {"pattern": r"^[\w-]+$"}}}}}
+GOOD, BAD = '{"id": 1, "total": 6379}', '{"id": 1, "total": 63.79}'
+
+CALLS = [
+    *(f"outbox_add('', 'order', %(payload)s::{kind}, version => %(version)s)" for kind in ("text", "json", "jsonb")),
+    "outbox_add('x', 'other', %(payload)s, type => 'order', version => %(version)s, message_id => 'm')",
+    "outbox_add_bytes('', 'order', %(payload)s, version => %(version)s, content_type => 'Application/x+JSON; v=1')",
+    "outbox_add_many('', 'order', ARRAY[%(payload)s]::jsonb[], version => %(version)s)",
+    f"outbox_add_many('', 'order', ARRAY['{GOOD}', %(payload)s]::jsonb[], version => %(version)s)",
+    "schedule_at(now(), '', 'order', %(payload)s, version => %(version)s)",
+    "schedule_in('1 h', '', 'order', %(payload)s, version => %(version)s, via => 'ladder')"]
+
+
+@pytest.fixture
+def session(module_db):
+    """Version 1 of the subject order is registered, and nothing is committed."""
+    connection = module_db.connect()
+    fetch(connection, REGISTER, ("order", 1, json.dumps(ORDER)))
+    yield connection
+    connection.close()
+
+
+def refusal(session, statement, arguments=None):
+    fetch(session, "SAVEPOINT attempt")
+    error = error_of(fetch, session, statement, arguments, with_hint=True)
+    fetch(session, "ROLLBACK TO attempt")
+    return error
+
+
+def add(session, payload, subject="order", version=1):
+    return fetch(session, "SELECT acemq.outbox_add('', %s, %s, version => %s)", (subject, payload, version))
+
+
+def refused_add(session, payload, subject="order", version=1):
+    return refusal(session, "SELECT acemq.outbox_add('', %s, %s, version => %s)", (subject, payload, version))
+
+
+@pytest.mark.quick
+def test_every_way_to_add_is_checked_without_a_further_privilege(module_db):
+    with role(module_db, "producer") as producer:
+        session = module_db.connect()
+        try:
+            fetch(session, REGISTER, ("order", 1, json.dumps(ORDER)))
+            fetch(session, f"SET LOCAL ROLE {producer}")
+            for call in CALLS:
+                fetch(session, f"SELECT acemq.{call}", {"payload": GOOD, "version": 1})
+                error = refusal(session, f"SELECT acemq.{call}", {"payload": BAD, "version": 1})
+                assert (error.pgcode, error.diag.message_primary) == (
+                    "22023", 'the payload does not fit version 1 of subject "order": $.total breaks "type"'), call
+                assert refusal(session, f"SELECT acemq.{call}", {"payload": GOOD, "version": 7}).pgcode == "AQ001"
+        finally:
+            session.close()
+
+
+@pytest.mark.parametrize("change, named", [
+    ({"total": -777}, '$.total breaks "minimum"'), ({"note": "secret777"}, '$.note breaks "maxLength"'),
+    ({"extra": 777}, '$.extra breaks "additionalProperties"'), ({"card": 777}, '$ breaks "dependentRequired"'),
+    ({"cvc": 777}, '$ breaks "dependencies"'), ({"gift": {"sku code": "é777"}}, '$.gift."sku code" breaks "pattern"'),
+    ({"lines": [{}] * 5000 + [{"sku code": "7 77"}]}, '$.lines[5000]."sku code" breaks "pattern"'),
+    ({"total": "777", "note": "a\0"}, '$.total breaks "type"'), ({"id": ...}, '$.id breaks "required"')],
+    ids=lambda value: str(value)[:20])
+def test_the_error_names_path_and_keyword_but_no_value(session, change, named):
+    payload = {key: value for key, value in (json.loads(GOOD) | change).items() if value is not ...}
+    error = refused_add(session, json.dumps(payload))
+    assert error.diag.message_primary.endswith(named)
+    assert "777" not in f"{error.diag.message_primary} {error.diag.message_detail} {error.diag.context}"
+
+
+def test_valid_payloads_pass_even_beyond_jsonb(session):
+    for member in r'"note": "a\u0000"', r'"note": "\ud83d"', r'"note": "\\u000"', '"card": 1e999999, "cvc": 1', \
+                  '"at": "no date"', '"note": "😀😀😀😀😀"', '"id": 1.0':
+        add(session, GOOD.replace("}", f", {member}}}"))
+    assert refused_add(session, GOOD.replace("}", r', "note": "\ud83d"}'), version=2).pgcode == "AQ001"
+
+
+def test_other_messages_are_not_checked(session):
+    fetch(session, """
+        SELECT acemq.schema_register('in.avro', 'avro', '"int"'), acemq.outbox_add('', 'in.avro', '{}', version => 9),
+               acemq.outbox_add('', 'order', '{}', type => 'Order'), acemq.outbox_add_raw('', 'order', '{}'),
+               acemq.outbox_add('', 'order', 'text', content_type => 'text/plain'),
+               acemq.outbox_add_bytes('', 'order', '{}'),
+               acemq.outbox_add('', 'q', '1', type => repeat('order', 300))""")
+    assert fetch(session, "SELECT count(*) FROM acemq.outbox") == [(6,)]
+
+
+def test_a_stored_schema_is_enforced_once_it_is_registered_again(module_db):
+    """The upgrade leaves the registry as a library's INSERT does."""
+    session = module_db.connect(autocommit=True)
+    for n, again in enumerate(["schema_register_as(%(s)s, 1, 'json-schema', %(d)s)",
+                               "schema_register(%(s)s, 'json-schema', %(d)s)",
+                               "schema_import(%(id)s, %(s)s, 'json-schema', %(d)s)"]):
+        names = {"s": f"stored {n}", "id": 1000 + 2 * n, "d": '{"type": "object"}'}
+        module_db.sql("""INSERT INTO acemq.schema_registry SELECT %(id)s + v - 1, %(s)s, v, 'json-schema', d,
+                         encode(sha256(d::bytea), 'hex'), now()
+                         FROM (VALUES (1, %(d)s), (2, 'false')) s (v, d)""", names)
+        for version in 1, 2, 3:
+            add(session, "1", names["s"], version)
+        assert error_of(module_db.sql, "SELECT acemq.schema_validate(%(s)s, '1')", names).pgcode == "22023"
+        fetch(session, "BEGIN READ ONLY; SELECT acemq.schema_register(%(s)s, 'json-schema', %(d)s); COMMIT", names)
+        add(session, "1", names["s"])
+        module_db.sql(f"SELECT acemq.{again}", names)
+        assert [error_of(add, session, "1", names["s"], version).pgcode for version in (1, 3)] == ["22023", "AQ001"]
+        add(session, "1", names["s"], 2)
+        module_db.sql("DELETE FROM acemq.schema_registry WHERE subject = %(s)s", names)
+        add(session, "1", names["s"])
+    module_db.sql("DELETE FROM acemq.outbox")
+
+
+def test_a_rolled_back_schema_is_gone(session):
+    fetch(session, "SAVEPOINT before")
+    for definition, good, bad in ('{"type": "string"}', '"a"', "1"), ('{"type": "integer"}', "1", '"a"'):
+        add(session, bad, "undone")
+        fetch(session, REGISTER, ("undone", 1, definition))
+        add(session, good, "undone")
+        assert refused_add(session, bad, "undone").pgcode == "22023"
+        fetch(session, "ROLLBACK TO before")
+
+
+def test_schema_validate_reads_as_a_consumer(session):
+    def state(*arguments):
+        return refusal(session, "SELECT acemq.schema_validate(%s, %s, %s)", arguments).pgcode
+
+    fetch(session, "SELECT acemq.schema_validate('order', %s), acemq.schema_register('a', 'avro', '1')", (GOOD,))
+    assert [state("order", BAD, 1), state("order", GOOD, 2), state("typo", GOOD, 1), state("a", GOOD, 1),
+            state("order", None, 1), state(None, GOOD, 1), state("order", GOOD, 0)] == [
+        "22023", "AQ001", "AQ001", "AQ001", "22004", "22004", "22023"]
+    fetch(session, "SELECT acemq.schema_set_compatibility('order', 'full_transitive')")
+    fetch(session, "SELECT acemq.schema_validate('order', %s, 2)", (GOOD,))
+    assert state("order", BAD, 2) == "22023" and refused_add(session, GOOD, version=2).pgcode == "AQ001"
+
+
+def test_a_notice_lists_the_unchecked_keywords(session):
+    assert session.notices == []
+    fetch(session, REGISTER, ("gaps", 1, json.dumps({"properties": {
+        "tags": {"uniqueItems": True, "maxItems": 2}, "text": {"maxLength": 256, "pattern": r"\p{L}"},
+        "next": {"$ref": "#"}, "other": {"not": {"minProperties": 1}}, "uniqueItems": {"format": "uri"}}})))
+    assert sorted(session.notices[0].split(": ")[-1].strip().split(", ")) == [
+        "$ref", "maxLength", "minProperties", "not", "pattern", "uniqueItems"]
+    assert refused_add(session, '{"tags": [1, 2, 3]}', "gaps").pgcode == "22023"
+
+
+@pytest.mark.parametrize("definition, named", [
+    ('{"required": "id"}', "#/required"), ('{"properties": {"id": "integer"}}', "#/properties/id"),
+    ('{"properties": {"id": {"required": true}}}', "#/properties/id/required"), ('{"type": "int"}', "#/type"),
+    ('{"type": [["null"]]}', "#/type"), ('{"items": {"minimum": "1"}}', "#/items/minimum"), ("[]", "#"),
+    ('{"anyOf": {}}', "#/anyOf"), ('{"$ref": "#/$defs/typo"}', "#/$defs/typo"), ('{"multipleOf": 0}', "#/multipleOf"),
+    ('{"$defs": {"unused": {"maxLength": -1}}}', "#/$defs/unused/maxLength"), ('{"enum": "a"}', "#/enum"),
+    ('{"dependentRequired": {"a": "b"}}', "#/dependentRequired/a"), ('{"$ref": "#/%ff"}', "#/%ff")])
+def test_only_schema_register_as_refuses_a_new_invalid_schema(session, definition, named):
+    error = refusal(session, REGISTER, ("invalid", 1, definition))
+    assert error.pgcode == "AQ009" and f"is not a valid JSON Schema: {named}" in error.diag.message_primary
+    fetch(session, "SELECT acemq.schema_register('invalid', 'json-schema', %s)", (definition,))
+    fetch(session, "SELECT acemq.schema_import(9000, 'invalid', 'json-schema', 'any text')")
+    fetch(session, REGISTER, ("invalid", 1, definition))
+    assert len(session.notices) == 2 and all("are not checked" in notice for notice in session.notices)
+    for version in 1, 2:
+        add(session, "1", "invalid", version)
+
+
+def doubling(levels):
+    return {"$ref": "#/$defs/0", "$defs": {
+        str(n): {"properties": dict.fromkeys("ab", {"$ref": f"#/$defs/{n + 1}"} if n < levels else {"type": "null"})}
+        for n in range(levels + 1)}}
+
+
+@pytest.mark.parametrize("definition", [
+    json.dumps(doubling(100)), json.dumps({"properties": {str(n): {} for n in range(30_000)}}),
+    '{"not":' * 3000 + "{}" + "}" * 3000], ids=["doubling", "wide", "deep"])
+def test_a_schema_past_the_limits_is_refused_or_left_unchecked(session, definition):
+    assert refusal(session, REGISTER, ("huge", 1, definition)).pgcode.startswith("54")
+    fetch(session, "SELECT acemq.schema_register('huge', 'json-schema', %s)", (definition,))
+    add(session, '{"a": 1}', "huge")
+
+
+def test_long_lists_survive_a_dump(session):
+    """A dump has the path as text, whose parser has a limited depth."""
+    fetch(session, REGISTER, ("long", 1, json.dumps({"enum": list(range(20_000))})))
+    fetch(session, "UPDATE acemq.schema_validator SET path = path::text::jsonpath")
+    add(session, "19999", "long")
+    add(session, GOOD)
+    assert [refused_add(session, *case).pgcode for case in [("20000", "long"), (BAD,)]] == ["22023"] * 2
