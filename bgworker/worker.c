@@ -161,8 +161,10 @@ find_extension(AcemqSlot *slot)
 		switch (db_check_extension())
 		{
 			case DB_EXTENSION_PRESENT:
+				fence_if_restored(true);
 				return slot_take_seat(slot);
 			case DB_EXTENSION_ABSENT:
+				fence_if_restored(false);
 				slot_report(slot, ACEMQ_FOUND_ABSENT);
 				return false;
 			case DB_EXTENSION_OTHER_VERSION:

@@ -20,6 +20,7 @@
 #include "base/compat.h"
 #include "config/guc.h"
 #include "consumer/schema_change.h"
+#include "shmem/restored.h"
 #include "shmem/shmem.h"
 #include "trace/span_buffer.h"
 
@@ -45,6 +46,7 @@ _PG_init(void)
 		return;
 
 	MarkGUCPrefixReserved("acemq");
+	restored_notice();
 	acemq_shmem_init();
 	span_buffer_init();
 	ddl_watch_init();

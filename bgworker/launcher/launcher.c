@@ -28,6 +28,7 @@
 #include "process/db.h"
 #include "process/slots.h"
 #include "process/wait.h"
+#include "shmem/restored.h"
 #include "shmem/shmem.h"
 
 #include <signal.h>
@@ -191,6 +192,9 @@ read_pg_database(void)
 		Form_pg_database row = (Form_pg_database) GETSTRUCT(tuple);
 		Database *database;
 
+		/* A template gets no worker that would take the mark, and its copies are fenced anyway. */
+		if (!row->datistemplate)
+			restored_mark(row->oid);
 		if (!may_connect(row))
 			continue;
 		database = databases_find(row->oid);
@@ -200,6 +204,7 @@ read_pg_database(void)
 		strlcpy(database->name, NameStr(row->datname), NAMEDATALEN);
 	}
 
+	restored_all_marked();
 	table_endscan(scan);
 	table_close(rel, NoLock);
 }

@@ -6,6 +6,7 @@
 
 #include "access/table.h"
 #include "access/tableam.h"
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/namespace.h"
 #include "miscadmin.h"
@@ -15,6 +16,8 @@
 #include "base/compat.h"
 #include "config/guc.h"
 #include "db/store_table.h"
+#include "outbox/identity.h"
+#include "shmem/restored.h"
 
 static FenceState state = FENCE_UNKNOWN;
 
@@ -33,8 +36,7 @@ open_identity(void)
 /*
  * The table has one row, two or three in a restored copy, so it is read as a heap scan:
  * this is asked in every turn that reads rows, and an idle worker should cost
- * one statement per poll.  A physical copy has the identity of its original
- * and is not recognised (docs/how-to/backups.md).
+ * one statement per poll.
  */
 void
 fence_read(void)
@@ -68,6 +70,23 @@ fence_read(void)
 	UnregisterSnapshot(snapshot);
 	table_close(rel, NoLock);
 	state = own_row ? fence : FENCE_COPY;
+}
+
+void
+fence_if_restored(bool has_extension)
+{
+	if (!restored_is_pending())
+		return;
+	if (has_extension)
+	{
+		StartTransactionCommand();
+		PushActiveSnapshot(GetTransactionSnapshot());
+		identity_mark_copy();
+		ForceSyncCommit();
+		PopActiveSnapshot();
+		CommitTransactionCommand();
+	}
+	restored_forget();
 }
 
 FenceState

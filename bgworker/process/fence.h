@@ -10,4 +10,7 @@
 /* Inside db_run().  The relay calls it in each of its transactions. */
 extern void fence_read(void);
 
+/* Outside a transaction, before the worker serves: see restored.h. */
+extern void fence_if_restored(bool has_extension);
+
 #endif /* ACEMQ_FENCE_H */

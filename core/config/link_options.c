@@ -38,6 +38,25 @@ misconfigured(BrokerError *error, const char *format, ...)
 	return false;
 }
 
+bool
+link_settings_agree(const BrokerEndpoint *endpoints, int count, BrokerError *error)
+{
+	const char *tls_file = acemq_tls_ca_file[0] != '\0'     ? "acemq.tls_ca_file"
+	                       : acemq_tls_cert_file[0] != '\0' ? "acemq.tls_cert_file"
+	                       : acemq_tls_key_file[0] != '\0'  ? "acemq.tls_key_file"
+	                                                        : NULL;
+
+	for (int i = 0; i < count; i++)
+	{
+		if (tls_file != NULL && !endpoints[i].tls)
+			return misconfigured(error, "%s is set, but acemq.url has a URL without TLS: write amqps://, or unset it",
+			                     tls_file);
+		if (strcmp(endpoints[i].vhost, endpoints[0].vhost) != 0)
+			return misconfigured(error, "the URLs in acemq.url name different virtual hosts: give each the same one");
+	}
+	return true;
+}
+
 /* A URL's parameters come before the settings. */
 static void
 fill_options(BrokerOptions *options, const BrokerEndpoint *url, const char *connection_name)

@@ -54,6 +54,9 @@ typedef struct LinkLogin
 	char password[UTF8_BOM_LEN + LINK_MAX_PASSWORD + 2]; /* with the end of its line */
 } LinkLogin;
 
+/* Do the URLs agree with each other and with the TLS files?  If not, none may be used: see *error. */
+extern bool link_settings_agree(const BrokerEndpoint *endpoints, int count, BrokerError *error);
+
 /* Combine the URL, the settings and the first line of acemq.password_file.  False: see *error. */
 extern bool link_login_begin(LinkLogin *login, const BrokerEndpoint *endpoint, const char *connection_name,
                              BrokerError *error);

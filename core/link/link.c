@@ -117,15 +117,6 @@ link_require_no_transaction(const char *what)
 		elog(ERROR, "acemq: %s inside a transaction", what);
 }
 
-static bool
-has_several_vhosts(const Link *link)
-{
-	for (int i = 1; i < link->nendpoints; i++)
-		if (strcmp(link->endpoints[i].vhost, link->endpoints[0].vhost) != 0)
-			return true;
-	return false;
-}
-
 static void
 read_endpoints(Link *link)
 {
@@ -148,10 +139,6 @@ read_endpoints(Link *link)
 		link->nendpoints = 0;
 		show_problem(link, ACEMQ_CONNECT_MISCONFIGURED, psprintf("acemq.url: %s", problem));
 	}
-	if (link->role == LINK_RELAY && has_several_vhosts(link))
-		ereport(WARNING,
-		        (errmsg("acemq: the broker's URLs name different virtual hosts"),
-		         errhint("After a failover, messages would go to other queues.  Give each URL the same one.")));
 	if (link->nendpoints == 0 && link->role == LINK_RELAY)
 		acemq_slot_set_broker(link->slot, "");
 }
@@ -333,7 +320,8 @@ link_ensure(Link *link, TimestampTz now)
 	started = link->tried_at = GetCurrentTimestamp();
 
 	snprintf(name, sizeof(name), "acemq %s, database %u", roles[link->role].name, MyDatabaseId);
-	if (!link_login_begin(&login, &endpoint, name, &error))
+	if (!link_settings_agree(link->endpoints, link->nendpoints, &error) ||
+	    !link_login_begin(&login, &endpoint, name, &error))
 	{
 		note_failure(link, &error, 0);
 		return false;

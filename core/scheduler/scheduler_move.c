@@ -563,8 +563,9 @@ returned(Move *move, const Outcome *outcome)
 		target_is_there(&move->waiting);
 	if (is_given_up(move))
 		return;
-	/* While declarations are pending, its binding may be among them. */
-	if (!hop && topology_drops_unroutable(move->waiting.exchange) && !topology_is_pending())
+	/* It may be another service's.  And while declarations are pending, its binding may be among them. */
+	if (!hop && move->waiting.sender_drops && topology_drops_unroutable(move->waiting.exchange) &&
+	    !topology_is_pending())
 	{
 		pg_atomic_fetch_add_u64(&scheduler.slot->relay.dropped, 1);
 		settle_move(move);

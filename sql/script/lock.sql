@@ -55,6 +55,7 @@ DECLARE
                 ('{1, 4, 0}', true, '{identity}'),
                 ('{1, 4, 0}', false, '{}'),
                 ('{1, 5, 0}', false, '{state_view}'),
+                ('{2, 0, 0}', false, CASE WHEN to_regclass('acemq.settings') IS NOT NULL THEN '{identity}' END),
                 ('{2, 0, 0}', false, '{broker_loss}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);

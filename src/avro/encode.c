@@ -234,7 +234,7 @@ check_decimal_default(const Encoder *encoder, const AvroType *type, AvroBytes by
 {
 	Numeric number;
 
-	if (encoder->mode.strict && resembles_text(bytes))
+	if (resembles_text(bytes))
 		avro_error(AVRO_BAD_DECIMAL, path,
 		           psprintf("it looks like text, but its characters would be read as the bytes of %s", type->label));
 	if (encoder->mode.strict && bytes.len == 0)

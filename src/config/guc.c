@@ -234,9 +234,24 @@ define_trace_settings(void)
 	                           "Empty: acemq.", &acemq_otlp_service_name, "", PGC_SUSET, 0, NULL, NULL, NULL);
 }
 
+static emit_log_hook_type next_log_hook;
+
+/* At a reload, the server logs the new value of each changed setting, under the name as the file spells it. */
+static void
+hide_url(ErrorData *error)
+{
+	if (error->message_id != NULL && strcmp(error->message_id, "parameter \"%s\" changed to \"%s\"") == 0 &&
+	    strcasestr(error->message, "acemq.url") != NULL)
+		error->message = pstrdup("parameter \"acemq.url\" changed");
+	if (next_log_hook != NULL)
+		next_log_hook(error);
+}
+
 void
 acemq_guc_init(bool preloading)
 {
+	next_log_hook = emit_log_hook;
+	emit_log_hook = hide_url;
 	define_broker_settings();
 	define_trace_settings();
 

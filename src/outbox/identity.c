@@ -5,33 +5,32 @@
  * Both are ordinary transactional writes, so they survive a restart and a
  * rollback takes them back; the worker is woken at commit to read the table.
  *
- * May depend on: as_owner.h, saved_plan.h, shmem.h, store_table.h, wake.h.
+ * May depend on: as_owner.h, restored.h, saved_plan.h, shmem.h, store_table.h, wake.h.
  */
 #include "identity.h"
 
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/store_table.h"
+#include "shmem/restored.h"
 #include "shmem/shmem.h"
 #include "shmem/wake.h"
 
-#include "access/transam.h"
-#include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/pg_type.h"
-#include "commands/extension.h"
 #include "commands/trigger.h"
 #include "fmgr.h"
 #include "miscadmin.h"
-#include "storage/ipc.h"
 #include "utils/rel.h"
-#include "utils/snapmgr.h"
+#include "utils/rls.h"
 
 PG_FUNCTION_INFO_V1(acemq_identity_fenced);
 PG_FUNCTION_INFO_V1(acemq_relay_pause);
 PG_FUNCTION_INFO_V1(acemq_relay_resume);
 PG_FUNCTION_INFO_V1(acemq_identity_insert);
 PG_FUNCTION_INFO_V1(acemq_identity_truncate);
+
+#define RESTORED_WAIT_MS 30000
 
 #define IS_OURS "(system_identifier = $1 AND database = $2)"
 
@@ -50,8 +49,8 @@ static SavedPlan add_row = {"INSERT INTO acemq.identity (system_identifier, data
 static SavedPlan pause_too = {
     "UPDATE acemq.identity SET paused = paused OR $3 WHERE " IS_OURS, 3, {INT8OID, OIDOID, BOOLOID}};
 
-/* What identity_mark_copy() adds: the row of no database. */
-static SavedPlan remove_mark = {"DELETE FROM acemq.identity WHERE system_identifier = 0 AND database = 0", 0, {0}};
+static SavedPlan add_mark = {
+    "INSERT INTO acemq.identity (system_identifier, database) VALUES (0, 0) ON CONFLICT DO NOTHING"};
 
 static SavedPlan remove_foreign = {"DELETE FROM acemq.identity WHERE NOT " IS_OURS, 2, {INT8OID, OIDOID}};
 
@@ -62,10 +61,6 @@ static SavedPlan advance_sequence = {"SELECT setval('acemq.outbox_id_seq', max(i
                                      0,
                                      {0}};
 
-/* Where this session has restored the database's own row, if it has. */
-static TransactionId restored_in = InvalidTransactionId;
-static Oid restored_extension;
-
 /* The same two values as pg_control_system() and pg_database show. */
 static void
 own_identity(Datum *values)
@@ -74,24 +69,20 @@ own_identity(Datum *values)
 	values[1] = ObjectIdGetDatum(MyDatabaseId);
 }
 
-static bool
-is_own(const Datum *values)
-{
-	return (uint64) DatumGetInt64(values[0]) == GetSystemIdentifier() && DatumGetObjectId(values[1]) == MyDatabaseId;
-}
-
 Identity
 identity_read(void)
 {
 	Identity identity;
 	Datum values[2];
 	AsOwner save;
+	/* Before the table, which has the fence by the time that this is false. */
+	bool is_restored = restored_is_pending();
 
 	store_table_as_owner(&store_identity, AccessShareLock, &save);
 	SPI_connect();
 	own_identity(values);
 	saved_plan_run_fresh(&read_rows, values, NULL, true);
-	identity.fenced = !spi_bool(0, 1);
+	identity.fenced = is_restored || !spi_bool(0, 1);
 	identity.paused = spi_bool(0, 2);
 	SPI_finish();
 	as_owner_end(&save);
@@ -107,9 +98,7 @@ acemq_identity_fenced(PG_FUNCTION_ARGS)
 void
 identity_mark_copy(void)
 {
-	Datum values[] = {Int64GetDatum(0), ObjectIdGetDatum(InvalidOid), BoolGetDatum(false)};
-
-	(void) store_table_write(&store_identity, &add_row, values);
+	(void) store_table_write(&store_identity, &add_mark, NULL);
 }
 
 static void
@@ -156,9 +145,25 @@ acemq_relay_pause(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* Right after the start of a restored server, the worker would fence the database again. */
+static void
+await_restored_fence(void)
+{
+	for (int waited_ms = 0; restored_is_pending() && !RecoveryInProgress(); waited_ms += 10)
+	{
+		if (waited_ms >= RESTORED_WAIT_MS)
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			                errmsg("no worker has served this database since the server was restored"),
+			                errhint("See acemq.doctor() for the reason, and then call acemq.relay_resume() again.")));
+		CHECK_FOR_INTERRUPTS();
+		pg_usleep(10000);
+	}
+}
+
 Datum
 acemq_relay_resume(PG_FUNCTION_ARGS)
 {
+	await_restored_fence();
 	write_identity(false);
 	if (worker_is_off())
 		ereport(NOTICE, (errmsg("relaying stays off here: acemq.relay is off in the worker of this database"),
@@ -168,31 +173,10 @@ acemq_relay_resume(PG_FUNCTION_ARGS)
 }
 
 /*
- * Handlers must not run before the tables, sequences and indexes are back, and
- * nothing but the end of its session tells that a restore is over.  The jobs of
- * a parallel restore all stay connected until the last has finished.
- */
-static void
-unfence_at_exit(int code, Datum arg)
-{
-	if (code != 0)
-		return;
-	AbortOutOfAnyTransaction();
-	StartTransactionCommand();
-	PushActiveSnapshot(GetTransactionSnapshot());
-	if (TransactionIdDidCommit(restored_in) && get_extension_oid(ACEMQ_EXTENSION, true) == restored_extension)
-	{
-		(void) store_table_write(&store_identity, &remove_mark, NULL);
-		wake_launcher_at_commit();
-	}
-	PopActiveSnapshot();
-	CommitTransactionCommand();
-}
-
-/*
  * Before a row is inserted.  A dump that is restored into the database it was
- * taken from brings the row that CREATE EXTENSION has just added: that is no
- * error, and all it can say is that relaying was paused, and that this is no copy.
+ * taken from brings a row that is there already: that is no error, and all it
+ * can say is that relaying was paused.  It fences the database if CREATE EXTENSION
+ * has not, because the dump has only data.  Restores turn row_security off.
  */
 Datum
 acemq_identity_insert(PG_FUNCTION_ARGS)
@@ -218,13 +202,8 @@ acemq_identity_insert(PG_FUNCTION_ARGS)
 	}
 
 	there = store_table_write(&store_identity, &pause_too, values);
-	if (there > 0 && is_own(values))
-	{
-		if (!TransactionIdIsValid(restored_in))
-			before_shmem_exit(unfence_at_exit, (Datum) 0);
-		restored_in = GetCurrentTransactionId();
-		restored_extension = get_extension_oid(ACEMQ_EXTENSION, true);
-	}
+	if (there > 0 && !row_security && DatumGetObjectId(values[1]) == MyDatabaseId)
+		identity_mark_copy();
 	return PointerGetDatum(there > 0 ? NULL : row);
 }
 

@@ -19,7 +19,7 @@ typedef struct Identity
 /* As committed now, whatever the transaction's snapshot.  It does not lock the outbox. */
 extern Identity identity_read(void);
 
-/* Fence this database until relay_resume(), or until a dump of this very database has been restored. */
+/* Fence this database until relay_resume().  It adds the row of no database. */
 extern void identity_mark_copy(void);
 
 #endif /* ACEMQ_IDENTITY_H */

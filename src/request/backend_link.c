@@ -168,6 +168,8 @@ connect_link(BackendLink *link, TimestampTz deadline)
 	if (count == 0)
 		ereport(ERROR, (errcode(ERRCODE_ACEMQ_BROKER_UNAVAILABLE), errmsg("acemq.url is not set in this session"),
 		                errhint("Set acemq.url. After ALTER DATABASE ... SET, start a new session.")));
+	if (!link_settings_agree(endpoints, count, &error))
+		return pstrdup(error.text);
 	for (int i = 0; i < count && link->conn == NULL; i++)
 	{
 		/* Advanced first, so that the call after a cancel does not wait for the same node again. */

@@ -149,6 +149,28 @@ def test_a_fifo_in_place_of_a_file(db, scheme, setting):
     db.await_state("disconnected")
 
 
+@pytest.mark.both_installs
+@pytest.mark.parametrize("setting, schemes", [
+    ("tls_ca_file", ["amqp"]), pytest.param("tls_cert_file", ["amqps", "amqp"], marks=pytest.mark.long_only),
+    pytest.param("tls_key_file", ["amqp"], marks=pytest.mark.long_only), (None, ["amqp", "amqp"])], ids=str)
+def test_settings_that_contradict_each_other_are_not_used(db, setting, schemes):
+    """A TLS file beside a URL without TLS, or two virtual hosts."""
+    db.vhost.declare("events")
+    url = ",".join(db.vhost.url(scheme=scheme) for scheme in schemes)
+    problem = f"acemq.{setting} is set" if setting else "different virtual hosts"
+    db.configure(**{"url": url, setting: "/nowhere.pem"} if setting else {"url": url + "2"})
+    db.sql("SELECT acemq.outbox_add('', 'events', '1')")
+    await_error(db, problem)
+    if not db.is_plain:
+        with pytest.raises(psycopg2.Error) as refused:
+            db.sql("SELECT acemq.peek('events')")
+        assert problem in refused.value.pgerror
+    assert db.vhost.count("events") == 0
+
+    db.configure(url=db.vhost.url(), **{setting: None} if setting else {})
+    assert db.vhost.get("events", WAIT).body == b"1"
+
+
 def test_tls_on_a_port_without(db):
     db.configure(url=db.vhost.url(scheme="amqps"))
     await_error(db, "does not speak TLS on this port")

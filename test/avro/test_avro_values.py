@@ -163,8 +163,22 @@ def test_an_empty_default_without_a_level_is_sent_as_one_zero_byte(database):
     assert Schema(database, record(price=(DECIMAL, ""))).encode({}) == b"\x02\x00"
 
 
+@pytest.mark.parametrize("kind, default", [
+    (DECIMAL, "0.00"), (DECIMAL, "0"), (DECIMAL, "AA=="), ([DECIMAL, "null"], "0.00"),
+    (array(DECIMAL), ["-1"])], ids=str)
+def test_a_default_that_looks_like_text_is_never_used(database, kind, default):
+    """Without a level it can be registered, and the bodies of that version must open."""
+    new = Schema(database, record(price=(kind, default)))
+    value = {"price": [1] if isinstance(default, list) else 1}
+    assert new.decode(new.encode(value)) == value
+    with raises("AQ009", "looks like text"):
+        new.encode({})
+    with raises("AQ009", "looks like text"):
+        Schema(database, record()).decode(b"", new)
+
+
 def test_a_bad_default_that_was_registered_without_a_level(database):
-    old = Schema(database, record(price=(DECIMAL, "AA=="), tax=(DECIMAL | {"precision": 4}, "0.00")))
+    old = Schema(database, record(price=(DECIMAL, "AA=="), tax=(DECIMAL | {"precision": 4}, "\x7f\xff")))
     assert old.decode(old.encode({"price": 1, "tax": 2})) == {"price": 1, "tax": 2}
     with raises("AQ009", "beyond the precision"):
         old.encode({"price": 1})

@@ -359,3 +359,14 @@ def test_two_databases_share_the_control_queue(db, queue):
         assert sorted(message.properties.message_id for message in found) == sorted(ids)
         await_until(lambda: counters(db)[1] + counters(other)[1] == 200, what="both have counted")
         assert counters(db)[1] > 0 and counters(other)[1] > 0
+
+
+@pytest.mark.both_installs
+def test_it_drops_only_what_the_sender_would_drop_too(db):
+    ladder.await_consuming(db)
+    db.sql("SELECT acemq.declare_exchange('news', unroutable => 'drop')")
+    db.sql("SELECT acemq.topology_wait('60 s')")
+    ladder.put(db.vhost, exchange="news", more=ladder.header("x-schedule-unroutable", b"S", "drop"))
+    foreign = ladder.put(db.vhost, exchange="news")
+    assert db.vhost.get("acemq.schedule.10s", 30).headers["x-acemq-id"] == foreign
+    assert db.vhost.count("acemq.schedule.10s") == 0

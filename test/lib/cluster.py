@@ -110,16 +110,20 @@ class Cluster:
         processes.make_dir(self.data, self.user, 0o700)
         self.run("initdb", "-D", self.data, "--encoding=UTF8", "--locale=C.UTF-8", "--username=postgres",
                  "--auth-local=trust", "--auth-host=scram-sha-256", "--no-sync")
-        self._first_start()
+        self.first_start()
+
+    def back_up(self, primary, *options):
+        """Take a base backup of a running cluster as this one's data."""
+        processes.make_dir(self.data, self.user, 0o700)
+        self.run("pg_basebackup", "-D", self.data, *options, "-X", "stream", "-c", "fast", "-h", primary.sockets,
+                 "-p", str(primary.port), "-U", "postgres")
 
     def copy_of(self, primary):
         """Base backup of a running cluster as a streaming standby, started."""
-        processes.make_dir(self.data, self.user, 0o700)
-        self.run("pg_basebackup", "-D", self.data, "-R", "-X", "stream", "-c", "fast", "-h", primary.sockets,
-                 "-p", str(primary.port), "-U", "postgres")
-        self._first_start()
+        self.back_up(primary, "-R")
+        self.first_start()
 
-    def _first_start(self):
+    def first_start(self):
         for attempt in range(3):
             self.port = processes.free_ports(1)[0]
             self._write_settings()

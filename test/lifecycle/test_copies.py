@@ -232,20 +232,6 @@ def test_a_structure_without_data(db, relay_settings):
         assert [m.properties.message_id for m in db.vhost.drain("events", 3, 30)] == ["waits-1", "waits-2", "waits-3"]
 
 
-def test_a_dump_restored_into_its_own_database(db):
-    """That is no copy: it goes on when the restore is over."""
-    cluster = db.cluster
-    db.vhost.declare("events", exchange="orders", binding="#")
-    db.await_state("idle")
-    file = dumped(cluster, db.name, "-Fc")
-    db.close()
-    cluster.run("pg_restore", *options_of(cluster), "--exit-on-error", "--clean", "--if-exists", "-d", db.name, file)
-    await_until(lambda: db.sql("SELECT count(*) FROM acemq.identity") == [(1,)], 30)
-    db.await_state("idle", "relaying")
-    db.sql("SELECT acemq.outbox_add('orders', 'k', '1')")
-    assert db.vhost.get("events", 20).body == b"1"
-
-
 @pytest.mark.long_only
 @pytest.mark.extension_only("it tests the extension's workers")
 def test_copies_keep_no_process(broker):

@@ -1,4 +1,4 @@
-"""pg_restore --clean into the database that the dump came from."""
+"""A dump that is restored into the database that it came from fences that."""
 
 import concurrent.futures
 import os
@@ -6,10 +6,9 @@ import os
 import pytest
 
 import processes
+from checks import await_until
 from consuming import WAIT, await_consumer, publish_numbers
 from receiving import AT_GATE, await_at_gate, closed_gate, eventually
-
-pytestmark = pytest.mark.extension_only("only the extension is fenced during such a restore")
 
 # Loading table `slow`, which comes after acemq's tables and before the sequences, waits at the gate.
 APPLICATION = f"""
@@ -24,8 +23,9 @@ APPLICATION = f"""
 """
 
 
+@pytest.mark.extension_only("it has a stream reader and a saga")
 @pytest.mark.parametrize("jobs", ["1", "3"])
-def test_handlers_wait_until_the_restore_is_over(db, cluster, jobs):
+def test_handlers_wait_until_it_is_resumed(db, cluster, jobs):
     options = ["-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres", "-d", db.name]
     dump = os.path.join(processes.new_dir("dump", cluster.user), "dump")
     db.sql(APPLICATION)
@@ -43,5 +43,36 @@ def test_handlers_wait_until_the_restore_is_over(db, cluster, jobs):
         db.await_state("fenced", timeout=WAIT)
         assert db.value("SELECT count(*) FROM acemq.identity") == 2
     restore.result()
+    assert db.value("SELECT acemq._is_fenced()")
+    db.sql("SELECT acemq.relay_resume()")
     await_consumer(db, stream_position=29)
     assert db.sql("SELECT id, n FROM seen ORDER BY 1") == [(n + 1, n) for n in range(30)]
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("how", ["--clean", pytest.param("--data-only", marks=pytest.mark.long_only)])
+def test_a_cancelled_reminder_is_not_sent(db, how):
+    cluster = db.cluster
+    options = ["-h", cluster.sockets, "-p", str(cluster.port), "-U", "postgres", "-d", db.name]
+    dump = os.path.join(processes.new_dir("dump", cluster.user), "dump")
+    db.vhost.declare("events")
+    db.sql("SELECT acemq.schedule_in('1 d', '', 'events', '1', message_id => 'reminder')")
+    cluster.run("pg_dump", *options, "-Fc", "-f", dump)
+    assert db.value("SELECT acemq.outbox_cancel('reminder')")
+    if how == "--data-only":
+        db.sql("TRUNCATE acemq.identity, acemq.outbox")
+        options += ["-t", "identity", "-t", "outbox"]
+
+    for _ in range(2):
+        db.sql("DELETE FROM acemq.outbox")
+        db.close()
+        cluster.run("pg_restore", *options, "--exit-on-error", how, dump)
+        await_until(lambda: db.status()["state"] == "fenced")
+        db.sql("UPDATE acemq.outbox SET not_before = now(); SELECT acemq.relay_pause()")
+        assert db.value("SELECT acemq._is_fenced()")
+        assert db.sql("DELETE FROM acemq.outbox RETURNING message_id") == [("reminder",)]
+
+        # A script may resume in the session of its restore.
+        db.sql("SET LOCAL row_security = off; SELECT acemq.relay_pause(); SELECT acemq.relay_resume()")
+        db.sql("SELECT acemq.outbox_add('', 'events', '2')")
+        assert db.vhost.get("events", WAIT).body == b"2"

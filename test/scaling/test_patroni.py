@@ -3,6 +3,7 @@
 import collections
 import contextlib
 import itertools
+import os
 import signal
 import threading
 import time
@@ -170,4 +171,27 @@ def test_ten_leader_changes(broker, install):
             await_until(lambda: sent <= set(collector.ids), 90, "every message is in the broker", 0.5)
         same_set(set(collector.ids), sent)
         print(len(sent), "messages;", len(collector.ids) - len(sent), "sent again")
+    broker.delete_vhost(vhost)
+
+
+@pytest.mark.long_only
+@pytest.mark.extension_only("only the extension notices a physical backup")
+def test_a_standby_that_patroni_has_rebuilt_is_not_fenced(broker):
+    vhost = broker.vhost()
+    vhost.declare("events")
+    with patroni_cluster(configuration(vhost)) as members:
+        leader = await_member(members, "primary")
+        leader.sql("CREATE EXTENSION acemq")
+        await_until(lambda: len(leader.sql(STANDBYS)) == 2, 120, lambda: logs(members), 0.3)
+        standbys = [member for member in members if member is not leader]
+        old_files = [processes.write_file(f"{member.directory}/data/old", "", USER, 0o600) for member in standbys]
+        for member in standbys:
+            await_until(lambda: member.api("/reinitialize", {"force": True}), 120, lambda: logs(members), 0.3)
+        await_until(lambda: not any(map(os.path.exists, old_files)) and len(leader.sql(STANDBYS)) == 2, 120,
+                    lambda: logs(members), 0.3)
+        await_member(standbys, "sync")
+
+        successor = change_leader(members, leader, "switchover")
+        successor.sql("SELECT acemq.outbox_add('', 'events', '1')")
+        assert vhost.get("events", 60).body == b"1"
     broker.delete_vhost(vhost)

@@ -55,7 +55,7 @@ def in_url(db, broker, secret):
     """In the configuration file, where a password in the URL is at least read by the server only."""
     vhost = broker.vhost()
     return {"acemq.url": f"amqp://shop:{secret}@127.0.0.1:{broker.port}/{vhost.name},"
-                         f"amqps://shop:{secret}@127.0.0.1:{broker.port}"}
+                         f"amqps://shop:{secret}@127.0.0.1:{broker.port}/{vhost.name}"}
 
 
 def in_password_file(db, broker, secret):
@@ -91,22 +91,11 @@ def configured(server, broker, place, secret):
         with open(conf, "a", encoding="utf-8") as file:
             file.write("".join(f"{name} = '{value}'\n" for name, value in settings.items()))
         mark = server.cluster.log_mark()
-        if place is in_url:
-            # (A reload would have the server itself log the setting that changed.)
-            server.close()
-            server.cluster.stop("fast")
-            mark = server.cluster.log_mark()
-            server.cluster.start()
-        else:
-            server.sql("SELECT pg_reload_conf()")
+        server.sql("SELECT pg_reload_conf()")
         yield mark
     finally:
         with open(conf, "w", encoding="utf-8") as file:
             file.write(before)
-        if place is in_url:
-            server.close()
-            server.cluster.stop("fast")
-        server.cluster.ensure_running()
         server.sql("SELECT pg_reload_conf()")
 
 
@@ -133,6 +122,19 @@ def test_a_secret_that_does_not_work(server, broker, place):
         for pid in [server.relay_pid()] + server.cluster.backends("acemq launcher"):
             with open(f"/proc/{pid}/cmdline", encoding="utf-8", errors="replace") as line:
                 assert secret not in line.read()
+
+
+@pytest.mark.extension_only("acemq-relay does not take its URL from the server")
+@pytest.mark.parametrize("name", ["acemq.url", "AceMQ.URL"])
+def test_a_reload_does_not_log_the_url(server, broker, name):
+    def place(_, __, secret):
+        return {name: f"amqp://shop:{secret}@127.0.0.1:{broker.port}", "acemq.origin": name.replace(".", "-")}
+
+    secret = secrets.token_hex(16)
+    with configured(server, broker, place, secret) as mark:
+        await_until(lambda: f'changed to "{name.replace(".", "-")}"' in server.cluster.log_since(mark))
+        assert secret not in server.cluster.log_since(mark)
+        assert 'parameter "acemq.url" changed' in server.cluster.log_since(mark)
 
 
 @pytest.mark.extension_only("acemq-relay does not take its URL from SQL")

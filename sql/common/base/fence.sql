@@ -14,8 +14,10 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     own constant record := acemq._own_identity();
 BEGIN
+    -- Only the plain install has the column `relation`.  The extension notices its own restore.
     SELECT every(is_own) IS NOT TRUE, bool_or(is_own AND i.paused) IS TRUE INTO fenced, paused
     FROM acemq.identity i, LATERAL (
-        SELECT i.system_identifier = own.system_identifier AND i.database = own.database) o (is_own);
+        SELECT i.system_identifier = own.system_identifier AND i.database = own.database
+               AND (to_jsonb(i) ->> 'relation' <> i.tableoid::text) IS NOT TRUE) o (is_own);
 END $$;
 COMMENT ON FUNCTION acemq._fence IS 'internal: whether this database is a copy, and whether relaying is paused';

@@ -5,7 +5,14 @@ CREATE OR REPLACE FUNCTION acemq._identity_insert() RETURNS trigger
 AS $$
 BEGIN
     UPDATE acemq.identity SET paused = paused OR NEW.paused WHERE (system_identifier, database) = (NEW.system_identifier, NEW.database);
-    RETURN CASE WHEN NOT FOUND THEN NEW END;
+    IF NOT FOUND THEN
+        RETURN NEW;
+    END IF;
+    -- A restore turns this off.  A dump of this database that has only data must fence it too.
+    IF NOT current_setting('row_security')::boolean AND NEW.database <> 0 THEN
+        INSERT INTO acemq.identity VALUES (0, 0);
+    END IF;
+    RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._identity_insert() IS 'internal: takes a row of acemq.identity that is there already for the same one';
 

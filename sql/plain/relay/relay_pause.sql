@@ -1,7 +1,7 @@
--- Pausing and resuming the relay.
+-- Pausing and resuming the relay.  With row_security off, their inserts would count as a restore.
 
 CREATE OR REPLACE FUNCTION acemq.relay_pause() RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = on
 AS $$
 BEGIN
     INSERT INTO acemq.identity SELECT *, true FROM acemq._own_identity();
@@ -11,12 +11,14 @@ COMMENT ON FUNCTION acemq.relay_pause() IS
 
 CREATE OR REPLACE FUNCTION acemq.relay_resume() RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+    SET row_security = on
 AS $$
 BEGIN
     PERFORM acemq._close_to_public();
     PERFORM acemq._warn_without_definitions() FROM acemq._fence() WHERE fenced;
     -- Our own row is updated in place, so that a call that waits for it still finds it.
-    DELETE FROM acemq.identity WHERE (system_identifier, database) NOT IN (SELECT * FROM acemq._own_identity());
+    DELETE FROM acemq.identity
+    WHERE (system_identifier, database, relation) NOT IN (SELECT *, tableoid FROM acemq._own_identity());
     INSERT INTO acemq.identity SELECT *, false FROM acemq._own_identity();
     UPDATE acemq.identity SET paused = false WHERE true;  -- pg-safeupdate demands a WHERE
     -- A schema-only dump lacks these two rows as well.

@@ -1,0 +1,75 @@
+/*
+ * restored.c
+ *		Which databases of a server that was started from a physical backup have yet to be fenced.
+ *
+ * Such a copy has the identity of its original, so only its first start tells it apart.  That
+ * fact moves from a file for the server to one for each database, and from there to a row of
+ * acemq.identity.  Each step can be repeated after a crash.
+ */
+#include "restored.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "storage/fd.h"
+
+/* Base backups skip this prefix, so no standby inherits a mark. */
+#define SERVER_MARK   "pgsql_tmp.acemq_restored"
+#define DATABASE_MARK SERVER_MARK ".%u"
+
+static bool
+exists(const char *path)
+{
+	return access(path, F_OK) == 0;
+}
+
+static void
+create(const char *path)
+{
+	int file = BasicOpenFile(path, O_CREAT | O_WRONLY);
+
+	if (file < 0 || close(file) != 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not create file \"%s\": %m", path),
+		                errhint("Make room in the data directory.  acemq notes there that the server was restored.")));
+	fsync_fname(".", true);
+}
+
+/* A standby is no copy, even if an earlier start, such as one in single-user mode, lacked its signal. */
+void
+restored_notice(void)
+{
+	if (exists(STANDBY_SIGNAL_FILE))
+		restored_all_marked();
+	else if (exists(BACKUP_LABEL_FILE) || exists(RECOVERY_SIGNAL_FILE))
+		create(SERVER_MARK);
+}
+
+void
+restored_mark(Oid database)
+{
+	if (exists(SERVER_MARK))
+		create(psprintf(DATABASE_MARK, database));
+}
+
+void
+restored_all_marked(void)
+{
+	if (exists(SERVER_MARK))
+		durable_unlink(SERVER_MARK, ERROR);
+}
+
+bool
+restored_is_pending(void)
+{
+	char path[MAXPGPATH];
+
+	snprintf(path, sizeof(path), DATABASE_MARK, MyDatabaseId);
+	return exists(SERVER_MARK) || exists(path);
+}
+
+void
+restored_forget(void)
+{
+	durable_unlink(psprintf(DATABASE_MARK, MyDatabaseId), ERROR);
+}
