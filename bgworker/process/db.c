@@ -75,7 +75,7 @@ lock_extension(Oid *owner)
 		extension = get_extension_oid(ACEMQ_EXTENSION, true);
 		return OidIsValid(extension) ? DB_BUSY : DB_EXTENSION_ABSENT;
 	}
-	/* The SQL fits when it has the library's own version: releases that accept an older one will widen this test. */
+	/* The SQL fits when it has the library's own version. */
 	if (strcmp(version, ACEMQ_VERSION) != 0)
 		return DB_EXTENSION_OTHER_VERSION;
 

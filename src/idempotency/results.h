@@ -23,7 +23,7 @@ extern void results_finish(const text *key, const IdempotencyState *before, Time
 /* Delete the results whose keys are gone. */
 extern void results_purge(void);
 
-/* False if the table has no pages, or is missing until the extension is updated.  Waits for no lock. */
+/* False if the table has no pages.  Waits for no lock. */
 extern bool results_may_exist(void);
 
 #endif /* ACEMQ_RESULTS_H */

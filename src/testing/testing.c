@@ -330,7 +330,7 @@ acemq_test_run_as(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(result));
 }
 
-/* Run a statement as the owner of its table, which may be missing until the extension is updated. */
+/* Run a statement as the owner of its table. */
 static void
 write_table(const char *name, const char *statement)
 {

@@ -66,6 +66,7 @@ def test_the_changes_of_every_table_are_applied(install):
         create_roles(cluster)
         prepare(source)
         prepare(target)
+        source.sql("SET acemq.deploy_strict = off")  # some of the deploys have no end
         source.sql("SELECT acemq.deploy_begin('copied')")
         source.sql("CREATE PUBLICATION everything FOR ALL TABLES")
         source.sql("SELECT pg_create_logical_replication_slot('everything', 'pgoutput')")

@@ -18,6 +18,7 @@ def deploy(name, *calls):
 def test_a_deploy_that_0_7_0_took_for_renamed_gets_nothing_back(own_cluster, install):
     with upgrading(own_cluster, install, "0.7.0") as (db, connection, upgrade):
         db.sql("CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS ''")
+        db.sql("SET acemq.deploy_strict = off")  # as it was by default in that release
         for name in "oldest", "old", "new":
             db.sql(deploy(name, *TOPOLOGY))
         fetch(connection, upgrade)
