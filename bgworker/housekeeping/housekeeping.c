@@ -260,41 +260,70 @@ housekeeping_next_deadline(void)
 	return Min(next_at, retention_next_deadline());
 }
 
+/* A statement that is repeated while certain consumers run. */
+typedef struct Watch
+{
+	const char *consumers; /* how their names begin */
+	SavedPlan plan;
+	const char *activity;
+	AcemqChore chore;
+	const char *failure;
+	const char *hint;
+	TimestampTz last_at;
+	int64 pause;
+} Watch;
+
+static Watch sagas = {
+    .consumers = "saga:",
+    .plan = {"SELECT acemq._saga_resend_overdue()"},
+    .activity = "acemq: looking for overdue saga steps",
+    .chore = CHORE_RESEND_STEPS,
+    .failure = "could not send overdue saga steps again",
+    .hint = "acemq.saga_retry() sends the current step of one run.",
+};
+
+static Watch views = {
+    .consumers = "state:",
+    .plan = {"SELECT acemq._state_watch()"},
+    .activity = "acemq: looking for changed views",
+    .chore = CHORE_WATCH_VIEWS,
+    .failure = "could not look for changed views",
+    .hint = "acemq.state_refresh() refreshes one view.",
+};
+
 /* For db_run(). */
 static void
-resend_overdue_steps(void *arg)
+run_watch(void *arg)
 {
-	static SavedPlan resend = {"SELECT acemq._saga_resend_overdue()"};
+	Watch *watch = arg;
 	AsOwner save;
 
 	consumer_table_as_owner(&save);
-	saved_plan_run(&resend, NULL, NULL);
+	saved_plan_run(&watch->plan, NULL, NULL);
 	as_owner_end(&save);
 	db_commit_may_be_lost();
 }
 
-/* Look for overdue saga steps every 5 s or at the next poll, and for at most a fiftieth of the time. */
+/* Run it every 5 s or at the next poll, and for at most a fiftieth of the time. */
 static void
-watch_sagas(TimestampTz now)
+watch_step(Watch *watch)
 {
-	static TimestampTz last_at;
-	static int64 pause;
 	const ConsumerStatsTable *consumers = &acemq_my_slot()->consumers; /* this process is its only writer */
+	TimestampTz now = GetCurrentTimestamp();
 	bool any = false;
 	DbResult result;
 
-	if (now >= last_at && now < last_at + pause)
+	if (now >= watch->last_at && now < watch->last_at + watch->pause)
 		return;
 	for (int i = 0; i < consumers->count; i++)
-		any |=
-		    consumers->entries[i].state == CONSUMER_CONSUMING && strncmp(consumers->entries[i].name, "saga:", 5) == 0;
-	result = any ? db_run(resend_overdue_steps, NULL, "acemq: looking for overdue saga steps") : DB_DONE;
-	db_report(CHORE_RESEND_STEPS, result);
+		any |= consumers->entries[i].state == CONSUMER_CONSUMING &&
+		       strncmp(consumers->entries[i].name, watch->consumers, strlen(watch->consumers)) == 0;
+	result = any ? db_run(run_watch, watch, watch->activity) : DB_DONE;
+	db_report(watch->chore, result);
 	if (result == DB_FAILED)
-		ereport(WARNING, (errmsg("acemq: could not send overdue saga steps again: %s", db_failure()),
-		                  errhint("acemq.saga_retry() sends the current step of one run.")));
-	last_at = GetCurrentTimestamp();
-	pause = Max(5 * USECS_PER_SEC, 50 * (last_at - now));
+		ereport(WARNING, (errmsg("acemq: %s: %s", watch->failure, db_failure()), errhint("%s", watch->hint)));
+	watch->last_at = GetCurrentTimestamp();
+	watch->pause = Max(5 * USECS_PER_SEC, 50 * (watch->last_at - now));
 }
 
 void
@@ -302,7 +331,8 @@ housekeeping_step(void)
 {
 	TimestampTz begun;
 
-	watch_sagas(GetCurrentTimestamp());
+	watch_step(&sagas);
+	watch_step(&views);
 	retention_step();
 	begun = GetCurrentTimestamp();
 

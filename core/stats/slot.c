@@ -26,6 +26,7 @@ const char *const chore_facts[CHORES] = {
     [CHORE_PURGE_SENT] = "cannot_purge_sent",
     [CHORE_READ_CONSUMERS] = "cannot_read_consumers",
     [CHORE_RESEND_STEPS] = "cannot_resend_steps",
+    [CHORE_WATCH_VIEWS] = "cannot_watch_views",
 };
 
 pg_atomic_uint64 *

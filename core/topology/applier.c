@@ -63,6 +63,8 @@ typedef struct Pass
 	DeclarationScope scope;
 	bool holds_messages;
 	bool witnesses_are_gone; /* and that has yet to be reported */
+	bool queue_is_missing;   /* the same for the queue of the next request */
+	int searched;            /* the requests before this index need no search for their queue */
 	TimestampTz began_at;
 	int next;   /* index of the request to send */
 	int losses; /* of that request */
@@ -435,11 +437,17 @@ looks_for_witness(const Pass *pass)
 	return pass->next < pass->requests.count && strncmp(pass->requests.items[pass->next].method, "find ", 5) == 0;
 }
 
+static bool
+says_missing(RequestState state, const char *reason)
+{
+	return state == REQUEST_REFUSED && strstr(reason, "404 NOT_FOUND - no ") == reason;
+}
+
 /* One witness that may be there ends the search. */
 static void
 take_witness(Pass *pass, RequestState state, const char *reason)
 {
-	bool is_gone = state == REQUEST_REFUSED && strstr(reason, "404 NOT_FOUND - no ") == reason;
+	bool is_gone = says_missing(state, reason);
 
 	pass->next++;
 	while (!is_gone && looks_for_witness(pass))
@@ -461,6 +469,42 @@ report_broker_loss(Pass *pass)
 	ereport(WARNING, (errmsg("acemq: the broker has lost what was declared, so it may have been replaced"),
 	                  errhint("Messages wait for five minutes, and earlier ones may be missing. "
 	                          "See the check \"replaced broker\" of acemq.doctor().")));
+	return true;
+}
+
+/* ---- the queue of a published view ---- */
+
+/* Declaring it would hide that it was deleted with keys in it, so a search comes first. */
+static bool
+needs_search(const Pass *pass, const TopologyRequest *request)
+{
+	return pass->searched <= pass->next && strcmp(request->method, "queue") == 0 &&
+	       strstr(request->name, "acemq.state.") == request->name;
+}
+
+/* False: it waits.  Without an answer the queue counts as missing, which at worst costs a needless refresh. */
+static bool
+search_queue(Pass *pass, const char *queue)
+{
+	/* See acemq._record_answers(). */
+	TopologyRequest loss = {.revision = "00000000-0000-0000-0000-000000000000", .answer = queue};
+	const TopologyRequests report = {.items = &loss, .count = 1, .repeats = "{}"};
+
+	if (!pass->queue_is_missing)
+	{
+		const TopologyRequest find = {.method = "find queue", .name = queue};
+		const char *reason;
+		RequestState state = requester_poll(&find, pass == &applier.urgent, &reason);
+
+		if (state == REQUEST_WAITS)
+			return false;
+		pass->queue_is_missing = state == REQUEST_LOST || says_missing(state, reason);
+	}
+	if (pass->queue_is_missing &&
+	    (GetCurrentTimestamp() < pass->busy_until || !take_result(pass, declarations_record(&report))))
+		return false;
+	pass->queue_is_missing = false;
+	pass->searched = pass->next + 1;
 	return true;
 }
 
@@ -493,6 +537,8 @@ apply_next(Pass *pass)
 		return false;
 	pass->witnesses_are_gone = false;
 	applier.asking = pass;
+	if (needs_search(pass, request))
+		return search_queue(pass, request->name);
 	if (!is_to_be_skipped(pass, request))
 		state = unused_is_condition_of(request) ? unused_poll(request, pass->began_at, pass == &applier.urgent, &reason)
 		                                        : requester_poll(request, pass == &applier.urgent, &reason);

@@ -42,8 +42,11 @@ AS $$
         '_saga_succeeded(acemq.saga_run, jsonb, text, jsonb)',
         '_state_check(text, text, regclass, integer, text)',
         '_state_find(acemq.state_view, text, jsonb)',
+        '_state_fingerprint(regclass)',
+        '_state_has_copies(acemq.state_view, text)',
         '_state_lock(text, text, jsonb)',
         '_state_lock_ids(acemq._state_target, text[], jsonb)',
+        '_state_note_fingerprints()',
         '_state_query(regclass, text, text)',
         '_state_send(text, text, regclass, text, integer, text, boolean, oid, text)',
         '_state_send_row(acemq._state_target, text, text, text, boolean)',
@@ -51,6 +54,7 @@ AS $$
         '_state_spare(text, text, text, boolean)',
         '_state_stamp(text, text, text, text, boolean, boolean)',
         '_state_take_over(acemq._state_target, text[])',
+        '_state_trigger_changes(text, jsonb)',
         '_topology_definitions()'
     ]), to_regclass('acemq.settings') IS NULL
     UNION ALL

@@ -1,7 +1,5 @@
 DROP FUNCTION acemq._changes_view;
 
-SELECT acemq._state_note_fingerprints();
-
 -- Close the new objects, then grant them to the roles that hold their privilege set.
 CREATE FUNCTION acemq._extension_updated(old_objects text[], grants text[]) RETURNS void
     LANGUAGE c STRICT

@@ -305,3 +305,17 @@ def test_a_type_with_its_own_cast_fails_the_receiver_as_the_manual_says(session)
     fetch(session, "CREATE EXTENSION hstore; CREATE TABLE t (id int, v hstore); INSERT INTO t VALUES (1, 'a=>b');"
                    "SELECT acemq.state_add('x', 'n', 't', 1)")
     error_of(session, "SELECT jsonb_populate_record(NULL::t, convert_from(body, 'UTF8')::jsonb) FROM acemq.outbox")
+
+
+@pytest.mark.parametrize("table", ["lines", "parted"])
+def test_the_trigger_refuses_a_writer_under_row_security(shop, table):
+    """Its grant on the view would show it all rows."""
+    shop.sql("CREATE TABLE parted (LIKE lines) PARTITION BY LIST (seats);"
+             "CREATE TABLE part PARTITION OF parted DEFAULT; INSERT INTO orders VALUES (1);"
+             + HIDING.replace("lines", table) + trigger(table, "x", "order", "order_state", "order_id"))
+    write = f"INSERT INTO {table} VALUES (1, 1)"
+    with role(shop, "producer") as name:
+        shop.sql(f"GRANT ALL ON {table}, order_state TO {name}")
+        error = error_of(shop.connect(True, user=name), write)
+        assert error.pgcode == "42501" and "state_define" in error.diag.message_hint
+    assert len(sent(shop.connect(True), write)) == 1

@@ -221,14 +221,58 @@ def test_a_drop_leaves_nothing(session):
                           " UNION ALL SELECT routing_key FROM acemq.outbox") == []
 
 
-def test_another_view_takes_a_name_over_with_a_warning(session):
+def test_a_view_of_the_same_tables_replaces_another(session):
     fetch(session, define() + define() + CUSTOMERS + "INSERT INTO customers VALUES (1, 'a')")
-    drained(session, "INSERT INTO orders VALUES (1, 1)")
-    assert not any("takes over" in notice for notice in session.notices)
-    fetch(session, define("named", NAMED))
-    assert "public.named takes over" in session.notices[-1]
+    drained(session, "INSERT INTO orders VALUES (1, 1), (2, 2)")
+    session.notices.clear()
+    assert drained(session, define("named", NAMED)) == [{"id": 1, "name": "a", "deleted": False}, gone(2)]
+    assert not any("WARNING" in notice for notice in session.notices)
     assert keys(session, "INSERT INTO lines VALUES (1, 1)") == []
     assert drained(session, "DELETE FROM orders") == [gone(1)]
+
+
+@pytest.mark.parametrize("table, shared", [("orders", False), ("orders", True), ("sales", False)])
+def test_a_second_tenant_cannot_take_the_name(session, table, shared):
+    view = f"CREATE VIEW two.v AS SELECT id FROM two.{table} {'WHERE id IN (SELECT order_id FROM lines)' * shared};"
+    tables = {f"two.{table}": QUERIES["orders"], **({"lines": QUERIES["lines"]} if shared else {})}
+    fetch(session, define() + f"CREATE SCHEMA two; CREATE TABLE two.{table} (id int);" + view + "SAVEPOINT s")
+    error = error_of(session, define("two.v", tables))
+    assert error.pgcode == "42710" and "public.order_state" in error.diag.message_primary
+    fetch(session, "ROLLBACK TO s; DROP VIEW order_state;" + define("two.v", tables))
+
+
+TIMES = ["now()", "CURRENT_TIMESTAMP", "CURRENT_TIMESTAMP(0)", "CURRENT_DATE", "CURRENT_TIME", "LOCALTIME(1)",
+         "LOCALTIMESTAMP", "LOCALTIMESTAMP(2)", "transaction_timestamp()", "statement_timestamp()",
+         "age(timestamp '2020-01-01')", "age(timestamptz '2020-01-01')"]
+PLACES = {
+    "view v": "CREATE VIEW v AS SELECT id FROM orders WHERE note < ({})::text;",
+    "view a": "CREATE VIEW a AS SELECT id FROM orders WHERE note < ({})::text; CREATE VIEW b AS TABLE a;"
+              "CREATE VIEW v AS TABLE b;",
+    "function f()": "CREATE FUNCTION f() RETURNS text STABLE RETURN ({})::text;"
+                    "CREATE VIEW v AS SELECT id FROM orders WHERE note < f();",
+    "function f(text)": "CREATE FUNCTION f(t text = ({})::text) RETURNS text STABLE LANGUAGE sql AS 'SELECT t';"
+                        "CREATE VIEW v AS SELECT id FROM orders WHERE note < f();",
+}
+
+
+@pytest.mark.parametrize("place", PLACES)
+def test_a_view_that_reads_the_time_is_refused(session, place):
+    fetch(session, "SAVEPOINT s")
+    for time in TIMES:
+        error = error_of(session, "ROLLBACK TO s;" + PLACES[place].format(time) + define("v"))
+        assert error.pgcode == "0A000" and place.split()[1] in error.diag.message_primary, time
+        assert "timer" in error.diag.message_hint
+
+
+def test_what_only_looks_like_the_time_is_accepted(session):
+    fetch(session, """
+        CREATE FUNCTION public.made() RETURNS timestamptz STABLE RETURN now();
+        CREATE DOMAIN moment AS timestamptz DEFAULT made();
+        ALTER TABLE orders ADD a timestamptz DEFAULT made(), ADD b moment;
+        CREATE MATERIALIZED VIEW m AS SELECT now() AS at;
+        CREATE VIEW v AS SELECT id, 'now() CURRENT_DATE' AS "FUNCEXPR :funcid 1299 ", age(a, b), CURRENT_CATALOG, at
+        FROM orders, m WHERE a < clock_timestamp();""" + define("v", {"orders": QUERIES["orders"], "m": None}))
+    assert fetch(session, "SELECT source FROM acemq.state_view") == [("public.v",)]
 
 
 def test_a_tenant_does_not_delete_the_id_of_another(session):

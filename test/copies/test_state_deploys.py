@@ -57,7 +57,7 @@ def test_a_deploy_keeps_what_another_names_too(session):
 
 
 def test_definitions_recreate_it_under_any_search_path(session):
-    stored = ("SELECT to_jsonb(v), to_jsonb(c) - 'id' FROM acemq.state_view v"
+    stored = ("SELECT to_jsonb(v) - 'fingerprint', to_jsonb(c) - 'id' FROM acemq.state_view v"
               " JOIN acemq.consumer c ON c.name = 'state:' || key ORDER BY key")
     deploy(session, define(tables={**QUERIES, "lines": "SELECT id FROM orders\nWHERE id = changed.order_id -- why?"},
                            columns={"lines": ["seats"]}))

@@ -6,7 +6,8 @@ import pytest
 
 from cluster import fetch
 from consuming import role
-from publishing import QUERIES, SENT, assert_exact, copy_of, define, drained, error_of, gone, live, sent
+from managed import installed_database, new_cluster
+from publishing import QUERIES, SENT, TABLES, assert_exact, copy_of, define, drained, error_of, gone, live, sent
 from unusual import UNUSUAL
 
 REFRESH = "SELECT acemq.state_refresh('x', 'order');"
@@ -84,11 +85,16 @@ def test_with_the_setting_off_it_only_warns(published, change):
 
 
 def test_an_unchanged_call_adds_no_message_under_any_settings(published):
-    fetch(published, "ALTER TABLE orders ADD unread int; CREATE INDEX ON orders (total);" + VIEW.replace("  ", " "))
+    fetch(published, "ALTER TABLE orders ADD unread int; CREATE INDEX ON orders (total);"
+                     "GRANT SELECT ON v, orders TO PUBLIC; GRANT CREATE ON SCHEMA public TO PUBLIC; ANALYZE orders")
     for name in UNUSUAL.keys() - {"default_transaction_isolation", "DateStyle"}:
         fetch(published, "SELECT set_config(%s, %s, true)", (name, UNUSUAL[name]))
     fetch(published, "CREATE SCHEMA first; SET LOCAL search_path = first, public")
     assert sent(published, DEFINE) == []
+
+
+def test_a_view_that_is_replaced_by_itself_sends_no_row(published):
+    assert drained(published, VIEW.replace("  ", " ") + DEFINE) == []
 
 
 def test_a_view_that_has_never_sent_a_row_adds_no_message(session):
@@ -197,6 +203,21 @@ def test_it_waits_for_a_transaction_that_has_read_an_older_row(shop):
     sender.commit()
     fetch(session, "SELECT FROM acemq.test_drain('1 s')")
     assert copy_of(body for (body,) in fetch(session, SENT)) == {1: {"id": 1, "total": 1, "seats": None}}
+
+
+def test_it_waits_for_a_prepared_transaction_over_a_restart(both_installs, install):
+    with new_cluster({"max_prepared_transactions": 1}) as cluster, installed_database(cluster, "shop", install) as db:
+        db.sql(TABLES + "INSERT INTO orders VALUES (1, 1);" + define(tables={"orders": None, "lines": None})
+               + REFRESH + DRAIN)
+        db.sql("UPDATE orders SET total = 2")
+        db.sql("BEGIN; SELECT acemq.state_add('x', 'order', 'order_state', 1); PREPARE TRANSACTION 'open'")
+        db.sql("UPDATE orders SET total = 1;" + REFRESH + DRAIN)
+        db.close()
+        cluster.restart()
+        db.sql("SELECT FROM acemq.test_drain('1 s')")
+        db.sql("COMMIT PREPARED 'open'")
+        db.sql("SELECT FROM acemq.test_drain('1 s')")
+        assert_exact(db.connect(True))
 
 
 def test_no_digest_reaches_a_role_that_may_not_read_the_view(shop):

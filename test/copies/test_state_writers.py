@@ -267,19 +267,20 @@ def test_an_old_snapshot_deletes_no_row_after_a_rewrite(shop, rewrite):
 
 
 @pytest.mark.long_only
-def test_a_table_that_a_subscription_fills_is_published(install):
+@pytest.mark.parametrize("order", ["defined first", "subscribed first"])
+def test_a_table_that_a_subscription_fills_is_published(install, order):
     with Cluster({"wal_level": "logical", "acemq.relay": "off"}) as cluster:
         with cluster.database("source", extensions=()) as source, installed_database(cluster, "target", install) as db:
             source.sql(TABLES + "INSERT INTO orders VALUES (1); CREATE PUBLICATION orders FOR TABLE orders")
             source.sql("SELECT pg_create_logical_replication_slot('orders', 'pgoutput')")
-            db.sql(TABLES + define())
-            for (name,) in db.sql("SELECT tgname FROM pg_trigger WHERE tgrelid = 'orders'::regclass"):
-                db.sql(f"ALTER TABLE orders ENABLE ALWAYS TRIGGER {name}")
-            db.sql(define(columns={"orders": ["total"]}))
+            db.sql(TABLES + define() * (order == "defined first"))
             db.sql("CREATE SUBSCRIPTION orders CONNECTION %s PUBLICATION orders WITH (create_slot = off)",
                    (f"host={cluster.sockets} port={cluster.port} dbname=source user=postgres",))
             try:
                 await_until(lambda: db.sql("TABLE orders"), WAIT, cluster.log_since)
+                assert ("published views" in findings(db)) == (order == "defined first")
+                db.sql(define() + "SELECT acemq.state_add('x', 'order', 'order_state', 1)")
+                assert "published views" not in findings(db)
                 source.sql("INSERT INTO orders VALUES (2), (3); UPDATE orders SET total = 5 WHERE id = 2")
                 await_until(lambda: db.sql("SELECT FROM orders WHERE total = 5"), WAIT, cluster.log_since)
                 db.sql("SELECT FROM acemq.test_drain()")

@@ -304,6 +304,12 @@ class Vhost:
             with contextlib.suppress(pika.exceptions.AMQPError):
                 connection.close()
 
+    def replace(self):
+        """Make it empty, like a new broker."""
+        self.broker.delete_vhost(self)
+        self.broker.eval(f'V = <<"{self.name}">>, U = <<"{_USER}">>, All = <<".*">>, ok = rabbit_vhost:add(V, U), '
+                         "ok = rabbit_auth_backend_internal:set_permissions(U, V, All, All, All, U)")
+
     def declare_exchange(self, name, kind="topic", **more):
         with self.channel() as channel:
             channel.exchange_declare(name, kind, durable=True, **more)

@@ -86,8 +86,11 @@ def shop(request, own_cluster, install, tmp_path):
         yield make
 
 
-def test_an_unchanged_definition_is_quiet_and_a_producer_can_refresh(shop):
+def test_an_unchanged_definition_refreshes_once_and_a_producer_can_refresh(shop):
+    """The release may have missed a change, so its fingerprint does not count."""
     db = shop("application")
+    as_role(db, "application", define())
+    assert db.sql(WAITING) == [(BEGIN,)] and drained(db) == {}
     as_role(db, "application", define())
     assert db.sql(WAITING) == []
 
@@ -108,7 +111,7 @@ def test_the_first_definition_after_a_change_refreshes(shop, definer, run_as):
 
 
 @pytest.mark.long_only
-def test_the_released_dump_needs_no_refresh(own_cluster, install):
+def test_the_released_dump_is_refreshed_once(own_cluster, install):
     definition = """SELECT acemq.state_define('depots', 'depot', 'depot_sizes',
                         '{"depots": "SELECT changed.id", "shelves": "SELECT changed.depot"}',
                         columns => '{"shelves": ["depot"]}')"""
@@ -119,10 +122,10 @@ def test_the_released_dump_needs_no_refresh(own_cluster, install):
             upgrade(db, install)
         db.sql("SELECT acemq.relay_resume()")
         definer = OWNER if install == "plain" else "postgres"
-        as_role(db, definer, definition)
-        assert db.sql(jobs) == []
-        as_role(db, definer, "ALTER TABLE shelves DISABLE TRIGGER USER;" + definition)
+        as_role(db, definer, definition + ";" + definition)
         assert db.sql(jobs) == [(BEGIN,)]
+        as_role(db, definer, "ALTER TABLE shelves DISABLE TRIGGER USER;" + definition)
+        assert db.sql(jobs) == [(BEGIN,)] * 2
 
 
 @pytest.mark.long_only

@@ -171,7 +171,7 @@ EXAMPLES = {
     "_state_entries": call(TABLES, "jsonb_build_object()"),
     "_state_store": call("current_user", "'x'", "'w'", "'watched'", "2", ENTRIES, "'public'", "NULL"),
     "_state_try": call("'watched'", "'bigint'", ENTRIES, "'public'", "current_user"),
-    "_state_heal": call("current_user", "'x'", "'w'", "1", "'it has changed'"),
+    "_state_heal": call("current_user", "'x'", "'w'", "1", "'public.watched'"),
     "_state_alter_triggers": call("ARRAY['SELECT']"),
     "_state_remove": call("current_user", "'x'", "'w'", "1"),
     "_state_keys": call("'x:w:1'", "'public.watched'", "'1'", "'id'"),

@@ -132,7 +132,8 @@ SELECT count(*) FROM acemq.state_diff('', 'n', 'published');
 SELECT acemq.state_define('', 'defined', 'changed', '{"changed": "SELECT changed.id"}');
 UPDATE acemq.consumer SET queue = 'of the original' WHERE handler = 'acemq._state_handle';
 INSERT INTO changed VALUES (2);
-SELECT acemq._state_heal(current_user, '', 'defined', 1, 'it has changed'), acemq.state_refresh('', 'defined');
+SELECT acemq._state_heal(current_user, '', 'defined', 1, 'public.former'), acemq._state_renew(v)
+FROM acemq.state_view v WHERE name = 'defined';
 SELECT acemq.relay_resume(), acemq.state_drop('', 'defined');
 -- == state_purge
 SELECT acemq.state_purge('n', '0');

@@ -30,12 +30,6 @@ def service(queue):
             f" acemq.bind('{queue}', 'events', 'placed')")
 
 
-def replace(vhost):
-    vhost.broker.delete_vhost(vhost)
-    vhost.broker.eval(f'V = <<"{vhost.name}">>, U = <<"acemq">>, All = <<".*">>, ok = rabbit_vhost:add(V, U), '
-                      "ok = rabbit_auth_backend_internal:set_permissions(U, V, All, All, All, U)")
-
-
 def start(site, declarations=service("billing"), **settings):
     site.sql(declarations)
     site.start(**settings)
@@ -106,7 +100,7 @@ def stopped(site):
 def test_the_backlog_waits_for_the_second_subscriber(site, end):
     start(site)
     with outage(site):
-        replace(site.vhost)
+        site.vhost.replace()
         site.sql(EVENTS)
         subscribe(site.vhost, "first")
     assert send_past(site) == 200 and site.vhost.count("first") == 0
@@ -127,7 +121,7 @@ def test_each_loss_has_its_wait(site):
     start(site)
     for _ in range(2):
         with outage(site):
-            replace(site.vhost)
+            site.vhost.replace()
             site.sql(EVENTS)
         assert send_past(site) == 200
         site.sql("UPDATE acemq.broker_loss SET held_until = now()")
@@ -140,7 +134,7 @@ def test_a_user_that_may_not_declare_the_witness(site):
     start(site)
     for _ in range(2):
         with outage(site):
-            replace(site.vhost)
+            site.vhost.replace()
             forbid_witness(site.vhost)
             site.sql(EVENTS)
         assert send_past(site) == 200
@@ -168,7 +162,7 @@ def test_the_doctor_fails_until_resume(site):
     start(site)
     assert CHECK not in findings(site)
     with outage(site):
-        replace(site.vhost)
+        site.vhost.replace()
     send_one(site)
     detail = findings(site)[CHECK]
     assert site.logged().count(LOGGED) == 1
@@ -205,7 +199,7 @@ def test_the_report_leads_to_the_repair_of_copies(site):
     site.sql("UPDATE items SET n = 1 WHERE id = 3; DELETE FROM items WHERE id = 4")
     site.sql(SWEEP)
     with outage(site):
-        replace(site.vhost)
+        site.vhost.replace()
     await_finding(site, CHECK)
 
     steps = (DOCS / PAGE).read_text(encoding="utf-8").split("# If the doctor reports")[1].split("\n#")[0]
@@ -221,7 +215,7 @@ def test_a_relay_that_restarts_reports_it_and_keeps_the_report(site):
     start(site, "SELECT acemq.declare_queue(q, 'classic', false), acemq.declare_exchange(e)"
                 " FROM (VALUES ('billing', 'amq.topic'), ('other', 'amq.topic')) v (q, e)")
     with stopped(site):
-        replace(site.vhost)
+        site.vhost.replace()
     send_one(site)
     detail = findings(site)[CHECK]
     with stopped(site):
@@ -277,7 +271,7 @@ def test_two_relays_report_it_once(bare_cluster, broker):
             await_until(lambda: len(db.sql("SELECT FROM acemq.relays WHERE status ->> 'state' = 'idle'")) == 2, 60)
             with second.frozen():
                 with first.frozen():
-                    replace(vhost)
+                    vhost.replace()
                 first.await_log(LOGGED)
                 detail = await_finding(db, CHECK)
             send_one(db)
@@ -290,7 +284,7 @@ def test_a_copy_of_the_database_may_use_an_empty_broker(site):
     start(site)
     with stopped(site):
         site.sql("UPDATE acemq.identity SET database = 1")
-        replace(site.vhost)
+        site.vhost.replace()
         site.sql("SELECT acemq.relay_resume()")
     send_one(site)
     assert CHECK not in findings(site)
@@ -320,7 +314,7 @@ def test_the_runbook_loses_nothing(db, relay_settings):
             files.append(os.path.join(vhost.broker.directory, database.name + ".json"))
             text = database.value(f"SELECT ({query.replace('shop', vhost.name).rstrip().rstrip(';')})::text")
             processes.write_file(files[-1], text, vhost.broker.user)
-        replace(vhost)
+        vhost.replace()
         for file in files:
             try:
                 vhost.broker.ctl("import_definitions", file)

@@ -44,6 +44,7 @@ BEGIN
         (array_agg(cure))[1]
     FROM (VALUES ('cannot_read_consumers', 'changes to consumers do not take effect', damage),
                  ('cannot_resend_steps', 'overdue saga steps are not sent again', damage),
+                 ('cannot_watch_views', 'changed views are not refreshed', damage),
                  ('cannot_stand_in', 'one of the relays cannot connect to the broker',
                   'It could not take over from the others.  Fix the cause that its error names.'),
                  ('cannot_purge', 'expired rows are not deleted', purge),

@@ -6,14 +6,18 @@ AS $$
     SELECT format('for "%s" on exchange "%s", %s', v.name, v.exchange, problem)
     FROM unnest(views) v, LATERAL (
         SELECT problem FROM acemq._state_problems(v)
-        UNION
-        SELECT format('the trigger on %s is missing, disabled or outdated', relation)
-        FROM acemq._state_trigger_changes(v.key, v.tables)) AS found
-    UNION ALL
+        UNION ALL
+        SELECT 'the copies may be stale, and acemq.state_auto_refresh is off'
+        WHERE CASE WHEN NOT acemq._switch('acemq.state_auto_refresh', true)
+                   THEN v.fingerprint IS DISTINCT FROM acemq._state_fingerprint(v) END) AS found
+    UNION
+    SELECT format('for "%s" on exchange "%s", the trigger on %s is missing, disabled or outdated',
+                  v.name, v.exchange, relation)
+    FROM acemq._state_trigger_changes(views) JOIN unnest(views) v USING (key)
+    UNION
     SELECT format('trigger %I on %s has no definition', tgname, tgrelid::regclass)
     FROM acemq._state_triggers()
-    WHERE NOT EXISTS (SELECT FROM unnest(views) v
-                      WHERE starts_with(tgname, acemq._state_trigger_name(v.key)))
+    WHERE left(tgname, 24) NOT IN (SELECT acemq._state_trigger_name(key) FROM unnest(views))
 $$;
 COMMENT ON FUNCTION acemq._state_drift IS
     'internal: where the views, tables and triggers no longer fit these definitions';

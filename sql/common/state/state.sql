@@ -201,12 +201,15 @@ $$;
 COMMENT ON FUNCTION acemq._state_was_sent IS
     'internal: whether a channel has sent any id, or a rival whose source is gone';
 
+-- A prepared transaction keeps its id over a restart, but not its virtual one.
 CREATE OR REPLACE FUNCTION acemq._state_writers() RETURNS TABLE (transaction text, pid integer)
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT virtualtransaction, pid FROM pg_locks JOIN pg_database d ON d.oid = database
-    WHERE relation = 'acemq.state'::regclass AND datname = current_database()
-      AND mode = 'RowExclusiveLock'
+    WITH held AS (TABLE pg_locks)
+    SELECT x.transactionid::text, x.pid
+    FROM held s JOIN held x USING (virtualtransaction) JOIN pg_database d ON d.oid = s.database
+    WHERE s.relation = 'acemq.state'::regclass AND datname = current_database()
+      AND s.mode = 'RowExclusiveLock' AND x.locktype = 'transactionid' AND x.mode = 'ExclusiveLock'
 $$;
 COMMENT ON FUNCTION acemq._state_writers IS
     'internal: the open and prepared transactions that have locked an id';

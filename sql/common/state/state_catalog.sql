@@ -97,7 +97,21 @@ BEGIN
     UNION ALL
     SELECT '22023', format('argument "columns" lacks %I of %s, which %s reads', wanted, name, v.source),
            'Add the column to the list of acemq.state_define(), or leave the list out.'
-    FROM reads, unnest(read) wanted WHERE columns IS NOT NULL AND wanted <> ALL (keys || columns);
+    FROM reads, unnest(read) wanted WHERE columns IS NOT NULL AND wanted <> ALL (keys || columns)
+    UNION ALL
+    -- Up to 8, a value function is CURRENT_DATE or the like.  age() of one argument reads that too.
+    SELECT '0A000', format('%s reads the time of the transaction, in %s', v.source, min(
+               pg_describe_object(coalesce(c.tableoid, class), coalesce(c.oid, object), 0))),
+           'No write tells when such a row changes. Use clock_timestamp() and a timer: see '
+           'docs/how-to/scheduling.md#rows-that-appear-or-end-at-a-time.'
+    FROM acemq._state_uses(v) LEFT JOIN pg_rewrite r ON (class, object) = (r.tableoid, r.oid)
+    LEFT JOIN pg_class c ON c.oid = ev_class
+    LEFT JOIN pg_proc p ON (class, object) = (p.tableoid, p.oid)
+    WHERE is_run AND concat(ev_action, prosqlbody, proargdefaults) COLLATE "C" ~ format(
+        'SQLVALUEFUNCTION .op [0-8] |FUNCEXPR .funcid (%s) ', array_to_string(
+            '{now(), transaction_timestamp(), statement_timestamp(), age(timestamp),
+              age(timestamptz)}'::regprocedure[]::oid[], '|'))
+    HAVING count(*) > 0;
 END $$;
 COMMENT ON FUNCTION acemq._state_problems IS
     'internal: where a definition does not fit its view and tables';
@@ -134,49 +148,58 @@ COMMENT ON FUNCTION acemq._state_triggers IS 'internal: the triggers that state_
 
 -- A trigger that is already right gets no command, because that would lock its table.  The arguments
 -- of _state_keys() are the definition's key, the table, the number of keys and their columns.  With a
--- list, the columns to compare follow.  The triggers fire in the order of their names.  Replacing one
--- resets its mode, so one that fired for a logical subscription is enabled always again.
-CREATE OR REPLACE FUNCTION acemq._state_trigger_changes(key text, tables jsonb)
-RETURNS TABLE (relation regclass, command text)
+-- list, the columns to compare follow.  The triggers fire in the order of their names.
+--
+-- A logical subscription fires only triggers that are enabled always, and replacing one resets that.
+-- If the subscription has the outbox too, the keys come from its publisher.
+CREATE OR REPLACE FUNCTION acemq._state_trigger_changes(views acemq.state_view[])
+RETURNS TABLE (key text, relation regclass, command text)
     LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
     SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
-    WITH wanted AS (
-        SELECT acemq._state_relation(t.key) AS relation, f.*
-        FROM jsonb_each(tables) t,
+    WITH defined AS (SELECT key, tables, acemq._state_trigger_name(key) AS prefix FROM unnest(views)),
+    wanted AS (
+        SELECT d.key, acemq._state_relation(t.key) AS relation, f.*
+        FROM defined d, jsonb_each(tables) t,
              jsonb_to_record(value) AS entry (query text, keys text[], columns text[]),
              LATERAL (VALUES
-                 (acemq._state_trigger_name($1), 'acemq._state_lastval', '{}'),
-                 (acemq._state_trigger_name($1) || '_keys', 'acemq._state_keys',
-                  ARRAY[$1, t.key, cardinality(keys)::text] || keys
+                 (prefix, 'acemq._state_lastval', '{}'),
+                 (prefix || '_keys', 'acemq._state_keys',
+                  ARRAY[d.key, t.key, cardinality(keys)::text] || keys
                   || CASE WHEN columns IS NOT NULL THEN keys || columns END)
              ) AS f (name, function, arguments)
         WHERE query IS NOT NULL AND to_regproc(function) IS NOT NULL),
-    present AS (SELECT * FROM acemq._state_triggers()
-                WHERE starts_with(tgname, acemq._state_trigger_name($1))),
+    present AS (SELECT key, tgrelid, tgname, tgargs FROM acemq._state_triggers()
+                JOIN defined ON prefix = left(tgname, 24) COLLATE "default"),
+    subscribed AS (
+        SELECT srrelid AS copy, coalesce(relid, srrelid) AS tgrelid
+        FROM pg_subscription_rel s LEFT JOIN pg_partition_ancestors(srrelid) ON true
+        WHERE NOT EXISTS (SELECT FROM pg_subscription_rel
+                          WHERE (srsubid, srrelid) = (s.srsubid, 'acemq.outbox'::regclass))),
     copies AS (SELECT tgname, tgrelid AS copy, coalesce(relid, tgrelid) AS tgrelid, tgenabled
                FROM acemq._state_triggers(with_copies => true)
                LEFT JOIN pg_partition_ancestors(tgrelid) ON true
-               WHERE starts_with(tgname, acemq._state_trigger_name($1)) AND tgenabled <> 'O')
-    SELECT coalesce(relation, tgrelid::regclass), CASE WHEN name IS NULL
+               WHERE tgenabled <> 'O' OR tgrelid IN (SELECT copy FROM subscribed))
+    SELECT coalesce(w.key, p.key), coalesce(relation, tgrelid::regclass), CASE WHEN name IS NULL
         THEN format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass)
         ELSE format('CREATE OR REPLACE TRIGGER %I AFTER INSERT OR UPDATE OR DELETE ON %s '
                     'FOR EACH ROW EXECUTE FUNCTION %s(%s)%s', name, relation, function, literals, (
             SELECT string_agg(format('; ALTER TABLE %s ENABLE ALWAYS TRIGGER %I',
                                      copy::regclass, name), '')
-            FROM copies c WHERE (c.tgname, c.tgrelid) = (present.tgname, present.tgrelid)
-                            AND c.tgenabled IN ('A', 'R'))) END
-    FROM wanted FULL JOIN present ON (tgrelid, tgname) = (relation::oid, name::name),
+            FROM (SELECT copy FROM subscribed s WHERE s.tgrelid = relation
+                  UNION SELECT copy FROM copies c
+                  WHERE (c.tgname, c.tgrelid) = (p.tgname, p.tgrelid) AND c.tgenabled IN ('A', 'R')) a)) END
+    FROM wanted w FULL JOIN present p ON (tgrelid, tgname) = (relation::oid, name::name),
          LATERAL (SELECT string_agg(quote_literal(a), ', '),
                          string_agg(convert_to(a, getdatabaseencoding()) || decode('00', 'hex'), '')
                   FROM unnest(arguments) a) AS given (literals, bytes)
     WHERE name IS NULL OR relation IS NOT NULL AND (
         tgargs IS DISTINCT FROM coalesce(bytes, '')
-        OR (tgname, tgrelid) IN (SELECT tgname, tgrelid FROM copies WHERE tgenabled IN ('D', 'R')))
-    ORDER BY name IS NOT NULL, 1, 2;
+        OR (tgname, tgrelid) IN (SELECT tgname, tgrelid FROM copies WHERE tgenabled <> 'A'))
+    ORDER BY name IS NOT NULL, 2, 3;
 END $$;
 COMMENT ON FUNCTION acemq._state_trigger_changes IS
-    'internal: the commands that make the triggers match a definition';
+    'internal: the commands that make the triggers match these definitions';

@@ -196,8 +196,7 @@ BEGIN
                                  path, run_as);
     PERFORM acemq._state_try(source, stored.id_type, tables, path, stored.role);
     PERFORM acemq._state_alter_triggers(stored.commands);
-    PERFORM acemq._state_heal(current_user::acemq._caller, exchange, name, version, stored.staleness)
-    WHERE stored.staleness IS NOT NULL;
+    PERFORM acemq._state_heal(current_user::acemq._caller, exchange, name, version, stored.former_source);
 END $$;
 COMMENT ON FUNCTION acemq._state_define IS 'internal: state_define() with the caller''s schemas';
 

@@ -24,7 +24,9 @@ CREATE OR REPLACE FUNCTION acemq._state_begin_refresh(
 AS $$
 BEGIN
     SELECT jsonb_agg(DISTINCT w.transaction) INTO writers
-    FROM acemq._state_writers() w JOIN pg_locks l ON l.virtualtransaction = w.transaction
+    FROM acemq._state_writers() w
+    JOIN pg_locks x ON x.transactionid::text = w.transaction AND x.mode = 'ExclusiveLock'
+    JOIN pg_locks l USING (virtualtransaction)
     WHERE l.relation = t.source AND w.pid IS DISTINCT FROM pg_backend_pid()
       AND jsonb_exists(writers, w.transaction) IS NOT FALSE;
     IF writers IS NULL THEN
@@ -38,10 +40,10 @@ END $$;
 COMMENT ON FUNCTION acemq._state_begin_refresh IS
     'internal: adds the passes of a refresh, or looks again later if rows of the view are being sent';
 
--- The ids that the copies have from this source, or from one that is gone, each with its digest.  One
--- that another existing source has sent must not be deleted, so it is left to the pass "view".  1.3.0
--- kept no digest of a row that it sent to a single queue.  As in _state_digests(), only those get the
--- digests who may read the source.
+-- The ids that the copies have from this source, or from one that is gone or replaced, with digests.
+-- One that another existing source has sent must not be deleted, so it is left to the pass "view".
+-- 1.3.0 kept no digest of a row that it sent to a single queue.  As in _state_digests(), only those get
+-- the digests who may read the source.
 CREATE OR REPLACE FUNCTION acemq._state_sent_page(
     caller acemq._caller, t acemq._state_target, after text, size integer, OUT sent json, OUT last text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -50,13 +52,15 @@ AS $$
 DECLARE
     own constant text := (acemq._state_target_of(t.exchange, t.name, t.source, t.version, NULL)).channel;
     may_read constant boolean := acemq._state_may_read(caller, t.source);
+    replaced constant text[] := (SELECT coalesce(max(v.replaced), '{}') FROM acemq.state_view v
+                                 WHERE key = acemq._state_key(t.exchange, t.name, t.version));
 BEGIN
     SELECT CASE count(*) WHEN size THEN max(id) END,
            json_object_agg(id, CASE WHEN may_read AND (digests - own = '{}' OR NOT EXISTS (
                SELECT FROM acemq._state_rivals(digests, own))) THEN digests ->> own END)
            FILTER (WHERE coalesce(
                CASE WHEN digests - own <> '{}' THEN (
-                   SELECT bool_and(acemq._state_relation(source) IS NULL)
+                   SELECT bool_and(source = ANY (replaced) OR acemq._state_relation(source) IS NULL)
                    FROM acemq._state_rivals(digests, own) WHERE is_live) END,
                digests ->> own NOT LIKE '%deleted',
                digests = '{}' AND revision > 0 AND deleted_at IS NULL))

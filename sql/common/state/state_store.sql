@@ -90,8 +90,7 @@ BEGIN
             UPDATE acemq.outbox SET routing_key = $1 ->> 1
             WHERE exchange = '' AND routing_key = $1 ->> 0 RETURNING id
             $q$, jsonb_build_array(v.queue, acemq._state_queue(v.key))) AS (id bigint);
-        PERFORM acemq._state_warn_of_gap(v.s, 'this database has left its keys in the broker behind')
-        WHERE warns;
+        PERFORM acemq._state_warn_of_gap(v.s, 'this database could be an old backup') WHERE warns;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._state_adopt IS
@@ -101,7 +100,7 @@ CREATE OR REPLACE FUNCTION acemq._state_resumed() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM acemq._state_adopt(warns => true), acemq._state_note_fingerprints();
+    PERFORM acemq._state_adopt(warns => true);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._state_resumed IS 'internal: the trigger adopt_views of acemq.identity';
@@ -152,19 +151,17 @@ COMMENT ON FUNCTION acemq._state_consumer IS 'internal: creates or keeps the con
 CREATE OR REPLACE FUNCTION acemq._state_store(
     caller acemq._caller, exchange text, name text, source regclass, version integer, tables jsonb,
     path text, run_as name,
-    OUT id_type text, OUT role name, OUT commands text[], OUT staleness text)
+    OUT id_type text, OUT role name, OUT commands text[], OUT former_source text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
     SET quote_all_identifiers = off SET intervalstyle = postgres SET row_security = on
 AS $$
 #variable_conflict use_variable
 DECLARE
-    v constant acemq.state_view := ROW(
+    v acemq.state_view := ROW(
         acemq._state_key(exchange, name, version), exchange, name, version,
         (pg_identify_object('pg_class'::regclass, source, 0)).identity, tables, path,
-        acemq._state_fingerprint(source), NULL);
+        'new', NULL, NULL);
     former acemq.state_view;
-    was_published boolean;
-    is_new boolean;
     p record;
 BEGIN
     id_type := (acemq._state_target_of(exchange, name, source, version, NULL)).id_type;
@@ -181,37 +178,33 @@ BEGIN
         RAISE USING ERRCODE = p.code, MESSAGE = p.problem, HINT = p.hint;
     END LOOP;
 
-    was_published := acemq._state_is_published(exchange, name, source, version);
     PERFORM acemq._deploy_note('state', v.key);
     INSERT INTO acemq.state_view SELECT v.* ON CONFLICT DO NOTHING;
-    is_new := FOUND;
     PERFORM acemq._state_adopt(warns => true);
     SELECT * INTO former FROM acemq.state_view s WHERE s.key = v.key FOR UPDATE;
     role := acemq._state_consumer(caller, v.key, run_as);
+    v.replaced := nullif(array_remove(former.replaced || former.source, v.source), '{}');
     UPDATE acemq.state_view s
-    SET source = v.source, tables = v.tables, search_path = v.search_path, fingerprint = v.fingerprint
-    WHERE s.key = v.key AND (s.source, s.tables, s.search_path, s.fingerprint)
-                            IS DISTINCT FROM (v.source, v.tables, v.search_path, v.fingerprint);
-    PERFORM acemq._warn(
-        format('%s takes over the name "%s" on exchange "%s", and %s is no longer published',
-               v.source, name, exchange, former.source),
-        'To publish both, give each a name of its own. To replace the old view, drop it before '
-        'this call, or drop it later and then call acemq.state_refresh().')
-    WHERE acemq._state_relation(former.source) <> source;
-    commands := ARRAY(SELECT command FROM acemq._state_trigger_changes(v.key, tables));
+    SET source = v.source, tables = v.tables, search_path = v.search_path, replaced = v.replaced
+    WHERE s.key = v.key AND (s.source, s.tables, s.search_path) <> (v.source, v.tables, v.search_path);
 
-    staleness := CASE
-        WHEN NOT was_published THEN 'it has not been published for a while'
-        WHEN (former.source, former.tables, former.fingerprint)
-             IS DISTINCT FROM (v.source, v.tables, v.fingerprint) THEN 'it or a query has changed'
-        WHEN commands <> '{}' AND NOT is_new THEN 'a trigger was missing or disabled' END;
-    IF staleness IS NOT NULL THEN
-        staleness := CASE WHEN acemq._state_has_copies(v, former.source) THEN staleness END;
+    -- A view may replace another of the same tables.  Tenants may share some tables too, but each has
+    -- others under the same names in a schema of its own.
+    IF acemq._state_relation(former.source) <> source AND (
+        NOT jsonb_exists_any(former.tables, ARRAY(SELECT jsonb_object_keys(tables))) OR EXISTS (
+            SELECT (parse_ident(t))[2] FROM jsonb_object_keys(former.tables) t
+            WHERE NOT jsonb_exists(tables, t) AND acemq._state_relation(t) IS NOT NULL
+            INTERSECT SELECT (parse_ident(t))[2] FROM jsonb_object_keys(tables) t
+            WHERE NOT jsonb_exists(former.tables, t))) THEN
+        PERFORM acemq._refuse('42710', 'name', format('is in use for %s', former.source),
+                              'Give each view a name of its own. To replace a view by one of other '
+                              'tables, drop or rename the old one first.');
     END IF;
+    commands := ARRAY(SELECT command FROM acemq._state_trigger_changes(ARRAY[v]));
+    former_source := former.source;
 END $$;
 COMMENT ON FUNCTION acemq._state_store IS
-    'internal: checks and stores a definition, and returns the commands for its triggers and why its '
-    'copies may be stale';
+    'internal: checks and stores a definition, and returns the commands for its triggers';
 
 CREATE OR REPLACE FUNCTION acemq._state_remove(
     caller acemq._caller, exchange text, name text, version integer) RETURNS text[]
@@ -220,11 +213,11 @@ CREATE OR REPLACE FUNCTION acemq._state_remove(
 AS $$
 #variable_conflict use_variable
 DECLARE
-    key constant text := (acemq._state_definition(exchange, name, version)).key;
-    consumer constant text := (SELECT p.consumer FROM acemq._published_view p WHERE p.key = key);
+    v acemq.state_view := acemq._state_definition(exchange, name, version);
+    consumer constant text := (SELECT p.consumer FROM acemq._published_view p WHERE p.key = v.key);
     c acemq.consumer;
 BEGIN
-    DELETE FROM acemq.state_view v WHERE v.key = key;
+    DELETE FROM acemq.state_view s WHERE s.key = v.key;
     c := acemq._consumer_for_update(caller, consumer);
     PERFORM acemq._consumer_delete(c), acemq.undeclare('queue', c.queue);
     -- The broker may never have got the queue, and would refuse these for good.
@@ -233,7 +226,8 @@ BEGIN
             SELECT id FROM acemq.outbox WHERE exchange = '' AND routing_key = $1 ->> 0
             FOR UPDATE SKIP LOCKED) RETURNING id
         $q$, jsonb_build_array(c.queue)) AS (id bigint);
-    RETURN ARRAY(SELECT command FROM acemq._state_trigger_changes(key, '{}'));
+    v.tables := '{}'::jsonb;
+    RETURN ARRAY(SELECT command FROM acemq._state_trigger_changes(ARRAY[v]));
 END $$;
 COMMENT ON FUNCTION acemq._state_remove IS
     'internal: deletes a definition, and returns the commands that drop its triggers';

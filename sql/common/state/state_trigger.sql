@@ -28,6 +28,11 @@ BEGIN
             MESSAGE = format('trigger "%s" has invalid arguments', TG_NAME),
             HINT = 'Use acemq.state_trigger(''exchange'', ''name'', ''view'', ''column'' '
                    '[, version]).';
+    ELSIF row_security_active(TG_RELID) OR row_security_active(pg_partition_root(TG_RELID)) THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('trigger "%s" cannot publish for a role under row security', TG_NAME),
+            HINT = 'The role would have to read all rows of the view. Use acemq.state_define() '
+                   'instead, and revoke the grant on the view.';
     END IF;
 
     IF cardinality(parse_ident(source_name)) = 1 THEN

@@ -136,6 +136,13 @@ CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]
     UPDATE acemq.declaration SET revision = DEFAULT WHERE revision = ANY (ARRAY(
         SELECT revision FROM acemq.declaration d JOIN answered USING (name)
         WHERE kind = 'binding' AND definition -> 'bound' <> to_jsonb(bound) FOR UPDATE OF d SKIP LOCKED));
+    -- An error that is the name of a view's queue says that the broker lacks it.  If it has had the
+    -- queue, keys may be lost.  The revision is part of the view's fingerprint, so a refresh follows.
+    UPDATE acemq.declaration d SET revision = DEFAULT
+    WHERE kind = 'queue' AND name = ANY (errors) AND EXISTS (
+        SELECT FROM acemq.declaration_result r WHERE r.revision = d.revision AND (
+            error IS NULL OR error LIKE '%inequivalent arg%'
+            OR starts_with(error, acemq._error_text('holds_messages'))));
 
     WITH changed AS (
         INSERT INTO acemq.declaration_result (revision, error)
