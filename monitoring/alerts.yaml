@@ -74,7 +74,7 @@ groups:
           description: >-
             SELECT held_by FROM acemq.status names lane and message, its error is in acemq.outbox_pending, and
             acemq.doctor() says what to do. Fix the cause. acemq.outbox_cancel(message_id) lets the others go, but that
-            message is then lost. It answers false if a queue may have the message already.
+            message is then lost. If it answers false for a message with an ordering key, use acemq.outbox_discard.
 
       - alert: AcemqSchedulerNotConsuming
         expr: >-

@@ -81,7 +81,7 @@ struct Lane
 	bool held;
 	TimestampTz held_until;
 	int64 held_row;
-	char *held_message; /* its message id, palloc'd; NULL when not held */
+	char *held_message; /* its message id and destination, palloc'd; NULL when not held */
 	pairingheap_node held_node;
 	dlist_node holding; /* in lanes_holding() */
 

@@ -78,8 +78,9 @@ hop_is_undeliverable(const OutboxRow *row, int attempts)
 
 /*
  * What a failed attempt makes of the row.  A consumer's copy is never retired:
- * where another row would be, it only stops holding its lane.  A row for the
- * ladder that went straight to its target becomes an ordinary row.
+ * where another row would be, it only stops holding its lane.  Nor is a row with an
+ * ordering key, whose later rows would overtake it.  A row for the ladder
+ * that went straight to its target becomes an ordinary row.
  */
 static StoreFailure
 failure_of(const OutboxRow *row, const char *error)
@@ -93,7 +94,7 @@ failure_of(const OutboxRow *row, const char *error)
 	                      .error = error,
 	                      .maybe_delivered = row->maybe_delivered,
 	                      .next_attempt_at = hop_is_undeliverable(row, attempts) ? relay.now : again,
-	                      .retire = attempts >= acemq_max_attempts && !row->is_copy,
+	                      .retire = attempts >= acemq_max_attempts && !row->is_copy && row->ordering_key == NULL,
 	                      .postpone = attempts >= acemq_max_attempts && row->is_copy,
 	                      .off_ladder = row->ladder_due_at != 0 && row->rung == NULL};
 }

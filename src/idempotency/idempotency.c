@@ -49,12 +49,13 @@ idempotency_key_arg(FunctionCallInfo fcinfo)
 static const char *
 session_owner(void)
 {
-	static char owner[UUID_TEXT_LEN + 1] = "";
+	static char owner[sizeof(IDEMPOTENCY_UNNAMED) + UUID_TEXT_LEN] = IDEMPOTENCY_UNNAMED;
+	char *uuid = owner + strlen(IDEMPOTENCY_UNNAMED);
 
 	if (acemq_owner[0] != '\0')
 		return acemq_owner;
-	if (owner[0] == '\0')
-		uuid_v4(owner);
+	if (uuid[0] == '\0')
+		uuid_v4(uuid);
 	return owner;
 }
 
@@ -72,6 +73,13 @@ idempotency_owner_arg(FunctionCallInfo fcinfo, int n)
 	}
 
 	return arg_short_text(fcinfo, n, "owner", ACEMQ_MAX_OWNER, "Name the attempt, for example by a UUID.");
+}
+
+/* NULL if the call names nobody.  It then takes any claim that did not, because a pool changes the session. */
+static text *
+named_owner_arg(FunctionCallInfo fcinfo, int n)
+{
+	return PG_ARGISNULL(n) && acemq_owner[0] == '\0' ? NULL : idempotency_owner_arg(fcinfo, n);
 }
 
 static TimeOffset
@@ -298,7 +306,7 @@ acemq_idempotency_confirm(PG_FUNCTION_ARGS)
 {
 	text *key = idempotency_key_arg(fcinfo);
 	TimeOffset retention = idempotency_retention_arg(fcinfo, 1);
-	text *owner = idempotency_owner_arg(fcinfo, 2);
+	text *owner = named_owner_arg(fcinfo, 2);
 	IdempotencyTable table;
 	bool held;
 
@@ -315,7 +323,7 @@ acemq_idempotency_finish(PG_FUNCTION_ARGS)
 	text *key = idempotency_key_arg(fcinfo);
 	text *result = PG_ARGISNULL(1) ? NULL : PG_GETARG_TEXT_PP(1);
 	TimeOffset retention = idempotency_retention_arg(fcinfo, 2);
-	text *owner = idempotency_owner_arg(fcinfo, 3);
+	text *owner = named_owner_arg(fcinfo, 3);
 	Replaced replaced = {.state.exists = false};
 	IdempotencyTable table;
 	bool held;
@@ -332,10 +340,10 @@ acemq_idempotency_finish(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(held);
 }
 
-static SavedPlan forget_plan = {
-    "DELETE FROM acemq.idempotency WHERE message_id = $1 AND state = 'CLAIMED' AND claimed_by = $2",
-    2,
-    {TEXTOID, TEXTOID}};
+static SavedPlan forget_plan = {"DELETE FROM acemq.idempotency WHERE message_id = $1 AND state = 'CLAIMED' AND "
+                                "claimed_by = $2 RETURNING recorded_at",
+                                2,
+                                {TEXTOID, TEXTOID}};
 
 Datum
 acemq_idempotency_forget(PG_FUNCTION_ARGS)
@@ -343,6 +351,7 @@ acemq_idempotency_forget(PG_FUNCTION_ARGS)
 	Datum values[] = {PointerGetDatum(idempotency_key_arg(fcinfo)), PointerGetDatum(idempotency_owner_arg(fcinfo, 1))};
 	AsOwner save;
 	bool forgotten;
+	TimestampTz recorded_at;
 
 	PreventCommandIfReadOnly("acemq.idempotency_forget()");
 	store_table_as_owner(&store_idempotency, RowExclusiveLock, &save);
@@ -353,8 +362,11 @@ acemq_idempotency_forget(PG_FUNCTION_ARGS)
 	if (SPI_processed == 0)
 		(void) saved_plan_run_fresh(&forget_plan, values, NULL, false);
 	forgotten = SPI_processed > 0;
+	recorded_at = forgotten ? spi_int64(0, 1) : 0;
 	SPI_finish();
 	as_owner_end(&save);
+	if (forgotten)
+		results_forget(DatumGetTextPP(values[0]), recorded_at);
 	PG_RETURN_BOOL(forgotten);
 }
 

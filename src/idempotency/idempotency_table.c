@@ -27,6 +27,7 @@
 #include "access/table.h"
 #include "access/tableam.h"
 #include "catalog/pg_am.h"
+#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
 
@@ -90,8 +91,11 @@ idempotency_row_is_claim_of(IdempotencyTable *table, const text *owner)
 	bool isnull;
 	Datum value = slot_getattr(table->row, IDEMPOTENCY_CLAIMED_BY + 1, &isnull);
 
-	return !isnull && state_is(table->row, IDEMPOTENCY_CLAIMED) &&
-	       text_is(value, VARDATA_ANY(owner), VARSIZE_ANY_EXHDR(owner));
+	if (isnull || !state_is(table->row, IDEMPOTENCY_CLAIMED))
+		return false;
+	if (owner == NULL)
+		return strncmp(TextDatumGetCString(value), IDEMPOTENCY_UNNAMED, strlen(IDEMPOTENCY_UNNAMED)) == 0;
+	return text_is(value, VARDATA_ANY(owner), VARSIZE_ANY_EXHDR(owner));
 }
 
 IdempotencyState

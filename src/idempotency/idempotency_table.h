@@ -28,6 +28,9 @@ typedef enum IdempotencyColumn
 #define IDEMPOTENCY_CLAIMED   "CLAIMED"
 #define IDEMPOTENCY_CONFIRMED "CONFIRMED"
 
+/* How the owner of a claim begins that was made without one.  The session's UUID follows. */
+#define IDEMPOTENCY_UNNAMED "acemq-session/"
+
 typedef struct IdempotencyTable
 {
 	Relation rel;
@@ -74,7 +77,7 @@ extern bool idempotency_is_confirmed(IdempotencyTable *table, text *key, Timesta
 /* A unique index of it on the key alone?  REINDEX CONCURRENTLY makes a second one for a while. */
 extern bool idempotency_index_is_of_key(Relation table, Relation index);
 
-/* Columns of table->row. */
+/* Of table->row.  Without `owner`: is it a claim that was made without one? */
 extern bool idempotency_row_is_claim_of(IdempotencyTable *table, const text *owner);
 
 typedef struct IdempotencyState

@@ -26,6 +26,18 @@ static const StoreTable result_table = {
     {{TEXTOID, true}, {TIMESTAMPTZOID, true}, {BYTEAOID, true}, {TEXTOID, false}, {TEXTOID, false}},
     .of_superuser = true};
 
+/* The requests of the key $1 that are remembered without their claim. */
+#define UNFINISHED "message_id = $1 AND owner IS NOT NULL AND recorded_at > $2 - interval '24 h'"
+#define IS_OURS    "coalesce(owner = $5, starts_with(owner, '" IDEMPOTENCY_UNNAMED "'))"
+
+static void
+refuse_other_request(void)
+{
+	ereport(ERROR,
+	        (errcode(ERRCODE_ACEMQ_OTHER_REQUEST), errmsg("argument \"key\" was already used for another request"),
+	         errhint("Use a new key for a new request, and repeat a request unchanged.")));
+}
+
 static void
 begin_statements(AsOwner *save)
 {
@@ -45,13 +57,35 @@ void
 results_begin(const text *key, TimestampTz recorded_at, const text *request, const text *owner)
 {
 	static SavedPlan insert = {"INSERT INTO acemq.idempotency_result (message_id, recorded_at, request_hash, owner)"
-	                           " VALUES ($1, $2, sha256(convert_to($3, 'UTF8')), $4)",
+	                           " SELECT $1, $2, hash, $4 FROM sha256(convert_to($3, 'UTF8')) hash WHERE NOT EXISTS ("
+	                           "SELECT FROM acemq.idempotency_result WHERE " UNFINISHED " AND request_hash <> hash)",
 	                           4,
 	                           {TEXTOID, TIMESTAMPTZOID, TEXTOID, TEXTOID}};
 	Datum values[] = {PointerGetDatum(key), TimestampTzGetDatum(recorded_at), PointerGetDatum(request),
 	                  PointerGetDatum(owner)};
+	AsOwner save;
 
-	(void) store_table_write(&result_table, &insert, values);
+	begin_statements(&save);
+	(void) saved_plan_run_fresh(&insert, values, NULL, false);
+	if (SPI_processed == 0)
+		refuse_other_request();
+	end_statements(&save);
+}
+
+void
+results_forget(const text *key, TimestampTz recorded_at)
+{
+	static SavedPlan delete = {"DELETE FROM acemq.idempotency_result WHERE message_id = $1 AND recorded_at = $2",
+	                           2,
+	                           {TEXTOID, TIMESTAMPTZOID}};
+	Datum values[] = {PointerGetDatum(key), TimestampTzGetDatum(recorded_at)};
+	AsOwner save;
+
+	if (!results_may_exist())
+		return;
+	begin_statements(&save);
+	(void) saved_plan_run_fresh(&delete, values, NULL, false);
+	end_statements(&save);
 }
 
 text *
@@ -73,9 +107,7 @@ results_get(const text *key, TimestampTz recorded_at, const text *request)
 		Datum stored = spi_value(0, 2, &is_null);
 
 		if (!spi_bool(0, 1))
-			ereport(ERROR, (errcode(ERRCODE_ACEMQ_OTHER_REQUEST),
-			                errmsg("argument \"key\" was already used for another request"),
-			                errhint("Use a new key for a new request, and repeat a request unchanged.")));
+			refuse_other_request();
 		MemoryContextSwitchTo(caller);
 		result = is_null ? NULL : DatumGetTextPCopy(stored);
 	}
@@ -86,23 +118,27 @@ results_get(const text *key, TimestampTz recorded_at, const text *request)
 /*
  * Only the owner that has begun the request stores a result, and only once.  For
  * anybody else the row just follows its key, unless it is a result that has expired.
+ * Earlier attempts that died are settled by this one.
  */
 void
 results_finish(const text *key, const IdempotencyState *before, TimestampTz recorded_at, const text *result,
                const text *owner)
 {
-	static SavedPlan update = {"UPDATE acemq.idempotency_result SET recorded_at = $4, owner = nullif(owner, $5),"
-	                           " result = CASE WHEN owner = $5 THEN $6 ELSE result END"
-	                           " WHERE message_id = $1 AND recorded_at = $2 AND (owner IS NOT NULL OR $3)",
-	                           6,
-	                           {TEXTOID, TIMESTAMPTZOID, BOOLOID, TIMESTAMPTZOID, TEXTOID, TEXTOID}};
-	Datum values[] = {PointerGetDatum(key),           TimestampTzGetDatum(before->recorded_at),
-	                  BoolGetDatum(before->in_force), TimestampTzGetDatum(recorded_at),
+	static SavedPlan update = {
+	    "WITH earlier AS (DELETE FROM acemq.idempotency_result WHERE " UNFINISHED " AND recorded_at <> $4)"
+	    " UPDATE acemq.idempotency_result SET recorded_at = $2, owner = CASE WHEN NOT " IS_OURS " THEN owner END,"
+	    " result = CASE WHEN " IS_OURS " THEN $6 ELSE result END"
+	    " WHERE message_id = $1 AND recorded_at = $4 AND (owner IS NOT NULL OR $3)",
+	    6,
+	    {TEXTOID, TIMESTAMPTZOID, BOOLOID, TIMESTAMPTZOID, TEXTOID, TEXTOID}};
+	Datum values[] = {PointerGetDatum(key),           TimestampTzGetDatum(recorded_at),
+	                  BoolGetDatum(before->in_force), TimestampTzGetDatum(before->recorded_at),
 	                  PointerGetDatum(owner),         PointerGetDatum(result)};
+	char nulls[] = {' ', ' ', ' ', ' ', owner == NULL ? 'n' : ' ', result == NULL ? 'n' : ' '};
 	AsOwner save;
 
 	begin_statements(&save);
-	(void) saved_plan_run_fresh(&update, values, result == NULL ? "     n" : NULL, false);
+	(void) saved_plan_run_fresh(&update, values, nulls, false);
 	end_statements(&save);
 }
 

@@ -7,7 +7,7 @@
 
 #include "idempotency_table.h"
 
-/* Record the request of a key that this transaction has just claimed. */
+/* Record the request of a key that this transaction has just claimed.  Raises AQ012 if another one is unfinished. */
 extern void results_begin(const text *key, TimestampTz recorded_at, const text *request, const text *owner);
 
 /*
@@ -16,9 +16,12 @@ extern void results_begin(const text *key, TimestampTz recorded_at, const text *
  */
 extern text *results_get(const text *key, TimestampTz recorded_at, const text *request);
 
-/* For a key that this transaction has just confirmed.  `result` may be NULL. */
+/* For a key that this transaction has just confirmed.  `result` and `owner` may be NULL. */
 extern void results_finish(const text *key, const IdempotencyState *before, TimestampTz recorded_at, const text *result,
                            const text *owner);
+
+/* Delete the request of a claim that this transaction has just given up. */
+extern void results_forget(const text *key, TimestampTz recorded_at);
 
 /* Delete the results whose keys are gone. */
 extern void results_purge(void);

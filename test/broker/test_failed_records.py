@@ -147,11 +147,12 @@ def test_a_failed_message_holds_only_its_lane(db):
     assert db.value("SELECT acemq.outbox_cancel('unwanted')")
 
     db.sql("UPDATE acemq.outbox SET next_attempt_at = now() WHERE attempts > 0")
-    await_until(lambda: db.value("SELECT (retired, pending, failed) = (4, 0, 8) FROM acemq.status"), 60, db.status)
-    assert [m.body for m in vhost.drain("q")] == [b"2"]
+    await_until(lambda: db.value("SELECT (retired, pending, failed) = (3, 2, 8) FROM acemq.status"), 60, db.status)
+    assert vhost.drain("q") == []
     db.sql("SELECT acemq.declare_queue('missing'), acemq.outbox_release('returned')")
     db.sql("SELECT acemq.outbox_sweep('60 s')")
     assert vhost.get("missing").properties.message_id == "returned"
+    assert [m.body for m in vhost.drain("q")] == [b"2"]
 
 
 def test_release_all_of_an_exchange(quick):
@@ -167,9 +168,9 @@ def test_release_all_of_an_exchange(quick):
 
 @pytest.mark.quick
 def test_ordering_key_is_strict(db):
-    """A failed row holds its key and not the others; order within each key is kept through failures and retirement."""
+    """A failed row holds its key and not the others; order within each key is kept through failures."""
     vhost = db.vhost
-    restart_worker(db, retry_delay="5s", retry_delay_max="5s", max_attempts=3)
+    restart_worker(db, retry_delay="5s", retry_delay_max="5s", max_attempts=1)
     queue = vhost.declare("events", exchange="orders", binding="ok")
     first = add(db, "orders", "nowhere", '"A"', ordering_key="key-7")
     others = []
@@ -180,8 +181,8 @@ def test_ordering_key_is_strict(db):
             others.append(cursor.fetchone()[0])
     messages = vhost.drain(queue, 270)
     assert not {m.properties.message_id for m in messages} & {one for n, one in enumerate(others) if n % 10 == 7}
+    await_until(lambda: db.value("SELECT acemq.outbox_discard(%s, 'nobody reads it')", (first,)), 60)
     messages += vhost.drain(queue, 30, timeout=60)
-    assert [row[0] for row in retired(db)] == [first]
     for key in range(10):
         in_order([int(message.body) for message in messages if int(message.body) % 10 == key])
     assert len(set(ids(messages))) == 300
@@ -398,7 +399,8 @@ def test_a_lane_goes_on_after_a_lease(db, report):
     restart_worker(db, max_attempts=1, poll_interval="60 s")
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
-    leased, behind = (add(db, "orders", "k", ordering_key="k") for _ in range(2))
+    key = "k" if "published" in report else None  # a message with a key is never retired
+    leased, behind = (add(db, "orders", "k", ordering_key=key) for _ in range(2))
     (claimed,) = db.claim("SELECT id FROM acemq.outbox_claim(1, '1 hour', 'other')")
     db.sql("SELECT acemq.relay_resume()")
     marker = add(db, "orders", "k", ordering_key="marker")
@@ -564,7 +566,8 @@ def test_properties_that_close_the_channel(quick):
                    " VALUES ('bad', 'k', '1', '{\"CC\": \"not a list\"}', %s)", (f"key-{n}",))
             sent |= {row[0] for row in db.sql("SELECT acemq.outbox_add('orders', 'k', '1') FROM generate_series(1, 100)")}
         await_until(lambda: sent <= set(collector.ids), 30, "the good lane is through")
-    await_until(lambda: len(retired(db)) == 40, 60, "all bad records are retired")
+    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox WHERE attempts >= 3") == 40, 60,
+                "all bad records have failed three times")
     assert set(collector.ids) == sent
 
 

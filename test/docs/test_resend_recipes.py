@@ -48,15 +48,14 @@ def by_key(ids):
     return [message_id for n, message_id in sorted(enumerate(ids, 1), key=lambda pair: pair[0] % 7)]
 
 
-@pytest.mark.parametrize("max_attempts", [10, pytest.param(1, marks=pytest.mark.long_only)], ids=["held", "retired"])
-def test_messages_for_a_misspelt_exchange_can_be_withdrawn_but_not_cancelled(sender, max_attempts):
+@pytest.mark.parametrize("is_retired", [False, pytest.param(True, marks=pytest.mark.long_only)],
+                         ids=["held", "retired"])
+def test_messages_for_a_misspelt_exchange_can_be_withdrawn_but_not_cancelled(sender, is_retired):
     def cancelled():
         return fetch(on_call, "SELECT id FROM unnest(%s) id WHERE acemq.outbox_cancel(id)", (sent,))
 
     db = sender
-    if max_attempts == 1:
-        db.configure(max_attempts=1)
-    sent = send(db, 210 if max_attempts > 1 else 14)
+    sent = send(db, 14 if is_retired else 210)
     assert arrivals(db) == by_key(sent)
     with role(db, "topology", "operator") as name, contextlib.closing(db.connect(autocommit=True)) as on_call:
         fetch(on_call, f"SET ROLE {name}; {BIND}")
@@ -64,14 +63,17 @@ def test_messages_for_a_misspelt_exchange_can_be_withdrawn_but_not_cancelled(sen
         assert cancelled() == []
         on_call.cursor().execute("COMMIT")
         failed = "SELECT count(*) FROM acemq.outbox WHERE last_error IS NOT NULL AND leased_by IS NULL"
-        await_until(lambda: db.value(failed) == (7 if max_attempts > 1 else 14), WAIT)
+        await_until(lambda: db.value(failed) == 7, WAIT)
+        if is_retired:  # as messages without a key are
+            with db.relay_stopped():
+                db.sql("UPDATE acemq.outbox SET retired_at = now(), next_attempt_at = NULL WHERE published_at IS NULL")
         live = send(db, 14)
-        if max_attempts == 1:  # Nothing holds these back, and a restart would repeat those that await their confirms.
+        if is_retired:  # Nothing holds these back, and a restart would repeat those that await their confirms.
             await_empty_outbox(db, rows="acemq.outbox_pending")
         # With the extension, only the row remembers across a restart that the message has arrived.
         with db.relay_stopped():
             assert cancelled() == []
-        assert db.vhost.count("ledger") == 0 or max_attempts == 1
+        assert db.vhost.count("ledger") == 0 or is_retired
         fetch(on_call, WITHDRAW)
         assert arrivals(db) == by_key(live)
         assert db.sql("TABLE acemq.outbox_retired") == []

@@ -66,12 +66,12 @@ def test_only_a_refused_message_can_be_cancelled(make_database, attempts, retire
 @pytest.mark.parametrize("count", [50, pytest.param(44_000, marks=pytest.mark.long_only)])
 def test_the_row_remembers_that_one_queue_took_a_nacked_message(db, count):
     """The worker's list has room for 40,000 ids, and it empties that list when the table is rewritten."""
-    db.configure(max_attempts=1)
+    db.configure(retry_delay="1h", retry_delay_max="1h")
     db.vhost.declare("full", exchange="all", kind="fanout", x_max_length=0, x_overflow="reject-publish")
     db.vhost.declare("roomy", exchange="all", kind="fanout")
     db.sql("SELECT count(acemq.outbox_add('all', '', '0', message_id => n::text, ordering_key => n::text,"
            " persistent => false)) FROM generate_series(1, %s) n", (count,))
-    await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_retired") == count, 400, interval=0.2)
+    await_until(lambda: db.value("SELECT sum(attempts) FROM acemq.outbox") == count, 400, interval=0.2)
     assert db.vhost.count("roomy") == count
     cancelled = f"SELECT n FROM generate_series(1, {count}, {count // 50}) n WHERE acemq.outbox_cancel(n::text)"
     assert db.sql(cancelled) == []

@@ -38,7 +38,7 @@ DELETE FROM acemq.idempotency;
 SELECT is(acemq.idempotency_claim('a'), 'claimed', 'a new key');
 SELECT is(acemq.idempotency_claim('a'), 'in_progress', 'the same owner again');
 SELECT is(acemq.idempotency_claim('a', owner => 'other'), 'in_progress', 'another owner');
-SELECT ok((SELECT state = 'CLAIMED' AND claimed_by ~ '^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$'
+SELECT ok((SELECT state = 'CLAIMED' AND claimed_by ~ '^acemq-session/[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$'
            FROM acemq.idempotency WHERE message_id = 'a'), 'is owned by a UUID of the session');
 SELECT ok((SELECT recorded_at BETWEEN clock_timestamp() - interval '10 s' AND clock_timestamp()
                   AND expires_at = recorded_at + interval '5 min' FROM acemq.idempotency WHERE message_id = 'a'), 'for acemq.idempotency_lease, from now');

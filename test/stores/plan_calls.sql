@@ -46,7 +46,9 @@ SELECT acemq.outbox_release('unknown');
 -- == outbox_release_all
 SELECT acemq.outbox_release_all('other');
 -- == outbox_discard
-:retired; SELECT acemq.outbox_discard('m', 'test'), acemq.outbox_discard('unknown', 'test');
+:retired; SELECT acemq.outbox_discard('m', 'test');
+-- == discard_generated_id
+SELECT acemq.outbox_discard('unknown', 'test');
 -- == outbox_resend
 :keep_for_a_day;
 SELECT acemq.outbox_resend('x', now(), now(), 'y');
@@ -107,7 +109,7 @@ SELECT acemq.idempotency_claim('k'), acemq.idempotency_first_time('k'), acemq.id
        acemq.idempotency_confirm('k'), acemq.idempotency_confirmed('k'), acemq.idempotency_claim('k');
 -- == idempotency_result
 SELECT acemq.idempotency_begin('k', ''), acemq.idempotency_finish('k', ''), acemq.idempotency_begin('k', ''),
-       acemq.idempotency_finish('unknown', '');
+       acemq.idempotency_finish('unknown', ''), acemq.idempotency_begin('f', ''), acemq.idempotency_forget('f');
 -- == idempotency_purge
 INSERT INTO acemq.idempotency_result VALUES ('k', now(), '');
 INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());

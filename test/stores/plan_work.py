@@ -44,6 +44,7 @@ def run_traffic(db, name, backlog):
     await_true(db, f"SELECT count(*) = 1 FROM acemq.dead_letter WHERE message_id = '{name}-dead'")
     publish(db, 1, "rows", message_id=f"{name}-dead")
     await_true(db, f"SELECT count(*) = 0 FROM acemq.dead_letter WHERE message_id = '{name}-dead'")
+    await_true(db, f"SELECT acemq.outbox_discard('{name}-lost', 'it holds its key')")
     waiting = "SELECT * FROM acemq.outbox_pending WHERE coalesce(not_before, now()) < now() + '1 min' LIMIT 5"
     await_until(lambda: not db.sql(waiting), WAIT, lambda: [db.sql(waiting), db.status()], 0.05)
     db.sql("SET application_name = outbox_sweep; SELECT acemq.outbox_sweep('60 s'), acemq.topology_wait('60 s')")

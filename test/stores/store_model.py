@@ -44,9 +44,11 @@ class State:
     keys: dict = dataclasses.field(default_factory=dict)
     schemas: tuple = ()
     messages: tuple = ()
+    unfinished: dict = dataclasses.field(default_factory=dict)  # a key's request, once for each such attempt
 
     def __add__(self, changes):
-        return State(self.keys | changes.keys, self.schemas + changes.schemas, self.messages + changes.messages)
+        return State(self.keys | changes.keys, self.schemas + changes.schemas, self.messages + changes.messages,
+                     self.unfinished | changes.unfinished)
 
 
 def answer_to_claim(row):
@@ -80,9 +82,13 @@ class Session:
         is_bound = self.model.db.is_plain and self.model.level != "READ COMMITTED"
         return self.snapshot + self.changes if is_bound else self.latest
 
+    def unfinished(self, key, state=None):
+        return (state or self.visible).unfinished.get(key, ())
+
     def is_stale(self, key):
         return (self.model.level != "READ COMMITTED" and key not in self.changes.keys
-                and self.snapshot.keys.get(key) != self.model.committed.keys.get(key))
+                and (self.snapshot.keys.get(key) != self.model.committed.keys.get(key)
+                     or self.model.db.is_plain and self.unfinished(key) != self.unfinished(key, self.latest)))
 
     def uncommitted_elsewhere(self):
         return sum((other.changes for other in self.model.sessions if other is not self), State())
@@ -152,11 +158,15 @@ class Session:
             answers = [("duplicate", known and known.result)]
         else:
             answers = [(claim, None) for claim in claims if claim != "duplicate"]
+            if ("claimed", None) in answers and set(self.unfinished(key)) - {text}:
+                answers = ["AQ012"]
+                self.model.seen["unfinished request"] += 1
         claim, result = self.expect("SELECT * FROM acemq.idempotency_begin(%s, %s, %s, %s)", (key, text, lease, owner),
                                     answers + [("in_progress", None)] * is_stale, is_stale)
         self.model.seen["result"] += result is not None
         if claim == "claimed":
             self.write(key, owner, lease, Request(text, owner, None))
+            self.changes += State(unfinished={key: (*self.unfinished(key, self.latest), text)})
 
     def finish(self):
         key, retention, owner = self.arguments()
@@ -172,6 +182,8 @@ class Session:
         elif request and not request.owner and not row.in_force:
             request = None
         self.write(key, None, retention, request)
+        if row:
+            self.changes += State(unfinished={key: (request.text,) if request and request.owner else ()})
 
     def edit_table(self):
         """Extend, expire or delete a key, as an operator or a library does."""
@@ -206,6 +218,8 @@ class Session:
         if key not in self.uncommitted_elsewhere().keys and self.expect(
                 "SELECT acemq.idempotency_forget(%s, %s)", (key, owner), [self.holds(key, owner)], self.is_stale(key)):
             self.model.seen["forget"] += 1
+            if self.latest.keys[key].request:
+                self.changes += State(unfinished={key: self.unfinished(key, self.latest)[1:]})
             self.changes += State({key: None})
 
     def ask_if_confirmed(self):

@@ -176,7 +176,7 @@ def test_a_dead_session_leaves_its_claim_to_the_next(db):
 
 def test_confirm_honours_lock_timeout(db):
     other, ours = db.connect(), db.connect(options="-c lock_timeout=50ms")
-    ask(other, "SELECT acemq.idempotency_claim('k')")
+    ask(other, "SELECT acemq.idempotency_claim('k', owner => 'other')")
     with pytest.raises(psycopg2.errors.LockNotAvailable):
         ask(ours, "SELECT acemq.idempotency_confirm('k')")
     ours.rollback()
@@ -193,7 +193,7 @@ def test_a_session_keeps_its_name_and_no_other_has_it(db):
     one.commit()
     assert db.value("SELECT claimed_by FROM acemq.idempotency") == name
     assert ask(two, "SELECT acemq.idempotency_forget('k')") == (False,)
-    assert ask(two, "SELECT acemq.idempotency_confirm('k')") == (False,)
+    assert ask(one, "SELECT acemq.idempotency_forget('k')") == (True,)
 
 
 @pytest.mark.extension_only("on the plain install, each claim takes an advisory lock")

@@ -34,6 +34,7 @@ MAY_SCAN = [
     ("^find_.*_find_in_outbox ", "outbox.*"),
     ("^find_without_scopes .*_find_application_keys ", "idempotency.*"),
     ("^(cancel|release)_generated_id .*not_before IS NULL", "outbox.*"),
+    ("^discard_generated_id .*WITH indexed", "outbox.*"),
     ("^(claim_check_purge|consumer_move|outbox_release_all) ", "outbox.*"),
     ("^abandoned_queue .*_warn_of_abandoned_messages ", "outbox.*"),
     ("^state_drop .*_state_(remove|adopt) ", "outbox.*"),

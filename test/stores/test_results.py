@@ -62,6 +62,53 @@ def test_racing_callers_get_one_result_and_only_that_of_their_request(module_db,
     assert set(collections.Counter(key for key, _ in results).values()) == {1}
 
 
+def test_a_pool_may_change_the_session_of_a_claim_without_an_owner(module_db):
+    first, second, third = (module_db.connect(autocommit=True) for _ in range(3))
+    fetch(first, "SELECT acemq.idempotency_begin('pooled', 'r'), acemq.idempotency_claim('pooled claim'),"
+                 " acemq.idempotency_claim('unnamed'),"
+                 " acemq.idempotency_begin('named', 'r', owner => gen_random_uuid()::text)")
+    assert fetch(second, "SELECT acemq.idempotency_forget('pooled')") == [(False,)]
+    end = "SELECT acemq.idempotency_finish('pooled', %s), acemq.idempotency_confirm('pooled claim')"
+    assert fetch(second, end, ("paid",)) == [(True, True)]
+    assert fetch(third, end, ("late",)) == fetch(first, end, ("late",)) == [(False, False)]
+    assert fetch(third, BEGIN, ("pooled", "r")) == [("duplicate", "paid")]
+    assert fetch(first, "SELECT acemq.idempotency_finish('named', 'x'),"
+                        " acemq.idempotency_confirm('unnamed', owner => 'bob')") == [(False, False)]
+    assert fetch(third, BEGIN, ("named", "r")) == [("duplicate", None)]
+
+
+@pytest.mark.parametrize("purge", ["SELECT", "SELECT acemq.idempotency_purge()"])
+def test_an_unfinished_request_is_remembered_for_a_day(module_db, purge):
+    def die(key, request="100"):
+        assert module_db.sql(BEGIN, (key, request)) == [("claimed", None)]
+        module_db.sql("UPDATE acemq.idempotency SET expires_at = now() WHERE message_id = %s", (key,))
+        module_db.sql(purge)
+
+    def is_refused(key):
+        try:
+            assert module_db.sql(BEGIN, (key, "900")) == [("claimed", None)]
+        except psycopg2.Error as error:
+            return error.pgcode == "AQ012"
+        return False
+
+    died, finished, forgotten, old = (str(uuid.uuid4()) for _ in range(4))
+    for key in died, died, finished, old:
+        die(key)
+    module_db.sql(BEGIN, (finished, "100"))
+    assert call(module_db, "idempotency_finish", finished, "paid", "1 ms")
+    # Giving up the second attempt says nothing about the first.
+    for key in died, forgotten:
+        assert module_db.sql(BEGIN, (key, "100")) == [("claimed", None)]
+        assert call(module_db, "idempotency_forget", key)
+    module_db.sql("UPDATE acemq.idempotency_result SET recorded_at = recorded_at - interval '25 h'"
+                  " WHERE message_id = %s", (old,))
+    module_db.sql("SELECT pg_sleep(0.002);" + purge)
+    if "purge" in purge:
+        assert not module_db.sql("SELECT FROM acemq.idempotency_result WHERE message_id = %s", (old,))
+    assert [is_refused(key) for key in (died, finished, forgotten, old)] == [True, False, False, False]
+    assert call(module_db, "idempotency_claim", died) == "claimed"
+
+
 def test_a_finish_that_waits_for_a_new_key_keeps_its_result(module_db):
     first, late = module_db.connect(), module_db.connect(autocommit=True, application_name="late")
     fetch(first, FILL, (1, "new"))

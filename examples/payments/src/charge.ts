@@ -29,7 +29,7 @@ async function claim(key: string, owner: string): Promise<boolean> {
 export async function chargeOrder(order: Order): Promise<void> {
   // The key names the order and not the message, so it is the same however the message is repeated.
   const key = `charge:${order.id}`;
-  // The default owner is the database session, which a pool changes between statements.
+  // Without an owner, idempotency_forget() needs the claim's session, which a pool changes.
   const owner = randomUUID();
   if (!(await claim(key, owner))) return;
 

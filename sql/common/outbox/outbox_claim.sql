@@ -141,7 +141,9 @@ DECLARE
     next_attempt_at timestamptz;
 BEGIN
     SELECT acemq._back_off_end(abs(attempts), NULL, clock_timestamp(), retry_delay, retry_delay_max)
-    INTO next_attempt_at FROM acemq._relay_settings() WHERE attempts + 1 < max_attempts;
+    INTO next_attempt_at FROM acemq._relay_settings() WHERE attempts + 1 < max_attempts OR EXISTS (
+        SELECT FROM acemq._on_outbox('SELECT ordering_key IS NOT NULL FROM acemq.outbox WHERE id = $1::bigint',
+                                     to_jsonb(id)) AS r (has_key boolean) WHERE has_key);
     -- A SQL_ASCII database counts bytes, and must not cut a UTF-8 character.
     reason := left(reason, 1027);
     WHILE octet_length(reason) > 1023 LOOP
@@ -317,8 +319,8 @@ COMMENT ON FUNCTION acemq.outbox_mark_published(bigint, text) IS
 --   reason   kept as last_error, cut at 1,023 bytes
 --
 -- Costs an attempt: the row is tried again after acemq.retry_delay, doubled each
--- time up to acemq.retry_delay_max, and retired after acemq.max_attempts.  Do
--- not report a lost connection: let the lease run out.  False as above.
+-- time up to acemq.retry_delay_max, and retired after acemq.max_attempts unless it
+-- has an ordering key.  Do not report a lost connection: let the lease run out.  False as above.
 CREATE OR REPLACE FUNCTION acemq.outbox_mark_failed(id bigint, reason text, relay text DEFAULT NULL) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off

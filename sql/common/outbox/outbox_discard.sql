@@ -5,7 +5,8 @@
 --   reason   why, for the server's log, where the message is recorded at level LOG
 --
 -- A consumer's copy is never retired.  It can be dropped once the broker has refused it, and while it waits for a retry
--- or is postponed, unless a relay has taken it: it would be sent all the same.
+-- or is postponed, unless a relay has taken it: it would be sent all the same.  Nor is a message with an
+-- ordering key retired, so it can be dropped between its attempts.
 -- Any other waiting message is cancelled instead.
 --
 --   22023   reason is empty
@@ -18,9 +19,23 @@ DECLARE
 BEGIN
     PERFORM acemq._require('message_id', message_id), acemq._require_text('reason', btrim(reason, E' \t\r\n'));
     SELECT acemq._outbox_not_fetched(ids) INTO delayed FROM acemq._on_outbox($q$
+        WITH indexed AS (
+            SELECT id, published_at FROM acemq.outbox WHERE message_id = $1 #>> '{}' AND caller_id
+            UNION ALL
+            SELECT id, published_at FROM acemq.outbox
+            WHERE message_id = $1 #>> '{}' AND NOT caller_id AND (not_before IS NOT NULL OR retired_at IS NOT NULL))
         SELECT ARRAY(SELECT id::bigint FROM acemq.outbox
                      WHERE message_id = $1 #>> '{}' AND NOT caller_id AND not_before IS NOT NULL AND properties IS NOT NULL
                        AND mandatory IS NOT TRUE AND published_at IS NULL AND leased_until IS NULL FOR UPDATE)
+            -- Only a generated id needs a search among the waiting messages.
+            || ARRAY(SELECT id::bigint FROM acemq.outbox
+                     WHERE id = ANY (ARRAY(
+                               SELECT id FROM indexed UNION ALL
+                               SELECT id FROM acemq.outbox
+                               WHERE next_attempt_at IS NOT NULL AND (message_id = $1 #>> '{}') IS TRUE
+                                 AND NOT EXISTS (SELECT FROM indexed WHERE published_at IS NULL)))
+                       AND num_nonnulls(ordering_key, next_attempt_at) = 2
+                       AND num_nonnulls(published_at, leased_by) = 0 FOR UPDATE)
         $q$, to_jsonb(message_id)) AS r (ids bigint[]);
     -- Each of the three subqueries has the condition of one index.
     FOR gone IN SELECT * FROM acemq._on_outbox($q$
@@ -50,4 +65,4 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
-    'deletes a retired message, a stuck follow-up message, or one that a consumer has postponed or will retry, and logs the reason. Returns false if there is none';
+    'deletes a retired message, one that has failed and holds its ordering key, a stuck follow-up message, or one that a consumer has postponed or will retry, and logs the reason. Returns false if there is none';

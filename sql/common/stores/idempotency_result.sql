@@ -3,7 +3,10 @@
 -- The libraries, the consumers and the other calls write keys without knowing of results.  But each
 -- of them gives the key a new recorded_at.  So a row of acemq.idempotency_result counts only while
 -- its key has the same recorded_at, and idempotency_finish changes both together.  Any other row is
--- an orphan, which is never read again.  A new claim adds a new row, so it never waits for a purge.
+-- an orphan.  A new claim adds a new row, so it never waits for a purge.
+--
+-- An orphan that still has an owner is an attempt that may have died after its work.  It stays for
+-- a day, and until then the key takes no other request.  A finish of the key deletes it.
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_begin(
     key uuid, request text, lease interval DEFAULT NULL, owner text DEFAULT NULL,
@@ -36,7 +39,8 @@ BEGIN
     more := false;
     FOR stored IN
         SELECT ctid, message_id, recorded_at, coalesce(pg_column_size(result), 0) AS size,
-               recorded_at IS DISTINCT FROM acemq._key_recorded_at(message_id) AS is_orphan
+               recorded_at IS DISTINCT FROM acemq._key_recorded_at(message_id)
+               AND (owner IS NULL OR recorded_at < now() - interval '24 h') AS is_orphan
         FROM acemq.idempotency_result WHERE (message_id, recorded_at) > (after_key, after_time)
         ORDER BY message_id, recorded_at LIMIT 500
     LOOP
@@ -55,6 +59,7 @@ BEGIN
             SELECT ctid FROM acemq.idempotency_result
             WHERE ctid = ANY (orphans)
               AND recorded_at IS DISTINCT FROM acemq._key_recorded_at(message_id)
+              AND (owner IS NULL OR recorded_at < now() - interval '24 h')
             FOR UPDATE SKIP LOCKED));
     END IF;
 END $$;

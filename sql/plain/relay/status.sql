@@ -36,9 +36,9 @@ BEGIN
                                              ordering_key, ladder_due_at > at, exchange, routing_key)), 1) || ' lanes are held, the longest: '
                                   FROM acemq.outbox
                                   WHERE next_attempt_at IS NOT NULL AND coalesce(retired_at, published_at) IS NULL),
-                                 format('%s is held by message "%s" until %s: %s',
+                                 format('%s is held by message "%s" for exchange "%s", routing key "%s", until %s: %s',
                                         acemq._lane(ordering_key, ladder_due_at > at, exchange, routing_key),
-                                        message_id, next_attempt_at, last_error)) AS held_by
+                                        message_id, exchange, routing_key, next_attempt_at, last_error)) AS held_by
                    FROM acemq.outbox WHERE next_attempt_at IS NOT NULL AND coalesce(retired_at, published_at) IS NULL
                    ORDER BY held_since LIMIT 1) held ON true) backlog;
 EXCEPTION WHEN lock_not_available THEN

@@ -1,0 +1,1 @@
+DROP FUNCTION IF EXISTS acemq._idempotency_owner(text, text);
