@@ -1,7 +1,7 @@
 """The script of "Keep the copy in Redis" in docs/how-to/copies.md, on a real Redis."""
 
 import json
-import os
+import pathlib
 import random
 import subprocess
 import threading
@@ -18,23 +18,36 @@ from search_engine import printed
 pytestmark = pytest.mark.long_only
 
 
+class Redis:
+    """A server with the manual's settings and only a Unix socket.  Call it with a command."""
+
+    def __init__(self):
+        self.programs, self.directory = pins.conda("redis-server=8.8") / "bin", pathlib.Path(processes.new_dir("redis"))
+        self.socket = self.directory / "socket"
+        (self.directory / "redis.conf").write_text(code_block("how-to/copies.md", "conf", containing="appendonly"))
+
+    def __call__(self, *command):
+        return json.loads(subprocess.check_output(
+            [self.programs / "redis-cli", "-e", "--json", "-s", self.socket, *command], stderr=subprocess.STDOUT))
+
+    def start(self):
+        command = [self.programs / "redis-server", "redis.conf", "--port", "0", "--unixsocket", self.socket]
+        self.server = processes.spawn(command, None, self.directory, self.directory / "log")
+        await_until(lambda: self("PING") == "PONG", ignoring=(subprocess.CalledProcessError,))
+
+    def kill(self):
+        self.server.kill()
+        self.server.wait()
+
+
 @pytest.fixture
 def redis():
-    """A function that runs a command.  The server has only a Unix socket."""
-    programs, directory = pins.conda("redis-server=8.8") / "bin", processes.new_dir("redis")
-    socket = os.path.join(directory, "socket")
-    server = processes.spawn([programs / "redis-server", "--port", "0", "--unixsocket", socket, "--save", ""], None,
-                             directory, os.path.join(directory, "log"))
-
-    def call(*command):
-        return json.loads(subprocess.check_output([programs / "redis-cli", "-e", "--json", "-s", socket, *command]))
-
+    server = Redis()
     try:
-        await_until(lambda: call("PING") == "PONG", ignoring=(subprocess.CalledProcessError,))
-        yield call
+        server.start()
+        yield server
     finally:
         server.kill()
-        server.wait()
 
 
 def test_the_copy_ends_equal_to_the_view(db, redis):
@@ -63,3 +76,19 @@ def test_revisions_a_microsecond_apart_are_told_apart(redis):
     for step in (0, 1, 0):
         redis("EVAL", script, "1", "key", str(revision + step), f"body {step}")
     assert redis("HMGET", "key", "revision", "body") == [str(revision + 1), "body 1"]
+
+
+def test_an_answered_write_survives_a_crash(redis):
+    for n in range(50):
+        redis("EVAL", code_block("how-to/copies.md", "lua"), "1", f"key:{n}", "5", "body")
+    redis.kill()
+    redis.start()
+    assert redis("DBSIZE") == 50
+    assert redis("CONFIG", "GET", "appendfsync") == {"appendfsync": "always"}, "for a crash of the machine"
+
+
+def test_a_server_with_the_default_settings_is_refused(redis):
+    redis("CONFIG", "SET", "appendonly", "no")
+    with pytest.raises(subprocess.CalledProcessError) as refused:
+        redis("EVAL", code_block("how-to/copies.md", "lua"), "1", "key", "5", "body")
+    assert b"needs appendonly yes" in refused.value.output and redis("DBSIZE") == 0

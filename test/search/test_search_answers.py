@@ -6,10 +6,12 @@ The engine is a stand-in.  The program has no database, so these tests have no i
 import base64
 import contextlib
 import json
+import os
 import signal
 import subprocess
 import sys
 import threading
+import time
 
 import pika
 import pytest
@@ -17,7 +19,7 @@ import pytest
 import pins
 from checks import await_until
 from manual import edited
-from search_engine import PROGRAM, Program, publisher, unsettled
+from search_engine import PROGRAM, Program, printed, publisher, unsettled
 from stand_in import CREATED, Answer, StandIn
 
 QUEUE = "products-1"
@@ -78,8 +80,8 @@ def test_text_stays_data_and_numbers_keep_their_digits(scene):
     requests = scene.engine.requests
     assert [line for request in requests for line in request.documents] == [b.replace(b"\n", b" ") for b in bodies]
     assert [action for request in requests for action in request.actions] == [
-        {"_id": key, "version": revision, "version_type": "external_gte"}
-        for key, revision in [(id, 5), (str(2**63 - 1), 0), ("-7", 2**63 - 1)]]
+        {"_id": key, "version": revision, "version_type": "external_gte", **more}
+        for key, revision, more in [(id, 5, {}), (str(2**63 - 1), 0, {}), ("-7", 2**63 - 1, {"pipeline": "_none"})]]
     assert all("require_alias=true" in request.path for request in requests)
 
 
@@ -107,9 +109,14 @@ def test_each_item_has_its_own_result(scene):
              "two": error(400, "illegal_argument_exception", "no write index is defined for alias [products-1]"),
              "pipeline": error(400, "illegal_argument_exception", "pipeline with id [p] does not exist"),
              "block": error(403, "cluster_block_exception"), "disk": error(429, "cluster_block_exception"),
-             "shards": error(503, "unavailable_shards_exception"), "bare": {"status": 500}}
+             "shards": error(503, "unavailable_shards_exception"), "bare": {"status": 500},
+             "model": error(409, "status_exception", "Trained model deployment [m] is not allocated to any nodes"),
+             "bare conflict": {"status": 409}, "no reason": error(400, "x", None),
+             "other model": error(400, "illegal_argument_exception", "Model not ready yet"),
+             "limit": error(400, "validation_exception", "this action would add [2] shards")}
     refused = {"mapping": error(400, "document_parsing_exception", "failed to parse 'no write index'\nERROR"),
-               "term": error(400, "illegal_argument_exception", "immense term"), "no reason": error(400, "x", None)}
+               "term": error(400, "illegal_argument_exception", "Document contains at least one immense term"),
+               "title": error(400, "illegal_argument_exception", "field [title] is null, cannot process it.")}
     results = {**waits, **refused, "late": error(409, "version_conflict_engine_exception"), "again": {"status": 200}}
     scene.engine.item = lambda id: results.get(id, CREATED)
     scene.send("first", *results, "last")
@@ -220,6 +227,32 @@ def test_it_exits_without_a_subscription(scene, is_waiting):
     assert program.process.wait(60) == 1 and "no queue 'products-1'" in program.logged()
 
 
+@pytest.mark.parametrize("cause", ["one document waits", "the process hangs"])
+def test_the_health_file_grows_old_while_the_program_is_stuck(scene, tmp_path, cause):
+    path = tmp_path / "health"
+    program = scene.start(HEALTH_FILE=str(path))
+    await_until(path.exists)
+    if cause == "the process hangs":
+        program.process.send_signal(signal.SIGSTOP)
+    else:
+        scene.engine.item = lambda id: error(409, "status_exception") if id == "a" else CREATED
+        scene.send("a")
+        program.await_log("documents wait")
+    stuck_at = time.time()
+    # Others are written meanwhile, which must not hide it.
+    await_until(lambda: scene.send("b") or time.time() > stuck_at + 1.5, interval=0.1)
+    assert path.stat().st_mtime <= stuck_at
+    scene.engine.item = lambda _id: CREATED
+    program.process.send_signal(signal.SIGCONT)
+    await_until(lambda: path.stat().st_mtime > stuck_at + 1.5)
+
+    check = edited(printed("sh", "-mmin"), "/tmp/products-1.health", str(path))
+    assert program.stop() == 0
+    pins.shell(check, tmp_path, {})
+    os.utime(path, (stuck_at - 125, stuck_at - 125))
+    pins.shell(check, tmp_path, {}, succeeds=False)
+
+
 def basic(login):
     return "Basic " + base64.b64encode(login.encode()).decode()
 
@@ -264,6 +297,7 @@ def test_a_wrong_setting_is_named_without_its_secret(scene):
             *(("AMQP_URL", url, "AMQP_URL must be") for url in (
                 "", broker, f"amqp://user@{broker}", f"amqp://localhost:{SECRET}/x@{broker}",
                 f"amqp://localhost:1#{SECRET}@{broker}")),
+            ("HEALTH_FILE", "/no such folder/health", "could not write HEALTH_FILE"),
             ("AMQP_URL", scene.vhost.url(password=SECRET), "ACCESS_REFUSED")]:
         done = subprocess.run([sys.executable, PROGRAM], env={**right, name: value}, capture_output=True, text=True,
                               timeout=60)

@@ -115,12 +115,11 @@ def test_the_index_ends_equal_to_the_view(catalogue, by_size):
 
 MISTAKES = {
     "real deletes": [
-        ('"deleted": bool()}', '"deleted": bool(deleted)}'),
         ("            return Write(", "            if deleted:\n"
-         "                return Write(tag, key, action.replace('index', 'delete', 1).encode() + b'\\n')\n"
+         "                return Write(tag, key, action.replace('index', 'delete', 1).encode() + b'\\n', True, 0)\n"
          "            return Write("),
-        ('item["index"]', 'item.get("index") or item["delete"]'), ("(200, 201, 409)", "(200, 201, 404, 409)")],
-    "no versions": [(',"version":{int(revision)},"version_type":"external_gte"', "")],
+        ('item["index"]', 'item.get("index") or item["delete"]'), ("(200, 201)", "(200, 201, 404)")],
+    "no versions": [(', "version": int(revision), "version_type": "external_gte"', "")],
 }
 
 
@@ -138,12 +137,12 @@ def test_the_index_goes_wrong_with(catalogue, tmp_path, mistake):
 @contextlib.contextmanager
 def printed_program(catalogue, alias):
     """The page's command line, with this test's addresses."""
-    command = printed("sh", "consumer.py")
+    command, directory = printed("sh", "consumer.py"), processes.new_dir("search")
     for old, new in [("amqp://guest:guest@localhost", catalogue.vhost.url(password=catalogue.vhost.broker.password)),
                      ("localhost:9200/products-1", f"{catalogue.engine.address}/{alias}"),
-                     ("python3", f"exec {sys.executable}")]:
+                     ("/tmp/", f"{directory}/"), ("python3", f"exec {sys.executable}")]:
         command = edited(command, old, new)
-    log = os.path.join(processes.new_dir("search"), "log")
+    log = os.path.join(directory, "log")
     process = processes.spawn(["bash", "-c", command], None, PROGRAM.parent, log)
     try:
         yield
@@ -235,9 +234,14 @@ def test_odd_ids_and_values(vhost, engine):
     ids = ["a/b?c#d", " ", 'quote"\\', "two\nlines", "007", "7", "-7", "_all", "*", "é" * 256, "\U0001f600",
            "AA", "AA=="]
     refused = [document("é" * 257), document("meta", _id=1), document("object", title={"a": 1}),
-               document("dots", **{".": 1}), document("nameless", **{"": 1}),
+               document("dots", **{".": 1}), document("nameless", **{"": 1}), document("unmapped", weight=1),
+               document("fraction", variants=[{"stock": 1.9}]), document("two types", specs={"a": [1, "x"]}),
+               document("dotted key", specs={".": 1}), document("empty key", specs={"": 1}),
+               document("leaf and object", specs={"b": 1, "b.c": 1}), document("no object", specs=[1]),
+               document("deep key", specs={".".join("a" * 30): 1}),
                document("range", variants=[{"stock": 2**40}]),
-               document("fields", **{f"f{n}": 1 for n in range(1001)}), document("many", variants=[{"id": 1}] * 10001)]
+               document("fields", specs={f"f{n}": 1 for n in range(1001)}),
+               document("many", variants=[{"id": 1}] * 10001)]
     refused = [json.dumps(body).encode() for body in refused] + [
         b'{"id": "%d", "revision": 5, "deleted": false, %s}' % pair for pair in enumerate(
             [b'"price": 1e999', b'"price": NaN', b'"price": ' + b"9" * 5000, b'"price": 1, "price": 2',
@@ -249,6 +253,52 @@ def test_odd_ids_and_values(vhost, engine):
         await_until(lambda: unsettled(vhost, "products-1") == 0, interval=0.1)
     assert engine.found() == {id: {"id": id} for id in ids}
     assert sorted(message.body for message in vhost.drain("products-1.dlq", len(refused))) == sorted(refused)
+
+
+def write_all(vhost, engine, *bodies):
+    with publisher(vhost, "products-1") as publish, Program(vhost, f"http://{engine.address}/products-1"):
+        for body in bodies:
+            publish(body)
+            await_until(lambda: unsettled(vhost, "products-1") == 0, interval=0.1)
+
+
+def test_the_keys_of_a_json_column_keep_their_fractions(vhost, engine):
+    write_all(vhost, engine,
+              document("a", specs={"size": 7, "box": {"sides": [7]}, "fine": 0.5, "note": "2030-01-02"}),
+              document("b", specs={"size": 7.4, "box": {"sides": [7.4]}, "fine": 16777217.5, "note": "soon"}))
+    assert sorted(engine.found()) == ["a", "b"]
+    for field, bound in [("size", 7.2), ("box.sides", 7.2), ("fine", 16777217.25)]:
+        query = {"query": {"range": {f"specs.{field}": {"gt": bound}}}}
+        assert [hit["_id"] for hit in engine.call("POST", "/products/_search", query)["hits"]["hits"]] == ["b"]
+
+
+def set_pipeline(engine, kind, processor):
+    engine.call("PUT", "/_ingest/pipeline/p", {"processors": [processor]})
+    engine.call("PUT", "/products-1-data/_settings", {f"index.{kind}_pipeline": "p"})
+
+
+def test_a_tombstone_skips_the_default_pipeline(vhost, engine):
+    """This build of Elasticsearch has only one processor, which adds a field."""
+    set_pipeline(engine, "default", {"lowercase": {"field": "title"}} if engine.kind == "opensearch" else
+                 {"set_security_user": {"field": "specs", "properties": ["username"]}})
+    tombstone = document("a", revision=6, deleted=True)
+    write_all(vhost, engine, document("a", title="A"), document("b", title="B"), tombstone, document("a", title="A"))
+    assert list(engine.found()) == ["b"] and engine.found()["b"] != {"id": "b", "title": "B"}
+    assert engine.call("GET", "/products/_doc/a")["_source"] == tombstone and vhost.count("products-1.dlq") == 0
+
+
+def test_a_tombstone_waits_for_a_final_pipeline_that_refuses_it(vhost, engine):
+    if engine.kind == "elasticsearch":
+        pytest.skip("this build of Elasticsearch has no processor that needs a field")
+    set_pipeline(engine, "final", {"lowercase": {"field": "title"}})
+    write_all(vhost, engine, document("a", title="A"), document("b", title=None), document("c"))
+    assert [json.loads(message.body)["id"] for message in vhost.drain("products-1.dlq", 2)] == ["b", "c"]
+    with publisher(vhost, "products-1") as publish, Program(vhost, f"http://{engine.address}/products-1") as program:
+        publish(document("a", revision=6, deleted=True))
+        program.await_log("documents wait", 2)
+        set_pipeline(engine, "final", {"lowercase": {"field": "title", "if": "!ctx.deleted"}})
+        await_until(lambda: unsettled(vhost, "products-1") == 0, interval=0.1)
+    assert engine.found() == {} and vhost.count("products-1.dlq") == 0
 
 
 def aliases(action, index):

@@ -2,6 +2,7 @@
 
 SEARCH_URL ends in an alias of the index, as in https://user:secret@localhost:9200/products-1, and the queue has that
 name too. Instead of a user and a password, you can set SEARCH_API_KEY. AMQP_URL is the broker's address.
+The file HEALTH_FILE grows old while the program is stuck.
 """
 
 import base64
@@ -13,6 +14,7 @@ import re
 import signal
 import ssl
 import sys
+import time
 from collections import deque
 from collections.abc import Callable
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
@@ -31,6 +33,12 @@ BATCH_BYTES = 5_000_000
 RETRY_SECONDS = 1
 TIMEOUT_SECONDS = 40  # pika sends no heartbeat during a request, so keep this below the broker's 60 s
 
+# The status does not tell a fault of the document from one of the engine. So an error that is not listed here waits.
+HAS_HIGHER_REVISION = "version_conflict_engine_exception"
+MAPPING_REFUSES = re.compile(r"(document_parsing|mapper_parsing|strict_dynamic_mapping)_exception"
+                             r"|illegal_argument_exception: (mapper \[|can't merge|Limit of|Document contains)")
+PIPELINE_REFUSES = re.compile(r"fail_processor_exception|illegal_argument_exception: (field \[|unable to )")
+
 logger = logging.getLogger("search")
 # Integers stay text, because Python refuses those of more than 4,300 digits.
 parse = json.JSONDecoder(parse_int=str).decode
@@ -40,6 +48,8 @@ class Write(NamedTuple):
     tag: int  # of the delivery
     id: str
     lines: bytes  # of the bulk request
+    is_tombstone: bool
+    received_at: float
 
 
 class Result(NamedTuple):
@@ -53,16 +63,18 @@ def prepare(tag: int, headers: dict[str, Any], body: bytes) -> Write:
     if kind not in (f"{NAME}.changed", f"{NAME}.deleted") or version != VERSION:
         raise ValueError(f"unknown message: {kind!r}, version {version!r}")
     match parse(body.decode()):
-        case {"id": str(key), "revision": str(revision), "deleted": bool()}:
+        case {"id": str(key), "revision": str(revision), "deleted": bool(deleted)}:
             # For one such id or revision, the engine would refuse the whole request.
             if not 0 < len(key.encode()) <= 512:
                 raise ValueError(f"the id must have 1 to 512 bytes: {key[:1000]!r}")
             if not 0 <= int(revision) < 2**63:
                 raise ValueError(f"the revision of {key!r} is out of range")
             # With external_gte a repeat is written again, so that its success vouches for the replicas too.
-            action = f'{{"index":{{"_id":{json.dumps(key)},"version":{int(revision)},"version_type":"external_gte"}}}}'
+            target = {"_id": key, "version": int(revision), "version_type": "external_gte"}
+            # A tombstone lacks the fields that an ingest pipeline expects.
+            action = json.dumps({"index": target | {"pipeline": "_none"} if deleted else target})
             # Valid JSON has line ends only between its tokens. Encoding it anew would round long numbers.
-            return Write(tag, key, b"%b\n%b\n" % (action.encode(), body.replace(b"\n", b" ")))
+            return Write(tag, key, b"%b\n%b\n" % (action.encode(), body.replace(b"\n", b" ")), deleted, time.time())
     raise ValueError('the body needs "id", "revision" and "deleted"')
 
 
@@ -72,10 +84,10 @@ def describe(error: dict[str, Any]) -> str:
     return f"{text}; {describe(error['caused_by'])}" if "caused_by" in error else text
 
 
-def is_bad_data(result: Result) -> bool:
-    """Waiting does not cure a value that the mapping refuses. But some faults of the index get a 400 too."""
-    return result.status in (400, 413) and not re.match(
-        "index_closed_exception|illegal_argument_exception: (no write index|pipeline with id)", result.error)
+def is_bad_data(write: Write, result: Result) -> bool:
+    """No write can skip a final pipeline. If that refuses a tombstone, it is the pipeline that needs correcting."""
+    return bool(result.status == 413 or MAPPING_REFUSES.match(result.error)
+                or (PIPELINE_REFUSES.match(result.error) and not write.is_tombstone))
 
 
 class Index:
@@ -139,8 +151,9 @@ class Index:
 
 
 class Consumer:
-    def __init__(self, index: Index):
+    def __init__(self, index: Index, health_file: str):
         self.index = index
+        self.health_file = health_file
         self.waiting: deque[Write] = deque()
         self.batch_size = BATCH_MESSAGES
         self.stopping = False
@@ -156,6 +169,7 @@ class Consumer:
             while not self.stopping:
                 if not (channel.is_open and channel.consumer_tags):  # pika raises nothing then
                     sys.exit("the subscription has ended")
+                self.report_health()
                 if self.waiting:
                     self.settle(channel, self.next_batch())
                     continue
@@ -167,6 +181,16 @@ class Consumer:
 
     def stop(self, *_: object) -> None:
         self.stopping = True
+
+    def report_health(self) -> None:
+        """Give the file the time of the oldest message that waits. It also grows old if this loop hangs or ends."""
+        if self.health_file:
+            oldest = min((write.received_at for write in self.waiting), default=time.time())
+            try:
+                with open(self.health_file, "a"):
+                    os.utime(self.health_file, (oldest, oldest))
+            except OSError as error:
+                sys.exit(f"could not write HEALTH_FILE: {error}")
 
     def take_arrivals(self, broker: pika.BlockingConnection) -> None:
         known = -1
@@ -194,11 +218,11 @@ class Consumer:
         written, kept, problem = [], [], None
         results = self.index.post(batch, meanwhile=lambda: self.take_arrivals(channel.connection))
         for write, result in zip(batch, results):
-            if result.status in (200, 201, 409):  # 409: the index has a higher revision
+            if result.status in (200, 201) or result.error.startswith(HAS_HIGHER_REVISION):
                 written.append(write.tag)
             elif result.status == 413 and len(batch) > 1:
                 kept.append(write)
-            elif is_bad_data(result):
+            elif is_bad_data(write, result):
                 logger.error("rejected document %r: %r", write.id, result.error)
                 channel.basic_reject(write.tag, requeue=False)
             else:
@@ -238,7 +262,7 @@ def main() -> None:
     except (KeyError, ValueError, TypeError):  # their texts can quote the password
         sys.exit("AMQP_URL must be amqp[s]://USER:PASSWORD@HOST[:PORT][/VHOST], with a percent-encoded password")
     try:
-        Consumer(index).run(parameters)
+        Consumer(index, os.environ.get("HEALTH_FILE", "")).run(parameters)
     except (AMQPError, OSError) as error:
         sys.exit(f"could not read the queue {index.alias}: {error!r}")
 
