@@ -362,7 +362,7 @@ warn_if_not_preloaded(void)
 	            "Set shared_preload_libraries = 'acemq' and restart the server.");
 }
 
-/* As acemq._schema_subject() in sql/plain. */
+/* As acemq._schema_require_each().  The default type of the ladder says nothing about the payload. */
 static void
 check_schema(const OutboxMessage *message)
 {

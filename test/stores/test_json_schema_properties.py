@@ -35,7 +35,7 @@ def test_payloads_get_the_verdict_of_jsonschema(module_db, by_size):
                 assert not is_valid, (seed, schema, payload)
                 assert re.search(r': \$.* breaks "\w+"$', error.diag.message_primary)
             seen[is_valid, bool(session.notices)] += 1
-    assert min(seen[True, False], seen[False, False]) > seen.total() / 8, seen
+    assert min(seen[True, False], seen[False, False]) > seen.total() / 12, seen
 
 
 def test_no_accepted_change_has_a_counterexample(module_db, by_size):

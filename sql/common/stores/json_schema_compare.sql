@@ -85,9 +85,10 @@ BEGIN
     LOOP
         others := ARRAY(SELECT unnest(acemq._json_cases(choice, parts, refs))
                         FROM jsonb_array_elements(choices) choice);
-        PERFORM acemq._json_spend((cardinality(cases)::bigint * cardinality(others) / 100)::integer);
-        cases := ARRAY(SELECT DISTINCT acemq._json_both(a, b) FROM unnest(cases) a, unnest(others) b
-                       WHERE acemq._json_meet(a, b));
+        PERFORM acemq._json_spend((cardinality(cases)::bigint * cardinality(others) / 16)::integer);
+        cases := CASE WHEN s - 'anyOf' = '{}' OR s - 'oneOf' = '{}' THEN others ELSE ARRAY(
+            SELECT DISTINCT acemq._json_both(a, b) FROM unnest(cases) a, unnest(others) b
+            WHERE acemq._json_meet(a, b)) END;
     END LOOP;
     RETURN cases;
 END $$;
@@ -228,11 +229,14 @@ BEGIN
         inner_one := acemq._json_union_gaps(w, m.key, r -> m.key, parts, seen);
         SELECT inner_one.seen, gaps || inner_one.gaps INTO seen, gaps;
     END LOOP;
+    IF r = 'false' THEN
+        gaps := ARRAY(SELECT chr(1) || 'may be sent, but is not allowed'
+                      WHERE acemq._json_cases(w, parts) <> '{}');
+        RETURN;
+    ELSIF r - '{allOf, anyOf, oneOf}'::text[] = '{}' THEN
+        RETURN;
+    END IF;
     FOREACH c IN ARRAY acemq._json_cases(w, parts) LOOP
-        IF r = 'false' THEN
-            gaps := ARRAY[chr(1) || 'may be sent, but is not allowed'];
-            RETURN;
-        END IF;
         PERFORM acemq._json_spend(1);
         gaps := gaps || ARRAY(
             SELECT chr(1) || format(CASE WHEN keeps IS NULL THEN 'cannot decide whether %s keeps to'

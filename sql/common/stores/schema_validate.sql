@@ -73,7 +73,8 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR feat
 END $$;
 COMMENT ON FUNCTION acemq._schema_payload IS 'internal: a body as jsonb, or null if jsonb cannot hold it';
 
--- The SQLSTATE, text and hint of the error, or an empty array.
+-- The SQLSTATE, text and hint of the error, or an empty array.  Without `needs_validator`, a schema
+-- that has not been registered again is compiled for this one payload.
 CREATE OR REPLACE FUNCTION acemq._schema_verdict(
     subject text, version integer, payload jsonb, is_received boolean, needs_validator boolean)
     RETURNS text[] LANGUAGE plpgsql
@@ -150,14 +151,16 @@ COMMENT ON FUNCTION acemq._schema_raise IS 'internal: raises the error of _schem
 
 CREATE OR REPLACE FUNCTION acemq.schema_validate(subject text, payload jsonb, version integer DEFAULT 1)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET enable_seqscan = off SET jit = off
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     version := coalesce(version, 1);
     PERFORM acemq._require('subject', subject), acemq._require('payload', payload),
             acemq._require_at_least('version', version, 1);
     PERFORM acemq._schema_raise(
-        acemq._schema_verdict(subject COLLATE "default", version, payload, true, false));
+        acemq._schema_verdict(subject COLLATE "default", version, payload, true, false))
+    WHERE NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1 COLLATE "C"
+                                  AND v.version = $3 AND jsonb_path_exists(payload, v.path));
 END $$;
 COMMENT ON FUNCTION acemq.schema_validate IS
     'raises an error unless a payload fits the JSON schema of its version, as a SQL consumer checks it';

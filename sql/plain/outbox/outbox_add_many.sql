@@ -36,7 +36,7 @@ BEGIN
         not_before);
     o.origin := coalesce(o.origin, s.origin);
     o := acemq._complete_headers(o, s.max_headers_size);
-    PERFORM acemq._schema_require_each(acemq._schema_subject(o), o.version, bodies);
+    PERFORM acemq._schema_require_each(coalesce(o.type, nullif(o.routing_key, ''), 'message'), o, bodies);
 
     INSERT INTO acemq.outbox (
         message_id, caller_id, body, ordering_key, created_at, exchange, routing_key, type, headers,

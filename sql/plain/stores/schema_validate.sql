@@ -6,16 +6,19 @@ CREATE OR REPLACE FUNCTION acemq._schema_announce(subject text) RETURNS void LAN
 $$;
 COMMENT ON FUNCTION acemq._schema_announce IS 'internal: tells the consumers of a new subject';
 
--- The path is read only once for all bodies.
-CREATE OR REPLACE FUNCTION acemq._schema_require_each(subject text, version integer, bodies bytea[])
+-- As check_schema() in src/outbox/outbox_insert.c, for messages that differ from `o` in their bodies.
+CREATE OR REPLACE FUNCTION acemq._schema_require_each(subject text, o acemq.outbox, bodies bytea[])
     RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     path jsonpath;
 BEGIN
-    IF EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1) THEN
-        SELECT v.path INTO path FROM acemq.schema_validator v WHERE v.subject = $1 AND v.version = $2;
-        PERFORM acemq._schema_raise(acemq._schema_refusal(subject, version, body, false))
+    IF EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1)
+       AND o.properties IS NULL AND jsonb_exists(o.headers, 'acemq-is-reply') IS NOT TRUE
+       AND o.content_type COLLATE "C" ~* '^[ ,;=":]*[^ ,;=":]*[/+]json([ ,;=":]|$)' THEN
+        SELECT v.path INTO path FROM acemq.schema_validator v
+        WHERE v.subject = $1 AND v.version = o.version;
+        PERFORM acemq._schema_raise(acemq._schema_refusal(subject, o.version, body, false))
         FROM unnest(bodies) body WHERE jsonb_path_exists(acemq._schema_payload(body), path) IS NOT TRUE;
     END IF;
 END $$;
