@@ -48,13 +48,13 @@ def counts(database: Database, counter: Counter) -> Iterator[tuple[str, float]]:
 
         fetch(session, "SET deadlock_timeout = '50 s'")  # callgrind must not shrink the sets of state_send_all
         yield "INSERT", cost(INSERT, 1, 1) / ROWS
-        yield "A row of state_send_all", cost(SEND_ALL, 1, 1) / ROWS
+        yield "A row of `state_send_all`", cost(SEND_ALL, 1, 1) / ROWS
         for name, rows in (("A row in a handler's page of 100", 100), ("A handler's call for one row", 1)):
             fetch(session, "DEALLOCATE ALL; PREPARE handle AS SELECT acemq._state_handle(%s)",
                   (database.value(BATCH, (rows,)),))
             yield name, cost("EXECUTE handle") / rows
-        yield "state_add", cost("SELECT acemq.state_add('people', 'user', 'user_state', 1)")
-        yield "A row of state_trigger", cost("INSERT INTO logins SELECT generate_series(1, 20)", 1, 2) / 20
+        yield "A call of `state_add`", cost("SELECT acemq.state_add('people', 'user', 'user_state', 1)")
+        yield "A row of `state_trigger`", cost("INSERT INTO logins SELECT generate_series(1, 20)", 1, 2) / 20
     counter.read("sender")
 
 
