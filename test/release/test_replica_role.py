@@ -75,7 +75,7 @@ def test_a_data_dump_loads_into_another_install_and_into_its_emptied_source(targ
         for db in target, source:
             run_script(db, dump)
             assert contents(db, install) == before
-            assert db.value("SELECT fenced FROM acemq._fence()") == (db is target)
+            assert db.value("SELECT fenced FROM acemq._fence()")
 
 
 @pytest.mark.long_only

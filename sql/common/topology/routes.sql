@@ -163,16 +163,17 @@ DECLARE
     ids uuid[];
     revisions uuid[];
     times timestamptz[];
-    is_replaced constant boolean := EXISTS (SELECT FROM acemq.broker_loss WHERE held_until > now());
+    is_replaced boolean;
 BEGIN
-    SELECT array_agg(id), array_agg(revision), array_agg(since) INTO ids, revisions, times
-    FROM (SELECT id, revision, since FROM acemq.declaration_repeat
+    SELECT array_agg(id), array_agg(revision), array_agg(since), bool_or(is_loss)
+    INTO ids, revisions, times, is_replaced
+    FROM (SELECT id, revision, since, false AS is_loss FROM acemq.declaration_repeat
           UNION ALL
-          SELECT revision, revision, '-infinity' FROM acemq.declaration_result
+          SELECT revision, revision, '-infinity', false FROM acemq.declaration_result
           WHERE starts_with(error, acemq._error_text('holds_messages'))
           UNION ALL
-          SELECT revision, revision, '-infinity' FROM acemq.declaration
-          WHERE is_replaced AND kind <> 'queue') cause;
+          SELECT revision, revision, '-infinity', true FROM acemq.declaration
+          WHERE kind <> 'queue' AND (SELECT held_until > now() FROM acemq.broker_loss)) cause;
     version := '';
     IF ids IS NOT NULL THEN
         ids := ARRAY(SELECT unnest(ids) ORDER BY 1)
