@@ -154,7 +154,7 @@ def test_messages_that_do_not_come_back_are_reported_once(db):
 
 @pytest.mark.parametrize("count", [34, 500])
 def test_a_replay_leaves_nothing_in_a_quorum_queue(db, count):
-    for limit in (None, count):
+    for limit in (2**63 - 1, count):
         dead_letters(db, count, x_queue_type="quorum")
         session = db.connect(autocommit=True)
         assert fetch(session, "SELECT moved FROM acemq.replay('q.dlq', max_messages => %s)", (limit,)) == [(count,)]
