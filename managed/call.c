@@ -150,11 +150,11 @@ make_reply(WireBytes values[REPLY_VALUES], const Attempt *attempt)
 
 /* The statement for a responder. */
 static void
-serve(Statement *statement, const Attempt *attempt, const char *handler)
+serve(Statement *statement, const Attempt *attempt, const char *handler, const char *check)
 {
 	statement->sql = psprintf("SELECT coalesce(" BEGIN_SINGLE
-	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $8, $9, $10, $11)") ")::text",
-	                          handler);
+	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $8, $9, $10, $11)") ", %s)::text",
+	                          handler, check);
 	make_reply(&statement->values[statement->count], attempt);
 	statement->count += REPLY_VALUES;
 }
@@ -207,6 +207,26 @@ handler_expression(const Definition *consumer)
 	                consumer->function, type, consumer->function);
 }
 
+/* What follows the call.  As in the extension, a message that has overlapped too many migrations commits. */
+static const char *
+code_check(const Call *call)
+{
+	const Definition *consumer = call->attempts[0]->consumer;
+	StringInfo sql = makeStringInfo();
+
+	if (call->deliveries[0]->job.repeats >= MAX_OVERLAPS)
+		return "NULL";
+	appendStringInfoString(sql, "acemq._consume_check_code(E'");
+	for (const char *c = consumer->function; *c != '\0'; c++)
+	{
+		if (*c == '\'' || *c == '\\')
+			appendStringInfoChar(sql, *c);
+		appendStringInfoChar(sql, *c);
+	}
+	appendStringInfo(sql, "(%s%s)')", type_name(consumer), consumer->takes_array ? "[]" : "");
+	return sql->data;
+}
+
 /* Complete the statement for a handler of single messages that gets one. */
 static void
 single_call(Call *call)
@@ -218,9 +238,10 @@ single_call(Call *call)
 	statement->values[statement->count++] = inherited(&attempt->message);
 	statement->values[statement->count++] = parameter_interval(consumers_setup()->retention_us);
 	if (attempt->consumer->mode == MODE_SERVE)
-		serve(statement, attempt, handler);
+		serve(statement, attempt, handler, code_check(call));
 	else
-		statement->sql = psprintf("SELECT coalesce(" BEGIN_SINGLE ", " FINISH_CALL("%s") ")::text", handler);
+		statement->sql =
+		    psprintf("SELECT coalesce(" BEGIN_SINGLE ", " FINISH_CALL("%s") ", %s)::text", handler, code_check(call));
 }
 
 /* The same if it gets several. */
@@ -237,8 +258,9 @@ call_each(Call *call)
 	statement->values[statement->count++] = wire_bytes(consumer->function);
 	if (consumer->mode == MODE_SERVE)
 		add_replies(call);
-	statement->sql = psprintf("SELECT acemq._consume_each($1::%s[], $2, $3, $4, $5, $6, $7%s)::text",
-	                          type_name(consumer), consumer->mode == MODE_SERVE ? ", $8, $9, $10, $11" : "");
+	statement->sql =
+	    psprintf("SELECT coalesce(%s, d)::text FROM acemq._consume_each($1::%s[], $2, $3, $4, $5, $6, $7%s) d",
+	             code_check(call), type_name(consumer), consumer->mode == MODE_SERVE ? ", $8, $9, $10, $11" : "");
 	call->is_shared = true;
 }
 
@@ -260,8 +282,8 @@ make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not
 	if (is_single)
 		single_call(call);
 	else if (consumer->takes_array)
-		call->statement.sql = psprintf("SELECT coalesce(" FINISH_CALL("%s") ", d)::text FROM " BEGIN_BATCH " d",
-		                               handler_expression(consumer));
+		call->statement.sql = psprintf("SELECT coalesce(" FINISH_CALL("%s") ", %s, d)::text FROM " BEGIN_BATCH " d",
+		                               handler_expression(consumer), code_check(call));
 	else
 		call_each(call);
 

@@ -102,6 +102,7 @@ record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wai
 		caller = MemoryContextSwitchTo(admission->memory);
 		idempotency_open(&admission->keys, RowExclusiveLock);
 		idempotency_expect_inserts(&admission->keys);
+		admission->keys.ignores_expiry = true;
 		MemoryContextSwitchTo(caller);
 	}
 	caller = MemoryContextSwitchTo(GetMemoryChunkContext(attempt));

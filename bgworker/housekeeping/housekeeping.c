@@ -150,6 +150,23 @@ is_expiry_index(Oid table, Oid expiry)
 	return is;
 }
 
+/* See expired_keys.sql.  The turn ends with the last key that this has looked at. */
+static void
+spare_keys(PurgeTurn *turn)
+{
+	static SavedPlan statement = {"SELECT acemq._spare_keys($1, $2, $3)", 3, {TIMESTAMPTZOID, TIMESTAMPTZOID, INT4OID}};
+	Datum values[] = {TimestampTzGetDatum(*turn->from), TimestampTzGetDatum(turn->upto), Int32GetDatum(turn->limit)};
+	TimestampTz upto;
+	AsOwner save;
+
+	consumer_table_as_owner(&save);
+	saved_plan_run(&statement, values, NULL);
+	upto = spi_int64(0, 1);
+	as_owner_end(&save);
+	turn->more |= upto < turn->upto;
+	turn->upto = upto;
+}
+
 /* What is locked is being taken over, or confirmed late. */
 static void
 delete_batch(PurgeTurn *turn)
@@ -193,6 +210,7 @@ purge(void *arg)
 	if (is_expiry_index(table, expiry) && !anything_expired(table, expiry, turn))
 		return;
 	db_commit_may_be_lost();
+	spare_keys(turn);
 	delete_batch(turn);
 }
 

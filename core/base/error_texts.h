@@ -26,4 +26,8 @@
 #define ERROR_TEXT_UNUSABLE "could not be handled"
 #define ERROR_TEXT_EXPIRED  "it has expired"
 
+/* Why a stream reader has lost its position. */
+#define ERROR_TEXT_STREAM_DISCARDED "the stream has discarded unread messages"
+#define ERROR_TEXT_STREAM_REPLACED  "the stream does not have the message"
+
 #endif /* ACEMQ_ERROR_TEXTS_H */

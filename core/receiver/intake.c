@@ -534,6 +534,8 @@ fail_to_start(Intake *intake, const BrokerDenial *denial, StepClock *clock)
 {
 	const char *reason = intake_broker_text(denial->text);
 
+	if (strstr(reason, "invalid arg 'x-priority'") != NULL)
+		reason = "its queue is a stream, which needs the option stream_offset and the extension";
 	if (denial->code == BROKER_REPLY_NOT_FOUND)
 		topology_suspect(SYMPTOM_NO_QUEUE);
 	intake->refused = denial->code == BROKER_REPLY_ACCESS_REFUSED && strcmp(reason, intake->stop_reason) != 0;
@@ -633,6 +635,9 @@ subscribe(Intake *intake, Subscription *subscription, BrokerDenial *denial, Step
 		                       ? TimestampTzPlusMilliseconds(clock->now, STREAM_IDLE_MS)
 		                       : DT_NOEND;
 	}
+	/* This is the default priority, but a stream refuses the argument.  Read as a queue, it would keep no position. */
+	if (!definition->is_stream)
+		wire_table_add_int(&arguments, "x-priority", WIRE_INT32, 0);
 	if (intake->granted == 0)
 		intake->granted = prefetch_choose(&intake->lowering, definition, subscription, &intake->status, clock);
 	if (intake->granted == 0)

@@ -8,6 +8,7 @@
  */
 #include "stream.h"
 
+#include "base/error_texts.h"
 #include "host/consumer_store.h"
 
 #include "common/hashfn.h"
@@ -111,8 +112,8 @@ stream_check_first(const StreamPosition *position, const JobHeader *job)
 	if (position->fingerprint == 0 || (position->handled >= 0 && job->stream_offset - 1 == position->handled))
 		return NULL;
 	if (job->stream_offset > known_offset(position))
-		return psprintf("the stream has discarded unread messages: the reader is at offset " INT64_FORMAT
-		                " and the stream begins at " INT64_FORMAT SEEK_ADVICE,
+		return psprintf(ERROR_TEXT_STREAM_DISCARDED ": the reader is at offset " INT64_FORMAT
+		                                            " and the stream begins at " INT64_FORMAT SEEK_ADVICE,
 		                known_offset(position), job->stream_offset);
 	return is_same_message(position->fingerprint, job->fingerprint) ? NULL : stream_lacks_position(position);
 }
@@ -120,7 +121,7 @@ stream_check_first(const StreamPosition *position, const JobHeader *job)
 const char *
 stream_lacks_position(const StreamPosition *position)
 {
-	return psprintf("the stream does not have the message that was read at offset " INT64_FORMAT
-	                ", so it was probably deleted and declared again" SEEK_ADVICE,
+	return psprintf(ERROR_TEXT_STREAM_REPLACED " that was read at offset " INT64_FORMAT
+	                                           ", so it was probably deleted and declared again" SEEK_ADVICE,
 	                known_offset(position));
 }

@@ -204,7 +204,7 @@ acemq_consumers_changed(PG_FUNCTION_ARGS)
 	return PointerGetDatum(NULL);
 }
 
-/* In the order of the columns of acemq._consumer_stats(). */
+/* In the order of the columns of acemq._all_consumer_stats(). */
 static void
 put_row(ReturnSetInfo *result, const ConsumerStats *stats)
 {
@@ -231,7 +231,7 @@ put_row(ReturnSetInfo *result, const ConsumerStats *stats)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* acemq._consumer_stats() */
+/* acemq._all_consumer_stats() */
 Datum
 acemq_consumer_stats(PG_FUNCTION_ARGS)
 {

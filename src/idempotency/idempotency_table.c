@@ -45,6 +45,7 @@ idempotency_open(IdempotencyTable *table, LOCKMODE lockmode)
 	table->rel = store_table_open(&store_idempotency, lockmode);
 	table->lockmode = lockmode;
 	table->inserter = NULL;
+	table->ignores_expiry = false;
 	table->primary_key = compat_primary_key(table->rel);
 	if (!OidIsValid(table->primary_key))
 		store_table_refuse(&store_idempotency);
@@ -154,8 +155,9 @@ note_busy(IdempotencyBusy *busy, TransactionId xid, uint32 speculative_token, Tu
  * changes it rolls back, and hardly becomes anything else if not.
  */
 static IdempotencyLook
-judge_version(TupleTableSlot *row, const SnapshotData *dirty, TimestampTz now, IdempotencyBusy *busy)
+judge_version(IdempotencyTable *table, const SnapshotData *dirty, TimestampTz now, IdempotencyBusy *busy)
 {
+	TupleTableSlot *row = table->row;
 	bool expired;
 
 	if (TransactionIdIsValid(dirty->xmin))
@@ -164,7 +166,7 @@ judge_version(TupleTableSlot *row, const SnapshotData *dirty, TimestampTz now, I
 		return LOOK_BUSY;
 	}
 	expired = is_expired(row, now);
-	if (!expired && state_is(row, IDEMPOTENCY_CONFIRMED))
+	if ((!expired || table->ignores_expiry) && state_is(row, IDEMPOTENCY_CONFIRMED))
 		return LOOK_CONFIRMED;
 	if (TransactionIdIsValid(dirty->xmax))
 	{
@@ -186,7 +188,7 @@ idempotency_look(IdempotencyTable *table, text *key, TimestampTz now, Idempotenc
 	begin_scan(&by_key, table, key, &dirty);
 	while ((result == LOOK_NOTHING || result == LOOK_BUSY) &&
 	       index_getnext_slot(by_key.scan, ForwardScanDirection, table->row))
-		result = judge_version(table->row, &dirty, now, busy);
+		result = judge_version(table, &dirty, now, busy);
 	end_scan(&by_key);
 	return result;
 }

@@ -38,6 +38,7 @@ typedef struct IdempotencyTable
 	LOCKMODE lockmode;
 	TupleTableSlot *row;        /* what was found last; as long as it is there, its place is not used for another row */
 	struct RowWriter *inserter; /* see idempotency_expect_inserts(); NULL: none */
+	bool ignores_expiry;        /* of a confirmed key, as a consumer does: see expired_keys.sql */
 } IdempotencyTable;
 
 /*

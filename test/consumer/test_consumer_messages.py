@@ -98,7 +98,7 @@ def test_duplicates_are_acknowledged_and_logged(db):
     assert re.findall(r'consumer "q": id="d-2" type="a\\x22\\x0a%s" attempt=1 outcome=(\w+) duration=[\d.]+ ms',
                       db.cluster.log_since(mark)) == ["acked", "duplicate"]
 
-    db.sql("UPDATE acemq.idempotency SET expires_at = now() WHERE message_id = 'q:d-2'")
+    db.sql("UPDATE acemq.idempotency SET state = 'CLAIMED', expires_at = now() WHERE message_id = 'q:d-2'")
     publish_all(db, [({}, {"message_id": "d-2"})] * 2)
     await_consumer(db, acked=3, duplicates=3)
 

@@ -27,6 +27,7 @@ def test_stored_keys_outlast_their_old_retention_only_if_extended(db, is_extende
         return [call(db, "idempotency_claim", key) for key in ("confirmed", "kept for longer", "abandoned")]
 
     assert claims_after(29) == ["duplicate" if is_extended else "claimed", "duplicate", "claimed"]
+    db.sql("DELETE FROM acemq.idempotency WHERE expires_at < now()")  # as the purge does once the consumer is idle
     call(db, "outbox_add", "", "q", "1", message_id="event")
     await_consumer(db, "q", **({"duplicates": 1} if is_extended else {"acked": 2}))
     assert claims_after(2) == ["claimed", "duplicate", "claimed"]

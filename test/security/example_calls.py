@@ -198,6 +198,7 @@ EXAMPLES = {
     "_consume_answer": call("jsonb '1'", "{responder}", "'m'", "'q'", PROPERTIES, PROPERTIES),
     "_consume_begin": call(*CONSUMER, "ARRAY['k']", "'infinity'", "''"),
     "_consume_begin_single": call(*CONSUMER, "'k'", "'infinity'", "''", "'1 h'"),
+    "_consume_check_code": call("'abs(integer)'"),
     "_consume_claim": call("{claim}"),
     "_consume_constraints": call(),
     "_consume_copy": call("{consumer}", "'retry'", "'m'", PROPERTIES, "'1'", "0", "NULL"),

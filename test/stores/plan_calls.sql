@@ -114,6 +114,9 @@ SELECT acemq.idempotency_begin('k', ''), acemq.idempotency_finish('k', ''), acem
 INSERT INTO acemq.idempotency_result VALUES ('k', now(), '');
 INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());
 SELECT acemq.idempotency_purge();
+-- == keys_of_consumers
+SELECT acemq.consumer_define('lagging', 'lagging', 'work');
+SELECT acemq._spare_keys('-infinity', now(), 500), acemq._forget_keys('lagging');
 -- == state
 INSERT INTO published VALUES (1);
 SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'published', 2, queue => 'sink');
@@ -235,6 +238,7 @@ SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_alter('c', ide
 -- == deploy
 SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('q'); SELECT acemq.consumer_define('rows', 'q', 'work'); SELECT acemq.deploy_end();
 -- == deploy_rename
+SET LOCAL acemq.deploy_strict = off;
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('first', 'sink', 'work'); SELECT acemq.deploy_end();
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('second', 'sink', 'work'); SELECT acemq.deploy_end();
 -- == abandoned_queue

@@ -34,9 +34,8 @@ def test_it_goes_on_after_a_lost_connection(db):
     await_numbers(db, 5)
     append(db, [6])
     assert await_numbers(db, 6) == [1, 2, 3, 4, 5, 6] and calls(db) == 6
-    await_consumer(db, state="consuming", stream_position=5, in_flight=0, duplicates=0, unkeyed=0)
+    await_consumer(db, state="consuming", stream_position=5, in_flight=0, duplicates=0, unkeyed=6)
     assert db.value("SELECT array_agg(stream_offset ORDER BY n) FROM effects") == list(range(6))
-    assert db.value("SELECT count(*) FROM acemq.idempotency") == 0
 
 
 @pytest.mark.both_installs(long=True)

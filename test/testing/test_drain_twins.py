@@ -68,7 +68,8 @@ def definitions(rng, exchanges):
             yield "un" + function, *binding
     for queue in [*QUEUES[1:], "serve"]:
         options = {"max_attempts": rng.randrange(1, 4), "retry_delay": rng.choice(["0", "10 ms"]),
-                   "idempotency_key": rng.choice(["id", "none", "payload:k", "id, header:h"]), "on_error": "dead_letter",
+                   "idempotency_key": rng.choice(["id", "none", "payload:k", "id, header:h"]),
+                   "on_error": "dead_letter",
                    "ordered_by": rng.choice([None, "routing_key"]), "dead_letters": rng.choice(["queue", "table"])}
         if queue == "serve":
             yield "consumer_define", queue, queue, "answer", json.dumps({**options, "mode": "serve"})

@@ -20,15 +20,15 @@ BEGIN
             (SELECT message_id, state, expires_at, xmin FROM acemq.idempotency ORDER BY expires_at DESC LIMIT 10000)
         ) AS k, substr(k.message_id, length($1 ->> 'old') + 1) AS key
         WHERE starts_with(k.message_id, $1 ->> 'old') AND NOT k.message_id ^@ ANY (($1 ->> 'longer')::text[])
-          AND k.state = 'CONFIRMED' AND k.expires_at > now() AND (age(k.xmin) < age(($1 ->> 'until')::xid)) IS NOT TRUE
-          AND (SELECT n.expires_at > now() FROM acemq.idempotency n WHERE n.message_id = ($1 ->> 'new') || key) IS NOT TRUE
+          AND k.state = 'CONFIRMED' AND (age(k.xmin) < age(($1 ->> 'until')::xid)) IS NOT TRUE
+          AND (SELECT n.state = 'CONFIRMED' OR n.expires_at > now() FROM acemq.idempotency n WHERE n.message_id = ($1 ->> 'new') || key) IS NOT TRUE
         LIMIT 1
         $q$, jsonb_build_object('old', prefix, 'new', acemq._scoped_key(new_scope, ''), 'longer', longer::text, 'until', until::text))
         AS r (is_lacking boolean);
     RETURN FOUND;
 END
 $$;
-COMMENT ON FUNCTION acemq._lacks_keys IS 'internal: whether one scope has unexpired idempotency keys that another lacks';
+COMMENT ON FUNCTION acemq._lacks_keys IS 'internal: whether one scope has idempotency keys that another lacks';
 
 -- When a shared scope is retired, the other consumer goes on adding keys after they were copied.  So for a paused
 -- consumer only the keys from before the pause count, which is the last change of its row or an earlier one.
@@ -75,3 +75,21 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq._warn_of_changed_keys IS 'internal: warns that a new definition does not find the keys that the old one has stored, or finds those of another';
+
+-- A stream reader that reads messages again must not skip them.  The keys of a longer scope stay.
+CREATE OR REPLACE FUNCTION acemq._forget_keys(scope text, since timestamptz = '-infinity') RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off
+AS $$
+BEGIN
+    PERFORM FROM acemq._on_outbox($q$
+        DELETE FROM acemq.idempotency
+        WHERE message_id COLLATE "C" >= ($1 ->> 0) || ':' AND message_id COLLATE "C" < ($1 ->> 0) || ';'
+          AND recorded_at >= ($1 ->> 1)::timestamptz AND NOT message_id ^@ ANY (($1 ->> 2)::text[])
+        RETURNING true
+        $q$, jsonb_build_array(scope, since, ARRAY(
+            SELECT idempotency_scope || ':' FROM acemq.consumer
+            WHERE starts_with(idempotency_scope, scope || ':'))::text)) AS r (is_gone boolean)
+    WHERE scope <> '';
+END
+$$;
+COMMENT ON FUNCTION acemq._forget_keys IS 'internal: deletes the idempotency keys that a scope has recorded since a time';

@@ -11,7 +11,7 @@ AS $$
         'prefetch', CASE WHEN batch_size IS NULL THEN 100 ELSE least(greatest(4::bigint * batch_size, 1000), 20000) END,
         'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
         'retry_delay_max', '5 min', 'give_up_after', NULL, 'timeout', '30 s',
-        'idempotency_key', CASE WHEN is_stream THEN 'none' ELSE 'id' END, 'idempotency_scope', name, 'ordered_by', NULL,
+        'idempotency_key', 'id', 'idempotency_scope', name, 'ordered_by', NULL,
         'run_as', NULL, 'log', false, 'mode', 'handle', 'pipeline', NULL, 'slip_form', NULL,
         'stream_offset', NULL, 'on_error', CASE WHEN is_stream THEN 'stop' END, 'stop_after', 1,
         'dead_letters', 'queue')

@@ -216,6 +216,8 @@ BEGIN
     existing.stop_after := c.stop_after;
     IF existing.on_error IS NULL AND c.ordered_by IS NOT NULL AND options ->> 'on_error' IS NULL THEN
         existing.on_error := c.on_error;  -- it was stored with an earlier default
+    ELSIF existing.idempotency_key = 'none' AND c.stream_offset IS NOT NULL AND options ->> 'idempotency_key' IS NULL THEN
+        existing.idempotency_key := c.idempotency_key;  -- likewise
     END IF;
     IF existing.shared_calls IS NOT NULL
        AND to_jsonb(c.prefetch) = acemq._consumer_defaults(name, false) -> 'prefetch'

@@ -164,7 +164,7 @@ BEGIN
         RETURN false;
     ELSIF NOT acemq._is_bound(old_queue)
           -- Another process may have cancelled its subscription and still hold messages.
-          AND (NOT finish OR EXISTS (SELECT FROM acemq._consumer_stats() s WHERE s.id = c.id AND s.in_flight > 0)) THEN
+          AND (NOT finish OR EXISTS (SELECT FROM acemq._all_consumer_stats() s WHERE s.id = c.id AND s.in_flight > 0)) THEN
         RETURN true;
     END IF;
 

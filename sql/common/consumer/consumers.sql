@@ -1,13 +1,35 @@
 -- acemq.consumers: each consumer's options, state and counters.
 
+-- An error can quote a payload, so it is only for those who may see the consumer's dead letters.
+CREATE OR REPLACE FUNCTION acemq._consumer_stats() RETURNS TABLE (
+    id uuid, state text, problem text, last_error text, last_error_at timestamptz, in_flight bigint, acked bigint,
+    duplicates bigint, unkeyed bigint, retried bigint, rejected bigint, dead_lettered bigint, parked bigint,
+    skipped bigint, answered bigint, unanswerable bigint)
+    LANGUAGE sql PARALLEL RESTRICTED ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT c.id, CASE WHEN has_stopped THEN 'stopped' ELSE s.state END,
+           CASE WHEN is_shown THEN p.problem WHEN p.problem IS NOT NULL THEN hidden END,
+           CASE WHEN is_shown THEN s.last_error WHEN s.last_error IS NOT NULL THEN hidden END,
+           s.last_error_at, s.in_flight, s.acked, s.duplicates, s.unkeyed, s.retried, s.rejected,
+           s.dead_lettered, s.parked, s.skipped, s.answered, s.unanswerable
+    FROM acemq.consumer c LEFT JOIN acemq._all_consumer_stats() s ON s.id = c.id,
+         coalesce(nullif(current_setting('role'), 'none')::name, session_user) caller,
+         LATERAL (SELECT c.stopped IS NOT NULL AND NOT c.paused,
+                         acemq._is_operator(caller) OR acemq._may_become(caller, c.run_as)
+                         OR has_table_privilege(caller, 'acemq.dead_letter', 'SELECT'),
+                         'shown only to the consumer''s role and to operators') f (has_stopped, is_shown, hidden),
+         LATERAL (SELECT CASE WHEN has_stopped THEN c.stopped ->> 'problem' ELSE s.problem END) p (problem)
+    WHERE s.id IS NOT NULL OR has_stopped
+$$;
+COMMENT ON FUNCTION acemq._consumer_stats IS
+    'internal: the state and counters of the consumers, without the errors of other roles';
+
 CREATE OR REPLACE VIEW acemq.consumers AS
 SELECT c.name, c.queue, c.handler, c.concurrency, c.prefetch, c.max_attempts, c.retry_delay, c.retry_backoff,
        c.retry_delay_max, c.give_up_after, c.timeout, c.idempotency_key, c.idempotency_scope, c.ordered_by, c.run_as,
        c.log, c.mode, c.pipeline, c.slip_form, c.stream_offset, c.on_error,
-       CASE WHEN c.stopped IS NOT NULL AND NOT c.paused THEN 'stopped'
-            ELSE coalesce(s.state, CASE WHEN c.paused THEN 'paused' ELSE 'waiting' END) END AS state,
-       CASE WHEN c.stopped IS NOT NULL AND NOT c.paused THEN c.stopped ->> 'problem'
-            WHEN s.id IS NULL AND NOT c.paused THEN 'no worker has started it; if this lasts, see acemq.doctor()'
+       coalesce(s.state, CASE WHEN c.paused THEN 'paused' ELSE 'waiting' END) AS state,
+       CASE WHEN s.id IS NULL AND NOT c.paused THEN 'no worker has started it; if this lasts, see acemq.doctor()'
             ELSE s.problem END AS problem,
        coalesce(s.in_flight, 0) AS in_flight,
        coalesce(s.acked, 0) AS acked,

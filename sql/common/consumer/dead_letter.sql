@@ -13,17 +13,18 @@ COMMENT ON FUNCTION acemq._scoped_key IS 'internal: a consumer''s key as acemq.i
 -- decides between them, as it does between two successes: a failure holds the key while it adds the row, and a success
 -- holds it while it deletes the row.  So a message with a key takes effect once, or is one row.
 --
--- A key that is missing or has expired is written and deleted again, because that makes every other writer of it wait.
+-- A key that is missing, or an expired claim, is written and deleted again, because that makes every other writer of it wait.
 -- The table may have been transferred together with the outbox.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_hold_key(key text, OUT has_taken_effect boolean) LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM FROM acemq._on_outbox($q$
         INSERT INTO acemq.idempotency AS old (message_id, state, recorded_at, expires_at) VALUES ($1 #>> '{}', 'CLAIMED', now(), now())
-        ON CONFLICT (message_id) DO UPDATE SET recorded_at = now() WHERE old.expires_at <= clock_timestamp() RETURNING true
+        ON CONFLICT (message_id) DO UPDATE SET recorded_at = now()
+        WHERE old.state <> 'CONFIRMED' AND old.expires_at <= clock_timestamp() RETURNING true
         $q$, to_jsonb(key)) AS r (added boolean);
     SELECT bool_or(confirmed) IS TRUE INTO has_taken_effect FROM acemq._on_outbox(CASE WHEN FOUND
         THEN $q$ DELETE FROM acemq.idempotency WHERE message_id = $1 #>> '{}' RETURNING false $q$
-        ELSE $q$ SELECT state = 'CONFIRMED' AND expires_at > clock_timestamp() FROM acemq.idempotency WHERE message_id = $1 #>> '{}' $q$
+        ELSE $q$ SELECT state = 'CONFIRMED' FROM acemq.idempotency WHERE message_id = $1 #>> '{}' $q$
         END, to_jsonb(key)) AS r (confirmed boolean);
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_hold_key IS

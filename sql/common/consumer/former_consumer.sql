@@ -56,6 +56,10 @@ BEGIN
     ELSE
         -- Only its own positions in other streams.  Another row of its name is not its state, or it would have got it.
         DELETE FROM acemq.former_consumer WHERE name = c.name AND run_as = c.run_as AND has_successor;
+        -- A reader's keys go with its position, or a new one of its name would skip the whole stream.
+        PERFORM acemq._forget_keys(c.idempotency_scope)
+        WHERE c.stream_offset IS NOT NULL AND c.idempotency_key <> 'none'
+          AND NOT EXISTS (SELECT FROM acemq.consumer WHERE idempotency_scope = c.idempotency_scope AND name <> c.name);
     END IF;
 END
 $$;
@@ -159,6 +163,9 @@ BEGIN
             HINT = format('You need the privilege set operator, or must be able to SET ROLE to "%s".', f.run_as);
     END IF;
     DELETE FROM acemq.saga_run WHERE f.saga_name IS NOT NULL AND name = f.saga_name;
+    PERFORM acemq._forget_keys(f.consumer ->> 'idempotency_scope')
+    WHERE f.stream_state IS NOT NULL AND f.consumer ->> 'idempotency_key' <> 'none'
+      AND NOT EXISTS (SELECT FROM acemq.consumer WHERE idempotency_scope = f.consumer ->> 'idempotency_scope');
     RETURN true;
 END
 $$;

@@ -25,16 +25,33 @@ CREATE OR REPLACE FUNCTION acemq._consumer_seek(caller acemq._caller, name text,
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_for_update(caller, name);
+    target text;
+    reached bigint;
 BEGIN
     IF c.stream_offset IS NULL THEN
         RAISE wrong_object_type USING MESSAGE = format('consumer "%s" is not a stream reader', name),
             HINT = 'Only a consumer that was created with stream_offset can seek.';
     END IF;
-    INSERT INTO acemq.consumer_position AS p (consumer, start)
-    VALUES (c.id, acemq._stream_start(acemq._stream_offset(stream_offset)))
+    target := acemq._stream_start(acemq._stream_offset(stream_offset));
+    SELECT coalesce(handled, substring(start FROM '^[0-9]+$')::bigint - 1) INTO reached
+    FROM acemq.consumer_position WHERE consumer = c.id FOR UPDATE;
+    INSERT INTO acemq.consumer_position AS p (consumer, start) VALUES (c.id, target)
     ON CONFLICT (consumer) DO UPDATE
     SET epoch = p.epoch + 1, handled = NULL, fingerprint = NULL, start = excluded.start, error = NULL;
     UPDATE acemq.consumer t SET skips = NULL WHERE t.name = c.name AND t.skips IS NOT NULL;
+
+    -- What is read again takes effect again.  But a lost stream is not read again: it may have been
+    -- filled anew with messages that the reader has handled.
+    IF c.idempotency_key = 'none' OR target IN ('last', 'next') OR EXISTS (
+        SELECT FROM acemq._all_consumer_stats() s
+        WHERE s.id = c.id AND s.problem ^@ ANY (ARRAY[acemq._error_text('stream_discarded'),
+                                                      acemq._error_text('stream_replaced')])) THEN
+        RETURN;
+    ELSIF starts_with(target, '@') THEN
+        PERFORM acemq._forget_keys(c.idempotency_scope, to_timestamp(substr(target, 2)::bigint));
+    ELSIF (nullif(target, 'first')::bigint > reached) IS NOT TRUE THEN
+        PERFORM acemq._forget_keys(c.idempotency_scope);
+    END IF;
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_seek IS 'internal: consumer_seek() on behalf of the caller';

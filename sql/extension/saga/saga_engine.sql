@@ -348,13 +348,13 @@ DECLARE
     late record;
 BEGIN
     PERFORM acemq._saga_try_due(substr(c.name, 6), c.queue, 100)
-    FROM acemq.consumer c JOIN acemq._consumer_stats() stats ON stats.id = c.id
+    FROM acemq.consumer c JOIN acemq._all_consumer_stats() stats ON stats.id = c.id
     WHERE c.mode = 'saga' AND stats.state = 'consuming' AND stats.in_flight <= c.prefetch / 2;
 
     FOR late IN
         SELECT r.id, r.attempt, c.queue, is_local, token, token || ':' || r.attempt AS message_id
         FROM acemq.saga_run r JOIN acemq.saga s USING (name, version)
-        JOIN acemq.consumer c ON c.name = 'saga:' || s.name JOIN acemq._consumer_stats() stats ON stats.id = c.id,
+        JOIN acemq.consumer c ON c.name = 'saga:' || s.name JOIN acemq._all_consumer_stats() stats ON stats.id = c.id,
              LATERAL (SELECT jsonb_typeof(acemq._saga_target(r, s.steps)) = 'string', r.id || ':' || r.request)
                  AS step (is_local, token)
         WHERE r.state IN ('running', 'compensating') AND r.sent_at < cutoff

@@ -94,14 +94,14 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_confirmed(key text) RETURNS boolean
 COMMENT ON FUNCTION acemq.idempotency_confirmed(text) IS
     'returns whether a key is confirmed and has not yet expired';
 
--- acemq.idempotency_purge: remove expired claims and confirmations.
+-- For acemq.idempotency_purge: remove expired claims and confirmations.
 --
 -- The worker does this by itself; this is for servers without one, and for doing it at
 -- once.  Passes over rows that somebody has locked.  Returns how many it removed.
 --
 -- 40001: at REPEATABLE READ and SERIALIZABLE if a row is taken over at that very moment.
-CREATE OR REPLACE FUNCTION acemq.idempotency_purge() RETURNS bigint
+CREATE OR REPLACE FUNCTION acemq._idempotency_purge() RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_purge';
-COMMENT ON FUNCTION acemq.idempotency_purge() IS
-    'deletes expired claims and confirmations, and returns how many';
+COMMENT ON FUNCTION acemq._idempotency_purge() IS
+    'internal: deletes all expired claims and confirmations, and returns how many';

@@ -12,8 +12,12 @@ COMMENT ON FUNCTION acemq._test_read IS 'internal: a row of the outbox as it wou
 
 CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim LANGUAGE plpgsql AS $$
 DECLARE
-    claim constant acemq.claim := acemq.idempotency_claim(key, owner => 'test_drain');
+    claim acemq.claim;
 BEGIN
+    -- For a consumer, a key counts until it is purged.
+    PERFORM FROM acemq._on_outbox($q$ SELECT true FROM acemq.idempotency WHERE message_id = $1 #>> '{}' AND state = 'CONFIRMED' $q$,
+                                  to_jsonb(key)) AS r (is_confirmed boolean);
+    claim := CASE WHEN FOUND THEN 'duplicate' ELSE acemq.idempotency_claim(key, owner => 'test_drain') END;
     PERFORM acemq.idempotency_confirm(key, owner => 'test_drain') WHERE claim = 'claimed';
     RETURN claim;
 END $$;

@@ -173,3 +173,38 @@ BEGIN
     RETURN greatest(known.changed_at, CASE WHEN after_failure THEN known.storage_changed_at END);
 END $$;
 COMMENT ON FUNCTION acemq._consume_outdated_at IS 'internal: the time before which a session that calls handlers must not have begun';
+
+-- Follows each call, because one that has waited for a migration's lock goes on with the old code.
+-- The error makes the program check the catalogs, and so repeat the call in a new session.
+--
+-- This is STABLE, so it sees the rows of pg_proc as they were when the call began.  One that has been
+-- replaced since has the xmax of a committed transaction, at any isolation level.  Reading all
+-- functions would be too dear for a quick call, so that only looks at the handler.
+CREATE OR REPLACE FUNCTION acemq._consume_check_code(handler regprocedure) RETURNS integer[]
+    LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    writers xid[];
+BEGIN
+    IF pg_catalog.clock_timestamp() < pg_catalog.statement_timestamp() + interval '10 ms' THEN
+        SELECT ARRAY[xmax] INTO writers FROM pg_catalog.pg_proc WHERE oid = handler::oid AND xmax <> '0';
+    ELSE
+        SELECT array_agg(p.xmax) INTO writers
+        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = pronamespace
+        WHERE p.oid >= 16384 AND p.xmax <> '0' AND nspname !~ '^(acemq$|pg_temp_)';
+    END IF;
+    IF writers IS NULL THEN
+        RETURN NULL;
+    END IF;
+    -- An xmax lacks the upper half of the transaction's id, which is that of a recent one.
+    PERFORM FROM unnest(writers) writer, pg_snapshot_xmax(pg_current_snapshot()) recent
+    WHERE pg_xact_status((recent::text::bigint + age(recent::xid) - age(writer))::text::xid8)
+          = 'committed';
+    IF FOUND THEN
+        RAISE object_not_in_prerequisite_state USING HINT = 'acemq-relay repeats the call.',
+            MESSAGE = 'a function was replaced during the call';
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._consume_check_code IS
+    'internal: rolls back a call that may have run the code from before a migration';

@@ -37,8 +37,10 @@ BEGIN
     SELECT key, 'CONFIRMED', NULL, at, at + (acemq._settings()).idempotency_retention FROM clock_timestamp() at
     ON CONFLICT (message_id) DO UPDATE
     SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = excluded.recorded_at, expires_at = excluded.expires_at
-    WHERE i.expires_at <= excluded.recorded_at;
-    RETURN CASE WHEN FOUND THEN 'claimed' WHEN acemq.idempotency_confirmed(key) THEN 'duplicate' ELSE 'in_progress' END;
+    WHERE i.state <> 'CONFIRMED' AND i.expires_at <= excluded.recorded_at;
+    RETURN CASE WHEN FOUND THEN 'claimed'
+                WHEN (SELECT state = 'CONFIRMED' FROM acemq.idempotency WHERE message_id = key COLLATE "C")
+                THEN 'duplicate' ELSE 'in_progress' END;
 END $$;
 COMMENT ON FUNCTION acemq._test_record_key IS 'internal: stores an idempotency key as confirmed, if it is new';
 
