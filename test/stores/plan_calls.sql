@@ -240,6 +240,7 @@ SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('q'); SELECT acemq.consu
 -- == deploy_rename
 SET LOCAL acemq.deploy_strict = off;
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('first', 'sink', 'work'); SELECT acemq.deploy_end();
+SET LOCAL acemq.deploy_strict = off;
 SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('second', 'sink', 'work'); SELECT acemq.deploy_end();
 -- == abandoned_queue
 SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('abandoned'); SELECT acemq.deploy_end();
