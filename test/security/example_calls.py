@@ -217,7 +217,7 @@ EXAMPLES = {
     "_consume_quit_if_outdated": call(),
     "_consume_renew_reports": call("'p'", "1"),
     "_consume_report": call("'p'", "1", "'[]'"),
-    "_consume_settings_since": call(SETTINGS, "true"),
+    "_consume_settings_since": call("''", "true"),
     "_consume_stop": call(*CONSUMER, "jsonb_build_object('message', 'm')"),
     "_consume_use_skip": call("{consumer}", "'m'", error="40001"),
     "_consume_version": call("'p'", "'1 h'", "'take'"),

@@ -137,7 +137,8 @@ SELECT count(*) FROM acemq.state_diff('', 'n', 'published');
 SELECT acemq.state_define('', 'defined', 'changed', '{"changed": "SELECT changed.id"}');
 UPDATE acemq.consumer SET queue = 'of the original' WHERE handler = 'acemq._state_handle';
 INSERT INTO changed VALUES (2);
-SELECT acemq._state_heal(current_user, '', 'defined', 1, 'public.former'), acemq._state_renew(v)
+SELECT acemq._state_heal(current_user, '', 'defined', 1, 'public.former'), acemq._state_renew(v),
+       acemq.state_refresh('', 'defined')
 FROM acemq.state_view v WHERE name = 'defined';
 SELECT acemq.relay_resume(), acemq.state_drop('', 'defined');
 -- == state_purge

@@ -10,7 +10,9 @@ CREATE OR REPLACE FUNCTION acemq._test_read(row_id bigint, queue text, with_cont
     LANGUAGE c SET enable_seqscan = off SET jit = off AS 'MODULE_PATHNAME', 'acemq_test_read';
 COMMENT ON FUNCTION acemq._test_read IS 'internal: a row of the outbox as it would be received, and why it has no payload';
 
-CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
 DECLARE
     claim acemq.claim;
 BEGIN

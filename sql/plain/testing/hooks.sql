@@ -31,7 +31,9 @@ END $$;
 COMMENT ON FUNCTION acemq._test_read IS 'internal: a row of the outbox as it would be received, and why it has no payload';
 
 -- Not idempotency_claim(), which would hold a lock for each key of the drain.
-CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
 BEGIN
     INSERT INTO acemq.idempotency AS i
     SELECT key, 'CONFIRMED', NULL, at, at + (acemq._settings()).idempotency_retention FROM clock_timestamp() at
