@@ -99,3 +99,19 @@ def test_a_reply_is_not_checked_against_the_schema_of_its_request(db):
     call(db, "schema_register_as", "paid", 1, "json-schema", '{"type": "object"}')
     call(db, "outbox_add", "", "q", "{}", type="paid", reply_to="answers")
     assert [(row["type"], row["payload"]) for row in await_effects(db, 2)] == [("paid", {}), ("paid", "thanks")]
+
+
+def test_nor_is_it_in_a_drain(module_db):
+    module_db.sql("""BEGIN;
+        CREATE FUNCTION thank(jsonb) RETURNS jsonb RETURN '"thanks"'::jsonb;
+        CREATE FUNCTION hear(jsonb) RETURNS void LANGUAGE sql AS '';
+        SELECT acemq.declare_queue('q'), acemq.declare_queue('answers'),
+               acemq.consumer_define('q', 'q', 'thank', '{"mode": "serve"}'),
+               acemq.consumer_define('answers', 'answers', 'hear'),
+               acemq.schema_register('paid', 'json-schema', '{"type": "object"}'),
+               acemq.outbox_add('', 'q', '{}', type => 'paid', reply_to => 'answers')""")
+    try:
+        assert module_db.sql("SELECT consumer, outcome FROM acemq.test_drain()") == [
+            ("q", "acked"), ("answers", "acked")]
+    finally:
+        module_db.sql("ROLLBACK")

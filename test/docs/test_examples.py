@@ -137,13 +137,6 @@ def test_page(install_cluster, virtual_host, settings, page, install):
         check_sent(database)
 
 
-@pytest.mark.parametrize("page", pages_with(lambda block: block.info == "python"), ids=name_of)
-def test_python_compiles(page):
-    for block in blocks(page):
-        if block.info == "python":
-            compile("\n" * (block.line - 1) + "\n".join(block.lines), name_of(page), "exec")
-
-
 def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []

@@ -21,6 +21,6 @@ CREATE OR REPLACE FUNCTION acemq._avro_problems(
 AS $$
 BEGIN
     RAISE feature_not_supported USING MESSAGE = 'checking an Avro schema needs the acemq extension',
-        HINT = 'Set the compatibility level of the subject to none.';
+        HINT = 'This database has the plain SQL install, which stores Avro only at the level none.';
 END $$;
 COMMENT ON FUNCTION acemq._avro_problems IS 'internal: raises 0A000';
