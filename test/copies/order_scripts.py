@@ -24,7 +24,7 @@ class StateDefine:
     define = add_the_customer.partition("NOT draft;")[2].partition("COMMIT")[0]
     view = add_the_customer.removeprefix("BEGIN;").partition(define)[0]
     change_a_type = ["DROP VIEW order_state", "ALTER TABLE lines ALTER seats TYPE bigint", view, define]
-    after_truncate = printed("state_refresh", "Writes that no catalog shows")  # it saves the wait for the relay
+    after_truncate = printed("state_refresh", "Writes that fire no trigger")  # it saves the wait for the relay
     add_a_version = SECOND_VIEW + """
         SELECT acemq.state_define('orders.v2', 'order', 'order_state_v2', version => 2,
             tables => '{"orders": "SELECT changed.id", "lines": "SELECT changed.order_id"}')"""
