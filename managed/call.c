@@ -214,7 +214,7 @@ code_check(const Call *call)
 	const Definition *consumer = call->attempts[0]->consumer;
 	StringInfo sql = makeStringInfo();
 
-	if (call->deliveries[0]->job.repeats >= MAX_OVERLAPS)
+	if (!consumers_setup()->has_checks || call->deliveries[0]->job.repeats >= MAX_OVERLAPS)
 		return "NULL";
 	appendStringInfoString(sql, "acemq._consume_check_code(E'");
 	for (const char *c = consumer->function; *c != '\0'; c++)

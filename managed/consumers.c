@@ -195,7 +195,8 @@ read_result(const PGresult *result)
 	                                  int_of(&all, "retention"),
 	                                  (int) int_of(&all, "fewest_shared")};
 	list = wire_table_find(&all, "subjects");
-	if (list != NULL && list->kind == WIRE_ARRAY)
+	consumers.setup.has_checks = list != NULL && list->kind == WIRE_ARRAY;
+	if (consumers.setup.has_checks)
 		consumers.setup.subjects = (WireTable){list->value.list.items, list->value.list.count};
 	MyDatabaseId = (Oid) int_of(&all, "database");
 	acemq_max_body_size = (int) (int_of(&all, "max_body_size") / 1024);
