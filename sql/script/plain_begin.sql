@@ -11,6 +11,7 @@ DECLARE
     installed_release integer[] := '{0}';
     old_objects pg_catalog.text[] := '{}';
     old_members pg_catalog.text[] := '{}';
+    old_acls pg_catalog.jsonb;
     carried_grants pg_catalog.text[] := '{}';
     command pg_catalog.text;
 BEGIN
@@ -59,6 +60,8 @@ IF to_regclass('acemq.installation') IS NOT NULL THEN
         SELECT tableoid || '/' || oid FROM pg_namespace WHERE nspname = 'acemq'
         UNION ALL SELECT tableoid || '/' || oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
         UNION ALL SELECT tableoid || '/' || oid FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace);
+    SELECT jsonb_object_agg(oid::regprocedure, proacl::text) INTO old_acls
+    FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace;
     IF to_regproc('acemq._privilege_sets') IS NOT NULL THEN
         old_members := ARRAY(SELECT concat_ws(' ', access, privilege, member) FROM acemq._privilege_sets());
     END IF;

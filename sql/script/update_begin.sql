@@ -22,6 +22,8 @@ SELECT set_config('acemq_update.old_objects', ARRAY(
     UNION ALL SELECT tableoid || '/' || oid FROM pg_class WHERE relnamespace = 'acemq'::regnamespace
     UNION ALL SELECT tableoid || '/' || oid FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace
     UNION ALL SELECT tableoid || '/' || oid FROM pg_type WHERE typnamespace = 'acemq'::regnamespace)::text, true);
+SELECT set_config('acemq_update.old_acls', jsonb_object_agg(oid::regprocedure, proacl::text)::text, true)
+FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace;
 
 -- Before 0.3.0 the sets were defined in C.
 DO $$

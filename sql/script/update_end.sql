@@ -5,7 +5,8 @@ CREATE FUNCTION acemq._extension_updated(old_objects text[], grants text[]) RETU
     LANGUAGE c STRICT
     AS 'MODULE_PATHNAME', 'acemq_finish_update';
 SELECT acemq._extension_updated(old_objects, ARRAY(
-    SELECT acemq._missing_set_grants(old_objects, current_setting('acemq_update.old_members')::text[])
+    SELECT acemq._missing_set_grants(old_objects, current_setting('acemq_update.old_members')::text[],
+                                     current_setting('acemq_update.old_acls')::jsonb)
     UNION ALL SELECT acemq._missing_backup_grants(old_objects)
     -- As in install_end.sql.
     UNION ALL VALUES ('GRANT USAGE ON SCHEMA acemq TO pg_database_owner'),
