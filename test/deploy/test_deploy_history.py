@@ -68,10 +68,10 @@ def test_what_starts_a_reader_anew(db):
 
 @pytest.mark.extension_only("streams need the extension")
 def test_a_reader_that_a_wrong_file_leaves_running_is_not_repeated(db):
-    deploy(db, *reader())
+    deploy(db, *reader(idempotency_key="none"))
     advance(db, "r", 10)
-    assert_warns(db, without_end(script(*reader("new", idempotency_scope="r"))), "without", "both call",
-                 '"new" continues after offset 10')
+    assert_warns(db, without_end(script(*reader("new", idempotency_scope="r", idempotency_key="none"))),
+                 "without", "both call", '"new" continues after offset 10')
     assert positions(db) == {"r": 10, "new": 10}
 
 

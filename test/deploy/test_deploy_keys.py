@@ -29,10 +29,11 @@ def test_a_new_scope_warns_while_it_lacks_keys(db):
         old_prefix, new_prefix = (scope + ":" * bool(scope) for scope in (old, new))
         db.sql("DELETE FROM acemq.idempotency")
         deploy(db, *service("a", idempotency_scope=old))
-        store(db, old_prefix, 0, lasts="-1 s")
         assert_each_way_warns(db, "idempotency_scope", new)
+        store(db, old_prefix, 0, lasts="-1 s")  # a consumer's key counts until it is purged
+        assert_each_way_warns(db, "idempotency_scope", new, AGAIN)
         store(db, old_prefix, 1, 8)
-        store(db, new_prefix, 1, 7)
+        store(db, new_prefix, 0, 7)
         assert_each_way_warns(db, "idempotency_scope", new, AGAIN)
         store(db, new_prefix, 8)
         assert_each_way_warns(db, "idempotency_scope", new)

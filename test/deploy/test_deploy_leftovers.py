@@ -113,7 +113,8 @@ def test_a_position_is_inherited_quietly_only_if_the_file_says_so(db):
     for name in "v2", "v1":
         if name == "v1":
             deploy(db)
-        [warning], rows = try_out(db, script(*reader(name)), position)
+        [warning, *others], rows = try_out(db, script(*reader(name)), position)
+        assert ["idempotency_scope" in other for other in others] == [True] * (name == "v2")
         assert f'"{name}" continues after offset 10' in warning and rows == [(10,)]
         cure = re.search(r"acemq\.(consumer_seek.*);", warning)[1]
         assert try_out(db, script(*reader(name), cure), position) == ([], [(None,)])

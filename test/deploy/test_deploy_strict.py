@@ -16,8 +16,9 @@ REFUSED = psycopg2.errors.ObjectNotInPrerequisiteState
 
 def calls_that_warn(db, install):
     calls = [*service("a", timeout="30000"), *service("a")[-1:],
-             "outbox_add('orders', 'k', 'x'::text, content_type => 'image/png', message_id => 'm')",
-             "outbox_add('orders', 'other', '1', message_id => 'm')"]
+             "outbox_add('orders', 'k', '1', message_id => 'm')",
+             "outbox_add('orders', 'k', '2', message_id => 'm')",
+             "outbox_add('orders', 'k', '1', message_id => 'm', not_before => now() + '1 day')"]
     if install == "extension":
         db.sql("""SELECT acemq.schema_register('s', 'avro', t) FROM unnest('{\\"int\\", \\"long\\"}'::text[]) t""")
         calls += ["""schema_register('s', 'avro', ' "int"')""",

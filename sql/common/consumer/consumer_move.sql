@@ -45,7 +45,9 @@ DECLARE
     queues text[] := '{}';  -- the last one gets the new messages so far
 BEGIN
     FOR old IN SELECT * FROM jsonb_populate_recordset(NULL::acemq.consumer, was) LOOP
-        IF (old.name, old.queue) <> (c.name, c.queue) AND old.idempotency_scope <> c.idempotency_scope AND c.idempotency_key <> 'none' THEN
+        IF (old.name, old.queue) <> (c.name, c.queue) AND old.idempotency_scope <> c.idempotency_scope AND c.idempotency_key <> 'none'
+           -- A stream reader that was told to begin anew is meant to handle messages again.
+           AND NOT EXISTS (SELECT FROM acemq.consumer_position WHERE consumer = c.id AND handled IS NULL) THEN
             RETURN NEXT acemq._warn(
                 format('consumer "%s" has another idempotency_scope than "%s", so it may handle a message again', c.name, old.name),
                 format('If it replaces that consumer, give it the option "idempotency_scope": %s.', to_json(old.idempotency_scope)));
