@@ -139,8 +139,8 @@ def test_an_error_is_erased_with_its_run(app, by):
     if by == "retention":
         app.configure(saga_retention="1d")
     else:
-        for run in runs if by == "id" else [None]:
-            call(app, "saga_purge", "1 day", run)
+        for arguments in [[run] for run in runs] if by == "id" else [[]]:
+            call(app, "saga_purge", "1 day", *arguments)
     await_until(lambda: len(app.sql("TABLE acemq.sagas")) == 1, WAIT)
     assert "old secret" not in errors() and "recent" in findings(app)[CHECK]
     call(app, "saga_purge", "0")

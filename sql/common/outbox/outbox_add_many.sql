@@ -32,12 +32,12 @@ BEGIN
             ordering_keys, not_before);
     END IF;
     IF ids IS NULL THEN
-        ids := ARRAY(
-            SELECT acemq.outbox_add(
-                exchange, routing_key, m.payload, type, headers, m.id, correlation_id, causation_id,
-                version, content_type, priority, expiration, reply_to, persistent, m.key, not_before)
-            FROM unnest(payloads, message_ids, ordering_keys) WITH ORDINALITY AS m (payload, id, key)
-            ORDER BY ordinality);
+        -- src/saga/stall.c looks for our name in the first line of the statement.
+        ids := ARRAY(SELECT acemq.outbox_add(
+            exchange, routing_key, m.payload, type, headers, m.id, correlation_id, causation_id,
+            version, content_type, priority, expiration, reply_to, persistent, m.key, not_before)
+        FROM unnest(payloads, message_ids, ordering_keys) WITH ORDINALITY AS m (payload, id, key)
+        ORDER BY ordinality);
     END IF;
     RETURN ids;
 END $$;
