@@ -22,6 +22,8 @@ RELEASED = {
     "holds_messages": "messages are held until the queue is available",
     "unusable": "could not be handled",
     "expired": "it has expired",
+    "stream_discarded": "the stream has discarded unread messages",
+    "stream_replaced": "the stream does not have the message",
 }
 ONLY_IN_SQL = {"awaits_unbind", "silent_relay", "unbind_held", "holds_messages"}
 

@@ -18,7 +18,7 @@ FINDINGS = """
     LEFT JOIN pg_trigger t ON t.tgfoid = p.oid,
     public.plpgsql_check_function_tb(
         p.oid, CASE WHEN p.prorettype = 'trigger'::regtype THEN coalesce(t.tgrelid, 'no_columns'::regclass) ELSE 0 END,
-        fatal_errors => false, oldtable => t.tgoldtable, newtable => t.tgnewtable) c
+        anyelememttype => 'jsonb', fatal_errors => false, oldtable => t.tgoldtable, newtable => t.tgnewtable) c
     WHERE p.pronamespace = 'acemq'::regnamespace AND p.proname <> ALL (%s)
       -- The placeholder of a function that is gone, or that needs the extension, uses none of its parameters.
       AND p.prosrc !~ '^\\s*BEGIN\\s+RAISE [^;]*;\\s+END\\s*$'
@@ -39,7 +39,7 @@ def checked(cluster, module_db, install):
 
 def test_new_functions_have_no_findings(checked):
     db, exempt = checked
-    assert [finding for (finding,) in db.sql(FINDINGS, (exempt,))] == []
+    assert "\n".join(finding for (finding,) in db.sql(FINDINGS, (exempt,))) == ""
 
 
 def test_a_planted_fault_is_found(checked):

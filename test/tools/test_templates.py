@@ -12,11 +12,12 @@ DATABASE = """
 
 
 def contents(db):
-    """What the database stores, without its own oid and the random lock_seed."""
+    """What the database stores, without its own oids and the random lock_seed."""
     ((oid, *found),) = db.sql(DATABASE)
+    identity = db.value("SELECT 'acemq.identity'::regclass::oid")
     for (table,) in sorted(db.sql(TABLES)):
         rows = db.sql(f"SELECT to_jsonb(t) - 'lock_seed' FROM (TABLE {table}) t")
-        found.append(f"{table}: {rows}".replace(f"'{oid}'", "its oid"))
+        found.append(f"{table}: {rows}".replace(f"'{oid}'", "its oid").replace(f"'{identity}'", "its table"))
     return found
 
 

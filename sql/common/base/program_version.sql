@@ -9,7 +9,7 @@ AS $$
 DECLARE
     oldest constant integer[] := ARRAY[1, 2];
     installed constant text := split_part(split_part(acemq.version(), 'SQL ', 2), ' ', 1);
-    program constant integer[] := (string_to_array(stated, '.'))[1 : 2];
+    program constant integer[] := (string_to_array(stated, '.'))[1 : 2]::integer[];
 BEGIN
     IF program IS NULL OR program < oldest THEN
         message := format('this acemq-relay is too old for schema %s', installed);

@@ -142,7 +142,7 @@ BEGIN
             bytes := bytes + octet_length(r.body);
             CONTINUE WHEN bytes < 1024 * 1024;
             revision := acemq._state_send_rows(t, present, bodies, is_forced);
-            SELECT NULL, NULL, 0 INTO present, bodies, bytes;
+            SELECT NULL::text[], NULL::text[], 0 INTO present, bodies, bytes;
         ELSIF r.spelling IS NULL THEN
             missing := missing || r.id;
         ELSE

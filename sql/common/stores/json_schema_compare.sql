@@ -53,7 +53,7 @@ DECLARE
     others jsonb[];
 BEGIN
     IF s = 'false' THEN
-        RETURN '{}';
+        RETURN ARRAY[]::jsonb[];
     ELSIF jsonb_exists(s, '$use') THEN
         RETURN acemq._json_cases(
             CASE WHEN s ->> '$use' = ANY (refs) THEN '{}' ELSE parts -> (s ->> '$use') END,
@@ -197,7 +197,7 @@ DECLARE
     c jsonb;
     m record;
 BEGIN
-    gaps := '{}';
+    gaps := ARRAY[]::text[];
     IF r IS NULL OR r = '{}' OR w = r OR w = 'false' THEN
         RETURN;
     ELSIF jsonb_exists(r, '$use') THEN
@@ -273,7 +273,7 @@ DECLARE
     inner_one record;
     nearest text[];
 BEGIN
-    gaps := '{}';
+    gaps := ARRAY[]::text[];
     FOREACH c IN ARRAY acemq._json_cases(w, parts) LOOP
         PERFORM acemq._json_spend(1 + jsonb_array_length(branches) / 2);
         nearest := NULL;

@@ -168,7 +168,8 @@ BEGIN
             WHEN key = 'contains' THEN acemq._json_some('@[*]', tests[1])
             WHEN key = 'propertyNames' THEN '!' || acemq._json_some('@.keyvalue().key', '!' || tests[1])
             WHEN key = 'not' THEN '!' || tests[1]
-            WHEN key = 'if' THEN format('%s && %s || !%1$s && %3$s', VARIADIC tests) END;
+            WHEN key = 'if' THEN format('%s && %s || !%1$s && %3$s',
+                                        tests[1], tests[2], tests[3]) END;
     END CASE;
 END $$;
 COMMENT ON FUNCTION acemq._json_keyword IS 'internal: a predicate for one keyword of a part';
@@ -193,20 +194,20 @@ DECLARE
     child record;
     tests text[];
     is_exact boolean;
-    all_tests text[] := '{}';
+    all_tests text[] := ARRAY[]::text[];
 BEGIN
-    unchecked := '{}';
+    unchecked := ARRAY[]::text[];
     IF s = 'false' THEN
         test := '(1 == 0)';
         RETURN;
     ELSIF jsonb_exists(s, '$use') THEN
         test := coalesce(known #>> ARRAY[s ->> '$use', 'test'], '(1 == 1)');
-        unchecked := coalesce(known #>> ARRAY[s ->> '$use', 'unchecked'], '{$ref}');
+        unchecked := coalesce(known #>> ARRAY[s ->> '$use', 'unchecked'], '{$ref}')::text[];
         RETURN;
     END IF;
     FOR key IN SELECT jsonb_object_keys(s - '{format, $rest, $named, $open}'::text[]) LOOP
         CONTINUE WHEN key <> only_key;
-        tests := '{}';
+        tests := ARRAY[]::text[];
         is_exact := true;
         IF jsonb_typeof(s -> key) IN ('object', 'array', 'boolean') THEN
             FOR child IN SELECT c.name, t.* FROM acemq._json_children(key, s -> key) c,
@@ -243,10 +244,10 @@ CREATE OR REPLACE FUNCTION acemq._json_compile(parts jsonb, OUT known jsonb)
     LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    begun text[] := '{#}';
+    begun text[] := ARRAY['#'];
     needed text;
 BEGIN
-    known := '{}';
+    known := jsonb '{}';
     WHILE begun <> '{}' LOOP
         SELECT ref INTO needed FROM acemq._json_uses(parts -> begun[1]) ref
         WHERE NOT jsonb_exists(known, ref) AND ref <> ALL (begun);
@@ -267,7 +268,7 @@ CREATE OR REPLACE FUNCTION acemq._json_breach(parts jsonb, v jsonb) RETURNS text
 AS $$
 DECLARE
     known constant jsonb := acemq._json_compile(parts);
-    s jsonb := '{"$use": "#"}';
+    s jsonb := jsonb '{"$use": "#"}';
     at text := '$';
     key text;
     failed jsonpath;

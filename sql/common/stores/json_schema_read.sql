@@ -47,7 +47,8 @@ CREATE OR REPLACE FUNCTION acemq._json_expected(key text, value jsonb, draft int
 AS $$
 DECLARE
     kind constant text := jsonb_typeof(value);
-    types constant jsonb := '["null", "boolean", "integer", "number", "string", "array", "object"]';
+    types constant jsonb :=
+        jsonb '["null", "boolean", "integer", "number", "string", "array", "object"]';
 BEGIN
     RETURN CASE
         WHEN key = 'type' THEN CASE WHEN NOT types @> value OR kind = 'array' AND (
@@ -120,7 +121,7 @@ CREATE OR REPLACE FUNCTION acemq._json_part(s jsonb, draft integer, at text) RET
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    since constant jsonb := '{
+    since constant jsonb := jsonb '{
         "const": 6, "contains": 6, "propertyNames": 6, "if": 7, "dependentRequired": 2019,
         "dependentSchemas": 2019, "minContains": 2019, "maxContains": 2019, "$recursiveRef": 2019,
         "unevaluatedItems": 2019, "unevaluatedProperties": 2019, "prefixItems": 2020,
@@ -128,8 +129,8 @@ DECLARE
     key text;
     value jsonb;
     expected text;
-    part jsonb := '{}';
-    refs jsonb := '[]';
+    part jsonb := jsonb '{}';
+    refs jsonb := jsonb '[]';
 BEGIN
     IF jsonb_typeof(s) = 'boolean' THEN
         RETURN CASE s WHEN 'true' THEN part ELSE s END;
@@ -208,13 +209,13 @@ AS $$
 DECLARE
     content constant jsonb := acemq._file_content(definition);
     root constant jsonb := content -> 0;
-    draft constant integer := substring(root ->> '$schema'
-                                        FROM 'json-schema[.]org/draft[-/]0{0,1}([0-9]{1,4})');
+    draft constant integer :=
+        substring(root ->> '$schema' FROM 'json-schema[.]org/draft[-/]0{0,1}([0-9]{1,4})')::integer;
     id_key constant text := CASE draft WHEN 4 THEN 'id' ELSE '$id' END;
     has_inner_ids boolean;
-    wanted text[] := '{#}';
+    wanted text[] := ARRAY['#'];
     ref text;
-    parts jsonb := '{}';
+    parts jsonb := jsonb '{}';
 BEGIN
     IF jsonb_typeof(content) = 'string' THEN
         PERFORM acemq._json_invalid('#', 'is not valid JSON');

@@ -94,7 +94,7 @@ BEGIN
         LIMIT 1) v ON true
     ORDER BY s.schema_version = version DESC, s.schema_version DESC, s.id DESC LIMIT 1;
     IF needs_validator AND known.is_enforced IS NOT TRUE THEN
-        RETURN '{}';
+        RETURN ARRAY[]::text[];
     ELSIF known.schema_version IS DISTINCT FROM version AND (is_received
           AND known.schema_version < version AND acemq._schema_level(subject) LIKE 'f%') IS NOT TRUE
           OR NOT needs_validator AND NOT known.is_json THEN
@@ -102,7 +102,7 @@ BEGIN
                      'Register that version with acemq.schema_register_as(), or send another one.'];
     ELSIF coalesce(jsonb_path_exists(payload, known.path),
                    needs_validator OR known.has_validator) THEN
-        RETURN '{}';
+        RETURN ARRAY[]::text[];
     END IF;
     BEGIN
         breach := acemq._json_breach(acemq._json_parts(known.definition), payload);
@@ -129,12 +129,12 @@ BEGIN
     SELECT * INTO validator FROM acemq.schema_validator v WHERE v.subject = $1 AND v.version = $2;
     IF NOT FOUND THEN
         IF NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1) THEN
-            RETURN '{}';
+            RETURN ARRAY[]::text[];
         END IF;
     END IF;
     payload := acemq._schema_payload(body);
     IF jsonb_path_exists(payload, validator.path) OR payload IS NULL AND is_received THEN
-        RETURN '{}';
+        RETURN ARRAY[]::text[];
     END IF;
     RETURN acemq._schema_verdict(subject, version, payload, is_received, true);
 END $$;

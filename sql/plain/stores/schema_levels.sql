@@ -10,7 +10,7 @@ COMMENT ON FUNCTION acemq._schema_level IS 'internal: the compatibility level of
 CREATE OR REPLACE FUNCTION acemq._schema_store_level(subject text, level text) RETURNS void
     LANGUAGE sql
 AS $$
-    UPDATE acemq.schema_registry_seq SET last_id = last_id;
+    UPDATE acemq.schema_registry_seq SET last_id = last_id WHERE only_row = 1;
     INSERT INTO acemq.schema_compatibility VALUES ($1, $2) ON CONFLICT (subject) DO UPDATE SET level = $2;
 $$;
 COMMENT ON FUNCTION acemq._schema_store_level IS 'internal: stores a checked level';
