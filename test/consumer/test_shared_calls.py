@@ -127,7 +127,8 @@ def test_a_call_sees_the_work_of_the_earlier_ones(db, function, later):
     db.sql("SELECT pg_advisory_unlock(2)")
     await_consumer(db, acked=11)
     assert db.sql("SELECT n, earlier FROM seen ORDER BY n") == [(n, n) for n in range(11)]
-    assert db.value("SELECT count(DISTINCT xact) FROM seen") == 2
+    # acemq-relay repeats a batch whose handler was altered meanwhile, in smaller ones.
+    assert db.value("SELECT count(DISTINCT xact) FROM seen") in (range(3, 11) if db.is_plain and later else [2])
 
 
 @pytest.mark.both_installs

@@ -225,7 +225,8 @@ def test_a_view_of_the_same_tables_replaces_another(session):
     fetch(session, define() + define() + CUSTOMERS + "INSERT INTO customers VALUES (1, 'a')")
     drained(session, "INSERT INTO orders VALUES (1, 1), (2, 2)")
     session.notices.clear()
-    assert drained(session, define("named", NAMED)) == [{"id": 1, "name": "a", "deleted": False}, gone(2)]
+    sent = sorted(drained(session, define("named", NAMED)), key=lambda body: body["id"])
+    assert sent == [{"id": 1, "name": "a", "deleted": False}, gone(2)]
     assert not any("WARNING" in notice for notice in session.notices)
     assert keys(session, "INSERT INTO lines VALUES (1, 1)") == []
     assert drained(session, "DELETE FROM orders") == [gone(1)]

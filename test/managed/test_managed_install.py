@@ -46,7 +46,7 @@ def test_the_script_leaves_a_later_release_alone(plain):
     catalogs = " UNION ALL ".join(f"SELECT oid, xmin FROM pg_{name}" for name in ("proc", "class", "rewrite"))
     settings = "SELECT name, setting FROM pg_settings WHERE name !~ '^plpgsql'"
     owner = plain.connect(user=OWNER)
-    fetch(owner, "CREATE OR REPLACE VIEW acemq.installation AS SELECT text '1.100.0' AS version")
+    fetch(owner, "CREATE OR REPLACE VIEW acemq.installation AS SELECT text '100.0.0' AS version")
     owner.commit()
     before = set(plain.sql(catalogs))
 
@@ -54,7 +54,7 @@ def test_the_script_leaves_a_later_release_alone(plain):
     assert fetch(owner, script() + settings) == callers
     owner.commit()
     (warning,) = [notice for notice in owner.notices if notice.startswith("WARNING")]
-    assert "acemq 1.100.0 is installed" in warning
+    assert "acemq 100.0.0 is installed" in warning
 
     file = plain.cluster.secret_file("in.sql", script() + "SELECT 'next in ' || current_schema;")
     for options in [], ["-1"], ["-vON_ERROR_STOP=1"], ["-1", "-vON_ERROR_STOP=1"]:

@@ -34,7 +34,8 @@ def test_the_set_consumer_is_enough_behind_a_pooler(db):
         pool.restart()
         fetch(db.connect(True, user=name), """
             SELECT acemq.consumer_create('q', 'q', 'handle', max_attempts => 2, retry_delay => '0'),
-                   acemq.consumer_define('many', 'many', 'many', '{"dead_letters": "table", "ordered_by": "id"}'),
+                   acemq.consumer_define('many', 'many', 'many',
+                                         '{"dead_letters": "table", "ordered_by": "id", "on_error": "dead_letter"}'),
                    acemq.consumer_create('ask', 'ask', 'echo', mode => 'serve')""")
         assert "acemq-relay consume" in consumer(db)["problem"]
         with consuming(db, name, **pool.environment()) as process:
