@@ -18,18 +18,18 @@ HAS_BEGUN = """SELECT FROM effects UNION ALL SELECT FROM pg_stat_activity
                      AND backend_xmin IS NOT NULL AND wait_event IS DISTINCT FROM 'advisory')"""
 
 
-@pytest.mark.parametrize("isolation, has_expired_key", [
+@pytest.mark.parametrize("isolation, has_expired_claim", [
     ("repeatable read", False), ("read committed", True),
     *(pytest.param(*case, marks=pytest.mark.long_only) for case in [
         ("read committed", False), ("repeatable read", True), ("serializable", False), ("serializable", True)])])
-def test_a_delivery_that_begins_while_a_failure_is_recorded(db, isolation, has_expired_key):
+def test_a_delivery_that_begins_while_a_failure_is_recorded(db, isolation, has_expired_claim):
     db.sql(f"""ALTER DATABASE {db.name} SET default_transaction_isolation = '{isolation}';
                CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
                    AS $$ BEGIN {AT_GATE} RETURN NEW; END $$;
                CREATE TRIGGER pause BEFORE INSERT ON acemq.dead_letter FOR EACH ROW EXECUTE FUNCTION pause()""")
     consume_to_table(db, "ASSERT m.headers -> 'fails' = 'false';", concurrency=1 if db.is_plain else 2, prefetch=1)
-    if has_expired_key:
-        db.sql("INSERT INTO acemq.idempotency VALUES ('q:m1', 'CONFIRMED', NULL, now(), now())")
+    if has_expired_claim:
+        db.sql("INSERT INTO acemq.idempotency VALUES ('q:m1', 'CLAIMED', NULL, now(), now())")
     with contextlib.ExitStack() as stack:
         with closed_gate(db):
             publish(db, {}, message_id="m1", headers={"fails": True})

@@ -52,7 +52,7 @@ SYMFONY = Recipe("frameworks", ["TABLE php_messages"], "SELECT fields ->> 'uuid'
 PAYOUTS = Recipe("idempotency", ["TABLE payouts"], """SELECT concat_ws(' ', n, answer -> 'status', answer -> 'balance')
     FROM answers UNION ALL SELECT 'pay ' || (payload ->> 'cents') FROM acemq.test_queue('payouts')
     UNION ALL SELECT 'rest ' || cents FROM wallets WHERE id = 'acme'""")
-SCHEMAS = Recipe("schema-registry", ["order.refunded"],
+SCHEMAS = Recipe("schema-registry", ["register_as('order.refunded'"],
                  "SELECT schema_version FROM acemq.schema_versions('order.refunded')")
 MQTT = Recipe("frameworks", ["TABLE measurements"], "SELECT value FROM measurements")
 
@@ -174,9 +174,9 @@ CASES = [
          ["1 409", "rest 1000"]),
 
     case("Windows line ends", SCHEMAS, [edited_schema(("\n", "\r\n"))], [1]),
-    case("edited in place", SCHEMAS, [edited_schema(("total", "cents"))], [1], "Write version 2"),
+    case("edited in place", SCHEMAS, [edited_schema(("cents", "euros"))], [1], "Write version 2"),
     case("only renumbered", SCHEMAS, [edited_schema((" 1,", " 2,"))], [1], "Write version 1"),
-    case("skipped version", SCHEMAS, [edited_schema(("total", "cents"), (" 1,", " 3,"))], [1, 3]),
+    case("skipped version", SCHEMAS, [edited_schema(("cents", "euros"), (" 1,", " 3,"))], [1, 3]),
     case("trailing comma", SCHEMAS, [edited_schema(("}}}", "},}}"), (" 1,", " 2,"))], [1], "line 3"),
 
     case("no page", VIEWS, [send("views", {})], [], NULL),
@@ -290,30 +290,28 @@ def test_versions_come_in_any_order_and_the_highest_is_the_latest(module_db, see
     versions = [[2, 1], [1, 10, 2], random.Random(seed).sample(range(1, 50), 20)][seed]
     with contextlib.closing(module_db.connect()) as session:
         for count, n in enumerate(versions, 1):
-            assert fetch(session, edited_schema(("total", f"total{n}"), (" 1,", f" {n},")))
+            assert fetch(session, edited_schema(("cents", f"cents{n}"), (" 1,", f" {n},")))
             latest = fetch(session, "SELECT schema_version FROM acemq.schema_latest('order.refunded')")
             assert latest == [(max(versions[:count]),)]
         assert fetch(session, SCHEMAS.query) == [(n,) for n in sorted(versions)]
 
 
-@pytest.mark.parametrize("other_has_finished", [True, False])
-def test_a_confirm_after_the_lease_debits_nothing(module_db, other_has_finished):
+@pytest.mark.parametrize("confirms", [("first", "second"), ("second", "first")], ids="-".join)
+def test_only_one_confirm_debits_after_a_lease_has_ended(module_db, confirms):
     """The first worker comes back after a second has taken its key over."""
-    text = text_with("idempotency", "charge:order-17").replace("order-17", f"order-{other_has_finished}")
+    text = text_with("idempotency", "charge:order-17").replace("order-17", f"order-{confirms[0]}")
     claim, _, record = text.partition("DO $$")
     record = "DO $$" + re.sub("-- record.*", "INSERT INTO debits VALUES (100);", record)
-    with contextlib.closing(module_db.connect(autocommit=True)) as session:
-        cursor = session.cursor()
-        cursor.execute(f"CREATE TEMPORARY TABLE debits (cents int); {claim}")
-        cursor.execute(f"{FIVE_MINUTES_PASS} WHERE state = 'CLAIMED'")
-        assert fetch(session, claim.replace("3f0c", "other")) == [("claimed",)]
-        if other_has_finished:
-            cursor.execute(record.replace("3f0c", "other"))
+    with contextlib.ExitStack() as stack:
+        workers = {name: stack.enter_context(contextlib.closing(module_db.connect(True))) for name in confirms}
+        stack.callback(module_db.sql, "DROP TABLE debits")
+        fetch(workers["first"], f"CREATE TABLE debits (cents int); {claim}")
+        module_db.sql(f"{FIVE_MINUTES_PASS} WHERE state = 'CLAIMED'")
+        assert fetch(workers["second"], claim) == [("claimed",)]
+        fetch(workers[confirms[0]], record)
         with pytest.raises(psycopg2.Error, match="the claim was lost"):
-            cursor.execute(record)
-        if not other_has_finished:
-            cursor.execute(record.replace("3f0c", "other"))
-        assert fetch(session, "TABLE debits") == [(100,)]
+            fetch(workers[confirms[1]], record)
+        assert module_db.sql("TABLE debits") == [(100,)]
 
 
 def test_a_confirm_in_the_transaction_of_its_claim_is_true_after_the_lease(module_db):

@@ -202,7 +202,8 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     assert prometheus.await_firing("AcemqDeadLettersWaiting")["labels"]["consumer"] == "rows"
     shop.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
     shop.sql("""SELECT acemq.consumer_create('lost', 'no such queue', 'work'), acemq.declare_exchange('orders', 'fanout');
-                SELECT acemq.consumer_define('stray', 'rows', 'work')""")
+                SELECT acemq.consumer_define('stray', 'other', 'work');
+                UPDATE acemq.consumer SET queue = 'rows' WHERE name = 'stray' -- as 1.5.0 could store it""")
     alerts = ("AcemqConsumerNotConsuming", "AcemqDeclarationRefused", "AcemqMessagesAstray")
     for alert in alerts:
         prometheus.await_firing(alert, 60)

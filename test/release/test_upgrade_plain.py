@@ -128,8 +128,9 @@ def test_waiting_messages_are_sent(shop, broker):
     vhost = broker.vhost()
     with Relay(shop, vhost, PGUSER="had_operator"):
         await_until(lambda: shop.sql("SELECT message_id FROM waiting") == [("later",)], 60)
-    assert [message.routing_key.removeprefix("order.") for message in vhost.drain("events", 7, 60)] == [
-        "retired", "leased", "insert", "raw", "large", "insert", "reminded"]
+    keys = [message.routing_key.removeprefix("order.") for message in vhost.drain("events", 7, 60)]
+    # Each insert has a lane of its own, so its place among the others is free.
+    assert sorted(keys, key="insert".__eq__) == ["retired", "leased", "raw", "large", "reminded", "insert", "insert"]
 
 
 @pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
