@@ -32,17 +32,23 @@ NOT_SENDING = "tenants"
 KEEPING = ("backups", "idempotency")
 
 
-def move_the_rows_of_go(page, database):
-    """With the statement for Python, changed as the page says."""
-    helper, *_, python = ["\n".join(block.lines) for block in blocks(page) if re.search("own_headers", "".join(block.lines))]
-    database.sql(helper + python.replace("python_outbox", "go_outbox").replace("exchange_name", "exchange"))
+def move_the_other_rows(page, database):
+    """Those of .NET and Go, with the statements for Java and Python, changed as the page says."""
+    helper, _, java, python = ["\n".join(block.lines) for block in blocks(page) if re.search("own_headers", "".join(block.lines))]
+    database.sql(helper + for_dotnet(java) + python.replace("python_outbox", "go_outbox").replace("exchange_name", "exchange"))
     database.sql("SELECT acemq.outbox_sweep('1 min')")
+
+
+def for_dotnet(java):
+    return (java.replace("java_outbox", "dotnet_outbox").replace("exchange_name", "exchange")
+            .replace("message_type", "type").replace("published_at = now()", "published = 1")
+            .replace("published_at IS NULL", "published = 0"))
 
 
 def check_moved(vhost):
     """What was waiting or retired in the tables of the libraries has come, in order, as the library would have sent it."""
     messages = [message for message in vhost.drain("all-orders") if message.routing_key == "k"]
-    languages = ("ruby", "java", "dotnet", "python", "go")
+    languages = ("ruby", "java", "python", "dotnet", "go")
     assert [m.properties.message_id for m in messages] == [f"{language}-{n}" for language in languages for n in (2, 3)]
     for message in messages:
         assert message.headers["x-acemq-type"] == "order.placed" and message.headers["x-acemq-correlation"] == "c-1"
@@ -132,7 +138,7 @@ def test_page(install_cluster, virtual_host, settings, page, install):
     with (read_with_plain_install(page, install_cluster, virtual_host) if install == "plain"
           else read_with_extension(page, install_cluster, virtual_host, settings)) as database:
         if page.stem == "from-a-library":
-            move_the_rows_of_go(page, database)
+            move_the_other_rows(page, database)
             check_moved(virtual_host)
         check_sent(database)
 

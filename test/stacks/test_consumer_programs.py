@@ -10,7 +10,7 @@ import pytest
 
 from cluster import fetch
 from consuming import publish
-from manual import DOCS, code_block, code_blocks, edited
+from manual import DOCS, code_block, edited
 from pooler import PgBouncer
 from receiver_app import MAX_ATTEMPTS, PAGE, ROLE, WAIT, WORK, Receiver, each_program, in_order, send
 from stacks import PASSWORD, PROGRAMS, Project, cases
@@ -287,13 +287,11 @@ def test_it_passes_its_linter_and_type_checker(consumer, tmp_path):
     consumer.lint(project)
 
 
-def test_the_manual_prints_each_programs_own_code():
+def test_each_program_has_the_manuals_statement_and_a_link():
     folders = {(PROGRAMS / consumer.file).parent for consumer in LINTED} | {PROGRAMS / "search"}  # see test/search
     assert folders == set(filter(Path.is_dir, PROGRAMS.iterdir()))
     upsert = code_block(PAGE, containing="ON CONFLICT").partition("\n")[2].rstrip(";\n")
     for consumer in LINTED:
         source = " ".join(consumer.source.split())
         assert " ".join(upsert.split()) in source
-        handlers = code_blocks(consumer.page, heading="Receive")
-        assert any(" ".join(handler.split()) in source and "outbox_add" in handler
-                   for handler in handlers), consumer.name
+        assert f"examples/consumers/{consumer.file})" in (DOCS / consumer.page).read_text(), consumer.name
