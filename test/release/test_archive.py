@@ -98,6 +98,6 @@ def test_builds_installs_and_checks_from_itself(archive, meta):
     said = run(sys.executable, f"{source}/test/lib/serve.py", "make", "-C", source, "installcheck",
                f"PG_CONFIG={server.pg_config}", cwd=source, PG_CONFIG=server.pg_config)
     assert "outbox_add" in said
-    assert os.path.exists(f"{server.extensions}/acemq--0.1.0--0.2.0.sql")
+    assert os.path.exists(f"{server.extensions}/acemq--0.1.0--{meta['version']}.sql")
     # The demo checks each step of the round trip.
     assert "Done" in run(sys.executable, f"{source}/dev/lib/demo.py", cwd=source, PG_CONFIG=server.pg_config)
