@@ -1,5 +1,5 @@
 -- The public functions of sql/common/consumer/consumer_manage.sql.  src/consumer/consumer_table.c passes the acemq._caller on.
--- They are in C so that a grant on the public function is enough: the dump of an earlier release has no other.
+-- They are in C so that a GRANT on the public function alone is enough.
 
 -- Members of pg_write_all_data may write every table, and the rows of these decide which functions run as which role.
 

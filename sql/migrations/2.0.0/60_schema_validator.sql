@@ -14,3 +14,5 @@ COMMENT ON COLUMN acemq.schema_validator.fingerprint IS
     'of the definition; the row refuses nothing once the registry has lost that';
 COMMENT ON COLUMN acemq.schema_validator.path IS
     'exists in each valid payload; null if the definition could not be compiled';
+COMMENT ON COLUMN acemq.schema_registry.format IS
+    'free text, for example avro, protobuf, json-schema; only avro and json-schema are interpreted';
