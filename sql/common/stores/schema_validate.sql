@@ -37,7 +37,8 @@ BEGIN
                 WHEN 'AQ009' THEN 'is not a valid JSON Schema: ' ELSE 'is too complex: ' END || SQLERRM,
                 concat(hint, '  acemq.schema_register() would store it unchecked.'));
         END IF;
-        RAISE WARNING 'payloads of % are not checked: %', name, SQLERRM USING HINT = concat(hint);
+        RAISE WARNING 'payloads of % are not checked: %', name, SQLERRM
+            USING HINT = concat(hint, '  Register the result as a new version.');
     END;
     SELECT string_agg(DISTINCT k, ', ') INTO unchecked FROM unnest((root ->> 'unchecked')::text[]) k;
     IF unchecked IS NOT NULL THEN
