@@ -423,7 +423,7 @@ def test_sweep_tells_of_a_held_lane(patient):
         assert raised.value.pgcode == "AQ005" and failed in raised.value.diag.message_primary
     else:
         assert raised.value.pgcode == "AQ004"
-        assert f'lane "k", message {failed}, until ' in raised.value.diag.message_detail
+        assert f'lane "k", message {failed} for exchange "no such exchange", routing key "k", until ' in raised.value.diag.message_detail
     assert "outbox_pending" in raised.value.diag.message_hint and "outbox_release" in raised.value.diag.message_hint
 
 
