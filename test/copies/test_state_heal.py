@@ -14,6 +14,8 @@ from publishing import SENT, assert_exact, copy_of, define, drained, received, s
 # What a relay does, without its pause.
 LOOK = "SET acemq_relay.watch = ''; SELECT acemq._state_watch();"
 DRAIN = "SELECT FROM acemq.test_drain();"
+# A session reports its writes to the statistics within seconds.  This makes it do so at once.
+COUNT = "SELECT pg_stat_force_next_flush();"
 CONSUMER = "state:x:order:1"
 RESUME = f"SELECT acemq.consumer_resume('{CONSUMER}')"
 ROWS = "INSERT INTO t (id, n) VALUES (1, 1), (2, 2), (11, 11);"
@@ -108,13 +110,51 @@ def publish(objects, shown, **options):
 def test_a_look_heals_the_copy(shop, change):
     objects, shown, statements = CHANGES[change]
     session = shop.connect(True)
-    for step in (publish(objects, shown), DRAIN, statements, DRAIN):
+    for step in (publish(objects, shown), DRAIN, statements, DRAIN + COUNT):
         fetch(session, step)
     with pytest.raises(AssertionError):
         assert_exact(session, "v")
     fetch(session, LOOK + DRAIN)
     assert_exact(session, "v")
     assert sent(session, LOOK) == []
+
+
+OTHER = "CREATE TABLE u (n int); INSERT INTO u VALUES (1);"
+# The options of the definition, a change after which its triggers miss writes, and such a write.
+MISFITS = {
+    "another table": ({}, OTHER + view("(SELECT sum(n) FROM u)::int"), "INSERT INTO u VALUES (1)"),
+    "another column": ({"columns": {"t": ["n"]}}, "ALTER TABLE t ADD m int DEFAULT 0;" + view("m"),
+                       "UPDATE t SET m = m + 1"),
+    "a recreated table": ({}, "DROP TABLE t CASCADE;" + TABLE + ROWS + view("n"), "UPDATE t SET n = n + 1"),
+    "a new heir": ({}, "CREATE TABLE heir () INHERITS (t); INSERT INTO heir VALUES (21, 0), (22, 0)",
+                   "DELETE FROM heir WHERE id = (SELECT max(id) FROM heir)"),
+    "disabled triggers": ({}, "ALTER TABLE t DISABLE TRIGGER USER", "UPDATE t SET n = n + 1"),
+}
+
+
+@pytest.mark.parametrize("misfit", MISFITS)
+def test_a_look_finds_the_writes_that_the_triggers_miss(shop, misfit):
+    options, change, write = MISFITS[misfit]
+    session = shop.connect(True)
+    fetch(session, publish(TABLE, "n", **options) + DRAIN)
+    for step in (change, write, write):
+        fetch(session, step + ";" + DRAIN + COUNT)
+        fetch(session, LOOK + DRAIN)
+        assert_exact(session, "v")
+    assert sent(session, LOOK) == []
+
+
+def test_such_writes_wait_while_the_last_refresh_may_be_running(shop):
+    session = shop.connect(True)
+    fetch(session, publish(TABLE, "n") + "ALTER TABLE t DISABLE TRIGGER USER;" + DRAIN + COUNT)
+    fetch(session, LOOK + DRAIN)
+    shop.cluster.sql("UPDATE pg_class SET reltuples = 1e7 WHERE oid = 'acemq.state'::regclass", dbname=shop.name)
+    fetch(session, "UPDATE t SET n = 0;" + COUNT)
+    assert sent(session, LOOK) == []
+    shop.sql("UPDATE acemq.state_view SET refreshed_at = refreshed_at - interval '1 hour'")
+    fetch(session, LOOK + DRAIN)
+    assert_exact(session, "v")
+    assert sent(session, view("-n") + LOOK) == [{"refresh": "begin"}]
 
 
 def test_a_foreign_table_that_reads_another_source_is_refreshed(shop):

@@ -279,6 +279,9 @@ def test_a_table_that_a_subscription_fills_is_published(install, order):
             try:
                 await_until(lambda: db.sql("TABLE orders"), WAIT, cluster.log_since)
                 assert ("published views" in findings(db)) == (order == "defined first")
+                if order == "defined first":
+                    db.sql("SELECT acemq._state_watch(); SELECT FROM acemq.test_drain()")
+                    assert_exact(db.connect(True))
                 db.sql(define() + "SELECT acemq.state_add('x', 'order', 'order_state', 1)")
                 assert "published views" not in findings(db)
                 source.sql("INSERT INTO orders VALUES (2), (3); UPDATE orders SET total = 5 WHERE id = 2")

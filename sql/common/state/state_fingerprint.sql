@@ -56,6 +56,9 @@ COMMENT ON FUNCTION acemq._state_uses IS
 -- Each write gives a catalog's row another xmin or ctid, so a change that was undone counts too.
 -- GRANT writes pg_class and pg_namespace, so only some of their columns count.  TRUNCATE gives a
 -- table a new file, while REFRESH ... CONCURRENTLY only writes the row.
+--
+-- Until state_define() is called again, the triggers may miss some of the writes that the view shows.
+-- Their count from the statistics then follows the digest, after a space.
 CREATE OR REPLACE FUNCTION acemq._state_fingerprint(v acemq.state_view) RETURNS text
     LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
     SET plan_cache_mode = force_generic_plan SET jit = off SET enable_seqscan = off
@@ -66,14 +69,16 @@ DECLARE
     triggers constant text := acemq._state_trigger_name(v.key);
     role constant oid := (SELECT to_regrole(quote_ident(run_as)) FROM acemq._published_view p
                           JOIN acemq.consumer c ON c.name = p.consumer WHERE p.key = v.key);
+    digest text;
 BEGIN
-    RETURN acemq._state_digest(concat(queue, v.source, v.tables, ARRAY(
+    digest := acemq._state_digest(concat(queue, v.source, v.tables, ARRAY(
         SELECT concat_ws(' ', class::oid, object, part, CASE class
             WHEN 'pg_class'::regclass THEN ARRAY(
                 SELECT concat_ws(' ', relname, relfilenode, CASE relkind WHEN 'm' THEN xmin END)
                 FROM pg_class WHERE oid = object
                 UNION ALL SELECT concat(xmin, ctid) FROM pg_inherits WHERE inhrelid = object
                 UNION ALL SELECT concat(xmin, ctid) FROM pg_foreign_table WHERE ftrelid = object
+                UNION ALL SELECT srsubid::text FROM pg_subscription_rel WHERE srrelid = object
                 UNION ALL SELECT concat(xmin, ctid) FROM pg_trigger
                 WHERE tgrelid = object AND starts_with(tgname, triggers))
             WHEN 'pg_attribute'::regclass THEN ARRAY(
@@ -103,6 +108,16 @@ BEGIN
           AND setrole IN (0, role) AND setting NOT LIKE 'acemq.%'
           AND setting ~ '^([^=]*[.]|lc_|default_text_search_config)'
         ORDER BY 1)));
+    IF digest = v.fingerprint THEN
+        RETURN digest;
+    END IF;
+    RETURN concat_ws(' ', digest, (
+        SELECT sum(pg_stat_get_tuples_inserted(object) + pg_stat_get_tuples_updated(object)
+                   + pg_stat_get_tuples_deleted(object))
+        FROM acemq._state_uses(v)
+        WHERE class = 'pg_class'::regclass AND is_run
+          AND (EXISTS (SELECT FROM acemq._state_problems(v) WHERE code = '22023')
+               OR EXISTS (SELECT FROM acemq._state_trigger_changes(ARRAY[v])))));
 END $$;
 COMMENT ON FUNCTION acemq._state_fingerprint IS
     'internal: a digest that changes with whatever can change a view''s rows and fires no trigger';

@@ -65,6 +65,9 @@ COMMENT ON FUNCTION acemq._state_warn_of_gap IS 'internal: warns that all rows m
 -- Both hosts call this often, and the session keeps the time of its next look.  That comes so late
 -- that looking takes less than a hundredth of the time, however many views and partitions there are.
 -- What is locked, or fails, is found again then.
+--
+-- Writes that the triggers miss may never end.  So that their refreshes do not pile up, each leaves
+-- the last one about ten times as long as it takes to compare all rows.
 CREATE OR REPLACE FUNCTION acemq._state_watch() RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '5ms' SET jit = off
     SET enable_sort = on
@@ -73,6 +76,7 @@ DECLARE
     began constant bigint := acemq._state_clock();
     pause constant int8range := nullif(current_setting('acemq_relay.watch', true), '')::int8range;
     changed text;
+    present text;
     v acemq.state_view;
 BEGIN
     IF pause @> began OR NOT acemq._switch('acemq.state_auto_refresh', true) OR acemq._is_fenced() THEN
@@ -83,8 +87,13 @@ BEGIN
         SELECT * INTO v FROM acemq.state_view
         WHERE key = changed AND acemq._state_relation(source) IS NOT NULL FOR UPDATE SKIP LOCKED;
         CONTINUE WHEN NOT FOUND;
-        v.fingerprint := nullif(acemq._state_fingerprint(v), v.fingerprint);
-        PERFORM acemq._state_renew(v) WHERE v.fingerprint IS NOT NULL;
+        present := acemq._state_fingerprint(v);
+        CONTINUE WHEN present = v.fingerprint OR (
+            SELECT split_part(present, ' ', 1) = split_part(v.fingerprint, ' ', 1)
+                   AND clock_timestamp() - v.refreshed_at BETWEEN '0' AND reltuples * interval '100 us'
+            FROM pg_class WHERE oid = 'acemq.state'::regclass);
+        v.fingerprint := present;
+        PERFORM acemq._state_renew(v);
     END LOOP;
     PERFORM set_config('acemq_relay.watch', int8range(
         began, began + greatest(9000000, 125 * (acemq._state_clock() - began)))::text, false);
