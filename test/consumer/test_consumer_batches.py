@@ -95,8 +95,8 @@ def test_duplicates_and_unusable_messages_are_left_out(db):
     assert db.value("SELECT count(*) FROM acemq.idempotency") == 6
 
 
-def test_a_batch_takes_over_expired_keys_and_records_each_key_once(db):
-    db.sql("""INSERT INTO acemq.idempotency VALUES ('q:m1', 'CONFIRMED', NULL, now() - interval '2 h', now()),
+def test_a_batch_takes_over_expired_claims_and_records_each_key_once(db):
+    db.sql("""INSERT INTO acemq.idempotency VALUES ('q:m1', 'CLAIMED', NULL, now() - interval '2 h', now()),
                                                    ('q:m3', 'CONFIRMED', NULL, now(), now() + interval '1 h')""")
     consume_at_once(db, numbered(range(8)), batch_size=4)
     await_consumer(db, acked=8, duplicates=1, in_flight=0)

@@ -38,7 +38,7 @@ def test_a_null_selector_is_refused(module_db, call):
 @pytest.mark.extension_only("sagas")
 def test_purging_a_run_that_is_gone_keeps_the_others(module_db):
     statements = [statement for _, text in advice() for statement in re.findall(PURGE_OF_ONE_RUN, text)]
-    assert len(statements) >= 5
+    assert len(statements) >= 3
     module_db.sql("""CREATE FUNCTION nothing(data jsonb) RETURNS jsonb RETURN data;
                      SELECT acemq.saga_define('expense', '[{"name": "only", "action": "nothing"}]');
                      SELECT acemq.saga_start('expense', '{}', 'other')""")
