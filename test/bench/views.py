@@ -36,7 +36,9 @@ SETUP = """
     END $$;
     SELECT acemq.declare_exchange('bank'), acemq.declare_queue('copies'), acemq.bind('copies', 'bank', '#'),
            acemq.consumer_define('copies', 'copies', 'keep')"""
+# Without the setting, each round after the first would begin with a refresh that sends a million accounts.
 DEFINE = """
+    SET LOCAL acemq.state_auto_refresh = off;
     SELECT acemq.state_define('bank', 'account', 'account_state', '{"pgbench_accounts": "SELECT changed.aid"}'),
            acemq.state_define('bank', 'branch', 'branch_state',
                               '{"pgbench_branches": "SELECT changed.bid", "pgbench_tellers": "SELECT changed.bid"}')"""
