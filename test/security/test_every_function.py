@@ -101,6 +101,8 @@ def prepare(db, caller):
                          ids=["plain", "extension", "transferred"])
 def test_every_function_runs_each_probe_as_its_owner(db, tables):
     db.configure(relay="off", outbox_retention="1d", dead_letter_retention="1d", claim_check_retention="1d")
+    if db.is_plain:  # The program may have reported before it was stopped.
+        db.sql("DELETE FROM acemq.relays")
     with role(db, "admin") as caller, transferred(db, tables), contextlib.closing(db.connect(user=caller)) as session:
         functions = db.sql(FUNCTIONS, (caller,))
         assert {name for name, *_ in functions} - set(EXAMPLES) == set(), "add a call to example_calls.py"
