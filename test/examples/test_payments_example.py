@@ -108,7 +108,7 @@ def test_a_kill_at_each_step_of_a_failure(service):
 @pytest.mark.long_only
 def test_waiting_for_a_dead_workers_lease_costs_no_attempt(service):
     with watched_worker(service, PROVIDER_TIMEOUT_MS="2000") as wire:
-        wire.steps_left = 1
+        wire.last_step = b"idempotency_claim"
         order = service.order("acme")
         await_until(lambda: wire.stopped_at, 60)
     lease_ends = service.db.value("SELECT expires_at FROM acemq.idempotency")
@@ -499,7 +499,7 @@ def test_only_an_order_whose_charge_has_not_begun_expires(service):
         assert service.status(in_doubt) == "charging"
 
         service.start_api(ORDER_EXPIRES_AFTER="10 ms")
-        service.db.sql(f"SELECT acemq.revoke_access('{service.role}', 'stores')")
+        service.db.sql(f"REVOKE ALL ON FUNCTION acemq.idempotency_claim(text, interval, text) FROM {service.role}")
         late = service.order("late")
         service.await_status(late, "expired")
         service.await_dead_letters(1)

@@ -19,6 +19,7 @@ class Tripwire(contextlib.ExitStack):
     def __init__(self):
         super().__init__()
         self.steps_left = math.inf
+        self.last_step = None  # or the bytes that mark the last step which may pass
         self.stopped_at = None  # the first write that was not forwarded
         self.acknowledged = 0
         self._lock = threading.Lock()
@@ -38,6 +39,8 @@ class Tripwire(contextlib.ExitStack):
             if self.steps_left < 0:
                 self.stopped_at = self.stopped_at or data
                 return False
+            if self.last_step and self.last_step in data:
+                self.steps_left = 0
             self.acknowledged += len(BASIC_ACK.findall(data))
             return True
 
