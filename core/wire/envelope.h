@@ -16,10 +16,10 @@
 /* What a message is called that has neither a type nor a routing key. */
 #define ACEMQ_DEFAULT_TYPE "message"
 
-/* Everything is in UTF-8 and zero-terminated; NULL means "use the default" or "absent", as said. */
 /* Marks a reply whose type, which is the request's, has a JSON schema.  That schema is not the reply's. */
 #define HEADER_IS_REPLY "acemq-is-reply"
 
+/* Everything is in UTF-8 and zero-terminated; NULL means "use the default" or "absent", as said. */
 typedef struct Envelope
 {
 	const char *message_id;
