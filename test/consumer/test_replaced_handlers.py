@@ -6,7 +6,7 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
-from consuming import WAIT, await_consumer, call, calls, consume, publish_numbers
+from consuming import WAIT, await_consumer, call, calls, consume, publish_all, publish_numbers
 
 pytestmark = pytest.mark.both_installs
 
@@ -36,6 +36,7 @@ def test_amounts_are_converted_to_cents(db, form, isolation, replaced):
 
     writer = HANDLER if replaced == "handler" else "callee"
     db.vhost.declare("q")
+    db.vhost.declare("answers")
     db.sql(f"""ALTER DATABASE {db.name} SET default_transaction_isolation = '{isolation}';
                CREATE TABLE amounts (amount integer); GRANT ALL ON amounts TO PUBLIC; {code(writer, 1)}""")
     if replaced == "callee":
@@ -46,7 +47,7 @@ def test_amounts_are_converted_to_cents(db, form, isolation, replaced):
 
     migration = db.connect()
     fetch(migration, "LOCK amounts")
-    publish_numbers(db, range(10))
+    publish_all(db, [({"n": n}, {"message_id": f"m{n}", "reply_to": "answers"}) for n in range(10)])
     await_until(lambda: db.sql("SELECT 1 FROM pg_locks WHERE relation = 'amounts'::regclass"
                                " AND waitstart < clock_timestamp() - interval '20 ms'"), WAIT)
     fetch(migration, "UPDATE amounts SET amount = amount * 100;" + code(writer, 100))
