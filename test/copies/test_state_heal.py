@@ -119,6 +119,15 @@ def test_a_look_heals_the_copy(shop, change):
     assert sent(session, LOOK) == []
 
 
+@pytest.mark.parametrize("change", ["rename a label", "rename an attribute", "a search mapping"])
+def test_a_definition_heals_the_copy_before_any_look(shop, change):
+    objects, shown, statements = CHANGES[change]
+    session = shop.connect(True)
+    for step in (publish(objects, shown), DRAIN, statements, define("v", {"t": "SELECT changed.id"}), DRAIN):
+        fetch(session, step)
+    assert_exact(session, "v")
+
+
 OTHER = "CREATE TABLE u (n int); INSERT INTO u VALUES (1);"
 # The options of the definition, a change after which its triggers miss writes, and such a write.
 MISFITS = {
