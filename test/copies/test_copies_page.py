@@ -182,7 +182,8 @@ def damage_and_heal(shop, names):
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(2, 5))])
+@pytest.mark.long_only
+@pytest.mark.parametrize("seed", range(1, 5))
 def test_one_call_heals_each_copy(new_shop, by_size, seed):
     shop = new_shop(StateDefine, seed, by_size(gate=6, release=20, long=200))
     fill_for_damages(shop)

@@ -44,7 +44,8 @@ def test_a_fresh_change_waits_for_a_page(live_shop, by_size, job):
     assert db.value("SELECT max(count) FROM (SELECT count(*) FROM acemq.state GROUP BY read_in) parts") <= 1100
 
 
-@pytest.mark.parametrize("parents", [1, pytest.param(10, marks=pytest.mark.long_only)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("parents", [1, 10])
 def test_parents_that_never_rest_leave_no_backlog_and_their_jobs_end(live_shop, parents):
     db, session = live_shop, live_shop.connect(True)
     publish(db, 4000, parents)
