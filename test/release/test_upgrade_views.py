@@ -148,6 +148,8 @@ def test_the_ids_of_a_large_parent_wait_in_the_queue(own_cluster, install, broke
     """They are all that tells of the parent's change, and keys of later changes wait behind them."""
     with contextlib.ExitStack() as stack:
         db = stack.enter_context(plain_database(own_cluster, "shop", install=False))
+        # The refresh after the upgrade would add messages, and would make up for lost ids.
+        db.sql(f"ALTER DATABASE {db.name} SET acemq.state_auto_refresh = off")
         if install == "plain":
             as_role(db, OWNER, plain_script(RELEASE).read_text())
             db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'operator'), acemq.grant_access('{OPERATOR}', 'producer'),"
