@@ -78,6 +78,9 @@ acemq.idempotency_purge() -> 0
 (acemq.schema_latest('s')).id -> 100
 count(*) FROM acemq.schema_versions('s') -> 2
 (acemq.schema_register_as('stated', 3, 'avro', '"int"')).schema_version -> 3
+(acemq.schema_register_as('checked', 1, 'json-schema', '{"type": "object"}')).schema_version -> 1
+acemq.schema_validate('checked', '{}', 1) ->
+acemq.schema_validate('checked', '[]', 1) -> 22023
 (acemq.schema_register_as('json', 1, 'json-schema', 'false')).schema_version -> 1
 acemq.schema_validate('json', '1') -> 22023
 acemq.claim_check_get(acemq.claim_check_put('\x01')) -> \x01

@@ -30,3 +30,5 @@ SELECT acemq.idempotency_begin('confirmed', 'request', owner => 'me');
 SELECT acemq.idempotency_finish('confirmed', 'answer', owner => 'me');
 UPDATE acemq.idempotency SET expires_at = expires_at + '70 years';
 SELECT acemq.schema_register('order', 'avro', definition) FROM unnest(ARRAY['"int"', '"long"']) definition;
+SELECT acemq.schema_register_as('parcel.weighed', 1, 'json-schema',
+    '{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}');

@@ -36,3 +36,5 @@ SELECT acemq.idempotency_claim('claimed', lease => '70 years', owner => 'me');
 SELECT acemq.idempotency_begin('confirmed', 'request', owner => 'me');
 SELECT acemq.idempotency_finish('confirmed', 'answer', retention => '70 years', owner => 'me');
 SELECT acemq.schema_register('order', 'avro', definition) FROM unnest(ARRAY['"int"', '"long"']) definition;
+SELECT acemq.schema_register_as('parcel.weighed', 1, 'json-schema',
+    '{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}');
