@@ -12,6 +12,7 @@
 #include "message/decode.h"
 #include "registry/schema_avro.h"
 #include "validator/validator.h"
+#include "wire/body_json.h"
 #include "wire/claim_check_frame.h"
 #include "wire/header_json.h"
 
@@ -48,16 +49,7 @@ typedef Jsonb *(*Parser)(Parse *parse);
 static Jsonb *
 parse_utf8(Parse *parse)
 {
-	WireBytes json = parse->bytes;
-	char *string;
-
-	/* Some .NET publishers begin with a byte order mark, and RFC 8259 lets a parser ignore it. */
-	if (json.len >= UTF8_BOM_LEN && memcmp(json.data, UTF8_BOM, UTF8_BOM_LEN) == 0)
-		json = (WireBytes){json.data + UTF8_BOM_LEN, json.len - UTF8_BOM_LEN};
-	string = pg_any_to_server(json.data, json.len, PG_UTF8);
-	if (string == json.data)
-		string = pnstrdup(json.data, json.len);
-	return DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(string)));
+	return body_to_jsonb(parse->bytes);
 }
 
 static Jsonb *

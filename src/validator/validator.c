@@ -10,6 +10,7 @@
 #include "db/as_owner.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
+#include "wire/body_json.h"
 
 #include "access/table.h"
 #include "catalog/pg_collation.h"
@@ -151,9 +152,7 @@ parse(WireBytes json)
 
 	PG_TRY();
 	{
-		char *text = pg_any_to_server(pnstrdup(json.data, json.len), json.len, PG_UTF8);
-
-		payload = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(text)));
+		payload = body_to_jsonb(json);
 	}
 	PG_CATCH();
 	{
