@@ -34,11 +34,12 @@ def received(vhost, count):
 
 
 def check_stores(db):
+    schemas = db.value("SELECT count(*) FROM acemq.schema_registry")
     assert as_role(db, "had_stores", """
         SELECT acemq.idempotency_claim('claimed'), acemq.idempotency_claim('confirmed'), acemq.idempotency_claim('new'),
                (acemq.schema_register('order', 'avro', '"int"')).id,
                (acemq.schema_register('order', 'avro', '"string"')).id
-        """) == [("in_progress", "duplicate", "claimed", 1, 3)]
+        """) == [("in_progress", "duplicate", "claimed", 1, schemas + 1)]
 
 
 def check_returns(db):
