@@ -17,6 +17,7 @@
 #include "utils/tuplestore.h"
 
 #define HUNDRED_YEARS_MS (INT64CONST(36525) * 24 * 60 * 60 * 1000)
+#define HUNDRED_YEARS    (HUNDRED_YEARS_MS * 1000)
 
 void
 arg_not_null(FunctionCallInfo fcinfo, int n, const char *name)
@@ -72,6 +73,15 @@ arg_interval_ms(FunctionCallInfo fcinfo, int n, const char *name, int64 min_ms)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("argument \"%s\" is out of range", name),
 		                errhint("Pass an interval between %lld ms and 100 years.", (long long) min_ms)));
 	return (int64) ms;
+}
+
+void
+arg_check_time(TimestampTz time, TimestampTz now, const char *argument)
+{
+	if (TIMESTAMP_NOT_FINITE(time) || time > now + HUNDRED_YEARS || time < now - HUNDRED_YEARS)
+		ereport(ERROR,
+		        (errcode(ERRCODE_DATETIME_VALUE_OUT_OF_RANGE), errmsg("argument \"%s\" is out of range", argument),
+		         errhint("Use a finite time at most 100 years away.")));
 }
 
 void

@@ -10,6 +10,7 @@
 
 #include "base/acemq.h"
 
+#include "datatype/timestamp.h"
 #include "fmgr.h"
 
 /* ERRCODE_NULL_VALUE_NOT_ALLOWED if argument n is NULL. */
@@ -26,6 +27,8 @@ extern text *arg_short_text(FunctionCallInfo fcinfo, int n, const char *name, in
  * infinite, below `min_ms` or over 100 years.
  */
 extern int64 arg_interval_ms(FunctionCallInfo fcinfo, int n, const char *name, int64 min_ms);
+/* Refuse an infinite time and one more than 100 years from `now`. */
+extern void arg_check_time(TimestampTz time, TimestampTz now, const char *argument);
 
 /* Add a composite value to the result that InitMaterializedSRF() has set up. */
 extern void result_add_row(FunctionCallInfo fcinfo, Datum row);

@@ -8,6 +8,7 @@
 #include "base/acemq.h"
 
 #include "base/compat.h"
+#include "db/sql_args.h"
 #include "outbox_args.h"
 #include "outbox_insert.h"
 #include "wire/ladder.h"
@@ -122,7 +123,7 @@ due_time(FunctionCallInfo fcinfo, const char *argument, bool from_now, Timestamp
 		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("argument \"%s\" must not be null", argument),
 		                errhint("Call acemq.outbox_add() for a message that is to leave at once.")));
 	due = from_now ? after_delay(now, PG_GETARG_INTERVAL_P(0)) : PG_GETARG_TIMESTAMPTZ(0);
-	outbox_args_check_time(due, now, argument);
+	arg_check_time(due, now, argument);
 	return due;
 }
 

@@ -11,6 +11,7 @@
 #include "base/utf8.h"
 #include "base/uuid.h"
 #include "config/guc.h"
+#include "db/sql_args.h"
 #include "trace/trace_context.h"
 #include "wire/envelope.h"
 #include "wire/header_json.h"
@@ -262,7 +263,6 @@ outbox_headers_check(const OutboxMessage *message)
 #define MAX_PRIORITY      255
 #define MAX_EXPIRATION_MS PG_UINT32_MAX
 #define DEFAULT_VERSION   1
-#define HUNDRED_YEARS     (INT64CONST(36525) * USECS_PER_DAY)
 
 /* What has to be true of a text argument. */
 typedef struct TextRule
@@ -490,15 +490,6 @@ read_properties(FunctionCallInfo fcinfo, int first, OutboxMessage *message)
 	    PG_ARGISNULL(first + ARG_EXPIRATION) ? -1 : expiration_ms(PG_GETARG_INTERVAL_P(first + ARG_EXPIRATION));
 }
 
-void
-outbox_args_check_time(TimestampTz time, TimestampTz now, const char *argument)
-{
-	if (TIMESTAMP_NOT_FINITE(time) || time > now + HUNDRED_YEARS || time < now - HUNDRED_YEARS)
-		ereport(ERROR,
-		        (errcode(ERRCODE_DATETIME_VALUE_OUT_OF_RANGE), errmsg("argument \"%s\" is out of range", argument),
-		         errhint("Use a finite time at most 100 years away.")));
-}
-
 /* With now() it keeps its place behind those that the transaction has added before it. */
 void
 outbox_args_delay(OutboxMessage *message, TimestampTz due)
@@ -512,7 +503,7 @@ read_not_before(FunctionCallInfo fcinfo, int position, OutboxMessage *message)
 {
 	if (PG_ARGISNULL(position))
 		return;
-	outbox_args_check_time(PG_GETARG_TIMESTAMPTZ(position), message->created_at, "not_before");
+	arg_check_time(PG_GETARG_TIMESTAMPTZ(position), message->created_at, "not_before");
 	outbox_args_delay(message, PG_GETARG_TIMESTAMPTZ(position));
 }
 

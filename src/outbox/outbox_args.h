@@ -82,9 +82,6 @@ extern Jsonb *outbox_args_headers(FunctionCallInfo fcinfo, int position);
 /* The message is not to leave before `due`. */
 extern void outbox_args_delay(OutboxMessage *message, TimestampTz due);
 
-/* Refuse an infinite time and one more than 100 years from `now`. */
-extern void outbox_args_check_time(TimestampTz time, TimestampTz now, const char *argument);
-
 /*
  * Raises what header_json_to_table raises, and an error if envelope and headers
  * are over acemq.max_headers_size.  Those of the ladder count for a message that goes

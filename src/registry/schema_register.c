@@ -19,7 +19,6 @@
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "db/store_table.h"
-#include "outbox/outbox_args.h"
 #include "schema_compatibility.h"
 #include "schema_rows.h"
 
@@ -355,7 +354,7 @@ import_args(FunctionCallInfo fcinfo)
 	import.entry = schema_entry_args(fcinfo, 1);
 	import.version = PG_ARGISNULL(4) ? 0 : positive_arg(fcinfo, 4, "version");
 	import.registered_at = PG_ARGISNULL(5) ? now : PG_GETARG_TIMESTAMPTZ(5);
-	outbox_args_check_time(import.registered_at, now, "registered_at");
+	arg_check_time(import.registered_at, now, "registered_at");
 	return import;
 }
 
