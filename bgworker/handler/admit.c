@@ -18,7 +18,7 @@
 #include "jobs/dead_letter.h"
 #include "jobs/stream_position.h"
 #include "registry/schema_rows.h"
-#include "validator/validator.h"
+#include "registry/validator.h"
 
 #include "access/xact.h"
 #include "catalog/pg_type.h"

@@ -3,7 +3,7 @@
  *		The table acemq.idempotency_result.
  *
  * A row counts only while its key has the same recorded_at, as
- * sql/common/stores/idempotency_result.sql explains.  Only the transaction that
+ * sql/common/idempotency/idempotency_result.sql explains.  Only the transaction that
  * has written the key writes such a row, so no statement here waits for another.
  */
 #include "results.h"

@@ -11,7 +11,7 @@
 #include "claim_check/claim_check_store.h"
 #include "message/decode.h"
 #include "registry/schema_avro.h"
-#include "validator/validator.h"
+#include "registry/validator.h"
 #include "wire/body_json.h"
 #include "wire/claim_check_frame.h"
 #include "wire/header_json.h"

@@ -1,6 +1,6 @@
 /*
  * schema_compatibility.c
- *		What sql/common/stores/schema_levels.sql needs in C: the table of levels, and Avro's comparison.
+ *		What sql/common/registry/schema_levels.sql needs in C: the table of levels, and Avro's comparison.
  */
 #include "schema_compatibility.h"
 

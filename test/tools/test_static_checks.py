@@ -72,12 +72,12 @@ def test_layers_of_the_sql(tree):
 
     plant("common/outbox/up.sql", "SELECT acemq.consumer_pause('c'), acemq._open_deploy();\n")
     plant("common/outbox/hint.sql", "-- acemq.doctor() isn't\nSELECT 'See acemq.doctor().', acemq._require();\n")
-    plant("plain/stores/twin.sql", "CREATE OR REPLACE FUNCTION acemq.avro_bundle() RETURNS void;\n")
+    plant("plain/outbox/twin.sql", "CREATE OR REPLACE FUNCTION acemq.avro_bundle() RETURNS void;\n")
     plant("common/stray.sql", "")
     said = complaints(tree, "dev/check-layers")
     assert "up.sql: outbox may not use consumer_pause of consumer" in said
     assert "up.sql: outbox may not use _open_deploy of deploy" in said
-    assert "twin.sql: avro_bundle must have the same relative path as in sql/extension/stores/avro.sql" in said
+    assert "twin.sql: avro_bundle must have the same relative path as in sql/extension/registry/avro.sql" in said
     assert "stray.sql: no script has this file" in said
     assert said.endswith(", 4 problems\n")
 

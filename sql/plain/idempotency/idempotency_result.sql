@@ -1,4 +1,4 @@
--- Requests and their results.  sql/common/stores/idempotency_result.sql has the rule.
+-- Requests and their results.  sql/common/idempotency/idempotency_result.sql has the rule.
 
 CREATE OR REPLACE FUNCTION acemq._key_recorded_at(key text) RETURNS timestamptz
     LANGUAGE plpgsql STRICT STABLE

@@ -117,7 +117,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._schema_verdict IS 'internal: why the registry refuses a payload';
 
--- src/validator has a faster way to accept a payload.  A received body that is not JSON has no schema.
+-- validator.c has a faster way to accept a payload.  A received body that is not JSON has no schema.
 CREATE OR REPLACE FUNCTION acemq._schema_refusal(
     subject text, version integer, body bytea, is_received boolean)
     RETURNS text[] LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -1,4 +1,4 @@
--- What sql/common/stores/schema_levels.sql needs from the plain SQL install.
+-- What sql/common/registry/schema_levels.sql needs from the plain SQL install.
 
 CREATE OR REPLACE FUNCTION acemq._schema_level(subject text) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN

@@ -1,4 +1,4 @@
--- Requests and their results.  sql/common/stores/idempotency_result.sql has the rule.
+-- Requests and their results.  sql/common/idempotency/idempotency_result.sql has the rule.
 --
 -- These are in C, so that they see past the caller's snapshot, as the other calls of the store do,
 -- and run no code of a role to which acemq.idempotency was transferred.

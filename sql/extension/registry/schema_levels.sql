@@ -1,4 +1,4 @@
--- What sql/common/stores/schema_levels.sql needs from the extension.  The table of levels may have been
+-- What sql/common/registry/schema_levels.sql needs from the extension.  The table of levels may have been
 -- transferred, so these reach it as its owner.
 
 CREATE OR REPLACE FUNCTION acemq._schema_level(subject text) RETURNS text
