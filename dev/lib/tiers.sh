@@ -168,16 +168,16 @@ pgtap_on() {
 # What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it, messages in.
 # --release runs the quick tests instead, and --long seven whole folders.
 sanitized_broker() {
-	local tests=(broker/test_smoke.py
-		broker/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
-		broker/test_scheduler.py::test_{what_arrives,malformed_messages}
+	local tests=(outbox/test_smoke.py
+		outbox/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
+		outbox/test_scheduler.py::test_{what_arrives,malformed_messages}
 		consumer/test_consumer_any_bytes.py)
 	local options=()
 	if [ "$size" = release ]; then
 		mapfile -t tests < <(quick_files)
 		options=(-n 2 --dist loadfile -m quick)
 	elif [ "$size" = long ]; then
-		tests=(broker consumer request sagas streams testing topology)
+		tests=(outbox consumer request sagas streams testing topology)
 		options=(-n 2 --dist loadfile)
 	fi
 	PG_CONFIG=$sanitized_config run_pytest sanitize "${options[@]}" "${tests[@]/#/$tree/test/}"
@@ -198,7 +198,7 @@ tier_sanitize() {
 # The tests that the gate runs, because this server is several times slower.
 cassert_pytest() {
 	PG_CONFIG=$cassert_config run_pytest cassert -n 2 --dist loadfile \
-		"${cassert_folders[@]/#/$tree/test/}" "$tree"/test/broker/test_{client,smoke}.py
+		"${cassert_folders[@]/#/$tree/test/}" "$tree"/test/outbox/test_{client,smoke}.py
 }
 
 tier_cassert() {
