@@ -171,7 +171,7 @@ sanitized_broker() {
 	local tests=(outbox/test_smoke.py
 		outbox/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
 		outbox/test_scheduler.py::test_{what_arrives,malformed_messages}
-		consumer/test_consumer_any_bytes.py)
+		bad_bytes/test_any_properties.py)
 	local options=()
 	if [ "$size" = release ]; then
 		mapfile -t tests < <(quick_files)

@@ -3,35 +3,9 @@
 import pathlib
 import subprocess
 
-import pika
 import pytest
 
 import processes
-from cluster import Database
-
-
-@pytest.fixture
-def undecoded(monkeypatch):
-    """Has pika leave received properties encoded, as Message.headers."""
-    def keep(properties, encoded, offset=0):
-        properties.exact, properties.kinds = encoded[offset:], None
-
-    monkeypatch.setattr(pika.spec.BasicProperties, "decode", keep)
-
-
-@pytest.fixture
-def encoded_db(request, install, cluster, broker, relay_settings):
-    if install == "plain":
-        yield request.getfixturevalue("plain_db")
-        return
-    database = Database(cluster, f"any_bytes_{request.param.lower()}")
-    database.vhost = broker.vhost()
-    cluster.sql(f"CREATE DATABASE {database.name} ENCODING '{request.param}' LOCALE 'C' TEMPLATE template0")
-    for setting, text in {**relay_settings(database.vhost), "client_encoding": "UTF8"}.items():
-        cluster.sql(f"ALTER DATABASE {database.name} SET {setting} = %s", (text,))
-    database.sql("CREATE EXTENSION acemq")
-    yield database
-    database.drop()
 
 
 @pytest.fixture

@@ -5,10 +5,11 @@ import functools
 import itertools
 import uuid
 
+import pika
 import pytest
 
 import managed
-from cluster import Cluster, fetch
+from cluster import Cluster, Database, fetch
 from unusual import SHADOW, UNUSUAL
 
 _numbers = itertools.count(1)
@@ -81,6 +82,31 @@ def plain_db(bare_cluster, broker):
         yield database
         print(bare_cluster.log_since(mark)[-6000:])
     broker.delete_vhost(vhost)
+
+
+@pytest.fixture
+def encoded_db(request, install, cluster, broker, relay_settings):
+    """What `db` is, in the encoding that the test names as an indirect parameter.  The plain install has UTF8."""
+    if install == "plain":
+        yield request.getfixturevalue("plain_db")
+        return
+    database = Database(cluster, f"any_bytes_{request.param.lower()}")
+    database.vhost = broker.vhost()
+    cluster.sql(f"CREATE DATABASE {database.name} ENCODING '{request.param}' LOCALE 'C' TEMPLATE template0")
+    for setting, text in {**relay_settings(database.vhost), "client_encoding": "UTF8"}.items():
+        cluster.sql(f"ALTER DATABASE {database.name} SET {setting} = %s", (text,))
+    database.sql("CREATE EXTENSION acemq")
+    yield database
+    database.drop()
+
+
+@pytest.fixture
+def undecoded(monkeypatch):
+    """Has pika leave received properties encoded, as Message.headers."""
+    def keep(properties, encoded, offset=0):
+        properties.exact, properties.kinds = encoded[offset:], None
+
+    monkeypatch.setattr(pika.spec.BasicProperties, "decode", keep)
 
 
 @pytest.fixture(params=[{}, UNUSUAL], ids=["usual", "unusual"])

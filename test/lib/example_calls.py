@@ -1,4 +1,4 @@
-"""An example call of each function that a privilege set may call, for test_every_function.py.
+"""An example call of each function that a privilege set may call, for the tests that try them all.
 
 The arguments are SQL expressions.  They are cast to the types of each overload, and a name in braces stands for a value
 of VALUES.  Every call finds the database as STATE has left it, because each one is rolled back.
