@@ -304,7 +304,7 @@ EXAMPLES = {
     "_relay_declarations": call("true"),
     "_relay_declared": call("ARRAY[{revision}]", "ARRAY['']"),
     "_relay_has_work": call("NULL"),
-    "_relay_heartbeat": call("'1.2.0'", "'r'", "'1 min'", "ARRAY[{leased}]", "ARRAY['state', 'idle']",
+    "_relay_heartbeat": call("'2.1.0'", "'r'", "'1 min'", "ARRAY[{leased}]", "ARRAY['state', 'idle']",
                              "ARRAY[]", "NULL"),
     "_relay_holds": call("''"),
     "_relay_poll": call("NULL", "100", "NULL"),

@@ -1,4 +1,4 @@
-"""One number pairs acemq-relay with the schema.  While it stays, they can be upgraded in either order."""
+"""One number pairs acemq-relay with the schema.  Neither works with another's, and the messages wait."""
 
 import contextlib
 import os
@@ -11,15 +11,12 @@ import pytest
 from checks import await_empty_outbox, await_until
 from cluster import bin_dir, fetch
 from consuming import await_consumer, handler, publish_numbers
-from history import PREVIOUS, TOP, plain_script, previous_in_gate, source_of, this_version
+from history import PREVIOUS, TOP, plain_script, source_of, this_version
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
-from priced_view import CHANGE_VIEW, ORDERS, REFRESH, ROWS, TABLES, await_exact_copy, define, without_triggers
 from upgrades import RELEASES, long_only, offer
 
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
 NUMBER = re.search(r'OLDEST_SCHEMA "(.*)"', (TOP / "managed/runtime.h").read_text())[1]
-# The schemas that have all that today's program calls.
-SERVED = RELEASES[RELEASES.index(NUMBER):]
 TOO_OLD = "this acemq-relay is too old"
 
 
@@ -64,55 +61,7 @@ def db(both_installs, bare_cluster, broker, release):
         yield db
 
 
-@pytest.mark.timeout(600)
-def test_a_running_old_relay_keeps_sending(db, old_program, release):
-    with Relay(db, db.vhost, executable=old_program) as relay:
-        assert release in relay.call("--version").stdout
-        db.sql(ADD, (1, 1000))
-        await_until(lambda: db.vhost.count("q"), 60)
-        db.upgrade()
-        db.sql("SELECT acemq.declare_exchange('e', unroutable => 'drop'), acemq.bind('q', 'e', 'k'),"
-               " acemq.outbox_add('e', 'dropped', '0'), acemq.outbox_add('e', 'k', '1001', ordering_key => 'a')")
-        await_empty_outbox(db, 120, relay.logged)
-        assert relay.call("check").returncode == 0 and relay.stop() == 0
-    assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 1002))
-
-
-@pytest.mark.timeout(600)
-@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
-def test_a_running_old_relay_keeps_consuming(db, old_program):
-    options = f'{{"run_as": "{OPERATOR}", "dead_letters": "table"}}'
-    db.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_define('q', 'q', %s, %s)",
-           (OPERATOR, handler(db, "ASSERT m.id <> 'm15';"), options))
-    with Relay(db, db.vhost, executable=old_program):
-        publish_numbers(db, range(10))
-        await_consumer(db, acked=10)
-        db.upgrade()
-        publish_numbers(db, range(10, 20))
-        await_consumer(db, acked=19, dead_lettered=1, state="consuming")
-
-
-@pytest.mark.timeout(600)
-@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
-@pytest.mark.parametrize("program", ["old", long_only("new")])
-def test_a_running_relay_serves_a_view_across_the_upgrade_and_then_refreshes_it(request, db, program):
-    """The role has its privileges from before the upgrade.  Each pass of the refresh takes several pages."""
-    executable = request.getfixturevalue("old_program") if program == "old" else None
-    db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'consumer'), acemq.grant_access('{OPERATOR}', 'producer');"
-           + TABLES + define(OPERATOR))
-    db.vhost.declare("copy", exchange="x")
-    with Relay(db, db.vhost, executable=executable), db.vhost.collect("copy") as collector:
-        for statements in ORDERS.format(1, 30), "UPDATE rates SET rate = 2":
-            db.sql(statements)
-            await_exact_copy(db, collector)
-        db.upgrade()
-        for statements in ("UPDATE rates SET rate = 3", without_triggers(ORDERS.format(31, ROWS)) + REFRESH,
-                           without_triggers("DELETE FROM orders WHERE id % 100 = 0") + CHANGE_VIEW + define()):
-            db.sql(statements)
-            await_exact_copy(db, collector)
-
-
-@pytest.mark.parametrize("release", ["1.1.1", long_only("0.8.0")])
+@pytest.mark.parametrize("release", [PREVIOUS, long_only("1.1.1"), long_only("0.8.0")])
 def test_a_new_relay_waits_for_the_upgrade(db, release):
     db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:
@@ -122,38 +71,6 @@ def test_a_new_relay_waits_for_the_upgrade(db, release):
         db.upgrade()
         await_empty_outbox(db, 120, relay.logged)
     assert [m.body for m in db.vhost.drain("q")] == [b"1", b"2", b"3"]
-
-
-@pytest.mark.parametrize("release", previous_in_gate(SERVED))
-def test_a_new_relay_sends_from_an_earlier_schema(db):
-    with Relay(db, db.vhost) as relay:
-        checked = relay.call("check")
-        assert checked.returncode == 0, checked.stderr
-        db.sql(ADD, (1, 3))
-        db.sql("SELECT acemq.declare_exchange('e'), acemq.bind('q', 'e', 'k'),"
-               " acemq.outbox_add('e', 'k', '4', ordering_key => 'a')")
-        await_empty_outbox(db, 120, relay.logged)
-        db.upgrade()
-        db.sql(ADD, (5, 6))
-        await_empty_outbox(db, 120, relay.logged)
-    assert [int(m.body) for m in db.vhost.drain("q")] == list(range(1, 7))
-
-
-@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
-@pytest.mark.parametrize("release", previous_in_gate(SERVED))
-def test_a_new_relay_consumes_for_an_earlier_schema(db):
-    """Its role has only the set `consumer`, for which `check` compares the versions itself."""
-    db.sql("SELECT acemq.revoke_access(%s, 'operator')", (OPERATOR,))
-    db.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_define('q', 'q', %s, %s)", (
-        OPERATOR, handler(db, "ASSERT m.id <> 'm5';"), f'{{"run_as": "{OPERATOR}", "dead_letters": "table"}}'))
-    with Relay(db, db.vhost, command="consume") as relay:
-        checked = relay.call("check")
-        assert checked.returncode == 0, checked.stderr
-        publish_numbers(db, range(10))
-        await_consumer(db, acked=9, dead_lettered=1)
-        db.upgrade()
-        publish_numbers(db, range(10, 20))
-        await_consumer(db, acked=19, dead_lettered=1, state="consuming")
 
 
 @pytest.mark.timeout(600)
@@ -201,8 +118,8 @@ def test_the_schema_serves_the_numbers_from_the_programs_to_its_own(db, install)
     db.sql("SELECT acemq.grant_access(%s, 'consumer'), acemq.consumer_create('q', 'q', %s, run_as => %s)",
            (OPERATOR, handler(db), OPERATOR))
     too_new = "does not fit schema version"
-    for stated, refusal in [("", TOO_OLD), ("0.10.0", TOO_OLD), (RELEASES[-len(SERVED) - 1], TOO_OLD), (NUMBER, None),
-                            (PREVIOUS, None), (f"{major}.{minor}.11", None), (f"{major}.{minor + 1}.0", too_new),
+    for stated, refusal in [("", TOO_OLD), ("0.10.0", TOO_OLD), ("1.2.0", TOO_OLD), (PREVIOUS, TOO_OLD),
+                            (NUMBER, None), (f"{major}.{minor}.11", None), (f"{major}.{minor + 1}.0", too_new),
                             ("10.0.0", too_new)]:
         refused = pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState, match=refusal)
         with refused if refusal else contextlib.nullcontext():
