@@ -5,7 +5,7 @@
 #ifndef ACEMQ_BODY_JSON_H
 #define ACEMQ_BODY_JSON_H
 
-#include "wire/wire_fields.h"
+#include "wire/properties.h"
 
 #include "utils/jsonb.h"
 
