@@ -46,7 +46,8 @@ SELECT set_eq($$SELECT unnest(extconfig)::regclass::text FROM pg_extension WHERE
 SELECT is_empty($$SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'r'
                   AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'acemq' AND c.oid = ANY (extconfig))
                   AND relname NOT IN ('declaration_result', 'declaration_repeat', 'binding_request', 'deploy', 'deploy_item',
-                                      'consumer_role', 'saga_failure', 'test_arrival', 'broker_loss', 'queue_prefetch')$$,
+                                      'consumer_role', 'saga_failure', 'test_arrival', 'broker_loss', 'queue_prefetch',
+                                      'consumer_lease', 'consumer_reports', 'consumer_process')$$,
                 'of every table but the broker''s answers, which a restored database gets anew');
 SELECT is((SELECT count(*) FROM pg_replication_slots), 0::bigint, 'no replication slot is used');
 SELECT is_empty($$SELECT oid::regclass FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'r'

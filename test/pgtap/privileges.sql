@@ -58,6 +58,9 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consum
                     'state_define', 'state_drop', 'state_diff', '_state_define', '_state_resolve', '_state_entries', '_state_quotes_hint',
                     '_state_store', '_state_try', '_state_changed', '_state_alter_triggers', '_state_keys', '_state_remove',
                     '_state_digests', '_state_read', '_state_digest', '_state_rows', '_state_key_pages', '_state_heal',
+                    '_consume_definitions', '_consume_version', '_consume_field', '_consume_claim', '_consume_flush',
+                    '_consume_copy', '_consume_prefetch', '_consume_stop', '_consume_use_skip', '_consume_report',
+                    '_consume_renew_reports',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
               ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',
@@ -92,7 +95,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operat
                     'former_consumer_drop', '_former_consumer_drop',
                     'discard', 'resend', 'find_message', '_queue_depths', '_relay_queues', '_relay_queues_checked',
                     'queue_info', 'peek', 'replay', 'slip', 'saga_wait', 'saga_cancel', 'saga_retry', 'saga_purge',
-                    '_consumer_stats'], 'an operator');
+                    '_consumer_stats', '_consume_report'], 'an operator');
 SELECT is_empty($$SELECT function FROM may WHERE yes AND role = 'acemq_test_usage'$$, 'a role with USAGE only');
 SELECT set_eq($$SELECT function FROM may WHERE function !~ '^_' GROUP BY function HAVING NOT bool_or(yes)$$,
               ARRAY['grant_access', 'revoke_access'],

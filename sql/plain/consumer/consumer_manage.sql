@@ -54,19 +54,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._consumer_check_supported IS 'internal: refuses a consumer that acemq-relay cannot serve';
 
--- acemq-relay never switches roles, so the login says whose consumers it serves.
-CREATE OR REPLACE FUNCTION acemq._consumer_own(id uuid, OUT c acemq.consumer) LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    SELECT * INTO c FROM acemq.consumer t WHERE t.id = _consumer_own.id;
-    IF NOT FOUND THEN
-        RAISE undefined_object USING MESSAGE = 'the consumer has been dropped', HINT = 'The view acemq.consumers lists the consumers.';
-    ELSIF c.run_as <> session_user THEN
-        RAISE insufficient_privilege USING MESSAGE = format('permission denied for consumer "%s"', c.name),
-            HINT = format('Log in as "%s", the role that it runs as.', c.run_as);
-    END IF;
-END $$;
-COMMENT ON FUNCTION acemq._consumer_own IS 'internal: a consumer that runs as the role of this login';
-
 CREATE OR REPLACE FUNCTION acemq.consumer_define(name text, queue text, handler regproc, options jsonb = NULL) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$

@@ -1,0 +1,47 @@
+-- What the functions of sql/common/consumer/relay_*.sql need from the extension.
+
+CREATE OR REPLACE FUNCTION acemq._relay_calls_functions() RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT false $$;
+COMMENT ON FUNCTION acemq._relay_calls_functions IS
+    'internal: whether acemq-relay serves the consumers whose handler is a SQL function';
+
+-- SQL cannot switch to a table's owner, whose triggers and indexes would run as the extension's.
+CREATE OR REPLACE FUNCTION acemq._consume_check_owner() RETURNS void LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    transferred regclass;
+BEGIN
+    SELECT oid INTO transferred FROM pg_class
+    WHERE oid = ANY ('{acemq.outbox, acemq.identity, acemq.idempotency, acemq.claim_check,
+                       acemq.schema_registry}'::regclass[]::oid[])
+      AND NOT pg_has_role(relowner, current_user, 'USAGE');
+    IF FOUND THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = 'acemq-relay cannot serve tables that were transferred',
+            HINT = format('Return %s to the owner of the extension.', transferred);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consume_check_owner IS
+    'internal: refuses tables that were transferred to another owner, in the extension only';
+
+-- _read_counters() loads the library, which defines the settings.
+CREATE OR REPLACE FUNCTION acemq._consume_settings() RETURNS jsonb LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('acemq.max_body_size', true) IS NULL THEN
+        PERFORM acemq._read_counters();
+    END IF;
+    RETURN jsonb_build_object(
+        'origin', current_setting('acemq.origin'), 'max_body_size', acemq._max_body_size(),
+        'retention', acemq._microseconds(current_setting('acemq.idempotency_retention')::interval));
+END $$;
+COMMENT ON FUNCTION acemq._consume_settings IS
+    'internal: the settings that acemq-relay needs to consume';
+
+CREATE OR REPLACE FUNCTION acemq._consume_settings_version() RETURNS text LANGUAGE sql
+AS $$ SELECT acemq._consume_settings()::text $$;
+COMMENT ON FUNCTION acemq._consume_settings_version IS
+    'internal: a text that changes with the settings of _consume_settings()';
+
+-- A trigger on the outbox does that.
+CREATE OR REPLACE FUNCTION acemq._consume_wake_relay() RETURNS void LANGUAGE sql AS $$ SELECT $$;
+COMMENT ON FUNCTION acemq._consume_wake_relay IS
+    'internal: has a message that this transaction has added sent at once';

@@ -1,0 +1,37 @@
+-- What the functions of sql/common/consumer/relay_*.sql need from the plain SQL install.
+
+CREATE OR REPLACE FUNCTION acemq._relay_calls_functions() RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT true $$;
+COMMENT ON FUNCTION acemq._relay_calls_functions IS
+    'internal: whether acemq-relay serves the consumers whose handler is a SQL function';
+
+CREATE OR REPLACE FUNCTION acemq._consume_check_owner() RETURNS void LANGUAGE plpgsql STABLE
+AS $$ BEGIN END $$;
+COMMENT ON FUNCTION acemq._consume_check_owner IS
+    'internal: refuses tables that were transferred to another owner, in the extension only';
+
+CREATE OR REPLACE FUNCTION acemq._consume_settings() RETURNS jsonb LANGUAGE sql AS $$
+    SELECT jsonb_build_object(
+        'origin', s.origin, 'max_body_size', s.max_body_size,
+        'retention', acemq._microseconds(now() + s.idempotency_retention - now()),
+        'fewest_shared', acemq._fewest_shared_calls())
+    FROM acemq._settings() s
+$$;
+COMMENT ON FUNCTION acemq._consume_settings IS
+    'internal: the settings that acemq-relay needs to consume';
+
+CREATE OR REPLACE FUNCTION acemq._consume_settings_version() RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT xmin FROM acemq.settings);
+END $$;
+COMMENT ON FUNCTION acemq._consume_settings_version IS
+    'internal: a text that changes with the settings of _consume_settings()';
+
+CREATE OR REPLACE FUNCTION acemq._consume_wake_relay() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF acemq._is_hint_requested() THEN
+        PERFORM acemq._send_hint(NULL);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._consume_wake_relay IS
+    'internal: has a message that this transaction has added sent at once';
