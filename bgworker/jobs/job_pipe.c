@@ -95,7 +95,7 @@ receive(Job *job)
 static Size
 content_size(const Job *job)
 {
-	return (Size) (job->body - job->exchange) + job->header.body_len;
+	return (Size) (job->body - job->exchange.data) + job->header.body_len;
 }
 
 /* Append a copy of a job, because the next read from the queue may overwrite the original. */
@@ -105,7 +105,7 @@ hold_copy(const Job *job)
 	Size size = content_size(job);
 
 	job_unpack(&held.jobs[held.count++], &job->header,
-	           memcpy(MemoryContextAlloc(held.memory, size), job->exchange, size));
+	           memcpy(MemoryContextAlloc(held.memory, size), job->exchange.data, size));
 	held.bytes += size;
 }
 

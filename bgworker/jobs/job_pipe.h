@@ -2,8 +2,8 @@
  * job_pipe.h
  *		The dynamic shared memory between the receiver and one handler process.
  *
- * Jobs travel through a shm_mq: a JobHeader, the exchange and the routing key
- * (both terminated), the properties, the body.  Results go into an array
+ * Jobs travel through a shm_mq: a JobHeader, the exchange, the routing key,
+ * the properties and the body.  Results go into an array
  * instead, because a shm_mq cannot make a message visible without waking its
  * reader.  So the receiver wakes once for many results, and still finds every
  * one of them if the process dies.

@@ -92,7 +92,8 @@ describe_message(const OutboxRow *row, Span *span)
 	span->message_id = wire_bytes(row->message_id);
 	if (row->encoded)
 	{
-		received_read(&message, row->exchange, row->routing_key, row->properties, wire_bytes(""));
+		received_read(&message, wire_bytes(row->exchange), wire_bytes(row->routing_key), row->properties,
+		              wire_bytes(""));
 		span->correlation_id = message.correlation_id;
 		span->type = message.type;
 		return;

@@ -114,6 +114,14 @@ extern bool broker_close_channel(BrokerConn *conn, int channel);
 /* Wait for the broker's answer to that, at most io_timeout. */
 extern bool broker_await_closed(BrokerConn *conn, int channel);
 
+/* Properties of a received message.  Unlike those that we make, they can hold any bytes, also a zero. */
+typedef struct BrokerIds
+{
+	WireBytes message_id;
+	WireBytes correlation_id;
+	WireBytes reply_to;
+} BrokerIds;
+
 typedef struct BrokerMessage
 {
 	/* all UTF-8, zero-terminated */
@@ -129,6 +137,7 @@ typedef struct BrokerMessage
 	const char *body;
 	Size body_len;
 	const char *correlation_id; /* NULL: absent */
+	const BrokerIds *forwarded; /* if set, sent in place of message_id, correlation_id and reply_to */
 	WireBytes properties;       /* if present, sent as they are in place of every property and header above */
 	bool not_mandatory;         /* the broker confirms it even if no queue takes it */
 } BrokerMessage;
@@ -341,13 +350,10 @@ struct BrokerDelivery
 	int channel;
 	uint64 tag; /* for broker_ack() and broker_reject(); unlike any other of this process */
 	bool redelivered;
-	const char *exchange; /* it came through, zero-terminated like the others */
-	const char *routing_key;
-	const char *content_type;   /* NULL: the property is absent */
-	const char *message_id;     /* NULL: absent */
-	const char *correlation_id; /* NULL: absent */
-	const char *reply_to;       /* NULL: absent */
-	int priority;               /* -1: absent */
+	WireBytes exchange; /* it came through */
+	WireBytes routing_key;
+	BrokerIds ids;
+	int priority; /* -1: absent */
 	bool persistent;
 	WireTable headers; /* as received, every kind; broker_publish() sends them as the same bytes */
 	const char *body;  /* not terminated; not NULL if whole, even if it is empty */

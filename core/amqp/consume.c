@@ -24,16 +24,15 @@ consumption(BrokerConn *conn, int channel)
 	return &conn_channel(conn, channel)->consuming;
 }
 
-/* Zero-terminated, in the current context.  A zero byte inside, which no AceMQ library writes, ends it. */
-static char *
-copy_text(amqp_bytes_t bytes)
+/* In the current context, and never absent. */
+static WireBytes
+copy_bytes(const void *data, Size len)
 {
-	char *text = palloc(bytes.len + 1);
+	char *copy = palloc(len);
 
-	if (bytes.len > 0)
-		memcpy(text, bytes.bytes, bytes.len);
-	text[bytes.len] = '\0';
-	return text;
+	if (len > 0)
+		memcpy(copy, data, len);
+	return (WireBytes){copy, (int) len};
 }
 
 /* ---- method ---- */
@@ -50,8 +49,8 @@ make_delivery(BrokerConn *conn, int channel, const amqp_basic_deliver_t *method)
 	delivery->channel = channel;
 	delivery->tag = DELIVERY_TAG(conn->channels[channel]->opening, method->delivery_tag);
 	delivery->redelivered = method->redelivered;
-	delivery->exchange = copy_text(method->exchange);
-	delivery->routing_key = copy_text(method->routing_key);
+	delivery->exchange = copy_bytes(method->exchange.bytes, method->exchange.len);
+	delivery->routing_key = copy_bytes(method->routing_key.bytes, method->routing_key.len);
 	delivery->priority = -1;
 	MemoryContextSwitchTo(caller);
 	return delivery;
@@ -158,19 +157,18 @@ hand_over(BrokerConn *conn, int channel)
 
 /* ---- header ---- */
 
-static char *
+static WireBytes
 copy_property(WireBytes value)
 {
-	return value.data != NULL ? pnstrdup(value.data, value.len) : NULL;
+	return value.data != NULL ? copy_bytes(value.data, value.len) : WIRE_ABSENT;
 }
 
 static void
 copy_properties(BrokerDelivery *delivery, const WireProperties *properties)
 {
-	delivery->content_type = copy_property(properties->content_type);
-	delivery->message_id = copy_property(properties->message_id);
-	delivery->correlation_id = copy_property(properties->correlation_id);
-	delivery->reply_to = copy_property(properties->reply_to);
+	delivery->ids.message_id = copy_property(properties->message_id);
+	delivery->ids.correlation_id = copy_property(properties->correlation_id);
+	delivery->ids.reply_to = copy_property(properties->reply_to);
 	delivery->priority = properties->priority;
 	delivery->persistent = properties->delivery_mode == PROPERTIES_PERSISTENT;
 }
@@ -208,7 +206,7 @@ take_in(Consumption *consuming, amqp_bytes_t raw)
 		if (delivery->body == NULL)
 			return BROKER_DELIVERY_OVER_BUDGET;
 	}
-	delivery->properties = (WireBytes){copy_text(raw), (int) raw.len};
+	delivery->properties = copy_bytes(raw.bytes, raw.len);
 	return delivery->body != NULL ? BROKER_DELIVERY_WHOLE : BROKER_DELIVERY_TOO_LONG;
 }
 

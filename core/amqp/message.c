@@ -61,6 +61,12 @@ message_properties(const BrokerMessage *message)
 	properties.reply_to = wire_bytes(message->reply_to);
 	properties.expiration = wire_bytes(message->expiration);
 	properties.message_id = wire_bytes(message->message_id);
+	if (message->forwarded != NULL)
+	{
+		properties.message_id = message->forwarded->message_id;
+		properties.correlation_id = message->forwarded->correlation_id;
+		properties.reply_to = message->forwarded->reply_to;
+	}
 	return properties_write(&properties);
 }
 

@@ -16,6 +16,7 @@
 
 #include "split_limit.h"
 #include "stats/consumer_stats.h"
+#include "wire/properties.h"
 
 /* A message that has ended its process this many times is parked. */
 #define JOB_MAX_CRASHES 5
@@ -50,6 +51,8 @@ typedef struct JobHeader
 	TimestampTz received_at;
 	TimestampTz held_since; /* its first JOB_RETRY; 0: none yet */
 	TimestampTz expires_at; /* by its property expiration; 0: never */
+	uint8 exchange_len;
+	uint8 routing_key_len;
 	uint32 properties_len;
 	uint32 body_len;
 } JobHeader;
@@ -58,8 +61,8 @@ typedef struct JobHeader
 typedef struct Job
 {
 	JobHeader header;
-	const char *exchange;
-	const char *routing_key;
+	WireBytes exchange;
+	WireBytes routing_key;
 	const char *properties; /* encoded */
 	const char *body;
 } Job;
@@ -69,9 +72,9 @@ static inline void
 job_unpack(Job *job, const JobHeader *header, const char *content)
 {
 	job->header = *header;
-	job->exchange = content;
-	job->routing_key = job->exchange + strlen(job->exchange) + 1;
-	job->properties = job->routing_key + strlen(job->routing_key) + 1;
+	job->exchange = (WireBytes){content, header->exchange_len};
+	job->routing_key = (WireBytes){content + header->exchange_len, header->routing_key_len};
+	job->properties = job->routing_key.data + header->routing_key_len;
 	job->body = job->properties + header->properties_len;
 }
 

@@ -185,9 +185,9 @@ received_first_seen_ms(const Received *message)
 
 /* Only a copy has it, which comes through the default exchange. */
 static TimestampTz
-read_expires_at(const Received *message, const char *exchange)
+read_expires_at(const Received *message, WireBytes exchange)
 {
-	int64 ms = exchange[0] == '\0' ? received_integer(message, HEADER_EXPIRES_AT, 0) : 0;
+	int64 ms = exchange.len == 0 ? received_integer(message, HEADER_EXPIRES_AT, 0) : 0;
 
 	return ms > MS_FROM_1970_TO_2000 && ms < MS_FROM_1970_TO_10000 ? (ms - MS_FROM_1970_TO_2000) * 1000 : 0;
 }
@@ -288,7 +288,7 @@ follow_records(Received *message)
 /* ---- the whole message ---- */
 
 void
-received_read(Received *message, const char *exchange, const char *routing_key, WireBytes properties, WireBytes body)
+received_read(Received *message, WireBytes exchange, WireBytes routing_key, WireBytes properties, WireBytes body)
 {
 	const WireProperties *basic = &message->properties;
 	int64 offset;
@@ -297,8 +297,8 @@ received_read(Received *message, const char *exchange, const char *routing_key, 
 	message->unreadable = !properties_read(properties.data, properties.len, &message->properties) ||
 	                      !properties_decode_headers(basic, &message->headers);
 	message->body = body.data != NULL ? body : wire_bytes("");
-	message->exchange = wire_bytes(exchange);
-	message->routing_key = wire_bytes(routing_key);
+	message->exchange = exchange;
+	message->routing_key = routing_key;
 	message->is_rerouted = false;
 	follow_records(message);
 

@@ -59,7 +59,7 @@ typedef struct Received
 	TimestampTz expires_at; /* from HEADER_EXPIRES_AT, unless the caller knows better; 0: never */
 } Received;
 
-extern void received_read(Received *message, const char *exchange, const char *routing_key, WireBytes properties,
+extern void received_read(Received *message, WireBytes exchange, WireBytes routing_key, WireBytes properties,
                           WireBytes body);
 
 /* A header as text: a string, a byte array or an integer.  Absent if it is missing, empty or of another kind. */

@@ -37,10 +37,8 @@ read_redelivery(Delivery *delivery, const BrokerDelivery *message)
 Delivery *
 delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_spill, const char **error)
 {
-	const WireBytes parts[] = {{message->exchange, (int) strlen(message->exchange) + 1},
-	                           {message->routing_key, (int) strlen(message->routing_key) + 1},
-	                           message->properties,
-	                           {message->body, (int) message->body_len}};
+	const WireBytes parts[] = {
+	    message->exchange, message->routing_key, message->properties, {message->body, (int) message->body_len}};
 	Size size = (Size) parts[0].len + parts[1].len + parts[2].len + parts[3].len;
 	bool spill = may_spill && memory_used + size > MEMORY_BUDGET;
 	Delivery *delivery;
@@ -51,6 +49,8 @@ delivery_create(const JobHeader *job, const BrokerDelivery *message, bool may_sp
 	delivery = MemoryContextAlloc(context, sizeof(Delivery) + (spill ? 0 : size));
 	*delivery = (Delivery){.job = *job, .returns = -1, .size = size, .file = -1, .tag = message->tag};
 	delivery->job.redelivered = message->redelivered;
+	delivery->job.exchange_len = message->exchange.len;
+	delivery->job.routing_key_len = message->routing_key.len;
 	delivery->job.properties_len = message->properties.len;
 	delivery->job.body_len = message->body_len;
 	if (message->redelivered)

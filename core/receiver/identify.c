@@ -52,7 +52,7 @@ identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, 
 	else
 	{
 		hash = mix(hash, properties.message_id.data, properties.message_id.len);
-		hash = mix(hash, message->routing_key, strlen(message->routing_key));
+		hash = mix(hash, message->routing_key.data, message->routing_key.len);
 	}
 	job->fingerprint = mix(hash, message->body, message->body_len) | 1;
 	if (definition->is_stream)

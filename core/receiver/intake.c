@@ -555,7 +555,7 @@ intake_take_refusal(Intake *intake)
 static void
 begin_check(Intake *intake, StepClock *clock)
 {
-	static const BrokerDelivery nothing = {.exchange = "", .routing_key = ""};
+	static const BrokerDelivery nothing = {0};
 	JobHeader job = new_job(intake, JOB_CHECK);
 
 	intake->borrower =

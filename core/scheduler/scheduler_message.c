@@ -110,14 +110,16 @@ read_content_type(const WireField *field, const char **content_type)
 }
 
 /* An id that no property can hold is as good as none. */
-static const char *
+static WireBytes
 read_message_id(const BrokerDelivery *delivery)
 {
-	const char *id = delivery->message_id;
+	const WireField *header = wire_table_find(&delivery->headers, HEADER_MESSAGE_ID);
 
-	if (id == NULL || id[0] == '\0')
-		id = short_text(wire_table_find(&delivery->headers, HEADER_MESSAGE_ID));
-	return id != NULL && id[0] != '\0' ? id : NULL;
+	if (delivery->ids.message_id.len > 0)
+		return delivery->ids.message_id;
+	if (is_text(header) && header->value.string.len > 0 && header->value.string.len <= ACEMQ_MAX_SHORTSTR)
+		return (WireBytes){header->value.string.data, header->value.string.len};
+	return WIRE_ABSENT;
 }
 
 const char *
@@ -137,7 +139,8 @@ waiting_message_read(const BrokerDelivery *delivery, WaitingMessage *waiting)
 	if (problem == NULL)
 		problem =
 		    read_content_type(wire_table_find(&delivery->headers, LADDER_HEADER_CONTENT_TYPE), &waiting->content_type);
-	waiting->message_id = read_message_id(delivery);
+	waiting->ids = delivery->ids;
+	waiting->ids.message_id = read_message_id(delivery);
 	waiting->sender_drops = equals_text(wire_table_find(&delivery->headers, LADDER_HEADER_UNROUTABLE), "drop");
 	return problem;
 }
@@ -224,9 +227,7 @@ fill_common(BrokerMessage *message, const WireTable *headers, const BrokerDelive
             const WaitingMessage *waiting)
 {
 	memset(message, 0, sizeof(*message));
-	message->message_id = waiting->message_id;
-	message->reply_to = delivery->reply_to;
-	message->correlation_id = delivery->correlation_id;
+	message->forwarded = &waiting->ids;
 	message->priority = delivery->priority;
 	message->persistent = true;
 	message->headers = headers;

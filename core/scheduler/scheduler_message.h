@@ -18,7 +18,7 @@ typedef struct WaitingMessage
 	const char *exchange; /* "": the default exchange */
 	const char *routing_key;
 	const char *content_type; /* of the delivered message */
-	const char *message_id;   /* of both; NULL: it has none */
+	BrokerIds ids;            /* of both; its message_id is absent if it has none */
 	int64 due_at_ms;          /* since 1970, never negative */
 	bool sender_drops;        /* its sender's scheduler drops it if no queue takes it */
 } WaitingMessage;

@@ -156,18 +156,18 @@ read_waiting(Move *move)
 	MemoryContext caller = MemoryContextSwitchTo(delivery->context);
 	const char *problem = waiting_message_read(delivery, &move->waiting);
 
-	if (problem == NULL && move->waiting.message_id == NULL)
+	if (problem == NULL && move->waiting.ids.message_id.data == NULL)
 	{
 		char *id = palloc(UUID_TEXT_LEN + 1);
 
 		uuid_v4(id);
-		move->waiting.message_id = id;
+		move->waiting.ids.message_id = wire_bytes(id);
 		move->key = hash_bytes_extended((const unsigned char *) delivery->body, (int) delivery->body_len,
 		                                move->waiting.due_at_ms);
 	}
 	else if (problem == NULL)
-		move->key = hash_bytes_extended((const unsigned char *) move->waiting.message_id,
-		                                (int) strlen(move->waiting.message_id), move->waiting.due_at_ms);
+		move->key = hash_bytes_extended((const unsigned char *) move->waiting.ids.message_id.data,
+		                                move->waiting.ids.message_id.len, move->waiting.due_at_ms);
 	MemoryContextSwitchTo(caller);
 	return problem;
 }

@@ -3,11 +3,11 @@
 # in it and a `postgres` that loads the sanitizer's runtime first, as a program
 # that was not built with it has to.
 #
-# What palloc() hands out is a piece of a block, so an overrun within a block
-# goes unseen here; the units under test/unit and test/fuzz, whose palloc() is
-# malloc(), see those.  Everything else shows: the client library's memory, the
-# stack, static tables, freed blocks, shifts, overflows, misaligned and null
-# pointers.
+# It sees the client library's memory, the stack, static tables, freed blocks,
+# shifts, overflows, and misaligned and null pointers.  On PostgreSQL 15,
+# redzone.c also shows it overruns of a chunk of palloc(), and of a length that
+# is passed to the server.  On later versions only the units under test/unit and
+# test/fuzz see those, whose palloc() is malloc().
 #
 # Needs common.sh, build.sh.
 # shellcheck shell=bash
@@ -41,6 +41,7 @@ make_sanitized_server() {
 	sanitized_config=$(copy_server "$prefix") || return
 	wrap_server "$(dirname "$sanitized_config")" "$sanitized_reports"
 	copy_tree "$build"
+	cp "$top/dev/lib/redzone.c" "$build/src"
 	build_tree "$build" \
 		COPT="-Werror -Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer" &&
 		make -s -C "$build" install PG_CONFIG="$sanitized_config"

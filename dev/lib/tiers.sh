@@ -165,14 +165,17 @@ pgtap_on() {
 		pg_prove "$tree"/test/pgtap/*.sql
 }
 
+# No C of ours reads an argument in the plain install.
+without_plain_arguments=(-k 'not (plain and test_bad_arguments)')
+
 # What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it, messages in.
-# --release runs the quick tests instead, and --long seven whole folders.
+# --release runs the quick tests instead, and --long seven whole folders.  Both add all cases of bad bytes.
 sanitized_broker() {
 	local tests=(outbox/test_smoke.py
 		outbox/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
 		outbox/test_scheduler.py::test_{what_arrives,malformed_messages}
-		bad_bytes/test_any_properties.py)
-	local options=()
+		bad_bytes)
+	local options=("${without_plain_arguments[@]}")
 	if [ "$size" = release ]; then
 		mapfile -t tests < <(quick_files)
 		options=(-n 2 --dist loadfile -m quick)
@@ -183,6 +186,11 @@ sanitized_broker() {
 	PG_CONFIG=$sanitized_config run_pytest sanitize "${options[@]}" "${tests[@]/#/$tree/test/}"
 }
 
+sanitized_bad_bytes() {
+	PG_CONFIG=$sanitized_config run_pytest sanitize-bytes -n 2 "--$size" "${without_plain_arguments[@]}" \
+		"$tree/test/bad_bytes"
+}
+
 # Times and memory are not what they are without a sanitizer, so only what tests behaviour runs here.
 tier_sanitize() {
 	check "build for the sanitizers" make_sanitized_server
@@ -190,6 +198,7 @@ tier_sanitize() {
 		check "regression and isolation tests" regress_on "$sanitized_config" "$run_dir/sanitize-build"
 		check "pgTAP" pgtap_on "$sanitized_config"
 		check "broker" sanitized_broker
+		! beyond_gate || check "bad bytes" sanitized_bad_bytes
 		check "nothing reported" nothing_reported
 	fi
 	close_checks

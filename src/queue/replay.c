@@ -291,7 +291,7 @@ remove_deaths(WireProperties *properties, const Received *message, const char *r
 	Received arrived = *message;
 
 	if (!arrived.is_rerouted)
-		received_read(&arrived, "", routing_key, properties_write(properties), WIRE_ABSENT);
+		received_read(&arrived, wire_bytes(""), wire_bytes(routing_key), properties_write(properties), WIRE_ABSENT);
 	if (arrived.is_rerouted)
 		copy_add_first_route(&route, &arrived);
 	properties_remove_header(properties, HEADER_DEATHS);
@@ -376,6 +376,11 @@ publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
 	received_read(&message, delivery->exchange, delivery->routing_key, delivery->properties, WIRE_ABSENT);
 	if (copy.routing_key == NULL)
 		copy.routing_key = pnstrdup(message.routing_key.data, message.routing_key.len);
+	if (replay->routing_key == NULL && !wire_bytes_equal(message.routing_key, copy.routing_key))
+	{
+		note_refusal(replay, 0, "Its routing key has a zero byte, so it can be sent only under another routing_key.");
+		return false;
+	}
 	copy.properties = copy_properties(replay, &message, copy.routing_key);
 	if (replay->new_body != NULL)
 	{

@@ -175,7 +175,8 @@ take_reply(BrokerConn *conn, BrokerDelivery *delivery, Request *request)
 	bool whole = delivery->state == BROKER_DELIVERY_WHOLE;
 
 	if (whole)
-		received_read(reply, pstrdup(delivery->exchange), pstrdup(delivery->routing_key),
+		received_read(reply, copy_bytes(delivery->exchange.data, delivery->exchange.len),
+		              copy_bytes(delivery->routing_key.data, delivery->routing_key.len),
 		              copy_bytes(delivery->properties.data, delivery->properties.len),
 		              copy_bytes(delivery->body, delivery->body_len));
 	broker_delivery_free(conn, delivery);

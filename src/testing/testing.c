@@ -149,8 +149,8 @@ receive_row(Datum row, Received *received)
 
 	if (properties.data == NULL)
 		properties = encode_properties(row);
-	received_read(received, text_column(row, "exchange"), text_column(row, "routing_key"), properties,
-	              bytes_column(row, "body"));
+	received_read(received, wire_bytes(text_column(row, "exchange")), wire_bytes(text_column(row, "routing_key")),
+	              properties, bytes_column(row, "body"));
 	return properties;
 }
 

@@ -39,7 +39,7 @@ take_delivery(BrokerDelivery *delivery)
 
 	MUST(whole == (delivery->body != NULL));
 	MUST(!whole || delivery->body_len <= MAX_BODY);
-	MUST(delivery->exchange != NULL && delivery->routing_key != NULL);
+	MUST(delivery->exchange.data != NULL && delivery->routing_key.data != NULL);
 	if (nheld < MOST_HELD)
 		held[nheld++] = delivery;
 	else

@@ -19,7 +19,7 @@ read_copy(const Received *message, WireBytes encoded)
 	Received copy;
 
 	MUST(encoded.data != NULL);
-	received_read(&copy, "", "queue", encoded, message->body);
+	received_read(&copy, wire_bytes(""), wire_bytes("queue"), encoded, message->body);
 	MUST(copy.properties.user_id.data == NULL && copy.properties.expiration.data == NULL);
 	MUST(same(copy.properties.content_type, message->properties.content_type));
 	if (message->unreadable)
@@ -41,7 +41,7 @@ fuzz_one(Input *input)
 	Received retry;
 	Received dead;
 
-	received_read(&message, exchange, "key", (WireBytes){bytes, (int) len}, WIRE_ABSENT);
+	received_read(&message, wire_bytes(exchange), wire_bytes("key"), (WireBytes){bytes, (int) len}, WIRE_ABSENT);
 	MUST(message.attempt >= 1 && message.version >= 1 && message.type.len > 0);
 
 	dead = read_copy(&message, copy_for_set_aside(&message, "why"));

@@ -29,7 +29,7 @@ check_sendable(const BrokerMessage *message)
 
 	MUST(strlen(message->exchange) <= ACEMQ_MAX_SHORTSTR && strlen(message->routing_key) <= ACEMQ_MAX_SHORTSTR);
 	MUST(message->content_type == NULL || strlen(message->content_type) <= ACEMQ_MAX_SHORTSTR);
-	MUST(strlen(message->message_id) <= ACEMQ_MAX_SHORTSTR);
+	MUST(message->forwarded->message_id.len <= ACEMQ_MAX_SHORTSTR);
 	MUST(message->exchange[0] != '\0' || message->routing_key[0] != '\0');
 	MUST(!has_header(message->headers, "x-first-death-") && !has_header(message->headers, "x-last-death-"));
 	if (wire_headers_problem(message->headers) != NULL)
@@ -61,8 +61,6 @@ check_delivery(const BrokerDelivery *delivery, int64 now)
 		else
 			waiting_message_deliver(&message, &headers, delivery, &waiting);
 		MUST(i == 0 || !has_header(&headers, LADDER_HEADER_PREFIX));
-		if (message.message_id == NULL)
-			message.message_id = "made";
 		check_sendable(&message);
 	}
 }
@@ -76,11 +74,11 @@ fuzz_one(Input *input)
 	Size len;
 	char *bytes;
 
-	delivery.exchange = delivery.routing_key = "";
+	delivery.exchange = delivery.routing_key = wire_bytes("");
 	/* As a short string of the wire, so never longer than one can be. */
-	delivery.content_type = (flags & 1) != 0 ? input_text(input, input_byte(input)) : NULL;
-	delivery.message_id = (flags & 2) != 0 ? input_text(input, input_byte(input)) : NULL;
-	delivery.reply_to = (flags & 4) != 0 ? input_text(input, input_byte(input)) : NULL;
+	delivery.ids.correlation_id = wire_bytes((flags & 1) != 0 ? input_text(input, input_byte(input)) : NULL);
+	delivery.ids.message_id = wire_bytes((flags & 2) != 0 ? input_text(input, input_byte(input)) : NULL);
+	delivery.ids.reply_to = wire_bytes((flags & 4) != 0 ? input_text(input, input_byte(input)) : NULL);
 	if ((flags & 8) != 0)
 		delivery.priority = input_byte(input);
 	delivery.persistent = (flags & 16) != 0;

@@ -98,7 +98,7 @@ read_slip(const WireProperties *properties, Slip *slip)
 {
 	Received message;
 
-	received_read(&message, "", "queue", properties_write(properties), WIRE_ABSENT);
+	received_read(&message, wire_bytes(""), wire_bytes("queue"), properties_write(properties), WIRE_ABSENT);
 	return slip_read(&message, "p", slip);
 }
 

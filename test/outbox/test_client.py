@@ -29,7 +29,7 @@ def build_driver(directory):
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
     amqp = os.path.join(_TOP, "core", "amqp")
-    sources = [os.path.join(_TOP, "test", "broker", "driver", "driver.c"),
+    sources = [os.path.join(_TOP, "test", "outbox", "driver", "driver.c"),
                *(os.path.join(_TOP, "core", name)
                  for name in ("wire/wire_fields.c", "wire/properties.c", "config/broker_url.c", "base/text.c")),
                *(os.path.join(amqp, name) for name in sorted(os.listdir(amqp)) if name.endswith(".c"))]

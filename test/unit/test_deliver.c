@@ -92,9 +92,10 @@ test_everything_is_copied(void)
 	memset(entries, 0, sizeof(entries));
 
 	delivery = expect(BROKER_DELIVERY_WHOLE, 10);
-	CHECK(strcmp(delivery->exchange, "some exchange") == 0 && strcmp(delivery->routing_key, "key") == 0);
-	CHECK(strcmp(delivery->content_type, "text/plain") == 0 && strcmp(delivery->message_id, "") == 0);
-	CHECK(delivery->reply_to == NULL && delivery->priority == 9 && delivery->persistent && delivery->redelivered);
+	CHECK(wire_bytes_equal(delivery->exchange, "some exchange") && wire_bytes_equal(delivery->routing_key, "key"));
+	CHECK(wire_bytes_equal(delivery->ids.message_id, ""));
+	CHECK(delivery->ids.reply_to.data == NULL && delivery->priority == 9 && delivery->persistent &&
+	      delivery->redelivered);
 	CHECK(delivery->headers.count == 2 && delivery->headers.fields[0].value.integer == -5);
 	CHECK(delivery->headers.fields[1].kind == WIRE_STRING && delivery->headers.fields[1].name[0] == 'k');
 	CHECK(held() == delivery->memory);
@@ -112,7 +113,7 @@ test_nothing_is_there(void)
 	deliver(1, 0);
 	broker_pump(conn);
 	delivery = expect(BROKER_DELIVERY_WHOLE, 0);
-	CHECK(delivery->headers.count == 0 && delivery->content_type == NULL && delivery->message_id == NULL);
+	CHECK(delivery->headers.count == 0 && delivery->ids.message_id.data == NULL);
 	CHECK(delivery->priority == -1 && !delivery->persistent && !delivery->redelivered);
 	CHECK(nothing_more() && !conn->lost);
 	end();
@@ -155,7 +156,7 @@ test_too_long(void)
 	broker_pump(conn);
 	(void) expect(BROKER_DELIVERY_WHOLE, MAX_BODY);
 	delivery = expect(BROKER_DELIVERY_TOO_LONG, 0);
-	CHECK(strcmp(delivery->routing_key, "key") == 0);
+	CHECK(wire_bytes_equal(delivery->routing_key, "key"));
 	CHECK(nothing_more() && !conn->lost && held() < 4 * MAX_BODY + BUDGET);
 	end();
 }
@@ -260,7 +261,7 @@ test_nested_too_deeply(void)
 		deliver(2, 1);
 		broker_pump(conn);
 		delivery = i == 0 ? expect(BROKER_DELIVERY_UNREADABLE, 0) : expect(BROKER_DELIVERY_WHOLE, 5);
-		CHECK(delivery->headers.count == i && strcmp(delivery->message_id, "id") == 0);
+		CHECK(delivery->headers.count == i && wire_bytes_equal(delivery->ids.message_id, "id"));
 		(void) expect(BROKER_DELIVERY_WHOLE, 1);
 		end();
 	}

@@ -20,7 +20,8 @@ put_text(WireTable *headers, const char *name, WireKind kind, const char *data, 
 static BrokerDelivery
 delivery_with(WireTable headers)
 {
-	BrokerDelivery delivery = {.priority = -1, .message_id = "id-1", .headers = headers, .body = "body", .body_len = 4};
+	BrokerDelivery delivery = {
+	    .priority = -1, .ids.message_id = {"id-1", 4}, .headers = headers, .body = "body", .body_len = 4};
 
 	return delivery;
 }
@@ -67,7 +68,7 @@ test_good(void)
 
 	CHECK(waiting_message_read(&delivery, &waiting) == NULL);
 	CHECK(strcmp(waiting.exchange, "orders") == 0 && strcmp(waiting.routing_key, "order.placed") == 0);
-	CHECK(strcmp(waiting.content_type, "text/plain") == 0 && strcmp(waiting.message_id, "id-1") == 0);
+	CHECK(strcmp(waiting.content_type, "text/plain") == 0 && wire_bytes_equal(waiting.ids.message_id, "id-1"));
 	CHECK(waiting.due_at_ms == NOW);
 	CHECK(waiting_message_left_ms(&waiting, NOW - 1500) == 1500);
 	CHECK(waiting_message_left_ms(&waiting, NOW + 1500) == -1500);
@@ -225,17 +226,18 @@ test_message_id(void)
 	BrokerDelivery delivery = delivery_with(headers);
 	WaitingMessage waiting;
 
-	delivery.message_id = NULL;
-	CHECK(waiting_message_read(&delivery, &waiting) == NULL && waiting.message_id == NULL);
+	delivery.ids.message_id = wire_bytes(NULL);
+	CHECK(waiting_message_read(&delivery, &waiting) == NULL && waiting.ids.message_id.data == NULL);
 	wire_table_add_string(&headers, "x-acemq-id", "of-the-header");
 	delivery = delivery_with(headers);
-	CHECK(waiting_message_read(&delivery, &waiting) == NULL && strcmp(waiting.message_id, "id-1") == 0);
-	delivery.message_id = "";
-	CHECK(waiting_message_read(&delivery, &waiting) == NULL && strcmp(waiting.message_id, "of-the-header") == 0);
+	CHECK(waiting_message_read(&delivery, &waiting) == NULL && wire_bytes_equal(waiting.ids.message_id, "id-1"));
+	delivery.ids.message_id = wire_bytes("");
+	CHECK(waiting_message_read(&delivery, &waiting) == NULL &&
+	      wire_bytes_equal(waiting.ids.message_id, "of-the-header"));
 	header(&headers, "x-acemq-id")->value.string.len = 0;
-	CHECK(waiting_message_read(&delivery, &waiting) == NULL && waiting.message_id == NULL);
+	CHECK(waiting_message_read(&delivery, &waiting) == NULL && waiting.ids.message_id.data == NULL);
 	header(&headers, "x-acemq-id")->kind = WIRE_INT64;
-	CHECK(waiting_message_read(&delivery, &waiting) == NULL && waiting.message_id == NULL);
+	CHECK(waiting_message_read(&delivery, &waiting) == NULL && waiting.ids.message_id.data == NULL);
 }
 
 /* Headers of every kind go on as they are; those that the broker or the scheduler wrote do not. */
@@ -263,7 +265,7 @@ test_building(void)
 	put_text(&received, "x-schedule-of-tomorrow", WIRE_BYTES, "\0\xff", 2);
 	delivery = delivery_with(received);
 	delivery.priority = 4;
-	delivery.reply_to = "answers";
+	delivery.ids.reply_to = wire_bytes("answers");
 	CHECK(waiting_message_read(&delivery, &waiting) == NULL);
 
 	waiting_message_hop(&message, &headers, &delivery, &waiting, ladder_detour());
@@ -271,7 +273,8 @@ test_building(void)
 	CHECK(strcmp(message.routing_key, "acemq.schedule.10s") == 0);
 	CHECK(strcmp(message.content_type, "application/octet-stream") == 0);
 	CHECK(message.expiration == NULL && message.persistent && message.priority == 4);
-	CHECK(strcmp(message.reply_to, "answers") == 0 && strcmp(message.message_id, "id-1") == 0);
+	CHECK(wire_bytes_equal(message.forwarded->reply_to, "answers") &&
+	      wire_bytes_equal(message.forwarded->message_id, "id-1"));
 	CHECK(message.body == delivery.body && message.body_len == 4 && message.headers == &headers);
 	CHECK(headers.count == received.count - (int) lengthof(notes));
 	field = header(&headers, "x-schedule-of-tomorrow");

@@ -210,7 +210,9 @@ say_event(Call *call, const BrokerEvent *event)
 	{
 		appendStringInfo(call->out, "delivery %d %s %d %d %s\n", ndeliveries, states[delivery->state],
 		                 delivery->headers.count, (int) delivery->body_len,
-		                 delivery->message_id != NULL ? delivery->message_id : "-");
+		                 delivery->ids.message_id.data != NULL
+		                     ? pnstrdup(delivery->ids.message_id.data, delivery->ids.message_id.len)
+		                     : "-");
 		deliveries[ndeliveries++ % MAX_DELIVERIES] = event->delivery;
 	}
 }
@@ -248,9 +250,7 @@ publish(Call *call)
 	const BrokerDelivery *delivery = deliveries[number(call, 1)];
 	BrokerMessage message = {.exchange = "",
 	                         .routing_key = call->words[2],
-	                         .message_id = delivery->message_id != NULL ? delivery->message_id : "none",
-	                         .content_type = delivery->content_type,
-	                         .reply_to = delivery->reply_to,
+	                         .forwarded = &delivery->ids,
 	                         .priority = delivery->priority,
 	                         .persistent = delivery->persistent,
 	                         .headers = &delivery->headers,
