@@ -253,6 +253,12 @@ PLACES = {
                     "CREATE VIEW v AS SELECT id FROM orders WHERE note < f();",
     "function f(text)": "CREATE FUNCTION f(t text = ({})::text) RETURNS text STABLE LANGUAGE sql AS 'SELECT t';"
                         "CREATE VIEW v AS SELECT id FROM orders WHERE note < f();",
+    "function quoted()": "CREATE FUNCTION quoted() RETURNS text STABLE LANGUAGE sql AS $$SELECT ({})::text$$;"
+                         "CREATE VIEW v AS SELECT id FROM orders WHERE note < quoted();",
+    "function inner_one()": "CREATE FUNCTION inner_one() RETURNS text STABLE LANGUAGE plpgsql AS"
+                            " $$BEGIN /* it's */ RETURN '--' || {}; END$$;"
+                            "CREATE FUNCTION outer_one() RETURNS text STABLE RETURN inner_one();"
+                            "CREATE VIEW v AS SELECT id FROM orders WHERE note < outer_one();",
 }
 
 
@@ -263,6 +269,28 @@ def test_a_view_that_reads_the_time_is_refused(session, place):
         error = error_of(session, "ROLLBACK TO s;" + PLACES[place].format(time) + define("v"))
         assert error.pgcode == "0A000" and place.split()[1] in error.diag.message_primary, time
         assert "timer" in error.diag.message_hint
+
+
+def with_function(statement):
+    return (f"CREATE FUNCTION f(o orders) RETURNS text LANGUAGE plpgsql AS $f$ DECLARE t text; BEGIN {statement};"
+            " RETURN t; END $f$; CREATE VIEW v AS SELECT id, f(o) FROM orders o;" + define("v"))
+
+
+def test_a_function_can_spell_the_time_in_other_ways(session):
+    fetch(session, "SAVEPOINT s")
+    for statement in ("t := pg_catalog.NOW (\n)", 't := "now"()', "t:=current_date", "t := 'now'::timestamptz",
+                      "t := date 'Today'", "t := age(min(o.note::date))", "EXECUTE 'SELECT now()' INTO t"):
+        assert error_of(session, "ROLLBACK TO s;" + with_function(statement)).pgcode == "0A000", statement
+
+
+def test_a_function_that_only_mentions_the_time_is_accepted(session):
+    fetch(session, "SAVEPOINT s")
+    for statement in ("t := clock_timestamp() -- isn't now()\n", "/* not now(), ** nor\n current_date */ t := ''",
+                      "t := known_now() || is_current_date || current_dates", "t := o.localtime", "t := 'today'",
+                      "t := json_build_object('current_time', 1)", "RAISE 'not now (%)', o.id",
+                      "t := age(date(o.note), date(o.note)) || average(o.total)"):
+        fetch(session, "ROLLBACK TO s;" + with_function(statement))
+        assert fetch(session, "SELECT source FROM acemq.state_view") == [("public.v",)], statement
 
 
 def test_what_only_looks_like_the_time_is_accepted(session):

@@ -49,6 +49,28 @@ END $$;
 COMMENT ON FUNCTION acemq._state_reads IS
     'internal: the tables that the catalogs show a view to read, and their columns';
 
+-- PostgreSQL keeps a body in quotes only as text.  Its comments are left out, but not its strings, which
+-- EXECUTE may run.  A false alarm is loud, and clock_timestamp() or another name ends it.
+CREATE OR REPLACE FUNCTION acemq._state_mentions_time(body text) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE STRICT SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    a_string constant text := $p$'[^']*'$p$;
+    a_comment constant text := E'--[^\\n]*|/[*]([^*]|[*]+[^*/])*[*]+/';
+    moment constant text := $p$'(now|today|tomorrow|yesterday)'$p$;
+    mentions constant text[] := ARRAY[
+        E'\\m(now|transaction_timestamp|statement_timestamp)"{0,1}\\s*[(]\\s*[)]',
+        E'(^|[^."''])\\m(current_date|(current_|local)time(stamp){0,1})\\M',
+        E'\\mage\\s*[(]([^(),]|[(][^()]*[)])+[)]', -- with one argument
+        moment || E'\\s*::\\s*(date|time)',
+        E'\\m(date|time|timestamp|timestamptz|zone)\\s*' || moment];
+BEGIN
+    RETURN regexp_replace(body COLLATE "C", format('(%s)|%s', a_string, a_comment), E'\\1 ', 'g')
+           ~* ANY (mentions);
+END $$;
+COMMENT ON FUNCTION acemq._state_mentions_time IS
+    'internal: whether the text of a function seems to read the time of the transaction';
+
 CREATE OR REPLACE FUNCTION acemq._state_problems(v acemq.state_view)
 RETURNS TABLE (code text, problem text, hint text)
     LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
@@ -107,10 +129,12 @@ BEGIN
     FROM acemq._state_uses(v) LEFT JOIN pg_rewrite r ON (class, object) = (r.tableoid, r.oid)
     LEFT JOIN pg_class c ON c.oid = ev_class
     LEFT JOIN pg_proc p ON (class, object) = (p.tableoid, p.oid)
-    WHERE is_run AND concat(ev_action, prosqlbody, proargdefaults) COLLATE "C" ~ format(
-        'SQLVALUEFUNCTION .op [0-8] |FUNCEXPR .funcid (%s) ', array_to_string(
-            '{now(), transaction_timestamp(), statement_timestamp(), age(timestamp),
-              age(timestamptz)}'::regprocedure[]::oid[], '|'))
+    WHERE is_run AND (
+        concat(ev_action, prosqlbody, proargdefaults) COLLATE "C" ~ format(
+            'SQLVALUEFUNCTION .op [0-8] |FUNCEXPR .funcid (%s) ', array_to_string(
+                '{now(), transaction_timestamp(), statement_timestamp(), age(timestamp),
+                  age(timestamptz)}'::regprocedure[]::oid[], '|'))
+        OR acemq._state_mentions_time(prosrc))
     HAVING count(*) > 0;
 END $$;
 COMMENT ON FUNCTION acemq._state_problems IS
