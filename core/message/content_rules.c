@@ -112,7 +112,8 @@ content_parse(const Received *message, Content *content)
 	content_name_labels(message, content);
 
 	/* A handler that gets small JSON as a payload must not silently get NULL for large JSON. */
-	content->undecodable = content->problem != NULL && (labelled_json || content->too_large);
+	if (content->problem != NULL && (labelled_json || content->too_large))
+		content->undecodable = true;
 }
 
 WireTable

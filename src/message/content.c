@@ -11,6 +11,7 @@
 #include "claim_check/claim_check_store.h"
 #include "message/decode.h"
 #include "registry/schema_avro.h"
+#include "registry/schema_rows.h"
 #include "registry/validator.h"
 #include "wire/body_json.h"
 #include "wire/claim_check_frame.h"
@@ -140,7 +141,10 @@ content_parse_as_json(const Received *message, Content *content)
 	run_parser(parse_json_body, &(Parse){message, content->body}, content);
 }
 
-/* Not a Parser, because it reads the registry.  A handler of acemq.message is called even if this fails. */
+/*
+ * Not a Parser, because it reads the registry.  A database without Avro schemas can
+ * only store or forward such bodies, so there a handler of acemq.message still gets them.
+ */
 void
 content_parse_as_avro(const Received *message, Content *content)
 {
@@ -151,6 +155,7 @@ content_parse_as_avro(const Received *message, Content *content)
 	const char *problem = content_unpack(message, &bytes, &too_large);
 	Jsonb *payload = problem == NULL ? schema_avro_payload(bytes.data, bytes.len, &problem) : NULL;
 
+	content->undecodable = payload == NULL && schema_any_is_avro();
 	MemoryContextSwitchTo(caller);
 	content->payload = payload != NULL ? DatumGetJsonbPCopy(JsonbPGetDatum(payload)) : NULL;
 	content->problem = payload != NULL ? NULL : pstrdup(problem);

@@ -73,6 +73,7 @@ static SavedPlan by_version = {
     ROWS "WHERE subject = $1 AND schema_version = $2 ORDER BY id DESC LIMIT 1", 2, {TEXTOID, INT4OID}};
 static SavedPlan recent = {ROWS "WHERE subject = $1 ORDER BY schema_version DESC, id DESC LIMIT 20", 1, {TEXTOID}};
 static SavedPlan highest = {ROWS "ORDER BY id DESC LIMIT 1", 0, {0}};
+static SavedPlan first_avro = {ROWS "WHERE lower(format) = 'avro' ORDER BY id LIMIT 1", 0, {0}};
 
 /* Run a query as the owner and copy its rows into the current memory context. */
 static List *
@@ -161,6 +162,12 @@ List *
 schema_find_recent(text *subject)
 {
 	return find_rows(&recent, (Datum[]){PointerGetDatum(subject)});
+}
+
+bool
+schema_any_is_avro(void)
+{
+	return find_rows(&first_avro, NULL) != NIL;
 }
 
 int32

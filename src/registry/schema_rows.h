@@ -67,6 +67,9 @@ extern bool schema_find_entry(const SchemaEntry *entry, Datum *row);
 extern Datum schema_get_id(int32 id);
 extern Datum schema_get_version(text *subject, int32 version);
 
+/* Has the registry any schema of the format avro? */
+extern bool schema_any_is_avro(void);
+
 /* The highest there is; 0 if there is none. */
 extern int32 schema_max_id(void);
 extern int32 schema_max_version(text *subject);

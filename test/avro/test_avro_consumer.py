@@ -7,13 +7,13 @@ import pytest
 
 from avro_support import Schema, array, record, varint
 from checks import await_until
-from consuming import await_effects, call, consume, publish, publish_all, role
+from consuming import await_effects, call, consume, handler, publish, publish_all, role
 
 AVRO = {"content_type": "application/vnd.acemq.avro"}
 UNKNOWN_ID = b"\0\0\0\0\x63\x02"
 
 
-def test_peek_and_a_message_handler_get_the_payload_or_null(db):
+def test_peek_shows_the_payload_or_null_and_a_message_handler_gets_no_unread_avro(db):
     body = Schema(db, record(n="int")).frame + b"\x02"
     db.vhost.declare("q")
     publish_all(db, [(body, AVRO), (body, {"content_type": "Application/VND.acemq.avro; v=1"}),
@@ -25,7 +25,38 @@ def test_peek_and_a_message_handler_get_the_payload_or_null(db):
         assert [payload for payload, in db.sql("SELECT payload FROM acemq.peek('q')")] == expected
     await_until(lambda: db.vhost.count("q") == 6, 60, "the messages are back")
     consume(db, declare=False)
-    assert [effect["payload"] for effect in await_effects(db, 6)] == expected
+    assert [effect["payload"] for effect in await_effects(db, 4)] == expected[:4]
+    await_until(lambda: db.vhost.count("q.parked") == 2, 60, "two are parked")
+    assert [message.body for message in db.vhost.drain("q.parked")] == [body + b"\0", UNKNOWN_ID]
+
+
+def test_an_unknown_version_takes_effect_once_its_schema_is_imported(db):
+    frame = Schema(db, record(n="int")).frame
+    db.vhost.declare("q")
+    call(db, "consumer_define", "q", "q", handler(db), '{"dead_letters": "table"}')
+    publish_all(db, [(UNKNOWN_ID, {**AVRO, "message_id": "new"}), (frame + b"\x02", AVRO)])
+    assert [effect["payload"] for effect in await_effects(db, 1)] == [{"n": 1}]
+    [(id, kind, error)] = await_until(lambda: db.sql("SELECT id, kind, error FROM acemq.dead_letters"), 60)
+    assert kind == "parked" and "no schema has the id 99" in error
+    call(db, "schema_import", 99, "late", "AVRO", '"long"')
+    call(db, "dead_letter_retry", id)
+    assert await_effects(db, 2)[1]["payload"] == 1
+
+
+def test_a_database_that_only_forwards_avro_goes_on(db):
+    """Either it has no Avro schema, or the handler takes the bytes."""
+    call(db, "schema_register", "other", "json-schema", "{}")
+    consume(db)
+    publish(db, UNKNOWN_ID, **AVRO)
+    assert [(effect["payload"], effect["body"]) for effect in await_effects(db, 1)] == [(None, "\\x" + UNKNOWN_ID.hex())]
+
+    Schema(db, record(n="int"))
+    db.sql("CREATE TABLE got (body bytea); CREATE FUNCTION take(bytea) RETURNS void LANGUAGE sql"
+           " AS 'INSERT INTO got VALUES ($1)'")
+    db.vhost.declare("raw")
+    call(db, "consumer_create", "raw", "raw", "take")
+    publish(db, UNKNOWN_ID, "raw", **AVRO)
+    await_until(lambda: db.sql("SELECT FROM got WHERE body = %s", (UNKNOWN_ID,)), 60, "the bytes arrive")
 
 
 def test_a_jsonb_handlers_message_is_parked_until_its_schema_is_imported(db):
