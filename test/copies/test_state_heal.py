@@ -8,8 +8,8 @@ from checks import await_empty_outbox, await_until
 from cluster import fetch, major_version
 from consuming import WAIT, await_consumer
 from copies import restored_copy
-from doctor import await_clean_doctor, findings
-from publishing import SENT, assert_exact, copy_of, define, drained, received, sent
+from doctor import await_clean_doctor, await_finding, findings
+from publishing import SENT, assert_exact, copy_of, define, drained, gone, received, sent
 
 # What a relay does, without its pause.
 LOOK = "SET acemq_relay.watch = ''; SELECT acemq._state_watch();"
@@ -222,6 +222,34 @@ def test_the_setting_leaves_the_change_to_the_doctor(shop):
     assert "published views" not in findings(shop)
 
 
+def test_the_doctor_reports_a_refresh_that_fails(shop):
+    session = shop.connect(True)
+    fetch(session, publish(TABLE, "n") + define(exchange="y", name="other") + "INSERT INTO orders VALUES (7);" + DRAIN)
+    ((queue,),) = fetch(session, "SELECT queue FROM acemq.consumer WHERE name = %s", (CONSUMER,))
+    fetch(session, "ALTER TABLE acemq.outbox ADD CONSTRAINT no_jobs CHECK (routing_key <> %s) NOT VALID", (queue,))
+    fetch(session, "TRUNCATE t, orders")
+    assert "published views" not in findings(shop)  # the relay has yet to look
+
+    assert drained(session, LOOK) == [gone(7)]  # the other view heals
+    detail = findings(shop)["published views"]
+    assert '"order" on exchange "x"' in detail and "no_jobs" in detail
+
+    fetch(session, "ALTER TABLE acemq.outbox DROP CONSTRAINT no_jobs")
+    assert len(drained(session, LOOK)) == 3
+    assert "published views" not in findings(shop)
+
+
+def test_a_refresh_that_meets_a_lock_is_no_failure(shop):
+    session, other = shop.connect(True), shop.connect()
+    fetch(session, publish(TABLE, "n") + DRAIN)
+    fetch(session, "TRUNCATE t")
+    fetch(other, "LOCK acemq.outbox IN SHARE MODE")
+    fetch(session, LOOK)
+    other.rollback()
+    assert "published views" not in findings(shop)
+    assert len(drained(session, LOOK)) == 3
+
+
 def test_a_view_that_is_missing_is_refreshed_when_it_returns(shop):
     session = shop.connect(True)
     fetch(session, publish(TABLE, "n") + DRAIN)
@@ -245,6 +273,20 @@ def test_the_relay_heals_a_reverted_migration(live_shop):
     await_exact(db, bodies, "v")
     db.sql(view("n"))
     await_exact(db, bodies, "v")
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("table, check", [("outbox", "published views"), ("state_view", "background jobs")])
+def test_the_doctor_reports_a_relays_failing_refresh_even_if_its_error_cannot_be_stored(live_shop, table, check):
+    db, bodies = live_shop, []
+    db.sql(publish(TABLE, "n"))
+    await_exact(db, bodies, "v")
+    await_empty_outbox(db)
+    db.sql(f"ALTER TABLE acemq.{table} ADD CONSTRAINT refuses CHECK (false) NOT VALID;" + view("-n"))
+    await_finding(db, check, '"refuses"', 2 * WAIT)
+    db.sql(f"ALTER TABLE acemq.{table} DROP CONSTRAINT refuses")
+    await_exact(db, bodies, "v")
+    await_clean_doctor(db, 2 * WAIT)
 
 
 @pytest.mark.long_only
