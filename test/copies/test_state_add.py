@@ -157,11 +157,21 @@ def test_wrong_arguments(session, statement, code, words):
 
 
 HIDING = "ALTER TABLE lines ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON lines USING (seats < 3);"
+NESTED = ("CREATE VIEW a AS TABLE lines; CREATE VIEW b AS TABLE a; CREATE OR REPLACE VIEW order_state AS"
+          " SELECT id, total, (SELECT sum(seats) FROM b WHERE order_id = o.id) AS seats FROM orders o;")
+# A table that the view does not read.
+UNREAD = ("CREATE TABLE notes (id int REFERENCES orders); ALTER TABLE notes ENABLE ROW LEVEL SECURITY;"
+          "CREATE VIEW noted AS SELECT * FROM order_state JOIN notes USING (id);"
+          "CREATE RULE r AS ON DELETE TO order_state DO INSTEAD DELETE FROM notes;")
 
 
 @pytest.mark.parametrize("grants, code", [
     ("GRANT SELECT ON order_state TO {0}", None),
-    (HIDING + "GRANT SELECT ON order_state TO {0}", None),  # the view's owner sees all rows
+    (HIDING + "GRANT SELECT ON order_state TO {0}", "42501"),  # that grant shows it the hidden lines
+    (HIDING + NESTED + "GRANT SELECT ON order_state TO {0}", "42501"),
+    (HIDING + "GRANT SELECT ON order_state TO {0}; ALTER ROLE {0} BYPASSRLS", None),
+    (HIDING + "GRANT SELECT ON order_state TO {0}; ALTER TABLE lines OWNER TO {0}", None),
+    (UNREAD + "GRANT SELECT ON order_state TO {0}", None),
     ("GRANT SELECT ON orders, lines TO {0}", "42501"),
     ("GRANT SELECT (id, total) ON order_state TO {0}", "42501"),
     (HIDING + "GRANT SELECT ON orders, lines, order_state TO {0}; ALTER VIEW order_state SET (security_invoker)",

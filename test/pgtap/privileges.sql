@@ -47,7 +47,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_produc
                     '_state_digest', '_state_channel', '_state_target_of', '_state_lock_set', '_state_rows', '_state_send_rows',
                     '_state_warn_of_spelling', '_state_jobs', '_state_is_obsolete', '_state_next_job', '_state_send_changed',
                     'state_refresh', '_state_begin_refresh', '_state_refresh_page', '_state_sent_page',
-                    '_state_unsent', '_state_differing', '_state_is_behind'], 'a producer');
+                    '_state_unsent', '_state_differing', '_state_is_behind', '_state_guarded_table'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'consumer_skip',

@@ -1,3 +1,31 @@
+-- Publishing a view in the writer's transaction.
+
+-- The writer needs SELECT on the source, which shows it all that the source's owner sees.  This runs
+-- for each changed row, so it follows only views, and OFFSET 0 makes each step an index lookup.
+CREATE OR REPLACE FUNCTION acemq._state_guarded_table(written regclass, source regclass)
+RETURNS regclass
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+    SET plan_cache_mode = force_generic_plan SET jit = off SET enable_seqscan = off
+    SET enable_bitmapscan = off
+AS $$
+BEGIN
+    RETURN (
+        WITH RECURSIVE used (relation) AS (
+            SELECT source::oid
+            UNION
+            SELECT refobjid FROM used,
+                LATERAL (SELECT oid FROM pg_rewrite
+                         WHERE ev_class = relation AND ev_type = '1' OFFSET 0) rule,
+                LATERAL (SELECT refclassid, refobjid FROM pg_depend
+                         WHERE (classid, objid) = ('pg_rewrite'::regclass, rule.oid) OFFSET 0) read
+            WHERE refclassid = 'pg_class'::regclass)
+        SELECT relation FROM (SELECT written::oid UNION ALL TABLE used) AS tables (relation)
+        WHERE row_security_active(relation) OR row_security_active(pg_partition_root(relation))
+        LIMIT 1);
+END $$;
+COMMENT ON FUNCTION acemq._state_guarded_table IS
+    'internal: the written table, or one of the source''s, if its row security applies to the caller';
+
 -- state_add() for the ids that a changed row belongs to.
 --
 -- An order with n changed lines must not be read n times.  If the transaction has not written the
@@ -12,6 +40,7 @@ DECLARE
         + pg_stat_get_xact_tuples_updated(TG_RELID) + pg_stat_get_xact_tuples_deleted(TG_RELID) END;
     source_name text := TG_ARGV[2];
     source regclass;
+    guarded regclass;
     ids text[] COLLATE "C";
     id text COLLATE "C";
     t acemq._state_target;
@@ -28,11 +57,6 @@ BEGIN
             MESSAGE = format('trigger "%s" has invalid arguments', TG_NAME),
             HINT = 'Use acemq.state_trigger(''exchange'', ''name'', ''view'', ''column'' '
                    '[, version]).';
-    ELSIF row_security_active(TG_RELID) OR row_security_active(pg_partition_root(TG_RELID)) THEN
-        RAISE insufficient_privilege USING
-            MESSAGE = format('trigger "%s" cannot publish for a role under row security', TG_NAME),
-            HINT = 'The role would have to read all rows of the view. Use acemq.state_define() '
-                   'instead, and revoke the grant on the view.';
     END IF;
 
     IF cardinality(parse_ident(source_name)) = 1 THEN
@@ -45,6 +69,14 @@ BEGIN
             MESSAGE = format('source %s of trigger "%s" does not exist', source_name, TG_NAME),
             HINT = 'Name its schema, unless that is the table''s. Put a name with capital letters '
                    'in double quotes.';
+    END IF;
+    guarded := acemq._state_guarded_table(TG_RELID, source);
+    IF guarded IS NOT NULL THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('trigger "%s" cannot publish for a role under row security', TG_NAME),
+            DETAIL = format('Row security applies to this role on table %s.', guarded),
+            HINT = 'The role would have to read all rows of the view. Use acemq.state_define() '
+                   'instead, and revoke the grant on the view.';
     END IF;
 
     BEGIN
