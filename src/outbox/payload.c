@@ -16,6 +16,7 @@
 #include "config/guc.h"
 #include "wire/label.h"
 
+#include <ctype.h>
 #include <fnmatch.h>
 
 #include "access/detoast.h"
@@ -38,6 +39,7 @@ payload_default_content_type(PayloadKind kind)
 
 /* Patterns for fnmatch(); suffixes are those of RFC 6839. */
 static const char *const json_types[] = {"application/json", "text/json", "?*+json", NULL};
+static const char *const text_types[] = {"text/*", NULL};
 static const char *const binary_types[] = {"application/octet-stream",
                                            "application/pdf",
                                            "application/vnd.acemq.encrypted",
@@ -78,18 +80,6 @@ is_one_of(const text *content_type, const char *const *patterns)
 	while (*patterns != NULL && fnmatch(*patterns, type, 0) != 0)
 		patterns++;
 	return *patterns != NULL;
-}
-
-/* A driver that sends bytes as an untyped parameter gets the text overload, and the bytes are mangled. */
-static void
-refuse_if_binary(const text *content_type)
-{
-	if (is_one_of(content_type, binary_types))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-		                errmsg("argument \"payload\" is text, not bytea, but content type \"%s\" is binary",
-		                       text_to_cstring(content_type)),
-		                errhint("Call acemq.outbox_add_bytes(), or cast the payload to bytea.  For text, use "
-		                        "convert_to(payload, 'UTF8').")));
 }
 
 /*
@@ -179,6 +169,44 @@ text_body(Datum payload, bool must_be_json)
 	return cstring_to_text_with_len(utf8, len);
 }
 
+/* Is it what the output function of bytea writes: \x and pairs of hex digits? */
+static bool
+spells_bytea(const bytea *body)
+{
+	const char *data = VARDATA_ANY(body);
+	int len = VARSIZE_ANY_EXHDR(body);
+
+	if (len < 2 || len % 2 != 0 || memcmp(data, "\\x", 2) != 0)
+		return false;
+	for (int i = 2; i < len; i++)
+		if (!isxdigit((unsigned char) data[i]))
+			return false;
+	return true;
+}
+
+static void
+refuse_text(const char *objection)
+{
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+	                errmsg("argument \"payload\" is text, not bytea, but %s", objection),
+	                errhint("Call acemq.outbox_add_bytes(), or cast the payload to bytea.  For text, use "
+	                        "convert_to(payload, 'UTF8').")));
+}
+
+/* A driver that sends bytes as an untyped parameter gets the text overload, and the bytes are mangled. */
+static bytea *
+other_text_body(Datum payload, const text *content_type)
+{
+	bytea *body;
+
+	if (is_one_of(content_type, binary_types))
+		refuse_text(psprintf("content type \"%s\" is binary", text_to_cstring(content_type)));
+	body = text_body(payload, false);
+	if (spells_bytea(body) && !is_one_of(content_type, text_types))
+		refuse_text("consists of \\x and hex digits");
+	return body;
+}
+
 /* Bytes may come with a frame, and then go on the wire as they are; text never does, being UTF-8. */
 static bytea *
 bytea_body(Datum payload)
@@ -222,8 +250,7 @@ encode(Datum payload, PayloadKind kind, const text *content_type)
 		case PAYLOAD_TEXT:
 			if (content_type == NULL || is_one_of(content_type, json_types))
 				return text_body(payload, true);
-			refuse_if_binary(content_type);
-			return text_body(payload, false);
+			return other_text_body(payload, content_type);
 		case PAYLOAD_JSON:
 			return text_body(payload, false);
 		case PAYLOAD_JSONB:

@@ -67,6 +67,23 @@ def test_text_under_a_binary_content_type_is_refused(offline):
     assert offline.value("SELECT count(*) FROM acemq.outbox") == 10
 
 
+@pytest.mark.both_installs
+def test_bytes_that_arrive_as_hex_digits_are_refused_unless_the_type_is_text(offline):
+    add = "SELECT acemq.outbox_add('e', 'k', %s, content_type => %s)"
+    for content_type in ("image/tiff", "application/x-ndjson", "application/vnd.ms-excel; a=text/b", "font/woff2"):
+        for payload in (r"\x49492a00", r"\xABcd", r"\x", r"\x" + "00" * 100_000):
+            for statement in (add, add.replace("outbox_add(", "schedule_in('1 h', ")):
+                with pytest.raises(psycopg2.errors.InvalidParameterValue, match="(?s)hex digits.*HINT.*add_bytes"):
+                    offline.sql(statement, (payload, content_type))
+    texts = [(r"\x4949", " Text/Plain; a=b"), (r"\x4949", "text/x-tex"), (r"\x494", "image/tiff"), ("4949", "a/b"),
+             (r"\xi = 1", "application/x-latex"), ("\\x49\n", "a/b"), (r"\x4é", "a/b"), ("\\", "a/b"), ("", "a/b")]
+    for payload, content_type in texts:
+        offline.sql(add, (payload, content_type))
+    offline.sql(add, (b"II*\0", "image/tiff"))
+    assert [bytes(body) for (body,) in offline.sql("SELECT body FROM acemq.outbox ORDER BY id")] == [
+        *(payload.encode() for payload, _ in texts), b"II*\0"]
+
+
 @pytest.mark.parametrize("claim_check_threshold", [-1, 0])
 def test_a_different_message_under_a_used_id_warns(offline, claim_check_threshold):
     offline.configure(claim_check_threshold=claim_check_threshold)
