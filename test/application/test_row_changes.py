@@ -14,6 +14,7 @@ from cluster import fetch
 from consuming import WAIT, await_consumer, call, role
 from doctor import await_clean_doctor
 from managed import current_status, relaying_database
+from manual import code_block
 
 
 def publish_changes(db, arguments="'changes'", table="t", when="AFTER INSERT OR UPDATE OR DELETE", each="ROW"):
@@ -217,3 +218,24 @@ def test_a_deferred_trigger(db):
         db.sql(f"SET ROLE {name}")
         db.sql("INSERT INTO t VALUES (101)")
     assert json.loads(db.vhost.get("t.insert", WAIT).body)["after"] == {"id": 101}
+
+
+@pytest.mark.both_installs
+@pytest.mark.parametrize("other", ["complete", '"Complete"', '"10_complete"'])
+def test_the_manuals_triggers_keep_the_order_beside_one_that_changes_the_row_again(module_db, other):
+    session = module_db.connect()
+    for containing in ("CREATE TABLE users", "AFTER TRUNCATE"):
+        fetch(session, code_block("how-to/row-changes.md", "sql", containing=containing))
+    fetch(session, f"""
+        CREATE FUNCTION complete() RETURNS trigger LANGUAGE plpgsql AS $$
+        BEGIN
+            INSERT INTO users SELECT 1, 'seed' WHERE TG_OP = 'TRUNCATE';
+            UPDATE users SET name = 'final' WHERE id = NEW.id;
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER {other} AFTER INSERT ON users FOR EACH ROW EXECUTE FUNCTION complete();
+        CREATE TRIGGER add_seed AFTER TRUNCATE ON users EXECUTE FUNCTION complete();
+        TRUNCATE users""")
+    events = fetch(session, "SELECT payload ->> 'op', payload #>> '{after, name}' FROM acemq.test_messages()")
+    session.close()
+    assert events == [("t", None), ("c", "seed"), ("u", "final")]
