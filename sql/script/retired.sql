@@ -40,6 +40,7 @@ AS $$
         '_saga_order_call(uuid, integer, text, timestamptz)',
         '_saga_set_timeout(integer)',
         '_saga_succeeded(acemq.saga_run, jsonb, text, jsonb)',
+        '_schema_raise(text[])',
         '_state_check(text, text, regclass, integer, text)',
         '_state_find(acemq.state_view, text, jsonb)',
         '_state_fingerprint(regclass)',

@@ -15,11 +15,13 @@
 #include "access/table.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
+#include "executor/executor.h"
 #include "mb/pg_wchar.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
 #include "utils/inval.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #define VALIDATOR_TABLE "schema_validator"
@@ -44,7 +46,8 @@ static struct
 static void
 invalidate(Datum unused, Oid table)
 {
-	cache.changes += table == cache.table || table == cache.signal || !OidIsValid(table);
+	if (table == cache.table || table == cache.signal || !OidIsValid(table))
+		cache.changes++;
 }
 
 /* The values of a query's column, which is of variable length and not null, in the cache's memory. */
@@ -182,24 +185,50 @@ is_accepted(const char *subject, int32 version, WireBytes json, Jsonb *payload)
 	return accepted;
 }
 
-Refusal
-validator_check(const char *subject, int32 version, WireBytes json, Jsonb *payload, bool is_received)
+/* Until the extension has been updated, the SQL function returns an array in place of an acemq._refusal. */
+static Refusal
+refusal_from(Datum result, Oid type)
 {
-	Datum *texts;
-	int count;
-	Datum refusal;
+	Datum fields[3];
+	Datum *texts = fields;
+	int count = lengthof(fields);
+	bool isnull;
 	const char *state;
 
-	if (is_accepted(subject, version, json, payload))
-		return (Refusal){0};
-	refusal =
-	    OidFunctionCall4Coll(our_function_id("_schema_refusal", 4, (Oid[]){TEXTOID, INT4OID, BYTEAOID, BOOLOID}),
-	                         DEFAULT_COLLATION_OID, CStringGetTextDatum(subject), Int32GetDatum(version),
-	                         PointerGetDatum(cstring_to_text_with_len(json.data, json.len)), BoolGetDatum(is_received));
-	deconstruct_array(DatumGetArrayTypeP(refusal), TEXTOID, -1, false, TYPALIGN_INT, &texts, NULL, &count);
-	if (count == 0)
+	if (type == TEXTARRAYOID)
+		deconstruct_array(DatumGetArrayTypeP(result), TEXTOID, -1, false, TYPALIGN_INT, &texts, NULL, &count);
+	else
+		for (int i = 0; i < count; i++)
+			fields[i] = GetAttributeByNum(DatumGetHeapTupleHeader(result), (AttrNumber) (i + 1), &isnull);
+	if (count == 0 || DatumGetPointer(texts[0]) == NULL)
 		return (Refusal){0};
 	state = TextDatumGetCString(texts[0]);
 	return (Refusal){MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]), TextDatumGetCString(texts[1]),
 	                 TextDatumGetCString(texts[2])};
+}
+
+static Refusal
+ask_registry(const char *subject, int32 version, WireBytes json, bool is_received)
+{
+	Oid function = our_function_id("_schema_refusal", 4, (Oid[]){TEXTOID, INT4OID, BYTEAOID, BOOLOID});
+	LOCAL_FCINFO(call, 4);
+	FmgrInfo info;
+	Datum result;
+
+	fmgr_info(function, &info);
+	InitFunctionCallInfoData(*call, &info, 4, DEFAULT_COLLATION_OID, NULL, NULL);
+	call->args[0] = (NullableDatum){CStringGetTextDatum(subject)};
+	call->args[1] = (NullableDatum){Int32GetDatum(version)};
+	call->args[2] = (NullableDatum){PointerGetDatum(cstring_to_text_with_len(json.data, json.len))};
+	call->args[3] = (NullableDatum){BoolGetDatum(is_received)};
+	result = FunctionCallInvoke(call);
+	return call->isnull ? (Refusal){0} : refusal_from(result, get_func_rettype(function));
+}
+
+Refusal
+validator_check(const char *subject, int32 version, WireBytes json, Jsonb *payload, bool is_received)
+{
+	if (is_accepted(subject, version, json, payload))
+		return (Refusal){0};
+	return ask_registry(subject, version, json, is_received);
 }

@@ -1,4 +1,4 @@
--- Checking payloads against their JSON schema.
+-- Choosing the JSON schema that a payload is checked against.
 --
 -- Registering compiles a schema into a row of acemq.schema_validator.  A payload that its path accepts
 -- needs nothing else.  Before one is refused, the registry itself is asked, since a library may have
@@ -14,113 +14,61 @@ CREATE OR REPLACE FUNCTION acemq._schema_enforce(entry acemq.schema_registry, mu
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off
 AS $$
-DECLARE
-    name constant text := format('version %s of subject "%s"', entry.schema_version, entry.subject);
-    root jsonb;
-    compiled jsonpath;
-    unchecked text;
-    hint text;
 BEGIN
     IF NOT acemq._is_json_schema(entry.format) OR current_setting('transaction_read_only')::boolean THEN
         RETURN;
-    ELSIF EXISTS (SELECT FROM acemq.schema_validator WHERE (subject, version, fingerprint)
-                  = (entry.subject, entry.schema_version, entry.fingerprint)) THEN
-        RETURN;
+    ELSIF NOT acemq._validator_is_current(entry) THEN
+        PERFORM acemq._schema_announce(entry.subject);
+        PERFORM acemq._validator_store(entry, must_compile);
     END IF;
-    BEGIN
-        root := acemq._json_compile(acemq._json_parts(entry.definition)) -> '#';
-        compiled := acemq._json_path(root ->> 'test');
-    EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_supported THEN
-        GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
-        IF must_compile AND SQLSTATE <> '0A000' THEN
-            PERFORM acemq._refuse(SQLSTATE, 'definition', CASE SQLSTATE
-                WHEN 'AQ009' THEN 'is not a valid JSON Schema: ' ELSE 'is too complex: ' END || SQLERRM,
-                concat(hint, '  acemq.schema_register() would store it unchecked.'));
-        END IF;
-        RAISE WARNING 'payloads of % are not checked: %', name, SQLERRM
-            USING HINT = concat(hint, '  Register the result as a new version.');
-    END;
-    SELECT string_agg(DISTINCT k, ', ') INTO unchecked FROM unnest((root ->> 'unchecked')::text[]) k;
-    IF unchecked IS NOT NULL THEN
-        RAISE NOTICE 'these keywords of % are not checked, or only in part: %', name, unchecked;
-    END IF;
-
-    PERFORM acemq._schema_announce(entry.subject);
-    BEGIN
-        INSERT INTO acemq.schema_validator
-        VALUES (entry.subject, entry.schema_version, entry.fingerprint, compiled)
-        ON CONFLICT (subject, version) DO UPDATE SET fingerprint = entry.fingerprint, path = compiled;
-    EXCEPTION WHEN serialization_failure THEN
-        -- Another transaction has stored it since our snapshot.
-        IF must_compile THEN
-            RAISE;
-        END IF;
-    END;
 END $$;
 COMMENT ON FUNCTION acemq._schema_enforce IS 'internal: has messages checked against a JSON schema';
 
--- jsonb cannot hold U+0000, so another control character stands in for it.
-CREATE OR REPLACE FUNCTION acemq._schema_payload(body bytea) RETURNS jsonb LANGUAGE plpgsql AS $$
-DECLARE
-    payload text;
-BEGIN
-    payload := convert_from(
-        CASE WHEN substr(body, 1, 3) = decode('efbbbf', 'hex') THEN substr(body, 4) ELSE body END, 'UTF8');
-    RETURN CASE WHEN strpos(payload, E'\\u0000') = 0 THEN payload
-                ELSE replace(replace(payload, E'\\\\', E'\\u005c'), E'\\u0000', E'\\u0001') END::jsonb;
-EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR feature_not_supported
-               OR internal_error THEN
-    RETURN NULL;
-END $$;
-COMMENT ON FUNCTION acemq._schema_payload IS 'internal: a body as jsonb, or null if jsonb cannot hold it';
+CREATE OR REPLACE FUNCTION acemq._level_is_forward(level text) RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT level IN ('forward', 'forward_transitive', 'full', 'full_transitive') $$;
+COMMENT ON FUNCTION acemq._level_is_forward IS
+    'internal: whether a level promises that a reader takes the data of the next version';
 
--- The SQLSTATE, text and hint of the error, or an empty array.  Without `needs_validator`, a schema
--- that has not been registered again is compiled for this one payload.
+-- Without `needs_validator`, a schema that has not been registered again is compiled for this one payload.
 CREATE OR REPLACE FUNCTION acemq._schema_verdict(
     subject text, version integer, payload jsonb, is_received boolean, needs_validator boolean)
-    RETURNS text[] LANGUAGE plpgsql
+    RETURNS acemq._refusal LANGUAGE plpgsql
 AS $$
 #variable_conflict use_variable
 DECLARE
     known record;
-    breach text;
 BEGIN
     -- The version itself, or else the latest.
-    SELECT s.schema_version, s.definition, v.path, acemq._is_json_schema(s.format) AS is_json,
-           v.subject IS NOT NULL AS has_validator, bool_or(v.subject IS NOT NULL) OVER () AS is_enforced
+    SELECT s.id, s.schema_version, v.validator, acemq._is_json_schema(s.format) AS is_json,
+           v.is_stored, bool_or(v.is_stored) OVER () AS is_enforced
     INTO known
     FROM acemq.schema_versions(subject) s LEFT JOIN LATERAL (
-        SELECT * FROM acemq.schema_validator v WHERE (v.subject, v.version, v.fingerprint)
-                                                     = (s.subject, s.schema_version, s.fingerprint)
+        SELECT v AS validator, true AS is_stored FROM acemq.schema_validator v
+        WHERE (v.subject, v.version, v.fingerprint) = (s.subject, s.schema_version, s.fingerprint)
         LIMIT 1) v ON true
     ORDER BY s.schema_version = version DESC, s.schema_version DESC, s.id DESC LIMIT 1;
     IF needs_validator AND known.is_enforced IS NOT TRUE THEN
-        RETURN ARRAY[]::text[];
-    ELSIF known.schema_version IS DISTINCT FROM version AND (is_received
-          AND known.schema_version < version AND acemq._schema_level(subject) LIKE 'f%') IS NOT TRUE
+        RETURN NULL;
+    ELSIF known.schema_version IS DISTINCT FROM version
+          AND (is_received AND known.schema_version < version
+               AND acemq._level_is_forward(acemq._schema_level(subject))) IS NOT TRUE
           OR NOT needs_validator AND NOT known.is_json THEN
-        RETURN ARRAY['AQ001', format('subject "%s" has no JSON schema of version %s', subject, version),
-                     'Register that version with acemq.schema_register_as(), or send another one.'];
-    ELSIF coalesce(jsonb_path_exists(payload, known.path),
-                   needs_validator OR known.has_validator) THEN
-        RETURN ARRAY[]::text[];
+        RETURN ROW('AQ001', format('subject "%s" has no JSON schema of version %s', subject, version),
+                   'Register that version with acemq.schema_register_as(), or send another one.'
+                  )::acemq._refusal;
+    ELSIF known.is_stored THEN
+        RETURN acemq._validator_refusal(known.validator, payload);
+    ELSIF needs_validator THEN
+        RETURN NULL;
     END IF;
-    BEGIN
-        breach := acemq._json_breach(acemq._json_parts(known.definition), payload);
-    EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_supported THEN
-        breach := CASE WHEN known.has_validator THEN '$ breaks a keyword that could not be named' END;
-    END;
-    RETURN CASE WHEN breach IS NOT NULL THEN ARRAY['22023',
-        format('the payload does not fit version %s of subject "%s": %s',
-               known.schema_version, subject, breach),
-        'Correct the payload, or register a new version and pass that as "version".'] ELSE '{}' END;
+    RETURN acemq._validator_refusal(acemq._validator_of(acemq.schema_by_id(known.id)), payload);
 END $$;
-COMMENT ON FUNCTION acemq._schema_verdict IS 'internal: why the registry refuses a payload';
+COMMENT ON FUNCTION acemq._schema_verdict IS 'internal: why the registry refuses a payload, or null';
 
 -- validator.c has a faster way to accept a payload.  A received body that is not JSON has no schema.
 CREATE OR REPLACE FUNCTION acemq._schema_refusal(
     subject text, version integer, body bytea, is_received boolean)
-    RETURNS text[] LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    RETURNS acemq._refusal LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
@@ -130,22 +78,22 @@ BEGIN
     SELECT * INTO validator FROM acemq.schema_validator v WHERE v.subject = $1 AND v.version = $2;
     IF NOT FOUND THEN
         IF NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1) THEN
-            RETURN ARRAY[]::text[];
+            RETURN NULL;
         END IF;
     END IF;
     payload := acemq._schema_payload(body);
-    IF jsonb_path_exists(payload, validator.path) OR payload IS NULL AND is_received THEN
-        RETURN ARRAY[]::text[];
+    IF acemq._validator_accepts(validator, payload) OR payload IS NULL AND is_received THEN
+        RETURN NULL;
     END IF;
     RETURN acemq._schema_verdict(subject, version, payload, is_received, true);
 END $$;
 COMMENT ON FUNCTION acemq._schema_refusal IS
-    'internal: the SQLSTATE, text and hint of the error for a message that breaks its schema, if it does';
+    'internal: the error for a message that breaks its schema; null if it does not';
 
-CREATE OR REPLACE FUNCTION acemq._schema_raise(refusal text[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._schema_raise(refusal acemq._refusal) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    IF refusal <> '{}' THEN
-        RAISE USING ERRCODE = refusal[1], MESSAGE = refusal[2], HINT = refusal[3];
+    IF refusal.message IS NOT NULL THEN
+        RAISE USING ERRCODE = refusal.sqlstate, MESSAGE = refusal.message, HINT = refusal.hint;
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._schema_raise IS 'internal: raises the error of _schema_refusal(), if it has one';
@@ -161,7 +109,7 @@ BEGIN
     PERFORM acemq._schema_raise(
         acemq._schema_verdict(subject COLLATE "default", version, payload, true, false))
     WHERE NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1 COLLATE "C"
-                                  AND v.version = $3 AND jsonb_path_exists(payload, v.path));
+                                  AND v.version = $3 AND acemq._validator_accepts(v, payload));
 END $$;
 COMMENT ON FUNCTION acemq.schema_validate IS
     'raises an error unless a payload fits the JSON schema of its version, as a SQL consumer checks it';

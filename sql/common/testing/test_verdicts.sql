@@ -162,7 +162,7 @@ BEGIN
             reason := 'the request has no reply address';
         ELSIF c.mode <> 'saga' AND m.payload IS NOT NULL AND NOT jsonb_exists(m.headers, 'acemq-is-reply')
               AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
-            reason := (acemq._schema_refusal(m.type, m.version, convert_to(m.payload::text, 'UTF8'), true))[2];
+            reason := (acemq._schema_refusal(m.type, m.version, convert_to(m.payload::text, 'UTF8'), true)).message;
         END IF;
         IF reason IS NULL AND c.mode = 'step' THEN
             reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);

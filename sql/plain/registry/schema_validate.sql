@@ -11,15 +11,15 @@ CREATE OR REPLACE FUNCTION acemq._schema_require_each(subject text, o acemq.outb
     RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
-    path jsonpath;
+    validator acemq.schema_validator;
 BEGIN
     IF EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1)
        AND o.properties IS NULL AND jsonb_exists(o.headers, 'acemq-is-reply') IS NOT TRUE
        AND o.content_type COLLATE "C" ~* '^[ ,;=":]*[^ ,;=":]*[/+]json([ ,;=":]|$)' THEN
-        SELECT v.path INTO path FROM acemq.schema_validator v
+        SELECT * INTO validator FROM acemq.schema_validator v
         WHERE v.subject = $1 AND v.version = o.version;
         PERFORM acemq._schema_raise(acemq._schema_refusal(subject, o.version, body, false))
-        FROM unnest(bodies) body WHERE jsonb_path_exists(acemq._schema_payload(body), path) IS NOT TRUE;
+        FROM unnest(bodies) body WHERE NOT acemq._validator_accepts(validator, acemq._schema_payload(body));
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._schema_require_each IS 'internal: refuses the first body that breaks its schema';
