@@ -116,14 +116,13 @@ take_repeats(TopologyRequests *requests, DeclarationScope scope, const char *awa
 DeclarationsResult
 declarations_load(TopologyRequests *requests, DeclarationScope scope, const char *awaited)
 {
-	static const char *const also_applied[] = {[SCOPE_REFUSED] = "f", [SCOPE_ALL] = "t"};
 	PGresult *rows = NULL;
 	MemoryContext caller;
 
 	if (take_repeats(requests, scope, awaited) && declarations_read_holds())
-		rows = database_call("SELECT *" NO_FLUSH " FROM (SELECT * FROM acemq._relay_witnesses() WHERE $1"
+		rows = database_call("SELECT *" NO_FLUSH " FROM (SELECT * FROM acemq._relay_witnesses() WHERE $1 = 'all'"
 		                     " UNION ALL SELECT * FROM acemq._relay_declarations($1)) requests",
-		                     1, &also_applied[scope]);
+		                     1, (const char *[]){declaration_scope_name(scope)});
 	if (rows == NULL)
 		return DECLARATIONS_BUSY;
 	caller = MemoryContextSwitchTo(requests->context);
@@ -163,7 +162,7 @@ declarations_record(const TopologyRequests *requests)
 		array_add_text(revisions, requests->items[i].revision);
 		array_add_text(errors, requests->items[i].answer);
 	}
-	result = database_call("SELECT acemq._relay_declared($1::uuid[] || $3::uuid[], $2)" NO_FLUSH, 3,
+	result = database_call("SELECT acemq._relay_declared($1, $2, $3)" NO_FLUSH, 3,
 	                       (const char *[]){revisions->data, errors->data, requests->repeats});
 	if (result == NULL)
 		return DECLARATIONS_BUSY;
@@ -171,13 +170,25 @@ declarations_record(const TopologyRequests *requests)
 	return declarations_read_holds() ? DECLARATIONS_DONE : DECLARATIONS_BUSY;
 }
 
-DeclarationsResult
-declarations_record_broker_loss(void)
+static DeclarationsResult
+record(const char *sql, int count, const char *const *values)
 {
-	PGresult *result = database_call("SELECT acemq._relay_witnesses_gone()" NO_FLUSH, 0, NULL);
+	PGresult *result = database_call(sql, count, values);
 
 	if (result == NULL)
 		return DECLARATIONS_BUSY;
 	PQclear(result);
 	return DECLARATIONS_DONE;
+}
+
+DeclarationsResult
+declarations_record_broker_loss(void)
+{
+	return record("SELECT acemq._relay_witnesses_gone()" NO_FLUSH, 0, NULL);
+}
+
+DeclarationsResult
+declarations_record_missing(const char *name)
+{
+	return record("SELECT acemq._relay_missing($1)" NO_FLUSH, 1, &name);
 }

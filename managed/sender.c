@@ -39,6 +39,8 @@
 /* The result of acemq._relay_claim(). */
 enum
 {
+	COL_NEXT_SWEEP,
+	COL_MUST_DECLARE,
 	COL_ID,
 	COL_LANE,
 	COL_STRICT,
@@ -369,8 +371,7 @@ fetch_rows(const char *stalled, const char *bookmark)
 	}
 	/* The subquery runs after the claim, so it sees the declarations that were repeated with these messages. */
 	return database_call("SELECT *, EXISTS (SELECT FROM acemq._relay_holds($8))"
-	                     " FROM acemq._relay_claim($1, $2, $3, $4, $5, $6,"
-	                     " coalesce($7::jsonb, '{}') || pg_catalog.jsonb_build_object('sweep', $9::jsonb))",
+	                     " FROM acemq._relay_claim($1, $2, $3, $4, $5, $6, $7, $9)",
 	                     lengthof(values), values);
 }
 
@@ -387,15 +388,24 @@ yield_of(int messages)
 	return messages == 1 ? CLAIM_LONE : CLAIM_SEVERAL;
 }
 
-/* True if it found rows. */
+static void
+keep_sweep(const PGresult *rows)
+{
+	bool has_sweep = PQntuples(rows) > 0 && !PQgetisnull(rows, 0, COL_NEXT_SWEEP);
+
+	free(sender.sweep);
+	sender.sweep = has_sweep ? strdup(PQgetvalue(rows, 0, COL_NEXT_SWEEP)) : NULL;
+}
+
+/* True if it found messages, or declarations to apply. */
 static bool
 claim(const char *stalled, const char *bookmark)
 {
 	TimestampTz began = GetCurrentTimestamp();
 	PGresult *rows = fetch_rows(stalled, bookmark);
 	int count = PQntuples(rows);
-	bool has_sweep;
 	int messages = 0;
+	bool must_declare;
 	bool failed;
 
 	/* As if the answer had been lost: the next claim returns these rows again. */
@@ -405,25 +415,23 @@ claim(const char *stalled, const char *bookmark)
 		rows = NULL;
 		count = 0;
 	}
-	has_sweep = count > 0 && PQgetisnull(rows, 0, COL_ID) && !PQgetisnull(rows, 0, COL_LANE);
 	if (rows != NULL)
-	{
-		free(sender.sweep);
-		sender.sweep = has_sweep ? strdup(PQgetvalue(rows, 0, COL_LANE)) : NULL;
-	}
+		keep_sweep(rows);
 	failed = rows == NULL;
 	sender.claims++;
 	if (failed)
 		COUNT(relay.skipped_turns);
 	declarations_forget_drops();
-	for (int row = has_sweep; row < count; row++)
+	must_declare = count > 0 && result_int(rows, 0, COL_MUST_DECLARE, false);
+	if (must_declare)
+	{
+		declarations_note_pending();
+		sender.broken_at = sender.claims; /* they may have to wait for our leases */
+	}
+	for (int row = 0; row < count; row++)
 	{
 		if (PQgetisnull(rows, row, COL_ID))
-		{
-			declarations_note_pending();
-			sender.broken_at = sender.claims; /* they may have to wait for our leases */
 			continue;
-		}
 		add_message(rows, row, TimestampTzPlusMilliseconds(began, options.lease_ms));
 		messages++;
 	}
@@ -432,7 +440,7 @@ claim(const char *stalled, const char *bookmark)
 	claim_timer_start(failed ? CLAIM_FAILED : yield_of(messages), began, GetCurrentTimestamp());
 	sender.last_claimed = messages;
 	sender.last_finished = 0;
-	return count > has_sweep;
+	return messages > 0 || must_declare;
 }
 
 /* ---- outcomes ---- */
@@ -475,7 +483,7 @@ interrupt(Message *message, const char *outcome, const char *reason)
 static void
 release(Message *message, const char *reason)
 {
-	interrupt(message, message->maybe_sent ? "unknown" : "unsent", reason);
+	interrupt(message, "released", reason);
 }
 
 static void
@@ -584,7 +592,7 @@ take_outcome(Message *message, const Outcome *outcome)
 		default:
 			if (outcome->kind == OUTCOME_UNKNOWN && broker_blames_us(outcome->code))
 				sender.alone = sender.count;
-			interrupt(message, "unknown", NULL);
+			release(message, NULL);
 	}
 }
 
@@ -777,6 +785,7 @@ report(void)
 	StringInfo ids = array_create();
 	StringInfo outcomes = array_create();
 	StringInfo reasons = array_create();
+	StringInfo in_doubt = array_create();
 	PGresult *result;
 	dlist_iter iter;
 
@@ -791,17 +800,12 @@ report(void)
 			array_add_int(ids, message->id);
 			array_add_text(outcomes, message->outcome);
 			array_add_text(reasons, message->reason);
-			/* The second entry keeps it from being cancelled. */
-			if (message->maybe_sent && strcmp(message->outcome, "unknown") != 0)
-			{
-				array_add_int(ids, message->id);
-				array_add_text(outcomes, "unknown");
-				array_add_text(reasons, "");
-			}
+			array_add_text(in_doubt, message->maybe_sent ? "t" : "f");
 		}
 	}
-	result = database_call("SELECT acemq._relay_report($1, $2, $3, $4, $5)" NO_FLUSH, 5,
-	                       (const char *[]){options.name, published->data, ids->data, outcomes->data, reasons->data});
+	result = database_call(
+	    "SELECT acemq._relay_report($1, $2, $3, $4, $5, $6)" NO_FLUSH, 6,
+	    (const char *[]){options.name, published->data, ids->data, outcomes->data, reasons->data, in_doubt->data});
 	note_stuck(result == NULL);
 	/* After the report, because the refresh looks for dead letters whose queue was missing. */
 	if (result != NULL && strstr(outcomes->data, "failed") != NULL)

@@ -43,6 +43,17 @@
 #define LOGIN_FRESH_S 5
 #define FIXED_SOCKETS 5
 
+/* The result of acemq._relay_heartbeat(). */
+enum
+{
+	COL_FENCED,
+	COL_PAUSED,
+	COL_DATABASE,
+	COL_BOOKMARK,
+	COL_RENEWED,
+	COL_STALL
+};
+
 static volatile sig_atomic_t stopping;
 static AcemqSlot slot;
 static SenderOptions relay = {.slot = &slot};
@@ -179,23 +190,22 @@ heartbeat(const char *state)
 
 	/* It has to get through while other calls keep failing, to report just that. */
 	database_try_now();
-	result = database_call("SELECT *, bookmark::jsonb -> 'renewed' = 'true', bookmark::jsonb ->> 'stall'" NO_FLUSH
-	                       " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6, $7)",
+	result = database_call("SELECT *" NO_FLUSH " FROM acemq._relay_heartbeat($1, $2, $3, $4, $5, $6, $7)",
 	                       lengthof(values), values);
 	declarations_forget_drops();
 	service.heartbeat_at = after_ms(service.heartbeat_ms);
 	service.accepted = result != NULL;
 	if (result == NULL)
 		return;
-	service.fence = result_int(result, 0, 0, true)   ? FENCE_COPY
-	                : result_int(result, 0, 1, true) ? FENCE_PAUSED
-	                                                 : FENCE_OPEN;
-	MyDatabaseId = (Oid) result_int(result, 0, 2, 0); /* for the connections' names */
-	sender_renewed(result_int(result, 0, 4, false) ? renewed_until : 0);
-	if (!PQgetisnull(result, 0, 5) && link_takes_messages(relay.link))
-		send_log_stall(&slot, PQgetvalue(result, 0, 5));
+	service.fence = result_int(result, 0, COL_FENCED, true)   ? FENCE_COPY
+	                : result_int(result, 0, COL_PAUSED, true) ? FENCE_PAUSED
+	                                                          : FENCE_OPEN;
+	MyDatabaseId = (Oid) result_int(result, 0, COL_DATABASE, 0); /* for the connections' names */
+	sender_renewed(result_int(result, 0, COL_RENEWED, false) ? renewed_until : 0);
+	if (!PQgetisnull(result, 0, COL_STALL) && link_takes_messages(relay.link))
+		send_log_stall(&slot, PQgetvalue(result, 0, COL_STALL));
 	free(service.bookmark);
-	service.bookmark = strdup(PQgetvalue(result, 0, 3));
+	service.bookmark = strdup(PQgetvalue(result, 0, COL_BOOKMARK));
 	service.bookmark_at = GetCurrentTimestamp();
 	PQclear(result);
 	if (service.fence != before && service.fence != FENCE_OPEN)

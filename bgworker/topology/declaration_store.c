@@ -51,13 +51,14 @@ enum
 static SavedPlan select_holds = {"SELECT * FROM acemq._holds($1)", 1, {TEXTOID}};
 static SavedPlan take_repeats = {"SELECT acemq._take_repeats($1::uuid[], $2)::text", 2, {TEXTOID, BOOLOID}};
 static SavedPlan update_held = {"SELECT acemq._update_held_unbinds()"};
-static SavedPlan select_requests = {"SELECT * FROM acemq._witness_requests() WHERE $1"
+static SavedPlan select_requests = {"SELECT * FROM acemq._witness_requests() WHERE $1 = 'all'"
                                     " UNION ALL SELECT * FROM acemq._declaration_requests($1, $2::text[])",
                                     2,
-                                    {BOOLOID, TEXTOID}};
+                                    {TEXTOID, TEXTOID}};
 static SavedPlan record_broker_loss = {"SELECT acemq._record_broker_loss()"};
+static SavedPlan record_missing = {"SELECT acemq._record_missing($1)", 1, {TEXTOID}};
 static SavedPlan record_answers = {
-    "SELECT acemq._record_answers($1::uuid[] || $3::uuid[], $2)", 3, {TEXTARRAYOID, TEXTARRAYOID, TEXTOID}};
+    "SELECT acemq._record_answers($1::uuid[], $2, $3::uuid[])", 3, {TEXTARRAYOID, TEXTARRAYOID, TEXTOID}};
 /* It runs as the owner of the outbox, who may be another role than that of the declarations. */
 static SavedPlan select_missing_queues = {
     "SELECT ARRAY(SELECT DISTINCT concat(routing_key) FROM acemq.outbox WHERE " OUTBOX_IS_STUCK
@@ -207,7 +208,7 @@ static void
 load_work(void *arg)
 {
 	const Load *load = arg;
-	Datum values[] = {BoolGetDatum(load->scope == SCOPE_ALL), CStringGetTextDatum("{}")};
+	Datum values[] = {CStringGetTextDatum(declaration_scope_name(load->scope)), CStringGetTextDatum("{}")};
 	AsOwner save;
 
 	store.table = our_table_id("declaration");
@@ -215,9 +216,10 @@ load_work(void *arg)
 		values[1] = CStringGetTextDatum(spi_text(0, 1));
 	declaration_as_owner(&save);
 	saved_plan_run(&update_held, NULL, NULL);
-	saved_plan_run(&take_repeats, (Datum[]){CStringGetTextDatum(load->awaited), values[0]}, NULL);
+	saved_plan_run(&take_repeats, (Datum[]){CStringGetTextDatum(load->awaited), BoolGetDatum(load->scope == SCOPE_ALL)},
+	               NULL);
 	load->requests->repeats = MemoryContextStrdup(load->requests->context, spi_text(0, 1));
-	saved_plan_run(&select_requests, values, load->scope == SCOPE_PENDING ? "n " : "  ");
+	saved_plan_run(&select_requests, values, NULL);
 	copy_requests(load->requests);
 	/* Second, so that it includes every exchange of the requests. */
 	read_dropping();
@@ -264,6 +266,18 @@ record_broker_loss_work(void *arg)
 	as_owner_end(&save);
 }
 
+static void
+record_missing_work(void *arg)
+{
+	Datum name = CStringGetTextDatum(server_text(arg));
+	AsOwner save;
+
+	declaration_as_owner(&save);
+	saved_plan_run(&record_missing, &name, NULL);
+	as_owner_end(&save);
+	look_for_changes();
+}
+
 static DeclarationsResult
 run_transaction(void (*work)(void *arg), void *arg)
 {
@@ -294,4 +308,10 @@ DeclarationsResult
 declarations_record_broker_loss(void)
 {
 	return run_transaction(record_broker_loss_work, NULL);
+}
+
+DeclarationsResult
+declarations_record_missing(const char *name)
+{
+	return run_transaction(record_missing_work, unconstify(char *, name));
 }

@@ -15,7 +15,7 @@
 typedef struct TopologyRequest
 {
 	const char *revision;
-	const char *method; /* "exchange", "queue", "bind", "unbind", "find exchange", "find queue", or one of unused.c */
+	const char *method; /* see ask() in requester.c, search() in applier.c, and unused.c */
 	const char *name;   /* of a binding: its queue */
 	const char *source; /* the type of an exchange, or the exchange of a binding */
 	const char *routing_key;
@@ -39,6 +39,15 @@ typedef enum DeclarationScope
 	SCOPE_REFUSED,
 	SCOPE_ALL
 } DeclarationScope;
+
+/* As acemq._declaration_requests() takes it. */
+static inline const char *
+declaration_scope_name(DeclarationScope scope)
+{
+	static const char *const names[] = {[SCOPE_PENDING] = "pending", [SCOPE_REFUSED] = "refused", [SCOPE_ALL] = "all"};
+
+	return names[scope];
+}
 
 typedef enum DeclarationsResult
 {
@@ -68,6 +77,8 @@ extern DeclarationsResult declarations_load(TopologyRequests *requests, Declarat
 extern DeclarationsResult declarations_record(const TopologyRequests *requests);
 /* Note that the broker has none of the witnesses.  Not inside a transaction either. */
 extern DeclarationsResult declarations_record_broker_loss(void);
+/* The same for the object that a request has expected: see sql/common/topology/expected.sql. */
+extern DeclarationsResult declarations_record_missing(const char *name);
 
 /* Was this exchange (UTF-8) declared with unroutable => 'drop'?  In doubt it was not. */
 extern bool topology_drops_unroutable(const char *exchange);

@@ -63,8 +63,7 @@ typedef struct Pass
 	DeclarationScope scope;
 	bool holds_messages;
 	bool witnesses_are_gone; /* and that has yet to be reported */
-	bool queue_is_missing;   /* the same for the queue of the next request */
-	int searched;            /* the requests before this index need no search for their queue */
+	bool object_is_missing;  /* the same for what the next request expects */
 	TimestampTz began_at;
 	int next;   /* index of the request to send */
 	int losses; /* of that request */
@@ -472,39 +471,33 @@ report_broker_loss(Pass *pass)
 	return true;
 }
 
-/* ---- the queue of a published view ---- */
+/* ---- expected objects: see sql/common/topology/expected.sql ---- */
 
-/* Declaring it would hide that it was deleted with keys in it, so a search comes first. */
 static bool
-needs_search(const Pass *pass, const TopologyRequest *request)
+is_expectation(const TopologyRequest *request)
 {
-	return pass->searched <= pass->next && strcmp(request->method, "queue") == 0 &&
-	       strstr(request->name, "acemq.state.") == request->name;
+	return strstr(request->method, "expect ") == request->method;
 }
 
-/* False: it waits.  Without an answer the queue counts as missing, which at worst costs a needless refresh. */
+/* False: it waits.  Without an answer the object counts as missing, which is the safe side. */
 static bool
-search_queue(Pass *pass, const char *queue)
+search(Pass *pass, const TopologyRequest *request)
 {
-	/* See acemq._record_answers(). */
-	TopologyRequest loss = {.revision = "00000000-0000-0000-0000-000000000000", .answer = queue};
-	const TopologyRequests report = {.items = &loss, .count = 1, .repeats = "{}"};
-
-	if (!pass->queue_is_missing)
+	if (!pass->object_is_missing)
 	{
-		const TopologyRequest find = {.method = "find queue", .name = queue};
+		const TopologyRequest find = {.method = "find queue", .name = request->name};
 		const char *reason;
 		RequestState state = requester_poll(&find, pass == &applier.urgent, &reason);
 
 		if (state == REQUEST_WAITS)
 			return false;
-		pass->queue_is_missing = state == REQUEST_LOST || says_missing(state, reason);
+		pass->object_is_missing = state == REQUEST_LOST || says_missing(state, reason);
 	}
-	if (pass->queue_is_missing &&
-	    (GetCurrentTimestamp() < pass->busy_until || !take_result(pass, declarations_record(&report))))
+	if (pass->object_is_missing &&
+	    (GetCurrentTimestamp() < pass->busy_until || !take_result(pass, declarations_record_missing(request->name))))
 		return false;
-	pass->queue_is_missing = false;
-	pass->searched = pass->next + 1;
+	pass->object_is_missing = false;
+	pass->next++;
 	return true;
 }
 
@@ -537,8 +530,8 @@ apply_next(Pass *pass)
 		return false;
 	pass->witnesses_are_gone = false;
 	applier.asking = pass;
-	if (needs_search(pass, request))
-		return search_queue(pass, request->name);
+	if (is_expectation(request))
+		return search(pass, request);
 	if (!is_to_be_skipped(pass, request))
 		state = unused_is_condition_of(request) ? unused_poll(request, pass->began_at, pass == &applier.urgent, &reason)
 		                                        : requester_poll(request, pass == &applier.urgent, &reason);

@@ -11,6 +11,7 @@ AS $$
         '_begin_move(acemq.consumer, acemq.consumer)',
         '_begin_moves(text)',
         '_choose_messages(timestamptz, text, integer, bigint, bigint[], bigint[], bigint)',
+        '_choose_messages(timestamptz, text, integer, bigint, bigint[], bigint[], jsonb)',
         '_consumer_alter(name, text, regproc, jsonb)',
         '_consumer_alter(name, text, regproc, integer, integer, integer, interval, float8, interval, interval, interval,
         text, text, text, name, boolean, text, text, text, text, text)',
@@ -23,13 +24,19 @@ AS $$
         '_consumer_pause(name, text)',
         '_consumer_resume(name, text)',
         '_consumer_seek(name, text, text)',
+        '_declaration_requests(boolean, text[])',
         '_declare_binding(text, text, text, jsonb, boolean)',
         '_deploy_warning(text, text)',
         '_inherit(text, acemq.former_consumer, boolean)',
         '_missing_program_grants()',
         '_note_progress()',
         '_predecessor(text, acemq.consumer)',
+        '_record_answers(uuid[], text[])',
+        '_relay_claim(text, interval, integer, bigint, bigint[], bigint[], jsonb)',
+        '_relay_declarations(boolean)',
+        '_relay_declared(uuid[], text[])',
         '_relay_drops(text)',
+        '_relay_report(text, bigint[], bigint[], text[], text[])',
         '_restore_backup_access()',
         '_saga_advance(acemq.saga_run, jsonb, text)',
         '_saga_define(name, text, jsonb, name, name[])',
@@ -64,7 +71,8 @@ AS $$
         '_consume_end(text)',
         '_consume_met_migration(pg_snapshot, text, text)',
         '_consume_schema()',
-        '_needs_newer_program(acemq.consumer)'
+        '_needs_newer_program(acemq.consumer)',
+        '_take_lanes(acemq._claim, bigint, bigint[], jsonb, bigint[], bigint[])'
     ]), false WHERE to_regclass('acemq.settings') IS NOT NULL
 $$;
 

@@ -60,9 +60,9 @@ def per_sent_message(counter, database):
     The program itself would make many more heartbeats and polls for each message under callgrind.
     """
     session = database.connect(True, application_name="sender")
-    fetch(session, "PREPARE claim AS SELECT id, lane, length(record_send(c)) FROM acemq._relay_claim("
-                   "'relay', '1 h', $1, 16000000, $2, '{}', $3::jsonb || jsonb_build_object("
-                   "'sweep', $4::jsonb || jsonb_build_object('at', clock_timestamp() - interval '60 ms'))) c")
+    fetch(session, "PREPARE claim AS SELECT id, next_sweep, length(record_send(c)) FROM acemq._relay_claim("
+                   "'relay', '1 h', $1, 16000000, $2, '{}', $3,"
+                   " $4::jsonb || jsonb_build_object('at', clock_timestamp() - interval '60 ms')) c")
     bookmark = json.dumps({"settled": database.value("SELECT max(id) FROM acemq.outbox")})
     holding, sweep, sent = [], None, 0
 
@@ -78,7 +78,8 @@ def per_sent_message(counter, database):
         sweep = next((state for id, state, _ in rows if id is None), None)
         holding += [id for id, _, _ in rows if id is not None]
         confirmed = (len(holding) + 1) // 2 if rows else len(holding)
-        fetch(session, "SELECT acemq._relay_report('relay', %s, '{}', '{}', '{}')", (array(holding[:confirmed]),))
+        fetch(session, "SELECT acemq._relay_report('relay', %s, '{}', '{}', '{}', '{}')",
+              (array(holding[:confirmed]),))
         del holding[:confirmed]
         sent += confirmed
     return [counter.read("sender") / sent]

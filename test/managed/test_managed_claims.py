@@ -9,7 +9,7 @@ from cluster import fetch
 from managed import installed_database
 
 OWN = "SELECT id FROM acemq.outbox_claim(1, relay => 'own')"
-PROGRAM = "SELECT id FROM acemq._relay_claim('program', '1 min', 1, 1000, '{}', '{}', NULL)"
+PROGRAM = "SELECT id FROM acemq._relay_claim('program', '1 min', 1, 1000, '{}', '{}', NULL, NULL) WHERE id IS NOT NULL"
 
 pytestmark = pytest.mark.both_installs
 
@@ -72,15 +72,16 @@ def test_a_claim_looks_past_any_number_of_locked_rows(either, claim):
 
 def test_a_claim_passes_the_row_lock_of_a_user_but_not_that_of_a_relay(either):
     """The lane has no key.  Its first message is locked, and has a lease that the claim may take over."""
-    claim = "SELECT id FROM acemq._relay_claim('program', '1 min', 100, 100000, '{}', '{}', NULL)"
-    report = "SELECT acemq._relay_report('{}', '{{}}', '{{1}}', '{{{}}}', '{{reason}}')"
+    claim = "SELECT id FROM acemq._relay_claim('program', '1 min', 100, 100000, '{}', '{}', NULL, NULL)"
+    report = "SELECT acemq._relay_report('{}', '{{}}', '{{1}}', '{{{}}}', '{{reason}}', '{{{}}}')"
     renewal = "SELECT acemq._relay_heartbeat('2.1.0', 'program', '1 h', '{1}', NULL, '{}', NULL)"
     either.sql("SELECT acemq.outbox_add('', 'q', '1') FROM generate_series(1, 3)")
     locker = either.connect()
     for holder, lease, statement, claimed in [
             ("program", "1 h", "SELECT FROM acemq.outbox WHERE id = 1 FOR UPDATE", [(2,), (3,)]),
             ("other", "0", "UPDATE acemq.outbox SET priority = 1 WHERE id = 1", [(2,), (3,)]),
-            *((holder, lease, report.format(holder, outcome), []) for outcome in ("unsent", "unknown", "failed")
+            *((holder, lease, report.format(holder, *outcome), [])
+              for outcome in [("released", False), ("released", True), ("failed", False)]
               for holder, lease in [("program", "1 h"), ("other", "0")]),
             ("program", "1 min", renewal, [])]:
         either.sql("UPDATE acemq.outbox SET leased_by = CASE id WHEN 1 THEN %s END,"
@@ -95,7 +96,8 @@ def test_the_program_never_retires_the_copy_of_a_consumer(either):
     either.sql(r"""INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, leased_by, properties, mandatory)
                    SELECT '', 'q', '', 9, 'program', * FROM (VALUES ('\x0000'::bytea, NULL), ('\x0000', false),
                                                                     (NULL, NULL), ('\x0000', true)) kinds;
-                   SELECT acemq._relay_report('program', '{}', '{1,2,3,4}', array_fill('failed'::text, '{4}'), '{}')""")
+                   SELECT acemq._relay_report('program', '{}', '{1,2,3,4}', array_fill('failed'::text, '{4}'),
+                                              '{}', '{}')""")
     assert either.sql("SELECT retired_at IS NOT NULL, not_before > now(), next_attempt_at FROM acemq.outbox"
                       " ORDER BY id") == [(False, True, None)] * 2 + [(True, None, None)] * 2
 
@@ -133,7 +135,7 @@ def test_a_foreign_key_stops_only_the_purge_of_its_table(either, table, key, tim
 def test_an_error_in_the_bookmark_is_reported_and_leases_are_renewed(two_rows):
     two_rows.sql(PROGRAM)
     two_rows.sql("ALTER FUNCTION acemq._occupied_ids RENAME TO missing")
-    answer = two_rows.value(
-        "SELECT bookmark::jsonb FROM acemq._relay_heartbeat('2.1.0', 'program', '1 h', '{1}', NULL, '{}', NULL)")
-    assert answer["renewed"] and "_occupied_ids" in answer["stall"]
+    [(renewed, stall)] = two_rows.sql(
+        "SELECT renewed, stall FROM acemq._relay_heartbeat('2.1.0', 'program', '1 h', '{1}', NULL, '{}', NULL)")
+    assert renewed and "_occupied_ids" in stall
     assert two_rows.value("SELECT leased_until > now() + interval '50 min' FROM acemq.outbox WHERE id = 1")

@@ -8,8 +8,9 @@ import pytest
 from cluster import fetch
 
 WINDOW = 24
-CLAIM = "SELECT id FROM acemq._relay_claim(%s, '1 hour', %s, 20000, %s::bigint[], '{}', NULL)"
-REPORT = "SELECT acemq._relay_report(%s, %s::bigint[], %s::bigint[], %s::text[], '{}')"
+CLAIM = """SELECT id FROM acemq._relay_claim(%s, '1 hour', %s, 20000, %s::bigint[], '{}', NULL, NULL)
+           WHERE id IS NOT NULL"""
+REPORT = "SELECT acemq._relay_report(%s, %s::bigint[], %s::bigint[], %s::text[], '{}', '{}')"
 
 
 def fill(db, draw):
@@ -39,7 +40,7 @@ def settle_some(draw, lanes, held, failed, speed=1, share_failed=0.2):
         published += mine[:sent]
         del lane[:sent]
         if mine[sent:] and draw.random() < share_failed:
-            outcomes.update(dict.fromkeys(mine[sent:], "unsent") | {mine[sent]: "timed out"})
+            outcomes.update(dict.fromkeys(mine[sent:], "released") | {mine[sent]: "timed out"})
             failed.add(mine[sent])
     held[:] = [id for id in held if id not in published and id not in outcomes]
     return published, outcomes
@@ -71,7 +72,8 @@ def test_the_shortcut_for_a_few_messages_takes_what_the_lanes_would_give(plain):
     draw, session = random.Random(1), plain.connect()
     troubles = [(None, None)] * 20 + [("1 min", None), ("-1 min", None), (None, "1 min"), (None, "-1 min")]
     claim = ("SAVEPOINT s; SELECT id, leased_before"
-             " FROM acemq._relay_claim('r', '1 h', %s, 20000, %s::bigint[], %s::bigint[], NULL)")
+             " FROM acemq._relay_claim('r', '1 h', %s, 20000, %s::bigint[], %s::bigint[], NULL, NULL)"
+             " WHERE id IS NOT NULL")
     for _ in range(150):
         keys, window = draw.choice([["a"], [None], ["a", "b", None]]), draw.choice([1, 6, 24, 60, 1000])
         for _ in range(draw.choice([1, 2, 4, 7, 11, 20])):
@@ -90,14 +92,13 @@ def test_a_claim_without_a_sweep_leaves_no_new_message_behind(plain):
     for count in (1, 63, 64, 65, 199, 200, 2000):
         ids = plain.sql("TRUNCATE acemq.outbox; INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body)"
                         " SELECT '', 'q', 'a', '' FROM generate_series(1, %s) RETURNING id", (count,))
-        taken = plain.sql("""SELECT id FROM acemq._relay_claim('r', '1 h', 1000, 1000000, '{}', '{}',
-                                                               '{"sweep": null}')""")
+        taken = plain.sql("SELECT id FROM acemq._relay_claim('r', '1 h', 1000, 1000000, '{}', '{}', NULL, NULL)")
         assert taken == (ids if count < 200 else [(None,), *ids[:len(taken) - 1]])
 
 
 AFTER_FULL_CLAIM = """
-    SELECT id FROM acemq._relay_claim(%s, '1 h', %s, 8000000, %s::bigint[], '{}', jsonb_build_object(
-        'sweep', jsonb_build_object('was_full', true, 'may_rest', %s, 'at', now(), 'issued', 1)))
+    SELECT id FROM acemq._relay_claim(%s, '1 h', %s, 8000000, %s::bigint[], '{}', NULL,
+        jsonb_build_object('was_full', true, 'may_rest', %s, 'at', now(), 'issued', 1))
     WHERE id IS NOT NULL"""
 
 

@@ -126,7 +126,8 @@ def test_an_operator_cannot_answer_for_the_built_in_relay(cluster):
     with cluster.database("built_in") as db:
         db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'operator'), acemq.unbind('q', 'e')")
         revision = db.value("SELECT revision::text FROM acemq.declaration")
-        for call in (f"_relay_declared('{{{revision}}}', ARRAY[''])", "_relay_declarations(true)"):
+        for call in (f"_relay_declared('{{{revision}}}', ARRAY[''], '{{}}')", "_relay_declarations('all')",
+                     "_relay_missing('q')"):
             with pytest.raises(psycopg2.Error, match="the relay in the server serves this database"):
                 fetch(db.connect(user=OPERATOR), f"SELECT acemq.{call}")
         assert db.sql("SELECT state FROM acemq.topology") == [("pending",)]

@@ -198,12 +198,13 @@ def test_a_foreign_key_stops_a_purge(clocked, keep):
 
 @long
 @pytest.mark.extension_only("acemq-relay stops reporting or sending instead, which other checks find")
-@pytest.mark.parametrize("function, check", [("_declaration_requests", "topology"), ("_saga_resend_overdue", JOBS)])
-def test_a_statement_of_the_worker_keeps_failing(clocked, function, check):
+@pytest.mark.parametrize("function, arguments, check", [("_declaration_requests", "(text, text[])", "topology"),
+                                                        ("_saga_resend_overdue", "", JOBS)])
+def test_a_statement_of_the_worker_keeps_failing(clocked, function, arguments, check):
     db = clocked
     call(db, "saga_define", "s", '[{"name": "a", "wait": "go", "timeout": "1 h"}]')
     await_consumer(db, "saga:s", state="consuming")
-    db.sql(f"ALTER FUNCTION acemq.{function} RENAME TO damaged")
+    db.sql(f"ALTER FUNCTION acemq.{function}{arguments} RENAME TO damaged")
     hurry_until(db, lambda: function in findings(db).get(check, ""))
     db.sql(f"ALTER FUNCTION acemq.damaged RENAME TO {function}")
     hurry_until(db, lambda: not findings(db))

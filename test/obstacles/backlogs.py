@@ -93,8 +93,8 @@ class Claims:
 
     def claim(self, after_ms=100):
         query = f"""
-            SELECT id, lane FROM acemq._relay_claim('relay', '1 h', %s, 8000000, %s::bigint[], '{{}}', %s::jsonb ||
-                jsonb_build_object('sweep', %s::jsonb || jsonb_build_object('at', now() - interval '{after_ms} ms')))"""
+            SELECT id, next_sweep FROM acemq._relay_claim('relay', '1 h', %s, 8000000, %s::bigint[], '{{}}', %s,
+                %s::jsonb || jsonb_build_object('at', now() - interval '{after_ms} ms'))"""
         rows = self.call(query, (self.window - len(self.holding), self.holding, json.dumps(self.bookmark), self.sweep))
         self.sweep = next((state for id, state in rows if id is None), None)
         ids = [id for id, _ in rows if id is not None]
@@ -102,7 +102,7 @@ class Claims:
         return ids
 
     def confirm(self, ids):
-        self.call("SELECT acemq._relay_report('relay', %s::bigint[], '{}', '{}', '{}')", (list(ids),))
+        self.call("SELECT acemq._relay_report('relay', %s::bigint[], '{}', '{}', '{}', '{}')", (list(ids),))
         self.holding = sorted(set(self.holding) - set(ids))
 
     def heartbeat(self):

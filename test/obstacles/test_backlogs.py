@@ -70,7 +70,7 @@ def test_ten_times_the_backlog_takes_ten_times_the_reading(plain, keys, routing_
 def sent_between_held_backlogs(db, key, pauses_ms):
     """How many of 5,000 messages the claim after each pause takes."""
     # The length of a step follows from the time since the last claim, and a busy machine must not add to that.
-    claim = db.value("SELECT pg_get_functiondef('acemq._relay_claim'::regproc)")
+    claim = db.value("SELECT pg_get_functiondef(oid) FROM pg_proc WHERE proname = '_relay_claim' AND proretset")
     db.sql(claim.replace("clock_timestamp()", "now()"))
     held = ("INSERT INTO acemq.outbox (exchange, routing_key, body, next_attempt_at) SELECT 'held', '', '',"
             f" CASE n WHEN 1 THEN now() + interval '1 h' END FROM generate_series(1, {2 * STEP}) n;")

@@ -86,7 +86,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operat
               ARRAY['_status', '_metrics', 'doctor', 'diagram', 'definitions', 'outbox_cancel', 'outbox_claim', 'outbox_discard', 'outbox_mark_failed', 'outbox_mark_published',
                     '_relay_has_work', '_relay_poll', '_relay_claim', '_relay_report', '_relay_heartbeat', '_relay_purge', '_relay_declarations', '_relay_declared',
                     '_relay_holds', '_relay_take_repeats',
-                    '_relay_witnesses', '_relay_witnesses_gone',
+                    '_relay_witnesses', '_relay_witnesses_gone', '_relay_missing',
                     'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
                     'schema_set_compatibility', 'outbox_resend', 'state_purge',
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',

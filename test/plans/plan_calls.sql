@@ -65,17 +65,17 @@ SELECT :add; SELECT acemq.outbox_claim(10);
 :leased; SELECT acemq.outbox_mark_failed(:row, 'test', 'r');
 
 -- == relay_claim
-SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], NULL);
+SELECT :add; SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', ARRAY[:row], NULL, NULL);
 SELECT acemq.outbox_add('', 'q', '1', ordering_key => n::text) FROM generate_series(1, 3) n;
-SELECT acemq._relay_claim('r', '1 min', 1, 1000, '{}', '{}', NULL);
+SELECT acemq._relay_claim('r', '1 min', 1, 1000, '{}', '{}', NULL, NULL);
 INSERT INTO acemq.outbox (exchange, routing_key, body) SELECT '', 'q', '' FROM generate_series(1, 70);
-SELECT acemq._relay_claim('r', '1 min', 400, 1000000, '{}', '{}', NULL);
+SELECT acemq._relay_claim('r', '1 min', 400, 1000000, '{}', '{}', NULL, NULL);
 INSERT INTO acemq.outbox (exchange, routing_key, body) SELECT '', 'r', '' FROM generate_series(1, 400);
-SELECT acemq._relay_claim('s', '1 min', 200, 1000000, '{}', '{}', '{"sweep": {"was_full": true}}');
+SELECT acemq._relay_claim('s', '1 min', 200, 1000000, '{}', '{}', NULL, '{"was_full": true}');
 INSERT INTO acemq.outbox (created_at, not_before, exchange, routing_key, body)
 SELECT '2020-01-01', CASE WHEN n > 70 THEN now() END, '', 'q', '' FROM generate_series(1, 140) n;
-SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', '{}',
-                          '{"sweep": {"immediate": {"is_draining": true}, "scheduled": {"is_draining": true}}}');
+SELECT acemq._relay_claim('r', '1 min', 10, 1000, '{}', '{}', NULL,
+                          '{"immediate": {"is_draining": true}, "scheduled": {"is_draining": true}}');
 SELECT acemq._is_still_locked(0, '0');
 -- == relay_has_work
 SELECT acemq._relay_has_work(NULL);
@@ -83,21 +83,21 @@ SELECT acemq._relay_has_work(NULL);
 SELECT acemq.declare_queue('late');
 INSERT INTO acemq.outbox (exchange, routing_key, body, attempts, next_attempt_at, last_error)
 VALUES ('', 'late', '', 1, now() + interval '1 h', 'NO_ROUTE');
-SELECT acemq._relay_declared(ARRAY[revision], '{""}') FROM acemq.declaration WHERE name = 'late';
+SELECT acemq._relay_declared(ARRAY[revision], '{""}', '{}') FROM acemq.declaration WHERE name = 'late';
 SELECT acemq.declare_exchange('late');
 INSERT INTO acemq.outbox (exchange, routing_key, ordering_key, body, attempts, next_attempt_at, last_error)
 VALUES ('late', '', 'k', '', 1, now() + interval '1 h', 'NOT_FOUND');
-SELECT acemq._relay_declarations(NULL);
+SELECT acemq._relay_declarations('pending');
 -- == relay_report
-SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');
-:leased; SELECT acemq._relay_report('r', '{0}', ARRAY[:row], '{failed}', '{test}');
-:keep_for_a_day; SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}');
+SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}', '{}');
+:leased; SELECT acemq._relay_report('r', '{0}', ARRAY[:row], '{failed}', '{test}', '{false}');
+:keep_for_a_day; SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}', '{}');
 -- == relay_heartbeat
 :leased; SELECT acemq._relay_heartbeat('2.1.0', 'r', '1 min', ARRAY[:row], '{state, idle}', '{}', NULL);
 SELECT acemq._relay_heartbeat('2.1.0', 'r', '1 min', '{}', NULL, '{}', jsonb_build_object(
     'epoch', acemq._outbox_epoch(), 'issued_at', now(), 'writers', '[]'::jsonb, 'look_at', now())::text);
 -- == relay_declarations
-SELECT acemq._relay_declarations(true), acemq._relay_declarations(false);
+SELECT acemq._relay_declarations('all'), acemq._relay_declarations('refused');
 -- == relay_purge
 SELECT acemq._relay_purge();
 -- == relay_pause

@@ -1,9 +1,11 @@
 """One number pairs acemq-relay with the schema.  Neither works with another's, and the messages wait."""
 
+import concurrent.futures
 import contextlib
 import os
 import re
 import subprocess
+import threading
 
 import psycopg2
 import pytest
@@ -73,6 +75,108 @@ def test_a_new_relay_waits_for_the_upgrade(db, release):
     assert [m.body for m in db.vhost.drain("q")] == [b"1", b"2", b"3"]
 
 
+class Traffic:
+    """During a `with` block, adds numbered messages with four ordering keys to the queue q."""
+
+    def __init__(self, db):
+        self.db, self.added, self.stopping = db, 0, threading.Event()
+        self.pool = concurrent.futures.ThreadPoolExecutor(1)
+
+    def add(self):
+        session = self.db.connect(True)
+        while not self.stopping.wait(0.02):
+            fetch(session, "SELECT acemq.outbox_add('', 'q', to_jsonb(n), message_id => 'm' || n,"
+                           " ordering_key => (n %% 4)::text) FROM generate_series(%s, %s) n",
+                  (self.added + 1, self.added + 4))
+            self.added += 4
+
+    def __enter__(self):
+        self.running = self.pool.submit(self.add)
+        return self
+
+    def __exit__(self, *_):
+        self.stopping.set()
+        self.running.result()
+        self.pool.shutdown()
+
+    def await_sending(self):
+        """Until a message that is added from now on has been sent."""
+        added = self.added
+        await_until(lambda: self.db.sql("SELECT FROM acemq.outbox_sent WHERE message_id = %s", (f"m{added + 8}",)), 90)
+
+
+def upgrade_under_traffic(db, old_program, new_first):
+    """Returns how many messages were added.  The program of the previous release sends the first ones."""
+    if db.value("SELECT to_regclass('acemq.settings')"):
+        db.sql("UPDATE acemq.settings SET outbox_retention = '1 day'")
+    else:
+        db.sql("ALTER DATABASE old SET acemq.outbox_retention = '1d'")
+    old, new = Relay(db, db.vhost, "--lease=4s", executable=old_program), Relay(db, db.vhost, "--lease=4s")
+    with contextlib.ExitStack() as programs:
+        programs.enter_context(old)
+        with Traffic(db) as traffic:
+            traffic.await_sending()
+            if new_first:
+                programs.enter_context(new).await_log(db.command)
+                traffic.await_sending()
+            db.upgrade()
+            old.await_log(f"{TOO_OLD} for schema {this_version()}. Replace it with acemq-relay {this_version()}.")
+            if new_first:
+                traffic.await_sending()
+            else:
+                refused = old.call("check")
+                assert refused.returncode == 1 and "Replace it" in refused.stderr
+                first = db.value("SELECT max(id) FROM acemq.outbox")
+                await_until(lambda: db.value("SELECT max(id) FROM acemq.outbox") > first + 200)
+                assert not db.sql("SELECT FROM acemq.outbox WHERE id > %s AND"
+                                  " num_nonnulls(published_at, leased_by) > 0", (first,))
+            old.stop()
+            if not new_first:
+                programs.enter_context(new)
+            traffic.await_sending()
+        await_until(lambda: not db.sql("SELECT FROM acemq.outbox_pending"), 120)
+        if db.value("SELECT count(*) FROM acemq.consumer"):
+            await_until(lambda: db.value("SELECT count(*) FROM handled") >= traffic.added, 120)
+    assert db.sql("SELECT count(*), max(attempts), max(last_error) FROM acemq.outbox") == [(traffic.added, 0, None)]
+    return traffic.added
+
+
+def by_key(numbers):
+    return [[n for n in numbers if n % 4 == key] for key in range(4)]
+
+
+ORDERS = pytest.mark.parametrize("new_first", [True, long_only(False)], ids=["program first", "schema first"])
+
+
+@pytest.mark.timeout(600)
+@ORDERS
+def test_an_upgrade_under_traffic_loses_no_message_and_no_attempt(db, install, old_program, new_first):
+    """In the extension, the last batch of the old program is sent again."""
+    added = upgrade_under_traffic(db, old_program, new_first)
+    received = [int(m.body) for m in db.vhost.drain("q")]
+    assert by_key(received if install == "plain" else dict.fromkeys(received)) == by_key(range(1, added + 1))
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
+@pytest.mark.parametrize("options", ['{}', long_only('{"ordered_by": "routing_key"}'), long_only('{"batch_size": 1}')],
+                         ids=["default", "ordered", "single"])
+@ORDERS
+def test_an_upgrade_under_traffic_costs_a_consumer_no_attempt(db, old_program, new_first, options):
+    db.sql(f"""
+        CREATE TABLE handled (position serial, n integer, attempt integer);
+        GRANT ALL ON handled, handled_position_seq TO PUBLIC;
+        CREATE FUNCTION handle(m acemq.message) RETURNS void LANGUAGE sql
+        AS 'INSERT INTO public.handled (n, attempt) VALUES (m.payload::integer, m.attempt)';
+        SELECT acemq.grant_access('{OPERATOR}', 'consumer');
+        SELECT acemq.consumer_define('q', 'q', 'handle', jsonb_build_object(
+            'run_as', '{OPERATOR}', 'dead_letters', 'table', 'max_attempts', 1) || %s)""", (options,))
+    added = upgrade_under_traffic(db, old_program, new_first)
+    assert db.sql("SELECT DISTINCT attempt FROM handled") == [(1,)] and not db.sql("TABLE acemq.dead_letters")
+    numbers = [n for n, in db.sql("SELECT n FROM handled ORDER BY position")]
+    assert by_key(numbers if "ordered_by" in options else sorted(numbers)) == by_key(range(1, added + 1))
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.long_only
 @pytest.mark.parametrize("release", ["0.3.0", "0.8.0", "1.1.1"])
@@ -95,7 +199,7 @@ def test_a_relay_that_is_too_old_stops_sending_and_loses_nothing(db, old_program
 @pytest.mark.long_only
 @pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
 @pytest.mark.parametrize("order", ["none", "routing_key"])
-@pytest.mark.parametrize("release", ["0.8.0", "1.1.1"])
+@pytest.mark.parametrize("release", ["0.8.0", "1.1.1", PREVIOUS])
 def test_a_relay_that_is_too_old_leaves_its_consumers_to_a_new_one(db, old_program, order):
     db.sql("SELECT acemq.grant_access(%s, 'consumer'),"
            " acemq.consumer_create('q', 'q', %s, run_as => %s, ordered_by => %s)",

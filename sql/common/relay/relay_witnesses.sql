@@ -1,4 +1,4 @@
--- How acemq-relay reaches sql/common/topology/broker_loss.sql.
+-- How acemq-relay reaches sql/common/topology/broker_loss.sql and expected.sql.
 
 CREATE OR REPLACE FUNCTION acemq._relay_witnesses()
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb,
@@ -15,3 +15,11 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_tim
     SELECT acemq._record_broker_loss();
 $$;
 COMMENT ON FUNCTION acemq._relay_witnesses_gone IS 'internal: notes that the broker has none of the witnesses';
+
+CREATE OR REPLACE FUNCTION acemq._relay_missing(name text) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '800ms' AS $$
+    SELECT acemq._relay_check_allowed();
+    LOCK acemq._claim_lock IN SHARE UPDATE EXCLUSIVE MODE;
+    SELECT acemq._record_missing(name);
+$$;
+COMMENT ON FUNCTION acemq._relay_missing IS 'internal: notes that the broker lacks what a request has expected';

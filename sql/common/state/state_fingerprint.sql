@@ -98,7 +98,7 @@ BEGIN
                 WHERE oid = object) END) COLLATE "C"
         FROM acemq._state_uses(v)
         UNION ALL
-        SELECT revision::text FROM acemq.declaration -- see _record_answers()
+        SELECT revision::text FROM acemq.declaration -- see _record_missing()
         WHERE kind = 'queue' AND name = queue
         UNION ALL
         SELECT datcollversion FROM pg_database WHERE datname = current_database()

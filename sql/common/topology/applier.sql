@@ -58,26 +58,26 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._update_held_unbinds IS 'internal: records why unbinds are held back, and makes the others pending again';
 
---   also_applied     true: all declarations; false: the pending and refused ones; NULL: the pending ones.
+--   scope            the 'pending' declarations, the 'refused' ones too, or 'all'.
 --                    Repeated ones that messages wait for count as pending
 --   missing_queues   .dlq and .parked queues of consumers, which are no declarations and get the nil revision
 --
 -- `source` is the type of an exchange or queue, or the exchange of a binding.  A .dlq or .parked queue has none: it is
 -- created as classic whatever the default of the virtual host, but one that exists may be of any type.
-CREATE OR REPLACE FUNCTION acemq._declaration_requests(also_applied boolean, missing_queues text[])
+CREATE OR REPLACE FUNCTION acemq._declaration_requests(scope text, missing_queues text[])
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
 LANGUAGE sql STABLE AS $$
     SELECT d.revision::text, q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL
     FROM (SELECT revision, kind, name, definition, CASE WHEN definition @> '{"dead_letter": true}' THEN name || '.dlq' END AS dlq
           FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
-          WHERE (r.revision IS NULL OR also_applied OR NOT also_applied AND error IS NOT NULL
+          WHERE (r.revision IS NULL OR scope = 'all' OR scope = 'refused' AND error IS NOT NULL
                  OR revision IN (SELECT revision FROM acemq.declaration_repeat WHERE awaited))
             AND (NOT definition @> '{"bound": false}' OR revision NOT IN (SELECT revision FROM acemq._held_unbinds()))
           UNION ALL
           -- See broker_loss.sql.  Only a pass that has looked for the witness may restore it.
           SELECT revision, 'exchange', name, '{"type": "fanout"}', NULL FROM acemq._own_witness()
           WHERE EXISTS (SELECT FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
-                        WHERE kind <> 'queue' AND (also_applied OR r.revision IS NULL AND NOT is_applied))
+                        WHERE kind <> 'queue' AND (scope = 'all' OR r.revision IS NULL AND NOT is_applied))
           UNION ALL
           SELECT '00000000-0000-0000-0000-000000000000', NULL, name, '{}', name FROM unnest(missing_queues) name) d,
          jsonb_to_record(definition) AS f (type text, queue text, destination text, exchange text, routing_key text,
@@ -87,13 +87,15 @@ LANGUAGE sql STABLE AS $$
                              (SELECT o.definition -> 'arguments' FROM acemq.declaration o WHERE o.kind = 'queue' AND o.name = dlq),
                              '{"x-queue-type": "classic"}')),
                          (3, dlq IS NOT NULL, 'bind', dlq, 'acemq.dlx', dlq, NULL),
+                         (4, kind = 'queue' AND starts_with(d.name, 'acemq.state.'), 'expect queue', d.name,
+                          NULL, NULL, NULL),
                          (4, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
                          (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
                          (6, NOT f.bound, concat_ws(' ', 'unbind', definition ->> 'if'), coalesce(f.queue, f.destination),
                           f.exchange, f.routing_key, f.arguments))
              AS q (step, needed, method, name, source, routing_key, arguments)
     WHERE needed
-    ORDER BY step, kind, d.name
+    ORDER BY step, kind, d.name, starts_with(q.method, 'expect ') DESC
 $$;
 COMMENT ON FUNCTION acemq._declaration_requests IS 'internal: the requests to the broker that declarations stand for, in order';
 
@@ -123,8 +125,9 @@ LANGUAGE sql STABLE AS $$
 $$;
 COMMENT ON FUNCTION acemq._declaration_errors IS 'internal: the results of declarations, from the answers to their requests';
 
--- `revisions` may end with the ids from _take_repeats().  Answers that change nothing write no WAL.
-CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]) RETURNS void LANGUAGE sql AS $$
+-- `repeats` is the result of _take_repeats().  Answers that change nothing write no WAL.
+CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[], repeats uuid[])
+RETURNS void LANGUAGE sql AS $$
     -- If a relay has sent the opposite of what is declared by now, a new revision makes that pending again.
     WITH answered AS (
         DELETE FROM acemq.binding_request
@@ -136,19 +139,12 @@ CREATE OR REPLACE FUNCTION acemq._record_answers(revisions uuid[], errors text[]
     UPDATE acemq.declaration SET revision = DEFAULT WHERE revision = ANY (ARRAY(
         SELECT revision FROM acemq.declaration d JOIN answered USING (name)
         WHERE kind = 'binding' AND definition -> 'bound' <> to_jsonb(bound) FOR UPDATE OF d SKIP LOCKED));
-    -- An error that is the name of a view's queue says that the broker lacks it.  If it has had the
-    -- queue, keys may be lost.  The revision is part of the view's fingerprint, so a refresh follows.
-    UPDATE acemq.declaration d SET revision = DEFAULT
-    WHERE kind = 'queue' AND name = ANY (errors) AND EXISTS (
-        SELECT FROM acemq.declaration_result r WHERE r.revision = d.revision AND (
-            error IS NULL OR error LIKE '%inequivalent arg%'
-            OR starts_with(error, acemq._error_text('holds_messages'))));
 
     WITH changed AS (
         INSERT INTO acemq.declaration_result (revision, error)
         SELECT * FROM acemq._declaration_errors(revisions, errors) EXCEPT SELECT revision, error FROM acemq.declaration_result
         ON CONFLICT (revision) DO UPDATE SET error = excluded.error RETURNING *),
-    repeated AS (DELETE FROM acemq.declaration_repeat WHERE id IN (SELECT unnest(revisions)) RETURNING *)
+    repeated AS (DELETE FROM acemq.declaration_repeat WHERE id IN (SELECT unnest(repeats)) RETURNING *)
     -- A repeat that messages have waited for can come with every transaction, which is too often for this.
     SELECT acemq._retry_early(ARRAY(SELECT revision FROM changed WHERE error IS NULL),
                               ARRAY(SELECT revision FROM repeated WHERE NOT awaited));

@@ -64,7 +64,7 @@ COMMENT ON FUNCTION acemq._oldest_messages IS
 
 CREATE OR REPLACE FUNCTION acemq._choose_messages(
     at timestamptz, relay text, batch integer, max_bytes bigint, holding bigint[], stalled bigint[],
-    bookmark jsonb, OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
+    bookmark jsonb, last_sweep jsonb, OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
 LANGUAGE plpgsql AS $$
 BEGIN
     sweep := NULL;

@@ -140,8 +140,8 @@ COMMENT ON FUNCTION acemq._share_window IS 'internal: takes messages of the lane
 -- The path `lanes`.  If it runs beside the path `front`, then `front` and `lanes` are the result of
 -- _take_front(), and it serves the other messages.  Otherwise `front` is NULL.
 CREATE OR REPLACE FUNCTION acemq._take_lanes(
-    c acemq._claim, max_bytes bigint, stalled bigint[], bookmark jsonb, front bigint[], lanes bigint[],
-    OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
+    c acemq._claim, max_bytes bigint, stalled bigint[], bookmark jsonb, last_sweep jsonb,
+    front bigint[], lanes bigint[], OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
     many constant integer := 64; -- so many due messages of a kind need a sweep
@@ -164,7 +164,7 @@ BEGIN
         c := acemq._with_holds(c, stalled);
     END IF;
     IF many IN (cardinality(immediate.swept), cardinality(scheduled.swept)) THEN
-        search := acemq._find_lanes(c, many, (bookmark ->> 'settled')::bigint, bookmark -> 'sweep',
+        search := acemq._find_lanes(c, many, (bookmark ->> 'settled')::bigint, last_sweep,
                                     immediate, scheduled);
         immediate := search.immediate;
         scheduled := search.scheduled;
@@ -191,15 +191,14 @@ END $$;
 COMMENT ON FUNCTION acemq._take_lanes IS 'internal: finds free lanes, and takes their first messages';
 
 -- Chooses the path.  The bookmark has the ranges of ids and due times in which messages can be.  The
--- relay keeps `sweep`, whose keys are listed in sweep.sql, and returns it in its next bookmark.
+-- relay keeps `sweep`, whose keys are listed in sweep.sql, and returns it as `last_sweep`.
 CREATE OR REPLACE FUNCTION acemq._choose_messages(
     at timestamptz, relay text, batch integer, max_bytes bigint, holding bigint[], stalled bigint[],
-    bookmark jsonb, OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
+    bookmark jsonb, last_sweep jsonb, OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
     -- The front leaves a ninth of the window free, as step 3 does if all messages have one route.
     room constant integer := batch - (batch + cardinality(holding) + 8) / 9;
-    last constant jsonb := bookmark -> 'sweep';
     c acemq._claim := ROW(
         at, relay, batch, holding, NULL, NULL, NULL,
         acemq._bookmarked_ids(bookmark),
@@ -211,7 +210,7 @@ BEGIN
         RETURN;
     END IF;
 
-    IF stalled = '{}' AND last -> 'was_full' = 'true' AND room > batch / 2 THEN
+    IF stalled = '{}' AND last_sweep -> 'was_full' = 'true' AND room > batch / 2 THEN
         -- The path `front`.  If it applies, it leaves half of the batch to `lanes`.
         SELECT * INTO front, lanes FROM acemq._take_front(c, max_bytes / 2, room);
         IF front IS NOT NULL THEN
@@ -226,12 +225,12 @@ BEGIN
         END IF;
     END IF;
 
-    IF front IS NOT NULL AND acemq._search_rests(c, last) THEN
-        sweep := last;
+    IF front IS NOT NULL AND acemq._search_rests(c, last_sweep) THEN
+        sweep := last_sweep;
     ELSE
         -- The path `lanes`.
         SELECT * INTO ids, old_leases, sweep
-        FROM acemq._take_lanes(c, max_bytes, stalled, bookmark, front, lanes);
+        FROM acemq._take_lanes(c, max_bytes, stalled, bookmark, last_sweep, front, lanes);
     END IF;
 
     -- The front fills the rest of the room.  Both lists begin each lane at its first message, so

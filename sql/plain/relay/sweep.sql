@@ -12,8 +12,7 @@
 -- message of each lane among them.  _just_added() reads up to 10,000 more, and _just_due() 64.
 --
 -- The state of the search is a JSON object, which the relay keeps from one claim to the next.  A claim
--- that does not search, and does not rest, returns none.  A running relay brings the state of the
--- previous release to an upgraded schema, so the keys keep their names.  Each may be missing.
+-- that does not search, and does not rest, returns none.  Each key may be missing.
 --
 --   at           when the last search ran
 --   issued       the last id that the outbox's sequence had given out by then
