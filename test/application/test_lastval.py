@@ -27,7 +27,7 @@ def add_trigger(db, function, when="AFTER"):
 @pytest.fixture
 def table(offline):
     offline.sql("CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY (START 500) PRIMARY KEY, parent int);"
-                "GRANT ALL ON t TO PUBLIC; GRANT SELECT ON acemq.state_lastval TO PUBLIC")
+                "GRANT ALL ON t TO PUBLIC")
     return offline
 
 
@@ -52,7 +52,7 @@ def test_the_owner_gets_the_id_of_its_row(table):
 
 
 @pytest.mark.parametrize("function", ["outbox_trigger", CALLS[0]])
-def test_another_role_gets_it_with_the_manuals_grant(table, function):
+def test_a_producer_gets_it(table, function):
     """Neither acemq's owner nor the trigger's may read the sequence, which only the plain outbox_add() needs."""
     add_trigger(table, function)
     with role(table, "producer") as writer, role(table, "producer") as definer:

@@ -31,7 +31,7 @@ CONFIGURE = """
     END $$"""
 REWRITES = [
     ("^(WHERE p.pronamespace = 'acemq'::regnamespace) AND r.rolname",
-     r"\1 AND proname !~ '^_(consume_|consumer_manage|state_lastval)' AND r.rolname"),
+     r"\1 AND proname !~ '^_(consume_|consumer_manage|state_lastval|trigger_)' AND r.rolname"),
     (rf"set_config\('{SETTING}'", r"configure('\1'"),
     (rf"current_setting\('{SETTING}'\)", r"(SELECT \1::text FROM acemq.settings)"),
     (rf"^SET (?:LOCAL )?{SETTING} = '?([\w -]+)'?", r"SELECT configure('\1', '\2')"),

@@ -88,6 +88,7 @@ def test_every_relation(shop, role):
     readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas", "former_consumers",
                              "outbox_sent", "queues", "dead_letters"},
                 "consumer": {"consumers", "sagas", "former_consumers", "dead_letters"}, "topology": {"topology"},
+                "producer": {"state_lastval"},
                 "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq", "state_lastval"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
