@@ -29,9 +29,19 @@ CONFIGURE = """
             CASE WHEN value LIKE '%B' THEN pg_size_bytes(regexp_replace(value, '(?<=[0-9])B', ''))::text END,
             quote_literal(value), 'DEFAULT'));
     END $$"""
+
+
+def internal_functions(install):
+    files = (pathlib.Path(__file__).resolve().parents[2] / "sql" / install).rglob("*.sql")
+    return {name for path in files for name in re.findall(r"REPLACE FUNCTION acemq\.(_\w+)", path.read_text())}
+
+
+# The lists of the privilege sets are the extension's.
+PLAIN_ONLY = "|".join(name for name in internal_functions("plain") - internal_functions("extension")
+                      if name.startswith(("_consume", "_state_lastval", "_trigger_")))
 REWRITES = [
     ("^(WHERE p.pronamespace = 'acemq'::regnamespace) AND r.rolname",
-     r"\1 AND proname !~ '^_(consume_|consumer_manage|state_lastval|trigger_)' AND r.rolname"),
+     rf"\1 AND proname !~ '^({PLAIN_ONLY})$' AND r.rolname"),
     (rf"set_config\('{SETTING}'", r"configure('\1'"),
     (rf"current_setting\('{SETTING}'\)", r"(SELECT \1::text FROM acemq.settings)"),
     (rf"^SET (?:LOCAL )?{SETTING} = '?([\w -]+)'?", r"SELECT configure('\1', '\2')"),
