@@ -341,7 +341,7 @@ acemq_idempotency_finish(PG_FUNCTION_ARGS)
 }
 
 static SavedPlan forget_plan = {"DELETE FROM acemq.idempotency WHERE message_id = $1 AND state = 'CLAIMED' AND "
-                                "claimed_by = $2 RETURNING recorded_at",
+                                "claimed_by = $2 RETURNING recorded_at, expires_at",
                                 2,
                                 {TEXTOID, TEXTOID}};
 
@@ -351,6 +351,7 @@ acemq_idempotency_forget(PG_FUNCTION_ARGS)
 	Datum values[] = {PointerGetDatum(idempotency_key_arg(fcinfo)), PointerGetDatum(idempotency_owner_arg(fcinfo, 1))};
 	AsOwner save;
 	bool forgotten;
+	bool was_running;
 	TimestampTz recorded_at;
 
 	PreventCommandIfReadOnly("acemq.idempotency_forget()");
@@ -363,10 +364,13 @@ acemq_idempotency_forget(PG_FUNCTION_ARGS)
 		(void) saved_plan_run_fresh(&forget_plan, values, NULL, false);
 	forgotten = SPI_processed > 0;
 	recorded_at = forgotten ? spi_int64(0, 1) : 0;
+	was_running = forgotten && spi_int64(0, 2) > GetCurrentTimestamp();
 	SPI_finish();
 	as_owner_end(&save);
 	if (forgotten)
 		results_forget(DatumGetTextPP(values[0]), recorded_at);
+	if (!was_running && results_forget_unfinished(DatumGetTextPP(values[0])))
+		forgotten = true;
 	PG_RETURN_BOOL(forgotten);
 }
 

@@ -5,6 +5,7 @@
  * A row counts only while its key has the same recorded_at, as
  * sql/common/idempotency/idempotency_result.sql explains.  Only the transaction that
  * has written the key writes such a row, so no statement here waits for another.
+ * The exception is results_forget_unfinished(), for which a late finish can wait.
  */
 #include "results.h"
 
@@ -86,6 +87,42 @@ results_forget(const text *key, TimestampTz recorded_at)
 	begin_statements(&save);
 	(void) saved_plan_run_fresh(&delete, values, NULL, false);
 	end_statements(&save);
+}
+
+/* The key and its requests are read at one snapshot, so a claim that commits meanwhile keeps its request. */
+bool
+results_forget_unfinished(text *key)
+{
+	static SavedPlan select = {
+	    "SELECT array_agg(recorded_at) FROM acemq.idempotency_result WHERE message_id = $1 AND owner IS NOT NULL",
+	    1,
+	    {TEXTOID}};
+	static SavedPlan delete = {"DELETE FROM acemq.idempotency_result WHERE ctid = ANY (ARRAY("
+	                           "SELECT ctid FROM acemq.idempotency_result WHERE message_id = $1"
+	                           " AND recorded_at = ANY ($2) AND owner IS NOT NULL FOR UPDATE SKIP LOCKED))",
+	                           2,
+	                           {TEXTOID, TIMESTAMPTZARRAYOID}};
+	Datum values[2] = {PointerGetDatum(key)};
+	bool has_none = true;
+	AsOwner save;
+
+	if (!results_may_exist())
+		return false;
+	PushActiveSnapshot(GetLatestSnapshot());
+	if (!idempotency_state(key).in_force)
+	{
+		begin_statements(&save);
+		(void) saved_plan_select(&select, values, NULL);
+		values[1] = spi_value(0, 1, &has_none);
+		if (!has_none)
+		{
+			(void) saved_plan_run_fresh(&delete, values, NULL, false);
+			has_none = SPI_processed == 0;
+		}
+		end_statements(&save);
+	}
+	PopActiveSnapshot();
+	return !has_none;
 }
 
 text *

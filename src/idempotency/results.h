@@ -23,6 +23,9 @@ extern void results_finish(const text *key, const IdempotencyState *before, Time
 /* Delete the request of a claim that this transaction has just given up. */
 extern void results_forget(const text *key, TimestampTz recorded_at);
 
+/* Delete a key's unfinished requests, unless it is claimed or confirmed now.  False if it has deleted none. */
+extern bool results_forget_unfinished(text *key);
+
 /* Delete the results whose keys are gone. */
 extern void results_purge(void);
 

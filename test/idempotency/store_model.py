@@ -215,12 +215,27 @@ class Session:
 
     def forget(self):
         key, _, owner = self.arguments()
-        if key not in self.uncommitted_elsewhere().keys and self.expect(
-                "SELECT acemq.idempotency_forget(%s, %s)", (key, owner), [self.holds(key, owner)], self.is_stale(key)):
-            self.model.seen["forget"] += 1
-            if self.latest.keys[key].request:
-                self.changes += State(unfinished={key: self.unfinished(key, self.latest)[1:]})
+        row, holds = self.visible.keys.get(key), self.holds(key, owner)
+        frees = not (row and row.in_force) and bool(self.unfinished(key))
+        if key in self.uncommitted_elsewhere().keys or frees and not holds and not self.may_free(key):
+            return
+        if not self.expect("SELECT acemq.idempotency_forget(%s, %s)", (key, owner), [holds or frees],
+                           self.is_stale(key)):
+            return
+        self.model.seen["forget" if holds else "freed request"] += 1
+        if frees or row.request:
+            self.changes += State(unfinished={key: () if frees else self.unfinished(key, self.latest)[1:]})
+        if holds:
             self.changes += State({key: None})
+            return
+        if row and row.request and row.request.owner:
+            self.changes += State({key: row._replace(request=None)})
+        self.commit()
+
+    def may_free(self, key):
+        """That does not write the key, which the model cannot tell apart.  So it commits before anybody else looks."""
+        return self.model.level == "READ COMMITTED" or not self.is_stale(key) and all(
+            other.snapshot is None for other in self.model.sessions if other is not self)
 
     def ask_if_confirmed(self):
         key = self.rng.choice(KEYS)

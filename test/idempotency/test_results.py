@@ -109,6 +109,54 @@ def test_an_unfinished_request_is_remembered_for_a_day(module_db, purge):
     assert call(module_db, "idempotency_claim", died) == "claimed"
 
 
+def takes_another_request(session, key):
+    try:
+        return fetch(session, BEGIN, (key, "900")) == [("claimed", None)]
+    except psycopg2.Error as error:
+        assert error.pgcode == "AQ012"
+        return False
+
+
+@pytest.mark.parametrize("purge", ["SELECT", "SELECT acemq.idempotency_purge()"])
+@pytest.mark.parametrize("owner", [None, "ann"])
+@pytest.mark.parametrize("is_same_session", [True, False])
+def test_forgetting_frees_the_attempts_of_a_key_without_a_running_claim(module_db, purge, owner, is_same_session):
+    key, neighbour = str(uuid.uuid4()), str(uuid.uuid4())
+    first = module_db.connect(autocommit=True)
+    second = first if is_same_session else module_db.connect(autocommit=True)
+    for attempt in key, key, neighbour:
+        fetch(first, "SELECT acemq.idempotency_begin(%s, '100', '1 ms', %s), pg_sleep(0.002)", (attempt, owner))
+    fetch(first, purge)
+    assert not takes_another_request(second, key)
+    for expected in True, False:
+        assert fetch(second, "SELECT acemq.idempotency_forget(%s)", (key,)) == [(expected,)]
+    assert takes_another_request(second, key) and not takes_another_request(second, neighbour)
+
+
+def test_forgetting_frees_nothing_beside_a_running_claim_or_a_confirmation(module_db):
+    key, session = str(uuid.uuid4()), module_db.connect(autocommit=True)
+    fetch(session, "SELECT acemq.idempotency_begin(%(k)s, '100', '1 ms', 'slow'), pg_sleep(0.002),"
+                   " acemq.idempotency_begin(%(k)s, '100', '1 h', 'running')", {"k": key})
+    assert not any(call(module_db, "idempotency_forget", key, owner) for owner in (None, "slow"))
+    assert call(module_db, "idempotency_forget", key, "running")
+    assert not takes_another_request(session, key)  # the slow attempt could still store its result
+
+    fetch(session, "SELECT acemq.idempotency_begin(%(k)s, '100'), acemq.idempotency_finish(%(k)s, 'paid')", {"k": key})
+    assert not call(module_db, "idempotency_forget", key)
+    assert module_db.sql(BEGIN, (key, "100")) == [("duplicate", "paid")]
+
+
+def test_forgetting_waits_for_no_attempt_and_spares_one_that_is_beginning(module_db):
+    key, other, session = str(uuid.uuid4()), module_db.connect(), module_db.connect(autocommit=True)
+    fetch(session, "SET lock_timeout = '10s'; SELECT acemq.idempotency_begin(%s, '100', '1 ms', 'dead'),"
+                   " pg_sleep(0.002), acemq.idempotency_purge()", (key,))
+    fetch(other, "SELECT acemq.idempotency_forget(%(k)s), acemq.idempotency_begin(%(k)s, '200')", {"k": key})
+    assert fetch(session, "SELECT acemq.idempotency_forget(%s)", (key,)) == [(False,)]
+    other.commit()
+    assert call(module_db, "idempotency_finish", key, "paid")
+    assert module_db.sql(BEGIN, (key, "200")) == [("duplicate", "paid")]
+
+
 def test_a_finish_that_waits_for_a_new_key_keeps_its_result(module_db):
     first, late = module_db.connect(), module_db.connect(autocommit=True, application_name="late")
     fetch(first, FILL, (1, "new"))

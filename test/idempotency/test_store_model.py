@@ -20,7 +20,8 @@ LEVELS = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
 STEPS = 2400
 EVENTS = {"claimed", "duplicate", "in_progress", "takeover", "confirm True", "confirm False", "forget", "purge",
           "known schema", "schema rolled back", "undone by a savepoint", "killed with changes",
-          "result", "another request", "unfinished request", "late finish", "stated version", "version conflict"}
+          "result", "another request", "unfinished request", "late finish", "stated version", "version conflict",
+          "freed request"}
 
 # A function, and a statement that is planted before its real work.
 FAULTS = {

@@ -7,6 +7,10 @@
 --
 -- An orphan that still has an owner is an attempt that may have died after its work.  It stays for
 -- a day, and until then the key takes no other request.  A finish of the key deletes it.
+--
+-- So does idempotency_forget, whoever calls it, if the key has no running claim and no confirmation in
+-- force.  Giving up a running claim deletes only its own row.  That is the usual end of a failed attempt,
+-- and an earlier one may still be at work, and would store its result for another request.
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_begin(
     key uuid, request text, lease interval DEFAULT NULL, owner text DEFAULT NULL,

@@ -75,13 +75,15 @@ COMMENT ON FUNCTION acemq.idempotency_confirm(text, interval, text) IS
 --
 -- Only this owner's claim, expired or not, and never a confirmation.  True if there
 -- was one.  Waits for an open transaction that is changing the row, as a DELETE does.
+-- sql/common/idempotency/idempotency_result.sql says which requests it forgets too.
 --
 -- 40001: at REPEATABLE READ and SERIALIZABLE if that one then commits.
 CREATE OR REPLACE FUNCTION acemq.idempotency_forget(key text, owner text DEFAULT NULL) RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_idempotency_forget';
 COMMENT ON FUNCTION acemq.idempotency_forget(text, text) IS
-    'gives up the claim of this owner on a key, unless it is confirmed. Returns false if there is no such claim';
+    'gives up the claim of this owner on a key, unless it is confirmed. If no claim is running, it also '
+    'frees the key of its unfinished requests. Returns false if it did neither';
 
 -- acemq.idempotency_confirmed: is the work of this key done?
 --

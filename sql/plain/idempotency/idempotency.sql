@@ -143,22 +143,35 @@ CREATE OR REPLACE FUNCTION acemq.idempotency_forget(key text, owner text DEFAULT
 AS $$
 DECLARE
     claimed_at timestamptz;
+    claimed_until timestamptz;
 BEGIN
     owner := coalesce(acemq._idempotency_check(key, owner), 'acemq-session/' || acemq._session_name());
     -- The second look finds a key that was forgotten and claimed again while we waited.
     FOR look IN 1 .. 2 LOOP
         DELETE FROM acemq.idempotency
         WHERE message_id = key COLLATE "C" AND state = 'CLAIMED' AND claimed_by = owner COLLATE "C"
-        RETURNING recorded_at INTO claimed_at;
-        IF FOUND THEN
-            DELETE FROM acemq.idempotency_result WHERE (message_id, recorded_at) = (key COLLATE "C", claimed_at);
-            RETURN true;
-        END IF;
+        RETURNING recorded_at, expires_at INTO claimed_at, claimed_until;
+        EXIT WHEN FOUND;
     END LOOP;
-    RETURN false;
+    IF claimed_at IS NOT NULL THEN
+        DELETE FROM acemq.idempotency_result WHERE (message_id, recorded_at) = (key COLLATE "C", claimed_at);
+    END IF;
+    IF claimed_until > clock_timestamp() THEN
+        RETURN true;
+    END IF;
+
+    -- One statement reads both tables, so a claim that commits meanwhile keeps its request.
+    DELETE FROM acemq.idempotency_result WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM acemq.idempotency_result r
+        WHERE r.message_id = key COLLATE "C" AND r.owner IS NOT NULL AND NOT EXISTS (
+            SELECT FROM acemq.idempotency k
+            WHERE k.message_id = key COLLATE "C" AND (k.expires_at > clock_timestamp()) IS TRUE)
+        FOR UPDATE SKIP LOCKED));
+    RETURN FOUND OR claimed_at IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION acemq.idempotency_forget(text, text) IS
-    'gives up the claim of this owner on a key, unless it is confirmed. Returns false if there is no such claim';
+    'gives up the claim of this owner on a key, unless it is confirmed. If no claim is running, it also '
+    'frees the key of its unfinished requests. Returns false if it did neither';
 
 CREATE OR REPLACE FUNCTION acemq.idempotency_confirmed(key text) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
