@@ -29,15 +29,16 @@
 #define OUTAGE_PAUSE_US  250000
 #define CHANGED_PAUSE_US 20000
 
-#define BEGIN_BATCH  "acemq._consume_begin($2, $3, $4, $5, '')"
-#define BEGIN_SINGLE "acemq._consume_begin_single($2, $3, $4, $5, $6, $7)"
+#define BEGIN_BATCH  "acemq._consume_begin($2, $3, $4, $5, '', $6)"
+#define BEGIN_SINGLE "acemq._consume_begin_single($2, $3, $4, $5, $7, $8, $6)"
 
 /* Arguments are evaluated in order, so the settings are read before the handler can change them. */
 #define FINISH_CALL(result)                                                                                            \
 	"acemq._consume_finish(pg_catalog.current_setting('acemq_handler.settings', true), (" result ")::text)"
 
-/* The mark of the error of acemq._consume_check(). */
+/* The marks of the errors of acemq._consume_check() and acemq._consume_duplicates(). */
 #define BROKEN_SCHEMA "acemq.schema_validator"
+#define REUSED_ID     "acemq.idempotency"
 
 /* The arguments of acemq._consume_answer() that differ between messages. */
 #define REPLY_VALUES 4
@@ -153,7 +154,7 @@ static void
 serve(Statement *statement, const Attempt *attempt, const char *handler, const char *check)
 {
 	statement->sql = psprintf("SELECT coalesce(" BEGIN_SINGLE
-	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $8, $9, $10, $11)") ", %s)::text",
+	                          ", " FINISH_CALL("acemq._consume_answer(%s, $2, $9, $10, $11, $12)") ", %s)::text",
 	                          handler, check);
 	make_reply(&statement->values[statement->count], attempt);
 	statement->count += REPLY_VALUES;
@@ -258,10 +259,21 @@ call_each(Call *call)
 	statement->values[statement->count++] = wire_bytes(consumer->function);
 	if (consumer->mode == MODE_SERVE)
 		add_replies(call);
-	statement->sql =
-	    psprintf("SELECT coalesce(%s, d)::text FROM acemq._consume_each($1::%s[], $2, $3, $4, $5, $6, $7%s) d",
-	             code_check(call), type_name(consumer), consumer->mode == MODE_SERVE ? ", $8, $9, $10, $11" : "");
+	statement->sql = psprintf(
+	    "SELECT coalesce(%s, d)::text FROM acemq._consume_each($1::%s[], $2, $3, $4, $5, $7, $8%s, types => $6) d",
+	    code_check(call), type_name(consumer), consumer->mode == MODE_SERVE ? ", $9, $10, $11, $12" : "");
 	call->is_shared = true;
+}
+
+/* The types that are stored with the keys of a batch. */
+static WireBytes
+key_types(const Call *call)
+{
+	StringInfo types = parameter_array(TEXTOID);
+
+	for (int i = 0; i < call->count; i++)
+		parameter_array_add(types, wire_bytes(attempt_key_type(call->attempts[i])));
+	return parameter_of(types);
 }
 
 /* If the consumer has batches, `argument` and `keys` are arrays.  Otherwise `keys` is NULL. */
@@ -274,11 +286,12 @@ make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not
 
 	call->statement = (Statement){
 	    NULL,
-	    5,
+	    6,
 	    {is_single && keys != NULL ? parameter_only_element(argument) : parameter_of(argument),
 	     (WireBytes){(const char *) &first->job->header.consumer, UUID_LEN},
 	     parameter_int(first->job->header.generation), is_single ? wire_bytes(call->key) : parameter_of(keys),
-	     not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT}};
+	     not_after != 0 ? parameter_int(not_after) : WIRE_ABSENT,
+	     is_single ? wire_bytes(call->key_type) : key_types(call)}};
 	if (is_single)
 		single_call(call);
 	else if (consumer->takes_array)
@@ -369,6 +382,7 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 	*call = (Call){deliveries, palloc(limit * sizeof(Attempt *)), 1};
 	first = call->attempts[0] =
 	    admit(deliveries[0], consumer != NULL ? keep_definition(consumer) : NULL, &call->content, &call->key);
+	call->key_type = call->key != NULL ? attempt_key_type(first) : NULL;
 	if (consumer == NULL)
 		attempt_decide(first, VERDICT_NOT_RUN, NULL, NULL);
 	else if (first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
@@ -434,6 +448,13 @@ is_marked(const PGresult *error, const char *type)
 	return mark != NULL && strcmp(mark, type) == 0 && context != NULL && strstr(context, "_consume_") != NULL;
 }
 
+/* Has the database refused a message before it called the handler? */
+static bool
+is_refusal(const PGresult *error)
+{
+	return is_marked(error, BROKEN_SCHEMA) || is_marked(error, REUSED_ID);
+}
+
 /* Was the error raised by this function of the server's source?  Unlike its text, that is not translated. */
 static bool
 was_raised_in(const PGresult *error, const char *function)
@@ -477,7 +498,7 @@ static int
 failed_position(const Call *call, const PGresult *error)
 {
 	const char *named = PQresultErrorField(error, PG_DIAG_COLUMN_NAME);
-	bool has_position = is_marked(error, BROKEN_SCHEMA) || (call->is_shared && is_marked(error, "acemq.message"));
+	bool has_position = is_refusal(error) || (call->is_shared && is_marked(error, "acemq.message"));
 	long position = named != NULL && has_position ? strtol(named, NULL, 10) : 0;
 
 	return position >= 1 && position <= call->count ? (int) position : 0;
@@ -625,6 +646,8 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 	/* As in attempt_check_content(), only the key and expiry come before an unreadable payload. */
 	if (strcmp(state, "duplicate") == 0)
 		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+	else if (strcmp(state, "reused") == 0)
+		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
 	else if (strcmp(state, "in_progress") == 0)
 		attempt_decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
 	else if (problem != NULL && attempt->verdict != VERDICT_EXPIRED && (needs_payload(attempt) || sent_payload))
@@ -649,12 +672,13 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 	Attempt *attempt = call->attempts[0];
 	const JobHeader *job = &attempt->job->header;
 	Statement statement = {"SELECT e.*, CASE WHEN $6::int8 <> 0 THEN acemq._consume_outdated_at(true) END,"
-	                       " pg_catalog.pg_postmaster_start_time() FROM acemq._consume_examine($1, $2, $3, $4, $5) e",
-	                       6,
+	                       " pg_catalog.pg_postmaster_start_time()"
+	                       " FROM acemq._consume_examine($1, $2, $3, $4, $5, $7) e",
+	                       7,
 	                       {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
 	                        wire_bytes(call->key), call->content.json,
 	                        wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT)),
-	                        parameter_int(failure->error != NULL)}};
+	                        parameter_int(failure->error != NULL), wire_bytes(call->key_type)}};
 	PGresult *row;
 	const char *error;
 	StoreResult result = database_try(&statement, 1, &row, &error);
@@ -703,7 +727,7 @@ call_judge(Call *call, const CallFailure *failure, JobResult *report)
 
 		return follow_blame(call, failure, &facts, (Findings){0}, report);
 	}
-	if (is_marked(failure->error, BROKEN_SCHEMA))
+	if (is_refusal(failure->error))
 	{
 		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY));
 		return examine(call, &(CallFailure){0}, report);

@@ -25,7 +25,8 @@ typedef struct Call
 	/* Of the first message. */
 	Content content;
 	const char *key;
-	StringInfo checks; /* the argument of acemq._consume_check(), or NULL */
+	const char *key_type; /* see attempt_key_type() */
+	StringInfo checks;    /* the argument of acemq._consume_check(), or NULL */
 } Call;
 
 /* What is known of a call that has failed. */

@@ -32,6 +32,10 @@
 #define BUSY_WAIT_US USECS_PER_SEC
 #define BUSY_POLL_US 1000
 
+/* The rules for a key that is already stored are explained in sql/common/consumer/message_keys.sql. */
+#define MARK_PREFIX     "type:"
+#define MAX_MARKED_TYPE 59 /* characters, so that the mark fits claimed_by */
+
 /* scope:key, or the key alone for an empty scope. */
 static char *
 scoped(const char *scope, const char *key)
@@ -57,12 +61,55 @@ stored_key(const char *scope, const char *key)
 	return cstring_to_text(whole);
 }
 
-/* Nearly every key is new, so the insert comes first and the lookup only after a conflict. */
+/* As acemq._type_mark(). */
+static text *
+type_mark(const char *type)
+{
+	if (type == NULL)
+		return NULL;
+	if (strlen(type) > MAX_MARKED_TYPE && pg_mbstrlen(type) > MAX_MARKED_TYPE)
+		type = pnstrdup(VARDATA(fingerprint_of(cstring_to_text(type), "type")), MAX_MARKED_TYPE);
+	return cstring_to_text(psprintf(MARK_PREFIX "%s", type));
+}
+
+/* As acemq._id_conflict(). */
+static const char *
+id_conflict(const text *stored_mark, const text *mark)
+{
+	const char *stored = stored_mark != NULL && mark != NULL ? text_to_cstring(stored_mark) : "";
+
+	if (strncmp(stored, MARK_PREFIX, strlen(MARK_PREFIX)) != 0 || strcmp(stored, text_to_cstring(mark)) == 0)
+		return NULL;
+	return psprintf("its id is already used by a message of the type \"%s\", so give each event an id of its own",
+	                stored + strlen(MARK_PREFIX));
+}
+
+/* As acemq._renew_keys(), for the key in table->row. */
+static void
+renew_key(IdempotencyTable *table, const text *key)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	int64 retention_us = acemq_idempotency_retention * USECS_PER_SEC;
+	IdempotencyState halfway = idempotency_row_state(table, now + retention_us / 2);
+
+	if (!halfway.in_force)
+	{
+		IdempotencyRow row = {IDEMPOTENCY_CONFIRMED, idempotency_row_claimed_by(table), halfway.recorded_at,
+		                      now + retention_us};
+
+		(void) idempotency_replace(table, key, &row, false);
+	}
+}
+
+/*
+ * Nearly every key is new, so the insert comes first and the lookup only after a
+ * conflict.  The key of a duplicate is left in table->row.
+ */
 static Verdict
-write_key(IdempotencyTable *table, text *key, bool may_wait)
+write_key(IdempotencyTable *table, text *key, const text *mark, bool may_wait)
 {
 	TimestampTz began = GetCurrentTimestamp();
-	IdempotencyRow row = {IDEMPOTENCY_CONFIRMED, NULL, began, began + acemq_idempotency_retention * USECS_PER_SEC};
+	IdempotencyRow row = {IDEMPOTENCY_CONFIRMED, mark, began, began + acemq_idempotency_retention * USECS_PER_SEC};
 	IdempotencyLook found = LOOK_NOTHING;
 
 	for (;;)
@@ -94,6 +141,7 @@ write_key(IdempotencyTable *table, text *key, bool may_wait)
 static bool
 record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wait)
 {
+	const text *mark = type_mark(attempt_key_type(attempt));
 	MemoryContext caller;
 	Verdict verdict;
 
@@ -108,7 +156,7 @@ record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wai
 	caller = MemoryContextSwitchTo(GetMemoryChunkContext(attempt));
 	attempt->key = stored_key(attempt->consumer->scope, key);
 	MemoryContextSwitchTo(caller);
-	verdict = write_key(&admission->keys, attempt->key, may_wait);
+	verdict = write_key(&admission->keys, attempt->key, mark, may_wait);
 	if (verdict == VERDICT_ACCEPT && attempt->consumer->has_dead_letter_table)
 	{
 		admission->consumer = attempt->consumer->name;
@@ -118,6 +166,15 @@ record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wai
 	attempt->verdict = verdict;
 	if (verdict == VERDICT_IN_PROGRESS)
 		attempt->reason = "its idempotency key is claimed";
+	else if (verdict == VERDICT_DUPLICATE)
+	{
+		const char *conflict = id_conflict(idempotency_row_claimed_by(&admission->keys), mark);
+
+		if (conflict != NULL)
+			attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, conflict);
+		else
+			renew_key(&admission->keys, attempt->key);
+	}
 	return verdict == VERDICT_ACCEPT;
 }
 

@@ -69,6 +69,17 @@ attempt_key(const Attempt *attempt, const Content *content)
 	return selector != NULL ? selector_key(selector, &attempt->message, content) : NULL;
 }
 
+const char *
+attempt_key_type(const Attempt *attempt)
+{
+	const Received *message = &attempt->message;
+
+	if (strcmp(attempt->consumer->key_text, "id") != 0 ||
+	    (message->properties.type.len == 0 && received_text(message, "x-acemq-type").len == 0))
+		return NULL;
+	return header_bytes_to_text(message->type.data, message->type.len);
+}
+
 bool
 attempt_check_envelope(Attempt *attempt)
 {

@@ -72,6 +72,12 @@ extern WireBytes attempt_json_to_check(const Attempt *attempt, const Content *co
 /* The idempotency key; NULL if the message has none, or the consumer wants none. */
 extern const char *attempt_key(const Attempt *attempt, const Content *content);
 
+/*
+ * The type that is stored with that key, to tell another event under the same id from a duplicate.  NULL if
+ * the key is not the id, or if the message states no type: one event may come under several routing keys.
+ */
+extern const char *attempt_key_type(const Attempt *attempt);
+
 /* Take the attributes of the acemq.ack that a handler has returned.  Returns NULL, or what is wrong with them. */
 extern const char *attempt_take_ack(Attempt *attempt, const char *kind, const char *reason);
 

@@ -68,7 +68,13 @@ AS $$
     UNION ALL
     -- Only the plain install had these.
     SELECT unnest(ARRAY[
+        '_consume_begin(uuid, bigint, text[], timestamptz, text)',
+        '_consume_begin_single(uuid, bigint, text, timestamptz, text, interval)',
+        '_consume_duplicates(text, text[], timestamptz, timestamptz)',
+        '_consume_each(anyarray, uuid, bigint, text[], timestamptz, text[], text, text[], text[], bytea[], bytea[])',
         '_consume_end(text)',
+        '_consume_examine(uuid, bigint, text, bytea, text)',
+        '_consume_keys(uuid, bigint, text[], timestamptz)',
         '_consume_met_migration(pg_snapshot, text, text)',
         '_consume_schema()',
         '_needs_newer_program(acemq.consumer)',

@@ -99,6 +99,15 @@ idempotency_row_is_claim_of(IdempotencyTable *table, const text *owner)
 	return text_is(value, VARDATA_ANY(owner), VARSIZE_ANY_EXHDR(owner));
 }
 
+text *
+idempotency_row_claimed_by(IdempotencyTable *table)
+{
+	bool isnull;
+	Datum value = slot_getattr(table->row, IDEMPOTENCY_CLAIMED_BY + 1, &isnull);
+
+	return isnull ? NULL : DatumGetTextPCopy(value);
+}
+
 IdempotencyState
 idempotency_row_state(IdempotencyTable *table, TimestampTz now)
 {

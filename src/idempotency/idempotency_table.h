@@ -81,6 +81,9 @@ extern bool idempotency_index_is_of_key(Relation table, Relation index);
 /* Of table->row.  Without `owner`: is it a claim that was made without one? */
 extern bool idempotency_row_is_claim_of(IdempotencyTable *table, const text *owner);
 
+/* A copy of claimed_by in table->row, or NULL. */
+extern text *idempotency_row_claimed_by(IdempotencyTable *table);
+
 typedef struct IdempotencyState
 {
 	bool exists;

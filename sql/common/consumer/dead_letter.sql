@@ -31,15 +31,20 @@ COMMENT ON FUNCTION acemq._dead_letter_hold_key IS
     'internal: keeps others from writing an idempotency key until this transaction ends, and tells whether it is confirmed';
 
 -- A row that is locked is being retried or discarded.  One of an earlier consumer of this name may be another role's.
+-- One of another type is another event under the same id: see message_keys.sql.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_settle(consumer text, keys text[]) RETURNS void
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
+DECLARE
+    marks jsonb;
 BEGIN
     IF EXISTS (SELECT FROM acemq.dead_letter WHERE key = ANY (keys)) THEN
+        marks := acemq._key_marks(keys);
         DELETE FROM acemq.dead_letter WHERE id = ANY (ARRAY(
             SELECT d.id FROM acemq.dead_letter d, acemq.consumer c
             WHERE key = ANY (keys) AND c.name = $1 COLLATE "C"
               AND (d.consumer = $1 AND (d.consumer_id = c.id OR d.run_as = c.run_as)) IS TRUE
+              AND acemq._id_conflict(marks ->> key, d.type) IS NULL
             FOR UPDATE OF d SKIP LOCKED));
     END IF;
 END $$;
@@ -64,21 +69,27 @@ DECLARE
         || acemq._amqp_header('acemq-replay-count', 'I', int4send(least(replays + 1, 2147483647)::integer));
     claim constant text := CASE WHEN substr(body, 1, 3) = decode('ac0101', 'hex') THEN encode(substr(body, 4, 129), 'escape') END;
     claimed_body bytea;
+    key_type text;
     c acemq.consumer;
 BEGIN
     SELECT * INTO c FROM acemq.consumer t WHERE t.id = consumer AND t.dead_letters = 'table';
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    IF key IS NULL AND c.idempotency_key = 'id' THEN
-        key := acemq._scoped_key(c.idempotency_scope, m.id);
+    IF c.idempotency_key = 'id' THEN
+        key := coalesce(key, acemq._scoped_key(c.idempotency_scope, m.id));
+        key_type := m.type;
     END IF;
     IF key IS NOT NULL THEN
         IF acemq._dead_letter_hold_key(key) THEN
-            RETURN true;
+            IF acemq._id_conflict(acemq._key_marks(ARRAY[key]) ->> key, key_type) IS NULL THEN
+                RETURN true;
+            END IF;
+        END IF;
         -- Another body is another message, which may be the correction of the first.
-        ELSIF EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key
-                      AND (d.consumer = c.name AND (d.consumer_id = c.id OR d.run_as = c.run_as) AND d.body = body) IS TRUE) THEN
+        IF EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key
+                   AND (d.consumer = c.name AND (d.consumer_id = c.id OR d.run_as = c.run_as)
+                        AND d.body = body AND (key_type IS NULL OR d.type = key_type)) IS TRUE) THEN
             RETURN true;
         END IF;
     END IF;

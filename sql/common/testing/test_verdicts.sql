@@ -137,6 +137,7 @@ AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);
     key constant text := acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m));
+    key_type constant text := CASE c.idempotency_key WHEN 'id' THEN m.type END;
     claim acemq.claim;
 BEGIN
     IF c.skips IS NOT NULL AND jsonb_exists(c.skips, acemq._test_message_name(m)) THEN
@@ -146,11 +147,18 @@ BEGIN
     IF key IS NOT NULL THEN
         claim := acemq._test_record_key(key);
     END IF;
+    IF claim = 'claimed' AND key_type IS NOT NULL THEN
+        PERFORM FROM acemq._on_outbox($q$
+            UPDATE acemq.idempotency SET claimed_by = $1 ->> 1 WHERE message_id = $1 ->> 0 RETURNING true
+            $q$, jsonb_build_array(key, acemq._type_mark(key_type))) AS r (is_marked boolean);
+    END IF;
     IF claim = 'claimed' AND c.dead_letters = 'table' THEN
         PERFORM acemq._dead_letter_settle(c.name, ARRAY[key]);
     END IF;
     IF claim = 'duplicate' THEN
-        verdict := 'duplicate';
+        reason := acemq._id_conflict(acemq._key_marks(ARRAY[key]) ->> key, key_type);
+        verdict := CASE WHEN reason IS NULL THEN 'duplicate' ELSE 'reject' END;
+        cause := CASE WHEN reason IS NOT NULL THEN acemq._error_text('unusable') END;
     ELSIF claim = 'in_progress' THEN
         SELECT 'postpone', '5 s' INTO verdict, reason;
     ELSIF undecodable OR m.payload IS NULL AND NOT c.takes_message AND NOT c.takes_body THEN

@@ -114,7 +114,8 @@ COMMENT ON FUNCTION acemq._consume_next IS
     'internal: ends one of the calls that share a transaction, and resets the session';
 
 -- Calls the handler for each of `items` that is no duplicate.  The result and the next five
--- arguments are as in _consume_begin(), and the last four, for a responder, as in _consume_answer().
+-- arguments are as in _consume_begin(), and so is `types`.  The others, for a responder, are as in
+-- _consume_answer().
 --
 -- The loop is a DO block, because there each call gets a new snapshot and yet is planned only once.
 -- In a query over the array, a STABLE or inlined handler would miss the work of the earlier calls.
@@ -128,10 +129,10 @@ COMMENT ON FUNCTION acemq._consume_next IS
 CREATE OR REPLACE FUNCTION acemq._consume_each(
     items anyarray, id uuid, generation bigint, keys text[], not_after timestamptz, inherited text[],
     handler text, reply_ids text[] = NULL, reply_to text[] = NULL, as_json bytea[] = NULL,
-    as_bytes bytea[] = NULL)
+    as_bytes bytea[] = NULL, types text[] = NULL)
 RETURNS integer[] LANGUAGE plpgsql AS $$
 DECLARE
-    duplicates constant integer[] := acemq._consume_begin(id, generation, keys, not_after, '');
+    duplicates constant integer[] := acemq._consume_begin(id, generation, keys, not_after, '', types);
     source refcursor := 'acemq_source'::refcursor;
     arguments refcursor := source;
     one_call text := handler || '(items[place])';
