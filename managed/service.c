@@ -222,13 +222,16 @@ purge(void)
 	TimestampTz began = GetCurrentTimestamp();
 	PGresult *result = database_call(
 	    "SELECT more, pg_catalog.jsonb_path_query_first("
-	    "nullif(pg_catalog.current_setting('acemq_relay.purge', true), '')::jsonb, '$.*.error') ->> 0" NO_FLUSH
-	    " FROM acemq._relay_purge() more",
+	    "nullif(pg_catalog.current_setting('acemq_relay.purge', true), '')::jsonb, '$.*.error') ->> 0,"
+	    " pg_catalog.current_setting('acemq_relay.watch_error', true)" NO_FLUSH " FROM acemq._relay_purge() more",
 	    0, NULL);
 	bool more = result != NULL && result_int(result, 0, 0, false);
 
 	if (result != NULL)
+	{
 		acemq_slot_set_chore_error(&slot, CHORE_PURGE, PQgetvalue(result, 0, 1));
+		acemq_slot_set_chore_error(&slot, CHORE_WATCH_VIEWS, PQgetvalue(result, 0, 2));
+	}
 	service.purge_at = after_ms(more ? 4 * (GetCurrentTimestamp() - began) / 1000 : PURGE_EVERY_MS);
 	PQclear(result);
 }

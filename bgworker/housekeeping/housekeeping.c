@@ -29,6 +29,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
 #include "catalog/pg_type.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 #include "utils/fmgroids.h"
@@ -282,11 +283,12 @@ housekeeping_next_deadline(void)
 typedef struct Watch
 {
 	const char *consumers; /* how their names begin */
-	SavedPlan plan;
+	SavedPlan plan;        /* its result, unless empty, is an error that it has caught */
 	const char *activity;
 	AcemqChore chore;
 	const char *failure;
 	const char *hint;
+	char error[ACEMQ_ERROR_TEXT];
 	TimestampTz last_at;
 	int64 pause;
 } Watch;
@@ -302,7 +304,7 @@ static Watch sagas = {
 
 static Watch views = {
     .consumers = "state:",
-    .plan = {"SELECT acemq._state_watch()"},
+    .plan = {"SELECT current_setting('acemq_relay.watch_error', true) FROM acemq._state_watch()"},
     .activity = "acemq: looking for changed views",
     .chore = CHORE_WATCH_VIEWS,
     .failure = "could not look for changed views",
@@ -315,9 +317,12 @@ run_watch(void *arg)
 {
 	Watch *watch = arg;
 	AsOwner save;
+	const char *caught;
 
 	consumer_table_as_owner(&save);
 	saved_plan_run(&watch->plan, NULL, NULL);
+	if ((caught = spi_text(0, 1)) != NULL)
+		strlcpy(watch->error, caught, pg_mbcliplen(caught, (int) strlen(caught), sizeof(watch->error) - 1) + 1);
 	as_owner_end(&save);
 	db_commit_may_be_lost();
 }
@@ -330,16 +335,20 @@ watch_step(Watch *watch)
 	TimestampTz now = GetCurrentTimestamp();
 	bool any = false;
 	DbResult result;
+	const char *error;
 
 	if (now >= watch->last_at && now < watch->last_at + watch->pause)
 		return;
 	for (int i = 0; i < consumers->count; i++)
 		any |= consumers->entries[i].state == CONSUMER_CONSUMING &&
 		       strncmp(consumers->entries[i].name, watch->consumers, strlen(watch->consumers)) == 0;
+	watch->error[0] = '\0';
 	result = any ? db_run(run_watch, watch, watch->activity) : DB_DONE;
-	db_report(watch->chore, result);
-	if (result == DB_FAILED)
-		ereport(WARNING, (errmsg("acemq: %s: %s", watch->failure, db_failure()), errhint("%s", watch->hint)));
+	error = result == DB_FAILED ? db_failure() : watch->error;
+	if (result == DB_DONE || result == DB_FAILED)
+		acemq_slot_set_chore_error(acemq_my_slot(), watch->chore, error);
+	if (error[0] != '\0')
+		ereport(WARNING, (errmsg("acemq: %s: %s", watch->failure, error), errhint("%s", watch->hint)));
 	watch->last_at = GetCurrentTimestamp();
 	watch->pause = Max(5 * USECS_PER_SEC, 50 * (watch->last_at - now));
 }

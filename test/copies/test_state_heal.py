@@ -222,21 +222,21 @@ def test_the_setting_leaves_the_change_to_the_doctor(shop):
     assert "published views" not in findings(shop)
 
 
-def test_the_doctor_reports_a_refresh_that_fails(shop):
+def failure(session):
+    """What a relay reports after a look."""
+    return fetch(session, "SELECT concat(current_setting('acemq_relay.watch_error', true))")[0][0]
+
+
+def test_a_refresh_that_fails_keeps_no_other_view_from_healing(shop):
     session = shop.connect(True)
     fetch(session, publish(TABLE, "n") + define(exchange="y", name="other") + "INSERT INTO orders VALUES (7);" + DRAIN)
     ((queue,),) = fetch(session, "SELECT queue FROM acemq.consumer WHERE name = %s", (CONSUMER,))
     fetch(session, "ALTER TABLE acemq.outbox ADD CONSTRAINT no_jobs CHECK (routing_key <> %s) NOT VALID", (queue,))
     fetch(session, "TRUNCATE t, orders")
-    assert "published views" not in findings(shop)  # the relay has yet to look
-
-    assert drained(session, LOOK) == [gone(7)]  # the other view heals
-    detail = findings(shop)["published views"]
-    assert '"order" on exchange "x"' in detail and "no_jobs" in detail
-
+    assert drained(session, LOOK) == [gone(7)]
+    assert '"order" on exchange "x"' in failure(session) and "no_jobs" in failure(session)
     fetch(session, "ALTER TABLE acemq.outbox DROP CONSTRAINT no_jobs")
-    assert len(drained(session, LOOK)) == 3
-    assert "published views" not in findings(shop)
+    assert len(drained(session, LOOK)) == 3 and failure(session) == ""
 
 
 def test_a_refresh_that_meets_a_lock_is_no_failure(shop):
@@ -246,8 +246,7 @@ def test_a_refresh_that_meets_a_lock_is_no_failure(shop):
     fetch(other, "LOCK acemq.outbox IN SHARE MODE")
     fetch(session, LOOK)
     other.rollback()
-    assert "published views" not in findings(shop)
-    assert len(drained(session, LOOK)) == 3
+    assert failure(session) == "" and len(drained(session, LOOK)) == 3
 
 
 def test_a_view_that_is_missing_is_refreshed_when_it_returns(shop):
@@ -276,17 +275,15 @@ def test_the_relay_heals_a_reverted_migration(live_shop):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("table, check", [("outbox", "published views"), ("state_view", "background jobs")])
-def test_the_doctor_reports_a_relays_failing_refresh_even_if_its_error_cannot_be_stored(live_shop, table, check):
+def test_the_doctor_reports_a_refresh_that_fails(live_shop):
     db, bodies = live_shop, []
     db.sql(publish(TABLE, "n"))
     await_exact(db, bodies, "v")
-    await_empty_outbox(db)
-    db.sql(f"ALTER TABLE acemq.{table} ADD CONSTRAINT refuses CHECK (false) NOT VALID;" + view("-n"))
-    await_finding(db, check, '"refuses"', 2 * WAIT)
-    db.sql(f"ALTER TABLE acemq.{table} DROP CONSTRAINT refuses")
+    db.sql("ALTER TABLE acemq.state_view ADD CONSTRAINT refuses CHECK (false) NOT VALID;" + view("-n"))
+    assert "changed views are not refreshed" in await_finding(db, "background jobs", '"refuses"')
+    db.sql("ALTER TABLE acemq.state_view DROP CONSTRAINT refuses")
     await_exact(db, bodies, "v")
-    await_clean_doctor(db, 2 * WAIT)
+    await_clean_doctor(db)
 
 
 @pytest.mark.long_only

@@ -7,9 +7,6 @@ AS $$
     FROM unnest(views) v, LATERAL (
         SELECT problem FROM acemq._state_problems(v)
         UNION ALL
-        SELECT 'the copies may be stale, because a refresh fails: ' || v.refresh_error
-        WHERE v.refresh_error IS NOT NULL
-        UNION ALL
         SELECT 'the copies may be stale, and acemq.state_auto_refresh is off'
         WHERE CASE WHEN NOT acemq._switch('acemq.state_auto_refresh', true)
                    THEN v.fingerprint IS DISTINCT FROM acemq._state_fingerprint(v) END) AS found
@@ -47,8 +44,7 @@ BEGIN
     RETURN QUERY SELECT 'published views', drift.count = 0,
         acemq._findings_text(drift.count, 'out of step', drift.example),
         'Correct the view, the arguments or the grants, and call acemq.state_define() again.  Drop '
-        'the triggers of a view that you no longer publish.  If a refresh fails, undo the change to '
-        'acemq''s objects or settings that its error names.  The relay keeps trying.'
+        'the triggers of a view that you no longer publish.'
     FROM acemq._find('SELECT array_agg(v)::text FROM acemq.state_view v',
                      VARIADIC ARRAY['state_view']) AS stored,
          acemq._find($q$ SELECT jsonb_agg(jsonb_build_array(source, run_as))::text

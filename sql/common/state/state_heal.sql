@@ -8,8 +8,7 @@ CREATE OR REPLACE FUNCTION acemq._state_renew(v acemq.state_view) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    UPDATE acemq.state_view
-    SET fingerprint = v.fingerprint, refreshed_at = clock_timestamp(), refresh_error = NULL
+    UPDATE acemq.state_view SET fingerprint = v.fingerprint, refreshed_at = clock_timestamp()
     WHERE key = v.key;
     DELETE FROM acemq.dead_letter WHERE id = ANY (ARRAY(
         SELECT id FROM acemq.dead_letter
@@ -65,45 +64,36 @@ COMMENT ON FUNCTION acemq._state_warn_of_gap IS 'internal: warns that all rows m
 
 -- Writes that the triggers miss may never end.  So that their refreshes do not pile up, each leaves
 -- the last one about ten times as long as it takes to compare all rows.
-CREATE OR REPLACE FUNCTION acemq._state_look(v acemq.state_view) RETURNS text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._state_look(v acemq.state_view) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     present text;
 BEGIN
-    IF NOT acemq._switch('acemq.state_auto_refresh', true) THEN
-        RETURN NULL;
-    ELSIF v.fingerprint = acemq._state_fingerprint(v) THEN
-        RETURN NULL;
+    IF v.fingerprint = acemq._state_fingerprint(v) THEN
+        RETURN;
     END IF;
     SELECT * INTO v FROM acemq.state_view
     WHERE key = v.key AND acemq._state_relation(source) IS NOT NULL FOR UPDATE SKIP LOCKED;
     IF NOT FOUND THEN
-        RETURN NULL;
+        RETURN;
     END IF;
     present := acemq._state_fingerprint(v);
     IF present = v.fingerprint OR (
         SELECT split_part(present, ' ', 1) = split_part(v.fingerprint, ' ', 1)
                AND clock_timestamp() - v.refreshed_at BETWEEN '0' AND reltuples * interval '100 us'
         FROM pg_class WHERE oid = 'acemq.state'::regclass) THEN
-        RETURN NULL;
+        RETURN;
     END IF;
     v.fingerprint := present;
     PERFORM acemq._state_renew(v);
-    RETURN NULL;
-EXCEPTION
-    WHEN lock_not_available OR transaction_rollback THEN
-        RAISE;
-    WHEN OTHERS OR assert_failure THEN
-        RETURN SQLERRM;
 END $$;
-COMMENT ON FUNCTION acemq._state_look IS
-    'internal: refreshes a view if its fingerprint has changed, and returns the error if that fails';
+COMMENT ON FUNCTION acemq._state_look IS 'internal: refreshes a view if its fingerprint has changed';
 
 -- Both hosts call this often, and the session keeps the time of its next look.  That comes so late
 -- that looking takes less than a hundredth of the time, however many views and partitions there are.
 -- What is locked, or fails, is found again then.
 --
--- A view's error is stored for the doctor, and keeps no other view from healing.  If it cannot be
--- stored, the call fails, and the host reports that.
+-- One view's error must stop neither the others nor acemq-relay's purge, which calls this.  So it is
+-- left in the setting acemq_relay.watch_error, which the host reports to the doctor.
 CREATE OR REPLACE FUNCTION acemq._state_watch() RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '5ms' SET jit = off
     SET enable_sort = on
@@ -112,20 +102,29 @@ DECLARE
     began constant bigint := acemq._state_clock();
     pause constant int8range := nullif(current_setting('acemq_relay.watch', true), '')::int8range;
     v acemq.state_view;
-    failure text;
+    failure text := '';
 BEGIN
     IF pause @> began OR acemq._is_fenced() THEN
         RETURN;
     END IF;
-    FOR v IN TABLE acemq.state_view LOOP
-        failure := acemq._state_look(v);
-        CONTINUE WHEN failure IS NOT DISTINCT FROM v.refresh_error;
-        UPDATE acemq.state_view SET refresh_error = failure
-        WHERE key = (SELECT key FROM acemq.state_view WHERE key = v.key FOR UPDATE SKIP LOCKED);
+    FOR v IN SELECT * FROM acemq.state_view
+             WHERE acemq._switch('acemq.state_auto_refresh', true) ORDER BY key LOOP
+        BEGIN
+            PERFORM acemq._state_look(v);
+        EXCEPTION
+            WHEN lock_not_available OR transaction_rollback THEN
+                RAISE;
+            WHEN OTHERS OR assert_failure THEN
+                failure := format('for "%s" on exchange "%s", %s', v.name, v.exchange, SQLERRM);
+        END;
     END LOOP;
-    PERFORM set_config('acemq_relay.watch', int8range(
-        began, began + greatest(9000000, 125 * (acemq._state_clock() - began)))::text, false);
-EXCEPTION WHEN lock_not_available OR transaction_rollback THEN
-    RETURN;
+    PERFORM set_config('acemq_relay.watch_error', failure, false),
+            set_config('acemq_relay.watch', int8range(
+                began, began + greatest(9000000, 125 * (acemq._state_clock() - began)))::text, false);
+EXCEPTION
+    WHEN lock_not_available OR transaction_rollback THEN
+        RETURN;
+    WHEN OTHERS THEN
+        PERFORM set_config('acemq_relay.watch_error', SQLERRM, false);
 END $$;
 COMMENT ON FUNCTION acemq._state_watch IS 'internal: refreshes the views whose fingerprint has changed';

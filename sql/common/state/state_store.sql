@@ -160,7 +160,7 @@ DECLARE
     v acemq.state_view := ROW(
         acemq._state_key(exchange, name, version), exchange, name, version,
         (pg_identify_object('pg_class'::regclass, source, 0)).identity, tables, path,
-        'new', NULL, NULL, NULL);
+        'new', NULL, NULL);
     former acemq.state_view;
     p record;
 BEGIN
