@@ -215,7 +215,7 @@ code_check(const Call *call)
 	const Definition *consumer = call->attempts[0]->consumer;
 	StringInfo sql = makeStringInfo();
 
-	if (!consumers_setup()->has_checks || call->deliveries[0]->job.repeats >= MAX_OVERLAPS)
+	if (call->deliveries[0]->job.repeats >= MAX_OVERLAPS)
 		return "NULL";
 	appendStringInfoString(sql, "acemq._consume_check_code(E'");
 	for (const char *c = consumer->function; *c != '\0'; c++)
@@ -335,6 +335,7 @@ keep_definition(const Definition *consumer)
 	copy->function = pstrdup(consumer->function);
 	copy->queue = pstrdup(consumer->queue);
 	copy->own_queue = pstrdup(consumer->own_queue);
+	copy->scope = pstrdup(consumer->scope);
 	return copy;
 }
 
@@ -370,6 +371,19 @@ most_messages(const Definition *consumer, int available)
 	return consumer->takes_array || count >= consumers_setup()->fewest_shared ? count : 1;
 }
 
+Attempt *
+call_read_message(Delivery *delivery, Content *content, const char **key)
+{
+	const Definition *consumer = consumers_find(&delivery->job);
+	Attempt *attempt;
+
+	message_clear_lookup_error();
+	attempt = admit(delivery, consumer != NULL ? keep_definition(consumer) : NULL, content, key);
+	if (consumer == NULL)
+		attempt_decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
+	return attempt;
+}
+
 void
 call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not_after)
 {
@@ -378,14 +392,10 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 	const char *lookup_error;
 	Attempt *first;
 
-	message_clear_lookup_error();
 	*call = (Call){deliveries, palloc(limit * sizeof(Attempt *)), 1};
-	first = call->attempts[0] =
-	    admit(deliveries[0], consumer != NULL ? keep_definition(consumer) : NULL, &call->content, &call->key);
+	first = call->attempts[0] = call_read_message(deliveries[0], &call->content, &call->key);
 	call->key_type = call->key != NULL ? attempt_key_type(first) : NULL;
-	if (consumer == NULL)
-		attempt_decide(first, VERDICT_NOT_RUN, NULL, NULL);
-	else if (first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
+	if (first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
 	{
 		StringInfo argument = has_batches(consumer) ? parameter_array(type_oid(consumer)) : makeStringInfo();
 		StringInfo keys = NULL;
@@ -473,9 +483,8 @@ is_about_statement(const PGresult *error)
 	       PQresultErrorField(error, PG_DIAG_CONTEXT) == NULL;
 }
 
-/* For Attempt.key.  Here the database adds the scope. */
-static text *
-key_as_text(const char *key)
+text *
+call_key_as_text(const char *key)
 {
 	text *value = palloc(VARHDRSZ + strlen(key) + 1);
 
@@ -524,6 +533,13 @@ facts_of(const Call *call, const CallFailure *failure)
 	                      .timeout_us = call->attempts[0]->consumer->timeout};
 }
 
+void
+call_log_failure(const Attempt *attempt)
+{
+	log_line("acemq consumer \"%s\" failed on message %s, attempt %d: %s", attempt->consumer->name,
+	         log_text_quote(attempt->message.id), attempt->message.attempt, attempt->reason);
+}
+
 /* The failure is the message's: take the handler's ack, or its error.  `site` is where that was raised. */
 static void
 charge_message(Attempt *attempt, const PGresult *error, const char *site)
@@ -540,8 +556,7 @@ charge_message(Attempt *attempt, const PGresult *error, const char *site)
 		code = ERRCODE_INVALID_PARAMETER_VALUE;
 	}
 	attempt_take_error(attempt, code, message, site, PQresultErrorField(error, PG_DIAG_SOURCE_FUNCTION));
-	log_line("acemq consumer \"%s\" failed on message %s, attempt %d: %s", attempt->consumer->name,
-	         log_text_quote(attempt->message.id), attempt->message.attempt, attempt->reason);
+	call_log_failure(attempt);
 }
 
 /* What the examination of a message has added to the facts. */
@@ -698,7 +713,7 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 	}
 	call->has_checked_catalogs = failure->error != NULL;
 	call->examined_on = result_int(row, 0, COL_SERVER, 0);
-	attempt->key = call->key != NULL ? key_as_text(call->key) : NULL;
+	attempt->key = call->key != NULL ? call_key_as_text(call->key) : NULL;
 	outcome = take_examination(call, failure, row, report);
 	PQclear(row);
 	return outcome;

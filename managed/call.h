@@ -57,4 +57,18 @@ typedef enum CallOutcome
 /* After a failure, or for a call without a statement.  *report is about an error that has cost no attempt. */
 extern CallOutcome call_judge(Call *call, const CallFailure *failure, JobResult *report);
 
+/* ---- what the calls of endpoints share with these ---- */
+
+/*
+ * Read a message and check it.  Its verdict is accept if it may be handled, and VERDICT_NOT_RUN if its
+ * consumer has changed.  Ask message_lookup_error() before you use it.
+ */
+extern Attempt *call_read_message(Delivery *delivery, Content *content, const char **key);
+
+/* For Attempt.key.  Here the database adds the scope. */
+extern text *call_key_as_text(const char *key);
+
+/* Log a failure that is the message's fault. */
+extern void call_log_failure(const Attempt *attempt);
+
 #endif /* ACEMQ_CALL_H */

@@ -15,8 +15,10 @@
 #include "config/broker_url.h"
 #include "config/settings.h"
 #include "database.h"
+#include "endpoint_http.h"
 #include "host/consumer_store.h"
 #include "host/definitions.h"
+#include "host/handler_process.h"
 #include "stats/consumer_json.h"
 
 /* The shortest time between two polls, and between two reports of counters. */
@@ -119,11 +121,13 @@ read_handler(const WireTable *row, Definition *handler)
 	    .takes_body = int_of(row, "takes_body"),
 	    .takes_array = int_of(row, "batch_size") > 0,
 	    .batch_size = (int) Max(int_of(row, "batch_size") + int_of(row, "shared_calls"), 1),
+	    .is_endpoint = int_of(row, "is_endpoint"),
 	    .mode = strcmp(text_of(row, "mode"), "serve") == 0 ? MODE_SERVE : MODE_HANDLE,
 	    .timeout = int_of(row, "timeout"),
 	    .log = int_of(row, "log"),
 	    .key_text = text_of(row, "idempotency_key"),
 	    .key = selector_parse(text_of(row, "idempotency_key")),
+	    .scope = text_of(row, "idempotency_scope"),
 	    .max_attempts = (int32) int_of(row, "max_attempts"),
 	    .retry_delay = int_of(row, "retry_delay"),
 	    .retry_backoff = backoff->kind == WIRE_DOUBLE ? backoff->value.number : (double) backoff->value.integer,
@@ -147,6 +151,7 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	    .generation = (uint32) int_of(row, "generation"),
 	    .shape = int_of(row, "shape"),
 	    .moving = wire_table_find(row, "moving_from")->kind == WIRE_ARRAY,
+	    .role = handler->is_endpoint ? ENDPOINT_ROLE : InvalidOid,
 	    .paused = int_of(row, "paused"),
 	    .stops = handler->on_error == ON_ERROR_STOP,
 	    .halted = int_of(row, "halted"),
@@ -195,8 +200,7 @@ read_result(const PGresult *result)
 	                                  int_of(&all, "retention"),
 	                                  (int) int_of(&all, "fewest_shared")};
 	list = wire_table_find(&all, "subjects");
-	consumers.setup.has_checks = list != NULL && list->kind == WIRE_ARRAY;
-	if (consumers.setup.has_checks)
+	if (list != NULL)
 		consumers.setup.subjects = (WireTable){list->value.list.items, list->value.list.count};
 	MyDatabaseId = (Oid) int_of(&all, "database");
 	acemq_max_body_size = (int) (int_of(&all, "max_body_size") / 1024);
@@ -230,22 +234,29 @@ is_allowed(void)
 	return allowed;
 }
 
+/* As a boolean parameter. */
+static WireBytes
+serves_endpoints(void)
+{
+	return (WireBytes){http_is_configured() ? "\1" : "", 1};
+}
+
 /* The setting is for acemq._caller_misfit(), and is made inside an argument so that it comes before the call. */
 #define POLL_ARGUMENTS                                                                                                 \
 	"CASE WHEN pg_catalog.set_config('acemq_relay.version', '" OLDEST_SCHEMA "', true) <> '' THEN $1::text END,"       \
-	" $2::text::interval, $3"
+	" $2::text::interval, $3, $4"
 
 /* `action` is for the leases: see acemq._consume_lease(). */
 static void
 poll_definitions(const char *action)
 {
 	static char logged[ACEMQ_ERROR_TEXT];
-	Statement statement = {"SELECT CASE WHEN digest IS DISTINCT FROM $4 THEN definitions END, digest" NO_FLUSH
+	Statement statement = {"SELECT CASE WHEN digest IS DISTINCT FROM $5 THEN definitions END, digest" NO_FLUSH
 	                       " FROM acemq._consume_definitions(" POLL_ARGUMENTS ") definitions,"
 	                       " pg_catalog.sha256(pg_catalog.jsonb_send(definitions)) digest",
-	                       4,
+	                       5,
 	                       {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)),
-	                        wire_bytes(action), consumers.digest}};
+	                        wire_bytes(action), serves_endpoints(), consumers.digest}};
 	PGresult *result;
 	const char *error;
 	StoreResult outcome = database_try(&statement, 1, &result, &error);
@@ -254,7 +265,7 @@ poll_definitions(const char *action)
 	if (outcome == STORE_FAILED)
 	{
 		if (strcmp(error, logged) != 0)
-			log_line("could not read the consumers: %s. Consuming needs the plain SQL install of version " OLDEST_SCHEMA
+			log_line("could not read the consumers: %s. Consuming needs acemq " OLDEST_SCHEMA
 			         " or later and acemq.grant_access(role, 'consumer').",
 			         error);
 		strlcpy(logged, error, sizeof(logged));
@@ -275,8 +286,8 @@ poll_version(const char *action)
 {
 	Statement statement = {
 	    "SELECT acemq._consume_version(" POLL_ARGUMENTS ")" NO_FLUSH,
-	    3,
-	    {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)), wire_bytes(action)}};
+	    4,
+	    {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)), wire_bytes(action), serves_endpoints()}};
 	int64 known = consumers.version;
 	PGresult *result;
 	const char *error;
@@ -405,17 +416,17 @@ send_report(const ConsumerStatsTable *table, int handlers, bool all)
 {
 	StringInfo changes = take_changes(table, all);
 	Statement statement = {
-	    "SELECT acemq._consume_renew_reports($1, $2::int8::int4),"
+	    "SELECT acemq._consume_renew_reports($1, $2::int8::int4, $3),"
 	    " pg_catalog.pg_stat_get_dead_tuples('acemq.consumer_reports'::pg_catalog.regclass)" NO_FLUSH,
-	    2,
-	    {wire_bytes(consumers.name), parameter_int(handlers)}};
+	    3,
+	    {wire_bytes(consumers.name), parameter_int(handlers), serves_endpoints()}};
 	PGresult *result;
 	const char *error;
 	bool complete;
 
 	if (strcmp(changes->data, "[]") != 0)
 	{
-		statement.sql = psprintf("%s FROM acemq._consume_report($1, $2::int8::int4, $3)", statement.sql);
+		statement.sql = psprintf("%s FROM acemq._consume_report($1, $2::int8::int4, $4)", statement.sql);
 		statement.values[statement.count++] = parameter_of(changes);
 	}
 	else if (handlers == consumers.reported_handlers && consumers.reported_at > after_ms(-RENEW_MS))

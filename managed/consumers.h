@@ -18,7 +18,6 @@ typedef struct ConsumerSetup
 	const char *origin;
 	int64 retention_us; /* of idempotency keys */
 	int fewest_shared;  /* fewer calls are faster in a transaction each */
-	bool has_checks;    /* of schemas and code; false until the script of 2.0.0 has run */
 	WireTable subjects; /* those that have a JSON schema, as strings */
 } ConsumerSetup;
 

@@ -1,6 +1,6 @@
 /*
  * handler_process.c
- *		acemq-relay's side of handler_process.h: a process is a libpq connection.
+ *		The process that calls SQL handlers, which is a libpq connection.
  *
  * Jobs are sent in rounds.  A round is one pipeline, and takes one round trip:
  *
@@ -20,7 +20,7 @@
  * all.  Until that has succeeded on the same backend, no job counts as done.  If the
  * connection is lost, the jobs are run again, and their keys find the duplicates.
  */
-#include "host/handler_process.h"
+#include "handlers.h"
 
 #include "common/hashfn.h"
 #include "miscadmin.h"
@@ -29,7 +29,6 @@
 #include "base/text.h"
 #include "call.h"
 #include "catalog_checks.h"
-#include "handlers.h"
 #include "verdict/verdict.h"
 
 #define MAX_LOAD  16384
@@ -138,7 +137,7 @@ typedef struct Round
 	int next_attempt;
 } Round;
 
-struct HandlerProcess
+struct Handler
 {
 	PGconn *conn; /* NULL: it has ended */
 	int position;
@@ -168,39 +167,15 @@ struct HandlerProcess
 	TimestampTz direct_at; /* when it was last seen to reach its backend without a pooler; 0: never */
 };
 
-static HandlerProcess *by_position[ACEMQ_MAX_HANDLERS];
+static Handler *by_position[ACEMQ_MAX_HANDLERS];
 
 /* ---- the connection ---- */
-
-/* The connections of other programs are the server's business. */
-void
-processes_set_waiting(bool waiting, TimestampTz now)
-{
-}
-
-bool
-processes_must_yield(TimestampTz now)
-{
-	return false;
-}
-
-const char *
-processes_obstacle(void)
-{
-	return psprintf("could not open a connection for a handler: %s", database_connect_problem());
-}
-
-TimestampTz
-processes_gather_until(const Delivery *delivery, TimestampTz now)
-{
-	return checks_gather_until(delivery->number, delivery_latest_number(), now);
-}
 
 static void
 receive_notice(void *arg, const PGresult *notice)
 {
 	if (notice_doubts_commit(notice))
-		((HandlerProcess *) arg)->round.outcome = ROUND_REPEAT;
+		((Handler *) arg)->round.outcome = ROUND_REPEAT;
 }
 
 static bool
@@ -213,15 +188,15 @@ has_connections(void)
 }
 
 /* The role is always that of the login.  The program never switches roles, because a handler could switch back. */
-HandlerProcess *
-process_start(Oid role, int position)
+Handler *
+handler_start(int position)
 {
 	PGconn *conn = database_connect_handler(has_connections());
-	HandlerProcess *process;
+	Handler *process;
 
 	if (conn == NULL)
 		return NULL;
-	process = by_position[position] = MemoryContextAllocZero(TopMemoryContext, sizeof(HandlerProcess));
+	process = by_position[position] = MemoryContextAllocZero(TopMemoryContext, sizeof(Handler));
 	process->conn = conn;
 	process->position = position;
 	process->memory = AllocSetContextCreate(TopMemoryContext, "round", ALLOCSET_DEFAULT_SIZES);
@@ -232,7 +207,7 @@ process_start(Oid role, int position)
 }
 
 void
-process_dismiss(HandlerProcess *process)
+handler_dismiss(Handler *process)
 {
 	PQfinish(process->conn);
 	process->conn = NULL;
@@ -246,7 +221,7 @@ process_dismiss(HandlerProcess *process)
  * since the last round, this one may lead to a server that is gone.
  */
 int
-process_idle_timeout_ms(const HandlerProcess *process)
+handler_idle_timeout_ms(const Handler *process)
 {
 	TimestampTz failed_at;
 
@@ -256,7 +231,7 @@ process_idle_timeout_ms(const HandlerProcess *process)
 
 /* Tell the receiver of an error that costs no attempt. */
 static void
-report_error(HandlerProcess *process, const char *error)
+report_error(Handler *process, const char *error)
 {
 	process->report = (JobResult){.absorbed = 1};
 	text_reason(process->report.error, sizeof(process->report.error), error, strlen(error));
@@ -264,7 +239,7 @@ report_error(HandlerProcess *process, const char *error)
 
 /* The running calls may or may not have committed. */
 static void
-lose_connection(HandlerProcess *process, const char *reason)
+lose_connection(Handler *process, const char *reason)
 {
 	if (process->round.running && !process->round.is_outdated)
 	{
@@ -277,11 +252,11 @@ lose_connection(HandlerProcess *process, const char *reason)
 		for (int i = process->taken; i < process->sent; i++)
 			process->jobs[i]->checked = true;
 	process->round.running = false;
-	process_dismiss(process);
+	handler_dismiss(process);
 }
 
 void
-process_free(HandlerProcess *process)
+handler_free(Handler *process)
 {
 	PQfinish(process->conn);
 	PQclear(process->round.error);
@@ -327,7 +302,7 @@ was_blocked(const Round *round)
 
 /* Find out what became of the call after the committed ones. */
 static void
-judge(HandlerProcess *process)
+judge(Handler *process)
 {
 	Round *round = &process->round;
 	Call *call = &round->calls[round->committed];
@@ -369,7 +344,7 @@ stop_consumer(Round *round, const char *problem)
 
 /* The round has failed before its first call. */
 static void
-end_unopened_round(HandlerProcess *process)
+end_unopened_round(Handler *process)
 {
 	Round *round = &process->round;
 	const char *error = PQresultErrorField(round->error, PG_DIAG_MESSAGE_PRIMARY);
@@ -386,12 +361,12 @@ end_unopened_round(HandlerProcess *process)
 	if (result_sqlerrcode(round->error) == ERRCODE_READ_ONLY_SQL_TRANSACTION)
 	{
 		database_handler_is_read_only();
-		process_dismiss(process);
+		handler_dismiss(process);
 	}
 }
 
 static void
-end_round(HandlerProcess *process)
+end_round(Handler *process)
 {
 	Round *round = &process->round;
 	int64 call_us = Max(round->duration_us / Max(round->committed, 1), 1);
@@ -490,7 +465,7 @@ take_flush_result(Round *round, const PGresult *result)
 
 /* Exchange what the socket allows. */
 static void
-pump(HandlerProcess *process)
+pump(Handler *process)
 {
 	Round *round = &process->round;
 	bool connected = PQconsumeInput(process->conn);
@@ -524,7 +499,7 @@ pump(HandlerProcess *process)
 }
 
 bool
-process_has_ended(HandlerProcess *process)
+handler_has_ended(Handler *process)
 {
 	MemoryContext caller = MemoryContextSwitchTo(process->memory);
 
@@ -536,7 +511,7 @@ process_has_ended(HandlerProcess *process)
 
 /* The result of the next attempt that has a verdict. */
 static void
-carry_out(HandlerProcess *process, JobResult *result)
+carry_out(Handler *process, JobResult *result)
 {
 	Round *round = &process->round;
 	const Call *call = &round->calls[round->next_call];
@@ -559,13 +534,13 @@ carry_out(HandlerProcess *process, JobResult *result)
 }
 
 const JobResult *
-process_take_result(HandlerProcess *process, Delivery **delivery)
+handler_take_result(Handler *process, Delivery **delivery)
 {
 	static JobResult result;
 	Round *round = &process->round;
 
 	*delivery = NULL;
-	if (round->running || process_load(process) == 0)
+	if (round->running || handler_load(process) == 0)
 		return NULL;
 	if (process->report.absorbed > 0)
 	{
@@ -595,7 +570,7 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 
 	/* The jobs behind one that is not done must not overtake it. */
 	process->recalled |= result.status != JOB_DONE;
-	if (process_load(process) == 0)
+	if (handler_load(process) == 0)
 	{
 		process->taken = process->sent = process->assigned = 0;
 		process->recalled = process->begun = false;
@@ -607,7 +582,7 @@ process_take_result(HandlerProcess *process, Delivery **delivery)
 
 /* Prepare one more call, unless the round is full, or the next job needs none.  Such a job has a round of its own. */
 static void
-plan_call(HandlerProcess *process)
+plan_call(Handler *process)
 {
 	Round *round = &process->round;
 	Call *call = &round->calls[round->ncalls];
@@ -627,7 +602,7 @@ plan_call(HandlerProcess *process)
 }
 
 static bool
-is_covered(const HandlerProcess *process, int job)
+is_covered(const Handler *process, int job)
 {
 	return checks_cover(process->jobs[job]->number, GetCurrentTimestamp());
 }
@@ -638,7 +613,7 @@ is_covered(const HandlerProcess *process, int job)
  * call can need a second backend.
  */
 static bool
-may_plan_while_sending(const HandlerProcess *process)
+may_plan_while_sending(const Handler *process)
 {
 	return process->round.calls[0].is_shared && process->may_prepare && process->sent >= BACKLOG_JOBS &&
 	       is_covered(process, process->sent - 1) == is_covered(process, process->assigned - 1) &&
@@ -656,7 +631,7 @@ send_text(PGconn *conn, const char *sql)
  * Otherwise constant DDL would end each new session before its first call.
  */
 static WireBytes
-plan_check(HandlerProcess *process)
+plan_check(Handler *process)
 {
 	Round *round = &process->round;
 	bool has_ended_session = true;
@@ -677,7 +652,7 @@ plan_check(HandlerProcess *process)
 
 /* The flush request makes the server say which backend this is before a slow call begins. */
 static bool
-send_opening(HandlerProcess *process)
+send_opening(Handler *process)
 {
 	PGconn *conn = process->conn;
 	Statement open = {
@@ -692,7 +667,7 @@ send_opening(HandlerProcess *process)
 
 /* Prepare a statement unless that is done.  *name stays NULL if the session has too many. */
 static bool
-send_preparation(HandlerProcess *process, const char *sql, const char **name)
+send_preparation(Handler *process, const char *sql, const char **name)
 {
 	uint64 hash = hash_bytes_extended((const unsigned char *) sql, (int) strlen(sql), 0);
 	int position = 0;
@@ -712,7 +687,7 @@ send_preparation(HandlerProcess *process, const char *sql, const char **name)
 
 /* DEALLOCATE ALL never fails, but makes the next check of the catalogs read all columns. */
 static bool
-send_preparations(HandlerProcess *process, const Statement *steps, const char **names)
+send_preparations(Handler *process, const Statement *steps, const char **names)
 {
 	bool sent = true;
 
@@ -732,7 +707,7 @@ send_preparations(HandlerProcess *process, const Statement *steps, const char **
  * except that a message which is alone has another than those which share a transaction.
  */
 static bool
-send_round(HandlerProcess *process)
+send_round(Handler *process)
 {
 	const char *names[STATEMENTS_PER_CALL] = {NULL};
 	PGconn *conn = process->conn;
@@ -767,7 +742,7 @@ send_round(HandlerProcess *process)
 }
 
 static void
-begin_round(HandlerProcess *process, int max_jobs)
+begin_round(Handler *process, int max_jobs)
 {
 	Round *round = &process->round;
 	MemoryContext caller = MemoryContextSwitchTo(process->memory);
@@ -806,7 +781,7 @@ begin_round(HandlerProcess *process, int max_jobs)
  * A role that the login has switched to may not see the login's sessions.
  */
 static void
-watch(HandlerProcess *process)
+watch(Handler *process)
 {
 	static const char sql[] =
 	    "WITH RECURSIVE chain (pid, depth) AS (SELECT $1::int8::int4, 0 UNION ALL"
@@ -843,14 +818,14 @@ watch(HandlerProcess *process)
 
 /* A few jobs wait for another connection's check instead of making their own.  A backlog does not. */
 static bool
-awaits_check(const HandlerProcess *process, int wake_every, TimestampTz now)
+awaits_check(const Handler *process, int wake_every, TimestampTz now)
 {
-	return process_load(process) < wake_every && checks_will_cover(process->jobs[process->assigned - 1]->number, now);
+	return handler_load(process) < wake_every && checks_will_cover(process->jobs[process->assigned - 1]->number, now);
 }
 
 /* A round takes at most about half of the prefetch, so that the broker refills the other half meanwhile. */
 void
-process_send(HandlerProcess *process, int wake_every)
+handler_send(Handler *process, int wake_every)
 {
 	TimestampTz now = GetCurrentTimestamp();
 
@@ -865,51 +840,51 @@ process_send(HandlerProcess *process, int wake_every)
 /* ---- the jobs ---- */
 
 int
-process_load(const HandlerProcess *process)
+handler_load(const Handler *process)
 {
 	return process->assigned - process->taken;
 }
 
 bool
-process_has_begun(const HandlerProcess *process)
+handler_has_begun(const Handler *process)
 {
 	return process->begun;
 }
 
 int
-process_blocker(HandlerProcess *process)
+handler_blocker(Handler *process)
 {
 	return process->blocker;
 }
 
 int
-process_unsent(const HandlerProcess *process)
+handler_unsent(const Handler *process)
 {
 	return process->assigned - process->sent;
 }
 
 bool
-process_has_room(const HandlerProcess *process, int max_load, Size max_bytes)
+handler_has_room(const Handler *process, int max_load, Size max_bytes)
 {
-	return process_load(process) < max_load && process->assigned < MAX_LOAD && process->bytes < max_bytes &&
+	return handler_load(process) < max_load && process->assigned < MAX_LOAD && process->bytes < max_bytes &&
 	       !process->recalled;
 }
 
 void
-process_assign(HandlerProcess *process, Delivery *delivery)
+handler_assign(Handler *process, Delivery *delivery)
 {
 	process->jobs[process->assigned++] = delivery;
 	process->bytes += delivery->size;
 }
 
 void
-process_recall(HandlerProcess *process)
+handler_recall(Handler *process)
 {
-	process->recalled |= process_load(process) > 0;
+	process->recalled |= handler_load(process) > 0;
 }
 
 Delivery *
-process_reclaim(HandlerProcess *process)
+handler_reclaim(Handler *process)
 {
 	Delivery *delivery;
 

@@ -8,9 +8,15 @@
  *		sender.c             leased rows -> broker -> reports
  *		outbox_watch.c       the polls of an idle sender, and the writers' hints
  *		claim_timer.c        when the next claim is due
+ *		processes.c          what the receiver takes for a handler process: one of the next two kinds
  *		handler_process.c    a connection that calls handlers, in pipelined rounds
+ *		endpoint_caller.c    a caller of endpoints, which posts one message at a time
+ *		endpoint_store.c     the lookups of keys before those calls, and their records afterwards
+ *		endpoint_call.c      one such call, and what its answer means
+ *		endpoint_check.c     whether an endpoint is up, and its part of `check`
+ *		endpoint_http.c      signed requests
  *		catalog_checks.c     which rounds look for migrations, and how often
- *		call.c               one such call, and the facts about its failure
+ *		call.c               one call of a SQL handler, and the facts about its failure
  *		*_store.c            the libpq side of the interfaces in core/host
  *		message_value.c      a delivery as a parameter
  *		consumers.c          their definitions, leases and reports
@@ -23,6 +29,8 @@
  */
 #include "conninfo.h"
 #include "database.h"
+#include "endpoint_check.h"
+#include "endpoint_http.h"
 #include "liveness.h"
 #include "service.h"
 #include "spelling.h"
@@ -46,7 +54,7 @@ static const char help[] = PROGRAM_NAME
     "  " PROGRAM_NAME " sql                  print the script that installs acemq without the extension\n"
     "  " PROGRAM_NAME " run [OPTION]...      relay, and serve the consumers of the login role, until SIGTERM\n"
     "  " PROGRAM_NAME " consume [OPTION]...  only serve those consumers\n"
-    "  " PROGRAM_NAME " check [OPTION]...    test the database, the schema version and the broker\n"
+    "  " PROGRAM_NAME " check [OPTION]...    test the database, the schema version, the broker and the endpoints\n"
     "  " PROGRAM_NAME " doctor [OPTION]...   print the checks of acemq.doctor() that fail, with their hints\n"
     "  " PROGRAM_NAME " alive                test whether the relay on this machine runs and is not frozen\n\n"
     "Options:\n"
@@ -58,6 +66,9 @@ static const char help[] = PROGRAM_NAME
     "Environment:\n"
     "  ACEMQ_URL                 amqp:// or amqps:// URLs, separated by commas (required, except by \"doctor\")\n"
     "  ACEMQ_DATABASE_URL        the default of --dbname; PGHOST, PGPASSWORD and so on work too\n"
+    "  ACEMQ_ENDPOINT_URL        where to post the messages of endpoints, as in http://app:8000/acemq/{consumer}\n"
+    "  ACEMQ_ENDPOINT_SECRET     the key that signs those requests, as from \"openssl rand -base64 32\"\n"
+    "  ACEMQ_ENDPOINT_CA_FILE    the authorities to trust for an https:// URL (default: the system's)\n"
     "  ACEMQ_ALIVE_FILE          the file through which \"alive\" sees the relay (default: in /dev/shm)\n"
     "  ACEMQ_NOTIFY              \"off\": only poll, and let no commit wake the relay with NOTIFY (default: on)\n"
     "  ACEMQ_PASSWORD_FILE, ACEMQ_TLS_CA_FILE, ACEMQ_TLS_CERT_FILE, ACEMQ_TLS_KEY_FILE,\n"
@@ -137,6 +148,17 @@ static bool
 env_is_on(const char *name)
 {
 	return env_choice(name, (const char *[]){"on", "off", "true", "false", "1", "0", NULL}) % 2 == 0;
+}
+
+static void
+read_endpoint_settings(void)
+{
+	HttpSettings settings = {env_text("ACEMQ_ENDPOINT_URL"), env_text("ACEMQ_ENDPOINT_SECRET"),
+	                         env_text("ACEMQ_ENDPOINT_CA_FILE")};
+	const char *problem = settings.url[0] != '\0' ? http_init(&settings) : NULL;
+
+	if (problem != NULL)
+		exit_with_usage(problem);
 }
 
 /* Fill the variables of guc.h. */
@@ -265,12 +287,13 @@ main(int argc, char **argv)
 	if (strcmp(command, "check") != 0)
 		log_with_times();
 	read_environment();
+	read_endpoint_settings();
 	wants_hints = env_is_on("ACEMQ_NOTIFY");
 	use_database(dbname);
 	if (strcmp(command, "check") == 0)
 	{
 		database_check_for_pooler();
-		return service_check() ? EXIT_SUCCESS : EXIT_FAILURE;
+		return service_check() && endpoints_check_all() ? EXIT_SUCCESS : EXIT_FAILURE;
 	}
 	return service_run(strcmp(command, "run") == 0, poll_ms, lease_ms, wants_hints) ? EXIT_SUCCESS : EXIT_FAILURE;
 }

@@ -15,7 +15,7 @@ $(RELAY_OBJS): $(call sources,managed/*.h core/*/*.h)
 
 # An undefined symbol means that a file of core/ calls the server where it needs an interface of core/host.
 $(RELAY): $(RELAY_OBJS) $(CORE_OBJS)
-	$(CC) $(CFLAGS) -o $@ $^ -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lz -lm -pthread $(ICONV_LINK)
+	$(CC) $(CFLAGS) -o $@ $^ -L$(pkglibdir) $(LDFLAGS) -lpgcommon -lpgport -lpq -lrabbitmq -lssl -lcrypto -lcurl -lz -lm -pthread $(ICONV_LINK)
 
 sql/plain_script.c: $(PLAIN_SQL)
 	{ echo 'extern const char install_sql[]; const char install_sql[] ='; sed 's/[\\"?]/\\&/g; s/.*/"&\\n"/' $<; echo ';'; } > $@

@@ -21,11 +21,11 @@
 #include "consumers.h"
 #include "database.h"
 #include "declarations.h"
-#include "handlers.h"
 #include "host/fence_state.h"
 #include "link/send_log.h"
 #include "liveness.h"
 #include "outbox_watch.h"
+#include "processes.h"
 #include "queues.h"
 #include "receiver/receiver.h"
 #include "scheduler/scheduler.h"
@@ -289,13 +289,12 @@ consume_step(void)
 static void
 wait_for_work(void)
 {
-	struct pollfd sockets[FIXED_SOCKETS + ACEMQ_MAX_HANDLERS] = {
+	struct pollfd sockets[FIXED_SOCKETS + PROCESS_SOCKETS] = {
 	    {link_socket(relay.link), publisher_wants_write(relay.publisher) ? POLLIN | POLLOUT : POLLIN},
 	    {scheduler_socket(), scheduler_wants_write() ? POLLIN | POLLOUT : POLLIN},
 	    {topology_socket(), POLLIN},
 	    {receiver_socket(), POLLIN},
 	    {outbox_watch_socket(), POLLIN}};
-	int count = FIXED_SOCKETS + handlers_sockets(sockets + FIXED_SOCKETS);
 	TimestampTz until = earlier_deadline(receiver_next_deadline(), consumers_next_deadline());
 
 	if (service.sends)
@@ -306,7 +305,7 @@ wait_for_work(void)
 		until = earlier_deadline(until, queues_next_deadline());
 	}
 	if (!MyLatch->is_set)
-		(void) poll(sockets, count, (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
+		processes_poll(sockets, FIXED_SOCKETS, (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
 	ResetLatch(MyLatch);
 }
 
@@ -348,6 +347,7 @@ iterate(void)
 	outbox_watch_step();
 	more = service.sends && send_step();
 	more |= consume_step();
+	more |= processes_step();
 	outbox_watch_step(); /* after the last call to the database */
 	if (!more && !(stopping && is_settled() && !receiver_leave()))
 		wait_for_work();

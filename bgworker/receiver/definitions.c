@@ -36,7 +36,8 @@ static SavedPlan select_consumers = {
     " FROM acemq.consumer c CROSS JOIN COALESCE(c.moving_from[1]::text, c.queue::text) q (name)"
     " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
     " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
-    " WHERE c.id IS NOT NULL ORDER BY c.name LIMIT " CppAsString2(ACEMQ_MAX_CONSUMERS)};
+    " WHERE c.id IS NOT NULL AND NOT starts_with(c.handler::text, 'acemq.endpoint.')" /* acemq-relay serves those */
+    " ORDER BY c.name LIMIT " CppAsString2(ACEMQ_MAX_CONSUMERS)};
 
 enum
 {

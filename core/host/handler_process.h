@@ -2,10 +2,10 @@
  * handler_process.h
  *		One handler process, as the receiver sees it.  Nothing here waits for a handler.
  *
- * A process is a background worker or a libpq connection.
+ * A process is a background worker, a libpq connection, or a caller of endpoints.
  *
  * Implemented by bgworker/receiver/handler_process.c for the extension,
- * and by managed/handler_process.c for acemq-relay.
+ * and by managed/processes.c for acemq-relay.
  */
 #ifndef ACEMQ_HANDLER_PROCESS_H
 #define ACEMQ_HANDLER_PROCESS_H
@@ -23,6 +23,9 @@ extern bool processes_must_yield(TimestampTz now);
 extern const char *processes_obstacle(void);
 /* Until when a delivery should wait for others, because they cost less together; 0: not at all. */
 extern TimestampTz processes_gather_until(const Delivery *delivery, TimestampTz now);
+
+/* No role has this OID.  It stands for the processes that call endpoints, which only acemq-relay has. */
+#define ENDPOINT_ROLE ((Oid) 1)
 
 /* NULL if there is no room for it.  It takes jobs at once. */
 extern HandlerProcess *process_start(Oid role, int position);

@@ -853,7 +853,7 @@ intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 	/* Each result may change the count that the next job needs. */
 	if (intake->near_stops > 0)
 		borrower->max_load = borrower->batch_size = 1;
-	borrower->may_gather = !intake->definition.is_responder && may_gather(intake);
+	borrower->may_gather = !intake->definition.is_responder && borrower->role != ENDPOINT_ROLE && may_gather(intake);
 	backlog_dispatch(intake->backlog, borrower, (JobStamp){intake->definition.generation, intake->near_stops}, clock);
 }
 

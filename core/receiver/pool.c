@@ -10,6 +10,9 @@
  * Databases share the server's background workers in the same way: a pool
  * without a process joins a queue, and while any waits, the processes of the
  * other pools exit as soon as they are idle or have had their turn.
+ *
+ * A process that calls endpoints takes nothing from the server.  So only a consumer's
+ * concurrency limits those, nobody waits for one, and they do not count as the pool's size.
  */
 #include "pool.h"
 
@@ -41,17 +44,28 @@ typedef struct Member
 	TimestampTz answered_at;
 } Member;
 
-static Member members[ACEMQ_MAX_HANDLERS];
+/* The processes that call endpoints have the positions after the others. */
+#define MAX_CALLERS (ACEMQ_MAX_CONSUMERS * ACEMQ_MAX_HANDLERS)
+
+static Member members[ACEMQ_MAX_HANDLERS + MAX_CALLERS];
 static Member *members_end = members; /* past the last position ever used */
 static int size = 0;
 static TimestampTz start_failed_at = 0;
 static dlist_head waiting = DLIST_STATIC_INIT(waiting);
 static bool must_yield = false; /* to another database, as of this step */
 
+static bool
+calls_endpoints(const Member *member)
+{
+	return member - members >= ACEMQ_MAX_HANDLERS;
+}
+
 /* Must the process exit, even if there is work for it? */
 static bool
 is_surplus(const Member *member, StepClock *clock)
 {
+	if (calls_endpoints(member))
+		return false;
 	return member - members >= acemq_max_handlers || (must_yield && step_elapsed(clock, member->started_at, TURN_MS));
 }
 
@@ -73,6 +87,8 @@ start(Member *member, Oid role, StepClock *clock)
 	member->role = role;
 	member->started_at = clock->now;
 	member->dismissed = false;
+	if (calls_endpoints(member))
+		return true;
 	start_failed_at = member->process != NULL ? 0 : clock->now;
 	size += member->process != NULL;
 	return member->process != NULL;
@@ -89,6 +105,16 @@ grow(Oid role, StepClock *clock)
 	while (member->process != NULL)
 		member++;
 	return start(member, role, clock) ? member : NULL;
+}
+
+/* The same for endpoints. */
+static Member *
+add_caller(StepClock *clock)
+{
+	for (Member *member = members + ACEMQ_MAX_HANDLERS; member < members + lengthof(members); member++)
+		if (member->process == NULL && start(member, ENDPOINT_ROLE, clock))
+			return member;
+	return NULL;
 }
 
 /* Running, and lent to nobody. */
@@ -115,7 +141,7 @@ make_room(const Borrower *borrower, StepClock *clock)
 	Member *oldest = NULL;
 	bool role_is_served = false;
 
-	for (Member *member = members; member < members_end; member++)
+	for (Member *member = members; member < members_end && !calls_endpoints(member); member++)
 	{
 		role_is_served |= member->borrower != NULL && member->borrower->role == borrower->role;
 		if (is_idle(member) && (oldest == NULL || member->since < oldest->since))
@@ -148,8 +174,8 @@ lend(Borrower *borrower, StepClock *clock)
 	if (member == NULL && must_yield)
 		return NULL;
 	if (member == NULL)
-		member = grow(borrower->role, clock);
-	if (member == NULL)
+		member = borrower->role == ENDPOINT_ROLE ? add_caller(clock) : grow(borrower->role, clock);
+	if (member == NULL && borrower->role != ENDPOINT_ROLE)
 		member = make_room(borrower, clock);
 	if (member == NULL)
 		return NULL;
@@ -208,7 +234,8 @@ collect(Member *member, PoolResultCallback callback, StepClock *clock)
 	{
 		process_free(member->process);
 		member->process = NULL;
-		size--;
+		if (!calls_endpoints(member))
+			size--;
 		if (member->borrower != NULL && !start(member, member->borrower->role, clock))
 			take_back(member, clock);
 	}
@@ -227,6 +254,13 @@ pool_collect(PoolResultCallback callback, StepClock *clock)
 			collect(member, callback, clock);
 	dlist_foreach_modify (iter, &waiting)
 		(void) lend(dlist_container(Borrower, waiting_node, iter.cur), clock);
+}
+
+/* Does anybody wait for a process of the kind that this borrower takes? */
+static bool
+has_rivals(const Borrower *borrower)
+{
+	return borrower->role != ENDPOINT_ROLE && !dlist_is_empty(&waiting);
 }
 
 /* Of the borrower's processes that have room, the one with the fewest jobs. */
@@ -269,7 +303,7 @@ pool_choose(Borrower *borrower, StepClock *clock)
 		return best;
 
 	/* Nobody gets a second process while somebody has none. */
-	if (borrower->processes < (dlist_is_empty(&waiting) ? borrower->max_processes : 1))
+	if (borrower->processes < (has_rivals(borrower) ? 1 : borrower->max_processes))
 		another = lend(borrower, clock);
 	if (borrower->processes == 0 && borrower->waiting_since == 0)
 	{
@@ -283,7 +317,7 @@ pool_choose(Borrower *borrower, StepClock *clock)
 static void
 feed(Member *member, StepClock *clock)
 {
-	bool needed = !dlist_is_empty(&waiting) || is_surplus(member, clock);
+	bool needed = has_rivals(member->borrower) || is_surplus(member, clock);
 
 	process_send(member->process, member->borrower->wake_every);
 	if (needed && process_has_begun(member->process) && step_elapsed(clock, member->since, TIME_SLICE_MS))

@@ -51,6 +51,7 @@ typedef struct Definition
 	bool takes_body;
 	bool takes_array; /* of either acemq.message or jsonb */
 	int batch_size;   /* the most messages in one transaction */
+	bool is_endpoint; /* acemq-relay posts its messages to the application */
 	HandlerMode mode;
 	char *pipeline;  /* or NULL */
 	char *slip_form; /* or NULL */

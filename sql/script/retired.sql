@@ -70,13 +70,17 @@ AS $$
     SELECT unnest(ARRAY[
         '_consume_begin(uuid, bigint, text[], timestamptz, text)',
         '_consume_begin_single(uuid, bigint, text, timestamptz, text, interval)',
+        '_consume_definitions(text, interval, text)',
         '_consume_duplicates(text, text[], timestamptz, timestamptz)',
         '_consume_each(anyarray, uuid, bigint, text[], timestamptz, text[], text, text[], text[], bytea[], bytea[])',
         '_consume_end(text)',
         '_consume_examine(uuid, bigint, text, bytea, text)',
         '_consume_keys(uuid, bigint, text[], timestamptz)',
+        '_consume_lease(text, interval, text)',
         '_consume_met_migration(pg_snapshot, text, text)',
+        '_consume_renew_reports(text, integer)',
         '_consume_schema()',
+        '_consume_version(text, interval, text)',
         '_needs_newer_program(acemq.consumer)',
         '_take_lanes(acemq._claim, bigint, bigint[], jsonb, bigint[], bigint[])'
     ]), false WHERE to_regclass('acemq.settings') IS NOT NULL

@@ -60,7 +60,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consum
                     '_state_digests', '_state_read', '_state_digest', '_state_rows', '_state_key_pages', '_state_heal',
                     '_consume_definitions', '_consume_version', '_consume_field', '_consume_claim', '_consume_flush',
                     '_consume_copy', '_consume_prefetch', '_consume_stop', '_consume_use_skip', '_consume_report',
-                    '_consume_renew_reports',
+                    '_consume_renew_reports', 'endpoint', '_consume_admit', '_consume_record',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_topology'$$,
               ARRAY['declare_exchange', 'declare_queue', 'declare_stream', 'declare_pipeline', 'bind', 'unbind', 'bind_exchange', 'unbind_exchange', 'undeclare',
@@ -71,7 +71,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester
               ARRAY['test_messages', 'test_reset', 'test_drain', 'test_reply', '_test_drain', '_test_advance', '_test_due',
                     '_test_take', '_test_deliver', '_test_read', '_test_prepare', '_test_hold', '_test_admit', '_test_execute',
                     '_test_run_as', '_test_defer_again', '_test_forward', '_test_fail', '_test_saga_failed', '_test_remove', '_test_saga_handle',
-                    'test_queue', '_test_arrivals',
+                    'test_queue', '_test_arrivals', 'test_requests', '_test_request', '_test_endpoint_queue',
                     'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version'], 'the set tester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores'$$,
               ARRAY['idempotency_claim', 'idempotency_first_time', 'idempotency_confirm', 'idempotency_forget', 'idempotency_confirmed',

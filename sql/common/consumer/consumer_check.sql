@@ -224,7 +224,8 @@ BEGIN
     SELECT p.oid, prokind, pronargs, proargtypes[0] AS argument, prorettype, proretset, proname, nspname INTO f
     FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE p.oid = handler;
     PERFORM acemq._consumer_require(f.nspname !~ '^pg_temp_', 'handler', handler, 'Name a function that is not temporary.');
-    c.handler := format('%I.%I', f.nspname, f.proname);
+    c.handler := CASE WHEN handler = 'acemq.endpoint'::regproc THEN acemq._endpoint_handler(c)
+                      ELSE format('%I.%I', f.nspname, f.proname) END;
     c.takes_message := f.argument IN ('acemq.message'::regtype, 'acemq.message[]'::regtype);
     c.takes_body := f.argument = 'bytea'::regtype;
     c.batch_size := coalesce(c.batch_size, c.shared_calls, CASE WHEN takes_array THEN 100 END);

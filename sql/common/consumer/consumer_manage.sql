@@ -81,7 +81,8 @@ DECLARE
     stream_offset constant text := options ->> 'stream_offset';
     c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, acemq._consumer_defaults(name, stream_offset IS NOT NULL)
         || jsonb_build_object('name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false, 'run_as', caller,
-                              'prefetch', NULL));
+                              'prefetch', NULL)
+        || acemq._endpoint_defaults(handler = 'acemq.endpoint'::regproc));
     is_stream constant boolean :=
         (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
 BEGIN
@@ -174,7 +175,8 @@ COMMENT ON FUNCTION acemq._consumer_in_place_of IS 'internal: a new definition w
 CREATE OR REPLACE FUNCTION acemq._consumer_signature(c acemq.consumer) RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT format('%s(%s%s)', c.handler, CASE WHEN c.takes_message THEN 'acemq.message' WHEN c.takes_body THEN 'bytea' ELSE 'jsonb' END,
+    SELECT format('%s(%s%s)', CASE WHEN acemq._is_endpoint(c.handler) THEN 'acemq.endpoint' ELSE c.handler END,
+                  CASE WHEN c.takes_message THEN 'acemq.message' WHEN c.takes_body THEN 'bytea' ELSE 'jsonb' END,
                   CASE WHEN c.batch_size IS NOT NULL THEN '[]' END)
 $$;
 COMMENT ON FUNCTION acemq._consumer_signature IS 'internal: the name and argument type of a consumer''s handler';

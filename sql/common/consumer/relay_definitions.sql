@@ -7,10 +7,13 @@ $$;
 COMMENT ON FUNCTION acemq._caller_misfit IS
     'internal: why the acemq-relay that is calling may serve no consumer, or null';
 
-CREATE OR REPLACE FUNCTION acemq._is_served(run_as name, handler text) RETURNS boolean
-    LANGUAGE sql STABLE
+-- Here and below, `endpoints` says that the program has ACEMQ_ENDPOINT_URL.  It has a default because
+-- the program of an earlier release must get as far as its refusal.
+CREATE OR REPLACE FUNCTION acemq._is_served(run_as name, handler text, endpoints boolean)
+    RETURNS boolean LANGUAGE sql STABLE
 AS $$
-    SELECT run_as = session_user AND acemq._relay_calls_functions()
+    SELECT run_as = session_user
+       AND CASE WHEN acemq._is_endpoint(handler) THEN endpoints ELSE acemq._relay_calls_functions() END
 $$;
 COMMENT ON FUNCTION acemq._is_served IS
     'internal: whether the acemq-relay that is calling serves a consumer';
@@ -20,7 +23,8 @@ COMMENT ON FUNCTION acemq._is_served IS
 --   take      renew the process's leases, and take those that are free or have expired
 --   keep      take no expired ones: after an outage, their holders need a moment to renew them
 --   release   give them all up
-CREATE OR REPLACE FUNCTION acemq._consume_lease(process text, lease interval, action text)
+CREATE OR REPLACE FUNCTION acemq._consume_lease(
+    process text, lease interval, action text, endpoints boolean)
     RETURNS void LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
@@ -37,7 +41,7 @@ BEGIN
     INSERT INTO acemq.consumer_lease AS old (consumer, process, until)
     SELECT c.id, $1, at + lease FROM acemq.consumer c
     LEFT JOIN acemq.consumer_lease l ON l.consumer = c.id
-    WHERE acemq._is_served(c.run_as, c.handler) AND c.ordered_by IS NOT NULL
+    WHERE acemq._is_served(c.run_as, c.handler, endpoints) AND c.ordered_by IS NOT NULL
       AND (SELECT acemq._caller_misfit()) IS NULL
       AND (l.consumer IS NULL OR CASE WHEN l.process = $1 THEN l.until < at + lease * 0.75
                                       ELSE l.until < at AND action = 'take' END)
@@ -57,7 +61,8 @@ $$;
 COMMENT ON FUNCTION acemq._microseconds IS 'internal: the length of an interval; 0 for null';
 
 -- The result is JSON, so that a later release can add keys.  managed/consumers.c reads it.
-CREATE OR REPLACE FUNCTION acemq._consume_definitions(process text, lease interval, action text)
+CREATE OR REPLACE FUNCTION acemq._consume_definitions(
+    process text, lease interval, action text, endpoints boolean = false)
     RETURNS jsonb
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET lock_timeout = '100ms' SET jit = off SET plan_cache_mode = force_generic_plan
@@ -68,13 +73,14 @@ DECLARE
 BEGIN
     PERFORM acemq._consume_check_owner();
     IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND ordered_by IS NOT NULL) THEN
-        PERFORM acemq._consume_lease(process, lease, action);
+        PERFORM acemq._consume_lease(process, lease, action, endpoints);
     END IF;
     SELECT jsonb_agg(to_jsonb(c) || jsonb_build_object(
-               'generation', c.xmin::text::bigint,
+               'generation', c.xmin::text::bigint, 'is_endpoint', acemq._is_endpoint(c.handler),
                'source', coalesce(c.moving_from[1], c.queue),
                'shape', hashtextextended(
-                   ROW(coalesce(c.moving_from[1], c.queue), c.ordered_by, r.rolcanlogin)::text,
+                   ROW(coalesce(c.moving_from[1], c.queue), c.ordered_by, r.rolcanlogin,
+                       acemq._is_endpoint(c.handler))::text,
                    (misfit IS NOT NULL)::integer),
                'timeout', acemq._microseconds(c.timeout),
                'give_up_after', acemq._microseconds(c.give_up_after),
@@ -91,7 +97,7 @@ BEGIN
            ORDER BY c.name) INTO consumers
     FROM acemq.consumer c JOIN pg_roles r ON r.rolname = c.run_as
     LEFT JOIN acemq.consumer_lease l ON l.consumer = c.id
-    WHERE acemq._is_served(c.run_as, c.handler);
+    WHERE acemq._is_served(c.run_as, c.handler, endpoints);
 
     RETURN jsonb_build_object(
         'consumers', consumers, 'fenced', f.fenced, 'paused', f.paused,
@@ -110,7 +116,8 @@ COMMENT ON FUNCTION acemq._consume_definitions IS
 -- Most polls find the definitions unchanged, and this tells so for a fraction of their cost.  It
 -- must cover all that _consume_definitions() reads.  A change of a row gives it a new xmin, but a
 -- copy of the database keeps those.  The version covers an upgrade of that function.
-CREATE OR REPLACE FUNCTION acemq._consume_version(process text, lease interval, action text)
+CREATE OR REPLACE FUNCTION acemq._consume_version(
+    process text, lease interval, action text, endpoints boolean = false)
     RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '100ms'
     SET jit = off SET plan_cache_mode = force_generic_plan
@@ -120,7 +127,7 @@ DECLARE
 BEGIN
     PERFORM acemq._consume_check_owner();
     IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND ordered_by IS NOT NULL) THEN
-        PERFORM acemq._consume_lease(process, lease, action);
+        PERFORM acemq._consume_lease(process, lease, action, endpoints);
         leases := ARRAY(SELECT (consumer, l.process, took_over) FROM acemq.consumer_lease l
                         ORDER BY consumer);
     END IF;

@@ -80,7 +80,8 @@ COMMENT ON FUNCTION acemq._consume_report IS 'internal: records the state and co
 
 -- A process reports only the consumers whose state or counters have changed.  This says that its other reports still
 -- hold, and returns how many it has.
-CREATE OR REPLACE FUNCTION acemq._consume_renew_reports(process text, handlers integer) RETURNS bigint
+CREATE OR REPLACE FUNCTION acemq._consume_renew_reports(
+    process text, handlers integer, endpoints boolean = false) RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
     SET plan_cache_mode = force_generic_plan
 AS $$
@@ -88,7 +89,8 @@ DECLARE
     at constant timestamptz := clock_timestamp();
     own constant uuid[] := ARRAY(
         SELECT consumer FROM acemq.consumer_reports r WHERE r.process = $1
-           AND consumer = ANY (ARRAY(SELECT id FROM acemq.consumer WHERE run_as = session_user)));
+           AND consumer = ANY (ARRAY(SELECT id FROM acemq.consumer
+                                     WHERE acemq._is_served(run_as, handler, endpoints))));
 BEGIN
     UPDATE acemq.consumer_reports r SET seen_at = at, handlers = $2
     WHERE r.process = $1 AND r.handlers <> $2 AND r.consumer = ANY (own);

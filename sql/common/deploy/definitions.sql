@@ -94,7 +94,8 @@ AS $$
     SELECT jsonb_object_agg(option, given -> option)
     FROM coalesce(c.batch_size, c.shared_calls) size,
          jsonb_concat(to_jsonb(c), jsonb_build_object('batch_size', size)) given,
-         acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL, size) defaults,
+         jsonb_concat(acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL, size),
+                      acemq._endpoint_defaults(acemq._is_endpoint(c.handler))) defaults,
          jsonb_object_keys(defaults) option
     WHERE given -> option <> to_jsonb(jsonb_populate_record(c, defaults)) -> option
 $$;

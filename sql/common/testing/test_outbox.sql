@@ -125,7 +125,7 @@ BEGIN
     reached := ARRAY(
         SELECT DISTINCT ON (t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END) t
         FROM acemq.consumer t
-        WHERE (t.queue || t.moving_from) && routed
+        WHERE (t.queue || t.moving_from) && routed AND NOT acemq._is_endpoint(t.handler)
           AND (t.stream_offset IS NULL OR coalesce(substring(o.lane FROM '^acemq[.]test ([^ ]+)') = t.id::text, true))
         ORDER BY t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END,
                  t.paused OR t.stopped IS NOT NULL, t.name);

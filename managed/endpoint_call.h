@@ -1,0 +1,82 @@
+/*
+ * endpoint_call.h
+ *		One job of an endpoint, from reading its message to its verdict.
+ */
+#ifndef ACEMQ_ENDPOINT_CALL_H
+#define ACEMQ_ENDPOINT_CALL_H
+
+#include "endpoint_check.h"
+#include "host/content_reader.h"
+#include "receiver/delivery.h"
+#include "verdict/attempt.h"
+
+/* In the order in which a call goes through them.  It may skip some, or go back to the first. */
+typedef enum Stage
+{
+	STAGE_NEW,
+	STAGE_ADMITTING, /* the database looks its key up, and writes its request */
+	STAGE_ADMITTED,
+	STAGE_CHECKING_FIRST,
+	STAGE_POSTING,
+	STAGE_CHECKING_AFTER,
+	STAGE_ACCEPTED, /* or a duplicate; its key is yet to be recorded */
+	STAGE_RECORDING,
+	STAGE_ENDED
+} Stage;
+
+typedef struct EndpointCall
+{
+	dlist_node node; /* among those of its caller */
+	Delivery *delivery;
+	MemoryContext memory;
+	Stage stage;
+	TimestampTz stage_since;
+
+	/* Once its message has been read. */
+	Attempt *attempt;
+	Content content;
+	const char *key;     /* without the scope; NULL if it has none */
+	struct Twins *twins; /* the calls with that key */
+	uint64 twins_posted; /* how many of them had ended when the key was looked up */
+
+	/* Once it is admitted. */
+	Request request;
+	TraceContext trace;
+
+	bool was_posted;
+	Answer answer;
+	Checks checks;
+	int64 duration_us;
+	const char *absorbed; /* an error that has cost it no attempt, or NULL */
+	int64 pause_us;       /* before it is run again, if it has ended without an outcome */
+
+	struct EndpointCall **awaited_at; /* where endpoint_store.c points to it, or NULL */
+} EndpointCall;
+
+/* What acemq._consume_admit() has said of a message. */
+typedef struct Admission
+{
+	const char *state; /* NULL: the consumer has changed */
+	const char *problem;
+	const char *request_id;
+	WireBytes request_body;
+} Admission;
+
+extern EndpointCall *endpoint_call_create(Delivery *delivery);
+extern void endpoint_call_free(EndpointCall *call);
+
+/* Read the message of a new call.  True if the database is to admit it. */
+extern bool endpoint_call_read(EndpointCall *call);
+extern void endpoint_call_take_admission(EndpointCall *call, const Admission *admission);
+extern void endpoint_call_take_record(EndpointCall *call, bool is_claimed);
+
+/* For the call whose turn it is: send its requests, and take their answers. */
+extern void endpoint_call_advance(EndpointCall *call, HttpClient *client);
+
+/* Make an admitted call new again, if what the database has said may be out of date. */
+extern void endpoint_call_forget_if_stale(EndpointCall *call, TimestampTz now);
+
+/* Carry out the verdict of a call that has ended. */
+extern void endpoint_call_finish(EndpointCall *call, JobResult *result);
+
+#endif /* ACEMQ_ENDPOINT_CALL_H */

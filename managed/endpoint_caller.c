@@ -1,0 +1,404 @@
+/*
+ * endpoint_caller.c
+ *		The process that calls endpoints.  It posts one message at a time.
+ *
+ * A request should not wait for the database.  So the messages that will have their turn soon
+ * are admitted ahead, and the keys of those that were accepted are recorded behind, in sets:
+ *
+ *		ended ... recording, accepted | the one whose turn it is | admitted, admitting ... new
+ *
+ * The turn passes on when a message is accepted.  After a failure it stays until the receiver has
+ * taken the result, so that nothing overtakes a message that is to be tried again.  A message also
+ * waits for the record of an earlier one with its ordering key.  Otherwise a crash could make the
+ * endpoint get the earlier one again, after the later one.
+ */
+#include "endpoint_caller.h"
+
+#include "miscadmin.h"
+#include "storage/latch.h"
+
+#include "base/text.h"
+#include "endpoint_store.h"
+
+/* Messages are admitted about this long before their turn. */
+#define LOOK_AHEAD_US 50000
+
+/* While requests go on, a key waits this long for others to be recorded with it. */
+#define GATHER_MS 20
+
+struct Caller
+{
+	dlist_node node;
+	HttpClient *client;
+	bool is_dismissed;
+	bool is_recalled;
+	bool has_begun;
+
+	dlist_head calls;
+	EndpointCall *turn; /* NULL: all calls have had theirs */
+	int load;
+	Size bytes;
+
+	int wake_every;
+	int64 typical_us;                /* of a request */
+	TimestampTz reported_failure_at; /* of the store */
+};
+
+static dlist_head callers = DLIST_STATIC_INIT(callers);
+
+static EndpointCall *
+first_call(Caller *caller)
+{
+	return dlist_is_empty(&caller->calls) ? NULL : dlist_head_element(EndpointCall, node, &caller->calls);
+}
+
+static EndpointCall *
+next_call(Caller *caller, EndpointCall *call)
+{
+	return dlist_has_next(&caller->calls, &call->node) ? dlist_container(EndpointCall, node, call->node.next) : NULL;
+}
+
+/* Can it be handed back, since nothing was sent for it? */
+static bool
+is_unsent(const EndpointCall *call)
+{
+	return call->stage <= STAGE_ADMITTED;
+}
+
+/* ---- requests ---- */
+
+/* Has a call before this one the same ordering key? */
+static bool
+follows_its_key(Caller *caller, const EndpointCall *call)
+{
+	if (call->delivery->key == NULL)
+		return false;
+	for (EndpointCall *earlier = first_call(caller); earlier != call; earlier = next_call(caller, earlier))
+		if (earlier->delivery->key == call->delivery->key)
+			return true;
+	return false;
+}
+
+static bool
+has_taken_effect(const EndpointCall *call)
+{
+	return call->stage >= STAGE_ACCEPTED &&
+	       (call->attempt->verdict == VERDICT_ACCEPT || call->attempt->verdict == VERDICT_DUPLICATE);
+}
+
+/* Go on with the call whose turn it is, and with the next ones once it is accepted. */
+static void
+take_turns(Caller *caller, TimestampTz now)
+{
+	EndpointCall *call;
+
+	while ((call = caller->turn) != NULL)
+	{
+		if (is_unsent(call) && (caller->is_recalled || follows_its_key(caller, call)))
+			return;
+		endpoint_call_forget_if_stale(call, now);
+		endpoint_call_advance(call, caller->client);
+		caller->has_begun |= !is_unsent(call);
+		if (!has_taken_effect(call))
+			return;
+		caller->typical_us += (call->duration_us - caller->typical_us) / 4;
+		caller->turn = next_call(caller, call);
+	}
+}
+
+/* ---- the database ---- */
+
+/* How many calls should be admitted, counted from the one whose turn it is. */
+static int64
+look_ahead(const Caller *caller)
+{
+	return caller->is_recalled ? 0 : 1 + LOOK_AHEAD_US / Max(caller->typical_us, 1);
+}
+
+/* An exchange has a cost of its own, so it begins only when half of the admitted calls are used up. */
+static bool
+needs_admissions(Caller *caller)
+{
+	EndpointCall *call = caller->turn;
+	int admitted = 0;
+	int missing = 0;
+
+	for (int64 left = look_ahead(caller); call != NULL && left > 0; call = next_call(caller, call), left--)
+	{
+		if (call->stage == STAGE_NEW && call == caller->turn)
+			return true;
+		admitted += call->stage == STAGE_ADMITTED;
+		missing += call->stage == STAGE_NEW;
+	}
+	return missing > 0 && admitted <= missing;
+}
+
+/* The broker delivers more only after acknowledgements, and those follow the records. */
+static bool
+needs_records(Caller *caller)
+{
+	bool is_posting = http_answer(caller->client) == NULL;
+	int accepted = 0;
+
+	for (EndpointCall *call = first_call(caller); call != caller->turn; call = next_call(caller, call))
+	{
+		if (call->stage != STAGE_ACCEPTED)
+			continue;
+		if (++accepted >= caller->wake_every || !is_posting)
+			return true;
+		if (accepted == 1 && has_passed(call->stage_since, GATHER_MS))
+			return true;
+	}
+	return false;
+}
+
+static void
+add_to_exchange(Caller *caller, TimestampTz now)
+{
+	EndpointCall *call = first_call(caller);
+
+	for (; call != caller->turn; call = next_call(caller, call))
+		if (call->stage == STAGE_ACCEPTED)
+			store_record(call);
+	for (int64 left = look_ahead(caller); call != NULL && left > 0; call = next_call(caller, call), left--)
+	{
+		endpoint_call_forget_if_stale(call, now);
+		if (call->stage == STAGE_NEW)
+			store_admit(call);
+	}
+}
+
+/* If any caller needs an exchange, it serves them all. */
+static void
+exchange_if_needed(TimestampTz now)
+{
+	bool is_needed = false;
+	dlist_iter iter;
+
+	dlist_foreach (iter, &callers)
+	{
+		Caller *caller = dlist_container(Caller, node, iter.cur);
+
+		is_needed = is_needed || needs_admissions(caller) || needs_records(caller);
+	}
+	if (!is_needed)
+		return;
+	dlist_foreach (iter, &callers)
+		add_to_exchange(dlist_container(Caller, node, iter.cur), now);
+	store_send();
+}
+
+/* ---- results ---- */
+
+/* Is the first call to be handed back?  A consumer that is stopping does not wait for a database that fails. */
+static bool
+is_returned(const Caller *caller, const EndpointCall *first)
+{
+	TimestampTz failed_at;
+
+	return caller->is_recalled &&
+	       (is_unsent(first) || (first->stage == STAGE_ACCEPTED && store_problem(&failed_at) != NULL));
+}
+
+/* An error that has cost no attempt and has not been reported, or NULL. */
+static const char *
+take_absorbed(Caller *caller, EndpointCall *first)
+{
+	TimestampTz failed_at;
+	const char *error = store_problem(&failed_at);
+
+	if (error != NULL && failed_at != caller->reported_failure_at)
+	{
+		caller->reported_failure_at = failed_at;
+		return error;
+	}
+	error = first->absorbed;
+	first->absorbed = NULL;
+	return error;
+}
+
+static Delivery *
+remove_call(Caller *caller, EndpointCall *call)
+{
+	Delivery *delivery = call->delivery;
+
+	if (caller->turn == call)
+		caller->turn = next_call(caller, call);
+	dlist_delete(&call->node);
+	endpoint_call_free(call);
+	caller->bytes -= delivery->size;
+	if (--caller->load == 0)
+		caller->is_recalled = caller->has_begun = false;
+	return delivery;
+}
+
+const JobResult *
+caller_take_result(Caller *caller, Delivery **delivery)
+{
+	static JobResult result;
+	EndpointCall *first = first_call(caller);
+	const char *absorbed = first != NULL ? take_absorbed(caller, first) : NULL;
+
+	*delivery = NULL;
+	if (absorbed != NULL)
+	{
+		result = (JobResult){.absorbed = 1};
+		text_reason(result.error, sizeof(result.error), absorbed, strlen(absorbed));
+		return &result;
+	}
+	if (first != NULL && first->stage == STAGE_ENDED)
+		endpoint_call_finish(first, &result);
+	else if (first != NULL && is_returned(caller, first))
+		result = (JobResult){.status = JOB_NOT_RUN};
+	else
+		return NULL;
+
+	/* The jobs behind one that is not done must not overtake it. */
+	first->delivery->job.redelivered |= first->was_posted && result.status == JOB_NOT_RUN;
+	caller->is_recalled |= result.status != JOB_DONE;
+	*delivery = remove_call(caller, first);
+	return &result;
+}
+
+/* ---- a step ---- */
+
+static void
+take_all_turns(void)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	dlist_iter iter;
+
+	dlist_foreach (iter, &callers)
+		take_turns(dlist_container(Caller, node, iter.cur), now);
+}
+
+/* Has a caller a result, or a call that can go on without waiting? */
+static bool
+has_more_to_do(Caller *caller)
+{
+	const EndpointCall *first = first_call(caller);
+
+	if (first == NULL)
+		return false;
+	if (first->stage == STAGE_ENDED || is_returned(caller, first))
+		return true;
+
+	/* A check needs no admission, so reading it has made it ready. */
+	return first->stage == STAGE_ADMITTED && first->delivery->job.kind == JOB_CHECK;
+}
+
+bool
+callers_step(void)
+{
+	bool more = false;
+	dlist_iter iter;
+
+	if (dlist_is_empty(&callers))
+		return false;
+	http_pump();
+	store_pump();
+	take_all_turns();
+	if (store_is_idle())
+		exchange_if_needed(GetCurrentTimestamp());
+	dlist_foreach (iter, &callers)
+		more |= has_more_to_do(dlist_container(Caller, node, iter.cur));
+	return more;
+}
+
+/* ---- the process ---- */
+
+Caller *
+caller_start(void)
+{
+	Caller *caller = MemoryContextAllocZero(TopMemoryContext, sizeof(Caller));
+
+	caller->client = http_client_create();
+	caller->typical_us = LOOK_AHEAD_US;
+	dlist_init(&caller->calls);
+	dlist_push_tail(&callers, &caller->node);
+	return caller;
+}
+
+void
+caller_dismiss(Caller *caller)
+{
+	Assert(caller->load == 0);
+	caller->is_dismissed = true;
+	SetLatch(MyLatch);
+}
+
+bool
+caller_has_ended(const Caller *caller)
+{
+	return caller->is_dismissed;
+}
+
+void
+caller_free(Caller *caller)
+{
+	dlist_delete(&caller->node);
+	http_client_free(caller->client);
+	pfree(caller);
+	if (dlist_is_empty(&callers))
+		store_close();
+}
+
+int
+caller_load(const Caller *caller)
+{
+	return caller->load;
+}
+
+bool
+caller_has_begun(const Caller *caller)
+{
+	return caller->has_begun;
+}
+
+/* The next step takes all that were assigned. */
+int
+caller_unsent(const Caller *caller)
+{
+	return 0;
+}
+
+bool
+caller_has_room(const Caller *caller, int max_load, Size max_bytes)
+{
+	return caller->load < max_load && caller->bytes < max_bytes && !caller->is_recalled;
+}
+
+void
+caller_assign(Caller *caller, Delivery *delivery)
+{
+	EndpointCall *call = endpoint_call_create(delivery);
+
+	dlist_push_tail(&caller->calls, &call->node);
+	if (caller->turn == NULL)
+		caller->turn = call;
+	caller->load++;
+	caller->bytes += delivery->size;
+}
+
+void
+caller_send(Caller *caller, int wake_every)
+{
+	caller->wake_every = wake_every;
+}
+
+void
+caller_recall(Caller *caller)
+{
+	caller->is_recalled |= caller->load > 0;
+}
+
+Delivery *
+caller_reclaim(Caller *caller)
+{
+	EndpointCall *last = caller->load > 1 ? dlist_tail_element(EndpointCall, node, &caller->calls) : NULL;
+
+	if (last == NULL || !is_unsent(last))
+		return NULL;
+	caller->is_recalled = true;
+	return remove_call(caller, last);
+}

@@ -1,0 +1,71 @@
+-- Endpoints: the consumers whose handler is a route of the application.
+--
+-- No address is stored.  The column handler has acemq.endpoint and the consumer's name, so that two
+-- endpoints count as two handlers.  Otherwise a deploy could take a new endpoint for a renamed one,
+-- and give it the other's backlog.  relay_endpoints.sql has what acemq-relay calls.
+
+CREATE OR REPLACE FUNCTION acemq.endpoint(m acemq.message) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE feature_not_supported USING MESSAGE = 'acemq.endpoint() cannot be called',
+        HINT = 'Name it as the handler in acemq.consumer_define().';
+END $$;
+COMMENT ON FUNCTION acemq.endpoint IS
+    'as the handler of a consumer, has acemq-relay post each message to a route of your application';
+
+-- bgworker/receiver/definitions.c has the same test.
+CREATE OR REPLACE FUNCTION acemq._is_endpoint(handler text) RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT pg_catalog.starts_with(handler COLLATE "C", 'acemq.endpoint.')
+$$;
+COMMENT ON FUNCTION acemq._is_endpoint IS 'internal: whether a stored handler is an endpoint';
+
+-- Applications fail for a while more often than functions do.
+CREATE OR REPLACE FUNCTION acemq._endpoint_defaults(is_endpoint boolean) RETURNS jsonb
+    LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT CASE WHEN is_endpoint THEN jsonb '{"max_attempts": 10, "dead_letters": "table"}'
+                ELSE jsonb '{}' END
+$$;
+COMMENT ON FUNCTION acemq._endpoint_defaults IS
+    'internal: the defaults in which an endpoint differs from _consumer_defaults()';
+
+CREATE OR REPLACE FUNCTION acemq._endpoint_handler(c acemq.consumer) RETURNS text
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    batch_size constant integer := coalesce(c.batch_size, c.shared_calls);
+BEGIN
+    PERFORM acemq._consumer_require(c.name COLLATE "C" ~ '^[A-Za-z0-9_-]+$', 'name', c.name,
+        'The name of an endpoint goes into its URL.  Use letters, digits, "_" and "-".');
+    PERFORM acemq._consumer_require(c.mode = 'handle', 'mode', c.mode,
+        'An endpoint only handles messages, so leave the option out.');
+    PERFORM acemq._consumer_require(batch_size IS NULL, 'batch_size', batch_size,
+        'An endpoint gets one message in each request.  For more speed, raise "concurrency".');
+    PERFORM acemq._consumer_require(c.stream_offset IS NULL, 'stream_offset', c.stream_offset,
+        'An endpoint cannot read a stream.  Bind a queue for it.');
+    RETURN format('acemq.endpoint.%I', c.name);
+END $$;
+COMMENT ON FUNCTION acemq._endpoint_handler IS
+    'internal: checks the definition of an endpoint, and returns its handler as it is stored';
+
+-- `key` is the stored one.  A message without a key gets a random one, so that a route needs no
+-- second case.  `payload` is JSON, and is passed on as it was sent: jsonb would spell out a number
+-- such as 1e100000.
+CREATE OR REPLACE FUNCTION acemq._endpoint_request(
+    consumer text, key text, m acemq.message, payload text, OUT id text, OUT body text)
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    key := coalesce(key, acemq._scoped_key(consumer, gen_random_uuid()::text));
+    id := left(encode(sha256(convert_to(key, 'UTF8')), 'hex'), 32);
+    body := json_build_object(
+        'consumer', consumer, 'key', key, 'id', m.id, 'type', m.type, 'version', m.version,
+        'correlation_id', m.correlation_id, 'causation_id', m.causation_id, 'attempt', m.attempt,
+        'first_seen', m.first_seen, 'origin', m.origin, 'exchange', m.exchange,
+        'routing_key', m.routing_key, 'queue', m.queue, 'redelivered', m.redelivered,
+        'content_type', m.content_type, 'reply_to', m.reply_to, 'error', m.error,
+        'stream_offset', m.stream_offset, 'headers', m.headers, 'properties', m.properties,
+        'body', CASE WHEN payload IS NULL THEN replace(encode(m.body, 'base64'), E'\n', '') END);
+    body := concat(rtrim(body, '}'), ', "payload" : ', coalesce(payload, 'null'), '}');
+END $$;
+COMMENT ON FUNCTION acemq._endpoint_request IS 'internal: the webhook-id and the body of a request';

@@ -1,0 +1,140 @@
+-- What acemq-relay calls before and after it posts messages to an endpoint.  It holds no transaction
+-- in between.  managed/endpoint_store.c passes the messages of one consumer together.
+
+-- Returns a row for each message, or none if the consumer has changed.  The state is one of these:
+--
+--   duplicate   its key is confirmed.  As for a SQL handler, a key counts until it is purged
+--   invalid     it breaks its schema, as `problem` says
+--   new         with its request.  `problem` says why its JSON could not be parsed
+--
+-- The message is null if the program only asks for the key.  `payloads` has the JSON of each
+-- message, and `checks` what must fit a schema.
+CREATE OR REPLACE FUNCTION acemq._consume_admit(
+    id uuid, generation bigint, keys text[], messages acemq.message[], payloads bytea[],
+    checks bytea[])
+RETURNS TABLE (state text, problem text, request_id text, request_body text)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+    SET timezone = 'UTC'
+AS $$
+DECLARE
+    c record;
+    stored text[];
+    confirmed text[];
+    m acemq.message;
+    payload text;
+    request record;
+BEGIN
+    PERFORM acemq._consume_check_owner();
+    SELECT name, idempotency_scope INTO c FROM acemq.consumer t
+    WHERE t.id = $1 AND t.run_as = session_user AND t.xmin::text::bigint = generation;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    stored := ARRAY(SELECT acemq._scoped_key(c.idempotency_scope, key) FROM unnest(keys) key);
+    confirmed := ARRAY(SELECT message_id FROM acemq.idempotency i
+                       WHERE message_id = ANY (stored) AND (i.state = 'CONFIRMED') IS TRUE);
+
+    FOR place IN 1 .. cardinality(keys) LOOP
+        m := messages[place];
+        state := CASE WHEN stored[place] = ANY (confirmed) THEN 'duplicate' ELSE 'new' END;
+        problem := NULL;
+        request_id := NULL;
+        request_body := NULL;
+        IF state = 'new' AND checks[place] IS NOT NULL THEN
+            problem := acemq._endpoint_refusal(m.type, m.version, checks[place]);
+            state := CASE WHEN problem IS NULL THEN 'new' ELSE 'invalid' END;
+        END IF;
+        IF state = 'new' AND m.type IS NOT NULL THEN
+            problem := (acemq._parse_payload(payloads[place])).problem;
+            payload := CASE WHEN problem IS NULL THEN convert_from(payloads[place], 'UTF8') END;
+            request := acemq._endpoint_request(c.name, stored[place], m, payload);
+            request_id := request.id;
+            request_body := request.body;
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._consume_admit IS
+    'internal: finds the duplicates among the messages of an endpoint, and writes the requests';
+
+-- A payload that is too deep or too large to be checked must not fail the other messages.
+CREATE OR REPLACE FUNCTION acemq._endpoint_refusal(subject text, version integer, body bytea)
+    RETURNS text LANGUAGE plpgsql
+AS $$
+BEGIN
+    RETURN (acemq._schema_refusal(subject, version, body, true))[2];
+EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+    RETURN SQLERRM;
+END $$;
+COMMENT ON FUNCTION acemq._endpoint_refusal IS 'internal: how a message breaks its schema, or null';
+
+-- Confirms the keys of messages that have taken effect, unless the application has done that.
+-- Returns the positions of those that it has claimed and not confirmed.
+--
+-- Some frameworks commit just after the answer, so this waits a moment for a key that an open
+-- transaction has written.  It cannot wait long, because the other endpoints share the connection.
+CREATE OR REPLACE FUNCTION acemq._consume_record(id uuid, keys text[], retention interval)
+    RETURNS SETOF integer
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET lock_timeout = '200ms' SET enable_seqscan = off SET jit = off
+    SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    c record;
+    stored text[];
+    claimed text[];
+    one text;
+BEGIN
+    PERFORM acemq._consume_check_owner();
+    SELECT name, idempotency_scope INTO c FROM acemq.consumer t
+    WHERE t.id = $1 AND t.run_as = session_user;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    stored := ARRAY(SELECT acemq._scoped_key(c.idempotency_scope, key) FROM unnest(keys) key);
+
+    -- A wait for the table must not be taken for a claim.
+    LOCK acemq.idempotency IN ROW EXCLUSIVE MODE;
+    BEGIN
+        claimed := acemq._endpoint_confirm(stored, retention);
+    EXCEPTION WHEN lock_not_available THEN
+        SET LOCAL lock_timeout = '10ms';
+        FOREACH one IN ARRAY stored LOOP
+            BEGIN
+                claimed := claimed || acemq._endpoint_confirm(ARRAY[one], retention);
+            EXCEPTION WHEN lock_not_available THEN
+                claimed := claimed || one;
+            END;
+        END LOOP;
+    END;
+    PERFORM acemq._dead_letter_settle(
+        c.name, ARRAY(SELECT unnest(stored) EXCEPT SELECT unnest(claimed)));
+    RETURN QUERY SELECT place FROM generate_subscripts(stored, 1) place
+                 WHERE stored[place] = ANY (claimed);
+END $$;
+COMMENT ON FUNCTION acemq._consume_record IS
+    'internal: confirms the keys of the messages that an endpoint has accepted';
+
+CREATE OR REPLACE FUNCTION acemq._endpoint_confirm(stored text[], retention interval)
+    RETURNS text[]
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    at constant timestamptz := clock_timestamp();
+    added bigint;
+BEGIN
+    INSERT INTO acemq.idempotency SELECT unnest(stored), 'CONFIRMED', NULL, at, at + retention
+    ON CONFLICT (message_id) DO NOTHING;
+    GET DIAGNOSTICS added = ROW_COUNT;
+    IF added = cardinality(stored) THEN
+        RETURN '{}';
+    END IF;
+    UPDATE acemq.idempotency
+    SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = at, expires_at = at + retention
+    WHERE message_id = ANY (stored) AND (state <> 'CONFIRMED' AND expires_at <= at) IS TRUE;
+    RETURN ARRAY(SELECT message_id::text FROM acemq.idempotency
+                 WHERE message_id = ANY (stored) AND (state <> 'CONFIRMED') IS TRUE);
+END $$;
+COMMENT ON FUNCTION acemq._endpoint_confirm IS
+    'internal: confirms the keys that have no running claim, and returns the others';
