@@ -284,10 +284,10 @@ poll_definitions(const char *action)
 static bool
 poll_version(const char *action)
 {
-	Statement statement = {
-	    "SELECT acemq._consume_version(" POLL_ARGUMENTS ")" NO_FLUSH,
-	    4,
-	    {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)), wire_bytes(action), serves_endpoints()}};
+	Statement statement = {"SELECT acemq._consume_version(" POLL_ARGUMENTS ")" NO_FLUSH,
+	                       4,
+	                       {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)),
+	                        wire_bytes(action), serves_endpoints()}};
 	int64 known = consumers.version;
 	PGresult *result;
 	const char *error;

@@ -202,9 +202,9 @@ keep_request(EndpointCall *call, const Admission *admission)
 	const Attempt *attempt = call->attempt;
 	bool is_traced = trace_context_from_properties(&attempt->message.properties, &call->trace);
 
-	call->request = (Request){attempt->consumer->name, pstrdup(admission->request_id),
-	                          parameter_copy(admission->request_body), is_traced ? &call->trace : NULL,
-	                          attempt->consumer->timeout / 1000};
+	call->request =
+	    (Request){attempt->consumer->name, pstrdup(admission->request_id), parameter_copy(admission->request_body),
+	              is_traced ? &call->trace : NULL, attempt->consumer->timeout / 1000};
 }
 
 /* As for a SQL handler, a duplicate is one whatever else is wrong with it. */

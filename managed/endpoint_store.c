@@ -254,7 +254,7 @@ batch_for(const EndpointCall *call, bool admits)
 	dlist_iter iter;
 	Batch *batch;
 
-	dlist_reverse_foreach (iter, &store.batches)
+	dlist_reverse_foreach(iter, &store.batches)
 	{
 		batch = dlist_container(Batch, node, iter.cur);
 		if (batch->admits == admits && batch->generation == job->generation && batch->count < MAX_CALLS &&

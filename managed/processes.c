@@ -132,7 +132,8 @@ process_unsent(const HandlerProcess *process)
 bool
 process_has_room(const HandlerProcess *process, int max_load, Size max_bytes)
 {
-	return process->caller != NULL ? caller_has_room(process->caller, max_load, max_bytes) : handler_has_room(process->handler, max_load, max_bytes);
+	return process->caller != NULL ? caller_has_room(process->caller, max_load, max_bytes)
+	                               : handler_has_room(process->handler, max_load, max_bytes);
 }
 
 void
@@ -171,5 +172,6 @@ process_reclaim(HandlerProcess *process)
 const JobResult *
 process_take_result(HandlerProcess *process, Delivery **delivery)
 {
-	return process->caller != NULL ? caller_take_result(process->caller, delivery) : handler_take_result(process->handler, delivery);
+	return process->caller != NULL ? caller_take_result(process->caller, delivery)
+	                               : handler_take_result(process->handler, delivery);
 }
