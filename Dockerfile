@@ -27,7 +27,7 @@ RUN cd /src \
 
 FROM ${DEBIAN_IMAGE} AS relay
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates libpq5 librabbitmq4 \
+    && apt-get install -y --no-install-recommends ca-certificates libcurl4 libpq5 librabbitmq4 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --create-home acemq
 COPY --from=build /out/relay/acemq-relay /usr/local/bin/

@@ -6,6 +6,7 @@ an error.
 May depend on: test/lib.
 """
 
+import contextlib
 import json
 import os
 import re
@@ -15,12 +16,15 @@ import subprocess
 import sys
 import textwrap
 import time
+from collections.abc import Iterator
 
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 sys.path.insert(0, os.path.join(TOP, "test", "lib"))
 
 from checks import await_until  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, Database  # noqa: E402
+from demo_route import Application  # noqa: E402
+from managed import Relay  # noqa: E402
 from rabbit import Broker, Vhost  # noqa: E402
 from wire import properties_set  # noqa: E402
 
@@ -142,7 +146,7 @@ def schedule(shop: Shop, vhost: Vhost) -> None:
 
 
 def latency(shop, vhost):
-    heading(f"8. From COMMIT to the consumer, {COMMITS} commits one after the other")
+    heading(f"9. From COMMIT to the consumer, {COMMITS} commits one after the other")
     delays, commits = [], []
     connection = shop.cluster.connect("shop", autocommit=False)
     with vhost.collect("order-events") as consumer, connection.cursor() as cursor:
@@ -171,7 +175,7 @@ def readme_block(text):
 
 def consume(shop):
     heading("5. A SQL function handles a queue")
-    shop.run(readme_block("consumer_define"))
+    shop.run(readme_block("FUNCTION bill"))
     shop.wait_for("SELECT count(*) = 1 FROM invoices WHERE (order_id, total) = (1, 99.50)")
     shop.run("SELECT * FROM invoices;")
 
@@ -198,8 +202,29 @@ def retry(shop):
     shop.run("SELECT * FROM invoices;")
 
 
+@contextlib.contextmanager
+def endpoint(shop: Shop, vhost: Vhost) -> Iterator[None]:
+    """The application and its relay run until the end of the block."""
+    heading("8. A route of the application handles a queue, whose message waits while the application is down")
+    application = Application()
+    shop.run("SELECT acemq.declare_queue('welcome'), acemq.topology_wait('60 s');")
+    shop.run(readme_block("'acemq.endpoint'"))
+    shop.run("""SELECT acemq.outbox_add('', 'welcome', '{"email": "ada@example.com"}');""")
+    print(f"    $ ACEMQ_ENDPOINT_URL='{application.url}' ACEMQ_ENDPOINT_SECRET=... acemq-relay consume &")
+    with Relay(Database(shop.cluster, "shop"), vhost, command="consume", PGUSER=shop.user,
+               ACEMQ_ENDPOINT_URL=application.url, ACEMQ_ENDPOINT_SECRET=application.secret):
+        shop.wait_for("SELECT state = 'stopped' FROM acemq.consumers WHERE name = 'welcome'")
+        shop.run("SELECT state, problem FROM acemq.consumers WHERE name = 'welcome';")
+        print("    The application starts.", flush=True)
+        with application.running():
+            shop.wait_for("SELECT acked = 1 FROM acemq.consumers WHERE name = 'welcome'")
+            shop.run("SELECT state, acked, retried FROM acemq.consumers WHERE name = 'welcome';")
+            expect(application.greeted == ["ada@example.com"], f"the route greeted {application.greeted}")
+            yield
+
+
 def health(shop):
-    heading("9. Status")
+    heading("10. Status")
     shop.wait_for("SELECT bool_and(ok) FROM acemq.doctor()")
     shop.run("""
         SELECT published, failed, returned, pending FROM acemq.status;
@@ -224,8 +249,9 @@ def main():
         vhost = broker.vhost()
         shop = set_up(cluster, vhost)
         on_either_install(shop, vhost)
-        latency(shop, vhost)
-        health(shop)
+        with endpoint(shop, vhost):
+            latency(shop, vhost)
+            health(shop)
         print("\nDone: both servers are being stopped.", flush=True)
 
 

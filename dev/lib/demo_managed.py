@@ -10,7 +10,7 @@ from rabbit import Broker, Vhost
 
 
 def outage(shop: demo.Shop, relay: Relay, vhost: Vhost) -> None:
-    demo.heading("8. While no relay runs, messages wait and the doctor says so")
+    demo.heading("9. While no relay runs, messages wait and the doctor says so")
     demo.expect(relay.stop() == 0, "the relay did not stop cleanly")
     shop.run("""SELECT acemq.outbox_add('orders', 'order.shipped', '{"id": 1}', message_id => 'shipped-1');""")
     shop.run('SELECT "check", detail, hint FROM acemq.doctor() WHERE NOT ok \\gx')
@@ -32,8 +32,9 @@ def main() -> None:
         with Relay(database, vhost, PGUSER=OWNER) as relay:
             shop.run("SELECT current_user, current_setting('is_superuser') AS is_superuser, acemq.version();")
             demo.on_either_install(shop, vhost)
-            outage(shop, relay, vhost)
-            demo.health(shop)
+            with demo.endpoint(shop, vhost):
+                outage(shop, relay, vhost)
+                demo.health(shop)
         print("\nDone: the relay and both servers are being stopped.", flush=True)
 
 
