@@ -177,6 +177,7 @@ endpoint_call_read(EndpointCall *call)
 	MemoryContextReset(call->memory);
 	caller = MemoryContextSwitchTo(call->memory);
 	call->attempt = call_read_message(call->delivery, &call->content, &call->key);
+	call->key_type = call->key != NULL ? attempt_key_type(call->attempt) : NULL;
 	call->absorbed = message_lookup_error();
 	if (call->absorbed != NULL)
 	{

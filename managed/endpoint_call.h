@@ -35,9 +35,10 @@ typedef struct EndpointCall
 	/* Once its message has been read. */
 	Attempt *attempt;
 	Content content;
-	const char *key;     /* without the scope; NULL if it has none */
-	struct Twins *twins; /* the calls with that key */
-	uint64 twins_posted; /* how many of them had ended when the key was looked up */
+	const char *key;      /* without the scope; NULL if it has none */
+	const char *key_type; /* see attempt_key_type() */
+	struct Twins *twins;  /* the calls with that key */
+	uint64 twins_posted;  /* how many of them had ended when the key was looked up */
 
 	/* Once it is admitted. */
 	Request request;

@@ -25,8 +25,8 @@
 #define RETRY_MS   500
 #define SILENCE_MS 30000
 
-#define ADMIT  "SELECT * FROM acemq._consume_admit($1, $2, $3, $4, $5, $6)"
-#define RECORD "SELECT * FROM acemq._consume_record($1, $2, $3)"
+#define ADMIT  "SELECT * FROM acemq._consume_admit($1, $2, $3, $4, $5, $6, $7)"
+#define RECORD "SELECT * FROM acemq._consume_record($1, $2, $3, $4)"
 
 /* The columns of ADMIT. */
 enum
@@ -48,8 +48,9 @@ typedef struct Batch
 	EndpointCall *calls[MAX_CALLS]; /* NULL: it has been taken back meanwhile */
 	PGresult *rows;
 
-	/* Arrays, with an element for each call.  A batch that records has only the first. */
+	/* Arrays, with an element for each call.  A batch that records has only the first two. */
 	StringInfo keys;
+	StringInfo types;
 	StringInfo messages;
 	StringInfo payloads;
 	StringInfo checks;
@@ -266,6 +267,7 @@ batch_for(const EndpointCall *call, bool admits)
 	                 .consumer = job->consumer,
 	                 .generation = job->generation,
 	                 .keys = parameter_array(TEXTOID),
+	                 .types = parameter_array(TEXTOID),
 	                 .messages = parameter_array(consumers_setup()->message_type),
 	                 .payloads = parameter_array(BYTEAOID),
 	                 .checks = parameter_array(BYTEAOID)};
@@ -309,6 +311,7 @@ add_call(EndpointCall *call, bool admits)
 	call->awaited_at = &batch->calls[batch->count++];
 	*call->awaited_at = call;
 	parameter_array_add(batch->keys, wire_bytes(call->key));
+	parameter_array_add(batch->types, admits || call->was_posted ? wire_bytes(call->key_type) : WIRE_ABSENT);
 	if (admits)
 		add_message(batch, call);
 	MemoryContextSwitchTo(caller);
@@ -345,11 +348,14 @@ send_batch(const Batch *batch)
 {
 	WireBytes consumer = {(const char *) &batch->consumer, UUID_LEN};
 	Statement admit = {ADMIT,
-	                   6,
+	                   7,
 	                   {consumer, parameter_int(batch->generation), parameter_of(batch->keys),
-	                    parameter_of(batch->messages), parameter_of(batch->payloads), parameter_of(batch->checks)}};
-	Statement record = {
-	    RECORD, 3, {consumer, parameter_of(batch->keys), parameter_interval(consumers_setup()->retention_us)}};
+	                    parameter_of(batch->types), parameter_of(batch->messages), parameter_of(batch->payloads),
+	                    parameter_of(batch->checks)}};
+	Statement record = {RECORD,
+	                    4,
+	                    {consumer, parameter_of(batch->keys), parameter_of(batch->types),
+	                     parameter_interval(consumers_setup()->retention_us)}};
 
 	return statement_send(store.conn, batch->admits ? &admit : &record, NULL);
 }

@@ -46,18 +46,34 @@ def publish_ordered(db, count, keys=5):
 
 
 @pytest.mark.both_installs
-def test_effects_happen_once_and_in_order_through_failures_and_a_kill(db, app, relay):
+@pytest.mark.parametrize("kills", [False, pytest.param(True, marks=pytest.mark.long_only)])
+def test_effects_happen_once_and_in_order_through_failures(db, app, relay, kills):
     work, rng = claiming(db), random.Random(1)
     app.handle = lambda message: Answer(500) if message["attempt"] == 1 and rng.random() < 0.1 else work(message)
     define(db, concurrency=4, ordered_by="payload:of", retry_delay="10 ms", state=None)
     publish_ordered(db, 80)
-    app.await_accepted(30)
-    relay.stop(signal.SIGKILL)
-    relay.start()
+    if kills:
+        app.await_accepted(30)
+        relay.stop(signal.SIGKILL)
+        relay.start()
     await_until(lambda: db.value("SELECT count(*) FROM effects") >= 80)
     await_consumer(db, in_flight=0)
     assert by_remainder(db.value("SELECT array_agg(n ORDER BY place) FROM effects")) == by_remainder(range(80))
     assert dead_letters(db) == {}
+
+
+@pytest.mark.parametrize("claims", [True, pytest.param(False, marks=pytest.mark.long_only)])
+def test_a_duplicate_renews_its_key_and_another_event_under_its_id_is_rejected(db, app, relay, claims):
+    if claims:
+        app.handle = claiming(db)
+    define(db)
+    publish_all(db, [({"n": 1}, {"message_id": "order-7", "type": kind}) for kind in ("placed", "paid")])
+    await_consumer(db, acked=1, rejected=1)
+    db.sql("UPDATE acemq.idempotency SET expires_at = now() + '1 h'")
+    publish(db, {"n": 1}, message_id="order-7", type="placed")
+    await_consumer(db, duplicates=1)
+    assert db.value("SELECT expires_at > now() + '23 h' FROM acemq.idempotency") and len(app.posts()) == 1
+    assert 'already used by a message of the type "placed"' in dead_letters(db)["order-7"]["error"]
 
 
 @pytest.mark.long_only

@@ -4,14 +4,14 @@
 -- Returns a row for each message, or none if the consumer has changed.  The state is one of these:
 --
 --   duplicate   its key is confirmed.  As for a SQL handler, a key counts until it is purged
---   invalid     it breaks its schema, as `problem` says
+--   invalid     it breaks its schema, or another event has used its id, as `problem` says
 --   new         with its request.  `problem` says why its JSON could not be parsed
 --
--- The message is null if the program only asks for the key.  `payloads` has the JSON of each
--- message, and `checks` what must fit a schema.
+-- message_keys.sql explains `types`.  The message is null if the program only asks for the key.
+-- `payloads` has the JSON of each message, and `checks` what must fit a schema.
 CREATE OR REPLACE FUNCTION acemq._consume_admit(
-    id uuid, generation bigint, keys text[], messages acemq.message[], payloads bytea[],
-    checks bytea[])
+    id uuid, generation bigint, keys text[], types text[], messages acemq.message[],
+    payloads bytea[], checks bytea[])
 RETURNS TABLE (state text, problem text, request_id text, request_body text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -20,7 +20,7 @@ AS $$
 DECLARE
     c record;
     stored text[];
-    confirmed text[];
+    marks jsonb; -- of the confirmed keys
     m acemq.message;
     payload text;
     request record;
@@ -32,16 +32,19 @@ BEGIN
         RETURN;
     END IF;
     stored := ARRAY(SELECT acemq._scoped_key(c.idempotency_scope, key) FROM unnest(keys) key);
-    confirmed := ARRAY(SELECT message_id FROM acemq.idempotency i
-                       WHERE message_id = ANY (stored) AND (i.state = 'CONFIRMED') IS TRUE);
+    SELECT jsonb_object_agg(message_id, claimed_by) INTO marks FROM acemq.idempotency i
+    WHERE message_id = ANY (stored) AND (i.state = 'CONFIRMED') IS TRUE;
 
     FOR place IN 1 .. cardinality(keys) LOOP
         m := messages[place];
-        state := CASE WHEN stored[place] = ANY (confirmed) THEN 'duplicate' ELSE 'new' END;
+        state := 'new';
         problem := NULL;
         request_id := NULL;
         request_body := NULL;
-        IF state = 'new' AND checks[place] IS NOT NULL THEN
+        IF jsonb_exists(marks, stored[place]) THEN
+            problem := acemq._id_conflict(marks ->> stored[place], types[place]);
+            state := CASE WHEN problem IS NULL THEN 'duplicate' ELSE 'invalid' END;
+        ELSIF checks[place] IS NOT NULL THEN
             problem := acemq._endpoint_refusal(m.type, m.version, checks[place]);
             state := CASE WHEN problem IS NULL THEN 'new' ELSE 'invalid' END;
         END IF;
@@ -63,18 +66,19 @@ CREATE OR REPLACE FUNCTION acemq._endpoint_refusal(subject text, version integer
     RETURNS text LANGUAGE plpgsql
 AS $$
 BEGIN
-    RETURN (acemq._schema_refusal(subject, version, body, true))[2];
+    RETURN (acemq._schema_refusal(subject, version, body, true)).message;
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN SQLERRM;
 END $$;
 COMMENT ON FUNCTION acemq._endpoint_refusal IS 'internal: how a message breaks its schema, or null';
 
 -- Confirms the keys of messages that have taken effect, unless the application has done that.
--- Returns the positions of those that it has claimed and not confirmed.
+-- Returns the positions of those that it has claimed and not confirmed.  A duplicate has no type.
 --
 -- Some frameworks commit just after the answer, so this waits a moment for a key that an open
 -- transaction has written.  It cannot wait long, because the other endpoints share the connection.
-CREATE OR REPLACE FUNCTION acemq._consume_record(id uuid, keys text[], retention interval)
+CREATE OR REPLACE FUNCTION acemq._consume_record(
+    id uuid, keys text[], types text[], retention interval)
     RETURNS SETOF integer
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET lock_timeout = '200ms' SET enable_seqscan = off SET jit = off
@@ -84,7 +88,6 @@ DECLARE
     c record;
     stored text[];
     claimed text[];
-    one text;
 BEGIN
     PERFORM acemq._consume_check_owner();
     SELECT name, idempotency_scope INTO c FROM acemq.consumer t
@@ -97,14 +100,15 @@ BEGIN
     -- A wait for the table must not be taken for a claim.
     LOCK acemq.idempotency IN ROW EXCLUSIVE MODE;
     BEGIN
-        claimed := acemq._endpoint_confirm(stored, retention);
+        claimed := acemq._endpoint_confirm(stored, types, retention);
     EXCEPTION WHEN lock_not_available THEN
         SET LOCAL lock_timeout = '10ms';
-        FOREACH one IN ARRAY stored LOOP
+        FOR i IN 1 .. cardinality(stored) LOOP
             BEGIN
-                claimed := claimed || acemq._endpoint_confirm(ARRAY[one], retention);
+                claimed := claimed
+                           || acemq._endpoint_confirm(ARRAY[stored[i]], ARRAY[types[i]], retention);
             EXCEPTION WHEN lock_not_available THEN
-                claimed := claimed || one;
+                claimed := claimed || stored[i];
             END;
         END LOOP;
     END;
@@ -116,15 +120,19 @@ END $$;
 COMMENT ON FUNCTION acemq._consume_record IS
     'internal: confirms the keys of the messages that an endpoint has accepted';
 
-CREATE OR REPLACE FUNCTION acemq._endpoint_confirm(stored text[], retention interval)
+-- A key that the application has confirmed gets the mark of its type here.
+CREATE OR REPLACE FUNCTION acemq._endpoint_confirm(stored text[], types text[], retention interval)
     RETURNS text[]
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
     added bigint;
+    marks jsonb;
 BEGIN
-    INSERT INTO acemq.idempotency SELECT unnest(stored), 'CONFIRMED', NULL, at, at + retention
+    INSERT INTO acemq.idempotency
+    SELECT key, 'CONFIRMED', acemq._type_mark(type), at, at + retention
+    FROM unnest(stored, types) AS k (key, type)
     ON CONFLICT (message_id) DO NOTHING;
     GET DIAGNOSTICS added = ROW_COUNT;
     IF added = cardinality(stored) THEN
@@ -133,6 +141,13 @@ BEGIN
     UPDATE acemq.idempotency
     SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = at, expires_at = at + retention
     WHERE message_id = ANY (stored) AND (state <> 'CONFIRMED' AND expires_at <= at) IS TRUE;
+
+    SELECT jsonb_object_agg(key, acemq._type_mark(type)) INTO marks
+    FROM unnest(stored, types) AS k (key, type) WHERE type IS NOT NULL;
+    UPDATE acemq.idempotency SET claimed_by = marks ->> message_id
+    WHERE message_id = ANY (stored)
+      AND (state = 'CONFIRMED' AND claimed_by IS NULL AND jsonb_exists(marks, message_id)) IS TRUE;
+    PERFORM acemq._renew_keys(stored, retention);
     RETURN ARRAY(SELECT message_id::text FROM acemq.idempotency
                  WHERE message_id = ANY (stored) AND (state <> 'CONFIRMED') IS TRUE);
 END $$;
