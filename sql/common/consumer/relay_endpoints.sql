@@ -136,7 +136,7 @@ BEGIN
     ON CONFLICT (message_id) DO NOTHING;
     GET DIAGNOSTICS added = ROW_COUNT;
     IF added = cardinality(stored) THEN
-        RETURN '{}';
+        RETURN ARRAY[]::text[];
     END IF;
     UPDATE acemq.idempotency
     SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = at, expires_at = at + retention
