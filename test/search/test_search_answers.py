@@ -133,6 +133,64 @@ def test_each_item_has_its_own_result(scene):
     assert sorted(scene.engine.written) == sorted(["first", "again", "last", "later", *waits])
 
 
+def test_what_a_pipeline_is_known_to_refuse_is_a_dead_letter_at_once(scene):
+    refusals = [error(400, "illegal_argument_exception", "Provided Grok expressions do not match field value: [x]"),
+                error(400, "find_match", "Unable to find match for dissect pattern: %{a}-%{b} against source: x"),
+                error(400, "script_exception", "runtime error")]
+    scene.engine.item = lambda id: refusals[int(id) % len(refusals)]
+    scene.send(*range(40))
+    scene.start()
+    assert len(scene.dead_letters(40)) == 40
+
+
+@pytest.mark.parametrize("status, kind", [(400, "illegal_argument_exception"), (500, "class_cast_exception")])
+def test_a_refusal_in_unknown_words_is_a_dead_letter_once_the_engine_takes_another_document(scene, status, kind):
+    """Until then the whole index may be at fault.  A tombstone skips the pipeline, and so proves nothing."""
+    scene.engine.item = lambda id: error(status, kind, "new words") if id.startswith("bad") else CREATED
+    scene.send("earlier")
+    program = scene.start()
+    await_until(lambda: scene.engine.written)
+    scene.send(*(f"bad {n}" for n in range(40)))
+    for id in "gone", "bad tombstone":
+        scene.publish({"id": id, "revision": 5, "deleted": True}, "product.deleted")
+    program.await_log("41 documents wait", 3)
+    assert "rejected" not in program.logged()
+    scene.send("good")
+    scene.await_unsettled(1)
+    assert len(scene.vhost.drain(f"{QUEUE}.dlq", 40)) == 40 and "bad tombstone" not in program.logged()
+
+
+def test_an_outage_in_unknown_words_makes_no_dead_letter(scene):
+    scene.engine.item = lambda _id: error(400, "illegal_argument_exception", "new words")
+    scene.send(*range(40))
+    scene.start().await_log("40 documents wait", 3)
+    scene.engine.item = lambda _id: CREATED
+    scene.send("later")
+    assert scene.dead_letters(0) == [] and len(scene.engine.written) == 41
+
+
+@pytest.mark.parametrize("cause", ["item", "request"])
+def test_documents_that_wait_hold_up_no_other(scene, tmp_path, cause):
+    """The next retry is an hour away, so a change that had to wait for it would never be written."""
+    text = edited(PROGRAM.read_text(), "RETRY_SECONDS = 1", "RETRY_SECONDS = 3600")
+    scene.path = tmp_path / "consumer.py"
+    scene.path.write_text(text)
+    if cause == "item":
+        scene.engine.item = lambda id: error(409, "status_exception") if id.isdigit() else CREATED
+    else:
+        scene.engine.whole = lambda request: Answer(429) if request.actions[0]["_id"].isdigit() else None
+    scene.send(*range(400))
+    program = scene.start()
+    program.await_log("400 documents wait")
+    earlier = len(scene.engine.requests)
+    for id in "abc":
+        scene.send(id)
+        await_until(lambda id=id: id in scene.engine.written)
+    scene.await_unsettled(400)
+    assert [len(request.actions) for request in scene.engine.requests[earlier:]] == [1, 1, 1]
+    assert program.stop() == 0
+
+
 def test_a_failed_request_is_repeated_and_its_cause_is_logged(scene):
     login = base64.b64encode(f"user:{SECRET}".encode())
     with StandIn() as elsewhere:

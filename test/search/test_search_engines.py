@@ -287,6 +287,29 @@ def test_a_tombstone_skips_the_default_pipeline(vhost, engine):
     assert engine.call("GET", "/products/_doc/a")["_source"] == tombstone and vhost.count("products-1.dlq") == 0
 
 
+# A processor, a title that it takes, and one that it refuses.
+PROCESSORS = {
+    "grok": ({"patterns": ["%{IP:specs.ip}"]}, "10.0.0.1", "x"),
+    "dissect": ({"pattern": "%{specs.a}-%{specs.b}"}, "a-b", "x"),
+    "convert": ({"type": "boolean"}, "true", "x"),
+    "json": ({}, '"a"', "{x"),
+    "csv": ({"target_fields": ["specs.a"]}, "a", '"x'),
+    "bytes": ({}, "1kb", "x"),
+    "urldecode": ({}, "a", "%z"),
+    "sort": ({}, ["b", "a"], [1, "a"]),
+}
+
+
+@pytest.mark.parametrize("processor", PROCESSORS)
+def test_what_a_processor_refuses_is_a_dead_letter(vhost, engine, processor):
+    if engine.kind == "elasticsearch":
+        pytest.skip("this build of Elasticsearch has no processor that needs a field")
+    options, good, bad = PROCESSORS[processor]
+    set_pipeline(engine, "default", {processor: {"field": "title", **options}})
+    write_all(vhost, engine, *(document(f"bad {n}", title=bad) for n in range(40)), document("good", title=good))
+    assert list(engine.found()) == ["good"] and len(vhost.drain("products-1.dlq", 40)) == 40
+
+
 def test_a_tombstone_waits_for_a_final_pipeline_that_refuses_it(vhost, engine):
     if engine.kind == "elasticsearch":
         pytest.skip("this build of Elasticsearch has no processor that needs a field")

@@ -7,6 +7,7 @@ The file HEALTH_FILE grows old while the program is stuck.
 
 import base64
 import contextlib
+import itertools
 import json
 import logging
 import os
@@ -16,7 +17,7 @@ import ssl
 import sys
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any, NamedTuple
 from urllib.parse import quote, unquote, unquote_to_bytes, urlsplit
@@ -36,8 +37,14 @@ TIMEOUT_SECONDS = 40  # pika sends no heartbeat during a request, so keep this b
 # The status does not tell a fault of the document from one of the engine. So an error that is not listed here waits.
 HAS_HIGHER_REVISION = "version_conflict_engine_exception"
 MAPPING_REFUSES = re.compile(r"(document_parsing|mapper_parsing|strict_dynamic_mapping)_exception"
-                             r"|illegal_argument_exception: (mapper \[|can't merge|Limit of|Document contains)")
-PIPELINE_REFUSES = re.compile(r"fail_processor_exception|illegal_argument_exception: (field \[|unable to )")
+                             r"|illegal_argument_exception: (mapper \[|can't merge|Limit of|Document contains"
+                             r"|startOffset)")
+PIPELINE_REFUSES = re.compile(r"fail_processor_exception|script_exception|find_match"
+                              r"|illegal_argument_exception: (field \[|[Uu]nable to |Provided Grok)")
+# Processors refuse a document in many more words, but a wrong set-up of the index raises the same types of error.
+# So such a document waits until the engine has taken another one, unless the words are known to mean the set-up.
+PIPELINE_MAY_REFUSE = re.compile(r"(illegal_argument|class_cast|number_format|\w*parse)_exception")
+SET_UP_IS_WRONG = re.compile(r"illegal_argument_exception: (no write index|[Pp]ipeline |Model not ready)")
 
 logger = logging.getLogger("search")
 # Integers stay text, because Python refuses those of more than 4,300 digits.
@@ -50,6 +57,7 @@ class Write(NamedTuple):
     lines: bytes  # of the bulk request
     is_tombstone: bool
     received_at: float
+    suspect_since: int | None = None  # Consumer.documents_taken before a pipeline may first have refused it
 
 
 class Result(NamedTuple):
@@ -88,6 +96,15 @@ def is_bad_data(write: Write, result: Result) -> bool:
     """No write can skip a final pipeline. If that refuses a tombstone, it is the pipeline that needs correcting."""
     return bool(result.status == 413 or MAPPING_REFUSES.match(result.error)
                 or (PIPELINE_REFUSES.match(result.error) and not write.is_tombstone))
+
+
+def may_be_bad_data(write: Write, result: Result) -> bool:
+    return bool(PIPELINE_MAY_REFUSE.match(result.error) and not SET_UP_IS_WRONG.match(result.error)
+                and not write.is_tombstone)
+
+
+def is_done(result: Result) -> bool:
+    return result.status in (200, 201) or result.error.startswith(HAS_HIGHER_REVISION)
 
 
 class Index:
@@ -150,12 +167,36 @@ class Index:
         return [Result(0, f"unexpected answer {answer.status}: {text[:500]}")] * len(writes)
 
 
+class Backlog:
+    """Writes that are yet to be sent, and how many of them the next request may have."""
+
+    def __init__(self) -> None:
+        self.writes: deque[Write] = deque()
+        self.batch_size = BATCH_MESSAGES
+
+    def next_batch(self) -> list[Write]:
+        batch = [self.writes.popleft()]
+        size = len(batch[0].lines)
+        while self.writes and len(batch) < self.batch_size and (
+                size := size + len(self.writes[0].lines)) <= BATCH_BYTES:
+            batch.append(self.writes.popleft())
+        return batch
+
+    def resize(self, batch: list[Write], was_too_much: bool) -> None:
+        """Halving finds a size that the engine takes, and in the end the one document that it does not."""
+        size = len(batch) // 2 if was_too_much else 2 * self.batch_size
+        self.batch_size = min(max(size, 1), BATCH_MESSAGES)
+
+
 class Consumer:
+    """Writes that have failed wait apart, so that fresh ones never wait for their next attempt."""
+
     def __init__(self, index: Index, health_file: str):
         self.index = index
         self.health_file = health_file
-        self.waiting: deque[Write] = deque()
-        self.batch_size = BATCH_MESSAGES
+        self.fresh, self.failed = Backlog(), Backlog()
+        self.retry_at = 0.0  # by time.monotonic()
+        self.documents_taken = 0  # without tombstones, which skip the pipeline
         self.stopping = False
 
     def run(self, parameters: pika.URLParameters) -> None:
@@ -170,22 +211,28 @@ class Consumer:
                 if not (channel.is_open and channel.consumer_tags):  # pika raises nothing then
                     sys.exit("the subscription has ended")
                 self.report_health()
-                if self.waiting:
-                    self.settle(channel, self.next_batch())
-                    continue
-                broker.process_data_events(time_limit=1)
-                self.take_arrivals(broker)
-                if not self.waiting:
-                    self.index.connection.close()  # before a proxy drops it as idle
+                pause = self.retry_at - time.monotonic() if self.failed.writes else 1
+                if pause <= 0:
+                    self.send(channel, self.failed)
+                if self.fresh.writes:
+                    self.send(channel, self.fresh)
+                elif pause > 0:
+                    broker.process_data_events(time_limit=min(pause, 1))
+                    self.take_arrivals(broker)
+                    if not self.fresh.writes:
+                        self.index.connection.close()  # before a proxy drops it as idle
             channel.queue_declare(self.index.alias, passive=True)  # its reply follows the last acknowledgement
 
     def stop(self, *_: object) -> None:
         self.stopping = True
 
+    def waiting(self) -> Iterator[Write]:
+        return itertools.chain(self.fresh.writes, self.failed.writes)
+
     def report_health(self) -> None:
         """Give the file the time of the oldest message that waits. It also grows old if this loop hangs or ends."""
         if self.health_file:
-            oldest = min((write.received_at for write in self.waiting), default=time.time())
+            oldest = min((write.received_at for write in self.waiting()), default=time.time())
             try:
                 with open(self.health_file, "a"):
                     os.utime(self.health_file, (oldest, oldest))
@@ -194,53 +241,59 @@ class Consumer:
 
     def take_arrivals(self, broker: pika.BlockingConnection) -> None:
         known = -1
-        while known < len(self.waiting):
-            known = len(self.waiting)
+        while known < len(self.fresh.writes):
+            known = len(self.fresh.writes)
             broker.process_data_events(time_limit=0)
 
     def receive(self, channel: BlockingChannel, method: Basic.Deliver, message: BasicProperties, body: bytes) -> None:
         try:
-            self.waiting.append(prepare(method.delivery_tag, message.headers or {}, body))
+            self.fresh.writes.append(prepare(method.delivery_tag, message.headers or {}, body))
         except (ValueError, RecursionError) as error:
             logger.error("rejected message %r: %s", message.message_id, error)
             channel.basic_reject(method.delivery_tag, requeue=False)
 
-    def next_batch(self) -> list[Write]:
-        batch = [self.waiting.popleft()]
-        size = len(batch[0].lines)
-        while self.waiting and len(batch) < self.batch_size and (
-                size := size + len(self.waiting[0].lines)) <= BATCH_BYTES:
-            batch.append(self.waiting.popleft())
-        return batch
-
-    def settle(self, channel: BlockingChannel, batch: list[Write]) -> None:
-        """Keep what may succeed later, behind the others. A requeue would count toward the queue's delivery limit."""
-        written, kept, problem = [], [], None
+    def send(self, channel: BlockingChannel, backlog: Backlog) -> None:
+        """Keep what may succeed later. A requeue would count toward the queue's delivery limit."""
+        batch = backlog.next_batch()
         results = self.index.post(batch, meanwhile=lambda: self.take_arrivals(channel.connection))
-        for write, result in zip(batch, results):
-            if result.status in (200, 201) or result.error.startswith(HAS_HIGHER_REVISION):
-                written.append(write.tag)
-            elif result.status == 413 and len(batch) > 1:
-                kept.append(write)
-            elif is_bad_data(write, result):
+        if len(batch) > 1 and all(result.status == 413 for result in results):
+            backlog.writes.extend(batch)
+            backlog.resize(batch, was_too_much=True)
+            return
+        kept, problem = self.settle(channel, list(zip(batch, results)))
+        # A request that fails as a whole may do so for one document, which the retries then single out.
+        backlog.resize(batch, backlog is self.failed and all(result.status in (0, 429) for result in results))
+        if kept and (backlog is self.failed or not self.failed.writes):
+            self.retry_at = time.monotonic() + RETRY_SECONDS
+        self.failed.writes.extend(kept)
+        self.acknowledge(channel, [write.tag for write, result in zip(batch, results) if is_done(result)])
+        if kept:
+            logger.warning("%d documents wait: %r", len(self.failed.writes), problem)
+            self.take_arrivals(channel.connection)  # this also sends a heartbeat, if no connection could be made
+
+    def settle(self, channel: BlockingChannel, outcomes: list[tuple[Write, Result]]) -> tuple[list[Write], str]:
+        """Reject the bad documents. Return those that must wait, and the reason of the last one."""
+        kept, problem = [], ""
+        taken_before = self.documents_taken
+        self.documents_taken += sum(is_done(result) and not write.is_tombstone for write, result in outcomes)
+        for write, result in outcomes:
+            if is_done(result):
+                continue
+            since = None
+            if may_be_bad_data(write, result):
+                since = taken_before if write.suspect_since is None else write.suspect_since
+            if is_bad_data(write, result) or (since is not None and self.documents_taken > since):
                 logger.error("rejected document %r: %r", write.id, result.error)
                 channel.basic_reject(write.tag, requeue=False)
             else:
-                kept.append(write)
+                kept.append(write._replace(suspect_since=since))
                 problem = result.error or f"status {result.status}"
-        self.waiting.extend(kept)
-        self.acknowledge(channel, written)
-        # Halving finds a size that the engine takes, and in the end the one document that it does not.
-        size = len(batch) // 2 if len(kept) == len(batch) else 2 * self.batch_size
-        self.batch_size = min(max(size, 1), BATCH_MESSAGES)
-        if problem:
-            logger.warning("%d documents wait: %r", len(self.waiting), problem)
-            channel.connection.sleep(RETRY_SECONDS)
+        return kept, problem
 
     def acknowledge(self, channel: BlockingChannel, tags: list[int]) -> None:
         """One acknowledgement covers all earlier deliveries, if none of them is waiting."""
         last = max(tags, default=0)
-        if tags and all(write.tag > last for write in self.waiting):
+        if tags and all(write.tag > last for write in self.waiting()):
             channel.basic_ack(last, multiple=True)
         else:
             for tag in tags:
