@@ -133,6 +133,7 @@ EXAMPLES = {
     "_state_refresh_page": call(TARGET, "jsonb_build_object('refresh', 'view')", "true"),
     "_state_sent_page": call("current_user", TARGET, "NULL", "10"),
     "_state_is_behind": call(TARGET, "now()"),
+    "_state_guarded_table": call("'published'", "'published'"),
     "_state_unsent": call(TARGET, "ARRAY['1']"),
     "_state_differing": call(TARGET, "json_build_object('1', 'digest')"),
     "_state_key_pages": call(TARGET, "'public.watched'", "jsonb_build_object('query', 'SELECT 1')", "'public'", "NULL"),

@@ -110,6 +110,8 @@ SELECT acemq.idempotency_claim('k'), acemq.idempotency_first_time('k'), acemq.id
 -- == idempotency_result
 SELECT acemq.idempotency_begin('k', ''), acemq.idempotency_finish('k', ''), acemq.idempotency_begin('k', ''),
        acemq.idempotency_finish('unknown', ''), acemq.idempotency_begin('f', ''), acemq.idempotency_forget('f');
+INSERT INTO acemq.idempotency_result VALUES ('unfinished', now(), '', 'o');
+SELECT acemq.idempotency_forget('unfinished');
 -- == idempotency_purge
 INSERT INTO acemq.idempotency_result VALUES ('k', now(), '');
 INSERT INTO acemq.idempotency VALUES ('k', 'CLAIMED', 'o', now(), now());
@@ -117,6 +119,7 @@ SELECT acemq.idempotency_purge();
 -- == keys_of_consumers
 SELECT acemq.consumer_define('lagging', 'lagging', 'work');
 SELECT acemq._spare_keys('-infinity', now(), 500), acemq._forget_keys('lagging');
+SELECT acemq._renew_keys('{k}', '1 day'), acemq._key_marks('{k}');
 -- == state
 INSERT INTO published VALUES (1);
 SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'published', 2, queue => 'sink');
