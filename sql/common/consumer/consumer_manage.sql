@@ -22,7 +22,7 @@ BEGIN
     owner := acemq._consumer_owner(c);
     IF (or_operator OR owner IS NULL) AND acemq._is_operator(caller) THEN
         RETURN c;
-    ELSIF NOT acemq._may_become(caller, owner) THEN
+    ELSIF NOT acemq._may_become(caller, owner) AND NOT acemq._owns_consumers(caller) THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for consumer "%s"', name),
             HINT = CASE WHEN owner IS NULL
                 THEN format('Its role "%s" does not exist, so you need the privilege set operator.', c.run_as)
@@ -241,6 +241,7 @@ AS $$
 DECLARE
     stored constant acemq.consumer := acemq._consumer_for_update(caller, name);
     c acemq.consumer := acemq._consumer_with_options(stored, options);
+    acting_role name := caller;
 BEGIN
     PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
                                     c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
@@ -261,7 +262,11 @@ BEGIN
         c.prefetch := nullif(c.prefetch, (acemq._consumer_defaults(
             name, false, coalesce(stored.batch_size, stored.shared_calls)) ->> 'prefetch')::int);
     END IF;
-    PERFORM acemq._consumer_update(acemq._consumer_checked(caller, c, handler));
+    -- acemq's owner may change the options of any consumer, but chooses no code for another role.
+    IF c.run_as = stored.run_as AND handler = acemq._consumer_function(stored) AND acemq._owns_consumers(caller) THEN
+        acting_role := c.run_as;
+    END IF;
+    PERFORM acemq._consumer_update(acemq._consumer_checked(acting_role, c, handler));
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_alter IS 'internal: consumer_alter() on behalf of the caller';

@@ -3,6 +3,17 @@
 -- A consumer names its role, because a dump keeps no OIDs.  When no role has that name any more, the
 -- OID in acemq.consumer_role tells a renamed role, which keeps the consumer, from a dropped one.  A
 -- consumer without a role is left to the operators, who can read all dead letters anyway.
+--
+-- acemq's owner may take any consumer over, or drop it.  That role can change the table anyway, and a
+-- dump that it has restored names the roles of the original.
+
+CREATE OR REPLACE FUNCTION acemq._owns_consumers(caller name) RETURNS boolean
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._may_become(caller, pg_get_userbyid(relowner))
+    FROM pg_class WHERE oid = 'acemq.consumer'::regclass
+$$;
+COMMENT ON FUNCTION acemq._owns_consumers IS 'internal: whether a role owns the table of consumers';
 
 -- The caller has locked or inserted the consumer's row.
 CREATE OR REPLACE FUNCTION acemq._consumer_note_role(c acemq.consumer) RETURNS void

@@ -120,6 +120,9 @@ BEGIN
         c := acemq._consumer_for_update(caller, name);
     END IF;
     role := coalesce(run_as, c.run_as, caller);
+    IF run_as IS NULL AND NOT acemq._may_become(caller, role) AND acemq._owns_consumers(caller) THEN
+        role := caller;  -- see consumer_role.sql
+    END IF;
     PERFORM acemq._consumer_check_role(caller, role);
     IF NOT has_function_privilege(role, 'acemq._state_handle'::regproc, 'EXECUTE') THEN
         RAISE insufficient_privilege USING MESSAGE = format('role "%s" may not send messages', role),
