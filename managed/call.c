@@ -276,6 +276,26 @@ key_types(const Call *call)
 	return parameter_of(types);
 }
 
+/*
+ * Let the statement check the schemas before it does anything else.  A WHERE clause would come after
+ * the calls that a function in FROM makes.  The text is the same for messages that need no check, so
+ * that one prepared statement serves a round.
+ */
+static void
+check_first(Call *call, bool begins_round)
+{
+	Statement *statement = &call->statement;
+	int first = statement->count + 1;
+
+	statement->values[statement->count++] = wire_bytes(call->attempts[0]->consumer->deploy);
+	statement->values[statement->count++] =
+	    begins_round ? parameter_int(consumers_setup()->subjects_digest) : WIRE_ABSENT;
+	statement->values[statement->count++] = call->checks != NULL ? parameter_of(call->checks) : WIRE_ABSENT;
+	statement->sql = psprintf("SELECT CASE WHEN $%d::int8 IS NULL AND $%d::bytea[] IS NULL"
+	                          " OR acemq._consume_check($%d, $%d, $%d) THEN (%s) END",
+	                          first + 1, first + 2, first, first + 1, first + 2, statement->sql);
+}
+
 /* If the consumer has batches, `argument` and `keys` are arrays.  Otherwise `keys` is NULL. */
 static void
 make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not_after)
@@ -299,13 +319,7 @@ make_statement(Call *call, StringInfo argument, StringInfo keys, TimestampTz not
 		                               handler_expression(consumer), code_check(call));
 	else
 		call_each(call);
-
-	/* The text is the same for messages without a schema, so that one prepared statement serves a round. */
-	if (consumers_setup()->subjects.count == 0)
-		return;
-	call->statement.values[call->statement.count++] = call->checks != NULL ? parameter_of(call->checks) : WIRE_ABSENT;
-	call->statement.sql = psprintf("%s WHERE $%d::bytea[] IS NULL OR acemq._consume_check($%d)", call->statement.sql,
-	                               call->statement.count, call->statement.count);
+	check_first(call, not_after == 0);
 }
 
 /* Note what the server must check against a schema, for the message at this position from 1. */
@@ -323,6 +337,7 @@ add_check(Call *call, int position, const Content *content)
 	parameter_array_add(call->checks, attempt->message.type);
 	parameter_array_add(call->checks, wire_bytes(psprintf("%d", attempt->message.version)));
 	parameter_array_add(call->checks, json);
+	parameter_array_add(call->checks, wire_bytes(attempt_schema_envelope(attempt)));
 }
 
 /* A copy that outlives the next poll, without the selector. */
@@ -336,6 +351,8 @@ keep_definition(const Definition *consumer)
 	copy->queue = pstrdup(consumer->queue);
 	copy->own_queue = pstrdup(consumer->own_queue);
 	copy->scope = pstrdup(consumer->scope);
+	copy->ordered_by = consumer->ordered_by != NULL ? pstrdup(consumer->ordered_by) : NULL;
+	copy->deploy = consumer->deploy != NULL ? pstrdup(consumer->deploy) : NULL;
 	return copy;
 }
 

@@ -128,6 +128,8 @@ read_handler(const WireTable *row, Definition *handler)
 	    .key_text = text_of(row, "idempotency_key"),
 	    .key = selector_parse(text_of(row, "idempotency_key")),
 	    .scope = text_of(row, "idempotency_scope"),
+	    .ordered_by = text_of(row, "ordered_by"),
+	    .deploy = text_of(row, "deploy"),
 	    .max_attempts = (int32) int_of(row, "max_attempts"),
 	    .retry_delay = int_of(row, "retry_delay"),
 	    .retry_backoff = backoff->kind == WIRE_DOUBLE ? backoff->value.number : (double) backoff->value.integer,
@@ -202,6 +204,7 @@ read_result(const PGresult *result)
 	list = wire_table_find(&all, "subjects");
 	if (list != NULL)
 		consumers.setup.subjects = (WireTable){list->value.list.items, list->value.list.count};
+	consumers.setup.subjects_digest = int_of(&all, "subjects_digest");
 	MyDatabaseId = (Oid) int_of(&all, "database");
 	acemq_max_body_size = (int) (int_of(&all, "max_body_size") / 1024);
 

@@ -19,6 +19,7 @@ typedef struct ConsumerSetup
 	int64 retention_us; /* of idempotency keys */
 	int fewest_shared;  /* fewer calls are faster in a transaction each */
 	WireTable subjects; /* those that have a JSON schema, as strings */
+	int64 subjects_digest;
 } ConsumerSetup;
 
 /* `name` holds the leases.  If `required`, a role or an install that cannot consume is an error to log. */

@@ -18,7 +18,7 @@ typedef struct Statement
 {
 	const char *sql;
 	int count;
-	WireBytes values[13];
+	WireBytes values[15];
 } Statement;
 
 extern void database_init(const char *dbname);

@@ -195,23 +195,41 @@ read_content(Admission *admission, const Attempt *attempt, Content *content)
 		content_parse(&attempt->message, content);
 }
 
+/* Only a payload that fits a version which the consumer is sure to know spares the SQL function. */
+static const char *
+schema_refusal(const Attempt *attempt, WireBytes json, Jsonb *payload)
+{
+	const Received *message = &attempt->message;
+	const char *deploy = attempt->consumer->deploy;
+	const char *subject = header_bytes_to_text(message->type.data, message->type.len);
+	const WireField *newest = wire_table_find(&attempt->consumer->newest_named, server_text_to_utf8(subject));
+
+	if ((newest == NULL || message->version <= newest->value.integer) &&
+	    validator_accepts(subject, message->version, json, payload))
+		return NULL;
+	return validator_ask("_received_refusal", 5, (Oid[]){TEXTOID, TEXTOID, INT4OID, BYTEAOID, TEXTOID},
+	                     (NullableDatum[]){{deploy != NULL ? CStringGetTextDatum(deploy) : 0, deploy == NULL},
+	                                       {CStringGetTextDatum(subject)},
+	                                       {Int32GetDatum(message->version)},
+	                                       {PointerGetDatum(cstring_to_text_with_len(json.data, json.len))},
+	                                       {CStringGetTextDatum(attempt_schema_envelope(attempt))}})
+	    .message;
+}
+
 /* False with a verdict. */
 static bool
 check_content(Attempt *attempt, const Content *content, const char *key)
 {
-	const Received *message = &attempt->message;
 	WireBytes json;
-	Refusal refusal;
+	const char *refusal;
 
 	if (!attempt_check_content(attempt, content, key))
 		return false;
-	if ((json = attempt_json_to_check(attempt, content)).data == NULL)
-		return true;
-	refusal = validator_check(header_bytes_to_text(message->type.data, message->type.len), message->version, json,
-	                          content->payload, true);
-	if (refusal.message != NULL)
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, refusal.message);
-	return refusal.message == NULL;
+	json = attempt_json_to_check(attempt, content);
+	refusal = json.data != NULL ? schema_refusal(attempt, json, content->payload) : NULL;
+	if (refusal != NULL)
+		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, refusal);
+	return refusal == NULL;
 }
 
 void

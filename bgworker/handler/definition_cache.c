@@ -42,10 +42,22 @@ static SavedPlan select_consumer = {
     MICROSECONDS("give_up_after") ", coalesce(ordered_by, stream_offset) IS NOT NULL, stream_offset IS NOT NULL,"
     " coalesce(array_position('{stop,skip}', on_error), 0)::bigint,"
     " batch_size IS NOT NULL, greatest(batch_size::bigint, shared_calls::bigint, 1),"
-    " dead_letters = 'table', stop_after::bigint, skips::jsonb"
+    " dead_letters = 'table', stop_after::bigint, skips::jsonb,"
+    " ordered_by::text, deploy::text, acemq._newest_named(deploy::text COLLATE \"default\")"
     " FROM acemq.consumer WHERE id = $1",
     1, {UUIDOID}};
 /* clang-format on */
+
+/* A column that is a jsonb object or null. */
+static void
+read_object(int column, WireTable *table)
+{
+	bool isnull;
+	Datum object = spi_value(0, column, &isnull);
+
+	if (!isnull)
+		header_json_to_table(DatumGetJsonbPCopy(object), table);
+}
 
 /* The result of select_consumer, in the current memory context. */
 static Definition *
@@ -53,7 +65,6 @@ read_row(void)
 {
 	Definition *consumer = palloc0(sizeof(Definition));
 	int column = 0;
-	Datum skips;
 	bool isnull;
 
 	consumer->name = spi_text(0, ++column);
@@ -83,9 +94,10 @@ read_row(void)
 	consumer->batch_size = (int) spi_int64(0, ++column);
 	consumer->has_dead_letter_table = spi_bool(0, ++column);
 	consumer->stop_after = (int32) spi_int64(0, ++column);
-	skips = spi_value(0, ++column, &isnull);
-	if (!isnull)
-		header_json_to_table(DatumGetJsonbPCopy(skips), &consumer->skips);
+	read_object(++column, &consumer->skips);
+	consumer->ordered_by = spi_text(0, ++column);
+	consumer->deploy = spi_text(0, ++column);
+	read_object(++column, &consumer->newest_named);
 	consumer->key = selector_parse(consumer->key_text);
 	consumer->activity = psprintf("acemq consumer \"%s\"", consumer->name);
 	return consumer;

@@ -70,6 +70,8 @@ static SavedPlan add_positions = {
     " SELECT c.id, acemq._stream_start(c.stream_offset) FROM acemq.consumer c WHERE c.stream_offset IS NOT NULL"
     " AND NOT EXISTS (SELECT FROM acemq.consumer_position p WHERE p.consumer = c.id) ON CONFLICT DO NOTHING"};
 
+static SavedPlan resume_at_known_versions = {"SELECT acemq._resume_at_known_versions()"};
+
 static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 
 static MemoryContext current = NULL; /* of the last successful read */
@@ -157,6 +159,8 @@ read_rows(void *arg)
 	store_table_as_owner(&consumer_table, AccessShareLock, &save);
 	store_table_check(&store_consumer_position, AccessShareLock);
 	definitions->being_edited = is_being_edited();
+	(void) saved_plan_run(&resume_at_known_versions, NULL, NULL);
+	definitions->awaits_schema = spi_bool(0, 1);
 	while (saved_plan_run(&select_consumers, NULL, NULL) > 0 && !is_fenced_now() && position_is_missing())
 		if (saved_plan_run(&add_positions, NULL, NULL) == 0)
 			elog(ERROR, "could not add the position of a stream reader");

@@ -55,7 +55,8 @@ typedef struct Definitions
 {
 	ConsumerSpec *rows;
 	int count;
-	bool being_edited; /* by an open transaction; a prepared one will not announce its commit */
+	bool being_edited;  /* by an open transaction; a prepared one will not announce its commit */
+	bool awaits_schema; /* a consumer has stopped at an unknown version, whose registration will not be announced */
 } Definitions;
 
 /* In a transaction of its own.  False if the tables cannot be read now. */

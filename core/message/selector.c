@@ -181,6 +181,29 @@ selector_key(const Selector *selector, const Received *message, const Content *c
 	return joined.data;
 }
 
+char *
+selector_describe(const Selector *selector, const Received *message)
+{
+	Content content = {0};
+	StringInfoData joined;
+
+	if (selector_reads_payload(selector))
+	{
+		content_open(message, &content);
+		content_parse(message, &content);
+	}
+	initStringInfo(&joined);
+	for (const Selector *part = selector; part != NULL; part = part->next)
+	{
+		const char *key = part_key(part, message, &content);
+
+		if (key == NULL)
+			return NULL;
+		appendStringInfo(&joined, "%s%s", part == selector ? "" : ", ", key);
+	}
+	return joined.data;
+}
+
 bool
 selector_needs_transaction(const Selector *selector, const Received *message)
 {

@@ -23,6 +23,9 @@ extern bool selector_reads_payload(const Selector *selector);
 /* The key in the database encoding; NULL if a part is missing or empty.  In a transaction. */
 extern char *selector_key(const Selector *selector, const Received *message, const Content *content);
 
+/* The same for a person to read, with commas between the parts.  It reads the body itself, and fetches nothing. */
+extern char *selector_describe(const Selector *selector, const Received *message);
+
 /*
  * Only a handler process may be able to read the payload: the worker neither
  * runs a fetch function nor waits for a shared file system.

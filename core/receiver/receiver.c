@@ -157,7 +157,7 @@ refresh_definitions(void)
 	if (done)
 		apply_definitions(&definitions);
 	receiver.read_at = DT_NOEND;
-	if (!done || definitions.being_edited)
+	if (!done || definitions.being_edited || definitions.awaits_schema)
 	{
 		receiver.read_at = TimestampTzPlusMilliseconds(receiver.clock.now, READ_AGAIN_MS);
 		step_again_in(&receiver.clock, READ_AGAIN_MS);

@@ -5,6 +5,7 @@
 #include "attempt.h"
 
 #include "base/error_texts.h"
+#include "base/json_text.h"
 #include "host/content_reader.h"
 #include "host/encoding.h"
 #include "log_text.h"
@@ -103,7 +104,6 @@ attempt_check_content(Attempt *attempt, const Content *content, const char *key)
 	const char *obstacle = consumer->mode == MODE_SERVE ? reply_obstacle(&attempt->message) : NULL;
 
 	attempt->unkeyed = consumer->key != NULL && key == NULL;
-	attempt->has_schema = content_has_schema(&attempt->message);
 
 	/* A saga judges for itself whether a reply is late. */
 	if (attempt->message.expires_at != 0 && consumer->mode != MODE_SAGA &&
@@ -121,7 +121,6 @@ attempt_check_content(Attempt *attempt, const Content *content, const char *key)
 	return false;
 }
 
-/* A reply has the type of its request, and all that a saga gets from others are replies. */
 WireBytes
 attempt_json_to_check(const Attempt *attempt, const Content *content)
 {
@@ -130,12 +129,37 @@ attempt_json_to_check(const Attempt *attempt, const Content *content)
 	WireBytes json = content->body;
 	bool too_large;
 
-	if (!attempt->has_schema || attempt->consumer->mode == MODE_SAGA ||
-	    received_text(message, HEADER_IS_REPLY).data != NULL ||
-	    !(content_type_is_json(label) || content_type_is_generic(label)) ||
+	if (!content_has_schema(message) || !(content_type_is_json(label) || content_type_is_generic(label)) ||
 	    content_decode_json(message, &json, &too_large) != NULL)
 		return WIRE_ABSENT;
 	return json;
+}
+
+static void
+put_bytes(StringInfo json, const char *name, WireBytes value)
+{
+	if (value.len > 0)
+		put_text(json, name, header_bytes_to_text(value.data, value.len));
+}
+
+char *
+attempt_schema_envelope(const Attempt *attempt)
+{
+	static const char *const headers[] = {HEADER_IS_REPLY, HEADER_OLDEST_READER, "acemq-routing-slip"};
+	const Received *message = &attempt->message;
+	StringInfo json = makeStringInfo();
+
+	put(json, NULL, "{");
+	put_bool(json, "is_for_saga", attempt->consumer->mode == MODE_SAGA);
+	put_bytes(json, "exchange", message->exchange);
+	put_bytes(json, "routing_key", message->routing_key);
+	put_bytes(json, "causation_id", message->causation_id);
+	put_bytes(json, "reply_to", message->reply_to);
+	put_int(json, "route_position", received_integer(message, "x-acemq-route-position", 0));
+	for (int i = 0; i < (int) lengthof(headers); i++)
+		put_bytes(json, headers[i], received_text(message, headers[i]));
+	appendStringInfoChar(json, '}');
+	return json->data;
 }
 
 /* acemq.postpone() has put the delay into the ack's reason, as in "1.5 s". */

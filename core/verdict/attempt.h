@@ -52,7 +52,6 @@ typedef struct Attempt
 	bool is_deliberate;  /* the handler has raised that error itself */
 	text *key;           /* as acemq.idempotency holds it, once it was written; else NULL */
 	bool unkeyed;
-	bool has_schema;         /* its type has a JSON schema, as attempt_check_content() has found */
 	const struct Skip *skip; /* of VERDICT_SKIP */
 } Attempt;
 
@@ -68,6 +67,12 @@ extern bool attempt_check_content(Attempt *attempt, const Content *content, cons
 
 /* The UTF-8 that the host must then check against the schema of the message's type; absent if there is none. */
 extern WireBytes attempt_json_to_check(const Attempt *attempt, const Content *content);
+
+/*
+ * What else acemq._received_refusal() needs to know, as a JSON object in the database encoding.  It has
+ * some attributes, properties and headers under their names in acemq.message, and "is_for_saga".
+ */
+extern char *attempt_schema_envelope(const Attempt *attempt);
 
 /* The idempotency key; NULL if the message has none, or the consumer wants none. */
 extern const char *attempt_key(const Attempt *attempt, const Content *content);

@@ -61,6 +61,10 @@ typedef struct Definition
 	char *key_text;
 	Selector *key; /* NULL: no deduplication */
 	char *scope;
+	char *ordered_by; /* or NULL */
+
+	char *deploy;           /* or NULL */
+	WireTable newest_named; /* the extension's copy of acemq._newest_named() */
 
 	int32 max_attempts;
 	int64 retry_delay;

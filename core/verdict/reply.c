@@ -45,7 +45,7 @@ set_headers(WireProperties *properties, const Attempt *attempt, const char *id, 
 	echo(&headers, "x-acemq-causation", request->id);
 	echo(&headers, "traceparent", received_text(request, "traceparent"));
 	echo(&headers, "tracestate", received_text(request, "tracestate"));
-	echo(&headers, HEADER_IS_REPLY, wire_bytes(attempt->has_schema ? "true" : NULL));
+	echo(&headers, HEADER_IS_REPLY, wire_bytes("true"));
 	echo(&headers, "acemq-error", wire_bytes(error));
 	properties_set_headers(properties, &headers);
 	trace_context_apply(properties);

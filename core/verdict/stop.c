@@ -48,6 +48,17 @@ put_valid(StringInfo json, const char *name, const char *value)
 		put_text(json, name, log_text_clip(value, (int) strlen(value)));
 }
 
+/* The end of the problem's text.  It shows whose message this is, which nothing else does while it is in the queue. */
+static const char *
+ordering_note(const Attempt *attempt)
+{
+	const char *ordered_by = attempt->consumer->ordered_by;
+	const Selector *selector = ordered_by != NULL ? selector_parse(ordered_by) : NULL;
+	const char *value = selector != NULL ? selector_describe(selector, &attempt->message) : NULL;
+
+	return value != NULL ? psprintf(" (its ordered_by value is \"%s\")", log_text_clip(value, ACEMQ_MAX_SHORTSTR)) : "";
+}
+
 void
 stop_record(const Attempt *attempt, const char *error)
 {
@@ -59,7 +70,7 @@ stop_record(const Attempt *attempt, const char *error)
 
 	initStringInfo(&json);
 	put(&json, NULL, "{");
-	put_valid(&json, "problem", psprintf("failed at %s: %s", which, error));
+	put_valid(&json, "problem", psprintf("failed at %s: %s%s", which, error, ordering_note(attempt)));
 	put_valid(&json, "message", name_of(attempt));
 	put_valid(&json, "error", error);
 	put_valid(&json, "error_code", attempt->sqlerrcode != 0 ? failure_sqlstate(attempt->sqlerrcode) : NULL);

@@ -16,8 +16,11 @@
 /* What a message is called that has neither a type nor a routing key. */
 #define ACEMQ_DEFAULT_TYPE "message"
 
-/* Marks a reply whose type, which is the request's, has a JSON schema.  That schema is not the reply's. */
+/* A reply has the type of its request, whose JSON schema does not describe it. */
 #define HEADER_IS_REPLY "acemq-is-reply"
+
+/* The oldest version of the JSON schema that can read the message; absent if all can. */
+#define HEADER_OLDEST_READER "acemq-oldest-reader"
 
 /* Everything is in UTF-8 and zero-terminated; NULL means "use the default" or "absent", as said. */
 typedef struct Envelope

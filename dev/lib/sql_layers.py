@@ -13,7 +13,7 @@ PARTS = ("common", "extension", "plain")
 # A function that defines something must tell the open deploy, and deploy_end() calls such functions in turn.
 UPWARD_CALLS = {
     "_open_deploy": "topology consumer saga",
-    "_deploy_note": "topology consumer state saga",
+    "_deploy_note": "registry topology consumer state saga",
 }
 
 DEFINITION = re.compile(r"^CREATE OR REPLACE (?:FUNCTION|VIEW) acemq\.(\w+)", re.M)

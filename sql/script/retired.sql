@@ -47,7 +47,11 @@ AS $$
         '_saga_order_call(uuid, integer, text, timestamptz)',
         '_saga_set_timeout(integer)',
         '_saga_succeeded(acemq.saga_run, jsonb, text, jsonb)',
+        '_schema_announce(text)',
+        '_schema_problems(text, text, text, text, boolean)',
         '_schema_raise(text[])',
+        '_schema_refusal(text, integer, bytea, boolean)',
+        '_schema_verdict(text, integer, jsonb, boolean, boolean)',
         '_state_check(text, text, regclass, integer, text)',
         '_state_find(acemq.state_view, text, jsonb)',
         '_state_fingerprint(regclass)',
@@ -73,6 +77,7 @@ AS $$
         '_consume_definitions(text, interval, text)',
         '_consume_duplicates(text, text[], timestamptz, timestamptz)',
         '_consume_each(anyarray, uuid, bigint, text[], timestamptz, text[], text, text[], text[], bytea[], bytea[])',
+        '_consume_check(bytea[])',
         '_consume_end(text)',
         '_consume_examine(uuid, bigint, text, bytea, text)',
         '_consume_keys(uuid, bigint, text[], timestamptz)',
@@ -82,6 +87,7 @@ AS $$
         '_consume_schema()',
         '_consume_version(text, interval, text)',
         '_needs_newer_program(acemq.consumer)',
+        '_schema_require_each(text, acemq.outbox, bytea[])',
         '_take_lanes(acemq._claim, bigint, bigint[], jsonb, bigint[], bigint[])'
     ]), false WHERE to_regclass('acemq.settings') IS NOT NULL
 $$;

@@ -21,14 +21,11 @@
 #include "db/saved_plan.h"
 #include "lastval.h"
 #include "outbox_args.h"
+#include "outbox_schema.h"
 #include "outbox_table.h"
-#include "registry/validator.h"
 #include "shmem/shmem.h"
 #include "shmem/wake.h"
 #include "wire/claim_check_frame.h"
-#include "wire/envelope.h"
-#include "wire/label.h"
-#include "wire/ladder.h"
 
 #include "access/genam.h"
 #include "access/heapam.h"
@@ -362,26 +359,6 @@ warn_if_not_preloaded(void)
 	            "Set shared_preload_libraries = 'acemq' and restart the server.");
 }
 
-/* As acemq._schema_require_each().  The default type of the ladder says nothing about the payload. */
-static void
-check_schema(const OutboxMessage *message)
-{
-	WireBytes label = {VARDATA_ANY(message->content_type), VARSIZE_ANY_EXHDR(message->content_type)};
-	const char *subject = message->type != NULL ? text_to_cstring(message->type) : NULL;
-	Refusal refusal;
-
-	if (subject == NULL || (message->on_ladder && strcmp(subject, LADDER_TYPE) == 0))
-		subject = VARSIZE_ANY_EXHDR(message->routing_key) > 0 ? text_to_cstring(message->routing_key) : "message";
-	if (!validator_exists(subject) || !content_type_is_json(label) ||
-	    (message->headers != NULL &&
-	     getKeyJsonValueFromContainer(&message->headers->root, HEADER_IS_REPLY, strlen(HEADER_IS_REPLY), NULL) != NULL))
-		return;
-	refusal = validator_check(subject, message->version,
-	                          (WireBytes){VARDATA_ANY(message->body), VARSIZE_ANY_EXHDR(message->body)}, NULL, false);
-	if (refusal.message != NULL)
-		ereport(ERROR, (errcode(refusal.sqlerrcode), errmsg("%s", refusal.message), errhint("%s", refusal.hint)));
-}
-
 void
 outbox_record(const OutboxMessage *message)
 {
@@ -389,8 +366,7 @@ outbox_record(const OutboxMessage *message)
 	NullableDatum last = lastval_save();
 	int64 id;
 
-	if (message->properties == NULL && validator_any())
-		check_schema(message);
+	message = outbox_schema_admit(message);
 	if (offloads ? insert_checked_in(message, &id) : insert_row(message, &id))
 		wake_note_added(id);
 	else if (message->caller_id)

@@ -2,7 +2,7 @@
  * validator.c
  *		A session's copy of acemq.schema_validator, so that a valid message needs no query.
  *
- * Whatever the copy does not accept is left to acemq._schema_refusal(), which has the rules.  A
+ * Whatever the copy does not accept is left to the SQL functions that have the rules.  A
  * trigger turns each change of the table into an invalidation, as for the cache of schema_avro.c.
  */
 #include "validator.h"
@@ -121,6 +121,12 @@ validator_exists(const char *subject)
 	return validator_any() && hash_search(cache.subjects, subject, HASH_FIND, NULL) != NULL;
 }
 
+uint64
+validator_changes(void)
+{
+	return cache.changes;
+}
+
 /* NULL if that version has none. */
 static void *
 path_of(const char *name, int32 version)
@@ -170,8 +176,8 @@ parse(WireBytes json)
 	return payload;
 }
 
-static bool
-is_accepted(const char *subject, int32 version, WireBytes json, Jsonb *payload)
+bool
+validator_accepts(const char *subject, int32 version, WireBytes json, Jsonb *payload)
 {
 	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq validation", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
@@ -207,28 +213,17 @@ refusal_from(Datum result, Oid type)
 	                 TextDatumGetCString(texts[2])};
 }
 
-static Refusal
-ask_registry(const char *subject, int32 version, WireBytes json, bool is_received)
+Refusal
+validator_ask(const char *name, int nargs, const Oid *types, const NullableDatum *args)
 {
-	Oid function = our_function_id("_schema_refusal", 4, (Oid[]){TEXTOID, INT4OID, BYTEAOID, BOOLOID});
-	LOCAL_FCINFO(call, 4);
+	Oid function = our_function_id(name, nargs, types);
+	LOCAL_FCINFO(call, FUNC_MAX_ARGS);
 	FmgrInfo info;
 	Datum result;
 
 	fmgr_info(function, &info);
-	InitFunctionCallInfoData(*call, &info, 4, DEFAULT_COLLATION_OID, NULL, NULL);
-	call->args[0] = (NullableDatum){CStringGetTextDatum(subject)};
-	call->args[1] = (NullableDatum){Int32GetDatum(version)};
-	call->args[2] = (NullableDatum){PointerGetDatum(cstring_to_text_with_len(json.data, json.len))};
-	call->args[3] = (NullableDatum){BoolGetDatum(is_received)};
+	InitFunctionCallInfoData(*call, &info, (short) nargs, DEFAULT_COLLATION_OID, NULL, NULL);
+	memcpy(call->args, args, nargs * sizeof(NullableDatum));
 	result = FunctionCallInvoke(call);
 	return call->isnull ? (Refusal){0} : refusal_from(result, get_func_rettype(function));
-}
-
-Refusal
-validator_check(const char *subject, int32 version, WireBytes json, Jsonb *payload, bool is_received)
-{
-	if (is_accepted(subject, version, json, payload))
-		return (Refusal){0};
-	return ask_registry(subject, version, json, is_received);
 }

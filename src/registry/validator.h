@@ -21,7 +21,13 @@ typedef struct Refusal
 extern bool validator_any(void);
 extern bool validator_exists(const char *subject);
 
-/* `json` is UTF-8.  `payload` is the same as jsonb, or NULL.  Needs a snapshot, and no privilege. */
-extern Refusal validator_check(const char *subject, int32 version, WireBytes json, Jsonb *payload, bool is_received);
+/* A number above 0 that changes with the table, as of the last call of those two. */
+extern uint64 validator_changes(void);
+
+/* True if the payload is quickly seen to fit.  `json` is UTF-8.  `payload` is the same as jsonb, or NULL. */
+extern bool validator_accepts(const char *subject, int32 version, WireBytes json, Jsonb *payload);
+
+/* Otherwise: call the extension's function of this name, which returns a refusal.  Needs a snapshot, and no privilege. */
+extern Refusal validator_ask(const char *name, int nargs, const Oid *types, const NullableDatum *args);
 
 #endif /* ACEMQ_VALIDATOR_H */

@@ -6,13 +6,16 @@ import json
 import pytest
 
 from checks import await_until
-from consuming import await_consumer, await_effects, call, consume, publish, publish_all, role
+from cluster import fetch
+from consuming import (await_consumer, await_effects, call, calls, consume, consumer, handler, publish, publish_all,
+                       role)
 
 pytestmark = pytest.mark.both_installs
 
 SCHEMA = '{"required": ["total"], "properties": {"total": {"type": "integer"}}}'
 BROKEN = 'could not be handled: the payload does not fit version 1 of subject "paid": $.total breaks "type"'
 UNKNOWN = 'could not be handled: subject "paid" has no JSON schema of version 2'
+NEWER_BROKEN = UNKNOWN + ", so version 1 was tried: " + BROKEN.removeprefix("could not be handled: ")
 DEAD_LETTERS = "SELECT message_id, error FROM acemq.dead_letters WHERE attempts = 1 AND kind = 'dead_lettered'"
 
 # id: (body, version, other properties, error without a level, error at the level forward)
@@ -20,7 +23,7 @@ MESSAGES = {
     "good": (b'{"total": 1}', 1, {}, None, None),
     "euros": (b'{"total": 63.79}', 1, {}, BROKEN, BROKEN),
     "newer": (b'{"total": 2, "more": 1}', 2, {}, UNKNOWN, None),
-    "newer euros": (b'{"total": 63.79}', 2, {}, UNKNOWN, BROKEN),
+    "newer euros": (b'{"total": 63.79}', 2, {}, UNKNOWN, NEWER_BROKEN),
     "unlabelled": (b'\xef\xbb\xbf{"total": "3"}', 1, {"content_type": "text/plain"}, BROKEN, BROKEN),
     "other type": (b'{"total": 4.5}', 1, {"type": "refunded"}, None, None),
     "last": (b'{"total": 5}', 1, {}, None, None)}
@@ -115,3 +118,122 @@ def test_nor_is_it_in_a_drain(module_db):
             ("q", "acked"), ("answers", "acked")]
     finally:
         module_db.sql("ROLLBACK")
+
+
+def test_a_reply_is_marked_although_the_responder_has_no_schema(db):
+    db.vhost.declare("answers")
+    consume(db, """RETURN '"thanks"';""", returns="jsonb", mode="serve")
+    publish(db, {}, type="paid", reply_to="answers")
+    assert db.vhost.get("answers").headers["acemq-is-reply"] == "true"
+
+
+def test_a_reply_of_a_library_is_known_by_the_queue_that_the_request_named(db):
+    """The library for .NET repeats the request's type, and marks nothing.  So does a handler that sends a follow-up."""
+    db.vhost.declare("requests")
+    consume(db, queue="answers")
+    consume(db)
+    call(db, "schema_register_as", "paid", 1, "json-schema", SCHEMA)
+    call(db, "outbox_add", "", "requests", '{"total": 1}', type="paid", reply_to="answers")
+    request = db.vhost.get("requests").headers
+    headers = {"x-acemq-type": request["x-acemq-type"], "x-acemq-version": 1,
+               "x-acemq-correlation": request["x-acemq-id"], "x-acemq-causation": request["x-acemq-id"]}
+    publish(db, "thanks", "answers", headers=headers)
+    publish(db, {"ok": True}, "answers", headers=headers)
+    publish(db, {"ok": True}, "answers", type="paid")
+    publish(db, {"ok": True}, "q", headers=headers)
+    await_consumer(db, "answers", acked=2, rejected=1)
+    await_consumer(db, "q", rejected=1)
+
+
+def test_only_the_first_step_of_a_slip_is_checked(db):
+    first = [{"x-acemq-route": "a,b", "x-acemq-route-position": 0}, {"x-acemq-route-position": "x"},
+             {"acemq-routing-slip": '{"steps": [{"routingKey": "q"}], "done": []}'},
+             {"acemq-routing-slip": '{"done": ['}, {"acemq-routing-slip": b"\xff\0"}]
+    later = [{"x-acemq-route": "a,b", "x-acemq-route-position": 1},
+             {"acemq-routing-slip": '{"steps": [{"routingKey": "q"}], "done": [{"routingKey": "a"}]}'}]
+    call(db, "schema_register_as", "paid", 1, "json-schema", SCHEMA)
+    consume(db)
+    publish_all(db, [({}, {"type": "paid", "headers": headers}) for headers in first + later])
+    await_consumer(db, rejected=len(first), acked=len(later))
+
+
+PIPELINE = """
+    CREATE FUNCTION price(jsonb) RETURNS jsonb RETURN '{"price": 7}'::jsonb;
+    CREATE FUNCTION ship(jsonb) RETURNS void LANGUAGE sql AS '';
+    SELECT acemq.declare_pipeline('p', '{price, ship}'),
+           acemq.consumer_define('price', 'p.price', 'price', '{"mode": "step", "pipeline": "p"}'),
+           acemq.consumer_define('ship', 'p.ship', 'ship', '{"mode": "step", "pipeline": "p"}'),
+           acemq.schema_register('paid', 'json-schema', '{"required": ["total"]}'),
+           acemq.pipeline_start('p', '{"total": 1}', type => 'paid'), acemq.pipeline_start('p', '{}', type => 'paid')"""
+
+
+@pytest.mark.extension_only("the plain SQL install has no consumers in mode step")
+def test_a_step_may_return_another_payload(db, offline):
+    db.sql(PIPELINE)
+    await_consumer(db, "price", acked=1, rejected=1)
+    await_consumer(db, "ship", acked=1)
+    offline.sql(PIPELINE)
+    assert offline.sql("SELECT consumer, outcome FROM acemq.test_drain()") == [
+        ("price", "acked"), ("price", "rejected"), ("ship", "acked")]
+
+
+def test_the_oldest_reader_counts_only_for_an_unknown_version_and_survives_a_retry(db):
+    call(db, "schema_register_as", "paid", 2, "json-schema", SCHEMA)
+    call(db, "schema_set_compatibility", "paid", "full")
+    consume(db, "IF m.attempt = 1 THEN RAISE 'not yet'; END IF;", max_attempts=2, retry_delay="0")
+    publish_all(db, [({"total": 1}, {"type": "paid", "headers": {"x-acemq-version": version, "acemq-oldest-reader": oldest}})
+                     for version, oldest in [(2, 9), (3, 2), (3, 3), (3, "3"), (3, 2 ** 40), (3, "soon")]])
+    await_consumer(db, rejected=3)
+    assert sorted(str(row["headers"]["acemq-oldest-reader"]) for row in await_effects(db, 3)) == ["2", "9", "soon"]
+
+
+STREAM = pytest.param("none", {"stream_offset": "first"}, id="stream",
+                      marks=pytest.mark.extension_only("the plain SQL install has no stream readers"))
+
+
+@pytest.mark.parametrize("level, options", [("none", {"ordered_by": "payload:order"}), ("full", {"on_error": "stop"}),
+                                            STREAM])
+def test_a_consumer_that_has_stopped_at_an_unknown_version_goes_on_by_itself(db, level, options):
+    db.vhost.declare("q", **({"x_queue_type": "stream"} if "stream_offset" in options else {}))
+    call(db, "schema_register_as", "paid", 1, "json-schema", SCHEMA)
+    call(db, "schema_set_compatibility", "paid", level)
+    call(db, "consumer_define", "q", "q", handler(db), json.dumps(options))
+    publish_all(db, [({"order": 7, "total": total}, {"type": "paid", "headers": {"x-acemq-version": 3}})
+                     for total in (0.5, "one")])
+    assert "no JSON schema of version 3" in await_consumer(db, state="stopped")["problem"]
+
+    db.sql("""SELECT acemq.schema_set_compatibility('paid', 'none'),
+                     acemq.schema_register_as('paid', 3, 'json-schema', '{"properties": {"total": {"type": "number"}}}')""")
+    assert await_effects(db, 1)[0]["payload"]["total"] == 0.5
+    await_until(lambda: "does not fit version 3" in (consumer(db)["problem"] or ""))
+
+
+@pytest.mark.parametrize("ordered_by, value", [("payload:order.id", "A 7"), ("routing_key,header:tenant", "q, acme")])
+def test_a_stopped_consumer_shows_the_ordering_key(db, ordered_by, value):
+    db.vhost.declare("q")
+    call(db, "consumer_define", "q", "q", handler(db, "RAISE 'no';"), json.dumps({"ordered_by": ordered_by}))
+    publish(db, {"order": {"id": "A 7"}}, message_id="m1", headers={"tenant": "acme"})
+    assert await_consumer(db, state="stopped")["problem"].endswith(f': no (its ordered_by value is "{value}")')
+
+
+def test_an_open_registration_blocks_no_consumer_and_none_misses_it(db):
+    consume(db, queue="old")
+    registering = db.connect()
+    fetch(registering, "SELECT acemq.schema_register_as('paid', 1, 'json-schema', %s)", (SCHEMA,))
+    db.sql("SET LOCAL lock_timeout = '2s'; SELECT acemq.consumer_pause('old')")
+    consume(db)
+    registering.commit()
+    publish(db, {"total": 0.5}, type="paid")
+    await_consumer(db, rejected=1)
+    assert calls(db) == 0
+
+
+def test_calls_that_share_a_transaction_never_see_an_invalid_payload(db):
+    db.vhost.declare("q")
+    db.sql("CREATE SEQUENCE invalid_calls")
+    call(db, "schema_register_as", "paid", 1, "json-schema", SCHEMA)
+    publish_all(db, [({"total": 0.5 if n % 40 == 39 else n}, {"type": "paid"}) for n in range(200)])
+    function = handler(db, "PERFORM nextval('public.invalid_calls') WHERE m.payload -> 'total' = '0.5';")
+    call(db, "consumer_define", "q", "q", function, '{"batch_size": 50}')
+    await_consumer(db, acked=195, rejected=5)
+    assert not db.value("SELECT is_called FROM invalid_calls")

@@ -23,12 +23,12 @@ def refusal(db, *arguments):
     return error_of(db.sql, REGISTER, arguments, with_hint=True)
 
 
-def layouts(title):
-    return [json.dumps({"type": "object", "title": title}, **options)
+def layouts(text):
+    return [json.dumps({"type": "object", "default": text}, **options)
             for options in ({}, {"indent": 2}, {"indent": "\t"}, {"separators": (",", ":")})]
 
 
-FILES = {"json": ("json-schema", [*layouts('é "a b" \\'), '{"title": "é \\"a b\\" \\\\", "type": "object"}']),
+FILES = {"json": ("json-schema", [*layouts('é "a b" \\'), '{"default": "é \\"a b\\" \\\\", "type": "object"}']),
          "beyond jsonb": ("json-schema", layouts('\\" a b\0 \ud800\\')),
          "comments": ("avro", ['// a b\n"int"']),
          "protobuf": ("protobuf", ['syntax = "proto3";\n\nmessage M {\n  a b = 1;\n}'])}

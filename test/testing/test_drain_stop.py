@@ -30,7 +30,8 @@ def dead(app):
 def test_it_stays_stopped_until_a_resume_or_a_skip(app, options):
     start(app, 5, [2, 4], **options)
     assert drain(app) == [("acked", None), STOPPED]
-    assert (consumer(app)["state"], consumer(app)["problem"]) == ("stopped", f'failed at message "m2": {STOPPED[1]}')
+    problem = f'failed at message "m2": {STOPPED[1]}' + (' (its ordered_by value is "q")' if options else "")
+    assert (consumer(app)["state"], consumer(app)["problem"]) == ("stopped", problem)
     assert drain(app, "1 h") == []
     call(app, "consumer_resume", "q")
     assert drain(app) == [STOPPED]

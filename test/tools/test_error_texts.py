@@ -22,10 +22,11 @@ RELEASED = {
     "holds_messages": "messages are held until the queue is available",
     "unusable": "could not be handled",
     "expired": "it has expired",
+    "unknown_version": "has no JSON schema of version",
     "stream_discarded": "the stream has discarded unread messages",
     "stream_replaced": "the stream does not have the message",
 }
-ONLY_IN_SQL = {"awaits_unbind", "silent_relay", "unbind_held", "holds_messages"}
+ONLY_IN_SQL = {"awaits_unbind", "silent_relay", "unbind_held", "holds_messages", "unknown_version"}
 
 
 def sources(pattern, *folders):

@@ -104,6 +104,7 @@ BEGIN
         'database', (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
         'message_type', 'acemq.message'::regtype::oid::bigint,
         'subjects', ARRAY(SELECT DISTINCT subject FROM acemq.schema_validator ORDER BY 1),
+        'subjects_digest', acemq._subjects_digest(),
         'declaring', consumers IS NOT NULL
             AND EXISTS (SELECT FROM acemq.declaration
                         WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result)))
@@ -131,11 +132,14 @@ BEGIN
         leases := ARRAY(SELECT (consumer, l.process, took_over) FROM acemq.consumer_lease l
                         ORDER BY consumer);
     END IF;
+    IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND stopped IS NOT NULL) THEN
+        PERFORM acemq._resume_at_known_versions();
+    END IF;
     RETURN hashtextextended(concat(
         leases, pg_postmaster_start_time(), acemq.version(),
         (SELECT oid FROM pg_database WHERE datname = current_database()),
         ARRAY(SELECT xmin FROM acemq.consumer UNION ALL SELECT xmin FROM acemq.identity),
-        acemq._consume_settings_version(),
+        acemq._consume_settings_version(), acemq._subjects_digest(),
         (SELECT rolcanlogin FROM pg_roles WHERE rolname = session_user),
         EXISTS (SELECT FROM acemq.declaration
                 WHERE revision NOT IN (SELECT revision FROM acemq.declaration_result))), 0);

@@ -191,7 +191,7 @@ DECLARE
 BEGIN
     PERFORM acemq._spare_bindings(this);
     PERFORM acemq._warn_of_changes(this, successions);
-    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this
+    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND kind <> 'schema'
                 ORDER BY array_position('{exchange, queue, binding, consumer, saga, state}', kind), name LOOP
         SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
         kind := item.kind;
@@ -225,6 +225,7 @@ BEGIN
             RETURN NEXT;
         END IF;
     END LOOP;
+    RETURN QUERY SELECT * FROM acemq._omit_schemas(this);
 
     PERFORM acemq._end_version(this, removed, kept);
     PERFORM acemq._refuse_if_warned(this);

@@ -33,7 +33,8 @@ DECLARE
     other record;
     is_renamed boolean;
 BEGIN
-    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND is_named ORDER BY kind, name LOOP
+    PERFORM acemq._take_schemas(this);
+    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND is_named AND kind <> 'schema' ORDER BY kind, name LOOP
         SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
         CONTINUE WHEN NOT FOUND OR owner = this;
         PERFORM acemq._set_owner(item, this);
@@ -58,6 +59,7 @@ BEGIN
                  GROUP BY t.owner ORDER BY t.owner LOOP
         is_renamed := other.has_consumer AND NOT EXISTS (SELECT FROM acemq._deployable WHERE deploy = other.owner);
         DELETE FROM acemq.deploy_claim WHERE deploy = other.owner AND is_renamed;
+        PERFORM acemq._inherit_schemas(this, other.owner COLLATE "default") WHERE is_renamed;
         PERFORM acemq._notice(
             format('deploy "%s" takes definitions from deploy "%s": %s%s', this, other.owner, other.names,
                    CASE WHEN other.count > 5 THEN format(' and %s more', other.count - 5) END),

@@ -101,3 +101,48 @@ EXCEPTION WHEN data_exception OR feature_not_supported OR program_limit_exceeded
 END $$;
 COMMENT ON FUNCTION acemq._is_same_large_json IS
     'internal: whether two definitions are too large to parse, and would be equal as jsonb';
+
+-- ---- annotations of JSON schemas ----
+
+-- Only a schema has annotations.  A property or a constant with such a name is data.
+CREATE OR REPLACE FUNCTION acemq._differ_only_in_annotations(a jsonb, b jsonb) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+DECLARE
+    annotations constant text[] := '{title, description, examples, $comment}';
+    with_named_schemas constant text[] :=
+        '{properties, patternProperties, dependencies, dependentSchemas, definitions, $defs}';
+    with_schemas constant text[] :=  -- one, or an array of them
+        '{allOf, anyOf, oneOf, not, if, then, else, items, prefixItems, additionalItems, contains,
+          additionalProperties, propertyNames, unevaluatedItems, unevaluatedProperties,
+          contentSchema}';
+    keyword record;
+BEGIN
+    IF a IS NOT DISTINCT FROM b THEN
+        RETURN true;
+    ELSIF jsonb_typeof(a) = 'array' AND jsonb_typeof(b) = 'array' THEN
+        RETURN (SELECT every(acemq._differ_only_in_annotations(x, y))
+                FROM ROWS FROM (jsonb_array_elements(a), jsonb_array_elements(b)) pairs (x, y));
+    ELSIF (jsonb_typeof(a) = 'object' AND jsonb_typeof(b) = 'object') IS NOT TRUE THEN
+        RETURN false;
+    END IF;
+
+    FOR keyword IN
+        SELECT key, x.value AS of_a, y.value AS of_b
+        FROM jsonb_each(a - annotations) x FULL JOIN jsonb_each(b - annotations) y USING (key)
+        WHERE x.value IS DISTINCT FROM y.value
+    LOOP
+        IF keyword.key = ANY (with_schemas) THEN
+            CONTINUE WHEN acemq._differ_only_in_annotations(keyword.of_a, keyword.of_b);
+        ELSIF keyword.key = ANY (with_named_schemas) AND jsonb_typeof(keyword.of_a) = 'object'
+              AND jsonb_typeof(keyword.of_b) = 'object' THEN
+            CONTINUE WHEN (
+                SELECT every(acemq._differ_only_in_annotations(x.value, y.value))
+                FROM jsonb_each(keyword.of_a) x FULL JOIN jsonb_each(keyword.of_b) y USING (key));
+        END IF;
+        RETURN false;
+    END LOOP;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION acemq._differ_only_in_annotations IS
+    'internal: whether two JSON schemas, or arrays of them, are equal apart from their documentation';

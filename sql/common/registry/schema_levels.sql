@@ -22,9 +22,25 @@ EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_support
 END $$;
 COMMENT ON FUNCTION acemq._json_try IS 'internal: the parts of a JSON schema, or why it has none';
 
--- A null version means that the definition itself is at fault.
+-- Of several rows of a JSON version, the last one counts.  Messages refer to other rows by their ids.
+CREATE OR REPLACE FUNCTION acemq._current_schemas(subject text) RETURNS SETOF acemq.schema_registry
+    LANGUAGE plpgsql ROWS 10
+AS $$
+BEGIN
+    RETURN QUERY
+    SELECT (entry).*
+    FROM (SELECT v AS entry, max(v.id) OVER (PARTITION BY v.schema_version) AS last_id
+          FROM acemq.schema_versions(subject) v) versions
+    WHERE (entry).id = last_id OR NOT acemq._is_json_schema((entry).format)
+    ORDER BY (entry).schema_version, (entry).id;
+END $$;
+COMMENT ON FUNCTION acemq._current_schemas IS
+    'internal: the versions of a subject in ascending order, without rows that have been corrected';
+
+-- It compares with the versions before `below`, or with all if that is null.  A null version in the
+-- result means that the definition itself is at fault.
 CREATE OR REPLACE FUNCTION acemq._schema_problems(
-    subject text, format text, definition text, level text, stops_early boolean)
+    subject text, format text, definition text, level text, below integer, stops_early boolean)
     RETURNS TABLE (version integer, path text, problem text, hint text) LANGUAGE plpgsql
 AS $$
 DECLARE
@@ -47,12 +63,17 @@ BEGIN
         RETURN QUERY SELECT NULL::integer, '$', format(
             'format "%s" cannot be checked, only "avro" and "json-schema"', format), NULL;
     END IF;
-    IF FOUND OR level = 'none' OR NOT EXISTS (SELECT FROM acemq.schema_versions(subject)) THEN
+    IF FOUND OR level = 'none' THEN
         RETURN;
     END IF;
 
-    latest := acemq.schema_latest(subject);
-    FOR old IN SELECT * FROM acemq.schema_versions(subject) WHERE level LIKE '%transitive'
+    SELECT * INTO latest FROM acemq._current_schemas(subject)
+    WHERE below IS NULL OR schema_version < below ORDER BY schema_version DESC, id DESC LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    FOR old IN SELECT * FROM acemq._current_schemas(subject)
+               WHERE level LIKE '%transitive' AND schema_version <= latest.schema_version
                UNION ALL SELECT latest.* WHERE level NOT LIKE '%transitive' LOOP
         IF is_json AND acemq._is_json_schema(old.format) THEN
             old_json := acemq._json_try(old.definition);
@@ -80,7 +101,31 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._schema_problems IS 'internal: why a level does not allow a definition';
 
--- The caller holds the counter's row, so no version or level changes meanwhile.
+CREATE OR REPLACE FUNCTION acemq._is_undecided(problem text) RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT problem ~ '^((new|old) reader, (old|new) data: ){0,1}cannot decide' $$;
+COMMENT ON FUNCTION acemq._is_undecided IS
+    'internal: whether a problem of compatibility is only a lack of proof';
+
+CREATE OR REPLACE FUNCTION acemq._incompatibility_hint(problem text) RETURNS text LANGUAGE sql
+AS $$
+    SELECT 'List all problems with acemq.schema_check().  ' || CASE
+        WHEN acemq._is_undecided(problem)
+        THEN 'If you know the change to be safe, as when a newer generator writes another pattern, '
+             'set the level to none with acemq.schema_set_compatibility() while you register it.  '
+        WHEN problem LIKE '% data: may be sent, but is not allowed'
+        THEN 'An object with "additionalProperties": false takes no other field.  Generate open '
+             'objects, in zod with z.looseObject() and in invopop with AllowAdditionalProperties, '
+             'and replace the earlier versions by open ones with acemq.schema_correct().  Or add the '
+             'field at the level backward, and deploy the receivers first.  '
+        ELSE '' END
+        || 'For a breaking change, use a new subject and a new routing key, as '
+           'docs/how-to/schema-registry.md shows.'
+$$;
+COMMENT ON FUNCTION acemq._incompatibility_hint IS
+    'internal: the way out when a level refuses a version for this problem';
+
+-- The caller holds the counter's row, so no version or level changes meanwhile.  A version that
+-- exists already is being corrected, and is compared with those before it.
 CREATE OR REPLACE FUNCTION acemq._schema_require_level(
     subject text, format text, definition text, version integer)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -89,26 +134,30 @@ AS $$
 DECLARE
     level constant text := acemq._schema_level(subject);
     latest integer;
+    corrected integer;
     first record;
 BEGIN
     IF level = 'none' THEN
         RETURN;
     END IF;
-    SELECT max(schema_version) INTO latest FROM acemq.schema_versions(subject);
-    IF version < latest THEN
+    SELECT max(schema_version), max(schema_version) FILTER (WHERE schema_version = version)
+    INTO latest, corrected FROM acemq.schema_versions(subject);
+    IF version < latest AND corrected IS NULL THEN
         PERFORM acemq._refuse('22023', 'version',
             format('must be above %s, the latest version of subject "%s"', latest, subject),
             'A level checks a version against those before it.  Register the versions in ascending '
             'order, or set the level to none while you add this one.');
     END IF;
-    SELECT * INTO first FROM acemq._schema_problems(subject, format, definition, level, true) LIMIT 1;
+    -- A proven problem comes first, because the hint for an undecided one would let it pass.
+    SELECT * INTO first
+    FROM acemq._schema_problems(subject, format, definition, level, corrected, true) WITH ORDINALITY
+    ORDER BY acemq._is_undecided(problem), ordinality LIMIT 1;
     IF FOUND THEN
         RAISE SQLSTATE 'AQ009' USING
             MESSAGE = format('could not register a schema for subject "%s" at compatibility level %s: %s%s',
                              subject, level, 'version ' || first.version || ', ' || first.path || ': ',
                              first.problem),
-            HINT = coalesce(first.hint, 'List all problems with acemq.schema_check(). For a breaking '
-                                        'change, use a new subject.');
+            HINT = coalesce(first.hint, acemq._incompatibility_hint(first.problem));
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._schema_require_level IS
@@ -133,7 +182,7 @@ BEGIN
                         AND definition COLLATE "C" !~ '"fields"' THEN 'json-schema' ELSE 'avro' END;
     END IF;
     RETURN QUERY SELECT p.version, p.path, p.problem
-    FROM acemq._schema_problems(subject COLLATE "default", format, definition, level, false) p;
+    FROM acemq._schema_problems(subject COLLATE "default", format, definition, level, NULL, false) p;
 END $$;
 COMMENT ON FUNCTION acemq.schema_check(text, text, text) IS
     'lists the reasons why a definition is invalid, or incompatible with the subject at the given level. The default level is that of the subject';

@@ -1,94 +1,170 @@
 -- Choosing the JSON schema that a payload is checked against.
 --
--- Registering compiles a schema into a row of acemq.schema_validator.  A payload that its path accepts
--- needs nothing else.  Before one is refused, the registry itself is asked, since a library may have
--- written or deleted rows there.
+-- Registering compiles a schema into a row of acemq.schema_validator, and a subject is checked while it
+-- has such rows.  A payload that its validator accepts needs nothing else.  Before one is refused, the
+-- registry itself is asked, since a library may have written or deleted rows there.
 
 CREATE OR REPLACE FUNCTION acemq._is_json_schema(format text) RETURNS boolean LANGUAGE sql IMMUTABLE
 AS $$ SELECT translate(lower(format COLLATE "C"), '-_ ', '') = 'jsonschema' $$;
 COMMENT ON FUNCTION acemq._is_json_schema IS 'internal: whether a format is a spelling of json-schema';
 
+-- ---- switching the checks on and off ----
+
+CREATE OR REPLACE FUNCTION acemq._schema_start_check(entry acemq.schema_registry, must_compile boolean)
+    RETURNS void LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF NOT acemq._validator_is_current(entry) THEN
+        PERFORM acemq._validator_store(entry, must_compile);
+    END IF;
+    BEGIN
+        PERFORM acemq._note_oldest_readers(entry.subject::text COLLATE "default", entry.schema_version);
+    EXCEPTION WHEN serialization_failure THEN
+        -- For a known version, another transaction has done this since our snapshot.
+        IF must_compile THEN
+            RAISE;
+        END IF;
+    END;
+END $$;
+COMMENT ON FUNCTION acemq._schema_start_check IS 'internal: brings the validator of a version up to date';
+
+CREATE OR REPLACE FUNCTION acemq._schema_stop_checks(subject text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    DELETE FROM acemq.schema_validator v WHERE v.subject = $1;
+END $$;
+COMMENT ON FUNCTION acemq._schema_stop_checks IS 'internal: lets all messages of a subject pass';
+
+CREATE OR REPLACE FUNCTION acemq._schema_restore_checks(subject text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acemq._schema_start_check(s, false) FROM acemq._current_schemas($1) s
+    WHERE acemq._is_json_schema(s.format);
+END $$;
+COMMENT ON FUNCTION acemq._schema_restore_checks IS 'internal: undoes _schema_stop_checks()';
+
 -- Every call that registers or imports ends here, also for a known definition.  So one that was stored
--- without a validator gets it then.
+-- without a validator gets it then.  A file that is rolled back may name a row that has been corrected
+-- since, and the correction stays in force.
 CREATE OR REPLACE FUNCTION acemq._schema_enforce(entry acemq.schema_registry, must_compile boolean)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off
 AS $$
+DECLARE
+    subject constant text := entry.subject;
+    version constant integer := entry.schema_version;
+    was_checked boolean;
 BEGIN
     IF NOT acemq._is_json_schema(entry.format) OR current_setting('transaction_read_only')::boolean THEN
         RETURN;
-    ELSIF NOT acemq._validator_is_current(entry) THEN
-        PERFORM acemq._schema_announce(entry.subject);
-        PERFORM acemq._validator_store(entry, must_compile);
     END IF;
+    SELECT * INTO entry FROM acemq.schema_versions(subject) s
+    WHERE s.schema_version = version AND acemq._is_json_schema(s.format) ORDER BY s.id DESC LIMIT 1;
+    was_checked := EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = entry.subject);
+    PERFORM acemq._schema_start_check(entry, must_compile);
+    IF NOT was_checked AND EXISTS (SELECT FROM acemq.deploy_schema d WHERE d.subject = entry.subject) THEN
+        PERFORM acemq._schema_restore_checks(subject);
+    END IF;
+    PERFORM acemq._deploy_note('schema', jsonb_build_array(subject, version)::text);
 END $$;
 COMMENT ON FUNCTION acemq._schema_enforce IS 'internal: has messages checked against a JSON schema';
+
+-- ---- the version that a payload must fit ----
 
 CREATE OR REPLACE FUNCTION acemq._level_is_forward(level text) RETURNS boolean LANGUAGE sql IMMUTABLE
 AS $$ SELECT level IN ('forward', 'forward_transitive', 'full', 'full_transitive') $$;
 COMMENT ON FUNCTION acemq._level_is_forward IS
     'internal: whether a level promises that a reader takes the data of the next version';
 
--- Without `needs_validator`, a schema that has not been registered again is compiled for this one payload.
-CREATE OR REPLACE FUNCTION acemq._schema_verdict(
-    subject text, version integer, payload jsonb, is_received boolean, needs_validator boolean)
-    RETURNS acemq._refusal LANGUAGE plpgsql
+-- It is the message's own version, if that is known.  A receiver at a forward level takes a newer one as
+-- the latest that it knows, unless the sender or its own registry has found that this cannot read it.
+--
+--   newest_named    by the receiver's deploy.  Higher versions that any deploy has named are unknown
+--   oldest_reader   the header acemq-oldest-reader
+--
+-- `chosen` is null if there is no such version, and `reason` then continues the error's sentence.
+CREATE OR REPLACE FUNCTION acemq._schema_choice(
+    subject text, version integer, is_received boolean, newest_named integer, oldest_reader bigint,
+    OUT is_enforced boolean, OUT chosen integer, OUT id integer, OUT validator acemq.schema_validator,
+    OUT reason text)
+    LANGUAGE plpgsql
 AS $$
 #variable_conflict use_variable
 DECLARE
-    known record;
+    s record;
+    is_hidden boolean := false;
 BEGIN
-    -- The version itself, or else the latest.
-    SELECT s.id, s.schema_version, v.validator, acemq._is_json_schema(s.format) AS is_json,
-           v.is_stored, bool_or(v.is_stored) OVER () AS is_enforced
-    INTO known
-    FROM acemq.schema_versions(subject) s LEFT JOIN LATERAL (
-        SELECT v AS validator, true AS is_stored FROM acemq.schema_validator v
-        WHERE (v.subject, v.version, v.fingerprint) = (s.subject, s.schema_version, s.fingerprint)
-        LIMIT 1) v ON true
-    ORDER BY s.schema_version = version DESC, s.schema_version DESC, s.id DESC LIMIT 1;
-    IF needs_validator AND known.is_enforced IS NOT TRUE THEN
-        RETURN NULL;
-    ELSIF known.schema_version IS DISTINCT FROM version
-          AND (is_received AND known.schema_version < version
-               AND acemq._level_is_forward(acemq._schema_level(subject))) IS NOT TRUE
-          OR NOT needs_validator AND NOT known.is_json THEN
-        RETURN ROW('AQ001', format('subject "%s" has no JSON schema of version %s', subject, version),
-                   'Register that version with acemq.schema_register_as(), or send another one.'
-                  )::acemq._refusal;
-    ELSIF known.is_stored THEN
-        RETURN acemq._validator_refusal(known.validator, payload);
-    ELSIF needs_validator THEN
-        RETURN NULL;
+    is_enforced := false;
+    FOR s IN
+        SELECT r.id, r.schema_version,
+               (SELECT v FROM acemq.schema_validator v WHERE (v.subject, v.version, v.fingerprint)
+                                                             = (r.subject, r.schema_version, r.fingerprint)) AS stored,
+               r.schema_version > newest_named AND EXISTS (
+                   SELECT FROM acemq.deploy_schema d
+                   WHERE d.subject = r.subject AND d.version = r.schema_version) AS is_unknown
+        FROM acemq.schema_versions(subject) r
+        ORDER BY r.schema_version = version DESC, r.schema_version DESC, r.id DESC
+    LOOP
+        is_enforced := is_enforced OR (s.stored).subject IS NOT NULL;
+        IF s.is_unknown AND s.schema_version = version THEN
+            is_hidden := true;
+            oldest_reader := greatest(oldest_reader, (s.stored).oldest_reader);
+        ELSIF s.is_unknown IS NOT TRUE AND chosen IS NULL THEN
+            chosen := s.schema_version;
+            id := s.id;
+            validator := s.stored;
+        END IF;
+        EXIT WHEN is_enforced AND chosen IS NOT NULL;
+    END LOOP;
+    IF chosen = version THEN
+        RETURN;
+    ELSIF (is_received AND chosen < version
+           AND acemq._level_is_forward(acemq._schema_level(subject))) IS NOT TRUE THEN
+        reason := CASE WHEN is_hidden THEN format(', since the deploy names none above %s', newest_named) END;
+        chosen := NULL;
+    ELSIF oldest_reader > chosen THEN
+        reason := format(', and only version %s or later can read it', oldest_reader);
+        chosen := NULL;
     END IF;
-    RETURN acemq._validator_refusal(acemq._validator_of(acemq.schema_by_id(known.id)), payload);
 END $$;
-COMMENT ON FUNCTION acemq._schema_verdict IS 'internal: why the registry refuses a payload, or null';
+COMMENT ON FUNCTION acemq._schema_choice IS 'internal: the version that a message is checked against';
 
--- validator.c has a faster way to accept a payload.  A received body that is not JSON has no schema.
-CREATE OR REPLACE FUNCTION acemq._schema_refusal(
-    subject text, version integer, body bytea, is_received boolean)
-    RETURNS acemq._refusal LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+-- Without `needs_validator`, a schema that has not been registered again is compiled for this one
+-- payload.  _has_awaited_version() reads the errors for an unknown version.
+CREATE OR REPLACE FUNCTION acemq._schema_verdict(
+    subject text, version integer, payload jsonb, is_received boolean, needs_validator boolean,
+    newest_named integer, oldest_reader bigint)
+    RETURNS acemq._refusal LANGUAGE plpgsql
 AS $$
 DECLARE
-    validator acemq.schema_validator;
-    payload jsonb;
+    choice constant record := acemq._schema_choice(subject, version, is_received, newest_named, oldest_reader);
+    unknown constant text := format('subject "%s" %s %s', subject, acemq._error_text('unknown_version'), version);
+    validator acemq.schema_validator := choice.validator;
+    entry acemq.schema_registry;
+    refusal acemq._refusal;
 BEGIN
-    SELECT * INTO validator FROM acemq.schema_validator v WHERE v.subject = $1 AND v.version = $2;
-    IF NOT FOUND THEN
-        IF NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1) THEN
+    IF needs_validator AND NOT choice.is_enforced THEN
+        RETURN NULL;
+    ELSIF choice.chosen IS NOT NULL AND validator.subject IS NULL THEN
+        IF needs_validator THEN
             RETURN NULL;
         END IF;
+        entry := acemq.schema_by_id(choice.id);
+        IF acemq._is_json_schema(entry.format) THEN
+            validator := acemq._validator_of(entry);
+        END IF;
     END IF;
-    payload := acemq._schema_payload(body);
-    IF acemq._validator_accepts(validator, payload) OR payload IS NULL AND is_received THEN
-        RETURN NULL;
+    IF choice.chosen IS NULL OR validator.subject IS NULL THEN
+        RETURN ROW('AQ001', concat(unknown, choice.reason),
+                   'Register that version with acemq.schema_register_as(), or send another one.'
+                  )::acemq._refusal;
     END IF;
-    RETURN acemq._schema_verdict(subject, version, payload, is_received, true);
+
+    refusal := acemq._validator_refusal(validator, payload);
+    IF refusal.message IS NOT NULL AND choice.chosen <> version THEN
+        refusal.message := format('%s, so version %s was tried: %s', unknown, choice.chosen, refusal.message);
+    END IF;
+    RETURN refusal;
 END $$;
-COMMENT ON FUNCTION acemq._schema_refusal IS
-    'internal: the error for a message that breaks its schema; null if it does not';
+COMMENT ON FUNCTION acemq._schema_verdict IS 'internal: why the registry refuses a payload, or null';
 
 CREATE OR REPLACE FUNCTION acemq._schema_raise(refusal acemq._refusal) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -96,7 +172,7 @@ BEGIN
         RAISE USING ERRCODE = refusal.sqlstate, MESSAGE = refusal.message, HINT = refusal.hint;
     END IF;
 END $$;
-COMMENT ON FUNCTION acemq._schema_raise IS 'internal: raises the error of _schema_refusal(), if it has one';
+COMMENT ON FUNCTION acemq._schema_raise IS 'internal: raises a refusal as an error, if there is one';
 
 CREATE OR REPLACE FUNCTION acemq.schema_validate(subject text, payload jsonb, version integer DEFAULT 1)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -107,9 +183,36 @@ BEGIN
     PERFORM acemq._require('subject', subject), acemq._require('payload', payload),
             acemq._require_at_least('version', version, 1);
     PERFORM acemq._schema_raise(
-        acemq._schema_verdict(subject COLLATE "default", version, payload, true, false))
+        acemq._schema_verdict(subject COLLATE "default", version, payload, true, false, NULL, NULL))
     WHERE NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1 COLLATE "C"
                                   AND v.version = $3 AND acemq._validator_accepts(v, payload));
 END $$;
 COMMENT ON FUNCTION acemq.schema_validate IS
     'raises an error unless a payload fits the JSON schema of its version, as a SQL consumer checks it';
+
+-- ---- for adding a message ----
+
+-- For a body that its validator has not accepted.
+CREATE OR REPLACE FUNCTION acemq._sent_refusal(subject text, version integer, body bytea)
+    RETURNS acemq._refusal LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    RETURN acemq._schema_verdict(subject, version, acemq._schema_payload(body), false, true, NULL, NULL);
+END $$;
+COMMENT ON FUNCTION acemq._sent_refusal IS 'internal: why a message must not be added; null if it may';
+
+-- See _is_reply().  Other queues are left out, since a program may name a new one in each request.
+CREATE OR REPLACE FUNCTION acemq._note_reply_queue(subject text, queue text) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM acemq.reply_queue r WHERE r.subject = $1 AND r.queue = $2) THEN
+        INSERT INTO acemq.reply_queue SELECT $1, $2
+        WHERE EXISTS (SELECT FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = $2)
+           OR EXISTS (SELECT FROM acemq.consumer c WHERE c.queue = $2);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._note_reply_queue IS
+    'internal: remembers that the replies to a type of request come to a queue of this database';

@@ -37,6 +37,7 @@ BEGIN
     END IF;
     PERFORM acemq._saga_try_due(substr(name, 6), queue, NULL) FROM acemq.consumer WHERE mode = 'saga';
     PERFORM acemq._state_adopt(warns => false); -- a test database is often a copy of a template
+    PERFORM acemq._resume_at_known_versions();
     RETURN clock_timestamp();
 END $$;
 COMMENT ON FUNCTION acemq._test_advance IS 'internal: lets time pass for scheduled messages and saga runs';
@@ -187,7 +188,7 @@ BEGIN
     END IF;
     PERFORM acemq.outbox_add_bytes('', m.reply_to, body, type => m.type, content_type => content_type,
         correlation_id => m.correlation_id, causation_id => m.id, headers => jsonb_strip_nulls(jsonb_build_object(
-            'acemq-is-reply', (SELECT 'true' FROM acemq.schema_validator WHERE subject = m.type LIMIT 1),
+            'acemq-is-reply', 'true',
             'acemq-error', error, 'traceparent', m.headers -> 'traceparent', 'tracestate', m.headers -> 'tracestate')));
 END $$;
 COMMENT ON FUNCTION acemq._test_add_reply IS 'internal: adds the reply to the request in a row';

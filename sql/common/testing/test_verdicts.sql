@@ -168,9 +168,13 @@ BEGIN
             reason := format('its idempotency key %s is missing', c.idempotency_key);
         ELSIF c.mode = 'serve' AND m.reply_to IS NULL THEN
             reason := 'the request has no reply address';
-        ELSIF c.mode <> 'saga' AND m.payload IS NOT NULL AND NOT jsonb_exists(m.headers, 'acemq-is-reply')
-              AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
-            reason := (acemq._schema_refusal(m.type, m.version, convert_to(m.payload::text, 'UTF8'), true)).message;
+        ELSIF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
+            reason := (acemq._received_refusal(
+                c.deploy COLLATE "default", m.type, m.version, convert_to(m.payload::text, 'UTF8'),
+                (m.headers || jsonb_build_object(
+                    'is_for_saga', c.mode = 'saga', 'exchange', m.exchange, 'routing_key', m.routing_key,
+                    'causation_id', m.causation_id, 'reply_to', m.reply_to,
+                    'route_position', m.properties -> 'route_position'))::text)).message;
         END IF;
         IF reason IS NULL AND c.mode = 'step' THEN
             reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);
@@ -232,11 +236,16 @@ AS $$
 DECLARE
     head constant text := format('acemq.test %s returned', c.id);
     attempt constant integer := CASE WHEN c.ordered_by IS NULL THEN m.attempt ELSE 1 END;
+    ordering_key constant text := (
+        SELECT string_agg(acemq._test_key(part, m), ', ' ORDER BY n)
+        FROM regexp_split_to_table(c.ordered_by, ', *') WITH ORDINALITY AS parts (part, n)
+        WHERE acemq._test_key(c.ordered_by, m) IS NOT NULL);
     behind record;
 BEGIN
     PERFORM acemq._consumer_stop(c.id, 0, jsonb_strip_nulls(jsonb_build_object(
-        'problem', format('failed at %s: %s',
-                          coalesce('message "' || m.id || '"', 'a message without an id'), error),
+        'problem', format('failed at %s: %s%s',
+                          coalesce('message "' || m.id || '"', 'a message without an id'), error,
+                          ' (its ordered_by value is "' || ordering_key || '")'),
         'message', acemq._test_message_name(m), 'error', error, 'error_code', code)));
     FOR behind IN
         SELECT row_id AS id, acemq._test_copy_properties(row_id, attempt) AS properties

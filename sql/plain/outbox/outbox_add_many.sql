@@ -15,6 +15,7 @@ DECLARE
     max_size constant integer := least(s.max_body_size, nullif(s.claim_check_threshold, -1) - 1);
     ids text[];
     o acemq.outbox;
+    oldest_reader integer;
     added bigint;
     last_id bigint := CASE WHEN pg_trigger_depth() > 0 THEN acemq._save_lastval() END;
 BEGIN
@@ -36,7 +37,8 @@ BEGIN
         not_before);
     o.origin := coalesce(o.origin, s.origin);
     o := acemq._complete_headers(o, s.max_headers_size);
-    PERFORM acemq._schema_require_each(coalesce(o.type, nullif(o.routing_key, ''), 'message'), o, bodies);
+    oldest_reader := acemq._schema_admit(o, bodies);
+    o.headers := acemq._with_oldest_reader(o.headers, oldest_reader);
 
     INSERT INTO acemq.outbox (
         message_id, caller_id, body, ordering_key, created_at, exchange, routing_key, type, headers,

@@ -1,0 +1,151 @@
+-- Which received messages have a JSON schema, and which of its versions a consumer knows.
+--
+-- This is the rule for all that receive: handler processes, acemq-relay and test_drain().  A host may
+-- skip it only for a type without validators, or for a payload that fits its own version, if that is no
+-- higher than the newest that the consumer's deploy names.
+
+CREATE OR REPLACE FUNCTION acemq._newest_named(deploy text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT jsonb_object_agg(subject, version)
+            FROM (SELECT d.subject, max(d.version) AS version FROM acemq.deploy_schema d
+                  WHERE d.deploy = $1 AND d.is_named GROUP BY d.subject) newest);
+END $$;
+COMMENT ON FUNCTION acemq._newest_named IS
+    'internal: the highest version of each subject that a deploy names; null if it names none';
+
+-- ---- messages that repeat the type of another ----
+
+-- A step sends its result under the type of the message that began the run.
+CREATE OR REPLACE FUNCTION acemq._is_step_result(envelope jsonb) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+AS $$
+BEGIN
+    IF jsonb_exists(envelope, 'acemq-routing-slip') THEN
+        RETURN (envelope ->> 'acemq-routing-slip')::jsonb #> '{done, 0}' IS NOT NULL;
+    END IF;
+    RETURN (envelope ->> 'route_position')::bigint > 0 IS TRUE;
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN false;
+END $$;
+COMMENT ON FUNCTION acemq._is_step_result IS
+    'internal: whether a message has been through a step of its routing slip';
+
+-- acemq marks its replies, and all that a saga gets from others are replies.  The library for .NET marks
+-- nothing, and its reply looks like any message that a handler sends to a queue.  What tells them apart
+-- is that our requests of that type name this queue.
+CREATE OR REPLACE FUNCTION acemq._is_reply(subject text, envelope jsonb) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+AS $$
+BEGIN
+    RETURN envelope @> '{"is_for_saga": true}' OR jsonb_exists(envelope, 'acemq-is-reply')
+        OR concat(envelope ->> 'exchange', envelope ->> 'reply_to') = ''
+           AND envelope ->> 'causation_id' IS NOT NULL
+           AND EXISTS (SELECT FROM acemq.reply_queue r
+                       WHERE r.subject = $1 AND r.queue = envelope ->> 'routing_key');
+END $$;
+COMMENT ON FUNCTION acemq._is_reply IS 'internal: whether a message answers a request of its type';
+
+-- ---- the check ----
+
+-- `envelope` is a JSON object, which attempt_schema_envelope() describes.  Most messages fit, and do not
+-- need it parsed.  A body that is not JSON has no schema.
+CREATE OR REPLACE FUNCTION acemq._received_refusal(
+    deploy text, subject text, version integer, body bytea, envelope text)
+    RETURNS acemq._refusal LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    payload constant jsonb := acemq._schema_payload(body);
+    known record;
+    facts jsonb;
+BEGIN
+    SELECT (SELECT v FROM acemq.schema_validator v WHERE v.subject = $2 AND v.version = $3) AS validator,
+           (SELECT max(d.version) FROM acemq.deploy_schema d
+            WHERE d.subject = $2 AND d.deploy = $1 AND d.is_named) AS newest_named
+    INTO known;
+    IF payload IS NULL OR (version > known.newest_named) IS NOT TRUE
+                          AND acemq._validator_accepts(known.validator, payload) THEN
+        RETURN NULL;
+    END IF;
+
+    facts := envelope;
+    IF acemq._is_reply(subject, facts) OR acemq._is_step_result(facts) THEN
+        RETURN NULL;
+    END IF;
+    RETURN acemq._schema_verdict(
+        subject, version, payload, true, true, known.newest_named,
+        substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$')::bigint);
+END $$;
+COMMENT ON FUNCTION acemq._received_refusal IS
+    'internal: why a consumer''s handler must not get a message; null if it may';
+
+-- acemq-relay asks only about the subjects that it knows.  This tells it whether it knows them all.
+CREATE OR REPLACE FUNCTION acemq._subjects_digest() RETURNS bigint
+    LANGUAGE plpgsql STABLE SET jit = off
+AS $$
+BEGIN
+    RETURN hash_array_extended(ARRAY(SELECT DISTINCT subject FROM acemq.schema_validator ORDER BY 1), 0);
+END $$;
+COMMENT ON FUNCTION acemq._subjects_digest IS 'internal: a number that changes with the checked subjects';
+
+-- ---- going on after an unknown version ----
+
+-- Null unless a consumer has stopped at a version that it did not know.  The error of _schema_verdict()
+-- then begins like this, and may go on in one of two ways:
+--
+--   could not be handled: subject "paid" has no JSON schema of version 3
+--       , and only version 2 or later can read it
+--       , so version 1 was tried: ...
+CREATE OR REPLACE FUNCTION acemq._has_awaited_version(deploy text, error text) RETURNS boolean
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    before_subject constant text := acemq._error_text('unusable') || ': subject "';
+    after_subject constant text := format('" %s ', acemq._error_text('unknown_version'));
+    subject constant text := substr(split_part(error, after_subject, 1), length(before_subject) + 1);
+    numbers constant text[] := regexp_match(
+        split_part(error, after_subject, 2), '^([0-9]+)(, and only version ([0-9]+)|, so version ([0-9]+)){0,1}');
+    choice record;
+BEGIN
+    IF numbers IS NULL OR NOT starts_with(error, before_subject) THEN
+        RETURN NULL;
+    ELSIF NOT EXISTS (SELECT FROM acemq.schema_versions(subject)) THEN
+        RETURN NULL;  -- The subject is unprintable, and the error does not have its exact text.
+    END IF;
+    choice := acemq._schema_choice(subject, numbers[1]::integer, true,
+                                   (acemq._newest_named(deploy) ->> subject)::integer, numbers[3]::bigint);
+    RETURN NOT choice.is_enforced
+        OR choice.chosen IS NOT NULL AND choice.chosen IS DISTINCT FROM numbers[4]::integer;
+END $$;
+COMMENT ON FUNCTION acemq._has_awaited_version IS
+    'internal: whether the version at which a consumer has stopped would now be checked otherwise';
+
+-- The hosts call this while a consumer is stopped.  If the registration did, it would keep the
+-- consumer's row locked, and would miss a consumer that stops just before its commit.
+CREATE OR REPLACE FUNCTION acemq._resume_at_known_versions(OUT is_any_waiting boolean)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    halt record;
+    is_known boolean;
+BEGIN
+    is_any_waiting := false;
+    FOR halt IN
+        SELECT c.id, c.xmin::text AS generation, c.deploy,
+               coalesce(c.stopped ->> 'error', substring(p.error FROM '^failed at offset [0-9]+: (.*)')) AS error
+        FROM acemq.consumer c LEFT JOIN acemq.consumer_position p ON p.consumer = c.id
+        WHERE c.stopped IS NOT NULL OR p.error IS NOT NULL
+    LOOP
+        is_known := acemq._has_awaited_version(halt.deploy COLLATE "default", halt.error);
+        CONTINUE WHEN is_known IS NULL;
+        IF is_known AND EXISTS (SELECT FROM acemq.consumer c WHERE c.id = halt.id
+                                AND c.xmin::text = halt.generation FOR UPDATE SKIP LOCKED) THEN
+            UPDATE acemq.consumer SET stopped = NULL WHERE id = halt.id;
+            UPDATE acemq.consumer_position SET error = NULL WHERE consumer = halt.id;
+        ELSE
+            is_any_waiting := true;
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._resume_at_known_versions IS
+    'internal: ends the stops at versions that have become known, and tells whether others remain';

@@ -1,0 +1,290 @@
+"""JSON schemas through releases and rollbacks: no handler gets a version that it cannot read."""
+
+import concurrent.futures
+import json
+import random
+
+import pytest
+
+from checks import await_empty_outbox, await_until
+from cluster import fetch
+from consuming import await_consumer, await_effects, await_lock_wait, call, handler, publish
+from deploying import changes, deploy, script, service, without_end
+from failures import error_of
+from managed import relaying_database
+
+pytestmark = pytest.mark.both_installs
+
+CENTS = {"type": "object", "required": ["amount"], "properties": {"amount": {"type": "integer"}}}
+WITH_NOTE = CENTS | {"properties": CENTS["properties"] | {"note": {"type": "string"}}}
+EUROS = WITH_NOTE | {"properties": WITH_NOTE["properties"] | {"amount": {"type": "number"}}}
+VERSIONS = [CENTS, WITH_NOTE, EUROS]
+UNKNOWN = 'could not be handled: subject "paid" has no JSON schema of version '
+
+
+def schemas(*definitions, first=1):
+    return [f"schema_register_as('paid', {version}, 'json-schema', '{json.dumps(definition)}')"
+            for version, definition in enumerate(definitions, first)]
+
+
+def level(name):
+    return f"schema_set_compatibility('paid', '{name}')"
+
+
+def receiver(name="billing", **options):
+    return service(name, name, ["paid"], **{"dead_letters": "table", **options})
+
+
+def add(db, version, payload='{"amount": 50}'):
+    return call(db, "outbox_add", "orders", "paid", payload, version=version)
+
+
+def outcomes(db, *versions, name="billing"):
+    """What a drain makes of a message of each version."""
+    for version in versions:
+        add(db, version)
+    return [row[0] for row in db.sql("SELECT outcome FROM acemq.test_drain() WHERE consumer = %s", (name,))]
+
+
+@pytest.mark.quick
+def test_a_receiver_that_is_rolled_back_no_longer_takes_the_newer_version(db):
+    def send(version):
+        publish(db, {"amount": 50}, "paid", "orders", headers={"x-acemq-version": version})
+
+    handler(db)
+    deploy(db, *schemas(*VERSIONS), *receiver())
+    await_consumer(db, "billing", state="consuming")
+    send(3)
+    await_effects(db, 1)
+    stored = db.sql("TABLE acemq.schema_registry")
+
+    (row,) = deploy(db, *schemas(CENTS, WITH_NOTE), *receiver())
+    assert row[:3] == ("changed", "schema", "paid") and "dead letters" in row[3]
+    for version in 3, 2, 1:
+        send(version)
+    assert [row["version"] for row in await_effects(db, 3)] == [3, 2, 1]
+    add(db, 3)  # as a sender's instance that is still running
+    await_consumer(db, "billing", rejected=2)
+    assert all(error.startswith(UNKNOWN + "3") for (error,) in db.sql("SELECT error FROM acemq.dead_letters"))
+    assert db.sql("TABLE acemq.schema_registry") == stored
+
+    assert deploy(db, *schemas(*VERSIONS), *receiver()) == []
+    send(3)
+    assert await_effects(db, 4)[-1]["version"] == 3
+
+
+def test_a_consumer_knows_what_its_own_deploy_names_and_what_none_has_named(new_db):
+    db = new_db()
+    deploy(db, *schemas(CENTS, WITH_NOTE), *receiver())
+    deploy(db, *schemas(WITH_NOTE, first=2), *receiver())
+    deploy(db, *schemas(*VERSIONS), name="sender")
+    db.sql("SELECT acemq." + schemas(EUROS | {"title": "from a migration"}, first=4)[0])
+    deploy(db, *receiver("audit", handler=handler(db, name="audit")), name="audit")
+    assert outcomes(db, 1, 2, 3, 4) == ["acked", "acked", "rejected", "acked"]
+    assert outcomes(db, 1, 2, 3, 4, name="audit") == ["acked"] * 4
+
+
+def test_at_full_a_rolled_back_receiver_takes_only_what_it_can_read(new_db):
+    db = new_db()
+    deploy(db, level("backward"), *schemas(*VERSIONS), *receiver())
+    (row,) = deploy(db, level("full"), *schemas(CENTS), *receiver())
+    assert row[:3] == ("changed", "schema", "paid")
+    assert outcomes(db, 1, 2, 3) == ["acked", "acked", "rejected"]
+
+
+def test_a_subject_that_no_deploy_names_any_more_is_not_checked(new_db):
+    db = new_db()
+    typo = schemas({"required": ["amonut"]}, {"required": ["amonut", "id"]})
+    deploy(db, *typo, *receiver())
+    deploy(db, *typo[:1], name="other")
+    assert changes(deploy(db, name="other")) == [("kept", "schema", "paid")]
+    assert error_of(add, db, 1).pgcode == "22023"
+
+    assert changes(deploy(db, *receiver())) == [("removed", "schema", "paid")]
+    assert outcomes(db, 1, 2, 3) == ["acked"] * 3
+    assert deploy(db, *receiver()) == []
+
+    db.sql("SELECT acemq." + typo[0])
+    assert deploy(db, *receiver()) == []
+    assert [error_of(add, db, version).pgcode for version in (1, 2, 3)] == ["22023", "22023", "AQ001"]
+
+
+def test_a_file_that_was_cut_short_removes_no_schema(new_db, lenient):
+    db = new_db()
+    deploy(db, *schemas(CENTS), *receiver())
+    db.sql(without_end(script(*receiver())))
+    assert error_of(add, db, 1, "{}").pgcode == "22023"
+    db.sql(without_end(script(*schemas(*VERSIONS), *receiver())))
+    assert outcomes(db, 3) == ["acked"]
+    deploy(db, *schemas(CENTS), *receiver())
+    assert outcomes(db, 3) == ["rejected"]
+
+
+def test_a_renamed_deploy_keeps_no_subject_checked(new_db):
+    db = new_db()
+    for name in "shop", "store":
+        deploy(db, *schemas(CENTS), *receiver(), name=name)
+    assert changes(deploy(db, *receiver(), name="store")) == [("removed", "schema", "paid")]
+
+
+def test_a_subject_that_one_deploy_names_while_another_omits_it_is_checked(new_db):
+    db = new_db()
+    deploy(db, *schemas(CENTS))
+    omitting, naming = db.connect(), db.connect(True, application_name="naming")
+    fetch(omitting, script())
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(fetch, naming, script(*schemas(CENTS), name="other"))
+        await_lock_wait(db, "naming")
+        omitting.commit()
+        waiting.result()
+    assert error_of(add, db, 1, "{}").pgcode == "22023"
+
+
+def test_a_drain_goes_on_after_the_deploy_that_names_the_version(new_db):
+    db = new_db()
+    ordered = receiver(ordered_by="payload:amount")
+    deploy(db, *schemas(*VERSIONS), name="sender")
+    deploy(db, *schemas(CENTS), *ordered)
+    assert outcomes(db, 3, 1) == ["stopped"]
+    assert db.value("SELECT problem FROM acemq.consumers").endswith('(its ordered_by value is "50")')
+    deploy(db, *schemas(CENTS, WITH_NOTE), *ordered)
+    assert outcomes(db) == []
+    deploy(db, *schemas(*VERSIONS), *ordered)
+    assert outcomes(db) == ["acked", "acked"]
+
+
+# ---- the header acemq-oldest-reader ----
+
+def oldest_readers(db, *versions):
+    ids = [add(db, version) for version in versions]
+    found = dict(db.sql("SELECT message_id, headers -> 'acemq-oldest-reader' FROM acemq.outbox"))
+    return [found[message_id] for message_id in ids]
+
+
+def test_a_message_names_the_oldest_version_from_which_all_can_read_it(new_db):
+    db = new_db()
+    patterned = [CENTS | {"properties": CENTS["properties"] | {"note": {"type": "string", "pattern": pattern}}}
+                 for pattern in ("^a", "^b")]
+    deploy(db, *schemas(*patterned, EUROS, EUROS | {"title": "4"}, CENTS | {"maxProperties": 9}))
+    assert oldest_readers(db, 1, 2, 3, 4, 5) == [None, None, 3, 3, None]
+    assert db.value("SELECT headers FROM acemq.outbox WHERE version = 2") is None
+
+    db.sql("""DELETE FROM acemq.outbox;
+              SELECT acemq.outbox_add_many('orders', 'paid', ARRAY['{"amount": 1}'::jsonb], version => 4,
+                                           headers => '{"a": 1, "acemq-oldest-reader": 1}'),
+                     acemq.schedule_in('1 h', 'orders', 'paid', '{"amount": 1}', version => 4, headers => '{"a": 1}')""")
+    assert db.sql("SELECT headers FROM acemq.outbox") == [({"a": 1, "acemq-oldest-reader": 3},)] * 2
+
+    # Version 1 could read it, but a receiver may be at version 6.
+    db.sql("SELECT acemq." + schemas(CENTS | {"required": ["amount", "id"]}, first=6)[0])
+    db.sql("SELECT acemq." + schemas(CENTS, first=8)[0])
+    assert oldest_readers(db, 8) == [8]
+
+
+def test_the_oldest_reader_follows_the_registry(new_db):
+    db = new_db()
+    deploy(db, *schemas(EUROS, first=3))
+    assert oldest_readers(db, 3) == [None]
+    deploy(db, *schemas(EUROS, first=3), *schemas(CENTS))
+    assert oldest_readers(db, 3) == [3]
+    call(db, "schema_correct", "paid", 1, json.dumps(EUROS | {"title": "1"}))
+    assert oldest_readers(db, 3) == [None]
+
+    # As a library does, or an earlier release.
+    db.sql("""INSERT INTO acemq.schema_registry
+              SELECT 9, 'paid', 4, 'json-schema', '{}', encode(sha256('{}'), 'hex'), now()""")
+    deploy(db, *schemas({}, first=4))
+    assert oldest_readers(db, 4) == [4]
+
+
+# ---- two databases ----
+
+@pytest.fixture
+def shop(db):
+    """The database of a sender, on the broker of `db`."""
+    with relaying_database(db.cluster, db.name + "_shop", db.vhost) as database:
+        yield database
+
+
+class Releases:
+    """A sender and a receiver that are each at one version of a history.  `meanings` says who can read what."""
+
+    def __init__(self, shop, books, definitions, meanings, **options):
+        self.shop, self.books, self.definitions, self.meanings, self.options = shop, books, definitions, meanings, options
+        self.sent = 0
+        books.sql("CREATE TABLE booked (version integer, reader integer)")
+
+    def file(self, version):
+        """A team that wants a breaking version lowers the level for it, and then raises it again."""
+        return [level("none"), *schemas(*self.definitions[:version]), level("full")]
+
+    def release_sender(self, version):
+        deploy(self.shop, "declare_exchange('orders')", *self.file(version))
+        self.sends = version
+
+    def release_receiver(self, version):
+        self.books.sql(f"""CREATE OR REPLACE FUNCTION book_{version}(m acemq.message) RETURNS void LANGUAGE sql
+                           AS 'INSERT INTO public.booked VALUES (m.version, {version})'""")
+        deploy(self.books, *self.file(version), *receiver(handler=f"book_{version}", **self.options))
+        self.reads = version
+
+    def send(self, count=1):
+        self.shop.sql("SELECT acemq.outbox_add('orders', 'paid', '{\"amount\": 50}', version => %s)"
+                      " FROM generate_series(1, %s)", (self.sends, count))
+        self.sent += count
+
+    def settle(self):
+        """The number of dead letters, once each message is booked or is one."""
+        await_empty_outbox(self.shop)
+        await_until(lambda: self.books.value("SELECT (SELECT count(*) FROM booked) + count(*) FROM acemq.dead_letters")
+                    == self.sent)
+        return self.books.value("SELECT count(*) FROM acemq.dead_letters")
+
+    def can_read(self, reader, version):
+        return version <= reader or self.meanings[reader - 1] == self.meanings[version - 1]
+
+    def misread(self):
+        return [row for row in self.books.sql("SELECT reader, version FROM booked") if not self.can_read(*row)]
+
+    def begin(self):
+        self.release_sender(1)
+        self.release_receiver(1)
+        await_consumer(self.books, "billing", state="consuming")
+
+
+def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
+    releases = Releases(shop, db, VERSIONS, ["cents", "cents", "euros"], ordered_by="routing_key")
+    releases.begin()
+    for sends, reads in (2, 1), (2, 2), (2, 1), (1, 1), (1, 2), (2, 2), (1, 2):
+        releases.release_sender(sends)
+        releases.release_receiver(reads)
+        releases.send()
+        assert releases.settle() == 0
+
+    releases.release_sender(3)
+    releases.send(2)
+    assert UNKNOWN + "3" in await_consumer(db, "billing", state="stopped")["problem"]
+    releases.release_receiver(3)
+    assert releases.settle() == 0 and releases.misread() == []
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 6))])
+def test_no_history_gives_a_handler_a_version_that_it_cannot_read(db, shop, seed, by_size):
+    """Every version takes the amount 50, but each breaking one means something else by it."""
+    choose = random.Random(seed)
+    meanings = [0]
+    for is_breaking in choose.sample([True] * 2 + [False] * 3, 5):
+        meanings.append(meanings[-1] + is_breaking)
+    definitions = [CENTS | {"properties": {"amount": {"type": "number", "maximum": 100 + meaning},
+                                           **{f"note{n}": {"type": "string"} for n in range(version)}}}
+                   for version, meaning in enumerate(meanings)]
+    releases = Releases(shop, db, definitions, meanings, concurrency=2)
+    releases.begin()
+    for _ in range(by_size(gate=10, release=40, long=200)):
+        # One side changes while messages are on their way.
+        releases.send(20)
+        choose.choice([releases.release_sender, releases.release_receiver])(choose.randint(1, len(meanings)))
+        before = releases.settle()
+        releases.send()
+        assert releases.settle() - before == (not releases.can_read(releases.reads, releases.sends))
+        assert releases.misread() == []
