@@ -25,7 +25,7 @@
 #define RETRY_MS   500
 #define SILENCE_MS 30000
 
-#define ADMIT  "SELECT * FROM acemq._consume_admit($1, $2, $3, $4, $5, $6, $7)"
+#define ADMIT  "SELECT * FROM acemq._consume_admit($1, $2, $3, $4, $5, $6, $7, $8)"
 #define RECORD "SELECT * FROM acemq._consume_record($1, $2, $3, $4)"
 
 /* The columns of ADMIT. */
@@ -44,6 +44,7 @@ typedef struct Batch
 	bool admits; /* or else it records */
 	pg_uuid_t consumer;
 	uint32 generation;
+	int64 subjects_digest; /* of the subjects by which its first call was read */
 	int count;
 	EndpointCall *calls[MAX_CALLS]; /* NULL: it has been taken back meanwhile */
 	PGresult *rows;
@@ -266,6 +267,7 @@ batch_for(const EndpointCall *call, bool admits)
 	*batch = (Batch){.admits = admits,
 	                 .consumer = job->consumer,
 	                 .generation = job->generation,
+	                 .subjects_digest = consumers_setup()->subjects_digest,
 	                 .keys = parameter_array(TEXTOID),
 	                 .types = parameter_array(TEXTOID),
 	                 .messages = parameter_array(consumers_setup()->message_type),
@@ -348,10 +350,10 @@ send_batch(const Batch *batch)
 {
 	WireBytes consumer = {(const char *) &batch->consumer, UUID_LEN};
 	Statement admit = {ADMIT,
-	                   7,
+	                   8,
 	                   {consumer, parameter_int(batch->generation), parameter_of(batch->keys),
 	                    parameter_of(batch->types), parameter_of(batch->messages), parameter_of(batch->payloads),
-	                    parameter_of(batch->checks)}};
+	                    parameter_of(batch->checks), parameter_int(batch->subjects_digest)}};
 	Statement record = {RECORD,
 	                    4,
 	                    {consumer, parameter_of(batch->keys), parameter_of(batch->types),

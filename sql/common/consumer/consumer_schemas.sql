@@ -1,6 +1,6 @@
 -- Which received messages have a JSON schema, and which of its versions a consumer knows.
 --
--- This is the rule for all that receive: handler processes, acemq-relay and test_drain().  A host may
+-- This is the rule for all that receive: SQL handlers, endpoints and test_drain().  A host may
 -- skip it only for a type without validators, or for a payload that fits its own version, if that is no
 -- higher than the newest that the consumer's deploy names.
 
@@ -46,6 +46,18 @@ END $$;
 COMMENT ON FUNCTION acemq._is_reply IS 'internal: whether a message answers a request of its type';
 
 -- ---- the check ----
+
+-- As attempt_schema_envelope(), for callers that have the message as a value.
+CREATE OR REPLACE FUNCTION acemq._schema_envelope(m acemq.message, is_for_saga boolean) RETURNS text
+    LANGUAGE sql STABLE
+AS $$
+    SELECT (coalesce(m.headers, '{}') || jsonb_build_object(
+        'is_for_saga', is_for_saga, 'exchange', m.exchange, 'routing_key', m.routing_key,
+        'causation_id', m.causation_id, 'reply_to', m.reply_to,
+        'route_position', m.properties -> 'route_position'))::text
+$$;
+COMMENT ON FUNCTION acemq._schema_envelope IS
+    'internal: what _received_refusal() needs to know of a message besides its type and body';
 
 -- `envelope` is a JSON object, which attempt_schema_envelope() describes.  Most messages fit, and do not
 -- need it parsed.  A body that is not JSON has no schema.

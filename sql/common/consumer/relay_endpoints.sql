@@ -1,7 +1,8 @@
 -- What acemq-relay calls before and after it posts messages to an endpoint.  It holds no transaction
 -- in between.  managed/endpoint_store.c passes the messages of one consumer together.
 
--- Returns a row for each message, or none if the consumer has changed.  The state is one of these:
+-- Returns a row for each message, or none if the consumer or the `subjects` that have a schema have
+-- changed.  The state is one of these:
 --
 --   duplicate   its key is confirmed.  As for a SQL handler, a key counts until it is purged
 --   invalid     it breaks its schema, or another event has used its id, as `problem` says
@@ -11,7 +12,7 @@
 -- `payloads` has the JSON of each message, and `checks` what must fit a schema.
 CREATE OR REPLACE FUNCTION acemq._consume_admit(
     id uuid, generation bigint, keys text[], types text[], messages acemq.message[],
-    payloads bytea[], checks bytea[])
+    payloads bytea[], checks bytea[], subjects bigint)
 RETURNS TABLE (state text, problem text, request_id text, request_body text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s'
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -26,9 +27,9 @@ DECLARE
     request record;
 BEGIN
     PERFORM acemq._consume_check_owner();
-    SELECT name, idempotency_scope INTO c FROM acemq.consumer t
+    SELECT name, idempotency_scope, deploy INTO c FROM acemq.consumer t
     WHERE t.id = $1 AND t.run_as = session_user AND t.xmin::text::bigint = generation;
-    IF NOT FOUND THEN
+    IF NOT FOUND OR subjects <> acemq._subjects_digest() THEN
         RETURN;
     END IF;
     stored := ARRAY(SELECT acemq._scoped_key(c.idempotency_scope, key) FROM unnest(keys) key);
@@ -45,7 +46,7 @@ BEGIN
             problem := acemq._id_conflict(marks ->> stored[place], types[place]);
             state := CASE WHEN problem IS NULL THEN 'duplicate' ELSE 'invalid' END;
         ELSIF checks[place] IS NOT NULL THEN
-            problem := acemq._endpoint_refusal(m.type, m.version, checks[place]);
+            problem := acemq._endpoint_refusal(c.deploy COLLATE "default", m, checks[place]);
             state := CASE WHEN problem IS NULL THEN 'new' ELSE 'invalid' END;
         END IF;
         IF state = 'new' AND m.type IS NOT NULL THEN
@@ -62,11 +63,12 @@ COMMENT ON FUNCTION acemq._consume_admit IS
     'internal: finds the duplicates among the messages of an endpoint, and writes the requests';
 
 -- A payload that is too deep or too large to be checked must not fail the other messages.
-CREATE OR REPLACE FUNCTION acemq._endpoint_refusal(subject text, version integer, body bytea)
+CREATE OR REPLACE FUNCTION acemq._endpoint_refusal(deploy text, m acemq.message, body bytea)
     RETURNS text LANGUAGE plpgsql
 AS $$
 BEGIN
-    RETURN (acemq._schema_refusal(subject, version, body, true)).message;
+    RETURN (acemq._received_refusal(deploy, m.type, m.version, body,
+                                    acemq._schema_envelope(m, false))).message;
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN SQLERRM;
 END $$;

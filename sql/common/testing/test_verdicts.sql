@@ -171,10 +171,7 @@ BEGIN
         ELSIF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
             reason := (acemq._received_refusal(
                 c.deploy COLLATE "default", m.type, m.version, convert_to(m.payload::text, 'UTF8'),
-                (m.headers || jsonb_build_object(
-                    'is_for_saga', c.mode = 'saga', 'exchange', m.exchange, 'routing_key', m.routing_key,
-                    'causation_id', m.causation_id, 'reply_to', m.reply_to,
-                    'route_position', m.properties -> 'route_position'))::text)).message;
+                acemq._schema_envelope(m, c.mode = 'saga'))).message;
         END IF;
         IF reason IS NULL AND c.mode = 'step' THEN
             reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);
