@@ -31,7 +31,8 @@ struct Caller
 	dlist_node node;
 	HttpClient *client;
 	bool is_dismissed;
-	bool is_recalled;
+	bool is_recalled;  /* it hands back the calls for which nothing was sent */
+	bool is_withdrawn; /* and its consumer waits for the others to end */
 	bool has_begun;
 
 	dlist_head calls;
@@ -196,8 +197,9 @@ is_returned(const Caller *caller, const EndpointCall *first)
 {
 	TimestampTz failed_at;
 
-	return caller->is_recalled &&
-	       (is_unsent(first) || (first->stage == STAGE_ACCEPTED && store_problem(&failed_at) != NULL));
+	if (is_unsent(first))
+		return caller->is_recalled;
+	return caller->is_withdrawn && first->stage == STAGE_ACCEPTED && store_problem(&failed_at) != NULL;
 }
 
 /* An error that has cost no attempt and has not been reported, or NULL. */
@@ -228,7 +230,7 @@ remove_call(Caller *caller, EndpointCall *call)
 	endpoint_call_free(call);
 	caller->bytes -= delivery->size;
 	if (--caller->load == 0)
-		caller->is_recalled = caller->has_begun = false;
+		caller->is_recalled = caller->is_withdrawn = caller->has_begun = false;
 	return delivery;
 }
 
@@ -290,7 +292,7 @@ has_more_to_do(Caller *caller)
 bool
 callers_step(void)
 {
-	bool more = false;
+	bool more;
 	dlist_iter iter;
 
 	if (dlist_is_empty(&callers))
@@ -298,6 +300,7 @@ callers_step(void)
 	http_pump();
 	store_pump();
 	take_all_turns();
+	more = http_flush();
 	if (store_is_idle())
 		exchange_if_needed(GetCurrentTimestamp());
 	dlist_foreach (iter, &callers)
@@ -389,7 +392,7 @@ caller_send(Caller *caller, int wake_every)
 void
 caller_recall(Caller *caller)
 {
-	caller->is_recalled |= caller->load > 0;
+	caller->is_recalled = caller->is_withdrawn = caller->load > 0;
 }
 
 Delivery *

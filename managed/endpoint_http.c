@@ -48,6 +48,7 @@ static struct
 {
 	CURLM *multi; /* NULL: this process serves no endpoints */
 	int running;
+	bool has_unsent; /* libcurl has not begun with a request */
 	const char *url;
 	const char *ca_file; /* or NULL */
 	uint8 *secret;
@@ -369,6 +370,7 @@ http_post(HttpClient *client, const Request *request)
 		elog(FATAL, "out of memory in libcurl");
 	client->is_running = true;
 	http.running++;
+	http.has_unsent = true;
 }
 
 void
@@ -379,6 +381,7 @@ http_pump(void)
 
 	if (http.running == 0)
 		return;
+	http.has_unsent = false;
 	curl_multi_perform(http.multi, &count);
 	while ((event = curl_multi_info_read(http.multi, &count)) != NULL)
 	{
@@ -387,6 +390,16 @@ http_pump(void)
 		curl_easy_getinfo(event->easy_handle, CURLINFO_PRIVATE, &client);
 		end_request(client, event->data.result);
 	}
+}
+
+bool
+http_flush(void)
+{
+	int running = http.running;
+
+	if (http.has_unsent)
+		http_pump();
+	return http.running < running;
 }
 
 void

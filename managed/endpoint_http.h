@@ -57,6 +57,8 @@ extern const char *http_describe(const Answer *answer);
 
 /* Exchange what the sockets allow. */
 extern void http_pump(void);
+/* The same if there are new requests, so that they need not wait for the loop.  True if any request has ended. */
+extern bool http_flush(void);
 /* As poll(), but it also waits for the requests. */
 extern void http_poll(struct pollfd *sockets, int count, int timeout_ms);
 
