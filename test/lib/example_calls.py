@@ -79,6 +79,8 @@ MESSAGE = "acemq.make_message('1', correlation_id => {run} || ':1')"
 ADD = ("''", "'q'", "'1'")
 CONSUMER = ("{consumer}", "{generation}")
 DEPLOY = "SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('new')"
+ENDPOINT = ("SELECT acemq.consumer_define('route', 'route', 'acemq.endpoint');"
+            "SELECT acemq.outbox_add('', 'route', '1')")
 SETTINGS = "current_setting('acemq_handler.settings', true)"
 TABLES = "jsonb_build_object('public.watched', 'SELECT changed.id')"
 ENTRIES = f"acemq._state_entries({TABLES}, jsonb_build_object())"
@@ -190,6 +192,7 @@ EXAMPLES = {
     "deploy_end": call(before=DEPLOY),
     "dead_letter_retry": call("0"),
     "dead_letter_discard": call("0"),
+    "endpoint": call(MESSAGE, error="0A000"),
     "former_consumer_drop": call("{former}"),
     "_consumer_manage": call("current_user", "'pause'", "'c'"),
     "_consumer_move": call(*CONSUMER, "true"),
@@ -204,6 +207,8 @@ EXAMPLES = {
     "_saga_end_step": call("{run} || ':1'", "jsonb_build_object()"),
 
     # acemq-relay, when it consumes
+    "_consume_admit": call(*CONSUMER, "ARRAY['k']", "ARRAY['t']", f"ARRAY[{MESSAGE}]", "ARRAY[bytea '1']",
+                           "ARRAY[bytea '1']", "NULL"),
     "_consume_answer": call("jsonb '1'", "{responder}", "'m'", "'q'", PROPERTIES, PROPERTIES),
     "_consume_begin": call(*CONSUMER, "ARRAY['k']", "'infinity'", "''"),
     "_consume_begin_single": call(*CONSUMER, "'k'", "'infinity'", "''", "'1 h'"),
@@ -224,6 +229,7 @@ EXAMPLES = {
     "_consume_outdated_at": call("true"),
     "_consume_prefetch": call(*CONSUMER, "0"),
     "_consume_quit_if_outdated": call(),
+    "_consume_record": call("{consumer}", "ARRAY['k', 'k']", "ARRAY['t', 't']", "'1 h'"),
     "_consume_renew_reports": call("'p'", "1"),
     "_consume_report": call("'p'", "1", "'[]'"),
     "_consume_settings_since": call("''", "true"),
@@ -331,6 +337,7 @@ EXAMPLES = {
     # tester
     "test_messages": call(),
     "test_queue": call("'q'"),
+    "test_requests": call("'route'", before=ENDPOINT),
     "test_reply": call("'due'"),
     "test_drain": call(),
     "test_reset": call(),
@@ -341,6 +348,7 @@ EXAMPLES = {
     "_test_deliver": call("{due}", "{consumer_row}", "now()", "'public'"),
     "_test_drain": call("'0'", "'public'"),
     "_test_due": call("now()", "0", "false"),
+    "_test_endpoint_queue": call("'route'", before=ENDPOINT),
     "_test_execute": call("current_user", "'public'", "'SELECT 1'", MESSAGE),
     "_test_fail": call("{due}", "'c'", MESSAGE, "now()", "'retry'", "NULL", "'test'", "'P0001'"),
     "_test_forward": call("{due}", "'c'", "'1'", "'jsonb'"),
@@ -348,6 +356,7 @@ EXAMPLES = {
     "_test_prepare": call("current_user", "'c'"),
     "_test_read": call("{due}", "'q'", "true"),
     "_test_remove": call("{due}"),
+    "_test_request": call("'c'", MESSAGE),
     "_test_run_as": call("current_user", "'public'", "'SELECT 1'", MESSAGE, "NULL", "NULL", "NULL", "NULL"),
     "_test_saga_failed": call("{run} || ':1'", "'test'", "true"),
     "_test_saga_handle": call(MESSAGE),

@@ -120,6 +120,12 @@ SELECT acemq.idempotency_purge();
 SELECT acemq.consumer_define('lagging', 'lagging', 'work');
 SELECT acemq._spare_keys('-infinity', now(), 500), acemq._forget_keys('lagging');
 SELECT acemq._renew_keys('{k}', '1 day'), acemq._key_marks('{k}');
+-- == endpoint
+SELECT acemq.consumer_define('route', 'route', 'acemq.endpoint');
+SELECT acemq._consume_admit(id, xmin::text::bigint, '{k}', '{t}', ARRAY[acemq.make_message('1')], '{1}', '{1}', NULL),
+       acemq._consume_claim('k')
+FROM acemq.consumer WHERE name = 'route';
+SELECT acemq._consume_record(id, '{k, k}', '{t, t}', '1 day') FROM acemq.consumer WHERE name = 'route';
 -- == state
 INSERT INTO published VALUES (1);
 SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'published', 2, queue => 'sink');
