@@ -13,6 +13,7 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
+#include "utils/guc.h"
 
 /* Base backups skip this prefix, so no standby inherits a mark. */
 #define SERVER_MARK   "pgsql_tmp.acemq_restored"
@@ -35,13 +36,34 @@ create(const char *path)
 	fsync_fname(".", true);
 }
 
-/* A standby is no copy, even if an earlier start, such as one in single-user mode, lacked its signal. */
+/* recovery_target_timeline is none: it says which history to follow, and not where to stop. */
+static bool
+has_recovery_target(void)
+{
+	static const char *const settings[] = {"recovery_target", "recovery_target_lsn", "recovery_target_name",
+	                                       "recovery_target_time", "recovery_target_xid"};
+
+	for (int i = 0; i < (int) lengthof(settings); i++)
+		if (GetConfigOption(settings[i], false, false)[0] != '\0')
+			return true;
+	return false;
+}
+
+/*
+ * A standby is no copy, even if an earlier start, such as one in single-user mode, lacked its signal.
+ *
+ * With a recovery target it becomes one when its recovery ends, because PostgreSQL refuses to
+ * end it before the target.  So a standby that has only inherited a target must be started
+ * without it before it can be promoted, and that start removes the mark.
+ */
 void
 restored_notice(void)
 {
-	if (exists(STANDBY_SIGNAL_FILE))
+	bool is_standby = exists(STANDBY_SIGNAL_FILE);
+
+	if (is_standby && !has_recovery_target())
 		restored_all_marked();
-	else if (exists(BACKUP_LABEL_FILE) || exists(RECOVERY_SIGNAL_FILE))
+	else if (is_standby || exists(BACKUP_LABEL_FILE) || exists(RECOVERY_SIGNAL_FILE))
 		create(SERVER_MARK);
 }
 
@@ -64,6 +86,8 @@ restored_is_pending(void)
 {
 	char path[MAXPGPATH];
 
+	if (RecoveryInProgress() && exists(STANDBY_SIGNAL_FILE))
+		return false;
 	snprintf(path, sizeof(path), DATABASE_MARK, MyDatabaseId);
 	return exists(SERVER_MARK) || exists(path);
 }
