@@ -442,6 +442,8 @@ announce(void)
 	before_shmem_exit(retire, (Datum) 0);
 	LWLockAcquire(acemq_shared->lock, LW_EXCLUSIVE);
 	acemq_shared->launcher_pid = MyProcPid;
+	if (acemq_shared->serving_since == 0)
+		acemq_shared->serving_since = GetCurrentTimestamp();
 	acemq_shared->launcher_latch = MyLatch;
 	LWLockRelease(acemq_shared->lock);
 }

@@ -2,13 +2,16 @@
  * outbox_cancel.c
  *		acemq.outbox_cancel(): take a message back before the relay has it.
  *
- * May depend on: as_owner.h, saved_plan.h, sql_args.h, fetched.h, given_back.h, wake.h.
+ * May depend on: as_owner.h, saved_plan.h, sql_args.h, identity.h, fetched.h, wake.h.
  */
 #include "postgres.h"
 
+#include "base/ids.h"
+#include "config/guc.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
+#include "identity.h"
 #include "outbox_table.h"
 #include "shmem/fetched.h"
 #include "shmem/wake.h"
@@ -16,9 +19,11 @@
 #include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "utils/resowner.h"
+#include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(acemq_outbox_cancel);
 PG_FUNCTION_INFO_V1(acemq_cancel_by_caller_id);
+PG_FUNCTION_INFO_V1(acemq_outbox_lock_forgotten);
 
 /*
  * Each condition is the predicate of the index that serves it; WAITING has
@@ -38,14 +43,23 @@ PG_FUNCTION_INFO_V1(acemq_cancel_by_caller_id);
 #define WAITING_IDS                                                                                                    \
 	"CASE WHEN $1 LIKE '" OUTBOX_GENERATED_ID "' THEN " IDS(WAITING NO_COPY) " ELSE " IDS(INSERTED) " END"
 #define ALL_IDS "coalesce(" IDS("caller_id") " || " IDS(INDEXED NO_COPY) ", " WAITING_IDS ")"
+/* The relay may have sent the row before $2.  An early try (retry_early.sql) ignores the back-off. */
+#define WAS_DUE                                                                                                        \
+	"retired_at IS NULL AND CASE WHEN attempts < 0 THEN created_at "                                                   \
+	"ELSE greatest(created_at, not_before, next_attempt_at) END < $2"
 #define LOOKUP(ids)                                                                                                    \
 	"SELECT * FROM unnest(" ids ") seen LEFT JOIN LATERAL (SELECT retired_at IS NOT NULL, "                            \
-	"published_at IS NOT NULL OR leased_until IS NOT NULL, next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL "   \
+	"published_at IS NOT NULL OR leased_until IS NOT NULL, "                                                           \
+	"next_attempt_at IS NOT NULL OR ordering_key IS NOT NULL, " WAS_DUE " "                                            \
 	"FROM acemq.outbox WHERE id = seen FOR UPDATE) locked ON true"
 
 /* A consumer's copy has the id of a message that was published long ago: it is not the caller's to cancel. */
-static SavedPlan lookup = {LOOKUP(ALL_IDS), 1, {TEXTOID}};
-static SavedPlan lookup_caller_id = {LOOKUP(IDS("caller_id")), 1, {TEXTOID}};
+static SavedPlan lookup = {LOOKUP(ALL_IDS), 2, {TEXTOID, TIMESTAMPTZOID}};
+static SavedPlan lookup_caller_id = {LOOKUP(IDS("caller_id")), 2, {TEXTOID, TIMESTAMPTZOID}};
+static SavedPlan lock_forgotten = {"SELECT id FROM acemq.outbox WHERE id = ANY (" ALL_IDS ") AND (" WAS_DUE
+                                   " AND num_nonnulls(published_at, leased_by) = 0) IS TRUE FOR UPDATE",
+                                   2,
+                                   {TEXTOID, TIMESTAMPTZOID}};
 static SavedPlan delete_row = {"DELETE FROM acemq.outbox WHERE id = $1", 1, {INT8OID}};
 
 typedef struct MessageRow
@@ -54,6 +68,7 @@ typedef struct MessageRow
 	bool retired;
 	bool out;
 	bool holds_lane; /* it may: it has failed, or the worker has found it locked */
+	bool forgotten;  /* it was due before forgotten_before() */
 } MessageRow;
 
 typedef struct Cancelled
@@ -61,6 +76,16 @@ typedef struct Cancelled
 	int pending;
 	int retired;
 } Cancelled;
+
+/*
+ * The worker sends a row without a write, so a restart or failover forgets what had no
+ * answer yet.  That can be any row that was due before this time, until an attempt fails.
+ */
+static TimestampTz
+forgotten_before(void)
+{
+	return acemq_relay && acemq_url != NULL && acemq_url[0] != '\0' ? fetched_known_since() : DT_NOBEGIN;
+}
 
 /*
  * Lock every row of that message id: a List of MessageRow.  There is one, except
@@ -74,7 +99,9 @@ typedef struct Cancelled
 static List *
 lock_rows(SavedPlan *find, text *message_id)
 {
-	Datum values[] = {PointerGetDatum(message_id)};
+	/* A saga withdraws its request in any case, because it copes with one that has arrived. */
+	TimestampTz before = find == &lookup_caller_id ? DT_NOBEGIN : forgotten_before();
+	Datum values[] = {PointerGetDatum(message_id), TimestampTzGetDatum(before)};
 	int64 gone = 0;
 	int64 gone_before;
 	List *rows;
@@ -90,7 +117,7 @@ lock_rows(SavedPlan *find, text *message_id)
 			bool is_gone;
 
 			(void) spi_value(n, 2, &is_gone);
-			*row = (MessageRow){spi_int64(n, 1), spi_bool(n, 2), spi_bool(n, 3), spi_bool(n, 4)};
+			*row = (MessageRow){spi_int64(n, 1), spi_bool(n, 2), spi_bool(n, 3), spi_bool(n, 4), spi_bool(n, 5)};
 			if (is_gone)
 				gone = row->id;
 			else
@@ -116,6 +143,9 @@ delete_rows(List *rows, Cancelled *cancelled)
 		MessageRow *row = lfirst(cell);
 
 		if (row->out || fetched_contains(&fetched, row->id))
+			return false;
+		/* The original of a copy may have sent any row.  To refuse would only send it again after a resume. */
+		if (row->forgotten && !identity_read().fenced)
 			return false;
 	}
 	foreach (cell, rows)
@@ -217,4 +247,26 @@ Datum
 acemq_cancel_by_caller_id(PG_FUNCTION_ARGS)
 {
 	PG_RETURN_BOOL(cancel(arg_text(fcinfo, 0, "message_id"), true));
+}
+
+/* For outbox_discard(): the rows that outbox_cancel() refuses because they may have been sent before a restart. */
+Datum
+acemq_outbox_lock_forgotten(PG_FUNCTION_ARGS)
+{
+	Datum values[] = {PG_GETARG_DATUM(0), TimestampTzGetDatum(forgotten_before())};
+	AsOwner save;
+	int64 *ids;
+	int count;
+
+	as_owner_begin(&save, RowExclusiveLock);
+	saved_plan_in_index_order();
+	SPI_connect();
+	saved_plan_run_fresh(&lock_forgotten, values, NULL, false);
+	count = (int) SPI_processed;
+	ids = SPI_palloc(sizeof(int64) * count);
+	for (int i = 0; i < count; i++)
+		ids[i] = spi_int64(i, 1);
+	SPI_finish();
+	as_owner_end(&save);
+	return ids_array(ids, count);
 }

@@ -12,6 +12,7 @@
 #include "access/xact.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
+#include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
 /* How often a waiter makes sure that the worker it waits for still exists. */
@@ -66,6 +67,19 @@ bool
 fetched_contains(const FetchedIds *fetched, int64 id)
 {
 	return ids_find(fetched->ids, fetched->count, id) != NULL;
+}
+
+TimestampTz
+fetched_known_since(void)
+{
+	TimestampTz since;
+
+	if (acemq_shared == NULL)
+		return DT_NOBEGIN;
+	LWLockAcquire(acemq_shared->lock, LW_SHARED);
+	since = acemq_shared->serving_since;
+	LWLockRelease(acemq_shared->lock);
+	return since != 0 ? since : GetCurrentTimestamp();
 }
 
 typedef struct LockedRow

@@ -32,6 +32,12 @@ extern FetchedIds fetched_now(bool sent_before);
 extern bool fetched_contains(const FetchedIds *fetched, int64 id);
 
 /*
+ * The list begins empty after a restart or failover.  So it says nothing about a
+ * row that was due before this time, which the relay may have sent all the same.
+ */
+extern TimestampTz fetched_known_since(void);
+
+/*
  * If the current (sub)transaction aborts, the worker looks at that row again.
  *
  * The relay does not wait for a lock: it passes over a row that somebody is

@@ -46,6 +46,7 @@ typedef struct AcemqShared
 {
 	LWLock *lock; /* guards identity of slots, holds, waiters, launcher fields */
 	pid_t launcher_pid;
+	TimestampTz serving_since;     /* when the first launcher began, after any recovery; 0: it has yet to */
 	Latch *launcher_latch;         /* NULL: none; read without a lock, see acemq_wake_launcher() */
 	pg_atomic_uint32 rescan;       /* launcher: look at all databases again */
 	bool slots_exhausted;          /* last start of a worker failed for lack of a background worker slot */

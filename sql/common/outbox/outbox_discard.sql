@@ -7,6 +7,7 @@
 -- A consumer's copy is never retired.  It can be dropped once the broker has refused it, and while it waits for a retry
 -- or is postponed, unless a relay has taken it: it would be sent all the same.  Nor is a message with an
 -- ordering key retired, so it can be dropped between its attempts.
+-- So can one that outbox_cancel() refuses because the worker may have sent it before a restart.
 -- Any other waiting message is cancelled instead.
 --
 --   22023   reason is empty
@@ -18,7 +19,8 @@ DECLARE
     gone record;
 BEGIN
     PERFORM acemq._require('message_id', message_id), acemq._require_text('reason', btrim(reason, E' \t\r\n'));
-    SELECT acemq._outbox_not_fetched(ids) INTO delayed FROM acemq._on_outbox($q$
+    SELECT acemq._outbox_not_fetched(ids || acemq._outbox_lock_forgotten(message_id COLLATE "default"))
+    INTO delayed FROM acemq._on_outbox($q$
         WITH indexed AS (
             SELECT id, published_at FROM acemq.outbox WHERE message_id = $1 #>> '{}' AND caller_id
             UNION ALL
@@ -65,4 +67,4 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
-    'deletes a retired message, one that has failed and holds its ordering key, a stuck follow-up message, or one that a consumer has postponed or will retry, and logs the reason. Returns false if there is none';
+    'deletes a retired message, one that has failed and holds its ordering key, a stuck follow-up message, one that a consumer has postponed or will retry, or one that a restart keeps from being cancelled, and logs the reason. Returns false if there is none';

@@ -28,6 +28,11 @@ CREATE OR REPLACE FUNCTION acemq._outbox_not_fetched(locked bigint[]) RETURNS bi
     LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_outbox_not_fetched';
 COMMENT ON FUNCTION acemq._outbox_not_fetched IS 'internal: those of the locked rows that the worker does not hold in memory';
 
+CREATE OR REPLACE FUNCTION acemq._outbox_lock_forgotten(message_id text) RETURNS bigint[]
+    LANGUAGE c STRICT AS 'MODULE_PATHNAME', 'acemq_outbox_lock_forgotten';
+COMMENT ON FUNCTION acemq._outbox_lock_forgotten IS
+    'internal: locks the rows of a message that the worker may have sent before the server started';
+
 CREATE OR REPLACE FUNCTION acemq._may_hold_lanes() RETURNS boolean
     LANGUAGE c AS 'MODULE_PATHNAME', 'acemq_may_hold_lanes';
 COMMENT ON FUNCTION acemq._may_hold_lanes IS 'internal: false if the worker knew of no held lane a second ago';

@@ -10,7 +10,8 @@
 -- True: the message was not published and never will be, unless this
 -- transaction rolls back.  False: there is no such message, or the relay has
 -- fetched it, or it has been published.  A message that failed and is not on its way
--- right now can be cancelled, a retired one too.
+-- right now can be cancelled, a retired one too.  One that was due before the
+-- server started counts as fetched until its next attempt fails.
 --
 -- Messages with an id of the caller's, with not_before, and retired ones are
 -- found by an index; if there is none, and the id looks like a generated one, the

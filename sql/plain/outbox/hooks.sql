@@ -32,6 +32,10 @@ COMMENT ON FUNCTION acemq._outbox_note IS 'internal: moves the sequence, which t
 CREATE OR REPLACE FUNCTION acemq._outbox_not_fetched(locked bigint[]) RETURNS bigint[] LANGUAGE sql STRICT AS $$ SELECT locked $$;
 COMMENT ON FUNCTION acemq._outbox_not_fetched IS 'internal: all of the locked rows, because no worker holds any';
 
+CREATE OR REPLACE FUNCTION acemq._outbox_lock_forgotten(message_id text) RETURNS bigint[]
+    LANGUAGE sql STRICT AS $$ SELECT '{}'::bigint[] $$;
+COMMENT ON FUNCTION acemq._outbox_lock_forgotten IS 'internal: no rows, because each lease is stored';
+
 CREATE OR REPLACE FUNCTION acemq._may_hold_lanes() RETURNS boolean LANGUAGE sql AS $$ SELECT true $$;
 COMMENT ON FUNCTION acemq._may_hold_lanes IS 'internal: true, because there is no worker that could rule it out';
 
