@@ -8,7 +8,7 @@
  * depths and housekeeping work in bounded steps and sleeps at the bottom of the
  * loop.  An ERROR anywhere ends the process; the launcher starts another one.
  *
- * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, slots.h, wait.h, link.h, src/shmem/shmem.h.
+ * May depend on: relay.h, scheduler.h, housekeeping.h, db.h, place.h, slots.h, wait.h, link.h, src/shmem/shmem.h.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +21,7 @@
 #include "link/link.h"
 #include "process/db.h"
 #include "process/fence.h"
+#include "process/place.h"
 #include "process/slots.h"
 #include "process/wait.h"
 #include "receiver/receiver.h"
@@ -202,6 +203,7 @@ serve(AcemqSlot *slot)
 
 	for (int chore = 0; chore < CHORES; chore++)
 		acemq_slot_set_chore_error(slot, chore, "");
+	place_init();
 	relay_init(slot);
 	scheduler_init(slot);
 
@@ -245,6 +247,7 @@ serve(AcemqSlot *slot)
 		/* A copy has nothing to do once it has counted its messages; relay_resume() starts another worker. */
 		if (fence_state() == FENCE_COPY)
 		{
+			place_accept_copy();
 			slot_report(slot, ACEMQ_FOUND_FENCED);
 			break;
 		}

@@ -17,6 +17,7 @@
 #include "config/guc.h"
 #include "db/store_table.h"
 #include "outbox/identity.h"
+#include "place.h"
 #include "shmem/restored.h"
 
 static FenceState state = FENCE_UNKNOWN;
@@ -73,30 +74,46 @@ fence_read(void)
 }
 
 void
+fence_as_copy(void)
+{
+	MemoryContext caller = CurrentMemoryContext;
+
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	identity_mark_copy();
+	ForceSyncCommit();
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(caller);
+}
+
+void
 fence_if_restored(bool has_extension)
 {
 	if (!restored_is_pending())
 		return;
 	if (has_extension)
-	{
-		StartTransactionCommand();
-		PushActiveSnapshot(GetTransactionSnapshot());
-		identity_mark_copy();
-		ForceSyncCommit();
-		PopActiveSnapshot();
-		CommitTransactionCommand();
-	}
+		fence_as_copy();
 	restored_forget();
 }
 
+bool
+fence_may_connect(void)
+{
+	return acemq_relay && state == FENCE_OPEN;
+}
+
+/* Only the broker can tell whether a database that has moved is a copy. */
 FenceState
 fence_state(void)
 {
-	return state;
+	bool has_broker = acemq_url != NULL && acemq_url[0] != '\0';
+
+	return place_has_changed() && has_broker && fence_may_connect() ? FENCE_UNKNOWN : state;
 }
 
 bool
 fence_may_run(void)
 {
-	return acemq_relay && state == FENCE_OPEN;
+	return acemq_relay && fence_state() == FENCE_OPEN;
 }

@@ -6,18 +6,19 @@
  * A worker has one relay.  Each module keeps its state to itself and calls only
  * modules below it in this list:
  *
+ *		relay_presence.c whether the original of this database is connected too
  *		relay_upkeep.c   purging, counting, and what acemq.status shows
  *		relay_publish.c  memory -> broker, and its answers
  *		relay_settle.c   memory -> table
  *		relay_progress.c whether the oldest due message is stuck
  *		relay_fetch.c    table  -> memory
+ *		relay_holders.c  lanes whose failed row is gone
  *		relay_keys.c     ordering keys without a lane
  *		relay_unread.c   lanes with rows ahead of the forward scan
  *		relay_due.c      rows with a due time
  *		relay_memory.c   the rows in memory
  *		relay_trust.c    which rows need a probe channel
  *		relay_routes.c   the share of many ordering keys on one route
- *		relay_holders.c  lanes whose failed row is gone
  *		relay_cursor.c   which ids are still to be read
  *		lanes.c          the lanes
  *		relay_context.c  slot, publisher and clock
@@ -43,6 +44,7 @@
 #include "relay_holders.h"
 #include "relay_keys.h"
 #include "relay_memory.h"
+#include "relay_presence.h"
 #include "relay_progress.h"
 #include "relay_publish.h"
 #include "relay_routes.h"
@@ -115,7 +117,7 @@ hang_up(const char *reason)
 static void
 keep_connection(void)
 {
-	if (fence_may_run())
+	if (fence_may_connect())
 		link_ensure(relay.link, relay.now);
 	else if (fence_state() == FENCE_COPY || publisher_in_flight(relay.publisher) == 0)
 		hang_up(NULL);
@@ -266,6 +268,7 @@ relay_step(void)
 		upkeep_want();
 	}
 	keep_connection();
+	presence_step();
 	lanes_release();
 	trust_resume_probes();
 	routes_check();
@@ -305,7 +308,7 @@ relay_next_deadline(void)
 {
 	TimestampTz at = earlier_deadline(cursor_poll_at(), publisher_next_deadline(relay.publisher));
 
-	if (fence_may_run())
+	if (fence_may_connect())
 		at = earlier_deadline(at, link_next_try_at(relay.link));
 	if (link_conn(relay.link))
 	{
@@ -314,6 +317,7 @@ relay_next_deadline(void)
 		at = earlier_deadline(at, routes_check_at());
 		at = earlier_deadline(at, fetch_next_deadline());
 	}
+	at = earlier_deadline(at, presence_next_deadline());
 	at = earlier_deadline(at, progress_next_deadline());
 	if (publish_waits_for_standby())
 		at = earlier_deadline(at, relay.now + DURABILITY_POLL_MS * INT64CONST(1000));

@@ -12,7 +12,7 @@
 
 typedef enum FenceState
 {
-	FENCE_UNKNOWN, /* not read yet */
+	FENCE_UNKNOWN, /* not known yet */
 	FENCE_OPEN,
 	FENCE_PAUSED, /* by acemq.relay_pause() */
 	FENCE_COPY    /* of another database: it must keep away from the broker */

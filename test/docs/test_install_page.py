@@ -34,4 +34,4 @@ def test_a_consumer_declares_only_what_it_may_configure(site, monkeypatch):
     call(site, "outbox_add", "", "Q", "1")
     await_consumer(site, "Q", acked=1)
     await_until(lambda: site.sql("SELECT 1 FROM acemq.queues WHERE name = 'Q' AND messages = 0"), 60)
-    assert declared == set(re.findall(r"`(.*?)`", allowed))
+    assert {name for name in declared if not name.startswith("acemq.witness.")} == set(re.findall(r"`(.*?)`", allowed))

@@ -20,6 +20,7 @@ import processes
 from proxy import FrameReader, Proxy
 
 MAIN_CHANNEL = 1
+PRESENCE_CHANNEL = 15  # of relay_presence.c, which carries no message
 CALLS = re.compile(rb"_relay_(claim|report|heartbeat)\(|_consume_(begin|each|examine|copy|flush|version)")
 WITH_CONTENT = {"basic.publish": "publish", "basic.return": "returned", "basic.deliver": "deliver"}
 
@@ -61,6 +62,8 @@ class BrokerSteps:
     def _label(self, frame):
         if frame.name in ("channel.open", "channel.open-ok"):
             self._sent[frame.channel] = []
+        if frame.channel == PRESENCE_CHANNEL:
+            return None
         if self._outward:
             return {"channel.open": "open", "basic.consume": "subscribe"}.get(frame.name)
         return {"channel.close": "closed"}.get(frame.name)
