@@ -19,7 +19,7 @@
 #include "lib/pairingheap.h"
 #include "utils/hsearch.h"
 
-/* About 40 MB.  A build for tests has its own limit. */
+/* Beyond so many, a key gets a lane only if its row could be tried: see relay_keys.c.  A build for tests has its own limit. */
 #ifndef RELAY_LANES_MAX
 #define RELAY_LANES_MAX 100000
 #endif
@@ -97,7 +97,9 @@ struct Lane
 	uint64 probe_of;          /* where that row goes: relay_trust.c */
 	Size left_size;           /* of the next row left, if there was no room for it; else 0 */
 	TimestampTz locked_until; /* somebody has the first row left locked: not read before; 0: not known to be */
-	dlist_node left;          /* in lanes_left() while it is neither held nor complete */
+	pairingheap *ranked_in;   /* by left_since, while it has rows left; else NULL */
+	pairingheap_node rank;
+	dlist_node left; /* in lanes_left() while it is neither held nor complete */
 };
 
 /* A hold that lasts until a failed attempt is written down. */
@@ -126,10 +128,14 @@ extern bool lane_lags(const Lane *lane);
 
 /* ---- rows left in the table ---- */
 
-/* Lanes that have some, and may be read. */
-extern dlist_head *lanes_left(void);
+/* Lanes that have some, and may be read.  Suspect ones can be very many, so the others do not queue behind them. */
+extern dlist_head *lanes_left(bool suspect);
 /* The first of them, which becomes the last. */
-extern Lane *lanes_next_left(void);
+extern Lane *lanes_next_left(bool suspect);
+/* Of the lanes that have some and are held, or are not: the one with the earliest left_since, or NULL. */
+extern const Lane *lanes_longest_left(bool held);
+/* How many lanes have some and are held. */
+extern int lanes_count_held(void);
 /* Rows of the lane from id on stay in the table and are read again later. */
 extern void lane_leave_from(Lane *lane, int64 id, TimestampTz since);
 /* The same for a row that is about to get a new id, which will not be below `id`. */

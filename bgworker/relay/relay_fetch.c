@@ -60,6 +60,7 @@ static struct
 	TimestampTz backfill_at;      /* when the scan by due times goes on: see waits_for_list() */
 	int64 full_at;                /* the row at which a scan stopped for want of room ... */
 	TimestampTz full_since;       /* ... for the first time */
+	bool suspects_first;          /* in the last turn: see fetch_lanes() */
 	bool skimming;                /* most of what the forward scan reads stays in the table: get past it quickly */
 } fetch;
 
@@ -97,25 +98,34 @@ lane_wants_rows(const Lane *lane)
 	       (lane->left_size == 0 || memory_has_bytes_for(lane, lane->left_size));
 }
 
+/* Rows that were given new ids: the forward scan comes to them first. */
+static bool
+lane_may_be_read(const Lane *lane)
+{
+	return (lane->left_from < cursor_next_id() || cursor_caught_up()) && lane_wants_rows(lane);
+}
+
+static bool
+some_lane_may_be_read(bool suspect)
+{
+	dlist_iter iter;
+
+	dlist_foreach (iter, lanes_left(suspect))
+		if (lane_may_be_read(dlist_container(Lane, left, iter.cur)))
+			return true;
+	return false;
+}
+
 /* There is something to read, and reading it would get further. */
 static bool
 wants_rows(void)
 {
-	dlist_iter iter;
-
 	if (cursor_has_work() || keys_want_scan())
 		return true;
 	/* While they wait for a lane that has its share, not without a pause. */
 	if (wants_timers() && (!due_is_waiting() || relay.now >= fetch.look_at))
 		return true;
-	dlist_foreach (iter, lanes_left())
-	{
-		Lane *lane = dlist_container(Lane, left, iter.cur);
-
-		if ((lane->left_from < cursor_next_id() || cursor_caught_up()) && lane_wants_rows(lane))
-			return true;
-	}
-	return false;
+	return some_lane_may_be_read(false) || some_lane_may_be_read(true);
 }
 
 bool
@@ -560,22 +570,30 @@ fetch_lane(FetchState *state, Lane *lane)
 
 /* Lanes that have rows left take turns. */
 static void
-fetch_lanes(FetchState *state)
+fetch_next_lanes(FetchState *state, bool suspect)
 {
 	dlist_iter iter;
 	int count = 0;
 
-	dlist_foreach (iter, lanes_left())
+	dlist_foreach (iter, lanes_left(suspect))
 		if (++count == LANES_PER_TURN)
 			break;
-	while (count-- > 0 && !dlist_is_empty(lanes_left()) && !state->full)
+	while (count-- > 0 && !dlist_is_empty(lanes_left(suspect)) && !state->full)
 	{
-		Lane *lane = lanes_next_left();
+		Lane *lane = lanes_next_left(suspect);
 
-		/* Rows that were given new ids: the forward scan comes to them first. */
-		if ((lane->left_from < cursor_next_id() || cursor_caught_up()) && lane_wants_rows(lane))
+		if (lane_may_be_read(lane))
 			fetch_lane(state, lane);
 	}
+}
+
+/* The two lists take turns at being first, because either may fill memory. */
+static void
+fetch_lanes(FetchState *state)
+{
+	fetch.suspects_first = !fetch.suspects_first;
+	fetch_next_lanes(state, fetch.suspects_first);
+	fetch_next_lanes(state, !fetch.suspects_first);
 	/* Many long lanes would fill memory each time, and no scan would reach a new message. */
 	state->lanes_have_filled = state->full;
 	state->full = false;

@@ -12,16 +12,20 @@
 #include "relay_holders.h"
 
 #include "relay/table/outbox_store.h"
+#include "relay_keys.h"
 #include "shmem/wake.h"
 #include "topology/holds.h"
 
 /* What a poll may cost: a lookup by primary key each. */
 #define HOLDERS_PER_POLL 1000
+/* Freed rows are searched among all held lanes, so with many of those it takes no more than a twentieth of the time. */
+#define SEARCH_PAUSE 20
 
 static struct
 {
 	AcemqRange ranges[ACEMQ_FREED_RANGES];
 	int count;
+	TimestampTz search_at; /* not before */
 } freed;
 
 static uint64 holds_seen;
@@ -30,10 +34,20 @@ void
 holders_resume_routes(bool polled)
 {
 	if (holds_seen != holds_generation())
+	{
 		lanes_resume_routes(INT_MAX);
+		keys_note_new_holds();
+	}
 	else if (polled)
 		lanes_resume_routes(HOLDERS_PER_POLL);
 	holds_seen = holds_generation();
+}
+
+/* One that is put off follows with a later transaction, at the next poll at the latest. */
+static bool
+search_is_due(void)
+{
+	return freed.count > 0 && relay.now >= freed.search_at;
 }
 
 bool
@@ -47,7 +61,7 @@ holders_take_freed(void)
 		           slot->commits.freed[i].hi);
 	slot->commits.nfreed = 0;
 	SpinLockRelease(&slot->commits.late_mutex);
-	return freed.count > 0;
+	return search_is_due();
 }
 
 static bool
@@ -61,7 +75,7 @@ is_freed(int64 id)
 
 /* A failed attempt that is not written down yet is not to be seen in the table. */
 static List *
-lanes_to_check(bool polled)
+lanes_to_check(bool polled, bool searches)
 {
 	List *lanes = NIL;
 	dlist_iter iter;
@@ -71,6 +85,8 @@ lanes_to_check(bool polled)
 		Lane *lane = dlist_container(Lane, holding, iter.cur);
 		bool in_turn = polled && list_length(lanes) < HOLDERS_PER_POLL;
 
+		if (!in_turn && !searches)
+			break;
 		if (lane->held_until != HELD_UNTIL_WRITTEN && (in_turn || is_freed(lane->held_row)))
 			lanes = lappend(lanes, lane);
 	}
@@ -88,11 +104,11 @@ hold_ends(const Lane *lane, TimestampTz kept_until)
 
 /* Lanes that were not read on because of a locked row: it is gone now. */
 static void
-read_behind_freed(void)
+read_behind_freed(bool suspect)
 {
 	dlist_iter iter;
 
-	dlist_foreach (iter, lanes_left())
+	dlist_foreach (iter, lanes_left(suspect))
 	{
 		Lane *lane = dlist_container(Lane, left, iter.cur);
 
@@ -104,18 +120,26 @@ read_behind_freed(void)
 void
 holders_check(bool polled)
 {
-	List *lanes = freed.count > 0 || polled ? lanes_to_check(polled) : NIL;
+	bool searches = search_is_due();
+	List *lanes = lanes_to_check(polled, searches);
 	int count = list_length(lanes);
 	int64 *ids = palloc(sizeof(int64) * count);
 	TimestampTz *kept_until = palloc(sizeof(TimestampTz) * count);
 
-	if (freed.count > 0)
-		read_behind_freed();
+	if (searches)
+	{
+		read_behind_freed(false);
+		read_behind_freed(true);
+	}
 	for (int i = 0; i < count; i++)
 		ids[i] = ((Lane *) list_nth(lanes, i))->held_row;
 	if (count > 0)
 		store_kept_until(ids, count, kept_until);
 	for (int i = 0; i < count; i++)
 		lane_hold_checked(list_nth(lanes, i), hold_ends(list_nth(lanes, i), kept_until[i]));
+	if (!searches)
+		return;
 	freed.count = 0;
+	if (lanes_count() > HOLDERS_PER_POLL)
+		freed.search_at = relay.now + SEARCH_PAUSE * (GetCurrentTimestamp() - relay.now);
 }

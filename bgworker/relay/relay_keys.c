@@ -9,7 +9,9 @@
  * row with a key whether an earlier one of that key is among them.
  *
  * They are read again, all of them in the order of their ids, when there is room
- * for lanes again, or when a destination has taken its first message.
+ * for lanes again, or when a destination has taken its first message.  When the
+ * holds change (holds.h), which can be with every transaction, the reading begins
+ * at the first row that has waited for one.
  */
 #include "relay_keys.h"
 
@@ -31,7 +33,9 @@ static struct
 	int64 from;           /* from here on there are rows whose keys have no lane; 0: none */
 	int64 next;           /* they are being read again and this one is next; 0: they are not */
 	int64 left;           /* the first of them that stays all the same, 0: none so far */
-	bool wanted;          /* to be read again now */
+	int64 held_from;      /* the first of them that waits for a hold; 0: none */
+	int64 wanted_from;    /* they are to be read again now, from this id on; 0: they are not */
+	bool reads_all;       /* the last reading began at `from` */
 	TimestampTz began_at; /* the last reading */
 	TimestampTz again_at; /* the next one */
 } keys;
@@ -40,6 +44,13 @@ void
 keys_reset(void)
 {
 	memset(&keys, 0, sizeof(keys));
+}
+
+/* 0 is none. */
+static int64
+lower_id(int64 a, int64 b)
+{
+	return a == 0 || (b != 0 && b < a) ? b : a;
 }
 
 /* At the moment, whatever key it has. */
@@ -75,11 +86,12 @@ note_that_it_stays(const OutboxRow *row, bool rescan)
 	bool passed = rescan || row->id < keys.next;
 
 	if (keys.from == 0)
-		keys.wanted = false;
-	if (keys.from == 0 || row->id < keys.from)
-		keys.from = row->id;
-	if (keys.next != 0 && passed && (keys.left == 0 || row->id < keys.left))
-		keys.left = row->id;
+		keys.wanted_from = 0;
+	keys.from = lower_id(keys.from, row->id);
+	if (keys.next != 0 && passed)
+		keys.left = lower_id(keys.left, row->id);
+	if (outbox_row_is_held(row))
+		keys.held_from = lower_id(keys.held_from, row->id);
 }
 
 /* Where there is a lane, or room for one, it is read from the earlier row on. */
@@ -110,7 +122,20 @@ keys_wait(void)
 void
 keys_try_again(void)
 {
-	keys.wanted = true;
+	keys.wanted_from = 1;
+}
+
+void
+keys_note_new_holds(void)
+{
+	keys.wanted_from = lower_id(keys.wanted_from, keys.held_from);
+	keys.held_from = 0;
+}
+
+static bool
+has_room_for_lanes(void)
+{
+	return relay.now >= keys.again_at && lanes_count() < RELAY_LANES_MAX / 4 * 3;
 }
 
 bool
@@ -118,7 +143,7 @@ keys_want_scan(void)
 {
 	if (keys.next != 0)
 		return true;
-	return keys.from != 0 && (keys.wanted || (relay.now >= keys.again_at && lanes_count() < RELAY_LANES_MAX / 4 * 3));
+	return keys.from != 0 && (keys.wanted_from != 0 || has_room_for_lanes());
 }
 
 int64
@@ -126,9 +151,10 @@ keys_scan_from(void)
 {
 	if (keys.next != 0)
 		return keys.next;
-	keys.next = keys.from;
-	keys.left = 0;
-	keys.wanted = false;
+	keys.reads_all = keys.wanted_from <= keys.from || has_room_for_lanes();
+	keys.next = keys.reads_all ? keys.from : keys.wanted_from;
+	keys.left = keys.reads_all ? 0 : keys.from;
+	keys.wanted_from = 0;
 	keys.began_at = relay.now;
 	return keys.next;
 }
@@ -143,5 +169,6 @@ keys_scanned(int64 next)
 	/* All have been read again; some may have stayed. */
 	keys.from = keys.left;
 	keys.next = 0;
-	keys.again_at = relay.now + Max(AGAIN_MIN_US, AGAIN_PAUSE * (relay.now - keys.began_at));
+	if (keys.reads_all)
+		keys.again_at = relay.now + Max(AGAIN_MIN_US, AGAIN_PAUSE * (relay.now - keys.began_at));
 }

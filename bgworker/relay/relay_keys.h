@@ -14,6 +14,8 @@ extern bool keys_row_stays(Lane *lane, const OutboxRow *row, bool rescan);
 extern bool keys_wait(void);
 /* They may be taken now. */
 extern void keys_try_again(void);
+/* So may those that have waited for a hold. */
+extern void keys_note_new_holds(void);
 
 /* Reading them again: whether to, from which id, and how far that has come. */
 extern bool keys_want_scan(void);

@@ -121,10 +121,17 @@ trust_shares_channel(const OutboxRow *row)
 	       (trust == NULL || (trust->silences == 0 && trust->distrusted_until <= relay.now));
 }
 
+/*
+ * A row that has only lacked its route closes no channel once the exchange is proven.  With an
+ * ordering key nothing can overtake it either, and there may be too many for the probe channels.
+ */
 bool
 trust_needs_probe(const Lane *lane, const OutboxRow *row)
 {
-	return row->suspect || lane->suspect || lane->slow || row->attempts > 0 || !trust_shares_channel(row);
+	bool has_failed = lane->suspect || row->attempts > 0;
+	bool is_harmless = row->ordering_key != NULL && row->lacked_route;
+
+	return row->suspect || lane->slow || (has_failed && !is_harmless) || !trust_shares_channel(row);
 }
 
 bool

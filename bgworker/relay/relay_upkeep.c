@@ -296,26 +296,16 @@ summarize(void)
 {
 	TimestampTz unread = has_read_all() ? 0 : upkeep.oldest_unread;
 	TimestampTz oldest = earlier_deadline(earlier_deadline(unread, upkeep.oldest_stuck), memory_oldest());
-	Lane *lane;
-	Lane *longest = NULL;
-	int nheld = 0;
-	HASH_SEQ_STATUS status;
+	const Lane *longest = lanes_longest_left(true);
+	const Lane *longest_open = lanes_longest_left(false);
 
 	summary_at = relay.now + SUMMARY_EVERY_MS * INT64CONST(1000);
 	oldest = earlier_deadline(oldest, cursor_oldest_locked());
-	lanes_begin_scan(&status);
-	while ((lane = hash_seq_search(&status)) != NULL)
-	{
-		if (lane->left_from == 0)
-			continue;
-		oldest = earlier_deadline(oldest, lane->left_since);
-		nheld += lane->held ? 1 : 0;
-		if (lane->held && (longest == NULL || lane->left_since < longest->left_since))
-			longest = lane;
-	}
+	oldest = earlier_deadline(oldest, longest ? longest->left_since : 0);
+	oldest = earlier_deadline(oldest, longest_open ? longest_open->left_since : 0);
 	pg_atomic_write_u64(&relay.slot->backlog.oldest, (uint64) oldest);
 	pg_atomic_write_u64(&relay.slot->relay.held_since, longest ? (uint64) longest->left_since : 0);
-	acemq_slot_set_held_by(relay.slot, longest ? held_text(longest, nheld - 1) : "");
+	acemq_slot_set_held_by(relay.slot, longest ? held_text(longest, lanes_count_held() - 1) : "");
 	progress_watch(oldest, publish_waits_for_standby());
 }
 
@@ -324,14 +314,14 @@ state_show(void)
 {
 	AcemqState state;
 
-	if (fence_state() == FENCE_UNKNOWN)
+	if (fence_may_connect() && link_conn(relay.link) == NULL)
+		state = ACEMQ_STATE_DISCONNECTED;
+	else if (fence_state() == FENCE_UNKNOWN)
 		state = ACEMQ_STATE_STARTING;
 	else if (fence_state() == FENCE_COPY)
 		state = ACEMQ_STATE_FENCED;
 	else if (!fence_may_run())
 		state = ACEMQ_STATE_PAUSED;
-	else if (link_conn(relay.link) == NULL)
-		state = ACEMQ_STATE_DISCONNECTED;
 	else if (broker_is_blocked(link_conn(relay.link)))
 		state = ACEMQ_STATE_BLOCKED;
 	else

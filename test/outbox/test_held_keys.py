@@ -9,15 +9,18 @@ from checks import await_empty_outbox, await_until
 from consuming import WAIT, call
 from doctor import await_clean_doctor
 from managed import current_status
+from pgbench import cpu_seconds
 
 pytestmark = pytest.mark.both_installs
+
+DEPLOY = "SELECT acemq.declare_exchange('shop'), acemq.declare_queue('q'), acemq.bind('q', 'shop', 'order.paid')"
 
 
 @pytest.fixture
 def shop(db):
     """Only order.paid is bound."""
     db.configure(retry_delay="10ms", retry_delay_max="100ms", max_attempts=2)
-    db.sql("SELECT acemq.declare_exchange('shop'), acemq.declare_queue('q'), acemq.bind('q', 'shop', 'order.paid')")
+    db.sql(DEPLOY)
     call(db, "topology_wait")
     return db
 
@@ -102,3 +105,83 @@ def test_a_fresh_message_passes_a_weekend_of_blocked_keys(shop):
     assert arrived(shop, 1) == ["paid fresh"]
     assert shop.value(retried) - before < keys / 5
     assert shop.value("SELECT count(*) FROM acemq.outbox_retired") == 0
+
+
+def store_held_keys(db, keys, event="placed", error="returned by the broker: 312 NO_ROUTE"):
+    """As after ten attempts each.  No back-off ends by itself."""
+    with db.relay_stopped():
+        db.sql("""INSERT INTO acemq.outbox (exchange, routing_key, body, ordering_key, attempts, next_attempt_at,
+                                            last_error)
+                  SELECT 'shop', %s, '1', n, 10, now() + interval '1 day', %s FROM generate_series(1, %s) n;
+                  ANALYZE acemq.outbox""", (f"order.{event}", error, keys))
+
+
+def await_held_lanes(db, count):
+    await_until(lambda: f"{count} lanes are held" in (db.status()["held_by"] or ""), 300, db.status, interval=0.5)
+
+
+def deploy_again(db):
+    """acemq-relay learns of a repeat with the next message that it claims."""
+    db.vhost.declare("other")
+    db.sql(DEPLOY)
+    call(db, "outbox_add", "", "other", "1")
+    await_until(lambda: not db.sql("SELECT FROM acemq.declaration_repeat"), 2 * WAIT)
+
+
+def test_an_unchanged_deploy_leaves_held_keys_alone(shop):
+    store_held_keys(shop, 20)
+    versions = "SELECT xmin::text, attempts FROM acemq.outbox WHERE exchange = 'shop' ORDER BY id"
+    before = shop.sql(versions)
+    deploy_again(shop)
+    assert shop.sql(versions) == before
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("error", ["returned by the broker: 312 NO_ROUTE", "404 NOT_FOUND - no exchange 'shop'"],
+                         ids=["binding", "exchange"])
+def test_an_unchanged_deploy_frees_the_keys_whose_route_it_restores(shop, error):
+    store_held_keys(shop, 20, "paid", error)
+    deploy_again(shop)
+    assert len(arrived(shop, 20)) == 20
+
+
+@pytest.mark.long_only
+def test_keys_that_lacked_a_binding_leave_together(site):
+    """Each has only its failed message.  A probe channel would take one at a time, so they share the main one."""
+    site.start()
+    site.sql(DEPLOY)
+    call(site, "topology_wait")
+    store_held_keys(site, 300)
+    shared = site.proxy.rule("to_broker", "basic.publish", nth=200, channel=1, action=lambda link: None, who="relay")
+    call(site, "bind", "q", "shop", "order.placed")
+    assert len(arrived(site, 300)) == 300
+    assert shared.fired.is_set()
+
+
+@pytest.mark.long_only
+@pytest.mark.extension_only("only the worker limits the keys that it keeps in memory")
+def test_a_message_that_has_waited_for_a_deploy_passes_more_keys_than_memory_has_lanes(shop):
+    store_held_keys(shop, 100_100)
+    await_held_lanes(shop, 100_100)
+    add(shop, "paid", "first")
+    assert arrived(shop, 1) == ["paid first"]
+    for key in "abc":
+        shop.sql(f"""{DEPLOY}; SELECT acemq.outbox_add('shop', 'order.paid', '"{key}"', ordering_key => '{key}')""")
+        assert arrived(shop, 1) == [key]
+
+
+@pytest.mark.long_only
+@pytest.mark.timeout(900)
+@pytest.mark.extension_only("only the worker keeps held keys in memory")
+def test_held_keys_cost_nothing_between_their_attempts(shop):
+    """Reading each of them once is the yardstick.  To visit all at each poll costs about as much again."""
+    keys = 500_000
+    store_held_keys(shop, keys)
+    await_held_lanes(shop, keys)
+    worker = shop.relay_pid()
+    reading = cpu_seconds(worker)
+    until = shop.value("SELECT clock_timestamp() + interval '20 s'")
+    await_until(lambda: shop.value("SELECT clock_timestamp() > %s", (until,)), interval=1)
+    assert cpu_seconds(worker) - reading < reading / 4
+    add(shop, "paid", "fresh")
+    assert arrived(shop, 1) == ["paid fresh"]

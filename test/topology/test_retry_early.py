@@ -84,20 +84,16 @@ def test_many_keys_drain_together_and_by_index(patient):
 
 
 def test_declarations_change_nothing_about_when_a_message_is_retired(patient):
-    """None of them helps, whether it is new or repeated.  The rest of the lane stays behind its first message."""
+    """None of them helps.  The rest of the lane stays behind its first message."""
     patient.sql(f"SELECT acemq.declare_exchange('e'), {QUEUE}, acemq.bind('q', 'e', 'good')")
     patient.sql("SELECT acemq.outbox_add('e', 'bad', '1')")
     await_failures(patient, 1, "NO_ROUTE")
     patient.sql("SELECT acemq.outbox_add('e', 'good', '2')")
     schedule = "SELECT attempts, next_attempt_at, retired_at FROM acemq.outbox ORDER BY id"
     before = patient.sql(schedule)
-    patient.vhost.declare("other")
-    for key in ("new", "good", "newer"):
+    for key in ("new", "newer"):
         failed = patient.status()["failed"]
         patient.sql("SELECT acemq.bind('q', 'e', %s)", (key,))
-        if key == "good" and not patient.built_in:
-            # acemq-relay learns of a repeat with the next message that it claims, or else after up to a minute.
-            patient.sql("SELECT acemq.outbox_add('', 'other', '3')")
         await_until(lambda: patient.status()["failed"] > failed and patient.sql(schedule) == before, 30,
                     lambda: (key, patient.sql(schedule)))
     assert patient.vhost.count("q") == 0

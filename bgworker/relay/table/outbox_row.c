@@ -19,6 +19,7 @@
 #include "utils/builtins.h"
 
 #include "base/compat.h"
+#include "base/error_texts.h"
 #include "base/server_text.h"
 #include "outbox/outbox_table.h"
 #include "topology/holds.h"
@@ -32,6 +33,7 @@ typedef struct Fields
 } Fields;
 
 static bool has_more_keys(const Fields *fields);
+static bool was_returned(const Fields *fields);
 static Size texts_size(const OutboxRow *row);
 static TimestampTz read_time(const Fields *fields, OutboxColumn column);
 static int64 read_int(const Fields *fields, OutboxColumn column, Oid type, int64 if_null);
@@ -83,6 +85,7 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	row->envelope.reply_to = read_text(&fields, OUTBOX_REPLY_TO);
 	row->ordering_key = read_text(&fields, OUTBOX_ORDERING_KEY);
 	row->has_more_keys = holds_exist() && has_more_keys(&fields);
+	row->lacked_route = row->planned_at != 0 || was_returned(&fields);
 	row_choose_rung(row, 0);
 	row->body_len = toast_raw_datum_size(fields.values[OUTBOX_BODY]) - VARHDRSZ;
 	row->size = sizeof(OutboxRow) + texts_size(row) + row->body_len;
@@ -108,6 +111,14 @@ has_more_keys(const Fields *fields)
 	headers = DatumGetJsonbP(fields->values[OUTBOX_HEADERS]);
 	return JB_ROOT_IS_OBJECT(headers) && (getKeyJsonValueFromContainer(&headers->root, "CC", 2, NULL) != NULL ||
 	                                      getKeyJsonValueFromContainer(&headers->root, "BCC", 3, NULL) != NULL);
+}
+
+static bool
+was_returned(const Fields *fields)
+{
+	const char *error = read_text(fields, OUTBOX_LAST_ERROR);
+
+	return error != NULL && strncmp(error, ERROR_TEXT_RETURNED, strlen(ERROR_TEXT_RETURNED)) == 0;
 }
 
 bool
