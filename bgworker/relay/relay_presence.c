@@ -36,8 +36,8 @@ static struct
 	bool is_asking;
 	bool is_done;
 	TimestampTz ask_at;
-	int failures; /* in a row */
-	int looks_held;
+	int failures;   /* in a row */
+	int times_held; /* answers that said so, since the last declaration that succeeded */
 	int looks_absent;
 } presence;
 
@@ -70,7 +70,7 @@ has_spare_channel(BrokerConn *conn)
 static void
 take_look(bool is_held)
 {
-	presence.looks_held += is_held ? 1 : 0;
+	presence.times_held += is_held ? 1 : 0;
 	presence.looks_absent = is_held ? 0 : presence.looks_absent + 1;
 	if (presence.looks_absent >= LOOKS_ABSENT)
 	{
@@ -78,10 +78,10 @@ take_look(bool is_held)
 		return;
 	}
 	presence.ask_at = after_ms(LOOK_AGAIN_MS);
-	if (is_held && presence.looks_held == 1)
+	if (is_held && presence.times_held == 1)
 		ereport(LOG,
 		        (errmsg("acemq: the server has moved, and waits for the end of its former connection to the broker")));
-	if (presence.looks_held < LOOKS_HELD)
+	if (presence.times_held < LOOKS_HELD)
 		return;
 	ereport(WARNING, (errmsg("acemq: this database is fenced, because its original is connected to the broker"),
 	                  errdetail("The server was started from a copy of the original's disk.")));
@@ -89,15 +89,20 @@ take_look(bool is_held)
 	upkeep_want(); /* its transaction reads the fence */
 }
 
-/* A dead connection of our own may still hold the queue.  Any other refusal, as for a permission, would be repeated. */
+/*
+ * A dead connection of our own may still hold the queue, which is then taken over before a
+ * snapshot could find it absent.  Any other refusal, as for a permission, would only be repeated.
+ */
 static void
 take_declaration(bool is_held)
 {
 	presence.is_done = !is_held;
-	if (is_held)
-		back_off();
+	if (!is_held)
+		presence.failures = presence.times_held = 0;
+	else if (++presence.times_held < LOOKS_HELD)
+		presence.ask_at = after_ms(LOOK_AGAIN_MS);
 	else
-		presence.failures = 0;
+		back_off();
 }
 
 /* Send the request, or look for its answer. */

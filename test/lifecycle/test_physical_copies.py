@@ -234,6 +234,7 @@ def test_a_snapshot_beside_its_original_takes_no_message(shop, other):
 
 @long
 def test_a_resumed_snapshot_and_its_original_never_fence_each_other(shop, other):
+    await_presence(shop)
     copy_disk(shop.cluster, other)
     await_presence(shop)
     other.first_start()
@@ -281,6 +282,7 @@ def test_the_dead_connection_of_a_server_does_not_fence_it(shop, other, restart)
 @long
 def test_a_snapshot_with_a_broker_of_its_own_is_not_fenced(shop, other, broker):
     staging = broker.vhost()
+    await_presence(shop)
     with shop.relay_stopped():
         copy_disk(shop.cluster, other)
     await_presence(shop)
