@@ -50,8 +50,10 @@ enum
 	COL_PAUSED,
 	COL_DATABASE,
 	COL_BOOKMARK,
+	COL_LASTING_BOOKMARK,
 	COL_RENEWED,
-	COL_STALL
+	COL_STALL,
+	COL_GONE_BACK
 };
 
 static volatile sig_atomic_t stopping;
@@ -67,6 +69,7 @@ static struct
 	TimestampTz heartbeat_at;
 	TimestampTz purge_at;
 	char *bookmark; /* where claims start; only the database reads it */
+	char *lasting_bookmark;
 	TimestampTz bookmark_at;
 } service;
 
@@ -168,14 +171,14 @@ current_state(void)
 	return sender_count() > 0 ? ACEMQ_STATE_RELAYING : ACEMQ_STATE_IDLE;
 }
 
-/* None after a failed call: a crash of the server can set ids back. */
+/* Only a part of it is valid after a failed call: a crash of the server can set ids back. */
 static const char *
 bookmark(void)
 {
 	TimestampTz failed_at;
 
 	(void) database_last_problem(&failed_at);
-	return service.bookmark_at > failed_at ? service.bookmark : NULL;
+	return service.bookmark_at > failed_at ? service.bookmark : service.lasting_bookmark;
 }
 
 /* Without a state nothing is recorded. */
@@ -206,7 +209,13 @@ heartbeat(const char *state)
 		send_log_stall(&slot, PQgetvalue(result, 0, COL_STALL));
 	free(service.bookmark);
 	service.bookmark = strdup(PQgetvalue(result, 0, COL_BOOKMARK));
+	free(service.lasting_bookmark);
+	service.lasting_bookmark = strdup(PQgetvalue(result, 0, COL_LASTING_BOOKMARK));
 	service.bookmark_at = GetCurrentTimestamp();
+	if (service.fence != before && !PQgetisnull(result, 0, COL_GONE_BACK))
+		log_line("the database has gone back by %s, as after the restore of a backup.  "
+		         "See docs/how-to/backups.md#resume-an-old-backup",
+		         PQgetvalue(result, 0, COL_GONE_BACK));
 	PQclear(result);
 	if (service.fence != before && service.fence != FENCE_OPEN)
 		log_line("%s, so nothing is sent until acemq.relay_resume() is called",

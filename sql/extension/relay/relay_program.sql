@@ -33,6 +33,11 @@ COMMENT ON FUNCTION acemq._relay_check_allowed IS 'internal: raises an error unl
 CREATE OR REPLACE FUNCTION acemq._relay_record(relay text, status jsonb, counters jsonb) RETURNS void LANGUAGE sql AS $$ SELECT $$;
 COMMENT ON FUNCTION acemq._relay_record IS 'internal: keeps a heartbeat for acemq.status, in the plain SQL install only';
 
+CREATE OR REPLACE FUNCTION acemq._stored_heartbeat(relay text) RETURNS timestamptz
+    LANGUAGE sql AS $$ SELECT NULL::timestamptz $$;
+COMMENT ON FUNCTION acemq._stored_heartbeat IS
+    'internal: the time of a relay''s last heartbeat, in the plain SQL install only';
+
 CREATE OR REPLACE FUNCTION acemq._declarations_that_wait() RETURNS uuid[]
     LANGUAGE sql AS $$ SELECT NULL::uuid[] $$;
 COMMENT ON FUNCTION acemq._declarations_that_wait IS

@@ -43,6 +43,19 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._relay_record IS 'internal: keeps a heartbeat for acemq.status, in the plain SQL install only';
 
+-- A backup may be older than the relay, so the newest heartbeat of any other stands in for its own.
+-- A lock on the table must not hold up claims.
+CREATE OR REPLACE FUNCTION acemq._stored_heartbeat(relay text) RETURNS timestamptz
+    LANGUAGE plpgsql SET lock_timeout = '1ms'
+AS $$
+BEGIN
+    RETURN coalesce((SELECT seen_at FROM acemq.relays WHERE name = relay COLLATE "C"),
+                    (SELECT max(seen_at) FROM acemq.relays));
+EXCEPTION WHEN lock_not_available THEN
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._stored_heartbeat IS 'internal: the time of a relay''s last heartbeat; null if it is not known';
+
 CREATE OR REPLACE FUNCTION acemq._is_transferred() RETURNS boolean LANGUAGE sql AS $$ SELECT false $$;
 COMMENT ON FUNCTION acemq._is_transferred IS 'internal: whether a table of the relay has another owner';
 
