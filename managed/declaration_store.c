@@ -30,8 +30,6 @@ enum
 	HOLD_SINCE
 };
 
-const bool declarations_are_all_announced = false;
-
 static void (*tell_applier)(void);
 static PGresult *drops; /* the exchanges that drop unroutable messages; NULL: not read yet */
 
@@ -61,7 +59,7 @@ declarations_read_holds(void)
 	for (int row = 0; row < count && !PQgetisnull(rows, row, HOLD_SINCE); row++)
 	{
 		Hold hold = {PQgetvalue(rows, row, HOLD_REVISION),        PQgetvalue(rows, row, HOLD_NAME),
-		             PQgetvalue(rows, row, HOLD_EXCHANGE),        PQgetvalue(rows, row, HOLD_PATTERN),
+		             result_text(rows, row, HOLD_EXCHANGE),       PQgetvalue(rows, row, HOLD_PATTERN),
 		             result_int(rows, row, HOLD_IS_TOPIC, false), result_int(rows, row, HOLD_SINCE, 0)};
 
 		holds_add(&hold);
@@ -190,5 +188,7 @@ declarations_record_broker_loss(void)
 DeclarationsResult
 declarations_record_missing(const char *name)
 {
-	return record("SELECT acemq._relay_missing($1)" NO_FLUSH, 1, &name);
+	DeclarationsResult result = record("SELECT acemq._relay_missing($1)" NO_FLUSH, 1, &name);
+
+	return result == DECLARATIONS_DONE && declarations_read_holds() ? DECLARATIONS_DONE : DECLARATIONS_BUSY;
 }

@@ -68,8 +68,6 @@ static SavedPlan select_pending = {
 static SavedPlan select_dropping = {
     "SELECT concat(name) FROM acemq.declaration WHERE kind = 'exchange' AND definition ->> 'unroutable' = 'drop'"};
 
-const bool declarations_are_all_announced = true;
-
 static struct
 {
 	void (*changed)(void);
@@ -123,11 +121,12 @@ read_holds(void)
 	{
 		bool isnull;
 		Datum since = spi_value(row, HOLD_SINCE, &isnull);
+		const char *exchange = spi_text(row, HOLD_EXCHANGE) != NULL ? column_text(row, HOLD_EXCHANGE) : NULL;
 
 		if (!isnull)
-			holds_add(&(Hold){column_text(row, HOLD_REVISION), column_text(row, HOLD_NAME),
-			                  column_text(row, HOLD_EXCHANGE), column_text(row, HOLD_PATTERN),
-			                  spi_bool(row, HOLD_IS_TOPIC), DatumGetTimestampTz(since)});
+			holds_add(&(Hold){column_text(row, HOLD_REVISION), column_text(row, HOLD_NAME), exchange,
+			                  column_text(row, HOLD_PATTERN), spi_bool(row, HOLD_IS_TOPIC),
+			                  DatumGetTimestampTz(since)});
 	}
 	holds_set_version(column_text(0, HOLD_VERSION));
 }

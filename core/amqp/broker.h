@@ -250,6 +250,11 @@ extern BrokerRequest broker_declare_exchange(BrokerConn *conn, int channel, cons
 extern BrokerRequest broker_declare_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments,
                                           BrokerDenial *denial);
 
+/* As broker_declare_exchange(), but not durable. */
+extern BrokerRequest broker_declare_transient_exchange(BrokerConn *conn, int channel, const char *name,
+                                                       const char *type, const WireTable *arguments,
+                                                       BrokerDenial *denial);
+
 /* As broker_declare_queue(), but it does not wait for an existing queue that hangs or whose node is down. */
 extern BrokerRequest broker_ensure_queue(BrokerConn *conn, int channel, const char *name, const WireTable *arguments,
                                          BrokerDenial *denial);

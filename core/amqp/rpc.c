@@ -227,17 +227,31 @@ poll_with_arguments(BrokerConn *conn, int channel, const Rpc *rpc, const WireTab
 	return problem != NULL ? rpc_refuse(denial, problem) : rpc_poll(conn, channel, rpc, denial);
 }
 
-BrokerRequest
-broker_declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type, const WireTable *arguments,
-                        BrokerDenial *denial)
+static BrokerRequest
+declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type, bool durable,
+                 const WireTable *arguments, BrokerDenial *denial)
 {
 	amqp_exchange_declare_t method = {
-	    .exchange = amqp_cstring_bytes(name), .type = amqp_cstring_bytes(type), .durable = 1};
+	    .exchange = amqp_cstring_bytes(name), .type = amqp_cstring_bytes(type), .durable = durable};
 	const Rpc rpc = {AMQP_EXCHANGE_DECLARE_METHOD, &method, AMQP_EXCHANGE_DECLARE_OK_METHOD, "declare an exchange"};
 
 	if (too_long(name) || too_long(type))
 		return rpc_refuse(denial, "a name is longer than 255 bytes");
 	return poll_with_arguments(conn, channel, &rpc, arguments, &method.arguments, denial);
+}
+
+BrokerRequest
+broker_declare_exchange(BrokerConn *conn, int channel, const char *name, const char *type, const WireTable *arguments,
+                        BrokerDenial *denial)
+{
+	return declare_exchange(conn, channel, name, type, true, arguments, denial);
+}
+
+BrokerRequest
+broker_declare_transient_exchange(BrokerConn *conn, int channel, const char *name, const char *type,
+                                  const WireTable *arguments, BrokerDenial *denial)
+{
+	return declare_exchange(conn, channel, name, type, false, arguments, denial);
 }
 
 BrokerRequest

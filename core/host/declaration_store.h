@@ -15,12 +15,13 @@
 typedef struct TopologyRequest
 {
 	const char *revision;
-	const char *method; /* see ask() in requester.c, search() in applier.c, and unused.c */
+	const char *method; /* see ask() in requester.c, and unused.c */
 	const char *name;   /* of a binding: its queue */
 	const char *source; /* the type of an exchange, or the exchange of a binding */
 	const char *routing_key;
 	WireTable arguments;
 	bool to_exchange;   /* of a binding: `name` is an exchange */
+	bool may_borrow;    /* set by the applier: it needs no connection of its own */
 	const char *answer; /* NULL: none; "": done; else why it was refused */
 } TopologyRequest;
 
@@ -56,9 +57,6 @@ typedef enum DeclarationsResult
 	DECLARATIONS_DAMAGED /* the tables were altered, and a warning has said so */
 } DeclarationsResult;
 
-/* False if another process may apply a new declaration before this one has learnt of it. */
-extern const bool declarations_are_all_announced;
-
 /* The store calls `changed` when it learns that declarations may be pending. */
 extern void declarations_init(void (*changed)(void));
 /*
@@ -77,7 +75,7 @@ extern DeclarationsResult declarations_load(TopologyRequests *requests, Declarat
 extern DeclarationsResult declarations_record(const TopologyRequests *requests);
 /* Note that the broker has none of the witnesses.  Not inside a transaction either. */
 extern DeclarationsResult declarations_record_broker_loss(void);
-/* The same for the object that a request has expected: see sql/common/topology/expected.sql. */
+/* The same for what a request has expected, which also updates holds.h: see sql/common/topology/expected.sql. */
 extern DeclarationsResult declarations_record_missing(const char *name);
 
 /* Was this exchange (UTF-8) declared with unroutable => 'drop'?  In doubt it was not. */

@@ -93,6 +93,7 @@ static struct
 	bool running;        /* it has made a step since it was shut down */
 	bool yields;         /* the next step belongs to the background pass */
 	bool damaged;        /* the store has said so */
+	bool never_borrows;  /* see notice_reconnect() */
 	uint64 connects;     /* of the relay */
 	uint64 ticket;       /* topology_requested when the last refresh began */
 
@@ -292,6 +293,17 @@ take_result(Pass *pass, DeclarationsResult result)
 	return true;
 }
 
+/* A database that declares nothing needs no second connection just for its witness. */
+static void
+let_witness_borrow(TopologyRequests *requests)
+{
+	for (int i = 0; i < requests->count; i++)
+		if (strstr(requests->items[i].name, "acemq.witness.") != requests->items[i].name)
+			return;
+	for (int i = 0; i < requests->count; i++)
+		requests->items[i].may_borrow = !applier.never_borrows;
+}
+
 /* False: the store is busy. */
 static bool
 begin_pass(Pass *pass, DeclarationScope scope)
@@ -307,6 +319,7 @@ begin_pass(Pass *pass, DeclarationScope scope)
 		discard_pass(pass);
 	if (!take_result(pass, result))
 		return false;
+	let_witness_borrow(&pass->requests);
 	if (scope != SCOPE_PENDING)
 		applier.retry_at = 0;
 	if (scope == SCOPE_ALL)
@@ -314,9 +327,7 @@ begin_pass(Pass *pass, DeclarationScope scope)
 		applier.refresh_at = 0;
 		applier.ticket = ticket;
 	}
-	/* An idle worker without declarations has nothing to refresh. */
-	if (scope != SCOPE_ALL || pass->requests.count > 0 || applier.damaged || !declarations_are_all_announced)
-		applier.refresh_at = earlier_deadline(applier.refresh_at, after_ms(REFRESH_MS));
+	applier.refresh_at = earlier_deadline(applier.refresh_at, after_ms(REFRESH_MS));
 	if (pass->requests.count == 0)
 		discard_pass(pass);
 	return true;
@@ -479,23 +490,44 @@ is_expectation(const TopologyRequest *request)
 	return strstr(request->method, "expect ") == request->method;
 }
 
-/* False: it waits.  Without an answer the object counts as missing, which is the safe side. */
+static bool
+expects_message(const TopologyRequest *request)
+{
+	return strcmp(request->method, "expect message") == 0;
+}
+
+/*
+ * False: the pass has to wait.  A new broker means a new connection of the relay, so a message that goes missing
+ * while the old one works has only expired.  A short time to live must not cause one refresh of the views after another.
+ */
+static bool
+report_missing(Pass *pass, const TopologyRequest *request)
+{
+	bool follows_connect = pass == &applier.urgent && pass->scope == SCOPE_ALL;
+
+	if (expects_message(request) && !follows_connect)
+		return requester_relay_is_alive();
+	return GetCurrentTimestamp() >= pass->busy_until && take_result(pass, declarations_record_missing(request->name));
+}
+
+/* False: it waits.  Without an answer the object counts as missing, which costs a needless refresh or wait at worst. */
 static bool
 search(Pass *pass, const TopologyRequest *request)
 {
 	if (!pass->object_is_missing)
 	{
-		const TopologyRequest find = {.method = "find queue", .name = request->name};
 		const char *reason;
-		RequestState state = requester_poll(&find, pass == &applier.urgent, &reason);
+		RequestState state = requester_poll(request, pass == &applier.urgent, &reason);
 
 		if (state == REQUEST_WAITS)
 			return false;
-		pass->object_is_missing = state == REQUEST_LOST || says_missing(state, reason);
+		pass->object_is_missing = state == REQUEST_LOST || state == REQUEST_EMPTY || says_missing(state, reason);
 	}
-	if (pass->object_is_missing &&
-	    (GetCurrentTimestamp() < pass->busy_until || !take_result(pass, declarations_record_missing(request->name))))
+	if (pass->object_is_missing && !report_missing(pass, request))
 		return false;
+	/* The next request would add another one. */
+	if (expects_message(request) && !pass->object_is_missing)
+		pass->next++;
 	pass->object_is_missing = false;
 	pass->next++;
 	return true;
@@ -589,7 +621,10 @@ maintain_connection(void)
 		link_drop(applier.link, NULL, requester_sent_at() == 0);
 }
 
-/* If our own request has ended the relay's connection, starting again would end the next one too. */
+/*
+ * If our own request has ended the relay's connection, starting again would end the next one too.  One for the
+ * witness can do that only by its channel, at the broker's limit.  It starts again, on a connection of its own.
+ */
 static void
 notice_reconnect(void)
 {
@@ -597,7 +632,11 @@ notice_reconnect(void)
 		return;
 	applier.connects = pg_atomic_read_u64(&applier.slot->relay.reconnects);
 	if (requester_lost_borrowed())
-		return;
+	{
+		if (!applier.asking->requests.items[applier.asking->next].may_borrow)
+			return;
+		applier.never_borrows = true;
+	}
 	topology_shutdown();
 	applier.unknown_broker = true;
 }

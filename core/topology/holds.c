@@ -8,6 +8,8 @@
  */
 #include "holds.h"
 
+#include "wire/ladder.h"
+
 #include "lib/stringinfo.h"
 #include "utils/memutils.h"
 
@@ -56,8 +58,11 @@ holds_add(const Hold *hold)
 	MemoryContext caller = MemoryContextSwitchTo(holds.context);
 	Entry *entry = palloc0(sizeof(Entry));
 
-	entry->hold = (Hold){pstrdup(hold->revision), pstrdup(hold->name), pstrdup(hold->exchange),
-	                     pstrdup(hold->pattern),  hold->is_topic,      hold->since};
+	entry->hold = *hold;
+	entry->hold.revision = pstrdup(hold->revision);
+	entry->hold.name = pstrdup(hold->name);
+	entry->hold.exchange = hold->exchange != NULL ? pstrdup(hold->exchange) : NULL;
+	entry->hold.pattern = pstrdup(hold->pattern);
 	*holds.end = entry;
 	holds.end = &entry->next;
 	MemoryContextSwitchTo(caller);
@@ -157,6 +162,8 @@ topic_matches(const char *pattern, const char *key)
 static bool
 is_on_route(const Hold *hold, const char *exchange, const char *routing_key)
 {
+	if (hold->exchange == NULL)
+		return exchange[0] != '\0' && strcmp(exchange, LADDER_EXCHANGE) != 0;
 	if (strcmp(hold->exchange, exchange) != 0)
 		return false;
 	if (routing_key == NULL)

@@ -14,10 +14,10 @@ typedef struct Hold
 {
 	const char *revision; /* of the declaration that messages wait for */
 	const char *name;     /* its kind and name */
-	const char *exchange;
+	const char *exchange; /* NULL: all but the default exchange and the ladder's */
 	const char *pattern;
 	bool is_topic;     /* or else the pattern is one routing key */
-	TimestampTz since; /* when it was repeated, by the database's clock; DT_NOBEGIN: its queue is not available */
+	TimestampTz since; /* when it was repeated, by the database's clock; DT_NOBEGIN: a queue is not available */
 } Hold;
 
 /* The store replaces the list with these three calls, in this order.  The version of an empty database is "". */

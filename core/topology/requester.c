@@ -4,7 +4,8 @@
  *
  * The broker answers some bad declarations by closing the connection, so they get
  * one of their own.  If the broker's connection limit refuses that, they borrow a
- * channel of the relay's connection, because messages wait for them.
+ * channel of the relay's connection, because messages wait for them.  So do
+ * those that the applier knows to be harmless.
  */
 #include "requester.h"
 
@@ -20,12 +21,13 @@ static struct
 	Link *own;
 	int borrowed_channel;
 	BrokerDenial denial;
-	bool in_use; /* the answer to the last look */
+	RequestState outcome; /* of the last request, if the broker has not refused it */
 
 	/* Of the unanswered request. */
 	Link *link; /* NULL: there is none */
 	TimestampTz connected_at;
 	TimestampTz sent_at;
+	bool is_published; /* of the method "message" */
 } requester;
 
 Link *
@@ -90,11 +92,13 @@ requester_relay_is_alive(void)
 
 /* Connect if it is time to.  NULL: no request can be sent now. */
 static Link *
-choose_link(bool urgent)
+choose_link(const TopologyRequest *request, bool urgent)
 {
 	TimestampTz tried_at = link_tried_at(requester.own);
 	char problem[ACEMQ_ERROR_TEXT];
 
+	if (request->may_borrow && borrow_channel(link_conn(link_of_relay())))
+		return link_of_relay();
 	if (link_ensure(requester.own, GetCurrentTimestamp()))
 	{
 		/* A refusal closes the channel.  If it cannot be opened, the request finds the connection lost. */
@@ -119,11 +123,53 @@ look_at_queue(BrokerConn *conn, int channel, const char *queue)
 	uint32 consumers;
 	BrokerRequest result = broker_inspect_queue(conn, channel, queue, &consumers, &requester.denial);
 
-	if (result == BROKER_DONE)
-		requester.in_use = consumers > 0 || broker_inspection_is_doubtful(conn, channel);
-	else if (result == BROKER_DENIED && strstr(requester.denial.text, "NOT_FOUND - no queue") != NULL)
+	if (result == BROKER_DONE && (consumers > 0 || broker_inspection_is_doubtful(conn, channel)))
+		requester.outcome = REQUEST_IN_USE;
+	if (result == BROKER_DENIED && strstr(requester.denial.text, "NOT_FOUND - no queue") != NULL)
 		return BROKER_DONE;
 	return result;
+}
+
+static BrokerRequest
+look_for_message(BrokerConn *conn, int channel, const char *queue)
+{
+	uint32 consumers;
+	BrokerRequest result = broker_inspect_queue(conn, channel, queue, &consumers, &requester.denial);
+
+	if (result == BROKER_DONE && broker_inspected_messages(conn, channel) == 0)
+		requester.outcome = REQUEST_EMPTY;
+	return result;
+}
+
+/* Done once the broker has answered in any way.  A later pass finds out whether the queue has it. */
+static BrokerRequest
+leave_message(BrokerConn *conn, int channel, const char *queue)
+{
+	static const char text[] = "acemq keeps this message here to notice when the broker loses its messages.";
+	const BrokerMessage message = {.exchange = "",
+	                               .routing_key = queue,
+	                               .message_id = "witness",
+	                               .content_type = "text/plain",
+	                               .priority = -1,
+	                               .persistent = true,
+	                               .headers = &(WireTable){0},
+	                               .body = text,
+	                               .body_len = strlen(text),
+	                               .not_mandatory = true};
+	BrokerError error;
+
+	if (!requester.is_published)
+		(void) broker_publish(conn, channel, &message, 0, &error);
+	requester.is_published = true;
+	if (broker_is_lost(conn))
+		return BROKER_REQUEST_LOST;
+	return broker_in_flight(conn, channel) > 0 ? BROKER_PENDING : BROKER_DONE;
+}
+
+static bool
+has_method(const TopologyRequest *request, const char *method)
+{
+	return strcmp(request->method, method) == 0;
 }
 
 /* Send the request, or look for its answer if it was sent. */
@@ -135,18 +181,36 @@ ask(BrokerConn *conn, const TopologyRequest *request)
 	                         request->to_exchange};
 	BrokerDenial *denial = &requester.denial;
 
-	requester.in_use = false;
-	if (strcmp(request->method, "look") == 0)
+	requester.outcome = REQUEST_DONE;
+	if (has_method(request, "look"))
 		return look_at_queue(conn, channel, request->name);
-	if (strcmp(request->method, "find exchange") == 0)
+	if (has_method(request, "find exchange") || has_method(request, "expect exchange"))
 		return broker_find_exchange(conn, channel, request->name, denial);
-	if (strcmp(request->method, "find queue") == 0)
+	if (has_method(request, "find queue") || has_method(request, "expect queue"))
 		return broker_find_queue(conn, channel, request->name, denial);
-	if (strcmp(request->method, "exchange") == 0)
+	if (has_method(request, "expect message"))
+		return look_for_message(conn, channel, request->name);
+	if (has_method(request, "message"))
+		return leave_message(conn, channel, request->name);
+	if (has_method(request, "exchange"))
 		return broker_declare_exchange(conn, channel, request->name, request->source, &request->arguments, denial);
-	if (strcmp(request->method, "queue") == 0)
+	if (has_method(request, "transient exchange"))
+		return broker_declare_transient_exchange(conn, channel, request->name, request->source, &request->arguments,
+		                                         denial);
+	if (has_method(request, "queue"))
 		return broker_ensure_queue(conn, channel, request->name, &request->arguments, denial);
-	return (strcmp(request->method, "bind") == 0 ? broker_bind : broker_unbind)(conn, channel, &binding, denial);
+	return (has_method(request, "bind") ? broker_bind : broker_unbind)(conn, channel, &binding, denial);
+}
+
+/* May it not borrow the relay's connection? */
+static bool
+is_unsafe(const TopologyRequest *request, bool urgent)
+{
+	/* The relay would take the confirm for that of one of its own messages. */
+	if (has_method(request, "message"))
+		return true;
+	/* RabbitMQ 3 closes the connection if it lacks the plugin for an exchange's type. */
+	return !urgent && has_method(request, "exchange") && strncmp(request->source, "x-", 2) == 0;
 }
 
 static RequestState
@@ -166,18 +230,17 @@ requester_poll(const TopologyRequest *request, bool urgent, const char **reason)
 	*reason = requester.denial.text;
 	if (requester.link == NULL)
 	{
-		Link *link = choose_link(urgent);
+		Link *link = choose_link(request, urgent);
 
 		acemq_slot_set_chore_error(requester.slot, CHORE_DECLARE, link == NULL ? link_problem(requester.own) : "");
 		if (link == NULL)
 			return REQUEST_WAITS;
-		/* RabbitMQ 3 closes the connection if it lacks the plugin for an exchange's type. */
-		if (link != requester.own && !urgent && strcmp(request->method, "exchange") == 0 &&
-		    strncmp(request->source, "x-", 2) == 0)
+		if (link != requester.own && is_unsafe(request, urgent))
 			return REQUEST_UNSAFE;
 		requester.link = link;
 		requester.connected_at = link_tried_at(link);
 		requester.sent_at = GetCurrentTimestamp();
+		requester.is_published = false;
 	}
 	if (connection_has_ended())
 		return end_unanswered(REQUEST_LOST, "the connection ended before the broker answered");
@@ -186,16 +249,20 @@ requester_poll(const TopologyRequest *request, bool urgent, const char **reason)
 	if (result == BROKER_REQUEST_LOST)
 		return end_unanswered(broker_blames_us(broker_lost_code(conn)) ? REQUEST_REFUSED : REQUEST_LOST,
 		                      broker_lost_reason(conn));
+	/* Other requests would wait behind it until the broker's alarm ends. */
+	if (requester.is_published && broker_is_blocked(conn))
+		return end_unanswered(REQUEST_UNSAFE, "");
 	if (result == BROKER_PENDING && !broker_is_blocked(conn) &&
 	    GetCurrentTimestamp() > TimestampTzPlusMilliseconds(requester.sent_at, acemq_io_timeout))
 		return end_unanswered(REQUEST_LOST, "the broker did not answer within acemq.io_timeout");
+	/* The broker may limit the channels too. */
+	if (result != BROKER_PENDING && request->may_borrow && requester.link != requester.own)
+		(void) broker_close_channel(conn, requester.borrowed_channel);
 	if (result != BROKER_PENDING)
 		requester.link = NULL;
-	if (requester.in_use)
-		return REQUEST_IN_USE;
 	/* A .dlq or .parked queue serves as well with another type. */
-	if (result == BROKER_DENIED && inequivalent_is_reason(requester.denial.text) &&
-	    strcmp(request->method, "queue") == 0 && (request->source == NULL || request->source[0] == '\0'))
+	if (result == BROKER_DENIED && inequivalent_is_reason(requester.denial.text) && has_method(request, "queue") &&
+	    (request->source == NULL || request->source[0] == '\0'))
 		return REQUEST_DONE;
-	return result == BROKER_DONE ? REQUEST_DONE : result == BROKER_DENIED ? REQUEST_REFUSED : REQUEST_WAITS;
+	return result == BROKER_DONE ? requester.outcome : result == BROKER_DENIED ? REQUEST_REFUSED : REQUEST_WAITS;
 }

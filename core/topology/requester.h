@@ -15,7 +15,8 @@ typedef enum RequestState
 	REQUEST_REFUSED, /* see *reason */
 	REQUEST_LOST,    /* there will be no answer: see *reason */
 	REQUEST_IN_USE,  /* to the method "look": the queue has a consumer, or may have one */
-	REQUEST_UNSAFE   /* not sent, because it could close the relay's connection */
+	REQUEST_EMPTY,   /* to the method "expect message": the queue has none */
+	REQUEST_UNSAFE   /* not sent or given up, because it could close or block a connection */
 } RequestState;
 
 /* Returns its own link, which the caller configures and closes when it is idle. */

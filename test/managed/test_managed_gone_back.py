@@ -117,8 +117,8 @@ def test_the_program_sends_nothing_until_it_is_resumed(db):
     db.await_state("idle", timeout=60)
     with db.relay.frozen():
         db.sql("SELECT acemq.outbox_add('', 'q', '1');" + GO_BACK, ("1 h",))
-    db.await_state("fenced", timeout=60)
-    assert db.vhost.count("q") == 0
+    db.relay.await_log("the database has gone back by")
+    assert db.status()["state"] == "fenced" and db.vhost.count("q") == 0
     db.sql("SELECT acemq.relay_resume()")
     await_empty_outbox(db)
     assert db.vhost.count("q") == 1

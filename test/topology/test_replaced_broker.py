@@ -116,6 +116,54 @@ def test_the_backlog_waits_for_the_second_subscriber(site, end):
     assert [site.vhost.count(queue) for queue in ("first", "second", "billing")] == [200, 200, 202]
 
 
+@pytest.mark.both_installs
+def test_a_sender_that_declares_nothing_waits_too(site):
+    site.vhost.declare("billing")
+    subscribe(site.vhost, "first")
+    site.start()
+    send_one(site)
+    reconnect(site)
+    assert CHECK not in findings(site)
+    with outage(site):
+        site.vhost.replace()
+        site.sql(EVENTS)
+        site.vhost.declare("billing")
+        subscribe(site.vhost, "first")
+    assert send_past(site) == 200 and site.vhost.count("first") == 0 and CHECK in findings(site)
+    subscribe(site.vhost, "second")
+    site.sql("SELECT acemq.relay_resume()")
+    await_empty_outbox(site)
+    assert [site.vhost.count(queue) for queue in ("first", "second")] == [200, 200]
+
+
+@pytest.mark.long_only
+def test_so_does_an_exchange_that_only_other_services_declare(site):
+    start(site, "SELECT acemq.declare_exchange('other'), acemq.declare_queue('billing', 'classic')")
+    with outage(site):
+        site.vhost.replace()
+        site.sql(EVENTS)
+        subscribe(site.vhost, "first")
+    assert send_past(site) == 200
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("has_witness", [True, False])
+def test_a_restart_holds_nothing_of_a_sender_that_declares_nothing(site, has_witness):
+    if not has_witness:
+        forbid_witness(site.vhost)
+    site.vhost.declare("billing", exchange="events")
+    site.start()
+    send_one(site)
+    with outage(site):
+        site.vhost.broker.restart()
+        site.sql(EVENTS)
+    await_empty_outbox(site)
+    with stopped(site):
+        site.sql(EVENTS)
+    await_empty_outbox(site)
+    await_clean_doctor(site)
+
+
 @pytest.mark.long_only
 def test_each_loss_has_its_wait(site):
     start(site)

@@ -6,7 +6,7 @@ AS $$
     SELECT 'replaced broker', count = 0,
         coalesce('at ' || example || ' the broker had lost what this database had declared',
                  'the broker has not been found empty'),
-        'Messages for declared exchanges wait for five minutes, so that all services can bind again.  '
+        'Messages for named exchanges wait for five minutes, so that all services can bind again.  '
         'Start them, and then call acemq.relay_resume(), which ends that wait, this report and a pause.  '
         'The old broker''s messages are missing, and so are those that any service sent before a queue '
         'was bound again: see docs/how-to/operating.md#if-the-doctor-reports-a-replaced-broker.  '

@@ -67,56 +67,68 @@ COMMENT ON FUNCTION acemq._update_held_unbinds IS 'internal: records why unbinds
 CREATE OR REPLACE FUNCTION acemq._declaration_requests(scope text, missing_queues text[])
 RETURNS TABLE (revision text, method text, name text, source text, routing_key text, arguments jsonb, to_exchange boolean)
 LANGUAGE sql STABLE AS $$
-    SELECT d.revision::text, q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL
-    FROM (SELECT revision, kind, name, definition, CASE WHEN definition @> '{"dead_letter": true}' THEN name || '.dlq' END AS dlq
-          FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
-          WHERE (r.revision IS NULL OR scope = 'all' OR scope = 'refused' AND error IS NOT NULL
-                 OR revision IN (SELECT revision FROM acemq.declaration_repeat WHERE awaited))
-            AND (NOT definition @> '{"bound": false}' OR revision NOT IN (SELECT revision FROM acemq._held_unbinds()))
-          UNION ALL
-          -- See broker_loss.sql.  Only a pass that has looked for the witness may restore it.
-          SELECT revision, 'exchange', name, '{"type": "fanout"}', NULL FROM acemq._own_witness()
-          WHERE EXISTS (SELECT FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
-                        WHERE kind <> 'queue' AND (scope = 'all' OR r.revision IS NULL AND NOT is_applied))
-          UNION ALL
-          SELECT '00000000-0000-0000-0000-000000000000', NULL, name, '{}', name FROM unnest(missing_queues) name) d,
-         jsonb_to_record(definition) AS f (type text, queue text, destination text, exchange text, routing_key text,
-                                           bound boolean, arguments jsonb),
-         LATERAL (VALUES (1, dlq IS NOT NULL, 'exchange', 'acemq.dlx', 'direct', NULL, NULL),
-                         (2, dlq IS NOT NULL, 'queue', dlq, NULL, NULL, coalesce(
-                             (SELECT o.definition -> 'arguments' FROM acemq.declaration o WHERE o.kind = 'queue' AND o.name = dlq),
-                             '{"x-queue-type": "classic"}')),
-                         (3, dlq IS NOT NULL, 'bind', dlq, 'acemq.dlx', dlq, NULL),
-                         (4, kind = 'queue' AND starts_with(d.name, 'acemq.state.'), 'expect queue', d.name,
-                          NULL, NULL, NULL),
-                         (4, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
-                         (5, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
-                         (6, NOT f.bound, concat_ws(' ', 'unbind', definition ->> 'if'), coalesce(f.queue, f.destination),
-                          f.exchange, f.routing_key, f.arguments))
-             AS q (step, needed, method, name, source, routing_key, arguments)
-    WHERE needed
-    ORDER BY step, kind, d.name, starts_with(q.method, 'expect ') DESC
+    WITH d AS (
+        SELECT revision, kind, name, definition, kind = 'exchange' AND acemq._says_transient(error) AS is_transient,
+               CASE WHEN definition @> '{"dead_letter": true}' THEN name || '.dlq' END AS dlq
+        FROM acemq.declaration LEFT JOIN acemq.declaration_result r USING (revision)
+        WHERE (r.revision IS NULL OR scope = 'all' OR scope = 'refused' AND error IS NOT NULL
+               OR revision IN (SELECT revision FROM acemq.declaration_repeat WHERE awaited))
+          AND (NOT definition @> '{"bound": false}' OR revision NOT IN (SELECT revision FROM acemq._held_unbinds()))
+        UNION ALL
+        -- See broker_loss.sql.  Only a pass that has looked for the witness may restore it.
+        SELECT revision, 'exchange', name, '{"type": "fanout"}', false, NULL FROM acemq._own_witness()
+        WHERE scope = 'all'
+        UNION ALL
+        SELECT '00000000-0000-0000-0000-000000000000', NULL, name, '{}', false, name FROM unnest(missing_queues) name),
+    request AS (
+        SELECT q.step, kind, d.name AS declared, q.place,
+               -- The durable declaration follows, and its refusal is to stay the result.
+               CASE q.method WHEN 'transient exchange' THEN '00000000-0000-0000-0000-000000000000'
+                             ELSE d.revision END AS revision,
+               q.method, q.name, q.source, q.routing_key, q.arguments, f.destination IS NOT NULL AS to_exchange
+        FROM d, jsonb_to_record(definition) AS f (type text, queue text, destination text, exchange text,
+                                                  routing_key text, bound boolean, arguments jsonb),
+             LATERAL (VALUES
+                 (1, 1, dlq IS NOT NULL, 'exchange', 'acemq.dlx', 'direct', NULL, NULL),
+                 (2, 1, dlq IS NOT NULL, 'queue', dlq, NULL, NULL, coalesce(
+                     (SELECT o.definition -> 'arguments' FROM acemq.declaration o WHERE o.kind = 'queue' AND o.name = dlq),
+                     '{"x-queue-type": "classic"}')),
+                 (3, 1, dlq IS NOT NULL, 'bind', dlq, 'acemq.dlx', dlq, NULL),
+                 -- See expected.sql for the next two.
+                 (4, 1, is_transient OR acemq._is_view_queue(kind, d.name), 'expect ' || kind, d.name, NULL, NULL, NULL),
+                 (4, 2, is_transient, 'transient exchange', d.name, f.type, NULL, f.arguments),
+                 (4, 3, kind <> 'binding', kind, d.name, f.type, NULL, f.arguments),
+                 (5, 1, f.bound, 'bind', coalesce(f.queue, f.destination), f.exchange, f.routing_key, f.arguments),
+                 (6, 1, NOT f.bound, concat_ws(' ', 'unbind', definition ->> 'if'), coalesce(f.queue, f.destination),
+                  f.exchange, f.routing_key, f.arguments))
+                 AS q (step, place, needed, method, name, source, routing_key, arguments)
+        WHERE needed
+        UNION ALL
+        SELECT step, NULL, name, place, revision, method, name, source, NULL, arguments, false
+        FROM acemq._further_witness_requests(scope))
+    SELECT revision::text, method, name, source, routing_key, arguments, to_exchange
+    FROM request ORDER BY step, kind, declared, place
 $$;
 COMMENT ON FUNCTION acemq._declaration_requests IS 'internal: the requests to the broker that declarations stand for, in order';
 
 -- A declaration gets the first error of its requests, unless it has to hold messages (see routes.sql).  Its last request
 -- decides that, because the earlier ones are about its .dlq.  Only the broker ends a hold: a request without an answer
--- does not.
+-- does not.  Nor does it make a relay forget that an exchange is transient.
 --
 -- Messages flow through an object that another client has declared as transient, so that refusal
 -- looks harmless.  The advice is part of the error, which the doctor and topology_wait() both show.
--- acemq declares only durable objects, so the values, which a long name cuts off, need no look.
 CREATE OR REPLACE FUNCTION acemq._declaration_errors(revisions uuid[], errors text[]) RETURNS TABLE (revision uuid, error text)
 LANGUAGE sql STABLE AS $$
     SELECT revision, CASE WHEN acemq._says_unavailable(last_answer) AND NOT definition @> '{"bound": false}'
                           THEN acemq._error_text('holds_messages') || ': ' || last_answer
-                          WHEN starts_with(r.error, acemq._error_text('holds_messages'))
+                          WHEN (starts_with(r.error, acemq._error_text('holds_messages'))
+                                OR kind = 'exchange' AND acemq._says_transient(r.error))
                                AND last_answer !~ '^(40[3-6] |$)' THEN r.error
-                          WHEN first_error ~ '^406 [A-Z_]+ - inequivalent arg ''durable'' '
-                          THEN first_error || '; it is transient, so a restart of the broker can '
-                               'delete it; acemq then creates it as durable, the other services get '
-                               '406, and their messages are lost; make it durable in every service '
-                               'first, or do not declare it'
+                          WHEN acemq._says_transient(first_error)
+                          THEN first_error || '; it is transient, so a restart of the broker can delete it'
+                               || CASE kind WHEN 'exchange' THEN ' with its bindings'
+                                  ELSE '; acemq then creates it as durable, and the other services get 406' END
+                               || '; make it durable in every service first, or do not declare it'
                           ELSE first_error END
     FROM (SELECT revision, (array_agg(error ORDER BY n DESC))[1] AS last_answer,
                  (array_agg(error ORDER BY n) FILTER (WHERE error <> ''))[1] AS first_error
@@ -158,10 +170,14 @@ RETURNS void LANGUAGE sql AS $$
                OR error = acemq._error_text('unbind_spared'))
         FOR UPDATE OF d SKIP LOCKED));
     INSERT INTO acemq.declaration_result (revision)
-    SELECT revision FROM unnest(revisions, errors) AS a (revision, error) JOIN acemq._own_witness() USING (revision)
-    WHERE error = '' ON CONFLICT DO NOTHING;
+    SELECT revision FROM unnest(revisions, errors) AS a (revision, error)
+    WHERE error = '' AND revision IN (SELECT revision FROM acemq._own_witness()
+                                      UNION ALL SELECT revision FROM acemq._restart_witness())
+    ON CONFLICT DO NOTHING;
     DELETE FROM acemq.declaration_result WHERE revision NOT IN (
-        SELECT revision FROM acemq.declaration UNION ALL SELECT revision FROM acemq._own_witness());
+        SELECT revision FROM acemq.declaration
+        UNION ALL SELECT revision FROM acemq._own_witness()
+        UNION ALL SELECT w.revision FROM acemq._restart_witness() w, acemq._transient_exchanges());
     SELECT acemq._update_held_unbinds();
 $$;
 COMMENT ON FUNCTION acemq._record_answers IS 'internal: records the broker''s answers to those requests; an empty error is none';

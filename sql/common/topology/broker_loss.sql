@@ -1,8 +1,8 @@
 -- Noticing that the broker has been replaced by an empty one.
 --
 -- The broker would then confirm messages that miss the queues of services which have not
--- reconnected yet.  So messages for declared exchanges wait: see _holds().  No relay can know when
--- all services are back, and a broker without a volume must need no operator, so the wait ends
+-- reconnected yet.  So the messages for all named exchanges wait: see _holds().  No relay can know
+-- when all services are back, and a broker without a volume must need no operator, so the wait ends
 -- after five minutes.  relay_resume() ends it earlier, and the doctor fails until then.
 --
 -- Before a relay applies all declarations, it looks for the *witnesses*: objects that the broker
@@ -52,6 +52,7 @@ CREATE OR REPLACE FUNCTION acemq._forget_broker() RETURNS trigger
 AS $$
 BEGIN
     DELETE FROM acemq.broker_loss WHERE only_row;
+    UPDATE acemq.declaration_result SET held_until = NULL WHERE held_until IS NOT NULL;
     IF EXISTS (TABLE foreign_rows) THEN
         DELETE FROM acemq.declaration_result WHERE error IS NULL;
     END IF;

@@ -6,7 +6,8 @@
 --   - is a queue that exists but is not available, as a stream is for a moment after a restart of the broker, or
 --   - was declared again, perhaps to restore it, and has not been sent to the broker since.
 --
--- Messages for all declared exchanges and bindings also wait after the broker was replaced: see broker_loss.sql.
+-- Messages also wait for the bindings of other services: those for all named exchanges after the broker was replaced
+-- (broker_loss.sql), and those for a transient exchange after the broker has lost it (expected.sql).
 --
 -- The database lists those routes, and core/topology/holds.c compares messages with them.  The answer errs on the side of
 -- "could": it ignores the headers of a message, and cannot know bindings and policies that were made elsewhere.
@@ -153,7 +154,8 @@ $$;
 COMMENT ON FUNCTION acemq._says_unavailable IS 'internal: whether the broker says that a queue exists but is not available';
 
 -- A relay asks often, so there is no row if the answer is still the one with the version `known`.  Otherwise there is at
--- least one, which may have only the version.  Messages that were due before `since` do not wait.
+-- least one, which may have only the version.  Messages that were due before `since` do not wait.  A hold without an
+-- `exchange` is on all named ones.
 CREATE OR REPLACE FUNCTION acemq._holds(known text)
 RETURNS TABLE (version text, revision text, name text, exchange text, pattern text, is_topic boolean,
                since timestamptz)
@@ -171,9 +173,10 @@ BEGIN
           UNION ALL
           SELECT revision, revision, '-infinity', false FROM acemq.declaration_result
           WHERE starts_with(error, acemq._error_text('holds_messages'))
+             OR held_until > now()
           UNION ALL
-          SELECT revision, revision, '-infinity', true FROM acemq.declaration
-          WHERE kind <> 'queue' AND (SELECT held_until > now() FROM acemq.broker_loss)) cause;
+          SELECT revision, revision, '-infinity', true FROM acemq._own_witness()
+          WHERE (SELECT held_until > now() FROM acemq.broker_loss)) cause;
     version := '';
     IF ids IS NOT NULL THEN
         ids := ARRAY(SELECT unnest(ids) ORDER BY 1)
@@ -184,14 +187,18 @@ BEGIN
         RETURN;
     END IF;
     RETURN QUERY
+    SELECT version, revision::text, 'each service''s queue on the replaced broker', NULL, '#', true,
+           timestamptz '-infinity'
+    FROM acemq._own_witness() WHERE is_replaced;
+    RETURN QUERY
     SELECT version, revision::text,
-           CASE WHEN is_replaced AND kind <> 'queue' THEN 'each service''s queue on the replaced broker'
-                ELSE format('%s "%s"', kind, name) END, exchange, pattern, is_topic, since
+           format(CASE WHEN kind = 'exchange' AND since = '-infinity' THEN 'each service''s queue on the transient %s "%s"'
+                       ELSE '%s "%s"' END, kind, name), exchange, pattern, is_topic, since
     FROM (SELECT revision, min(since) AS since
           FROM unnest(revisions, times) AS c (revision, since) GROUP BY revision) cause
          JOIN acemq._routes_to(revisions) USING (revision) JOIN acemq.declaration USING (revision)
     ORDER BY since, kind DESC;
-    IF NOT FOUND THEN
+    IF NOT FOUND AND is_replaced IS NOT TRUE THEN
         RETURN NEXT;
     END IF;
 END $$;
