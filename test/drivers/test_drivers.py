@@ -103,7 +103,7 @@ def check_both_messages(messages):
     assert (packed.body, packed.properties.content_type) == (b"\x08\x96\x01", "application/x-protobuf")
 
 
-@pytest.mark.parametrize("language", ["python", "js", "java", "ruby", "go"])
+@pytest.mark.parametrize("language", ["python", "js", "java", "ruby", "go", "php"])
 def test_program(run, language):
     check_both_messages(run(language, program(language)))
 

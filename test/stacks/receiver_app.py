@@ -12,6 +12,7 @@ import pytest
 import processes
 from checks import await_until
 from cluster import fetch
+from consuming import publish
 from manual import code_block
 from stacks import PASSWORD, Project, cases
 
@@ -21,9 +22,7 @@ MAX_ATTEMPTS = 10
 WAIT = 60  # seconds; only a failing test waits that long
 WORK, COMMIT = 1, 2  # the steps at which a transaction can be held
 
-each_program = pytest.mark.parametrize("consumer", [
-    pytest.param(consumer, id=consumer.name, marks=[] if consumer.in_gate else pytest.mark.long_only)
-    for consumer in cases("CONSUMERS")])
+each_program = pytest.mark.parametrize("consumer", cases("CONSUMERS"), ids=lambda consumer: consumer.name)
 
 FAULTS = f"""
     CREATE TABLE faults (id bigint, revision bigint, state text, times int);
@@ -73,15 +72,20 @@ class Receiver:
     """A context manager.  The instances log in as the role reports, which is set up as the manual says."""
 
     def __init__(self, db, consumer, source=None):
-        self.db = db
-        self.project, self.command = built(consumer.build, source or consumer.source)
+        self.set_up(db, *built(consumer.build, source or consumer.source))
+
+    def set_up(self, db, project, command):
+        self.db, self.project, self.command = db, project, command
         self.log = processes.write_file(os.path.join(processes.new_dir("receiver"), "log"), "")
         self.instances = []
         self.is_supervised = False
         self.receipts = {}  # by message id, since a relay repeats messages after a restart
 
+    def definitions(self):
+        return code_block(PAGE, containing="declare_exchange")
+
     def __enter__(self):
-        self.db.sql(code_block(PAGE, containing="declare_exchange") + code_block(PAGE, containing="CREATE TABLE") + f"""
+        self.db.sql(self.definitions() + code_block(PAGE, containing="CREATE TABLE") + f"""
             {FAULTS};
             CREATE ROLE reports LOGIN PASSWORD '{PASSWORD}';
             GRANT SELECT, INSERT, UPDATE ON sale_copies TO reports;
@@ -125,6 +129,10 @@ class Receiver:
         while self.instances:
             assert self.instances[-1].wait(WAIT) in (0, 128 + signal.SIGTERM)
             self.instances.pop()
+
+    def stop(self):
+        self.terminate()
+        self.await_exit()
 
     def wait(self, condition, what):
         """Meanwhile an instance may only exit if it is supervised, and with an error.  It is then started again."""
@@ -177,6 +185,10 @@ class Receiver:
         goal = failures() + count
         self.wait(lambda: failures() >= goal, f"{count} more failures")
 
+    def outlast_the_attempts(self):
+        """Those of two instances."""
+        self.await_failures(2 * MAX_ATTEMPTS + 1)
+
     # ---- results ----
 
     def handled(self):
@@ -197,3 +209,44 @@ class Receiver:
 
     def assert_no_dead_letter(self):
         assert self.db.vhost.count("reports.dlq") == 0, "a healthy message is a dead letter"
+
+    def send_again(self, message):
+        self.db.sql("SELECT acemq.outbox_add_bytes('', 'reports', %s, message_id => %s, type => %s)",
+                    (message.body, message.properties.message_id, message.headers["x-acemq-type"]))
+
+
+def by_sale(receipts):
+    """Those of one sale keep their order."""
+    return sorted(receipts, key=lambda receipt: receipt[0])
+
+
+def check_copy_of_a_view(app):
+    """The messages arrive in the order of sending, and then backwards, so that a deletion comes first."""
+    def await_receipts(count):
+        app.wait(lambda: app.assert_no_dead_letter() or len(app.handled()) >= count, f"there are {count} receipts")
+        return app.handled()
+
+    db = app.db
+    db.vhost.declare("spare", "orders")
+    db.sql("""CREATE TABLE sales (id bigint PRIMARY KEY, total int, note text);
+              CREATE VIEW sale_state AS TABLE sales;
+              CREATE CONSTRAINT TRIGGER publish AFTER INSERT OR UPDATE OR DELETE ON sales INITIALLY DEFERRED
+              FOR EACH ROW EXECUTE FUNCTION acemq.state_trigger('orders', 'order', 'sale_state', 'id')""")
+    for change in ("INSERT INTO sales VALUES (1, 5), (2, 6), (3, 7)", "UPDATE sales SET total = 8 WHERE id = 1",
+                   "DELETE FROM sales WHERE id > 1", "INSERT INTO sales VALUES (3, 9)"):
+        db.sql(change)
+    messages = db.vhost.drain("spare", 7, WAIT)
+    bodies = [json.loads(message.body) for message in messages]
+    sent = [(body["id"], body["revision"]) for body in bodies]
+    last = dict(sorted(sent))
+    copies = [(1, 8, last[1], False), (2, None, last[2], True), (3, 9, last[3], False)]
+    app.start()
+    assert by_sale(await_receipts(len(sent))) == by_sale(sent)
+    assert db.sql("TABLE sale_copies ORDER BY id") == copies
+
+    db.sql("TRUNCATE sale_copies")
+    for message in reversed(messages):
+        headers = {"x-acemq-type": message.headers["x-acemq-type"], "x-acemq-version": 1}
+        publish(db, message.body, "reports", content_type="application/json", headers=headers)
+    assert by_sale(await_receipts(2 * len(sent))) == by_sale(sent + sent[::-1])
+    assert db.sql("TABLE sale_copies ORDER BY id") == copies

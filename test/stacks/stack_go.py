@@ -6,7 +6,7 @@ import shutil
 import managed
 import pins
 from manual import code_block, edited
-from stacks import RESET, TABLES, Consumer, Orm, Sender, Tool
+from stacks import RESET, TABLES, Orm, Route, Sender, Tool
 
 PAGE = "stacks/go.md"
 MODULE = ["go.mod", "go.sum"]
@@ -138,11 +138,10 @@ def build_writer(project, recipes):
     return "./shop"
 
 
-def build_consumer(project, source):
+def build_route(project):
     use_module(project)
-    project.write({"main.go": edited(source, "= time.Second", "= 20 * time.Millisecond")})
-    project.run("go build -o consumer")
-    return "./consumer"
+    project.run("go build -o reports")
+    return "./reports"
 
 
 def lint(project):
@@ -151,7 +150,7 @@ def lint(project):
     project.run("go vet")
 
 
-PAUSE = "_, err := tx.Exec(ctx, `", "if *sale.Total == 0 { time.Sleep(%d * time.Second) }; "
-CONSUMERS = [Consumer("Go", PAGE, "go/main.go", build_consumer, PAUSE, lint)]
-SENDERS = [Sender(CONSUMERS[0], code_block(PAGE, "go", "pgx", "func place") + code_block(PAGE, "go", "Change a row"),
+SWALLOW = "receipt := ", 'if sale.Total != nil && *sale.Total == -1 { tx.Exec(ctx, "SELECT 1 / 0"); return nil }; '
+ROUTES = [Route("Go", PAGE, "go", build_route, SWALLOW, lint)]
+SENDERS = [Sender(ROUTES[0], code_block(PAGE, "go", "pgx", "func place") + code_block(PAGE, "go", "Change a row"),
                   build_writer, ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

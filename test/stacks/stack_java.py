@@ -6,7 +6,7 @@ import shlex
 import jvm
 import pins
 from manual import code_block, edited, printed_files
-from stacks import PROGRAMS, RESET, Consumer, Orm, Sender, Tool
+from stacks import PROGRAMS, RESET, Consumer, Orm, Route, Sender, Tool
 
 PAGE = "stacks/java.md"
 RESOURCES = "src/main/resources"
@@ -184,11 +184,27 @@ def build_consumer(project, source, profile="jdbc,amqp"):
     return spring(profile, source) + " reports.Reports"
 
 
-def lint(project):
-    jars = ":".join(map(str, project.use(pins.maven("jdbc,amqp")).glob("lib/*")))
-    project.run(f"javac -Xlint:all,-classfile -Werror -proc:none -cp '{jars}' -d classes Reports.java")
+def build_route(project, profile="jdbc,endpoint"):
+    project.write({"Application.java": """
+        package reports;
+
+        @org.springframework.boot.autoconfigure.SpringBootApplication
+        class Application {
+            public static void main(String[] args) {
+                org.springframework.boot.SpringApplication.run(Application.class, args);
+            }
+        }
+    """})
+    project.run(f"javac -parameters -proc:none -cp '{project.use(pins.maven(profile))}/lib/*' -d classes *.java")
+    return (f"{SPRING_LOGIN} {shlex.join(jvm.java(profile, 'classes'))} reports.Application"
+            " --server.address=127.0.0.1 --server.port=$PORT --spring.datasource.hikari.connection-timeout=2000")
+
+
+def lint(project, profile="jdbc,amqp"):
+    jars = ":".join(map(str, project.use(pins.maven(profile)).glob("lib/*")))
+    project.run(f"javac -Xlint:all,-classfile -Werror -proc:none -cp '{jars}' -d classes *.java")
     project.run(f"{shlex.join(jvm.java('pmd'))} net.sourceforge.pmd.cli.PmdCli check --no-progress --no-cache"
-                f" --aux-classpath '{jars}' -R rulesets/java/quickstart.xml -d Reports.java")
+                f" --aux-classpath '{jars}' -R rulesets/java/quickstart.xml -d .")
 
 
 PAUSE = "var receipt", "if (sale.total() == 0) java.util.concurrent.locks.LockSupport.parkNanos(%d_000_000_000L); "
@@ -196,5 +212,8 @@ PAUSE = "var receipt", "if (sale.total() == 0) java.util.concurrent.locks.LockSu
 CONSUMERS = [Consumer("Spring", PAGE, "spring/Reports.java", build_consumer, PAUSE, lint),
              Consumer("Spring-JPA", PAGE, "spring/Reports.java", functools.partial(build_consumer, profile="jpa,amqp"),
                       PAUSE)]
+SWALLOW = "var receipt", """if (Integer.valueOf(-1).equals(sale.total())) {
+    try { db.sql("SELECT 1 / 0").query().singleValue(); } catch (RuntimeException error) { return; } }"""
+ROUTES = [Route("Spring", PAGE, "spring", build_route, SWALLOW, functools.partial(lint, profile="jdbc,endpoint"))]
 SENDERS = [Sender(CONSUMERS[0], JPA_RECIPE + code_block(PAGE, "java", "Change a row"), build_writer,
                   ("entities.refresh(", "entities.lock("))]

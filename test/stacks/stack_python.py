@@ -2,11 +2,10 @@
 
 import dataclasses
 import functools
-import sys
 
 import pins
 from manual import code_block, edited, printed_files
-from stacks import RESET, Consumer, Orm, Sender, Tool
+from stacks import RESET, Orm, Route, Sender, Tool
 
 PAGE = "stacks/python.md"
 
@@ -268,42 +267,63 @@ def build_sqlalchemy_writer(project, recipes):
     return "python3 -u main.py"
 
 
-def hurried(source):
-    return edited(source, "RETRY_SECONDS = 1", "RETRY_SECONDS = 0.02")
+def build_django_route(project, libraries=pins.python):
+    project.use(libraries())
+    project.write({**DJANGO, "served.py": """
+        from settings import *
+        ALLOWED_HOSTS = ["127.0.0.1"]
+        ROOT_URLCONF = "shop.reports"
+        MIDDLEWARE = ["django.middleware.common.CommonMiddleware", "django.middleware.csrf.CsrfViewMiddleware"]
+        if __import__("django").VERSION >= (5, 1):
+            INSTALLED_APPS += ["django.contrib.auth", "django.contrib.contenttypes"]
+            MIDDLEWARE += ["django.contrib.sessions.middleware.SessionMiddleware",
+                           "django.contrib.auth.middleware.AuthenticationMiddleware",
+                           "django.contrib.auth.middleware.LoginRequiredMiddleware"]
+        LOGGING = {"version": 1, "disable_existing_loggers": False,
+                   "handlers": {"all": {"class": "logging.StreamHandler"}},
+                   "root": {"handlers": ["all"], "level": "ERROR"}}
+    """})
+    project.run("mv endpoint.py reports.py shop")
+    return ("DJANGO_SETTINGS_MODULE=served gunicorn --bind 127.0.0.1:$PORT --threads 16 --no-control-socket"
+            " 'django.core.wsgi:get_wsgi_application()'")
 
 
-def build_django_consumer(project, source, python=None):
-    project.write({**DJANGO, "shop/management/commands/consume_reports.py": hurried(source)})
-    return f"{python or pins.python().directory / 'bin/python3'} manage.py consume_reports --settings settings"
-
-
-def build_sqlalchemy_consumer(project, source, driver="asyncpg"):
+def build_fastapi_route(project, driver="asyncpg"):
     project.use(pins.python())
-    project.write({"consumer.py": hurried(source)})
-    return f"DATABASE_URL=postgresql+{driver}:// python3 consumer.py"
+    return f"DATABASE_URL=postgresql+{driver}:// uvicorn --port $PORT --no-access-log reports:app"
 
 
 def lint(project):
     project.use(pins.python())
-    project.run("flake8 --max-line-length 120 && mypy --strict *.py")
+    project.run("flake8 --max-line-length 120")
+    is_package = "from .endpoint" in project.read("reports.py")
+    project.run("mkdir shop && mv *.py shop && mypy --strict -p shop" if is_package else "mypy --strict *.py")
 
 
-PIKA = Consumer("Django", PAGE, "django/consume_reports.py", build_django_consumer,
-                ("cursor.execute(\"SELECT acemq.outbox_add", "__import__('time').sleep(%d * (total == 0)); "),
-                lint)
-AIO_PIKA = Consumer("SQLAlchemy", PAGE, "sqlalchemy/consumer.py", build_sqlalchemy_consumer,
-                    ("await db.execute(text(\"\"\"", "await asyncio.sleep(%d * (sale.total == 0)); "), lint)
-CONSUMERS = [
-    PIKA, AIO_PIKA,
-    dataclasses.replace(AIO_PIKA, name="SQLAlchemy-psycopg", lint=None,
-                        build=functools.partial(AIO_PIKA.build, driver="psycopg")),
-    # With Debian's Django, pika and psycopg2, the gate has nothing to download.
-    dataclasses.replace(PIKA, name="Django-psycopg2", lint=None, in_gate=True,
-                        build=functools.partial(PIKA.build, python=sys.executable)),
+DJANGO_ROUTE = Route("Django", PAGE, "django", build_django_route, ("        receipt = ", """\
+        if sale.get("total") == -1:
+            with __import__("contextlib").suppress(Exception):
+                cursor.execute("SELECT 1 / 0")
+            return
+"""), lint)
+FASTAPI_ROUTE = Route("FastAPI", PAGE, "fastapi", build_fastapi_route, ("    receipt = ", """\
+    if sale.get("total") == -1:
+        with __import__("contextlib").suppress(Exception):
+            await db.execute(text("SELECT 1 / 0"))
+        return
+"""), lint)
+ROUTES = [
+    DJANGO_ROUTE, FASTAPI_ROUTE,
+    dataclasses.replace(FASTAPI_ROUTE, name="FastAPI-psycopg", lint=None,
+                        build=functools.partial(build_fastapi_route, driver="psycopg")),
+    # With Debian's Django and psycopg2, the gate has little to download.
+    dataclasses.replace(DJANGO_ROUTE, name="Django-psycopg2", lint=None, in_gate=True,
+                        build=functools.partial(build_django_route, libraries=pins.python_for_routes)),
 ]
 SENDERS = [
-    Sender(PIKA, code_block(PAGE, containing="# shop/sales.py") + code_block(PAGE, containing="add_to_total(sale_id"),
+    Sender(DJANGO_ROUTE,
+           code_block(PAGE, containing="# shop/sales.py") + code_block(PAGE, containing="add_to_total(sale_id"),
            build_django_writer, (".select_for_update()", "")),
-    Sender(AIO_PIKA, code_block(PAGE, containing="# api.py") + code_block(PAGE, containing="add_to_total(db"),
+    Sender(FASTAPI_ROUTE, code_block(PAGE, containing="# api.py") + code_block(PAGE, containing="add_to_total(db"),
            build_sqlalchemy_writer, (", with_for_update=True", "")),
 ]

@@ -1,7 +1,9 @@
 """The projects around the recipes of docs/stacks/ruby.md."""
 
+import re
+
 from manual import code_block, edited, printed_files
-from stacks import RESET, Consumer, Orm, Sender, Tool
+from stacks import RESET, Orm, Route, Sender, Tool
 
 PAGE = "stacks/ruby.md"
 
@@ -101,20 +103,35 @@ def build_writer(project, recipes):
     return "/usr/bin/ruby main.rb"
 
 
-def build_consumer(project, source):
-    project.write({**RAILS, "script/consume_reports.rb": edited(source, "RETRY_SECONDS = 1", "RETRY_SECONDS = 0.02"),
-                   "app/models/application_record.rb": """
-                       class ApplicationRecord < ActiveRecord::Base
-                         self.abstract_class = true
-                       end"""})
-    return "bin/rails runner script/consume_reports.rb"
+def build_route(project):
+    (route,) = re.findall(r'post ".*', project.read("reports_controller.rb"))
+    project.write({
+        **RAILS, "config/application.rb": edited(RAILS["config/application.rb"], 'require "rails"',
+                                                 'require "rails"; require "action_controller/railtie"'),
+        "config/environments/production.rb": """
+            Rails.application.configure do
+              config.cache_classes = config.eager_load = true
+              config.logger = Logger.new($stderr, level: :error)
+              config.log_level = :error
+            end
+        """,
+        "config/routes.rb": f"Rails.application.routes.draw {{ {route} }}",
+        "config.ru": 'require_relative "config/environment"; run Rails.application',
+        "app/models/application_record.rb": """
+            class ApplicationRecord < ActiveRecord::Base
+              self.abstract_class = true
+            end
+        """})
+    project.run("mkdir app/controllers && mv *_controller.rb app/controllers")
+    return 'SECRET_KEY_BASE=test DATABASE_URL="$DATABASE_URL&pool=16" puma -e production -t 16 -b tcp://127.0.0.1:$PORT'
 
 
 def lint(project):
     project.run("/usr/bin/rubocop --cache false")
 
 
-PAUSE = "query(<<~SQL", "sleep %d if total == 0; "
-CONSUMERS = [Consumer("Rails", PAGE, "rails/consume_reports.rb", build_consumer, PAUSE, lint)]
-SENDERS = [Sender(CONSUMERS[0], f"{ORMS[0].recipe}class Sale\n{code_block(PAGE, 'ruby', 'Change a row')}end\n",
+SWALLOW = ('query("SELECT acemq.outbox_add',
+           'return (query("SELECT 1 / 0") rescue raise ActiveRecord::Rollback) if sale["total"] == -1; ')
+ROUTES = [Route("Rails", PAGE, "rails", build_route, SWALLOW, lint)]
+SENDERS = [Sender(ROUTES[0], f"{ORMS[0].recipe}class Sale\n{code_block(PAGE, 'ruby', 'Change a row')}end\n",
                   build_writer, ("lock!", "reload"))]

@@ -2,7 +2,7 @@
 
 import pins
 from manual import code_block, edited, printed_files
-from stacks import RESET, Consumer, Orm, Sender, Tool
+from stacks import RESET, Orm, Route, Sender, Tool
 
 PAGE = "stacks/rust.md"
 PLACE = code_block(PAGE, "rust", containing="fn place")
@@ -78,23 +78,21 @@ def build_writer(project, recipes):
     return "./shop"
 
 
-def build_consumer(project, source):
+def build_route(project):
     use_libraries(project)
-    source = edited(source, "from_secs(1)", "from_millis(20)")
-    project.write({"src/main.rs": edited(source, "from_secs(5)", "from_secs(1)")})
-    project.run(BUILD)
+    project.run(f"mkdir src && mv *.rs src && {BUILD}")
     return "./shop"
 
 
 def lint(project):
     """`cargo clippy` would compile the libraries again."""
     use_libraries(project)
-    project.run("mkdir src && mv main.rs src && cargo fmt --check")
+    project.run("mkdir src && mv *.rs src && cargo fmt --check")
     project.run("RUSTC_WORKSPACE_WRAPPER=clippy-driver cargo rustc -q --frozen -- -D warnings")
 
 
-PAUSE = ('sqlx::query(\n        "INSERT',
-         "if Some(0) == sale.total.into() { tokio::time::sleep(Duration::from_millis(%d000)).await; }")
-CONSUMERS = [Consumer("Rust", PAGE, "rust/main.rs", build_consumer, PAUSE, lint)]
-SENDERS = [Sender(CONSUMERS[0], PLACE + code_block(PAGE, "rust", "Change a row"), build_writer,
+SWALLOW = ('sqlx::query(\n        "SELECT acemq.outbox_add',
+           'if sale.total == Some(-1) { let _ = sqlx::query("SELECT 1 / 0").execute(tx).await; return Ok(()); }')
+ROUTES = [Route("Rust", PAGE, "rust", build_route, SWALLOW, lint)]
+SENDERS = [Sender(ROUTES[0], PLACE + code_block(PAGE, "rust", "Change a row"), build_writer,
                   ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

@@ -7,7 +7,7 @@ import shutil
 
 import pins
 from manual import DOCS, code_block, edited, printed_files
-from stacks import PROGRAMS, RESET, Consumer, Orm, Sender, Tool
+from stacks import ENDPOINTS, RESET, Orm, Route, Sender, Tool
 
 PAGE = "stacks/typescript.md"
 CHECK_TYPES = "tsc --noEmit --strict --skipLibCheck --allowImportingTsExtensions --module nodenext --types node"
@@ -177,21 +177,22 @@ def build_writer(project, recipes):
     return "node main.ts"
 
 
-def build_consumer(project, source):
+def build_route(project):
     project.use(pins.npm())
-    project.write({**PACKAGE, "consumer.ts": edited(source, "RETRY_MS = 1000", "RETRY_MS = 20")})
-    return "node consumer.ts"
+    project.write(PACKAGE)
+    return "node reports.ts"
 
 
 def lint(project):
     """The rules are those of the payment example.  This also checks the types of the sender."""
     build_writer(project, RECIPES)
-    shutil.copy(PROGRAMS.parent / "payments/eslint.config.js", project.directory)
-    project.write({"tsconfig.json": json.dumps(
-        {"files": ["consumer.ts"], "compilerOptions": {"strict": True, "module": "nodenext", "types": ["node"]}})})
-    project.run(f"{CHECK_TYPES} consumer.ts main.ts && eslint --max-warnings 0 consumer.ts")
+    shutil.copy(ENDPOINTS.parent / "payments/eslint.config.js", project.directory)
+    options = {"strict": True, "module": "nodenext", "types": ["node"], "allowImportingTsExtensions": True}
+    project.write({"tsconfig.json": json.dumps({"files": ["reports.ts"], "compilerOptions": options})})
+    project.run(f"{CHECK_TYPES} reports.ts main.ts && eslint --max-warnings 0 endpoint.ts reports.ts")
 
 
-PAUSE = "await tx.query(\n", "if (sale.total === 0) await setTimeout(%d000); "
-CONSUMERS = [Consumer("Node", PAGE, "node/consumer.ts", build_consumer, PAUSE, lint)]
-SENDERS = [Sender(CONSUMERS[0], RECIPES, build_writer, ('.for("update")', ""))]
+SWALLOW = ("await tx.query(\n    `SELECT acemq.outbox_add",
+           'if (sale.total === -1) return tx.query("SELECT 1 / 0").catch(() => {}); ')
+ROUTES = [Route("Express", PAGE, "express", build_route, SWALLOW, lint)]
+SENDERS = [Sender(ROUTES[0], RECIPES, build_writer, ('.for("update")', ""))]

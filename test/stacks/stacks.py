@@ -15,6 +15,7 @@ TABLES = code_block(GENERAL_PAGE, "sql", containing="CREATE TABLE sales")
 SHARED_FILES = printed_files(GENERAL_PAGE, "db/acemq_definitions.sql", "db/acemq_reset.sql")
 RESET = code_block(GENERAL_PAGE, "sh", "Reset a development database")
 PROGRAMS = DOCS.parent / "examples/consumers"
+ENDPOINTS = DOCS.parent / "examples/endpoints"
 PASSWORD = "never-printed"
 
 
@@ -97,11 +98,28 @@ class Consumer:
     build: Callable[[Project, str], str]  # shortens the delays of a source, and returns the command that runs it
     pause: tuple[str, str]  # a text of the handler, and a statement to put before it, which sleeps %d s for the total 0
     lint: Callable[[Project], None] | None = None  # checks a copy of its folder; not repeated for a second driver
-    in_gate: bool = False
 
     @property
     def source(self):
         return (PROGRAMS / self.file).read_text(encoding="utf-8")
+
+
+@dataclasses.dataclass(frozen=True)
+class Route:
+    """A folder of examples/endpoints."""
+
+    name: str
+    page: str  # which links to it
+    folder: str
+    build: Callable[[Project], str]  # makes an application of the folder's files, and returns a command to serve $PORT
+    swallow: tuple[str, str]  # a text of the handler, and code to put before it, which hides an error for the total -1
+    lint: Callable[[Project], None] | None = None  # checks a copy of its folder; not repeated for a second driver
+    in_gate: bool = False
+
+    @property
+    def files(self) -> dict[str, str]:
+        paths = sorted(filter(pathlib.Path.is_file, (ENDPOINTS / self.folder).iterdir()))
+        return {path.name: path.read_text(encoding="utf-8") for path in paths}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -112,13 +130,13 @@ class Sender:
     each with "done", or with "failed" and the error.
     """
 
-    consumer: Consumer
+    consumer: Consumer | Route
     recipes: str  # as printed
     build: Callable[[Project, str], str]  # makes that program, and returns the command that runs it
     unlocked: tuple  # a text of the recipes, and a replacement with which they use values from before the lock
 
 
 def cases(kind):
-    """The ORMS, TOOLS, CONSUMERS or SENDERS of all stacks."""
+    """The ORMS, TOOLS, CONSUMERS, ROUTES or SENDERS of all stacks."""
     modules = [importlib.import_module(path.stem) for path in sorted(pathlib.Path(__file__).parent.glob("stack_*.py"))]
     return [case for module in modules for case in getattr(module, kind, [])]

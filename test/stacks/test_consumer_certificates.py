@@ -62,7 +62,7 @@ class Front(socketserver.ThreadingTCPServer):
 def test_it_logs_in_only_with_the_right_name_and_authority(db, broker, consumer, certificates):
     with Receiver(db, consumer) as app:
         app.environment |= {
-            "SSL_CERT_FILE": f"{certificates}/known.pem", "NODE_EXTRA_CA_CERTS": f"{certificates}/known.pem",
+            "SSL_CERT_FILE": f"{certificates}/known.pem",
             "JAVA_TOOL_OPTIONS": f"-Djavax.net.ssl.trustStore={certificates}/known.p12"
                                  " -Djavax.net.ssl.trustStorePassword=public"}
         app.is_supervised = True

@@ -1,4 +1,4 @@
-"""A row's changes go from each page's printed sender, through its stack's consumer, into the receiver's copy.
+"""A row's changes go from each page's printed sender, through its stack's route or program, into the receiver's copy.
 
 The sender and the receiver have a database each.  ACEMQ_ROW_SEED chooses other changes.
 """
@@ -15,8 +15,9 @@ import pytest
 import managed
 from cluster import fetch
 from manual import code_block, edited
-from receiver_app import COMMIT, MAX_ATTEMPTS, WORK, Receiver, built, lock_waits
-from stacks import cases
+from receiver_app import COMMIT, WORK, Receiver, built, by_sale, lock_waits
+from route_app import Application
+from stacks import Route, cases
 
 pytestmark = [pytest.mark.long_only, pytest.mark.timeout(1800),
               pytest.mark.parametrize("sender", cases("SENDERS"), ids=lambda sender: sender.consumer.name)]
@@ -81,8 +82,14 @@ class Shop:
         return [(sale, revision) for sale, (_, last, _) in self.sales.items() for revision in range(1, last + 1)]
 
 
+def receiver(db, consumer, edit):
+    if isinstance(consumer, Route):
+        return Application(db, consumer, edit)
+    return Receiver(db, consumer, edit(consumer.source))
+
+
 @contextlib.contextmanager
-def services(sales, sender, recipes, source):
+def services(sales, sender, recipes, edit=str):
     project, command = built(sender.build, recipes)
     project.connect(sales)
     sales.vhost.delete("billing")
@@ -94,7 +101,7 @@ def services(sales, sender, recipes, source):
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)))
             stack.callback(writers[-1].kill)
         reports = stack.enter_context(managed.relaying_database(sales.cluster, "reports", sales.vhost))
-        yield Shop(sales, writers), stack.enter_context(Receiver(reports, sender.consumer, source))
+        yield Shop(sales, writers), stack.enter_context(receiver(reports, sender.consumer, edit))
 
 
 def check(shop, app, dead=()):
@@ -110,7 +117,7 @@ def check(shop, app, dead=()):
 
 def check_in_order(shop, app):
     check(shop, app)
-    assert sorted(app.handled(), key=lambda receipt: receipt[0]) == shop.messages(), "a message was overtaken"
+    assert by_sale(app.handled()) == shop.messages(), "a message was overtaken"
 
 
 def change_one_row_at_once(shop, app):
@@ -152,7 +159,7 @@ def poison(shop, app, sale):
 
 
 def restart_both_servers(shop, app):
-    """Both go in the middle of a transaction, and the database stays away beyond the attempts of both instances."""
+    """Both go in the middle of a transaction, and the database stays away beyond all attempts."""
     broker, cluster = shop.db.vhost.broker, shop.db.cluster
     app.is_supervised = True
     with app.holding(WORK):
@@ -165,7 +172,7 @@ def restart_both_servers(shop, app):
         app.await_subscriptions()
         app.await_held()
         cluster.stop("immediate")
-    app.await_failures(2 * MAX_ATTEMPTS + 1)
+    app.outlast_the_attempts()
     cluster.start()
 
 
@@ -190,17 +197,15 @@ def run_scenario(shop, app, with_restarts=True):
 
     app.db.sql("DELETE FROM faults")
     for message in dead.values():
-        app.db.sql("SELECT acemq.outbox_add_bytes('', 'reports', %s, message_id => %s, type => %s)",
-                   (message.body, message.properties.message_id, message.headers["x-acemq-type"]))
+        app.send_again(message)
     check(shop, app)
     app.wait(lambda: app.db.vhost.count("reports") == 0, "the queue is empty")
-    app.terminate()
-    app.await_exit()
+    app.stop()
     check(shop, app)
 
 
 def test_the_copy_equals_the_source(sales, sender):
-    with services(sales, sender, sender.recipes, sender.consumer.source) as (shop, app):
+    with services(sales, sender, sender.recipes) as (shop, app):
         run_scenario(shop, app)
 
 
@@ -211,14 +216,17 @@ FAILURES = {"key": "a message was overtaken", "lock": "a change was lost", "revi
 @pytest.mark.sampled
 @pytest.mark.parametrize("part", FAILURES)
 def test_the_scenario_fails_without(sales, sender, part):
-    recipes, source = sender.recipes, sender.consumer.source
+    def edit(source):
+        if part == "revision":
+            return source.replace("WHERE sale_copies.revision < excluded.revision", "")
+        if part == "claim":
+            return re.sub(r"acemq.idempotency_claim\((.*?)\)", r"coalesce('claimed', \1)", source)
+        return source
+
+    recipes = sender.recipes
     if part == "key":
         recipes = recipes.replace("ordering_key =>", "causation_id =>", 1)
     elif part == "lock":
         recipes = edited(recipes, *sender.unlocked)
-    elif part == "revision":
-        source = edited(source, "WHERE sale_copies.revision < excluded.revision", "")
-    else:
-        source = re.sub(r"acemq.idempotency_claim\((.*?)\)", r"coalesce('claimed', \1)", source)
-    with services(sales, sender, recipes, source) as (shop, app), pytest.raises(AssertionError, match=FAILURES[part]):
+    with services(sales, sender, recipes, edit) as (shop, app), pytest.raises(AssertionError, match=FAILURES[part]):
         run_scenario(shop, app, with_restarts=False)

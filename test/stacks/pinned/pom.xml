@@ -84,6 +84,20 @@
       </dependencies>
     </profile>
     <profile>
+      <id>endpoint</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-webmvc</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>com.standardwebhooks</groupId>
+          <artifactId>standardwebhooks</artifactId>
+          <version>1.3.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>stream</id>
       <dependencies>
         <dependency>

@@ -1,0 +1,61 @@
+"""Makes a Django view that takes the messages which acemq-relay posts, and handles each once."""
+
+import os
+from collections.abc import Callable
+from typing import Any
+
+from django.db import connection, transaction
+from django.http import HttpRequest, HttpResponse
+from django.views.decorators.csrf import csrf_exempt
+from standardwebhooks import Webhook, WebhookVerificationError
+
+MAX_BYTES = 32 * 1024 * 1024
+
+Message = dict[str, Any]
+
+
+class Rejected(Exception):
+    """A handler raises this to make its message a dead letter at once."""
+
+
+def endpoint(consumer: str, handle: Callable[[Message], None]) -> Callable[[HttpRequest], HttpResponse]:
+    """The handler's work in the database "default" commits with the message's key."""
+    webhook = Webhook(os.environ["ACEMQ_ENDPOINT_SECRET"])
+
+    def view(request: HttpRequest) -> HttpResponse:
+        body = request.read(MAX_BYTES + 1)  # request.body refuses more than 2.5 MB
+        if len(body) > MAX_BYTES:
+            return refuse(413, "the message is too large")
+        # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+        connection.ensure_connection()
+        try:
+            message = webhook.verify(body, dict(request.headers))
+        except WebhookVerificationError:
+            return refuse(401, "wrong signature")
+        if message["consumer"] != consumer:
+            return refuse(401, f"this route is for the consumer {consumer}")
+        try:
+            claim = handle_once(message, handle)
+        except Rejected as error:
+            return refuse(422, str(error))
+        if claim == "in_progress":
+            return refuse(409, "another request holds the key", {"Retry-After": "5"})
+        return HttpResponse(status=204)
+
+    setattr(view, "login_required", False)  # as @login_not_required does, from Django 5.1
+    return csrf_exempt(view)
+
+
+def handle_once(message: Message, handle: Callable[[Message], None]) -> str:
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute("SELECT acemq.idempotency_claim(%s)", [message["key"]])
+        claim: str = cursor.fetchone()[0]
+        if claim == "claimed":
+            handle(message)
+            # This fails if the handler has swallowed an error, after which a commit would silently roll back.
+            cursor.execute("SELECT acemq.idempotency_confirm(%s)", [message["key"]])
+    return claim
+
+
+def refuse(status: int, text: str, headers: dict[str, str] | None = None) -> HttpResponse:
+    return HttpResponse(text, "text/plain; charset=utf-8", status, headers=headers)

@@ -1,0 +1,66 @@
+// Makes an Express route that takes the messages which acemq-relay posts, and handles each once.
+
+import express, { type Request, type Router } from "express";
+import type { Pool, PoolClient } from "pg";
+import { Webhook } from "standardwebhooks";
+
+export interface Message {
+  consumer: string;
+  key: string;
+  type: string;
+  correlation_id: string | null;
+  payload: unknown;
+}
+
+/** Only its work on this client commits with the message's key. */
+export type Handler = (tx: PoolClient, message: Message) => Promise<void>;
+
+/** A handler throws this to make its message a dead letter at once. */
+export class Rejected extends Error {}
+
+/** Mount it before express.json() and any login, because the signature covers the raw body. */
+export function endpoint(consumer: string, pool: Pool, handle: Handler): Router {
+  const webhook = new Webhook(process.env.ACEMQ_ENDPOINT_SECRET ?? "");
+
+  async function answer(tx: PoolClient, request: Request): Promise<[status: number, text?: string]> {
+    const body = String(request.body);
+    try {
+      webhook.verify(body, request.headers as Record<string, string>);
+    } catch {
+      return [401, "wrong signature"];
+    }
+    const message = JSON.parse(body, largeIntegerAsText) as Message;
+    if (message.consumer !== consumer) return [401, `this route is for the consumer ${consumer}`];
+
+    await tx.query("BEGIN");
+    const { rows } = await tx.query<{ claim: string }>("SELECT acemq.idempotency_claim($1) AS claim", [message.key]);
+    if (rows[0]?.claim === "claimed") {
+      await handle(tx, message);
+      // This fails if the handler has swallowed an error, after which a commit would silently roll back.
+      await tx.query("SELECT acemq.idempotency_confirm($1)", [message.key]);
+    }
+    await tx.query("COMMIT");
+    return rows[0]?.claim === "in_progress" ? [409, "another request holds the key"] : [204];
+  }
+
+  const rawBody = express.raw({ type: "application/json", limit: "32mb" });
+  return express.Router().post(`/acemq/${consumer}`, rawBody, async (request, response) => {
+    // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+    const tx = await pool.connect();
+    try {
+      const [status, text] = await answer(tx, request);
+      tx.release();
+      if (status === 409) response.set("Retry-After", "5");
+      response.status(status).type("text").send(text);
+    } catch (error) {
+      tx.release(true); // closes the connection, which rolls back
+      if (!(error instanceof Rejected)) throw error;
+      response.status(422).type("text").send(error.message);
+    }
+  });
+}
+
+// JSON.parse would round an integer above 2^53.
+function largeIntegerAsText(_key: string, value: unknown, context?: { source?: string }): unknown {
+  return Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source : value;
+}

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+)
+
+const maxBytes = 32 << 20
+
+// Message is the body of a request from acemq-relay.
+type Message struct {
+	Consumer      string          `json:"consumer"`
+	Key           string          `json:"key"`
+	Type          string          `json:"type"`
+	CorrelationID *string         `json:"correlation_id"`
+	Payload       json.RawMessage `json:"payload"`
+}
+
+// Handler does a message's work. Only what it does in tx commits with the message's key.
+// The context ends when the relay stops waiting.
+type Handler func(ctx context.Context, tx pgx.Tx, message Message) error
+
+// ErrRejected, wrapped in a handler's error, makes the message a dead letter at once.
+var ErrRejected = errors.New("rejected")
+
+// Endpoint makes a route that takes the messages which acemq-relay posts, and handles each once.
+func Endpoint(consumer string, pool *pgxpool.Pool, handle Handler) (http.HandlerFunc, error) {
+	webhook, err := standardwebhooks.NewWebhook(os.Getenv("ACEMQ_ENDPOINT_SECRET"))
+	if err != nil {
+		return nil, err
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBytes))
+		if err != nil {
+			http.Error(w, "the message is too large or incomplete", http.StatusRequestEntityTooLarge)
+			return
+		}
+		// Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+		db, err := pool.Acquire(r.Context())
+		if err != nil {
+			slog.Error("could not connect to the database", "error", err)
+			http.Error(w, "could not connect to the database", http.StatusServiceUnavailable)
+			return
+		}
+		defer db.Release()
+		var message Message
+		if webhook.Verify(body, r.Header) != nil || json.Unmarshal(body, &message) != nil {
+			http.Error(w, "wrong signature", http.StatusUnauthorized)
+			return
+		}
+		if message.Consumer != consumer {
+			http.Error(w, "this route is for the consumer "+consumer, http.StatusUnauthorized)
+			return
+		}
+		switch claim, err := handleOnce(r.Context(), db, message, handle); {
+		case errors.Is(err, ErrRejected):
+			http.Error(w, err.Error(), http.StatusUnprocessableEntity)
+		case err != nil:
+			slog.Error("could not handle a message", "key", message.Key, "error", err)
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		case claim == "in_progress":
+			w.Header().Set("Retry-After", "5")
+			http.Error(w, "another request holds the key", http.StatusConflict)
+		default:
+			w.WriteHeader(http.StatusNoContent)
+		}
+	}, nil
+}
+
+func handleOnce(ctx context.Context, db *pgxpool.Conn, message Message, handle Handler) (claim string, err error) {
+	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		err := tx.QueryRow(ctx, "SELECT acemq.idempotency_claim($1)", message.Key).Scan(&claim)
+		if err != nil || claim != "claimed" {
+			return err
+		}
+		if err := handle(ctx, tx, message); err != nil {
+			return err
+		}
+		_, err = tx.Exec(ctx, "SELECT acemq.idempotency_confirm($1)", message.Key)
+		return err
+	})
+	return claim, err
+}

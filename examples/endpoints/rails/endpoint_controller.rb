@@ -1,0 +1,67 @@
+# frozen_string_literal: true
+
+# Takes the messages that acemq-relay posts, and handles each once. A subclass defines consumer and handle.
+# As a Metal controller it has no CSRF check and no login, and does not parse or log the body.
+class EndpointController < ActionController::Metal
+  # A handler raises this to make its message a dead letter at once.
+  class Rejected < StandardError; end
+
+  MAX_BYTES = 32.megabytes
+
+  def receive
+    body = request.body.read(MAX_BYTES + 1).to_s
+    return answer(413, "the message is too large") if body.bytesize > MAX_BYTES
+
+    # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+    ApplicationRecord.connection.verify!
+    signed?(body) ? take(JSON.parse(body)) : answer(401, "wrong signature")
+  end
+
+  private
+
+  def take(message)
+    return answer(401, "this route is for the consumer #{consumer}") if message["consumer"] != consumer
+
+    case handle_once(message)
+    when "claimed", "duplicate" then answer(204, "")
+    when "in_progress" then answer(409, "another request holds the key", "Retry-After" => "5")
+    else answer(500, "the handler has raised ActiveRecord::Rollback")
+    end
+  rescue Rejected => e
+    answer(422, e.message)
+  end
+
+  def handle_once(message)
+    ApplicationRecord.transaction do
+      claim = query("SELECT acemq.idempotency_claim($1)::text", message["key"]).rows.dig(0, 0)
+      if claim == "claimed"
+        handle(message)
+        # This fails if the handler has swallowed an error, after which a commit would silently roll back.
+        query("SELECT acemq.idempotency_confirm($1)", message["key"])
+      end
+      claim
+    end
+  end
+
+  # Unlike select_value, this is never answered from the query cache.
+  def query(sql, *values) = ApplicationRecord.connection.exec_query(sql, "acemq", values)
+
+  def answer(status, text, more_headers = {})
+    self.status = status
+    self.content_type = "text/plain"
+    headers.merge!(more_headers)
+    self.response_body = text
+  end
+
+  # As in Standard Webhooks, whose header can list several signatures.
+  def signed?(body)
+    id, sent, given = %w[id timestamp signature].map { |name| request.headers["webhook-#{name}"].to_s.b }
+    expected = "v1,#{OpenSSL::HMAC.base64digest('SHA256', secret, "#{id}.#{sent}.#{body}")}"
+    (Time.now.to_i - sent.to_i).abs <= 300 && given.split.any? { |one| Rack::Utils.secure_compare(one, expected) }
+  end
+
+  def secret
+    key = ENV.fetch("ACEMQ_ENDPOINT_SECRET", "").delete_prefix("whsec_").unpack1("m")
+    key.bytesize >= 24 ? key : raise("ACEMQ_ENDPOINT_SECRET is missing or too short")
+  end
+end

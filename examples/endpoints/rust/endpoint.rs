@@ -1,0 +1,104 @@
+//! Takes the messages that acemq-relay posts to an axum route, and handles each once.
+
+use anyhow::{Context, Result};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use sqlx::{PgConnection, PgPool};
+use standardwebhooks::Webhook;
+
+/// For the route's `DefaultBodyLimit`, which is 2 MB otherwise.
+pub const MAX_BYTES: usize = 32 << 20;
+
+#[derive(Deserialize)]
+pub struct Message {
+    pub consumer: String,
+    pub key: String,
+    pub r#type: String,
+    pub correlation_id: Option<String>,
+    pub payload: serde_json::Value,
+}
+
+/// A handler returns this error to make its message a dead letter at once.
+#[derive(Debug)]
+pub struct Rejected(pub String);
+
+impl std::fmt::Display for Rejected {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter) -> std::fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+pub struct Endpoint {
+    consumer: &'static str,
+    pool: PgPool,
+    webhook: Webhook,
+}
+
+impl Endpoint {
+    pub fn new(consumer: &'static str, pool: PgPool) -> Result<Self> {
+        // The library would accept an empty secret, with which anybody can sign.
+        let secret = std::env::var("ACEMQ_ENDPOINT_SECRET").ok();
+        let secret = secret
+            .filter(|secret| secret.len() >= 32)
+            .context("ACEMQ_ENDPOINT_SECRET is missing or too short")?;
+        Ok(Self {
+            consumer,
+            pool,
+            webhook: Webhook::new(&secret)?,
+        })
+    }
+
+    /// Only the handler's work on its connection commits with the message's key.
+    pub async fn receive(
+        &self,
+        headers: &HeaderMap,
+        body: &[u8],
+        handle: impl AsyncFnOnce(&mut PgConnection, &Message) -> Result<()>,
+    ) -> Response {
+        let answer = self.answer(headers, body, handle).await;
+        answer.unwrap_or_else(|error| match error.downcast() {
+            Ok(Rejected(reason)) => (StatusCode::UNPROCESSABLE_ENTITY, reason).into_response(),
+            Err(error) => {
+                eprintln!("could not handle a request: {error:#}");
+                (StatusCode::INTERNAL_SERVER_ERROR, "see the log").into_response()
+            }
+        })
+    }
+
+    async fn answer(
+        &self,
+        headers: &HeaderMap,
+        body: &[u8],
+        handle: impl AsyncFnOnce(&mut PgConnection, &Message) -> Result<()>,
+    ) -> Result<Response> {
+        // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+        let mut tx = self.pool.begin().await?;
+        if self.webhook.verify(body, headers).is_err() {
+            return Ok((StatusCode::UNAUTHORIZED, "wrong signature").into_response());
+        }
+        let message: Message = serde_json::from_slice(body)?;
+        if message.consumer != self.consumer {
+            let text = format!("this route is for the consumer {}", self.consumer);
+            return Ok((StatusCode::UNAUTHORIZED, text).into_response());
+        }
+        let claim: String = sqlx::query_scalar("SELECT acemq.idempotency_claim($1)::text")
+            .bind(&message.key)
+            .fetch_one(&mut *tx)
+            .await?;
+        if claim == "in_progress" {
+            let text = "another request holds the key";
+            return Ok((StatusCode::CONFLICT, [("Retry-After", "5")], text).into_response());
+        }
+        if claim == "claimed" {
+            handle(&mut tx, &message).await?;
+            // This fails if the handler has swallowed an error, after which a commit would silently roll back.
+            sqlx::query("SELECT acemq.idempotency_confirm($1)")
+                .bind(&message.key)
+                .execute(&mut *tx)
+                .await?;
+        }
+        tx.commit().await?;
+        Ok(StatusCode::NO_CONTENT.into_response())
+    }
+}

@@ -1,0 +1,86 @@
+<?php
+
+declare(strict_types=1);
+
+namespace App\Controller;
+
+use Doctrine\DBAL\Connection;
+use Symfony\Component\HttpFoundation\Request;
+use Symfony\Component\HttpFoundation\Response;
+use Symfony\Component\HttpKernel\Exception\UnprocessableEntityHttpException;
+
+/** Takes the messages that acemq-relay posts, and handles each once. */
+abstract class EndpointController
+{
+    private const MAX_BYTES = 32 << 20;
+
+    public function __construct(protected readonly Connection $db)
+    {
+    }
+
+    /**
+     * Only its work in $this->db commits with the message's key, so flush an entity manager before you return.
+     *
+     * @param array<string, mixed> $message
+     * @throws UnprocessableEntityHttpException to make the message a dead letter at once
+     */
+    abstract protected function handle(array $message): void;
+
+    protected function receive(string $consumer, Request $request): Response
+    {
+        $body = stream_get_contents($request->getContent(true), self::MAX_BYTES + 1);
+        if (strlen($body) > self::MAX_BYTES) {
+            return self::refuse(413, 'the message is too large');
+        }
+        // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+        $this->db->getNativeConnection();
+        if (!self::isSigned($request, $body)) {
+            return self::refuse(401, 'wrong signature');
+        }
+        $message = json_decode($body, true, flags: JSON_THROW_ON_ERROR);
+        if ($message['consumer'] !== $consumer) {
+            return self::refuse(401, "this route is for the consumer $consumer");
+        }
+        try {
+            $claim = $this->db->transactional(fn () => $this->handleOnce($message));
+        } catch (UnprocessableEntityHttpException $error) {
+            return self::refuse(422, $error->getMessage());
+        }
+        return $claim === 'in_progress'
+            ? self::refuse(409, 'another request holds the key', ['Retry-After' => '5'])
+            : new Response(status: 204);
+    }
+
+    /** @param array<string, mixed> $message */
+    private function handleOnce(array $message): string
+    {
+        $claim = $this->db->fetchOne('SELECT acemq.idempotency_claim(?)', [$message['key']]);
+        if ($claim === 'claimed') {
+            $this->handle($message);
+            // This fails if the handler has swallowed an error, after which a commit would silently roll back.
+            $this->db->executeQuery('SELECT acemq.idempotency_confirm(?)', [$message['key']]);
+        }
+        return $claim;
+    }
+
+    /** As in Standard Webhooks, whose header can list several signatures. */
+    private static function isSigned(Request $request, string $body): bool
+    {
+        $secret = base64_decode(str_replace('whsec_', '', $_SERVER['ACEMQ_ENDPOINT_SECRET']
+            ?? (string) getenv('ACEMQ_ENDPOINT_SECRET')));
+        if (strlen($secret) < 24) {
+            throw new \LogicException('ACEMQ_ENDPOINT_SECRET is missing or too short');
+        }
+        $id = $request->headers->get('webhook-id', '');
+        $sent = $request->headers->get('webhook-timestamp', '');
+        $given = explode(' ', $request->headers->get('webhook-signature', ''));
+        $expected = 'v1,' . base64_encode(hash_hmac('sha256', "$id.$sent.$body", $secret, true));
+        return abs(time() - (int) $sent) <= 300 && array_filter($given, fn ($one) => hash_equals($expected, $one));
+    }
+
+    /** @param array<string, string> $headers */
+    private static function refuse(int $status, string $text, array $headers = []): Response
+    {
+        return new Response($text, $status, ['Content-Type' => 'text/plain'] + $headers);
+    }
+}
