@@ -88,7 +88,7 @@ place_accept(void)
 	has_changed = false;
 	if (file < 0 || write(file, &here, sizeof(here)) != sizeof(here) || pg_fsync(file) != 0)
 		ereport(LOG, (errcode_for_file_access(), errmsg("acemq: could not write file \"%s\": %m", path),
-		              errdetail("A disk snapshot of this database may not be fenced.")));
+		              errhint("Make room in the data directory.  Until then, a disk snapshot may not be fenced.")));
 	if (file >= 0)
 		close(file);
 }

@@ -80,11 +80,15 @@ take_look(bool is_held)
 	presence.ask_at = after_ms(LOOK_AGAIN_MS);
 	if (is_held && presence.times_held == 1)
 		ereport(LOG,
-		        (errmsg("acemq: the server has moved, and waits for the end of its former connection to the broker")));
+		        (errmsg("acemq: the server has moved, and waits for the end of its former connection to the broker"),
+		         errhint("Wait for four times acemq.heartbeat.")));
 	if (presence.times_held < LOOKS_HELD)
 		return;
-	ereport(WARNING, (errmsg("acemq: this database is fenced, because its original is connected to the broker"),
-	                  errdetail("The server was started from a copy of the original's disk.")));
+	ereport(
+	    WARNING,
+	    (errmsg("acemq: this database is fenced, because its original is connected to the broker"),
+	     errdetail("The server was started from a copy of the original's disk."),
+	     errhint("Stop the original, or give this database another broker, before you call acemq.relay_resume().")));
 	fence_as_copy();
 	upkeep_want(); /* its transaction reads the fence */
 }

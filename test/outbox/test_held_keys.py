@@ -108,12 +108,11 @@ def test_a_fresh_message_passes_a_weekend_of_blocked_keys(shop):
 
 
 def store_held_keys(db, keys, event="placed", error="returned by the broker: 312 NO_ROUTE"):
-    """As after ten attempts each.  No back-off ends by itself."""
-    with db.relay_stopped():
-        db.sql("""INSERT INTO acemq.outbox (exchange, routing_key, body, ordering_key, attempts, next_attempt_at,
-                                            last_error)
-                  SELECT 'shop', %s, '1', n, 10, now() + interval '1 day', %s FROM generate_series(1, %s) n;
-                  ANALYZE acemq.outbox""", (f"order.{event}", error, keys))
+    """As after ten attempts each.  With a retry_delay_max of an hour, no back-off ends by itself."""
+    db.sql("""INSERT INTO acemq.outbox (exchange, routing_key, body, ordering_key, attempts, next_attempt_at,
+                                        last_error)
+              SELECT 'shop', %s, '1', n, 10, now() + interval '50 min', %s FROM generate_series(1, %s) n;
+              ANALYZE acemq.outbox""", (f"order.{event}", error, keys))
 
 
 def await_held_lanes(db, count):
@@ -129,6 +128,7 @@ def deploy_again(db):
 
 
 def test_an_unchanged_deploy_leaves_held_keys_alone(shop):
+    shop.configure(retry_delay_max="1h")
     store_held_keys(shop, 20)
     versions = "SELECT xmin::text, attempts FROM acemq.outbox WHERE exchange = 'shop' ORDER BY id"
     before = shop.sql(versions)
@@ -140,6 +140,7 @@ def test_an_unchanged_deploy_leaves_held_keys_alone(shop):
 @pytest.mark.parametrize("error", ["returned by the broker: 312 NO_ROUTE", "404 NOT_FOUND - no exchange 'shop'"],
                          ids=["binding", "exchange"])
 def test_an_unchanged_deploy_frees_the_keys_whose_route_it_restores(shop, error):
+    shop.configure(retry_delay_max="1h")
     store_held_keys(shop, 20, "paid", error)
     deploy_again(shop)
     assert len(arrived(shop, 20)) == 20
@@ -148,7 +149,7 @@ def test_an_unchanged_deploy_frees_the_keys_whose_route_it_restores(shop, error)
 @pytest.mark.long_only
 def test_keys_that_lacked_a_binding_leave_together(site):
     """Each has only its failed message.  A probe channel would take one at a time, so they share the main one."""
-    site.start()
+    site.start(retry_delay_max="1h")
     site.sql(DEPLOY)
     call(site, "topology_wait")
     store_held_keys(site, 300)
@@ -161,6 +162,7 @@ def test_keys_that_lacked_a_binding_leave_together(site):
 @pytest.mark.long_only
 @pytest.mark.extension_only("only the worker limits the keys that it keeps in memory")
 def test_a_message_that_has_waited_for_a_deploy_passes_more_keys_than_memory_has_lanes(shop):
+    shop.configure(retry_delay_max="1h")
     store_held_keys(shop, 100_100)
     await_held_lanes(shop, 100_100)
     add(shop, "paid", "first")
@@ -176,6 +178,7 @@ def test_a_message_that_has_waited_for_a_deploy_passes_more_keys_than_memory_has
 def test_held_keys_cost_nothing_between_their_attempts(shop):
     """Reading each of them once is the yardstick.  To visit all at each poll costs about as much again."""
     keys = 500_000
+    shop.configure(retry_delay_max="1h")
     store_held_keys(shop, keys)
     await_held_lanes(shop, keys)
     worker = shop.relay_pid()
