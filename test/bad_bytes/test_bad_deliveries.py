@@ -9,6 +9,7 @@ import pytest
 import ladder
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, consume, consumer, publish_all
+from endpoint_app import App, define, endpoint_relay
 from spoiling import MB, SCHEMA, in_both_encodings, order, spoiled
 
 pytestmark = pytest.mark.both_installs
@@ -40,6 +41,19 @@ PROPERTIES = {"message_id": b"id", "correlation_id": b"00000000-0000-0000-0000-0
 LABELS = [{}, {"content_type": None}, {"content_encoding": "gzip"},
           {"content_type": "application/json; charset=utf-16"}, {"content_type": "application/vnd.acemq.avro"}]
 GOOD = {"content_type": "application/json", "type": "order", "reply_to": "r"}
+
+
+@pytest.fixture
+def app(watched):
+    """An endpoint, which only a database in UTF-8 can have.  Its route fails on a request that is not JSON."""
+    if watched.value("SHOW server_encoding") != "UTF8":
+        with pytest.raises(psycopg2.errors.FeatureNotSupported, match="needs a database in the encoding UTF8"):
+            call(watched, "consumer_define", "endpoint", "endpoint", "acemq.endpoint")
+        yield None
+        return
+    with App() as application, endpoint_relay(watched, application):
+        define(watched, "endpoint", max_attempts=1)
+        yield application
 
 
 def define_consumers(db):
@@ -100,7 +114,7 @@ def await_outcomes(db, name, count):
 @in_both_encodings
 @pytest.mark.parametrize("with_schema", [pytest.param(False, id="no schema", marks=pytest.mark.long_only),
                                          pytest.param(True, id="schema")])
-def test_every_message_has_an_outcome(watched, with_schema, rng, by_size):
+def test_every_message_has_an_outcome(watched, app, with_schema, rng, by_size):
     db = watched
     if with_schema:
         call(db, "schema_register", "order", "json-schema", SCHEMA)
@@ -110,6 +124,7 @@ def test_every_message_has_an_outcome(watched, with_schema, rng, by_size):
     messages += [("k", b"\0\0\0\0\x01" + order(by_size(gate=1, release=12, long=12) * MB), GOOD)]
     send(db, messages)
     before = {name: await_outcomes(db, name, len(messages)) for name in names}
+    assert app is None or len(app.posts()) == len(app.accepted) == before["endpoint"]["acked"] > 0
 
     own = [name for name in names if not name.startswith(("state:", "saga:"))]
     for name in own:

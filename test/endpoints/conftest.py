@@ -2,7 +2,7 @@
 
 import pytest
 
-from stand_in import App, endpoint_relay
+from endpoint_app import App, endpoint_relay
 
 
 @pytest.fixture
@@ -13,7 +13,7 @@ def app():
 
 @pytest.fixture
 def relay(db, app):
-    """It serves the endpoints that stand_in.define() makes."""
+    """It serves the endpoints that endpoint_app.define() makes."""
     with endpoint_relay(db, app) as process:
         yield process
         print(process.logged())

@@ -13,7 +13,7 @@ import pytest
 from checks import await_until
 from consuming import await_consumer, consumer, publish, publish_all, publish_numbers
 from doctor import await_clean_doctor, await_finding
-from stand_in import ACCEPTED, Answer, dead_letters, define
+from endpoint_app import ACCEPTED, Answer, dead_letters, define
 
 PAGE = "\n<html><body>Fatal error</body></html>"
 

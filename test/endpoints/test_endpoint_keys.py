@@ -11,8 +11,8 @@ import pytest
 
 from checks import await_until
 from consuming import await_consumer, consumer, publish, publish_all, publish_numbers
+from endpoint_app import ACCEPTED, ROLE, Answer, dead_letters, define, endpoint_relay
 from pooler import PgBouncer
-from stand_in import ACCEPTED, ROLE, Answer, dead_letters, define, endpoint_relay
 
 
 def claiming(db):

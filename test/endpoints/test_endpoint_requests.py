@@ -10,7 +10,7 @@ import pytest
 
 from consuming import assert_clean, await_consumer, publish, publish_all, publish_numbers
 from doctor import await_clean_doctor
-from stand_in import ACCEPTED, dead_letters, define
+from endpoint_app import ACCEPTED, dead_letters, define
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 

@@ -3,7 +3,7 @@
 import pytest
 
 from consuming import await_consumer, call, publish
-from stand_in import define
+from endpoint_app import define
 
 pytestmark = pytest.mark.both_installs
 

@@ -8,8 +8,8 @@ import pytest
 from checks import await_until
 from consuming import await_consumer, await_effects, consume, consumer, handler, publish_numbers, role
 from doctor import await_clean_doctor, await_finding
+from endpoint_app import ROLE, SECRET, Answer, App, define, endpoint_relay
 from managed import program
-from stand_in import ROLE, SECRET, Answer, App, define, endpoint_relay
 
 URL = "http://user:hidden@127.0.0.1/{consumer}"
 

@@ -80,7 +80,7 @@ ADD = ("''", "'q'", "'1'")
 CONSUMER = ("{consumer}", "{generation}")
 DEPLOY = "SELECT acemq.deploy_begin(); SELECT acemq.declare_queue('new')"
 ENDPOINT = ("SELECT acemq.consumer_define('route', 'route', 'acemq.endpoint');"
-            "SELECT acemq.outbox_add('', 'route', '1')")
+            "SELECT acemq.outbox_add('', 'route', '1', message_id => 'm')")
 SETTINGS = "current_setting('acemq_handler.settings', true)"
 TABLES = "jsonb_build_object('public.watched', 'SELECT changed.id')"
 ENTRIES = f"acemq._state_entries({TABLES}, jsonb_build_object())"

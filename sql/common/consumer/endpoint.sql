@@ -35,6 +35,11 @@ AS $$
 DECLARE
     batch_size constant integer := coalesce(c.batch_size, c.shared_calls);
 BEGIN
+    -- acemq-relay passes a message's texts in UTF-8, and one that could not be converted would stop it.
+    IF current_setting('server_encoding') <> 'UTF8' THEN
+        RAISE feature_not_supported USING MESSAGE = 'an endpoint needs a database in the encoding UTF8',
+            HINT = 'Read the queue with an AMQP client, or define the endpoint in another database.';
+    END IF;
     PERFORM acemq._consumer_require(c.name COLLATE "C" ~ '^[A-Za-z0-9_-]+$', 'name', c.name,
         'The name of an endpoint goes into its URL.  Use letters, digits, "_" and "-".');
     PERFORM acemq._consumer_require(c.mode = 'handle', 'mode', c.mode,

@@ -34,7 +34,7 @@ class Request:
 
     @property
     def message(self):
-        return json.loads(self.body)
+        return json.loads(self.body.decode())
 
 
 def is_signed(headers, body):
