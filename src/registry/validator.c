@@ -7,6 +7,8 @@
  */
 #include "validator.h"
 
+#include "validator_path.h"
+
 #include "db/as_owner.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
@@ -23,6 +25,7 @@
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 #define VALIDATOR_TABLE "schema_validator"
 
@@ -128,10 +131,10 @@ validator_changes(void)
 }
 
 /* NULL if that version has none. */
-static void *
+static ValidatorPath *
 path_of(const char *name, int32 version)
 {
-	static SavedPlan select = {"SELECT path::jsonpath FROM acemq." VALIDATOR_TABLE
+	static SavedPlan select = {"SELECT ROW(path::jsonpath, measured_above::integer) FROM acemq." VALIDATOR_TABLE
 	                           " WHERE subject = $1 AND version = $2 AND path IS NOT NULL",
 	                           2,
 	                           {TEXTOID, INT4OID}};
@@ -142,14 +145,15 @@ path_of(const char *name, int32 version)
 	for (int i = 0; subject != NULL && i < list_length(subject->versions); i++)
 		if (list_nth_int(subject->versions, i) == version)
 			return list_nth(subject->paths, i);
-	if (subject == NULL ||
+	/* The column is missing until the extension has been updated.  SQL then checks each payload. */
+	if (subject == NULL || get_attnum(cache.table, "measured_above") == InvalidAttrNumber ||
 	    (found = read_column(&select, (Datum[]){CStringGetTextDatum(name), Int32GetDatum(version)})) == NIL)
 		return NULL;
 	caller = MemoryContextSwitchTo(cache.context);
-	subject->paths = lappend(subject->paths, linitial(found));
+	subject->paths = lappend(subject->paths, validator_path_from(linitial(found)));
 	subject->versions = lappend_int(subject->versions, version);
 	MemoryContextSwitchTo(caller);
-	return linitial(found);
+	return llast(subject->paths);
 }
 
 /* NULL if jsonb cannot hold it.  The parser holds nothing but memory, so its errors need no subtransaction. */
@@ -181,10 +185,9 @@ validator_accepts(const char *subject, int32 version, WireBytes json, Jsonb *pay
 {
 	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "acemq validation", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	void *path = path_of(subject, version);
+	ValidatorPath *path = json.len <= VALIDATOR_PATH_MAX_PAYLOAD ? path_of(subject, version) : NULL;
 	bool accepted =
-	    path != NULL && (payload != NULL || (payload = parse(json)) != NULL) &&
-	    DatumGetBool(DirectFunctionCall2(jsonb_path_exists_opr, JsonbPGetDatum(payload), PointerGetDatum(path)));
+	    path != NULL && (payload != NULL || (payload = parse(json)) != NULL) && validator_path_accepts(path, payload);
 
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
@@ -224,6 +227,9 @@ validator_ask(const char *name, int nargs, const Oid *types, const NullableDatum
 	fmgr_info(function, &info);
 	InitFunctionCallInfoData(*call, &info, (short) nargs, DEFAULT_COLLATION_OID, NULL, NULL);
 	memcpy(call->args, args, nargs * sizeof(NullableDatum));
+	/* The registry shows a version that is newer than the transaction's snapshot, so its validator must show too. */
+	PushActiveSnapshot(GetLatestSnapshot());
 	result = FunctionCallInvoke(call);
+	PopActiveSnapshot();
 	return call->isnull ? (Refusal){0} : refusal_from(result, get_func_rettype(function));
 }

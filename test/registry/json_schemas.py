@@ -1,22 +1,71 @@
 """Seeded random JSON schemas, changes of them, and the payloads that their writers may send."""
 
 import copy
+import json
+import re
 
 import jsonschema
 
-DRAFTS = {"http://json-schema.org/draft-07/schema#": jsonschema.Draft7Validator,
-          "https://json-schema.org/draft/2020-12/schema": jsonschema.Draft202012Validator}
 NAMES = ["a", "b", "c", "type", 'x "y']
 TYPES = ["null", "boolean", "integer", "number", "string", "array", "object"]
-PATTERNS = ["^a", "b$", r"^\d+$", r"^[\w.-]{2,}$", "^.$", r"\s", "^[^a]+$", "^(?:a|x)"]
+PATTERNS = ["^a", "b$", r"^\d+$", r"^[\w.-]{2,}$", "^.$", r"\s", "^[^a]+$", "^(?:a|x)", r"\bb", "^[a-b-.]+$",
+            "(?<!a)b", "^a{2,300}$"]
 NUMBERS = [-1, 0, 1, 2, 3, 6, 0.5, 2.5]
-STRINGS = ["", "a", "b", "ab", "12", "a\nb", "a-b.c", "x y", "😀", "%s\\"]
+STRINGS = ["", "a", "b", "ab", "12", "a\nb", "a-b.c", "x y", "😀", "%s\\", "a" * 300, "a" * 301, "10.0.0.1"]
 SCALARS = [None, True, False, *NUMBERS, *STRINGS]
 REFERENCES = ["#/definitions/one", "#/definitions/two"]
 
 
+def evaluated(checker, value, node):
+    """The names or positions that a schema evaluates in a value that fits it."""
+    def fits(other, member=value):
+        return checker.evolve(schema=other).is_valid(member)
+
+    if not isinstance(node, dict):
+        return set()
+    is_array = isinstance(value, list)
+    if node.keys() & ({"items", "unevaluatedItems"} if is_array else {"additionalProperties", "unevaluatedProperties"}):
+        return set(range(len(value)) if is_array else value)
+    if is_array:
+        found = {n for n, item in enumerate(value)
+                 if n < len(node.get("prefixItems", [])) or fits(node.get("contains", False), item)}
+    else:
+        found = {name for name in value if name in node.get("properties", {})
+                 or any(re.search(pattern, name) for pattern in node.get("patternProperties", {}))}
+    others = [other for key in ("allOf", "anyOf", "oneOf") for other in node.get(key, [])]
+    others += [other for name, other in node.get("dependentSchemas", {}).items() if not is_array and name in value]
+    others += [checker.resolver.resolve(node["$ref"])[1]] if "$ref" in node else []
+    others += [node["if"], node.get("then" if fits(node["if"]) else "else", {})] if "if" in node else []
+    return found.union(*(evaluated(checker, value, other) for other in others if fits(other)))
+
+
+def unevaluated(keyword, kind):
+    """jsonschema 4.10 has mistakes in these two keywords."""
+    def check(checker, rest, value, node):
+        if isinstance(value, kind):
+            names = set(range(len(value)) if kind is list else value)
+            for name in names - evaluated(checker, value, {key: node[key] for key in node.keys() - {keyword}}):
+                yield from checker.descend(value[name], rest)
+    return {keyword: check}
+
+
+def unique_items(_checker, is_wanted, value, _node):
+    """jsonschema 4.10 takes [true] for [1].  No generated number has two spellings."""
+    if is_wanted and isinstance(value, list) and len({json.dumps(item, sort_keys=True) for item in value}) < len(value):
+        yield jsonschema.ValidationError("not unique")
+
+
+DRAFTS = {"http://json-schema.org/draft-07/schema#": jsonschema.validators.extend(
+              jsonschema.Draft7Validator, {"uniqueItems": unique_items}),
+          "https://json-schema.org/draft/2020-12/schema": jsonschema.validators.extend(
+              jsonschema.Draft202012Validator, {"uniqueItems": unique_items}
+              | unevaluated("unevaluatedItems", list) | unevaluated("unevaluatedProperties", dict))}
+FORMATS = jsonschema.FormatChecker(["ipv4"])
+
+
 def validator(root):
-    return DRAFTS[root["$schema"]](root)
+    # With "$schema", jsonschema would go back to its own keywords after a reference to the root.
+    return DRAFTS[root["$schema"]]({key: root[key] for key in root.keys() - {"$schema"}}, format_checker=FORMATS)
 
 
 def any_value(chance, depth=2):
@@ -35,7 +84,7 @@ def plain_value(chance):
 
 def keywords(chance, depth, modern, references):
     """One keyword, or a few that belong together."""
-    def inner(allowed=REFERENCES):
+    def inner(allowed=(*REFERENCES, "#")):
         return schema(chance, depth - 1, modern, allowed)
 
     def beside():
@@ -50,8 +99,9 @@ def keywords(chance, depth, modern, references):
                      chance.choice(NUMBERS)},
             lambda: {chance.choice(["minLength", "maxLength", "minItems", "maxItems"]): chance.randrange(3)},
             lambda: {"multipleOf": chance.choice([2, 3, 0.5])}, lambda: {"pattern": chance.choice(PATTERNS)},
-            lambda: {"required": names()[:2]}, lambda: {"format": "date", "description": "a note"},
-            lambda: chance.choice([{"uniqueItems": True}, {"minProperties": 1}, {"maxLength": 300}, {}, {}]),
+            lambda: {"required": names()[:2]}, lambda: {"format": chance.choice(["ipv4", "color"]), "description": "a note"},
+            lambda: chance.choice([{"uniqueItems": True}, {"minLength": 300}, {"maxLength": 300}, {}]),
+            lambda: {chance.choice(["minProperties", "maxProperties"]): chance.randrange(3)},
             lambda: {chance.choice(["dependencies", "dependentRequired"]): {chance.choice(NAMES): names(1)}},
             lambda: {"$ref": chance.choice(references)} if references else {}]
     nested = [*[lambda: {"type": "object", "properties": {name: inner() for name in names(1)}}] * 6,
@@ -59,7 +109,10 @@ def keywords(chance, depth, modern, references):
               lambda: {"patternProperties": {chance.choice(PATTERNS): inner()}},
               lambda: {"propertyNames": {"pattern": chance.choice(PATTERNS)}},
               lambda: {"type": "array", "items": inner()},
-              lambda: {"contains": inner()} | chance.choice([{}, {}, {"minContains": 0}]),
+              lambda: {"contains": inner()} | chance.choice(
+                  [{}, {}, {"minContains": 0}, {"minContains": 2}, {"maxContains": 1}]),
+              *[lambda: {chance.choice(["unevaluatedItems", "unevaluatedProperties"]):
+                         chance.choice([False, inner()])}] * 2,
               lambda: dict(zip(["prefixItems", "items"] if modern else ["items", "additionalItems"],
                                [[inner(), inner()], inner()][:chance.randint(1, 2)])),
               *[lambda: {chance.choice(["allOf", "anyOf", "oneOf"]):
@@ -79,7 +132,8 @@ def schema(chance, depth, modern, references):
 def root_schema(chance):
     draft = chance.choice(list(DRAFTS))
     modern = "2020" in draft
-    return schema(chance, 3, modern, REFERENCES) | {"$schema": draft, "definitions": {
+    # A root that has definitions and no keyword would be refused.
+    return {"minItems": 0} | schema(chance, 3, modern, REFERENCES) | {"$schema": draft, "definitions": {
         "one": schema(chance, 1, modern, REFERENCES[1:]), "two": schema(chance, chance.randrange(2), modern, [])}}
 
 
@@ -98,7 +152,7 @@ def changed(chance, root):
     """A copy with one keyword or property added or removed."""
     root = copy.deepcopy(root)
     node, modern = chance.choice(list(subschemas(root))), "2020" in root["$schema"]
-    removable = [key for key in node if key not in ("$schema", "definitions")]
+    removable = [key for key in node if key not in ("$schema", "definitions") and (node is not root or key != "minItems")]
     if "properties" in node and chance.random() < 0.6:
         name = chance.choice(NAMES)
         if node["properties"].pop(name, None) is None:
@@ -114,7 +168,7 @@ def in_force(chance, root, node):
     """The schemas that a writer follows at one place, with one branch of each union."""
     if not isinstance(node, dict):
         return []
-    referred = [root["definitions"][node["$ref"].split("/")[-1]]] if "$ref" in node else []
+    referred = [root["definitions"].get(node["$ref"].split("/")[-1], root)] if "$ref" in node else []
     if referred and "draft-07" in root["$schema"]:
         return in_force(chance, root, referred[0])
     others = referred + node.get("allOf", []) + [chance.choice(node[key]) for key in ("anyOf", "oneOf") if key in node]

@@ -89,7 +89,7 @@ def test_harmless_changes_are_full(module_db, old, new):
     (thing(to={"anyOf": [{"type": "null"}, thing(zip="string")]}),
      thing(to={"anyOf": [{"type": "null"}, thing(zip="integer")]}), "$.to.zip", 'string may not keep to "type"'),
     ({"$ref": "#a", "$defs": {"a": {"$anchor": "a"}}}, {"$ref": "#a", "$defs": {"a": {"$anchor": "a", "const": 1}}},
-     "$", 'keeps to "$ref"'),
+     "$", 'may not keep to "const"'),
     ({"required": "id"}, {}, "$", "not a valid JSON Schema: #/required")])
 def test_a_problem_names_its_place(module_db, old, new, path, problem):
     found = problems(module_db, old, new, "backward")

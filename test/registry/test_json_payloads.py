@@ -86,7 +86,7 @@ def test_the_error_names_path_and_keyword_but_no_value(session, change, named):
 
 def test_valid_payloads_pass_even_beyond_jsonb(session):
     for member in r'"note": "a\u0000"', r'"note": "\ud83d"', r'"note": "\\u000"', '"card": 1e999999, "cvc": 1', \
-                  '"at": "no date"', '"note": "😀😀😀😀😀"', '"id": 1.0':
+                  '"at": "2028-02-29"', '"note": "😀😀😀😀😀"', '"id": 1.0':
         add(session, GOOD.replace("}", f", {member}}}"))
     assert refused_add(session, GOOD.replace("}", r', "note": "\ud83d"}'), version=2).pgcode == "AQ001"
 
@@ -147,14 +147,62 @@ def test_schema_validate_reads_as_a_consumer(session):
     assert state("order", BAD, 2) == "22023" and refused_add(session, GOOD, version=2).pgcode == "AQ001"
 
 
-def test_a_notice_lists_the_unchecked_keywords(session):
-    assert session.notices == []
-    fetch(session, REGISTER, ("gaps", 1, json.dumps({"properties": {
-        "tags": {"uniqueItems": True, "maxItems": 2}, "text": {"maxLength": 256, "pattern": r"\p{L}"},
-        "next": {"$ref": "#"}, "other": {"not": {"minProperties": 1}}, "uniqueItems": {"format": "uri"}}})))
-    assert sorted(session.notices[0].split(": ")[-1].strip().split(", ")) == [
-        "$ref", "maxLength", "minProperties", "not", "pattern", "uniqueItems"]
-    assert refused_add(session, '{"tags": [1, 2, 3]}', "gaps").pgcode == "22023"
+def test_an_imported_schema_that_cannot_be_checked_whole_is_checked_in_part(session):
+    """Nothing that depends on the other file or on the pattern may refuse a payload."""
+    other = {"$ref": "other.json"}
+    definition = json.dumps({"properties": {
+        "tags": {"uniqueItems": True}, "text": {"maxLength": 2, "pattern": r"(.)\1"}, "not": {"not": {"items": other}},
+        "one": {"oneOf": [other | {"type": "array"}, {"type": "array"}]}, "if": {"if": other, "then": False},
+        "few": {"contains": other, "maxContains": 1}, "rest": other | {"unevaluatedProperties": False},
+        "map": {"patternProperties": {r"\p{Greek}": {}}, "additionalProperties": False}}})
+    assert refusal(session, REGISTER, ("gaps", 3, definition)).pgcode == "0A000"
+    fetch(session, "SELECT acemq.schema_import(9100, 'gaps', 'json-schema', %s, 3)", (definition,))
+    fetch(session, REGISTER, ("gaps", 3, definition))
+    assert ["NOTICE" in notice and "checked only in part" in notice for notice in session.notices] == [True]
+    add(session, '{"text": "ab", "not": [1], "one": [], "if": 1, "few": [1, 2], "rest": {"a": 1}, "map": {"a": 1}}',
+        "gaps", 3)
+    for payload in '{"tags": [1, 1]}', '{"text": "aaa"}', '{"one": 1}', '{"few": []}':
+        assert refused_add(session, payload, "gaps", 3).pgcode == "22023"
+
+
+def test_a_validator_of_2_0_0_stays_until_its_version_is_registered_again(session):
+    definition = '{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}'
+    listed = "SELECT detail FROM acemq._check_schemas() WHERE NOT ok"
+    fetch(session, REGISTER, ("parcel", 1, definition))
+    fetch(session, """UPDATE acemq.schema_validator SET nodes = NULL, paths = NULL, path = %s WHERE subject = 'parcel'""",
+          ('strict $?((exists (@."grams")) is unknown || exists (@."grams"?(@.type() == "number")))',))
+    passed_before = ['{"tags": [1, 1]}', r'{"grams": "x", "note": "\ud83d"}', '{"grams": "x", "n": 1e999999}']
+    for payload in passed_before:
+        add(session, payload, "parcel")
+    fetch(session, "SELECT acemq.outbox_add_bytes('', 'parcel', '[NaN]', content_type => 'application/json')")
+    assert refused_add(session, '{"grams": "x"}', "parcel").diag.message_primary.endswith('$.grams breaks "type"')
+    assert 'version 1 of "parcel"' in fetch(session, listed)[0][0]
+
+    fetch(session, REGISTER, ("parcel", 1, definition))
+    assert [refused_add(session, payload, "parcel").pgcode for payload in passed_before] == ["22023"] * 3
+    assert fetch(session, listed) == []
+
+
+def test_a_validator_of_2_0_0_stays_if_its_schema_no_longer_compiles(session):
+    definition = '{"type": "object", "allOf": [{"$ref": "#"}]}'
+    fetch(session, "SELECT acemq.schema_register('circle', 'json-schema', %s)", (definition,))
+    fetch(session, "UPDATE acemq.schema_validator SET nodes = NULL, path = %s WHERE subject = 'circle'",
+          ('strict $?(@.type() == "object")',))
+    fetch(session, REGISTER, ("circle", 1, definition))
+    add(session, "{}", "circle")
+    assert refused_add(session, "1", "circle").pgcode == "22023"
+
+
+@pytest.mark.extension_only("in the plain install, a snapshot does not see the newer version at all")
+def test_a_version_that_is_newer_than_the_snapshot_is_checked(module_db):
+    session = module_db.connect()
+    module_db.sql(REGISTER, ("known", 1, "{}"))
+    fetch(session, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+    for subject, version in ("known", 2), ("newer", 1):
+        module_db.sql(REGISTER, (subject, version, '{"maxProperties": 1}'))
+        add(session, '{"a": 1}', subject, version)
+        assert refused_add(session, '{"a": 1, "b": 2}', subject, version).pgcode == "22023"
+    session.close()
 
 
 @pytest.mark.parametrize("definition, named", [
@@ -182,12 +230,18 @@ def doubling(levels):
 
 
 @pytest.mark.parametrize("definition", [
-    json.dumps(doubling(100)), json.dumps({"properties": {str(n): {} for n in range(30_000)}}),
-    '{"not":' * 3000 + "{}" + "}" * 3000], ids=["doubling", "wide", "deep"])
+    json.dumps({"properties": {str(n): {} for n in range(30_000)}}),
+    '{"not":' * 3000 + "{}" + "}" * 3000], ids=["wide", "deep"])
 def test_a_schema_past_the_limits_is_refused_or_left_unchecked(session, definition):
     assert refusal(session, REGISTER, ("huge", 1, definition)).pgcode.startswith("54")
     fetch(session, "SELECT acemq.schema_register('huge', 'json-schema', %s)", (definition,))
     add(session, '{"a": 1}', "huge")
+
+
+def test_definitions_that_are_too_large_to_copy_are_checked(session):
+    fetch(session, REGISTER, ("doubling", 1, json.dumps(doubling(100))))
+    add(session, '{"a":' * 101 + "null" + "}" * 101, "doubling")
+    assert refused_add(session, '{"a":' * 101 + "1" + "}" * 101, "doubling").pgcode == "22023"
 
 
 def test_long_lists_survive_a_dump(session):

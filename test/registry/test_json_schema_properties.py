@@ -5,10 +5,10 @@ import json
 import random
 import re
 
-import psycopg2
 import pytest
 
 from cluster import fetch
+from json_checks import register, verdicts
 from json_schemas import any_value, changed, root_schema, sent_values, validator
 
 pytestmark = pytest.mark.both_installs
@@ -16,26 +16,21 @@ pytestmark = pytest.mark.both_installs
 REGISTER = "SELECT acemq.schema_register_as(%s, 1, 'json-schema', %s)"
 
 
-def test_payloads_get_the_verdict_of_jsonschema(module_db, by_size):
+def test_the_path_and_the_walker_give_the_verdict_of_jsonschema(module_db, by_size):
     session = module_db.connect(autocommit=True)
     seen = collections.Counter()
     for seed in range(by_size(gate=60, release=500, long=5000)):
         chance = random.Random(seed)
         schema = root_schema(chance)
-        session.notices.clear()
-        fetch(session, REGISTER, (f"payloads {seed}", json.dumps(schema)))
-        assert all("keywords" in notice for notice in session.notices), session.notices
-        for payload in [*sent_values(chance, schema, 5), *sent_values(chance, changed(chance, schema), 5),
-                        *(any_value(chance) for _ in range(3))]:
-            is_valid = validator(schema).is_valid(payload)
-            try:
-                fetch(session, "SELECT acemq.outbox_add('', %s, %s)", (f"payloads {seed}", json.dumps(payload)))
-                assert is_valid or session.notices, (seed, schema, payload)
-            except psycopg2.DataError as error:
-                assert not is_valid, (seed, schema, payload)
-                assert re.search(r': \$.* breaks "\w+"$', error.diag.message_primary)
-            seen[is_valid, bool(session.notices)] += 1
-    assert min(seen[True, False], seen[False, False]) > seen.total() / 12, seen
+        subject, error = register(session, json.dumps(schema))
+        assert error is None and session.notices == [], (seed, schema)
+        payloads = [*sent_values(chance, schema, 5), *sent_values(chance, changed(chance, schema), 5),
+                    *(any_value(chance) for _ in range(3))]
+        for payload, breach in zip(payloads, verdicts(session, subject, list(map(json.dumps, payloads)))):
+            assert validator(schema).is_valid(payload) == (breach is None), (seed, schema, payload, breach)
+            assert breach is None or re.fullmatch(r'\$.* breaks "\w+"', breach)
+            seen[breach is None] += 1
+    assert min(seen[True], seen[False]) > seen.total() / 12, seen
 
 
 def test_no_accepted_change_has_a_counterexample(module_db, by_size):

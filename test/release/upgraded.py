@@ -40,6 +40,22 @@ def check_stores(db):
                (acemq.schema_register('order', 'avro', '"int"')).id,
                (acemq.schema_register('order', 'avro', '"string"')).id
         """) == [("in_progress", "duplicate", "claimed", 1, schemas + 1)]
+    if db.sql("SELECT FROM acemq.schema_registry WHERE subject = 'parcel.weighed'"):
+        check_old_validator(db)
+
+
+def check_old_validator(db):
+    """2.0.0 did not check "uniqueItems".  Nothing here is committed."""
+    add = "SELECT acemq.outbox_add('', 'parcel.weighed', '%s');"
+    twice = add % '{"tags": [1, 1]}'
+    again = """SELECT acemq.schema_register_as(subject, 1, format, definition) FROM acemq.schema_registry
+               WHERE subject = 'parcel.weighed';"""
+    assert db.sql("""SELECT ok, detail LIKE '%"parcel.weighed"' FROM acemq.doctor()
+                     WHERE "check" = 'JSON schemas'""") == [(False, True)]
+    db.sql(f"BEGIN; {twice} ROLLBACK")
+    for statements, breach in (add % '{"grams": 1.5}', 'breaks "type"'), (again + twice, 'breaks "uniqueItems"'):
+        with pytest.raises(psycopg2.errors.InvalidParameterValue, match=breach):
+            db.sql(statements)
 
 
 def check_returns(db):

@@ -68,15 +68,16 @@ CREATE OR REPLACE FUNCTION acemq._received_refusal(
 AS $$
 DECLARE
     payload constant jsonb := acemq._schema_payload(body);
-    known record;
+    validator acemq.schema_validator;
+    newest_named integer;
     facts jsonb;
 BEGIN
-    SELECT (SELECT v FROM acemq.schema_validator v WHERE v.subject = $2 AND v.version = $3) AS validator,
-           (SELECT max(d.version) FROM acemq.deploy_schema d
-            WHERE d.subject = $2 AND d.deploy = $1 AND d.is_named) AS newest_named
-    INTO known;
-    IF payload IS NULL OR (version > known.newest_named) IS NOT TRUE
-                          AND acemq._validator_accepts(known.validator, payload) THEN
+    -- The row as one value would also fetch the large columns, which most messages do not need.
+    SELECT * INTO validator FROM acemq.schema_validator v WHERE v.subject = $2 AND v.version = $3;
+    SELECT max(d.version) INTO newest_named FROM acemq.deploy_schema d
+    WHERE d.subject = $2 AND d.deploy = $1 AND d.is_named;
+    IF payload IS NULL OR (version > newest_named) IS NOT TRUE
+                          AND acemq._validator_accepts(validator, payload) THEN
         RETURN NULL;
     END IF;
 
@@ -85,7 +86,7 @@ BEGIN
         RETURN NULL;
     END IF;
     RETURN acemq._schema_verdict(
-        subject, version, payload, true, true, known.newest_named,
+        subject, version, payload, true, true, newest_named,
         substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$')::bigint);
 END $$;
 COMMENT ON FUNCTION acemq._received_refusal IS

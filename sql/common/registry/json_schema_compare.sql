@@ -30,8 +30,8 @@ BEGIN
             WHEN key = 'type' THEN '"integer"'
             WHEN key IN ('required', '$named') THEN (a -> key) || (b -> key)
             WHEN key IN ('items', 'additionalProperties') THEN acemq._json_all_of(a -> key, b -> key)
-            WHEN key ~ '^(min[iLIP]|exclusiveMin)' THEN greatest(a -> key, b -> key)
-            WHEN key ~ '^(max[iLIP]|exclusiveMax)' THEN least(a -> key, b -> key)
+            WHEN acemq._json_keyword_fact(key, 'bound') = 'lower' THEN greatest(a -> key, b -> key)
+            WHEN acemq._json_keyword_fact(key, 'bound') = 'upper' THEN least(a -> key, b -> key)
             WHEN key = 'properties' THEN (
                 SELECT jsonb_object_agg(k, acemq._json_all_of(a -> key -> k, b -> key -> k))
                 FROM jsonb_object_keys((a -> key) || (b -> key)) k)
@@ -125,19 +125,25 @@ END $$;
 COMMENT ON FUNCTION acemq._json_distance IS 'internal: how far a case is from the cases of a branch';
 
 -- Null if the rules cannot decide.  Keywords with parts that _json_gaps() compares are kept.
-CREATE OR REPLACE FUNCTION acemq._json_keeps(c jsonb, key text, value jsonb) RETURNS boolean
+CREATE OR REPLACE FUNCTION acemq._json_keeps_to(c jsonb, r jsonb, key text) RETURNS boolean
     LANGUAGE plpgsql
 AS $$
+DECLARE
+    value constant jsonb := r -> key;
+    kind constant text := acemq._json_keyword_fact(key, 'kind');
+    bound constant text := acemq._json_keyword_fact(key, 'bound');
 BEGIN
     RETURN CASE
-        WHEN acemq._json_applies_to(key) <> replace(c ->> 'type', 'integer', 'number')
-          OR key IN ('allOf', 'anyOf', 'oneOf', 'items', 'prefixItems', 'properties', 'required',
-                     'patternProperties', 'additionalProperties', '$rest', '$named', '$open')
-        THEN true
-        WHEN key LIKE 'unevaluated%' THEN NULL -- its meaning depends on all of its neighbours
+        WHEN acemq._json_keyword_fact(key, 'limits') <> replace(c ->> 'type', 'integer', 'number')
+          OR kind IN ('note', 'detail') OR key IN ('allOf', 'anyOf', 'oneOf', 'required') THEN true
+        -- The meaning of these depends on all of their neighbours.
+        WHEN key IN ('unevaluatedItems', 'unevaluatedProperties') THEN NULL
+        WHEN kind = 'members' THEN true
+        WHEN key = 'contains' THEN nullif(
+            c -> key = value AND c -> 'minContains' >= r -> 'minContains'
+            AND r -> 'maxContains' IN ('null', c -> 'maxContains'), false)
         WHEN c -> key = value THEN true
-        WHEN key IN ('not', 'if', 'pattern', 'format', 'propertyNames', '$unknown')
-          OR key LIKE '%ontains' OR key LIKE 'dependen%' THEN NULL
+        WHEN kind IN ('in place', 'trial') OR key IN ('pattern', 'format', '$unknown') THEN NULL
         ELSE CASE
             WHEN key = 'type' THEN jsonb_exists(value, c ->> 'type')
                                    OR c ->> 'type' = 'integer' AND jsonb_exists(value, 'number')
@@ -150,10 +156,10 @@ BEGIN
             WHEN key = 'exclusiveMaximum' THEN c -> key <= value OR c -> 'maximum' < value
             WHEN key = 'multipleOf' THEN coalesce(c -> 'const', c -> key, CASE c ->> 'type'
                 WHEN 'integer' THEN '1'::jsonb END)::numeric % value::numeric = 0
-            WHEN key LIKE 'min%' THEN coalesce(c -> key, '0') >= value
-            WHEN key LIKE 'max%' THEN c -> key <= value END IS TRUE END;
+            WHEN bound = 'lower' THEN coalesce(c -> key, '0') >= value
+            WHEN bound = 'upper' THEN c -> key <= value END IS TRUE END;
 END $$;
-COMMENT ON FUNCTION acemq._json_keeps IS 'internal: whether a case keeps within one keyword of the reader';
+COMMENT ON FUNCTION acemq._json_keeps_to IS 'internal: whether a case keeps within one keyword of the reader';
 
 -- Patterns are not matched against names, so any name may be subject to any of them.
 CREATE OR REPLACE FUNCTION acemq._json_members(c jsonb, r jsonb)
@@ -244,7 +250,7 @@ BEGIN
                                     left(coalesce((c -> 'const')::text, c ->> 'type'), 60),
                                     replace(key, '$unknown', '$ref'),
                                     CASE WHEN value::text !~ '[{]"' THEN ': ' || left(value::text, 80) END)
-            FROM jsonb_each(r), acemq._json_keeps(c, key, value) keeps WHERE keeps IS NOT TRUE
+            FROM jsonb_each(r), acemq._json_keeps_to(c, r, key) keeps WHERE keeps IS NOT TRUE
             UNION ALL
             SELECT acemq._json_step(name) || chr(1) || 'is required, but may be missing'
             FROM jsonb_array_elements_text(r -> 'required') name

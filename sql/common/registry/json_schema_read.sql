@@ -1,12 +1,13 @@
--- Reading a JSON schema of any draft into one form, which json_schema_compile.sql and
+-- Reading a JSON schema of any draft into one form, which json_schema_nodes.sql and
 -- json_schema_compare.sql work on.
 --
 -- A schema becomes its "parts": an object with the root under "#", and the target of each reference
--- under that reference.  A part has no annotations but "format", and spells its keywords as draft
--- 2020-12 does.  "if" holds all three schemas of a condition.  These keys are ours:
+-- under its place.  A part has no annotations, and spells its keywords as draft 2020-12 does.  "if"
+-- holds all three schemas of a condition, and "contains" always has both of its counts beside it.
+-- These keys are ours:
 --
 --   $use       a reference, which has no neighbours
---   $unknown   stands for the target of a reference that cannot be followed
+--   $unknown   stands for a schema that cannot be checked, and has a "problem" and a "hint"
 --   $rest      "additionalProperties" allows everything, and gives no schema
 --   $named     the properties that a condition names
 --   $open      the object may have properties that it does not name
@@ -42,37 +43,36 @@ END $$;
 COMMENT ON FUNCTION acemq._json_are_names IS 'internal: whether a value is an array of different strings';
 
 -- A null draft takes the spellings of all drafts.
-CREATE OR REPLACE FUNCTION acemq._json_expected(key text, value jsonb, draft integer) RETURNS text
+CREATE OR REPLACE FUNCTION acemq._json_expected(keyword text, value jsonb, draft integer) RETURNS text
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    kind constant text := jsonb_typeof(value);
+    actual constant text := jsonb_typeof(value);
     types constant jsonb :=
         jsonb '["null", "boolean", "integer", "number", "string", "array", "object"]';
 BEGIN
-    RETURN CASE
-        WHEN key = 'type' THEN CASE WHEN NOT types @> value OR kind = 'array' AND (
-                value = '[]' OR NOT acemq._json_are_names(value))
-            THEN 'one or more of ' || btrim(types::text, '[]') END
-        WHEN key IN ('title', 'description', 'format', 'pattern', '$schema', '$ref')
-        THEN CASE WHEN kind <> 'string' THEN 'a string' END
-        WHEN key IN ('properties', 'patternProperties', 'dependencies', 'dependentRequired',
-                     'dependentSchemas', 'definitions', '$defs')
-        THEN CASE WHEN kind <> 'object' THEN 'an object' END
-        WHEN key = 'required'
-        THEN CASE WHEN NOT acemq._json_are_names(value) THEN 'an array of different names' END
-        WHEN key = 'enum' THEN CASE WHEN kind <> 'array' THEN 'an array' END
-        WHEN key IN ('allOf', 'anyOf', 'oneOf', 'prefixItems')
-        THEN CASE WHEN kind <> 'array' OR value = '[]' THEN 'an array of schemas' END
-        WHEN key = 'items' THEN CASE WHEN kind = 'array' AND draft = 2020 THEN 'one schema' END
-        WHEN key = 'uniqueItems' THEN CASE WHEN kind <> 'boolean' THEN 'true or false' END
-        WHEN key IN ('exclusiveMinimum', 'exclusiveMaximum') AND kind = 'boolean'
-        THEN CASE WHEN draft > 4 THEN 'a number' END
-        WHEN key IN ('minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum')
-        THEN CASE WHEN kind <> 'number' THEN 'a number' END
-        WHEN key = 'multipleOf' THEN CASE WHEN kind <> 'number' OR value <= '0' THEN 'above 0' END
-        WHEN key ~ '^m(in|ax)(Length|Items|Contains|Properties)$'
-        THEN CASE WHEN value::text !~ '^[0-9]+([.]0+){0,1}$' THEN 'a whole number from 0' END END;
+    IF acemq._json_holds_names(keyword) THEN
+        RETURN CASE WHEN actual <> 'object' THEN 'an object' END;
+    END IF;
+    RETURN CASE acemq._json_keyword_fact(keyword, 'value')
+        WHEN 'string' THEN CASE WHEN actual <> 'string' THEN 'a string' END
+        WHEN 'array' THEN CASE WHEN actual <> 'array' THEN 'an array' END
+        WHEN 'flag' THEN CASE WHEN actual <> 'boolean' THEN 'true or false' END
+        WHEN 'number' THEN CASE WHEN actual <> 'number' THEN 'a number' END
+        WHEN 'number or flag' THEN
+            CASE WHEN actual <> 'number' AND (actual <> 'boolean' OR draft > 4) THEN 'a number' END
+        WHEN 'positive number' THEN CASE WHEN actual <> 'number' OR value <= '0' THEN 'above 0' END
+        WHEN 'count' THEN  -- 3 or 3.0
+            CASE WHEN value::text !~ '^[0-9]+([.]0+){0,1}$' THEN 'a whole number from 0' END
+        WHEN 'names' THEN
+            CASE WHEN NOT acemq._json_are_names(value) THEN 'an array of different names' END
+        WHEN 'types' THEN
+            CASE WHEN NOT types @> value
+                      OR actual = 'array' AND (value = '[]' OR NOT acemq._json_are_names(value))
+                 THEN 'one or more of ' || btrim(types::text, '[]') END
+        WHEN 'schemas' THEN CASE WHEN actual <> 'array' OR value = '[]' THEN 'an array of schemas' END
+        WHEN 'schema or tuple' THEN CASE WHEN actual = 'array' AND draft = 2020 THEN 'one schema' END
+    END;
 END $$;
 COMMENT ON FUNCTION acemq._json_expected IS
     'internal: what the value of a keyword must be; null if it is that';
@@ -80,53 +80,172 @@ COMMENT ON FUNCTION acemq._json_expected IS
 -- Rewrites the keywords whose meaning depends on a neighbour.
 CREATE OR REPLACE FUNCTION acemq._json_modern(s jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
-    key text;
-    conditions jsonb;
+    bounds text[];
 BEGIN
     IF jsonb_typeof(s -> 'items') = 'array' THEN
-        s := s || jsonb_build_object('prefixItems', s -> 'items',
-                                     'items', coalesce(s -> 'additionalItems', '{}'));
+        s := s - 'items' || jsonb_build_object('prefixItems', s -> 'items');
+        IF jsonb_exists(s, 'additionalItems') THEN
+            s['items'] := s -> 'additionalItems';
+        END IF;
     END IF;
-    FOREACH key IN ARRAY '{exclusiveMinimum, exclusiveMaximum}'::text[] LOOP
-        CONTINUE WHEN jsonb_typeof(s -> key) IS DISTINCT FROM 'boolean';
-        s := s - key || jsonb_strip_nulls(jsonb_build_object(
-            key, CASE WHEN s -> key = 'true' THEN s -> lower(right(key, 7)) END));
+    -- In draft 4, a flag makes the ordinary bound exclusive.
+    FOREACH bounds SLICE 1
+    IN ARRAY '{{exclusiveMinimum, minimum}, {exclusiveMaximum, maximum}}'::text[] LOOP
+        IF s -> bounds[1] = 'true' AND jsonb_exists(s, bounds[2]) THEN
+            s[bounds[1]] := s -> bounds[2];
+        ELSIF jsonb_typeof(s -> bounds[1]) = 'boolean' THEN
+            s := s - bounds[1];
+        END IF;
     END LOOP;
-    IF jsonb_exists_any(s, '{minContains, maxContains}') THEN
-        s := s - CASE WHEN s -> 'minContains' = '0' THEN 'contains' ELSE '' END || (
-            SELECT jsonb_object_agg(k, jsonb_build_array(s -> k, s -> 'contains'))
-            FROM unnest('{minContains, maxContains}'::text[]) k WHERE jsonb_exists(s, k));
-    END IF;
+    s := CASE WHEN jsonb_exists(s, 'contains') THEN '{"minContains": 1, "maxContains": null}' || s
+              ELSE s - '{minContains, maxContains}'::text[] END;
     IF jsonb_exists(s, 'if') THEN
-        s := s || jsonb_build_object('if', jsonb_build_array(
-            s -> 'if', coalesce(s -> 'then', '{}'), coalesce(s -> 'else', '{}')));
-    END IF;
-    IF jsonb_exists_any(s, '{if, dependencies, dependentRequired, dependentSchemas}') THEN
-        conditions := jsonb_build_array(s -> 'if', s -> 'dependencies', s -> 'dependentRequired',
-                                        s -> 'dependentSchemas');
-        s := s || jsonb_build_object('$named',
-            jsonb_path_query_array(conditions, 'strict $.**.required[*]', silent => true)
-            || jsonb_path_query_array(conditions, 'strict $.**.properties.keyvalue().key',
-                                      silent => true));
-    END IF;
-    IF conditions::text ~ '"([$]use|[a-z]+Properties)"'
-       OR s -> 'unevaluatedProperties' NOT IN ('false', '{}') THEN
-        s := s || '{"$open": true}';
+        s['if'] := jsonb_build_array(s -> 'if', coalesce(s -> 'then', '{}'), coalesce(s -> 'else', '{}'));
     END IF;
     RETURN s - '{additionalItems, then, else}'::text[];
 END $$;
 COMMENT ON FUNCTION acemq._json_modern IS 'internal: one level of a JSON schema, in one spelling';
 
-CREATE OR REPLACE FUNCTION acemq._json_part(s jsonb, draft integer, at text) RETURNS jsonb
+-- Only a comparison needs these notes, to know which properties a writer may send.
+CREATE OR REPLACE FUNCTION acemq._json_with_notes(s jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+    conditions jsonb;
+BEGIN
+    IF jsonb_exists_any(s, '{if, dependencies, dependentRequired, dependentSchemas}') THEN
+        conditions := jsonb_build_array(s -> 'if', s -> 'dependencies', s -> 'dependentRequired',
+                                        s -> 'dependentSchemas');
+        s['$named'] := jsonb_path_query_array(conditions, 'strict $.**.required[*]', silent => true)
+            || jsonb_path_query_array(conditions, 'strict $.**.properties.keyvalue().key', silent => true);
+        IF EXISTS (SELECT FROM jsonb_path_query(conditions, 'strict $.**') inner_one
+                   WHERE jsonb_typeof(inner_one) = 'object' AND jsonb_exists_any(inner_one,
+                       '{$use, patternProperties, additionalProperties, unevaluatedProperties,
+                         minProperties, maxProperties}')) THEN
+            s['$open'] := 'true';
+        END IF;
+    END IF;
+    IF s -> 'unevaluatedProperties' NOT IN ('false', '{}') THEN
+        s['$open'] := 'true';
+    END IF;
+    RETURN s;
+END $$;
+COMMENT ON FUNCTION acemq._json_with_notes IS 'internal: a part with "$named" and "$open"';
+
+CREATE OR REPLACE FUNCTION acemq._json_unknown(problem text, hint text) RETURNS jsonb LANGUAGE sql STABLE AS $$
+    SELECT jsonb_build_object('$unknown', jsonb_build_object('problem', problem, 'hint', hint))
+$$;
+COMMENT ON FUNCTION acemq._json_unknown IS 'internal: the part for a schema that cannot be checked';
+
+-- A base class whose "discriminator" alone leads to its subclasses, so that nothing checks those.
+CREATE OR REPLACE FUNCTION acemq._json_with_subclasses(part jsonb, target jsonb, place text)
+    RETURNS jsonb LANGUAGE plpgsql
+AS $$
+BEGIN
+    RETURN CASE
+        WHEN jsonb_exists_any(target, '{oneOf, anyOf}')
+             OR coalesce(target #> '{discriminator, mapping}', '{}') = '{}' THEN part
+        ELSE jsonb_build_object('allOf', jsonb_build_array(part, acemq._json_unknown(
+            format('only "discriminator" leads to the subclasses of %s', place),
+            'List the subclasses in "oneOf" where the base class is used.'))) END;
+END $$;
+COMMENT ON FUNCTION acemq._json_with_subclasses IS
+    'internal: a part that is marked if it stands for subclasses that it does not list';
+
+CREATE OR REPLACE FUNCTION acemq._json_reference(file jsonb, at text, keyword text, ref text)
+    RETURNS jsonb LANGUAGE plpgsql
+AS $$
+DECLARE
+    place constant text := acemq._json_referred(file, at, ref);
+    target constant jsonb := acemq._json_at(file, place);
+    -- A subclass names its base class at a place such as #/definitions/Card/allOf/0.
+    is_from_subclass constant boolean :=
+        at ~ '^#(/(definitions|[$]defs|components/schemas)/[^/]+){0,1}/allOf/[0-9]+$';
+    part jsonb;
+BEGIN
+    IF place IS NULL THEN
+        -- A comparison takes another file to stay as it is.
+        RETURN '{"$open": true}' || acemq._json_unknown(
+            format('the reference "%s" cannot be followed', ref),
+            'Copy the schema that it names into "$defs", with that name as its "$id".');
+    ELSIF keyword <> '$ref' AND acemq._json_has_rivals(file, keyword, ref) THEN
+        -- The target is somewhere in this file, and so may change whenever the file does.
+        RETURN jsonb_set('{"$open": true}' || acemq._json_unknown(
+            format('the target of "%s" at %s depends on the way to it', keyword, at), 'Use "$ref".'),
+            '{$unknown, file}', to_jsonb(hashtextextended(file::text, 0)));
+    ELSIF target IS NULL THEN
+        PERFORM acemq._json_invalid(place, 'is referred to, but does not exist');
+    END IF;
+    part := jsonb_build_object('$use', place);
+    RETURN CASE WHEN is_from_subclass THEN part ELSE acemq._json_with_subclasses(part, target, place) END;
+END $$;
+COMMENT ON FUNCTION acemq._json_reference IS 'internal: the part for a reference';
+
+-- Generators write "oneOf" where the branches overlap, so that it would refuse their own payloads.
+-- Returns the schema with "anyOf" in these cases:
+--   - ASP.NET's nullable types: null or an enum that lists null, and a bare "nullable" or a class.
+--   - Only a loose format tells the branches apart, as with a date or a date-time.
+CREATE OR REPLACE FUNCTION acemq._json_union_as_meant(file jsonb, s jsonb, at text) RETURNS jsonb
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    since constant jsonb := jsonb '{
-        "const": 6, "contains": 6, "propertyNames": 6, "if": 7, "dependentRequired": 2019,
-        "dependentSchemas": 2019, "minContains": 2019, "maxContains": 2019, "$recursiveRef": 2019,
-        "unevaluatedItems": 2019, "unevaluatedProperties": 2019, "prefixItems": 2020,
-        "$dynamicRef": 2020}';
-    key text;
+    only_null constant jsonb[] := ARRAY[jsonb '{"type": "null"}', '{"enum": [null], "nullable": true}'];
+    branches jsonb[];
+BEGIN
+    IF jsonb_typeof(s -> 'oneOf') IS DISTINCT FROM 'array' OR jsonb_exists(s, 'anyOf') THEN
+        RETURN s;
+    END IF;
+    branches := ARRAY(
+        SELECT CASE WHEN jsonb_typeof(branch -> '$ref') = 'string'
+                    THEN acemq._json_at(file, acemq._json_referred(file, at, branch ->> '$ref'))
+                    ELSE branch END
+        FROM jsonb_array_elements(s -> 'oneOf') branch);
+    IF cardinality(branches) = 2 AND branches[1] = '{"nullable": true}' THEN
+        s['oneOf'][0] := only_null[1];
+    ELSIF (cardinality(branches) = 2 AND branches[1] = ANY (only_null)
+           AND (branches[2] -> 'enum' @> '[null]' OR branches[2] -> 'nullable' = 'true')) IS NOT TRUE
+          AND NOT EXISTS (
+              SELECT FROM unnest(branches) branch
+              WHERE acemq._json_format_fact(branch ->> 'format', 'is_loose') = 'true') THEN
+        RETURN s;
+    END IF;
+    RETURN s - 'oneOf' || jsonb_build_object('anyOf', s -> 'oneOf');
+END $$;
+COMMENT ON FUNCTION acemq._json_union_as_meant IS
+    'internal: a schema whose "oneOf" has become "anyOf", if its branches are meant to overlap';
+
+-- Null if the keyword has no effect.
+CREATE OR REPLACE FUNCTION acemq._json_keyword_value(file jsonb, at text, keyword text, value jsonb)
+    RETURNS jsonb LANGUAGE plpgsql
+AS $$
+DECLARE
+    shape constant text := acemq._json_keyword_fact(keyword, 'value');
+BEGIN
+    IF acemq._json_holds_names(keyword) THEN
+        RETURN coalesce(jsonb_object_agg(name, acemq._json_part(
+                   file,
+                   CASE WHEN shape = 'named names' OR shape = 'named either' AND jsonb_typeof(child) = 'array'
+                        THEN jsonb_build_object('required', child) ELSE child END,
+                   acemq._json_place(at, name))), '{}')
+        FROM jsonb_each(value) c (name, child);
+    ELSIF shape IN ('schemas', 'schema or tuple') AND jsonb_typeof(value) = 'array' THEN
+        RETURN coalesce(jsonb_agg(acemq._json_part(file, child, at || '/' || n - 1)), '[]')
+        FROM jsonb_array_elements(value) WITH ORDINALITY c (child, n);
+    ELSIF shape IN ('schema', 'schema or tuple') THEN
+        RETURN acemq._json_part(file, value, at);
+    ELSIF keyword = 'format' THEN
+        value := CASE value WHEN '"guid"' THEN '"uuid"' ELSE value END;  -- NJsonSchema's name
+        RETURN CASE WHEN acemq._json_format_fact(value #>> '{}', 'regex') IS NOT NULL THEN value END;
+    END IF;
+    RETURN CASE WHEN shape = 'flag' THEN nullif(value, 'false') ELSE value END;
+END $$;
+COMMENT ON FUNCTION acemq._json_keyword_value IS 'internal: the value of a keyword as a part has it';
+
+CREATE OR REPLACE FUNCTION acemq._json_part(file jsonb, s jsonb, at text) RETURNS jsonb
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    draft constant integer := (file ->> 'draft')::integer;
+    keyword text;
+    kind text;
     value jsonb;
     expected text;
     part jsonb := jsonb '{}';
@@ -136,120 +255,108 @@ BEGIN
         RETURN CASE s WHEN 'true' THEN part ELSE s END;
     ELSIF jsonb_typeof(s) <> 'object' THEN
         PERFORM acemq._json_invalid(at, 'must be a schema, which is an object or a boolean');
+    ELSIF s -> 'nullable' = 'true' THEN
+        -- OpenAPI 3.0 has no type "null".
+        RETURN jsonb_build_object('anyOf', jsonb_build_array(
+            acemq._json_part(file, s - 'nullable', at), jsonb '{"type": "null"}'));
     END IF;
     PERFORM acemq._json_spend(1);
-    FOR key, value IN SELECT * FROM jsonb_each(s) LOOP
-        CONTINUE WHEN draft < (since -> key)::integer OR key = 'dependencies' AND draft > 7;
-        expected := acemq._json_expected(key, value, draft);
+    s := acemq._json_union_as_meant(file, s, at);
+
+    FOR keyword, value IN SELECT * FROM jsonb_each(s) LOOP
+        kind := acemq._json_keyword_fact(keyword, 'kind');
+        CONTINUE WHEN acemq._json_keyword_fact(keyword, 'value') IS NULL
+                   OR draft < acemq._json_keyword_fact(keyword, 'since')::integer
+                   OR draft > 7 AND keyword = 'dependencies';
+        expected := acemq._json_expected(keyword, value, draft);
         IF expected IS NOT NULL THEN
-            PERFORM acemq._json_invalid(at || '/' || key, 'must be ' || expected);
-        ELSIF key IN ('type', 'required', 'enum', 'const', 'format', 'pattern', 'multipleOf')
-              OR key ~ '^(m|exclusiveM)(in|ax)imum$|^m(in|ax)(Length|Items|Contains|Properties)$'
-              OR key = 'uniqueItems' AND value = 'true' THEN
-            NULL;
-        ELSIF key IN ('$ref', '$dynamicRef', '$recursiveRef') THEN
-            refs := refs || jsonb_build_object('$use', concat(nullif(key, '$ref'), value #>> '{}'));
-            CONTINUE;
-        ELSIF key = 'additionalProperties' AND value IN ('true', '{}') THEN
-            key := '$rest';
-        ELSIF key IN ('properties', 'patternProperties', 'dependencies', 'dependentRequired',
-                      'dependentSchemas') OR key IN ('definitions', '$defs') AND at <> '#' THEN
-            SELECT coalesce(jsonb_object_agg(name, acemq._json_part(
-                       CASE WHEN key = 'dependentRequired'
-                                 OR key = 'dependencies' AND jsonb_typeof(child) = 'array'
-                            THEN jsonb_build_object('required', child) ELSE child END,
-                       draft, concat_ws('/', at, key, name))), '{}')
-            INTO value FROM jsonb_each(value) c (name, child);
-        ELSIF key IN ('allOf', 'anyOf', 'oneOf', 'prefixItems', 'items')
-              AND jsonb_typeof(value) = 'array' THEN
-            SELECT coalesce(jsonb_agg(
-                       acemq._json_part(child, draft, concat_ws('/', at, key, n - 1))), '[]')
-            INTO value FROM jsonb_array_elements(value) WITH ORDINALITY c (child, n);
-        ELSIF key IN ('items', 'additionalItems', 'contains', 'additionalProperties', 'propertyNames',
-                      'not', 'if', 'then', 'else', 'unevaluatedItems', 'unevaluatedProperties') THEN
-            value := acemq._json_part(value, draft, at || '/' || key);
-        ELSE
-            CONTINUE;
+            PERFORM acemq._json_invalid(at || '/' || keyword, 'must be ' || expected);
+        ELSIF kind = 'reference' THEN
+            refs := refs || acemq._json_reference(file, at, keyword, value #>> '{}');
+        ELSIF keyword = 'additionalProperties' AND value IN ('true', '{}') THEN
+            part['$rest'] := value;
+        -- _json_parts() reads the definitions of the root.  Others are read here, for their mistakes.
+        ELSIF kind <> 'note' OR acemq._json_holds_names(keyword) AND at <> '#' THEN
+            value := acemq._json_keyword_value(file, at || '/' || keyword, keyword, value);
+            IF value IS NOT NULL AND kind <> 'note' THEN
+                part[keyword] := value;
+            END IF;
         END IF;
-        part := part || jsonb_build_object(key, value);
     END LOOP;
-    part := acemq._json_modern(part - '{definitions, $defs}'::text[]);
+
+    part := acemq._json_with_notes(acemq._json_modern(part));
     RETURN CASE WHEN refs = '[]' THEN part
                 WHEN draft <= 7 OR part = '{}' AND refs -> 1 IS NULL THEN refs -> 0
                 ELSE part || jsonb_build_object('allOf', coalesce(part -> 'allOf', '[]') || refs) END;
 END $$;
 COMMENT ON FUNCTION acemq._json_part IS 'internal: a JSON schema as a part; raises AQ009 if it is invalid';
 
-CREATE OR REPLACE FUNCTION acemq._json_target(root jsonb, ref text) RETURNS jsonb
-    LANGUAGE plpgsql
-AS $$
+-- A property or a constant may be named "$use" too, but only a part has a place there.
+CREATE OR REPLACE FUNCTION acemq._json_uses(part jsonb) RETURNS SETOF text LANGUAGE plpgsql AS $$
 BEGIN
-    IF strpos(ref, '%') > 0 THEN
-        SELECT convert_from(string_agg(coalesce(decode(m[1], 'hex'), convert_to(m[2], 'UTF8')), ''),
-                            'UTF8')
-        INTO ref FROM regexp_matches(ref, '%([0-9a-fA-F]{2})|(.)', 'g') m;
-    END IF;
-    RETURN root #> ARRAY(SELECT replace(replace(step, '~1', '/'), '~0', '~')
-                         FROM unnest((string_to_array(ref, '/'))[2 : ]) step);
-EXCEPTION WHEN data_exception THEN
-    RETURN NULL;
+    RETURN QUERY
+    WITH RECURSIVE inner_parts (s) AS (
+        SELECT $1 UNION ALL SELECT child FROM inner_parts, acemq._json_children(s))
+    SELECT s ->> '$use' FROM inner_parts WHERE jsonb_exists(s, '$use');
 END $$;
-COMMENT ON FUNCTION acemq._json_target IS 'internal: what a JSON pointer in a reference leads to, or null';
-
-CREATE OR REPLACE FUNCTION acemq._json_uses(part jsonb) RETURNS SETOF text LANGUAGE sql STABLE AS $$
-    SELECT ref #>> '{}' FROM jsonb_path_query(part, 'strict $.**."$use"') ref
-$$;
 COMMENT ON FUNCTION acemq._json_uses IS 'internal: the references in a part';
+
+CREATE OR REPLACE FUNCTION acemq._json_file(definition text) RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+    content constant jsonb := acemq._file_content(definition);
+    root jsonb := content -> 0;
+    draft integer;
+BEGIN
+    IF jsonb_typeof(content) = 'string' THEN
+        PERFORM acemq._json_invalid('#', 'is not valid JSON');
+    ELSIF root IS NULL AND NOT acemq._is_too_large_to_parse(definition) THEN
+        -- What jsonb cannot hold gets the same stand-ins as in a payload.
+        root := acemq._schema_payload(convert_to(definition, 'UTF8'));
+    END IF;
+    -- 7 in http://json-schema.org/draft-07/schema, and 2020 in .../draft/2020-12/schema
+    draft := substring(root ->> '$schema' FROM 'json-schema[.]org/draft[-/]0{0,1}([0-9]{1,4})')::integer;
+    IF root IS NULL THEN
+        RAISE program_limit_exceeded USING MESSAGE = 'jsonb cannot hold it', HINT = 'Make it smaller.';
+    ELSIF draft < 4 THEN
+        RAISE feature_not_supported USING MESSAGE = 'it is older than draft 4',
+            HINT = 'Use draft 4 or later.';
+    END IF;
+    RETURN jsonb_build_object('root', root, 'draft', draft, 'ids',
+        acemq._json_ids(CASE jsonb_typeof(root) WHEN 'object' THEN root ELSE '{}' END, draft));
+END $$;
+COMMENT ON FUNCTION acemq._json_file IS 'internal: a parsed JSON schema, with its draft and its ids';
 
 -- Raises AQ009 for a text that is no JSON Schema, 0A000 for one that we cannot read, and an error of
 -- class 54 for one that is too large or deep.
 CREATE OR REPLACE FUNCTION acemq._json_parts(definition text) RETURNS jsonb
-    LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan
+    LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 DECLARE
-    content constant jsonb := acemq._file_content(definition);
-    root constant jsonb := content -> 0;
-    draft constant integer :=
-        substring(root ->> '$schema' FROM 'json-schema[.]org/draft[-/]0{0,1}([0-9]{1,4})')::integer;
-    id_key constant text := CASE draft WHEN 4 THEN 'id' ELSE '$id' END;
-    has_inner_ids boolean;
+    file constant jsonb := acemq._json_file(definition);
+    root constant jsonb := file -> 'root';
     wanted text[] := ARRAY['#'];
-    ref text;
     parts jsonb := jsonb '{}';
 BEGIN
-    IF jsonb_typeof(content) = 'string' THEN
-        PERFORM acemq._json_invalid('#', 'is not valid JSON');
-    ELSIF jsonb_typeof(content) = 'object' OR draft < 4 THEN
-        RAISE feature_not_supported USING HINT = 'Use draft 4 or later, without U+0000.',
-            MESSAGE = 'it is older than draft 4, or jsonb cannot hold it';
-    END IF;
-    -- Below such an id, "#" means another schema.
-    has_inner_ids := EXISTS (
-        SELECT FROM jsonb_path_query(root, format('strict $.**{1 to last}."%s"', id_key)::jsonpath) id
-        WHERE id::text ~ '^"[^#]');
     PERFORM acemq._json_spend(NULL);
     WHILE wanted <> '{}' LOOP
-        FOREACH ref IN ARRAY wanted LOOP
-            IF ref = '#' OR starts_with(ref, '#/') AND NOT has_inner_ids THEN
-                PERFORM acemq._json_invalid(ref, 'is referred to, but does not exist')
-                WHERE acemq._json_target(root, ref) IS NULL;
-                parts[ref] := acemq._json_part(acemq._json_target(root, ref), draft, ref);
-            ELSE
-                -- Another file is taken to stay as it is.  A place in this one changes with it.
-                parts[ref] := jsonb_build_object('$open', true, '$unknown', concat(ref, CASE
-                    WHEN has_inner_ids OR ref ~ '^[#$]'
-                         OR strpos(root ->> id_key, split_part(ref, '#', 1)) > 0
-                    THEN ' in ' || hashtextextended(root::text, 0) END));
-            END IF;
-        END LOOP;
+        SELECT parts || jsonb_object_agg(place, acemq._json_part(file, acemq._json_at(file, place), place))
+        INTO parts FROM unnest(wanted) place;
         wanted := ARRAY(SELECT DISTINCT used FROM unnest(wanted) w, acemq._json_uses(parts -> w) used
                         WHERE NOT jsonb_exists(parts, used));
     END LOOP;
+
     -- The definitions that nothing refers to must be valid too.
-    PERFORM acemq._json_part(d.value, draft, at)
-    FROM unnest('{definitions, $defs}'::text[]) k, jsonb_each(root -> k) d,
-         concat_ws('/', '#', k, d.key) at
-    WHERE NOT jsonb_exists(parts, at) AND (k = '$defs' AND draft <= 7) IS NOT TRUE;
+    PERFORM acemq._json_part(file, d.member, place)
+    FROM unnest('{definitions, $defs}'::text[]) k, acemq._json_contents(root -> k) d,
+         acemq._json_place('#/' || k, d.name) place
+    WHERE NOT jsonb_exists(parts, place) AND (k = '$defs' AND (file ->> 'draft')::integer <= 7) IS NOT TRUE;
+
+    IF parts -> '#' = '{}' AND jsonb_exists_any(
+           root, '{$defs, definitions, components, paths, channels, payload, schema}') THEN
+        parts['#'] := acemq._json_unknown('it holds schemas, but applies none of them',
+            'Name one at the top, as in "$ref": "#/components/schemas/Order".');
+    END IF;
+    parts['#'] := acemq._json_with_subclasses(parts -> '#', root, '#');
     RETURN parts;
 END $$;
 COMMENT ON FUNCTION acemq._json_parts IS 'internal: a JSON schema in the form that the registry works on';

@@ -85,7 +85,7 @@ CREATE OR REPLACE FUNCTION acemq._schema_choice(
     subject text, version integer, is_received boolean, newest_named integer, oldest_reader bigint,
     OUT is_enforced boolean, OUT chosen integer, OUT id integer, OUT validator acemq.schema_validator,
     OUT reason text)
-    LANGUAGE plpgsql
+    LANGUAGE plpgsql STABLE
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -132,7 +132,7 @@ COMMENT ON FUNCTION acemq._schema_choice IS 'internal: the version that a messag
 CREATE OR REPLACE FUNCTION acemq._schema_verdict(
     subject text, version integer, payload jsonb, is_received boolean, needs_validator boolean,
     newest_named integer, oldest_reader bigint)
-    RETURNS acemq._refusal LANGUAGE plpgsql
+    RETURNS acemq._refusal LANGUAGE plpgsql STABLE
 AS $$
 DECLARE
     choice constant record := acemq._schema_choice(subject, version, is_received, newest_named, oldest_reader);
@@ -192,9 +192,10 @@ COMMENT ON FUNCTION acemq.schema_validate IS
 
 -- ---- for adding a message ----
 
--- For a body that its validator has not accepted.
+-- For a body that its path has not accepted.  This, _schema_verdict() and _schema_choice() are stable, so
+-- that they read with the snapshot of validator_ask().
 CREATE OR REPLACE FUNCTION acemq._sent_refusal(subject text, version integer, body bytea)
-    RETURNS acemq._refusal LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    RETURNS acemq._refusal LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN

@@ -1,44 +1,81 @@
 -- Checking a payload against one validator.  schema_validate.sql chooses the validator.
 
--- jsonb cannot hold U+0000, so another control character stands in for it.
-CREATE OR REPLACE FUNCTION acemq._schema_payload(body bytea) RETURNS jsonb LANGUAGE plpgsql AS $$
+-- Such a validator has only a path, which refuses what it does not accept.  It must not refuse a
+-- payload that 2.0.0 could not read, and so did not check.  Only the breach's name needs the schema.
+CREATE OR REPLACE FUNCTION acemq._validator_old_breach(validator acemq.schema_validator, payload jsonb)
+    RETURNS text LANGUAGE plpgsql
+AS $$
 DECLARE
-    payload text;
+    entry acemq.schema_registry;
+    fresh acemq.schema_validator;
 BEGIN
-    payload := convert_from(
-        CASE WHEN substr(body, 1, 3) = decode('efbbbf', 'hex') THEN substr(body, 4) ELSE body END, 'UTF8');
-    RETURN CASE WHEN strpos(payload, E'\\u0000') = 0 THEN payload
-                ELSE replace(replace(payload, E'\\\\', E'\\u005c'), E'\\u0000', E'\\u0001') END::jsonb;
-EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR feature_not_supported
-               OR internal_error THEN
-    RETURN NULL;
+    IF jsonb_path_exists(payload, validator.path) IS NOT FALSE THEN
+        RETURN NULL;
+    ELSIF acemq._json_has_stand_in(payload) THEN
+        RETURN NULL;
+    END IF;
+    SELECT * INTO entry FROM acemq.schema_versions(validator.subject COLLATE "default") s
+    WHERE s.fingerprint = validator.fingerprint;
+    IF FOUND THEN
+        fresh := acemq._validator_of(entry);
+    END IF;
+    RETURN CASE WHEN fresh.path IS NULL THEN '$ breaks a keyword that could not be named'
+                ELSE acemq._validator_breach(fresh, payload) END;
 END $$;
-COMMENT ON FUNCTION acemq._schema_payload IS 'internal: a body as jsonb, or null if jsonb cannot hold it';
+COMMENT ON FUNCTION acemq._validator_old_breach IS
+    'internal: _validator_breach() for a validator that 2.0.0 has compiled';
 
--- A quick proof, which the planner inlines.  If it fails, _validator_refusal() decides.
+CREATE OR REPLACE FUNCTION acemq._validator_breach(validator acemq.schema_validator, payload jsonb)
+    RETURNS text LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off
+AS $$
+DECLARE
+    -- The empty path makes a copy that is not compressed or stored elsewhere.
+    nodes constant jsonb := validator.nodes #> '{}';
+BEGIN
+    IF nodes IS NULL OR nodes = '[]' THEN
+        RETURN acemq._validator_old_breach(validator, payload);
+    ELSIF payload IS NULL THEN
+        RETURN 'it is not JSON, or too large or deep to parse';
+    END IF;
+    RETURN acemq._json_walk(nodes, validator.paths, validator.measured_above, 0, payload, 0);
+EXCEPTION WHEN program_limit_exceeded THEN
+    RETURN 'it is nested too deeply to be checked';
+END $$;
+COMMENT ON FUNCTION acemq._validator_breach IS
+    'internal: where a payload breaks a validator; null if it fits';
+
+-- As validator_path_accepts() in src/registry/validator_path.c.  The planner inlines it.
+CREATE OR REPLACE FUNCTION acemq._validator_proves(validator acemq.schema_validator, payload jsonb)
+    RETURNS boolean LANGUAGE sql STABLE
+AS $$
+    SELECT pg_column_compression(payload) IS NULL
+           AND acemq._json_passes(validator.path, validator.measured_above, payload, false) IS TRUE
+$$;
+COMMENT ON FUNCTION acemq._validator_proves IS 'internal: whether the path proves that a payload fits';
+
 CREATE OR REPLACE FUNCTION acemq._validator_accepts(validator acemq.schema_validator, payload jsonb)
-    RETURNS boolean LANGUAGE sql
-AS $$ SELECT jsonb_path_exists(payload, validator.path) IS TRUE $$;
-COMMENT ON FUNCTION acemq._validator_accepts IS
-    'internal: true if a payload is quickly seen to fit a validator';
+    RETURNS boolean LANGUAGE plpgsql
+AS $$
+BEGIN
+    RETURN acemq._validator_proves(validator, payload)
+           OR validator.path IS NOT NULL AND acemq._validator_breach(validator, payload) IS NULL;
+END $$;
+COMMENT ON FUNCTION acemq._validator_accepts IS 'internal: whether a payload fits a validator that has a path';
 
 -- A null payload stands for a body that _schema_payload() could not read.
 CREATE OR REPLACE FUNCTION acemq._validator_refusal(validator acemq.schema_validator, payload jsonb)
     RETURNS acemq._refusal LANGUAGE plpgsql
 AS $$
 DECLARE
-    breach text;
+    breach constant text := CASE WHEN NOT acemq._validator_proves(validator, payload)
+                                 THEN acemq._validator_breach(validator, payload) END;
 BEGIN
-    IF jsonb_path_exists(payload, validator.path) IS NOT FALSE THEN
-        RETURN NULL;
-    END IF;
-    SELECT acemq._json_breach(acemq._json_parts(s.definition), payload) INTO breach
-    FROM acemq.schema_versions(validator.subject COLLATE "default") s
-    WHERE s.fingerprint = validator.fingerprint LIMIT 1;
-    RETURN ROW('22023', format('the payload does not fit version %s of subject "%s": %s',
-                               validator.version, validator.subject, breach),
-               'Correct the payload, or register a new version and pass that as "version".'
-              )::acemq._refusal;
+    RETURN CASE WHEN breach IS NOT NULL THEN ROW(
+        '22023',
+        format('the payload does not fit version %s of subject "%s": %s',
+               validator.version, validator.subject, breach),
+        'Correct the payload.  If a serializer wrote it, a generated schema may be wrong: register a '
+        'new version, and pass that as "version".')::acemq._refusal END;
 END $$;
 COMMENT ON FUNCTION acemq._validator_refusal IS
     'internal: the error for a payload that breaks a validator; null if it fits';

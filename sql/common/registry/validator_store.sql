@@ -1,7 +1,20 @@
 -- Compiling a JSON schema of the registry into a row of acemq.schema_validator.
 
--- The validator of a definition that cannot be compiled accepts every payload.
-CREATE OR REPLACE FUNCTION acemq._validator_of(entry acemq.schema_registry)
+CREATE OR REPLACE FUNCTION acemq._validator_compile(entry acemq.schema_registry)
+    RETURNS acemq.schema_validator LANGUAGE plpgsql
+AS $$
+DECLARE
+    validator acemq.schema_validator := acemq._validator_empty(entry);
+BEGIN
+    validator.nodes := acemq._json_nodes(acemq._json_parts(entry.definition COLLATE "default"));
+    SELECT * INTO validator.path, validator.paths, validator.measured_above
+    FROM acemq._json_compile(validator.nodes);
+    RETURN validator;
+END $$;
+COMMENT ON FUNCTION acemq._validator_compile IS
+    'internal: compiles a JSON schema, or raises the errors of _json_parts()';
+
+CREATE OR REPLACE FUNCTION acemq._validator_empty(entry acemq.schema_registry)
     RETURNS acemq.schema_validator LANGUAGE plpgsql
 AS $$
 DECLARE
@@ -10,59 +23,78 @@ BEGIN
     validator.subject := entry.subject;
     validator.version := entry.schema_version;
     validator.fingerprint := entry.fingerprint;
-    BEGIN
-        validator.path := acemq._json_path(
-            acemq._json_compile(acemq._json_parts(entry.definition)) #>> '{#, test}');
-    EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_supported THEN
-        NULL;
-    END;
+    validator.nodes := jsonb '[]';
     RETURN validator;
 END $$;
-COMMENT ON FUNCTION acemq._validator_of IS 'internal: compiles a JSON schema, and stores nothing';
+COMMENT ON FUNCTION acemq._validator_empty IS 'internal: a validator that lets all payloads pass';
+
+CREATE OR REPLACE FUNCTION acemq._validator_of(entry acemq.schema_registry)
+    RETURNS acemq.schema_validator LANGUAGE plpgsql
+AS $$
+BEGIN
+    RETURN acemq._validator_compile(entry);
+EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN acemq._validator_empty(entry);
+END $$;
+COMMENT ON FUNCTION acemq._validator_of IS 'internal: the validator for a JSON schema that has none stored';
 
 CREATE OR REPLACE FUNCTION acemq._validator_is_current(entry acemq.schema_registry) RETURNS boolean
     LANGUAGE plpgsql
 AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM acemq.schema_validator WHERE (subject, version, fingerprint)
-                   = (entry.subject, entry.schema_version, entry.fingerprint));
+    RETURN EXISTS (SELECT FROM acemq.schema_validator
+                   WHERE (subject, version, fingerprint) = (entry.subject, entry.schema_version, entry.fingerprint)
+                     AND nodes IS NOT NULL);
 END $$;
 COMMENT ON FUNCTION acemq._validator_is_current IS
     'internal: whether _validator_store() has nothing to do for a JSON schema';
 
--- With `must_compile`, a definition that cannot be checked is an error, and otherwise a warning.
+-- With `must_compile`, a definition that cannot be checked whole is an error.
 CREATE OR REPLACE FUNCTION acemq._validator_store(entry acemq.schema_registry, must_compile boolean)
     RETURNS void LANGUAGE plpgsql
 AS $$
 DECLARE
     name constant text := format('version %s of subject "%s"', entry.schema_version, entry.subject);
-    root jsonb;
-    compiled jsonpath;
-    unchecked text;
-    hint text;
+    fresh acemq.schema_validator := acemq._validator_empty(entry);
+    unknown jsonb;
+    problem acemq._refusal;
+    cure text;
 BEGIN
     BEGIN
-        root := acemq._json_compile(acemq._json_parts(entry.definition)) -> '#';
-        compiled := acemq._json_path(root ->> 'test');
+        fresh := acemq._validator_compile(entry);
+        unknown := acemq._json_first_unknown(fresh.nodes);
+        problem := ROW('0A000', unknown ->> 'problem', unknown ->> 'hint')::acemq._refusal;
     EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_supported THEN
-        GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
-        IF must_compile AND SQLSTATE <> '0A000' THEN
-            PERFORM acemq._refuse(SQLSTATE, 'definition', CASE SQLSTATE
-                WHEN 'AQ009' THEN 'is not a valid JSON Schema: ' ELSE 'is too complex: ' END || SQLERRM,
-                concat(hint, '  acemq.schema_register() would store it unchecked.'));
-        END IF;
-        RAISE WARNING 'payloads of % are not checked: %', name, SQLERRM
-            USING HINT = concat(hint, '  Register the result as a new version.');
+        GET STACKED DIAGNOSTICS problem.sqlstate = RETURNED_SQLSTATE, problem.message = MESSAGE_TEXT,
+                                problem.hint = PG_EXCEPTION_HINT;
     END;
-    SELECT string_agg(DISTINCT k, ', ') INTO unchecked FROM unnest((root ->> 'unchecked')::text[]) k;
-    IF unchecked IS NOT NULL THEN
-        RAISE NOTICE 'these keywords of % are not checked, or only in part: %', name, unchecked;
+    cure := concat(problem.hint, '  Register the result as a new version.');
+
+    IF problem.message IS NOT NULL AND must_compile THEN
+        PERFORM acemq._refuse(problem.sqlstate, 'definition',
+            CASE problem.sqlstate WHEN 'AQ009' THEN 'is not a valid JSON Schema: '
+                                  WHEN '0A000' THEN 'cannot be checked whole: '
+                                  ELSE 'is too complex: ' END || problem.message,
+            concat(problem.hint, '  If other databases have this version already, store it with '
+                                 'acemq.schema_import(), which checks what it can.'));
+    ELSIF fresh.path IS NULL THEN
+        -- What an earlier release could compile stays in force.
+        SELECT path INTO fresh.path FROM acemq.schema_validator
+        WHERE (subject, version, fingerprint) = (entry.subject, entry.schema_version, entry.fingerprint);
+    END IF;
+    IF fresh.path IS NULL THEN
+        RAISE WARNING 'payloads of % are not checked: %', name, problem.message USING HINT = cure;
+    ELSIF problem.message IS NOT NULL THEN
+        RAISE NOTICE 'payloads of % are checked only in part: %', name, problem.message USING HINT = cure;
     END IF;
 
     BEGIN
-        INSERT INTO acemq.schema_validator
-        VALUES (entry.subject, entry.schema_version, entry.fingerprint, compiled)
-        ON CONFLICT (subject, version) DO UPDATE SET fingerprint = entry.fingerprint, path = compiled;
+        INSERT INTO acemq.schema_validator (subject, version, fingerprint, path, nodes, paths, measured_above)
+        VALUES (fresh.subject, fresh.version, fresh.fingerprint, fresh.path, fresh.nodes, fresh.paths,
+                fresh.measured_above)
+        ON CONFLICT (subject, version) DO UPDATE
+        SET fingerprint = excluded.fingerprint, path = excluded.path, nodes = excluded.nodes,
+            paths = excluded.paths, measured_above = excluded.measured_above;
     EXCEPTION WHEN serialization_failure THEN
         -- Another transaction has stored it since our snapshot.
         IF must_compile THEN

@@ -1,0 +1,105 @@
+#!/usr/bin/python3
+"""What checking a payload against its JSON schema adds to outbox_add, in the backend's CPU time and memory.
+
+    dev/run test/bench/payload_checks.py [WORD]
+
+With a word, it measures only the cases whose names contain it.  docs/reference/json-schema.md has the figures.
+"""
+
+import json
+import pathlib
+import re
+import sys
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+
+from cluster import Cluster, Database, fetch
+from managed import installed_database
+
+ADD = "SELECT count(acemq.outbox_add('', %s, payload)) FROM payloads, generate_series(1, %s)"
+
+
+def record(**properties: Any) -> dict:
+    return {"type": "object", "required": list(properties), "properties": properties}
+
+
+def text(**keywords: Any) -> dict:
+    return {"type": "string", **keywords}
+
+
+LINE = record(sku=text(maxLength=40), quantity={"type": "integer", "minimum": 1}, cents={"type": "integer"})
+ORDER = record(id=text(), at=text(), email=text(), status={"enum": ["placed", "paid"]}, note=text(),
+               tags={"type": "array", "items": text()}, lines={"type": "array", "items": LINE})
+EVENT = record(**ORDER["properties"] | {
+    "id": text(format="uuid"), "at": text(format="date-time"), "email": text(format="email"),
+    "note": text(maxLength=1000), "tags": {"type": "array", "items": text(), "uniqueItems": True}})
+UNION = record(lines={"type": "array", "items": {"oneOf": [
+    record(**LINE["properties"] | {"quantity": {"const": n}}) for n in range(1, 9)]}})
+TREE = record(name=text(), children={"type": "array", "items": {"$ref": "#"}})
+SET_OF_OBJECTS = record(**ORDER["properties"] | {"lines": {"type": "array", "items": LINE, "uniqueItems": True}})
+
+
+def order(size: int, note: str = "Leave it at the door.") -> dict:
+    return {"id": "0b9f6c1e-6f0a-4c57-9d55-3c1f1f0f5a11", "at": "2026-03-01T12:00:00Z", "email": "ann@example.com",
+            "status": "paid", "note": note, "tags": ["gift", "web", "new"],
+            "lines": [{"sku": f"TEA-{n:06}", "quantity": n % 8 + 1, "cents": 1250} for n in range((size - 220) // 53)]}
+
+
+def tree(nodes: int) -> dict:
+    """Each node has up to three children."""
+    shares = [(nodes - 1 + n) // 3 for n in range(3)]
+    return {"name": "Green tea", "children": [tree(share) for share in shares if share]}
+
+
+def cases() -> dict[str, tuple[dict, dict]]:
+    found = {"event with a long text, 1,400 bytes": (EVENT, order(400, "word " * 200)),
+             "set of objects, 400 bytes": (SET_OF_OBJECTS, order(400)),
+             "40 lengths, 400 bytes": (record(**{str(n): text(maxLength=n) for n in range(10, 50)}),
+                                       {str(n): "ab" for n in range(10, 50)})}
+    for name, size in ("400 bytes", 400), ("100 kB", 100_000), ("10 MB", 10_000_000):
+        found |= {f"order, {name}": (ORDER, order(size)), f"union of eight, {name}": (UNION, order(size)),
+                  f"tree, {name}": (TREE, tree(size // 39))}
+    return found
+
+
+def cost(database: Database, subject: str, size: int) -> tuple[float, float]:
+    """The microseconds for one call in the fastest round, and the megabytes by which a new session grows."""
+    session = database.connect()
+    process = pathlib.Path(f"/proc/{session.get_backend_pid()}")
+
+    def number(file: str, pattern: str) -> int:
+        return int(re.findall(pattern, (process / file).read_text())[0])
+
+    calls, times, before = max(1, 400_000 // size), [], number("status", r"VmHWM:\s*(\d+)")
+    for _ in range(5 if calls > 1 else 2):
+        start = number("schedstat", r"\d+")
+        fetch(session, ADD, (subject, calls))
+        times.append((number("schedstat", r"\d+") - start) / calls / 1000)
+        session.rollback()
+    growth = (number("status", r"VmHWM:\s*(\d+)") - before) / 1024
+    session.close()
+    return min(times), growth
+
+
+def measure(database: Database, install: str, word: str) -> None:
+    database.sql("CREATE TABLE payloads (payload text); ALTER TABLE payloads ALTER payload SET STORAGE EXTERNAL")
+    for name, (schema, value) in cases().items():
+        if word in name:
+            payload = json.dumps(value)
+            database.sql("TRUNCATE payloads; INSERT INTO payloads VALUES (%s)", (payload,))
+            database.sql("SELECT acemq.schema_register_as(%s, 1, 'json-schema', %s)", (name, json.dumps(schema)))
+            time, memory = cost(database, name, len(payload))
+            other_time, other_memory = cost(database, "no schema", len(payload))
+            print(f"{install:10} {name:36} {time - other_time:12,.0f} µs {memory - other_memory:6,.0f} MB", flush=True)
+
+
+def main() -> None:
+    with Cluster({"shared_buffers": "16MB", "fsync": "off", "autovacuum": "off"}) as cluster:
+        for install in "extension", "plain":
+            with installed_database(cluster, install, install) as database:
+                measure(database, install, "".join(sys.argv[1:2]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,173 @@
+"""The keywords, patterns and formats that real schemas have are checked whole, or the schema is refused."""
+
+import contextlib
+import json
+
+import pytest
+
+from cluster import Database, fetch
+from failures import error_of
+from json_checks import breach_of, register, verdicts
+from managed import script
+
+pytestmark = pytest.mark.both_installs
+
+ADD_BYTES = "SELECT acemq.outbox_add_bytes('', %s, %s, content_type => 'application/json')"
+DRAFT_4 = {"$schema": "http://json-schema.org/draft-04/schema#"}
+TREE = {"type": "object", "properties": {"children": {"items": {"$ref": "#"}}}}
+
+
+@pytest.fixture
+def session(module_db):
+    connection = module_db.connect(autocommit=True)
+    yield connection
+    connection.close()
+
+
+def check(session, schema, valid, invalid):
+    """Returns the breaches of the invalid payloads."""
+    session.notices.clear()
+    subject, error = register(session, json.dumps(schema))
+    assert error is None and session.notices == []
+    assert verdicts(session, subject, [json.dumps(payload) for payload in valid]) == [None] * len(valid), schema
+    breaches = verdicts(session, subject, [json.dumps(payload) for payload in invalid])
+    assert None not in breaches, (schema, breaches)
+    return breaches
+
+
+def nested(depth, leaf):
+    return '{"children": [' * depth + leaf + "]}" * depth
+
+
+def test_keywords(session):
+    for schema, valid, invalid, breach in [
+        (TREE, [{"children": [{"children": []}]}], {"children": [42]}, '$.children[0] breaks "type"'),
+        ({"maxLength": 2000}, ["é" * 2000], "é" * 2001, '$ breaks "maxLength"'),
+        ({"items": {"minLength": 300}}, [["😀" * 300] * 70], ["😀" * 300, "😀" * 299], '$[1] breaks "minLength"'),
+        ({"propertyNames": {"maxLength": 300}}, [{"a" * 300: 1}], {"a" * 301: 1}, '$ breaks "propertyNames"'),
+        ({"uniqueItems": True}, [[1, "1", True, [1]], list(range(17))], [*range(20), 1.0], '$ breaks "uniqueItems"'),
+        ({"maxProperties": 1}, [{}, {"a": 1}], {"a": 1, "b": 2}, '$ breaks "maxProperties"'),
+        ({"allOf": [{"properties": {"a": {}}}], "unevaluatedProperties": False}, [{"a": 1}], {"a": 1, "b": 2},
+         '$.b breaks "unevaluatedProperties"'),
+        ({"type": "string", "nullable": True}, [None, "a"], 1, '$ breaks "type"'),
+        ({"oneOf": [{"type": "string", "format": "uri"}, {"const": ""}]}, ["", "https://a.example"], 1,
+         '$ breaks "const"'),
+        ({"oneOf": [{"format": "date"}, {"format": "date-time"}]}, ["2026-03-01", "2026-03-01T12:00:00Z"], "x",
+         '$ breaks "anyOf"'),
+        ({"oneOf": [{"properties": {"kind": {"const": kind}, "n": {"maximum": 1}}} for kind in "ab"]},
+         [{"kind": "b", "n": 1}], {"kind": "b", "n": 2}, '$.n breaks "maximum"'),
+        ({"properties": {name: {"$id": "Node", "type": "array", "items": {"$ref": "Node"}} for name in "ab"}},
+         [{"a": [[]], "b": [[[]]]}], {"b": [[1]]}, '$.b[0][0] breaks "type"'),
+        (DRAFT_4 | {"example": {"id": "a"}, "default": {"id": "b"}, "items": {"$ref": "#/definitions/n"},
+                    "definitions": {"n": {"const": 1}}}, [[1]], [2], '$[0] breaks "const"'),
+        ({"properties": {"$use": {"const": {"$use": "#/a"}}}}, [{"$use": {"$use": "#/a"}}], {"$use": {}},
+         '$."$use" breaks "const"')]:
+        assert check(session, schema, valid, [invalid]) == [breach]
+
+
+def test_patterns(session):
+    for pattern, valid, invalid in [
+        ("^[a-z0-9-_]+$", ["a-b_1"], ["a.b", "A"]), (r"^[\w-.]+$", ["a-b."], ["é", ","]),
+        ("^a.b$", ["a-b", "a😀b"], ["a\rb", "a\nb", "a\u2028b", "a-b\n"]),
+        (r"^\p{Lu}\p{L}+\P{N}$", ["Éloïse!", "Я中!"], ["éa!", "Ea1"]), (r"^[^\W\d_]+$", ["ab"], ["a1", "_", "é"]),
+        (r"\bcat\b", ["a cat", "écat"], ["cats"]), (r"(?<!a)b(?=c)", ["xbc"], ["abc", "xb"]),
+        (r"^(?<year>\d{4})-(?:0|1)+?$", ["2026-01"], ["٢٠٢٦-01"]), ("^(?i)a[^b]$", ["Ac"], ["aB"]),
+        ("^(ab){256,600}$", ["ab" * 256, "ab" * 511, "ab" * 600], ["ab" * 255, "ab" * 601]),
+        (r"^\x41\u00e9\u{1F600}\ud83d\ude00\/{[^]$", ["Aé😀😀/{\n"], ["A"]), (r"^[\s\S]\0$", ["\n\0"], ["ab"])]:
+        check(session, {"pattern": pattern}, valid, invalid)
+
+
+def test_formats_take_what_serializers_write(session):
+    [(from_postgresql,)] = fetch(session, """SELECT jsonb_build_array(
+        now(), now()::timestamp, timestamptz 'infinity', timestamp '0044-03-15 BC', timestamp '12026-01-01')""")
+    for name, valid, invalid in [
+        ("date-time", [*from_postgresql, "2026-03-01 12:00:00.5", "2026-03-01T12:00+01:00[Europe/Berlin]",
+                       "2000-02-29T12:00:00.000+0000", "1890-01-01T00:00:00+00:53:28", "2026-03-01 12:00:00 UTC"],
+         ["yesterday", "2026-03-01", "1900-02-29T00:00:00Z", "2026-04-31T00:00:00Z", "2026-03-01T12:60:00Z", ""]),
+        ("date", ["2028-02-29", "2026-03-01T00:00:00"], ["2026-02-29", "1.3.2026"]),
+        ("time", ["12:30", "23:59:60Z", "12:30:00.1234567+01"], ["25:00:00", "noon"]),
+        ("uuid", ["0B9F6C1E-6f0a-7c57-9d55-3c1f1f0f5a11"], ["yesterday", "0b9f6c1e-6f0a-7c57-9d55-3c1f1f0f5a11\n"]),
+        ("email", ["a@b.de ", "josé@localhost"], ["ann", "@b.de"]), ("uri", ["/orders/42", "urn:a"], [""]),
+        ("ipv4", ["10.0.255.1"], ["10.0.256.1", "10.0.1"]),
+        ("ipv6", ["::", "::ffff:10.0.0.1", "fe80:0:0:0:0:0:0:1%eth0"], ["1::2::3", "12:30:00", "10.0.0.1"]),
+        ("duration", ["01:30:00"], [])]:
+        check(session, {"format": name}, valid, invalid)
+
+
+def test_a_new_schema_that_cannot_be_checked_whole_is_refused(session):
+    base = {"discriminator": {"propertyName": "kind", "mapping": {"a": "#/$defs/a"}}}
+    for schema, named in [
+        ({"$ref": "order.json"}, 'the reference "order.json" cannot be followed'),
+        ({"openapi": "3.0.0", "components": {"schemas": {"a": {"type": "string"}}}}, "applies none of them"),
+        ({"items": {"$ref": "#/$defs/base"}, "$defs": {"base": base}}, 'only "discriminator" leads'),
+        ({"$schema": "http://json-schema.org/draft-03/schema#"}, "older than draft 4"),
+        ({"patternProperties": {"(": {}}}, 'the pattern "(" cannot be used'),
+        *(({"pattern": pattern}, "cannot be used") for pattern in [
+            "[a-", "a)", "[z-a]", r"(.)\1", r"\p{Script=Greek}", "[a-z-[aeiou]]", "[[:alpha:]]", "(?s).", "a(?i)b",
+            "(?>a)", "a++", "***=a", r"\h", "a{,3}", "a{3,1}", "a{300,1}", "a\\", r"[\ud800-\udbff]"])]:
+        _, error = register(session, json.dumps(schema))
+        assert error and error.pgcode == "0A000" and named in error.diag.message_primary, (schema, error)
+        assert "schema_import" in error.diag.message_hint
+    assert "refers to itself" in str(register(session, '{"anyOf": [{"type": "null"}, {"$ref": "#"}]}')[1])
+
+
+def test_depth_has_no_limit_but_the_parser_s(session):
+    subject, _ = register(session, json.dumps(TREE))
+    assert verdicts(session, subject, [nested(300, "{}")]) == [None]
+    assert breach_of(session, subject, nested(300, "1")).endswith('...[0] breaks "type"')
+    error = error_of(fetch, session, ADD_BYTES, (subject, nested(100_000, "{}").encode()))
+    assert error.diag.message_primary.endswith("it is not JSON, or too large or deep to parse")
+
+
+def test_trials_within_trials_end_in_a_refusal(session):
+    branch = {"properties": {"children": {"items": {"$ref": "#"}}}}
+    subject, _ = register(session, json.dumps({"anyOf": [branch, branch | {"minProperties": 2}]}))
+    assert breach_of(session, subject, nested(20, "{}")) is None
+    assert breach_of(session, subject, nested(2000, "{}")) == "it is nested too deeply to be checked"
+
+
+def test_a_large_payload_gets_the_verdict_of_a_small_one(session):
+    line = {"oneOf": [{"properties": {"kind": {"const": n}, "sku": {"maxLength": 3}}, "required": ["kind"]}
+                      for n in range(8)]}
+    order = {"properties": {"lines": {"items": line, "contains": {"required": ["sku"]}}}}
+    lines = [{"kind": n % 8, "sku": "abc", "note": "a" * 500} for n in range(200)]
+    assert check(session, order, [{"lines": lines}], [{"lines": [*lines, {"kind": 7, "sku": "abcd"}]}]) == [
+        '$.lines[200].sku breaks "maxLength"']
+
+
+def test_many_lengths_share_few_regular_expressions(session):
+    limits = range(20, 220, 2)
+    schema = {"properties": {str(n): {"maxLength": n} for n in limits}}
+    check(session, schema, [{str(n): "é" * n for n in limits}, {"218": "é" * 218}], [{"20": "a" * 21}, {"218": "a" * 219}])
+    [(regexes,)] = fetch(session, """
+        SELECT count(DISTINCT m) FROM acemq.schema_validator, regexp_matches(path::text, 'like_regex "[^"]*"', 'g') m
+        WHERE jsonb_array_length(nodes) > 100""")
+    assert 0 < regexes < 24
+
+
+@pytest.mark.extension_only("the plain install needs a UTF8 database", cases=["LATIN1", "SQL_ASCII"])
+@pytest.mark.parametrize("encoding", ["UTF8", "LATIN1", pytest.param("SQL_ASCII", marks=pytest.mark.long_only)])
+def test_what_jsonb_cannot_hold_is_checked_too(cluster, install, encoding):
+    name = f"json_{encoding.lower()}_{install}"
+    cluster.sql(f"CREATE DATABASE {name} ENCODING {encoding} LOCALE 'C' TEMPLATE template0")
+    with contextlib.ExitStack() as cleanup:
+        db = Database(cluster, name)
+        cleanup.callback(db.drop)
+        db.sql(script() if install == "plain" else "CREATE EXTENSION acemq")
+        session = cleanup.enter_context(contextlib.closing(db.connect(autocommit=True)))
+        subject, error = register(session, r'''{"properties": {"id": {"type": "integer"}, "note": {"maxLength": 2},
+                                               "name": {"enum": ["Zo\u00eb"]}}}''')
+        assert error is None
+
+        def breach(member, identifier):
+            try:
+                fetch(session, ADD_BYTES, (subject, f'{{"id": {identifier}, {member}}}'.encode()))
+            except session.DataError as refusal:
+                return refusal.diag.message_primary.split(": ")[-1]
+            return None
+
+        for member in [r'"note": "a\ud83d"', r'"note": "\ude00\u0000"', r'"note": "\ud83d\ude00€"', '"note": "😀é"',
+                       r'"name": "Zo\u00eb", "x": "\\ud83d\"€\udc00"', '"name": "Zoë"', '"x": [1e999999, 1E-99999]']:
+            assert [breach(member, 1), breach(member, '"x"')] == [None, '$.id breaks "type"'], member
+        assert breach(r'"note": "ab\ud83d"', 1) == '$.note breaks "maxLength"'
+        assert breach('"x": 1', "NaN").startswith("it is not JSON")
