@@ -191,8 +191,8 @@ STREAM = pytest.param("none", {"stream_offset": "first"}, id="stream",
                       marks=pytest.mark.extension_only("the plain SQL install has no stream readers"))
 
 
-@pytest.mark.parametrize("level, options", [("none", {"ordered_by": "payload:order"}), ("full", {"on_error": "stop"}),
-                                            STREAM])
+@pytest.mark.parametrize("level, options", [
+    pytest.param("none", {"ordered_by": "payload:order"}, marks=pytest.mark.long_only), ("full", {"on_error": "stop"}), STREAM])
 def test_a_consumer_that_has_stopped_at_an_unknown_version_goes_on_by_itself(db, level, options):
     db.vhost.declare("q", **({"x_queue_type": "stream"} if "stream_offset" in options else {}))
     call(db, "schema_register_as", "paid", 1, "json-schema", SCHEMA)
@@ -208,7 +208,8 @@ def test_a_consumer_that_has_stopped_at_an_unknown_version_goes_on_by_itself(db,
     await_until(lambda: "does not fit version 3" in (consumer(db)["problem"] or ""))
 
 
-@pytest.mark.parametrize("ordered_by, value", [("payload:order.id", "A 7"), ("routing_key,header:tenant", "q, acme")])
+@pytest.mark.parametrize("ordered_by, value", [
+    ("payload:order.id", "A 7"), pytest.param("routing_key,header:tenant", "q, acme", marks=pytest.mark.long_only)])
 def test_a_stopped_consumer_shows_the_ordering_key(db, ordered_by, value):
     db.vhost.declare("q")
     call(db, "consumer_define", "q", "q", handler(db, "RAISE 'no';"), json.dumps({"ordered_by": ordered_by}))

@@ -120,6 +120,15 @@ def test_a_file_that_was_cut_short_removes_no_schema(new_db, lenient):
     assert outcomes(db, 3) == ["rejected"]
 
 
+def test_the_export_names_the_schemas_of_each_deploy(new_db):
+    db, copy = new_db(), new_db()
+    deploy(db, *schemas(*VERSIONS), name="sender")
+    deploy(db, *schemas(CENTS), *receiver())
+    for target in db, copy:
+        target.sql(db.value("SELECT acemq.definitions()"))
+        assert outcomes(target, 1, 3) == ["acked", "rejected"]
+
+
 def test_a_renamed_deploy_keeps_no_subject_checked(new_db):
     db = new_db()
     for name in "shop", "store":
@@ -190,9 +199,12 @@ def test_the_oldest_reader_follows_the_registry(new_db):
     call(db, "schema_correct", "paid", 1, json.dumps(EUROS | {"title": "1"}))
     assert oldest_readers(db, 3) == [None]
 
-    # As a library does, or an earlier release.
+    # As a library does.
     db.sql("""INSERT INTO acemq.schema_registry
               SELECT 9, 'paid', 4, 'json-schema', '{}', encode(sha256('{}'), 'hex'), now()""")
+    deploy(db, *schemas({}, first=4))
+    assert oldest_readers(db, 4) == [4]
+    db.sql("UPDATE acemq.schema_validator SET oldest_reader = NULL, compared_with = NULL")  # as after an upgrade
     deploy(db, *schemas({}, first=4))
     assert oldest_readers(db, 4) == [4]
 

@@ -81,7 +81,7 @@ BEGIN
         RETURN NULL;
     END IF;
 
-    facts := envelope;
+    facts := envelope::jsonb;
     IF acemq._is_reply(subject, facts) OR acemq._is_step_result(facts) THEN
         RETURN NULL;
     END IF;

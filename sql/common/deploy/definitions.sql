@@ -88,6 +88,18 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._schema_definitions IS 'internal: the statements that import schemas and set compatibility levels';
 
+-- Without these the deploy would omit its schemas.  The imports have come before all deploys.
+CREATE OR REPLACE FUNCTION acemq._named_schema_definitions(of_deploy text) RETURNS SETOF text
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT format('SELECT acemq.schema_register_as(subject, schema_version, format, definition) '
+                  'FROM acemq.schema_by_id(%s);', s.id)
+    FROM acemq.deploy_schema d,
+         LATERAL (SELECT max(id) AS id FROM acemq.schema_versions(d.subject) WHERE schema_version = d.version) s
+    WHERE d.deploy = of_deploy AND d.is_named AND s.id IS NOT NULL ORDER BY d.subject, d.version
+$$;
+COMMENT ON FUNCTION acemq._named_schema_definitions IS 'internal: the statements with which a deploy names its JSON schemas';
+
 CREATE OR REPLACE FUNCTION acemq._changed_options(c acemq.consumer) RETURNS jsonb
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -179,11 +191,13 @@ CREATE OR REPLACE FUNCTION acemq.definitions() RETURNS text
     SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
 AS $$
     SELECT coalesce(string_agg(statement || E'\n', '' ORDER BY deploy NULLS FIRST, part, n), '')
-    FROM (SELECT deploy FROM acemq.declaration UNION SELECT deploy FROM acemq.consumer UNION SELECT NULL) deploys,
+    FROM (SELECT deploy FROM acemq.declaration UNION SELECT deploy FROM acemq.consumer
+          UNION SELECT deploy FROM acemq.deploy_schema WHERE is_named UNION SELECT NULL) deploys,
     LATERAL (
         SELECT 0, acemq._statement('deploy_begin', acemq._literal(deploy)), 1 WHERE deploy IS NOT NULL
         UNION ALL SELECT 1, * FROM acemq._topology_definitions(deploy) WITH ORDINALITY
         UNION ALL SELECT 2, * FROM acemq._schema_definitions() WITH ORDINALITY WHERE deploy IS NULL
+        UNION ALL SELECT 2, * FROM acemq._named_schema_definitions(deploy) WITH ORDINALITY
         UNION ALL SELECT 3, * FROM acemq._consumer_definitions(deploy) WITH ORDINALITY
         UNION ALL SELECT 4, * FROM acemq._saga_definitions(deploy) WITH ORDINALITY
         UNION ALL SELECT 5, * FROM acemq._state_definitions(deploy) WITH ORDINALITY

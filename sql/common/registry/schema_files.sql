@@ -109,13 +109,13 @@ CREATE OR REPLACE FUNCTION acemq._differ_only_in_annotations(a jsonb, b jsonb) R
     LANGUAGE plpgsql IMMUTABLE
 AS $$
 DECLARE
-    annotations constant text[] := '{title, description, examples, $comment}';
+    annotations constant text[] := '{title, description, examples, $comment}'::text[];
     with_named_schemas constant text[] :=
-        '{properties, patternProperties, dependencies, dependentSchemas, definitions, $defs}';
+        '{properties, patternProperties, dependencies, dependentSchemas, definitions, $defs}'::text[];
     with_schemas constant text[] :=  -- one, or an array of them
         '{allOf, anyOf, oneOf, not, if, then, else, items, prefixItems, additionalItems, contains,
           additionalProperties, propertyNames, unevaluatedItems, unevaluatedProperties,
-          contentSchema}';
+          contentSchema}'::text[];
     keyword record;
 BEGIN
     IF a IS NOT DISTINCT FROM b THEN

@@ -41,29 +41,43 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._schema_restore_checks IS 'internal: undoes _schema_stop_checks()';
 
+-- A file that is rolled back may name a row that has been corrected since.  The correction stays in force.
+CREATE OR REPLACE FUNCTION acemq._schema_check_version(subject text, version integer, must_compile boolean)
+    RETURNS void LANGUAGE plpgsql
+AS $$
+DECLARE
+    was_stopped constant boolean := EXISTS (SELECT FROM acemq.deploy_schema d WHERE d.subject = $1)
+                                    AND NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1);
+BEGIN
+    PERFORM acemq._schema_start_check(s, must_compile) FROM acemq._current_schemas(subject) s
+    WHERE s.schema_version = version AND acemq._is_json_schema(s.format);
+    IF was_stopped THEN
+        PERFORM acemq._schema_restore_checks(subject);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._schema_check_version IS
+    'internal: starts the check of a version, and restores those of its subject if a deploy has stopped them';
+
 -- Every call that registers or imports ends here, also for a known definition.  So one that was stored
--- without a validator gets it then.  A file that is rolled back may name a row that has been corrected
--- since, and the correction stays in force.
+-- without a validator gets it then.
 CREATE OR REPLACE FUNCTION acemq._schema_enforce(entry acemq.schema_registry, must_compile boolean)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off
 AS $$
-DECLARE
-    subject constant text := entry.subject;
-    version constant integer := entry.schema_version;
-    was_checked boolean;
 BEGIN
     IF NOT acemq._is_json_schema(entry.format) OR current_setting('transaction_read_only')::boolean THEN
         RETURN;
+    ELSIF NOT acemq._validator_is_current(entry)
+          OR NOT EXISTS (SELECT FROM acemq.schema_validator
+                         WHERE subject = entry.subject AND version = entry.schema_version
+                           AND entry.id = ANY (compared_with)) THEN
+        PERFORM acemq._schema_check_version(entry.subject::text COLLATE "default", entry.schema_version,
+                                            must_compile);
     END IF;
-    SELECT * INTO entry FROM acemq.schema_versions(subject) s
-    WHERE s.schema_version = version AND acemq._is_json_schema(s.format) ORDER BY s.id DESC LIMIT 1;
-    was_checked := EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = entry.subject);
-    PERFORM acemq._schema_start_check(entry, must_compile);
-    IF NOT was_checked AND EXISTS (SELECT FROM acemq.deploy_schema d WHERE d.subject = entry.subject) THEN
-        PERFORM acemq._schema_restore_checks(subject);
+    IF pg_current_xact_id_if_assigned() IS NOT NULL THEN  -- as in any deploy
+        PERFORM acemq._deploy_note('schema', jsonb_build_array(entry.subject, entry.schema_version)::text
+                                             COLLATE "default");
     END IF;
-    PERFORM acemq._deploy_note('schema', jsonb_build_array(subject, version)::text);
 END $$;
 COMMENT ON FUNCTION acemq._schema_enforce IS 'internal: has messages checked against a JSON schema';
 
@@ -83,7 +97,7 @@ COMMENT ON FUNCTION acemq._level_is_forward IS
 -- `chosen` is null if there is no such version, and `reason` then continues the error's sentence.
 CREATE OR REPLACE FUNCTION acemq._schema_choice(
     subject text, version integer, is_received boolean, newest_named integer, oldest_reader bigint,
-    OUT is_enforced boolean, OUT chosen integer, OUT id integer, OUT validator acemq.schema_validator,
+    OUT is_enforced boolean, OUT chosen integer, OUT id integer, OUT has_validator boolean,
     OUT reason text)
     LANGUAGE plpgsql STABLE
 AS $$
@@ -94,23 +108,24 @@ DECLARE
 BEGIN
     is_enforced := false;
     FOR s IN
-        SELECT r.id, r.schema_version,
-               (SELECT v FROM acemq.schema_validator v WHERE (v.subject, v.version, v.fingerprint)
-                                                             = (r.subject, r.schema_version, r.fingerprint)) AS stored,
+        SELECT r.id, r.schema_version, v.is_stored IS TRUE AS is_stored, v.oldest,
                r.schema_version > newest_named AND EXISTS (
                    SELECT FROM acemq.deploy_schema d
                    WHERE d.subject = r.subject AND d.version = r.schema_version) AS is_unknown
-        FROM acemq.schema_versions(subject) r
+        FROM acemq.schema_versions(subject) r LEFT JOIN LATERAL (
+            SELECT true, v.oldest_reader FROM acemq.schema_validator v
+            WHERE (v.subject, v.version, v.fingerprint) = (r.subject, r.schema_version, r.fingerprint)
+            LIMIT 1) v (is_stored, oldest) ON true
         ORDER BY r.schema_version = version DESC, r.schema_version DESC, r.id DESC
     LOOP
-        is_enforced := is_enforced OR (s.stored).subject IS NOT NULL;
+        is_enforced := is_enforced OR s.is_stored;
         IF s.is_unknown AND s.schema_version = version THEN
             is_hidden := true;
-            oldest_reader := greatest(oldest_reader, (s.stored).oldest_reader);
+            oldest_reader := greatest(oldest_reader, s.oldest);
         ELSIF s.is_unknown IS NOT TRUE AND chosen IS NULL THEN
             chosen := s.schema_version;
             id := s.id;
-            validator := s.stored;
+            has_validator := s.is_stored;
         END IF;
         EXIT WHEN is_enforced AND chosen IS NOT NULL;
     END LOOP;
@@ -137,22 +152,23 @@ AS $$
 DECLARE
     choice constant record := acemq._schema_choice(subject, version, is_received, newest_named, oldest_reader);
     unknown constant text := format('subject "%s" %s %s', subject, acemq._error_text('unknown_version'), version);
-    validator acemq.schema_validator := choice.validator;
+    validator acemq.schema_validator;
     entry acemq.schema_registry;
     refusal acemq._refusal;
 BEGIN
     IF needs_validator AND NOT choice.is_enforced THEN
         RETURN NULL;
-    ELSIF choice.chosen IS NOT NULL AND validator.subject IS NULL THEN
-        IF needs_validator THEN
-            RETURN NULL;
-        END IF;
+    ELSIF choice.chosen IS NOT NULL AND choice.has_validator THEN
+        SELECT * INTO validator FROM acemq.schema_validator v WHERE v.subject = $1 AND v.version = choice.chosen;
+    ELSIF choice.chosen IS NOT NULL AND NOT needs_validator THEN
         entry := acemq.schema_by_id(choice.id);
         IF acemq._is_json_schema(entry.format) THEN
             validator := acemq._validator_of(entry);
         END IF;
     END IF;
-    IF choice.chosen IS NULL OR validator.subject IS NULL THEN
+    IF choice.chosen IS NOT NULL AND validator.subject IS NULL AND needs_validator THEN
+        RETURN NULL;  -- A library has written this version.
+    ELSIF validator.subject IS NULL THEN
         RETURN ROW('AQ001', concat(unknown, choice.reason),
                    'Register that version with acemq.schema_register_as(), or send another one.'
                   )::acemq._refusal;
