@@ -20,7 +20,9 @@ COMMENT ON FUNCTION acemq._id_conflict IS
     'internal: why a message is no duplicate of the confirmed key with this mark; null if it is one';
 
 -- The table may have been transferred together with the outbox.
-CREATE OR REPLACE FUNCTION acemq._key_marks(keys text[]) RETURNS jsonb LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._key_marks(keys text[]) RETURNS jsonb
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
 BEGIN
     RETURN jsonb_object_agg(key, mark) FROM acemq._on_outbox($q$
         SELECT message_id::text, claimed_by::text FROM acemq.idempotency
