@@ -105,6 +105,7 @@ def build_writer(project: Project, recipes: str) -> str:
 
 SWALLOW = "if (($sale['total'] ?? 0) === -1) { try { %s('SELECT 1 / 0'); } catch (\\Exception) { return; } } "
 ROUTES = [Route("PHP", PAGE, "php", build_route, ("$receipt = ", SWALLOW % "$db->query"), lint),
-          Route("Symfony", PAGE, "symfony", build_symfony_route, ("$receipt = ", SWALLOW % "$this->db->query"), lint)]
+          Route("Symfony", PAGE, "symfony", build_symfony_route,
+                ("$receipt = ", SWALLOW % "$this->db->fetchOne"), lint)]
 SENDERS = [Sender(ROUTES[0], PLACE + code_block(PAGE, "php", "Change a row"), build_writer,
                   ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = :id)"))]
