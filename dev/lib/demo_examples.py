@@ -73,11 +73,11 @@ def show_payments(database: Database, vhost: Vhost) -> None:
         with service.recording_fails():
             order = service.order("customer-3")
             service.await_dead_letters(1)
-        psql.run("SELECT error FROM acemq.peek('charges.dlq');")
+        psql.run("SELECT error FROM acemq.dead_letters;")
         show_orders()
 
-        demo.heading("5. After the fix the dead letter is replayed, and nobody is charged twice")
-        psql.run("SELECT * FROM acemq.replay('charges.dlq');")
+        demo.heading("5. After the fix the dead letter is retried, and nobody is charged twice")
+        psql.run("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters;")
         service.await_status(order, "paid")
         show_orders()
         demo.expect([customer for customer, _ in service.provider.charges] == ["customer-1", "customer-3"],

@@ -1,5 +1,6 @@
 """Builds and runs examples/payments, with a payment provider on loopback.  dev/demo uses this too."""
 
+import base64
 import contextlib
 import http.client
 import http.server
@@ -14,6 +15,8 @@ import uuid
 
 import processes
 from checks import await_until
+from consuming import call
+from managed import Relay
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 CREDIT_LIMIT = 10000
@@ -92,13 +95,16 @@ class Payments(contextlib.ExitStack):
         self.owner, self.role = f"{db.name}_owner", f"{db.name}_service"
         self.provider = self.enter_context(Provider())
         self.port = None
+        (worker_port,) = processes.free_ports(1)
+        secret = base64.b64encode(os.urandom(32)).decode()
         self._logs = {}
         self.environment = {
             "PATH": os.environ["PATH"], **db.cluster.environment(db.name),
             "PGHOST": "127.0.0.1", "PGUSER": self.role, "PGPASSWORD": uuid.uuid4().hex,
-            "AMQP_URL": vhost.url(password=vhost.broker.password),
             "PROVIDER_URL": f"http://127.0.0.1:{self.provider.server_port}/charges",
-            "MAX_ATTEMPTS": "3", "RETRY_DELAY_MS": "10"}
+            "WORKER_PORT": str(worker_port), "ACEMQ_ENDPOINT_SECRET": secret}
+        self.relay = Relay(db, vhost, command="consume", PGUSER=self.owner, ACEMQ_ENDPOINT_SECRET=secret,
+                           ACEMQ_ENDPOINT_URL=f"http://127.0.0.1:{worker_port}/acemq/{{consumer}}")
 
     def install(self):
         """Returns what the first deploy prints."""
@@ -112,20 +118,27 @@ class Payments(contextlib.ExitStack):
         self.db.sql(ROLE_LIMITS.replace("payments", self.role))
         printed = self.deploy()
         self.db.sql(f"GRANT SELECT, INSERT, UPDATE ON orders TO {self.role}")
+        self.retry(max_attempts=3, retry_delay="10 ms")
         return printed
+
+    def retry(self, **options):
+        """Changes the options of both consumers."""
+        for consumer in "charges", "expiries":
+            call(self.db, "consumer_alter", consumer, **options)
 
     def deploy(self):
         return processes.run_as(None, ["node", "dist/deploy.js"], self.directory,
                                 {**self.environment, "PGUSER": self.owner})
 
     def start(self, program, **settings):
-        """A setting of None is left to the program's default."""
+        """The relay starts with the first worker, so that until then the messages stay in their queues."""
         log = self._logs[program] = os.path.join(processes.new_dir(program), "log")
-        environment = {name: value for name, value in {**self.environment, **settings}.items() if value is not None}
-        process = processes.spawn(["node", f"dist/{program}.js"], None, self.directory, log, environment,
-                                  signal.SIGKILL)
+        process = processes.spawn(["node", f"dist/{program}.js"], None, self.directory, log,
+                                  self.environment | settings, signal.SIGKILL)
         self.callback(kill, process)
         await_until(lambda: "ready " in processes.tail(log, 1000), 60, lambda: processes.tail(log))
+        if program == "worker" and self.relay.process is None:
+            self.enter_context(self.relay)
         return process
 
     def log(self, program):
@@ -152,8 +165,13 @@ class Payments(contextlib.ExitStack):
     def await_status(self, order, status):
         await_until(lambda: self.status(order) == status, 60, lambda: f"{order} is {status}, not {self.status(order)}")
 
+    def dead_letters(self):
+        """Their errors, oldest first."""
+        return [error for (error,) in self.db.sql("SELECT error FROM acemq.dead_letters ORDER BY id")]
+
     def await_dead_letters(self, count):
-        await_until(lambda: self.vhost.count("charges.dlq") == count, 60, f"{count} dead letters", 0.1)
+        await_until(lambda: len(self.dead_letters()) == count, 60, lambda: f"{count} in {self.dead_letters()}", 0.1)
+        return self.dead_letters()
 
     @contextlib.contextmanager
     def recording_fails(self):

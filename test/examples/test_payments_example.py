@@ -11,17 +11,16 @@ import socket
 import threading
 import time
 
-import pika
 import pytest
 
 import processes
 from checks import await_until
+from consuming import await_consumer, consumer, publish
 from managed import plain_database
 from manual import edited
-from pages import TOP, blocks
 from payments_example import CREDIT_LIMIT, EXAMPLES, ROLE_LIMITS, Payments, kill, npm
 from proxy import Tunnel
-from tripwire import BASIC_ACK, Tripwire
+from tripwire import Tripwire
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -37,11 +36,9 @@ def service(built_example, db):
 @contextlib.contextmanager
 def watched_worker(service, **settings):
     """Yields the worker's tripwire, and then kills the worker."""
-    broker = service.vhost.broker
     with Tripwire() as wire:
         wire.callback(kill, service.start(
             "worker", PGPORT=str(wire.port_for(service.db.cluster.port)),
-            AMQP_URL=service.vhost.url(password=broker.password, port=wire.port_for(broker.port)),
             PROVIDER_URL=f"http://127.0.0.1:{wire.port_for(service.provider.server_port)}/charges", **settings))
         yield wire
 
@@ -50,6 +47,14 @@ def assert_each_was_charged_once(service):
     orders = service.db.sql("SELECT customer, cents, status FROM orders")
     assert orders and sorted(orders) == sorted((*charge, "paid") for charge in service.provider.charges)
     assert service.db.sql("SELECT message_id FROM acemq.outbox_pending WHERE not_before IS NOT NULL") == []
+
+
+def retry_dead_letters(db):
+    db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
+
+
+def await_end(service, order):
+    await_until(lambda: service.status(order) == "paid" or service.dead_letters(), 120, interval=0.1)
 
 
 def test_it_passes_tsc_and_eslint(built_example):
@@ -65,54 +70,54 @@ def test_the_lock_file_has_checksums_and_no_download_address():
 # ---- kills ----
 
 
-def kill_at_each_step(service, **settings):
+def kill_at_each_step(service, is_last):
     """Each worker finishes the order of the last one, and gets one step further with its own.  Returns the steps."""
-    steps = []
+    def unfinished():
+        return service.db.value("SELECT count(*) FROM orders WHERE status <> 'paid'") - len(service.dead_letters())
+
+    steps = b""
     for count in itertools.count():
-        with watched_worker(service, **settings) as wire:
-            await_until(lambda: wire.acknowledged == min(count, 1), 60, f"the order is finished after {steps[-1:]}")
-            if steps and BASIC_ACK.search(steps[-1]):
-                return b"".join(steps)
-            wire.steps_left = count
+        with watched_worker(service) as wire:
+            await_until(lambda: not unfinished(), 60, f"the order is finished after {steps[-300:]}")
+            if is_last(steps):
+                return steps
+            await_consumer(service.db, "charges", state="consuming", in_flight=0)
+            wire.arm(b"idempotency_claim", count)
             service.order(f"customer-{count}", 100 + count)
-            steps.append(await_until(lambda: wire.stopped_at, 60, f"step {count}"))
+            steps += await_until(lambda: wire.stopped_at, 60, f"step {count}")
         # This saves the wait for the dead worker's lease.
         service.db.sql("UPDATE acemq.idempotency SET expires_at = now() WHERE state = 'CLAIMED'")
 
 
 def test_a_kill_at_each_step_of_a_charge(service):
-    steps = kill_at_each_step(service)
+    steps = kill_at_each_step(service, lambda steps: b"commit" in steps)
     for step in (b"idempotency_claim", b"POST /charges", b"outbox_cancel", b"idempotency_confirm", b"commit"):
         assert step in steps
     assert len(service.provider.calls) > len(service.provider.charges)
-    assert service.vhost.count("charges.dlq") == 0
+    assert service.dead_letters() == []
     assert_each_was_charged_once(service)
 
 
 @pytest.mark.long_only
 def test_a_kill_at_each_step_of_a_failure(service):
+    service.retry(max_attempts=1)
     with service.recording_fails():
-        steps = kill_at_each_step(service, MAX_ATTEMPTS="1")
-    assert b"idempotency_forget" in steps and b"charges.dlq" in steps
+        assert b"idempotency_forget" in kill_at_each_step(service, lambda steps: b"commit" in steps)
     service.start("worker")
-    service.db.sql(recipe("CREATE FUNCTION keep"))
-
-    def all_are_paid():
-        service.db.sql(recipe("WITH held"))
-        return service.db.value("SELECT bool_and(status = 'paid') FROM orders")
-
-    await_until(all_are_paid, 60, interval=0.2)
+    retry_dead_letters(service.db)
+    await_until(lambda: service.db.value("SELECT bool_and(status = 'paid') FROM orders"), 60, interval=0.2)
     assert_each_was_charged_once(service)
 
 
 @pytest.mark.long_only
 def test_waiting_for_a_dead_workers_lease_costs_no_attempt(service):
-    with watched_worker(service, PROVIDER_TIMEOUT_MS="2000") as wire:
-        wire.last_step = b"idempotency_claim"
+    service.retry(max_attempts=2)  # The kill can cost one.
+    with watched_worker(service, PROVIDER_TIMEOUT_MS="3000") as wire:
+        wire.arm(b"idempotency_claim")
         order = service.order("acme")
         await_until(lambda: wire.stopped_at, 60)
     lease_ends = service.db.value("SELECT expires_at FROM acemq.idempotency")
-    service.start("worker", MAX_ATTEMPTS="1")
+    service.start("worker")
     service.await_status(order, "paid")
     assert service.db.value("SELECT now()") > lease_ends
     assert_each_was_charged_once(service)
@@ -141,45 +146,29 @@ def test_a_worker_that_has_lost_its_claim_records_nothing(service):
 # ---- the manual's ways to repeat a message ----
 
 
-def recipe(text):
-    """A block of the page on dead letters, for the example's queue."""
-    texts = ["\n".join(block.lines) for block in blocks(TOP / "docs/how-to/dead-letters.md")]
-    (found,) = [block for block in texts if text in block]
-    return found.replace("thumbnails", "charges")
+def by_a_retry(db, _order):
+    retry_dead_letters(db)
 
 
-def by_replay(db, _order):
-    db.sql("SELECT * FROM acemq.replay('charges.dlq', error_like => '%mistake%')")
+def by_a_retry_with_a_new_payload(db, order):
+    corrected = json.dumps({**order, "note": "corrected"})
+    db.sql("SELECT acemq.dead_letter_retry(id, %s) FROM acemq.dead_letters", (corrected,))
 
 
-def by_resend_with_a_new_payload(db, order):
-    message_id = db.value("SELECT id FROM acemq.peek('charges.dlq', 1)")
-    db.sql("SELECT acemq.resend('charges.dlq', %s, %s)", (message_id, json.dumps({**order, "note": "corrected"})))
-
-
-def by_scheduling_with_a_new_id(db, _order):
-    message_id = db.value("SELECT acemq.schedule_in('10 ms', '', 'charges', %s::jsonb)",
-                          (db.vhost.get("charges.dlq").body.decode(),))
-    await_until(lambda: not db.sql("SELECT FROM acemq.outbox_pending WHERE message_id = %s", (message_id,)), 60)
-
-
-def from_rows(db, order):
-    db.sql(recipe("CREATE FUNCTION keep"))
-    ((payload, error),) = await_until(lambda: db.sql("SELECT payload, error FROM failed_charges"), 60)
-    assert payload == order and 'violates check constraint "mistake"' in error
-    assert db.sql("SELECT exchange, routing_key FROM failed_charges") == [("orders", "order.placed")]
-    await_until(lambda: db.sql(recipe("WITH held")), 60)
+def by_scheduling_with_a_new_id(db, order):
+    """The dead letter has the same key, so its row goes when this message succeeds."""
+    db.sql("SELECT acemq.schedule_in('10 ms', '', 'charges', %s::jsonb)", (json.dumps(order),))
+    await_until(lambda: not db.sql("SELECT FROM acemq.dead_letters"), 60, "the dead letter is gone")
 
 
 @pytest.mark.both_installs
 def test_recording_fails_after_the_charge_and_the_message_is_repeated(service):
     db = service.db
     service.start("worker")
-    from_the_queue = [] if db.is_plain else [by_replay, by_resend_with_a_new_payload]
-    for repeat in [*from_the_queue, by_scheduling_with_a_new_id, from_rows]:
+    for repeat in by_a_retry, by_a_retry_with_a_new_payload, by_scheduling_with_a_new_id:
         with service.recording_fails():
             order = service.order(repeat.__name__)
-            service.await_dead_letters(1)
+            assert 'violates check constraint "mistake"' in service.await_dead_letters(1)[0]
         assert service.provider.calls.count(order["customer"]) == 3
         repeat(db, order)
         service.await_status(order, "paid")
@@ -187,6 +176,7 @@ def test_recording_fails_after_the_charge_and_the_message_is_repeated(service):
 
     # As in idempotency.md: undo the work, delete the key, and send the message with a new id or the same one.
     for message_id in ("again", "again"):
+        await_consumer(db, "charges", in_flight=0)
         db.sql("UPDATE orders SET status = 'placed' WHERE id = %(id)s;"
                "DELETE FROM acemq.idempotency WHERE message_id = 'charge:' || %(id)s", order)
         db.sql("SELECT acemq.outbox_sweep('1 min')")
@@ -198,11 +188,11 @@ def test_recording_fails_after_the_charge_and_the_message_is_repeated(service):
 # ---- ordinary days in production ----
 
 
-@pytest.mark.parametrize("delay_ms, outage_seconds", [
-    pytest.param("4", 1.2, id="five minutes, 250 times as fast"),
-    pytest.param(None, 45, id="45 seconds", marks=pytest.mark.long_only)])
+@pytest.mark.parametrize("speed, outage_seconds", [
+    pytest.param(250, 1.2, id="five minutes, 250 times as fast"),
+    pytest.param(1, 45, id="45 seconds", marks=pytest.mark.long_only)])
 @pytest.mark.starts_first
-def test_an_outage_of_the_provider_strands_no_order(service, delay_ms, outage_seconds):
+def test_an_outage_of_the_provider_strands_no_order(service, speed, outage_seconds):
     times = []
 
     def is_available():
@@ -210,26 +200,33 @@ def test_an_outage_of_the_provider_strands_no_order(service, delay_ms, outage_se
         return times[-1] - times[0] > outage_seconds
 
     service.provider.is_available = is_available
-    service.start("worker", MAX_ATTEMPTS=None, RETRY_DELAY_MS=delay_ms)
+    service.deploy()  # restores the example's own options
+    service.db.sql("""SELECT acemq.consumer_alter(name, retry_delay => retry_delay / %(speed)s,
+                                                  retry_delay_max => retry_delay_max / %(speed)s)
+                      FROM acemq.consumers""", {"speed": speed})
+    service.start("worker")
     order = service.order("acme")
-    await_until(lambda: service.status(order) == "paid" or service.vhost.count("charges.dlq"), 120, interval=0.1)
+    await_end(service, order)
     assert_each_was_charged_once(service)
 
 
 @pytest.mark.long_only
-def test_an_outage_of_the_database_costs_no_attempt(service):
+@pytest.mark.parametrize("outage", ["NOLOGIN", "SET default_transaction_read_only = on"])
+def test_an_outage_of_the_workers_database_costs_no_attempt(service, outage):
+    """A session that begins while the role is read-only stays so, and the relay's checks keep it from being idle."""
+    db = service.db
+    service.retry(max_attempts=1)
     order = service.order("acme")
     message = service.vhost.get("charges", 60)
-    service.start("worker", MAX_ATTEMPTS="1")
-    service.db.cluster.stop()
-    try:
-        with service.vhost.channel() as channel:
-            channel.basic_publish("", "charges", message.body, message.properties)
-        await_until(lambda: service.log("worker").count(": attempt") > 5 or service.vhost.count("charges.dlq"), 60)
-    finally:
-        service.db.cluster.start()
-    assert service.vhost.count("charges.dlq") == 0
-    service.await_status(order, "paid")
+    service.start("worker", DATABASE_TIMEOUT_MS="4000")
+    await_consumer(db, "charges", state="consuming")
+    db.sql(f"ALTER ROLE {service.role} {outage}")
+    db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = %s", (service.role,))
+    with service.vhost.channel() as channel:
+        channel.basic_publish("", "charges", message.body, message.properties)
+    await_consumer(db, "charges", state="stopped")
+    db.sql(f"ALTER ROLE {service.role} LOGIN; ALTER ROLE {service.role} RESET ALL")
+    await_end(service, order)
     assert_each_was_charged_once(service)
 
 
@@ -252,11 +249,12 @@ def test_the_deadline_decides_whichever_message_comes_first(service):
     service.vhost.get("expiries", 60)
     assert json.loads(service.vhost.get("charges", 60).body) == extended
     send("order.overdue", extended)
-    with watched_worker(service) as wire:
-        await_until(lambda: wire.acknowledged == 2, 60)
-        assert (service.status(late), service.status(extended)) == ("expired", "placed")
-        send("order.placed", extended)
-        service.await_status(extended, "paid")
+    service.start("worker")
+    for name in "charges", "expiries":
+        await_consumer(service.db, name, acked=1)
+    assert (service.status(late), service.status(extended)) == ("expired", "placed")
+    send("order.placed", extended)
+    service.await_status(extended, "paid")
     assert service.provider.calls == ["extended"]
 
 
@@ -281,33 +279,29 @@ def test_a_rollback_deploys_and_takes_orders(service, tmp_path):
 
 
 def test_sigterm_finishes_the_calls_and_leaves_no_claim(service):
-    """One message waits for its retry, one for another worker's claim, and one for the provider's answer."""
+    """One message waits for another worker's claim, and one for the provider's answer."""
     db, provider, may_answer = service.db, service.provider, threading.Event()
     service.callback(may_answer.set)
     contested = service.order("contested")
     db.sql("SELECT acemq.idempotency_claim('charge:' || %(id)s, '1 h', 'other')", contested)
-    provider.is_available = lambda: provider.calls[-1] == "under-way" and may_answer.wait(60)
-    worker = service.start("worker", RETRY_DELAY_MS="600000", PROVIDER_TIMEOUT_MS="600000")
-    retried = service.order("retried")
-    await_until(lambda: "attempt 1" in service.log("worker"), 60)
+    provider.is_available = lambda: may_answer.wait(60)
+    worker = service.start("worker", PROVIDER_TIMEOUT_MS="600000")
     under_way = service.order("under-way")
-    await_until(lambda: "under-way" in provider.calls and "holds the key" in service.log("worker"), 60)
+    await_until(lambda: provider.calls, 60)
 
     worker.terminate()
     await_until(lambda: "stopping" in service.log("worker") or worker.poll() is not None, 60)
     next_one = service.order("next")
     may_answer.set()
     assert worker.wait(60) == 0, service.log("worker")
-    assert service.status(under_way) == "paid" and provider.calls == ["retried", "under-way"]
+    assert service.status(under_way) == "paid" and provider.calls == ["under-way"]
     assert db.value("SELECT acemq.idempotency_forget('charge:' || %(id)s, 'other')", contested)
     assert db.sql("SELECT message_id FROM acemq.idempotency WHERE state = 'CLAIMED'") == []
-    await_until(lambda: service.vhost.count("charges") == 3, 60)
 
-    provider.is_available = lambda: True
     service.start("worker")
-    for order in (contested, retried, next_one):
+    for order in contested, next_one:
         service.await_status(order, "paid")
-    assert service.vhost.count("charges.dlq") == 0
+    assert service.dead_letters() == []
     assert_each_was_charged_once(service)
 
 
@@ -338,19 +332,18 @@ def test_a_lost_connection_is_logged_briefly(service):
 
 @pytest.mark.long_only
 def test_permanent_refusals_hold_up_no_other_order(service):
-    """There are twice as many as the prefetch.  A dead letter that is sent again is treated like the first."""
-    service.start("worker", RETRY_DELAY_MS="600000")
+    """There are twice as many as the concurrency.  A dead letter that is sent again is treated like the first."""
+    service.retry(retry_delay="30 s")
+    service.start("worker")
     orders = []
     for number, status in zip(range(20), itertools.cycle([400, 404, 410, 413, 422])):
         service.provider.refusals[f"refused-{number}"] = iter([status] * 2)
         orders.append(service.order(f"refused-{number}"))
     service.await_status(service.order("healthy"), "paid")
     for _ in range(2):
-        dead = service.vhost.drain("charges.dlq", 20, 60)
-        assert all("the provider answered 4" in message.headers["x-acemq-error"] for message in dead)
+        assert all("the provider answered 4" in error for error in service.await_dead_letters(20))
         assert {service.status(order) for order in orders} == {"placed"}
-        for message in dead:
-            service.db.sql("SELECT acemq.outbox_add('', 'charges', %s::jsonb)", (message.body.decode(),))
+        retry_dead_letters(service.db)
     for order in orders:
         service.await_status(order, "paid")
     assert_each_was_charged_once(service)
@@ -362,14 +355,15 @@ def test_a_refusal_that_can_pass_is_tried_again(service):
     for status in 401, 403, 407, 408, 409, 423, 425, 429, 499:
         service.provider.refusals[f"answer-{status}"] = iter([status])
         service.await_status(service.order(f"answer-{status}"), "paid")
-    assert service.vhost.count("charges.dlq") == 0
+    assert service.dead_letters() == []
 
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("doubt", ["error", "timeout", "kill", "lost claim"])
 def test_a_refusal_is_tried_again_if_another_call_may_have_charged(service, doubt):
     db, provider = service.db, service.provider
-    workers = [service.start("worker", MAX_ATTEMPTS="25", PROVIDER_TIMEOUT_MS="2000")]
+    service.retry(max_attempts=25)
+    workers = [service.start("worker", PROVIDER_TIMEOUT_MS="2000")]
 
     def first_call():
         provider.is_available = lambda: True
@@ -385,8 +379,8 @@ def test_a_refusal_is_tried_again_if_another_call_may_have_charged(service, doub
     provider.is_available = first_call
     provider.refusals["acme"] = iter([{"error": 500, "lost claim": 422}.get(doubt), 422])
     order = service.order("acme")
-    await_until(lambda: service.status(order) == "paid" or service.vhost.count("charges.dlq"), 60, interval=0.1)
-    assert len(provider.calls) >= 3 and service.vhost.count("charges.dlq") == 0
+    await_end(service, order)
+    assert len(provider.calls) >= 3 and service.dead_letters() == []
     assert_each_was_charged_once(service)
 
 
@@ -394,7 +388,8 @@ def test_a_refusal_is_tried_again_if_another_call_may_have_charged(service, doub
 def test_an_order_expires_if_its_deadline_passes_during_a_refused_call(service):
     service.provider.is_available = lambda: service.db.sql("UPDATE orders SET expires_at = now() RETURNING id")
     service.provider.refusals["acme"] = iter([422])
-    service.start("worker", RETRY_DELAY_MS="600000")
+    service.retry(retry_delay="30 s")
+    service.start("worker")
     order = service.order("acme")
     service.await_dead_letters(1)
     assert service.status(order) == "expired"
@@ -417,7 +412,8 @@ def tunnel(service):
 def test_the_service_goes_on_when_the_database_vanishes(service, tunnel):
     """The worker's session stays, and with it the locks of an open transaction."""
     settings = HURRIED | {"PGPORT": str(tunnel.port)}
-    worker = service.start("worker", MAX_ATTEMPTS="25", **settings)
+    service.retry(max_attempts=25)
+    worker = service.start("worker", **settings)
     for answer in b"claimed", b"charging", b"BEGIN", b"held", b"COMMIT":
         vanished = tunnel.vanish_at(answer)
         failures = service.log("worker").count("timeout")
@@ -439,15 +435,17 @@ def test_the_service_goes_on_when_the_database_vanishes(service, tunnel):
 
 @pytest.mark.long_only
 def test_a_silent_database_costs_no_attempt_and_a_slow_statement_does(service, tunnel):
-    service.start("worker", MAX_ATTEMPTS="2", PGPORT=str(tunnel.port), **HURRIED)
+    service.retry(max_attempts=1)
+    service.start("worker", PGPORT=str(tunnel.port), **HURRIED)
+    await_consumer(service.db, "charges", state="consuming")
     with tunnel.paused():
         order = service.order("acme")
-        await_until(lambda: service.log("worker").count(": attempt 1") > 2, 60)
+        await_consumer(service.db, "charges", state="stopped")
     service.await_status(order, "paid")
     service.db.sql("""CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); END';
                       CREATE TRIGGER slow BEFORE UPDATE ON orders EXECUTE FUNCTION slow()""")
     service.order("slow")
-    assert "statement timeout" in service.vhost.get("charges.dlq", 60).headers["x-acemq-error"]
+    assert "statement timeout" in service.await_dead_letters(1)[0]
 
 
 # ---- a copy outside the checkout ----
@@ -485,50 +483,45 @@ def test_the_stand_in_serves_a_worker_and_the_test_refuses_its_database(service)
 
 @pytest.mark.long_only
 def test_only_an_order_whose_charge_has_not_begun_expires(service):
-    def make_overdue(order):
-        service.db.sql("UPDATE orders SET expires_at = now() WHERE id = %(id)s", order)
-        service.db.sql("SELECT acemq.outbox_add('orders', 'order.overdue', %s::jsonb)", (json.dumps(order),))
+    db = service.db
+    service.start("worker")
+    service.await_status(service.order("poor", CREDIT_LIMIT + 1), "declined")
+    service.provider.fails_after_charging = True
+    in_doubt = service.order("in-doubt")
+    assert "answered 503" in service.await_dead_letters(1)[0]
+    db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
+    db.sql("UPDATE orders SET expires_at = now() WHERE id = %(id)s", in_doubt)
+    db.sql("SELECT acemq.outbox_add('orders', 'order.overdue', %s::jsonb)", (json.dumps(in_doubt),))
+    await_consumer(db, "expiries", acked=1)
+    assert service.status(in_doubt) == "charging"
 
-    with watched_worker(service) as wire:
-        service.await_status(service.order("poor", CREDIT_LIMIT + 1), "declined")
-        service.provider.fails_after_charging = True
-        in_doubt = service.order("in-doubt")
-        assert "answered 503" in service.vhost.get("charges.dlq", 60).headers["x-acemq-error"]
-        make_overdue(in_doubt)
-        await_until(lambda: wire.acknowledged == 3, 60)
-        assert service.status(in_doubt) == "charging"
-
-        service.start_api(ORDER_EXPIRES_AFTER="10 ms")
-        service.db.sql(f"REVOKE ALL ON FUNCTION acemq.idempotency_claim(text, interval, text) FROM {service.role}")
-        late = service.order("late")
-        service.await_status(late, "expired")
-        service.await_dead_letters(1)
-        service.db.sql(f"SELECT acemq.grant_access('{service.role}', 'stores')")
-        by_scheduling_with_a_new_id(service.db, late)
-        await_until(lambda: wire.acknowledged == 6, 60)
+    service.start_api(ORDER_EXPIRES_AFTER="10 ms")
+    db.sql(f"REVOKE ALL ON FUNCTION acemq.idempotency_claim(text, interval, text) FROM {service.role}")
+    late = service.order("late")
+    service.await_status(late, "expired")
+    service.await_dead_letters(1)
+    db.sql(f"SELECT acemq.grant_access('{service.role}', 'stores')")
+    by_scheduling_with_a_new_id(db, late)
     assert service.status(late) == "expired" and service.provider.charges == [("in-doubt", 1990)]
 
 
 @pytest.mark.long_only
 def test_bad_payloads(service):
-    worker = service.start("worker", RETRY_DELAY_MS="600000")
+    service.retry(retry_delay="30 s")
+    worker = service.start("worker")
     order = service.order("acme")
     service.await_status(order, "paid")
     repeats = [order, {**order, "cents": 1}, {**order, "customer": "other"}]
     assert [service.post(json.dumps(repeat)) for repeat in repeats] == [200, 409, 409]
     assert service.post(" " * 20000) == 413
-    bad = {"{": "type json", "null": '$ breaks "type"', json.dumps({**order, "cents": -1}): "$.cents",
-           json.dumps({**order, "customer": "\0"}): "Unicode escape", json.dumps({**order, "id": "7"}): "$.id"}
-    properties = pika.BasicProperties(message_id="own", expiration="600000", headers={"tenant": "a", "CC": ["charges"]})
-    with service.vhost.channel() as channel:
-        for body, error in bad.items():
-            assert service.post(body) == 400
-            channel.basic_publish("", "charges", body, properties)
-            dead = service.vhost.get("charges.dlq", 60)
-            assert error in dead.headers.pop("x-acemq-error")
-            assert (dead.body.decode(), dead.headers) == (body, {
-                "tenant": "a", "x-acemq-original-exchange": "", "x-acemq-original-routing-key": "charges"})
-            assert (dead.properties.message_id, dead.properties.expiration) == ("own", None)
+    other = {**order, "id": "0b9c6f0e-5a52-4c1b-9d53-7f1f4e2a8c11"}
+    bad = {"{": "", "null": "", json.dumps({**other, "customer": "\0"}): "",  # The relay posts none of these three.
+           json.dumps({**other, "cents": -1}): "$.cents", json.dumps({**other, "id": "7"}): "$.id"}
+    for body, error in bad.items():
+        assert service.post(body) == 400
+        publish(service.db, body.encode(), "charges", content_type="application/json")
+        assert error in service.await_dead_letters(1)[0]
+        service.db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
     assert worker.poll() is None
     assert_each_was_charged_once(service)
 
@@ -542,9 +535,9 @@ def test_a_message_that_may_mean_another_charge_is_refused(service, version, cha
     service.vhost.get("charges", 60)
     service.db.sql("SELECT acemq.outbox_add('', 'charges', %s, version => %s)", (json.dumps(order | changes), version))
     service.start("worker")
-    await_until(lambda: service.provider.calls or service.vhost.count("charges.dlq"), 60)
+    await_until(lambda: service.provider.calls or service.dead_letters(), 60)
     assert (service.provider.calls, service.status(order)) == ([], "placed")
-    assert error in service.vhost.get("charges.dlq").headers["x-acemq-error"]
+    assert error in service.await_dead_letters(1)[0]
 
 
 @pytest.mark.long_only
@@ -552,40 +545,28 @@ def test_an_order_is_paid_only_if_the_provider_says_so(service):
     service.start("worker")
     for service.provider.success_body in (b'{"paid": false}', b'{"status": "pending"}', b"null", b"<html>", b""):
         order = service.order("acme")
-        await_until(lambda order=order: service.status(order) == "paid" or service.vhost.drain("charges.dlq"), 60)
+        await_end(service, order)
+        service.db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
         assert service.status(order) == "charging"
 
 
 @pytest.mark.long_only
-def test_the_worker_leaves_a_connection_that_is_read_only(service):
-    """A session that begins while the role is read-only stays so.  The attempts keep it from being closed as idle."""
-    db = service.db
-    order = service.order("acme")
-    db.sql(f"ALTER ROLE {service.role} SET default_transaction_read_only = on")
-    mark = db.cluster.log_mark()
-    service.start("worker", MAX_ATTEMPTS="1", RETRY_DELAY_MS="500")
-    await_until(lambda: "read-only transaction" in db.cluster.log_since(mark), 60)
-    db.sql(f"ALTER ROLE {service.role} RESET ALL")
-    await_until(lambda: service.status(order) == "paid" or service.vhost.count("charges.dlq"), 60, interval=0.2)
-    assert service.status(order) == "paid"
+def test_a_silent_provider(service):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        service.start("worker", PROVIDER_URL=f"http://127.0.0.1:{silent.getsockname()[1]}", PROVIDER_TIMEOUT_MS="100")
+        service.order("acme")
+        assert "timeout" in service.await_dead_letters(1)[0]
 
 
 @pytest.mark.long_only
-def test_a_silent_provider_and_a_missing_dead_letter_queue(service):
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        worker = service.start("worker", PROVIDER_URL=f"http://127.0.0.1:{silent.getsockname()[1]}",
-                               PROVIDER_TIMEOUT_MS="100")
-        service.order("acme")
-        assert "timeout" in service.vhost.get("charges.dlq", 60).headers["x-acemq-error"]
-    # The relay would declare the queue again.
-    service.db.sql(f"ALTER DATABASE {service.db.name} SET acemq.url = ''")
-    service.db.restart_worker()
-    service.vhost.delete("charges.dlq")
-    with service.vhost.channel() as channel:
-        channel.confirm_delivery()
-        channel.basic_publish("", "charges", "bad")
-    assert worker.wait(60) == 1
-    assert service.vhost.get("charges", 60).body == b"bad"
+def test_a_worker_with_another_secret_charges_nothing(service):
+    worker = service.start("worker", ACEMQ_ENDPOINT_SECRET="A" * 44)
+    order = service.order("acme")
+    await_until(lambda: "wrong signature" in (consumer(service.db, "charges")["problem"] or ""), 60)
+    assert service.provider.calls == []
+    kill(worker)
+    service.start("worker")
+    service.await_status(order, "paid")
 
 
 @pytest.mark.long_only

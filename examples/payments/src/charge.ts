@@ -1,37 +1,31 @@
 // Charges an order once: claim its key, call the provider, and then confirm or forget the key.
 
 import { randomUUID } from "node:crypto";
-import { setTimeout } from "node:timers/promises";
 import { sql } from "kysely";
 import { db } from "./database.js";
 import { logError } from "./log.js";
 import { beginCharging, reopenOrder, settleOrder } from "./orders.js";
 import { InvalidPayload, type Order } from "./payload.js";
 import { providerTimeoutMs, Refusal, requestCharge } from "./provider.js";
-import { stopping } from "./shutdown.js";
 
 // The lease must outlast the call. If this worker dies, others wait that long.
 const lease = `${3 * providerTimeoutMs} ms`;
 
-/** Returns false if the work is done. Waits while another worker has the key, as it may fail. */
-async function claim(key: string, owner: string): Promise<boolean> {
-  for (;;) {
-    const { rows } = await sql<{ result: "claimed" | "duplicate" | "in_progress" }>`
-      SELECT acemq.idempotency_claim(${key}, lease => ${lease}, owner => ${owner}) AS result
-    `.execute(db);
-    const result = rows[0]?.result;
-    if (result !== "in_progress") return result === "claimed";
-    console.error(`waiting for another worker, which holds the key ${key}`);
-    await setTimeout(1000, undefined, { signal: stopping });
-  }
+async function claim(key: string, owner: string): Promise<string | undefined> {
+  const { rows } = await sql<{ result: "claimed" | "duplicate" | "in_progress" }>`
+    SELECT acemq.idempotency_claim(${key}, lease => ${lease}, owner => ${owner}) AS result
+  `.execute(db);
+  return rows[0]?.result;
 }
 
-export async function chargeOrder(order: Order): Promise<void> {
-  // The key names the order and not the message, so it is the same however the message is repeated.
-  const key = `charge:${order.id}`;
+/** The key names the order and not the message, so it is the same however the message is repeated. */
+export async function chargeOrder(order: Order, key: string): Promise<"in_progress" | void> {
   // Without an owner, idempotency_forget() needs the claim's session, which a pool changes.
   const owner = randomUUID();
-  if (!(await claim(key, owner))) return;
+  const result = await claim(key, owner);
+  if (result === "duplicate") return;
+  // The other call may still fail, so this message must come again.
+  if (result !== "claimed") return "in_progress";
 
   let isDue, isFirst;
   try {

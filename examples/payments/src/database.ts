@@ -31,10 +31,8 @@ pool.on("connect", (client) => client.on("error", (error) => logError("database"
 
 export const db = new Kysely<Tables>({ dialect: new PostgresDialect({ pool }) });
 
-/** Whether work that ended with this error met a database that is unreachable or read-only. */
-export async function isOutage(error: unknown): Promise<boolean> {
-  // The server is read-only, has no free connection, or is stopping or starting.
-  if (error instanceof pg.DatabaseError && /^(25006|53300|57P)/.test(error.code ?? "")) return true;
-  // A network error has no SQLSTATE, and could also be the provider's, so try the database.
-  return sql`SELECT 1`.execute(db).then(() => false, () => true);
+/** Fails if the database is unreachable or read-only. */
+export async function requireWritable(): Promise<void> {
+  const { rows } = await sql<{ transaction_read_only: string }>`SHOW transaction_read_only`.execute(db);
+  if (rows[0]?.transaction_read_only !== "off") throw new Error("the database is read-only");
 }

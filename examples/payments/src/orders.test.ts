@@ -1,10 +1,11 @@
-// Follows an order without a broker: acemq.test_queue() says what the worker would receive.
+// Follows an order without a broker: acemq.test_requests() says what the relay would post.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { sql } from "kysely";
 import { db } from "./database.js";
+import { type Message, orderIn } from "./payload.js";
 import { deployDefinitions, migrate } from "./schema.js";
 
 // This comes first, because it fails in a database that sends real messages.
@@ -18,12 +19,11 @@ const provider = await import("./stand-in.js");
 process.env.PROVIDER_URL = provider.url;
 const { chargeOrder } = await import("./charge.js");
 const { placeOrder } = await import("./orders.js");
-const { parseOrder } = await import("./payload.js");
 
-async function bodiesIn(queue: string): Promise<Buffer[]> {
+async function messagesFor(consumer: string): Promise<Message[]> {
   const { rows } = await sql<{ body: string }>`
-    SELECT payload::text AS body FROM acemq.test_queue(${queue})`.execute(db);
-  return rows.map((row) => Buffer.from(row.body));
+    SELECT body FROM acemq.test_requests(${consumer})`.execute(db);
+  return rows.map((row) => JSON.parse(row.body) as Message);
 }
 
 await test("an order is charged once, although it and its message are repeated", async () => {
@@ -32,9 +32,9 @@ await test("an order is charged once, although it and its message are repeated",
   assert.equal(await placeOrder(order), "repeated");
   assert.equal(await placeOrder({ ...order, cents: 1 }), "conflicting");
 
-  const received = await Promise.all((await bodiesIn("charges")).map(parseOrder));
-  assert.deepEqual(received, [order]);
-  for (const delivery of [...received, ...received]) await chargeOrder(delivery);
+  const messages = await messagesFor("charges");
+  assert.deepEqual(await Promise.all(messages.map(orderIn)), [order]);
+  for (const message of [...messages, ...messages]) await chargeOrder(await orderIn(message), message.key);
 
   const row = await db.selectFrom("orders").select("status").where("id", "=", order.id).execute();
   assert.deepEqual(row, [{ status: "paid" }]);
@@ -42,7 +42,7 @@ await test("an order is charged once, although it and its message are repeated",
 
   // The expiry was cancelled, so it does not arrive however much time passes.
   await sql`SELECT acemq.test_drain('1 day')`.execute(db);
-  assert.deepEqual(await bodiesIn("expiries"), []);
+  assert.deepEqual(await messagesFor("expiries"), []);
 });
 
 provider.server.close();

@@ -1,9 +1,17 @@
 // Checks payloads against their schema in acemq's registry.
 
-import type { Message } from "amqplib";
 import { sql } from "kysely";
 import pg from "pg";
 import { db } from "./database.js";
+
+/** The body of a request from acemq-relay. */
+export interface Message {
+  consumer: string;
+  key: string;
+  version: number;
+  attempt: number;
+  payload: unknown;
+}
 
 export interface Order {
   id: string;
@@ -17,8 +25,7 @@ export const ORDER_VERSION = 1;
 /** Another attempt with the same payload would fail too. */
 export class InvalidPayload extends Error {}
 
-export async function parseOrder(body: Buffer): Promise<Order> {
-  const text = body.toString();
+export async function parseOrder(text: string): Promise<Order> {
   try {
     await sql`
       SELECT acemq.schema_validate('order', ${text}::text::jsonb, ${ORDER_VERSION})`.execute(db);
@@ -33,7 +40,6 @@ export async function parseOrder(body: Buffer): Promise<Order> {
 
 /** After a rollback, the queue can hold a later version, whose fields may mean something else. */
 export async function orderIn(message: Message): Promise<Order> {
-  const version = Number(message.properties.headers?.["x-acemq-version"] ?? 1);
-  if (version !== ORDER_VERSION) throw new InvalidPayload(`unknown version ${version}`);
-  return parseOrder(message.content);
+  if (message.version !== ORDER_VERSION) throw new InvalidPayload(`unknown version ${message.version}`);
+  return parseOrder(JSON.stringify(message.payload));
 }

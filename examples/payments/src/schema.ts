@@ -1,4 +1,4 @@
-// Brings a database to this release: its tables, and its exchanges and queues.
+// Brings a database to this release: its tables, and its exchanges, queues and consumers.
 
 import fs from "node:fs/promises";
 import path from "node:path";
@@ -6,14 +6,22 @@ import { fileURLToPath } from "node:url";
 import { FileMigrationProvider, type Migration, Migrator, sql } from "kysely";
 import { db } from "./database.js";
 
+// The delays double from 1 s to 30 s, and add up to 10 minutes.
 const definitions = sql`
   SELECT acemq.declare_exchange('orders');
 
   SELECT acemq.declare_queue('charges');
   SELECT acemq.bind('charges', 'orders', 'order.placed');
+  -- The key is "charge:" and the order's id.
+  SELECT acemq.consumer_define('charges', 'charges', 'acemq.endpoint', '{
+    "concurrency": 10, "max_attempts": 25, "retry_delay_max": "30 s",
+    "idempotency_scope": "charge", "idempotency_key": "payload:id"}');
 
   SELECT acemq.declare_queue('expiries');
   SELECT acemq.bind('expiries', 'orders', 'order.overdue');
+  -- A repeated expiry changes nothing, so it needs no key.
+  SELECT acemq.consumer_define('expiries', 'expiries', 'acemq.endpoint', '{
+    "max_attempts": 25, "retry_delay_max": "30 s", "idempotency_key": "none"}');
 `;
 
 async function appliedMigrations(): Promise<string[]> {

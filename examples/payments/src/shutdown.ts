@@ -1,6 +1,6 @@
 // SIGTERM and SIGINT ask the process to finish the work that it has begun, and then to exit.
 
-import { once, setMaxListeners } from "node:events";
+import { once } from "node:events";
 import { integerSetting } from "./settings.js";
 
 const stopTimeoutMs = integerSetting("STOP_TIMEOUT_MS", 25_000);
@@ -8,7 +8,6 @@ const stopTimeoutMs = integerSetting("STOP_TIMEOUT_MS", 25_000);
 const controller = new AbortController();
 
 export const stopping = controller.signal;
-setMaxListeners(0, stopping); // Each message that waits for a retry has a listener.
 
 for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => controller.abort());
 

@@ -1,25 +1,20 @@
-// Charges and expires orders. Any number of workers can run at once.
+// Charges and expires orders, as acemq-relay posts their messages. Any number of workers can run
+// behind a load balancer. Several messages are handled at once, so a handler must be right in any order.
 
-import amqp from "amqplib";
 import { chargeOrder } from "./charge.js";
-import { consume, fail } from "./consume.js";
-import { db } from "./database.js";
+import { endpoint } from "./endpoint.js";
 import { expireOrder } from "./orders.js";
 import { orderIn } from "./payload.js";
-import { setting } from "./settings.js";
-import { untilStopping } from "./shutdown.js";
+import { serve } from "./server.js";
+import { integerSetting } from "./settings.js";
 
-const broker = await amqp.connect(setting("AMQP_URL"), { timeout: 10_000 });
-broker.on("error", fail);
-broker.on("blocked", (reason) => console.error(`dead letters wait for the broker: ${reason}`));
+const MAX_BODY_BYTES = 1_000_000; // An order is small, but others may add headers to its message.
 
-const consumers = [
-  await consume(broker, "expiries", async (message) => expireOrder(await orderIn(message))),
-  await consume(broker, "charges", async (message) => chargeOrder(await orderIn(message))),
-];
-console.log("ready for messages");
+const charges = endpoint("charges", async (message) => chargeOrder(await orderIn(message), message.key));
+const expiries = endpoint("expiries", async (message) => expireOrder(await orderIn(message)));
 
-await untilStopping();
-await Promise.all(consumers.map((consumer) => consumer.finish()));
-await broker.close();
-await db.destroy();
+await serve(
+  integerSetting("WORKER_PORT", 3001),
+  MAX_BODY_BYTES,
+  new Map([["/acemq/charges", charges], ["/acemq/expiries", expiries]]),
+);
