@@ -48,7 +48,8 @@ def test_a_database_that_only_forwards_avro_goes_on(db):
     call(db, "schema_register", "other", "json-schema", "{}")
     consume(db)
     publish(db, UNKNOWN_ID, **AVRO)
-    assert [(effect["payload"], effect["body"]) for effect in await_effects(db, 1)] == [(None, "\\x" + UNKNOWN_ID.hex())]
+    [effect] = await_effects(db, 1)
+    assert (effect["payload"], effect["body"]) == (None, "\\x" + UNKNOWN_ID.hex())
 
     Schema(db, record(n="int"))
     db.sql("CREATE TABLE got (body bytea); CREATE FUNCTION take(bytea) RETURNS void LANGUAGE sql"

@@ -1,4 +1,4 @@
-"""What a SQL consumer does with a key that it already has: it renews it, and notices another event under the same id."""
+"""A SQL consumer renews the key of a duplicate, and notices another event under the same id."""
 
 import json
 
@@ -131,7 +131,8 @@ def test_it_goes_to_the_dead_letter_queue_and_a_retry_keeps_its_type(db):
 def test_a_drain_gives_the_same_verdicts(offline):
     db = offline
     handler(db)
-    db.sql("""SELECT acemq.declare_queue('q'), acemq.consumer_define('q', 'q', 'handle', '{"dead_letters": "table"}')""")
+    db.sql("SELECT acemq.declare_queue('q'), acemq.consumer_define('q', 'q', 'handle', %s)",
+           (json.dumps({"dead_letters": "table"}),))
     outcomes = []
     for type in "order.placed", "order.placed", "order.paid":
         db.sql("SELECT acemq.outbox_add('', 'q', '1', type => %s, message_id => 'a')", (type,))

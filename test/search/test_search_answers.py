@@ -143,7 +143,7 @@ def test_what_a_pipeline_is_known_to_refuse_is_a_dead_letter_at_once(scene):
     assert len(scene.dead_letters(40)) == 40
 
 
-@pytest.mark.parametrize("status, kind", [(400, "illegal_argument_exception"), (500, "class_cast_exception")])
+@pytest.mark.parametrize("status, kind", [(400, "illegal_argument_exception"), (400, "json_parse_exception")])
 def test_a_refusal_in_unknown_words_is_a_dead_letter_once_the_engine_takes_another_document(scene, status, kind):
     """Until then the whole index may be at fault.  A tombstone skips the pipeline, and so proves nothing."""
     scene.engine.item = lambda id: error(status, kind, "new words") if id.startswith("bad") else CREATED

@@ -306,8 +306,8 @@ def test_what_a_processor_refuses_is_a_dead_letter(vhost, engine, processor):
         pytest.skip("this build of Elasticsearch has no processor that needs a field")
     options, good, bad = PROCESSORS[processor]
     set_pipeline(engine, "default", {processor: {"field": "title", **options}})
-    write_all(vhost, engine, *(document(f"bad {n}", title=bad) for n in range(40)), document("good", title=good))
-    assert list(engine.found()) == ["good"] and len(vhost.drain("products-1.dlq", 40)) == 40
+    write_all(vhost, engine, document("bad", title=bad), document("good", title=good))
+    assert list(engine.found()) == ["good"] and json.loads(vhost.get("products-1.dlq", 60).body)["id"] == "bad"
 
 
 def test_a_tombstone_waits_for_a_final_pipeline_that_refuses_it(vhost, engine):

@@ -39,11 +39,13 @@ HAS_HIGHER_REVISION = "version_conflict_engine_exception"
 MAPPING_REFUSES = re.compile(r"(document_parsing|mapper_parsing|strict_dynamic_mapping)_exception"
                              r"|illegal_argument_exception: (mapper \[|can't merge|Limit of|Document contains"
                              r"|startOffset)")
-PIPELINE_REFUSES = re.compile(r"fail_processor_exception|script_exception|find_match"
-                              r"|illegal_argument_exception: (field \[|[Uu]nable to |Provided Grok)")
-# Processors refuse a document in many more words, but a wrong set-up of the index raises the same types of error.
+PIPELINE_REFUSES = re.compile(
+    r"(fail_processor|script|class_cast)_exception|find_match|parse_exception: failed to parse"
+    r"|illegal_argument_exception: ((source )?field \[|[Uu]nable to |cannot (add|resolve|set) |Provided Grok|URLDecoder"
+    r"|Unmatched quote|Illegal character|com\.fasterxml|.* is (out of bounds|not a boolean|not a valid ip|not an IP))")
+# Other processors and versions use other words, but a wrong set-up of the index raises the same types of error.
 # So such a document waits until the engine has taken another one, unless the words are known to mean the set-up.
-PIPELINE_MAY_REFUSE = re.compile(r"(illegal_argument|class_cast|number_format|\w*parse)_exception")
+PIPELINE_MAY_REFUSE = re.compile(r"(illegal_argument|number_format|\w*parse)_exception")
 SET_UP_IS_WRONG = re.compile(r"illegal_argument_exception: (no write index|[Pp]ipeline |Model not ready)")
 
 logger = logging.getLogger("search")
