@@ -122,8 +122,11 @@ SELECT set_eq($$SELECT c.oid FROM pg_class c, aclexplode(c.relacl) a
               $$SELECT unnest(extconfig) FROM pg_extension WHERE extname = 'acemq'$$, 'who dumps reads what is dumped');
 SELECT is_empty($$SELECT FROM pg_class c, aclexplode(c.relacl) a
                 WHERE a.grantee = 'acemq_test_dumper'::regrole AND a.privilege_type <> 'SELECT'$$, 'and writes nothing');
-SELECT is_empty($$SELECT FROM pg_class c, pg_roles r WHERE c.relnamespace = 'acemq'::regnamespace AND c.relkind = 'S'
-                AND r.rolname LIKE 'acemq_test_%' AND r.rolname <> 'acemq_test_dumper' AND has_sequence_privilege(r.oid, c.oid, 'USAGE, SELECT, UPDATE')$$, 'nor counts');
+SELECT set_eq($$SELECT DISTINCT c.relname || ' ' || privilege || ' ' || has_function_privilege(r.oid, 'acemq.outbox_trigger()', 'EXECUTE')
+                FROM pg_class c, pg_roles r, unnest('{USAGE, SELECT, UPDATE}'::text[]) privilege
+                WHERE c.relnamespace = 'acemq'::regnamespace AND r.rolname LIKE 'acemq_test_%' AND r.rolname <> 'acemq_test_dumper'
+                  AND CASE WHEN c.relkind = 'S' THEN has_sequence_privilege(r.oid, c.oid, privilege) END$$,
+              ARRAY['state_lastval SELECT true'], 'nor counts, except that a producer reads the value of lastval()');
 
 -- EXECUTE is enough.
 SET LOCAL ROLE acemq_test_producer;

@@ -184,7 +184,7 @@ AS $$
 DECLARE
     numbers smallint[];
     number smallint;
-    names text[] := '{}';
+    names text[] := ARRAY[]::text[];
 BEGIN
     SELECT conkey INTO numbers FROM pg_constraint
     WHERE conrelid = relation AND contype = 'p' AND NOT condeferrable;
