@@ -1,7 +1,10 @@
 """The keywords, patterns and formats that real schemas have are checked whole, or the schema is refused."""
 
 import contextlib
+import functools
 import json
+import pathlib
+import re
 
 import pytest
 
@@ -133,6 +136,30 @@ def test_a_large_payload_gets_the_verdict_of_a_small_one(session):
     lines = [{"kind": n % 8, "sku": "abc", "note": "a" * 500} for n in range(200)]
     assert check(session, order, [{"lines": lines}], [{"lines": [*lines, {"kind": 7, "sku": "abcd"}]}]) == [
         '$.lines[200].sku breaks "maxLength"']
+
+
+@pytest.mark.long_only
+def test_a_large_payload_takes_little_more_memory_than_parsing(module_db, session):
+    def growth(statement, *arguments):
+        with contextlib.closing(module_db.connect()) as fresh:
+            status = pathlib.Path(f"/proc/{fresh.get_backend_pid()}/status")
+            before = int(re.findall(r"VmHWM:\s*(\d+)", status.read_text())[0])
+            fetch(fresh, statement, arguments)
+            return int(re.findall(r"VmHWM:\s*(\d+)", status.read_text())[0]) - before
+
+    line = {"oneOf": [{"properties": {"kind": {"const": n}, "sku": {"type": "string"}}} for n in range(8)]}
+    subject, _ = register(session, json.dumps({"properties": {"lines": {"items": line}}}))
+    payload = json.dumps({"lines": [{"kind": n % 8, "sku": "abc"} for n in range(50_000)]})
+    assert growth("SELECT acemq.outbox_add('', %s, %s)", subject, payload) < 3 * growth(
+        "SELECT %s::jsonb IS NULL", payload)
+
+
+def test_a_tagged_tree_with_unevaluated_properties_is_walked_once(session):
+    """Trying each level twice would never end."""
+    schema = {"unevaluatedProperties": False, "oneOf": [
+        {"properties": {"kind": {"const": kind}, "next": {"$ref": "#"}}} for kind in "ab"]}
+    chain = functools.reduce(lambda inner, _: {"kind": "b", "next": inner}, range(40), {"kind": "a"})
+    assert check(session, schema, [chain], [chain | {"other": 1}]) == ['$.other breaks "unevaluatedProperties"']
 
 
 def test_many_lengths_share_few_regular_expressions(session):

@@ -110,7 +110,7 @@ BEGIN
         RETURN true;
     ELSIF NOT acemq._json_passes(path, measured_above, v, true) THEN
         RETURN false;
-    ELSIF held > 32000000 + 4 * pg_column_size(v)::bigint THEN
+    ELSIF NOT acemq._json_is_small(v) AND held > 32000000 + 8 * pg_column_size(v)::bigint THEN
         RAISE program_limit_exceeded;
     END IF;
     RETURN acemq._json_walk(nodes, paths, measured_above, number, v, held + pg_column_size(v)) IS NULL;
@@ -258,8 +258,11 @@ BEGIN
         CONTINUE WHEN NOT CASE
             WHEN c.keyword = 'allOf' THEN true
             WHEN c.keyword = 'if' THEN condition_holds = (c.name <> '2')  -- the third is "else"
-            WHEN c.keyword IN ('anyOf', 'oneOf')
-            THEN acemq._json_fits(nodes, paths, measured_above, c.number, v, held)
+            -- Trying the only candidate again would double the work at each level of a tree.
+            WHEN c.keyword IN ('anyOf', 'oneOf') THEN (
+                SELECT CASE WHEN cardinality(candidates) = 1 THEN c.number = candidates[1]
+                            ELSE acemq._json_fits(nodes, paths, measured_above, c.number, v, held) END
+                FROM acemq._json_candidates(nodes, node -> c.keyword, v) candidates)
             ELSE jsonb_typeof(v) = 'object' AND jsonb_exists(v, c.name) END;  -- a dependency
         RETURN QUERY SELECT acemq._json_evaluated(nodes, paths, measured_above, nodes -> c.number, v, held);
     END LOOP;
