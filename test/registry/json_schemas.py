@@ -55,8 +55,11 @@ def unique_items(_checker, is_wanted, value, _node):
         yield jsonschema.ValidationError("not unique")
 
 
-DRAFTS = {"http://json-schema.org/draft-07/schema#": jsonschema.validators.extend(
-              jsonschema.Draft7Validator, {"uniqueItems": unique_items}),
+DRAFTS = {"http://json-schema.org/draft-07/schema#": jsonschema.validators.create(
+              jsonschema.Draft7Validator.META_SCHEMA,
+              jsonschema.Draft7Validator.VALIDATORS | {"uniqueItems": unique_items},
+              # Up to draft 7, a reference hides its neighbours.  extend() would forget that.
+              applicable_validators=lambda node: [("$ref", node["$ref"])] if "$ref" in node else node.items()),
           "https://json-schema.org/draft/2020-12/schema": jsonschema.validators.extend(
               jsonschema.Draft202012Validator, {"uniqueItems": unique_items}
               | unevaluated("unevaluatedItems", list) | unevaluated("unevaluatedProperties", dict))}
