@@ -107,7 +107,7 @@ validator_path_accepts(const ValidatorPath *validator, Jsonb *payload)
 	if (size > validator->measured_above)
 		strings = long_strings(payload, validator->measured_above);
 	return list_length(strings) <= MAX_LONG_STRINGS &&
-	       DatumGetBool(DirectFunctionCall4(jsonb_path_exists, JsonbPGetDatum(payload), validator->path,
-	                                        JsonbPGetDatum(strings == NIL ? validator->no_long_strings : variables(strings)),
-	                                        BoolGetDatum(false)));
+	       DatumGetBool(DirectFunctionCall4(
+	           jsonb_path_exists, JsonbPGetDatum(payload), validator->path,
+	           JsonbPGetDatum(strings == NIL ? validator->no_long_strings : variables(strings)), BoolGetDatum(false)));
 }

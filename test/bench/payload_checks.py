@@ -14,8 +14,8 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 
-from cluster import Cluster, Database, fetch
-from managed import installed_database
+from cluster import Cluster, Database, fetch  # noqa: E402
+from managed import installed_database  # noqa: E402
 
 ADD = "SELECT count(acemq.outbox_add('', %s, payload)) FROM payloads, generate_series(1, %s)"
 

@@ -67,8 +67,12 @@ FORMATS = jsonschema.FormatChecker(["ipv4"])
 
 
 def validator(root):
-    # With "$schema", jsonschema would go back to its own keywords after a reference to the root.
-    return DRAFTS[root["$schema"]]({key: root[key] for key in root.keys() - {"$schema"}}, format_checker=FORMATS)
+    return DRAFTS[root["$schema"]](without_draft(root), format_checker=FORMATS)
+
+
+def without_draft(node):
+    """Wherever jsonschema meets "$schema", it goes back to its own keywords."""
+    return {key: value for key, value in node.items() if key != "$schema"}
 
 
 def any_value(chance, depth=2):
@@ -102,7 +106,8 @@ def keywords(chance, depth, modern, references):
                      chance.choice(NUMBERS)},
             lambda: {chance.choice(["minLength", "maxLength", "minItems", "maxItems"]): chance.randrange(3)},
             lambda: {"multipleOf": chance.choice([2, 3, 0.5])}, lambda: {"pattern": chance.choice(PATTERNS)},
-            lambda: {"required": names()[:2]}, lambda: {"format": chance.choice(["ipv4", "color"]), "description": "a note"},
+            lambda: {"required": names()[:2]},
+            lambda: {"format": chance.choice(["ipv4", "color"]), "description": "a note"},
             lambda: chance.choice([{"uniqueItems": True}, {"minLength": 300}, {"maxLength": 300}, {}]),
             lambda: {chance.choice(["minProperties", "maxProperties"]): chance.randrange(3)},
             lambda: {chance.choice(["dependencies", "dependentRequired"]): {chance.choice(NAMES): names(1)}},
@@ -155,7 +160,7 @@ def changed(chance, root):
     """A copy with one keyword or property added or removed."""
     root = copy.deepcopy(root)
     node, modern = chance.choice(list(subschemas(root))), "2020" in root["$schema"]
-    removable = [key for key in node if key not in ("$schema", "definitions") and (node is not root or key != "minItems")]
+    removable = [key for key in node if node is not root or key not in ("$schema", "definitions", "minItems")]
     if "properties" in node and chance.random() < 0.6:
         name = chance.choice(NAMES)
         if node["properties"].pop(name, None) is None:
@@ -183,7 +188,7 @@ def sent_value(chance, root, nodes, depth=4):
     active = [found for node in nodes for found in in_force(chance, root, node)]
     for _ in range(6):
         value = candidate(chance, root, active, depth)
-        if all(validator(root).evolve(schema=node).is_valid(value) for node in active):
+        if all(validator(root).evolve(schema=without_draft(node)).is_valid(value) for node in active):
             return value
     raise LookupError
 

@@ -43,7 +43,7 @@ def nested(depth, leaf):
 
 
 def test_keywords(session):
-    for schema, valid, invalid, breach in [
+    cases = [
         (TREE, [{"children": [{"children": []}]}], {"children": [42]}, '$.children[0] breaks "type"'),
         ({"maxLength": 2000}, ["é" * 2000], "é" * 2001, '$ breaks "maxLength"'),
         ({"items": {"minLength": 300}}, [["😀" * 300] * 70], ["😀" * 300, "😀" * 299], '$[1] breaks "minLength"'),
@@ -64,26 +64,28 @@ def test_keywords(session):
         (DRAFT_4 | {"example": {"id": "a"}, "default": {"id": "b"}, "items": {"$ref": "#/definitions/n"},
                     "definitions": {"n": {"const": 1}}}, [[1]], [2], '$[0] breaks "const"'),
         ({"properties": {"$use": {"const": {"$use": "#/a"}}}}, [{"$use": {"$use": "#/a"}}], {"$use": {}},
-         '$."$use" breaks "const"')]:
+         '$."$use" breaks "const"')]
+    for schema, valid, invalid, breach in cases:
         assert check(session, schema, valid, [invalid]) == [breach]
 
 
 def test_patterns(session):
-    for pattern, valid, invalid in [
+    cases = [
         ("^[a-z0-9-_]+$", ["a-b_1"], ["a.b", "A"]), (r"^[\w-.]+$", ["a-b."], ["é", ","]),
         ("^a.b$", ["a-b", "a😀b"], ["a\rb", "a\nb", "a\u2028b", "a-b\n"]),
         (r"^\p{Lu}\p{L}+\P{N}$", ["Éloïse!", "Я中!"], ["éa!", "Ea1"]), (r"^[^\W\d_]+$", ["ab"], ["a1", "_", "é"]),
         (r"\bcat\b", ["a cat", "écat"], ["cats"]), (r"(?<!a)b(?=c)", ["xbc"], ["abc", "xb"]),
         (r"^(?<year>\d{4})-(?:0|1)+?$", ["2026-01"], ["٢٠٢٦-01"]), ("^(?i)a[^b]$", ["Ac"], ["aB"]),
         ("^(ab){256,600}$", ["ab" * 256, "ab" * 511, "ab" * 600], ["ab" * 255, "ab" * 601]),
-        (r"^\x41\u00e9\u{1F600}\ud83d\ude00\/{[^]$", ["Aé😀😀/{\n"], ["A"]), (r"^[\s\S]\0$", ["\n\0"], ["ab"])]:
+        (r"^\x41\u00e9\u{1F600}\ud83d\ude00\/{[^]$", ["Aé😀😀/{\n"], ["A"]), (r"^[\s\S]\0$", ["\n\0"], ["ab"])]
+    for pattern, valid, invalid in cases:
         check(session, {"pattern": pattern}, valid, invalid)
 
 
 def test_formats_take_what_serializers_write(session):
     [(from_postgresql,)] = fetch(session, """SELECT jsonb_build_array(
         now(), now()::timestamp, timestamptz 'infinity', timestamp '0044-03-15 BC', timestamp '12026-01-01')""")
-    for name, valid, invalid in [
+    cases = [
         ("date-time", [*from_postgresql, "2026-03-01 12:00:00.5", "2026-03-01T12:00+01:00[Europe/Berlin]",
                        "2000-02-29T12:00:00.000+0000", "1890-01-01T00:00:00+00:53:28", "2026-03-01 12:00:00 UTC"],
          ["yesterday", "2026-03-01", "1900-02-29T00:00:00Z", "2026-04-31T00:00:00Z", "2026-03-01T12:60:00Z", ""]),
@@ -93,13 +95,14 @@ def test_formats_take_what_serializers_write(session):
         ("email", ["a@b.de ", "josé@localhost"], ["ann", "@b.de"]), ("uri", ["/orders/42", "urn:a"], [""]),
         ("ipv4", ["10.0.255.1"], ["10.0.256.1", "10.0.1"]),
         ("ipv6", ["::", "::ffff:10.0.0.1", "fe80:0:0:0:0:0:0:1%eth0"], ["1::2::3", "12:30:00", "10.0.0.1"]),
-        ("duration", ["01:30:00"], [])]:
+        ("duration", ["01:30:00"], [])]
+    for name, valid, invalid in cases:
         check(session, {"format": name}, valid, invalid)
 
 
 def test_a_new_schema_that_cannot_be_checked_whole_is_refused(session):
     base = {"discriminator": {"propertyName": "kind", "mapping": {"a": "#/$defs/a"}}}
-    for schema, named in [
+    cases = [
         ({"$ref": "order.json"}, 'the reference "order.json" cannot be followed'),
         ({"openapi": "3.0.0", "components": {"schemas": {"a": {"type": "string"}}}}, "applies none of them"),
         ({"items": {"$ref": "#/$defs/base"}, "$defs": {"base": base}}, 'only "discriminator" leads'),
@@ -107,7 +110,8 @@ def test_a_new_schema_that_cannot_be_checked_whole_is_refused(session):
         ({"patternProperties": {"(": {}}}, 'the pattern "(" cannot be used'),
         *(({"pattern": pattern}, "cannot be used") for pattern in [
             "[a-", "a)", "[z-a]", r"(.)\1", r"\p{Script=Greek}", "[a-z-[aeiou]]", "[[:alpha:]]", "(?s).", "a(?i)b",
-            "(?>a)", "a++", "***=a", r"\h", "a{,3}", "a{3,1}", "a{300,1}", "a\\", r"[\ud800-\udbff]"])]:
+            "(?>a)", "a++", "***=a", r"\h", "a{,3}", "a{3,1}", "a{300,1}", "a\\", r"[\ud800-\udbff]"])]
+    for schema, named in cases:
         _, error = register(session, json.dumps(schema))
         assert error and error.pgcode == "0A000" and named in error.diag.message_primary, (schema, error)
         assert "schema_import" in error.diag.message_hint
@@ -165,7 +169,8 @@ def test_a_tagged_tree_with_unevaluated_properties_is_walked_once(session):
 def test_many_lengths_share_few_regular_expressions(session):
     limits = range(20, 220, 2)
     schema = {"properties": {str(n): {"maxLength": n} for n in limits}}
-    check(session, schema, [{str(n): "é" * n for n in limits}, {"218": "é" * 218}], [{"20": "a" * 21}, {"218": "a" * 219}])
+    check(session, schema, [{str(n): "é" * n for n in limits}, {"218": "é" * 218}],
+          [{"20": "a" * 21}, {"218": "a" * 219}])
     [(regexes,)] = fetch(session, """
         SELECT count(DISTINCT m) FROM acemq.schema_validator, regexp_matches(path::text, 'like_regex "[^"]*"', 'g') m
         WHERE jsonb_array_length(nodes) > 100""")

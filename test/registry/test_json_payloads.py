@@ -169,7 +169,7 @@ def test_a_validator_of_2_0_0_stays_until_its_version_is_registered_again(sessio
     definition = '{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}'
     listed = "SELECT detail FROM acemq._check_schemas() WHERE NOT ok"
     fetch(session, REGISTER, ("parcel", 1, definition))
-    fetch(session, """UPDATE acemq.schema_validator SET nodes = NULL, paths = NULL, path = %s WHERE subject = 'parcel'""",
+    fetch(session, "UPDATE acemq.schema_validator SET nodes = NULL, paths = NULL, path = %s WHERE subject = 'parcel'",
           ('strict $?((exists (@."grams")) is unknown || exists (@."grams"?(@.type() == "number")))',))
     passed_before = ['{"tags": [1, 1]}', r'{"grams": "x", "note": "\ud83d"}', '{"grams": "x", "n": 1e999999}']
     for payload in passed_before:
