@@ -314,7 +314,8 @@ wait_for_work(void)
 		until = earlier_deadline(until, queues_next_deadline());
 	}
 	if (!MyLatch->is_set)
-		processes_poll(sockets, FIXED_SOCKETS, (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
+		processes_poll(sockets, FIXED_SOCKETS,
+		               (int) Min(Max(until - GetCurrentTimestamp() + 999, 0) / 1000, HEARTBEAT_MS));
 	ResetLatch(MyLatch);
 }
 
