@@ -412,7 +412,7 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 	*call = (Call){deliveries, palloc(limit * sizeof(Attempt *)), 1};
 	first = call->attempts[0] = call_read_message(deliveries[0], &call->content, &call->key);
 	call->key_type = call->key != NULL ? attempt_key_type(first) : NULL;
-	if (first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
+	if (consumer != NULL && first->verdict == VERDICT_ACCEPT && first->job->header.kind != JOB_CHECK)
 	{
 		StringInfo argument = has_batches(consumer) ? parameter_array(type_oid(consumer)) : makeStringInfo();
 		StringInfo keys = NULL;

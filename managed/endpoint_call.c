@@ -283,8 +283,10 @@ static void
 back_off(Health *health, const char *problem)
 {
 	text_clean(health->problem, sizeof(health->problem), problem, strlen(problem));
-	if (GetCurrentTimestamp() >= health->retry_at)
-		health->retry_at = after_ms(backoff_delay_ms(Min(++health->failures, 10), RETRY_FIRST_MS, RETRY_MAX_MS));
+	if (GetCurrentTimestamp() < health->retry_at)
+		return;
+	health->failures++;
+	health->retry_at = after_ms(backoff_delay_ms(Min(health->failures, 10), RETRY_FIRST_MS, RETRY_MAX_MS));
 }
 
 static void

@@ -46,7 +46,8 @@ def started(argv: list[str], **options: Any) -> Iterator[subprocess.Popen[str]]:
 def bridge(stage: Stage, database: Database, url: str, calls: int, way: dict[str, str]) -> Iterator[None]:
     library = pins.install("mq-bridge", [], f"{sys.executable} -m pip install --no-deps --target . {BRIDGE}", {})
     broker = way.get("ACEMQ_URL", stage.vhost.url(password=stage.broker.password))
-    route = {"input": {"amqp": {"url": broker, "queue": QUEUE, "no_declare_queue": True, "prefetch_count": 100 * calls}},
+    route = {"input": {"amqp": {"url": broker, "queue": QUEUE, "no_declare_queue": True,
+                                "prefetch_count": 100 * calls}},
              "output": {"http": {"url": url}}, "batch_size": 1, "concurrency": calls}
     with started([sys.executable, "-c", RUN_BRIDGE, json.dumps(route)], cwd=library.directory):
         yield
@@ -54,7 +55,8 @@ def bridge(stage: Stage, database: Database, url: str, calls: int, way: dict[str
 
 @contextlib.contextmanager
 def endpoint(stage: Stage, database: Database, url: str, calls: int, way: dict[str, str]) -> Iterator[None]:
-    database.sql("SELECT acemq.consumer_define('bench', %s, 'acemq.endpoint', %s)", (QUEUE, json.dumps({"concurrency": calls})))
+    database.sql("SELECT acemq.consumer_define('bench', %s, 'acemq.endpoint', %s)",
+                 (QUEUE, json.dumps({"concurrency": calls})))
     with Relay(database, stage.vhost, command="consume", PGUSER="postgres", ACEMQ_ENDPOINT_URL=url,
                ACEMQ_ENDPOINT_SECRET=SECRET, **way):
         yield
@@ -72,7 +74,7 @@ def rate(stage: Stage, database: Database, poster: Poster, count: int, calls: in
             started([sys.executable, str(ROUTE), str(listener.fileno()), str(count), *address], stdout=subprocess.PIPE,
                     pass_fds=[listener.fileno()], env={**os.environ, "DJANGO_ALLOW_ASYNC_UNSAFE": "1"}) as route, \
             poster(stage, database, f"http://127.0.0.1:{listener.getsockname()[1]}/", calls, way):
-        assert route.stdout is not None and select.select([route.stdout], [], [], 60)[0], "the messages have not arrived"
+        assert route.stdout is not None and select.select([route.stdout], [], [], 60)[0], "messages are missing"
         return float(route.stdout.readline())
 
 
@@ -83,6 +85,7 @@ def measure(stage: Stage) -> Iterator[dict[str, Any]]:
                  "An empty route, one call at a time": (8_000, 1, {}),
                  "An empty route, 32 calls at a time": (16_000, 32, {})}
         for name, (count, calls, way) in cases.items():
-            rates = alternate(stage.rounds, {poster: functools.partial(rate, stage, database, poster, stage.size(count), calls, way)
-                                             for poster in (endpoint, bridge)})
+            sides = {poster: functools.partial(rate, stage, database, poster, stage.size(count), calls, way)
+                     for poster in (endpoint, bridge)}
+            rates = alternate(stage.rounds, sides)
             yield figure(name, "messages/s", rates[endpoint], rates[bridge])

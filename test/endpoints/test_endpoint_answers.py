@@ -53,7 +53,8 @@ def test_answers_of_an_endpoint_that_is_up(db, app, relay):
         "invalid": "the endpoint answered 422: no address",
         "ok": "only 204 accepts a message, but the endpoint answered 200: done"}
     assert {request.path for request in app.requests} == {"/acemq/q"}
-    series = [len(list(run)) for is_signed, run in itertools.groupby(app.requests, lambda r: r.is_signed) if not is_signed]
+    runs = itertools.groupby(app.requests, lambda request: request.is_signed)
+    series = [len(list(run)) for is_signed, run in runs if not is_signed]
     assert set(series) <= {4, 6}
 
     db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
@@ -129,7 +130,8 @@ def test_a_slow_message_is_a_failed_attempt(db, app, relay):
 
 @pytest.mark.parametrize("instances, concurrency, broken", [
     pytest.param(2, 8, Answer(200), id="empty"),
-    *(pytest.param(instances, concurrency, answer, marks=pytest.mark.long_only, id=f"{instances}-{concurrency}-{answer[0]}")
+    *(pytest.param(instances, concurrency, answer, marks=pytest.mark.long_only,
+                   id=f"{instances}-{concurrency}-{answer[0]}")
       for instances, concurrency in ((2, 1), (3, 1), (5, 1), (3, 8)) for answer in (Answer(404), Answer(200, PAGE)))])
 def test_a_broken_instance_behind_a_balancer_makes_no_dead_letter(db, app, relay, instances, concurrency, broken):
     turns = itertools.count()
@@ -148,7 +150,8 @@ def bad_answers(rng):
     yield [head, b"Content-Length: 99\r\n\r\nshort"]
     yield [head, b"Content-Length: -1\r\n\r\n"]
     yield [head, b"Transfer-Encoding: chunked\r\n\r\nzz\r\n"]
-    yield from ([head, b"Retry-After:" + value + b"\r\n\r\n"] for value in (b"", b" -5", b" soon", b"\xff\x00", b" 1.5e"))
+    for value in (b"", b" -5", b" soon", b"\xff\x00", b" 1.5e"):
+        yield [head, b"Retry-After:" + value + b"\r\n\r\n"]
     yield [b"HTTP/1.1 999999999999 X\r\n\r\n"]
     yield itertools.chain([head, b"\r\n"], itertools.repeat(b"endless " * 8192))
     yield itertools.chain([head], itertools.repeat(b"Endless: header\r\n" * 4096))

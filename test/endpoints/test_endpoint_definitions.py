@@ -43,7 +43,8 @@ def test_definitions_restore_an_endpoint(database):
 def test_requests_for_a_test_client(database):
     define(database)
     database.sql("""SELECT acemq.outbox_add('', 'mail', '{"id": 7}'::jsonb, type => 'paid', message_id => 'm-1');
-                    SELECT acemq.outbox_add_bytes('', 'mail', 'abc', content_type => 'image/png', message_id => 'm-2')""")
+                    SELECT acemq.outbox_add_bytes('', 'mail', 'abc', content_type => 'image/png',
+                                                  message_id => 'm-2')""")
     assert database.sql("SELECT * FROM acemq.test_drain()") == []
     with role(database, "tester") as tester:
         database.sql(f"SET ROLE {tester}")

@@ -58,7 +58,8 @@ def test_bodies_of_each_kind(db, app, relay):
               "tokens": (b"1 2 3", {}), "empty": (b"", {})}
     refused = {"broken": (b'{"a": ', as_json), "deep": (b"[" * 200000 + b"]" * 200000, as_json),
                "invalid": (b"{}", {**as_json, "type": "order"})}
-    publish_all(db, [(case[0], {**case[1], "message_id": name}) for name, case in {**refused, **payloads, **bodies}.items()])
+    publish_all(db, [(case[0], {**case[1], "message_id": name})
+                     for name, case in {**refused, **payloads, **bodies}.items()])
     publish(db, b"[1e100000]", **as_json)
     publish(db, b"[1e100000]", **as_json)
     await_consumer(db, acked=len(payloads) + len(bodies) + 2, unkeyed=2, parked=2, rejected=1)
@@ -102,5 +103,6 @@ def test_a_backlog_of_several_endpoints(db, app, relay):
         publish_numbers(db, [*range(1500), *range(1000, 1500)], name)
     for name in "ab":
         await_consumer(db, name, acked=1500, duplicates=500)
-    assert sorted(message["key"] for message in app.accepted) == sorted(f"{name}:m{n}" for name in "ab" for n in range(1500))
+    keys = [f"{name}:m{n}" for name in "ab" for n in range(1500)]
+    assert sorted(message["key"] for message in app.accepted) == sorted(keys)
     assert all(json.loads(request.body)["consumer"] == request.path[-1] for request in app.posts())

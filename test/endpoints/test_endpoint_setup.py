@@ -35,10 +35,12 @@ def test_a_wrong_setting_is_an_error_at_the_start(tmp_path, url, secret, ca_file
 @pytest.mark.both_installs
 def test_check_and_the_doctor(db, app):
     with App() as proxy:
-        relay = endpoint_relay(db, app, ACEMQ_ENDPOINT_SECRET=f"whsec_{SECRET}\n", http_proxy=f"http://127.0.0.1:{proxy.port}")
+        relay = endpoint_relay(db, app, ACEMQ_ENDPOINT_SECRET=f"whsec_{SECRET}\n",
+                               http_proxy=f"http://127.0.0.1:{proxy.port}")
         for name in "ab":
             define(db, name, state=None)
-        await_finding(db, "consumers", f'no process serves it: run "acemq-relay consume" as role {ROLE}, with ACEMQ_ENDPOINT_URL')
+        await_finding(db, "consumers", f'no process serves it: run "acemq-relay consume" as role {ROLE}, '
+                                       'with ACEMQ_ENDPOINT_URL')
 
         app.front = lambda request: Answer(404, "no route") if request.path == "/acemq/a" else None
         result = relay.call("check")
@@ -121,7 +123,8 @@ def test_a_deploy_moves_an_endpoint_to_another_queue(db, app, relay):
                    SELECT acemq.deploy_end(); COMMIT""")
 
     def send(first, last):
-        db.sql("SELECT count(acemq.outbox_add('orders', 'k', to_jsonb(n))) FROM generate_series(%s, %s) n", (first, last))
+        db.sql("SELECT count(acemq.outbox_add('orders', 'k', to_jsonb(n))) FROM generate_series(%s, %s) n",
+               (first, last))
 
     deploy("old")
     await_consumer(db, state="consuming")

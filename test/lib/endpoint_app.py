@@ -56,7 +56,8 @@ class Route(http.server.BaseHTTPRequestHandler):
         if isinstance(answer, Answer):
             text = answer.text if isinstance(answer.text, bytes) else answer.text.encode()
             lines = "".join(f"{name}: {value}\r\n" for name, value in answer.headers.items())
-            self.wfile.write(f"HTTP/1.1 {answer.status} X\r\n{lines}Content-Length: {len(text)}\r\n\r\n".encode() + text)
+            head = f"HTTP/1.1 {answer.status} X\r\n{lines}Content-Length: {len(text)}\r\n\r\n"
+            self.wfile.write(head.encode() + text)
             return
         self.close_connection = True
         for part in answer:
