@@ -60,10 +60,11 @@ COMMENT ON FUNCTION acemq._schema_envelope IS
     'internal: what _received_refusal() needs to know of a message besides its type and body';
 
 -- `envelope` is a JSON object, which attempt_schema_envelope() describes.  Most messages fit, and do not
--- need it parsed.  A body that is not JSON has no schema.
+-- need it parsed.  A body that is not JSON has no schema.  It is stable, so that it reads with the
+-- snapshot of validator_ask().
 CREATE OR REPLACE FUNCTION acemq._received_refusal(
     deploy text, subject text, version integer, body bytea, envelope text)
-    RETURNS acemq._refusal LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    RETURNS acemq._refusal LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE

@@ -110,12 +110,6 @@ CREATE OR REPLACE FUNCTION acemq._differ_only_in_annotations(a jsonb, b jsonb) R
 AS $$
 DECLARE
     annotations constant text[] := '{title, description, examples, $comment}'::text[];
-    with_named_schemas constant text[] :=
-        '{properties, patternProperties, dependencies, dependentSchemas, definitions, $defs}'::text[];
-    with_schemas constant text[] :=  -- one, or an array of them
-        '{allOf, anyOf, oneOf, not, if, then, else, items, prefixItems, additionalItems, contains,
-          additionalProperties, propertyNames, unevaluatedItems, unevaluatedProperties,
-          contentSchema}'::text[];
     keyword record;
 BEGIN
     IF a IS NOT DISTINCT FROM b THEN
@@ -128,14 +122,14 @@ BEGIN
     END IF;
 
     FOR keyword IN
-        SELECT key, x.value AS of_a, y.value AS of_b
+        SELECT acemq._json_keyword_fact(key, 'value') AS holds, x.value AS of_a, y.value AS of_b
         FROM jsonb_each(a - annotations) x FULL JOIN jsonb_each(b - annotations) y USING (key)
         WHERE x.value IS DISTINCT FROM y.value
     LOOP
-        IF keyword.key = ANY (with_schemas) THEN
+        IF keyword.holds IN ('schema', 'schemas', 'schema or tuple') THEN
             CONTINUE WHEN acemq._differ_only_in_annotations(keyword.of_a, keyword.of_b);
-        ELSIF keyword.key = ANY (with_named_schemas) AND jsonb_typeof(keyword.of_a) = 'object'
-              AND jsonb_typeof(keyword.of_b) = 'object' THEN
+        ELSIF keyword.holds IN ('named schemas', 'named either')
+              AND jsonb_typeof(keyword.of_a) = 'object' AND jsonb_typeof(keyword.of_b) = 'object' THEN
             CONTINUE WHEN (
                 SELECT every(acemq._differ_only_in_annotations(x.value, y.value))
                 FROM jsonb_each(keyword.of_a) x FULL JOIN jsonb_each(keyword.of_b) y USING (key));
