@@ -51,7 +51,7 @@ def test_a_corrected_docstring_is_the_same_version(module_db):
 @pytest.mark.parametrize("before, after", [
     (fields(title={"type": "string"}), fields()),
     (fields(description={"type": "string"}), fields(description={"type": "integer"})),
-    ({"$defs": {"examples": {"type": "string"}}}, {"$defs": {"examples": {}}}),
+    tuple({"$ref": "#/$defs/examples", "$defs": {"examples": part}} for part in ({"type": "string"}, {})),
     ({"const": {"title": "a"}}, {"const": {"title": "b"}}),
     ({"enum": [{"description": "a"}]}, {"enum": [{}]}),
     ({"default": {"title": "a"}}, {"default": {"title": "b"}}),
