@@ -52,7 +52,9 @@ class Application(Receiver):
         self.taken: list[int] = []  # the dead letters that the test has expected
         (self.port,) = processes.free_ports(1)
         self.secret = "whsec_" + base64.b64encode(SECRET).decode()
-        self.relay = Relay(db, db.vhost, command="consume", PGUSER="postgres", ACEMQ_ENDPOINT_SECRET=self.secret,
+        # After a kill, the next relay waits for the lease on the ordered consumer.
+        self.relay = Relay(db, db.vhost, "--lease=2s", command="consume", PGUSER="postgres",
+                           ACEMQ_ENDPOINT_SECRET=self.secret,
                            ACEMQ_ENDPOINT_URL=f"http://127.0.0.1:{self.port}/acemq/{{consumer}}")
 
     def definitions(self) -> str:

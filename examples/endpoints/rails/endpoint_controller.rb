@@ -57,8 +57,10 @@ class EndpointController < ActionController::Metal
   def signed?(body)
     id, sent, given = %w[id timestamp signature].map { |name| request.headers["webhook-#{name}"].to_s.b }
     expected = "v1,#{OpenSSL::HMAC.base64digest('SHA256', secret, "#{id}.#{sent}.#{body}")}"
-    (Time.now.to_i - sent.to_i).abs <= 300 && given.split.any? { |one| Rack::Utils.secure_compare(one, expected) }
+    recent?(sent) && given.split.any? { |signature| Rack::Utils.secure_compare(signature, expected) }
   end
+
+  def recent?(timestamp) = (Time.now.to_i - timestamp.to_i).abs <= 300
 
   def secret
     key = ENV.fetch("ACEMQ_ENDPOINT_SECRET", "").delete_prefix("whsec_").unpack1("m")
