@@ -220,7 +220,8 @@ def test_the_scenario_fails_without(sales, sender, part):
         if part == "revision":
             return source.replace("WHERE sale_copies.revision < excluded.revision", "")
         if part == "claim":
-            return re.sub(r"acemq.idempotency_claim\((.*?)\)", r"coalesce('claimed', \1)", source)
+            claimed = r"\'claimed\'" if source.startswith("<?php") else "'claimed'"
+            return re.sub(r"acemq.idempotency_claim\((.*?)\)", lambda call: f"coalesce({claimed}, {call[1]})", source)
         return source
 
     recipes = sender.recipes
