@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from checks import await_empty_outbox, await_until
-from cluster import fetch
+from cluster import Cluster, fetch
 from managed import Relay, plain_database
 
 GO_BACK = "UPDATE acemq.relays SET seen_at = seen_at - %s::interval"
@@ -126,10 +126,10 @@ def test_the_program_sends_nothing_until_it_is_resumed(db):
 
 @pytest.mark.long_only
 @pytest.mark.timeout(600)
-def test_a_real_restore_does_not_send_a_cancelled_reminder(server, vhost):
+def test_a_real_restore_does_not_send_a_cancelled_reminder(vhost):
     """Before that, the server crashes after an outage of over a minute."""
     vhost.declare("q")
-    with server.cluster(preload=None) as cluster, plain_database(cluster, "restored") as db, Relay(db, vhost) as relay:
+    with Cluster(preload=None) as cluster, plain_database(cluster, "restored") as db, Relay(db, vhost) as relay:
         def send(body):
             db.sql("SELECT acemq.outbox_add('', 'q', %s)", (body,))
             await_until(lambda: not db.sql("SELECT FROM acemq.outbox WHERE message_id <> 'reminder'"))

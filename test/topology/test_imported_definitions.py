@@ -73,7 +73,8 @@ def test_restarts_cause_no_refresh(db, witness):
 def test_a_policy_that_expires_messages_raises_no_alarm(db, witness):
     revision = db.value(REVISION)
     db.vhost.broker.ctl("set_policy", "-p", db.vhost.name, "ttl", "witness", '{"message-ttl": 2000}')
-    await_until(lambda: db.vhost.count(witness) == 0)
+    with db.vhost.channel() as channel:
+        channel.queue_purge(witness)  # a policy applies only to later messages
     await_until(lambda: db.vhost.count(witness) == 1, 120, "a later pass restores it")
     assert db.value(REVISION) == revision
 
