@@ -40,8 +40,8 @@ DECLARE
     longest_interval constant interval := '15 s'; -- between the heartbeats of a healthy relay
     previous constant timestamptz :=
         coalesce((heartbeats ->> 'latest')::timestamptz, acemq._stored_heartbeat(relay));
-    gap_at timestamptz := heartbeats ->> 'gap_at';
-    reached timestamptz := heartbeats ->> 'reached';
+    gap_at timestamptz := (heartbeats ->> 'gap_at')::timestamptz;
+    reached timestamptz := (heartbeats ->> 'reached')::timestamptz;
     latest timestamptz;
 BEGIN
     -- The clock was set back.  The relay must learn that before an earlier time is stored, because

@@ -67,7 +67,7 @@ CREATE OR REPLACE FUNCTION acemq._choose_messages(
     bookmark jsonb, last_sweep jsonb, OUT ids bigint[], OUT old_leases timestamptz[], OUT sweep jsonb)
 LANGUAGE plpgsql AS $$
 BEGIN
-    sweep := NULL;
+    sweep := last_sweep; -- there is no search here, so it stays null
     SELECT * INTO ids, old_leases
     FROM acemq._oldest_messages(at, relay, batch, max_bytes, holding, stalled,
                                 lower(acemq._bookmarked_ids(bookmark)));
