@@ -37,7 +37,7 @@ CREATE OR REPLACE FUNCTION acemq._write_heartbeat(
     relay text, status jsonb, counters jsonb, INOUT heartbeats jsonb)
 LANGUAGE plpgsql AS $$
 DECLARE
-    longest_interval constant interval := '15 s'; -- between the heartbeats of a healthy relay
+    longest_interval constant interval := interval '15 s'; -- between the heartbeats of a healthy relay
     previous constant timestamptz :=
         coalesce((heartbeats ->> 'latest')::timestamptz, acemq._stored_heartbeat(relay));
     gap_at timestamptz := (heartbeats ->> 'gap_at')::timestamptz;
