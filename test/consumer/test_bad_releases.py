@@ -92,8 +92,8 @@ def follow_hints(db):
 def check_stop(db, incident, others):
     """It does limited damage, and stays stopped through kills and the deploy of the fix."""
     stopped = await_consumer(db, state="stopped", in_flight=0)
-    named = re.fullmatch(r'failed at message "m(\d+)": exhausted \d attempts?: a bug( \(its ordered_by value is ".+"\))?',
-                         stopped["problem"])
+    named = re.fullmatch(r'failed at message "m(\d+)": exhausted \d attempts?: a bug'
+                         r'( \(its ordered_by value is ".+"\))?', stopped["problem"])
     assert int(named[1]) in incident.bad
     if incident.options["stop_after"] == 1:
         assert counts(db)[1] == 0

@@ -181,7 +181,8 @@ def test_the_oldest_reader_counts_only_for_an_unknown_version_and_survives_a_ret
     call(db, "schema_register_as", "paid", 2, "json-schema", SCHEMA)
     call(db, "schema_set_compatibility", "paid", "full")
     consume(db, "IF m.attempt = 1 THEN RAISE 'not yet'; END IF;", max_attempts=2, retry_delay="0")
-    publish_all(db, [({"total": 1}, {"type": "paid", "headers": {"x-acemq-version": version, "acemq-oldest-reader": oldest}})
+    publish_all(db, [({"total": 1}, {"type": "paid",
+                                     "headers": {"x-acemq-version": version, "acemq-oldest-reader": oldest}})
                      for version, oldest in [(2, 9), (3, 2), (3, 3), (3, "3"), (3, 2 ** 40), (3, "soon")]])
     await_consumer(db, rejected=3)
     assert sorted(str(row["headers"]["acemq-oldest-reader"]) for row in await_effects(db, 3)) == ["2", "9", "soon"]
@@ -192,7 +193,8 @@ STREAM = pytest.param("none", {"stream_offset": "first"}, id="stream",
 
 
 @pytest.mark.parametrize("level, options", [
-    pytest.param("none", {"ordered_by": "payload:order"}, marks=pytest.mark.long_only), ("full", {"on_error": "stop"}), STREAM])
+    pytest.param("none", {"ordered_by": "payload:order"}, marks=pytest.mark.long_only),
+    ("full", {"on_error": "stop"}), STREAM])
 def test_a_consumer_that_has_stopped_at_an_unknown_version_goes_on_by_itself(db, level, options):
     db.vhost.declare("q", **({"x_queue_type": "stream"} if "stream_offset" in options else {}))
     call(db, "schema_register_as", "paid", 1, "json-schema", SCHEMA)
@@ -203,7 +205,8 @@ def test_a_consumer_that_has_stopped_at_an_unknown_version_goes_on_by_itself(db,
     assert "no JSON schema of version 3" in await_consumer(db, state="stopped")["problem"]
 
     db.sql("""SELECT acemq.schema_set_compatibility('paid', 'none'),
-                     acemq.schema_register_as('paid', 3, 'json-schema', '{"properties": {"total": {"type": "number"}}}')""")
+                     acemq.schema_register_as('paid', 3, 'json-schema',
+                                              '{"properties": {"total": {"type": "number"}}}')""")
     assert await_effects(db, 1)[0]["payload"]["total"] == 0.5
     await_until(lambda: "does not fit version 3" in (consumer(db)["problem"] or ""))
 

@@ -181,7 +181,8 @@ def test_a_message_names_the_oldest_version_from_which_all_can_read_it(new_db):
     db.sql("""DELETE FROM acemq.outbox;
               SELECT acemq.outbox_add_many('orders', 'paid', ARRAY['{"amount": 1}'::jsonb], version => 4,
                                            headers => '{"a": 1, "acemq-oldest-reader": 1}'),
-                     acemq.schedule_in('1 h', 'orders', 'paid', '{"amount": 1}', version => 4, headers => '{"a": 1}')""")
+                     acemq.schedule_in('1 h', 'orders', 'paid', '{"amount": 1}', version => 4,
+                                       headers => '{"a": 1}')""")
     assert db.sql("SELECT headers FROM acemq.outbox") == [({"a": 1, "acemq-oldest-reader": 3},)] * 2
 
     # Version 1 could read it, but a receiver may be at version 6.
@@ -222,7 +223,8 @@ class Releases:
     """A sender and a receiver that are each at one version of a history.  `meanings` says who can read what."""
 
     def __init__(self, shop, books, definitions, meanings, **options):
-        self.shop, self.books, self.definitions, self.meanings, self.options = shop, books, definitions, meanings, options
+        self.shop, self.books = shop, books
+        self.definitions, self.meanings, self.options = definitions, meanings, options
         self.sent = 0
         books.sql("CREATE TABLE booked (version integer, reader integer)")
 

@@ -12,15 +12,16 @@ pytestmark = [pytest.mark.both_installs, pytest.mark.long_only]
 PAGE = "how-to/schema-registry.md"
 
 
-@pytest.mark.parametrize("install_libraries, command, name", [(pins.python, "python3", "schemas.py"),
-                                                              (pins.npm, "node", "schemas.mjs")], ids=["pydantic", "zod"])
+@pytest.mark.parametrize("install_libraries, command, name", [
+    (pins.python, "python3", "schemas.py"), (pins.npm, "node", "schemas.mjs")], ids=["pydantic", "zod"])
 def test_generated_schemas_survive_a_corrected_docstring(offline, tmp_path, install_libraries, command, name):
     libraries = install_libraries()
     files = printed_files(PAGE, name, "db/acemq_definitions.sql")
     (tmp_path / "db").mkdir()
     (tmp_path / "db/acemq_definitions.sql").write_text(files["db/acemq_definitions.sql"])
     (tmp_path / "node_modules").symlink_to(libraries.directory / "node_modules")
-    environment = {**libraries.environment, **offline.cluster.environment(offline.name), "DIRECT_DATABASE_URL": offline.name}
+    environment = {**libraries.environment, **offline.cluster.environment(offline.name),
+                   "DIRECT_DATABASE_URL": offline.name}
     run_deploy = code_block(PAGE, "sh", containing="shop.schemas")
 
     for program in files[name], edited(files[name], "A payment has arrived.", "The customer's payment is there."):
