@@ -1,4 +1,4 @@
-# PostgreSQL with acemq, and RabbitMQ, for trying things out.  See docs/how-to/containers.md.
+# PostgreSQL with acemq, and RabbitMQ, for trying things out.  See docs/operating/install.md#containers.
 #
 #   docker compose up --wait
 #   docker compose exec postgres psql -U postgres

@@ -752,7 +752,7 @@ database_warn_of_pooler(void)
 		         "backend's.  A provider's gateway looks the same as a pooler, so ignore this if the address is its "
 		         "direct one.  Behind a pooler, handlers and other clients can change each other's settings: connect "
 		         "directly to PostgreSQL, or else log in as a role that no other client uses.  "
-		         "See docs/reference/plain-install.md#poolers");
+		         "See docs/operating/managed.md#poolers");
 	has_warned = true;
 }
 

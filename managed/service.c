@@ -214,7 +214,7 @@ heartbeat(const char *state)
 	service.bookmark_at = GetCurrentTimestamp();
 	if (service.fence != before && !PQgetisnull(result, 0, COL_GONE_BACK))
 		log_line("the database has gone back by %s, as after the restore of a backup.  "
-		         "See docs/how-to/backups.md#resume-an-old-backup",
+		         "See docs/operating/backups.md#resume-an-old-backup",
 		         PQgetvalue(result, 0, COL_GONE_BACK));
 	PQclear(result);
 	if (service.fence != before && service.fence != FENCE_OPEN)

@@ -225,7 +225,7 @@ def test_a_deferred_trigger(db):
 def test_the_manuals_triggers_keep_the_order_beside_one_that_changes_the_row_again(module_db, other):
     session = module_db.connect()
     for containing in ("CREATE TABLE users", "AFTER TRUNCATE"):
-        fetch(session, code_block("how-to/row-changes.md", "sql", containing=containing))
+        fetch(session, code_block("outbox/row-changes.md", "sql", containing=containing))
     fetch(session, f"""
         CREATE FUNCTION complete() RETURNS trigger LANGUAGE plpgsql AS $$
         BEGIN

@@ -1,4 +1,4 @@
-"""CPU time and WAL per message on each side, from which docs/how-to/scaling.md estimates larger systems."""
+"""CPU time and WAL per message on each side, from which docs/operating/scaling.md estimates larger systems."""
 
 import collections
 import contextlib

@@ -36,7 +36,7 @@ INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, attem
 VALUES (gen_random_uuid(), 'old', 'postgres', 'old', 'parked', 1, '{}', '', '', 'old:1');
 """
 
-# The options of the examples in the README and the guide, and in docs/how-to/batches.md.
+# The options of the examples in the README and the guide, and in docs/consumers/batches.md.
 GUIDE = {"max_attempts": 3, "dead_letters": "table"}
 BATCHES = {"batch_size": 500, "dead_letters": "table"}
 SHARED = GUIDE | {"batch_size": 100}
@@ -53,7 +53,7 @@ def databases(stage):
         plain.is_plain = True
         for database in (extension, plain):
             database.sql(SCHEMA)
-        plain.sql("VACUUM pg_proc")  # as docs/how-to/managed.md says
+        plain.sql("VACUUM pg_proc")  # as docs/operating/managed.md says
         yield extension, plain
 
 

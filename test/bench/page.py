@@ -17,7 +17,7 @@ import statistics
 from collections.abc import Sequence
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
-PAGES = [TOP / "README.md", TOP / "docs/reference/performance.md", TOP / "docs/how-to/scaling.md",
+PAGES = [TOP / "README.md", TOP / "docs/reference/performance.md", TOP / "docs/operating/scaling.md",
          TOP / "test/bench/README.md"]
 INSTALLS = ["Extension", "Plain install"]  # in the order of their columns
 AGREEMENT = 1.15

@@ -1,4 +1,4 @@
-"""The first load of a search index as docs/how-to/search.md does it, beside a loop that posts a file.
+"""The first load of a search index as docs/views/search.md does it, beside a loop that posts a file.
 
 May depend on: stage.py, figures.py, views.py, test/lib.
 """

@@ -20,7 +20,7 @@ from stage import Stage
 
 INSTALLS = {"extension": "Extension", "plain": "Plain install"}
 
-# The receiver is that of docs/how-to/copies.md, with one table for both views.
+# The receiver is that of docs/views/copies.md, with one table for both views.
 SETUP = """
     CREATE VIEW account_state AS SELECT aid AS id, bid, abalance FROM pgbench_accounts;
     CREATE VIEW branch_state AS

@@ -270,7 +270,7 @@ def test_ladder_while_the_control_queue_is_down(cluster, nodes, vhosts):
 @pytest.mark.parametrize("with_policy", [False, True])
 def test_the_manuals_policy_keeps_the_ladder_on_one_node(cluster, nodes, vhosts, with_policy):
     if with_policy:
-        page = (pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/ladder.md").read_text()
+        page = (pathlib.Path(__file__).resolve().parents[2] / "docs/outbox/ladder.md").read_text()
         (command,) = re.findall(r"^rabbitmqctl (set_policy .*client-local.*)", page, re.M)
         if is_rabbitmq_3(nodes):
             command = command.replace("queue-leader-locator", "queue-master-locator")

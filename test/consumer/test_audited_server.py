@@ -14,7 +14,7 @@ from shared_transactions import at_once, share, transactions
 
 pytestmark = pytest.mark.long_only
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/how-to/managed.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/operating/managed.md"
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from manual import code_blocks
 
 pytestmark = pytest.mark.both_installs
 
-PAGE = "how-to/dead-letters.md"
+PAGE = "consumers/dead-letters.md"
 KEY = "mail.welcome"
 FIRST = ("mail", KEY)
 

@@ -1,4 +1,4 @@
-"""A backlog has filled the disk: the ways out that docs/how-to/operating.md gives."""
+"""A backlog has filled the disk: the ways out that docs/operating/maintenance.md gives."""
 
 import itertools
 

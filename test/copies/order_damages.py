@@ -1,4 +1,4 @@
-"""What makes the copies of docs/how-to/copies.md stale, and the one call that the page gives for each."""
+"""What makes the copies of docs/views/copies.md stale, and the one call that the page gives for each."""
 
 import concurrent.futures
 import contextlib

@@ -1,4 +1,4 @@
-"""The sender's migrations for the scenario of docs/how-to/copies.md, in each of the two ways to publish.
+"""The sender's migrations for the scenario of docs/views/copies.md, in each of the two ways to publish.
 
 The page prints those for state_define.  Those for state_trigger are what the manual of 1.3.0 told its users to run.
 """

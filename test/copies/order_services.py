@@ -1,4 +1,4 @@
-"""The sender and the subscribers of docs/how-to/copies.md, each with a database and the page's statements."""
+"""The sender and the subscribers of docs/views/copies.md, each with a database and the page's statements."""
 
 import contextlib
 import itertools
@@ -17,7 +17,7 @@ _numbers = itertools.count(1)
 
 
 def printed(text, heading=None):
-    return code_block("how-to/copies.md", "sql", heading, text)
+    return code_block("views/copies.md", "sql", heading, text)
 
 
 class Service:

@@ -1,4 +1,4 @@
-"""Concurrent writers of the tables of docs/how-to/copies.md.
+"""Concurrent writers of the tables of docs/views/copies.md.
 
 They work in rounds.  In each, all take their snapshots together, and then write the same two orders.  Later rounds move
 on to other orders, so that no later write repairs what a race has left behind.

@@ -1,4 +1,4 @@
-"""docs/how-to/copies.md as it is printed: through all that the page covers, each copy ends equal to the view."""
+"""docs/views/copies.md as it is printed: through all that the page covers, each copy ends equal to the view."""
 
 import concurrent.futures
 import contextlib

@@ -67,7 +67,7 @@ class PrintedShape:
         FROM orders o"""
 
     def __init__(self):
-        page = (DOCS / "how-to/copies.md").read_text()
+        page = (DOCS / "views/copies.md").read_text()
         self.queries = dict(re.findall(r"^\| .* \| `(\w+)` \| `(.*SELECT.*)` \|$", page, re.M))
         assert self.queries.keys() == {table.name for table in self.tables}
 

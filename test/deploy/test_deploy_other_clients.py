@@ -9,7 +9,7 @@ from consuming import WAIT, call
 from deploying import STRICT
 from manual import code_blocks
 
-PAGE = "reference/deploys.md"
+PAGE = "deploys/deploys.md"
 BINDING = "events -> shipping (order.placed)"
 
 

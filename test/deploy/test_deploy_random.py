@@ -103,7 +103,7 @@ def load(db, sent, keys=("placed",), two_relays=False):
                 try:
                     channel.basic_publish("orders", keys[n % len(keys)], body, properties)
                 except pika.exceptions.NackError:
-                    # From a queue that is starting: see limits.md.  The message must be handled all the same.
+                    # From a queue that is starting: see the manual.  The message must be handled all the same.
                     if not two_relays:
                         raise
                 sent["direct"] += 1

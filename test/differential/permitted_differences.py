@@ -7,9 +7,9 @@ from handler_hosts import DRAINS, PLAIN_DRAIN, POOLS, RELAYS
 PLAIN = (*RELAYS, PLAIN_DRAIN)
 
 # The tables of the manual, by page and heading.  The list has every row of the first two.
-IN_CONSUMING = ("docs/reference/plain-install.md", "In consuming")
-IN_A_DRAIN = ("docs/how-to/testing.md", "Differences from production")
-IN_TRANSACTIONS = ("docs/reference/plain-install.md", "In your transactions")
+IN_CONSUMING = ("docs/consumers/handlers.md", "In the plain SQL install")
+IN_A_DRAIN = ("docs/consumers/testing.md", "Differences from production")
+IN_TRANSACTIONS = ("docs/operating/managed.md", "In the plain SQL install")
 
 
 @dataclasses.dataclass(frozen=True)

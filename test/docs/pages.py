@@ -1,11 +1,13 @@
 """The pages of the documentation, and what can be taken out of them.
 
-May depend on: nothing of ours.
+May depend on: manual.py.
 """
 
 import collections
 import pathlib
 import re
+
+from manual import page_named
 
 TOP = pathlib.Path(__file__).parents[2]
 
@@ -26,6 +28,7 @@ PAGES = files("README.md", "CONTRIBUTING.md", "[a-z]*/*.md", "[a-z]*/[a-z]*/*.md
 Block = collections.namedtuple("Block", "info line lines end")
 
 REFERENCE = TOP / "docs/reference"
+FEATURES = ("outbox", "idempotency", "registry", "consumers", "deploys", "sagas", "views", "operating")
 SHOP = TOP / "examples/shop"
 
 
@@ -91,6 +94,6 @@ def manual():
 
 
 def program(page, language, containing=""):
-    (found,) = [block for block in blocks(TOP / "docs/how-to" / page)
+    (found,) = [block for block in blocks(page_named(page))
                 if block.info == language and containing in "\n".join(block.lines)]
     return "\n".join(found.lines)

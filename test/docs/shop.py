@@ -78,12 +78,12 @@ def plan_of(install, **options):
     shop = [Part("code", orders), Part("code", shop_file("db/2_billing.sql") + PROBE),
             Part("setup", block_with("CREATE ROLE shop_app")), in_production(definitions, **options)]
     if install == "plain":
-        commands = [command_with("acemq-relay run", "02"), command_with("acemq-relay consume", "10")]
+        commands = [command_with("acemq-relay run", "01"), command_with("acemq-relay consume", "08")]
         commands = [replaced(line, "guest:guest@localhost", "guest:secret@localhost/production ACEMQ_IO_TIMEOUT=10s")
                     for line in commands]
         return [*shop, Part("setup", block_with("UPDATE acemq.settings")), *(Part("command", c) for c in commands)]
 
-    connect = "\n".join(line for line in block_with("acemq.password_file", "02").splitlines() if "ALTER" in line)
+    connect = "\n".join(line for line in block_with("acemq.password_file", "01").splitlines() if "ALTER" in line)
     stand_in, begin, payments = shop_file("db/payment_service.sql").partition("\nBEGIN;")
     return [Part("setup", replaced(connect, "@localhost", "@localhost/production")),
             Part("setup", block_with("acemq.outbox_retention")), *shop,

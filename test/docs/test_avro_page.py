@@ -1,4 +1,4 @@
-"""The examples of how-to/avro.md give the right result or an error, also for input that the page does not show."""
+"""The examples of avro.md give the right result or an error, also for input that the page does not show."""
 
 import pytest
 

@@ -18,7 +18,7 @@ from consuming import WAIT, await_consumer, await_effects, call, consumer, handl
 from pages import SHOP, TOP, program, text_of
 from psql import Psql
 
-PAGE = TOP / "docs/how-to/backups.md"
+PAGE = TOP / "docs/operating/backups.md"
 SET_URL, SKIP_IDS, LIST_RUNS, CLOSE, SIGNAL, LIST_MESSAGES, DELETE, RESUME = [
     program(PAGE.name, "sql extension" if word == "acemq.url" else "sql", word) for word in (
         "acemq.url", "last_id", "started_at", "closed", "saga_signal", "outbox_pending", "reminder-1", "relay_resume")]

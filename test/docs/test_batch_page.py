@@ -1,4 +1,4 @@
-"""The option of docs/how-to/batches.md handles each message once, at the price that the page states."""
+"""The option of docs/consumers/batches.md handles each message once, at the price that the page states."""
 
 import pytest
 

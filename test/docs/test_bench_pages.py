@@ -13,7 +13,7 @@ from pages import TOP
 FIGURES = runpy.run_path(str(TOP / "test/bench/figures.py"))
 figure, line = FIGURES["figure"], FIGURES["line"]
 PERFORMANCE = "docs/reference/performance.md"
-PAGES = ["README.md", PERFORMANCE, "docs/how-to/scaling.md", "test/bench/README.md"]
+PAGES = ["README.md", PERFORMANCE, "docs/operating/scaling.md", "test/bench/README.md"]
 
 
 @pytest.fixture

@@ -63,7 +63,8 @@ def check_moved(vhost):
 
 
 def has_own_test(page):
-    return name_of(page).startswith(("README.md", "docs/guide/", "docs/stacks/", "docs/reference/functions.md"))
+    return name_of(page).startswith(("README.md", "docs/guide/", "docs/stacks/", "docs/reference/functions.md")) \
+        and "frameworks" not in page.stem
 
 
 def pages_with(kind):
@@ -147,13 +148,15 @@ def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []
     # by the tiers managed, frameworks and scaling, and by test_recipe_page.py
-    run_elsewhere = ("plain-install", "move-to-extension", "own-relay", "frameworks", "scaling", "citus", "recipes")
+    run_elsewhere = ("own-relay", "frameworks", "scaling")
+    tested_elsewhere = ("UPDATE acemq.settings SET max_attempts", "cron.schedule", "acemq_plain")
     for page in (page for page in PAGES if page.stem not in run_elsewhere and not has_own_test(page)):
         run = {block.line for install in ("extension", "plain") for block in blocks_for(page, install)}
         for block in blocks(page):
             if block.line not in run and re.match(r"\s*(SELECT|INSERT|UPDATE|DELETE|CREATE|ALTER|BEGIN|WITH)\b", "\n".join(block.lines)):
                 assert block.info == "sql not-run", f"{name_of(page)}, line {block.line}"
-                left_out.append((name_of(page), block.line))
+                if not any(text in "\n".join(block.lines) for text in tested_elsewhere):
+                    left_out.append((name_of(page), block.line))
     assert len(left_out) <= 4, left_out
 
 

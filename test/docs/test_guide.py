@@ -46,7 +46,7 @@ def test_the_shop(broker, tmp_path, install):
         stand_ins = {"amqp://guest@localhost": vhost.url(),
                      "/etc/postgresql/acemq.password": cluster.secret_file("password", broker.password)}
 
-        for page in GUIDE[1:]:
+        for page in GUIDE:
             if not works_on_managed_servers(page) and install == "plain":
                 continue
             for block in blocks(page):

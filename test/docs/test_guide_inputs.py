@@ -244,7 +244,7 @@ def test_every_message_has_the_key_of_its_row(sql, calls, keys):
 def test_the_fix_of_the_incident_spares_the_dead_letters_of_another_consumer(sql):
     sql("""SELECT acemq.declare_queue('other'), acemq.bind('other', 'shop', 'order.placed'),
                   acemq.consumer_define('other', 'other', 'bill', '{"dead_letters": "table"}')""")
-    sql(block_with("'EURO'", "09"))
+    sql(block_with("'EURO'", "07"))
     use_up_attempts(sql)
-    sql(block_with("dead_letter_discard", "09").removeprefix("BEGIN;").removesuffix("COMMIT;"))
+    sql(block_with("dead_letter_discard", "07").removeprefix("BEGIN;").removesuffix("COMMIT;"))
     assert sql("SELECT consumer, count(*) FROM acemq.dead_letters GROUP BY 1") == [("other", 14)]

@@ -27,7 +27,7 @@ STATES = {
 @pytest.mark.parametrize("state, column", [(state, column) for state in STATES for column in (MOVE_ON, GIVE_UP)
                                            if (state, column) != ("waiting for a retry", MOVE_ON)])
 def test_the_view_and_the_call(db, state, column):
-    cells = next(line for line in text_of(TOP / "docs/how-to/troubleshooting.md").splitlines()
+    cells = next(line for line in text_of(TOP / "docs/operating/troubleshooting.md").splitlines()
                  if f"**{state}**" in line).split(" | ")
     view = re.search(r"acemq\.\w+", cells[1])[0]
     function = re.search(r"`(\w+\(.*?\))`", cells[column])[1]

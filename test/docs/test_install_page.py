@@ -15,7 +15,7 @@ from proxy import Link
 @pytest.mark.long_only
 def test_a_consumer_declares_only_what_it_may_configure(site, monkeypatch):
     """The test's broker need not be of those versions, so this reads the declares on the wire."""
-    page = text_of(TOP / "docs/how-to/install.md")
+    page = text_of(TOP / "docs/operating/install.md")
     allowed = re.search(r"^\| consume `Q`.*? \| (.*?) \|", page, re.M)[1] + page.partition("4.2.6")[2].split("\n\n")[0]
     declared, note = set(), Link.note
 

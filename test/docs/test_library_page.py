@@ -1,4 +1,4 @@
-"""What docs/how-to/from-a-library.md says of keys and timers.  test_examples.py moves the rows of the outbox."""
+"""What docs/operating/from-a-library.md says of keys and timers.  test_examples.py moves the rows of the outbox."""
 
 import json
 import uuid

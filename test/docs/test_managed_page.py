@@ -85,5 +85,5 @@ def test_handling_messages_again(shop, broker):
     """test_examples.py runs the page too.  Here it has the roles of managed.md."""
     shop.run(OWNER, "UPDATE acemq.settings SET outbox_retention = '1d'")
     with Relay(shop, broker.vhost(), PGUSER=OWNER):
-        shop.read("docs/how-to/idempotency.md")
+        shop.read("docs/idempotency/idempotency.md")
     assert shop.run(OWNER, "SELECT acemq.idempotency_forget('billing:order-1')") == [(False,)]

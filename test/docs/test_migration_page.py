@@ -1,4 +1,4 @@
-"""The rollback, the pipeline's check and the squash of how-to/migration-tools.md, as they are printed."""
+"""The rollback, the pipeline's check and the squash of migration-tools.md, as they are printed."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ from manual import code_block, edited
 
 pytestmark = pytest.mark.long_only
 
-PAGE = "how-to/migration-tools.md"
+PAGE = "deploys/migration-tools.md"
 TABLES = code_block(PAGE, containing="CREATE TABLE sales")
 DEFINITIONS = code_block(PAGE, "sql", containing="deploy_end")
 TRY_BEGIN = code_block(PAGE, "plpgsql", "Deploy when an instance starts")

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from messages import CALLS, VARIES, checks_of_the_doctor, errors_of, messages
-from pages import PAGES, REFERENCE, TOP, blocks, files, manual, name_of, prose, text_of
+from pages import FEATURES, PAGES, REFERENCE, TOP, blocks, files, manual, name_of, prose, text_of
 
 # ---- the reference, compared with the server ----
 
@@ -242,7 +242,7 @@ def test_links(page):
     assert not wrong
 
 
-@pytest.mark.parametrize("page", files("docs/*/*.md"), ids=name_of)
+@pytest.mark.parametrize("page", files("docs/guarantees.md", "docs/*/*.md"), ids=name_of)
 def test_every_page_is_in_the_index(page):
     assert f"]({page.relative_to(TOP / 'docs')})" in text_of(TOP / "docs/README.md")
 
@@ -292,10 +292,11 @@ def test_blocks_are_closed():
     assert all(blocks(page) is not None for page in PAGES)
 
 
-def test_every_how_to_page_says_which_install_it_is_for():
+def test_every_page_of_a_feature_says_which_install_it_is_for():
     """test_examples.py holds the page's SQL to that answer."""
     beginning = r"# .+\n\n\*Managed servers: (yes|no|in part)\b[^*]*\.\*\n"
-    assert [name_of(page) for page in files("docs/how-to/*.md") if not re.match(beginning, text_of(page))] == []
+    pages = files(*(f"docs/{folder}/*.md" for folder in FEATURES))
+    assert [name_of(page) for page in pages if not re.match(beginning, text_of(page))] == []
 
 
 def test_no_example_casts_a_parameter_straight_to_json():

@@ -15,7 +15,7 @@ from pages import TOP, blocks_for
 README = TOP / "README.md"
 RECEIVE = "SELECT receive_sale(%s, %s::text::jsonb)"
 
-# What docs/how-to/install.md asks for: to configure, to write and to read.
+# What docs/operating/install.md asks for: to configure, to write and to read.
 PERMISSIONS = ("orders|sales|acemq.dlx|(welcome|billing)(.dlq|.parked)?|acemq.state.*",
                "orders|sales|acemq.dlx|(welcome|billing)(.dlq|.parked)?|acemq.state.*|amq.default",
                "orders|acemq.dlx|welcome|billing|billing.dlq|acemq.state.*")

@@ -16,12 +16,11 @@ from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_consumer
 from page_runner import left_as_it_was
-from pages import TOP, blocks, blocks_for
+from manual import code_blocks, page_named
+from pages import blocks, blocks_for
 from psql import Psql
 
 pytestmark = pytest.mark.both_installs
-
-HOW_TO = TOP / "docs/how-to"
 
 # marks: a text from each block to run.  query: what the recipe has done with a case's input.
 Recipe = collections.namedtuple("Recipe", "page marks query needs", defaults=[None])
@@ -31,10 +30,10 @@ REPLY = "SELECT {} FROM acemq.test_messages() WHERE routing_key = 'replies'"
 VIEWS = Recipe("batches", ["TABLE page_views"], "TABLE page_views")
 SHIPPING = Recipe("batches", ["TABLE shipments"], "TABLE shipments")
 BALANCES = Recipe("streams", ["declare_stream", "TABLE balances"], "SELECT total FROM balances", "stream readers")
-APPROVAL = Recipe("saga-recipes", ["TABLE payouts"], "SELECT expense FROM payouts", "sagas")
-TRIP = Recipe("saga-recipes", ["start_hotel"], "SELECT trip FROM rooms", "sagas")
-ANNOUNCE = Recipe("recipes", ["announce_failure"], "SELECT payload FROM acemq.test_queue('failed-orders')", "sagas")
-DEBOUNCE = Recipe("recipes", ["TABLE documents"], "SELECT payload -> 'id' FROM acemq.test_messages()")
+APPROVAL = Recipe("sagas", ["TABLE payouts"], "SELECT expense FROM payouts", "sagas")
+TRIP = Recipe("sagas", ["start_hotel"], "SELECT trip FROM rooms", "sagas")
+ANNOUNCE = Recipe("sagas", ["announce_failure"], "SELECT payload FROM acemq.test_queue('failed-orders')", "sagas")
+DEBOUNCE = Recipe("scheduling", ["TABLE documents"], "SELECT payload -> 'id' FROM acemq.test_messages()")
 TENANTS = Recipe("tenants", ["TABLE invoices", "mark_paid"],
                  "SELECT tenant FROM invoices WHERE paid UNION ALL SELECT 'receipt' FROM acemq.test_queue('receipts')")
 SECRET = Recipe("row-changes", ["TABLE users ("], "SELECT payload -> 'after' FROM acemq.test_messages()")
@@ -44,7 +43,7 @@ HOLDS = Recipe("scheduling", ["TABLE holds"], "SELECT state FROM holds")
 QUOTE = Recipe("request-reply", ["TABLE prices"], REPLY.format("payload -> 'cents'"))
 REPORTS = Recipe("scheduling", ["TABLE reports"], "SELECT day::text FROM reports")
 SIGNUP = Recipe("routing-slips", ["declare_pipeline", "TABLE subscribers"], "TABLE subscribers", "the mode step")
-CITUS = Recipe("citus", ["TABLE billed"], "SELECT order_id FROM invoices")
+CITUS = Recipe("scaling", ["TABLE billed"], "SELECT order_id FROM invoices")
 CELERY = Recipe("frameworks", ["FUNCTION divide"], REPLY.format(
     "CASE payload ->> 'status' WHEN 'SUCCESS' THEN payload -> 'result' ELSE payload -> 'status' END"))
 NEST = Recipe("frameworks", ["FUNCTION share"], REPLY.format("payload -> 'response'"))
@@ -52,13 +51,13 @@ SYMFONY = Recipe("frameworks", ["TABLE php_messages"], "SELECT fields ->> 'uuid'
 PAYOUTS = Recipe("idempotency", ["TABLE payouts"], """SELECT concat_ws(' ', n, answer -> 'status', answer -> 'balance')
     FROM answers UNION ALL SELECT 'pay ' || (payload ->> 'cents') FROM acemq.test_queue('payouts')
     UNION ALL SELECT 'rest ' || cents FROM wallets WHERE id = 'acme'""")
-SCHEMAS = Recipe("schema-registry", ["register_as('order.refunded'"],
+SCHEMAS = Recipe("schemas", ["register_as('order.refunded'"],
                  "SELECT schema_version FROM acemq.schema_versions('order.refunded')")
 MQTT = Recipe("frameworks", ["TABLE measurements"], "SELECT value FROM measurements")
 
 
 def text_with(page, *marks):
-    texts = ["\n".join(block.lines) for block in blocks(HOW_TO / f"{page}.md") if block.info.startswith("sql")]
+    texts = ["\n".join(block.lines) for block in blocks(page_named(f"{page}.md")) if block.info.startswith("sql")]
     assert all(mark in "".join(texts) for mark in marks)
     return "\n".join(text for text in texts if any(mark in text for mark in marks))
 
@@ -347,7 +346,9 @@ SEARCHES = [("joann@example.com", "ann@example.com", True), ("joann@example.com"
 @pytest.mark.extension_only("sagas", cases=["saga"])
 @pytest.mark.parametrize("place", PLACES)
 def test_the_search_for_a_person_lists_and_deletes_nothing(module_db, install, place):
-    search = "\n".join(line for block in blocks_for(HOW_TO / "personal-data.md", install) for line in block.lines)
+    page = page_named("retention.md")
+    runnable = ["\n".join(block.lines) + "\n" for block in blocks_for(page, install)]
+    search = "".join(text for text in runnable if text in code_blocks(page, heading="Personal data"))
     tables = ["dead_letters", "outbox", "idempotency", "claim_check", *(["sagas"] if "saga" in place else [])]
     count = "".join(f"SELECT count(*) FROM acemq.{table};" for table in tables)
     quote = module_db.connect().cursor().mogrify

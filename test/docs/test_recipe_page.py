@@ -1,4 +1,4 @@
-"""The recipes of the how-to pages do what the pages say."""
+"""The recipes of the manual do what their pages say."""
 
 import datetime
 import json
@@ -13,12 +13,13 @@ from checks import await_until
 from cluster import Cluster, bin_dir
 from consuming import publish_all
 from managed import relaying_database
-from pages import TOP, blocks
+from manual import page_named
+from pages import blocks
 from rabbit import Broker
 
 
-def block_with(text, page="recipes"):
-    (found,) = [block for block in blocks(TOP / f"docs/how-to/{page}.md") if text in "\n".join(block.lines)]
+def block_with(text, page="scheduling"):
+    (found,) = [block for block in blocks(page_named(f"{page}.md")) if text in "\n".join(block.lines)]
     return "\n".join(found.lines)
 
 
@@ -50,7 +51,7 @@ def test_debouncing_misses_no_change(db):
 
 @pytest.mark.extension_only("sagas")
 def test_only_a_failed_saga_is_announced(db):
-    db.sql(replaced(block_with("announce_failure"), "1 day", "1 s"))
+    db.sql(replaced(block_with("announce_failure", "sagas"), "1 day", "1 s"))
     db.sql("""SELECT acemq.saga_signal(acemq.saga_start('checkout', '{"order": 1}'), 'approved'),
                      acemq.saga_start('checkout', '{"order": 2}')""")
     await_until(lambda: db.sql("SELECT state FROM acemq.sagas ORDER BY data") == [("complete",), ("compensated",)], 60)
@@ -81,7 +82,7 @@ def test_pg_cron_sends_the_message(broker, install):
 
 @pytest.mark.long_only
 def test_a_shovel_reaches_a_broker_that_was_down(install_cluster, broker):
-    enable, command = block_with("set_parameter").split("\n", 1)
+    enable, command = block_with("set_parameter", "sending").split("\n", 1)
     partner = broker.vhost()
     partner.declare("shipments", "orders", "order.shipped")
     with Broker(plugins=enable.split()[2:]) as own:
@@ -95,7 +96,7 @@ def test_a_shovel_reaches_a_broker_that_was_down(install_cluster, broker):
                                                   headers => '{"tenant": "acme"}')""", (name,))
                 db.sql("SELECT acemq.outbox_sweep('1 min')")
 
-            db.sql(block_with("'to-partner'"))
+            db.sql(block_with("'to-partner'", "sending"))
             db.sql("SELECT acemq.topology_wait('1 min')")
             own.ctl(*shlex.split(command)[1:])
             ship("first")

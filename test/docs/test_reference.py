@@ -72,7 +72,7 @@ def test_every_optional_argument_is_explained(module_db):
 @contextlib.contextmanager
 def extension(cluster, vhost, relay_settings):
     """A session in a database that sends, and the function that ends the sending as testing.md says."""
-    keys = cluster.secret_file("keys", key_file_of(TOP / "docs/how-to/encryption.md"))
+    keys = cluster.secret_file("keys", key_file_of(TOP / "docs/outbox/encryption.md"))
     settings = {**relay_settings(vhost), "acemq.key_file": keys, "acemq.outbox_retention": "1d"}
     with left_as_it_was(cluster), cluster.database("examples", settings) as database:
         with contextlib.closing(Psql(database)) as session:

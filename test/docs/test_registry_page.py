@@ -1,4 +1,4 @@
-"""The command of schema-registry.md registers a file however it was saved."""
+"""The command of schemas.md registers a file however it was saved."""
 
 import json
 import os
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.both_installs
 def test_the_pipeline_and_the_application_register_one_file(module_db, tmp_path):
     def run_pipeline():
         cluster = module_db.cluster
-        return subprocess.run(["sh", "-c", program("schema-registry.md", "sh")], cwd=tmp_path, env=dict(
+        return subprocess.run(["sh", "-c", program("schemas.md", "sh")], cwd=tmp_path, env=dict(
             cluster.environment(), PATH=f"{cluster.bin}:{os.defpath}", DIRECT_DATABASE_URL=module_db.name,
             PGCLIENTENCODING="LATIN1")).returncode
 

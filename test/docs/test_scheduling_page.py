@@ -20,7 +20,7 @@ BERLIN = zoneinfo.ZoneInfo("Europe/Berlin")
 
 
 def block_with(text):
-    texts = ["\n".join(block.lines) for block in blocks(TOP / "docs/how-to/scheduling.md")]
+    texts = ["\n".join(block.lines) for block in blocks(TOP / "docs/outbox/scheduling.md")]
     (found,) = [block for block in texts if text in block]
     return found
 

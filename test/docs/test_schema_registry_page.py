@@ -9,7 +9,7 @@ from manual import code_block, edited, printed_files
 
 pytestmark = [pytest.mark.both_installs, pytest.mark.long_only]
 
-PAGE = "how-to/schema-registry.md"
+PAGE = "registry/schemas.md"
 
 
 @pytest.mark.parametrize("install_libraries, command, name", [

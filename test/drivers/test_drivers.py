@@ -127,7 +127,7 @@ def test_the_statements_for_node_work_with_postgres_js(run):
 
 @pytest.mark.parametrize("client", NODE_CLIENTS)
 def test_json_that_is_cast_through_text_is_encoded_once(run, client):
-    send_many = code_block("guide/04-send.md", "js").replace("'shop'", "'orders'")
+    send_many = code_block("guide/02-send.md", "js").replace("'shop'", "'orders'")
     messages = run("js", NODE_CLIENTS[client] + """
         const orders = [{ id: 1 }, { id: 2, note: 'a "b", {c}' }], order = JSON.stringify({ id: 3 });
         """ + send_many + """
@@ -141,7 +141,7 @@ def test_json_that_is_cast_through_text_is_encoded_once(run, client):
 
 @pytest.mark.parametrize("form, added", [("printed", 50), ("without count", 1), ("unread", 0)])
 def test_a_message_for_each_row_with_asyncpg(run, form, added):
-    printed = code_block("how-to/drivers.md", "sql", "Add a message for each row")
+    printed = code_block("outbox/drivers.md", "sql", "Add a message for each row")
     printed = printed.replace("'1 s'", "'0 s'").rstrip(";\n")
     query = {"printed": printed, "without count": printed.replace("count(", "("),
              "unread": f"WITH unread AS ({printed}) SELECT 1"}[form]

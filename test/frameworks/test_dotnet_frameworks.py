@@ -1,4 +1,4 @@
-"""The recipes of docs/how-to/dotnet-frameworks.md, as printed, against the real libraries and in both directions."""
+"""The recipes of docs/stacks/dotnet-frameworks.md, as printed, against the real libraries and in both directions."""
 
 import functools
 import json
@@ -21,7 +21,7 @@ from proxy import Proxy
 
 pytestmark = [pytest.mark.long_only, pytest.mark.dotnet]
 
-PAGE = DOCS / "how-to/dotnet-frameworks.md"
+PAGE = DOCS / "stacks/dotnet-frameworks.md"
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 TRACEPARENT = f"00-{TRACE}-00f067aa0ba902b7-01"
 

@@ -1,4 +1,4 @@
-"""The recipes of docs/how-to/frameworks.md, as printed, against the real frameworks and in both directions."""
+"""The recipes of docs/stacks/frameworks.md, as printed, against the real frameworks and in both directions."""
 
 import re
 
@@ -14,7 +14,7 @@ from other_side import HERE, apply
 
 pytestmark = pytest.mark.long_only
 
-PAGE = DOCS / "how-to/frameworks.md"
+PAGE = DOCS / "stacks/frameworks.md"
 
 
 def recipe(heading):
@@ -29,7 +29,7 @@ def python():
 @pytest.fixture
 def quotes(db):
     """The manual's SQL responder, which knows only the price of tea."""
-    responder = code_block("how-to/request-reply.md", "sql", "Answer requests")
+    responder = code_block("consumers/request-reply.md", "sql", "Answer requests")
     apply(db, edited(responder, "SELECT acemq.topology_wait();", ""))
 
 

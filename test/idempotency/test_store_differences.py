@@ -1,4 +1,4 @@
-"""Settings, warnings and old snapshots of the stores: where the installs agree, and what plain-install.md lists."""
+"""Settings, warnings and old snapshots of the stores: where the installs agree, and what the manual lists."""
 
 import contextlib
 import itertools

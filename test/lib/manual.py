@@ -9,6 +9,12 @@ DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
 _HEADING_OR_BLOCK = re.compile(r"^(#+) ([^\n]*)|^ *```(\w*)([^\n]*)\n(.*?)^ *```", re.M | re.S)
 
 
+def page_named(name):
+    """The path of the only page with this file name, in whichever folder of docs/."""
+    (page,) = DOCS.glob(f"*/{name}")
+    return page
+
+
 def code_blocks(page, language=None, heading=None, containing="", marked=True):
     """The texts of a page's blocks, in order.  `page` is absolute, or relative to docs/.
 

@@ -23,7 +23,7 @@ from checks import await_until
 from manual import DOCS, code_block
 
 ENGINES = ("opensearch", "elasticsearch")
-PAGE = "how-to/search.md"
+PAGE = "views/search.md"
 PROGRAM = DOCS.parent / "examples/consumers/search/consumer.py"
 
 _ELASTICSEARCH = "org.elasticsearch.distribution.integ-test-zip:elasticsearch:8.17.0:zip"

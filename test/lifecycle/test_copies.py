@@ -171,7 +171,7 @@ def test_a_copy_in_the_same_cluster(db, relay_settings, copy):
 
 
 def test_a_copy_that_sends_nothing_old(db, relay_settings):
-    """What waits in it is deleted while it is fenced, as docs/how-to/backups.md says; what is added afterwards goes out."""
+    """What waits in it is deleted while it is fenced, as docs/operating/backups.md says; what is added afterwards goes out."""
     db.vhost.declare("events", exchange="orders", binding="#")
     db.sql("SELECT acemq.relay_pause()")
     fill(db.cluster, db.name)

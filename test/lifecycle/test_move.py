@@ -1,4 +1,4 @@
-"""A move to another server by logical replication, as docs/how-to/backups.md describes it."""
+"""A move to another server by logical replication, as docs/operating/backups.md describes it."""
 
 import json
 import os

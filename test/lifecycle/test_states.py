@@ -24,7 +24,7 @@ from processes import write_file
 
 STOPPED = 10.0
 IO_TIMEOUT = 5.0
-# Two seconds more for the worker (docs/how-to/operating.md), and two for the drop itself; a second wait for the broker would be 10 s.
+# Two seconds more for the worker (docs/operating/maintenance.md), and two for the drop itself; a second wait for the broker would be 10 s.
 DROPPED = IO_TIMEOUT + 4.0
 # Generous, since a test machine has other work; without the relay a commit is as fast.
 COMMITTED = 4.0

@@ -9,8 +9,9 @@ from failures import error_of
 from managed import OPERATOR, OWNER, plain_database, script
 from manual import code_blocks
 
-PAGES = ("reference/plain-install.md", "how-to/move-to-extension.md", "how-to/own-relay.md")
-SETTINGS, MOVE, INDEXES = [block for page in PAGES for block in code_blocks(page, "sql")]
+(SETTINGS,) = code_blocks("operating/managed.md", "sql", "Settings")
+(MOVE,) = code_blocks("operating/install.md", "sql", "Moving from the plain SQL install to the extension")
+(INDEXES,) = code_blocks("outbox/own-relay.md", "sql")
 
 
 def client(database, program, *arguments, user=OWNER):

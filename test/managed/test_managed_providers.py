@@ -1,4 +1,4 @@
-"""What docs/how-to/managed.md says of providers, as far as stock servers can imitate them."""
+"""What docs/operating/managed.md says of providers, as far as stock servers can imitate them."""
 
 import re
 import subprocess

@@ -13,7 +13,7 @@ from managed import plain_database
 
 pytestmark = pytest.mark.plain_only("these are the claims of acemq-relay")
 
-DRAIN_STEP = 2000  # the messages that each claim of a drain searches, as limits.md says
+DRAIN_STEP = 2000  # the messages that each claim of a drain searches, as the manual says
 SIZE = 3 * STEP
 
 

@@ -348,7 +348,7 @@ def test_a_lease_that_ran_out_bars_the_cancel_until_the_relay_has_tried(db, queu
     assert not db.value("SELECT acemq.outbox_cancel('leased')")
     db.sql("SELECT acemq.relay_resume()")
     await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
-    if db.is_plain:  # acemq-relay remembers the lease, as limits.md says
+    if db.is_plain:  # acemq-relay remembers the lease, as the manual says
         assert db.sql("SELECT leased_by FROM acemq.outbox") == [(None,)]
         assert not db.value("SELECT acemq.outbox_cancel('leased')")
         assert db.status()["pending"] == 1

@@ -28,7 +28,7 @@ TABLES = ["outbox", "idempotency", "idempotency_result", "claim_check", "dead_le
 MAX_ROWS = 1000  # that a statement may read from one of them: the largest batch
 FILL_ROWS = 1300
 
-# What may read more: a pattern for Scan.origin, and one for the table or index.  limits.md names the common ones.
+# What may read more: a pattern for Scan.origin, and one for the table or index.  The manual names the common ones.
 MAY_SCAN = [
     # An index for these would slow down adding, consuming, or every saga run.
     ("^find_.*_find_in_outbox ", "outbox.*"),
@@ -60,7 +60,7 @@ MAY_SCAN = [
     # The worker passes over the outbox in ranges of ids, which are limited but larger than MAX_ROWS.
     (r"id OPERATOR\(pg_catalog.>=\) \$. AND id OPERATOR\(pg_catalog.<=\) \$", "outbox_pkey"),
 ]
-# The extension lacks two indexes that only a relay outside the server needs: see docs/how-to/own-relay.md.
+# The extension lacks two indexes that only a relay outside the server needs: see docs/outbox/own-relay.md.
 MAY_SCAN_IN_EXTENSION = [
     ("^locked_message ", "outbox_pkey"),  # the doctor, only during a stall
     ("^outbox_claim .*WITH waiting", "outbox_pkey"),
@@ -69,12 +69,12 @@ MAY_SCAN_IN_EXTENSION = [
     ("^relay_(heartbeat _advance_bookmark|has_work) ", "outbox_pkey"),
 ]
 # If the statistics say that a good part of the outbox is retired, the primary key seems as good for
-# finding those messages as their own index.  limits.md states this.
+# finding those messages as their own index.  The manual states this.
 MAY_SCAN_WITH_TINY_STATISTICS = [("_advance_bookmark .*_occupied_ids", "outbox_pkey")]
 
 # The heartbeat first runs this statement after three seconds, and the tables must not be filled before that.  A session
 # caches the height of each index until it next reads that index.  Right after the fill, the primary key would therefore
-# seem lower than the index of retired messages, and be chosen.  limits.md states this too.
+# seem lower than the index of retired messages, and be chosen.  The manual states this too.
 LOOK_BETWEEN_RANGES = "unnest(acemq._bookmarked_ids(NULL) - ids)"
 
 # Public functions and views that are left out.

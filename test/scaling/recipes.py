@@ -3,6 +3,6 @@
 from manual import code_blocks
 
 
-def recipe(heading, page="how-to/scaling.md"):
+def recipe(heading):
     """The first code block under a heading."""
-    return code_blocks(page, heading=heading)[0]
+    return code_blocks("operating/scaling.md", heading=heading)[0]

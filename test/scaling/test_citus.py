@@ -53,7 +53,7 @@ def db(request):
         for heading in ("Citus", "Send from the node that has the row", "Handle a message once"):
             said = db.cluster.run("psql", "-h", db.cluster.sockets, "-p", str(db.cluster.port), "-U", "postgres",
                                   "-v", "ON_ERROR_STOP=1", "-f",
-                                  db.cluster.secret_file("recipe.sql", recipe(heading, "how-to/citus.md")))
+                                  db.cluster.secret_file("recipe.sql", recipe(heading)))
             assert "ERROR" not in said
         yield db
 

@@ -1,4 +1,4 @@
-"""The products of docs/how-to/search.md, with the page's statements and commands."""
+"""The products of docs/views/search.md, with the page's statements and commands."""
 
 import contextlib
 import itertools

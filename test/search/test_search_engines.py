@@ -1,4 +1,4 @@
-"""docs/how-to/search.md and its program on real engines.  They are in one file, so that one engine runs at a time."""
+"""docs/views/search.md and its program on real engines.  They are in one file, so that one engine runs at a time."""
 
 import concurrent.futures
 import contextlib

@@ -17,6 +17,6 @@ def test_the_tests_it_names():
 
 
 def test_every_guarantee_has_a_test():
-    promised = re.findall(r"^- \*\*(G\d+) ", (TOP / "docs/reference/guarantees.md").read_text(encoding="utf-8"), re.M)
+    promised = re.findall(r"^- \*\*(G\d+) ", (TOP / "docs/guarantees.md").read_text(encoding="utf-8"), re.M)
     rows = re.findall(r"^\| (G[^|]*) \| `test/", (TOP / "test/RELIABILITY.md").read_text(encoding="utf-8"), re.M)
     assert promised and set(promised) == set(", ".join(rows).split(", "))

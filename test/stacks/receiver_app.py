@@ -16,7 +16,7 @@ from consuming import publish
 from manual import code_block
 from stacks import PASSWORD, Project, cases
 
-PAGE = "how-to/application-consumer.md"
+PAGE = "consumers/application-consumer.md"
 ROLE = code_block(PAGE, containing="ALTER ROLE")
 MAX_ATTEMPTS = 10
 WAIT = 60  # seconds; only a failing test waits that long

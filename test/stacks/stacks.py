@@ -10,7 +10,7 @@ from collections.abc import Callable
 import pins
 from manual import DOCS, code_block, printed_files
 
-GENERAL_PAGE = "how-to/migration-tools.md"
+GENERAL_PAGE = "deploys/migration-tools.md"
 TABLES = code_block(GENERAL_PAGE, "sql", containing="CREATE TABLE sales")
 SHARED_FILES = printed_files(GENERAL_PAGE, "db/acemq_definitions.sql", "db/acemq_reset.sql")
 RESET = code_block(GENERAL_PAGE, "sh", "Reset a development database")

@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.long_only, pytest.mark.timeout(1800),
 
 SEED = os.environ.get("ACEMQ_ROW_SEED", "1")
 WRITERS = 3
-DELETE = edited(code_block("how-to/drivers.md", containing="DELETE FROM sales"), "id = 1", "id = %s")
+DELETE = edited(code_block("outbox/drivers.md", containing="DELETE FROM sales"), "id = 1", "id = %s")
 
 
 class Shop:

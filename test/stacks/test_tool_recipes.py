@@ -102,7 +102,7 @@ def check_warnings(tool, project, shop):
 
 @contextlib.contextmanager
 def without_superuser(project, shop):
-    """The role has the template database of docs/how-to/testing.md instead."""
+    """The role has the template database of docs/consumers/testing.md instead."""
     with shop.cluster.database("shop_template") as template:
         template.sql("ALTER DATABASE shop_template OWNER TO shop; SELECT acemq.grant_access('shop', 'admin')")
         template.close()

@@ -18,7 +18,7 @@ from either_relay import SWEEP, WAIT
 from managed import OPERATOR, Relay, plain_database, served_database
 from manual import DOCS, code_block
 
-PAGE = "how-to/operating.md"
+PAGE = "operating/maintenance.md"
 CHECK = "replaced broker"
 LOGGED = "the broker has lost what was declared"
 EVENTS = """SELECT acemq.outbox_add('events', 'placed', to_jsonb(n), headers => '{"x-tenant": 7}')

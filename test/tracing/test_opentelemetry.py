@@ -33,7 +33,7 @@ def test_the_spans_of_application_and_database_form_one_trace(db, collector, nod
     db.sql("""CREATE TABLE orders (id int PRIMARY KEY);
               CREATE TRIGGER t AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('changes')""")
     consume(db, "PERFORM acemq.outbox_add('', 'invoices', m.payload);", "billing", declare=False)
-    page = (HERE.parents[1] / "docs/how-to/tracing.md").read_text("utf-8")
+    page = (HERE.parents[1] / "docs/operating/tracing.md").read_text("utf-8")
     (recipe,) = re.findall(r"^```js\n(.*?)^```", page, re.M | re.S)
     assert node("application.js", RECIPE=recipe, COLLECTOR=collector.url, **db.cluster.environment(db.name),
                 BROKER_URL=db.vhost.url(password=db.vhost.broker.password)) == 0

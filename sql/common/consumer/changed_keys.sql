@@ -59,7 +59,7 @@ BEGIN
         PERFORM acemq._warn(
             format('idempotency_scope "%s" lacks keys of "%s", so consumer "%s" may handle a message again',
                    c.idempotency_scope, old.idempotency_scope, c.name),
-            concat('First pause the consumer and copy the keys, as docs/how-to/reorganize.md '
+            concat('First pause the consumer and copy the keys, as docs/deploys/deploys.md#split-merge-or-move-a-consumer '
                    'shows for a split.',
                    -- _shared_scopes() warns of keeping a scope that another handler has.
                    (SELECT format('  Or keep the option "idempotency_scope": %s.',

@@ -105,7 +105,7 @@ COMMENT ON FUNCTION acemq._shared_scopes IS
 
 CREATE OR REPLACE FUNCTION acemq._shared_scopes_hint() RETURNS text LANGUAGE sql IMMUTABLE AS $$
     SELECT 'Give each consumer an idempotency_scope of its own.  First pause the one that changes '
-           'and copy the keys, as docs/how-to/reorganize.md shows for a split.'
+           'and copy the keys, as docs/deploys/deploys.md#split-merge-or-move-a-consumer shows for a split.'
 $$;
 COMMENT ON FUNCTION acemq._shared_scopes_hint IS 'internal: the cure for _shared_scopes()';
 
@@ -145,7 +145,7 @@ CREATE OR REPLACE FUNCTION acemq._warn_of_splits(deploy text, successions jsonb)
 AS $$
 DECLARE
     s record;
-    steps constant text := 'docs/how-to/reorganize.md has the steps.';
+    steps constant text := 'docs/deploys/deploys.md#split-merge-or-move-a-consumer has the steps.';
 BEGIN
     FOR s IN
         WITH lost AS MATERIALIZED (SELECT * FROM acemq._lost_bindings(deploy, successions)
@@ -345,7 +345,7 @@ AS $$
         format('consumer "%s" does not finish queue "%s" of the removed consumer "%s"',
                c.name, f.queue, f.name),
         format('If it is to take over the work of "%s", first give both one idempotency_scope, as '
-               'docs/how-to/reorganize.md shows for a merge.  The doctor reports messages '
+               'docs/deploys/deploys.md#split-merge-or-move-a-consumer shows for a merge.  The doctor reports messages '
                'that stay in the queue.', f.name))
     FROM acemq._binding_heirs($1, ARRAY(SELECT consumer ->> 'queue' FROM acemq.former_consumer
                                         WHERE removed_at = now()

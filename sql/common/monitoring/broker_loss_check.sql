@@ -9,7 +9,7 @@ AS $$
         'Messages for named exchanges wait for five minutes, so that all services can bind again.  '
         'Start them, and then call acemq.relay_resume(), which ends that wait, this report and a pause.  '
         'The old broker''s messages are missing, and so are those that any service sent before a queue '
-        'was bound again: see docs/how-to/operating.md#if-the-doctor-reports-a-replaced-broker.  '
+        'was bound again: see docs/operating/maintenance.md#if-the-doctor-reports-a-replaced-broker.  '
         'For each published view, in any service, run CALL acemq.state_send_all(...) without a queue.'
     FROM acemq._find('SELECT found_at::text FROM acemq.broker_loss', VARIADIC ARRAY['broker_loss'])
 $$;

@@ -22,7 +22,7 @@ BEGIN
         RETURN QUERY SELECT 'topology', count = 0,
             acemq._findings_in('acemq.topology', count, 'refused', example),
             'Fix what the broker''s reason names, in your definitions or in the broker.  The relay '
-            'keeps trying.  Read docs/reference/topology.md#refused-declarations before you delete '
+            'keeps trying.  Read docs/outbox/topology.md#refused-declarations before you delete '
             'an object or call acemq.undeclare(), which can lose messages.'
         FROM acemq._refused_declarations();
     END IF;

@@ -119,7 +119,7 @@ AS $$
              'field at the level backward, and deploy the receivers first.  '
         ELSE '' END
         || 'For a breaking change, use a new subject and a new routing key, as '
-           'docs/how-to/schema-registry.md shows.'
+           'docs/registry/schemas.md shows.'
 $$;
 COMMENT ON FUNCTION acemq._incompatibility_hint IS
     'internal: the way out when a level refuses a version for this problem';

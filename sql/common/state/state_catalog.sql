@@ -125,7 +125,7 @@ BEGIN
     SELECT '0A000', format('%s reads the time of the transaction, in %s', v.source, min(
                pg_describe_object(coalesce(c.tableoid, class), coalesce(c.oid, object), 0))),
            'No write tells when such a row changes. Use clock_timestamp() and a timer: see '
-           'docs/how-to/scheduling.md#rows-that-appear-or-end-at-a-time.'
+           'docs/outbox/scheduling.md#rows-that-appear-or-end-at-a-time.'
     FROM acemq._state_uses(v) LEFT JOIN pg_rewrite r ON (class, object) = (r.tableoid, r.oid)
     LEFT JOIN pg_class c ON c.oid = ev_class
     LEFT JOIN pg_proc p ON (class, object) = (p.tableoid, p.oid)

@@ -71,7 +71,7 @@ AS $$
     SELECT coalesce(
         (SELECT format('Do not retry run %s until the service has told you that it did not act: that request timed out '
                        'before the upgrade to 0.9.0, and would get a new message id (runs like it: %s).  Read '
-                       'docs/reference/sagas.md#resolve-a-failed-compensation before you call acemq.saga_retry().',
+                       'docs/sagas/sagas.md#resolve-a-failed-compensation before you call acemq.saga_retry().',
                        example, count)
          FROM acemq._find($q$
              SELECT id::text FROM acemq.saga_run r JOIN acemq.saga USING (name, version)

@@ -24,7 +24,7 @@
 --   22023  via is neither, or has an option that cannot be had with it
 --   42939  via => 'ladder' and a header that starts with x-schedule-
 --
--- What is promised which way: docs/how-to/scheduling.md.
+-- What is promised which way: docs/outbox/scheduling.md.
 
 CREATE OR REPLACE FUNCTION acemq.schedule_at(
     due timestamptz, exchange text, routing_key text, payload text,

@@ -1,4 +1,4 @@
--- Avro, on top of the schema registry.  See docs/how-to/avro.md.
+-- Avro, on top of the schema registry.  See docs/registry/avro.md.
 
 CREATE OR REPLACE FUNCTION acemq._schema_registry_changed() RETURNS trigger
     LANGUAGE c VOLATILE PARALLEL UNSAFE

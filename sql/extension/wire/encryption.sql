@@ -1,4 +1,4 @@
--- Encrypted bodies.  See docs/how-to/encryption.md.
+-- Encrypted bodies.  See docs/outbox/encryption.md.
 
 CREATE OR REPLACE FUNCTION acemq.encrypt(ring text, plaintext bytea) RETURNS bytea
     LANGUAGE c VOLATILE PARALLEL UNSAFE

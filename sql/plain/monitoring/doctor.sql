@@ -65,7 +65,7 @@ BEGIN
                  coalesce(facts ->> 'silent', facts ->> 'relay' || ' is running', 'no relay has reported since ' || max(seen_at), 'no relay has reported yet') AS detail,
                  coalesce(acemq._busy_relay_hint(),
                           'Start "acemq-relay run".  If it runs, see its log and "acemq-relay check": it may be unable to write, '
-                          'or wait for a synchronous standby.  For a snapshot or a restored backup, read docs/how-to/backups.md '
+                          'or wait for a synchronous standby.  For a snapshot or a restored backup, read docs/operating/backups.md '
                           'first, because it would send and consume like the original.') AS hint
           FROM acemq.relays
           UNION ALL SELECT * FROM acemq._check_privileges(
