@@ -69,6 +69,13 @@ def test_keywords(session):
         assert check(session, schema, valid, [invalid]) == [breach]
 
 
+def test_a_tuple_may_have_its_later_spelling_in_2019(session):
+    """Effect writes this for its target jsonSchema2019-09."""
+    pair = {"$schema": "https://json-schema.org/draft/2019-09/schema", "prefixItems": [{"type": "number"}] * 2}
+    check(session, pair | {"items": False}, [[1, 2]], [[1, "a"], [1, 2, 3]])
+    check(session, pair | {"items": {"type": "string"}}, [[1, 2, "a"]], [["a", "b"]])
+
+
 def test_patterns(session):
     cases = [
         ("^[a-z0-9-_]+$", ["a-b_1"], ["a.b", "A"]), (r"^[\w-.]+$", ["a-b."], ["é", ","]),

@@ -1,7 +1,8 @@
 -- The keywords of JSON Schema.  All other code learns a keyword's properties from this table.
 --
 --   since     the first draft in which it counts.  Drafts 4 and 6 get all keywords of draft 7, as in
---             Ajv, because their authors use them and OpenAPI 3.0 builds on draft 4
+--             Ajv, because their authors use them and OpenAPI 3.0 builds on draft 4.  2019-09 gets
+--             "prefixItems", because Effect writes it for that draft
 --   limits    the type of the values that it applies to; null for all
 --   value     what a file must give it; see _json_expected().  Null for a keyword of our own
 --   children  how a part holds its schemas: as "one", in a "list", or in a "map" by name
@@ -43,7 +44,7 @@ AS $$
     ('contains',              4,    'array',  'schema',          'one',  'trial',     NULL),
     ('minContains',           2019, 'array',  'count',           NULL,   'detail',    NULL),
     ('maxContains',           2019, 'array',  'count',           NULL,   'detail',    NULL),
-    ('prefixItems',           2020, 'array',  'schemas',         'list', 'members',   NULL),
+    ('prefixItems',           2019, 'array',  'schemas',         'list', 'members',   NULL),
     ('items',                 4,    'array',  'schema or tuple', 'one',  'members',   NULL),
     ('additionalItems',       4,    'array',  'schema',          NULL,   'detail',    NULL),
     ('unevaluatedItems',      2019, 'array',  'schema',          'one',  'members',   NULL),
