@@ -76,6 +76,13 @@ def test_a_tuple_may_have_its_later_spelling_in_2019(session):
     check(session, pair | {"items": {"type": "string"}}, [[1, 2, "a"]], [["a", "b"]])
 
 
+def test_a_reference_may_have_a_percent_encoded_slash(session):
+    """ts-json-schema-generator names a generic type after its arguments."""
+    names = {'File<"image/png">': {"const": 1}, "a": {"items": {"const": 1}}}
+    for name in "File%3C%22image%2Fpng%22%3E", "a%2Fitems":
+        check(session, {"items": {"$ref": f"#/definitions/{name}"}, "definitions": names}, [[1]], [[2]])
+
+
 def test_patterns(session):
     cases = [
         ("^[a-z0-9-_]+$", ["a-b_1"], ["a.b", "A"]), (r"^[\w-.]+$", ["a-b."], ["é", ","]),

@@ -104,6 +104,14 @@ DECLARE
     wanted text;
     target text;
 BEGIN
+    -- By the standard, %2F separates two steps.  ts-json-schema-generator writes it within a name.
+    IF strpos(split_part(ref, '#', 2), '%2F') > 0 THEN
+        target := acemq._json_referred(file, origin,
+            split_part(ref, '#', 1) || '#' || replace(split_part(ref, '#', 2), '%2F', '~1'));
+        IF acemq._json_at(file, target) IS NOT NULL THEN
+            RETURN target;
+        END IF;
+    END IF;
     IF is_local AND file #>> '{ids, 0, place}' = '#' THEN
         RETURN concat('#', pointer);
     END IF;
