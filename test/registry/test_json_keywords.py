@@ -83,6 +83,17 @@ def test_a_reference_may_have_a_percent_encoded_slash(session):
         check(session, {"items": {"$ref": f"#/definitions/{name}"}, "definitions": names}, [[1]], [[2]])
 
 
+def test_a_branch_may_have_its_loose_format_indirectly(session):
+    link = {"$ref": "#/$defs/link"}
+    names = {"link": {"type": "string", "format": "uri"}, "alias": link, "text": {"type": "string"}}
+    for branch in {"$ref": "#/$defs/alias"}, {"allOf": [link]}, {"$ref": "#/$defs/text", "format": "uri"}:
+        check(session, {"oneOf": [branch, {"const": "self"}], "$defs": names}, ["self", "https://a.example"], [1])
+    # The format of a property does not let an object fit two branches.
+    either = {"oneOf": [{"required": ["url"], "properties": {"url": link}}, {"required": ["path"]}], "$defs": names}
+    check(session, either, [{"url": "urn:a"}], [{"url": "urn:a", "path": "a"}])
+    assert "refers to itself" in str(register(session, '{"oneOf": [{"allOf": [{"$ref": "#/oneOf/0"}]}]}')[1])
+
+
 def test_patterns(session):
     cases = [
         ("^[a-z0-9-_]+$", ["a-b_1"], ["a.b", "A"]), (r"^[\w-.]+$", ["a-b."], ["é", ","]),

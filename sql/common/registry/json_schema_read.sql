@@ -179,6 +179,27 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._json_reference IS 'internal: the part for a reference';
 
+-- A branch also has the formats of what it refers to, and of the schemas in its "allOf".
+CREATE OR REPLACE FUNCTION acemq._json_has_loose_branch(file jsonb, union_at text) RETURNS boolean
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    RETURN EXISTS (
+        WITH RECURSIVE applied (place) AS (
+            SELECT union_at || '/' || name FROM acemq._json_contents(acemq._json_at(file, union_at))
+            UNION
+            SELECT further FROM applied, acemq._json_at(file, place) s, LATERAL (
+                SELECT acemq._json_referred(file, place, s ->> '$ref')
+                WHERE jsonb_typeof(s -> '$ref') = 'string'
+                UNION ALL
+                SELECT place || '/allOf/' || name FROM acemq._json_contents(s -> 'allOf')) f (further)
+            WHERE further IS NOT NULL)
+        SELECT FROM applied
+        WHERE acemq._json_format_fact(acemq._json_at(file, place) ->> 'format', 'is_loose') = 'true');
+END $$;
+COMMENT ON FUNCTION acemq._json_has_loose_branch IS
+    'internal: whether a branch of a union gives the value itself a loose format';
+
 -- Generators write "oneOf" where the branches overlap, so that it would refuse their own payloads.
 -- Returns the schema with "anyOf" in these cases:
 --   - ASP.NET's nullable types: null or an enum that lists null, and a bare "nullable" or a class.
@@ -202,9 +223,7 @@ BEGIN
         s['oneOf'][0] := only_null[1];
     ELSIF (cardinality(branches) = 2 AND branches[1] = ANY (only_null)
            AND (branches[2] -> 'enum' @> '[null]' OR branches[2] -> 'nullable' = 'true')) IS NOT TRUE
-          AND NOT EXISTS (
-              SELECT FROM unnest(branches) branch
-              WHERE acemq._json_format_fact(branch ->> 'format', 'is_loose') = 'true') THEN
+          AND NOT acemq._json_has_loose_branch(file, at || '/oneOf') THEN
         RETURN s;
     END IF;
     RETURN s - 'oneOf' || jsonb_build_object('anyOf', s -> 'oneOf');
