@@ -94,6 +94,12 @@ def test_a_branch_may_have_its_loose_format_indirectly(session):
     assert "refers to itself" in str(register(session, '{"oneOf": [{"allOf": [{"$ref": "#/oneOf/0"}]}]}')[1])
 
 
+def test_a_general_category_may_have_its_long_name(session):
+    for name, member, other in [("Nonspacing_Mark", "\u0301", "a"), ("Dash_Punctuation", "-", "_"),
+                                ("gc=Other_Letter", "中", "a"), ("LC", "ǅ", "中"), ("Cased_Letter", "é", "ʰ")]:
+        check(session, {"pattern": rf"^\p{{{name}}}$"}, [member], [other])
+
+
 def test_patterns(session):
     cases = [
         ("^[a-z0-9-_]+$", ["a-b_1"], ["a.b", "A"]), (r"^[\w-.]+$", ["a-b."], ["é", ","]),

@@ -47,15 +47,29 @@ COMMENT ON FUNCTION acemq._regex_knows_unicode IS 'internal: whether a pattern c
 CREATE OR REPLACE FUNCTION acemq._regex_category(token text) RETURNS int4multirange LANGUAGE plpgsql AS $$
 DECLARE
     long_names constant jsonb := jsonb '{
-        "Letter": "L", "Uppercase_Letter": "Lu", "Lowercase_Letter": "Ll", "Mark": "M",
-        "Number": "N", "Decimal_Number": "Nd", "digit": "Nd", "Punctuation": "P", "Symbol": "S",
-        "Currency_Symbol": "Sc", "Separator": "Z", "Space_Separator": "Zs", "Control": "Cc"}';
+        "Letter": "L", "Cased_Letter": "LC", "Uppercase_Letter": "Lu", "Lowercase_Letter": "Ll",
+        "Titlecase_Letter": "Lt", "Modifier_Letter": "Lm", "Other_Letter": "Lo",
+        "Mark": "M", "Combining_Mark": "M", "Nonspacing_Mark": "Mn", "Spacing_Mark": "Mc",
+        "Enclosing_Mark": "Me",
+        "Number": "N", "Decimal_Number": "Nd", "digit": "Nd", "Letter_Number": "Nl",
+        "Other_Number": "No",
+        "Punctuation": "P", "punct": "P", "Connector_Punctuation": "Pc", "Dash_Punctuation": "Pd",
+        "Open_Punctuation": "Ps", "Close_Punctuation": "Pe", "Initial_Punctuation": "Pi",
+        "Final_Punctuation": "Pf", "Other_Punctuation": "Po",
+        "Symbol": "S", "Math_Symbol": "Sm", "Currency_Symbol": "Sc", "Modifier_Symbol": "Sk",
+        "Other_Symbol": "So",
+        "Separator": "Z", "Space_Separator": "Zs", "Line_Separator": "Zl",
+        "Paragraph_Separator": "Zp",
+        "Other": "C", "Control": "Cc", "cntrl": "Cc", "Format": "Cf", "Surrogate": "Cs",
+        "Private_Use": "Co", "Unassigned": "Cn"}';
     -- Without a prefix, as in \p{gc=Lu}.
     name constant text := regexp_replace(btrim(substr(token, 3), '{}'), '^(gc|General_Category)=', '');
+    short_name constant text := coalesce(long_names ->> name, name);
     points int4multirange;
 BEGIN
     SELECT range_agg(c.points) INTO points FROM acemq._unicode_categories() c
-    WHERE coalesce(long_names ->> name, name) IN (c.category, left(c.category, 1));
+    WHERE short_name IN (c.category, left(c.category, 1))
+       OR short_name = 'LC' AND c.category IN ('Lu', 'Ll', 'Lt');
     IF points IS NULL THEN
         PERFORM acemq._regex_refuse(token || ', which is not a general category');
     ELSIF NOT acemq._regex_knows_unicode() THEN
