@@ -149,4 +149,4 @@ def test_a_large_body_with_a_zero_byte(watched, spoil):
     with contextlib.closing(watched.connect()) as session:
         body = literal(session, spoil(order(4 * MB)), "bytea")
         state = outcome(session, f"SELECT acemq.outbox_add_bytes('', 'q', {body}, content_type => 'application/json')")
-    assert state is None or state.startswith("22")
+    assert state == "22023"

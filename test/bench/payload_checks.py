@@ -3,7 +3,7 @@
 
     dev/run test/bench/payload_checks.py [WORD]
 
-With a word, it measures only the cases whose names contain it.  docs/registry/schemas.md#json-schema has the figures.
+With a word, it measures only the cases whose names contain it.  docs/reference/performance.md has the figures.
 """
 
 import json
