@@ -9,7 +9,7 @@
 -- of node n is paths[n + 1], and any of them may be null.
 
 -- A jsonpath frees nothing until it ends, and takes up to 1,000 times the size of its value.
--- src/registry/validator.c has the same number.
+-- src/registry/validator_path.c has the same number.
 CREATE OR REPLACE FUNCTION acemq._json_is_small(v jsonb) RETURNS boolean LANGUAGE sql STABLE
 AS $$ SELECT pg_column_size(v) <= 65536 $$;
 COMMENT ON FUNCTION acemq._json_is_small IS 'internal: whether a jsonpath may run on a value';
@@ -20,7 +20,7 @@ $$;
 COMMENT ON FUNCTION acemq._json_length IS 'internal: the number of characters in a string';
 
 -- Each test of a length searches this list, so it is null if it would be long.
--- As long_strings() in src/registry/validator.c.
+-- As long_strings() in src/registry/validator_path.c.
 CREATE OR REPLACE FUNCTION acemq._json_long_strings(v jsonb, measured_above integer) RETURNS jsonb
     LANGUAGE plpgsql STABLE
 AS $$
