@@ -9,7 +9,7 @@
 -- of node n is paths[n + 1], and any of them may be null.
 
 -- A jsonpath frees nothing until it ends, and takes up to 1,000 times the size of its value.
--- src/registry/validator_path.c has the same number.
+-- src/registry/validator_path.h has the same number.
 CREATE OR REPLACE FUNCTION acemq._json_is_small(v jsonb) RETURNS boolean LANGUAGE sql STABLE
 AS $$ SELECT pg_column_size(v) <= 65536 $$;
 COMMENT ON FUNCTION acemq._json_is_small IS 'internal: whether a jsonpath may run on a value';
