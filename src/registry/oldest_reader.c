@@ -1,6 +1,6 @@
 /*
  * oldest_reader.c
- *		A session's copy of acemq.schema_validator.oldest_reader, so that a message needs no query.
+ *		A session's copy of acemq.validator_detail.oldest_reader, so that a message needs no query.
  *
  * Only a version that an earlier one cannot read has a value: see sql/common/registry/schema_readers.sql.
  */
@@ -46,8 +46,8 @@ read_entries(void)
 {
 	static SavedPlan select = {"SELECT subject::text, version::int8,"
 	                           " jsonb_build_object('" HEADER_OLDEST_READER "', oldest_reader::int4)"
-	                           " FROM acemq.schema_validator WHERE oldest_reader IS NOT NULL"};
-	Relation table = our_table_open("schema_validator", AccessShareLock);
+	                           " FROM acemq.validator_detail WHERE oldest_reader IS NOT NULL"};
+	Relation table = our_table_open("validator_detail", AccessShareLock);
 	AsOwner save;
 	bool isnull;
 
@@ -78,8 +78,8 @@ refresh_cache(void)
 	cache.count = 0;
 	MemoryContextReset(cache.context);
 
-	/* The update of the extension adds this table together with the column. */
-	if (our_table_exists("deploy_schema"))
+	/* The table is missing until the extension has been updated. */
+	if (our_table_exists("validator_detail"))
 		read_entries();
 	cache.changes_seen = changes;
 }

@@ -28,6 +28,7 @@
 #include "utils/snapmgr.h"
 
 #define VALIDATOR_TABLE "schema_validator"
+#define DETAIL_TABLE    "validator_detail"
 
 typedef struct Subject
 {
@@ -135,6 +136,7 @@ static ValidatorPath *
 path_of(const char *name, int32 version)
 {
 	static SavedPlan select = {"SELECT ROW(path::jsonpath, measured_above::integer) FROM acemq." VALIDATOR_TABLE
+	                           " LEFT JOIN acemq." DETAIL_TABLE " USING (subject, version)"
 	                           " WHERE subject = $1 AND version = $2 AND path IS NOT NULL",
 	                           2,
 	                           {TEXTOID, INT4OID}};
@@ -145,8 +147,8 @@ path_of(const char *name, int32 version)
 	for (int i = 0; subject != NULL && i < list_length(subject->versions); i++)
 		if (list_nth_int(subject->versions, i) == version)
 			return list_nth(subject->paths, i);
-	/* The column is missing until the extension has been updated.  SQL then checks each payload. */
-	if (subject == NULL || get_attnum(cache.table, "measured_above") == InvalidAttrNumber ||
+	/* The details are missing until the extension has been updated.  SQL then checks each payload. */
+	if (subject == NULL || !our_table_exists(DETAIL_TABLE) ||
 	    (found = read_column(&select, (Datum[]){CStringGetTextDatum(name), Int32GetDatum(version)})) == NIL)
 		return NULL;
 	caller = MemoryContextSwitchTo(cache.context);

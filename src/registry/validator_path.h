@@ -15,7 +15,7 @@
 
 typedef struct ValidatorPath ValidatorPath;
 
-/* `row` has the columns path and measured_above of acemq.schema_validator. */
+/* `row` has the columns path and measured_above of acemq._validator. */
 extern ValidatorPath *validator_path_from(HeapTupleHeader row);
 
 /* False proves nothing.  It leaves garbage in the current memory context. */

@@ -205,7 +205,7 @@ def test_the_oldest_reader_follows_the_registry(new_db):
               SELECT 9, 'paid', 4, 'json-schema', '{}', encode(sha256('{}'), 'hex'), now()""")
     deploy(db, *schemas({}, first=4))
     assert oldest_readers(db, 4) == [4]
-    db.sql("UPDATE acemq.schema_validator SET oldest_reader = NULL, compared_with = NULL")  # as after an upgrade
+    db.sql("UPDATE acemq.validator_detail SET oldest_reader = NULL, compared_with = NULL")  # as after an upgrade
     deploy(db, *schemas({}, first=4))
     assert oldest_readers(db, 4) == [4]
 

@@ -178,7 +178,7 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         FROM acemq.consumer WHERE name = 'c'""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
         "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "state_view t",
-        "schema_compatibility t", "schema_validator t",
+        "schema_compatibility t", "schema_validator t", "validator_detail t",
         "declaration t WHERE name !~ '^acemq'", "dead_letter t", "deploy_version t", "state t WHERE id = '1'",
         "outbox t WHERE routing_key IN ('later', 'retired')")]
     with plain_database(cluster, "moved", install=False) as moved:

@@ -13,7 +13,7 @@ OPINIONS = """
     SELECT acemq._json_passes(path::text::jsonpath, measured_above, payload, false),
            acemq._json_passes(path, measured_above, payload, true),
            acemq._json_walk(nodes, NULL, NULL, 0, payload, 0) IS NULL
-    FROM acemq.schema_validator, acemq._schema_payload(convert_to(%s, 'UTF8')) payload WHERE subject = %s"""
+    FROM acemq._validators(), acemq._schema_payload(convert_to(%s, 'UTF8')) payload WHERE subject = %s"""
 
 
 def register(session, definition):

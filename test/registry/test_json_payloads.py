@@ -165,12 +165,17 @@ def test_an_imported_schema_that_cannot_be_checked_whole_is_checked_in_part(sess
         assert refused_add(session, payload, "gaps", 3).pgcode == "22023"
 
 
+def store_as_of_2_0_0(session, subject, path):
+    fetch(session, "DELETE FROM acemq.validator_detail WHERE subject = %s", (subject,))
+    fetch(session, "UPDATE acemq.schema_validator SET path = %s WHERE subject = %s", (path, subject))
+
+
 def test_a_validator_of_2_0_0_stays_until_its_version_is_registered_again(session):
     definition = '{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}'
     listed = "SELECT detail FROM acemq._check_schemas() WHERE NOT ok"
     fetch(session, REGISTER, ("parcel", 1, definition))
-    fetch(session, "UPDATE acemq.schema_validator SET nodes = NULL, paths = NULL, path = %s WHERE subject = 'parcel'",
-          ('strict $?((exists (@."grams")) is unknown || exists (@."grams"?(@.type() == "number")))',))
+    store_as_of_2_0_0(session, "parcel",
+                      'strict $?((exists (@."grams")) is unknown || exists (@."grams"?(@.type() == "number")))')
     passed_before = ['{"tags": [1, 1]}', r'{"grams": "x", "note": "\ud83d"}', '{"grams": "x", "n": 1e999999}']
     for payload in passed_before:
         add(session, payload, "parcel")
@@ -186,8 +191,7 @@ def test_a_validator_of_2_0_0_stays_until_its_version_is_registered_again(sessio
 def test_a_validator_of_2_0_0_stays_if_its_schema_no_longer_compiles(session):
     definition = '{"type": "object", "allOf": [{"$ref": "#"}]}'
     fetch(session, "SELECT acemq.schema_register('circle', 'json-schema', %s)", (definition,))
-    fetch(session, "UPDATE acemq.schema_validator SET nodes = NULL, path = %s WHERE subject = 'circle'",
-          ('strict $?(@.type() == "object")',))
+    store_as_of_2_0_0(session, "circle", 'strict $?(@.type() == "object")')
     fetch(session, REGISTER, ("circle", 1, definition))
     add(session, "{}", "circle")
     assert refused_add(session, "1", "circle").pgcode == "22023"

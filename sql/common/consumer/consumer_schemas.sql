@@ -69,12 +69,12 @@ CREATE OR REPLACE FUNCTION acemq._received_refusal(
 AS $$
 DECLARE
     payload constant jsonb := acemq._schema_payload(body);
-    validator acemq.schema_validator;
+    validator acemq._validator;
     newest_named integer;
     facts jsonb;
 BEGIN
     -- The row as one value would also fetch the large columns, which most messages do not need.
-    SELECT * INTO validator FROM acemq.schema_validator v WHERE v.subject = $2 AND v.version = $3;
+    SELECT * INTO validator FROM acemq._validators() v WHERE v.subject = $2 AND v.version = $3;
     SELECT max(d.version) INTO newest_named FROM acemq.deploy_schema d
     WHERE d.subject = $2 AND d.deploy = $1 AND d.is_named;
     IF payload IS NULL OR (version > newest_named) IS NOT TRUE

@@ -14,10 +14,10 @@ BEGIN
     FROM acemq._find($query$
         SELECT string_agg(format('version %s of "%s"', version, subject), ', ')
                OVER (ORDER BY subject, version ROWS BETWEEN CURRENT ROW AND 19 FOLLOWING)
-        FROM acemq.schema_validator v
+        FROM acemq.schema_validator v LEFT JOIN acemq.validator_detail USING (subject, version)
         WHERE CASE WHEN nodes IS NULL THEN EXISTS (
             SELECT FROM acemq.schema_registry s
             WHERE s.fingerprint = v.fingerprint AND s.subject = v.subject OFFSET 0) END
-        $query$, VARIADIC ARRAY['schema_validator', 'schema_registry']) old;
+        $query$, VARIADIC ARRAY['schema_validator', 'validator_detail', 'schema_registry']) old;
 END $$;
 COMMENT ON FUNCTION acemq._check_schemas IS 'internal: lists the validators that 2.0.0 has compiled';

@@ -5,7 +5,7 @@
 -- The values in the queue are different pieces of the payload, which bounds the memory at any depth.
 -- Only trying a schema that a value may break needs recursion.
 --
--- The first three arguments of these functions are the columns of acemq.schema_validator.  The path
+-- The first three arguments of these functions are the columns of acemq.validator_detail.  The path
 -- of node n is paths[n + 1], and any of them may be null.
 
 -- A jsonpath frees nothing until it ends, and takes up to 1,000 times the size of its value.

@@ -46,11 +46,11 @@ BEGIN
         SELECT s.id, s.schema_version, s.ids
         FROM (SELECT id, schema_version, fingerprint, array_agg(id) OVER (ORDER BY schema_version, id) AS ids
               FROM acemq._current_schemas($1)) s
-        JOIN acemq.schema_validator v ON (v.version, v.fingerprint) = (s.schema_version, s.fingerprint)
+        JOIN acemq._validators() v ON (v.version, v.fingerprint) = (s.schema_version, s.fingerprint)
         WHERE v.subject = $1 AND v.compared_with IS DISTINCT FROM s.ids
           AND (v.version = from_version OR v.version > from_version AND v.compared_with IS NOT NULL)
     LOOP
-        UPDATE acemq.schema_validator v
+        UPDATE acemq.validator_detail v
         SET oldest_reader = acemq._oldest_reader(acemq.schema_by_id(outdated.id)),
             compared_with = outdated.ids
         WHERE v.subject = $1 AND v.version = outdated.schema_version;

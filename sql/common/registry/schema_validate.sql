@@ -31,6 +31,7 @@ COMMENT ON FUNCTION acemq._schema_start_check IS 'internal: brings the validator
 CREATE OR REPLACE FUNCTION acemq._schema_stop_checks(subject text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     DELETE FROM acemq.schema_validator v WHERE v.subject = $1;
+    DELETE FROM acemq.validator_detail v WHERE v.subject = $1;
 END $$;
 COMMENT ON FUNCTION acemq._schema_stop_checks IS 'internal: lets all messages of a subject pass';
 
@@ -68,7 +69,7 @@ BEGIN
     IF NOT acemq._is_json_schema(entry.format) OR current_setting('transaction_read_only')::boolean THEN
         RETURN;
     ELSIF NOT acemq._validator_is_current(entry)
-          OR NOT EXISTS (SELECT FROM acemq.schema_validator
+          OR NOT EXISTS (SELECT FROM acemq.validator_detail
                          WHERE subject = entry.subject AND version = entry.schema_version
                            AND entry.id = ANY (compared_with)) THEN
         PERFORM acemq._schema_check_version(entry.subject::text COLLATE "default", entry.schema_version,
@@ -113,7 +114,7 @@ BEGIN
                    SELECT FROM acemq.deploy_schema d
                    WHERE d.subject = r.subject AND d.version = r.schema_version) AS is_unknown
         FROM acemq.schema_versions(subject) r LEFT JOIN LATERAL (
-            SELECT true, v.oldest_reader FROM acemq.schema_validator v
+            SELECT true, v.oldest_reader FROM acemq._validators() v
             WHERE (v.subject, v.version, v.fingerprint) = (r.subject, r.schema_version, r.fingerprint)
             LIMIT 1) v (is_stored, oldest) ON true
         ORDER BY r.schema_version = version DESC, r.schema_version DESC, r.id DESC
@@ -152,14 +153,15 @@ AS $$
 DECLARE
     choice constant record := acemq._schema_choice(subject, version, is_received, newest_named, oldest_reader);
     unknown constant text := format('subject "%s" %s %s', subject, acemq._error_text('unknown_version'), version);
-    validator acemq.schema_validator;
+    validator acemq._validator;
     entry acemq.schema_registry;
     refusal acemq._refusal;
 BEGIN
     IF needs_validator AND NOT choice.is_enforced THEN
         RETURN NULL;
     ELSIF choice.chosen IS NOT NULL AND choice.has_validator THEN
-        SELECT * INTO validator FROM acemq.schema_validator v WHERE v.subject = $1 AND v.version = choice.chosen;
+        SELECT * INTO validator FROM acemq._validators() v
+        WHERE v.subject = $1 AND v.version = choice.chosen;
     ELSIF choice.chosen IS NOT NULL AND NOT needs_validator THEN
         entry := acemq.schema_by_id(choice.id);
         IF acemq._is_json_schema(entry.format) THEN
@@ -200,7 +202,7 @@ BEGIN
             acemq._require_at_least('version', version, 1);
     PERFORM acemq._schema_raise(
         acemq._schema_verdict(subject COLLATE "default", version, payload, true, false, NULL, NULL))
-    WHERE NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1 COLLATE "C"
+    WHERE NOT EXISTS (SELECT FROM acemq._validators() v WHERE v.subject = $1 COLLATE "C"
                                   AND v.version = $3 AND acemq._validator_accepts(v, payload));
 END $$;
 COMMENT ON FUNCTION acemq.schema_validate IS

@@ -2,12 +2,12 @@
 
 -- Such a validator has only a path, which refuses what it does not accept.  It must not refuse a
 -- payload that 2.0.0 could not read, and so did not check.  Only the breach's name needs the schema.
-CREATE OR REPLACE FUNCTION acemq._validator_old_breach(validator acemq.schema_validator, payload jsonb)
+CREATE OR REPLACE FUNCTION acemq._validator_old_breach(validator acemq._validator, payload jsonb)
     RETURNS text LANGUAGE plpgsql
 AS $$
 DECLARE
     entry acemq.schema_registry;
-    fresh acemq.schema_validator;
+    fresh acemq._validator;
 BEGIN
     IF jsonb_path_exists(payload, validator.path) IS NOT FALSE THEN
         RETURN NULL;
@@ -25,7 +25,7 @@ END $$;
 COMMENT ON FUNCTION acemq._validator_old_breach IS
     'internal: _validator_breach() for a validator that 2.0.0 has compiled';
 
-CREATE OR REPLACE FUNCTION acemq._validator_breach(validator acemq.schema_validator, payload jsonb)
+CREATE OR REPLACE FUNCTION acemq._validator_breach(validator acemq._validator, payload jsonb)
     RETURNS text LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 DECLARE
@@ -45,7 +45,7 @@ COMMENT ON FUNCTION acemq._validator_breach IS
     'internal: where a payload breaks a validator; null if it fits';
 
 -- As validator_path_accepts() in src/registry/validator_path.c.  The planner inlines it.
-CREATE OR REPLACE FUNCTION acemq._validator_proves(validator acemq.schema_validator, payload jsonb)
+CREATE OR REPLACE FUNCTION acemq._validator_proves(validator acemq._validator, payload jsonb)
     RETURNS boolean LANGUAGE sql STABLE
 AS $$
     SELECT pg_column_compression(payload) IS NULL
@@ -53,7 +53,7 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._validator_proves IS 'internal: whether the path proves that a payload fits';
 
-CREATE OR REPLACE FUNCTION acemq._validator_accepts(validator acemq.schema_validator, payload jsonb)
+CREATE OR REPLACE FUNCTION acemq._validator_accepts(validator acemq._validator, payload jsonb)
     RETURNS boolean LANGUAGE plpgsql
 AS $$
 BEGIN
@@ -63,7 +63,7 @@ END $$;
 COMMENT ON FUNCTION acemq._validator_accepts IS 'internal: whether a payload fits a validator that has a path';
 
 -- A null payload stands for a body that _schema_payload() could not read.
-CREATE OR REPLACE FUNCTION acemq._validator_refusal(validator acemq.schema_validator, payload jsonb)
+CREATE OR REPLACE FUNCTION acemq._validator_refusal(validator acemq._validator, payload jsonb)
     RETURNS acemq._refusal LANGUAGE plpgsql
 AS $$
 DECLARE

@@ -1,10 +1,17 @@
--- Compiling a JSON schema of the registry into a row of acemq.schema_validator.
+-- Compiling a JSON schema of the registry into a validator, and storing that.
+
+-- The planner inlines this.
+CREATE OR REPLACE FUNCTION acemq._validators() RETURNS SETOF acemq._validator LANGUAGE sql STABLE
+AS $$
+    SELECT * FROM acemq.schema_validator LEFT JOIN acemq.validator_detail USING (subject, version)
+$$;
+COMMENT ON FUNCTION acemq._validators IS 'internal: the stored validators';
 
 CREATE OR REPLACE FUNCTION acemq._validator_compile(entry acemq.schema_registry)
-    RETURNS acemq.schema_validator LANGUAGE plpgsql
+    RETURNS acemq._validator LANGUAGE plpgsql
 AS $$
 DECLARE
-    validator acemq.schema_validator := acemq._validator_empty(entry);
+    validator acemq._validator := acemq._validator_empty(entry);
 BEGIN
     validator.nodes := acemq._json_nodes(acemq._json_parts(entry.definition COLLATE "default"));
     SELECT * INTO validator.path, validator.paths, validator.measured_above
@@ -15,10 +22,10 @@ COMMENT ON FUNCTION acemq._validator_compile IS
     'internal: compiles a JSON schema, or raises the errors of _json_parts()';
 
 CREATE OR REPLACE FUNCTION acemq._validator_empty(entry acemq.schema_registry)
-    RETURNS acemq.schema_validator LANGUAGE plpgsql
+    RETURNS acemq._validator LANGUAGE plpgsql
 AS $$
 DECLARE
-    validator acemq.schema_validator;
+    validator acemq._validator;
 BEGIN
     validator.subject := entry.subject;
     validator.version := entry.schema_version;
@@ -29,7 +36,7 @@ END $$;
 COMMENT ON FUNCTION acemq._validator_empty IS 'internal: a validator that lets all payloads pass';
 
 CREATE OR REPLACE FUNCTION acemq._validator_of(entry acemq.schema_registry)
-    RETURNS acemq.schema_validator LANGUAGE plpgsql
+    RETURNS acemq._validator LANGUAGE plpgsql
 AS $$
 BEGIN
     RETURN acemq._validator_compile(entry);
@@ -42,7 +49,7 @@ CREATE OR REPLACE FUNCTION acemq._validator_is_current(entry acemq.schema_regist
     LANGUAGE plpgsql
 AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM acemq.schema_validator
+    RETURN EXISTS (SELECT FROM acemq._validators()
                    WHERE (subject, version, fingerprint) = (entry.subject, entry.schema_version, entry.fingerprint)
                      AND nodes IS NOT NULL);
 END $$;
@@ -55,7 +62,7 @@ CREATE OR REPLACE FUNCTION acemq._validator_store(entry acemq.schema_registry, m
 AS $$
 DECLARE
     name constant text := format('version %s of subject "%s"', entry.schema_version, entry.subject);
-    fresh acemq.schema_validator := acemq._validator_empty(entry);
+    fresh acemq._validator := acemq._validator_empty(entry);
     unknown jsonb;
     problem acemq._refusal;
     cure text;
@@ -68,7 +75,8 @@ BEGIN
         GET STACKED DIAGNOSTICS problem.sqlstate = RETURNED_SQLSTATE, problem.message = MESSAGE_TEXT,
                                 problem.hint = PG_EXCEPTION_HINT;
     END;
-    cure := concat(problem.hint, '  Register the result as a new version.');
+    cure := concat(problem.hint, '  Register the result as a new version.  A new database takes '
+                                 'this one only from acemq.schema_import().');
 
     IF problem.message IS NOT NULL AND must_compile THEN
         PERFORM acemq._refuse(problem.sqlstate, 'definition',
@@ -89,12 +97,15 @@ BEGIN
     END IF;
 
     BEGIN
-        INSERT INTO acemq.schema_validator (subject, version, fingerprint, path, nodes, paths, measured_above)
-        VALUES (fresh.subject, fresh.version, fresh.fingerprint, fresh.path, fresh.nodes, fresh.paths,
-                fresh.measured_above)
+        INSERT INTO acemq.schema_validator (subject, version, fingerprint, path)
+        VALUES (fresh.subject, fresh.version, fresh.fingerprint, fresh.path)
         ON CONFLICT (subject, version) DO UPDATE
-        SET fingerprint = excluded.fingerprint, path = excluded.path, nodes = excluded.nodes,
-            paths = excluded.paths, measured_above = excluded.measured_above;
+        SET fingerprint = excluded.fingerprint, path = excluded.path;
+
+        INSERT INTO acemq.validator_detail (subject, version, nodes, paths, measured_above)
+        VALUES (fresh.subject, fresh.version, fresh.nodes, fresh.paths, fresh.measured_above)
+        ON CONFLICT (subject, version) DO UPDATE
+        SET nodes = excluded.nodes, paths = excluded.paths, measured_above = excluded.measured_above;
     EXCEPTION WHEN serialization_failure THEN
         -- Another transaction has stored it since our snapshot.
         IF must_compile THEN

@@ -1,13 +1,42 @@
--- Each message reads the path, so the other columns leave the row before the path is compressed.
-ALTER TABLE acemq.schema_validator
-    ADD nodes jsonb, ADD paths jsonpath[], ADD measured_above integer, ALTER path SET STORAGE MAIN;
-COMMENT ON COLUMN acemq.schema_validator.path IS
-    'proves that a small payload fits; without nodes it alone decides, and null lets all payloads pass';
-COMMENT ON COLUMN acemq.schema_validator.nodes IS
-    'the schema as the walker reads it; empty if it cannot be compiled, and null in a row of 2.0.0';
-COMMENT ON COLUMN acemq.schema_validator.paths IS 'the path of each node, unless it would be large';
-COMMENT ON COLUMN acemq.schema_validator.measured_above IS
+-- Not columns of schema_validator, because adding those would wait for all senders, and stop them.
+CREATE TABLE acemq.validator_detail (
+    subject        text COLLATE "C" NOT NULL,
+    version        integer NOT NULL,
+    nodes          jsonb NOT NULL,
+    paths          jsonpath[],
+    measured_above integer,
+    oldest_reader  integer,
+    compared_with  integer[],
+    CONSTRAINT validator_detail_pkey PRIMARY KEY (subject, version)
+);
+COMMENT ON TABLE acemq.validator_detail IS
+    'the rest of each row of schema_validator, unless 2.0.0 has compiled that';
+COMMENT ON COLUMN acemq.validator_detail.subject IS 'as in the registry';
+COMMENT ON COLUMN acemq.validator_detail.version IS 'as in the registry';
+COMMENT ON COLUMN acemq.validator_detail.nodes IS
+    'the schema as the walker reads it; empty if it cannot be compiled';
+COMMENT ON COLUMN acemq.validator_detail.paths IS 'the path of each node, unless it would be large';
+COMMENT ON COLUMN acemq.validator_detail.measured_above IS
     'the paths need to be told the lengths of longer strings; null if they need none';
+COMMENT ON COLUMN acemq.validator_detail.oldest_reader IS
+    'its messages'' header acemq-oldest-reader; null if no earlier version is known to misread them';
+COMMENT ON COLUMN acemq.validator_detail.compared_with IS
+    'the ids of the schemas from which oldest_reader was found; null if it has not been looked for';
+COMMENT ON COLUMN acemq.schema_validator.path IS
+    'proves that a small payload fits; without nodes it alone decides, and null lets all pass';
+
+CREATE TYPE acemq._validator AS (
+    subject        text COLLATE "C",
+    version        integer,
+    fingerprint    text COLLATE "C",
+    path           jsonpath,
+    nodes          jsonb,
+    paths          jsonpath[],
+    measured_above integer,
+    oldest_reader  integer,
+    compared_with  integer[]
+);
+COMMENT ON TYPE acemq._validator IS 'internal: a row of schema_validator with its details';
 
 CREATE TYPE acemq._json_task AS (
     number  integer, -- of the node

@@ -12,12 +12,6 @@ COMMENT ON COLUMN acemq.deploy_schema.deploy IS 'its name';
 COMMENT ON COLUMN acemq.deploy_schema.version IS 'as in the registry';
 COMMENT ON COLUMN acemq.deploy_schema.is_named IS 'false once a later run of the deploy has omitted it';
 
-ALTER TABLE acemq.schema_validator ADD oldest_reader integer, ADD compared_with integer[];
-COMMENT ON COLUMN acemq.schema_validator.oldest_reader IS
-    'the header acemq-oldest-reader of its messages; null if no earlier version is known to misread them';
-COMMENT ON COLUMN acemq.schema_validator.compared_with IS
-    'the ids of the schemas from which oldest_reader was found; null if it has not been looked for';
-
 -- It has no unique key on the pair, because concurrent senders would wait for each other there.
 CREATE TABLE acemq.reply_queue (
     subject text COLLATE "C" NOT NULL,

@@ -6,13 +6,16 @@ CREATE OR REPLACE FUNCTION acemq._schema_admit(o acemq.outbox, bodies bytea[], O
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    validator acemq.schema_validator;
+    validator acemq._validator;
     body bytea;
 BEGIN
-    SELECT * INTO validator FROM acemq.schema_validator WHERE subject = coalesce(
-        CASE WHEN o.ladder_due_at IS NULL OR o.type <> 'ScheduledMessage' THEN o.type END,
-        nullif(o.routing_key, ''), 'message')
-    ORDER BY version <> o.version LIMIT 1;
+    -- Unlike _validators(), this looks up the details of only one version.
+    SELECT * INTO validator FROM (
+        SELECT * FROM acemq.schema_validator WHERE subject = coalesce(
+            CASE WHEN o.ladder_due_at IS NULL OR o.type <> 'ScheduledMessage' THEN o.type END,
+            nullif(o.routing_key, ''), 'message')
+        ORDER BY version <> o.version LIMIT 1) chosen
+    LEFT JOIN acemq.validator_detail USING (subject, version);
     IF NOT FOUND THEN
         RETURN;
     ELSIF o.properties IS NOT NULL OR jsonb_exists(o.headers, 'acemq-is-reply')
