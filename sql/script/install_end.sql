@@ -5,5 +5,5 @@ SELECT acemq._extension_created();
 -- pg_dump reads the sequences even with --schema-only, and a database's owner must
 -- be able to dump its structure.
 GRANT USAGE ON SCHEMA acemq TO pg_database_owner;
-GRANT SELECT ON SEQUENCE acemq.outbox_id_seq, acemq.dead_letter_id_seq, acemq.state_lastval
-    TO pg_database_owner;
+GRANT SELECT ON SEQUENCE acemq.outbox_id_seq, acemq.dead_letter_id_seq, acemq.state_lastval,
+    acemq.consumer_flush TO pg_database_owner;

@@ -220,7 +220,7 @@ EXAMPLES = {
     "_consume_definitions": call("'p'", "'1 h'", "'take'"),
     "_consume_each": call("ARRAY[jsonb '1']", *CONSUMER, "ARRAY['k']", "'infinity'", "ARRAY['']", "'handle'"),
     "_consume_examine": call(*CONSUMER, "'k'", "'1'", "''"),
-    "_consume_check": call("'d'", "NULL", "ARRAY['1', 'j', '1', '1', '{}']::bytea[]"),
+    "_consume_check": call("'d'", "NULL", "ARRAY['1', 'j', '1', '1', '{{}}']::bytea[]"),
     "_consume_field": call("'1'", "ARRAY['a']"),
     "_consume_finish": call(SETTINGS, "NULL"),
     "_consume_flush": call(),

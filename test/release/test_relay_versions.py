@@ -150,11 +150,11 @@ ORDERS = pytest.mark.parametrize("new_first", [True, long_only(False)], ids=["pr
 
 @pytest.mark.timeout(600)
 @ORDERS
-def test_an_upgrade_under_traffic_loses_no_message_and_no_attempt(db, install, old_program, new_first):
-    """In the extension, the last batch of the old program is sent again."""
+def test_an_upgrade_under_traffic_loses_no_message_and_no_attempt(db, old_program, new_first):
+    """The old program cannot report its last batch, so that may be sent again."""
     added = upgrade_under_traffic(db, old_program, new_first)
     received = [int(m.body) for m in db.vhost.drain("q")]
-    assert by_key(received if install == "plain" else dict.fromkeys(received)) == by_key(range(1, added + 1))
+    assert by_key(dict.fromkeys(received)) == by_key(range(1, added + 1))
 
 
 @pytest.mark.timeout(600)

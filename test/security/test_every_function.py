@@ -45,7 +45,9 @@ FUNCTIONS = """
 SELECT proname, ARRAY(SELECT CASE WHEN typtype <> 'p' THEN format_type(t.oid, NULL) END
                       FROM unnest(proargtypes) WITH ORDINALITY a (oid, n) JOIN pg_type t USING (oid) ORDER BY n),
        CASE WHEN prorettype = 'trigger'::regtype THEN 'trigger' WHEN prokind = 'p' THEN 'CALL' ELSE 'SELECT' END
-FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND has_function_privilege(%s, oid, 'EXECUTE') ORDER BY 1, 2
+FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND has_function_privilege(%s, oid, 'EXECUTE')
+ AND obj_description(oid, 'pg_proc') <> 'internal: a placeholder for older dumps'  -- it only raises an error
+ORDER BY 1, 2
 """
 
 

@@ -253,7 +253,8 @@ def test_a_responder_and_test_reply_answer_alike(app):
     assert [(e["causation_id"], e["type"], e["properties"]["correlation_id"], e["payload"], e["headers"])
             for e in effects(app) if e["queue"] == "replies"] == [
         reply for queue in ("remote", "divide") for reply in [
-            (queue + "2", "t", "c2", 3, {}), (queue + "0", "t", "c0", None, {"acemq-error": "division by zero"})]]
+            (queue + "2", "t", "c2", 3, {"acemq-is-reply": "true"}),
+            (queue + "0", "t", "c0", None, {"acemq-is-reply": "true", "acemq-error": "division by zero"})]]
     assert [sqlstate(app, f"SELECT acemq.test_reply({given})") for given in ("'remote2'", "NULL")] == ["42704", "22004"]
 
 

@@ -72,7 +72,7 @@ def test_layers_of_the_sql(tree):
 
     plant("common/outbox/up.sql", "SELECT acemq.consumer_pause('c'), acemq._open_deploy();\n")
     plant("common/outbox/hint.sql", "-- acemq.doctor() isn't\nSELECT 'See acemq.doctor().', acemq._require();\n")
-    plant("plain/outbox/twin.sql", "CREATE OR REPLACE FUNCTION acemq.avro_bundle() RETURNS void;\n")
+    plant("plain/registry/twin.sql", "CREATE OR REPLACE FUNCTION acemq.avro_bundle() RETURNS void;\n")
     plant("common/stray.sql", "")
     said = complaints(tree, "dev/check-layers")
     assert "up.sql: outbox may not use consumer_pause of consumer" in said

@@ -130,6 +130,17 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_prepare IS 'internal: the role and the query with which to call a handler, or why its consumer would stop';
 
+CREATE OR REPLACE FUNCTION acemq._test_mark_key(key text, type text) RETURNS void
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    PERFORM FROM acemq._on_outbox($q$
+        UPDATE acemq.idempotency SET claimed_by = $1 ->> 1
+        WHERE message_id = $1 ->> 0 RETURNING true
+        $q$, jsonb_build_array(key, acemq._type_mark(type))) AS r (is_marked boolean);
+END $$;
+COMMENT ON FUNCTION acemq._test_mark_key IS 'internal: stores a message''s type with its new key';
+
 CREATE OR REPLACE FUNCTION acemq._test_admit(row_id bigint, consumer text, m acemq.message, problem text, undecodable boolean,
                                              OUT verdict text, OUT cause text, OUT reason text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -148,9 +159,7 @@ BEGIN
         claim := acemq._test_record_key(key);
     END IF;
     IF claim = 'claimed' AND key_type IS NOT NULL THEN
-        PERFORM FROM acemq._on_outbox($q$
-            UPDATE acemq.idempotency SET claimed_by = $1 ->> 1 WHERE message_id = $1 ->> 0 RETURNING true
-            $q$, jsonb_build_array(key, acemq._type_mark(key_type))) AS r (is_marked boolean);
+        PERFORM acemq._test_mark_key(key, key_type);
     END IF;
     IF claim = 'claimed' AND c.dead_letters = 'table' THEN
         PERFORM acemq._dead_letter_settle(c.name, ARRAY[key]);
