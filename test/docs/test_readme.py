@@ -64,7 +64,7 @@ def test_the_examples(follow_readme, broker):
     assert db.sql("SELECT id FROM sales ORDER BY id") == [(1,), (2,)]
 
     db.sql("SELECT acemq.outbox_sweep('60 s')")
-    send = "SELECT acemq.outbox_add('', 'billing', %s, message_id => %s)"
+    send = "SELECT acemq.outbox_add('', 'billing', %s, type => 'order.placed', message_id => %s)"
     handled = db.value("SELECT min(message_id) FROM acemq.idempotency WHERE message_id LIKE 'billing:%'")
     db.sql(send, ('{"id": 9, "total": 1}', handled.removeprefix("billing:")))
     db.sql(send, ('{"id": 3, "total": -5}', "negative"))

@@ -13,8 +13,8 @@ pytestmark = pytest.mark.both_installs
 
 def test_the_pipeline_and_the_application_register_one_file(module_db, tmp_path):
     def run_pipeline():
-        cluster = module_db.cluster
-        return subprocess.run(["sh", "-c", program("schemas.md", "sh")], cwd=tmp_path, env=dict(
+        cluster, script = module_db.cluster, program("schemas.md", "sh", "order.json")
+        return subprocess.run(["sh", "-c", script], cwd=tmp_path, env=dict(
             cluster.environment(), PATH=f"{cluster.bin}:{os.defpath}", DIRECT_DATABASE_URL=module_db.name,
             PGCLIENTENCODING="LATIN1")).returncode
 

@@ -39,11 +39,15 @@ def test_a_process_on_another_virtual_host_is_reported(db, broker):
         with Relay(db, db.vhost, command="consume", PGUSER=handlers):
             await_clean_doctor(db)
             # The second is a standby, which never connects.
-            for stray in (Relay(db, other), Relay(db, other, command="consume", PGUSER=handlers)):
+            sender = Relay(db, other)
+            for stray in (sender, Relay(db, other, command="consume", PGUSER=handlers)):
                 with stray:
                     detail = await_finding(db, "virtual hosts")
                     assert f'virtual host "{other.name}"' in detail and f'virtual host "{db.vhost.name}"' in detail
+                    if stray is sender:  # It finds no witness there, so the messages wait.
+                        await_finding(db, "replaced broker")
                     stray.stop()
+                db.sql("SELECT acemq.relay_resume()")
                 await_clean_doctor(db)
     both = ",".join(vhost.url(password=broker.password) for vhost in (db.vhost, other))
     assert "name different virtual hosts" in Relay(db, None, ACEMQ_URL=both).call("check").stderr
