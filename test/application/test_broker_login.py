@@ -171,6 +171,7 @@ def test_settings_that_contradict_each_other_are_not_used(db, setting, schemes):
     assert db.vhost.get("events", WAIT).body == b"1"
 
 
+@pytest.mark.long_only
 def test_tls_on_a_port_without(db):
     db.configure(url=db.vhost.url(scheme="amqps"))
     await_error(db, "does not speak TLS on this port")

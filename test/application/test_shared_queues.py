@@ -45,6 +45,7 @@ def test_the_log_and_both_doctors_name_the_other_database(db, cluster, relay_set
     await_finding(db, None)
 
 
+@pytest.mark.long_only
 def test_another_virtual_host_another_queue_and_a_stream_are_fine(db, cluster, broker, relay_settings):
     mark = cluster.log_mark()
     db.vhost.declare("events", x_queue_type="stream")

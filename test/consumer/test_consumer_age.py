@@ -16,6 +16,7 @@ def publish_old(db, **headers):
     publish(db, {}, message_id="m1", headers={"x-acemq-first-seen": int(time.time() - 7200) * 1000, **headers})
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("via", ["outbox", "ladder"])
 def test_a_scheduled_message_keeps_its_retries(db, via):

@@ -19,6 +19,7 @@ def assert_undisturbed(db, count):
     assert_clean(db)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_record_follows_a_columns_new_type(db):
     db.sql(ACCOUNT)
@@ -66,6 +67,7 @@ def test_temporary_tables_and_maintenance_replace_no_process(db):
         assert db.value("SELECT count(DISTINCT pid) FROM pids") == 1, statement
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.both_installs
 @pytest.mark.parametrize("ending, migration", [
     ("", "ALTER TABLE account RENAME id TO number; {replace}"),

@@ -34,7 +34,8 @@ def test_without_a_key_every_delivery_is_a_row(db):
     await_rows(db, 2)
 
 
-@pytest.mark.parametrize("isolation", ["read committed", pytest.param("repeatable read", marks=pytest.mark.long_only)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("isolation", ["read committed", "repeatable read"])
 @pytest.mark.parametrize("argument", ["acemq.message", "acemq.message[]"])
 def test_deliveries_that_race_and_fail_by_chance(db, argument, isolation):
     """A message's deliveries follow each other in the queue, so they run in different processes at once."""

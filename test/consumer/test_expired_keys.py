@@ -56,6 +56,7 @@ def test_a_duplicate_waits_through_a_long_pause(db, purge):
     assert calls(db) == 1
 
 
+@pytest.mark.long_only
 def test_the_keys_go_only_when_the_consumer_has_caught_up(db):
     def purged():
         db.sql(TWO_DAYS_PASS)

@@ -200,6 +200,7 @@ def test_the_copies_stay_wrong_without_the_refresh(new_shop, damage):
         damage_and_heal(shop, [damage])
 
 
+@pytest.mark.long_only
 def test_the_move_from_state_trigger_loses_no_change(new_shop, by_size):
     shop = new_shop(StateTrigger, 3, by_size(gate=20, release=100, long=1000))
     join_and_write(shop)

@@ -53,6 +53,7 @@ def test_an_update_that_changes_nothing_that_matters_sends_no_key(session):
     assert keys(session, "UPDATE customers SET title = 'a'") == [[{"id": "2"}]]
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("type, value", [
     ("text", "é'\"\\,{}%s\n"), ("text", ""), ("char(4)", "ab"), ("numeric(9, 2)", "1.50"),
     ("float8", "0.30000000000000004"),
@@ -74,6 +75,7 @@ def test_a_key_keeps_its_type_and_value_under_any_settings(session, type, value)
     assert [(body["id"], body["n"]) for (body,) in fetch(session, SENT)] == [(1, 1)]
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("id", ["k::text", "concat(k)", "k::varchar"])
 @pytest.mark.parametrize("type, value", [("char(4)", "ab"), ("inet", "10.0.0.1"), ("boolean", "t"),
                                          ("varchar(4)", "a "), ("numeric(4, 1)", "7"), ("name", "n")])
@@ -171,6 +173,7 @@ MISTAKES = [
 ]
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("statements, code, words", MISTAKES, ids=map(str, range(len(MISTAKES))))
 def test_a_mistake_is_refused_at_the_call(session, statements, code, words):
     error = error_of(session, statements)

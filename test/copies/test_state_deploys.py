@@ -1,5 +1,7 @@
 """A published view is a definition like the others: in deploys, definitions(), dumps and copies of the database."""
 
+import pytest
+
 from cluster import fetch
 from consuming import await_consumer
 from copies import restored_copy, second_database
@@ -77,6 +79,7 @@ def test_a_copy_of_a_template_can_be_drained(shop):
         assert drained(copy.connect(True), "INSERT INTO orders VALUES (1)") == [live(1)]
 
 
+@pytest.mark.long_only
 def test_a_restored_copy_and_its_original_keep_their_keys_apart(live_shop, relay_settings):
     db = live_shop
     db.sql(define())

@@ -106,6 +106,7 @@ def publish(objects, shown, **options):
     return objects + view(shown) + define("v", tables, **options) + ROWS
 
 
+@pytest.mark.long_only(except_every=7)
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_look_heals_the_copy(shop, change):
     objects, shown, statements = CHANGES[change]
@@ -141,6 +142,7 @@ MISFITS = {
 }
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("misfit", MISFITS)
 def test_a_look_finds_the_writes_that_the_triggers_miss(shop, misfit):
     options, change, write = MISFITS[misfit]
@@ -310,7 +312,7 @@ def leave_keys_in_the_queue(db):
     return bodies, queue
 
 
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("found_by", ["a repeated definition", "a new relay", "the consumer"])
 def test_keys_that_are_lost_with_their_queue_start_a_refresh(live_shop, found_by):
     db = live_shop
@@ -346,6 +348,7 @@ def test_so_does_a_move_of_the_database(live_shop, relay_settings):
         await_exact(copy, bodies, "order_state")
 
 
+@pytest.mark.long_only
 def test_ten_times_the_views_take_ten_times_the_reads(shop):
     """Both for a look and for the doctor."""
     reads = """SELECT sum(pg_stat_get_xact_tuples_returned(oid) + pg_stat_get_xact_tuples_fetched(oid))

@@ -29,6 +29,7 @@ def assert_copy(db, bodies):
     assert db.sql("SELECT payload, error FROM acemq.dead_letters") == []
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("job", ["UPDATE rates SET rate = 1 WHERE id = 1;", REFRESH], ids=["parent", "refresh"])
 def test_a_fresh_change_waits_for_a_page(live_shop, by_size, job):
     """The delay is counted in rows: those whose revision lies between the change and its own."""
@@ -78,6 +79,7 @@ def test_the_jobs_of_a_batch_merge_into_the_one_that_has_come_furthest(session):
         assert jobs == [{**job, "again": again, "size": 1000} if "page" in job else {**job, "size": 20}]
 
 
+@pytest.mark.long_only
 def test_refreshes_overlap_writes_and_kills(live_shop, by_size):
     db = live_shop
     publish(db, by_size(gate=5000, release=20000, long=100000))
@@ -109,6 +111,7 @@ def test_a_refresh_outlasts_a_killed_broker(live_shop, broker):
 WAITERS = "SELECT waitstart FROM pg_locks WHERE waitstart IS NOT NULL AND relation = %s::regclass"
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("first, second", [("rates", "orders"), ("orders", "rates")])
 def test_a_migration_loses_no_deadlock(live_shop, first, second):
     """A handler that went on waiting would have looked for a deadlock, and left the next one to the migration."""
@@ -122,6 +125,7 @@ def test_a_migration_loses_no_deadlock(live_shop, first, second):
     assert_copy(db, received(db))
 
 
+@pytest.mark.long_only
 def test_no_wait_for_a_lock_is_too_long(live_shop, slow_steps):
     """Another consumer would give up after 20 timeouts."""
     db, migration, waits = live_shop, live_shop.connect(), set()
@@ -139,6 +143,7 @@ def test_no_wait_for_a_lock_is_too_long(live_shop, slow_steps):
     assert db.sql("SELECT retried, dead_lettered FROM acemq.consumers") == [(0, 0)]
 
 
+@pytest.mark.long_only
 def test_blocked_views_leave_the_application_its_handlers(live_shop):
     db, migration, views = live_shop, live_shop.connect(), 10
     db.vhost.declare("q")

@@ -80,6 +80,7 @@ FAIL = "UPDATE acemq.outbox SET attempts = 1, next_attempt_at = now() + interval
 FOLLOW = "SELECT acemq.outbox_add('x', 'k', '1', ordering_key => ordering_key) FROM acemq.outbox WHERE exchange = 'x'"
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("change", [
     FAIL + FOLLOW,
     FAIL + "SELECT setval('acemq.outbox_id_seq', nextval('acemq.outbox_id_seq') + 1000000);" + FOLLOW,
@@ -94,6 +95,7 @@ def test_what_does_not_stop_a_job(session, change):
     assert turns(session) == 1000
 
 
+@pytest.mark.long_only
 def test_no_job_waits_in_test_drain(session):
     fetch(session, priced(2100) + RENAME + "SELECT FROM acemq.test_drain()")
     assert fetch(session, WAITING) == [(2100,)]
@@ -142,8 +144,8 @@ ROWS_READ = """SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class
                WHERE relnamespace = 'public'::regnamespace"""
 
 
-@pytest.mark.parametrize("view, children", [
-    ("grouped", 1), *(pytest.param(name, 3, marks=pytest.mark.long_only) for name in CHILD_JOINS)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("view, children", [("grouped", 1), *((name, 3) for name in CHILD_JOINS)])
 def test_a_refresh_reads_few_rows_for_each_of_a_view_with_a_child(shop, by_size, view, children):
     rows = by_size(gate=30_000, release=100_000, long=1_000_000)
     shop.sql(f"""INSERT INTO orders SELECT generate_series(1, {rows});
@@ -160,6 +162,7 @@ def test_a_refresh_reads_few_rows_for_each_of_a_view_with_a_child(shop, by_size,
     assert read / rows < (30 if rows > 100_000 else 5 + 3 * children)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("new", [lambda n: n % 700 == 0, lambda n: n % 3 == 0, lambda n: 7000 < n <= 9000,
                                  lambda n: n in (1000, 1001, 3000, 3001, 12000)],
                          ids=["sparse", "dense", "a block", "at the ends of the reads"])

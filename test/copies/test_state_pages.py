@@ -76,6 +76,7 @@ def test_a_page_runs_as_many_statements_on_its_ids_as_one_id_does(session):
     assert statements([1], [2]) == statements(range(3, 100), range(100, 201))
 
 
+@pytest.mark.long_only
 def test_ten_times_the_large_rows_in_a_page_take_little_more_memory(shop):
     shop.sql(ROWS.format(550) + "CREATE VIEW large AS SELECT id, repeat(id::text, 70000) FROM orders")
 

@@ -66,6 +66,7 @@ def published(session):
     return session
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("change", CHANGES)
 def test_the_next_definition_heals_the_copy(published, change):
     fetch(published, CHANGES[change] + DRAIN)
@@ -103,6 +104,7 @@ def test_a_view_that_has_never_sent_a_row_adds_no_message(session):
                 + "SELECT acemq.state_drop('x', 'order');" + DEFINE) == []
 
 
+@pytest.mark.long_only
 def test_a_right_row_is_neither_locked_nor_written(shop):
     rows = "SELECT id, ctid::text, xmin::text, xmax::text FROM acemq.state WHERE id <> '7' ORDER BY id"
     session = shop.connect(True)
@@ -118,7 +120,7 @@ ID_TYPES = {"int": "n - 1200", "bigint": "n * 10000000000", "uuid": "md5(n::text
             "varchar COLLATE \"en-x-icu\"": "translate(n::text, '12', 'aB')"}
 
 
-@pytest.mark.long_only(except_every=6)
+@pytest.mark.long_only
 @pytest.mark.parametrize("type", ID_TYPES)
 def test_the_pages_miss_no_id_of_any_type(session, type):
     """Both a refresh and a parent's key have several pages."""
@@ -205,6 +207,7 @@ def test_it_waits_for_a_transaction_that_has_read_an_older_row(shop):
     assert copy_of(body for (body,) in fetch(session, SENT)) == {1: {"id": 1, "total": 1, "seats": None}}
 
 
+@pytest.mark.long_only
 def test_it_waits_for_a_prepared_transaction_over_a_restart(both_installs, install):
     with new_cluster({"max_prepared_transactions": 1}) as cluster, installed_database(cluster, "shop", install) as db:
         db.sql(TABLES + "INSERT INTO orders VALUES (1, 1);" + define(tables={"orders": None, "lines": None})

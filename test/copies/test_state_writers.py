@@ -210,6 +210,7 @@ def test_a_row_that_fails_holds_up_no_other(live_shop):
     assert db.sql("SELECT payload, error_code FROM acemq.dead_letters") == [({"id": "7"}, "22012")]
 
 
+@pytest.mark.long_only
 def test_a_key_of_many_ids_is_sent_in_parts(live_shop, by_size):
     db, count = live_shop, by_size(gate=2500, release=20000, long=200000)
     db.sql(f"CREATE TABLE rates (n int); INSERT INTO orders SELECT generate_series(1, {count});"
@@ -241,6 +242,7 @@ def test_ten_times_the_ids_of_a_key_take_no_more_memory(shop):
     assert large < small + 2000, "kB"
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("level", ["repeatable read", "serializable"])
 def test_the_consumer_ignores_its_roles_isolation_level(live_shop, level):
     db = live_shop
@@ -253,6 +255,7 @@ def test_the_consumer_ignores_its_roles_isolation_level(live_shop, level):
         assert [body["level"] for body in received(db)] == ["read committed"]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("rewrite", ["ALTER TABLE orders ALTER note TYPE varchar(9)",
                                      "ALTER TABLE lines ADD r float8 DEFAULT random()"])
 def test_an_old_snapshot_deletes_no_row_after_a_rewrite(shop, rewrite):

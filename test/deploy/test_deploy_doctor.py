@@ -38,6 +38,7 @@ def count_at(db, seconds, queues):
     await_until(counted, WAIT, lambda: str(db.sql("TABLE acemq.queues")), 0.2)
 
 
+@pytest.mark.long_only
 def test_queues_that_nobody_reads(clocked):
     db = clocked
     db.vhost.declare("wake")
@@ -113,6 +114,7 @@ def test_two_handlers_on_one_queue(db):
     assert finding(db, "competing consumers") is None
 
 
+@pytest.mark.long_only
 def test_an_application_stalls_and_its_queue_is_renamed(clocked):
     db = clocked
     db.vhost.declare("wake")

@@ -141,6 +141,7 @@ def test_a_replaced_consumer_is_reported(db):
     assert connection.notices == [] and consumer(db, "third")["moving_from"] == ["a"]
 
 
+@pytest.mark.long_only
 @on_both
 def test_definitions_and_dumps_keep_the_owners(db, new_db, cluster):
     call(db, "declare_queue", "by hand")

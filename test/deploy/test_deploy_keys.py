@@ -23,6 +23,7 @@ def assert_each_way_warns(db, option, value, *texts):
         assert_warns(db, f"BEGIN; {statements}; ROLLBACK", *texts)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_new_scope_warns_while_it_lacks_keys(db):
     for old, new in ("old", "billing"), ("", "new"), ("old", ""), ("a%", "a%:b"):

@@ -29,6 +29,7 @@ def paused(db):
 
 # ---- state returns only to the same consumer ----
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_who_gets_the_state_that_an_earlier_deploy_has_left(db):
     deploy(db, *service("q", "c", idempotency_scope="s", dead_letters="table"))

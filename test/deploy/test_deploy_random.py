@@ -141,7 +141,8 @@ def second_relay(db, install):
         yield
 
 
-@pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
+@pytest.mark.long_only
+@pytest.mark.parametrize("seed", SEEDS)
 def test_random_files_under_load(db, fresh, second_relay, seed, long_run):
     generator = random.Random(seed)
     first, *later = itertools.islice(files(generator), 31 if long_run else 10)
@@ -196,7 +197,7 @@ def declared_bindings(*databases):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
+@pytest.mark.parametrize("seed", SEEDS)
 def test_random_histories(db, fresh, relay_settings, seed, long_run):
     with second_database(db, relay_settings) as second:
         history = History(db, second, random.Random(seed))
@@ -215,7 +216,8 @@ def test_random_histories(db, fresh, relay_settings, seed, long_run):
             await_clean_doctor(database)
 
 
-@pytest.mark.parametrize("seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.long_only) for seed in SEEDS[1:])])
+@pytest.mark.long_only
+@pytest.mark.parametrize("seed", SEEDS)
 def test_random_leftovers(db, seed, long_run):
     history = Leftovers(db, random.Random(seed))
     for step in history.steps(60 if long_run else 16):

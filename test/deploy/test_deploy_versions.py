@@ -91,6 +91,7 @@ def test_a_repeated_file_may_remove_the_saga_that_it_had_to_keep(db):
     assert db.sql("TABLE acemq.consumer") == []
 
 
+@pytest.mark.long_only
 def test_instances_that_start_together(db):
     """None stands for deploy_begin."""
     first, second = db.connect(), db.connect()
@@ -121,6 +122,7 @@ def test_instances_that_start_together(db):
         assert {queue for queue in declared(db) if queue.startswith(name)} == {f"{name}{highest}"}, (level, pair)
 
 
+@pytest.mark.long_only
 def test_only_a_dump_with_rows_keeps_the_version(db, new_db):
     db.sql(release(2))
     server = db.cluster

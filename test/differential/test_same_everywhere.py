@@ -192,7 +192,8 @@ def run_events(hosts, rng, set_up, names, batch_size=None):
     conclude(hosts, trial.findings)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=long_only) for n in range(1, 9))])
+@long_only
+@pytest.mark.parametrize("seed", range(9))
 @pytest.mark.starts_first
 def test_what_happens_meanwhile(hosts, seed):
     """The gate's seed has one event of each kind.  The other seeds together have every event twice."""

@@ -104,7 +104,7 @@ def deploy(db, queue):
               SELECT acemq.deploy_end()""", {"queue": queue})
 
 
-@pytest.mark.long_only(except_every=5)
+@pytest.mark.long_only
 @pytest.mark.parametrize("releases, has_moved", [("ab", True), ("abc", True), ("aba", True), ("abc", False),
                                                  ("aba", False)])
 def test_messages_keep_their_order_after_a_renamed_queue(db, relay_settings, releases, has_moved):
@@ -160,7 +160,8 @@ def release(db, orders, payment_keys):
               SELECT acemq.deploy_end()""", {"orders": orders, "keys": payment_keys})
 
 
-@pytest.mark.parametrize("undone", [1, pytest.param(10, marks=pytest.mark.long_only)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("undone", [1, 10])
 def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_settings, undone):
     """Each bad release renames the queue of orders, and binds refunds to that of payments.
 
@@ -260,6 +261,7 @@ def test_a_schema_id_or_claim_check_never_means_something_else(db, relay_setting
                 await_consumer(copy, parked=1)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_restored_receiver_gets_every_entry_once_and_no_other_service_any_twice(db, relay_settings):
     """The receiver has the guide's handler, whose announcements a third service rewards.
@@ -346,8 +348,9 @@ def test_cancelled_reminders_are_not_sent(db, relay_settings):
         assert [m.properties.message_id for m in db.vhost.drain("reminders")] == ["reminder-3"]
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("sagas")
-@pytest.mark.parametrize("is_settled", [True, pytest.param(False, marks=pytest.mark.long_only)])
+@pytest.mark.parametrize("is_settled", [True, False])
 def test_shipped_orders_are_not_refunded(db, relay_settings, is_settled):
     """Orders 1 and 2 have finished since the backup, 3 has been shipped, and 4 still waits."""
     def states():

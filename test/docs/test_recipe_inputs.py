@@ -263,6 +263,7 @@ def errors_of(session, statement):
     return [error for (error,) in fetch(session, "SELECT error FROM acemq.test_drain() WHERE error <> 'canceled'")]
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("recipe, statements, rows, error", CASES)
 def test_other_input(module_db, recipe, statements, rows, error):
     """The session has a default tenant, as a role or a database can."""

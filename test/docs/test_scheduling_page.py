@@ -82,6 +82,7 @@ def await_offers(db, copy, expected):
     await_until(has_them, 60, lambda: f"{expected} in {copy}")
 
 
+@pytest.mark.long_only
 def test_offers_appear_and_end_in_the_copy_without_a_write(db):
     start_offers(db)
     copy, early = {}, db.connect()

@@ -99,6 +99,7 @@ def verdict(shop):
     return shop.complaints()[0]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("install, slip", list(cases()))
 @pytest.mark.sampled
 def test_a_slip_is_harmless_or_named(server, broker, install, slip):

@@ -89,6 +89,7 @@ def kill_at_each_step(service, is_last):
         service.db.sql("UPDATE acemq.idempotency SET expires_at = now() WHERE state = 'CLAIMED'")
 
 
+@pytest.mark.long_only
 def test_a_kill_at_each_step_of_a_charge(service):
     steps = kill_at_each_step(service, lambda steps: b"commit" in steps)
     for step in (b"idempotency_claim", b"POST /charges", b"outbox_cancel", b"idempotency_confirm", b"commit"):
@@ -238,6 +239,7 @@ def test_the_messages_of_an_order_share_a_key_and_a_repeated_order_adds_none(ser
         assert service.db.sql("SELECT ordering_key FROM acemq.outbox") == [(f"order-{order['id']}",)] * 2
 
 
+@pytest.mark.long_only
 def test_the_deadline_decides_whichever_message_comes_first(service):
     def send(routing_key, order):
         service.db.sql("SELECT acemq.outbox_add('orders', %s, %s::jsonb)", (routing_key, json.dumps(order)))
@@ -278,6 +280,7 @@ def test_a_rollback_deploys_and_takes_orders(service, tmp_path):
         service.deploy()
 
 
+@pytest.mark.long_only
 def test_sigterm_finishes_the_calls_and_leaves_no_claim(service):
     """One message waits for another worker's claim, and one for the provider's answer."""
     db, provider, may_answer = service.db, service.provider, threading.Event()

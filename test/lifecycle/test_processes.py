@@ -364,6 +364,7 @@ def test_all_sessions_are_ended(cluster, shop):
     await_worker(cluster, shop, other_than={before}, timeout=13)
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("mode", ["fast", "smart", "immediate"])
 def test_shutdown(mode):
     with Cluster() as own, throwaway(own, "one", "two"):

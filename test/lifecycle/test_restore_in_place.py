@@ -23,6 +23,7 @@ APPLICATION = f"""
 """
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("it has a stream reader and a saga")
 @pytest.mark.parametrize("jobs", ["1", "3"])
 def test_handlers_wait_until_it_is_resumed(db, cluster, jobs):

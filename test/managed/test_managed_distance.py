@@ -31,6 +31,7 @@ def distant_relay(db, vhost, delay):
         yield until
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("delay, queues", [
     (0.22, 2), pytest.param(0.1, 100, marks=long)])
 def test_empty_queues_are_counted(plain, vhost, delay, queues):

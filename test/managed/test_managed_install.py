@@ -64,6 +64,7 @@ def test_the_script_leaves_a_later_release_alone(plain):
     assert set(plain.sql(catalogs)) == before
 
 
+@pytest.mark.long_only
 def test_the_script_needs_only_an_empty_schema_of_its_own(bare_cluster):
     with plain_database(bare_cluster, "lent", install=False) as db:
         db.sql("ALTER DATABASE lent OWNER TO postgres; REVOKE TEMPORARY ON DATABASE lent FROM PUBLIC")
@@ -129,6 +130,7 @@ def test_a_schema_only_dump_loses_no_update_of_the_settings(plain):
         assert tables_with_rows(copy) == tables_with_rows(plain) >= {"settings", "identity", "schema_registry_seq"}
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_a_restore_without_privileges_is_closed_again(plain):
     public = ("SELECT count(*) > 0, (SELECT ok FROM acemq.doctor() WHERE \"check\" = 'privileges') FROM pg_proc"

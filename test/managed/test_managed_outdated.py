@@ -55,8 +55,8 @@ MANY_ROUNDS = """DO $$ BEGIN
     END $$"""
 
 
-@pytest.mark.parametrize("mode", ["direct", "transaction", pytest.param("session", marks=pytest.mark.long_only),
-                                  pytest.param("resetting", marks=pytest.mark.long_only)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("mode", ["direct", "transaction", "session", "resetting"])
 def test_a_busy_consumer_sees_each_new_type_at_once(plain, vhost, mode):
     columns = ", ".join(f"c{n} int" for n in range(1000))
     plain.sql("".join(f"CREATE TYPE wide{n} AS ({columns});" for n in range(20)))

@@ -154,6 +154,7 @@ def new_session(database):
     return session
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_generated_writes_and_migrations(bare_cluster, plain, long_run):
     seen = collections.Counter()

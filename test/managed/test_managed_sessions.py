@@ -286,6 +286,7 @@ def make_read_only(cluster, stack):
         stack.callback(cluster.promote)
 
 
+@pytest.mark.long_only
 def test_handlers_follow_the_writer_through_poolers_that_remember_its_former_role(vhost):
     """The old primary still answers, but is read-only.  Each pooler has met its server before the switch."""
     standby = Cluster(preload=None)
@@ -311,6 +312,7 @@ def test_handlers_follow_the_writer_through_poolers_that_remember_its_former_rol
         assert sorted(await_numbers(promoted, 20)) == list(range(20))
 
 
+@pytest.mark.long_only
 def test_idle_consumers_cause_little_traffic_and_stay_reported(plain, vhost):
     define(plain, vhost)
     plain.sql("SELECT acemq.consumer_define('c' || n, 'q', 'handle', %s) FROM generate_series(1, 19) n",

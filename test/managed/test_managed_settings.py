@@ -15,6 +15,7 @@ IN_FORCE = """
     FROM acemq.outbox"""
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("preload, settings", [(None, {}), ("acemq", {}), ("acemq", {
     "acemq.idempotency_lease": "9s", "acemq.idempotency_retention": "9s", "acemq.origin": "server",
     "acemq.max_body_size": "1kB", "acemq.claim_check_threshold": "0"})], ids=["bare", "preloaded", "configured"])

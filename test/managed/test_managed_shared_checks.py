@@ -77,6 +77,7 @@ TRAFFIC = pytest.mark.parametrize("consumers, pooled", [
     pytest.param(10, True, marks=pytest.mark.long_only)])
 
 
+@pytest.mark.long_only
 @TRAFFIC
 def test_checks_take_a_bounded_share_of_the_time(plain, vhost, consumers, pooled):
     """A check for each round would make at least 50 a second.  The first 40 find out what one costs."""
@@ -122,6 +123,7 @@ def test_a_waiting_message_meets_the_migration_that_changes_its_consumer(plain, 
         assert await_scale(plain, "m1") == 2
 
 
+@pytest.mark.long_only
 def test_a_check_serves_no_session_of_another_server(vhost):
     """After a failover, the relay's main connection still leads to the old primary, where it examines a failure."""
     link = pathlib.Path(processes.new_dir("link"), ".s.PGSQL.5432")

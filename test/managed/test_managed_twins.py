@@ -75,6 +75,7 @@ def test_row_changes(both):
     assert len(expected) == 10 and fetch(both[1], changes) == expected
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_row_changes_of_odd_tables(both):
     changes = r"""

@@ -155,7 +155,8 @@ def deploy_ordered_consumer(plain, queue):
         SELECT acemq.deploy_end()""")
 
 
-@pytest.mark.parametrize("killed", [False, pytest.param(True, marks=pytest.mark.long_only)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("killed", [False, True])
 def test_a_late_bind_does_not_break_the_order_of_a_moving_consumer(plain, vhost, proxy, killed):
     def publish(n):
         with vhost.channel() as channel:
@@ -199,7 +200,8 @@ def test_a_late_bind_does_not_break_the_order_of_a_moving_consumer(plain, vhost,
     assert plain.sql("SELECT n FROM effects ORDER BY place") == [(1,), (2,)]
 
 
-@pytest.mark.parametrize("one_transaction", [True, pytest.param(False, marks=pytest.mark.long_only)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("one_transaction", [True, False])
 def test_a_binding_stays_until_the_queue_that_replaces_it_has_started(plain, vhost, one_transaction):
     """RabbitMQ answers the second declaration of a quorum queue at once, while it is still starting the queue."""
     declare = "SELECT acemq.declare_queue('new', 'quorum', dead_letter => false);"

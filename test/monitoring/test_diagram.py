@@ -4,6 +4,8 @@ import random
 import re
 import string
 
+import pytest
+
 from checks import await_until
 from consuming import call
 from every_pattern import use_every_pattern
@@ -31,6 +33,7 @@ def read_diagram(db):
     return set(nodes.values()), set(edges), red
 
 
+@pytest.mark.long_only
 def test_patterns_and_their_problems(db):
     assert read_diagram(db) == (set(), set(), set())
     use_every_pattern(db)

@@ -30,7 +30,8 @@ def outbox(db):
     call(db, "schedule_in", "1 day", "", "q", "1", message_id="tomorrow")
 
 
-@pytest.mark.parametrize("others", [BYSTANDERS, pytest.param([IMPORT], marks=pytest.mark.long_only)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("others", [BYSTANDERS, [IMPORT]])
 def test_a_missing_binding_beside_an_import(db, others):
     sessions = [begin(db, statement) for statement in others]
     call(db, "outbox_add", "amq.topic", "unbound", "1")

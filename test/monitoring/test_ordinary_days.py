@@ -321,6 +321,7 @@ def live_through(db, events, seed):
     assert accepted == day.requests - day.declined and declined >= day.declined
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_short_day(db):
     live_through(db, BRIEF, 0)

@@ -188,6 +188,7 @@ def test_scheduler_not_consuming(shop, prometheus):
     prometheus.await_quiet()
 
 
+@pytest.mark.long_only
 def test_alerts_of_the_receiving_side(shop, prometheus):
     await_until(lambda: prometheus.query("acemq_messages_dead_lettered_total"), 30, "the counter is scraped")
     prometheus.await_quiet("AcemqMessagesSetAside")  # it fires once for the dead letters of the fixture

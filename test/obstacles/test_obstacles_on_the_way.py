@@ -12,6 +12,7 @@ def test_outbox(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("obstacle", cases("broker"))
 @pytest.mark.starts_first
 def test_broker(db, obstacle, long_run):

@@ -18,6 +18,7 @@ def metric(db, name):
     return dict(db.sql("SELECT labels ->> 'queue', sum(value) FROM acemq.metrics WHERE name = %s GROUP BY 1", (name,)))
 
 
+@pytest.mark.long_only
 def test_one_blocked_message_is_reported_while_others_flow(db):
     """It is repeated after each timeout, or its handler catches the timeout and waits on."""
     db.sql("CREATE TABLE account AS SELECT generate_series(0, 2) AS id")
@@ -107,6 +108,7 @@ def test_a_column_that_a_responder_does_not_fill_is_no_refusal(db):
     eventually(lambda: {"consumers", "dead letters"} <= set(findings(db)))
 
 
+@pytest.mark.long_only
 def test_another_client_on_the_queue_is_reported(db):
     consume(db, concurrency=2)
     consume(db, queue="with_library", idempotency_scope="")

@@ -21,6 +21,7 @@ def outlast(seconds, since):
     time.sleep(max(since + seconds + 0.2 - time.monotonic(), 0))
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_it_expires_behind_a_slow_handler(db, ordered_by):

@@ -34,6 +34,7 @@ def test_batches_that_deadlock_shrink_and_are_reported(db):
     assert db.cluster.log_since(mark).count("absorbed an error: deadlock detected") == 1
 
 
+@pytest.mark.long_only
 def test_batches_shrink_while_large_ones_fail_and_grow_again(db):
     db.sql("CREATE TABLE largest AS SELECT 30 AS size; CREATE TABLE sizes (size int)")
     publish_numbers(db, range(3000), db.vhost.declare("q"))
@@ -133,6 +134,7 @@ def test_retries_in_place_end_although_the_broker_takes_the_message_back(db, bro
         assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"] == "exhausted 10 attempts: always"
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("message_id, expiration", [(None, "600000"), (None, "3000"), ("same", "3000")])
 def test_a_message_does_not_inherit_the_expiration_of_a_finished_one(db, message_id, expiration):
     """Another client gets the second message first, so it is new to the consumer but marked as redelivered."""

@@ -122,6 +122,7 @@ def test_a_placeholder_makes_no_call_ambiguous(current):
           AND kept.pronargs - kept.pronargdefaults <= gone.pronargs""") == []
 
 
+@pytest.mark.long_only
 def test_the_next_update_gets_past_the_placeholders(server, empty):
     """The function files name functions without their arguments, which an overload would make ambiguous."""
     extensions = pathlib.Path(server.extensions)
@@ -134,6 +135,7 @@ def test_the_next_update_gets_past_the_placeholders(server, empty):
     assert set(empty.sql(NAMED, {"extension": True})) == before
 
 
+@pytest.mark.long_only
 @restores
 def test_with_blanket_grants(old, empty, tmp_path):
     install, db = old

@@ -37,6 +37,7 @@ def make_release(checkout, *arguments, **more):
     return run(checkout / "dev/make-release", *arguments, cwd=checkout.parent, **GIT, **more)
 
 
+@pytest.mark.long_only
 def test_the_files(checkout, tmp_path):
     run("git", "tag", f"v{VERSION}", cwd=checkout, **GIT)
     (checkout / f"sql/acemq--{VERSION}.sql").write_text("left by an earlier build")

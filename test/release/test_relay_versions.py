@@ -63,7 +63,8 @@ def db(both_installs, bare_cluster, broker, release):
         yield db
 
 
-@pytest.mark.parametrize("release", [PREVIOUS, long_only("1.1.1"), long_only("0.8.0")])
+@pytest.mark.long_only
+@pytest.mark.parametrize("release", [PREVIOUS, "1.1.1", "0.8.0"])
 def test_a_new_relay_waits_for_the_upgrade(db, release):
     db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:

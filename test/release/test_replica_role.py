@@ -63,6 +63,7 @@ def test_each_trigger_fires_or_has_a_reason(target):
     assert [(table, name) for name, mode, table in triggers if mode != modes.get(name, "A")] == []
 
 
+@pytest.mark.long_only
 def test_a_data_dump_loads_into_another_install_and_into_its_emptied_source(target, install, tmp_path):
     with installed_database(target.cluster, "source", install) as source:
         fill(source, install)

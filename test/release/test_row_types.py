@@ -28,6 +28,7 @@ def old(own_cluster):
         yield db
 
 
+@pytest.mark.long_only
 def test_the_update_keeps_the_column(old):
     old.sql("ALTER EXTENSION acemq UPDATE")
     assert old.sql(STORED) == [("order", "complete", None, None)]

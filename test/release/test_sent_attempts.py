@@ -6,6 +6,7 @@ from cluster import fetch
 from upgrades import upgrading
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_an_upgrade_corrects_them(own_cluster, install):
     with upgrading(own_cluster, install, "0.9.0") as (db, session, upgrade):

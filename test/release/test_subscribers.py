@@ -90,6 +90,7 @@ def test_the_changes_of_every_table_are_applied(install):
             target.sql("DROP SUBSCRIPTION everything")
 
 
+@pytest.mark.long_only
 def test_the_deploy_of_another_transaction_defers_no_trigger(own_cluster, install):
     """From PostgreSQL 16 on, a subscriber has the restrictions that a materialized view has in any version."""
     with upgrading(own_cluster, install, PREVIOUS) as (db, connection, statement):

@@ -14,6 +14,7 @@ def deploy(name, *calls):
         "SELECT action, name FROM acemq.deploy_end();"
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_deploy_that_0_7_0_took_for_renamed_gets_nothing_back(own_cluster, install):
     with upgrading(own_cluster, install, "0.7.0") as (db, connection, upgrade):

@@ -8,10 +8,11 @@ from upgrades import upgrading
 pytestmark = pytest.mark.both_installs
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("before, expected", [
     ("INSERT INTO acemq.broker_loss DEFAULT VALUES", (False, False)),
-    pytest.param("SELECT acemq.relay_pause()", (False, True), marks=pytest.mark.long_only),
-    pytest.param("INSERT INTO acemq.identity VALUES (1, 1)", (True, False), marks=pytest.mark.long_only)],
+    ("SELECT acemq.relay_pause()", (False, True)),
+    ("INSERT INTO acemq.identity VALUES (1, 1)", (True, False))],
     ids=["open", "paused", "fenced"])
 def test_the_fence_stays_as_it_was(own_cluster, install, before, expected):
     with upgrading(own_cluster, install, "1.5.0") as (db, session, upgrade):

@@ -50,6 +50,7 @@ def test_a_role_with_a_set_gets_its_new_members(own_cluster, install, release):
         check_whole_sets(*upgrade)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_an_old_function_can_join_a_set(own_cluster, install):
     """The previous release is made to lack a member of each set that has functions."""
@@ -60,6 +61,7 @@ def test_an_old_function_can_join_a_set(own_cluster, install):
         check_whole_sets(db, connection, statement)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("release", previous_in_gate(RELEASES))
 def test_an_earlier_producer_can_publish_a_view(own_cluster, install, release):
@@ -79,6 +81,7 @@ def test_an_earlier_producer_can_publish_a_view(own_cluster, install, release):
             ("order.changed", 3), ("order.deleted", 2)]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
 def test_a_role_that_could_define_consumers_can_define_a_view(own_cluster, install, release):
@@ -98,6 +101,7 @@ def test_a_role_that_could_define_consumers_can_define_a_view(own_cluster, insta
         fetch(deployer, "SELECT acemq.state_drop('x', 'order')")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_only_a_reader_of_all_tables_gets_the_results(own_cluster, install):
     """Neither role has a grant on the sequences, which the database's owner does not need for pg_dump."""

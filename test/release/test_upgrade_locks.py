@@ -34,6 +34,7 @@ def change_views(db, *views):
     db.sql("".join(f"ALTER VIEW acemq.{view} SET (security_invoker);" for view in views))
 
 
+@pytest.mark.long_only
 @upgrades
 def test_a_reader_of_several_views(upgrade):
     db, connection, statement = upgrade
@@ -60,6 +61,7 @@ def test_the_lock_timeout_ends_the_wait(upgrade):
         fetch(connection, "SET lock_timeout = '300 ms';" + statement)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("install, release", [("extension", "0.6.0"), ("plain", "0.6.0"), ("plain", None)])
 def test_only_the_views_that_change_are_locked(own_cluster, install, release):
     views = ("SELECT relname, pg_get_viewdef(oid) FROM pg_class"
@@ -75,6 +77,7 @@ def test_only_the_views_that_change_are_locked(own_cluster, install, release):
         assert "metrics" in changed and {name for (name,) in locked} == set(changed)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_two_transactions_that_update_one_row(own_cluster, install):
     """The upgrade gets one table and waits for another, whose reader then waits for a reader of the first."""
@@ -129,8 +132,8 @@ def busy(db, transactions, seconds):
 
 
 @pytest.mark.parametrize("install, release, transactions, seconds", [
-    ("plain", "0.5.0", [("add", "add")] * 2, 1),
-    ("extension", "0.5.0", [("runs", "add"), ("letters", "add")], 1),
+    long_only("plain", "0.5.0", [("add", "add")] * 2, 1),
+    long_only("extension", "0.5.0", [("runs", "add"), ("letters", "add")], 1),
     ("plain", PREVIOUS, [("view", "add")] * 2, 1),
     long_only("extension", PREVIOUS, [("view", "add")] * 2, 1),
     long_only("plain", "0.5.0", [("add", "add")], 5),
@@ -156,6 +159,7 @@ def test_it_does_not_wait_for_producers(own_cluster, install, release, work):
         fetch(connection, "SET lock_timeout = '10 s';" + statement)
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("the plain outbox gets no index in 1.1.0")
 def test_producers_go_on_while_the_update_waits_to_build_an_index(own_cluster):
     with upgrading(own_cluster, "extension", "1.0.0") as (db, connection, statement):

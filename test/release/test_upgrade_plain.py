@@ -182,6 +182,7 @@ def test_a_failed_upgrade_changes_nothing(old):
     assert catalog(old) == before
 
 
+@pytest.mark.long_only
 def test_instances_migrate_at_once(old):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(lambda _: as_role(old, OWNER, script()), range(3)))
@@ -201,6 +202,7 @@ def test_an_older_script_refuses(fresh, release):
     assert catalog(fresh) == before
 
 
+@pytest.mark.long_only
 def test_running_it_again_repairs_functions(empty):
     as_role(empty, OWNER, script() + "SELECT acemq.grant_access('had_producer', 'producer')")
     before = catalog(empty)
@@ -243,6 +245,7 @@ def test_it_runs_no_code_of_another_role(empty, runner, schema_owner):
         as_role(empty, runner, script())
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("release", ["1.0.0", "1.1.0"])
 def test_a_role_that_could_dump_through_public_still_can(empty, release):
     as_role(empty, OWNER, released_script(release))
@@ -263,6 +266,7 @@ def check_adds_polls_and_dumps(db):
     assert db.sql(UNLOGGED) == []
 
 
+@pytest.mark.long_only
 def test_adds_and_dumps_work_after_a_promotion(own_cluster):
     """The standby replays the scripts, and makes no restartpoint before it is promoted."""
     grant = "SELECT acemq.grant_access('had_backup', 'backup');"
@@ -282,6 +286,7 @@ def test_adds_and_dumps_work_after_a_promotion(own_cluster):
             check_adds_polls_and_dumps(stack.enter_context(contextlib.closing(Database(standby, name))))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("content", [bytes(8192), b""], ids=["zeros", "empty"])
 def test_the_upgrade_repairs_a_damaged_sequence(empty, content):
     """A promotion leaves a page of zeros."""
@@ -301,6 +306,7 @@ def test_the_upgrade_repairs_a_damaged_sequence(empty, content):
     assert empty.sql(HINT_GRANTS) == grants
 
 
+@pytest.mark.long_only
 def test_the_upgrade_brings_back_a_sequence_that_a_dump_had_to_leave_out(own_cluster):
     with restored(own_cluster, "1.1.0", upgraded=False) as db:
         as_role(db, OWNER, f"DROP SEQUENCE acemq.hint_request; {script()}")

@@ -114,6 +114,7 @@ def test_a_published_view_goes_on(shop, broker):
     assert shop.sql("SELECT * FROM acemq.state_diff('depots', 'depot', 'depot_sizes')") == []
 
 
+@pytest.mark.long_only
 @both_ways
 @pytest.mark.parametrize("release", RELEASES[-1:])
 def test_an_existing_saga_keeps_each_reply_ahead_of_its_timeout(shop, broker):

@@ -34,6 +34,7 @@ DEFINITIONS = """
     UPDATE acemq.outbox SET attempts = 10, retired_at = now() WHERE routing_key IN ('unread', 'keyless')"""
 
 
+@pytest.mark.long_only
 def test_the_query_finds_what_is_affected(own_cluster, install):
     query = re.search(r"### Find what is affected.*?```sql\n(.*?)```", (TOP / "CHANGELOG.md").read_text(), re.S)[1]
     expected = {*(("failed or scheduled event", f"shop {key}") for key in ("unread", "later")),

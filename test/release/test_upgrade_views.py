@@ -86,6 +86,7 @@ def shop(request, own_cluster, install, tmp_path):
         yield make
 
 
+@pytest.mark.long_only
 def test_an_unchanged_definition_refreshes_once_and_a_producer_can_refresh(shop):
     """The release may have missed a change, so its fingerprint does not count."""
     db = shop("application")
@@ -99,7 +100,8 @@ def test_an_unchanged_definition_refreshes_once_and_a_producer_can_refresh(shop)
     assert drained(db) == {1: None, 2: 20, 4: 1}
 
 
-@pytest.mark.parametrize("definer, run_as", [("deployer", "sender"), long_only("application", None)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("definer, run_as", [("deployer", "sender"), ("application", None)])
 def test_the_first_definition_after_a_change_refreshes(shop, definer, run_as):
     """The deployer has only the set `consumer`."""
     db = shop(definer, run_as)
@@ -144,6 +146,7 @@ def test_a_dump_of_this_version_has_its_definitions(own_cluster, install, tmp_pa
             assert drained(copy) == {2: None}
 
 
+@pytest.mark.long_only
 def test_the_ids_of_a_large_parent_wait_in_the_queue(own_cluster, install, broker):
     """They are all that tells of the parent's change, and keys of later changes wait behind them."""
     with contextlib.ExitStack() as stack:

@@ -41,8 +41,8 @@ def large_calls(count):
             "id FROM acemq.discard('q.dlq', '{m1}')": "m1"}
 
 
-@pytest.mark.parametrize("count, size", [pytest.param(21_000, 300, marks=pytest.mark.long_only),
-                                         pytest.param(110, 1_050_000, marks=pytest.mark.long_only), (14, 10_000_000)])
+@pytest.mark.long_only
+@pytest.mark.parametrize("count, size", [(21_000, 300), (110, 1_050_000), (14, 10_000_000)])
 def test_a_large_call_warns_once_and_answers(db, slow_steps, count, size):
     fill(db, count, size)
     for query, expected in list(large_calls(count).items())[0 if slow_steps else -2:]:
@@ -69,6 +69,7 @@ def test_the_setting_is_a_hard_limit_and_the_next_call_sees_all(db):
     assert replay(db) == (58, 0, "drained")
 
 
+@pytest.mark.long_only
 def test_a_memory_alarm_stops_a_large_call_but_no_small_one(db, broker):
     fill(db, LARGE + 2)
     with broker.memory_alarm():
@@ -180,6 +181,7 @@ def test_operators_who_resend_at_once_find_every_message(db):
     assert numbers(db, "q.dlq") == list(range(1, 141))
 
 
+@pytest.mark.long_only
 def test_where_queues_are_quorum_by_default(cluster, broker, relay_settings):
     broker.ctl("add_vhost", "quorums", "--default-queue-type", "quorum")
     broker.ctl("set_permissions", "-p", "quorums", "acemq", ".*", ".*", ".*")

@@ -124,6 +124,7 @@ def test_runs_wait_for_a_missing_role(db):
         assert finished(db, run)["state"] == "complete"
 
 
+@pytest.mark.long_only
 def test_a_crowd_of_stalled_runs_is_tried_sparingly_and_follows_the_fix(db, long_run):
     crowd = 100000 if long_run else 1500
     db.sql("CREATE SEQUENCE tries")

@@ -202,6 +202,7 @@ def test_sleeping_runs_are_not_read_and_send_nothing(db):
     assert await_consumer(db, "saga:s")["acked"] == 0
 
 
+@pytest.mark.long_only
 def test_of_a_signal_and_its_timeout_exactly_one_wins_through_crashes(broker, long_run):
     rounds, per_round = (10, 50) if long_run else (3, 40)
     rng = random.Random(1)

@@ -36,6 +36,7 @@ def test_a_busy_database_does_not_starve_another(broker):
         eventually(lambda: len(handlers(busy)) >= 3, "the busy one gets the other slots back")
 
 
+@pytest.mark.long_only
 def test_one_slot_serves_every_role_of_every_database(broker):
     with tenants(broker, 2, 5) as databases:
         databases[0].sql("CREATE ROLE other LOGIN SUPERUSER")

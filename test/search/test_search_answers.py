@@ -285,6 +285,7 @@ def test_it_exits_without_a_subscription(scene, is_waiting):
     assert program.process.wait(60) == 1 and "no queue 'products-1'" in program.logged()
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("cause", ["one document waits", "the process hangs"])
 def test_the_health_file_grows_old_while_the_program_is_stuck(scene, tmp_path, cause):
     path = tmp_path / "health"

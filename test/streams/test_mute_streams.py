@@ -19,6 +19,7 @@ MUTE = """[sys:replace_state(Channel, fun(State) -> Forget = fun
               rabbit_channel:info(Channel, [vhost]) =:= [{vhost, <<"%s">>}]], ok"""
 
 
+@pytest.mark.long_only
 def test_a_mute_subscription_is_replaced(db):
     declare(db)
     append(db, [1, 2])

@@ -107,7 +107,8 @@ def is_idle(db):
     return db.value("SELECT NOT EXISTS (TABLE acemq.outbox) AND sum(in_flight) = 0 FROM acemq.consumers")
 
 
-@pytest.mark.parametrize("seed", [*range(2), *(pytest.param(n, marks=pytest.mark.long_only) for n in range(2, 20))])
+@pytest.mark.long_only
+@pytest.mark.parametrize("seed", range(20))
 @pytest.mark.compares_installs
 def test_a_drain_has_the_effects_of_a_broker(db, cluster, seed):
     rng = random.Random(seed)

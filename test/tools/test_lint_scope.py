@@ -63,6 +63,7 @@ def test_a_header_concerns_all_c(clone):
     assert linted(clone) == ALWAYS | C
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("name", [".clang-format", ".clang-tidy", "core/.clang-tidy", "setup.cfg", "dev/lint",
                                   "dev/format", "dev/lint-exempt.txt"])
 def test_the_configuration_concerns_everything(clone, name):

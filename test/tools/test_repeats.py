@@ -12,6 +12,7 @@ TESTS = pathlib.Path(__file__).resolve().parents[1]
 LATE = "timing_sensitive(2, 1)"
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("bodies, repeated", [
     ([LATE, "raise StartFailed('no port')"], True),
     ([LATE, "assert [1, 1] == [1]"], False),

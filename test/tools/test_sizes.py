@@ -34,6 +34,7 @@ def test_three_releases_in_a_row_run_every_case(tmp_path):
             assert 20 <= sum(install in case for case in release - always) <= 40
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("options, values", [([], "1 False False"), (["--release"], "2 True False"),
                                              (["--long"], "3 True True")])
 def test_a_test_knows_its_size(tmp_path, options, values):

@@ -21,6 +21,7 @@ def send_order(db):
     db.sql(SWEEP)
 
 
+@pytest.mark.long_only
 def test_an_unbind_waits_for_the_refused_bindings_that_may_replace_it(site):
     site.sql(OLD + ", acemq.bind('old', 'orders', 'paid'), acemq.bind('old', 'orders', 'sent')")
     site.start()

@@ -47,6 +47,7 @@ def reconnect(db):
     await_empty_outbox(db)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_the_copy_heals(db, witness):
     call(db, "consumer_pause", CONSUMER)

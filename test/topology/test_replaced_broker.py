@@ -226,6 +226,7 @@ def test_the_doctor_fails_until_resume(site):
     assert CHECK not in findings(site)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_the_report_leads_to_the_repair_of_copies(site):
     """The broker loses a change and a deletion that were sent, and the keys of two that were not."""

@@ -48,6 +48,7 @@ def await_problem(db, text):
     await_until(lambda: any(not ok and text in detail for ok, detail in doctor(db)), WAIT, lambda: f"{doctor(db)}", 0.1)
 
 
+@pytest.mark.long_only
 def test_without_an_endpoint_there_is_no_process_and_no_change(db):
     send(db)
     assert db.vhost.get("q", WAIT).headers["traceparent"] == PARENT

@@ -16,6 +16,7 @@ PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 SET = f"SET LOCAL acemq.traceparent = '{PARENT}';"
 
 
+@pytest.mark.long_only
 def test_requests_and_replies_have_few_names(db, collector):
     db.vhost.declare("q", "rpc")
     consume(db, "RETURN '1';", returns="jsonb", mode="serve")
