@@ -38,7 +38,7 @@ class Pile:
 
     @property
     def may_go_first(self):
-        """As the manual says, the built-in relay reads a fast backlog, and due scheduled keys, before newer messages."""
+        """The built-in relay reads a fast backlog, and due scheduled keys, before newer messages."""
         is_fast = self.fault == "none" and self.shape in ("no key", "a key each")
         return is_fast or (self.timing, self.shape) == ("scheduled", "a key each")
 

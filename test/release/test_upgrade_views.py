@@ -13,7 +13,7 @@ from managed import OPERATOR, OWNER, Relay, plain_database, script
 from priced_view import (CHANGE_VIEW, CONSUMER, DIFF, ORDERS, REFRESH, ROWS, TABLES, await_exact_copy, define,
                          without_triggers)
 from upgraded import as_role, connect_to
-from upgrades import long_only, offer, upgrading
+from upgrades import offer, upgrading
 
 RELEASE = "1.4.0"
 WAITING = "SELECT convert_from(body, 'UTF8')::jsonb FROM acemq.outbox ORDER BY id"

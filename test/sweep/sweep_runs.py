@@ -220,7 +220,7 @@ class Sending(Run):
 
     def _judge(self, arrived):
         self._report("G1, never added", sorted(set(arrived) - self._expected))
-        # docs/guarantees.md#the-ten-limits-that-most-users-meet, "Cancelling": a report that arrives after its repeat can end a newer lease.
+        # As docs/outbox/scheduling.md says, a report that arrives after its repeat can end a newer lease.
         excused = self._cancelled_after_late_report & set(arrived)
         self._excused += [f"G17, cancelled after a late report: {id}" for id in sorted(excused)]
         self._report("G17, cancelled but arrived", sorted(self._cancelled & set(arrived) - excused))
