@@ -221,7 +221,10 @@ def test_the_scenario_fails_without(sales, sender, part):
             return source.replace("WHERE sale_copies.revision < excluded.revision", "")
         if part == "claim":
             claimed = r"\'claimed\'" if source.startswith("<?php") else "'claimed'"
-            return re.sub(r"acemq.idempotency_claim\((.*?)\)", lambda call: f"coalesce({claimed}, {call[1]})", source)
+            # The relay skips a key that the route has confirmed, even without a claim.
+            calls = "claim|confirm" if isinstance(sender.consumer, Route) else "claim"
+            return re.sub(rf"acemq.idempotency_(?:{calls})\((.*?)\)", lambda call: f"coalesce({claimed}, {call[1]})",
+                          source)
         return source
 
     recipes = sender.recipes
