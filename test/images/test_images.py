@@ -15,6 +15,7 @@ import processes
 from checks import await_until
 from cluster import bin_dir
 from containers import PG_MAJOR, POSTGRES, TOP, Images, output_of
+from endpoint_app import SECRET, App
 
 sys.path.insert(0, str(TOP / "test/docs"))
 
@@ -147,6 +148,22 @@ def test_relay_publishes_and_is_healthy_only_while_it_runs(images, cluster, brok
             assert vhost.get("billing").body == b'{"id": 1}'
             await_until(lambda: container.execute(*health_check, **environment).returncode == 0, 60, "it is healthy")
         assert process.returncode == 0, processes.tail(container.log)
+
+
+@pytest.mark.plain_only("this image has acemq-relay")
+def test_relay_posts_to_an_endpoint(images, cluster, broker):
+    with images.container(images.build("relay")) as container, cluster.database("routed", extensions=()) as db, \
+            App() as app:
+        db.sql(container.execute("acemq-relay", "sql").stdout)
+        db.sql("""CREATE ROLE image_poster LOGIN PASSWORD 'secret';
+                  SELECT acemq.grant_access('image_poster', 'operator'), acemq.grant_access('image_poster', 'consumer');
+                  SELECT acemq.declare_queue('welcome');
+                  SELECT acemq.consumer_define('welcome', 'welcome', 'acemq.endpoint', '{"run_as": "image_poster"}');
+                  SELECT acemq.outbox_add('', 'welcome', '{"id": 1}')""")
+        with container.running(ACEMQ_URL=broker.vhost().url(password=broker.password),
+                               ACEMQ_DATABASE_URL=f"postgresql://image_poster:secret@127.0.0.1:{cluster.port}/routed",
+                               ACEMQ_ENDPOINT_URL=app.url, ACEMQ_ENDPOINT_SECRET=SECRET):
+            assert [message["payload"] for message in app.await_accepted(1)] == [{"id": 1}]
 
 
 @pytest.mark.extension_only("this image has the extension")

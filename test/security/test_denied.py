@@ -89,7 +89,7 @@ def test_every_relation(shop, role):
                              "outbox_sent", "queues", "dead_letters"},
                 "consumer": {"consumers", "sagas", "former_consumers", "dead_letters"}, "topology": {"topology"},
                 "producer": {"state_lastval"},
-                "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq", "state_lastval"},
+                "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq", "state_lastval", "consumer_flush"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
@@ -159,6 +159,7 @@ def test_default_privileges_open_nothing(cluster):
                       " AND (a.grantee, r.name) NOT IN (('pg_database_owner'::regrole, 'acemq'),"
                       " ('pg_database_owner'::regrole, 'acemq.outbox_id_seq'),"
                       " ('pg_database_owner'::regrole, 'acemq.state_lastval'),"
+                      " ('pg_database_owner'::regrole, 'acemq.consumer_flush'),"
                       " ('pg_database_owner'::regrole, 'acemq.dead_letter_id_seq'))") == []
         db.sql("SELECT acemq.grant_access('an App', 'producer')")
         with contextlib.closing(db.connect(user="an App")) as session, pytest.raises(psycopg2.errors.InsufficientPrivilege):
