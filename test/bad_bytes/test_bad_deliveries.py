@@ -61,6 +61,8 @@ def define_consumers(db):
     db.vhost.declare("r")
     db.sql("""CREATE TABLE rows (id integer PRIMARY KEY);
               SELECT acemq.state_define('all_rows', 'row', 'rows', '{"rows": "SELECT changed.id"}')""")
+    # An id that is no integer would use up ten attempts, which takes minutes.
+    db.sql("UPDATE acemq.consumer SET max_attempts = 1 WHERE name = 'state:all_rows:row:1'")
     db.vhost.declare("copies", "all_rows")
     for name, argument, result, options in CONSUMERS + ([] if db.is_plain else EXTENSION_CONSUMERS):
         db.vhost.declare(name, **({"x_queue_type": "stream"} if "stream_offset" in options else {}))
@@ -111,6 +113,14 @@ def await_outcomes(db, name, count):
     return await_until(finished, 5 * WAIT, lambda: f"{count} outcomes in {consumer(db, name)}", 0.1)
 
 
+def is_readable(request):
+    """Python parses less deeply than PostgreSQL, so its route fails on such a payload.  Other errors are raised."""
+    try:
+        return bool(request.message)
+    except RecursionError:
+        return False
+
+
 @in_both_encodings
 @pytest.mark.parametrize("with_schema", [pytest.param(False, id="no schema", marks=pytest.mark.long_only),
                                          pytest.param(True, id="schema")])
@@ -124,7 +134,7 @@ def test_every_message_has_an_outcome(watched, app, with_schema, rng, by_size):
     messages += [("k", b"\0\0\0\0\x01" + order(by_size(gate=1, release=12, long=12) * MB), GOOD)]
     send(db, messages)
     before = {name: await_outcomes(db, name, len(messages)) for name in names}
-    assert app is None or len(app.posts()) == len(app.accepted) == before["endpoint"]["acked"] > 0
+    assert app is None or sum(map(is_readable, app.posts())) == len(app.accepted) == before["endpoint"]["acked"] > 0
 
     own = [name for name in names if not name.startswith(("state:", "saga:"))]
     for name in own:
