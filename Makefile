@@ -33,7 +33,8 @@ EXTRA_CLEAN = acemq.exports acemq-*.zip tmp_check_input $(OBJS:.o=.d) $(OBJS:.o=
 PG_CONFIG ?= pg_config
 # Server headers are system headers to us, so that dev/test can make our own warnings errors (COPT=-Werror).
 PG_CPPFLAGS = -I$(srcdir)/core -I$(srcdir)/src -I$(srcdir)/bgworker -isystem $(shell $(PG_CONFIG) --includedir-server)
-PG_CFLAGS = -std=gnu11 -Wall -Wextra -Wno-unused-parameter -Wno-sign-compare -Wno-missing-field-initializers
+# C23, under the name that the compilers of Debian 12 and Ubuntu 24.04 know too, since packages are built with those.
+PG_CFLAGS = -std=gnu2x -Wall -Wextra -Wno-unused-parameter -Wno-sign-compare -Wno-missing-field-initializers
 # A server from conda brings GNU libiconv, whose header hides that of the C library.
 ICONV_LINK = $(if $(wildcard $(libdir)/libiconv.so),-liconv)
 SHLIB_LINK = -Wl,--version-script=acemq.exports -lrabbitmq -lssl -lcrypto -lz -lcurl $(ICONV_LINK)

@@ -34,7 +34,7 @@ def build_driver(directory):
                  for name in ("wire/wire_fields.c", "wire/properties.c", "config/broker_url.c", "base/text.c")),
                *(os.path.join(amqp, name) for name in sorted(os.listdir(amqp)) if name.endswith(".c"))]
     library = os.path.join(directory, "driver.so")
-    subprocess.run([os.environ.get("CC", "gcc"), "-std=gnu11", "-D_GNU_SOURCE", "-fPIC", "-shared",
+    subprocess.run([os.environ.get("CC", "gcc"), "-std=gnu2x", "-D_GNU_SOURCE", "-fPIC", "-shared",
                     "-Wl,-Bsymbolic", "-Wl,--wrap=send", "-Wl,--wrap=getaddrinfo", "-I" + os.path.join(_TOP, "core"),
                     "-isystem", pg_config("--includedir-server"), "-o", library, *sources,
                     "-lrabbitmq", "-lssl", "-lcrypto"], check=True)

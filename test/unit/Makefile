@@ -7,7 +7,7 @@
 
 CCACHE := $(shell command -v ccache)
 SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all
-FLAGS = -std=gnu11 -D_GNU_SOURCE -g -O1 -Wall -Wextra -Werror -Wno-unused-parameter -Wno-sign-compare \
+FLAGS = -std=gnu2x -D_GNU_SOURCE -g -O1 -Wall -Wextra -Werror -Wno-unused-parameter -Wno-sign-compare \
 	-Wno-missing-field-initializers -fno-omit-frame-pointer -Itest/unit/standin -Icore -Isrc -Ibgworker
 
 STANDIN = $(OUT)/test/unit/standin

@@ -5,7 +5,7 @@
 OUT ?= .
 PG_CONFIG ?= pg_config
 CC ?= gcc
-CFLAGS = -std=gnu11 -D_GNU_SOURCE -O2 -g -Wall -Wextra -Werror
+CFLAGS = -std=gnu2x -D_GNU_SOURCE -O2 -g -Wall -Wextra -Werror
 CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir)
 LDLIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lrabbitmq -lpthread -lm
 SOURCES = $(sort $(wildcard *.c))
