@@ -13,6 +13,7 @@ import signal
 import threading
 import uuid
 
+import pins
 import processes
 from checks import await_until
 from consuming import call
@@ -23,8 +24,14 @@ CREDIT_LIMIT = 10000
 ROLE_LIMITS = "".join(re.findall(r"ALTER ROLE .*;", (EXAMPLES / "payments/README.md").read_text()))
 
 
+def path_with_node():
+    """A PATH that finds the release of Node.js which the example needs."""
+    return pins.toolchain("node").get("PATH", os.environ["PATH"])
+
+
 def npm(directory, *arguments):
-    return processes.run_as(None, ["npm", "--no-update-notifier", *arguments], cwd=directory, timeout=600)
+    return processes.run_as(None, ["npm", "--no-update-notifier", *arguments], directory,
+                            {**os.environ, "PATH": path_with_node()}, timeout=600)
 
 
 def build(directory):
@@ -99,7 +106,7 @@ class Payments(contextlib.ExitStack):
         secret = base64.b64encode(os.urandom(32)).decode()
         self._logs = {}
         self.environment = {
-            "PATH": os.environ["PATH"], **db.cluster.environment(db.name),
+            "PATH": path_with_node(), **db.cluster.environment(db.name),
             "PGHOST": "127.0.0.1", "PGUSER": self.role, "PGPASSWORD": uuid.uuid4().hex,
             "PROVIDER_URL": f"http://127.0.0.1:{self.provider.server_port}/charges",
             "WORKER_PORT": str(worker_port), "ACEMQ_ENDPOINT_SECRET": secret}

@@ -4,7 +4,6 @@ import concurrent.futures
 import contextlib
 import itertools
 import json
-import os
 import re
 import shutil
 import socket
@@ -18,7 +17,7 @@ from checks import await_until
 from consuming import await_consumer, consumer, publish
 from managed import plain_database
 from manual import edited
-from payments_example import CREDIT_LIMIT, EXAMPLES, ROLE_LIMITS, Payments, kill, npm
+from payments_example import CREDIT_LIMIT, EXAMPLES, ROLE_LIMITS, Payments, kill, npm, path_with_node
 from proxy import Tunnel
 from tripwire import Tripwire
 
@@ -463,7 +462,7 @@ def test_its_own_test_passes_without_a_broker(built_example, cluster, install):
     """This is `npm test` without its build, which would rewrite files that other tests are running."""
     command = json.loads((built_example / "package.json").read_text())["scripts"]["test"].removeprefix("tsc && ")
     with plain_database(cluster, "own_test") if install == "plain" else cluster.database("own_test") as db:
-        environment = {"PATH": os.environ["PATH"], **cluster.environment(db.name)}
+        environment = {"PATH": path_with_node(), **cluster.environment(db.name)}
         processes.run_as(None, command.split(), built_example, environment)
         assert db.sql("SELECT status FROM orders") == [("paid",)]
 

@@ -3,7 +3,8 @@
 import fs from "node:fs/promises";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { FileMigrationProvider, type Migration, Migrator, sql } from "kysely";
+import { sql } from "kysely";
+import { FileMigrationProvider, type Migration, Migrator } from "kysely/migration";
 import { db } from "./database.js";
 
 // The delays double from 1 s to 30 s, and add up to 10 minutes.
