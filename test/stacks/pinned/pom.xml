@@ -6,12 +6,16 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.2.0</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
   <groupId>acemq</groupId>
   <artifactId>pinned</artifactId>
   <version>0</version>
+
+  <properties>
+    <java.version>25</java.version>
+  </properties>
 
   <dependencies>
     <dependency>
@@ -103,7 +107,7 @@
         <dependency>
           <groupId>org.springframework.cloud</groupId>
           <artifactId>spring-cloud-stream-binder-rabbit</artifactId>
-          <version>5.1.0</version>
+          <version>5.1.1</version>
         </dependency>
       </dependencies>
     </profile>
@@ -122,7 +126,7 @@
         <dependency>
           <groupId>net.sourceforge.pmd</groupId>
           <artifactId>pmd-cli</artifactId>
-          <version>7.17.0</version>
+          <version>7.28.0</version>
           <exclusions>
             <exclusion>
               <groupId>net.sourceforge.pmd</groupId>
@@ -133,7 +137,7 @@
         <dependency>
           <groupId>net.sourceforge.pmd</groupId>
           <artifactId>pmd-java</artifactId>
-          <version>7.17.0</version>
+          <version>7.28.0</version>
         </dependency>
       </dependencies>
     </profile>
