@@ -30,8 +30,8 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests build the previous release
           persist-credentials: false
-      - if: matrix.postgres == '16'
-        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+      # For Python, and for PostgreSQL 16.
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
       - run: dev/test --full --on "$POSTGRES"

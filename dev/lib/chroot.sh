@@ -82,7 +82,8 @@ make_chroot() {
 	rm -rf --one-file-system "$chroot_dir"/tmp/acemq.* "$chroot_dir/root/acemq"
 }
 
-# in_chroot DIRECTORY COMMAND...: nothing of this machine's environment goes in.
+# in_chroot DIRECTORY [VARIABLE=VALUE]... COMMAND...: nothing of this machine's environment goes in.
+# If chroot_shares names a directory of this machine, the command can read it at the same path.
 in_chroot() {
 	# shellcheck disable=SC2016
 	unshare --mount --pid --ipc --fork --kill-child "$BASH" -ec '
@@ -90,6 +91,10 @@ in_chroot() {
 		mount -t proc proc "$1/proc"
 		mount --bind /dev "$1/dev"
 		mount -t tmpfs -o mode=1777 tmpfs "$1/dev/shm"
+		if [ -n "${chroot_shares:-}" ]; then
+			mkdir -p "$1$chroot_shares"
+			mount --bind -o ro "$chroot_shares" "$1$chroot_shares"
+		fi
 		exec chroot "$1" env -i HOME=/root LC_ALL=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "${@:2}"
 	' in_chroot "$@"
 }

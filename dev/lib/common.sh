@@ -4,7 +4,8 @@
 #   top        the checkout
 #   run_dir    after make_run_dir: a directory that users postgres and rabbitmq
 #              can reach, which a checkout under /root is not; removed at exit
-#   python     the interpreter that Debian's python3-* packages belong to
+#   python     the system's interpreter, with which dev/demo and the packages' checks
+#              need nothing but apt; python.sh replaces it for the tests
 # Everything a script must undo is registered with at_exit and undone on every
 # way out, Ctrl-C and SIGTERM included.
 # shellcheck shell=bash

@@ -1,14 +1,15 @@
 # dev/test --on: the tiers once per PostgreSQL version, each run by a dev/test of its own.
 #
-# Needs common.sh, packages.sh, build.sh, chroot.sh, results.sh, tiers.sh.
+# Needs common.sh, packages.sh, python.sh, build.sh, chroot.sh, results.sh, tiers.sh.
 # shellcheck shell=bash
 
 # Where each version comes from: a release of Debian, or conda-forge for one that no release has.
 source_of=([15]=bookworm [16]=conda [17]=trixie [18]=forky [19]=forky)
 
-# Sets chroot_dir.  Until a new version has reached a release of Debian, it is in the suite experimental.
+# Sets chroot_dir and python_dir.  Until a new version has reached a release of Debian, it is in the suite experimental.
 prepare_chroot() {
 	make_chroot "${source_of[$1]}" "$1"
+	make_python conda
 	if [ "$1" = 19 ]; then
 		sed -n '1s/ [^ ]* main$/ experimental main/p' "$chroot_dir/etc/apt/sources.list" \
 			>"$chroot_dir/etc/apt/sources.list.d/experimental.list"
@@ -50,7 +51,7 @@ platform_conda() {
 }
 
 platform_chroot() {
-	in_chroot "$chroot_dir" /root/acemq/dev/test "$@"
+	chroot_shares=$python_dir in_chroot "$chroot_dir" ACEMQ_PYTHON="$python_dir" /root/acemq/dev/test "$@"
 }
 
 # run_on PLATFORM ARGUMENT...: those of dev/test, which prints its table itself.

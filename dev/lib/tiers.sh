@@ -51,9 +51,9 @@ chosen() {
 # Prints the Debian packages that the chosen tiers need.
 packages_of_tiers() {
 	local tier lists folders=("${tiers[@]}")
-	printf '%s\n' python3-pytest python3-pytest-timeout python3-pytest-xdist libtap-parser-sourcehandler-pgtap-perl
+	printf '%s\n' libtap-parser-sourcehandler-pgtap-perl
 	! beyond_gate || [ -z "$(chosen docs)" ] || extension_package cron
-	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy flake8 libclang-rt-dev libpq-dev mypy shellcheck
+	[ -z "$(chosen lint)" ] || printf '%s\n' clang-format clang-tidy libclang-rt-dev libpq-dev shellcheck
 	[ -z "$(chosen clang fuzz)" ] || printf '%s\n' clang libclang-rt-dev
 	[ -z "$(chosen cassert)" ] || printf '%s\n' bison dpkg-dev flex perl
 	[ -z "$(chosen cassert)" ] || folders+=("${cassert_folders[@]}")

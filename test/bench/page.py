@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Compare runs of test/bench/run, and write their figures into the tables of the pages.
 
     test/bench/page.py first.json second.json

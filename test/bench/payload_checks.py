@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What checking a payload against its JSON schema adds to outbox_add, in the backend's CPU time and memory.
 
     dev/run test/bench/payload_checks.py [WORD]

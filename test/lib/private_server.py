@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """A copy of the files of the server that PG_CONFIG names, so that acemq can be installed without changing the system.
 
     test/lib/private_server.py DIRECTORY

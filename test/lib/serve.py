@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Run a command against a throwaway cluster and, if asked for, a throwaway broker.
 
     test/lib/serve.py [--broker] [--no-preload] [--database NAME [--extension NAME]] [COMMAND [ARGUMENT...]]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Keep what the installed release stores, for the upgrade tests of later ones.  Run once per release.
 
 dumps/VERSION.sql is a database with returns.sql, billing.sql and shop.sql, and dumps/plain-VERSION.sql.gz one with

@@ -99,5 +99,5 @@ def test_builds_installs_and_checks_from_itself(archive, meta):
                f"PG_CONFIG={server.pg_config}", cwd=source, PG_CONFIG=server.pg_config)
     assert "outbox_add" in said
     assert os.path.exists(f"{server.extensions}/acemq--0.1.0--{meta['version']}.sql")
-    # The demo checks each step of the round trip.
-    assert "Done" in run(sys.executable, f"{source}/dev/lib/demo.py", cwd=source, PG_CONFIG=server.pg_config)
+    # The demo checks each step of the round trip.  It must run on the system's Python, as in dev/demo.
+    assert "Done" in run("/usr/bin/python3", f"{source}/dev/lib/demo.py", cwd=source, PG_CONFIG=server.pg_config)

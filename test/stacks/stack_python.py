@@ -316,7 +316,7 @@ ROUTES = [
     DJANGO_ROUTE, FASTAPI_ROUTE,
     dataclasses.replace(FASTAPI_ROUTE, name="FastAPI-psycopg", lint=None,
                         build=functools.partial(build_fastapi_route, driver="psycopg")),
-    # With Debian's Django and psycopg2, the gate has little to download.
+    # With the tests' own libraries, the gate has nothing more to download.
     dataclasses.replace(DJANGO_ROUTE, name="Django-psycopg2", lint=None, in_gate=True,
                         build=functools.partial(build_django_route, libraries=pins.python_for_routes)),
 ]
